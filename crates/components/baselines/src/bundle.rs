@@ -14,7 +14,7 @@
 //!
 //! Files without a version order (scripts, local builds) are accepted, because the signer has reviewed them.
 
-use crate::capture::{self, Maker};
+use crate::capture::{self, Provenance};
 use crate::change::{self, Direction};
 use crate::compare;
 use crate::version::{Scheme, Version};
@@ -24,11 +24,11 @@ use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Maximum number of downgrades listed in an error; the rest are only counted.
-const TOLD_MAX: usize = 5;
+const LISTED_DOWNGRADES_MAX: usize = 5;
 
 /// A file in a bundle, as it will appear on the nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Brought {
+pub struct IncomingFile {
     /// The file's content and metadata.
     pub component: Component,
     /// Names of the shared libraries that the file needs.
@@ -39,15 +39,15 @@ pub struct Brought {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Contents {
     /// The files that the bundle contains outside any package.
-    pub files: BTreeMap<AbsolutePath, Brought>,
+    pub files: BTreeMap<AbsolutePath, IncomingFile>,
     /// The packages in installation order, with their files. Configuration files are excluded, because package
     /// managers do not overwrite them.
-    pub packages: Vec<(PackageVersion, BTreeMap<AbsolutePath, Brought>)>,
+    pub packages: Vec<(PackageVersion, BTreeMap<AbsolutePath, IncomingFile>)>,
 }
 
 /// The reason why a bundle cannot be installed over the current baseline.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Refused {
+pub enum BundleRuleError {
     /// The bundle is for another cluster.
     #[error("the bundle was built for cluster {given}, but this is cluster {here}")]
     OtherCluster {
@@ -93,8 +93,10 @@ pub enum Refused {
         installed: String,
     },
     /// An order rule of the bundle contradicts another rule.
-    #[error("the bundle requires {first} to be installed before {then}, which conflicts with another order rule")]
-    Contrary {
+    #[error(
+        "the bundle requires {first} to be installed before {then}, which conflicts with another order rule"
+    )]
+    ConflictingRule {
         /// The name that the bundle's rule puts first.
         first: String,
         /// The name that the bundle's rule puts second.
@@ -121,7 +123,7 @@ pub enum Refused {
         .listed.join("; "),
         if *.more > 0 { format!("; and {} more", .more) } else { String::new() }
     )]
-    Older {
+    Downgrade {
         /// Descriptions of the first few downgrades.
         listed: Vec<String>,
         /// Number of further downgrades.
@@ -133,21 +135,21 @@ pub enum Refused {
 ///
 /// # Errors
 /// Returns a [`BundleRuleError`] if the bundle fails one of the checks in the module documentation.
-pub fn target(
+pub fn next_baseline(
     current: &Baseline,
     bundle: &Bundle,
     contents: &Contents,
-    mut provenance: Maker,
-) -> Result<Baseline, Refused> {
-    fits(current, bundle)?;
-    let floors = floors(current, bundle)?;
-    let order = order(current, bundle)?;
-    not_older(current, bundle, contents)?;
-    let (components, subjects) = components(current, contents);
-    not_lowered(current, bundle, &components)?;
+    mut provenance: Provenance,
+) -> Result<Baseline, BundleRuleError> {
+    check_applicable(current, bundle)?;
+    let floors = merge_floors(current, bundle)?;
+    let order = merge_order_rules(current, bundle)?;
+    check_package_downgrades(current, bundle, contents)?;
+    let (components, subjects) = merge_components(current, contents);
+    check_file_downgrades(current, bundle, &components)?;
     let origin = BaselineOrigin::Bundle { name: bundle.name.clone(), version: bundle.version.clone() };
     provenance.reason.get_or_insert_with(|| bundle.reason.clone());
-    let mut next = capture::next(Some(current), provenance, origin, components, subjects);
+    let mut next = capture::build_next(Some(current), provenance, origin, components, subjects);
     (next.floors, next.order) = (floors, order);
     next.bundles.insert(bundle.name.clone(), bundle.version.clone());
     Ok(next)
@@ -157,17 +159,17 @@ pub fn target(
 ///
 /// # Errors
 /// Fails if the bundle is for another cluster, requires a later baseline, or is not newer than the installed version.
-pub fn fits(current: &Baseline, bundle: &Bundle) -> Result<(), Refused> {
+pub fn check_applicable(current: &Baseline, bundle: &Bundle) -> Result<(), BundleRuleError> {
     if let Some(given) = bundle.cluster.filter(|given| *given != current.cluster) {
-        return Err(Refused::OtherCluster { given, here: current.cluster });
+        return Err(BundleRuleError::OtherCluster { given, here: current.cluster });
     }
     if current.generation < bundle.requires {
-        return Err(Refused::TooEarly { requires: bundle.requires, present: current.generation });
+        return Err(BundleRuleError::TooEarly { requires: bundle.requires, present: current.generation });
     }
     let Some(installed) = current.bundles.get(&bundle.name) else { return Ok(()) };
-    match versions(&bundle.version, installed) {
+    match compare_versions(&bundle.version, installed) {
         Some(Ordering::Greater) => Ok(()),
-        order => Err(Refused::Replayed {
+        order => Err(BundleRuleError::Replayed {
             name: bundle.name.clone(),
             version: bundle.version.clone(),
             installed: installed.clone(),
@@ -179,8 +181,8 @@ pub fn fits(current: &Baseline, bundle: &Bundle) -> Result<(), Refused> {
 /// Compares two bundle versions: as semantic versions if both are valid as such, otherwise by dpkg's rules, which
 /// order any version that begins with a digit.
 #[must_use]
-pub fn versions(left: &str, right: &str) -> Option<Ordering> {
-    let order = |scheme| Version::parse(scheme, left).ok()?.order(&Version::parse(scheme, right).ok()?);
+pub fn compare_versions(left: &str, right: &str) -> Option<Ordering> {
+    let order = |scheme| Version::parse(scheme, left).ok()?.compare(&Version::parse(scheme, right).ok()?);
     order(Scheme::Semver).or_else(|| order(Scheme::Dpkg))
 }
 
@@ -191,12 +193,12 @@ pub fn is_version(text: &str) -> bool {
 }
 
 /// Merges the bundle's floors into the current ones and checks its packages against them. Never lowers a floor.
-fn floors(current: &Baseline, bundle: &Bundle) -> Result<BTreeMap<String, Floor>, Refused> {
-    let parsed = |floor: &Floor| Version::parse(compare::scheme(floor.scheme), &floor.version).ok();
+fn merge_floors(current: &Baseline, bundle: &Bundle) -> Result<BTreeMap<String, Floor>, BundleRuleError> {
+    let parsed = |floor: &Floor| Version::parse(compare::version_scheme(floor.scheme), &floor.version).ok();
     let mut floors = current.floors.clone();
     for (package, floor) in &bundle.floors {
         let is_raised = floors.get(package).is_none_or(|existing| {
-            let order = parsed(floor).and_then(|floor| floor.order(&parsed(existing)?));
+            let order = parsed(floor).and_then(|floor| floor.compare(&parsed(existing)?));
             order == Some(Ordering::Greater)
         });
         if is_raised {
@@ -205,22 +207,33 @@ fn floors(current: &Baseline, bundle: &Bundle) -> Result<BTreeMap<String, Floor>
     }
     for package in bundle.packages.iter().map(|archive| archive.package.package_version()) {
         let Some(floor) = floors.get(&package.name) else { continue };
-        let order = compare::version(&package).and_then(|version| version.order(&parsed(floor)?));
+        let order = compare::parse_version(&package).and_then(|version| version.compare(&parsed(floor)?));
         if !matches!(order, Some(Ordering::Equal | Ordering::Greater)) {
             let reason = (!floor.reason.is_empty()).then(|| floor.reason.clone());
             let PackageVersion { name, version, .. } = package;
-            return Err(Refused::BelowFloor { package: name, version, floor: floor.version.clone(), reason });
+            return Err(BundleRuleError::BelowFloor {
+                package: name,
+                version,
+                floor: floor.version.clone(),
+                reason,
+            });
         }
     }
     Ok(floors)
 }
 
 /// Merges the bundle's order rules into the current ones and checks that the installation obeys them.
-fn order(current: &Baseline, bundle: &Bundle) -> Result<Vec<model::stored::OrderRule>, Refused> {
+fn merge_order_rules(
+    current: &Baseline,
+    bundle: &Bundle,
+) -> Result<Vec<model::stored::OrderRule>, BundleRuleError> {
     let mut rules = current.order.clone();
     for rule in &bundle.order {
         if rules.iter().any(|other| (&other.first, &other.then) == (&rule.then, &rule.first)) {
-            return Err(Refused::Contrary { first: rule.first.clone(), then: rule.then.clone() });
+            return Err(BundleRuleError::ConflictingRule {
+                first: rule.first.clone(),
+                then: rule.then.clone(),
+            });
         }
         if !rules.contains(rule) {
             rules.push(rule.clone());
@@ -244,23 +257,30 @@ fn order(current: &Baseline, bundle: &Bundle) -> Result<Vec<model::stored::Order
             },
         };
         let (first, then) = (rule.first.clone(), rule.then.clone());
-        return Err(Refused::OutOfOrder { first, then, installed: version.to_owned() });
+        return Err(BundleRuleError::OutOfOrder { first, then, installed: version.to_owned() });
     }
     Ok(rules)
 }
 
-fn older(downgrades: Vec<String>) -> Result<(), Refused> {
+fn refuse_downgrades(downgrades: Vec<String>) -> Result<(), BundleRuleError> {
     if downgrades.is_empty() {
         return Ok(());
     }
-    let more = downgrades.len().saturating_sub(TOLD_MAX);
-    Err(Refused::Older { listed: downgrades.into_iter().take(TOLD_MAX).collect(), more })
+    let more = downgrades.len().saturating_sub(LISTED_DOWNGRADES_MAX);
+    Err(BundleRuleError::Downgrade {
+        listed: downgrades.into_iter().take(LISTED_DOWNGRADES_MAX).collect(),
+        more,
+    })
 }
 
 /// Checks the bundle's packages against the validated versions and the withdrawn versions.
-fn not_older(current: &Baseline, bundle: &Bundle, contents: &Contents) -> Result<(), Refused> {
-    let validated = crate::guard::least(current);
-    let withdrawn = crate::guard::withdrawn(current);
+fn check_package_downgrades(
+    current: &Baseline,
+    bundle: &Bundle,
+    contents: &Contents,
+) -> Result<(), BundleRuleError> {
+    let validated = crate::guard::minimum_versions(current);
+    let withdrawn = crate::guard::withdrawn_versions(current);
     let bad = contents.packages.iter().filter_map(|(package, _)| {
         let (name, version) = (&package.name, &package.version);
         if bundle.lowers.contains(name) {
@@ -270,18 +290,18 @@ fn not_older(current: &Baseline, bundle: &Bundle, contents: &Contents) -> Result
             return Some(format!("{name} {version} was withdrawn by a rollback"));
         }
         let minimum = validated.get(name)?;
-        let is_older = compare::packages(minimum, package) == Some(Ordering::Less);
+        let is_older = compare::compare_packages(minimum, package) == Some(Ordering::Less);
         is_older.then(|| format!("{name} {version} would replace {}", minimum.version))
     });
-    older(bad.collect())
+    refuse_downgrades(bad.collect())
 }
 
 /// Checks the resulting files against the validated files and their contents in earlier baselines.
-fn not_lowered(
+fn check_file_downgrades(
     current: &Baseline,
     bundle: &Bundle,
     next: &BTreeMap<AbsolutePath, Component>,
-) -> Result<(), Refused> {
+) -> Result<(), BundleRuleError> {
     let is_intended = |path: &AbsolutePath| {
         let package = next.get(path).and_then(|component| component.package.as_ref());
         bundle.lowers.contains(&path.to_string())
@@ -297,23 +317,24 @@ fn not_lowered(
             (Direction::Lowered, _) => {
                 Some(format!("{} would change from {} to {}", change.path, change.from, change.to))
             }
-            (_, Some(before)) => {
-                Some(format!("{} would revert to {}, as in baseline {}", change.path, change.to, before.generation))
-            }
+            (_, Some(before)) => Some(format!(
+                "{} would revert to {}, as in baseline {}",
+                change.path, change.to, before.generation
+            )),
             _ => None,
         }
     });
-    older(bad.collect())
+    refuse_downgrades(bad.collect())
 }
 
 /// Computes the components, and the subjects that depend on them, after the bundle is installed.
-fn components(
+fn merge_components(
     current: &Baseline,
     contents: &Contents,
 ) -> (BTreeMap<AbsolutePath, Component>, BTreeMap<String, Subject>) {
     let mut next = current.components.clone();
     // All incoming files by path, including package files outside the baseline, which may become dependencies.
-    let mut incoming_files: BTreeMap<&AbsolutePath, Brought> = BTreeMap::new();
+    let mut incoming_files: BTreeMap<&AbsolutePath, IncomingFile> = BTreeMap::new();
     for (package, files) in &contents.packages {
         let is_gone = |path: &AbsolutePath, component: &Component| {
             component.package.as_ref().is_some_and(|owner| owner.name == package.name)
@@ -326,26 +347,27 @@ fn components(
             if next.contains_key(path) {
                 next.insert(path.clone(), component.clone());
             }
-            incoming_files.insert(path, Brought { component, needs: file.needs.clone() });
+            incoming_files.insert(path, IncomingFile { component, needs: file.needs.clone() });
         }
     }
     for (path, file) in &contents.files {
         // The package database determines the owner of a file, regardless of what installed the file.
         let of_package = incoming_files.get(path).map(|incoming| &incoming.component).or(next.get(path));
-        let package = of_package.and_then(|component| component.package.clone()).or(file.component.package.clone());
+        let package =
+            of_package.and_then(|component| component.package.clone()).or(file.component.package.clone());
         let component = Component { package, ..file.component.clone() };
         next.insert(path.clone(), component.clone());
-        incoming_files.insert(path, Brought { component, needs: file.needs.clone() });
+        incoming_files.insert(path, IncomingFile { component, needs: file.needs.clone() });
     }
     let mut subjects = current.subjects.clone();
     for subject in subjects.values_mut() {
         subject.files.retain(|path| next.contains_key(path));
         subject.optional.retain(|path| next.contains_key(path));
-        stand(subject, &incoming_files);
+        add_dependencies(subject, &incoming_files);
     }
     // Also include the dependencies of the bundle's own files, even if no subject depends on those files yet.
     let mut own = Subject { files: contents.files.keys().cloned().collect(), ..Subject::default() };
-    stand(&mut own, &incoming_files);
+    add_dependencies(&mut own, &incoming_files);
     for path in subjects.values().flat_map(|subject| &subject.files).chain(&own.files) {
         if let Some(file) = incoming_files.get(path) {
             next.entry(path.clone()).or_insert_with(|| file.component.clone());
@@ -359,11 +381,14 @@ fn components(
 /// package's version and the guard enforces it.
 fn add_unused_packages(contents: &Contents, next: &mut BTreeMap<AbsolutePath, Component>) {
     for (package, files) in &contents.packages {
-        let is_known = |component: &Component| component.package.as_ref().is_some_and(|owner| owner.name == package.name);
+        let is_known = |component: &Component| {
+            component.package.as_ref().is_some_and(|owner| owner.name == package.name)
+        };
         if next.values().any(is_known) {
             continue;
         }
-        if let Some((path, file)) = files.iter().min_by_key(|(path, file)| stands_for(path, &file.component))
+        if let Some((path, file)) =
+            files.iter().min_by_key(|(path, file)| representative_rank(path, &file.component))
         {
             let component = Component { package: Some(package.clone()), ..file.component.clone() };
             next.insert(path.clone(), component);
@@ -372,7 +397,7 @@ fn add_unused_packages(contents: &Contents, next: &mut BTreeMap<AbsolutePath, Co
 }
 
 /// Sort key for choosing the representative file of a package; lower is better. Minimal systems omit documentation.
-fn stands_for(path: &AbsolutePath, component: &Component) -> (bool, bool, bool) {
+fn representative_rank(path: &AbsolutePath, component: &Component) -> (bool, bool, bool) {
     let is_link = matches!(component.content, Content::Link(_));
     (is_link, component.mode & 0o111 == 0, path.as_path().starts_with("/usr/share"))
 }
@@ -383,7 +408,7 @@ fn is_configuration(path: &AbsolutePath) -> bool {
 }
 
 /// Adds to `subject` the transitive dependencies of its files (libraries, symlink targets) that the bundle provides.
-fn stand(subject: &mut Subject, incoming_files: &BTreeMap<&AbsolutePath, Brought>) {
+fn add_dependencies(subject: &mut Subject, incoming_files: &BTreeMap<&AbsolutePath, IncomingFile>) {
     let mut by_name: BTreeMap<&str, Vec<&AbsolutePath>> = BTreeMap::new();
     for path in incoming_files.keys() {
         let name = path.as_path().file_name().and_then(|name| name.to_str());
@@ -393,12 +418,14 @@ fn stand(subject: &mut Subject, incoming_files: &BTreeMap<&AbsolutePath, Brought
     while let Some(path) = pending.pop() {
         let Some(file) = incoming_files.get(&path) else { continue };
         let linked = match &file.component.content {
-            Content::Link(target) => linked(&path, target),
+            Content::Link(target) => resolve_link_target(&path, target),
             Content::Blake3(_) => None,
         };
         let has = |name: &String| subject.files.iter().any(|path| path.as_path().ends_with(name));
-        let needed = file.needs.iter().filter(|name| !has(name)).filter_map(|name| by_name.get(name.as_str()));
-        let needed = needed.flatten().copied().cloned().chain(linked.filter(|path| incoming_files.contains_key(path)));
+        let needed =
+            file.needs.iter().filter(|name| !has(name)).filter_map(|name| by_name.get(name.as_str()));
+        let needed =
+            needed.flatten().copied().cloned().chain(linked.filter(|path| incoming_files.contains_key(path)));
         for path in needed.collect::<Vec<_>>() {
             if subject.files.insert(path.clone()) {
                 pending.push(path);
@@ -409,7 +436,7 @@ fn stand(subject: &mut Subject, incoming_files: &BTreeMap<&AbsolutePath, Brought
 
 /// Resolves the target of the symlink at `path` lexically. Returns `None` if the target escapes the root directory.
 #[must_use]
-pub fn linked(path: &AbsolutePath, target: &str) -> Option<AbsolutePath> {
+pub fn resolve_link_target(path: &AbsolutePath, target: &str) -> Option<AbsolutePath> {
     let mut parts: Vec<&str> = match target.starts_with('/') {
         true => Vec::new(),
         false => path.as_path().parent()?.to_str()?.split('/').filter(|part| !part.is_empty()).collect(),

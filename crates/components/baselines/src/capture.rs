@@ -11,14 +11,14 @@ use model::{AbsolutePath, BaselineGeneration, ClusterId, NodeName, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Maximum number of earlier contents remembered for each file.
-const KNOWN_MAX: usize = 8;
+const KNOWN_CONTENTS_MAX: usize = 8;
 
 /// Maximum number of differences listed in an error; the rest are only counted.
-const TOLD_MAX: usize = 20;
+const LISTED_DIFFERENCES_MAX: usize = 20;
 
 /// Records who creates a baseline, when, and why.
 #[derive(Debug, Clone)]
-pub struct Maker {
+pub struct Provenance {
     /// The cluster that the baseline is for.
     pub cluster: ClusterId,
     /// The creation time.
@@ -34,7 +34,7 @@ pub struct Maker {
 /// The nodes have different files, and no reference node decides between them.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("the nodes differ in {count} file(s): {}", listed.join("; "))]
-pub struct NodesDiffer {
+pub struct NodesDifferError {
     /// Number of files that differ.
     pub count: usize,
     /// Descriptions of the first few differences, one per file.
@@ -49,29 +49,34 @@ pub fn capture(
     before: Option<&Baseline>,
     nodes: &BTreeMap<NodeName, NodeInventory>,
     reference: Option<&NodeName>,
-    provenance: Maker,
-) -> Result<Baseline, NodesDiffer> {
-    let subjects = subjects(nodes);
+    provenance: Provenance,
+) -> Result<Baseline, NodesDifferError> {
+    let subjects = merge_subjects(nodes);
     let wanted: BTreeSet<&AbsolutePath> = subjects.values().flat_map(|subject| &subject.files).collect();
     let (mut components, mut listed, mut count) = (BTreeMap::new(), Vec::new(), 0);
     for path in wanted {
-        let copies = nodes.iter().filter_map(|(node, inventory)| Some((node, inventory.components.get(path)?)));
+        let copies =
+            nodes.iter().filter_map(|(node, inventory)| Some((node, inventory.components.get(path)?)));
         let copies: Vec<(&NodeName, &Component)> = copies.collect();
         let of_reference = copies.iter().find(|(node, _)| Some(*node) == reference);
         let Some((_, first)) = of_reference.or(copies.first()) else { continue };
-        let differs = copies.iter().any(|(_, other)| !is_same(first, other));
+        let differs = copies.iter().any(|(_, other)| !has_same_content_and_access(first, other));
         if differs && of_reference.is_none() {
             count += 1;
-            if listed.len() < TOLD_MAX {
-                let describe =
-                    |(node, component): &(&NodeName, &Component)| format!("{node} has {}", compare::described(component));
-                listed.push(format!("for {path}, {}", copies.iter().map(describe).collect::<Vec<_>>().join(", ")));
+            if listed.len() < LISTED_DIFFERENCES_MAX {
+                let describe = |(node, component): &(&NodeName, &Component)| {
+                    format!("{node} has {}", compare::describe_component(component))
+                };
+                listed.push(format!(
+                    "for {path}, {}",
+                    copies.iter().map(describe).collect::<Vec<_>>().join(", ")
+                ));
             }
         }
         components.insert(path.clone(), (*first).clone());
     }
     if count > 0 {
-        return Err(NodesDiffer { count, listed });
+        return Err(NodesDifferError { count, listed });
     }
     let subjects = subjects.into_iter().map(|(name, mut subject)| {
         subject.files.retain(|path| components.contains_key(path));
@@ -80,12 +85,12 @@ pub fn capture(
     });
     let subjects = subjects.collect();
     let origin = BaselineOrigin::Capture { nodes: nodes.keys().cloned().collect() };
-    Ok(next(before, provenance, origin, components, subjects))
+    Ok(build_next(before, provenance, origin, components, subjects))
 }
 
 /// Returns whether `next` is equivalent to the current baseline and therefore need not be stored.
 #[must_use]
-pub fn is_needless(current: &Baseline, next: &Baseline) -> bool {
+pub fn is_redundant(current: &Baseline, next: &Baseline) -> bool {
     // Compare everything except provenance. The ignored fields are listed explicitly, so that a new field is compared
     // by default. `expires` is compared, because capturing a temporary downgrade again makes it permanent.
     let same = Baseline {
@@ -103,7 +108,7 @@ pub fn is_needless(current: &Baseline, next: &Baseline) -> bool {
 ///
 /// After a rollback, the search continues from that rollback's target, so it never returns a withdrawn baseline.
 #[must_use]
-pub fn former<'a>(kept: &'a [Baseline], current: &'a Baseline) -> Option<&'a Baseline> {
+pub fn default_rollback_target<'a>(kept: &'a [Baseline], current: &'a Baseline) -> Option<&'a Baseline> {
     let mut cursor = current;
     loop {
         let before = match cursor.origin {
@@ -125,7 +130,7 @@ pub fn former<'a>(kept: &'a [Baseline], current: &'a Baseline) -> Option<&'a Bas
 ///
 /// Subjects that `to` does not contain keep their currently validated files.
 #[must_use]
-pub fn rollback(current: &Baseline, to: &Baseline, provenance: Maker) -> Baseline {
+pub fn rollback(current: &Baseline, to: &Baseline, provenance: Provenance) -> Baseline {
     let origin = BaselineOrigin::Rollback { to: to.generation };
     let (mut components, mut subjects) = (to.components.clone(), to.subjects.clone());
     for (name, subject) in current.subjects.iter().filter(|(name, _)| !to.subjects.contains_key(*name)) {
@@ -135,7 +140,7 @@ pub fn rollback(current: &Baseline, to: &Baseline, provenance: Maker) -> Baselin
         }
         subjects.insert(name.clone(), subject.clone());
     }
-    let mut next = next(Some(current), provenance, origin, components, subjects);
+    let mut next = build_next(Some(current), provenance, origin, components, subjects);
     next.floors.clone_from(&to.floors);
     next.order.clone_from(&to.order);
     next.bundles.clone_from(&to.bundles);
@@ -145,19 +150,19 @@ pub fn rollback(current: &Baseline, to: &Baseline, provenance: Maker) -> Baselin
 
 /// Builds a new baseline with unchanged files; the caller then modifies its rules.
 #[must_use]
-pub fn rules(current: &Baseline, provenance: Maker) -> Baseline {
+pub fn for_rule_change(current: &Baseline, provenance: Provenance) -> Baseline {
     let (components, subjects) = (current.components.clone(), current.subjects.clone());
-    next(Some(current), provenance, BaselineOrigin::Rules, components, subjects)
+    build_next(Some(current), provenance, BaselineOrigin::Rules, components, subjects)
 }
 
-pub(crate) fn next(
+pub(crate) fn build_next(
     before: Option<&Baseline>,
-    provenance: Maker,
+    provenance: Provenance,
     origin: BaselineOrigin,
     components: BTreeMap<AbsolutePath, Component>,
     subjects: BTreeMap<String, Subject>,
 ) -> Baseline {
-    let Maker { cluster, made, by, reason, expires } = provenance;
+    let Provenance { cluster, made, by, reason, expires } = provenance;
     let generation = before.map_or(BaselineGeneration(1), |before| before.generation.next());
     let known = before.map(|before| former_contents(before, &components)).unwrap_or_default();
     let (floors, order, waivers) = before
@@ -194,13 +199,14 @@ fn former_contents(
         let (content, package) = (component.content.clone(), component.package.clone());
         (path, KnownContent { generation: before.generation, content, package })
     });
-    let earlier = before.known.iter().flat_map(|(path, all)| all.iter().map(move |entry| (path, entry.clone())));
+    let earlier =
+        before.known.iter().flat_map(|(path, all)| all.iter().map(move |entry| (path, entry.clone())));
     for (path, former) in of_before.chain(earlier) {
         // Forget files that are no longer in the baseline.
         let Some(now) = components.get(path) else { continue };
         let all = known.entry(path.clone()).or_default();
         let is_new = now.content != former.content && all.iter().all(|other| other.content != former.content);
-        if is_new && all.len() < KNOWN_MAX {
+        if is_new && all.len() < KNOWN_CONTENTS_MAX {
             all.push(former);
         }
     }
@@ -208,12 +214,12 @@ fn former_contents(
     known
 }
 
-fn is_same(left: &Component, right: &Component) -> bool {
+fn has_same_content_and_access(left: &Component, right: &Component) -> bool {
     (&left.content, left.mode, left.uid, left.gid) == (&right.content, right.mode, right.uid, right.gid)
 }
 
 /// Returns the files that each subject depends on, merged over all `nodes`.
-fn subjects(nodes: &BTreeMap<NodeName, NodeInventory>) -> BTreeMap<String, Subject> {
+fn merge_subjects(nodes: &BTreeMap<NodeName, NodeInventory>) -> BTreeMap<String, Subject> {
     let mut subjects: BTreeMap<String, Subject> = BTreeMap::new();
     for (name, subject) in nodes.values().flat_map(|node| &node.subjects) {
         let all = subjects.entry(name.clone()).or_default();

@@ -7,7 +7,7 @@
 //! response to a bad update.
 
 use crate::compare::{self, Relation};
-use crate::inventory::Seen;
+use crate::inventory::FoundFile;
 use model::stored::{Baseline, BaselineOrigin, Component, Floor};
 use model::{AbsolutePath, Timestamp};
 use std::cmp::Ordering;
@@ -16,7 +16,7 @@ use std::fmt;
 use std::time::Duration;
 
 /// How long a new baseline can be rolled back with a single signature.
-pub const SOAK: Duration = Duration::from_secs(7 * 24 * 60 * 60);
+pub const SOAK_PERIOD: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 
 /// The direction of a change to a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -57,14 +57,21 @@ pub fn between(
     let paths: BTreeSet<&AbsolutePath> = from.keys().chain(to.keys()).collect();
     let change = |path: &AbsolutePath| {
         let (was, is) = (from.get(path), to.get(path));
-        let describe = |component: Option<&Component>| component.map_or_else(String::new, compare::described);
+        let describe =
+            |component: Option<&Component>| component.map_or_else(String::new, compare::describe_component);
         let (direction, was, is) = match (was, is) {
             (None, None) => return None,
             (None, is) => (Direction::Added, String::new(), describe(is)),
             (was, None) => (Direction::Removed, describe(was), String::new()),
             (Some(was), Some(is)) => {
-                let direction = direction(was, is)?;
-                let describe = |component| if direction == Direction::Access { access(component) } else { describe(Some(component)) };
+                let direction = direction_of(was, is)?;
+                let describe = |component| {
+                    if direction == Direction::Access {
+                        describe_access(component)
+                    } else {
+                        describe(Some(component))
+                    }
+                };
                 (direction, describe(was), describe(is))
             }
         };
@@ -73,8 +80,8 @@ pub fn between(
     paths.into_iter().filter_map(change).collect()
 }
 
-fn direction(was: &Component, is: &Component) -> Option<Direction> {
-    let seen = Seen { component: is.clone(), as_packaged: None };
+fn direction_of(was: &Component, is: &Component) -> Option<Direction> {
+    let seen = FoundFile { component: is.clone(), as_packaged: None };
     match compare::relation(was, &seen) {
         Relation::Older => Some(Direction::Lowered),
         Relation::Newer => Some(Direction::Raised),
@@ -86,13 +93,13 @@ fn direction(was: &Component, is: &Component) -> Option<Direction> {
     }
 }
 
-fn access(component: &Component) -> String {
+fn describe_access(component: &Component) -> String {
     format!("mode {:04o}, owner {}:{}", component.mode, component.uid, component.gid)
 }
 
 /// The signatures and justification that a new baseline requires.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Needed {
+pub struct RequiredApproval {
     /// Number of enrolled signers who must sign.
     pub signers: usize,
     /// Whether a reason and an expiry time are required.
@@ -103,15 +110,22 @@ pub struct Needed {
 
 /// Determines the approval that `next` requires to replace `before`. `enrolled` is the number of valid signers.
 #[must_use]
-pub fn needed(before: Option<&Baseline>, next: &Baseline, enrolled: usize, now: Timestamp) -> Needed {
-    let Some(before) = before else { return Needed { signers: 1, reason: false, lowered: Vec::new() } };
+pub fn required_approval(
+    before: Option<&Baseline>,
+    next: &Baseline,
+    enrolled: usize,
+    now: Timestamp,
+) -> RequiredApproval {
+    let Some(before) = before else {
+        return RequiredApproval { signers: 1, reason: false, lowered: Vec::new() };
+    };
     let mut lowered: Vec<String> = between(&before.components, &next.components)
         .into_iter()
         .filter(|change| matches!(change.direction, Direction::Lowered | Direction::Replaced))
         .map(|change| format!("{} ({})", change.path, change.direction))
         .collect();
     lowered.extend(before.floors.iter().filter_map(|(package, floor)| {
-        let is_lower = next.floors.get(package).is_none_or(|next| is_lower(next, floor));
+        let is_lower = next.floors.get(package).is_none_or(|next| is_floor_lowered(next, floor));
         is_lower.then(|| format!("the floor of {package}"))
     }));
     let is_new = |waiver: &&model::stored::Waiver| !before.waivers.contains(waiver);
@@ -124,17 +138,18 @@ pub fn needed(before: Option<&Baseline>, next: &Baseline, enrolled: usize, now: 
             .map(|rule| format!("the rule that {} must be installed before {}", rule.first, rule.then)),
     );
     let is_lowering = !lowered.is_empty();
-    let in_soak_period = now < before.made.plus(SOAK);
+    let in_soak_period = now < before.made.plus(SOAK_PERIOD);
     let is_one_back =
         matches!(next.origin, BaselineOrigin::Rollback { to } if to.next() == before.generation);
     let signers = if is_lowering && enrolled > 1 && !(is_one_back && in_soak_period) { 2 } else { 1 };
-    Needed { signers, reason: is_lowering, lowered }
+    RequiredApproval { signers, reason: is_lowering, lowered }
 }
 
-fn is_lower(next: &Floor, before: &Floor) -> bool {
-    let read =
-        |floor: &Floor| crate::version::Version::parse(compare::scheme(floor.scheme), &floor.version).ok();
-    let order = read(next).and_then(|next| next.order(&read(before)?));
+fn is_floor_lowered(next: &Floor, before: &Floor) -> bool {
+    let read = |floor: &Floor| {
+        crate::version::Version::parse(compare::version_scheme(floor.scheme), &floor.version).ok()
+    };
+    let order = read(next).and_then(|next| next.compare(&read(before)?));
     !matches!(order, Some(Ordering::Equal | Ordering::Greater))
 }
 

@@ -12,7 +12,7 @@
 //! that lacks symbols, or a symlink to an earlier version, is older even if it now belongs to another package or to
 //! no package.
 
-use crate::inventory::Seen;
+use crate::inventory::FoundFile;
 use crate::symbols;
 use crate::version::{Scheme, Version};
 use model::stored::{Component, Content, PackageScheme, PackageVersion};
@@ -33,20 +33,21 @@ pub enum Relation {
 
 /// Compares the component that was found with the expected one.
 #[must_use]
-pub fn relation(expected: &Component, seen: &Seen) -> Relation {
+pub fn relation(expected: &Component, seen: &FoundFile) -> Relation {
     let found = &seen.component;
     if expected.content == found.content {
         return Relation::Same;
     }
     match (&expected.package, &found.package) {
-        (Some(was), Some(is)) if was.name == is.name => match packages(was, is) {
+        (Some(was), Some(is)) if was.name == is.name => match compare_packages(was, is) {
             Some(Ordering::Less) => return Relation::Older,
             Some(Ordering::Greater) if seen.as_packaged != Some(false) => return Relation::Newer,
             _ => {}
         },
         _ => {}
     }
-    let by_content = by_symbols(expected, found).or_else(|| links(&expected.content, &found.content));
+    let by_content =
+        compare_symbols(expected, found).or_else(|| compare_links(&expected.content, &found.content));
     let is_unpackaged = expected.package.is_none() && found.package.is_none();
     match by_content {
         Some(Ordering::Less) => Relation::Older,
@@ -57,47 +58,47 @@ pub fn relation(expected: &Component, seen: &Seen) -> Relation {
 
 /// Compares two package versions. Returns `Less` if the second argument is older than the first.
 #[must_use]
-pub fn packages(was: &PackageVersion, is: &PackageVersion) -> Option<Ordering> {
-    version(is)?.order(&version(was)?)
+pub fn compare_packages(was: &PackageVersion, is: &PackageVersion) -> Option<Ordering> {
+    parse_version(is)?.compare(&parse_version(was)?)
 }
 
 /// Parses a package's version. Returns `None` if it is invalid in the package's scheme.
 #[must_use]
-pub fn version(package: &PackageVersion) -> Option<Version> {
-    Version::parse(scheme(package.scheme), &package.version).ok()
+pub fn parse_version(package: &PackageVersion) -> Option<Version> {
+    Version::parse(version_scheme(package.scheme), &package.version).ok()
 }
 
 /// Returns the version scheme of a package manager.
 #[must_use]
-pub fn scheme(package_scheme: PackageScheme) -> Scheme {
+pub fn version_scheme(package_scheme: PackageScheme) -> Scheme {
     match package_scheme {
         PackageScheme::Dpkg => Scheme::Dpkg,
         PackageScheme::Rpm => Scheme::Rpm,
     }
 }
 
-fn by_symbols(expected: &Component, found: &Component) -> Option<Ordering> {
+fn compare_symbols(expected: &Component, found: &Component) -> Option<Ordering> {
     let by_sets = match (&expected.symbols, &found.symbols) {
-        (Some(was), Some(is)) => symbols::order(is, was),
+        (Some(was), Some(is)) => symbols::compare_sets(is, was),
         _ => None,
     };
     // Equal symbols or symbol versions give no information about the order of two different builds.
     let is_decisive = |order: &Ordering| *order != Ordering::Equal;
     by_sets.filter(is_decisive).or_else(|| {
         let read = |component: &Component| Version::parse(Scheme::Symbols, &component.defines.join(" ")).ok();
-        read(found)?.order(&read(expected)?).filter(is_decisive)
+        read(found)?.compare(&read(expected)?).filter(is_decisive)
     })
 }
 
 /// Compares two symlinks whose targets are numbered versions of the same name.
-fn links(expected: &Content, found: &Content) -> Option<Ordering> {
+fn compare_links(expected: &Content, found: &Content) -> Option<Ordering> {
     let (Content::Link(was), Content::Link(is)) = (expected, found) else { return None };
-    let ((stem, was), (other, is)) = (numbered(was)?, numbered(is)?);
+    let ((stem, was), (other, is)) = (split_version_suffix(was)?, split_version_suffix(is)?);
     (stem == other).then(|| is.cmp(&was)).filter(|order| *order != Ordering::Equal)
 }
 
 /// Splits `libx.so.4.0` into `libx.so` and `[4, 0]`.
-fn numbered(target: &str) -> Option<(&str, Vec<u64>)> {
+fn split_version_suffix(target: &str) -> Option<(&str, Vec<u64>)> {
     let is_number = |part: &&str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
     let count = target.rsplit('.').take_while(is_number).count();
     let mut parts: Vec<&str> = target.rsplitn(count + 1, '.').collect();
@@ -111,8 +112,8 @@ fn numbered(target: &str) -> Option<(&str, Vec<u64>)> {
 
 /// Describes a component briefly: by package and version if it has a package, and by content.
 #[must_use]
-pub fn described(component: &Component) -> String {
-    let content = held(component);
+pub fn describe_component(component: &Component) -> String {
+    let content = describe_content(component);
     match (&component.package, &component.content) {
         (Some(package), _) => format!("{} {} ({content})", package.name, package.version),
         (None, Content::Link(_)) => content,
@@ -121,7 +122,7 @@ pub fn described(component: &Component) -> String {
 }
 
 /// Describes a component by its content alone.
-pub(crate) fn held(component: &Component) -> String {
+pub(crate) fn describe_content(component: &Component) -> String {
     match &component.content {
         Content::Link(target) => format!("a link to {target}"),
         Content::Blake3(hash) => {

@@ -15,7 +15,7 @@
 //! A package that is covered by a [`Permit`] is not checked.
 
 use crate::compare::{self, Relation};
-use crate::inventory::Seen;
+use crate::inventory::FoundFile;
 use model::stored::{Baseline, Component, KnownContent, PackageVersion, Permit};
 use model::{AbsolutePath, Timestamp};
 use std::cmp::Ordering;
@@ -57,7 +57,7 @@ pub enum RefusalReason {
     /// The package contains an older copy of a validated file that belongs to another package or to no package.
     OlderFile {
         /// Description of the file in the package.
-        brings: String,
+        incoming: String,
         /// Description of the validated file.
         validated: String,
     },
@@ -77,26 +77,31 @@ pub struct Refusal {
     /// The subjects (kinds of resources) that depend on `file`.
     pub subjects: Vec<String>,
     /// The reason for the refusal.
-    pub why: RefusalReason,
+    pub reason: RefusalReason,
 }
 
 /// Returns a refusal for each offer that the installer must not carry out.
 #[must_use]
 pub fn refusals(baseline: &Baseline, offers: &[Offer], permits: &[Permit], now: Timestamp) -> Vec<Refusal> {
-    let is_permitted = |offer: &Offer| permits.iter().any(|permit| permits_it(permit, &offer.package, now));
-    offers.iter().filter(|offer| !is_permitted(offer)).filter_map(|offer| refusal(baseline, offer)).collect()
+    let is_permitted =
+        |offer: &Offer| permits.iter().any(|permit| permit_covers(permit, &offer.package, now));
+    offers
+        .iter()
+        .filter(|offer| !is_permitted(offer))
+        .filter_map(|offer| check_offer(baseline, offer))
+        .collect()
 }
 
 /// Returns whether `permit` covers this package version and has not expired.
 #[must_use]
-pub fn permits_it(permit: &Permit, package: &PackageVersion, now: Timestamp) -> bool {
+pub fn permit_covers(permit: &Permit, package: &PackageVersion, now: Timestamp) -> bool {
     permit.package == package.name
         && now < permit.until
         && permit.version.as_ref().is_none_or(|version| *version == package.version)
 }
 
-fn refusal(baseline: &Baseline, offer: &Offer) -> Option<Refusal> {
-    let (file, cause) = by_version(baseline, offer).or_else(|| by_file(baseline, offer))?;
+fn check_offer(baseline: &Baseline, offer: &Offer) -> Option<Refusal> {
+    let (file, cause) = check_version(baseline, offer).or_else(|| check_files(baseline, offer))?;
     let depends_on_file =
         |subject: &&model::stored::Subject| file.as_ref().is_some_and(|path| subject.files.contains(path));
     let subjects = baseline.subjects.iter().filter(|(_, subject)| depends_on_file(subject));
@@ -106,18 +111,18 @@ fn refusal(baseline: &Baseline, offer: &Offer) -> Option<Refusal> {
         source: offer.source.clone(),
         subjects: subjects.map(|(name, _)| name.clone()).collect(),
         file,
-        why: cause,
+        reason: cause,
     })
 }
 
 /// Checks the package version against the floor, the validated version and the withdrawn versions.
-fn by_version(baseline: &Baseline, offer: &Offer) -> Option<(Option<AbsolutePath>, RefusalReason)> {
-    let validated = validated(baseline, &offer.package);
+fn check_version(baseline: &Baseline, offer: &Offer) -> Option<(Option<AbsolutePath>, RefusalReason)> {
+    let validated = validated_version(baseline, &offer.package);
     let file = validated.map(|(path, _)| path.clone());
     if let Some(floor) = baseline.floors.get(&offer.package.name) {
         let minimum =
             PackageVersion { version: floor.version.clone(), scheme: floor.scheme, ..offer.package.clone() };
-        if order(&offer.package, &minimum) == Some(Ordering::Less) {
+        if compare_versions(&offer.package, &minimum) == Some(Ordering::Less) {
             let (floor, reason) = (floor.version.clone(), floor.reason.clone());
             return Some((file, RefusalReason::BelowFloor { floor, reason }));
         }
@@ -125,9 +130,9 @@ fn by_version(baseline: &Baseline, offer: &Offer) -> Option<(Option<AbsolutePath
     let (_, validated) = validated?;
     let is_later_than_installed = offer.installed.as_ref().is_some_and(|installed| {
         let installed = PackageVersion { version: installed.clone(), ..offer.package.clone() };
-        order(&offer.package, &installed) != Some(Ordering::Less)
+        compare_versions(&offer.package, &installed) != Some(Ordering::Less)
     });
-    match order(&offer.package, validated)? {
+    match compare_versions(&offer.package, validated)? {
         // Upgrading an even older installed version moves towards the validated version, so it is allowed.
         Ordering::Less if !is_later_than_installed => {
             Some((file, RefusalReason::Older { validated: validated.version.clone() }))
@@ -141,14 +146,17 @@ fn by_version(baseline: &Baseline, offer: &Offer) -> Option<(Option<AbsolutePath
 
 /// Returns the validated version of a package and one of its baseline files. If its files have different versions,
 /// returns the latest.
-fn validated<'a>(
+fn validated_version<'a>(
     baseline: &'a Baseline,
     package: &PackageVersion,
 ) -> Option<(&'a AbsolutePath, &'a PackageVersion)> {
-    let packaged = baseline.components.iter().filter_map(|(path, component)| Some((path, component.package.as_ref()?)));
-    packaged
-        .filter(|(_, owner)| owner.name == package.name && owner.scheme == package.scheme)
-        .reduce(|latest, other| if order(other.1, latest.1) == Some(Ordering::Greater) { other } else { latest })
+    let packaged =
+        baseline.components.iter().filter_map(|(path, component)| Some((path, component.package.as_ref()?)));
+    packaged.filter(|(_, owner)| owner.name == package.name && owner.scheme == package.scheme).reduce(
+        |latest, other| {
+            if compare_versions(other.1, latest.1) == Some(Ordering::Greater) { other } else { latest }
+        },
+    )
 }
 
 /// Returns whether an earlier baseline contained this version. If the version is also newer than the validated one,
@@ -159,7 +167,7 @@ fn is_withdrawn(baseline: &Baseline, package: &PackageVersion) -> bool {
 }
 
 /// Checks the files that the package would overwrite but does not own.
-fn by_file(baseline: &Baseline, offer: &Offer) -> Option<(Option<AbsolutePath>, RefusalReason)> {
+fn check_files(baseline: &Baseline, offer: &Offer) -> Option<(Option<AbsolutePath>, RefusalReason)> {
     offer.files.iter().find_map(|(path, incoming)| {
         let validated = baseline.components.get(path)?;
         // The package's own files are covered by the version check.
@@ -168,23 +176,24 @@ fn by_file(baseline: &Baseline, offer: &Offer) -> Option<(Option<AbsolutePath>, 
         }
         let known = baseline.known.get(path).into_iter().flatten();
         let was_before = known.into_iter().any(|known| known.content == incoming.content);
-        let seen = Seen { component: incoming.clone(), as_packaged: None };
+        let seen = FoundFile { component: incoming.clone(), as_packaged: None };
         let is_older = was_before || compare::relation(validated, &seen) == Relation::Older;
         is_older.then(|| {
             // The message already names the incoming package, so describe only the content.
-            let (incoming, validated) = (compare::held(incoming), compare::described(validated));
-            (Some(path.clone()), RefusalReason::OlderFile { brings: incoming, validated })
+            let (incoming, validated) =
+                (compare::describe_content(incoming), compare::describe_component(validated));
+            (Some(path.clone()), RefusalReason::OlderFile { incoming, validated })
         })
     })
 }
 
-fn order(left: &PackageVersion, right: &PackageVersion) -> Option<Ordering> {
-    compare::packages(right, left)
+fn compare_versions(left: &PackageVersion, right: &PackageVersion) -> Option<Ordering> {
+    compare::compare_packages(right, left)
 }
 
 /// Returns the minimum version that the guard allows for each package of a baseline.
 #[must_use]
-pub fn least(baseline: &Baseline) -> BTreeMap<String, PackageVersion> {
+pub fn minimum_versions(baseline: &Baseline) -> BTreeMap<String, PackageVersion> {
     let mut minimums: BTreeMap<String, PackageVersion> = BTreeMap::new();
     let of_files = baseline.components.values().filter_map(|component| component.package.clone());
     let of_floors = baseline.floors.iter().map(|(name, floor)| PackageVersion {
@@ -194,7 +203,7 @@ pub fn least(baseline: &Baseline) -> BTreeMap<String, PackageVersion> {
     });
     for package in of_files.chain(of_floors) {
         match minimums.get(&package.name) {
-            Some(existing) if order(&package, existing) != Some(Ordering::Greater) => {}
+            Some(existing) if compare_versions(&package, existing) != Some(Ordering::Greater) => {}
             _ => drop(minimums.insert(package.name.clone(), package)),
         }
     }
@@ -203,11 +212,11 @@ pub fn least(baseline: &Baseline) -> BTreeMap<String, PackageVersion> {
 
 /// Returns the versions that the cluster was rolled back from, by package name.
 #[must_use]
-pub fn withdrawn(baseline: &Baseline) -> BTreeMap<String, Vec<String>> {
+pub fn withdrawn_versions(baseline: &Baseline) -> BTreeMap<String, Vec<String>> {
     let mut withdrawn: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for package in baseline.known.values().flatten().filter_map(|known| known.package.as_ref()) {
-        let is_later = validated(baseline, package)
-            .is_some_and(|(_, validated)| order(package, validated) == Some(Ordering::Greater));
+        let is_later = validated_version(baseline, package)
+            .is_some_and(|(_, validated)| compare_versions(package, validated) == Some(Ordering::Greater));
         let versions = withdrawn.entry(package.name.clone()).or_default();
         if is_later && !versions.contains(&package.version) {
             versions.push(package.version.clone());
@@ -220,13 +229,13 @@ pub fn withdrawn(baseline: &Baseline) -> BTreeMap<String, Vec<String>> {
 impl Refusal {
     /// Formats the refusal for display, as a sentence without a full stop.
     #[must_use]
-    pub fn sentence(&self, generation: u64) -> String {
+    pub fn message(&self, generation: u64) -> String {
         let PackageVersion { name, version, .. } = &self.package;
         let installed = match &self.installed {
             Some(installed) => format!("the installed version is {installed}"),
             None => "the package is not installed".to_owned(),
         };
-        let cause = match &self.why {
+        let cause = match &self.reason {
             RefusalReason::Older { validated } => {
                 format!("is older than {validated}, which baseline {generation} validated; {installed}")
             }
@@ -239,7 +248,7 @@ impl Refusal {
             RefusalReason::Withdrawn { validated } => format!(
                 "was withdrawn by a rollback, and baseline {generation} validated {validated}; {installed}"
             ),
-            RefusalReason::OlderFile { brings: incoming, validated } => {
+            RefusalReason::OlderFile { incoming, validated } => {
                 let path = self.file.as_ref().map(ToString::to_string).unwrap_or_default();
                 format!(
                     "would replace the validated {path} with an older file ({incoming}); baseline {generation} has \

@@ -25,12 +25,12 @@ pub enum PathContent {
     /// The file cannot be read, for the given reason.
     Unreadable(String),
     /// The file exists and was read.
-    There(Box<Seen>),
+    Present(Box<FoundFile>),
 }
 
 /// A file found on a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Seen {
+pub struct FoundFile {
     /// The component as it is on disk.
     pub component: Component,
     /// Whether the file matches the checksum recorded by the package manager; `None` if none is recorded. The
@@ -43,7 +43,7 @@ impl PathContent {
     #[must_use]
     pub fn component(&self) -> Option<&Component> {
         match self {
-            Self::There(seen) => Some(&seen.component),
+            Self::Present(seen) => Some(&seen.component),
             Self::Missing | Self::Unreadable(_) => None,
         }
     }

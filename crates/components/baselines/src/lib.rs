@@ -18,9 +18,9 @@ pub mod bundle;
 pub mod capture;
 pub mod change;
 pub mod compare;
+pub mod evaluation;
 pub mod guard;
 pub mod inventory;
-pub mod judge;
 pub mod rollout;
 pub mod root;
 #[cfg(test)]

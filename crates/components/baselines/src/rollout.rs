@@ -11,14 +11,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Time allowed from the start of the soak stage until the node reports that it is ready.
-const SAYS_SO: Duration = Duration::from_secs(120);
+const READY_REPORT_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Time allowed from the start of the soak stage until the trial group runs on the node.
-const STARTS: Duration = Duration::from_secs(900);
+const TRIAL_START_TIMEOUT: Duration = Duration::from_secs(900);
 
 /// The state of a cluster member that is relevant to a rollout.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Member {
+pub struct RolloutMember {
     /// The node's name.
     pub name: String,
     /// Whether the node is up.
@@ -30,26 +30,26 @@ pub struct Member {
     /// The reasons why the node is not ready for resources that it should be able to run.
     pub not_ready: Vec<String>,
     /// The groups on this node for which no other node is ready.
-    pub keeps: Vec<String>,
+    pub irreplaceable_groups: Vec<String>,
     /// The trial group that is being started on the node to test it.
-    pub trying: Option<String>,
+    pub trial_group: Option<String>,
     /// Whether the node's latest component report refers to the rollout's target baseline.
-    pub says: bool,
+    pub reports_target: bool,
     /// Descriptions of the failures on the node since its soak stage began.
-    pub failed: Vec<String>,
+    pub failures: Vec<String>,
 }
 
 /// The next action of a rollout.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Next {
+pub enum RolloutDecision {
     /// No action: the current node is working and reports its own progress.
-    Works,
+    NodeWorking,
     /// No action until the state changes, for the given reason.
     Wait(String),
     /// Begin this node's turn.
     Begin(NodeId),
     /// This node has passed the soak stage.
-    Proven(NodeId),
+    Passed(NodeId),
     /// This node has failed the soak stage.
     Failed(NodeId, RolloutFailure),
     /// All nodes are done.
@@ -58,90 +58,109 @@ pub enum Next {
 
 /// Returns the next action of a rollout, or the reason for waiting.
 #[must_use]
-pub fn next(rollout: &RolloutRecord, members: &BTreeMap<NodeId, Member>, now: Timestamp) -> Next {
+pub fn decide_next(
+    rollout: &RolloutRecord,
+    members: &BTreeMap<NodeId, RolloutMember>,
+    now: Timestamp,
+) -> RolloutDecision {
     if let Some(turn) = &rollout.turn {
-        return of_turn(rollout, turn, members, now);
+        return decide_turn(rollout, turn, members, now);
     }
     match &rollout.state {
         RolloutState::Running => {}
-        RolloutState::Paused { by } => return Next::Wait(format!("the rollout was paused by {by}")),
+        RolloutState::Paused { by } => {
+            return RolloutDecision::Wait(format!("the rollout was paused by {by}"));
+        }
         RolloutState::Failed { failure, .. } => {
-            return Next::Wait(format!("the rollout has stopped ({})", failure.reason));
+            return RolloutDecision::Wait(format!("the rollout has stopped ({})", failure.reason));
         }
         RolloutState::Aborting { .. } | RolloutState::Aborted { .. } | RolloutState::Finished { .. } => {
-            return Next::Wait("the rollout has ended".to_owned());
+            return RolloutDecision::Wait("the rollout has ended".to_owned());
         }
     }
     let remaining = rollout.order.iter().filter(|id| !rollout.done.contains(id));
-    let remaining: Vec<(NodeId, &Member)> = remaining.filter_map(|id| Some((*id, members.get(id)?))).collect();
-    let Some((_, member)) = remaining.first().copied() else { return Next::Finish };
+    let remaining: Vec<(NodeId, &RolloutMember)> =
+        remaining.filter_map(|id| Some((*id, members.get(id)?))).collect();
+    let Some((_, member)) = remaining.first().copied() else { return RolloutDecision::Finish };
     if !member.up {
-        return Next::Wait(format!("{} is next but is down", member.name));
+        return RolloutDecision::Wait(format!("{} is next but is down", member.name));
     }
     // Postpone nodes that own a group for which no other node is ready: another node may become ready meanwhile.
-    let Some((id, member)) = remaining.iter().copied().find(|(_, candidate)| candidate.up && candidate.keeps.is_empty()) else {
-        let (group, name) = (member.keeps.first().map_or("", String::as_str), &member.name);
-        return Next::Wait(format!(
+    let Some((id, member)) = remaining
+        .iter()
+        .copied()
+        .find(|(_, candidate)| candidate.up && candidate.irreplaceable_groups.is_empty())
+    else {
+        let (group, name) = (member.irreplaceable_groups.first().map_or("", String::as_str), &member.name);
+        return RolloutDecision::Wait(format!(
             "no other node is ready for group {group}, which runs on {name}; run `steadfast group offline {group}` \
              so that {name} can be taken out of service"
         ));
     };
-    match members.iter().find(|(other, other_member)| **other != id && is_away(other_member)) {
+    match members.iter().find(|(other, other_member)| **other != id && is_unavailable(other_member)) {
         // A node in maintenance mode runs no groups, so taking it out of service is always safe.
         Some((_, other)) if !member.maintenance => {
             let state = if other.up { "is drained" } else { "is down" };
-            Next::Wait(format!("{} cannot be taken out of service while {} {state}", member.name, other.name))
+            RolloutDecision::Wait(format!(
+                "{} cannot be taken out of service while {} {state}",
+                member.name, other.name
+            ))
         }
-        _ => Next::Begin(id),
+        _ => RolloutDecision::Begin(id),
     }
 }
 
 /// Returns whether a node is down or drained. Nodes in maintenance mode do not count, because they run no groups.
-fn is_away(member: &Member) -> bool {
+fn is_unavailable(member: &RolloutMember) -> bool {
     !member.maintenance && (!member.up || member.drained)
 }
 
-fn of_turn(
+fn decide_turn(
     rollout: &RolloutRecord,
     turn: &RolloutTurn,
-    members: &BTreeMap<NodeId, Member>,
+    members: &BTreeMap<NodeId, RolloutMember>,
     now: Timestamp,
-) -> Next {
+) -> RolloutDecision {
     let Some(member) = members.get(&turn.node) else {
-        return Next::Wait("the node that was being updated is no longer a cluster member".to_owned());
+        return RolloutDecision::Wait(
+            "the node that was being updated is no longer a cluster member".to_owned(),
+        );
     };
     let name = &member.name;
     if !member.up {
-        return Next::Wait(format!("{name} is not responding; the rollout resumes when the node is back"));
+        return RolloutDecision::Wait(format!(
+            "{name} is not responding; the rollout resumes when the node is back"
+        ));
     }
     if turn.stage != RolloutStage::Soaking {
-        return Next::Works;
+        return RolloutDecision::NodeWorking;
     }
-    let fails =
-        |reason: String| Next::Failed(turn.node, RolloutFailure { stage: RolloutStage::Soaking, reason });
-    if let Some(first) = member.failed.first() {
+    let fails = |reason: String| {
+        RolloutDecision::Failed(turn.node, RolloutFailure { stage: RolloutStage::Soaking, reason })
+    };
+    if let Some(first) = member.failures.first() {
         return fails(first.clone());
     }
     let elapsed = now.since(turn.since);
-    if !member.says || !member.not_ready.is_empty() {
+    if !member.reports_target || !member.not_ready.is_empty() {
         let reason = member.not_ready.first().cloned();
         let reason = reason.unwrap_or_else(|| "the node has not rescanned its components".to_owned());
-        if elapsed > SAYS_SO {
+        if elapsed > READY_REPORT_TIMEOUT {
             return fails(format!("the node is still not ready ({reason})"));
         }
-        return Next::Wait(format!("{name} is not ready yet ({reason})"));
+        return RolloutDecision::Wait(format!("{name} is not ready yet ({reason})"));
     }
-    if let Some(group) = &member.trying {
-        if elapsed > STARTS {
+    if let Some(group) = &member.trial_group {
+        if elapsed > TRIAL_START_TIMEOUT {
             return fails(format!("group {group} did not start on the node"));
         }
-        return Next::Wait(format!("starting group {group} on {name} to test the node"));
+        return RolloutDecision::Wait(format!("starting group {group} on {name} to test the node"));
     }
     match Duration::from_secs(rollout.soak_s).checked_sub(elapsed) {
         Some(left) if !left.is_zero() => {
-            Next::Wait(format!("monitoring {name} for another {} s", left.as_secs().max(1)))
+            RolloutDecision::Wait(format!("monitoring {name} for another {} s", left.as_secs().max(1)))
         }
-        _ => Next::Proven(turn.node),
+        _ => RolloutDecision::Passed(turn.node),
     }
 }
 
@@ -149,7 +168,7 @@ fn of_turn(
 /// owns. Nodes in maintenance mode come first, then those with the fewest groups, so that groups move to nodes that
 /// are already done. Among equals, the leader comes last.
 #[must_use]
-pub fn order(nodes: &BTreeMap<NodeId, (bool, usize)>, leader: Option<NodeId>) -> Vec<NodeId> {
+pub fn order_nodes(nodes: &BTreeMap<NodeId, (bool, usize)>, leader: Option<NodeId>) -> Vec<NodeId> {
     let mut order: Vec<NodeId> = nodes.keys().copied().collect();
     order.sort_by_key(|id| {
         let (maintenance, owned) = nodes[id];

@@ -9,27 +9,29 @@ use model::{AbsolutePath, ContentHash};
 use std::collections::BTreeMap;
 
 /// Computes the root hash of baseline components.
-pub fn expected<'a>(components: impl IntoIterator<Item = (&'a AbsolutePath, &'a Component)>) -> ContentHash {
-    over(components.into_iter().map(|(path, component)| (path, Some(component))))
+pub fn hash_expected<'a>(
+    components: impl IntoIterator<Item = (&'a AbsolutePath, &'a Component)>,
+) -> ContentHash {
+    hash_files(components.into_iter().map(|(path, component)| (path, Some(component))))
 }
 
 /// Computes the root hash of the files found on a node.
 #[must_use]
-pub fn found(files: &BTreeMap<&AbsolutePath, &PathContent>) -> ContentHash {
-    over(files.iter().map(|(path, found)| (*path, found.component())))
+pub fn hash_found(files: &BTreeMap<&AbsolutePath, &PathContent>) -> ContentHash {
+    hash_files(files.iter().map(|(path, found)| (*path, found.component())))
 }
 
-fn over<'a>(files: impl Iterator<Item = (&'a AbsolutePath, Option<&'a Component>)>) -> ContentHash {
+fn hash_files<'a>(files: impl Iterator<Item = (&'a AbsolutePath, Option<&'a Component>)>) -> ContentHash {
     let mut all = blake3::Hasher::new();
     for (path, component) in files {
-        all.update(leaf(path, component).as_bytes());
+        all.update(hash_leaf(path, component).as_bytes());
     }
     ContentHash(*all.finalize().as_bytes())
 }
 
 /// Hashes the path, content, mode and owner of a file. The package is excluded, because it only records how the file
 /// was installed.
-fn leaf(path: &AbsolutePath, component: Option<&Component>) -> blake3::Hash {
+fn hash_leaf(path: &AbsolutePath, component: Option<&Component>) -> blake3::Hash {
     let mut hasher = blake3::Hasher::new();
     let mut field = |bytes: &[u8]| {
         hasher.update(&(bytes.len() as u64).to_le_bytes());
@@ -57,7 +59,7 @@ fn leaf(path: &AbsolutePath, component: Option<&Component>) -> blake3::Hash {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::inventory::Seen;
+    use crate::inventory::FoundFile;
 
     fn component(byte: u8, mode: u32) -> Component {
         Component {
@@ -72,15 +74,16 @@ mod tests {
     }
 
     #[test]
-    fn it_is_equal_where_nothing_differs_and_only_there() {
+    fn root_hash_is_equal_only_for_identical_files() {
         let (a, b): (AbsolutePath, AbsolutePath) = ("/a".parse().unwrap(), "/b".parse().unwrap());
         let there = |byte, mode| {
-            PathContent::There(Box::new(Seen { component: component(byte, mode), as_packaged: None }))
+            PathContent::Present(Box::new(FoundFile { component: component(byte, mode), as_packaged: None }))
         };
         let file = component(1, 0o644);
-        let wanted = expected([(&a, &file), (&b, &file)]);
-        let root =
-            |first: &PathContent, second: &PathContent| found(&BTreeMap::from([(&a, first), (&b, second)]));
+        let wanted = hash_expected([(&a, &file), (&b, &file)]);
+        let root = |first: &PathContent, second: &PathContent| {
+            hash_found(&BTreeMap::from([(&a, first), (&b, second)]))
+        };
         assert_eq!(root(&there(1, 0o644), &there(1, 0o644)), wanted);
         assert_ne!(root(&there(2, 0o644), &there(1, 0o644)), wanted);
         assert_ne!(root(&there(1, 0o755), &there(1, 0o644)), wanted);

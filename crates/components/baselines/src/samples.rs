@@ -1,6 +1,6 @@
 //! Components and baselines for the tests of this crate.
 
-use crate::inventory::{Inventory, PathContent, Resolution, Seen};
+use crate::inventory::{FoundFile, Inventory, PathContent, Resolution};
 use model::stored::{Baseline, BaselineOrigin, Component, Content, PackageScheme, PackageVersion, Subject};
 use model::{AbsolutePath, BaselineGeneration, ClusterId, ContentHash, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
@@ -40,20 +40,21 @@ pub(crate) fn packaged(byte: u8, version: &str) -> Component {
 }
 
 pub(crate) fn library(byte: u8, symbols: &[&str]) -> Component {
-    Component { symbols: crate::symbols::set(symbols.iter().copied()), ..file(byte) }
+    Component { symbols: crate::symbols::build_set(symbols.iter().copied()), ..file(byte) }
 }
 
-pub(crate) fn seen(component: Component) -> Seen {
-    Seen { component, as_packaged: None }
+pub(crate) fn found_file(component: Component) -> FoundFile {
+    FoundFile { component, as_packaged: None }
 }
 
-pub(crate) fn there(component: Component) -> PathContent {
-    PathContent::There(Box::new(seen(component)))
+pub(crate) fn present_file(component: Component) -> PathContent {
+    PathContent::Present(Box::new(found_file(component)))
 }
 
 /// Returns a baseline with the given components, all of which the subject `disk` depends on.
 pub(crate) fn baseline(components: &[(&str, Component)]) -> Baseline {
-    let components: BTreeMap<_, _> = components.iter().map(|(at, component)| (path(at), component.clone())).collect();
+    let components: BTreeMap<_, _> =
+        components.iter().map(|(at, component)| (path(at), component.clone())).collect();
     let files: BTreeSet<_> = components.keys().cloned().collect();
     Baseline {
         cluster: ClusterId([5; 16]),
@@ -74,8 +75,12 @@ pub(crate) fn baseline(components: &[(&str, Component)]) -> Baseline {
 }
 
 /// Returns the inventory of a node that matches `baseline` exactly.
-pub(crate) fn all_of(baseline: &Baseline) -> Inventory {
-    let files = baseline.components.iter().map(|(path, component)| (path.clone(), there(component.clone()))).collect();
+pub(crate) fn matching_inventory(baseline: &Baseline) -> Inventory {
+    let files = baseline
+        .components
+        .iter()
+        .map(|(path, component)| (path.clone(), present_file(component.clone())))
+        .collect();
     let resolution = |(name, subject): (&String, &Subject)| {
         (name.clone(), Resolution { files: subject.files.clone(), ..Resolution::default() })
     };

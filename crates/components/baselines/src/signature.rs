@@ -8,23 +8,23 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use model::Timestamp;
 use model::stored::{
-    Baseline, BaselineSignature, Bundle, SignedBaseline, SignedBundle, SignerRecord, UnreadableDocument,
+    Baseline, BaselineSignature, Bundle, DocumentError, SignedBaseline, SignedBundle, SignerRecord,
 };
 use ring::signature::{ED25519, Ed25519KeyPair, KeyPair as _, UnparsedPublicKey};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Domain separation prefix, so that a signature over any other data is never valid for a baseline.
-const BASELINE: &[u8] = b"steadfast baseline, version 1\n";
+const BASELINE_CONTEXT: &[u8] = b"steadfast baseline, version 1\n";
 
 /// Domain separation prefix for bundles.
-const BUNDLE: &[u8] = b"steadfast bundle, version 1\n";
+const BUNDLE_CONTEXT: &[u8] = b"steadfast bundle, version 1\n";
 
 /// The reason why a signed baseline failed verification.
 #[derive(Debug, thiserror::Error)]
-pub enum RefusedBaseline {
+pub enum BaselineVerifyError {
     /// The baseline cannot be parsed.
     #[error(transparent)]
-    Unreadable(#[from] UnreadableDocument),
+    Unreadable(#[from] DocumentError),
     /// No enrolled signer has signed the baseline.
     #[error("the baseline has no valid signature from an enrolled signer ({})", refusal_text(.0))]
     NotSigned(Vec<(String, &'static str)>),
@@ -32,10 +32,10 @@ pub enum RefusedBaseline {
 
 /// The reason why a signed bundle failed verification.
 #[derive(Debug, thiserror::Error)]
-pub enum RefusedBundle {
+pub enum BundleVerifyError {
     /// The bundle cannot be parsed.
     #[error("the signed text is not a bundle: {0}")]
-    Unreadable(#[from] UnreadableDocument),
+    Unreadable(#[from] DocumentError),
     /// No enrolled signer has signed the bundle.
     #[error("the bundle has no valid signature from an enrolled signer ({})", refusal_text(.0))]
     NotSigned(Vec<(String, &'static str)>),
@@ -44,14 +44,16 @@ pub enum RefusedBundle {
 fn refusal_text(refused: &[(String, &'static str)]) -> String {
     match refused {
         [] => "it is unsigned".to_owned(),
-        all => all.iter().map(|(signer, reason)| format!("`{signer}` {reason}")).collect::<Vec<_>>().join("; "),
+        all => {
+            all.iter().map(|(signer, reason)| format!("`{signer}` {reason}")).collect::<Vec<_>>().join("; ")
+        }
     }
 }
 
 /// The text is not a valid key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("not an Ed25519 key: expected 32 bytes in base64")]
-pub struct InvalidKey;
+pub struct InvalidKeyError;
 
 /// Verifies a signed baseline. Returns the baseline and the enrolled signers whose signatures are valid.
 ///
@@ -60,28 +62,45 @@ pub struct InvalidKey;
 pub fn verify(
     signed: &SignedBaseline,
     signers: &BTreeMap<String, SignerRecord>,
-) -> Result<(Baseline, BTreeSet<String>), RefusedBaseline> {
+) -> Result<(Baseline, BTreeSet<String>), BaselineVerifyError> {
     let baseline = signed.baseline()?;
     let (mut valid, mut refused) = (BTreeSet::new(), Vec::new());
     for signature in &signed.signatures {
-        match is_good(BASELINE, signature, &signed.text, signers.get(&signature.signer), baseline.made) {
+        match verify_signature(
+            BASELINE_CONTEXT,
+            signature,
+            &signed.text,
+            signers.get(&signature.signer),
+            baseline.made,
+        ) {
             Ok(()) => {
                 valid.insert(signature.signer.clone());
             }
             Err(reason) => refused.push((signature.signer.chars().take(80).collect(), reason)),
         }
     }
-    if valid.is_empty() { Err(RefusedBaseline::NotSigned(refused)) } else { Ok((baseline, valid)) }
+    if valid.is_empty() { Err(BaselineVerifyError::NotSigned(refused)) } else { Ok((baseline, valid)) }
 }
 
 /// Describes each invalid signature, except those of the signer `except`. A submitted signature is meant to count, so
 /// an invalid one should be reported instead of ignored.
 #[must_use]
-pub fn refused(signed: &SignedBaseline, signers: &BTreeMap<String, SignerRecord>, except: &str) -> Vec<String> {
+pub fn invalid_signatures(
+    signed: &SignedBaseline,
+    signers: &BTreeMap<String, SignerRecord>,
+    except: &str,
+) -> Vec<String> {
     let Ok(baseline) = signed.baseline() else { return Vec::new() };
     let others = signed.signatures.iter().filter(|signature| signature.signer != except);
     let bad = others.filter_map(|signature| {
-        let reason = is_good(BASELINE, signature, &signed.text, signers.get(&signature.signer), baseline.made).err()?;
+        let reason = verify_signature(
+            BASELINE_CONTEXT,
+            signature,
+            &signed.text,
+            signers.get(&signature.signer),
+            baseline.made,
+        )
+        .err()?;
         Some(format!("`{}` {reason}", signature.signer.chars().take(80).collect::<String>()))
     });
     bad.collect()
@@ -99,21 +118,21 @@ pub fn verify_bundle(
     signed: &SignedBundle,
     signers: &BTreeMap<String, SignerRecord>,
     now: Timestamp,
-) -> Result<(Bundle, BTreeSet<String>), RefusedBundle> {
+) -> Result<(Bundle, BTreeSet<String>), BundleVerifyError> {
     let (mut valid, mut refused) = (BTreeSet::new(), Vec::new());
     for signature in &signed.signatures {
-        match is_good(BUNDLE, signature, &signed.text, signers.get(&signature.signer), now) {
+        match verify_signature(BUNDLE_CONTEXT, signature, &signed.text, signers.get(&signature.signer), now) {
             Ok(()) => drop(valid.insert(signature.signer.clone())),
             Err(reason) => refused.push((signature.signer.chars().take(80).collect(), reason)),
         }
     }
     if valid.is_empty() {
-        return Err(RefusedBundle::NotSigned(refused));
+        return Err(BundleVerifyError::NotSigned(refused));
     }
     Ok((signed.bundle()?, valid))
 }
 
-fn is_good(
+fn verify_signature(
     context: &[u8],
     signature: &BaselineSignature,
     text: &str,
@@ -134,20 +153,25 @@ fn is_good(
 ///
 /// # Errors
 /// Returns [`InvalidKeyError`] if `seed` is not a valid key.
-pub fn sign(signer: &str, seed: &str, text: &str) -> Result<BaselineSignature, InvalidKey> {
-    signature(BASELINE, signer, seed, text)
+pub fn sign(signer: &str, seed: &str, text: &str) -> Result<BaselineSignature, InvalidKeyError> {
+    sign_with_context(BASELINE_CONTEXT, signer, seed, text)
 }
 
 /// Signs the text of a bundle. `seed` is the 32-byte private key in base64.
 ///
 /// # Errors
 /// Returns [`InvalidKeyError`] if `seed` is not a valid key.
-pub fn sign_bundle(signer: &str, seed: &str, text: &str) -> Result<BaselineSignature, InvalidKey> {
-    signature(BUNDLE, signer, seed, text)
+pub fn sign_bundle(signer: &str, seed: &str, text: &str) -> Result<BaselineSignature, InvalidKeyError> {
+    sign_with_context(BUNDLE_CONTEXT, signer, seed, text)
 }
 
-fn signature(context: &[u8], signer: &str, seed: &str, text: &str) -> Result<BaselineSignature, InvalidKey> {
-    let pair = pair(seed)?;
+fn sign_with_context(
+    context: &[u8],
+    signer: &str,
+    seed: &str,
+    text: &str,
+) -> Result<BaselineSignature, InvalidKeyError> {
+    let pair = parse_key_pair(seed)?;
     let signature = STANDARD.encode(pair.sign(&signed_bytes(context, text)));
     Ok(BaselineSignature { signer: signer.to_owned(), signature })
 }
@@ -156,22 +180,22 @@ fn signature(context: &[u8], signer: &str, seed: &str, text: &str) -> Result<Bas
 ///
 /// # Errors
 /// Returns [`InvalidKeyError`] if `seed` is not a valid key.
-pub fn public_key(seed: &str) -> Result<String, InvalidKey> {
-    Ok(STANDARD.encode(pair(seed)?.public_key().as_ref()))
+pub fn public_key(seed: &str) -> Result<String, InvalidKeyError> {
+    Ok(STANDARD.encode(parse_key_pair(seed)?.public_key().as_ref()))
 }
 
 /// Checks that `text` has the format of a public key.
 ///
 /// # Errors
 /// Returns [`InvalidKeyError`] unless `text` is 32 bytes in base64.
-pub fn check_public_key(text: &str) -> Result<(), InvalidKey> {
-    let bytes = STANDARD.decode(text).map_err(|_| InvalidKey)?;
-    if bytes.len() == 32 { Ok(()) } else { Err(InvalidKey) }
+pub fn check_public_key(text: &str) -> Result<(), InvalidKeyError> {
+    let bytes = STANDARD.decode(text).map_err(|_| InvalidKeyError)?;
+    if bytes.len() == 32 { Ok(()) } else { Err(InvalidKeyError) }
 }
 
-fn pair(seed: &str) -> Result<Ed25519KeyPair, InvalidKey> {
-    let seed = STANDARD.decode(seed.trim()).map_err(|_| InvalidKey)?;
-    Ed25519KeyPair::from_seed_unchecked(&seed).map_err(|_| InvalidKey)
+fn parse_key_pair(seed: &str) -> Result<Ed25519KeyPair, InvalidKeyError> {
+    let seed = STANDARD.decode(seed.trim()).map_err(|_| InvalidKeyError)?;
+    Ed25519KeyPair::from_seed_unchecked(&seed).map_err(|_| InvalidKeyError)
 }
 
 fn signed_bytes(context: &[u8], text: &str) -> Vec<u8> {

@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 pub const SYMBOLS_MAX: usize = 20_000;
 
 /// Builds a symbol set from names that include their version, if any. Returns `None` for no symbols or too many.
-pub fn set<'a>(symbols: impl IntoIterator<Item = &'a str>) -> Option<SymbolSet> {
+pub fn build_set<'a>(symbols: impl IntoIterator<Item = &'a str>) -> Option<SymbolSet> {
     let mut hashes = BTreeSet::new();
     for symbol in symbols {
         let hash = blake3::hash(symbol.as_bytes());
@@ -38,14 +38,14 @@ pub fn defined_symbols(image: &elf::Image) -> (Vec<String>, Option<SymbolSet>) {
         return (Vec::new(), None);
     }
     let symbols: Vec<String> = image.symbols().collect();
-    (image.versions().to_vec(), set(symbols.iter().map(String::as_str)))
+    (image.versions().to_vec(), build_set(symbols.iter().map(String::as_str)))
 }
 
 /// Orders two symbol sets by inclusion: `Less` if `left` is a strict subset of `right`. Returns `None` if neither
 /// contains the other, or if a set cannot be decoded.
 #[must_use]
-pub fn order(left: &SymbolSet, right: &SymbolSet) -> Option<Ordering> {
-    let (left, right) = (numbers(left)?, numbers(right)?);
+pub fn compare_sets(left: &SymbolSet, right: &SymbolSet) -> Option<Ordering> {
+    let (left, right) = (decode_set(left)?, decode_set(right)?);
     match (left.is_subset(&right), right.is_subset(&left)) {
         (true, true) => Some(Ordering::Equal),
         (true, false) => Some(Ordering::Less),
@@ -54,7 +54,7 @@ pub fn order(left: &SymbolSet, right: &SymbolSet) -> Option<Ordering> {
     }
 }
 
-fn numbers(set: &SymbolSet) -> Option<BTreeSet<u32>> {
+fn decode_set(set: &SymbolSet) -> Option<BTreeSet<u32>> {
     let bytes = STANDARD.decode(&set.0).ok()?;
     let (chunks, rest) = bytes.as_chunks::<4>();
     rest.is_empty().then(|| chunks.iter().map(|chunk| u32::from_le_bytes(*chunk)).collect())
@@ -65,23 +65,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_library_that_lacks_symbols_is_the_older_one() {
-        let three = set(["open@V3", "close@V3"]).unwrap();
-        let four = set(["open@V3", "close@V3", "flush@V4"]).unwrap();
-        assert_eq!(order(&three, &four), Some(Ordering::Less));
-        assert_eq!(order(&four, &three), Some(Ordering::Greater));
-        assert_eq!(order(&four, &four), Some(Ordering::Equal));
-        assert_eq!(order(&four, &set(["flush@V4", "sync"]).unwrap()), None);
+    fn library_lacking_symbols_is_older() {
+        let three = build_set(["open@V3", "close@V3"]).unwrap();
+        let four = build_set(["open@V3", "close@V3", "flush@V4"]).unwrap();
+        assert_eq!(compare_sets(&three, &four), Some(Ordering::Less));
+        assert_eq!(compare_sets(&four, &three), Some(Ordering::Greater));
+        assert_eq!(compare_sets(&four, &four), Some(Ordering::Equal));
+        assert_eq!(compare_sets(&four, &build_set(["flush@V4", "sync"]).unwrap()), None);
     }
 
     #[test]
-    fn what_is_no_set_orders_nothing() {
-        let good = set(["open"]).unwrap();
+    fn invalid_set_is_never_newer() {
+        let good = build_set(["open"]).unwrap();
         for bad in ["", "x", "AQID", "AQAAAA==x"] {
             let bad = SymbolSet(bad.to_owned());
-            assert_ne!(order(&bad, &good), Some(Ordering::Greater));
-            assert_ne!(order(&good, &bad), Some(Ordering::Less));
+            assert_ne!(compare_sets(&bad, &good), Some(Ordering::Greater));
+            assert_ne!(compare_sets(&good, &bad), Some(Ordering::Less));
         }
-        assert_eq!(set([]), None);
+        assert_eq!(build_set([]), None);
     }
 }

@@ -36,7 +36,7 @@ pub enum Scheme {
 /// The text is not a valid version in the given scheme.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("\"{text}\" is not a valid {scheme} version: {why}")]
-pub struct NoVersion {
+pub struct ParseVersionError {
     /// The rejected text.
     pub text: String,
     /// The scheme that was applied.
@@ -57,7 +57,7 @@ impl Version {
     ///
     /// # Errors
     /// Fails if `text` is not valid in `scheme`.
-    pub fn parse(scheme: Scheme, text: &str) -> Result<Self, NoVersion> {
+    pub fn parse(scheme: Scheme, text: &str) -> Result<Self, ParseVersionError> {
         let text = text.trim_matches([' ', '\t', '\n']);
         let checked = match scheme {
             Scheme::Dpkg => dpkg::check(text),
@@ -70,7 +70,7 @@ impl Version {
         };
         match checked {
             Ok(()) => Ok(Self { scheme, text: text.to_owned() }),
-            Err(why) => Err(NoVersion { text: text.to_owned(), scheme, why }),
+            Err(why) => Err(ParseVersionError { text: text.to_owned(), scheme, why }),
         }
     }
 
@@ -89,18 +89,18 @@ impl Version {
     /// Compares this version with `other`. Returns `None` if the schemes differ or the scheme defines no order for
     /// the two. `Equal` versions can still be written differently and be different builds.
     #[must_use]
-    pub fn order(&self, other: &Self) -> Option<Ordering> {
+    pub fn compare(&self, other: &Self) -> Option<Ordering> {
         if self.scheme != other.scheme {
             return None;
         }
         match self.scheme {
-            Scheme::Dpkg => Some(dpkg::order(&self.text, &other.text)),
-            Scheme::Rpm => rpm::order(&self.text, &other.text),
+            Scheme::Dpkg => Some(dpkg::compare(&self.text, &other.text)),
+            Scheme::Rpm => rpm::compare(&self.text, &other.text),
             Scheme::Semver => {
                 let read = |version: &Self| semver::Version::parse(&version.text).ok();
                 Some(read(self)?.cmp_precedence(&read(other)?))
             }
-            Scheme::Symbols => symbols::order(&self.text, &other.text),
+            Scheme::Symbols => symbols::compare(&self.text, &other.text),
         }
     }
 }

@@ -3,13 +3,13 @@
 //! Packages are untrusted, because the signer may have obtained them from a third party. Each is unpacked up to a size
 //! limit, one file at a time, and only hashes and symbols are retained.
 
-use crate::hashed::hashed;
-use baselines::bundle::{Brought, Contents};
+use crate::hashed::hash_stream;
+use baselines::bundle::{Contents, IncomingFile};
 use file_store::{Store, StoreError};
 use model::stored::{Bundle, Component, Content, PackageVersion, SymbolSet};
 use model::{AbsolutePath, ContentHash};
 use packages::System;
-use packages::archive::{Archive, ArchiveError, Entry, Owned};
+use packages::archive::{Archive, ArchiveError, Entry, EntryAccess};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{self, Read};
@@ -40,7 +40,7 @@ pub enum ContentsError {
     },
     /// A package does not match the manifest.
     #[error("the manifest lists the package {name} {version}, but the archive contains {found}")]
-    AnotherPackage {
+    PackageMismatch {
         /// Package name according to the manifest.
         name: String,
         /// Package version according to the manifest.
@@ -55,10 +55,10 @@ pub enum ContentsError {
 /// # Errors
 /// A blob is missing, or a package is unreadable or does not match the manifest.
 pub fn contents(bundle: &Bundle, store: &Store, system: &System) -> Result<Contents, ContentsError> {
-    contents_within(bundle, store, system, UNPACKED_MAX)
+    contents_with_limit(bundle, store, system, UNPACKED_MAX)
 }
 
-pub(crate) fn contents_within(
+pub(crate) fn contents_with_limit(
     bundle: &Bundle,
     store: &Store,
     system: &System,
@@ -74,9 +74,9 @@ pub(crate) fn contents_within(
         if found != package {
             let PackageVersion { name, version, .. } = package;
             let found = format!("{} {}", found.name, found.version);
-            return Err(ContentsError::AnotherPackage { name, version, found });
+            return Err(ContentsError::PackageMismatch { name, version, found });
         }
-        let files = of_package(&read, &mut file, system, unpacked_max).map_err(failed)?;
+        let files = read_package_files(&read, &mut file, system, unpacked_max).map_err(failed)?;
         contents.packages.push((package, files));
     }
     for (path, file) in &bundle.files {
@@ -84,12 +84,12 @@ pub(crate) fn contents_within(
         let (defines, symbols, needs) = match &content {
             Content::Link(_) => Default::default(),
             Content::Blake3(hash) => {
-                let read = look(&mut store.open_file(hash)?);
+                let read = inspect_file(&mut store.open_file(hash)?);
                 read.map_err(|source| StoreError::Io { path: path.to_path_buf(), source })?.1
             }
         };
         let component = Component { content, mode, uid, gid, package: None, defines, symbols };
-        contents.files.insert(path.clone(), Brought { component, needs });
+        contents.files.insert(path.clone(), IncomingFile { component, needs });
     }
     Ok(contents)
 }
@@ -110,7 +110,7 @@ pub fn store_packaged_files(
         let mut file = store.open_file(&archive.package.blake3)?;
         let read = Archive::read(&mut file).map_err(failed)?;
         let put = |path: PathBuf, _, entry: Entry<'_>| {
-            let component = absolute(&path).and_then(|path| wanted.get(&path));
+            let component = to_absolute_path(&path).and_then(|path| wanted.get(&path));
             let (Some(Component { content: Content::Blake3(hash), .. }), Entry::File(from)) =
                 (component, entry)
             else {
@@ -120,67 +120,67 @@ pub fn store_packaged_files(
                 true => Ok(()),
                 false => match store.put(hash, from) {
                     // Another package, or the bundle itself, provides different content for this path.
-                    Ok(_) | Err(StoreError::Another { .. }) => Ok(()),
+                    Ok(_) | Err(StoreError::HashMismatch { .. }) => Ok(()),
                     Err(error) => Err(ArchiveError::from(io::Error::other(error))),
                 },
             }
         };
-        read.each(&mut file, system, UNPACKED_MAX, put).map_err(failed)?;
+        read.for_each_entry(&mut file, system, UNPACKED_MAX, put).map_err(failed)?;
     }
     Ok(())
 }
 
-fn absolute(path: &Path) -> Option<AbsolutePath> {
+fn to_absolute_path(path: &Path) -> Option<AbsolutePath> {
     path.to_str()?.parse().ok()
 }
 
-fn of_package(
+fn read_package_files(
     package: &Archive,
     file: &mut File,
     system: &System,
     unpacked_max: u64,
-) -> Result<BTreeMap<AbsolutePath, Brought>, ArchiveError> {
+) -> Result<BTreeMap<AbsolutePath, IncomingFile>, ArchiveError> {
     let configuration: BTreeSet<PathBuf> =
-        package.configuration().iter().map(|path| system.links.resolved(path)).collect();
-    let mut files: BTreeMap<AbsolutePath, Brought> = BTreeMap::new();
-    let visit = |path: PathBuf, owned: Owned, entry: Entry<'_>| {
+        package.configuration().iter().map(|path| system.links.resolve(path)).collect();
+    let mut files: BTreeMap<AbsolutePath, IncomingFile> = BTreeMap::new();
+    let visit = |path: PathBuf, owned: EntryAccess, entry: Entry<'_>| {
         if configuration.contains(&path) {
             return Ok(());
         }
         // A path that is not valid UTF-8 cannot be a component.
-        let Some(path) = absolute(&path) else { return Ok(()) };
+        let Some(path) = to_absolute_path(&path) else { return Ok(()) };
         if files.len() >= FILES_MAX {
             return Err(ArchiveError::TooLarge { what: "files, their number being", most: FILES_MAX as u64 });
         }
-        let Owned { mode, uid, gid } = owned;
+        let EntryAccess { mode, uid, gid } = owned;
         let (content, (defines, symbols, needs), mode) = match entry {
             Entry::Link(target) => (Content::Link(target), Default::default(), 0),
             Entry::File(from) => {
-                let (hash, facts) = look(from)?;
+                let (hash, facts) = inspect_file(from)?;
                 (Content::Blake3(hash), facts, mode)
             }
-            Entry::SameAs(other) => {
-                let same = absolute(&other).and_then(|other| files.get(&other)).cloned();
+            Entry::HardLink(other) => {
+                let same = to_absolute_path(&other).and_then(|other| files.get(&other)).cloned();
                 files.extend(same.map(|same| (path, same)));
                 return Ok(());
             }
         };
         let component = Component { content, mode, uid, gid, package: None, defines, symbols };
-        files.insert(path, Brought { component, needs });
+        files.insert(path, IncomingFile { component, needs });
         Ok(())
     };
-    package.each(file, system, unpacked_max, visit)?;
+    package.for_each_entry(file, system, unpacked_max, visit)?;
     Ok(files)
 }
 
 /// ELF metadata of a file: the versions and symbols that it defines, and the libraries that it needs.
-type Facts = (Vec<String>, Option<SymbolSet>, BTreeSet<String>);
+type ElfMetadata = (Vec<String>, Option<SymbolSet>, BTreeSet<String>);
 
 /// Hashes a file and, if it is a library or program, extracts its ELF metadata.
-fn look(from: &mut dyn Read) -> io::Result<(ContentHash, Facts)> {
+fn inspect_file(from: &mut dyn Read) -> io::Result<(ContentHash, ElfMetadata)> {
     const MAGIC: &[u8] = b"\x7fELF";
     let (mut buffer, mut is_buffering) = (Vec::new(), true);
-    let (hash, _) = hashed(from, &mut |bytes| {
+    let (hash, _) = hash_stream(from, &mut |bytes| {
         if is_buffering {
             buffer.extend_from_slice(bytes);
             let begins = buffer.len().min(MAGIC.len());

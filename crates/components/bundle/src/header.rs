@@ -9,7 +9,7 @@ pub(crate) const BLOCK: usize = 512;
 pub(crate) const MANIFEST: &str = "manifest.json";
 
 /// Returns the member name of a blob.
-pub(crate) fn blob(hash: &ContentHash) -> String {
+pub(crate) fn blob_name(hash: &ContentHash) -> String {
     format!("blobs/{hash}")
 }
 
@@ -34,7 +34,7 @@ pub(crate) fn padding(size: u64) -> usize {
 }
 
 /// Describes an unexpected header for an error message.
-pub(crate) fn described(block: &[u8; BLOCK]) -> String {
+pub(crate) fn describe_header(block: &[u8; BLOCK]) -> String {
     let header = tar::Header::from_byte_slice(block);
     let kind = match header.entry_type() {
         tar::EntryType::Regular | tar::EntryType::Continuous => "a file",

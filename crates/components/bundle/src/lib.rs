@@ -19,8 +19,8 @@
 
 pub mod check;
 pub mod contents;
-pub mod folder;
 pub mod read;
+pub mod source_dir;
 pub mod write;
 
 mod hashed;
@@ -28,5 +28,5 @@ mod header;
 #[cfg(test)]
 mod tests;
 
-pub use check::Unfit;
-pub use read::{BundleError, Opened};
+pub use check::ManifestError;
+pub use read::{BundleError, BundleReader};

@@ -4,10 +4,10 @@
 //! verified; its text is parsed and validated ([`BundleReader::verified_manifest`]); the caller decides whether to
 //! accept it; and only then are the blobs read, each checked against its signed hash ([`BundleReader::read_blobs`]).
 
-use crate::check::{Unfit, check};
-use crate::hashed::hashed;
-use crate::header::{BLOCK, MANIFEST, blob, described, header, padding};
-use baselines::signature::{self, RefusedBundle};
+use crate::check::{ManifestError, check};
+use crate::hashed::hash_stream;
+use crate::header::{BLOCK, MANIFEST, blob_name, describe_header, header, padding};
+use baselines::signature::{self, BundleVerifyError};
 use file_store::StoreError;
 use model::stored::{Bundle, SignedBundle, SignerRecord, Versioned};
 use model::{ContentHash, Timestamp};
@@ -28,16 +28,16 @@ pub enum BundleError {
     NotABundle(String),
     /// The input ends prematurely.
     #[error("the file is truncated")]
-    CutOff,
+    Truncated,
     /// The signed manifest cannot be parsed, or has no valid signature from an authorized signer.
     #[error(transparent)]
-    Refused(#[from] RefusedBundle),
+    Refused(#[from] BundleVerifyError),
     /// The manifest failed validation.
     #[error("the manifest has an {0}")]
-    Unfit(#[from] Unfit),
+    InvalidManifest(#[from] ManifestError),
     /// An archive header does not match the signed manifest.
     #[error("expected {expected} as the next archive member, but found {found}")]
-    Another {
+    UnexpectedMember {
         /// Description of the expected member.
         expected: String,
         /// Description of the actual member.
@@ -45,25 +45,25 @@ pub enum BundleError {
     },
     /// A blob does not match its hash, or cannot be stored.
     #[error("a blob could not be verified or stored: {0}")]
-    Bytes(#[from] StoreError),
+    Blob(#[from] StoreError),
 }
 
 /// A bundle of which only the manifest has been read.
-pub struct Opened<R> {
+pub struct BundleReader<R> {
     signed: SignedBundle,
     from: R,
 }
 
-fn exactly(from: &mut impl Read, to: &mut [u8]) -> Result<(), BundleError> {
+fn fill_buffer(from: &mut impl Read, to: &mut [u8]) -> Result<(), BundleError> {
     from.read_exact(to).map_err(|error| match error.kind() {
-        io::ErrorKind::UnexpectedEof => BundleError::CutOff,
+        io::ErrorKind::UnexpectedEof => BundleError::Truncated,
         _ => BundleError::Unreadable(error),
     })
 }
 
-fn zeroes(from: &mut impl Read, count: usize) -> Result<(), BundleError> {
+fn expect_zeroes(from: &mut impl Read, count: usize) -> Result<(), BundleError> {
     let mut bytes = vec![0; count];
-    exactly(from, &mut bytes)?;
+    fill_buffer(from, &mut bytes)?;
     if bytes.iter().any(|byte| *byte != 0) {
         return Err(BundleError::NotABundle("unexpected data between archive members".to_owned()));
     }
@@ -74,26 +74,29 @@ fn zeroes(from: &mut impl Read, count: usize) -> Result<(), BundleError> {
 ///
 /// # Errors
 /// The input is unreadable, truncated, or not a bundle.
-pub fn open<R: Read>(mut from: R) -> Result<Opened<R>, BundleError> {
+pub fn open<R: Read>(mut from: R) -> Result<BundleReader<R>, BundleError> {
     let not_a_bundle = |why: &str| BundleError::NotABundle(why.to_owned());
     let mut first = [0; BLOCK];
-    exactly(&mut from, &mut first)?;
+    fill_buffer(&mut from, &mut first)?;
     let size = tar::Header::from_byte_slice(&first).entry_size().unwrap_or(u64::MAX);
     if size > MANIFEST_MAX || first != header(MANIFEST, size) {
-        return Err(not_a_bundle("the archive does not begin with a manifest written by `steadfast bundle build`"));
+        return Err(not_a_bundle(
+            "the archive does not begin with a manifest written by `steadfast bundle build`",
+        ));
     }
     // Do not preallocate: the declared size is untrusted.
     let mut manifest = Vec::new();
     from.by_ref().take(size).read_to_end(&mut manifest)?;
     if manifest.len() as u64 != size {
-        return Err(BundleError::CutOff);
+        return Err(BundleError::Truncated);
     }
-    zeroes(&mut from, padding(size))?;
-    let signed = Versioned::decode(&manifest).map_err(|error| not_a_bundle(&format!("unreadable manifest: {error}")))?;
-    Ok(Opened { signed, from })
+    expect_zeroes(&mut from, padding(size))?;
+    let signed = Versioned::decode(&manifest)
+        .map_err(|error| not_a_bundle(&format!("unreadable manifest: {error}")))?;
+    Ok(BundleReader { signed, from })
 }
 
-impl<R: Read> Opened<R> {
+impl<R: Read> BundleReader<R> {
     /// Returns the signed manifest as it was read, unverified.
     #[must_use]
     pub fn signed(&self) -> &SignedBundle {
@@ -104,7 +107,7 @@ impl<R: Read> Opened<R> {
     ///
     /// # Errors
     /// No signer who is authorized at `now` has signed the manifest, or the manifest is invalid.
-    pub fn manifest(
+    pub fn verified_manifest(
         &self,
         signers: &BTreeMap<String, SignerRecord>,
         now: Timestamp,
@@ -118,8 +121,8 @@ impl<R: Read> Opened<R> {
     ///
     /// # Errors
     /// The manifest cannot be parsed or is invalid.
-    pub fn claimed(&self) -> Result<Bundle, BundleError> {
-        let bundle = self.signed.bundle().map_err(RefusedBundle::Unreadable)?;
+    pub fn unverified_manifest(&self) -> Result<Bundle, BundleError> {
+        let bundle = self.signed.bundle().map_err(BundleVerifyError::Unreadable)?;
         check(&bundle)?;
         Ok(bundle)
     }
@@ -128,28 +131,29 @@ impl<R: Read> Opened<R> {
     ///
     /// # Errors
     /// The archive deviates from the manifest, or `put` fails. Blobs already stored are valid but unreferenced.
-    pub fn take(
+    pub fn read_blobs(
         mut self,
         bundle: &Bundle,
         put: &mut dyn FnMut(&ContentHash, &mut dyn Read) -> Result<u64, StoreError>,
     ) -> Result<(), BundleError> {
         for (hash, size) in bundle.blobs() {
             let mut found = [0; BLOCK];
-            exactly(&mut self.from, &mut found)?;
-            let name = blob(&hash);
+            fill_buffer(&mut self.from, &mut found)?;
+            let name = blob_name(&hash);
             if found != header(&name, size) {
-                let (expected, found) = (format!("the file `{name}` of {size} bytes"), described(&found));
-                return Err(BundleError::Another { expected, found });
+                let (expected, found) =
+                    (format!("the file `{name}` of {size} bytes"), describe_header(&found));
+                return Err(BundleError::UnexpectedMember { expected, found });
             }
             let mut bytes = self.from.by_ref().take(size);
             let done = put(&hash, &mut bytes);
             if bytes.limit() != 0 && !matches!(done, Err(StoreError::Io { .. })) {
-                return Err(BundleError::CutOff);
+                return Err(BundleError::Truncated);
             }
             done?;
-            zeroes(&mut self.from, padding(size))?;
+            expect_zeroes(&mut self.from, padding(size))?;
         }
-        zeroes(&mut self.from, 2 * BLOCK)?;
+        expect_zeroes(&mut self.from, 2 * BLOCK)?;
         match self.from.read(&mut [0])? {
             0 => Ok(()),
             _ => Err(BundleError::NotABundle("unexpected data after the end of the archive".to_owned())),
@@ -161,8 +165,8 @@ impl<R: Read> Opened<R> {
 ///
 /// # Errors
 /// Reading fails, or the hash does not match.
-pub fn only_look(wanted: &ContentHash, from: &mut dyn Read) -> Result<u64, StoreError> {
-    let read = hashed(from, &mut |_| Ok(()));
+pub fn verify_blob(wanted: &ContentHash, from: &mut dyn Read) -> Result<u64, StoreError> {
+    let read = hash_stream(from, &mut |_| Ok(()));
     let (found, length) = read.map_err(|source| StoreError::Io { path: "the bundle".into(), source })?;
-    if found == *wanted { Ok(length) } else { Err(StoreError::Another { wanted: *wanted, found }) }
+    if found == *wanted { Ok(length) } else { Err(StoreError::HashMismatch { wanted: *wanted, found }) }
 }

@@ -2,10 +2,10 @@
 
 // needs-packages: rpm
 
-use crate::contents::{contents_within, store_packaged_files};
-use crate::folder::{self, FolderError};
-use crate::header::{BLOCK, MANIFEST, blob, header, padding};
-use crate::read::{BundleError, only_look, open};
+use crate::contents::{contents_with_limit, store_packaged_files};
+use crate::header::{BLOCK, MANIFEST, blob_name, header, padding};
+use crate::read::{BundleError, open, verify_blob};
+use crate::source_dir::{self, SourceDirError};
 use crate::write::write;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -21,29 +21,28 @@ use std::io::{Cursor, Read};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-const SAID: &str = "name = \"service-pack\"\nversion = \"4.1\"\nreason = \"4.0 loses data\"\n";
+const BUNDLE_TOML: &str = "name = \"service-pack\"\nversion = \"4.1\"\nreason = \"4.0 loses data\"\n";
 const CONTROL: &str = "Package: helper\nVersion: 4.1-1\nArchitecture: all\nDescription: x\n";
 
 fn at(ms: u64) -> Timestamp {
     Timestamp::from_unix_ms(ms)
 }
 
-fn put(dir: &Path, name: &str, content: &[u8]) {
+fn write_file(dir: &Path, name: &str, content: &[u8]) {
     let path = dir.join(name);
     std::fs::create_dir_all(path.parent().unwrap()).unwrap();
     std::fs::write(path, content).unwrap();
 }
 
 /// Creates a source directory with two files, a link and a package.
-fn filled(config: &str) -> tempfile::TempDir {
+fn create_source_dir(config: &str) -> tempfile::TempDir {
     let dir = tempfile::tempdir().unwrap();
-    put(dir.path(), "bundle.toml", config.as_bytes());
-    put(dir.path(), "files/usr/lib/libhelper.so.4.1", b"four one");
-    put(dir.path(), "files/usr/share/tool/rules", &[7; 3 * BLOCK]);
-    std::os::unix::fs::symlink("libhelper.so.4.1", dir.path().join("files/usr/lib/libhelper.so.4"))
-        .unwrap();
+    write_file(dir.path(), "bundle.toml", config.as_bytes());
+    write_file(dir.path(), "files/usr/lib/libhelper.so.4.1", b"four one");
+    write_file(dir.path(), "files/usr/share/tool/rules", &[7; 3 * BLOCK]);
+    std::os::unix::fs::symlink("libhelper.so.4.1", dir.path().join("files/usr/lib/libhelper.so.4")).unwrap();
     let file = NewFile { path: "usr/bin/helper", content: b"#!/bin/sh\n", mode: 0o755 };
-    put(dir.path(), "packages/helper.deb", &packages::deb::write(CONTROL, &[file]).unwrap());
+    write_file(dir.path(), "packages/helper.deb", &packages::deb::write(CONTROL, &[file]).unwrap());
     dir
 }
 
@@ -63,40 +62,42 @@ fn signers() -> BTreeMap<String, SignerRecord> {
     BTreeMap::from([("alice".to_owned(), record)])
 }
 
-fn signed(bundle: &Bundle) -> SignedBundle {
+fn sign_manifest(bundle: &Bundle) -> SignedBundle {
     let text = String::from_utf8(Versioned::encode(bundle)).unwrap();
     SignedBundle { signatures: vec![sign_bundle("alice", &seed(1), &text).unwrap()], text }
 }
 
 /// Builds a source directory into a manifest and an archive.
-fn built(dir: &Path) -> (Bundle, Vec<u8>) {
-    let filled = folder::read(dir, Some(ClusterId([5; 16])), at(1_000)).unwrap();
+fn build_bundle(dir: &Path) -> (Bundle, Vec<u8>) {
+    let filled = source_dir::read(dir, Some(ClusterId([5; 16])), at(1_000)).unwrap();
     let mut out = Vec::new();
-    write(&signed(&filled.bundle), &mut out, &mut |hash| Ok(Box::new(File::open(&filled.sources[hash])?)))
-        .unwrap();
+    write(&sign_manifest(&filled.bundle), &mut out, &mut |hash| {
+        Ok(Box::new(File::open(&filled.sources[hash])?))
+    })
+    .unwrap();
     (filled.bundle, out)
 }
 
 /// Verifies and reads a bundle to its end. Returns the number of blobs.
-fn taken(bytes: &[u8]) -> Result<usize, BundleError> {
+fn read_bundle(bytes: &[u8]) -> Result<usize, BundleError> {
     let opened = open(Cursor::new(bytes))?;
-    let (bundle, _) = opened.manifest(&signers(), at(2_000))?;
+    let (bundle, _) = opened.verified_manifest(&signers(), at(2_000))?;
     let mut count = 0;
-    opened.take(&bundle, &mut |hash, from| {
+    opened.read_blobs(&bundle, &mut |hash, from| {
         count += 1;
-        only_look(hash, from)
+        verify_blob(hash, from)
     })?;
     Ok(count)
 }
 
 #[track_caller]
-fn refused(bytes: &[u8], why: &str) {
-    let error = taken(bytes).expect_err(why).to_string();
+fn assert_rejected(bytes: &[u8], why: &str) {
+    let error = read_bundle(bytes).expect_err(why).to_string();
     assert!(error.contains(why), "expected `{why}`: {error}");
 }
 
 /// Builds an archive from members with arbitrary headers.
-fn archive(members: &[([u8; BLOCK], &[u8])]) -> Vec<u8> {
+fn build_archive(members: &[([u8; BLOCK], &[u8])]) -> Vec<u8> {
     let mut out = Vec::new();
     for (header, content) in members {
         out.extend_from_slice(header);
@@ -111,26 +112,27 @@ fn archive(members: &[([u8; BLOCK], &[u8])]) -> Vec<u8> {
 fn with_header(change: impl FnOnce(&mut tar::Header)) -> Vec<u8> {
     let hash = ContentHash(*blake3::hash(b"four").as_bytes());
     let file = BundledFile { content: Content::Blake3(hash), size: 4, mode: 0o644, uid: 0, gid: 0 };
-    let dir = filled(SAID);
-    let mut bundle = folder::read(dir.path(), None, at(1_000)).unwrap().bundle;
+    let dir = create_source_dir(BUNDLE_TOML);
+    let mut bundle = source_dir::read(dir.path(), None, at(1_000)).unwrap().bundle;
     bundle.packages.clear();
     bundle.files = BTreeMap::from([("/usr/lib/a".parse().unwrap(), file)]);
-    let manifest = Versioned::encode(signed(&bundle));
-    let mut changed = tar::Header::from_byte_slice(&header(&blob(&hash), 4)).clone();
+    let manifest = Versioned::encode(sign_manifest(&bundle));
+    let mut changed = tar::Header::from_byte_slice(&header(&blob_name(&hash), 4)).clone();
     change(&mut changed);
     changed.set_cksum();
-    archive(&[(header(MANIFEST, manifest.len() as u64), &manifest), (*changed.as_bytes(), b"four")])
+    build_archive(&[(header(MANIFEST, manifest.len() as u64), &manifest), (*changed.as_bytes(), b"four")])
 }
 
 #[test]
-fn a_folder_becomes_a_bundle_whose_bytes_are_always_the_same_and_are_all_found_again() {
+fn build_is_reproducible_and_round_trips() {
     let config = format!(
-        "{SAID}requires = 3\norder = [[\"option-pack\", \"service-pack\"]]\n[floors]\nhelper = \"4.0\"\n"
+        "{BUNDLE_TOML}requires = 3\norder = [[\"option-pack\", \"service-pack\"]]\n[floors]\nhelper = \"4.0\"\n"
     );
-    let (bundle, bytes) = built(filled(&config).path());
-    assert_eq!(bytes, built(filled(&config).path()).1, "the build is reproducible");
-    assert_eq!(taken(&bytes).unwrap(), 3, "a package and two files");
-    let modes: Vec<String> = bundle.files.iter().map(|(path, file)| format!("{path} {:o}", file.mode)).collect();
+    let (bundle, bytes) = build_bundle(create_source_dir(&config).path());
+    assert_eq!(bytes, build_bundle(create_source_dir(&config).path()).1, "the build is reproducible");
+    assert_eq!(read_bundle(&bytes).unwrap(), 3, "a package and two files");
+    let modes: Vec<String> =
+        bundle.files.iter().map(|(path, file)| format!("{path} {:o}", file.mode)).collect();
     assert_eq!(
         modes,
         ["/usr/lib/libhelper.so.4 0", "/usr/lib/libhelper.so.4.1 644", "/usr/share/tool/rules 644"]
@@ -141,12 +143,12 @@ fn a_folder_becomes_a_bundle_whose_bytes_are_always_the_same_and_are_all_found_a
 }
 
 #[test]
-fn what_it_will_be_on_a_node_is_read_out_of_its_packages_too() {
-    let dir = filled(SAID);
-    let (bundle, bytes) = built(dir.path());
+fn contents_include_packaged_files() {
+    let dir = create_source_dir(BUNDLE_TOML);
+    let (bundle, bytes) = build_bundle(dir.path());
     let store = Store::open(&dir.path().join("store")).unwrap();
-    open(Cursor::new(&bytes)).unwrap().take(&bundle, &mut |hash, from| store.put(hash, from)).unwrap();
-    let found = contents_within(&bundle, &store, &System::default(), 1 << 20).unwrap();
+    open(Cursor::new(&bytes)).unwrap().read_blobs(&bundle, &mut |hash, from| store.put(hash, from)).unwrap();
+    let found = contents_with_limit(&bundle, &store, &System::default(), 1 << 20).unwrap();
     assert_eq!(found.files.len(), 3);
     let (package, files) = &found.packages[0];
     let (path, program) = files.iter().next().unwrap();
@@ -170,7 +172,7 @@ fn rpm(version: &str) -> Option<Vec<u8>> {
          %description\nx\n%install\ncd %{{buildroot}}; mkdir -p usr/bin etc; echo {version} > usr/bin/tool\n\
          echo x > etc/tool.conf\n%files\n%attr(755,root,root) /usr/bin/tool\n%config /etc/tool.conf\n"
     );
-    put(work.path(), "tool.spec", spec.as_bytes());
+    write_file(work.path(), "tool.spec", spec.as_bytes());
     let top = format!("_topdir {}", work.path().display());
     let mut build = Command::new("rpmbuild");
     build.args(["--quiet", "-bb", "--define", &top]).arg(work.path().join("tool.spec"));
@@ -179,21 +181,21 @@ fn rpm(version: &str) -> Option<Vec<u8>> {
 }
 
 #[test]
-fn packages_of_rpm_are_brought_beside_those_of_debian() {
+fn rpm_and_deb_packages_can_be_mixed() {
     let Some(rpm) = rpm("4.1") else { return };
     let config = format!(
-        "{SAID}packages = [\"tool.rpm\"]\n[floors]\ntool = \"1:4.0-1\"\nhelper = \"4.0\"\nother = \"4.0\"\n\
+        "{BUNDLE_TOML}packages = [\"tool.rpm\"]\n[floors]\ntool = \"1:4.0-1\"\nhelper = \"4.0\"\nother = \"4.0\"\n\
          third = {{ version = \"4.0\", scheme = \"rpm\" }}\n"
     );
-    let dir = filled(&config);
-    put(dir.path(), "packages/tool.rpm", &rpm);
-    let (bundle, bytes) = built(dir.path());
+    let dir = create_source_dir(&config);
+    write_file(dir.path(), "packages/tool.rpm", &rpm);
+    let (bundle, bytes) = build_bundle(dir.path());
     let scheme = |name: &str| bundle.floors[name].scheme;
     assert_eq!((scheme("tool"), scheme("helper")), (PackageScheme::Rpm, PackageScheme::Dpkg));
     assert_eq!((scheme("other"), scheme("third")), (PackageScheme::Dpkg, PackageScheme::Rpm));
     let store = Store::open(&dir.path().join("store")).unwrap();
-    open(Cursor::new(&bytes)).unwrap().take(&bundle, &mut |hash, from| store.put(hash, from)).unwrap();
-    let found = contents_within(&bundle, &store, &System::default(), 1 << 20).unwrap();
+    open(Cursor::new(&bytes)).unwrap().read_blobs(&bundle, &mut |hash, from| store.put(hash, from)).unwrap();
+    let found = contents_with_limit(&bundle, &store, &System::default(), 1 << 20).unwrap();
     let (package, files) = &found.packages[0];
     let identity = (package.name.as_str(), package.version.as_str(), package.scheme);
     assert_eq!(identity, ("tool", "1:4.1-1", PackageScheme::Rpm));
@@ -206,98 +208,99 @@ fn packages_of_rpm_are_brought_beside_those_of_debian() {
     assert!(store.has(&hash), "the file is stored for later repairs");
     let mut another = bundle;
     another.packages[0].package.version = "4.1-1".to_owned();
-    let error = contents_within(&another, &store, &System::default(), 1 << 20).unwrap_err().to_string();
+    let error = contents_with_limit(&another, &store, &System::default(), 1 << 20).unwrap_err().to_string();
     assert!(error.contains("the package tool 4.1-1, but the archive contains tool 1:4.1-1"), "{error}");
 }
 
 #[test]
-fn a_package_that_unpacks_to_more_than_may_be_ends_in_words() {
-    let dir = filled(SAID);
+fn oversized_package_returns_error() {
+    let dir = create_source_dir(BUNDLE_TOML);
     let zeroes = vec![0; 8 << 20];
     let bomb = packages::deb::write(CONTROL, &[NewFile { path: "usr/lib/a", content: &zeroes, mode: 0o644 }])
         .unwrap();
     assert!(bomb.len() < 64 << 10);
-    put(dir.path(), "packages/helper.deb", &bomb);
-    let (bundle, bytes) = built(dir.path());
+    write_file(dir.path(), "packages/helper.deb", &bomb);
+    let (bundle, bytes) = build_bundle(dir.path());
     let store = Store::open(&dir.path().join("store")).unwrap();
-    open(Cursor::new(&bytes)).unwrap().take(&bundle, &mut |hash, from| store.put(hash, from)).unwrap();
-    let error = contents_within(&bundle, &store, &System::default(), 1 << 20).unwrap_err().to_string();
+    open(Cursor::new(&bytes)).unwrap().read_blobs(&bundle, &mut |hash, from| store.put(hash, from)).unwrap();
+    let error = contents_with_limit(&bundle, &store, &System::default(), 1 << 20).unwrap_err().to_string();
     assert!(error.contains("the package helper: it has files of more than 1048576 bytes"), "{error}");
 }
 
 #[test]
-fn whoever_may_not_sign_or_may_not_any_more_is_refused_before_a_byte_is_taken() {
-    let (bundle, bytes) = built(filled(SAID).path());
-    let text = signed(&bundle).text;
+fn invalid_signature_is_rejected_before_blobs_are_read() {
+    let (bundle, bytes) = build_bundle(create_source_dir(BUNDLE_TOML).path());
+    let text = sign_manifest(&bundle).text;
     let by = |signer: &str, byte| {
         let signatures = vec![sign_bundle(signer, &seed(byte), &text).unwrap()];
         let manifest = Versioned::encode(SignedBundle { text: text.clone(), signatures });
-        archive(&[(header(MANIFEST, manifest.len() as u64), &manifest)])
+        build_archive(&[(header(MANIFEST, manifest.len() as u64), &manifest)])
     };
-    refused(&by("mallory", 2), "`mallory` may not sign");
-    refused(&by("alice", 2), "with another key");
-    let late = open(Cursor::new(&bytes)).unwrap().manifest(&signers(), at(9_000)).unwrap_err().to_string();
+    assert_rejected(&by("mallory", 2), "`mallory` may not sign");
+    assert_rejected(&by("alice", 2), "with another key");
+    let late =
+        open(Cursor::new(&bytes)).unwrap().verified_manifest(&signers(), at(9_000)).unwrap_err().to_string();
     assert!(late.contains("the key has expired"), "{late}");
     let at = bytes.windows(5).position(|window| window == b"loses").unwrap();
     let mut changed = bytes;
     changed[at] = b'L';
-    refused(&changed, "signed something else");
+    assert_rejected(&changed, "signed something else");
 }
 
 #[test]
-fn members_of_an_archives_own_choosing_are_refused() {
-    assert_eq!(taken(&with_header(|_| ())).unwrap(), 1);
+fn unexpected_archive_headers_are_rejected() {
+    assert_eq!(read_bundle(&with_header(|_| ())).unwrap(), 1);
     let name = |name: &'static str| {
         with_header(|header| {
             header.as_old_mut().name = [0; 100];
             header.as_old_mut().name[..name.len()].copy_from_slice(name.as_bytes());
         })
     };
-    refused(&name("../../etc/passwd"), "found a file `../../etc/passwd`");
-    refused(&name("/etc/passwd"), "found a file `/etc/passwd`");
+    assert_rejected(&name("../../etc/passwd"), "found a file `../../etc/passwd`");
+    assert_rejected(&name("/etc/passwd"), "found a file `/etc/passwd`");
     let kind = |kind| with_header(|header| header.set_entry_type(kind));
-    refused(&kind(tar::EntryType::Symlink), "found a link");
-    refused(&kind(tar::EntryType::Link), "found a link");
-    refused(&kind(tar::EntryType::Char), "found a device");
-    refused(&kind(tar::EntryType::Fifo), "found a device");
-    refused(&kind(tar::EntryType::GNULongName), "found a special entry");
-    refused(&with_header(|header| header.set_size(1 << 40)), "of 1099511627776 bytes");
-    refused(&with_header(|header| header.set_mode(0o4755)), "expected the file `blobs/");
+    assert_rejected(&kind(tar::EntryType::Symlink), "found a link");
+    assert_rejected(&kind(tar::EntryType::Link), "found a link");
+    assert_rejected(&kind(tar::EntryType::Char), "found a device");
+    assert_rejected(&kind(tar::EntryType::Fifo), "found a device");
+    assert_rejected(&kind(tar::EntryType::GNULongName), "found a special entry");
+    assert_rejected(&with_header(|header| header.set_size(1 << 40)), "of 1099511627776 bytes");
+    assert_rejected(&with_header(|header| header.set_mode(0o4755)), "expected the file `blobs/");
 }
 
 #[test]
-fn bytes_in_another_order_or_changed_or_too_many_or_too_few_are_refused() {
-    let (bundle, bytes) = built(filled(SAID).path());
+fn reordered_modified_extended_or_truncated_archive_is_rejected() {
+    let (bundle, bytes) = build_bundle(create_source_dir(BUNDLE_TOML).path());
     let blobs = bundle.blobs();
     let range_of = |hash: &ContentHash| {
-        let at = bytes.windows(70).position(|window| window == blob(hash).as_bytes()).unwrap();
+        let at = bytes.windows(70).position(|window| window == blob_name(hash).as_bytes()).unwrap();
         let size = blobs.iter().find(|(other, _)| other == hash).unwrap().1;
         (at, at + BLOCK + usize::try_from(size).unwrap() + padding(size))
     };
     let ((a, b), (c, d)) = (range_of(&blobs[1].0), range_of(&blobs[2].0));
     assert_eq!(b, c);
     let swapped = [&bytes[..a], &bytes[c..d], &bytes[a..b], &bytes[d..]].concat();
-    refused(&swapped, "expected the file `blobs/");
+    assert_rejected(&swapped, "expected the file `blobs/");
     let mut changed = bytes.clone();
     changed[a + BLOCK] ^= 1;
-    refused(&changed, "hash mismatch");
-    refused(&[&bytes[..], b"x"].concat(), "after the end of the archive");
+    assert_rejected(&changed, "hash mismatch");
+    assert_rejected(&[&bytes[..], b"x"].concat(), "after the end of the archive");
     for end in (0..bytes.len()).step_by(BLOCK / 2) {
-        refused(&bytes[..end], "truncated");
+        assert_rejected(&bytes[..end], "truncated");
     }
-    refused(b"PK\x03\x04", "truncated");
-    refused(&[b'x'; 4 * BLOCK], "does not begin with a manifest");
-    refused(&header(MANIFEST, 7 << 20), "truncated");
+    assert_rejected(b"PK\x03\x04", "truncated");
+    assert_rejected(&[b'x'; 4 * BLOCK], "does not begin with a manifest");
+    assert_rejected(&header(MANIFEST, 7 << 20), "truncated");
 }
 
 #[test]
-fn what_is_signed_is_checked_all_the_same() {
-    let (good, _) = built(filled(SAID).path());
+fn signed_manifest_is_still_validated() {
+    let (good, _) = build_bundle(create_source_dir(BUNDLE_TOML).path());
     let with = |change: &dyn Fn(&mut Bundle)| {
         let mut bundle = good.clone();
         change(&mut bundle);
-        let manifest = Versioned::encode(signed(&bundle));
-        archive(&[(header(MANIFEST, manifest.len() as u64), &manifest)])
+        let manifest = Versioned::encode(sign_manifest(&bundle));
+        build_archive(&[(header(MANIFEST, manifest.len() as u64), &manifest)])
     };
     let link = |path: &'static str, target: &'static str| {
         with(&|bundle| {
@@ -306,25 +309,28 @@ fn what_is_signed_is_checked_all_the_same() {
             bundle.files.insert(path.parse().unwrap(), file);
         })
     };
-    refused(&link("/usr/lib/x", "../../../etc/passwd"), "escapes the root directory");
-    refused(&link("/usr/lib/x", "/tmp/x"), "is under /tmp, which is not allowed");
-    refused(&link("/proc/sysrq-trigger", "x"), "must not install files under /proc");
-    refused(&link("/usr/lib/libhelper.so.4/x", "y"), "is under /usr/lib/libhelper.so.4");
-    refused(&link("/usr/lib/", "x"), "does not name a file");
-    refused(&with(&|bundle| bundle.name = "../x".to_owned()), "invalid name");
-    refused(&with(&|bundle| bundle.packages[0].size = 9 << 30), "more than 8 GiB");
-    refused(&with(&|bundle| bundle.packages.push(bundle.packages[0].clone())), "listed twice");
+    assert_rejected(&link("/usr/lib/x", "../../../etc/passwd"), "escapes the root directory");
+    assert_rejected(&link("/usr/lib/x", "/tmp/x"), "is under /tmp, which is not allowed");
+    assert_rejected(&link("/proc/sysrq-trigger", "x"), "must not install files under /proc");
+    assert_rejected(&link("/usr/lib/libhelper.so.4/x", "y"), "is under /usr/lib/libhelper.so.4");
+    assert_rejected(&link("/usr/lib/", "x"), "does not name a file");
+    assert_rejected(&with(&|bundle| bundle.name = "../x".to_owned()), "invalid name");
+    assert_rejected(&with(&|bundle| bundle.packages[0].size = 9 << 30), "more than 8 GiB");
+    assert_rejected(&with(&|bundle| bundle.packages.push(bundle.packages[0].clone())), "listed twice");
     // An invalid path is already rejected when the manifest is parsed.
-    let text = signed(&good).text.replace("/usr/share/tool/rules", "/usr/../etc/passwd");
+    let text = sign_manifest(&good).text.replace("/usr/share/tool/rules", "/usr/../etc/passwd");
     let signatures = vec![sign_bundle("alice", &seed(1), &text).unwrap()];
     let manifest = Versioned::encode(SignedBundle { text, signatures });
-    refused(&archive(&[(header(MANIFEST, manifest.len() as u64), &manifest)]), "without `.` or `..`");
+    assert_rejected(
+        &build_archive(&[(header(MANIFEST, manifest.len() as u64), &manifest)]),
+        "without `.` or `..`",
+    );
 }
 
 #[test]
-fn what_is_wrong_with_a_folder_is_told_with_its_line() {
-    let error_for = |config: &str| match folder::read(filled(config).path(), None, at(0)) {
-        Err(FolderError::Wrong { path, line, why }) => {
+fn source_dir_errors_include_line_number() {
+    let error_for = |config: &str| match source_dir::read(create_source_dir(config).path(), None, at(0)) {
+        Err(SourceDirError::Invalid { path, line, why }) => {
             (path.file_name().unwrap().to_str().unwrap().to_owned(), line, why)
         }
         other => panic!("{other:?}"),
@@ -336,32 +342,40 @@ fn what_is_wrong_with_a_folder_is_told_with_its_line() {
             Some(2),
             "expected one such as 4.1",
         ),
-        (format!("{SAID}colour = \"red\"\n"), Some(4), "expected one of"),
-        (format!("{SAID}packages = [\"gone.deb\"]\n"), Some(4), "packages/gone.deb, which does not exist"),
-        (format!("{SAID}[access.\"/usr/lib/gone\"]\nmode = \"0755\"\n"), Some(4), "not a file of this bundle"),
-        (format!("{SAID}[floors]\nhelper = \"x y\"\n"), Some(5), "invalid floor of helper"),
+        (format!("{BUNDLE_TOML}colour = \"red\"\n"), Some(4), "expected one of"),
+        (
+            format!("{BUNDLE_TOML}packages = [\"gone.deb\"]\n"),
+            Some(4),
+            "packages/gone.deb, which does not exist",
+        ),
+        (
+            format!("{BUNDLE_TOML}[access.\"/usr/lib/gone\"]\nmode = \"0755\"\n"),
+            Some(4),
+            "not a file of this bundle",
+        ),
+        (format!("{BUNDLE_TOML}[floors]\nhelper = \"x y\"\n"), Some(5), "invalid floor of helper"),
     ];
     for (config, line, part) in cases {
         let (name, at, why) = error_for(&config);
         assert_eq!((name.as_str(), at), ("bundle.toml", line), "{why}");
         assert!(why.contains(part), "{part}: {why}");
     }
-    let dir = filled(SAID);
-    put(dir.path(), "packages/helper.rpm", b"x");
-    let error = folder::read(dir.path(), None, at(0)).unwrap_err().to_string();
+    let dir = create_source_dir(BUNDLE_TOML);
+    write_file(dir.path(), "packages/helper.rpm", b"x");
+    let error = source_dir::read(dir.path(), None, at(0)).unwrap_err().to_string();
     assert!(error.contains("packages/helper.rpm: it is no package"), "{error}");
     std::fs::remove_file(dir.path().join("packages/helper.rpm")).unwrap();
     std::os::unix::net::UnixListener::bind(dir.path().join("files/socket")).unwrap();
-    let error = folder::read(dir.path(), None, at(0)).unwrap_err().to_string();
+    let error = source_dir::read(dir.path(), None, at(0)).unwrap_err().to_string();
     assert!(error.contains("only regular files and symbolic links"), "{error}");
 }
 
 /// The reader must not trust a declared size before the data has arrived.
 #[test]
-fn a_manifest_takes_no_more_memory_than_it_has_bytes() {
+fn declared_manifest_size_is_not_preallocated() {
     let first = header(MANIFEST, 8 << 20);
     let mut endless = first.chain(std::io::repeat(b'x').take(1 << 10));
     let error = open(&mut endless).map(|_| ()).unwrap_err().to_string();
     assert!(error.contains("truncated"), "{error}");
-    refused(&header(MANIFEST, 1 << 40), "does not begin with a manifest");
+    assert_rejected(&header(MANIFEST, 1 << 40), "does not begin with a manifest");
 }

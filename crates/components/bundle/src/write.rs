@@ -1,7 +1,7 @@
 //! Writes a bundle. The output is deterministic.
 
-use crate::hashed::hashed;
-use crate::header::{BLOCK, MANIFEST, blob, header, padding};
+use crate::hashed::hash_stream;
+use crate::header::{BLOCK, MANIFEST, blob_name, header, padding};
 use model::ContentHash;
 use model::stored::{SignedBundle, Versioned};
 use std::io::{self, Read, Write};
@@ -21,10 +21,12 @@ pub fn write(
     out.write_all(&manifest)?;
     out.write_all(&vec![0; padding(manifest.len() as u64)])?;
     for (hash, size) in bundle.blobs() {
-        out.write_all(&header(&blob(&hash), size))?;
+        out.write_all(&header(&blob_name(&hash), size))?;
         let mut from = open(&hash)?.take(size.saturating_add(1));
-        if hashed(&mut from, &mut |bytes| out.write_all(bytes))? != (hash, size) {
-            return Err(io::Error::other(format!("the file with hash {hash} changed while the bundle was built")));
+        if hash_stream(&mut from, &mut |bytes| out.write_all(bytes))? != (hash, size) {
+            return Err(io::Error::other(format!(
+                "the file with hash {hash} changed while the bundle was built"
+            )));
         }
         out.write_all(&vec![0; padding(size)])?;
     }

@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 
 const MAGIC: &[u8] = b"glibc-ld.so.cache1.1";
-const HEAD_BYTES: usize = 48;
+const HEADER_BYTES: usize = 48;
 const ENTRY_BYTES: usize = 24;
 /// Maximum number of entries read. Real caches have a few thousand.
 const ENTRIES_MAX: usize = 1 << 20;
@@ -20,17 +20,19 @@ impl Cache {
     pub(crate) fn parse(bytes: &[u8]) -> Option<Self> {
         let begin = bytes.windows(MAGIC.len()).position(|window| window == MAGIC)?;
         let bytes = bytes.get(begin..)?;
-        let count = word(bytes, MAGIC.len())?.min(ENTRIES_MAX);
+        let count = read_u32(bytes, MAGIC.len())?.min(ENTRIES_MAX);
         let mut all = HashMap::<String, Vec<PathBuf>>::new();
         for entry in 0..count {
-            let Some(entry) = bytes.get(HEAD_BYTES + entry * ENTRY_BYTES..) else { break };
+            let Some(entry) = bytes.get(HEADER_BYTES + entry * ENTRY_BYTES..) else { break };
             let capabilities = entry.get(16..ENTRY_BYTES);
             // Skip hwcaps variants for newer CPUs; the generic library has its own entry.
             if capabilities.is_none_or(|bits| bits.iter().any(|byte| *byte != 0)) {
                 continue;
             }
-            let (Some(name), Some(path)) = (word(entry, 4), word(entry, 8)) else { break };
-            let (Some(name), Some(path)) = (text(bytes, name), text(bytes, path)) else { continue };
+            let (Some(name), Some(path)) = (read_u32(entry, 4), read_u32(entry, 8)) else { break };
+            let (Some(name), Some(path)) = (read_c_string(bytes, name), read_c_string(bytes, path)) else {
+                continue;
+            };
             all.entry(name).or_default().push(PathBuf::from(path));
         }
         Some(Self(all))
@@ -41,12 +43,12 @@ impl Cache {
     }
 }
 
-fn word(bytes: &[u8], at: usize) -> Option<usize> {
+fn read_u32(bytes: &[u8], at: usize) -> Option<usize> {
     let word = bytes.get(at..)?.first_chunk::<4>()?;
     usize::try_from(u32::from_ne_bytes(*word)).ok()
 }
 
-fn text(bytes: &[u8], at: usize) -> Option<String> {
+fn read_c_string(bytes: &[u8], at: usize) -> Option<String> {
     let rest = bytes.get(at..)?;
     let end = rest.iter().take(4096).position(|byte| *byte == 0)?;
     Some(String::from_utf8_lossy(&rest[..end]).into_owned())
@@ -57,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn this_machines_cache_names_its_c_library_and_a_damaged_one_harms_nobody() {
+    fn system_cache_lists_libc_and_corrupt_cache_does_not_panic() {
         let Ok(whole) = std::fs::read("/etc/ld.so.cache") else {
             eprintln!("SKIPPED this_machines_cache_names_its_c_library: there is no cache here");
             return;

@@ -1,6 +1,6 @@
 //! Checks a library together with its transitive dependencies.
 
-use crate::image::{Images, NeededSymbol};
+use crate::image::{ImageCache, NeededSymbol};
 use crate::loaded_file::LoadedFile;
 use crate::problem::{Problem, Version};
 use crate::scope::{Loaded, Scope};
@@ -24,7 +24,7 @@ pub struct Check {
 impl Check {
     /// Returns whether the library can be loaded.
     #[must_use]
-    pub fn is_good(&self) -> bool {
+    pub fn is_loadable(&self) -> bool {
         self.problems.is_empty()
     }
 }
@@ -37,24 +37,24 @@ pub fn check(library: &Path) -> Check {
 /// Checks a library as `program` would load it: the objects that the program has already loaded are visible to the
 /// library and take precedence.
 pub fn check_in(search: &Search, program: Option<&Path>, library: &Path) -> Check {
-    check_with(search, &Images::default(), program, library)
+    check_with(search, &ImageCache::default(), program, library)
 }
 
 /// Like [`check_in`], but reuses the files already parsed in `images`.
-pub fn check_with(search: &Search, images: &Images, program: Option<&Path>, library: &Path) -> Check {
+pub fn check_with(search: &Search, images: &ImageCache, program: Option<&Path>, library: &Path) -> Check {
     let mut scope = Scope::new(search, images);
     if let Some(program) = program {
         // A running program's dependencies are satisfied; only the objects that it loads matter here.
         scope.load(program);
         scope.problems.clear();
-        scope.as_it_is();
+        scope.clear_unresolved();
     }
     let begin = scope.all.len();
     scope.load(library);
     let mut problems = std::mem::take(&mut scope.problems);
     for dependent in scope.all.iter().skip(begin) {
-        let missing = versions(&scope, dependent, &mut problems);
-        symbols(&scope, dependent, &missing, &mut problems);
+        let missing = check_versions(&scope, dependent, &mut problems);
+        check_symbols(&scope, dependent, &missing, &mut problems);
     }
     if problems.len() > PROBLEMS_MAX {
         let count = problems.len() - PROBLEMS_MAX;
@@ -74,12 +74,12 @@ fn version_of(loaded: &Loaded) -> Version {
 }
 
 /// The required symbol versions that are missing, as (library, version).
-type Missing = BTreeSet<(String, String)>;
+type MissingVersions = BTreeSet<(String, String)>;
 
-fn versions(scope: &Scope<'_>, dependent: &Loaded, problems: &mut Vec<Problem>) -> Missing {
-    let mut missing = Missing::new();
+fn check_versions(scope: &Scope<'_>, dependent: &Loaded, problems: &mut Vec<Problem>) -> MissingVersions {
+    let mut missing = MissingVersions::new();
     for need in dependent.image.needs.iter().filter(|need| !need.weak) {
-        let Some(library) = scope.named(&need.library) else { continue };
+        let Some(library) = scope.find_by_name(&need.library) else { continue };
         // A library without version definitions passes this check, but may fail the symbol check.
         if library.image.versions.is_empty() || library.image.versions.contains(&need.version) {
             continue;
@@ -91,33 +91,45 @@ fn versions(scope: &Scope<'_>, dependent: &Loaded, problems: &mut Vec<Problem>) 
                 needed_by: dependent.found.path.clone(),
                 expected: need.version.clone(),
                 found: version_of(library),
-                symbols: dependent.image.undefined.iter().filter(wants).map(|needed| needed.symbol.clone()).collect(),
+                symbols: dependent
+                    .image
+                    .undefined
+                    .iter()
+                    .filter(wants)
+                    .map(|needed| needed.symbol.clone())
+                    .collect(),
             });
         }
     }
     missing
 }
 
-fn symbols(scope: &Scope<'_>, dependent: &Loaded, missing: &Missing, problems: &mut Vec<Problem>) {
+fn check_symbols(
+    scope: &Scope<'_>,
+    dependent: &Loaded,
+    missing: &MissingVersions,
+    problems: &mut Vec<Problem>,
+) {
     for wanted in &dependent.image.undefined {
         let needed = wanted.version.as_ref();
         let is_reported = needed.is_some_and(|need| {
             missing.contains(&(need.library.clone(), need.version.clone()))
                 // The missing library has already been reported.
-                || scope.named(&need.library).is_none()
+                || scope.find_by_name(&need.library).is_none()
         });
-        let defined = || scope.all.iter().any(|loaded| loaded.image.defines(wanted, |name| loaded.is_named(name)));
+        let defined =
+            || scope.all.iter().any(|loaded| loaded.image.defines(wanted, |name| loaded.is_named(name)));
         if is_reported || defined() {
             continue;
         }
-        let lacks_libraries = dependent.image.needed.iter().any(|name| scope.named(name).is_none());
+        let lacks_libraries = dependent.image.needed.iter().any(|name| scope.find_by_name(name).is_none());
         if needed.is_none() && lacks_libraries {
             // The symbol may well be in the missing library, which has already been reported.
             continue;
         }
         let found = match needed {
-            Some(need) => scope.named(&need.library).into_iter().map(version_of).collect(),
-            None => candidates(scope, dependent),
+            Some(need) => scope.find_by_name(&need.library).into_iter().map(version_of).collect(),
+            None => candidate_libraries(scope, dependent),
         };
         problems.push(Problem::MissingSymbol {
             symbol: wanted.symbol.clone(),
@@ -130,9 +142,8 @@ fn symbols(scope: &Scope<'_>, dependent: &Loaded, missing: &Missing, problems: &
 
 /// Returns the libraries that could be expected to define an unversioned symbol. The libraries of glibc are excluded,
 /// because they version all of their symbols.
-fn candidates(scope: &Scope<'_>, dependent: &Loaded) -> Vec<Version> {
-    let is_glibc =
-        |loaded: &Loaded| loaded.image.versions.iter().any(|version| version == "GLIBC_PRIVATE");
-    let needed = dependent.image.needed.iter().filter_map(|name| scope.named(name));
+fn candidate_libraries(scope: &Scope<'_>, dependent: &Loaded) -> Vec<Version> {
+    let is_glibc = |loaded: &Loaded| loaded.image.versions.iter().any(|version| version == "GLIBC_PRIVATE");
+    let needed = dependent.image.needed.iter().filter_map(|name| scope.find_by_name(name));
     needed.filter(|loaded| !is_glibc(loaded)).map(version_of).collect()
 }

@@ -53,9 +53,9 @@ impl fmt::Display for Machine {
 
 /// A cache of parsed files, so that a shared dependency is read only once.
 #[derive(Debug, Default)]
-pub struct Images(RefCell<HashMap<PathBuf, Arc<Image>>>);
+pub struct ImageCache(RefCell<HashMap<PathBuf, Arc<Image>>>);
 
-impl Images {
+impl ImageCache {
     /// Returns a file, parsing it on first use. Entries are never invalidated: use a new cache to see changes.
     ///
     /// # Errors
@@ -141,7 +141,10 @@ impl Image {
             return Err(ImageError::NotElf("it is not a regular file".to_owned()));
         }
         if metadata.len() > FILE_MAX_BYTES {
-            return Err(ImageError::NotElf(format!("it has {} bytes, more than any library", metadata.len())));
+            return Err(ImageError::NotElf(format!(
+                "it has {} bytes, more than any library",
+                metadata.len()
+            )));
         }
         Self::parse(&std::fs::read(path).map_err(ImageError::Unreadable)?)
     }
@@ -171,7 +174,7 @@ impl Image {
     }
 
     /// Reads only the architecture, from the first 20 bytes of a file.
-    pub(crate) fn machine_of(path: &Path) -> io::Result<Option<Machine>> {
+    pub(crate) fn read_machine(path: &Path) -> io::Result<Option<Machine>> {
         use std::io::Read as _;
         let mut head = Vec::new();
         if std::fs::metadata(path)?.is_file() {

@@ -23,7 +23,7 @@ mod scope;
 mod search;
 
 pub use check::{Check, check, check_in, check_with};
-pub use image::{Image, ImageError, Images, Machine, NO_DYNAMIC_TABLE};
+pub use image::{Image, ImageCache, ImageError, Machine, NO_DYNAMIC_TABLE};
 pub use loaded_file::LoadedFile;
 pub use problem::{Problem, Version};
 pub use search::Search;

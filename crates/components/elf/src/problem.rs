@@ -24,8 +24,8 @@ impl fmt::Display for Version {
         match (&self.soname, self.defines.as_slice()) {
             (None, []) => f.write_str(" (which names no version)"),
             (Some(soname), []) => write!(f, " ({soname})"),
-            (Some(soname), defines) => write!(f, " ({soname}, with {})", some(defines)),
-            (None, defines) => write!(f, " (with {})", some(defines)),
+            (Some(soname), defines) => write!(f, " ({soname}, with {})", abbreviate_list(defines)),
+            (None, defines) => write!(f, " (with {})", abbreviate_list(defines)),
         }
     }
 }
@@ -152,7 +152,7 @@ impl Problem {
         match self {
             Self::MissingLibrary { .. } => Some("nothing".to_owned()),
             Self::MissingVersion { found, .. } => Some(found.to_string()),
-            Self::MissingSymbol { found, .. } => Some(files(found)),
+            Self::MissingSymbol { found, .. } => Some(format_libraries(found)),
             Self::WrongMachine { found, .. } => Some(found.to_string()),
             Self::NotElf { reason, .. } | Self::Unreadable { reason, .. } => Some(reason.clone()),
             Self::More { .. } => None,
@@ -160,7 +160,7 @@ impl Problem {
     }
 }
 
-fn files(found: &[Version]) -> String {
+fn format_libraries(found: &[Version]) -> String {
     match found {
         [] => "no library that could have it".to_owned(),
         found => found.iter().map(Version::to_string).collect::<Vec<_>>().join(", "),
@@ -168,7 +168,7 @@ fn files(found: &[Version]) -> String {
 }
 
 /// Formats the last five items of a list, and the number of omitted items.
-fn some(words: &[String]) -> String {
+fn abbreviate_list(words: &[String]) -> String {
     const SHOWN: usize = 5;
     let shown = words.iter().rev().take(SHOWN).rev().map(String::as_str).collect::<Vec<_>>().join(", ");
     match words.len().saturating_sub(SHOWN) {
@@ -191,7 +191,7 @@ impl fmt::Display for Problem {
                 let by = needed_by.display();
                 write!(f, "{library}, needed by {by}, is too old or another one: expected {expected}")?;
                 if !symbols.is_empty() {
-                    write!(f, " (for {})", some(symbols))?;
+                    write!(f, " (for {})", abbreviate_list(symbols))?;
                 }
                 write!(f, ", found {found}")
             }
@@ -202,7 +202,7 @@ impl fmt::Display for Problem {
                 } else {
                     f.write_str(": expected one that defines it")?;
                 }
-                write!(f, ", found {}", files(found))
+                write!(f, ", found {}", format_libraries(found))
             }
             Self::WrongMachine { library, needed_by: by, expected, found } => {
                 let (path, by) = (library.display(), needed_by(by));

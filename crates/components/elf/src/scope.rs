@@ -1,9 +1,9 @@
 //! The lookup scope: the files that one process would load, in load order.
 
-use crate::image::{Image, ImageError, Images};
+use crate::image::{Image, ImageCache, ImageError};
 use crate::loaded_file::LoadedFile;
 use crate::problem::Problem;
-use crate::search::{Answer, Asker, Search};
+use crate::search::{Dependent, Search, SearchResult};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -28,25 +28,25 @@ impl Loaded {
 
 pub(crate) struct Scope<'s> {
     search: &'s Search,
-    images: &'s Images,
+    images: &'s ImageCache,
     pub(crate) all: Vec<Loaded>,
     pub(crate) problems: Vec<Problem>,
     /// Names that could not be resolved.
-    missed: BTreeSet<String>,
+    unresolved: BTreeSet<String>,
 }
 
 impl<'s> Scope<'s> {
-    pub(crate) fn new(search: &'s Search, images: &'s Images) -> Self {
-        Self { search, images, all: Vec::new(), problems: Vec::new(), missed: BTreeSet::new() }
+    pub(crate) fn new(search: &'s Search, images: &'s ImageCache) -> Self {
+        Self { search, images, all: Vec::new(), problems: Vec::new(), unresolved: BTreeSet::new() }
     }
 
     /// Forgets the unresolved names, so that they are searched for again.
-    pub(crate) fn as_it_is(&mut self) {
-        self.missed.clear();
+    pub(crate) fn clear_unresolved(&mut self) {
+        self.unresolved.clear();
     }
 
     /// Returns the loaded file that satisfies the `DT_NEEDED` entry `name`.
-    pub(crate) fn named(&self, name: &str) -> Option<&Loaded> {
+    pub(crate) fn find_by_name(&self, name: &str) -> Option<&Loaded> {
         self.all.iter().find(|loaded| loaded.is_named(name))
     }
 
@@ -56,49 +56,49 @@ impl<'s> Scope<'s> {
         self.add(path.to_string_lossy().into_owned(), path.to_owned(), None);
         while let Some(loaded) = self.all.get(at) {
             for name in loaded.image.needed.clone() {
-                self.need(&name, at);
+                self.load_dependency(&name, at);
             }
             at += 1;
         }
     }
 
-    fn need(&mut self, name: &str, by: usize) {
-        if self.named(name).is_some() || self.missed.contains(name) {
+    fn load_dependency(&mut self, name: &str, by: usize) {
+        if self.find_by_name(name).is_some() || self.unresolved.contains(name) {
             return;
         }
         let needed_by = self.all[by].found.path.clone();
         if self.all.len() >= FILES_MAX {
-            self.missed.insert(name.to_owned());
+            self.unresolved.insert(name.to_owned());
             self.problems.push(Problem::More { count: 1 });
             return;
         }
-        match self.search.find(name, &self.askers(by)) {
-            Answer::At(path) => self.add(name.to_owned(), path, Some(by)),
-            Answer::Nowhere => {
-                self.missed.insert(name.to_owned());
+        match self.search.find(name, &self.dependent_chain(by)) {
+            SearchResult::Found(path) => self.add(name.to_owned(), path, Some(by)),
+            SearchResult::NotFound => {
+                self.unresolved.insert(name.to_owned());
                 self.problems.push(Problem::MissingLibrary { library: name.to_owned(), needed_by });
             }
-            Answer::WrongMachine(library, found) => {
-                self.missed.insert(name.to_owned());
-                self.wrong_machine(library, Some(needed_by), found);
+            SearchResult::WrongMachine(library, found) => {
+                self.unresolved.insert(name.to_owned());
+                self.report_wrong_machine(library, Some(needed_by), found);
             }
         }
     }
 
     /// Returns the chain of dependents from the root to `last`.
-    fn askers(&self, last: usize) -> Vec<Asker<'_>> {
+    fn dependent_chain(&self, last: usize) -> Vec<Dependent<'_>> {
         let mut chain = Vec::new();
         let mut at = Some(last);
         while let Some(loaded) = at.and_then(|at| self.all.get(at)) {
             let (rpath, runpath) = (loaded.image.rpath.as_deref(), loaded.image.runpath.as_deref());
-            chain.push(Asker { path: &loaded.found.path, rpath, runpath });
+            chain.push(Dependent { path: &loaded.found.path, rpath, runpath });
             at = loaded.parent;
         }
         chain.reverse();
         chain
     }
 
-    fn wrong_machine(&mut self, library: PathBuf, needed_by: Option<PathBuf>, found: crate::Machine) {
+    fn report_wrong_machine(&mut self, library: PathBuf, needed_by: Option<PathBuf>, found: crate::Machine) {
         if let Some(expected) = self.search.machine() {
             self.problems.push(Problem::WrongMachine { library, needed_by, expected, found });
         }
@@ -109,15 +109,15 @@ impl<'s> Scope<'s> {
         let real_path = std::fs::canonicalize(&path).unwrap_or_else(|_| path.clone());
         match self.images.get(&path) {
             Ok(image) if self.search.machine().is_some_and(|ours| ours != image.machine) => {
-                self.missed.insert(name);
-                self.wrong_machine(path, needed_by, image.machine);
+                self.unresolved.insert(name);
+                self.report_wrong_machine(path, needed_by, image.machine);
             }
             Ok(image) => {
                 let found = LoadedFile { name, path, real_path, needed_by };
                 self.all.push(Loaded { found, image, parent });
             }
             Err(error) => {
-                self.missed.insert(name);
+                self.unresolved.insert(name);
                 let library = path;
                 self.problems.push(match error {
                     ImageError::Unreadable(error) => {

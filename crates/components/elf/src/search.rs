@@ -17,24 +17,24 @@ const CONF_FILES_MAX: usize = 256;
 pub struct Search {
     library_path: Vec<PathBuf>,
     cache: Option<Cache>,
-    folders: Vec<PathBuf>,
+    dirs: Vec<PathBuf>,
     machine: Option<Machine>,
 }
 
 /// The file that needs a library: its path, and its run paths.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Asker<'a> {
+pub(crate) struct Dependent<'a> {
     pub(crate) path: &'a Path,
     pub(crate) rpath: Option<&'a str>,
     pub(crate) runpath: Option<&'a str>,
 }
 
 /// The result of a search for a name.
-pub(crate) enum Answer {
-    At(PathBuf),
+pub(crate) enum SearchResult {
+    Found(PathBuf),
     /// Only files for other architectures were found; this is the first.
     WrongMachine(PathBuf, Machine),
-    Nowhere,
+    NotFound,
 }
 
 impl Search {
@@ -55,33 +55,33 @@ impl Search {
         if cache.is_none() {
             // Only without a cache: if there is one, the loader does not search these directories either.
             let mut seen = BTreeSet::new();
-            configured(Path::new("/etc/ld.so.conf"), &mut dirs, &mut seen);
+            read_conf_dirs(Path::new("/etc/ld.so.conf"), &mut dirs, &mut seen);
         }
         let triplet = format!("{}-linux-gnu", std::env::consts::ARCH);
         for base in ["/lib", "/usr/lib"] {
             dirs.push(Path::new(base).join(&triplet));
         }
         dirs.extend(["/lib64", "/usr/lib64", "/lib", "/usr/lib"].map(PathBuf::from));
-        let machine = Image::machine_of(Path::new("/proc/self/exe")).ok().flatten();
-        Self { library_path: Vec::new(), cache, folders: dirs, machine }
+        let machine = Image::read_machine(Path::new("/proc/self/exe")).ok().flatten();
+        Self { library_path: Vec::new(), cache, dirs, machine }
     }
 
     /// Returns the first file with this name, ignoring run paths.
     #[must_use]
     pub fn first(&self, name: &str) -> Option<PathBuf> {
         match self.find(name, &[]) {
-            Answer::At(path) => Some(path),
-            Answer::WrongMachine(..) | Answer::Nowhere => None,
+            SearchResult::Found(path) => Some(path),
+            SearchResult::WrongMachine(..) | SearchResult::NotFound => None,
         }
     }
 
     /// Returns the search directories up to and including that of `file`, in which another file could shadow it.
     /// Empty if `file` is not in a search directory.
     #[must_use]
-    pub fn folders_before(&self, file: &Path) -> Vec<PathBuf> {
+    pub fn dirs_before(&self, file: &Path) -> Vec<PathBuf> {
         let real = |dir: &Path| std::fs::canonicalize(dir).ok();
         let Some(wanted) = file.parent().and_then(real) else { return Vec::new() };
-        let dirs: Vec<PathBuf> = self.folders.iter().filter_map(|dir| real(dir)).collect();
+        let dirs: Vec<PathBuf> = self.dirs.iter().filter_map(|dir| real(dir)).collect();
         let index = dirs.iter().position(|dir| *dir == wanted);
         index.map(|index| dirs[..=index].to_vec()).unwrap_or_default()
     }
@@ -98,9 +98,9 @@ impl Search {
     }
 
     /// Searches for a library that the last of `dependents` needs. Each of them is a dependency of the previous one.
-    pub(crate) fn find(&self, name: &str, dependents: &[Asker<'_>]) -> Answer {
+    pub(crate) fn find(&self, name: &str, dependents: &[Dependent<'_>]) -> SearchResult {
         let mut wrong = None;
-        let mut fits = |file: &Path| match Image::machine_of(file) {
+        let mut fits = |file: &Path| match Image::read_machine(file) {
             Ok(Some(machine)) if self.machine.is_some_and(|ours| ours != machine) => {
                 wrong.get_or_insert_with(|| (file.to_owned(), machine));
                 false
@@ -113,19 +113,19 @@ impl Search {
             let dependent = dependents.last().map_or(Path::new("/"), |dependent| dependent.path);
             Some(expand(name, dependent)).filter(|file| fits(file))
         } else {
-            let dirs = self.before_the_cache(dependents);
+            let dirs = self.dirs_before_cache(dependents);
             let cached = self.cache.iter().flat_map(|cache| cache.files(name)).map(Path::to_owned);
-            let standard = self.folders.iter().map(|dir| dir.join(name));
+            let standard = self.dirs.iter().map(|dir| dir.join(name));
             dirs.iter().map(|dir| dir.join(name)).chain(cached).chain(standard).find(|file| fits(file))
         };
         match (found, wrong) {
-            (Some(path), _) => Answer::At(path),
-            (None, Some((path, machine))) => Answer::WrongMachine(path, machine),
-            (None, None) => Answer::Nowhere,
+            (Some(path), _) => SearchResult::Found(path),
+            (None, Some((path, machine))) => SearchResult::WrongMachine(path, machine),
+            (None, None) => SearchResult::NotFound,
         }
     }
 
-    fn before_the_cache(&self, dependents: &[Asker<'_>]) -> Vec<PathBuf> {
+    fn dirs_before_cache(&self, dependents: &[Dependent<'_>]) -> Vec<PathBuf> {
         let mut dirs = Vec::new();
         let split = |paths: &str, dependent: &Path| -> Vec<PathBuf> {
             paths.split(':').filter(|part| !part.is_empty()).map(|part| expand(part, dependent)).collect()
@@ -158,7 +158,7 @@ fn expand(path: &str, dependent: &Path) -> PathBuf {
 }
 
 /// Collects the directories listed in an `ld.so.conf` file and in the files that it includes.
-fn configured(file: &Path, dirs: &mut Vec<PathBuf>, seen: &mut BTreeSet<PathBuf>) {
+fn read_conf_dirs(file: &Path, dirs: &mut Vec<PathBuf>, seen: &mut BTreeSet<PathBuf>) {
     let Ok(real) = std::fs::canonicalize(file) else { return };
     if seen.len() >= CONF_FILES_MAX || !seen.insert(real) {
         return;
@@ -168,8 +168,8 @@ fn configured(file: &Path, dirs: &mut Vec<PathBuf>, seen: &mut BTreeSet<PathBuf>
         let line = line.split('#').next().unwrap_or_default().trim();
         if let Some(pattern) = line.strip_prefix("include").filter(|rest| rest.starts_with([' ', '\t'])) {
             let base = file.parent().unwrap_or(Path::new("/"));
-            for included in matching(&base.join(pattern.trim())) {
-                configured(&included, dirs, seen);
+            for included in expand_glob(&base.join(pattern.trim())) {
+                read_conf_dirs(&included, dirs, seen);
             }
         } else if line.starts_with('/') {
             dirs.push(PathBuf::from(line));
@@ -178,7 +178,7 @@ fn configured(file: &Path, dirs: &mut Vec<PathBuf>, seen: &mut BTreeSet<PathBuf>
 }
 
 /// Expands a pattern whose last component may contain one asterisk, such as `/etc/ld.so.conf.d/*.conf`.
-fn matching(pattern: &Path) -> Vec<PathBuf> {
+fn expand_glob(pattern: &Path) -> Vec<PathBuf> {
     let (Some(dir), Some(name)) = (pattern.parent(), pattern.file_name().and_then(|name| name.to_str()))
     else {
         return Vec::new();
@@ -200,7 +200,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn configuration_is_followed_into_what_it_includes_and_not_in_circles() {
+    fn conf_includes_are_followed_without_cycles() {
         let dir = tempfile::tempdir().unwrap();
         let main = dir.path().join("ld.so.conf");
         std::fs::create_dir(dir.path().join("d")).unwrap();
@@ -208,12 +208,12 @@ mod tests {
         std::fs::write(dir.path().join("d/1.conf"), "/opt/b\ninclude ../ld.so.conf\n").unwrap();
         std::fs::write(dir.path().join("d/2.txt"), "/opt/never\n").unwrap();
         let mut dirs = Vec::new();
-        configured(&main, &mut dirs, &mut BTreeSet::new());
+        read_conf_dirs(&main, &mut dirs, &mut BTreeSet::new());
         assert_eq!(dirs, ["/opt/a", "/opt/b", "/opt/z"].map(PathBuf::from));
     }
 
     #[test]
-    fn run_paths_may_name_the_folder_of_who_needs_it() {
+    fn origin_expands_to_directory_of_dependent() {
         let dependent = Path::new("/no/such/dir/lib.so");
         assert_eq!(expand("$ORIGIN/../x", dependent), Path::new("/no/such/dir/../x"));
         assert_eq!(expand("${ORIGIN}", dependent), Path::new("/no/such/dir"));

@@ -8,34 +8,38 @@ use std::process::Command;
 use tempfile::TempDir;
 
 /// A directory with a plug-in and its dependency, `libhelper.so.4`.
-struct Scene {
-    folder: TempDir,
+struct Fixture {
+    dir: TempDir,
 }
 
 const USES_HELPER: &str = "int helper_new(void); int plugin(void) { return helper_new(); }";
 
-impl Scene {
+impl Fixture {
     fn new() -> Self {
-        let fixture = Self { folder: tempfile::tempdir().unwrap() };
-        fixture.library(
+        let fixture = Self { dir: tempfile::tempdir().unwrap() };
+        fixture.compile_library(
             "libhelper.so.4.0",
             "int getpid(void); int helper_old(void) { return 3; } int helper_new(void) { return getpid(); }",
             &HELPER,
         );
         fixture.link("libhelper.so.4.0");
-        fixture.library("plugin.so", USES_HELPER, &["-L.", "-l:libhelper.so.4", "-Wl,-rpath,$ORIGIN"]);
+        fixture.compile_library(
+            "plugin.so",
+            USES_HELPER,
+            &["-L.", "-l:libhelper.so.4", "-Wl,-rpath,$ORIGIN"],
+        );
         fixture
     }
 
     fn path(&self, name: &str) -> PathBuf {
-        self.folder.path().join(name)
+        self.dir.path().join(name)
     }
 
     /// Compiles a library.
-    fn library(&self, name: &str, source: &str, options: &[&str]) {
+    fn compile_library(&self, name: &str, source: &str, options: &[&str]) {
         fs::write(self.path("source.c"), source).unwrap();
         let mut cc = Command::new("cc");
-        cc.current_dir(self.folder.path()).args(["-shared", "-fPIC", "-o", name, "source.c"]).args(options);
+        cc.current_dir(self.dir.path()).args(["-shared", "-fPIC", "-o", name, "source.c"]).args(options);
         let output = cc.output().expect("a C compiler");
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     }
@@ -62,18 +66,18 @@ impl Scene {
 
 const HELPER: [&str; 1] = ["-Wl,-soname,libhelper.so.4"];
 
-fn versioned(fixture: &Scene, file: &str, node: &str, source: &str) {
+fn install_versioned_helper(fixture: &Fixture, file: &str, node: &str, source: &str) {
     let script = format!("{node} {{ global: helper_*; local: *; }};");
     fs::write(fixture.path("versions"), script).unwrap();
-    fixture.library(file, source, &["-Wl,-soname,libhelper.so.4", "-Wl,--version-script=versions"]);
+    fixture.compile_library(file, source, &["-Wl,-soname,libhelper.so.4", "-Wl,--version-script=versions"]);
     fixture.link(file);
 }
 
 #[test]
-fn what_is_whole_is_good_and_its_files_are_known() {
-    let fixture = Scene::new();
+fn intact_library_is_loadable_and_lists_its_files() {
+    let fixture = Fixture::new();
     let check = check(&fixture.path("plugin.so"));
-    assert!(check.is_good(), "{:?}", check.problems);
+    assert!(check.is_loadable(), "{:?}", check.problems);
     let names: Vec<_> = check.files.iter().map(|found| found.name.as_str()).collect();
     assert!(names.contains(&"libhelper.so.4") && names.contains(&"libc.so.6"), "{names:?}");
     let helper = check.files.iter().find(|found| found.name == "libhelper.so.4").unwrap();
@@ -82,9 +86,9 @@ fn what_is_whole_is_good_and_its_files_are_known() {
 }
 
 #[test]
-fn an_older_helper_without_the_symbol_is_found_out_though_no_version_says_so() {
-    let fixture = Scene::new();
-    fixture.library("libhelper.so.3.2", "int helper_old(void) { return 3; }", &HELPER);
+fn missing_unversioned_symbol_is_detected() {
+    let fixture = Fixture::new();
+    fixture.compile_library("libhelper.so.3.2", "int helper_old(void) { return 3; }", &HELPER);
     fixture.link("libhelper.so.3.2");
     let problem = fixture.problem();
     let Problem::MissingSymbol { symbol, expected: None, found, .. } = &problem else {
@@ -99,17 +103,17 @@ fn an_older_helper_without_the_symbol_is_found_out_though_no_version_says_so() {
 }
 
 #[test]
-fn with_versions_the_expected_one_and_the_found_one_are_named() {
-    let fixture = Scene::new();
-    versioned(
+fn version_mismatch_reports_expected_and_found() {
+    let fixture = Fixture::new();
+    install_versioned_helper(
         &fixture,
         "four",
         "HELPER_4",
         "int helper_old(void) { return 3; } int helper_new(void) { return 4; }",
     );
-    fixture.library("plugin.so", USES_HELPER, &["-L.", "-l:libhelper.so.4", "-Wl,-rpath,$ORIGIN"]);
+    fixture.compile_library("plugin.so", USES_HELPER, &["-L.", "-l:libhelper.so.4", "-Wl,-rpath,$ORIGIN"]);
     assert_eq!(fixture.problems(), []);
-    versioned(&fixture, "three", "HELPER_3", "int helper_old(void) { return 3; }");
+    install_versioned_helper(&fixture, "three", "HELPER_3", "int helper_old(void) { return 3; }");
     let problem = fixture.problem();
     let Problem::MissingVersion { library, expected, found, symbols, .. } = &problem else {
         panic!("{problem:?}")
@@ -120,7 +124,7 @@ fn with_versions_the_expected_one_and_the_found_one_are_named() {
         (&["HELPER_3".to_owned()][..], &["helper_new".to_owned()][..])
     );
     // The right version, without the symbol.
-    versioned(&fixture, "odd", "HELPER_4", "int helper_old(void) { return 3; }");
+    install_versioned_helper(&fixture, "odd", "HELPER_4", "int helper_old(void) { return 3; }");
     let problem = fixture.problem();
     let wanted = Some(("libhelper.so.4".to_owned(), "HELPER_4".to_owned()));
     assert!(
@@ -128,47 +132,54 @@ fn with_versions_the_expected_one_and_the_found_one_are_named() {
         "{problem:?}"
     );
     // The helper has no versions at all: the loader would abort the process.
-    fixture.library("plain", "int helper_old(void) { return 3; } int helper_new(void) { return 4; }", &HELPER);
+    fixture.compile_library(
+        "plain",
+        "int helper_old(void) { return 3; } int helper_new(void) { return 4; }",
+        &HELPER,
+    );
     fixture.link("plain");
     assert!(matches!(fixture.problem(), Problem::MissingSymbol { .. }));
 }
 
 #[test]
-fn a_weak_symbol_may_be_missing_and_a_symbol_of_the_program_is_there() {
-    let fixture = Scene::new();
+fn weak_symbols_are_optional_and_program_symbols_resolve() {
+    let fixture = Fixture::new();
     let source =
         "__attribute__((weak)) int perhaps(void); int plugin(void) { return perhaps ? perhaps() : 0; }";
-    fixture.library("plugin.so", source, &[]);
+    fixture.compile_library("plugin.so", source, &[]);
     assert_eq!(fixture.problems(), []);
-    fixture.library("plugin.so", USES_HELPER, &[]);
+    fixture.compile_library("plugin.so", USES_HELPER, &[]);
     let problem = fixture.problem();
     assert!(problem.to_string().ends_with("found no library that could have it"), "{problem}");
     // A program that has loaded the helper anyway.
-    fs::write(fixture.path("main.c"), "int helper_new(void); int main(void) { return helper_new(); }").unwrap();
+    fs::write(fixture.path("main.c"), "int helper_new(void); int main(void) { return helper_new(); }")
+        .unwrap();
     let mut cc = Command::new("cc");
-    cc.current_dir(fixture.folder.path()).args(["-o", "main", "main.c", "-L.", "-l:libhelper.so.4"]);
+    cc.current_dir(fixture.dir.path()).args(["-o", "main", "main.c", "-L.", "-l:libhelper.so.4"]);
     assert!(cc.arg("-Wl,-rpath,$ORIGIN").status().unwrap().success());
     let search = Search::of_this_machine();
     let check = check_in(&search, Some(&fixture.path("main")), &fixture.path("plugin.so"));
-    assert!(check.is_good(), "{:?}", check.problems);
+    assert!(check.is_loadable(), "{:?}", check.problems);
 }
 
 #[test]
-fn a_library_that_is_not_there_is_named_and_nobody_else_is_blamed() {
-    let fixture = Scene::new();
+fn missing_library_is_only_problem_reported() {
+    let fixture = Fixture::new();
     fs::remove_file(fixture.path("libhelper.so.4")).unwrap();
     let problem = fixture.problem();
-    let expected =
-        Problem::MissingLibrary { library: "libhelper.so.4".to_owned(), needed_by: fixture.path("plugin.so") };
+    let expected = Problem::MissingLibrary {
+        library: "libhelper.so.4".to_owned(),
+        needed_by: fixture.path("plugin.so"),
+    };
     assert_eq!(problem, expected);
 }
 
 #[test]
-fn old_run_paths_hold_for_what_is_needed_in_turn_and_new_ones_do_not() {
-    let fixture = Scene::new();
+fn rpath_is_transitive_and_runpath_is_not() {
+    let fixture = Fixture::new();
     fs::create_dir(fixture.path("deep")).unwrap();
-    fixture.library("deep/libdeep.so", "int deep(void) { return 1; }", &["-Wl,-soname,libdeep.so"]);
-    fixture.library(
+    fixture.compile_library("deep/libdeep.so", "int deep(void) { return 1; }", &["-Wl,-soname,libdeep.so"]);
+    fixture.compile_library(
         "libhelper.so.4.1",
         "int deep(void); int helper_new(void) { return deep(); }",
         &["-Wl,-soname,libhelper.so.4", "-Ldeep", "-ldeep"],
@@ -176,7 +187,7 @@ fn old_run_paths_hold_for_what_is_needed_in_turn_and_new_ones_do_not() {
     fixture.link("libhelper.so.4.1");
     for (kind, problems) in [("--disable-new-dtags", 0), ("--enable-new-dtags", 1)] {
         let kind = format!("-Wl,{kind},-rpath,$ORIGIN:$ORIGIN/deep");
-        fixture.library(
+        fixture.compile_library(
             "plugin.so",
             USES_HELPER,
             &["-L.", "-l:libhelper.so.4", "-Wl,--unresolved-symbols=ignore-in-shared-libs", &kind],
@@ -185,14 +196,14 @@ fn old_run_paths_hold_for_what_is_needed_in_turn_and_new_ones_do_not() {
     }
     let search = Search::of_this_machine().with_library_path(vec![fixture.path("deep")]);
     assert!(
-        check_in(&search, None, &fixture.path("plugin.so")).is_good(),
+        check_in(&search, None, &fixture.path("plugin.so")).is_loadable(),
         "an explicit library path is searched"
     );
 }
 
 #[test]
-fn what_is_no_library_is_told_so() {
-    let fixture = Scene::new();
+fn non_library_is_reported() {
+    let fixture = Fixture::new();
     let file = fixture.path("plugin.so");
     for (bytes, why) in
         [(&b""[..], "empty"), (b"INPUT(libx.so)\n", "begin"), (b"\x7fELF\x02\x01\x01", "begin")]
@@ -211,8 +222,8 @@ fn what_is_no_library_is_told_so() {
 }
 
 #[test]
-fn a_helper_for_another_machine_is_passed_over_and_told_if_there_is_no_other() {
-    let fixture = Scene::new();
+fn wrong_architecture_is_reported_without_alternative() {
+    let fixture = Fixture::new();
     let helper = fixture.path("libhelper.so.4.0");
     let mut bytes = fs::read(&helper).unwrap();
     bytes[18] = if bytes[18] == 183 { 62 } else { 183 };
@@ -223,8 +234,8 @@ fn a_helper_for_another_machine_is_passed_over_and_told_if_there_is_no_other() {
 }
 
 #[test]
-fn a_cut_off_library_is_told_so_wherever_it_is_cut() {
-    let fixture = Scene::new();
+fn truncated_library_is_rejected() {
+    let fixture = Fixture::new();
     let whole = fs::read(fixture.path("plugin.so")).unwrap();
     // Truncation within the section headers at the end of the file is harmless, because they are not read.
     let rejected = (0..whole.len()).step_by(97).filter(|cut| Image::parse(&whole[..*cut]).is_err()).count();
@@ -233,9 +244,9 @@ fn a_cut_off_library_is_told_so_wherever_it_is_cut() {
 }
 
 /// A deterministic linear congruential generator, which avoids a dependency.
-struct Dice(u64);
+struct Rng(u64);
 
-impl Dice {
+impl Rng {
     fn below(&mut self, bound: usize) -> usize {
         self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         usize::try_from(self.0 >> 33).unwrap() % bound
@@ -243,16 +254,16 @@ impl Dice {
 }
 
 #[test]
-fn a_damaged_library_harms_nobody_who_reads_it() {
-    let fixture = Scene::new();
-    versioned(
+fn corrupt_library_does_not_panic() {
+    let fixture = Fixture::new();
+    install_versioned_helper(
         &fixture,
         "four",
         "HELPER_4",
         "int helper_old(void) { return 3; } int helper_new(void) { return 4; }",
     );
-    fixture.library("plugin.so", USES_HELPER, &["-L.", "-l:libhelper.so.4", "-Wl,-rpath,$ORIGIN"]);
-    let mut rng = Dice(1);
+    fixture.compile_library("plugin.so", USES_HELPER, &["-L.", "-l:libhelper.so.4", "-Wl,-rpath,$ORIGIN"]);
+    let mut rng = Rng(1);
     for name in ["plugin.so", "four"] {
         let whole = fs::read(fixture.path(name)).unwrap();
         // The parser reads only the first pages and the last ones, which contain the dynamic table.
@@ -269,12 +280,12 @@ fn a_damaged_library_harms_nobody_who_reads_it() {
 }
 
 #[test]
-fn what_this_machine_runs_can_be_loaded() {
+fn system_libraries_are_loadable() {
     for library in ["libc.so.6", "libgcc_s.so.1", "libstdc++.so.6", "libcrypto.so.3", "libsystemd.so.0"] {
         let path = Path::new("/usr/lib").join(format!("{}-linux-gnu", std::env::consts::ARCH)).join(library);
         if path.exists() {
             let check = check(&path);
-            assert!(check.is_good(), "{library}: {:?}", check.problems);
+            assert!(check.is_loadable(), "{library}: {:?}", check.problems);
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Collects the transitive file dependencies of a set of roots.
 
-use crate::script::{self, Meaning, Variables};
-use crate::{Closure, Reason, Root, SearchPlaces, paths, unit};
+use crate::script::{self, References, Variables};
+use crate::{Closure, Reason, Root, SearchPaths, paths, unit};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
@@ -12,34 +12,34 @@ const FILES_MAX: usize = 4_000;
 const DEPTH_MAX: usize = 2;
 
 /// Number of leading bytes read to determine a file's type.
-const HEAD: usize = 256;
+const HEAD_BYTES: usize = 256;
 
-pub(crate) struct Collect<'g> {
-    places: &'g SearchPlaces,
-    images: &'g elf::Images,
+pub(crate) struct Collector<'g> {
+    places: &'g SearchPaths,
+    images: &'g elf::ImageCache,
     pub(crate) closure: Closure,
     /// Files that have already been analyzed.
-    done: BTreeSet<PathBuf>,
+    visited: BTreeSet<PathBuf>,
 }
 
-impl<'g> Collect<'g> {
-    pub(crate) fn new(places: &'g SearchPlaces, images: &'g elf::Images) -> Self {
+impl<'g> Collector<'g> {
+    pub(crate) fn new(places: &'g SearchPaths, images: &'g elf::ImageCache) -> Self {
         // Installing a library regenerates `/etc/ld.so.cache`.
-        let closure = Closure { folders: BTreeSet::from([PathBuf::from("/etc")]), ..Closure::default() };
-        Self { places, images, closure, done: BTreeSet::new() }
+        let closure = Closure { dirs: BTreeSet::from([PathBuf::from("/etc")]), ..Closure::default() };
+        Self { places, images, closure, visited: BTreeSet::new() }
     }
 
-    pub(crate) fn root(&mut self, root: &Root) {
+    pub(crate) fn add_root(&mut self, root: &Root) {
         match root {
             Root::Program(name) => match self.find_program(name) {
-                Some(path) => self.program(&path, Reason::Root, 0),
-                None => self.problem(format!("there is no program {name}")),
+                Some(path) => self.add_program(&path, Reason::Root, 0),
+                None => self.add_problem(format!("there is no program {name}")),
             },
             Root::Library { path, host } => {
                 if let Some(host) = host {
-                    self.program(host, Reason::Root, 0);
+                    self.add_program(host, Reason::Root, 0);
                 }
-                self.binary(path, host.as_deref(), Reason::Root);
+                self.add_binary(path, host.as_deref(), Reason::Root);
             }
             Root::Agent { provider, name, parameters } => {
                 let path = self.places.ocf_root.join("resource.d").join(provider).join(name);
@@ -50,20 +50,20 @@ impl<'g> Collect<'g> {
                 for (name, value) in parameters {
                     variables.set(&format!("OCF_RESKEY_{name}"), value.clone());
                 }
-                self.file(&path, Reason::Root, 0, &mut variables);
+                self.add_file(&path, Reason::Root, 0, &mut variables);
             }
             Root::Used(path) if !path.exists() => {}
-            Root::Used(path) => drop(self.note(path, Reason::Used)),
+            Root::Used(path) => drop(self.record_path(path, Reason::Used)),
             Root::Unit(name) => {
-                let files = unit::files(&self.places.unit_folders, name);
+                let files = unit::find_files(&self.places.unit_dirs, name);
                 if files.is_empty() {
-                    self.problem(format!("there is no unit {name}"));
+                    self.add_problem(format!("there is no unit {name}"));
                 }
                 for file in files {
-                    self.note(&file, Reason::Root);
-                    for program in unit::programs(&file) {
+                    self.record_path(&file, Reason::Root);
+                    for program in unit::read_programs(&file) {
                         if let Some(path) = self.find_program(&program) {
-                            self.program(&path, Reason::Called(file.clone()), 0);
+                            self.add_program(&path, Reason::Called(file.clone()), 0);
                         }
                     }
                 }
@@ -72,21 +72,21 @@ impl<'g> Collect<'g> {
     }
 
     /// Records a problem. The text must stay stable; see [`Closure::problems`].
-    fn problem(&mut self, problem: String) {
+    fn add_problem(&mut self, problem: String) {
         self.closure.problems.insert(problem);
     }
 
     /// Records a file and the symbolic links that lead to it. Returns the resolved path.
-    fn note(&mut self, path: &Path, reason: Reason) -> Option<PathBuf> {
-        let Some(chain) = paths::chain(path) else {
-            self.problem(format!("{} leads nowhere", path.display()));
+    fn record_path(&mut self, path: &Path, reason: Reason) -> Option<PathBuf> {
+        let Some(chain) = paths::symlink_chain(path) else {
+            self.add_problem(format!("{} leads nowhere", path.display()));
             return None;
         };
         let mut reason = reason;
         for link in &chain {
-            self.closure.folders.extend(link.parent().map(Path::to_owned));
+            self.closure.dirs.extend(link.parent().map(Path::to_owned));
             if self.closure.files.len() >= FILES_MAX {
-                self.problem(format!("it stands on more than {FILES_MAX} files; only these are known"));
+                self.add_problem(format!("it stands on more than {FILES_MAX} files; only these are known"));
                 return None;
             }
             self.closure.files.entry(link.clone()).or_insert(reason);
@@ -104,43 +104,45 @@ impl<'g> Collect<'g> {
         for dir in &self.places.path {
             before.push(dir.clone());
             if paths::is_program(&dir.join(name)) {
-                self.closure.folders.extend(before.iter().filter_map(|earlier| std::fs::canonicalize(earlier).ok()));
+                self.closure
+                    .dirs
+                    .extend(before.iter().filter_map(|earlier| std::fs::canonicalize(earlier).ok()));
                 return Some(dir.join(name));
             }
         }
         None
     }
 
-    fn program(&mut self, path: &Path, reason: Reason, depth: usize) {
-        self.file(path, reason, depth, &mut Variables::default());
+    fn add_program(&mut self, path: &Path, reason: Reason, depth: usize) {
+        self.add_file(path, reason, depth, &mut Variables::default());
     }
 
     /// Records a program or script and its dependencies.
-    fn file(&mut self, path: &Path, reason: Reason, depth: usize, variables: &mut Variables) {
-        let Some(real) = self.note(path, reason) else { return };
-        if self.done.contains(&real) {
+    fn add_file(&mut self, path: &Path, reason: Reason, depth: usize, variables: &mut Variables) {
+        let Some(real) = self.record_path(path, reason) else { return };
+        if self.visited.contains(&real) {
             return;
         }
-        match head(&real) {
-            Ok(head) if head.starts_with(b"\x7fELF") => self.binary(path, None, Reason::Root),
+        match read_head(&real) {
+            Ok(head) if head.starts_with(b"\x7fELF") => self.add_binary(path, None, Reason::Root),
             Ok(head) if head.starts_with(b"#!") => {
-                self.done.insert(real.clone());
-                self.script(&real, &head, depth, variables);
+                self.visited.insert(real.clone());
+                self.add_script(&real, &head, depth, variables);
             }
-            Ok(_) => drop(self.done.insert(real)),
-            Err(error) => self.problem(format!("{} cannot be read: {error}", real.display())),
+            Ok(_) => drop(self.visited.insert(real)),
+            Err(error) => self.add_problem(format!("{} cannot be read: {error}", real.display())),
         }
     }
 
-    fn binary(&mut self, path: &Path, host: Option<&Path>, reason: Reason) {
-        let Some(real) = self.note(path, reason) else { return };
-        if !self.done.insert(real.clone()) {
+    fn add_binary(&mut self, path: &Path, host: Option<&Path>, reason: Reason) {
+        let Some(real) = self.record_path(path, reason) else { return };
+        if !self.visited.insert(real.clone()) {
             return;
         }
         let check = match self.images.get(path) {
             Ok(image) => {
                 if let Some(loader) = &image.interpreter {
-                    self.note(Path::new(loader), Reason::Interpreter(real));
+                    self.record_path(Path::new(loader), Reason::Interpreter(real));
                 }
                 elf::check_with(&self.places.search, self.images, host, path)
             }
@@ -150,38 +152,38 @@ impl<'g> Collect<'g> {
         };
         for found in &check.files {
             let reason = found.needed_by.clone().map_or(Reason::Root, Reason::Needed);
-            self.note(&found.path, reason);
-            self.shadow(found);
+            self.record_path(&found.path, reason);
+            self.add_shadowing_library(found);
         }
         for problem in check.problems {
-            self.problem(problem.to_string());
+            self.add_problem(problem.to_string());
         }
     }
 
     /// Records a library that would shadow `found` once the loader's cache is regenerated, which happens at the next
     /// package installation.
-    fn shadow(&mut self, found: &elf::LoadedFile) {
+    fn add_shadowing_library(&mut self, found: &elf::LoadedFile) {
         if found.needed_by.is_none() || found.name.contains('/') {
             return;
         }
         let other = self.places.configured.first(&found.name);
-        self.closure.folders.extend(self.places.configured.folders_before(&found.path));
+        self.closure.dirs.extend(self.places.configured.dirs_before(&found.path));
         let canonical = |path: &Path| std::fs::canonicalize(path).ok();
         if let Some(other) = other.filter(|other| canonical(other) != canonical(&found.path)) {
-            self.note(&other, Reason::Shadow(found.path.clone()));
+            self.record_path(&other, Reason::Shadow(found.path.clone()));
         }
     }
 
-    fn script(&mut self, path: &Path, head: &[u8], depth: usize, variables: &mut Variables) {
+    fn add_script(&mut self, path: &Path, head: &[u8], depth: usize, variables: &mut Variables) {
         let line = head[2..].split(|byte| *byte == b'\n').next().unwrap_or_default();
         let line = String::from_utf8_lossy(line).into_owned();
         let mut words = line.split_whitespace();
         let interpreter = words.next().unwrap_or_default().to_owned();
         let mut name = interpreter.rsplit('/').next().unwrap_or_default().to_owned();
         if paths::is_program(Path::new(&interpreter)) {
-            self.program(Path::new(&interpreter), Reason::Interpreter(path.to_owned()), DEPTH_MAX);
+            self.add_program(Path::new(&interpreter), Reason::Interpreter(path.to_owned()), DEPTH_MAX);
         } else {
-            self.problem(format!("{} is to be run by {interpreter}, which is not there", path.display()));
+            self.add_problem(format!("{} is to be run by {interpreter}, which is not there", path.display()));
         }
         // `env` searches `PATH` for the real interpreter.
         if name == "env"
@@ -189,18 +191,18 @@ impl<'g> Collect<'g> {
         {
             name = program.to_owned();
             if let Some(found) = self.find_program(program) {
-                self.program(&found, Reason::Interpreter(path.to_owned()), DEPTH_MAX);
+                self.add_program(&found, Reason::Interpreter(path.to_owned()), DEPTH_MAX);
             }
         }
         if matches!(name.as_str(), "sh" | "bash" | "dash" | "ash" | "ksh" | "mksh" | "zsh")
             && depth <= DEPTH_MAX
         {
-            self.shell(path, depth, variables, &mut BTreeSet::new());
+            self.add_shell_script(path, depth, variables, &mut BTreeSet::new());
         }
     }
 
     /// Analyzes a shell script and the files that it sources, in order. Their definitions apply to the script.
-    fn shell(
+    fn add_shell_script(
         &mut self,
         path: &Path,
         depth: usize,
@@ -208,43 +210,43 @@ impl<'g> Collect<'g> {
         functions: &mut BTreeSet<String>,
     ) {
         let Ok(bytes) = std::fs::read(path) else {
-            self.problem(format!("{} cannot be read", path.display()));
+            self.add_problem(format!("{} cannot be read", path.display()));
             return;
         };
         let script = script::read(&bytes);
         // Sourced files define functions and variables, so the script is evaluated twice: once to find the sourced
         // files, and once with their definitions.
-        let first = Meaning::from_script(&script, variables, functions);
+        let first = References::from_script(&script, variables, functions);
         for sourced in &first.sourced {
             let sourced = Path::new(sourced);
             if !sourced.is_absolute() || !sourced.is_file() {
                 continue;
             }
-            let Some(real) = self.note(sourced, Reason::Sourced(path.to_owned())) else { continue };
-            if self.done.insert(real.clone()) {
-                self.shell(&real, depth, variables, functions);
+            let Some(real) = self.record_path(sourced, Reason::Sourced(path.to_owned())) else { continue };
+            if self.visited.insert(real.clone()) {
+                self.add_shell_script(&real, depth, variables, functions);
             } else {
                 // The programs that it calls are already recorded, but its definitions are needed again.
                 let read = std::fs::read(&real).unwrap_or_default();
-                Meaning::from_script(&script::read(&read), variables, functions);
+                References::from_script(&script::read(&read), variables, functions);
             }
         }
-        let references = Meaning::from_script(&script, variables, functions);
+        let references = References::from_script(&script, variables, functions);
         for name in references.called.iter().filter(|name| !functions.contains(*name)) {
             if let Some(found) = self.find_program(name) {
-                self.program(&found, Reason::Called(path.to_owned()), depth + 1);
+                self.add_program(&found, Reason::Called(path.to_owned()), depth + 1);
             }
         }
     }
 }
 
-fn head(path: &Path) -> std::io::Result<Vec<u8>> {
+fn read_head(path: &Path) -> std::io::Result<Vec<u8>> {
     use std::io::Read as _;
     let metadata = std::fs::metadata(path)?;
     let mut head = Vec::new();
     // A pipe or device is not a program, and reading it could block.
     if metadata.is_file() {
-        std::fs::File::open(path)?.take(HEAD as u64).read_to_end(&mut head)?;
+        std::fs::File::open(path)?.take(HEAD_BYTES as u64).read_to_end(&mut head)?;
     }
     Ok(head)
 }

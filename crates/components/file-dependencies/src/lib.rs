@@ -16,7 +16,7 @@ mod script;
 mod search_places;
 mod unit;
 
-pub use search_places::SearchPlaces;
+pub use search_places::SearchPaths;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -59,7 +59,7 @@ pub struct Closure {
     /// baselines store these strings, and nodes compare them verbatim to detect new problems.
     pub problems: BTreeSet<String>,
     /// Directories in which creating or removing a file can change the result.
-    pub folders: BTreeSet<PathBuf>,
+    pub dirs: BTreeSet<PathBuf>,
 }
 
 /// The reason why a file is a dependency.
@@ -100,16 +100,16 @@ impl fmt::Display for Reason {
 
 /// Collects all files that `roots` depend on.
 #[must_use]
-pub fn collect_files(places: &SearchPlaces, roots: &[Root]) -> Closure {
-    collect_files_with(places, &elf::Images::default(), roots)
+pub fn collect_files(places: &SearchPaths, roots: &[Root]) -> Closure {
+    collect_files_with(places, &elf::ImageCache::default(), roots)
 }
 
 /// Like [`collect_files`], but reuses the ELF files already parsed in `images`.
 #[must_use]
-pub fn collect_files_with(places: &SearchPlaces, images: &elf::Images, roots: &[Root]) -> Closure {
-    let mut collect = collect::Collect::new(places, images);
+pub fn collect_files_with(places: &SearchPaths, images: &elf::ImageCache, roots: &[Root]) -> Closure {
+    let mut collect = collect::Collector::new(places, images);
     for root in roots {
-        collect.root(root);
+        collect.add_root(root);
     }
     collect.closure
 }

@@ -8,14 +8,14 @@ use std::path::{Path, PathBuf};
 const LINKS_MAX: usize = 40;
 
 /// Canonicalizes the directory of `path`, without following a link in the last component.
-pub(crate) fn spelled(path: &Path) -> Option<PathBuf> {
+pub(crate) fn canonicalize_parent(path: &Path) -> Option<PathBuf> {
     let (dir, name) = (path.parent()?, path.file_name()?);
     Some(std::fs::canonicalize(dir).ok()?.join(name))
 }
 
 /// Returns the symbolic links that lead to a file, then the file. `None` if it is missing or the links form a loop.
-pub(crate) fn chain(path: &Path) -> Option<Vec<PathBuf>> {
-    let mut chain = vec![spelled(path)?];
+pub(crate) fn symlink_chain(path: &Path) -> Option<Vec<PathBuf>> {
+    let mut chain = vec![canonicalize_parent(path)?];
     let mut seen = BTreeSet::new();
     loop {
         let last = chain.last()?.clone();
@@ -27,11 +27,12 @@ pub(crate) fn chain(path: &Path) -> Option<Vec<PathBuf>> {
             return None;
         }
         let target = std::fs::read_link(&last).ok()?;
-        chain.push(spelled(&last.parent()?.join(target))?);
+        chain.push(canonicalize_parent(&last.parent()?.join(target))?);
     }
 }
 
 /// Returns whether `path` is a regular file with any execute bit set.
 pub(crate) fn is_program(path: &Path) -> bool {
-    std::fs::metadata(path).is_ok_and(|metadata| metadata.is_file() && metadata.permissions().mode() & 0o111 != 0)
+    std::fs::metadata(path)
+        .is_ok_and(|metadata| metadata.is_file() && metadata.permissions().mode() & 0o111 != 0)
 }

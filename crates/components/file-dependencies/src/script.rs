@@ -3,10 +3,10 @@
 //! It does not implement a complete shell grammar. It recognizes command boundaries, quoting, comments, here-documents
 //! and variable expansions, and skips the rest. It therefore accepts any input, and errs towards finding too much.
 
-mod meaning;
+mod references;
 mod scan;
 
-pub(crate) use meaning::{Meaning, Variables};
+pub(crate) use references::{References, Variables};
 
 use std::fmt;
 

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 /// The search paths of a machine.
 #[derive(Debug, Clone)]
-pub struct SearchPlaces {
+pub struct SearchPaths {
     /// Program directories in search order: the `PATH` with which resources run.
     pub path: Vec<PathBuf>,
     /// `OCF_ROOT`.
@@ -14,10 +14,10 @@ pub struct SearchPlaces {
     /// The loader's search configuration according to `ld.so.conf`, from which its cache is generated.
     pub configured: elf::Search,
     /// Directories of systemd units, in search order.
-    pub unit_folders: Vec<PathBuf>,
+    pub unit_dirs: Vec<PathBuf>,
 }
 
-impl SearchPlaces {
+impl SearchPaths {
     /// Returns the search paths that resource monitors use on this machine.
     #[must_use]
     pub fn of_this_machine() -> Self {
@@ -34,7 +34,7 @@ impl SearchPlaces {
             ocf_root: PathBuf::from("/usr/lib/ocf"),
             search: elf::Search::of_this_machine(),
             configured: elf::Search::without_cache(),
-            unit_folders: units.map(PathBuf::from).into(),
+            unit_dirs: units.map(PathBuf::from).into(),
         }
     }
 }

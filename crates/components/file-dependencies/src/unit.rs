@@ -9,7 +9,7 @@ const BYTES_MAX: usize = 256 << 10;
 const DROP_INS_MAX: usize = 256;
 
 /// Returns the unit file and the drop-ins that exist for a unit.
-pub(crate) fn files(dirs: &[PathBuf], name: &str) -> Vec<PathBuf> {
+pub(crate) fn find_files(dirs: &[PathBuf], name: &str) -> Vec<PathBuf> {
     let name = if name.contains('.') { name.to_owned() } else { format!("{name}.service") };
     // `a@b.service` is instantiated from the template `a@.service`.
     let template = name.split_once('@').and_then(|(before, after)| {
@@ -17,8 +17,7 @@ pub(crate) fn files(dirs: &[PathBuf], name: &str) -> Vec<PathBuf> {
         Some(format!("{before}@.{kind}"))
     });
     let names: Vec<&str> = std::iter::once(name.as_str()).chain(template.as_deref()).collect();
-    let own =
-        names.iter().find_map(|name| dirs.iter().map(|dir| dir.join(name)).find(|path| path.is_file()));
+    let own = names.iter().find_map(|name| dirs.iter().map(|dir| dir.join(name)).find(|path| path.is_file()));
     let mut files: Vec<PathBuf> = own.into_iter().collect();
     for name in &names {
         for dir in dirs {
@@ -35,13 +34,13 @@ pub(crate) fn files(dirs: &[PathBuf], name: &str) -> Vec<PathBuf> {
 }
 
 /// Returns the programs in the `Exec…=` lines of a unit file.
-pub(crate) fn programs(file: &Path) -> Vec<String> {
+pub(crate) fn read_programs(file: &Path) -> Vec<String> {
     let bytes = std::fs::read(file).unwrap_or_default();
     let text = String::from_utf8_lossy(bytes.get(..BYTES_MAX).unwrap_or(&bytes)).into_owned();
-    read(&text)
+    parse_programs(&text)
 }
 
-pub(crate) fn read(text: &str) -> Vec<String> {
+pub(crate) fn parse_programs(text: &str) -> Vec<String> {
     let mut programs = Vec::new();
     // A trailing backslash continues the line.
     for line in text.replace("\\\n", " ").lines() {
@@ -69,14 +68,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn programs_are_found_behind_prefixes_and_quotes() {
+    fn exec_prefixes_and_quotes_are_stripped() {
         let text = "[Service]\n# ExecStart=/no/comment\nExecStartPre=-/bin/mkdir -p /run/x\nExecStart=+\"/opt/a b/x\" -f\n\
                     ExecStop=@/bin/kill kill \\\n  -9\nExecReload=%h/bin/x\nEnvironment=A=b\n";
-        assert_eq!(read(text), ["/bin/mkdir", "/opt/a b/x", "/bin/kill"]);
+        assert_eq!(parse_programs(text), ["/bin/mkdir", "/opt/a b/x", "/bin/kill"]);
     }
 
     #[test]
-    fn a_unit_made_from_a_template_is_that_file_and_both_kinds_of_drop_ins_count() {
+    fn template_instance_uses_template_and_both_drop_in_dirs() {
         let dir = tempfile::tempdir().unwrap();
         let at = |name: &str| dir.path().join(name);
         std::fs::write(at("a@.service"), "").unwrap();
@@ -85,8 +84,8 @@ mod tests {
             std::fs::write(at(name).join("x.conf"), "").unwrap();
             std::fs::write(at(name).join("x.bak"), "").unwrap();
         }
-        let found = files(&[at("nowhere"), dir.path().to_owned()], "a@b");
+        let found = find_files(&[at("nowhere"), dir.path().to_owned()], "a@b");
         assert_eq!(found, [at("a@.service"), at("a@b.service.d/x.conf"), at("a@.service.d/x.conf")]);
-        assert!(files(&[dir.path().to_owned()], "other.service").is_empty());
+        assert!(find_files(&[dir.path().to_owned()], "other.service").is_empty());
     }
 }

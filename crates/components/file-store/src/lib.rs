@@ -7,12 +7,12 @@
 //! This crate makes no decisions. The caller passes the desired state of a path, and handles paths that cannot be
 //! replaced.
 
-mod piece;
+mod atomic_write;
+mod path_state;
 mod place;
 mod store;
-mod whole;
 
-pub use piece::{Access, Holds, Piece, look};
-pub use place::{PlaceError, place, sweep};
+pub use atomic_write::{sync_dir, write_atomic};
+pub use path_state::{Access, EntryContent, PathState, read_path_state};
+pub use place::{PlaceError, apply_path_state, remove_temp_files};
 pub use store::{Store, StoreError};
-pub use whole::{sync_folder, write_whole};

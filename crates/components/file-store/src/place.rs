@@ -4,9 +4,9 @@
 //! sync it; rename it over the target; sync the directory. A power failure at any point leaves the old or the new
 //! file, and at most one temporary file, which [`remove_temp_files`] removes.
 
-use crate::piece::{Access, Holds, Piece, attributes, look};
+use crate::atomic_write::sync_dir;
+use crate::path_state::{Access, EntryContent, PathState, read_attributes, read_path_state};
 use crate::store::{Store, StoreError};
-use crate::whole::sync_folder;
 use rustix::fs::{AtFlags, CWD, Gid, Uid, XattrFlags, chownat, setxattr};
 use rustix::io::Errno;
 use std::fs::{DirBuilder, File, OpenOptions, Permissions};
@@ -15,7 +15,7 @@ use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt 
 use std::path::{Path, PathBuf};
 
 /// Name prefix of temporary files.
-const FRESH: &str = ".steadfast-new.";
+const TEMP_PREFIX: &str = ".steadfast-new.";
 
 /// An error in replacing the content of a path.
 #[derive(Debug, thiserror::Error)]
@@ -30,7 +30,7 @@ pub enum PlaceError {
     },
     /// An obstacle that an administrator must remove prevents the change.
     #[error("cannot change {} because {what}; {next}", path.display())]
-    InTheWay {
+    Obstructed {
         /// The target path.
         path: PathBuf,
         /// Description of the obstacle.
@@ -55,8 +55,8 @@ pub enum PlaceError {
 ///
 /// # Errors
 /// On error the previous content is unchanged, unless only the final sync of the directory failed.
-pub fn place(path: &Path, state: &Piece, store: &Store) -> Result<(), PlaceError> {
-    place_with(path, state, store, &mut |_| Ok(()))
+pub fn apply_path_state(path: &Path, state: &PathState, store: &Store) -> Result<(), PlaceError> {
+    apply_with_hook(path, state, store, &mut |_| Ok(()))
 }
 
 /// The steps of a replacement, so that tests can interrupt it before each.
@@ -66,12 +66,12 @@ pub(crate) enum Step {
     Access,
     Sync,
     Rename,
-    SyncFolder,
+    SyncDir,
 }
 
-pub(crate) fn place_with(
+pub(crate) fn apply_with_hook(
     path: &Path,
-    state: &Piece,
+    state: &PathState,
     store: &Store,
     before: &mut dyn FnMut(Step) -> io::Result<()>,
 ) -> Result<(), PlaceError> {
@@ -79,54 +79,56 @@ pub(crate) fn place_with(
     if std::fs::symlink_metadata(path).is_ok_and(|found| found.is_dir()) {
         let (what, next) =
             ("the path is a directory", format!("move it away with `mv {0} {0}.away`", path.display()));
-        return Err(PlaceError::InTheWay { path: path.to_owned(), what, next });
+        return Err(PlaceError::Obstructed { path: path.to_owned(), what, next });
     }
-    if amend(path, state).map_err(failed("set the permissions of"))? {
+    if update_in_place(path, state).map_err(failed("set the permissions of"))? {
         return Ok(());
     }
     let dir = path.parent().unwrap_or(Path::new("/"));
-    if state.holds == Holds::Nothing {
+    if state.content == EntryContent::Absent {
         before(Step::Rename).map_err(failed("remove"))?;
         return match std::fs::remove_file(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            Err(error) => Err(refused(path, "remove", error)),
+            Err(error) => Err(explain_io_error(path, "remove", error)),
             Ok(()) => {
-                before(Step::SyncFolder).map_err(failed("sync the directory of"))?;
-                sync_folder(dir).map_err(failed("sync the directory of"))
+                before(Step::SyncDir).map_err(failed("sync the directory of"))?;
+                sync_dir(dir).map_err(failed("sync the directory of"))
             }
         };
     }
-    make_folder(dir).map_err(failed("create the directory of"))?;
-    let temp = beside(path);
-    let done = put(path, &temp, state, store, before);
+    create_dir_durably(dir).map_err(failed("create the directory of"))?;
+    let temp = temp_path(path);
+    let done = write_and_rename(path, &temp, state, store, before);
     if done.is_err() {
         // Best effort: the original error matters more, and nothing uses the file under its temporary name.
         let _ = std::fs::remove_file(&temp);
     }
     done?;
-    before(Step::SyncFolder).map_err(failed("sync the directory of"))?;
-    sync_folder(dir).map_err(failed("sync the directory of"))
+    before(Step::SyncDir).map_err(failed("sync the directory of"))?;
+    sync_dir(dir).map_err(failed("sync the directory of"))
 }
 
 /// If the file already has the right content, corrects its metadata in place and returns `true`.
-fn amend(path: &Path, state: &Piece) -> io::Result<bool> {
-    let Holds::File(_) = state.holds else { return Ok(false) };
+fn update_in_place(path: &Path, state: &PathState) -> io::Result<bool> {
+    let EntryContent::File(_) = state.content else { return Ok(false) };
     // An unreadable file is replaced.
-    let Some(there) = look(path).ok().filter(|there| there.holds == state.holds) else { return Ok(false) };
+    let Some(there) = read_path_state(path).ok().filter(|there| there.content == state.content) else {
+        return Ok(false);
+    };
     let (actual, wanted) = (&there.access, &state.access);
     let attributes_match = wanted.attributes.is_empty() || actual.attributes == wanted.attributes;
     if (actual.mode, actual.uid, actual.gid) != (wanted.mode, wanted.uid, wanted.gid) || !attributes_match {
         let file = File::open(path)?;
-        give(&file, path, path, wanted)?;
+        set_access(&file, path, path, wanted)?;
         file.sync_all()?;
     }
     Ok(true)
 }
 
-fn put(
+fn write_and_rename(
     path: &Path,
     temp: &Path,
-    state: &Piece,
+    state: &PathState,
     store: &Store,
     before: &mut dyn FnMut(Step) -> io::Result<()>,
 ) -> Result<(), PlaceError> {
@@ -134,53 +136,56 @@ fn put(
     before(Step::Write).map_err(failed("write"))?;
     // Remove a temporary file left by an interrupted attempt.
     let _ = std::fs::remove_file(temp);
-    match &state.holds {
-        Holds::Nothing => return Ok(()),
-        Holds::Link(target) => {
+    match &state.content {
+        EntryContent::Absent => return Ok(()),
+        EntryContent::Link(target) => {
             symlink(target, temp).map_err(failed("write"))?;
             before(Step::Access).map_err(failed("set the owner of"))?;
-            own(temp, &state.access).map_err(failed("set the owner of"))?;
+            set_owner(temp, &state.access).map_err(failed("set the owner of"))?;
         }
-        Holds::File(hash) => {
+        EntryContent::File(hash) => {
             let mut file = OpenOptions::new()
                 .create_new(true)
                 .write(true)
                 .mode(0o600)
                 .open(temp)
-                .map_err(|error| refused(path, "write", error))?;
+                .map_err(|error| explain_io_error(path, "write", error))?;
             store
                 .read(hash, &mut file)
                 .map_err(|source| PlaceError::Content { path: path.to_owned(), source })?;
             before(Step::Access).map_err(failed("set the permissions of"))?;
-            give(&file, temp, path, &state.access).map_err(failed("set the permissions of"))?;
+            set_access(&file, temp, path, &state.access).map_err(failed("set the permissions of"))?;
             before(Step::Sync).map_err(failed("sync"))?;
             file.sync_all().map_err(failed("sync"))?;
         }
     }
     before(Step::Rename).map_err(failed("replace"))?;
-    std::fs::rename(temp, path).map_err(|error| refused(path, "replace", error))
+    std::fs::rename(temp, path).map_err(|error| explain_io_error(path, "replace", error))
 }
 
 /// Converts an I/O error, and adds a remedy if the cause is a known obstacle.
-fn refused(path: &Path, doing: &'static str, source: io::Error) -> PlaceError {
+fn explain_io_error(path: &Path, doing: &'static str, source: io::Error) -> PlaceError {
     let shown = path.display();
     let (what, next) = match source.raw_os_error().map(Errno::from_raw_os_error) {
         Some(Errno::BUSY) => ("the path is a mount point", format!("run `umount {shown}`")),
-        Some(Errno::PERM) => {
-            ("the file or its directory is write-protected", format!("run `lsattr {shown}; chattr -i {shown}`"))
+        Some(Errno::PERM) => (
+            "the file or its directory is write-protected",
+            format!("run `lsattr {shown}; chattr -i {shown}`"),
+        ),
+        Some(Errno::ROFS) => {
+            ("its file system is mounted read-only", format!("see `findmnt --target {shown}`"))
         }
-        Some(Errno::ROFS) => ("its file system is mounted read-only", format!("see `findmnt --target {shown}`")),
         _ => return PlaceError::Io { path: path.to_owned(), doing, source },
     };
-    PlaceError::InTheWay { path: path.to_owned(), what, next }
+    PlaceError::Obstructed { path: path.to_owned(), what, next }
 }
 
 /// Sets the owner, mode and attributes. The owner comes first, because chown clears set-user-ID and capabilities.
-fn give(file: &File, temp: &Path, path: &Path, access: &Access) -> io::Result<()> {
-    own(temp, access)?;
+fn set_access(file: &File, temp: &Path, path: &Path, access: &Access) -> io::Result<()> {
+    set_owner(temp, access)?;
     file.set_permissions(Permissions::from_mode(access.mode))?;
     // If no attributes were recorded, preserve those of the existing file.
-    let xattrs = if access.attributes.is_empty() { attributes(path) } else { access.attributes.clone() };
+    let xattrs = if access.attributes.is_empty() { read_attributes(path) } else { access.attributes.clone() };
     for (name, value) in xattrs {
         match setxattr(temp, name.as_str(), &value, XattrFlags::empty()) {
             // Not every file system supports extended attributes.
@@ -191,30 +196,30 @@ fn give(file: &File, temp: &Path, path: &Path, access: &Access) -> io::Result<()
     Ok(())
 }
 
-fn own(path: &Path, access: &Access) -> io::Result<()> {
+fn set_owner(path: &Path, access: &Access) -> io::Result<()> {
     let (uid, gid) = (Uid::from_raw(access.uid), Gid::from_raw(access.gid));
     Ok(chownat(CWD, path, Some(uid), Some(gid), AtFlags::SYMLINK_NOFOLLOW)?)
 }
 
-fn make_folder(dir: &Path) -> io::Result<()> {
+fn create_dir_durably(dir: &Path) -> io::Result<()> {
     if dir.is_dir() {
         return Ok(());
     }
     DirBuilder::new().recursive(true).mode(0o755).create(dir)?;
-    dir.ancestors().skip(1).try_for_each(sync_folder)
+    dir.ancestors().skip(1).try_for_each(sync_dir)
 }
 
-fn beside(path: &Path) -> PathBuf {
-    let mut name = std::ffi::OsString::from(FRESH);
+fn temp_path(path: &Path) -> PathBuf {
+    let mut name = std::ffi::OsString::from(TEMP_PREFIX);
     name.push(path.file_name().unwrap_or_default());
     path.with_file_name(name)
 }
 
 /// Removes the temporary files that an interrupted replacement of these paths left behind.
-pub fn sweep<'p>(paths: impl IntoIterator<Item = &'p Path>) {
+pub fn remove_temp_files<'p>(paths: impl IntoIterator<Item = &'p Path>) {
     for path in paths {
         // Usually there is none.
-        let _ = std::fs::remove_file(beside(path));
+        let _ = std::fs::remove_file(temp_path(path));
     }
 }
 

@@ -4,7 +4,7 @@
 //! (temporary file, sync, rename). Reads verify the hash, so that disk corruption is detected before a file is
 //! installed. A corrupt blob is removed, so that it can be fetched again.
 
-use crate::whole::sync_folder;
+use crate::atomic_write::sync_dir;
 use model::ContentHash;
 use std::collections::BTreeSet;
 use std::fs::{DirBuilder, File, OpenOptions};
@@ -15,15 +15,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 /// File name extension of partially written blobs.
-const PART: &str = "part";
+const PARTIAL_EXTENSION: &str = "part";
 
 /// A partial file of this age was abandoned by an earlier process.
-const PART_MAX: Duration = Duration::from_secs(86_400);
+const PARTIAL_AGE_MAX: Duration = Duration::from_secs(86_400);
 
 /// Makes the names of partial files unique, because the same blob may be stored concurrently.
-static PARTS: AtomicU64 = AtomicU64::new(0);
+static PARTIAL_COUNTER: AtomicU64 = AtomicU64::new(0);
 
-const CHUNK: usize = 128 << 10;
+const CHUNK_SIZE: usize = 128 << 10;
 
 /// An error of the store.
 #[derive(Debug, thiserror::Error)]
@@ -38,7 +38,7 @@ pub enum StoreError {
     },
     /// The received data does not match the expected hash.
     #[error("hash mismatch (expected {wanted}, found {found})")]
-    Another {
+    HashMismatch {
         /// The expected hash.
         wanted: ContentHash,
         /// The hash of the received data.
@@ -49,13 +49,13 @@ pub enum StoreError {
     Absent(ContentHash),
     /// The stored blob did not match its hash, and was removed.
     #[error("blob {0} was corrupt and has been removed from the store")]
-    Damaged(ContentHash),
+    Corrupt(ContentHash),
 }
 
 /// A content-addressed store in a directory.
 #[derive(Debug, Clone)]
 pub struct Store {
-    folder: PathBuf,
+    dir: PathBuf,
 }
 
 impl Store {
@@ -64,12 +64,12 @@ impl Store {
     /// # Errors
     /// The directory cannot be created or listed.
     pub fn open(dir: &Path) -> Result<Self, StoreError> {
-        let store = Self { folder: dir.to_owned() };
+        let store = Self { dir: dir.to_owned() };
         let made = DirBuilder::new().recursive(true).mode(0o700).create(dir);
-        made.map_err(|source| io_at(dir, source))?;
-        for path in store.files()? {
-            let is_part = path.extension().is_some_and(|extension| extension == PART);
-            if is_part && is_older(&path, PART_MAX) {
+        made.map_err(|source| io_error(dir, source))?;
+        for path in store.list_files()? {
+            let is_part = path.extension().is_some_and(|extension| extension == PARTIAL_EXTENSION);
+            if is_part && is_older(&path, PARTIAL_AGE_MAX) {
                 // Another process may have removed it first.
                 let _ = std::fs::remove_file(&path);
             }
@@ -89,20 +89,16 @@ impl Store {
     /// The hash does not match, or an I/O operation fails. No partial or mismatching blob is ever stored.
     pub fn put(&self, wanted: &ContentHash, from: &mut dyn Read) -> Result<u64, StoreError> {
         let path = self.path(wanted);
-        let dir = path.parent().unwrap_or(&self.folder).to_owned();
+        let dir = path.parent().unwrap_or(&self.dir).to_owned();
         let is_new = !dir.exists();
-        DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(&dir)
-            .map_err(|error| io_at(&dir, error))?;
-        let number = PARTS.fetch_add(1, Ordering::Relaxed);
-        let part = path.with_extension(format!("{}-{number}.{PART}", std::process::id()));
-        let done = self.write(wanted, from, &part).and_then(|length| {
-            std::fs::rename(&part, &path).map_err(|error| io_at(&path, error))?;
-            sync_folder(&dir).map_err(|error| io_at(&dir, error))?;
+        DirBuilder::new().recursive(true).mode(0o700).create(&dir).map_err(|error| io_error(&dir, error))?;
+        let number = PARTIAL_COUNTER.fetch_add(1, Ordering::Relaxed);
+        let part = path.with_extension(format!("{}-{number}.{PARTIAL_EXTENSION}", std::process::id()));
+        let done = self.write_partial(wanted, from, &part).and_then(|length| {
+            std::fs::rename(&part, &path).map_err(|error| io_error(&path, error))?;
+            sync_dir(&dir).map_err(|error| io_error(&dir, error))?;
             if is_new {
-                sync_folder(&self.folder).map_err(|error| io_at(&self.folder, error))?;
+                sync_dir(&self.dir).map_err(|error| io_error(&self.dir, error))?;
             }
             Ok(length)
         });
@@ -113,13 +109,18 @@ impl Store {
         done
     }
 
-    fn write(&self, wanted: &ContentHash, from: &mut dyn Read, part: &Path) -> Result<u64, StoreError> {
-        let io = |error| io_at(part, error);
+    fn write_partial(
+        &self,
+        wanted: &ContentHash,
+        from: &mut dyn Read,
+        part: &Path,
+    ) -> Result<u64, StoreError> {
+        let io = |error| io_error(part, error);
         let options = OpenOptions::new().create(true).truncate(true).write(true).mode(0o600).open(part);
         let mut file = options.map_err(io)?;
-        let (found, length) = copy(from, &mut file).map_err(io)?;
+        let (found, length) = copy_and_hash(from, &mut file).map_err(io)?;
         if found != *wanted {
-            return Err(StoreError::Another { wanted: *wanted, found });
+            return Err(StoreError::HashMismatch { wanted: *wanted, found });
         }
         file.sync_all().map_err(io)?;
         Ok(length)
@@ -135,12 +136,12 @@ impl Store {
         let mut file = match File::open(&path) {
             Ok(file) => file,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Err(StoreError::Absent(*wanted)),
-            Err(error) => return Err(io_at(&path, error)),
+            Err(error) => return Err(io_error(&path, error)),
         };
-        let (found, length) = copy(&mut file, into).map_err(|error| io_at(&path, error))?;
+        let (found, length) = copy_and_hash(&mut file, into).map_err(|error| io_error(&path, error))?;
         if found != *wanted {
-            std::fs::remove_file(&path).map_err(|error| io_at(&path, error))?;
-            return Err(StoreError::Damaged(*wanted));
+            std::fs::remove_file(&path).map_err(|error| io_error(&path, error))?;
+            return Err(StoreError::Corrupt(*wanted));
         }
         Ok(length)
     }
@@ -153,7 +154,7 @@ impl Store {
         let path = self.path(wanted);
         File::open(&path).map_err(|error| match error.kind() {
             io::ErrorKind::NotFound => StoreError::Absent(*wanted),
-            _ => io_at(&path, error),
+            _ => io_error(&path, error),
         })
     }
 
@@ -165,12 +166,12 @@ impl Store {
     pub fn retain_only(&self, wanted: &BTreeSet<ContentHash>, age: Duration) -> Result<u64, StoreError> {
         let wanted: BTreeSet<PathBuf> = wanted.iter().map(|hash| self.path(hash)).collect();
         let mut freed = 0;
-        for path in self.files()?.into_iter().filter(|path| !wanted.contains(path)) {
+        for path in self.list_files()?.into_iter().filter(|path| !wanted.contains(path)) {
             if !is_older(&path, age) {
                 continue;
             }
             freed += std::fs::metadata(&path).map(|found| found.len()).unwrap_or(0);
-            std::fs::remove_file(&path).map_err(|error| io_at(&path, error))?;
+            std::fs::remove_file(&path).map_err(|error| io_error(&path, error))?;
         }
         Ok(freed)
     }
@@ -178,19 +179,19 @@ impl Store {
     fn path(&self, hash: &ContentHash) -> PathBuf {
         let text = hash.to_string();
         let (dir, name) = text.split_at(2);
-        self.folder.join(dir).join(name)
+        self.dir.join(dir).join(name)
     }
 
-    fn files(&self) -> Result<Vec<PathBuf>, StoreError> {
+    fn list_files(&self) -> Result<Vec<PathBuf>, StoreError> {
         let mut files = Vec::new();
-        let read = |path: &Path| std::fs::read_dir(path).map_err(|error| io_at(path, error));
-        for dir in read(&self.folder)? {
-            let dir = dir.map_err(|error| io_at(&self.folder, error))?.path();
+        let read = |path: &Path| std::fs::read_dir(path).map_err(|error| io_error(path, error));
+        for dir in read(&self.dir)? {
+            let dir = dir.map_err(|error| io_error(&self.dir, error))?.path();
             if !dir.is_dir() {
                 continue;
             }
             for file in read(&dir)? {
-                files.push(file.map_err(|error| io_at(&dir, error))?.path());
+                files.push(file.map_err(|error| io_error(&dir, error))?.path());
             }
         }
         Ok(files)
@@ -203,8 +204,8 @@ fn is_older(path: &Path, age: Duration) -> bool {
 }
 
 /// Copies a stream. Returns its hash and length.
-fn copy(from: &mut dyn Read, into: &mut dyn Write) -> io::Result<(ContentHash, u64)> {
-    let (mut hasher, mut chunk, mut length) = (blake3::Hasher::new(), vec![0; CHUNK], 0);
+fn copy_and_hash(from: &mut dyn Read, into: &mut dyn Write) -> io::Result<(ContentHash, u64)> {
+    let (mut hasher, mut chunk, mut length) = (blake3::Hasher::new(), vec![0; CHUNK_SIZE], 0);
     loop {
         match from.read(&mut chunk) {
             Ok(0) => return Ok((ContentHash(*hasher.finalize().as_bytes()), length)),
@@ -219,7 +220,7 @@ fn copy(from: &mut dyn Read, into: &mut dyn Write) -> io::Result<(ContentHash, u
     }
 }
 
-fn io_at(path: &Path, source: io::Error) -> StoreError {
+fn io_error(path: &Path, source: io::Error) -> StoreError {
     StoreError::Io { path: path.to_owned(), source }
 }
 

@@ -1,6 +1,6 @@
 //! Hashes the content of a file with BLAKE3.
 
-use crate::mark::Mark;
+use crate::fingerprint::FileFingerprint;
 use model::ContentHash;
 use rustix::fs::{Mode, OFlags, fstat, open};
 use std::fs::File;
@@ -8,7 +8,7 @@ use std::io::{self, Read as _};
 use std::path::Path;
 
 /// Read buffer size: large enough to amortize per-read overhead, small enough to fit in the L2 cache.
-const CHUNK: usize = 128 << 10;
+const CHUNK_SIZE: usize = 128 << 10;
 
 /// An error in hashing a file.
 #[derive(Debug, thiserror::Error)]
@@ -21,7 +21,7 @@ pub enum HashError {
     Unreadable(io::Error),
     /// The path is not a regular file, but for example a device, pipe or directory.
     #[error("not a regular file")]
-    NoFile,
+    NotRegularFile,
     /// The file was modified during the read, so the data may not be a consistent snapshot.
     #[error("the file changed while it was being read")]
     Changing,
@@ -31,7 +31,7 @@ pub enum HashError {
 ///
 /// # Errors
 /// The file is missing, unreadable, not a regular file, or modified during the read.
-pub fn hash_file(path: &Path) -> Result<(ContentHash, Mark), HashError> {
+pub fn hash_file(path: &Path) -> Result<(ContentHash, FileFingerprint), HashError> {
     let flags = OFlags::RDONLY | OFlags::CLOEXEC | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::NOCTTY;
     // Avoid updating the access time, if permitted.
     let opened = open(path, flags | OFlags::NOATIME, Mode::empty()).or_else(|error| match error {
@@ -41,18 +41,18 @@ pub fn hash_file(path: &Path) -> Result<(ContentHash, Mark), HashError> {
     let mut file = match opened {
         Ok(fd) => File::from(fd),
         Err(rustix::io::Errno::NOENT | rustix::io::Errno::NOTDIR) => return Err(HashError::Missing),
-        Err(rustix::io::Errno::LOOP) => return Err(HashError::NoFile),
+        Err(rustix::io::Errno::LOOP) => return Err(HashError::NotRegularFile),
         Err(error) => return Err(HashError::Unreadable(error.into())),
     };
     let stat = |file: &File| fstat(file).map_err(|error| HashError::Unreadable(error.into()));
     let before = stat(&file)?;
     if rustix::fs::FileType::from_raw_mode(before.st_mode) != rustix::fs::FileType::RegularFile {
-        return Err(HashError::NoFile);
+        return Err(HashError::NotRegularFile);
     }
     let mut hasher = blake3::Hasher::new();
     // Most files are small, and zeroing a large buffer takes time. The extra byte leaves room to detect the end.
-    let size = usize::try_from(before.st_size).unwrap_or(CHUNK).saturating_add(1);
-    let mut chunk = vec![0; size.min(CHUNK)];
+    let size = usize::try_from(before.st_size).unwrap_or(CHUNK_SIZE).saturating_add(1);
+    let mut chunk = vec![0; size.min(CHUNK_SIZE)];
     loop {
         match file.read(&mut chunk) {
             Ok(0) => break,
@@ -61,7 +61,7 @@ pub fn hash_file(path: &Path) -> Result<(ContentHash, Mark), HashError> {
             Err(error) => return Err(HashError::Unreadable(error)),
         }
     }
-    let (before, after) = (Mark::from_stat(&before), Mark::from_stat(&stat(&file)?));
+    let (before, after) = (FileFingerprint::from_stat(&before), FileFingerprint::from_stat(&stat(&file)?));
     if before != after {
         return Err(HashError::Changing);
     }

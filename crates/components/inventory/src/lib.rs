@@ -12,26 +12,26 @@
 //! This crate does not evaluate what it finds. It never follows symbolic links: a link and its target are separate
 //! entries.
 
+mod fingerprint;
 mod hash;
-mod look;
-mod mark;
 mod processes;
+mod scan;
 pub mod trace;
 mod watch;
 
+pub use fingerprint::FileFingerprint;
 pub use hash::{HashError, hash_file};
-pub use look::{Look, Looker, Raw};
-pub use mark::Mark;
-pub use processes::{Loaded, Processes, Stale};
+pub use processes::{LoadedFiles, ProcessScanner, StaleMapping};
+pub use scan::{FileScan, FileScanner, ScannedState};
 pub use watch::{Change, Watch, WatchError, WatchEvent};
 
 use std::path::Path;
 
 /// Directories that contain installed programs and libraries, as opposed to files created at run time.
-const INSTALLED: [&str; 7] = ["/usr", "/lib", "/lib64", "/bin", "/sbin", "/opt", "/srv"];
+const INSTALL_DIRS: [&str; 7] = ["/usr", "/lib", "/lib64", "/bin", "/sbin", "/opt", "/srv"];
 
 /// Returns whether `path` is in a directory for installed software.
 #[must_use]
 pub fn is_installed(path: &Path) -> bool {
-    INSTALLED.iter().any(|dir| path.starts_with(dir))
+    INSTALL_DIRS.iter().any(|dir| path.starts_with(dir))
 }

@@ -17,17 +17,17 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// `PTRACE_SYSCALL_INFO_EXIT` from `linux/ptrace.h`, which is part of the stable kernel ABI.
-const CALL_HAS_ENDED: u8 = 2;
+const PTRACE_SYSCALL_INFO_EXIT: u8 = 2;
 
 /// Locale, time zone and documentation files. Like regenerated caches, they can differ without causing a failure.
-const IGNORED: [&str; 5] =
+const IGNORED_DIRS: [&str; 5] =
     ["/usr/share/locale", "/usr/lib/locale", "/usr/share/zoneinfo", "/usr/share/doc", "/usr/share/man"];
 
 /// The set of files read so far, shared with the tracer thread.
 #[derive(Debug, Clone, Default)]
-pub struct Read(Arc<Mutex<BTreeSet<PathBuf>>>);
+pub struct TracedFiles(Arc<Mutex<BTreeSet<PathBuf>>>);
 
-impl Read {
+impl TracedFiles {
     /// Returns a snapshot of the set.
     #[must_use]
     pub fn files(&self) -> BTreeSet<PathBuf> {
@@ -36,7 +36,7 @@ impl Read {
 
     fn add(&self, path: PathBuf) {
         let is_cache = path.extension().is_some_and(|end| end == "pyc" || end == "cache");
-        let is_ignored = IGNORED.iter().any(|dir| path.starts_with(dir));
+        let is_ignored = IGNORED_DIRS.iter().any(|dir| path.starts_with(dir));
         if is_cache || is_ignored || !super::is_installed(&path) || !path.is_file() {
             return;
         }
@@ -49,7 +49,7 @@ impl Read {
 ///
 /// # Errors
 /// The process does not exist, or tracing it is not permitted.
-pub fn follow(process: u32, read: &Read, on_attached: impl FnOnce()) -> io::Result<()> {
+pub fn trace_descendants(process: u32, read: &TracedFiles, on_attached: impl FnOnce()) -> io::Result<()> {
     let process = i32::try_from(process).map_err(io::Error::other)?;
     let options = Options::PTRACE_O_TRACESYSGOOD
         | Options::PTRACE_O_TRACEFORK
@@ -62,10 +62,10 @@ pub fn follow(process: u32, read: &Read, on_attached: impl FnOnce()) -> io::Resu
         }
     }
     on_attached();
-    let mut tracer = Followed { process, own: HashMap::new(), seen: HashSet::new(), read };
+    let mut tracer = Tracer { process, in_root_process: HashMap::new(), seen: HashSet::new(), read };
     loop {
         match waitpid(None, Some(WaitPidFlag::__WALL)) {
-            Ok(status) => tracer.go_on(status),
+            Ok(status) => tracer.handle_status(status),
             Err(nix::errno::Errno::EINTR) => {}
             Err(nix::errno::Errno::ECHILD) => return Ok(()),
             Err(error) => return Err(error.into()),
@@ -73,75 +73,75 @@ pub fn follow(process: u32, read: &Read, on_attached: impl FnOnce()) -> io::Resu
     }
 }
 
-struct Followed<'r> {
+struct Tracer<'r> {
     process: i32,
     /// For each thread, whether it belongs to the root process.
-    own: HashMap<Pid, bool>,
+    in_root_process: HashMap<Pid, bool>,
     /// The open files already inspected, by thread and path.
     seen: HashSet<(Pid, PathBuf)>,
-    read: &'r Read,
+    read: &'r TracedFiles,
 }
 
-impl Followed<'_> {
-    fn go_on(&mut self, status: WaitStatus) {
+impl Tracer<'_> {
+    fn handle_status(&mut self, status: WaitStatus) {
         match status {
             WaitStatus::PtraceSyscall(thread) => {
-                if ptrace::syscall_info(thread).is_ok_and(|info| info.op == CALL_HAS_ENDED) {
-                    self.look(thread);
+                if ptrace::syscall_info(thread).is_ok_and(|info| info.op == PTRACE_SYSCALL_INFO_EXIT) {
+                    self.record_open_files(thread);
                 }
-                self.start(thread, None);
+                self.resume(thread, None);
             }
             WaitStatus::PtraceEvent(thread, _, event) => {
                 if event == nix::libc::PTRACE_EVENT_EXEC {
-                    self.own.remove(&thread);
-                    self.started(thread);
+                    self.in_root_process.remove(&thread);
+                    self.record_exec(thread);
                 }
-                self.start(thread, None);
+                self.resume(thread, None);
             }
-            WaitStatus::Stopped(thread, signal) => self.start(thread, Some(signal)),
+            WaitStatus::Stopped(thread, signal) => self.resume(thread, Some(signal)),
             WaitStatus::Exited(thread, _) | WaitStatus::Signaled(thread, ..) => {
-                self.own.remove(&thread);
+                self.in_root_process.remove(&thread);
             }
             _ => {}
         }
     }
 
     /// Resumes a thread: until its next system call, or freely if it belongs to the root process.
-    fn start(&mut self, thread: Pid, signal: Option<Signal>) {
+    fn resume(&mut self, thread: Pid, signal: Option<Signal>) {
         let process = self.process;
-        let is_own = *self.own.entry(thread).or_insert_with(|| is_of(thread, process));
+        let is_own = *self.in_root_process.entry(thread).or_insert_with(|| is_thread_of(thread, process));
         // Resuming fails if the thread was killed meanwhile; `waitpid` then reports its exit.
         let _ = if is_own { ptrace::cont(thread, signal) } else { ptrace::syscall(thread, signal) };
     }
 
     /// Records the program and its dynamic loader after an `exec`.
-    fn started(&mut self, thread: Pid) {
+    fn record_exec(&mut self, thread: Pid) {
         if let Ok(pid) = u32::try_from(thread.as_raw()) {
-            super::processes::code(pid).into_iter().for_each(|path| self.read.add(path));
+            super::processes::executable_files(pid).into_iter().for_each(|path| self.read.add(path));
         }
     }
 
     /// Records the files that a thread has open for reading only.
-    fn look(&mut self, thread: Pid) {
+    fn record_open_files(&mut self, thread: Pid) {
         let open = std::fs::read_dir(format!("/proc/{thread}/fd")).into_iter().flatten().flatten();
         for entry in open {
             let Ok(path) = std::fs::read_link(entry.path()) else { continue };
             if !path.is_absolute() || !self.seen.insert((thread, path.clone())) {
                 continue;
             }
-            if is_only_read(thread, &entry.file_name().to_string_lossy()) {
+            if is_read_only(thread, &entry.file_name().to_string_lossy()) {
                 self.read.add(path);
             }
         }
     }
 }
 
-fn is_of(thread: Pid, process: i32) -> bool {
+fn is_thread_of(thread: Pid, process: i32) -> bool {
     Path::new(&format!("/proc/{process}/task/{thread}")).exists()
 }
 
 /// Returns whether a descriptor is read-only. A file opened for writing is an output, not a dependency.
-fn is_only_read(thread: Pid, fd: &str) -> bool {
+fn is_read_only(thread: Pid, fd: &str) -> bool {
     let text = std::fs::read_to_string(format!("/proc/{thread}/fdinfo/{fd}")).unwrap_or_default();
     let flags = text.lines().find_map(|line| line.strip_prefix("flags:"));
     flags.and_then(|flags| u32::from_str_radix(flags.trim(), 8).ok()).is_some_and(|flags| flags & 0o3 == 0)
@@ -155,7 +155,7 @@ mod tests {
 
     /// The shell waits on its standard input until the tracer has attached.
     #[test]
-    fn what_a_script_reads_and_runs_is_seen_though_it_makes_the_name_up() {
+    fn trace_records_files_with_computed_names() {
         let mut shell = Command::new("/bin/sh")
             .args(["-c", "read go; name=ca; /bin/${name}t /usr/share/common-licenses/GPL-3 /etc/hostname"])
             .stdin(Stdio::piped())
@@ -163,10 +163,11 @@ mod tests {
             .spawn()
             .unwrap();
         let (mut to, from) = (shell.stdin.take().unwrap(), shell.stdout.take().unwrap());
-        let read = Read::default();
+        let read = TracedFiles::default();
         let id = shell.id();
         let seen = read.clone();
-        let follower = std::thread::spawn(move || follow(id, &seen, || to.write_all(b"go\n").unwrap()));
+        let follower =
+            std::thread::spawn(move || trace_descendants(id, &seen, || to.write_all(b"go\n").unwrap()));
         assert!(BufReader::new(from).lines().count() > 0);
         follower.join().unwrap().unwrap();
         let files: BTreeSet<String> = read.files().iter().map(|path| path.display().to_string()).collect();
@@ -178,7 +179,9 @@ mod tests {
     }
 
     #[test]
-    fn a_process_that_is_not_there_is_an_error() {
-        assert!(follow(u32::MAX >> 1, &Read::default(), || panic!("must not attach")).is_err());
+    fn tracing_missing_process_fails() {
+        assert!(
+            trace_descendants(u32::MAX >> 1, &TracedFiles::default(), || panic!("must not attach")).is_err()
+        );
     }
 }

@@ -48,7 +48,7 @@ pub struct Change {
     /// The process that made the change.
     pub process: i32,
     /// Whether more events are likely to follow immediately: the file was created, written but not closed, or removed.
-    pub goes_on: bool,
+    pub is_in_progress: bool,
 }
 
 /// A watch on directories, files and mounts.
@@ -57,7 +57,7 @@ pub struct Watch {
     fanotify: OwnedFd,
     marks: Fanotify,
     mounts: Option<Mounts>,
-    folders: BTreeSet<PathBuf>,
+    dirs: BTreeSet<PathBuf>,
     is_partial: bool,
 }
 
@@ -71,7 +71,7 @@ impl Watch {
         let flags = InitFlags::FAN_CLASS_NOTIF | InitFlags::FAN_CLOEXEC | InitFlags::FAN_NONBLOCK | names;
         let marks = Fanotify::init(flags, EventFFlags::O_RDONLY).map_err(|error| WatchError(error.into()))?;
         let fanotify = marks.as_fd().try_clone_to_owned().map_err(WatchError)?;
-        Ok(Self { fanotify, marks, mounts: Mounts::open().ok(), folders: BTreeSet::new(), is_partial: false })
+        Ok(Self { fanotify, marks, mounts: Mounts::open().ok(), dirs: BTreeSet::new(), is_partial: false })
     }
 
     /// Returns whether the kernel refused to watch an existing path. It refuses btrfs subvolumes before Linux 6.8, and
@@ -101,15 +101,15 @@ impl Watch {
             | MaskFlags::FAN_EVENT_ON_CHILD;
         let file_mask = MaskFlags::FAN_MODIFY | MaskFlags::FAN_CLOSE_WRITE | MaskFlags::FAN_ATTRIB;
         for dir in dirs {
-            self.mark(dir, dir_mask, MarkFlags::FAN_MARK_ONLYDIR);
-            self.folders.insert(dir.to_owned());
+            self.add_mark(dir, dir_mask, MarkFlags::FAN_MARK_ONLYDIR);
+            self.dirs.insert(dir.to_owned());
         }
         for file in files {
-            self.mark(file, file_mask, MarkFlags::FAN_MARK_DONT_FOLLOW);
+            self.add_mark(file, file_mask, MarkFlags::FAN_MARK_DONT_FOLLOW);
         }
     }
 
-    fn mark(&mut self, path: &Path, what: MaskFlags, how: MarkFlags) {
+    fn add_mark(&mut self, path: &Path, what: MaskFlags, how: MarkFlags) {
         // Always mark again: a replaced path refers to a new inode, and marking is idempotent.
         if let Err(error) = self.marks.mark(MarkFlags::FAN_MARK_ADD | how, what, rustix::fs::CWD, Some(path))
         {
@@ -127,7 +127,8 @@ impl Watch {
             tv_sec: i64::try_from(timeout.as_secs()).unwrap_or(i64::MAX),
             tv_nsec: i64::from(timeout.subsec_nanos()),
         };
-        let mut poll_fds = vec![PollFd::new(&self.fanotify, PollFlags::IN), PollFd::new(other, PollFlags::IN)];
+        let mut poll_fds =
+            vec![PollFd::new(&self.fanotify, PollFlags::IN), PollFd::new(other, PollFlags::IN)];
         if let Some(mounts) = &self.mounts {
             poll_fds.push(PollFd::new(mounts.file(), PollFlags::PRI | PollFlags::ERR));
         }

@@ -23,7 +23,7 @@ pub struct Request {
     /// The packages to be installed.
     pub changes: Vec<Change>,
     /// Whether apt is installing into a root directory other than `/`.
-    pub elsewhere: bool,
+    pub targets_other_root: bool,
     /// Parse errors.
     pub problems: Vec<String>,
 }
@@ -37,9 +37,12 @@ pub fn read(input: &[u8]) -> Request {
     let Some(first) = lines.next() else { return request };
     let Some(version) = first.strip_prefix("VERSION ") else {
         for line in std::iter::once(first).chain(lines).filter(|line| !line.is_empty()) {
-            match file_alone(line) {
+            match parse_v1_line(line) {
                 Some(change) => request.changes.push(change),
-                None => request.problems.push(format!("line \"{}\" from apt is not an absolute path", short(line))),
+                None => request.problems.push(format!(
+                    "line \"{}\" from apt is not an absolute path",
+                    truncate_for_message(line)
+                )),
             }
         }
         return request;
@@ -48,26 +51,31 @@ pub fn read(input: &[u8]) -> Request {
         "2" => 5,
         "3" => 9,
         _ => {
-            let problem = format!("apt uses hook protocol version {}, but only 1 to 3 are supported", short(version));
+            let problem = format!(
+                "apt uses hook protocol version {}, but only 1 to 3 are supported",
+                truncate_for_message(version)
+            );
             request.problems.push(problem);
             return request;
         }
     };
     for line in lines.by_ref().take_while(|line| !line.is_empty()) {
         let to = line.strip_prefix("RootDir=").or_else(|| line.strip_prefix("Dir="));
-        request.elsewhere |= to.is_some_and(|to| !matches!(to, "" | "/"));
+        request.targets_other_root |= to.is_some_and(|to| !matches!(to, "" | "/"));
     }
     for line in lines.filter(|line| !line.is_empty()) {
-        match of_line(line, fields) {
+        match parse_package_line(line, fields) {
             Some(change) => request.changes.extend(change),
-            None => request.problems.push(format!("line \"{}\" from apt is truncated", short(line))),
+            None => request
+                .problems
+                .push(format!("line \"{}\" from apt is truncated", truncate_for_message(line))),
         }
     }
     request
 }
 
 /// Parses a package line. Returns `None` if it is malformed, and `Some(None)` if it does not unpack a package.
-fn of_line(line: &str, fields: usize) -> Option<Option<Change>> {
+fn parse_package_line(line: &str, fields: usize) -> Option<Option<Change>> {
     let parts: Vec<&str> = line.splitn(fields, ' ').collect();
     let [name, installed, .., action] = parts.as_slice() else { return None };
     if parts.len() != fields {
@@ -89,12 +97,12 @@ fn of_line(line: &str, fields: usize) -> Option<Option<Change>> {
     }))
 }
 
-fn file_alone(line: &str) -> Option<Change> {
+fn parse_v1_line(line: &str) -> Option<Change> {
     let file = Some(PathBuf::from(line)).filter(|path| path.is_absolute())?;
     Some(Change { name: None, installed: None, version: None, file: Some(file) })
 }
 
-fn short(text: &str) -> String {
+fn truncate_for_message(text: &str) -> String {
     text.chars().take(80).collect()
 }
 
@@ -118,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn version_3_says_what_is_installed_and_what_it_will_be() {
+    fn version_3_yields_installed_and_new_versions() {
         let request = read(V3.as_bytes());
         assert_eq!(
             request.changes,
@@ -127,11 +135,11 @@ mod tests {
                 change("new", None, "1:2.0", "/tmp/a dir/new.deb"),
             ]
         );
-        assert_eq!((request.elsewhere, request.problems), (false, Vec::new()));
+        assert_eq!((request.targets_other_root, request.problems), (false, Vec::new()));
     }
 
     #[test]
-    fn versions_2_and_1_are_read_too() {
+    fn versions_2_and_1_are_parsed() {
         let two = read(b"VERSION 2\nDir=/\n\nhelper 4.0-1 > 3.0-1 /a.deb\n");
         assert_eq!(two.changes, [change("helper", Some("4.0-1"), "3.0-1", "/a.deb")]);
         let one = read(b"/a.deb\n/b.deb\n");
@@ -140,13 +148,13 @@ mod tests {
     }
 
     #[test]
-    fn another_system_is_none_of_ours() {
-        assert!(read(b"VERSION 3\nDir=/mnt/target/\n\na - - none < 1 all none /a.deb\n").elsewhere);
-        assert!(read(b"VERSION 3\nRootDir=/mnt\n\n").elsewhere);
+    fn other_root_directory_is_detected() {
+        assert!(read(b"VERSION 3\nDir=/mnt/target/\n\na - - none < 1 all none /a.deb\n").targets_other_root);
+        assert!(read(b"VERSION 3\nRootDir=/mnt\n\n").targets_other_root);
     }
 
     #[test]
-    fn what_is_cut_off_is_said_and_the_rest_is_read() {
+    fn malformed_lines_are_reported_and_skipped() {
         for end in 0..V3.len() {
             let request = read(&V3.as_bytes()[..end]);
             assert!(request.changes.len() <= 2);

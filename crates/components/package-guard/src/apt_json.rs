@@ -78,14 +78,14 @@ pub fn serve(
                 write!(out, "{response}\n\n")?;
                 out.flush()?;
             }
-            "org.debian.apt.hooks.install.pre-prompt" => on_changes(&changes(&message.params)),
+            "org.debian.apt.hooks.install.pre-prompt" => on_changes(&parse_changes(&message.params)),
             "org.debian.apt.hooks.bye" => return Ok(()),
             _ => {}
         }
     }
 }
 
-fn changes(params: &Value) -> Vec<Change> {
+fn parse_changes(params: &Value) -> Vec<Change> {
     let packages = params["packages"].as_array().into_iter().flatten();
     let read = packages.filter_map(|package| Package::deserialize(package).ok());
     let is_installed = |package: &Package| !matches!(package.mode.as_str(), "deinstall" | "purge" | "keep");
@@ -104,7 +104,7 @@ mod tests {
     use super::*;
     use std::io::BufReader;
 
-    fn spoken(input: &str) -> (io::Result<()>, String, Vec<Change>) {
+    fn run_hook(input: &str) -> (io::Result<()>, String, Vec<Change>) {
         let (mut out, mut all) = (Vec::new(), Vec::new());
         let done =
             serve(&mut BufReader::new(input.as_bytes()), &mut out, |changes| all.extend_from_slice(changes));
@@ -121,9 +121,9 @@ mod tests {
         {\"id\":9,\"name\":\"gone\",\"mode\":\"purge\",\"versions\":{}}, 7]}}\n\n";
 
     #[test]
-    fn what_apt_is_about_to_do_is_understood() {
+    fn pre_prompt_message_yields_changes() {
         let bye = "{\"jsonrpc\":\"2.0\",\"method\":\"org.debian.apt.hooks.bye\"}\n\n";
-        let (done, out, changes) = spoken(&format!("{HELLO}{PROMPT}{bye}not read any more"));
+        let (done, out, changes) = run_hook(&format!("{HELLO}{PROMPT}{bye}not read any more"));
         done.unwrap();
         assert_eq!(out, "{\"id\":0,\"jsonrpc\":\"2.0\",\"result\":{\"version\":\"0.2\"}}\n\n");
         let helper = Change {
@@ -136,17 +136,17 @@ mod tests {
     }
 
     #[test]
-    fn a_stranger_is_told_that_there_is_no_common_version() {
+    fn unsupported_versions_get_error_response() {
         let hello = HELLO.replace("0.1", "7").replace("0.2", "8");
-        assert!(spoken(&hello).1.contains("no version in common"));
+        assert!(run_hook(&hello).1.contains("no version in common"));
     }
 
     #[test]
-    fn what_is_cut_off_or_no_message_ends_it() {
-        assert!(spoken(&PROMPT[..100]).0.is_err());
-        assert!(spoken("[1,2]\n").0.is_err());
-        assert!(spoken("").0.is_ok());
+    fn malformed_message_returns_error() {
+        assert!(run_hook(&PROMPT[..100]).0.is_err());
+        assert!(run_hook("[1,2]\n").0.is_err());
+        assert!(run_hook("").0.is_ok());
         let nested = format!("{}{}\n", "[".repeat(100_000), "]".repeat(100_000));
-        assert!(spoken(&nested).0.is_err());
+        assert!(run_hook(&nested).0.is_err());
     }
 }

@@ -16,7 +16,7 @@ const ANCESTORS_MAX: usize = 4;
 const FILES_MAX: usize = 100_000;
 
 /// Options that take a value, which may be the next argument.
-const VALUES: [&str; 15] = [
+const OPTIONS_WITH_VALUE: [&str; 15] = [
     "--admindir",
     "--root",
     "--instdir",
@@ -36,14 +36,14 @@ const VALUES: [&str; 15] = [
 
 /// An invocation of dpkg.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Run {
+pub struct Invocation {
     /// The arguments, without the program name.
     pub arguments: Vec<OsString>,
     /// The working directory.
-    pub folder: PathBuf,
+    pub working_dir: PathBuf,
 }
 
-impl Run {
+impl Invocation {
     /// Finds the dpkg among the ancestors of this process, if there is one.
     #[must_use]
     pub fn of_this_process() -> Option<Self> {
@@ -58,9 +58,9 @@ impl Run {
                 // Drop the empty string after the final NUL.
                 arguments.pop();
                 let dir = std::fs::read_link(proc_path("cwd")).ok()?;
-                return Some(Self { arguments, folder: dir });
+                return Some(Self { arguments, working_dir: dir });
             }
-            process = parent(&std::fs::read_to_string(proc_path("stat")).ok()?)?;
+            process = parse_parent_pid(&std::fs::read_to_string(proc_path("stat")).ok()?)?;
         }
         None
     }
@@ -72,12 +72,12 @@ impl Run {
         let mut words = self.arguments.iter();
         while let Some(word) = words.next() {
             let Some(text) = word.to_str().filter(|text| !only_names && text.starts_with('-')) else {
-                named.push(self.folder.join(word));
+                named.push(self.working_dir.join(word));
                 continue;
             };
             let (option, value) = match text.split_once('=') {
                 Some((option, value)) => (option, Some(value.to_owned())),
-                None if VALUES.contains(&text) => {
+                None if OPTIONS_WITH_VALUE.contains(&text) => {
                     (text, words.next().map(|value| value.to_string_lossy().into_owned()))
                 }
                 None => (text, None),
@@ -94,7 +94,8 @@ impl Run {
                 _ => {}
             }
         }
-        let files = named.into_iter().flat_map(|path| if recursive { below(&path) } else { vec![path] });
+        let files =
+            named.into_iter().flat_map(|path| if recursive { find_deb_files(&path) } else { vec![path] });
         let is_file = |path: &PathBuf| path.is_file();
         let change = |file| Change { name: None, installed: None, version: None, file: Some(file) };
         Some(files.filter(is_file).take(FILES_MAX).map(change).collect())
@@ -106,7 +107,7 @@ fn is_this_system(root: &str) -> bool {
 }
 
 /// Finds every `*.deb` file under a directory, as `dpkg --recursive` does.
-fn below(path: &Path) -> Vec<PathBuf> {
+fn find_deb_files(path: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
     let mut open = vec![path.to_owned()];
     let mut visited = 0;
@@ -127,7 +128,7 @@ fn below(path: &Path) -> Vec<PathBuf> {
 
 /// Parses the parent PID from `/proc/PID/stat`. It is the second field after the process name, which may contain any
 /// character but ends at the last closing parenthesis.
-fn parent(stat: &str) -> Option<Pid> {
+fn parse_parent_pid(stat: &str) -> Option<Pid> {
     let after = stat.rsplit_once(')')?.1;
     Pid::from_raw(after.split_ascii_whitespace().nth(1)?.parse().ok()?)
 }
@@ -138,12 +139,12 @@ mod tests {
 
     fn run(dir: &Path, words: &[&str]) -> Option<Vec<PathBuf>> {
         let arguments = words.iter().map(OsString::from).collect();
-        let changes = Run { arguments, folder: dir.to_owned() }.changes()?;
+        let changes = Invocation { arguments, working_dir: dir.to_owned() }.changes()?;
         Some(changes.into_iter().map(|change| change.file.unwrap()).collect())
     }
 
     #[test]
-    fn the_files_of_a_command_line_are_found() {
+    fn package_files_are_found_in_command_line() {
         let dir = tempfile::tempdir().unwrap();
         let (a, deep) = (dir.path().join("a.deb"), dir.path().join("below/deep/b.deb"));
         std::fs::create_dir_all(deep.parent().unwrap()).unwrap();
@@ -154,7 +155,10 @@ mod tests {
         let only_a = Some(vec![a.clone()]);
         assert_eq!(files_for(&["-i", "a.deb"]), only_a);
         assert_eq!(files_for(&["--force-all", "--install", a.to_str().unwrap()]), only_a);
-        assert_eq!(files_for(&["--status-fd", "21", "--no-triggers", "--unpack", "a.deb", "gone.deb"]), only_a);
+        assert_eq!(
+            files_for(&["--status-fd", "21", "--no-triggers", "--unpack", "a.deb", "gone.deb"]),
+            only_a
+        );
         assert_eq!(files_for(&["--log=/dev/null", "-D", "2", "-i", "--", "a.deb"]), only_a);
         assert_eq!(files_for(&["-iR", "below"]), Some(vec![deep.clone()]));
         assert_eq!(files_for(&["--unpack", "--auto-deconfigure", "--recursive", "."]), Some(vec![a, deep]));
@@ -166,10 +170,10 @@ mod tests {
     }
 
     #[test]
-    fn parents_are_found_whatever_a_process_is_called() {
-        assert_eq!(parent("12 (a) S) R 7 12 12 0").map(|pid| pid.as_raw_nonzero().get()), Some(7));
-        assert_eq!(parent("12 (a"), None);
-        assert_eq!(parent("12 (a) S"), None);
-        assert!(Run::of_this_process().is_none());
+    fn parent_pid_is_parsed_for_any_process_name() {
+        assert_eq!(parse_parent_pid("12 (a) S) R 7 12 12 0").map(|pid| pid.as_raw_nonzero().get()), Some(7));
+        assert_eq!(parse_parent_pid("12 (a"), None);
+        assert_eq!(parse_parent_pid("12 (a) S"), None);
+        assert!(Invocation::of_this_process().is_none());
     }
 }

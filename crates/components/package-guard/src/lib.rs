@@ -19,11 +19,11 @@
 //! * [`pins`], [`shield`]: express the same rules as apt preferences and dpkg conflicts, which prevent the attempt.
 //! * [`guard_dir`]: the files on disk.
 
-pub mod answer;
 pub mod apt;
 pub mod apt_json;
+pub mod decision;
 pub mod dpkg;
-pub mod folder;
+pub mod guard_dir;
 pub mod offers;
 pub mod pins;
 pub mod shield;

@@ -32,9 +32,12 @@ pub fn from_changes(baseline: &Baseline, changes: &[Change], root: &Path) -> (Ve
     let mut problems = Vec::new();
     let links = RootLinks::read(root);
     let wanted: BTreeMap<PathBuf, &AbsolutePath> =
-        baseline.components.keys().map(|path| (links.resolved(path.as_path()), path)).collect();
-    let names: BTreeSet<&str> =
-        baseline.components.values().filter_map(|entry| Some(entry.package.as_ref()?.name.as_str())).collect();
+        baseline.components.keys().map(|path| (links.resolve(path.as_path()), path)).collect();
+    let names: BTreeSet<&str> = baseline
+        .components
+        .values()
+        .filter_map(|entry| Some(entry.package.as_ref()?.name.as_str()))
+        .collect();
     // Most packages are not in the baseline, so every baseline file is foreign to them.
     let all: BTreeSet<PathBuf> = wanted.keys().cloned().collect();
     // The dpkg database is read on first use.
@@ -51,18 +54,18 @@ pub fn from_changes(baseline: &Baseline, changes: &[Change], root: &Path) -> (Ve
         let version = change.version.clone().or_else(|| opened.as_ref().map(|(deb, _)| deb.version.clone()));
         let (Some(name), Some(version)) = (name, version) else { continue };
         let from_dpkg = || {
-            let all = installed.get_or_insert_with(|| versions(root, &mut problems));
+            let all = installed.get_or_insert_with(|| installed_versions(root, &mut problems));
             all.get(&name).cloned()
         };
         let installed = change.installed.clone().or_else(from_dpkg);
         let files = match opened {
             Some((deb, mut file)) => {
                 let foreign =
-                    names.contains(deb.name.as_str()).then(|| others(baseline, &wanted, &deb.name));
-                match files(&deb, &mut file, foreign.as_ref().unwrap_or(&all), &links) {
+                    names.contains(deb.name.as_str()).then(|| foreign_files(baseline, &wanted, &deb.name));
+                match extract_files(&deb, &mut file, foreign.as_ref().unwrap_or(&all), &links) {
                     Ok(files) => files
                         .into_iter()
-                        .filter_map(|(path, file)| Some(((*wanted.get(&path)?).clone(), component(file))))
+                        .filter_map(|(path, file)| Some(((*wanted.get(&path)?).clone(), to_component(file))))
                         .collect(),
                     Err(why) => {
                         problems.push(format!("{source}: {why}"));
@@ -79,7 +82,11 @@ pub fn from_changes(baseline: &Baseline, changes: &[Change], root: &Path) -> (Ve
 }
 
 /// Returns the baseline files that do not belong to package `name`. For its own files, comparing versions suffices.
-fn others(baseline: &Baseline, wanted: &BTreeMap<PathBuf, &AbsolutePath>, name: &str) -> BTreeSet<PathBuf> {
+fn foreign_files(
+    baseline: &Baseline,
+    wanted: &BTreeMap<PathBuf, &AbsolutePath>,
+    name: &str,
+) -> BTreeSet<PathBuf> {
     let is_own = |path: &AbsolutePath| {
         let package = baseline.components.get(path).and_then(|entry| entry.package.as_ref());
         package.is_some_and(|package| package.name == name)
@@ -87,23 +94,23 @@ fn others(baseline: &Baseline, wanted: &BTreeMap<PathBuf, &AbsolutePath>, name: 
     wanted.iter().filter(|(_, path)| !is_own(path)).map(|(resolved, _)| resolved.clone()).collect()
 }
 
-fn files(
+fn extract_files(
     deb: &Deb,
     file: &mut File,
     wanted: &BTreeSet<PathBuf>,
     links: &RootLinks,
 ) -> Result<BTreeMap<PathBuf, DebFile>, String> {
-    if !deb.may_have(wanted, links) {
+    if !deb.may_contain(wanted, links) {
         return Ok(BTreeMap::new());
     }
     let length = file.metadata().map(|found| found.len()).unwrap_or(u64::MAX);
     if deb.listed.is_none() && length > UNLISTED_MAX {
         return Err(format!("the package has no file list and is too large to inspect ({length} bytes)"));
     }
-    deb.files(file, wanted, links, UNPACKED_MAX).map_err(|error| error.to_string())
+    deb.extract_files(file, wanted, links, UNPACKED_MAX).map_err(|error| error.to_string())
 }
 
-fn component(file: DebFile) -> Component {
+fn to_component(file: DebFile) -> Component {
     let (content, (defines, symbols)) = match file.content {
         DebContent::Link(target) => (Content::Link(target), (Vec::new(), None)),
         DebContent::Bytes(bytes) => {
@@ -120,7 +127,7 @@ fn component(file: DebFile) -> Component {
 }
 
 /// Reads the installed version of each package from the dpkg database.
-fn versions(root: &Path, problems: &mut Vec<String>) -> BTreeMap<String, String> {
+fn installed_versions(root: &Path, problems: &mut Vec<String>) -> BTreeMap<String, String> {
     match Dpkg::read(root) {
         Ok(Some(dpkg)) => dpkg.packages().iter().map(|pkg| (pkg.name.clone(), pkg.version.clone())).collect(),
         Ok(None) => BTreeMap::new(),

@@ -15,23 +15,25 @@ pub const NAME: &str = "steadfast-shield";
 ///
 /// # Errors
 /// None are expected, because the archive is built in memory.
-pub fn package(
+pub fn build_package(
     cluster: &ClusterName,
     baseline: &Baseline,
     permits: &[Permit],
     now: Timestamp,
 ) -> io::Result<Vec<u8>> {
-    packages::deb::write(&control(cluster, baseline, permits, now), &[])
+    packages::deb::write(&render_control(cluster, baseline, permits, now), &[])
 }
 
-fn control(cluster: &ClusterName, baseline: &Baseline, permits: &[Permit], now: Timestamp) -> String {
+fn render_control(cluster: &ClusterName, baseline: &Baseline, permits: &[Permit], now: Timestamp) -> String {
     let is_permitted = |name: &str| permits.iter().any(|permit| permit.package == name && now < permit.until);
-    let least = guard::least(baseline).into_values().filter(|package| package.scheme == PackageScheme::Dpkg);
+    let least = guard::minimum_versions(baseline)
+        .into_values()
+        .filter(|package| package.scheme == PackageScheme::Dpkg);
     let mut conflicts: Vec<String> = least
         .filter(|package| !is_permitted(&package.name))
         .map(|package| format!("{} (<< {})", package.name, package.version))
         .collect();
-    for (name, versions) in guard::withdrawn(baseline) {
+    for (name, versions) in guard::withdrawn_versions(baseline) {
         let all = versions.iter().filter(|_| !is_permitted(&name));
         conflicts.extend(all.map(|version| format!("{name} (= {version})")));
     }
@@ -59,13 +61,13 @@ pub fn version(baseline: &Baseline) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::answer::tests::baseline;
+    use crate::decision::tests::baseline;
     use std::io::Cursor;
 
     #[test]
-    fn it_conflicts_with_what_is_older_unless_somebody_has_leave() {
+    fn shield_conflicts_with_older_versions_unless_permitted() {
         let (cluster, now) = ("shop".parse().unwrap(), Timestamp::from_unix_ms(0));
-        let text = control(&cluster, &baseline(), &[], now);
+        let text = render_control(&cluster, &baseline(), &[], now);
         assert!(
             text.contains("\nConflicts: helper (<< 4.0-1)\n") && text.contains("\nProtected: yes\n"),
             "{text}"
@@ -77,8 +79,10 @@ mod tests {
             reason: "test".to_owned(),
             by: "root".to_owned(),
         };
-        assert!(!control(&cluster, &baseline(), std::slice::from_ref(&permit), now).contains("Conflicts"));
-        let deb = package(&cluster, &baseline(), &[permit], Timestamp::from_unix_ms(10)).unwrap();
+        assert!(
+            !render_control(&cluster, &baseline(), std::slice::from_ref(&permit), now).contains("Conflicts")
+        );
+        let deb = build_package(&cluster, &baseline(), &[permit], Timestamp::from_unix_ms(10)).unwrap();
         let read = packages::deb::Deb::read(&mut Cursor::new(deb)).unwrap();
         assert_eq!((read.name.as_str(), read.version.as_str()), (NAME, "3"));
     }

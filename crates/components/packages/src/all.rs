@@ -1,7 +1,7 @@
 //! A single query interface over all package managers on this machine.
 
 use crate::DatabaseError;
-use crate::dpkg::{Dpkg, Stamp};
+use crate::dpkg::{ChangeStamp, Dpkg};
 use crate::rpm::Rpm;
 use model::stored::{PackageScheme, PackageVersion};
 use std::collections::{BTreeMap, BTreeSet};
@@ -47,14 +47,14 @@ impl Packages {
 
     /// Returns the change stamp of this snapshot. If it differs from [`Self::current_stamp`], read the databases again.
     #[must_use]
-    pub fn stamp(&self) -> (Option<Stamp>, Option<SystemTime>) {
+    pub fn stamp(&self) -> (Option<ChangeStamp>, Option<SystemTime>) {
         (self.dpkg.as_ref().map(|dpkg| dpkg.stamp().clone()), self.rpm.as_ref().and_then(Rpm::stamp))
     }
 
     /// Returns the current change stamp of the databases on disk.
     #[must_use]
-    pub fn stamp_now(&self) -> (Option<Stamp>, Option<SystemTime>) {
-        (self.dpkg.as_ref().map(Dpkg::stamp_now), self.rpm.as_ref().and_then(Rpm::stamp_now))
+    pub fn current_stamp(&self) -> (Option<ChangeStamp>, Option<SystemTime>) {
+        (self.dpkg.as_ref().map(Dpkg::current_stamp), self.rpm.as_ref().and_then(Rpm::current_stamp))
     }
 
     /// Returns the owning package of each path. Unowned paths are omitted.
@@ -69,7 +69,7 @@ impl Packages {
         if let Some(dpkg) = &self.dpkg {
             for (path, packages) in dpkg.owners(paths)? {
                 let Some(package) = packages.last() else { continue };
-                let as_packaged = dpkg.as_packaged(&path, package);
+                let as_packaged = dpkg.matches_checksum(&path, package);
                 let (name, version) = (package.name.clone(), package.version.clone());
                 let package = PackageVersion { name, version, scheme: PackageScheme::Dpkg };
                 known.insert(path, FileOwner { package, as_packaged });
@@ -86,16 +86,19 @@ impl Packages {
 
     /// Returns whether a file of `package` matches its recorded checksum; `None` if no checksum is recorded.
     #[must_use]
-    pub fn as_packaged(&self, path: &Path, package: &PackageVersion) -> Option<bool> {
+    pub fn matches_checksum(&self, path: &Path, package: &PackageVersion) -> Option<bool> {
         let dpkg = self.dpkg.as_ref().filter(|_| package.scheme == PackageScheme::Dpkg)?;
-        let is_same_version = |candidate: &&crate::dpkg::Package| candidate.name == package.name && candidate.version == package.version;
-        dpkg.as_packaged(path, dpkg.packages().iter().find(is_same_version)?)
+        let is_same_version = |candidate: &&crate::dpkg::Package| {
+            candidate.name == package.name && candidate.version == package.version
+        };
+        dpkg.matches_checksum(path, dpkg.packages().iter().find(is_same_version)?)
     }
 
     /// Returns the installed version of each named package that is installed.
     #[must_use]
     pub fn installed(&self, names: &BTreeSet<&str>) -> BTreeMap<String, PackageVersion> {
-        let of_dpkg = self.dpkg.iter().flat_map(Dpkg::packages).filter(|package| names.contains(package.name.as_str()));
+        let of_dpkg =
+            self.dpkg.iter().flat_map(Dpkg::packages).filter(|package| names.contains(package.name.as_str()));
         let mut installed: BTreeMap<String, PackageVersion> = of_dpkg
             .map(|package| {
                 let (name, version) = (package.name.clone(), package.version.clone());
@@ -112,9 +115,9 @@ impl Packages {
 
     /// Returns the time at which each named dpkg package was last installed or changed.
     #[must_use]
-    pub fn changed(&self, names: &BTreeSet<&str>) -> BTreeMap<String, SystemTime> {
+    pub fn change_times(&self, names: &BTreeSet<&str>) -> BTreeMap<String, SystemTime> {
         let Some(dpkg) = &self.dpkg else { return BTreeMap::new() };
         let wanted = dpkg.packages().iter().filter(|package| names.contains(package.name.as_str()));
-        wanted.filter_map(|package| Some((package.name.clone(), dpkg.unpacked(package)?))).collect()
+        wanted.filter_map(|package| Some((package.name.clone(), dpkg.unpack_time(package)?))).collect()
     }
 }

@@ -41,7 +41,7 @@ pub enum ArchiveError {
          `{kind}add --system {name}`",
         path.display()
     )]
-    Ownerless {
+    UnknownOwner {
         /// Path of the file.
         path: PathBuf,
         /// `user` or `group`.
@@ -58,12 +58,12 @@ pub enum Entry<'a> {
     /// A symlink, with its literal target.
     Link(String),
     /// A hard link to a file that was visited earlier.
-    SameAs(PathBuf),
+    HardLink(PathBuf),
 }
 
 /// The owner and permissions of a file in a package.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Owned {
+pub struct EntryAccess {
     /// Permissions, as in chmod(1).
     pub mode: u32,
     /// The user ID.
@@ -132,16 +132,16 @@ impl Archive {
     ///
     /// # Errors
     /// Fails if the package is invalid or too large, or if `visit` fails.
-    pub fn each(
+    pub fn for_each_entry(
         &self,
         file: &mut (impl Read + Seek),
         system: &System,
         max_bytes: u64,
-        visit: impl FnMut(PathBuf, Owned, Entry<'_>) -> Result<(), ArchiveError>,
+        visit: impl FnMut(PathBuf, EntryAccess, Entry<'_>) -> Result<(), ArchiveError>,
     ) -> Result<(), ArchiveError> {
         match self {
-            Self::Deb(deb) => deb.each(file, &system.links, max_bytes, visit),
-            Self::Rpm(rpm) => rpm.each(file, system, max_bytes, visit),
+            Self::Deb(deb) => deb.for_each_entry(file, &system.links, max_bytes, visit),
+            Self::Rpm(rpm) => rpm.for_each_entry(file, system, max_bytes, visit),
         }
     }
 }
@@ -152,7 +152,7 @@ impl Archive {
 #[must_use]
 pub fn file_name(package: &PackageVersion, architecture: &str) -> String {
     let part = |text: &str| {
-        ESCAPED.iter().fold(text.to_owned(), |text, (plain, escaped)| text.replace(*plain, escaped))
+        ESCAPES.iter().fold(text.to_owned(), |text, (plain, escaped)| text.replace(*plain, escaped))
     };
     let suffix = match package.scheme {
         PackageScheme::Dpkg => "deb",
@@ -163,20 +163,20 @@ pub fn file_name(package: &PackageVersion, architecture: &str) -> String {
 
 /// Parses a file name produced by [`file_name`].
 #[must_use]
-pub fn of_file_name(name: &str) -> Option<PackageVersion> {
+pub fn parse_file_name(name: &str) -> Option<PackageVersion> {
     let (rest, scheme) = match name.strip_suffix(".deb") {
         Some(rest) => (rest, PackageScheme::Dpkg),
         None => (name.strip_suffix(".rpm")?, PackageScheme::Rpm),
     };
     let part = |text: &str| {
-        ESCAPED.iter().rev().fold(text.to_owned(), |text, (plain, escaped)| text.replace(escaped, plain))
+        ESCAPES.iter().rev().fold(text.to_owned(), |text, (plain, escaped)| text.replace(escaped, plain))
     };
     let mut parts = rest.split('_');
     Some(PackageVersion { name: part(parts.next()?), version: part(parts.next()?), scheme })
 }
 
 /// Escape sequences. The percent sign comes first, so that the other sequences are not escaped twice.
-const ESCAPED: [(&str, &str); 4] = [("%", "%25"), ("_", "%5f"), (":", "%3a"), ("/", "%2f")];
+const ESCAPES: [(&str, &str); 4] = [("%", "%25"), ("_", "%5f"), (":", "%3a"), ("/", "%2f")];
 
 #[cfg(test)]
 mod tests {
@@ -184,7 +184,7 @@ mod tests {
     use std::io::Cursor;
 
     #[test]
-    fn the_name_of_a_file_tells_the_package() {
+    fn file_name_round_trips() {
         let package = |name: &str, version: &str, scheme| PackageVersion {
             name: name.to_owned(),
             version: version.to_owned(),
@@ -196,13 +196,13 @@ mod tests {
         let name = file_name(&odd, "x86_64");
         assert!(!name.contains('/'), "{name}");
         for package in [helper, odd] {
-            assert_eq!(of_file_name(&file_name(&package, "x86_64")), Some(package));
+            assert_eq!(parse_file_name(&file_name(&package, "x86_64")), Some(package));
         }
-        assert_eq!(of_file_name("helper_4.0_amd64.part"), None);
+        assert_eq!(parse_file_name("helper_4.0_amd64.part"), None);
     }
 
     #[test]
-    fn what_is_of_no_kind_is_told_as_that() {
+    fn unknown_format_is_reported() {
         for bytes in [&b""[..], b"x", b"PK\x03\x04 and more"] {
             let error = Archive::read(&mut Cursor::new(bytes)).unwrap_err();
             assert!(matches!(error, ArchiveError::Unknown), "{error}");

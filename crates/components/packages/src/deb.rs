@@ -9,21 +9,21 @@
 mod members;
 mod write;
 
-use crate::archive::{ArchiveError, Entry, Owned};
+use crate::archive::{ArchiveError, Entry, EntryAccess};
 use crate::root_links::RootLinks;
-use crate::unpack::{Bounded, inside, too_large, unpacked};
+use crate::unpack::{LimitedReader, decompress, map_limit_error, normalize_path};
 use members::Member;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
-pub(crate) use write::{MAGIC, begin, member};
+pub(crate) use write::{MAGIC, write_member, write_member_header};
 pub use write::{NewFile, write};
 
 /// Maximum uncompressed size of `control.tar`, in bytes. Debian's largest are a few hundred kilobytes.
-const CONTROL_MAX: u64 = 32 << 20;
+const CONTROL_SIZE_MAX: u64 = 32 << 20;
 
 /// Maximum size of a single file that is extracted into memory, in bytes.
-const FILE_MAX: u64 = 256 << 20;
+const FILE_SIZE_MAX: u64 = 256 << 20;
 
 /// The metadata of a package.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -71,7 +71,7 @@ impl Deb {
     pub fn read(file: &mut (impl Read + Seek)) -> Result<Self, ArchiveError> {
         let (control, data) = members::find(file)?;
         file.seek(SeekFrom::Start(control.start))?;
-        let mut archive = tar::Archive::new(opened(file, &control, CONTROL_MAX)?);
+        let mut archive = tar::Archive::new(open_member(file, &control, CONTROL_SIZE_MAX)?);
         let (mut stanza, mut listed, mut configuration) = (None, None, BTreeSet::new());
         for entry in archive.entries()? {
             let mut entry = entry?;
@@ -80,10 +80,10 @@ impl Deb {
                 let mut bytes = Vec::new();
                 entry.read_to_end(&mut bytes).map(|_| String::from_utf8_lossy(&bytes).into_owned())
             };
-            match inside(&path).as_deref().and_then(Path::to_str) {
+            match normalize_path(&path).as_deref().and_then(Path::to_str) {
                 Some("/control") => stanza = Some(text(&mut entry)?),
-                Some("/md5sums") => listed = Some(sums(&text(&mut entry)?)),
-                Some("/conffiles") => configuration = conffiles(&text(&mut entry)?),
+                Some("/md5sums") => listed = Some(parse_md5sums(&text(&mut entry)?)),
+                Some("/conffiles") => configuration = parse_conffiles(&text(&mut entry)?),
                 _ => {}
             }
         }
@@ -104,8 +104,8 @@ impl Deb {
 
     /// Returns whether the package may contain one of the `wanted` files: it lists one, or it has no file list.
     #[must_use]
-    pub fn may_have(&self, wanted: &BTreeSet<PathBuf>, links: &RootLinks) -> bool {
-        let is_wanted = |path: &PathBuf| wanted.contains(&links.resolved(path));
+    pub fn may_contain(&self, wanted: &BTreeSet<PathBuf>, links: &RootLinks) -> bool {
+        let is_wanted = |path: &PathBuf| wanted.contains(&links.resolve(path));
         self.listed.as_ref().is_none_or(|listed| listed.iter().any(is_wanted))
     }
 
@@ -113,7 +113,7 @@ impl Deb {
     ///
     /// # Errors
     /// Fails if the package cannot be read, is invalid, or exceeds a size limit.
-    pub fn files(
+    pub fn extract_files(
         &self,
         file: &mut (impl Read + Seek),
         wanted: &BTreeSet<PathBuf>,
@@ -122,12 +122,12 @@ impl Deb {
     ) -> Result<BTreeMap<PathBuf, DebFile>, ArchiveError> {
         let mut wanted = wanted.clone();
         loop {
-            let (found, hard_links) = self.pass(file, &wanted, links, max_bytes)?;
+            let (found, hard_links) = self.extract_pass(file, &wanted, links, max_bytes)?;
             // Hard-linked content is stored only once, so link targets may need another pass.
             let missing: BTreeSet<PathBuf> =
                 hard_links.values().filter(|path| !wanted.contains(*path)).cloned().collect();
             if missing.is_empty() {
-                return Ok(with_others(found, &hard_links));
+                return Ok(resolve_hard_links(found, &hard_links));
             }
             wanted.extend(missing);
         }
@@ -137,24 +137,26 @@ impl Deb {
     ///
     /// # Errors
     /// Fails if the package is invalid or too large, or if `visit` fails.
-    pub fn each(
+    pub fn for_each_entry(
         &self,
         file: &mut (impl Read + Seek),
         links: &RootLinks,
         max_bytes: u64,
-        mut visit: impl FnMut(PathBuf, Owned, Entry<'_>) -> Result<(), ArchiveError>,
+        mut visit: impl FnMut(PathBuf, EntryAccess, Entry<'_>) -> Result<(), ArchiveError>,
     ) -> Result<(), ArchiveError> {
         file.seek(SeekFrom::Start(self.data.start))?;
         // The visitor sees the size limit as a read error; convert it back to `TooLarge`.
         let mut visit = |path, owned, entry: Entry<'_>| match visit(path, owned, entry) {
-            Err(ArchiveError::Unreadable(error)) => Err(too_large(error, max_bytes)),
+            Err(ArchiveError::Unreadable(error)) => Err(map_limit_error(error, max_bytes)),
             other => other,
         };
-        let mut archive = tar::Archive::new(opened(file, &self.data, max_bytes)?);
-        for entry in archive.entries().map_err(|error| too_large(error, max_bytes))? {
-            let mut entry = entry.map_err(|error| too_large(error, max_bytes))?;
-            let Some(path) = inside(&entry.path()?).map(|path| links.resolved(&path)) else { continue };
-            let owned = owned(entry.header());
+        let mut archive = tar::Archive::new(open_member(file, &self.data, max_bytes)?);
+        for entry in archive.entries().map_err(|error| map_limit_error(error, max_bytes))? {
+            let mut entry = entry.map_err(|error| map_limit_error(error, max_bytes))?;
+            let Some(path) = normalize_path(&entry.path()?).map(|path| links.resolve(&path)) else {
+                continue;
+            };
+            let owned = entry_access(entry.header());
             let target = entry.link_name().ok().flatten().map(|name| name.into_owned());
             match (entry.header().entry_type(), target) {
                 (tar::EntryType::Regular | tar::EntryType::Continuous, _) => {
@@ -164,8 +166,8 @@ impl Deb {
                     visit(path, owned, Entry::Link(target.to_string_lossy().into_owned()))?;
                 }
                 (tar::EntryType::Link, Some(target)) => {
-                    if let Some(other) = inside(&target) {
-                        visit(path, owned, Entry::SameAs(links.resolved(&other)))?;
+                    if let Some(other) = normalize_path(&target) {
+                        visit(path, owned, Entry::HardLink(links.resolve(&other)))?;
                     }
                 }
                 _ => {}
@@ -176,7 +178,7 @@ impl Deb {
 
     /// Reads the data archive once. Returns the wanted files, and the targets of the wanted hard links.
     #[expect(clippy::type_complexity, reason = "both maps are filled in one pass")]
-    fn pass(
+    fn extract_pass(
         &self,
         file: &mut (impl Read + Seek),
         wanted: &BTreeSet<PathBuf>,
@@ -184,11 +186,13 @@ impl Deb {
         max_bytes: u64,
     ) -> Result<(BTreeMap<PathBuf, DebFile>, BTreeMap<PathBuf, PathBuf>), ArchiveError> {
         file.seek(SeekFrom::Start(self.data.start))?;
-        let mut archive = tar::Archive::new(opened(file, &self.data, max_bytes)?);
+        let mut archive = tar::Archive::new(open_member(file, &self.data, max_bytes)?);
         let (mut found, mut hard_links) = (BTreeMap::new(), BTreeMap::new());
-        for entry in archive.entries().map_err(|error| too_large(error, max_bytes))? {
-            let mut entry = entry.map_err(|error| too_large(error, max_bytes))?;
-            let Some(path) = inside(&entry.path()?).map(|path| links.resolved(&path)) else { continue };
+        for entry in archive.entries().map_err(|error| map_limit_error(error, max_bytes))? {
+            let mut entry = entry.map_err(|error| map_limit_error(error, max_bytes))?;
+            let Some(path) = normalize_path(&entry.path()?).map(|path| links.resolve(&path)) else {
+                continue;
+            };
             if !wanted.contains(&path) {
                 continue;
             }
@@ -197,11 +201,11 @@ impl Deb {
                 |entry: &tar::Entry<'_, _>| entry.link_name().ok().flatten().map(|name| name.into_owned());
             let content = match header.entry_type() {
                 tar::EntryType::Regular | tar::EntryType::Continuous => {
-                    if header.size()? > FILE_MAX {
-                        return Err(ArchiveError::TooLarge { what: "a file", most: FILE_MAX });
+                    if header.size()? > FILE_SIZE_MAX {
+                        return Err(ArchiveError::TooLarge { what: "a file", most: FILE_SIZE_MAX });
                     }
                     let mut bytes = Vec::new();
-                    entry.read_to_end(&mut bytes).map_err(|error| too_large(error, max_bytes))?;
+                    entry.read_to_end(&mut bytes).map_err(|error| map_limit_error(error, max_bytes))?;
                     DebContent::Bytes(bytes)
                 }
                 tar::EntryType::Symlink => {
@@ -209,27 +213,28 @@ impl Deb {
                     DebContent::Link(target.to_string_lossy().into_owned())
                 }
                 tar::EntryType::Link => {
-                    if let Some(other) = target(&entry).as_deref().and_then(inside) {
-                        hard_links.insert(path, links.resolved(&other));
+                    if let Some(other) = target(&entry).as_deref().and_then(normalize_path) {
+                        hard_links.insert(path, links.resolve(&other));
                     }
                     continue;
                 }
                 _ => continue,
             };
-            let Owned { mode, uid, gid } = owned(&header);
+            let EntryAccess { mode, uid, gid } = entry_access(&header);
             found.insert(path, DebFile { content, mode, uid, gid });
         }
         Ok((found, hard_links))
     }
 }
 
-fn owned(header: &tar::Header) -> Owned {
-    let number = |number: io::Result<u64>| number.ok().and_then(|value| u32::try_from(value).ok()).unwrap_or(0);
+fn entry_access(header: &tar::Header) -> EntryAccess {
+    let number =
+        |number: io::Result<u64>| number.ok().and_then(|value| u32::try_from(value).ok()).unwrap_or(0);
     let (uid, gid) = (number(header.uid()), number(header.gid()));
-    Owned { mode: header.mode().unwrap_or(0) & 0o7777, uid, gid }
+    EntryAccess { mode: header.mode().unwrap_or(0) & 0o7777, uid, gid }
 }
 
-fn with_others(
+fn resolve_hard_links(
     mut found: BTreeMap<PathBuf, DebFile>,
     hard_links: &BTreeMap<PathBuf, PathBuf>,
 ) -> BTreeMap<PathBuf, DebFile> {
@@ -242,23 +247,23 @@ fn with_others(
 }
 
 /// Opens an inner archive for streaming decompression.
-fn opened<'f>(
+fn open_member<'f>(
     file: &'f mut (impl Read + Seek),
     member: &Member,
     max_bytes: u64,
-) -> Result<Bounded<Box<dyn Read + 'f>>, ArchiveError> {
-    Ok(unpacked(file.take(member.length), member.compression, max_bytes)?)
+) -> Result<LimitedReader<Box<dyn Read + 'f>>, ArchiveError> {
+    Ok(decompress(file.take(member.length), member.compression, max_bytes)?)
 }
 
 /// Parses the paths in `md5sums`.
-fn sums(text: &str) -> BTreeSet<PathBuf> {
-    let parse_line = |line: &str| inside(Path::new(line.split_once("  ")?.1));
+fn parse_md5sums(text: &str) -> BTreeSet<PathBuf> {
+    let parse_line = |line: &str| normalize_path(Path::new(line.split_once("  ")?.1));
     text.lines().filter_map(parse_line).collect()
 }
 
 /// Parses the paths in `conffiles`. Any words before a path are flags (deb-conffiles(5)).
-fn conffiles(text: &str) -> BTreeSet<PathBuf> {
-    let parse_line = |line: &str| inside(Path::new(line.split_whitespace().last()?));
+fn parse_conffiles(text: &str) -> BTreeSet<PathBuf> {
+    let parse_line = |line: &str| normalize_path(Path::new(line.split_whitespace().last()?));
     text.lines().filter_map(parse_line).collect()
 }
 

@@ -25,7 +25,7 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 /// Maximum number of retries when a running dpkg removes a file from `updates/` between listing and reading it.
-const TRIES: usize = 100;
+const READ_RETRIES_MAX: usize = 100;
 
 /// A package whose files are at least partly installed.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -37,22 +37,22 @@ pub struct Package {
     /// The version recorded by dpkg; not validated.
     pub version: String,
     /// Whether the package is fully unpacked and configured.
-    pub whole: bool,
+    pub is_fully_installed: bool,
 }
 
 /// The contents of the database.
 #[derive(Debug, Clone)]
 pub struct Dpkg {
-    folder: PathBuf,
+    dir: PathBuf,
     packages: Vec<Package>,
     diversions: Diversions,
     links: RootLinks,
-    stamp: Stamp,
+    stamp: ChangeStamp,
 }
 
 /// The modification times of the database. Different stamps mean that the database has changed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Stamp([Option<SystemTime>; 4]);
+pub struct ChangeStamp([Option<SystemTime>; 4]);
 
 impl Dpkg {
     /// Reads the database of the system at `root`. Returns `None` if the system has no dpkg database.
@@ -65,10 +65,10 @@ impl Dpkg {
         if !status.exists() {
             return Ok(None);
         }
-        let mut tries = 0..TRIES;
+        let mut tries = 0..READ_RETRIES_MAX;
         let (stamp, packages) = loop {
-            let stamp = stamp(&dir);
-            match packages(&dir, &status) {
+            let stamp = read_stamp(&dir);
+            match read_packages(&dir, &status) {
                 Ok(packages) => break (stamp, packages),
                 // dpkg is running and has just merged this update into `status`, so read again.
                 Err(DatabaseError::Unreadable { source, .. })
@@ -76,14 +76,14 @@ impl Dpkg {
                 Err(error) => return Err(error),
             }
         };
-        let diversions = match text(&dir.join("diversions")) {
+        let diversions = match read_text(&dir.join("diversions")) {
             Ok(text) => Diversions::read(&dir.join("diversions"), &text)?,
             Err(DatabaseError::Unreadable { source, .. }) if source.kind() == io::ErrorKind::NotFound => {
                 Diversions::default()
             }
             Err(error) => return Err(error),
         };
-        Ok(Some(Self { folder: dir, packages, diversions, links: RootLinks::read(root), stamp }))
+        Ok(Some(Self { dir, packages, diversions, links: RootLinks::read(root), stamp }))
     }
 
     /// Returns all installed packages.
@@ -94,14 +94,14 @@ impl Dpkg {
 
     /// Returns the change stamp of this snapshot.
     #[must_use]
-    pub fn stamp(&self) -> &Stamp {
+    pub fn stamp(&self) -> &ChangeStamp {
         &self.stamp
     }
 
     /// Returns the current change stamp of the database on disk.
     #[must_use]
-    pub fn stamp_now(&self) -> Stamp {
-        stamp(&self.folder)
+    pub fn current_stamp(&self) -> ChangeStamp {
+        read_stamp(&self.dir)
     }
 
     /// Returns the owning packages of each path. Unowned paths are omitted. A file that was overwritten by force has
@@ -117,29 +117,29 @@ impl Dpkg {
         let mut wanted: BTreeMap<String, Vec<&PathBuf>> = BTreeMap::new();
         for path in paths {
             let Some(text) = path.to_str() else { continue };
-            let resolved = self.resolved(text);
-            let diverted = self.diversions.all().filter(|(_, to, _)| self.resolved(to) == resolved);
+            let resolved = self.resolve_root_links(text);
+            let diverted = self.diversions.all().filter(|(_, to, _)| self.resolve_root_links(to) == resolved);
             for (from, ..) in diverted {
-                wanted.entry(self.resolved(from)).or_default().push(path);
+                wanted.entry(self.resolve_root_links(from)).or_default().push(path);
             }
             wanted.entry(resolved).or_default().push(path);
         }
         // Root symlinks never change the last path component, so it is a cheap filter for most lines.
-        let names: HashSet<String> = wanted.keys().map(|path| name(path).to_owned()).collect();
+        let names: HashSet<String> = wanted.keys().map(|path| base_name(path).to_owned()).collect();
         let mut owners: BTreeMap<PathBuf, Vec<&Package>> = BTreeMap::new();
         for package in &self.packages {
-            let (path, text) = self.list(package)?;
+            let (path, text) = self.read_file_list(package)?;
             for line in text.lines() {
                 if !line.starts_with('/') {
                     let line = 1 + text.lines().take_while(|other| *other != line).count();
                     return Err(DatabaseError::Damaged { path, line, why: "not an absolute path" });
                 }
-                if !names.contains(name(line)) {
+                if !names.contains(base_name(line)) {
                     continue;
                 }
-                for path in wanted.get(&self.resolved(line)).into_iter().flatten() {
-                    let wanted = path.to_str().map(|text| self.resolved(text));
-                    if wanted == Some(self.there(line, package)) {
+                for path in wanted.get(&self.resolve_root_links(line)).into_iter().flatten() {
+                    let wanted = path.to_str().map(|text| self.resolve_root_links(text));
+                    if wanted == Some(self.actual_path(line, package)) {
                         owners.entry((*path).clone()).or_default().push(package);
                     }
                 }
@@ -151,38 +151,38 @@ impl Dpkg {
     /// Returns whether a file matches the checksum that dpkg recorded for it; `None` if no checksum is recorded or
     /// the file cannot be read.
     #[must_use]
-    pub fn as_packaged(&self, file: &Path, package: &Package) -> Option<bool> {
-        let listed = self.noted(package).or_else(|| self.noted_without_architecture(package))?;
-        let wanted = file.to_str().map(|text| self.resolved(text))?;
+    pub fn matches_checksum(&self, file: &Path, package: &Package) -> Option<bool> {
+        let listed = self.read_arch_md5sums(package).or_else(|| self.read_plain_md5sums(package))?;
+        let wanted = file.to_str().map(|text| self.resolve_root_links(text))?;
         let recorded = listed.lines().find_map(|line| {
             let (sum, path) = line.split_once("  ")?;
-            (self.there(&format!("/{path}"), package) == wanted).then_some(sum)
+            (self.actual_path(&format!("/{path}"), package) == wanted).then_some(sum)
         })?;
         let sum = checksum(file).ok()?;
         Some(sum == recorded)
     }
 
-    fn noted(&self, package: &Package) -> Option<String> {
+    fn read_arch_md5sums(&self, package: &Package) -> Option<String> {
         let name = format!("{}:{}.md5sums", package.name, package.architecture);
-        text(&self.folder.join("info").join(name)).ok()
+        read_text(&self.dir.join("info").join(name)).ok()
     }
 
-    fn noted_without_architecture(&self, package: &Package) -> Option<String> {
-        text(&self.folder.join("info").join(format!("{}.md5sums", package.name))).ok()
+    fn read_plain_md5sums(&self, package: &Package) -> Option<String> {
+        read_text(&self.dir.join("info").join(format!("{}.md5sums", package.name))).ok()
     }
 
     /// Returns the time at which a package was last unpacked, which is when dpkg writes its file list.
     #[must_use]
-    pub fn unpacked(&self, package: &Package) -> Option<SystemTime> {
-        let (path, _) = self.list(package).ok()?;
+    pub fn unpack_time(&self, package: &Package) -> Option<SystemTime> {
+        let (path, _) = self.read_file_list(package).ok()?;
         std::fs::metadata(path).and_then(|found| found.modified()).ok()
     }
 
     /// Reads the file list of a package. Like dpkg, treats a missing list (after a crash or on a full disk) as empty;
     /// otherwise the owners of all other files could not be determined.
-    fn list(&self, package: &Package) -> Result<(PathBuf, String), DatabaseError> {
-        let path = self.info(package, "list");
-        match text(&path) {
+    fn read_file_list(&self, package: &Package) -> Result<(PathBuf, String), DatabaseError> {
+        let path = self.info_path(package, "list");
+        match read_text(&path) {
             Err(DatabaseError::Unreadable { source, .. }) if source.kind() == io::ErrorKind::NotFound => {
                 Ok((path, String::new()))
             }
@@ -191,7 +191,7 @@ impl Dpkg {
     }
 
     /// Returns the installed packages that match `NAME` or `NAME:ARCHITECTURE`.
-    pub(crate) fn named<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Package> {
+    pub(crate) fn find_by_name<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Package> {
         let (name, architecture) =
             name.split_once(':').map_or((name, None), |(name, architecture)| (name, Some(architecture)));
         let is_match = move |package: &&Package| {
@@ -202,8 +202,8 @@ impl Dpkg {
 
     /// Returns the path of a package's file in `info/`: `list`, `md5sums`, `postinst`, … For multi-arch packages, the
     /// file name includes the architecture.
-    pub(crate) fn info(&self, package: &Package, kind: &str) -> PathBuf {
-        let info = self.folder.join("info");
+    pub(crate) fn info_path(&self, package: &Package, kind: &str) -> PathBuf {
+        let info = self.dir.join("info");
         let qualified = format!("{}:{}", package.name, package.architecture);
         let is_qualified = info.join(format!("{qualified}.list")).exists();
         info.join(format!("{}.{kind}", if is_qualified { &qualified } else { &package.name }))
@@ -211,9 +211,9 @@ impl Dpkg {
 
     /// Returns the package's complete stanza from `status` or a newer update, verbatim.
     pub(crate) fn stanza(&self, package: &Package) -> Result<Option<String>, DatabaseError> {
-        let newest_first = updates(&self.folder)?.into_iter().rev();
-        for path in newest_first.chain([self.folder.join("status")]) {
-            let text = text(&path)?;
+        let newest_first = list_updates(&self.dir)?.into_iter().rev();
+        for path in newest_first.chain([self.dir.join("status")]) {
+            let text = read_text(&path)?;
             let has = |stanza: &str, field: &str, value: &str| {
                 let line = stanza.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(": "));
                 line == Some(value)
@@ -229,44 +229,44 @@ impl Dpkg {
     }
 
     /// Applies diversions to a path listed by `package`, giving the file's actual location.
-    pub(crate) fn put(&self, listed: &str, package: &Package) -> String {
-        self.diversions.put(listed, &package.name)
+    pub(crate) fn apply_diversions(&self, listed: &str, package: &Package) -> String {
+        self.diversions.apply(listed, &package.name)
     }
 
     /// Like [`Self::apply_diversions`], but also resolves root symlinks.
-    pub(crate) fn there(&self, listed: &str, package: &Package) -> String {
-        self.resolved(&self.put(listed, package))
+    pub(crate) fn actual_path(&self, listed: &str, package: &Package) -> String {
+        self.resolve_root_links(&self.apply_diversions(listed, package))
     }
 
     /// Returns the diversions of `path`, each as its destination and the diverting package.
-    pub(crate) fn diverted(&self, path: &Path) -> impl Iterator<Item = (&str, Option<&str>)> {
-        let path = path.to_str().map(|path| self.resolved(path));
-        let is_match = move |from: &str| path.as_ref() == Some(&self.resolved(from));
+    pub(crate) fn diversions_of(&self, path: &Path) -> impl Iterator<Item = (&str, Option<&str>)> {
+        let path = path.to_str().map(|path| self.resolve_root_links(path));
+        let is_match = move |from: &str| path.as_ref() == Some(&self.resolve_root_links(from));
         self.diversions.all().filter(move |(from, ..)| is_match(from)).map(|(_, to, by)| (to, by))
     }
 
-    pub(crate) fn resolved(&self, path: &str) -> String {
-        self.links.resolved_text(path)
+    pub(crate) fn resolve_root_links(&self, path: &str) -> String {
+        self.links.resolve_str(path)
     }
 }
 
-fn name(path: &str) -> &str {
+fn base_name(path: &str) -> &str {
     path.rsplit('/').next().unwrap_or(path)
 }
 
 /// Reads the packages from `status`, then applies in order the newer entries in `updates/`, which an interrupted
 /// dpkg run has not yet merged.
-fn packages(dir: &Path, status: &Path) -> Result<Vec<Package>, DatabaseError> {
+fn read_packages(dir: &Path, status: &Path) -> Result<Vec<Package>, DatabaseError> {
     let mut all = BTreeMap::new();
-    for path in std::iter::once(status.to_owned()).chain(updates(dir)?) {
-        for stanza in stanza::read(&path, &text(&path)?)? {
+    for path in std::iter::once(status.to_owned()).chain(list_updates(dir)?) {
+        for stanza in stanza::read(&path, &read_text(&path)?)? {
             all.insert((stanza.name.clone(), stanza.architecture.clone()), stanza);
         }
     }
-    Ok(all.into_values().filter_map(stanza::Stanza::package).collect())
+    Ok(all.into_values().filter_map(stanza::Stanza::into_package).collect())
 }
 
-fn updates(dir: &Path) -> Result<Vec<PathBuf>, DatabaseError> {
+fn list_updates(dir: &Path) -> Result<Vec<PathBuf>, DatabaseError> {
     let path = dir.join("updates");
     let entries = match std::fs::read_dir(&path) {
         Ok(entries) => entries,
@@ -282,9 +282,9 @@ fn updates(dir: &Path) -> Result<Vec<PathBuf>, DatabaseError> {
     Ok(found)
 }
 
-fn stamp(dir: &Path) -> Stamp {
+fn read_stamp(dir: &Path) -> ChangeStamp {
     let changed = |name: &str| std::fs::metadata(dir.join(name)).and_then(|found| found.modified()).ok();
-    Stamp(["status", "updates", "info", "diversions"].map(changed))
+    ChangeStamp(["status", "updates", "info", "diversions"].map(changed))
 }
 
 /// Computes the hexadecimal MD5 checksum that dpkg uses. It detects accidental changes, not tampering.
@@ -299,15 +299,15 @@ pub(crate) fn checksum(file: &Path) -> io::Result<String> {
             length => digest.update(&chunk[..length]),
         }
     }
-    Ok(hexadecimal(digest))
+    Ok(hex_digest(digest))
 }
 
-pub(crate) fn hexadecimal(digest: md5::Md5) -> String {
+pub(crate) fn hex_digest(digest: md5::Md5) -> String {
     md5::Digest::finalize(digest).iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// Reads a file as lossy UTF-8. Invalid bytes do not occur in the fields used here.
-fn text(path: &Path) -> Result<String, DatabaseError> {
+fn read_text(path: &Path) -> Result<String, DatabaseError> {
     let read = std::fs::read(path);
     let bytes = read.map_err(|source| DatabaseError::Unreadable { path: path.to_owned(), source })?;
     Ok(String::from_utf8(bytes)

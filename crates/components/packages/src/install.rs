@@ -15,8 +15,8 @@
 //! a version older than the validated one, create a permit first. For a root other than `/`, dpkg receives `--root`,
 //! from which the guard recognizes that the running system is not affected.
 
-use crate::lock::{Held, Holder, LockError};
-use crate::unattended::{self, Ran, names};
+use crate::lock::{DpkgLock, LockError, LockHolder};
+use crate::unattended::{self, RunOutcome, format_file_names};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};
@@ -46,7 +46,7 @@ pub enum InstallError {
          Output:\n{output}",
         after.as_secs()
     )]
-    TooLong {
+    TimedOut {
         /// The package files.
         what: String,
         /// The timeout.
@@ -59,7 +59,7 @@ pub enum InstallError {
         "dpkg skipped a package because `skip-same-version` is set in /etc/dpkg/dpkg.cfg or \
          dpkg.cfg.d. Output: {output}"
     )]
-    PassedOver {
+    Skipped {
         /// The line in which dpkg reported the skip.
         output: String,
     },
@@ -67,12 +67,14 @@ pub enum InstallError {
     #[error(transparent)]
     Lock(#[from] LockError),
     /// The packages were installed, but then a process that ignores the frontend lock took the database lock.
-    #[error("{what} was installed, but {by} has since locked the dpkg database; wait for that process to finish")]
-    Overtaken {
+    #[error(
+        "{what} was installed, but {by} has since locked the dpkg database; wait for that process to finish"
+    )]
+    LockLost {
         /// The package files.
         what: String,
         /// The process that holds the lock.
-        by: Holder,
+        by: LockHolder,
     },
 }
 
@@ -81,26 +83,26 @@ pub enum InstallError {
 /// # Errors
 /// After an error, the state of the packages is unknown; check it with
 /// [`unfinished_packages`](crate::lock::unfinished_packages).
-pub fn install(lock: &mut Held, packages: &[PathBuf], timeout: Duration) -> Result<(), InstallError> {
-    let what = names(packages);
-    lock.lend();
-    let outcome = unattended::run(command(lock.root(), packages), timeout);
-    let by = lock.take_back()?;
-    let Ran { status, output } = outcome.map_err(InstallError::Start)?;
+pub fn install(lock: &mut DpkgLock, packages: &[PathBuf], timeout: Duration) -> Result<(), InstallError> {
+    let what = format_file_names(packages);
+    lock.release_database();
+    let outcome = unattended::run(dpkg_command(lock.root(), packages), timeout);
+    let by = lock.reacquire_database()?;
+    let RunOutcome { status, output } = outcome.map_err(InstallError::Start)?;
     match status {
-        None => Err(InstallError::TooLong { what, after: timeout, output: unattended::last(&output) }),
+        None => Err(InstallError::TimedOut { what, after: timeout, output: unattended::last_lines(&output) }),
         Some(status) if !status.success() => {
-            Err(InstallError::Failed { what, status, output: unattended::last(&output) })
+            Err(InstallError::Failed { what, status, output: unattended::last_lines(&output) })
         }
         Some(_) => match (output.lines().find(|line| line.ends_with("already installed, skipping")), by) {
-            (Some(line), _) => Err(InstallError::PassedOver { output: line.to_owned() }),
-            (None, Some(by)) => Err(InstallError::Overtaken { what, by }),
+            (Some(line), _) => Err(InstallError::Skipped { output: line.to_owned() }),
+            (None, Some(by)) => Err(InstallError::LockLost { what, by }),
             (None, None) => Ok(()),
         },
     }
 }
 
-fn command(root: &Path, packages: &[PathBuf]) -> Command {
+fn dpkg_command(root: &Path, packages: &[PathBuf]) -> Command {
     let mut command = unattended::command("dpkg");
     command.envs([("DEBIAN_FRONTEND", "noninteractive"), ("DPKG_FRONTEND_LOCKED", "1")]);
     if root != Path::new("/") {

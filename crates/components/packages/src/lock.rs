@@ -9,7 +9,7 @@
 
 use crate::DatabaseError;
 use crate::dpkg::Dpkg;
-use crate::rpm::FOLDERS;
+use crate::rpm::DATABASE_DIRS;
 use nix::fcntl::{FcntlArg, fcntl};
 use nix::libc;
 use std::fs::{File, OpenOptions};
@@ -19,7 +19,7 @@ use std::path::{Path, PathBuf};
 
 /// Both dpkg locks of a system. They are released on drop.
 #[derive(Debug)]
-pub struct Held {
+pub struct DpkgLock {
     root: PathBuf,
     /// The database lock. It is released while dpkg runs, because dpkg takes this lock itself.
     database: Option<File>,
@@ -28,7 +28,7 @@ pub struct Held {
 
 /// The process that holds a lock.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Holder {
+pub struct LockHolder {
     /// The process ID; `None` if the process is in another container or has just exited.
     pub pid: Option<i32>,
     /// The command line of the process.
@@ -50,23 +50,26 @@ pub struct LockError {
 ///
 /// # Errors
 /// Fails if the system has no dpkg database or the lock files cannot be opened.
-pub fn try_take(root: &Path) -> Result<Option<Held>, LockError> {
-    let Some(frontend) = take(&frontend(root))? else { return Ok(None) };
-    let database = take(&database(root))?;
-    Ok(database.map(|file| Held { root: root.to_owned(), database: Some(file), _frontend: frontend }))
+pub fn try_lock(root: &Path) -> Result<Option<DpkgLock>, LockError> {
+    let Some(frontend) = try_lock_file(&frontend_lock_path(root))? else { return Ok(None) };
+    let database = try_lock_file(&database_lock_path(root))?;
+    Ok(database.map(|file| DpkgLock { root: root.to_owned(), database: Some(file), _frontend: frontend }))
 }
 
 /// Returns the process that currently holds a dpkg lock or the rpm lock, if any.
 #[must_use]
-pub fn holder(root: &Path) -> Option<Holder> {
-    [frontend(root), database(root)].iter().find_map(|path| holder_of(path)).or_else(|| holder_of_rpm(root))
+pub fn find_holder(root: &Path) -> Option<LockHolder> {
+    [frontend_lock_path(root), database_lock_path(root)]
+        .iter()
+        .find_map(|path| find_file_holder(path))
+        .or_else(|| find_rpm_holder(root))
 }
 
 /// Returns the process that holds the rpm lock, such as rpm, dnf or zypper. This crate never takes that lock, because
 /// the rpm process that it starts would block on it.
 #[must_use]
-pub fn holder_of_rpm(root: &Path) -> Option<Holder> {
-    FOLDERS.iter().find_map(|dir| holder_of(&root.join(dir).join(".rpm.lock")))
+pub fn find_rpm_holder(root: &Path) -> Option<LockHolder> {
+    DATABASE_DIRS.iter().find_map(|dir| find_file_holder(&root.join(dir).join(".rpm.lock")))
 }
 
 /// Returns the packages that dpkg left half-installed, unconfigured or awaiting triggers. No installation should
@@ -74,12 +77,16 @@ pub fn holder_of_rpm(root: &Path) -> Option<Holder> {
 ///
 /// # Errors
 /// Fails if the database cannot be read.
-pub fn interrupted(root: &Path) -> Result<Vec<String>, DatabaseError> {
+pub fn unfinished_packages(root: &Path) -> Result<Vec<String>, DatabaseError> {
     let packages = Dpkg::read(root)?.map(|dpkg| dpkg.packages().to_vec()).unwrap_or_default();
-    Ok(packages.into_iter().filter(|package| !package.whole).map(|package| package.name).collect())
+    Ok(packages
+        .into_iter()
+        .filter(|package| !package.is_fully_installed)
+        .map(|package| package.name)
+        .collect())
 }
 
-impl Held {
+impl DpkgLock {
     /// Returns the root directory of the locked system.
     #[must_use]
     pub fn root(&self) -> &Path {
@@ -87,25 +94,25 @@ impl Held {
     }
 
     /// Releases the database lock for a dpkg child process. The frontend lock still excludes other installers.
-    pub(crate) fn lend(&mut self) {
+    pub(crate) fn release_database(&mut self) {
         self.database = None;
     }
 
     /// Reacquires the database lock. Returns the holder if another process has taken it.
-    pub(crate) fn take_back(&mut self) -> Result<Option<Holder>, LockError> {
-        let path = database(&self.root);
-        self.database = take(&path)?;
-        let unknown = || Holder { pid: None, command: "an unknown process".to_owned() };
-        Ok(self.database.is_none().then(|| holder_of(&path).unwrap_or_else(unknown)))
+    pub(crate) fn reacquire_database(&mut self) -> Result<Option<LockHolder>, LockError> {
+        let path = database_lock_path(&self.root);
+        self.database = try_lock_file(&path)?;
+        let unknown = || LockHolder { pid: None, command: "an unknown process".to_owned() };
+        Ok(self.database.is_none().then(|| find_file_holder(&path).unwrap_or_else(unknown)))
     }
 
     /// Returns whether the database lock is held. It is not if reacquiring it failed.
-    pub(crate) fn has_database(&self) -> bool {
+    pub(crate) fn holds_database(&self) -> bool {
         self.database.is_some()
     }
 }
 
-impl std::fmt::Display for Holder {
+impl std::fmt::Display for LockHolder {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self.pid {
             Some(pid) => write!(f, "{} (process {pid})", self.command),
@@ -114,16 +121,16 @@ impl std::fmt::Display for Holder {
     }
 }
 
-fn frontend(root: &Path) -> PathBuf {
+fn frontend_lock_path(root: &Path) -> PathBuf {
     root.join("var/lib/dpkg/lock-frontend")
 }
 
-fn database(root: &Path) -> PathBuf {
+fn database_lock_path(root: &Path) -> PathBuf {
     root.join("var/lib/dpkg/lock")
 }
 
 /// Describes a write lock on the whole file, as dpkg takes it.
-const fn whole() -> libc::flock {
+const fn whole_file_lock() -> libc::flock {
     libc::flock {
         l_type: libc::F_WRLCK as libc::c_short,
         l_whence: libc::SEEK_SET as libc::c_short,
@@ -133,34 +140,33 @@ const fn whole() -> libc::flock {
     }
 }
 
-fn take(path: &Path) -> Result<Option<File>, LockError> {
+fn try_lock_file(path: &Path) -> Result<Option<File>, LockError> {
     let error = |source| LockError { path: path.to_owned(), source };
     // Use the same file mode as dpkg.
     let open = OpenOptions::new().read(true).write(true).create(true).truncate(false).mode(0o640).open(path);
     let file = open.map_err(error)?;
-    match fcntl(&file, FcntlArg::F_OFD_SETLK(&whole())) {
+    match fcntl(&file, FcntlArg::F_OFD_SETLK(&whole_file_lock())) {
         Ok(_) => Ok(Some(file)),
         Err(nix::Error::EAGAIN | nix::Error::EACCES) => Ok(None),
         Err(source) => Err(error(source.into())),
     }
 }
 
-fn holder_of(path: &Path) -> Option<Holder> {
+fn find_file_holder(path: &Path) -> Option<LockHolder> {
     let file = File::open(path).ok()?;
-    let mut found = whole();
+    let mut found = whole_file_lock();
     fcntl(&file, FcntlArg::F_GETLK(&mut found)).ok()?;
     if found.l_type == libc::F_UNLCK as libc::c_short {
         return None;
     }
     drop(file);
     // An open file description lock has no process ID, so find a process that has the file open.
-    let pid = Some(found.l_pid).filter(|pid| *pid > 0).or_else(|| who_has_open(path));
-    let command =
-        pid.and_then(command).unwrap_or_else(|| "an unidentified process".to_owned());
-    Some(Holder { pid, command })
+    let pid = Some(found.l_pid).filter(|pid| *pid > 0).or_else(|| find_pid_with_open_file(path));
+    let command = pid.and_then(read_command_line).unwrap_or_else(|| "an unidentified process".to_owned());
+    Some(LockHolder { pid, command })
 }
 
-fn who_has_open(path: &Path) -> Option<i32> {
+fn find_pid_with_open_file(path: &Path) -> Option<i32> {
     let path = path.canonicalize().ok()?;
     let has_file_open = |pid: &i32| {
         let files = std::fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
@@ -171,11 +177,11 @@ fn who_has_open(path: &Path) -> Option<i32> {
 }
 
 /// Returns the command line of a process as a single, truncated line.
-fn command(pid: i32) -> Option<String> {
-    const MOST: usize = 200;
+fn read_command_line(pid: i32) -> Option<String> {
+    const COMMAND_CHARS_MAX: usize = 200;
     let line = std::fs::read(format!("/proc/{pid}/cmdline")).ok()?;
     let line = String::from_utf8_lossy(&line).replace(|char: char| char.is_control(), " ");
-    Some(line.trim().chars().take(MOST).collect()).filter(|line: &String| !line.is_empty())
+    Some(line.trim().chars().take(COMMAND_CHARS_MAX).collect()).filter(|line: &String| !line.is_empty())
 }
 
 /// Returns whether a file is write-locked, including by a lock that has no process ID.
@@ -183,6 +189,6 @@ fn command(pid: i32) -> Option<String> {
 pub fn is_locked(path: &Path) -> bool {
     let Ok(file) = File::open(path) else { return false };
     // Test for a read lock, which conflicts with any write lock.
-    let mut found = libc::flock { l_type: libc::F_RDLCK as libc::c_short, ..whole() };
+    let mut found = libc::flock { l_type: libc::F_RDLCK as libc::c_short, ..whole_file_lock() };
     fcntl(&file, FcntlArg::F_GETLK(&mut found)).is_ok() && found.l_type != libc::F_UNLCK as libc::c_short
 }

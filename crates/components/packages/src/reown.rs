@@ -8,7 +8,7 @@
 
 use crate::DatabaseError;
 use crate::dpkg::{Dpkg, Package};
-use crate::lock::Held;
+use crate::lock::DpkgLock;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{File, Permissions};
 use std::io::{self, Write as _};
@@ -62,7 +62,7 @@ pub fn diversions(root: &Path, paths: &BTreeSet<PathBuf>) -> Result<Vec<Diversio
     let Some(dpkg) = Dpkg::read(root)? else { return Ok(Vec::new()) };
     let of_path = |path: &PathBuf| -> Vec<Diversion> {
         let own = |(to, by): (&str, Option<&str>)| (PathBuf::from(to), by.map(str::to_owned));
-        dpkg.diverted(path).map(own).map(|(to, by)| Diversion { path: path.clone(), to, by }).collect()
+        dpkg.diversions_of(path).map(own).map(|(to, by)| Diversion { path: path.clone(), to, by }).collect()
     };
     Ok(paths.iter().flat_map(of_path).collect())
 }
@@ -73,10 +73,10 @@ pub fn diversions(root: &Path, paths: &BTreeSet<PathBuf>) -> Result<Vec<Diversio
 /// # Errors
 /// Fails if the lock was lost, a package is not installed, or the database cannot be read or written.
 pub fn reown(
-    lock: &Held,
+    lock: &DpkgLock,
     files: &BTreeMap<PathBuf, String>,
 ) -> Result<BTreeMap<PathBuf, Vec<String>>, ReownError> {
-    if !lock.has_database() {
+    if !lock.holds_database() {
         return Err(ReownError::NotLocked);
     }
     let Some(dpkg) = Dpkg::read(lock.root())? else { return Ok(BTreeMap::new()) };
@@ -84,11 +84,11 @@ pub fn reown(
     let (mut add, mut remove, mut others) = (Changes::new(), Changes::new(), BTreeMap::new());
     for (path, name) in files {
         let not_installed = || ReownError::NotInstalled { path: path.clone(), name: name.clone() };
-        let to = dpkg.named(name).next().ok_or_else(not_installed)?;
+        let to = dpkg.find_by_name(name).next().ok_or_else(not_installed)?;
         // Several architectures of a package share files.
         let (own, foreign): (Vec<&Package>, Vec<_>) =
             owners.get(path).into_iter().flatten().partition(|owner| owner.name == to.name);
-        let resolved = dpkg.resolved(&path.to_string_lossy());
+        let resolved = dpkg.resolve_root_links(&path.to_string_lossy());
         if own.is_empty() {
             add.entry(to).or_default().insert(resolved.clone());
         }
@@ -110,42 +110,42 @@ pub fn reown(
 
 /// Adds paths to the list of a package's files.
 fn add_to_list(dpkg: &Dpkg, package: &Package, paths: &BTreeSet<String>) -> Result<(), ReownError> {
-    let checksums = lines(&dpkg.info(package, "md5sums"))?;
-    let mut list = lines(&dpkg.info(package, "list"))?;
+    let checksums = read_lines(&dpkg.info_path(package, "md5sums"))?;
+    let mut list = read_lines(&dpkg.info_path(package, "list"))?;
     for path in paths {
         // Use the package's own form of the path, which may go through a root symlink.
-        let listed = checksums.iter().filter_map(|line| summed(line));
-        let listed = listed.into_iter().find(|listed| dpkg.there(listed, package) == *path);
+        let listed = checksums.iter().filter_map(|line| md5sums_path(line));
+        let listed = listed.into_iter().find(|listed| dpkg.actual_path(listed, package) == *path);
         list.push(listed.unwrap_or_else(|| path.clone()));
     }
-    write(&dpkg.info(package, "list"), &list)
+    replace_file(&dpkg.info_path(package, "list"), &list)
 }
 
 /// Removes paths from the list of a package's files, and from their checksums.
 fn remove_from_lists(dpkg: &Dpkg, package: &Package, paths: &BTreeSet<String>) -> Result<(), ReownError> {
-    let is_kept = |listed: &str| !paths.contains(&dpkg.there(listed, package));
-    let (sums, list) = (dpkg.info(package, "md5sums"), dpkg.info(package, "list"));
-    let mut checksums = lines(&sums)?;
+    let is_kept = |listed: &str| !paths.contains(&dpkg.actual_path(listed, package));
+    let (sums, list) = (dpkg.info_path(package, "md5sums"), dpkg.info_path(package, "list"));
+    let mut checksums = read_lines(&sums)?;
     let before = checksums.len();
-    checksums.retain(|line| summed(line).is_none_or(|listed| is_kept(&listed)));
+    checksums.retain(|line| md5sums_path(line).is_none_or(|listed| is_kept(&listed)));
     if checksums.len() < before {
-        write(&sums, &checksums)?;
+        replace_file(&sums, &checksums)?;
     }
-    let mut listed = lines(&list)?;
+    let mut listed = read_lines(&list)?;
     listed.retain(|line| is_kept(line));
-    write(&list, &listed)
+    replace_file(&list, &listed)
 }
 
 /// The paths to add to or remove from each package.
 type Changes<'a> = BTreeMap<&'a Package, BTreeSet<String>>;
 
 /// Extracts the path from a line of `md5sums`, in the absolute form used by file lists.
-fn summed(line: &str) -> Option<String> {
+fn md5sums_path(line: &str) -> Option<String> {
     line.split_once("  ").map(|(_, path)| format!("/{path}"))
 }
 
 /// Reads the lines of a file. A missing file counts as empty, because not every package has checksums.
-fn lines(path: &Path) -> Result<Vec<String>, ReownError> {
+fn read_lines(path: &Path) -> Result<Vec<String>, ReownError> {
     match std::fs::read_to_string(path) {
         Ok(text) => Ok(text.lines().map(str::to_owned).collect()),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
@@ -155,7 +155,7 @@ fn lines(path: &Path) -> Result<Vec<String>, ReownError> {
 
 /// Atomically replaces a dpkg database file, world-readable like all of them. Preserves the modification time, which
 /// records when the package was unpacked.
-fn write(path: &Path, lines: &[String]) -> Result<(), ReownError> {
+fn replace_file(path: &Path, lines: &[String]) -> Result<(), ReownError> {
     let unwritable = |source| ReownError::Unwritable { path: path.to_owned(), source };
     // dpkg uses the same suffix for temporary files and ignores leftovers.
     let temp_path = PathBuf::from(format!("{}-new", path.display()));

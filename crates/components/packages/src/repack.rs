@@ -20,7 +20,7 @@ mod archive;
 use crate::DatabaseError;
 use crate::archive::file_name;
 use crate::dpkg::{Dpkg, Package};
-use archive::Archive;
+use archive::DebWriter;
 use model::stored::{PackageScheme, PackageVersion};
 use std::collections::{HashMap, HashSet};
 use std::ffi::OsStr;
@@ -30,11 +30,11 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
 /// Fields of `status` that describe the installation instead of the package.
-const OF_THE_INSTALLATION: [&str; 5] =
+const INSTALLATION_FIELDS: [&str; 5] =
     ["Status", "Conffiles", "Config-Version", "Triggers-Pending", "Triggers-Awaited"];
 
 /// Directories whose files may be missing: minimal systems omit them (dpkg's `path-exclude`), or a reboot clears them.
-const MAY_BE_MISSING: [&str; 11] = [
+const OPTIONAL_DIRS: [&str; 11] = [
     "/usr/share/doc/",
     "/usr/share/man/",
     "/usr/share/info/",
@@ -49,7 +49,7 @@ const MAY_BE_MISSING: [&str; 11] = [
 ];
 
 /// Serializes repacking, because two threads that repack the same package would write to the same path.
-static PACKING: Mutex<()> = Mutex::new(());
+static REPACK_LOCK: Mutex<()> = Mutex::new(());
 
 /// A package file built by [`repack`].
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -78,7 +78,7 @@ pub enum RepackError {
     },
     /// The package is installed for several architectures.
     #[error("package {name} is installed for several architectures; specify one of {}", all.join(", "))]
-    Several {
+    Ambiguous {
         /// Name of the package.
         name: String,
         /// The architecture-qualified names.
@@ -86,7 +86,7 @@ pub enum RepackError {
     },
     /// The package is half-installed or not configured.
     #[error("package {name} is not fully installed; run `dpkg --audit` for details")]
-    NotWhole {
+    NotFullyInstalled {
         /// Name of the package.
         name: String,
     },
@@ -129,37 +129,39 @@ pub enum RepackError {
 /// # Errors
 /// After a [`RepackError`], the destination has no package file or still has the previous one.
 pub fn repack(root: &Path, name: &str, into: &Path) -> Result<Repacked, RepackError> {
-    let _packing = PACKING.lock().unwrap_or_else(PoisonError::into_inner);
+    let _packing = REPACK_LOCK.lock().unwrap_or_else(PoisonError::into_inner);
     let not_installed = || RepackError::NotInstalled { name: name.to_owned() };
     let dpkg = Dpkg::read(root)?.ok_or_else(not_installed)?;
-    let package = match dpkg.named(name).collect::<Vec<_>>()[..] {
+    let package = match dpkg.find_by_name(name).collect::<Vec<_>>()[..] {
         [] => return Err(not_installed()),
-        [package] if package.whole => package,
-        [_] => return Err(RepackError::NotWhole { name: name.to_owned() }),
+        [package] if package.is_fully_installed => package,
+        [_] => return Err(RepackError::NotFullyInstalled { name: name.to_owned() }),
         ref several => {
-            let all = several.iter().map(|package| format!("{}:{}", package.name, package.architecture)).collect();
-            return Err(RepackError::Several { name: name.to_owned(), all });
+            let all =
+                several.iter().map(|package| format!("{}:{}", package.name, package.architecture)).collect();
+            return Err(RepackError::Ambiguous { name: name.to_owned(), all });
         }
     };
     let stanza = dpkg.stanza(package)?.ok_or_else(not_installed)?;
     let (name, version) = (package.name.clone(), package.version.clone());
     let kept = PackageVersion { name, version, scheme: PackageScheme::Dpkg };
     let file = into.join(file_name(&kept, &package.architecture));
-    let mut archive = Archive::create(&file, &control(&stanza), &noted(&dpkg, package)?)?;
-    Files::read(&dpkg, package, &stanza)?.pack(root, &mut archive)?;
+    let mut archive =
+        DebWriter::create(&file, &build_control(&stanza), &list_control_files(&dpkg, package)?)?;
+    InstalledFiles::read(&dpkg, package, &stanza)?.pack(root, &mut archive)?;
     archive.finish()?;
     let Package { name, version, architecture, .. } = package.clone();
     Ok(Repacked { name, version, architecture, file })
 }
 
 /// Builds the control file of a package from its stanza in `status`.
-fn control(stanza: &str) -> String {
+fn build_control(stanza: &str) -> String {
     let mut out = String::new();
     let mut is_kept = true;
     for line in stanza.lines() {
         if !line.starts_with([' ', '\t']) {
             let field = line.split(':').next().unwrap_or_default();
-            is_kept = !OF_THE_INSTALLATION.iter().any(|name| name.eq_ignore_ascii_case(field));
+            is_kept = !INSTALLATION_FIELDS.iter().any(|name| name.eq_ignore_ascii_case(field));
         }
         if is_kept {
             out.extend([line, "\n"]);
@@ -170,8 +172,8 @@ fn control(stanza: &str) -> String {
 
 /// Returns the package's control files in `info/`, except the file list, which dpkg generates. Their extensions have
 /// no dot, but package names can: `python3.11.list` does not belong to `python3`.
-fn noted(dpkg: &Dpkg, package: &Package) -> Result<Vec<(String, PathBuf)>, RepackError> {
-    let list = dpkg.info(package, "list");
+fn list_control_files(dpkg: &Dpkg, package: &Package) -> Result<Vec<(String, PathBuf)>, RepackError> {
+    let list = dpkg.info_path(package, "list");
     let dir = list.parent().unwrap_or(&list);
     let unreadable = |source| RepackError::Unreadable { path: dir.to_owned(), source };
     let mut found = Vec::new();
@@ -187,7 +189,7 @@ fn noted(dpkg: &Dpkg, package: &Package) -> Result<Vec<(String, PathBuf)>, Repac
 }
 
 /// The files of a package according to dpkg's database.
-struct Files<'a> {
+struct InstalledFiles<'a> {
     dpkg: &'a Dpkg,
     package: &'a Package,
     /// The file list in unpack order, with directories before their contents.
@@ -198,27 +200,27 @@ struct Files<'a> {
     configuration: HashMap<Vec<u8>, String>,
 }
 
-impl<'a> Files<'a> {
+impl<'a> InstalledFiles<'a> {
     fn read(dpkg: &'a Dpkg, package: &'a Package, stanza: &str) -> Result<Self, RepackError> {
-        let path = dpkg.info(package, "list");
+        let path = dpkg.info_path(package, "list");
         let list = std::fs::read(&path).map_err(|source| RepackError::Unreadable { path, source })?;
         // Some packages have no `md5sums`.
-        let sums = std::fs::read(dpkg.info(package, "md5sums")).unwrap_or_default();
+        let sums = std::fs::read(dpkg.info_path(package, "md5sums")).unwrap_or_default();
         let parse_line = |line: &[u8]| {
             let (sum, path) = line.split_at_checked(32)?;
             let path = [b"/", path.strip_prefix(b"  ")?].concat();
             Some((path, String::from_utf8_lossy(sum).into_owned()))
         };
         let sums = sums.split(|byte| *byte == b'\n').filter_map(parse_line).collect();
-        Ok(Self { dpkg, package, list, sums, configuration: configuration(stanza) })
+        Ok(Self { dpkg, package, list, sums, configuration: parse_conffiles(stanza) })
     }
 
-    fn pack(&self, root: &Path, archive: &mut Archive) -> Result<(), RepackError> {
+    fn pack(&self, root: &Path, archive: &mut DebWriter) -> Result<(), RepackError> {
         let lines = || self.list.split(|byte| *byte == b'\n').filter(|line| line.starts_with(b"/"));
         // A path with children was a directory in the package, even if it is now a symlink like `/lib`.
         let dirs: HashSet<&[u8]> = lines().filter_map(parent).collect();
         for listed in lines() {
-            let disk_path = self.there(root, listed);
+            let disk_path = self.disk_path(root, listed);
             let path = Path::new(OsStr::from_bytes(listed));
             let is_dir = dirs.contains(listed) || listed == b"/.";
             let metadata = if is_dir { disk_path.metadata() } else { disk_path.symlink_metadata() };
@@ -228,44 +230,44 @@ impl<'a> Files<'a> {
                     if self.may_be_missing(listed) {
                         continue;
                     }
-                    return Err(self.broken(disk_path, "is missing"));
+                    return Err(self.broken_error(disk_path, "is missing"));
                 }
                 Err(source) => return Err(RepackError::Unreadable { path: disk_path, source }),
             };
             if metadata.is_dir() {
-                archive.folder(path, &metadata)?;
+                archive.append_dir(path, &metadata)?;
                 continue;
             }
             let configuration = self.configuration.get(listed);
-            if configuration.is_some_and(|sum| !archive::has_sum(&disk_path, sum)) {
+            if configuration.is_some_and(|sum| !archive::has_checksum(&disk_path, sum)) {
                 continue;
             }
             let sum = configuration.or_else(|| self.sums.get(listed));
             if metadata.is_symlink() && sum.is_none() {
-                archive.link(path, &disk_path, &metadata)?;
+                archive.append_symlink(path, &disk_path, &metadata)?;
             } else if !metadata.is_file() {
-                return Err(self.broken(disk_path, "is no longer a regular file"));
-            } else if !archive.file(path, &disk_path, &metadata, sum.map(String::as_str))? {
-                return Err(self.broken(disk_path, "does not match its recorded checksum"));
+                return Err(self.broken_error(disk_path, "is no longer a regular file"));
+            } else if !archive.append_file(path, &disk_path, &metadata, sum.map(String::as_str))? {
+                return Err(self.broken_error(disk_path, "does not match its recorded checksum"));
             }
         }
         Ok(())
     }
 
     /// Returns the location of a listed file on disk.
-    fn there(&self, root: &Path, listed: &[u8]) -> PathBuf {
+    fn disk_path(&self, root: &Path, listed: &[u8]) -> PathBuf {
         // Diversions are held as strings, so a path that is not UTF-8 is treated as not diverted.
-        let diverted = std::str::from_utf8(listed).map(|text| self.dpkg.put(text, self.package));
+        let diverted = std::str::from_utf8(listed).map(|text| self.dpkg.apply_diversions(text, self.package));
         let diverted = diverted.map_or_else(|_| listed.to_owned(), String::into_bytes);
         root.join(OsStr::from_bytes(diverted.strip_prefix(b"/").unwrap_or(&diverted)))
     }
 
     fn may_be_missing(&self, listed: &[u8]) -> bool {
         self.configuration.contains_key(listed)
-            || MAY_BE_MISSING.iter().any(|dir| listed.starts_with(dir.as_bytes()))
+            || OPTIONAL_DIRS.iter().any(|dir| listed.starts_with(dir.as_bytes()))
     }
 
-    fn broken(&self, path: PathBuf, why: &'static str) -> RepackError {
+    fn broken_error(&self, path: PathBuf, why: &'static str) -> RepackError {
         let Package { name, version, .. } = self.package.clone();
         RepackError::Broken { name, version, path, why }
     }
@@ -278,7 +280,7 @@ fn parent(path: &[u8]) -> Option<&[u8]> {
 
 /// Parses the `Conffiles` field of `status`. Each line has a path, a checksum, and optionally a flag which means that
 /// the file is not part of this version.
-fn configuration(stanza: &str) -> HashMap<Vec<u8>, String> {
+fn parse_conffiles(stanza: &str) -> HashMap<Vec<u8>, String> {
     let lines = stanza.lines().skip_while(|line| !line.starts_with("Conffiles:")).skip(1);
     let parse_line = |line: &str| {
         let line = line.trim();

@@ -23,11 +23,11 @@ impl RootLinks {
 
     /// Resolves the first component of `path` if it is a root symlink.
     #[must_use]
-    pub fn resolved(&self, path: &Path) -> PathBuf {
-        path.to_str().map_or_else(|| path.to_owned(), |text| PathBuf::from(self.resolved_text(text)))
+    pub fn resolve(&self, path: &Path) -> PathBuf {
+        path.to_str().map_or_else(|| path.to_owned(), |text| PathBuf::from(self.resolve_str(text)))
     }
 
-    pub(crate) fn resolved_text(&self, path: &str) -> String {
+    pub(crate) fn resolve_str(&self, path: &str) -> String {
         let link = self.0.iter().find(|(from, _)| {
             path.strip_prefix(from.as_str()).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
         });

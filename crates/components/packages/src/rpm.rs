@@ -16,39 +16,39 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant, SystemTime};
 
 /// A query for a few hundred files takes 20 to 100 ms. A query that exceeds this timeout is considered hung.
-const LIMIT: Duration = Duration::from_secs(20);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Maximum number of paths per query. The argument list is limited to 2 MiB, and a path to 4 KiB.
-const FILES_AT_ONCE: usize = 256;
+const QUERY_PATHS_MAX: usize = 256;
 
 /// Maximum size of a query's output, in bytes. The largest packages list 100,000 files.
-const ANSWER_MAX: u64 = 32 << 20;
+const OUTPUT_SIZE_MAX: u64 = 32 << 20;
 
 /// Prints the package name and version, one line per queried file, in query order.
-const FORM: &str = "%{NAME}\\t%|EPOCH?{%{EPOCH}:}:{}|%{VERSION}-%{RELEASE}\\n";
+const PACKAGE_FORMAT: &str = "%{NAME}\\t%|EPOCH?{%{EPOCH}:}:{}|%{VERSION}-%{RELEASE}\\n";
 
 /// Prints the flags and path of each file of a package, one per line.
-const FILES_FORM: &str = "[%{FILEFLAGS}\\t%{FILENAMES}\\n]";
+const FILES_FORMAT: &str = "[%{FILEFLAGS}\\t%{FILENAMES}\\n]";
 
 /// Prints each capability that a package provides, one per line.
-const PROVIDES_FORM: &str = "[%{PROVIDENAME}\\n]";
+const PROVIDES_FORMAT: &str = "[%{PROVIDENAME}\\n]";
 
 /// File flags (`rpmfiles.h`): a configuration file, and a ghost file, which the package owns but does not contain
 /// (such as a log).
-pub(crate) const CONFIGURATION: u64 = 1;
-pub(crate) const GHOST: u64 = 1 << 6;
+pub(crate) const RPMFILE_CONFIG: u64 = 1;
+pub(crate) const RPMFILE_GHOST: u64 = 1 << 6;
 
 /// The database directories: the current location, then the legacy one.
-pub(crate) const FOLDERS: [&str; 2] = ["usr/lib/sysimage/rpm", "var/lib/rpm"];
+pub(crate) const DATABASE_DIRS: [&str; 2] = ["usr/lib/sysimage/rpm", "var/lib/rpm"];
 
 /// The database files of all formats.
-const FILES: [&str; 4] = ["rpmdb.sqlite", "rpmdb.sqlite-wal", "Packages.db", "Packages"];
+const DATABASE_FILES: [&str; 4] = ["rpmdb.sqlite", "rpmdb.sqlite-wal", "Packages.db", "Packages"];
 
 /// The rpm database of a system.
 #[derive(Debug)]
 pub struct Rpm {
     root: PathBuf,
-    folder: &'static str,
+    dir: &'static str,
     stamp: Option<SystemTime>,
 }
 
@@ -56,16 +56,16 @@ impl Rpm {
     /// Locates the rpm database of the system at `root`. Returns `None` if the system has none.
     #[must_use]
     pub fn find(root: &Path) -> Option<Self> {
-        let dir = FOLDERS.into_iter().find(|dir| stamp(root, dir).is_some())?;
-        Some(Self { root: root.to_owned(), folder: dir, stamp: stamp(root, dir) })
+        let dir = DATABASE_DIRS.into_iter().find(|dir| read_stamp(root, dir).is_some())?;
+        Some(Self { root: root.to_owned(), dir, stamp: read_stamp(root, dir) })
     }
 
     pub(crate) fn stamp(&self) -> Option<SystemTime> {
         self.stamp
     }
 
-    pub(crate) fn stamp_now(&self) -> Option<SystemTime> {
-        stamp(&self.root, self.folder)
+    pub(crate) fn current_stamp(&self) -> Option<SystemTime> {
+        read_stamp(&self.root, self.dir)
     }
 
     /// Returns the owning package of each path. Unowned paths are omitted.
@@ -80,20 +80,26 @@ impl Rpm {
         let is_plain = |path: &&PathBuf| path.to_str().is_some_and(|text| !text.contains('\n'));
         let plain: Vec<&PathBuf> = paths.iter().filter(is_plain).collect();
         let mut owners = BTreeMap::new();
-        for batch in plain.chunks(FILES_AT_ONCE) {
-            let mut command = self.query();
-            command.args(["--file", "--queryformat", FORM, "--"]).args(batch);
-            let output = ask(command)?;
+        for batch in plain.chunks(QUERY_PATHS_MAX) {
+            let mut command = self.query_command();
+            command.args(["--file", "--queryformat", PACKAGE_FORMAT, "--"]).args(batch);
+            let output = run_query(command)?;
             // An unowned file produces one line with a message. A file with several owners produces one line per
             // owner, so lines can no longer be matched to paths; in that case, query each path separately.
             let lines: Vec<&str> = output.lines().collect();
             if lines.len() == batch.len() {
-                let read =
-                    batch.iter().zip(lines).filter_map(|(path, line)| Some(((*path).clone(), package(line)?)));
+                let read = batch
+                    .iter()
+                    .zip(lines)
+                    .filter_map(|(path, line)| Some(((*path).clone(), parse_package(line)?)));
                 owners.extend(read);
             } else if let [path] = batch {
                 owners.extend(
-                    lines.into_iter().filter_map(package).next_back().map(|owner| ((*path).clone(), owner)),
+                    lines
+                        .into_iter()
+                        .filter_map(parse_package)
+                        .next_back()
+                        .map(|owner| ((*path).clone(), owner)),
                 );
             } else {
                 for path in batch {
@@ -118,18 +124,18 @@ impl Rpm {
         if plain.is_empty() {
             return Vec::new();
         }
-        let mut command = self.query();
-        command.args(["--queryformat", FORM, "--"]).args(plain);
-        ask(command).unwrap_or_default().lines().filter_map(package).collect()
+        let mut command = self.query_command();
+        command.args(["--queryformat", PACKAGE_FORMAT, "--"]).args(plain);
+        run_query(command).unwrap_or_default().lines().filter_map(parse_package).collect()
     }
 
     /// Returns whether a package file is installed alongside its other versions, as kernels and their modules are.
     /// Like dnf and zypper, determines this from the capabilities that the package provides.
     #[must_use]
     pub fn is_side_by_side(&self, file: &Path) -> bool {
-        let mut command = self.query();
-        command.args(["--package", "--nosignature", "--queryformat", PROVIDES_FORM, "--"]).arg(file);
-        ask(command).is_ok_and(|provides| provides.lines().any(means_side_by_side))
+        let mut command = self.query_command();
+        command.args(["--package", "--nosignature", "--queryformat", PROVIDES_FORMAT, "--"]).arg(file);
+        run_query(command).is_ok_and(|provides| provides.lines().any(is_side_by_side_capability))
     }
 
     /// Returns the files and directories of an installed package, excluding `%ghost` files.
@@ -137,7 +143,7 @@ impl Rpm {
     /// # Errors
     /// Returns [`DatabaseError::Rpm`] if the query fails.
     pub fn files(&self, package: &str) -> Result<BTreeSet<PathBuf>, DatabaseError> {
-        self.flagged(package, |flags| flags & GHOST == 0)
+        self.files_with_flags(package, |flags| flags & RPMFILE_GHOST == 0)
     }
 
     /// Returns the configuration files of an installed package.
@@ -145,23 +151,27 @@ impl Rpm {
     /// # Errors
     /// Returns [`DatabaseError::Rpm`] if the query fails.
     pub fn configuration(&self, package: &str) -> Result<BTreeSet<PathBuf>, DatabaseError> {
-        self.flagged(package, |flags| flags & CONFIGURATION != 0)
+        self.files_with_flags(package, |flags| flags & RPMFILE_CONFIG != 0)
     }
 
-    fn flagged(&self, package: &str, is_selected: fn(u64) -> bool) -> Result<BTreeSet<PathBuf>, DatabaseError> {
-        let mut command = self.query();
-        command.args(["--queryformat", FILES_FORM, "--", package]);
+    fn files_with_flags(
+        &self,
+        package: &str,
+        is_selected: fn(u64) -> bool,
+    ) -> Result<BTreeSet<PathBuf>, DatabaseError> {
+        let mut command = self.query_command();
+        command.args(["--queryformat", FILES_FORMAT, "--", package]);
         let parse_line = |line: &str| {
             let (flags, path) = line.split_once('\t')?;
             is_selected(flags.parse().ok()?).then(|| PathBuf::from(path))
         };
-        Ok(ask(command)?.lines().filter_map(parse_line).filter(|path| path.is_absolute()).collect())
+        Ok(run_query(command)?.lines().filter_map(parse_line).filter(|path| path.is_absolute()).collect())
     }
 
-    fn query(&self) -> Command {
+    fn query_command(&self) -> Command {
         let mut command = Command::new("rpm");
         // Pass the database path explicitly, because the default differs between distributions.
-        let dir = format!("/{}", self.folder);
+        let dir = format!("/{}", self.dir);
         command.arg("--root").arg(&self.root).args(["--dbpath", &dir, "--noplugins", "--query"]);
         command.env_clear().env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin").env("LC_ALL", "C");
         command
@@ -169,7 +179,7 @@ impl Rpm {
 }
 
 /// Parses a line in [`PACKAGE_FORMAT`]. Returns `None` for a message line.
-fn package(line: &str) -> Option<PackageVersion> {
+fn parse_package(line: &str) -> Option<PackageVersion> {
     let (name, version) = line.split_once('\t')?;
     (!name.is_empty() && !version.contains('\t')).then(|| PackageVersion {
         name: name.to_owned(),
@@ -179,18 +189,18 @@ fn package(line: &str) -> Option<PackageVersion> {
 }
 
 /// Returns whether this capability marks a package of which several versions can be installed at once.
-fn means_side_by_side(provided: &str) -> bool {
+fn is_side_by_side_capability(provided: &str) -> bool {
     let marks = ["installonlypkg(", "multiversion("];
     matches!(provided, "kernel" | "kernel-PAE") || marks.iter().any(|mark| provided.starts_with(mark))
 }
 
-fn stamp(root: &Path, dir: &str) -> Option<SystemTime> {
-    let files = FILES.map(|file| root.join(dir).join(file)).into_iter();
+fn read_stamp(root: &Path, dir: &str) -> Option<SystemTime> {
+    let files = DATABASE_FILES.map(|file| root.join(dir).join(file)).into_iter();
     files.filter_map(|file| std::fs::metadata(file).and_then(|found| found.modified()).ok()).max()
 }
 
 /// Runs a query and returns its output. The exit code alone is not an error, because an unowned file also yields 1.
-fn ask(mut command: Command) -> Result<String, DatabaseError> {
+fn run_query(mut command: Command) -> Result<String, DatabaseError> {
     let failed = |why: String| DatabaseError::Rpm { why };
     let spawned = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
     let mut child = spawned.map_err(|error| failed(error.to_string()))?;
@@ -198,13 +208,13 @@ fn ask(mut command: Command) -> Result<String, DatabaseError> {
     let reader = |pipe: Option<Box<dyn std::io::Read + Send>>| {
         std::thread::spawn(move || {
             let mut bytes = Vec::new();
-            let _ = pipe.map(|pipe| pipe.take(ANSWER_MAX).read_to_end(&mut bytes));
+            let _ = pipe.map(|pipe| pipe.take(OUTPUT_SIZE_MAX).read_to_end(&mut bytes));
             bytes
         })
     };
     let out = reader(out.map(|pipe| Box::new(pipe) as Box<dyn std::io::Read + Send>));
     let err = reader(err.map(|pipe| Box::new(pipe) as Box<dyn std::io::Read + Send>));
-    let until = Instant::now() + LIMIT;
+    let until = Instant::now() + QUERY_TIMEOUT;
     let status = loop {
         match child.try_wait() {
             Ok(Some(status)) => break Some(status),
@@ -220,7 +230,9 @@ fn ask(mut command: Command) -> Result<String, DatabaseError> {
         String::from_utf8_lossy(&thread.join().unwrap_or_default()).into_owned()
     };
     let (out, err) = (text(out), text(err));
-    let Some(status) = status else { return Err(failed(format!("timed out after {} s", LIMIT.as_secs()))) };
+    let Some(status) = status else {
+        return Err(failed(format!("timed out after {} s", QUERY_TIMEOUT.as_secs())));
+    };
     let broken = err.lines().find(|line| line.starts_with("error: ") && !line.contains("No such file"));
     match broken {
         Some(line) if !status.success() => Err(failed(line.trim_start_matches("error: ").to_owned())),
@@ -234,7 +246,7 @@ mod tests {
 
     use super::*;
 
-    fn rpm_is_there() -> bool {
+    fn rpm_is_installed() -> bool {
         let is_installed = Command::new("rpmbuild").arg("--version").stdout(Stdio::null()).status().is_ok();
         if !is_installed {
             eprintln!("SKIPPED: rpm is not installed");
@@ -254,7 +266,7 @@ mod tests {
     }
 
     /// Builds a package with one file, which contains the version.
-    fn built(dir: &Path, version: &str, more: &str) -> PathBuf {
+    fn build_package(dir: &Path, version: &str, more: &str) -> PathBuf {
         let spec = dir.join("helper.spec");
         let text = format!(
             "Name: helper\nEpoch: 2\nVersion: {version}\nRelease: 1\nSummary: x\nLicense: x\nBuildArch: noarch\n\
@@ -273,13 +285,13 @@ mod tests {
 
     fn install(root: &Path, version: &str) {
         let work = tempfile::tempdir().unwrap();
-        let built = built(work.path(), version, "");
+        let built = build_package(work.path(), version, "");
         Rpm::find(root).unwrap().install(&[built], Duration::from_secs(60)).unwrap();
     }
 
     #[test]
-    fn files_belong_to_the_package_that_rpm_says() {
-        if !rpm_is_there() {
+    fn file_owners_match_rpm_database() {
+        if !rpm_is_installed() {
             return;
         }
         let root = tempfile::tempdir().unwrap();
@@ -298,13 +310,13 @@ mod tests {
         assert_eq!(rpm.files("helper").unwrap(), BTreeSet::from([lib.clone()]));
         assert_eq!(rpm.configuration("helper").unwrap(), BTreeSet::new());
         install(root.path(), "3.0");
-        assert_ne!(rpm.stamp_now(), rpm.stamp());
+        assert_ne!(rpm.current_stamp(), rpm.stamp());
         assert_eq!(rpm.owners(&BTreeSet::from([lib.clone()])).unwrap()[&lib], owner("2:3.0-1"));
     }
 
     #[test]
-    fn a_kernel_is_installed_beside_those_that_are_there() {
-        if !rpm_is_there() {
+    fn kernels_are_installed_side_by_side() {
+        if !rpm_is_installed() {
             return;
         }
         let root = tempfile::tempdir().unwrap();
@@ -313,7 +325,8 @@ mod tests {
         for version in ["6.1", "6.2"] {
             let work = tempfile::tempdir().unwrap();
             let more = "Provides: installonlypkg(kernel)\n";
-            let kernel = built(work.path(), version, &format!("{more}%define folder /opt/{version}\n"));
+            let kernel =
+                build_package(work.path(), version, &format!("{more}%define folder /opt/{version}\n"));
             assert!(rpm.is_side_by_side(&kernel));
             rpm.install(&[kernel], Duration::from_secs(60)).unwrap();
         }
@@ -324,13 +337,13 @@ mod tests {
     }
 
     #[test]
-    fn a_package_without_a_signature_is_installed_where_rpm_would_refuse_it() {
-        if !rpm_is_there() {
+    fn unsigned_package_is_installed_despite_strict_policy() {
+        if !rpm_is_installed() {
             return;
         }
         let (root, work) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         run(rpm(root.path()).arg("--initdb"));
-        let package = built(work.path(), "4.0", "");
+        let package = build_package(work.path(), "4.0", "");
         let found = Rpm::find(root.path()).unwrap();
         // The default policy of rpm 6.
         let strict = ["--define", "_pkgverify_level all"];
@@ -343,15 +356,15 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_fit_is_told_in_its_own_words_and_changes_nothing() {
-        if !rpm_is_there() {
+    fn unmet_dependency_is_reported_and_changes_nothing() {
+        if !rpm_is_installed() {
             return;
         }
         let root = tempfile::tempdir().unwrap();
         run(rpm(root.path()).arg("--initdb"));
         install(root.path(), "4.0");
         let work = tempfile::tempdir().unwrap();
-        let lacking = built(work.path(), "5.0", "Requires: another-one\n");
+        let lacking = build_package(work.path(), "5.0", "Requires: another-one\n");
         let rpm = Rpm::find(root.path()).unwrap();
         let error = rpm.install(&[lacking], Duration::from_secs(60)).unwrap_err().to_string();
         for part in ["helper_2%3a5.0-1_noarch.rpm", "another-one is needed", "rpm --verify"] {
@@ -362,20 +375,20 @@ mod tests {
     }
 
     #[test]
-    fn whoever_installs_something_with_rpm_is_named() {
-        if !rpm_is_there() {
+    fn rpm_lock_holder_is_identified() {
+        if !rpm_is_installed() {
             return;
         }
         let root = tempfile::tempdir().unwrap();
         run(rpm(root.path()).arg("--initdb"));
-        assert_eq!(crate::lock::holder_of_rpm(root.path()), None);
+        assert_eq!(crate::lock::find_rpm_holder(root.path()), None);
         let work = tempfile::tempdir().unwrap();
         let waits = "while not posix.stat('/enough') do posix.sleep(1) end";
-        let slow = built(work.path(), "4.0", &format!("%pre -p <lua>\n{waits}\n"));
+        let slow = build_package(work.path(), "4.0", &format!("%pre -p <lua>\n{waits}\n"));
         let database = Rpm::find(root.path()).unwrap();
         let installs = std::thread::spawn(move || database.install(&[slow], Duration::from_secs(60)));
         let holder = loop {
-            if let Some(holder) = crate::lock::holder_of_rpm(root.path()) {
+            if let Some(holder) = crate::lock::find_rpm_holder(root.path()) {
                 break holder;
             }
             assert!(!installs.is_finished(), "no lock holder was observed");
@@ -384,12 +397,12 @@ mod tests {
         assert!(holder.command.starts_with("rpm "), "{holder}");
         std::fs::write(root.path().join("enough"), "").unwrap();
         installs.join().unwrap().unwrap();
-        assert_eq!(crate::lock::holder_of_rpm(root.path()), None);
+        assert_eq!(crate::lock::find_rpm_holder(root.path()), None);
     }
 
     #[test]
-    fn a_damaged_database_is_told_of() {
-        if !rpm_is_there() {
+    fn damaged_database_is_reported() {
+        if !rpm_is_installed() {
             return;
         }
         let root = tempfile::tempdir().unwrap();
@@ -406,7 +419,7 @@ mod tests {
     }
 
     #[test]
-    fn a_machine_without_it_has_none() {
+    fn system_without_database_is_detected() {
         assert!(Rpm::find(tempfile::tempdir().unwrap().path()).is_none());
     }
 }

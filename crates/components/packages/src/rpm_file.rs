@@ -16,11 +16,11 @@ mod files;
 mod header;
 
 use crate::System;
-use crate::archive::{ArchiveError, Entry, Owned};
-use crate::unpack::{Compression, inside, too_large, unpacked};
-use cpio::{Cpio, Name};
-use files::{Inode, Kind, Noted};
-use header::{Header, exactly};
+use crate::archive::{ArchiveError, Entry, EntryAccess};
+use crate::unpack::{Compression, decompress, map_limit_error, normalize_path};
+use cpio::{Cpio, MemberName};
+use files::{FileInfo, FileKind, Inode};
+use header::{Header, read_array};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
@@ -28,10 +28,10 @@ use std::path::{Path, PathBuf};
 /// The magic number of an RPM package.
 pub(crate) const MAGIC: [u8; 4] = [0xed, 0xab, 0xee, 0xdb];
 
-const LEAD: usize = 96;
+const LEAD_LEN: usize = 96;
 
 /// The magic number of a gzip stream.
-const GZIP: [u8; 2] = [0x1f, 0x8b];
+const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 
 /// Header tags (`rpmtag.h`).
 mod tag {
@@ -55,10 +55,10 @@ pub struct RpmFile {
     pub architecture: String,
     /// The configuration files, whose local changes rpm preserves.
     pub configuration: BTreeSet<PathBuf>,
-    files: Vec<Noted>,
+    files: Vec<FileInfo>,
     compression: Compression,
     /// Offset of the payload in the file.
-    start: u64,
+    payload_offset: u64,
 }
 
 impl RpmFile {
@@ -68,7 +68,7 @@ impl RpmFile {
     /// Fails if the file cannot be read or is not a valid binary RPM package.
     pub fn read(file: &mut (impl Read + Seek)) -> Result<Self, ArchiveError> {
         file.seek(SeekFrom::Start(0))?;
-        let lead: [u8; LEAD] = exactly(file)?;
+        let lead: [u8; LEAD_LEN] = read_array(file)?;
         if !lead.starts_with(&MAGIC) {
             return Err(ArchiveError::NotAnRpm("wrong magic number"));
         }
@@ -81,7 +81,7 @@ impl RpmFile {
         file.seek_relative(padding as i64)?;
         let header = Header::read(file)?;
         let start = file.stream_position()?;
-        let text = |tag| header.text(tag).map(|text| text.filter(|text| !text.is_empty()));
+        let text = |tag| header.string(tag).map(|text| text.filter(|text| !text.is_empty()));
         let (Some(name), Some(version), Some(release)) =
             (text(tag::NAME)?, text(tag::VERSION)?, text(tag::RELEASE)?)
         else {
@@ -91,7 +91,7 @@ impl RpmFile {
         if text(tag::PAYLOAD_FORMAT)?.is_some_and(|format| format != "cpio") {
             return Err(ArchiveError::NotAnRpm("the payload is not a cpio archive"));
         }
-        let compression = compression(file, text(tag::PAYLOAD_COMPRESSOR)?)?;
+        let compression = detect_compression(file, text(tag::PAYLOAD_COMPRESSOR)?)?;
         let files = files::read(&header)?;
         let configuration =
             files.iter().filter(|file| file.is_configuration).filter_map(|file| file.path.clone());
@@ -102,13 +102,14 @@ impl RpmFile {
             name: name.to_owned(),
             files,
             compression,
-            start,
+            payload_offset: start,
         })
     }
 
     /// Returns the paths of the regular files and symlinks, excluding `%ghost` files.
     pub fn paths(&self) -> impl Iterator<Item = &Path> {
-        let is_packaged = |file: &&Noted| matches!(file.kind, Kind::File | Kind::Link(_)) && !file.is_ghost;
+        let is_packaged =
+            |file: &&FileInfo| matches!(file.kind, FileKind::File | FileKind::Link(_)) && !file.is_ghost;
         self.files.iter().filter(is_packaged).filter_map(|file| file.path.as_deref())
     }
 
@@ -117,75 +118,73 @@ impl RpmFile {
     ///
     /// # Errors
     /// Fails if the package is invalid or too large, if an owner is unknown, or if `visit` fails.
-    pub fn each(
+    pub fn for_each_entry(
         &self,
         file: &mut (impl Read + Seek),
         system: &System,
         max_bytes: u64,
-        mut visit: impl FnMut(PathBuf, Owned, Entry<'_>) -> Result<(), ArchiveError>,
+        mut visit: impl FnMut(PathBuf, EntryAccess, Entry<'_>) -> Result<(), ArchiveError>,
     ) -> Result<(), ArchiveError> {
-        file.seek(SeekFrom::Start(self.start))?;
-        let map_limit = |error| too_large(error, max_bytes);
-        let mut payload = Cpio::new(unpacked(file, self.compression, max_bytes).map_err(map_limit)?);
-        let indexes = self.numbers();
+        file.seek(SeekFrom::Start(self.payload_offset))?;
+        let map_limit = |error| map_limit_error(error, max_bytes);
+        let mut payload = Cpio::new(decompress(file, self.compression, max_bytes).map_err(map_limit)?);
+        let indexes = self.indexes_by_path();
         let mut visited = BTreeSet::new();
         // Of the hard links to a file, only one carries the content. The others wait here until it arrives.
-        let mut waiting: BTreeMap<Inode, Vec<(PathBuf, Owned)>> = BTreeMap::new();
-        while let Some(name) = payload.next().map_err(map_limit)? {
+        let mut waiting: BTreeMap<Inode, Vec<(PathBuf, EntryAccess)>> = BTreeMap::new();
+        while let Some(name) = payload.next_member().map_err(map_limit)? {
             let index = match name {
-                Name::Number(index) => index,
-                Name::Path(path) => match inside(&path) {
-                    Some(path) => *indexes.get(path.as_path()).ok_or(DIFFERS)?,
+                MemberName::Index(index) => index,
+                MemberName::Path(path) => match normalize_path(&path) {
+                    Some(path) => *indexes.get(path.as_path()).ok_or(PAYLOAD_MISMATCH)?,
                     None => continue,
                 },
             };
-            let info = self.files.get(index).filter(|_| visited.insert(index)).ok_or(DIFFERS)?;
-            payload.comes(info.comes);
-            let Some(path) = info.path.as_ref().map(|path| system.links.resolved(path)) else { continue };
+            let info = self.files.get(index).filter(|_| visited.insert(index)).ok_or(PAYLOAD_MISMATCH)?;
+            payload.set_length_if_unknown(info.payload_len);
+            let Some(path) = info.path.as_ref().map(|path| system.links.resolve(path)) else { continue };
             match &info.kind {
-                Kind::Other => {}
-                Kind::Link(target) => visit(path, info.owned(system)?, Entry::Link(target.clone()))?,
-                Kind::File if payload.left() == info.size => {
-                    let read = visit(path.clone(), info.owned(system)?, Entry::File(&mut payload));
+                FileKind::Other => {}
+                FileKind::Link(target) => visit(path, info.access_on(system)?, Entry::Link(target.clone()))?,
+                FileKind::File if payload.remaining() == info.size => {
+                    let read = visit(path.clone(), info.access_on(system)?, Entry::File(&mut payload));
                     read.map_err(|error| match error {
                         ArchiveError::Unreadable(error) => map_limit(error),
                         other => other,
                     })?;
                     for (other, owned) in waiting.remove(&info.inode).unwrap_or_default() {
-                        visit(other, owned, Entry::SameAs(path.clone()))?;
+                        visit(other, owned, Entry::HardLink(path.clone()))?;
                     }
                 }
-                Kind::File if payload.left() == 0 => {
-                    waiting.entry(info.inode).or_default().push((path, info.owned(system)?));
+                FileKind::File if payload.remaining() == 0 => {
+                    waiting.entry(info.inode).or_default().push((path, info.access_on(system)?));
                 }
-                Kind::File => return Err(DIFFERS),
+                FileKind::File => return Err(PAYLOAD_MISMATCH),
             }
         }
-        if waiting.is_empty() { Ok(()) } else { Err(DIFFERS) }
+        if waiting.is_empty() { Ok(()) } else { Err(PAYLOAD_MISMATCH) }
     }
 
     /// Maps each path to its index in the header.
-    fn numbers(&self) -> BTreeMap<&Path, usize> {
+    fn indexes_by_path(&self) -> BTreeMap<&Path, usize> {
         let numbered = self.files.iter().enumerate();
         numbered.filter_map(|(index, file)| Some((file.path.as_deref()?, index))).collect()
     }
 }
 
-const DIFFERS: ArchiveError = ArchiveError::NotAnRpm("the payload does not match the header");
+const PAYLOAD_MISMATCH: ArchiveError = ArchiveError::NotAnRpm("the payload does not match the header");
 
 /// Determines the payload's compression. If the header specifies gzip or nothing, rpm also accepts uncompressed data.
-fn compression(file: &mut impl Read, declared: Option<&str>) -> Result<Compression, ArchiveError> {
+fn detect_compression(file: &mut impl Read, declared: Option<&str>) -> Result<Compression, ArchiveError> {
     match declared {
         None | Some("gzip") => {
             let mut magic = Vec::new();
-            file.take(GZIP.len() as u64).read_to_end(&mut magic)?;
-            Ok(if magic == GZIP { Compression::Gzip } else { Compression::None })
+            file.take(GZIP_MAGIC.len() as u64).read_to_end(&mut magic)?;
+            Ok(if magic == GZIP_MAGIC { Compression::Gzip } else { Compression::None })
         }
         Some("xz") => Ok(Compression::Xz),
         Some("zstd") => Ok(Compression::Zstd),
-        Some(_) => Err(ArchiveError::NotAnRpm(
-            "unsupported compression; expected gz, xz or zst",
-        )),
+        Some(_) => Err(ArchiveError::NotAnRpm("unsupported compression; expected gz, xz or zst")),
     }
 }
 

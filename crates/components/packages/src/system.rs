@@ -19,29 +19,29 @@ impl System {
     /// server are unavailable until the network is up.
     #[must_use]
     pub fn read(root: &Path) -> Self {
-        let read = |name: &str| numbers(&std::fs::read_to_string(root.join(name)).unwrap_or_default());
+        let read = |name: &str| parse_ids(&std::fs::read_to_string(root.join(name)).unwrap_or_default());
         Self { links: RootLinks::read(root), users: read("etc/passwd"), groups: read("etc/group") }
     }
 
     /// Returns the ID of a user. `root` is always 0.
     #[must_use]
     pub fn user(&self, name: &str) -> Option<u32> {
-        number(&self.users, name)
+        lookup_id(&self.users, name)
     }
 
     /// Returns the ID of a group.
     #[must_use]
     pub fn group(&self, name: &str) -> Option<u32> {
-        number(&self.groups, name)
+        lookup_id(&self.groups, name)
     }
 }
 
-fn number(known: &BTreeMap<String, u32>, name: &str) -> Option<u32> {
+fn lookup_id(known: &BTreeMap<String, u32>, name: &str) -> Option<u32> {
     if name == "root" { Some(0) } else { known.get(name).copied() }
 }
 
 /// Parses names (first field) and IDs (third field) from passwd(5) or group(5). The first entry for a name wins.
-fn numbers(text: &str) -> BTreeMap<String, u32> {
+fn parse_ids(text: &str) -> BTreeMap<String, u32> {
     let parse_line = |line: &str| {
         let mut fields = line.split(':');
         Some((fields.next()?.to_owned(), fields.nth(1)?.parse().ok()?))
@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn users_and_groups_are_those_of_its_own_files() {
+    fn users_and_groups_come_from_local_files() {
         let root = tempfile::tempdir().unwrap();
         assert_eq!(System::read(root.path()).user("root"), Some(0));
         std::fs::create_dir(root.path().join("etc")).unwrap();

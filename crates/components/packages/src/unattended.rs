@@ -21,13 +21,13 @@ const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
 
 /// After the timeout, the scripts are killed first. The package manager then has this long to roll back and to record
 /// the failure.
-const UNDO_MAX: Duration = Duration::from_secs(10);
+const ROLLBACK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Interval between checks of the child process. An installation takes about a hundred times as long.
-const LOOK: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Number of output lines quoted in an error: enough for a script's error and the package manager's own error.
-const LINES_MAX: usize = 20;
+const QUOTED_LINES_MAX: usize = 20;
 
 /// Creates a command with the settings common to all package managers.
 pub(crate) fn command(program: &str) -> Command {
@@ -39,19 +39,19 @@ pub(crate) fn command(program: &str) -> Command {
 }
 
 /// Returns the last lines of the output.
-pub(crate) fn last(output: &str) -> String {
+pub(crate) fn last_lines(output: &str) -> String {
     let lines: Vec<&str> = output.lines().collect();
-    lines[lines.len().saturating_sub(LINES_MAX)..].join("\n")
+    lines[lines.len().saturating_sub(QUOTED_LINES_MAX)..].join("\n")
 }
 
 /// Formats the names of package files for an error message.
-pub(crate) fn names(packages: &[PathBuf]) -> String {
+pub(crate) fn format_file_names(packages: &[PathBuf]) -> String {
     let name = |path: &PathBuf| path.file_name().unwrap_or_default().to_string_lossy().into_owned();
     packages.iter().map(name).collect::<Vec<_>>().join(", ")
 }
 
 /// The outcome of running a package manager.
-pub(crate) struct Ran {
+pub(crate) struct RunOutcome {
     /// The exit status; `None` if the process timed out.
     pub(crate) status: Option<ExitStatus>,
     /// The captured output.
@@ -62,16 +62,16 @@ pub(crate) struct Ran {
 ///
 /// # Errors
 /// Fails if the process cannot be started.
-pub(crate) fn run(mut command: Command, timeout: Duration) -> io::Result<Ran> {
+pub(crate) fn run(mut command: Command, timeout: Duration) -> io::Result<RunOutcome> {
     let output = CapturedOutput::new()?;
     command.stdout(output.writer()?).stderr(output.writer()?);
     let mut child = command.spawn()?;
     let end = Instant::now() + timeout;
     let status = wait(&mut child, &output, end);
     if status.is_none() {
-        end_all(&mut child, &output, end + UNDO_MAX);
+        kill_all(&mut child, &output, end + ROLLBACK_TIMEOUT);
     }
-    Ok(Ran { status, output: output.text() })
+    Ok(RunOutcome { status, output: output.tail() })
 }
 
 /// Waits for the child to exit. Returns `None` if it is still running at `until`.
@@ -84,31 +84,31 @@ fn wait(child: &mut Child, output: &CapturedOutput, until: Instant) -> Option<Ex
         if Instant::now() >= until {
             return None;
         }
-        output.bound();
-        std::thread::sleep(LOOK);
+        output.enforce_limit();
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
 /// Kills the package manager's subprocesses first, then the whole process group.
-fn end_all(child: &mut Child, output: &CapturedOutput, until: Instant) {
+fn kill_all(child: &mut Child, output: &CapturedOutput, until: Instant) {
     let group = Pid::from_child(child);
     while Instant::now() < until {
         // The rollback can run further scripts that also hang.
-        for process in others(group) {
+        for process in other_group_members(group) {
             // The process may already have exited.
             let _ = kill_process(process, Signal::KILL);
         }
-        if wait(child, output, until.min(Instant::now() + 10 * LOOK)).is_some() {
+        if wait(child, output, until.min(Instant::now() + 10 * POLL_INTERVAL)).is_some() {
             break;
         }
     }
     // SIGKILL cannot be ignored. A process that is blocked in the kernel exits once it unblocks, and is not awaited.
     let _ = kill_process_group(group, Signal::KILL);
-    let _ = wait(child, output, Instant::now() + 10 * LOOK);
+    let _ = wait(child, output, Instant::now() + 10 * POLL_INTERVAL);
 }
 
 /// Returns the members of a process group, except its leader.
-fn others(group: Pid) -> Vec<Pid> {
+fn other_group_members(group: Pid) -> Vec<Pid> {
     let is_member = |pid: &Pid| {
         let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
         // The command name can contain any character. It is followed by state, parent and process group.

@@ -17,11 +17,11 @@ pub(crate) enum Compression {
 ///
 /// # Errors
 /// Fails if the data is not in the given compression format.
-pub(crate) fn unpacked<'f>(
+pub(crate) fn decompress<'f>(
     raw: impl Read + 'f,
     compression: Compression,
     max_bytes: u64,
-) -> io::Result<Bounded<Box<dyn Read + 'f>>> {
+) -> io::Result<LimitedReader<Box<dyn Read + 'f>>> {
     let inner: Box<dyn Read + 'f> = match compression {
         Compression::None => Box::new(raw),
         Compression::Gzip => Box::new(flate2::read::MultiGzDecoder::new(raw)),
@@ -32,33 +32,33 @@ pub(crate) fn unpacked<'f>(
             Box::new(decoder.map_err(|_| io::Error::new(io::ErrorKind::InvalidData, "invalid zstd stream"))?)
         }
     };
-    Ok(Bounded { inner, left: max_bytes })
+    Ok(LimitedReader { inner, remaining: max_bytes })
 }
 
 /// A reader that fails at its size limit instead of reporting end of file.
-pub(crate) struct Bounded<R> {
+pub(crate) struct LimitedReader<R> {
     inner: R,
-    left: u64,
+    remaining: u64,
 }
 
 /// The error message of [`LimitedReader`].
-const BOUND: &str = "size limit exceeded";
+const LIMIT_MESSAGE: &str = "size limit exceeded";
 
-impl<R: Read> Read for Bounded<R> {
+impl<R: Read> Read for LimitedReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         // The xz decoder would mistake a zero-length read for the end of a block.
         if buffer.is_empty() {
             return Ok(0);
         }
         let length = self.inner.read(buffer)?;
-        let left = self.left.checked_sub(length as u64);
-        self.left = left.ok_or_else(|| io::Error::new(io::ErrorKind::FileTooLarge, BOUND))?;
+        let left = self.remaining.checked_sub(length as u64);
+        self.remaining = left.ok_or_else(|| io::Error::new(io::ErrorKind::FileTooLarge, LIMIT_MESSAGE))?;
         Ok(length)
     }
 }
 
 /// Converts a read error to an [`ArchiveError`], mapping the error of [`LimitedReader`] to `TooLarge`.
-pub(crate) fn too_large(error: io::Error, max_bytes: u64) -> ArchiveError {
+pub(crate) fn map_limit_error(error: io::Error, max_bytes: u64) -> ArchiveError {
     match error.kind() {
         io::ErrorKind::FileTooLarge => ArchiveError::TooLarge { what: "files", most: max_bytes },
         _ => ArchiveError::Unreadable(error),
@@ -66,7 +66,7 @@ pub(crate) fn too_large(error: io::Error, max_bytes: u64) -> ArchiveError {
 }
 
 /// Returns the absolute path at which an archive entry is unpacked; `None` if the name contains `..`.
-pub(crate) fn inside(path: &Path) -> Option<PathBuf> {
+pub(crate) fn normalize_path(path: &Path) -> Option<PathBuf> {
     let mut out = PathBuf::from("/");
     for part in path.components() {
         match part {

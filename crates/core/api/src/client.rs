@@ -25,12 +25,12 @@ mod sse;
 mod stream;
 mod tls;
 
-pub use error::{Attempt, Cause, ClientError};
+pub use error::{Attempt, ClientError, ConnectionError};
 pub use query::with_query;
 pub use stream::EventStream;
-pub use tls::{Auth, InvalidCredential};
+pub use tls::{Auth, CredentialError};
 
-use connect::Way;
+use connect::Transport;
 use model::Endpoint;
 use std::path::PathBuf;
 
@@ -41,7 +41,7 @@ pub const SERVER_NAME: &str = "node.steadfast.internal";
 /// A client for the API of a cluster.
 #[derive(Debug, Clone)]
 pub struct Client {
-    way: Way,
+    transport: Transport,
     if_revision: Option<u64>,
 }
 
@@ -49,7 +49,7 @@ impl Client {
     /// Creates a client that connects to the local daemon through its Unix socket.
     #[must_use]
     pub fn unix(socket: impl Into<PathBuf>) -> Self {
-        Self { way: Way::Socket(socket.into()), if_revision: None }
+        Self { transport: Transport::Socket(socket.into()), if_revision: None }
     }
 
     /// Makes writes conditional: they are rejected if another change was requested after this revision.
@@ -62,15 +62,15 @@ impl Client {
     ///
     /// # Errors
     /// [`CredentialError`] if `addresses` is empty, or the token, a certificate or the key is invalid.
-    pub fn tls(addresses: Vec<Endpoint>, ca_pem: &str, auth: Auth) -> Result<Self, InvalidCredential> {
+    pub fn tls(addresses: Vec<Endpoint>, ca_pem: &str, auth: Auth) -> Result<Self, CredentialError> {
         if addresses.is_empty() {
-            return Err(InvalidCredential::NoAddress);
+            return Err(CredentialError::NoAddress);
         }
         let config = tls::config(ca_pem, &auth)?;
         let token = match auth {
             Auth::Token(token) => Some(token),
             Auth::Certificate { .. } => None,
         };
-        Ok(Self { way: Way::Network { addresses, tls: config.into(), token }, if_revision: None })
+        Ok(Self { transport: Transport::Network { addresses, tls: config.into(), token }, if_revision: None })
     }
 }

@@ -22,7 +22,7 @@ pub use types::*;
 pub const OPENAPI: &str = include_str!("../openapi.json");
 
 /// Returns the name of an enum variant as it appears in JSON, or `unknown` if it is not a string.
-pub fn word<T: serde::Serialize>(value: T) -> String {
+pub fn json_name<T: serde::Serialize>(value: T) -> String {
     match serde_json::to_value(value) {
         Ok(serde_json::Value::String(word)) => word,
         _ => "unknown".to_owned(),

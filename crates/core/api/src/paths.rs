@@ -28,7 +28,7 @@ pub const UPGRADE: &str = "/v1/upgrade";
 /// POST [`crate::QuorumForce`]: [`crate::Changed`].
 pub const QUORUM_FORCE: &str = "/v1/quorum/force";
 /// GET: [`crate::TiebreakerStatus`] or null. POST [`crate::TiebreakerRequest`] and DELETE: [`crate::Changed`].
-pub const THIRD_VOTE: &str = "/v1/quorum/third-vote";
+pub const TIEBREAKER: &str = "/v1/quorum/third-vote";
 /// POST [`crate::MaintenanceRequest`]: [`crate::Changed`].
 pub const MAINTENANCE: &str = "/v1/maintenance";
 /// GET with [`crate::EventQuery`]: [`crate::Events`].

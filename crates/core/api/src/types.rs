@@ -16,31 +16,31 @@ mod verbs;
 mod verdicts;
 
 pub use admin::{
-    Attribute, Changed, ConsoleLink, CredentialForm, CredentialMade, CredentialRequest, CredentialShown,
-    InitAnswer, InitRequest, JoinCommand, JoinDone, NodeProgram, RestartRequest, SessionShown, TokenMade,
-    TokenRequest, TokenShown, Upgraded,
+    Attribute, Changed, ConsoleLink, CredentialForm, CredentialInfo, CredentialRequest, CredentialResponse,
+    InitRequest, InitResponse, JoinCommand, JoinResponse, NodeProgram, RestartRequest, SessionInfo,
+    TokenInfo, TokenRequest, TokenResponse, Upgraded,
 };
-pub use apply::{ApplyAnswer, ApplyRequest, Diagnostic, ExpectedTakeover, Export};
-pub use bundles::{BundleInstall, BundleOffered};
+pub use apply::{ApplyRequest, ApplyResponse, Diagnostic, ExpectedTakeover, Export};
+pub use bundles::{BundleInfo, BundleInstall};
 pub use components::{
-    BaselineDiff, BaselineDiffQuery, BaselineDraft, BaselineInstall, BaselineKind, BaselineQuery,
-    BaselineShown, BaselineSummary, BaselineWish, ComponentChange, ComponentShown, Components,
-    ComponentsQuery, FileShown, FindingShown, FloorShown, NodeComponents, OrderShown, SignatureShown,
-    SignedText, SignerRequest, SignerShown, SubjectShown, Used, WaiverShown,
+    BaselineDiff, BaselineDiffQuery, BaselineDraft, BaselineDraftRequest, BaselineInfo, BaselineInstall,
+    BaselineKind, BaselineQuery, BaselineSummary, ComponentChange, ComponentInfo, Components,
+    ComponentsQuery, FileInfo, FindingInfo, FloorInfo, NodeComponents, ObservedUsage, OrderInfo,
+    SignatureInfo, SignedText, SignerInfo, SignerRequest, SubjectInfo, WaiverInfo,
 };
-pub use events::{EventQuery, Events, Silent};
-pub use plan::{PlanInputs, PlanInputsQuery, PlanMade, PlanQuery, PlansMade, PlansQuery};
+pub use events::{EventQuery, Events, UnresponsiveNode};
+pub use plan::{PlanHistory, PlanInputs, PlanInputsQuery, PlanQuery, PlanSummary, PlansQuery};
 pub use preview::{Destination, GroupEffect, Intent, Preview};
 pub use problem::{Problem, ProblemKind};
 pub use protection::{LossOutcome, NodeLoss, Protection, ProtectionState};
-pub use resource_types::{ParameterShown, TypeOnNode, TypeQuery, TypeShown, Types};
-pub use rollouts::{RolloutNode, RolloutRequest, RolloutShown, RolloutStarted};
+pub use resource_types::{ParameterInfo, ResourceTypeInfo, TypeOnNode, TypeQuery, Types};
+pub use rollouts::{RolloutNode, RolloutRequest, RolloutStarted, RolloutStatus};
 pub use status::{
-    Alarm, Baseline, Database, Degree, GroupShown, NetworkShown, NodeShown, NodeState, NotReady, Phase,
-    Quorum, ResourceShown, Standing, Status, UpDown,
+    Alarm, Baseline, Database, GroupStatus, MembershipStatus, NetworkStatus, NodeState, NodeStatus, NotReady,
+    Phase, Quorum, ReadinessLevel, ResourceStatus, Status, UpDown,
 };
 pub use verbs::{
-    FenceRequest, MaintenanceRequest, MoveRequest, QuorumForce, ResourceVerb, ThirdVoteRequest,
-    ThirdVoteShown,
+    FenceRequest, MaintenanceRequest, MoveRequest, QuorumForce, ResourceVerb, TiebreakerRequest,
+    TiebreakerStatus,
 };
 pub use verdicts::{GroupOutlook, ResourceWait, WaitTerm};

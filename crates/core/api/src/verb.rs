@@ -105,7 +105,7 @@ impl Verb {
 
     /// Returns whether the verb cannot be undone. The console then requires the user to type the subject.
     #[must_use]
-    pub fn is_final(self) -> bool {
+    pub fn is_irreversible(self) -> bool {
         matches!(self, Self::ConfirmDown | Self::Evict)
     }
 
@@ -327,7 +327,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_verb_finds_its_own_entry() {
+    fn catalogue_order_matches_enum() {
         assert!(VERBS.iter().all(|entry| entry.verb.entry().verb == entry.verb));
     }
 }

@@ -16,7 +16,7 @@ pub fn check_against(parsed: &Parsed, cluster: &ClusterName, members: &[NodeName
     if parsed.cluster != *cluster {
         let message =
             format!("the file is for cluster `{}`, but this is cluster `{cluster}`", parsed.cluster);
-        findings.error_with(&parsed.cluster_at, message, Some(cluster.to_string()));
+        findings.error_with(&parsed.cluster_span, message, Some(cluster.to_string()));
     }
     let known: BTreeSet<&NodeName> = members.iter().collect();
     let mut reported = BTreeSet::new();
@@ -38,7 +38,7 @@ pub fn check_protocol(parsed: &Parsed, version: u32) -> Vec<Diagnostic> {
     if version < 2 && (has_fence || !spec.notify.is_empty() || !spec.checks.is_empty()) {
         let message =
             "`fence`, `[[notify]]` and `[[check]]` have no effect until you run `steadfast cluster upgrade`";
-        findings.warning(&parsed.cluster_at, message);
+        findings.warning(&parsed.cluster_span, message);
     }
     findings.into_list()
 }

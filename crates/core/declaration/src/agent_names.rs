@@ -5,8 +5,8 @@
 use model::TypeName;
 
 /// The well-known providers and their agents.
-const KNOWN: [(&str, &[&str]); 3] = [
-    ("heartbeat", HEARTBEAT),
+const KNOWN_AGENTS: [(&str, &[&str]); 3] = [
+    ("heartbeat", HEARTBEAT_AGENTS),
     (
         "pacemaker",
         &[
@@ -26,7 +26,7 @@ const KNOWN: [(&str, &[&str]); 3] = [
     ("linbit", &["drbd", "drbd-attr"]),
 ];
 
-const HEARTBEAT: &[&str] = &[
+const HEARTBEAT_AGENTS: &[&str] = &[
     "CTDB",
     "Delay",
     "Dummy",
@@ -108,55 +108,60 @@ const HEARTBEAT: &[&str] = &[
 
 /// A suggested correction for a type name.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Meant {
+pub(crate) struct AgentSuggestion {
     pub(crate) name: String,
     /// Whether the names differ only in case, hyphens or underscores.
-    pub(crate) is_same_word: bool,
+    pub(crate) differs_only_in_style: bool,
 }
 
 /// Suggests a correction for an `ocf:` type that looks like a misspelling of a well-known agent.
-pub(crate) fn agent_meant(kind: &TypeName) -> Option<Meant> {
+pub(crate) fn suggest_agent(kind: &TypeName) -> Option<AgentSuggestion> {
     let (provider, agent) = kind.as_str().strip_prefix("ocf:")?.split_once(':')?;
-    let known_provider = KNOWN.iter().find(|(name, _)| *name == provider);
+    let known_provider = KNOWN_AGENTS.iter().find(|(name, _)| *name == provider);
     match known_provider {
         Some((_, agents)) if agents.contains(&agent) => return None,
         Some((_, agents)) => {
-            if let Some(same) = agents.iter().find(|known| plain(known) == plain(agent)) {
-                return Some(Meant { name: format!("ocf:{provider}:{same}"), is_same_word: true });
+            if let Some(same) = agents.iter().find(|known| normalize_name(known) == normalize_name(agent)) {
+                return Some(AgentSuggestion {
+                    name: format!("ocf:{provider}:{same}"),
+                    differs_only_in_style: true,
+                });
             }
         }
         // Any provider name is valid. It is suspicious only if it is one edit away from a well-known one.
-        None if !KNOWN.iter().any(|(name, _)| strsim::osa_distance(name, provider) <= 1) => return None,
+        None if !KNOWN_AGENTS.iter().any(|(name, _)| strsim::osa_distance(name, provider) <= 1) => {
+            return None;
+        }
         None => {}
     }
-    let name = well_known(agent).or_else(|| slip(agent))?;
-    Some(Meant { name, is_same_word: false })
+    let name = find_known_agent(agent).or_else(|| find_similar_agent(agent))?;
+    Some(AgentSuggestion { name, differs_only_in_style: false })
 }
 
 /// Returns the type of the well-known agent with this name, ignoring case, hyphens and underscores.
-pub(crate) fn well_known(agent: &str) -> Option<String> {
+pub(crate) fn find_known_agent(agent: &str) -> Option<String> {
     let found = |provider: &str, agents: &[&str]| {
-        let same = agents.iter().find(|known| plain(known) == plain(agent))?;
+        let same = agents.iter().find(|known| normalize_name(known) == normalize_name(agent))?;
         Some(format!("ocf:{provider}:{same}"))
     };
-    KNOWN.iter().find_map(|(provider, agents)| found(provider, agents))
+    KNOWN_AGENTS.iter().find_map(|(provider, agents)| found(provider, agents))
 }
 
 /// Returns the type of a well-known agent whose name is one edit away. Different digits denote a different
 /// version (`apache2`), not a typo. Short names are skipped, because they all resemble each other.
-fn slip(agent: &str) -> Option<String> {
+fn find_similar_agent(agent: &str) -> Option<String> {
     let digits = |name: &str| name.chars().filter(char::is_ascii_digit).collect::<String>();
     let is_typo = |known: &&&str| {
         known.len() >= 5
             && digits(known) == digits(agent)
-            && strsim::osa_distance(&plain(known), &plain(agent)) == 1
+            && strsim::osa_distance(&normalize_name(known), &normalize_name(agent)) == 1
     };
-    KNOWN.iter().find_map(|(provider, agents)| {
+    KNOWN_AGENTS.iter().find_map(|(provider, agents)| {
         agents.iter().find(is_typo).map(|known| format!("ocf:{provider}:{known}"))
     })
 }
 
-fn plain(name: &str) -> String {
+fn normalize_name(name: &str) -> String {
     name.to_lowercase().replace(['-', '_'], "")
 }
 
@@ -164,12 +169,12 @@ fn plain(name: &str) -> String {
 mod tests {
     use super::*;
 
-    fn meant(kind: &str) -> Option<(String, bool)> {
-        agent_meant(&kind.parse().unwrap()).map(|meant| (meant.name, meant.is_same_word))
+    fn suggestion_for(kind: &str) -> Option<(String, bool)> {
+        suggest_agent(&kind.parse().unwrap()).map(|meant| (meant.name, meant.differs_only_in_style))
     }
 
     #[test]
-    fn misspelt_agents_are_known_and_others_are_not() {
+    fn only_misspelt_agents_get_suggestions() {
         for (given, name, is_same_word) in [
             ("ocf:heartbeat:ipaddr2", "ocf:heartbeat:IPaddr2", true),
             ("ocf:heartbeat:lvm_activate", "ocf:heartbeat:LVM-activate", true),
@@ -177,12 +182,12 @@ mod tests {
             ("ocf:heartbeat:ping", "ocf:pacemaker:ping", false),
             ("ocf:hearbeat:IPaddr2", "ocf:heartbeat:IPaddr2", false),
         ] {
-            assert_eq!(meant(given), Some((name.to_owned(), is_same_word)), "{given}");
+            assert_eq!(suggestion_for(given), Some((name.to_owned(), is_same_word)), "{given}");
         }
         for other in
             ["ocf:heartbeat:IPaddr2", "ocf:heartbeat:apache2", "ocf:home:ipaddr2", "systemd:nginx", "dummy"]
         {
-            assert_eq!(meant(other), None, "{other}");
+            assert_eq!(suggestion_for(other), None, "{other}");
         }
     }
 }

@@ -3,12 +3,12 @@
 //! The tables in `types` cover only the built-in types. The metadata of other types is available only on
 //! the nodes, so the caller must fetch it from them first and pass it in.
 
-use crate::agent_names::{Meant, agent_meant};
+use crate::agent_names::{AgentSuggestion, suggest_agent};
 use crate::diagnostic::Diagnostic;
 use crate::findings::Findings;
 use crate::parse::Parsed;
-use crate::place::{At, Span, quoted};
-use crate::read::{PlacedAgent, PlacedGroup, below_parameters, common_keys};
+use crate::place::{Located, Span, excerpt};
+use crate::read::{LocatedAgent, LocatedGroup, common_keys, report_key_under_parameters};
 use crate::types::resource_type;
 use model::desired::Value;
 use model::{AbsolutePath, TypeName};
@@ -23,7 +23,7 @@ impl Parsed {
     /// Returns the types whose metadata [`check_agents`] needs, with the library path for plug-in types.
     /// systemd units are omitted, because they have no parameters.
     #[must_use]
-    pub fn asked(&self) -> BTreeMap<&TypeName, Option<&AbsolutePath>> {
+    pub fn types_to_describe(&self) -> BTreeMap<&TypeName, Option<&AbsolutePath>> {
         let kinds = self.agents.iter().map(|agent| &agent.kind.value);
         let agents = kinds.filter(|kind| kind.as_str().starts_with("ocf:")).map(|kind| (kind, None));
         agents.chain(self.types.iter().map(|(name, library)| (&name.value, Some(library)))).collect()
@@ -36,26 +36,30 @@ impl Parsed {
 pub fn check_agents(parsed: &Parsed, descriptions: &TypeDescriptions) -> Vec<Diagnostic> {
     let mut findings = Findings::new(&parsed.text);
     let mut reported = BTreeSet::new();
-    for (At { value: kind, span }, _) in &parsed.types {
+    for (Located { value: kind, span }, _) in &parsed.types {
         if let Some(Err(why)) = descriptions.get(kind) {
-            let message =
-                format!("no node can load type `{kind}`, so its resources are stored without validation: {why}");
+            let message = format!(
+                "no node can load type `{kind}`, so its resources are stored without validation: {why}"
+            );
             findings.warning(span, message);
             reported.insert(kind);
         }
     }
     for agent in &parsed.agents {
-        let At { value: kind, span } = &agent.kind;
+        let Located { value: kind, span } = &agent.kind;
         match descriptions.get(kind) {
-            Some(Ok(description)) => check(agent, description, &mut findings),
+            Some(Ok(description)) => check_agent(agent, description, &mut findings),
             unknown => {
                 let not_installed = unknown.is_some();
-                policy_words(agent, &mut findings);
-                if reported.insert(kind) && !misspelt(agent, not_installed, &mut findings) && not_installed {
+                report_misplaced_keys(agent, &mut findings);
+                if reported.insert(kind)
+                    && !report_misspelt_agent(agent, not_installed, &mut findings)
+                    && not_installed
+                {
                     let message = format!(
                         "agent `{kind}` is not installed on any responding node, so the parameters of {} are \
                          stored without validation",
-                        agent.what
+                        agent.label
                     );
                     findings.warning(span, message);
                 }
@@ -70,9 +74,11 @@ pub fn check_agents(parsed: &Parsed, descriptions: &TypeDescriptions) -> Vec<Dia
 
 /// Reports an agent name that looks like a misspelling of a well-known one, and returns whether it did. If the
 /// name could be that of a different agent, it is an error only when no node has that agent.
-fn misspelt(agent: &PlacedAgent, not_installed: bool, findings: &mut Findings<'_>) -> bool {
-    let At { value: kind, span } = &agent.kind;
-    let Some(Meant { name, is_same_word }) = agent_meant(kind) else { return false };
+fn report_misspelt_agent(agent: &LocatedAgent, not_installed: bool, findings: &mut Findings<'_>) -> bool {
+    let Located { value: kind, span } = &agent.kind;
+    let Some(AgentSuggestion { name, differs_only_in_style: is_same_word }) = suggest_agent(kind) else {
+        return false;
+    };
     let why = if is_same_word { ": agent names are sensitive to case and hyphens" } else { "" };
     if is_same_word || not_installed {
         let message = format!("unknown agent `{kind}`{why}");
@@ -84,13 +90,13 @@ fn misspelt(agent: &PlacedAgent, not_installed: bool, findings: &mut Findings<'_
 }
 
 /// Resource keys that are also plausible names of agent parameters.
-const OF_AGENTS_TOO: [&str; 6] = ["name", "type", "exclusive", "optional", "restarts", "unmanaged"];
+const AMBIGUOUS_KEYS: [&str; 6] = ["name", "type", "exclusive", "optional", "restarts", "unmanaged"];
 
 /// Reports resource keys among the parameters of an agent whose metadata is unavailable.
-fn policy_words(agent: &PlacedAgent, findings: &mut Findings<'_>) {
+fn report_misplaced_keys(agent: &LocatedAgent, findings: &mut Findings<'_>) {
     for (name, _) in &agent.parameters {
-        if common_keys().any(|key| key == name.value) && !OF_AGENTS_TOO.contains(&name.value.as_str()) {
-            below_parameters(&agent.what, name, findings);
+        if common_keys().any(|key| key == name.value) && !AMBIGUOUS_KEYS.contains(&name.value.as_str()) {
+            report_key_under_parameters(&agent.label, name, findings);
         }
     }
 }
@@ -98,13 +104,13 @@ fn policy_words(agent: &PlacedAgent, findings: &mut Findings<'_>) {
 /// Runs the agent checks that need no metadata from the nodes: misspelt agent names, and resource keys among
 /// the parameters.
 #[must_use]
-pub fn check_agents_unasked(parsed: &Parsed) -> Vec<Diagnostic> {
+pub fn check_agents_offline(parsed: &Parsed) -> Vec<Diagnostic> {
     let mut findings = Findings::new(&parsed.text);
     let mut reported = BTreeSet::new();
     for agent in &parsed.agents {
-        policy_words(agent, &mut findings);
+        report_misplaced_keys(agent, &mut findings);
         if reported.insert(&agent.kind.value) {
-            misspelt(agent, false, &mut findings);
+            report_misspelt_agent(agent, false, &mut findings);
         }
     }
     findings.into_list()
@@ -112,28 +118,28 @@ pub fn check_agents_unasked(parsed: &Parsed) -> Vec<Diagnostic> {
 
 /// A clone with primaries, and the resource types that could provide the primary role.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct PlacedRoles {
+pub(crate) struct LocatedRoles {
     /// The name of the group in messages.
-    pub(crate) what: String,
+    pub(crate) label: String,
     /// The span of the `primaries` value.
     pub(crate) span: Span,
     /// The types of its resources.
     pub(crate) kinds: Vec<TypeName>,
 }
 
-impl PlacedRoles {
+impl LocatedRoles {
     /// Returns `None` if the group has no primaries or one of its resources is invalid.
-    pub(crate) fn from_group(group: &PlacedGroup) -> Option<Self> {
+    pub(crate) fn from_group(group: &LocatedGroup) -> Option<Self> {
         let clones = group.policy.clones.as_ref().filter(|clones| clones.value.primaries > 0)?;
         let specs = group.resources.iter().map(|resource| resource.spec.as_ref());
         let kinds = specs.map(|spec| spec.map(|spec| spec.kind.clone())).collect::<Option<Vec<_>>>()?;
-        Some(Self { what: group.what(), span: clones.primaries.clone()?, kinds })
+        Some(Self { label: group.label(), span: clones.primaries.clone()?, kinds })
     }
 }
 
 /// Checks that at least one resource is promotable; otherwise the primary would not differ from the replicas.
 /// Built-in types and systemd units are never promotable.
-fn check_roles(roles: &PlacedRoles, descriptions: &TypeDescriptions, findings: &mut Findings<'_>) {
+fn check_roles(roles: &LocatedRoles, descriptions: &TypeDescriptions, findings: &mut Findings<'_>) {
     let is_not_promotable = |kind: &TypeName| match descriptions.get(kind) {
         Some(Ok(description)) => !description.promotable,
         Some(Err(_)) => false,
@@ -143,17 +149,17 @@ fn check_roles(roles: &PlacedRoles, descriptions: &TypeDescriptions, findings: &
         let message = format!(
             "{} has `primaries` but no promotable resource: at least one resource must use an agent or plug-in \
              that supports promotion",
-            roles.what
+            roles.label
         );
         findings.error(&roles.span, message);
     }
 }
 
-fn check(agent: &PlacedAgent, description: &TypeDescription, findings: &mut Findings<'_>) {
+fn check_agent(agent: &LocatedAgent, description: &TypeDescription, findings: &mut Findings<'_>) {
     let given: BTreeMap<String, Value> =
         agent.parameters.iter().map(|(name, value)| (name.value.clone(), value.value.clone())).collect();
     let find_parameter = |wanted: &str| agent.parameters.iter().find(|(name, _)| name.value == wanted);
-    let (label, kind) = (&agent.what, &agent.kind.value);
+    let (label, kind) = (&agent.label, &agent.kind.value);
     if let Some(span) = &agent.live_migration
         && !(description.verbs.contains_key(&Verb::MigrateTo)
             && description.verbs.contains_key(&Verb::MigrateFrom))
@@ -162,7 +168,8 @@ fn check(agent: &PlacedAgent, description: &TypeDescription, findings: &mut Find
         findings.error(span, message);
     }
     if !description.unanswered.is_empty() {
-        let calls: Vec<_> = description.unanswered.iter().map(|call| format!("`{}`", quoted(call))).collect();
+        let calls: Vec<_> =
+            description.unanswered.iter().map(|call| format!("`{}`", excerpt(call))).collect();
         let message = format!(
             "{label} cannot run under Steadfast: agent `{kind}` calls {}, which only Pacemaker provides",
             calls.join(", ")
@@ -174,15 +181,14 @@ fn check(agent: &PlacedAgent, description: &TypeDescription, findings: &mut Find
             (ParameterProblem::Unknown { name, .. }, Some((at, _)))
                 if common_keys().any(|key| key == name) =>
             {
-                below_parameters(label, at, findings);
+                report_key_under_parameters(label, at, findings);
             }
             (ParameterProblem::Unknown { name, nearest }, Some((at, _))) => {
-                let message =
-                    format!("unknown parameter `{}` in {label} (type `{kind}`)", quoted(name));
+                let message = format!("unknown parameter `{}` in {label} (type `{kind}`)", excerpt(name));
                 findings.error_with(&at.span, message, nearest.clone());
             }
-            (ParameterProblem::Wrong { name, given, expected }, Some((_, at))) => {
-                let message = format!("`{name}` of {label} must be {expected}, not `{}`", quoted(given));
+            (ParameterProblem::Invalid { name, given, expected }, Some((_, at))) => {
+                let message = format!("`{name}` of {label} must be {expected}, not `{}`", excerpt(given));
                 findings.error(&at.span, message);
             }
             // A missing parameter has no span, so it is reported at the resource's type.

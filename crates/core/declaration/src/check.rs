@@ -15,8 +15,8 @@ mod together;
 mod turns;
 
 use crate::findings::Findings;
-use crate::place::At;
-use crate::read::{PlacedCluster, PlacedGroup, PlacedNode, PlacedType};
+use crate::place::Located;
+use crate::read::{LocatedCluster, LocatedGroup, LocatedNode, LocatedType};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::fmt::Display;
@@ -24,21 +24,21 @@ use std::fmt::Display;
 /// Runs all checks within and between groups. Returns the pairs of groups that claim the same node-local item
 /// and should therefore be placed on different nodes.
 pub(crate) fn groups(
-    groups: &[PlacedGroup],
-    nodes: &[PlacedNode],
+    groups: &[LocatedGroup],
+    nodes: &[LocatedNode],
     findings: &mut Findings<'_>,
-) -> Vec<claims::Pair> {
-    unique(groups.iter().filter_map(|group| group.name.as_ref()), "group", "in the file", findings);
+) -> Vec<claims::GroupIndexPair> {
+    check_unique(groups.iter().filter_map(|group| group.name.as_ref()), "group", "in the file", findings);
     for group in groups {
         let names = group.resources.iter().filter_map(|resource| resource.name.as_ref());
-        unique(names, "resource", &format!("in {}", group.what()), findings);
+        check_unique(names, "resource", &format!("in {}", group.label()), findings);
         dependencies::check(group, groups, findings);
         care::check(group, findings);
         if group.resources.is_empty() {
-            findings.warning(&group.span, format!("{} has no resources and no effect", group.what()));
+            findings.warning(&group.span, format!("{} has no resources and no effect", group.label()));
         }
     }
-    let links = links::links(groups, findings);
+    let links = links::resolve_links(groups, findings);
     order::check(groups, &links, findings);
     together::check(groups, nodes, &links, findings);
     clones::check(groups, &links, findings);
@@ -47,29 +47,33 @@ pub(crate) fn groups(
 }
 
 /// Checks that node names are unique.
-pub(crate) fn nodes(nodes: &[PlacedNode], findings: &mut Findings<'_>) {
-    unique(nodes.iter().map(|node| &node.name), "node", "in the file", findings);
+pub(crate) fn nodes(nodes: &[LocatedNode], findings: &mut Findings<'_>) {
+    check_unique(nodes.iter().map(|node| &node.name), "node", "in the file", findings);
 }
 
 /// Checks that plug-in type names are unique.
-pub(crate) fn types(types: &[PlacedType], findings: &mut Findings<'_>) {
-    unique(types.iter().filter_map(|plugin| plugin.name.as_ref()), "type", "in the file", findings);
+pub(crate) fn types(types: &[LocatedType], findings: &mut Findings<'_>) {
+    check_unique(types.iter().filter_map(|plugin| plugin.name.as_ref()), "type", "in the file", findings);
 }
 
 /// Checks the references to groups in `[cluster]`.
-pub(crate) fn cluster(cluster: Option<&PlacedCluster>, groups: &[PlacedGroup], findings: &mut Findings<'_>) {
+pub(crate) fn cluster(
+    cluster: Option<&LocatedCluster>,
+    groups: &[LocatedGroup],
+    findings: &mut Findings<'_>,
+) {
     if let Some(cluster) = cluster {
         turns::check(cluster, groups, findings);
     }
 }
 
-fn unique<'p, T: Ord + Display + 'p>(
-    names: impl Iterator<Item = &'p At<T>>,
+fn check_unique<'p, T: Ord + Display + 'p>(
+    names: impl Iterator<Item = &'p Located<T>>,
     kind: &str,
     within: &str,
     findings: &mut Findings<'_>,
 ) {
-    let mut first_of: BTreeMap<&T, &At<T>> = BTreeMap::new();
+    let mut first_of: BTreeMap<&T, &Located<T>> = BTreeMap::new();
     for name in names {
         match first_of.entry(&name.value) {
             Entry::Vacant(vacant) => {

@@ -176,7 +176,7 @@ mod tests {
                         [[group]]\nname = 'db'\nstart_after = [ ['a','b'], 'c' ]\n";
 
     #[test]
-    fn only_the_edited_value_changes_whatever_the_line_ends() {
+    fn edit_preserves_other_text_and_line_endings() {
         for file in [FILE.to_owned(), FILE.replace('\n', "\r\n")] {
             let mut document = Document::parse(&file).unwrap();
             document.set(Section::Group("db"), "start_after", Shape::Names, "a or b, c");
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn a_resource_is_added_to_its_own_group_and_removed_again() {
+    fn resource_is_added_to_its_group_and_removed() {
         let (mut document, app) = (Document::parse(FILE).unwrap(), Section::Resource("web", "app"));
         document.set(app, "command", Shape::Lines, "/bin/sleep\r\n5\r\n");
         document.set(app, "parameters.x", Shape::Text, "y");
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn a_field_cannot_add_sections_and_inline_groups_are_kept() {
+    fn field_cannot_inject_sections_and_inline_groups_are_kept() {
         let mut document =
             Document::parse("\u{feff}group = [{ name = 'a' }]\n[cluster]\nname = 'shop'\n").unwrap();
         document.set(Section::Group("b"), "priority", Shape::Literal, "1\n[[group]]\nname = \"c\"");

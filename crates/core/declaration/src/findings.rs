@@ -2,28 +2,28 @@
 
 use crate::diagnostic::{Diagnostic, Severity};
 use crate::nearest::nearest;
-use crate::place::{Lines, Span, printable, quoted};
+use crate::place::{LineIndex, Span, excerpt, printable};
 
 /// The maximum number of errors, and separately of warnings, that are kept. More are not useful, and without
 /// a limit a malicious file could produce a response a hundred times its size.
-const KEPT_MAX: usize = 100;
+const DIAGNOSTICS_MAX: usize = 100;
 
 /// The diagnostics collected so far for one file.
 pub(crate) struct Findings<'t> {
-    lines: Lines<'t>,
-    errors: Kept,
-    warnings: Kept,
+    lines: LineIndex<'t>,
+    errors: BoundedList,
+    warnings: BoundedList,
 }
 
 #[derive(Default)]
-struct Kept {
+struct BoundedList {
     list: Vec<Diagnostic>,
-    more: usize,
+    omitted: usize,
 }
 
 impl<'t> Findings<'t> {
     pub(crate) fn new(text: &'t str) -> Self {
-        Self { lines: Lines::new(text), errors: Kept::default(), warnings: Kept::default() }
+        Self { lines: LineIndex::new(text), errors: BoundedList::default(), warnings: BoundedList::default() }
     }
 
     /// Returns the line number of a span, for messages that refer to a second location.
@@ -37,15 +37,15 @@ impl<'t> Findings<'t> {
     }
 
     /// Returns the header on the line of `first_name` if it has a dotted name, such as `[[group.resource]]`.
-    pub(crate) fn header_of_part(&self, first_name: &Span) -> Option<String> {
+    pub(crate) fn dotted_header(&self, first_name: &Span) -> Option<String> {
         let line = self.lines.position(first_name).source_line;
         let name = line.trim().strip_prefix('[')?.trim_start_matches('[').split(']').next()?;
-        name.contains('.').then(|| quoted(line.trim()))
+        name.contains('.').then(|| excerpt(line.trim()))
     }
 
     /// Returns the key and its value if the key begins its line, and otherwise only the key.
     pub(crate) fn statement(&self, key: &Span) -> String {
-        quoted(self.lines.statement(key).trim_end())
+        excerpt(self.lines.statement(key).trim_end())
     }
 
     pub(crate) fn error(&mut self, span: &Span, message: impl AsRef<str>) {
@@ -66,7 +66,7 @@ impl<'t> Findings<'t> {
         valid: impl IntoIterator<Item = &'w str>,
     ) {
         // Fuzzy matching is the only expensive step here, so skip it once further errors are only counted.
-        let near = if self.full() { None } else { nearest(given, valid).map(str::to_owned) };
+        let near = if self.is_full() { None } else { nearest(given, valid).map(str::to_owned) };
         self.add(Severity::Error, span, message.as_ref(), near);
     }
 
@@ -86,19 +86,19 @@ impl<'t> Findings<'t> {
         given: &str,
         valid: impl IntoIterator<Item = &'w str>,
     ) {
-        let has_room = self.warnings.list.len() < KEPT_MAX;
+        let has_room = self.warnings.list.len() < DIAGNOSTICS_MAX;
         let near = if has_room { nearest(given, valid).map(str::to_owned) } else { None };
         self.add(Severity::Warning, span, message.as_ref(), near);
     }
 
     /// Returns whether the error limit is reached, so that further errors are only counted.
-    pub(crate) fn full(&self) -> bool {
-        self.errors.list.len() >= KEPT_MAX
+    pub(crate) fn is_full(&self) -> bool {
+        self.errors.list.len() >= DIAGNOSTICS_MAX
     }
 
     /// Returns the number of errors so far, including those that were only counted.
     pub(crate) fn error_count(&self) -> usize {
-        self.errors.list.len() + self.errors.more
+        self.errors.list.len() + self.errors.omitted
     }
 
     pub(crate) fn has_errors(&self) -> bool {
@@ -107,7 +107,7 @@ impl<'t> Findings<'t> {
 
     /// Returns all errors and warnings, sorted by position.
     pub(crate) fn into_list(self) -> Vec<Diagnostic> {
-        let mut all = [self.errors.closed("errors"), self.warnings.closed("warnings")].concat();
+        let mut all = [self.errors.finish("errors"), self.warnings.finish("warnings")].concat();
         all.sort_by_key(|diagnostic| (diagnostic.line, diagnostic.column));
         all
     }
@@ -117,8 +117,8 @@ impl<'t> Findings<'t> {
             Severity::Error => &mut self.errors,
             Severity::Warning => &mut self.warnings,
         };
-        if kept.list.len() >= KEPT_MAX {
-            kept.more += 1;
+        if kept.list.len() >= DIAGNOSTICS_MAX {
+            kept.omitted += 1;
             return;
         }
         // Messages quote the file, sometimes through other crates. Sanitizing here covers all of them.
@@ -130,12 +130,12 @@ impl<'t> Findings<'t> {
     }
 }
 
-impl Kept {
-    fn closed(mut self, noun: &str) -> Vec<Diagnostic> {
-        if self.more > 0
+impl BoundedList {
+    fn finish(mut self, noun: &str) -> Vec<Diagnostic> {
+        if self.omitted > 0
             && let Some(last) = self.list.last_mut()
         {
-            last.message = format!("{} (and {} more {noun} not shown)", last.message, self.more);
+            last.message = format!("{} (and {} more {noun} not shown)", last.message, self.omitted);
         }
         self.list
     }

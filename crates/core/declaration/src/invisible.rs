@@ -3,7 +3,7 @@
 //! They are typically pasted from a web page or a chat, and are never part of a name, path or address.
 
 /// Returns whether `c` is a zero-width character that has no meaning in a name, path or address.
-fn has_no_width(c: char) -> bool {
+fn is_zero_width(c: char) -> bool {
     matches!(
         c,
         '\u{ad}' | '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}'
@@ -12,32 +12,32 @@ fn has_no_width(c: char) -> bool {
 
 /// Returns whether `c` is invalid at either end of a value. The two joiners are meaningful only between letters.
 fn is_blank(c: char) -> bool {
-    c.is_whitespace() || has_no_width(c) || matches!(c, '\u{200c}' | '\u{200d}')
+    c.is_whitespace() || is_zero_width(c) || matches!(c, '\u{200c}' | '\u{200d}')
 }
 
 /// Returns whether `c` looks like a space or is invisible, but is not whitespace in TOML.
-pub(crate) fn is_no_space(c: char) -> bool {
+pub(crate) fn is_invalid_whitespace(c: char) -> bool {
     is_blank(c) && !matches!(c, ' ' | '\t' | '\n' | '\r')
 }
 
 /// Returns `text` with its invisible characters removed.
-pub(crate) fn visible(text: &str) -> String {
-    text.trim_matches(is_blank).chars().filter(|c| !has_no_width(*c)).collect()
+pub(crate) fn strip_invisible(text: &str) -> String {
+    text.trim_matches(is_blank).chars().filter(|c| !is_zero_width(*c)).collect()
 }
 
 /// Describes an invisible character in `text` as a verb phrase, such as "ends with a space".
-pub(crate) fn unseen(text: &str) -> Option<String> {
+pub(crate) fn describe_invisible(text: &str) -> Option<String> {
     if let Some(last) = text.chars().next_back().filter(|c| is_blank(*c)) {
-        return Some(format!("ends with {}", name(last)));
+        return Some(format!("ends with {}", char_name(last)));
     }
     if let Some(first) = text.chars().next().filter(|c| is_blank(*c)) {
-        return Some(format!("begins with {}", name(first)));
+        return Some(format!("begins with {}", char_name(first)));
     }
-    text.chars().find(|c| has_no_width(*c)).map(|c| format!("contains {}", name(c)))
+    text.chars().find(|c| is_zero_width(*c)).map(|c| format!("contains {}", char_name(c)))
 }
 
 /// Returns the name of an invisible character for messages.
-pub(crate) fn name(c: char) -> String {
+pub(crate) fn char_name(c: char) -> String {
     match c {
         ' ' => "a space".to_owned(),
         '\t' => "a tab".to_owned(),
@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_nobody_sees_is_named_and_taken_away() {
+    fn invisible_characters_are_described_and_stripped() {
         for (text, description) in [
             ("/srv/x ", "ends with a space"),
             ("\t/srv/x", "begins with a tab"),
@@ -62,12 +62,12 @@ mod tests {
             ("\u{feff}/srv/x", "begins with an invisible character (U+FEFF)"),
             ("/srv\u{200b}/x", "contains an invisible character (U+200B)"),
         ] {
-            assert_eq!(unseen(text).as_deref(), Some(description));
-            assert_eq!(visible(text), "/srv/x");
+            assert_eq!(describe_invisible(text).as_deref(), Some(description));
+            assert_eq!(strip_invisible(text), "/srv/x");
         }
         for plain in ["", "/srv/a b", "/srv/می\u{200c}خواهم"] {
-            assert_eq!(unseen(plain), None);
-            assert_eq!(visible(plain), plain);
+            assert_eq!(describe_invisible(plain), None);
+            assert_eq!(strip_invisible(plain), plain);
         }
     }
 }

@@ -39,12 +39,12 @@ mod types;
 mod value;
 
 pub use against::{check_against, check_protocol};
-pub use agents::{TypeDescriptions, check_agents, check_agents_unasked};
+pub use agents::{TypeDescriptions, check_agents, check_agents_offline};
 pub use diagnostic::{Diagnostic, Severity, render};
 pub use diff::{Change, ChangeKind, Diff, Item, KeyChange, diff, interruptions};
-pub use nesting::too_deep;
+pub use nesting::find_excessive_nesting;
 pub use parse::{
     GROUPS_MAX, LIBRARIES_MAX, NODES_MAX, Parsed, RESOURCES_MAX, TEXT_BYTES_MAX, TYPES_MAX, parse,
 };
-pub use starting::starting_file;
+pub use starting::default_configuration;
 pub use types::{Kind, Parameter, ResourceType, resource_type, types};

@@ -2,10 +2,10 @@
 
 /// The minimum Jaro-Winkler similarity (0 to 1) for a suggestion. At 0.8 `adress` finds `address`
 /// and `prefered` finds `preferred_owners`, while `port` does not find `root`.
-const ALIKE: f64 = 0.8;
+const SIMILARITY_MIN: f64 = 0.8;
 
 /// The maximum number of candidates compared. More would make a malicious file with many unknown names slow to reject.
-const WORDS_MAX: usize = 1_000;
+const CANDIDATES_MAX: usize = 1_000;
 
 /// Returns the entry of `valid` that is most similar to `given`, if any is similar enough. The first wins ties.
 pub(crate) fn nearest<'w>(given: &str, valid: impl IntoIterator<Item = &'w str>) -> Option<&'w str> {
@@ -15,11 +15,11 @@ pub(crate) fn nearest<'w>(given: &str, valid: impl IntoIterator<Item = &'w str>)
     }
     let given = given.to_lowercase().replace('-', "_");
     let mut best: Option<(f64, &str)> = None;
-    for word in valid.into_iter().take(WORDS_MAX) {
+    for word in valid.into_iter().take(CANDIDATES_MAX) {
         let other = word.to_lowercase().replace('-', "_");
         let is_one_edit = strsim::osa_distance(&given, &other) <= 1;
         let similarity = strsim::jaro_winkler(&given, &other) + if is_one_edit { 1.0 } else { 0.0 };
-        if similarity >= ALIKE && best.is_none_or(|(so_far, _)| similarity > so_far) {
+        if similarity >= SIMILARITY_MIN && best.is_none_or(|(so_far, _)| similarity > so_far) {
             best = Some((similarity, word));
         }
     }
@@ -31,7 +31,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn slips_are_recognised_and_other_words_are_not() {
+    fn only_typos_get_suggestions() {
         let keys = ["name", "type", "root", "listen", "address", "depends_on", "preferred_owners"];
         for (given, expected) in [
             ("adress", "address"),

@@ -11,11 +11,11 @@ use toml_parser::lexer::TokenKind;
 /// The maximum number of open brackets. It is well above the parser's limit for valid text, so that a file
 /// with many missing brackets still gets an error for each, and about a fifth of what fits on a thread's
 /// stack.
-const OPEN_MAX: usize = 400;
+const OPEN_BRACKETS_MAX: usize = 400;
 
 /// Returns the byte offset of the first bracket that exceeds the nesting limit, if there is one.
 #[must_use]
-pub fn too_deep(text: &str) -> Option<usize> {
+pub fn find_excessive_nesting(text: &str) -> Option<usize> {
     let mut open = Vec::new();
     for token in Source::new(text).lex() {
         match token.kind() {
@@ -24,7 +24,7 @@ pub fn too_deep(text: &str) -> Option<usize> {
             TokenKind::RightCurlyBracket => drop(open.pop_if(|kind| *kind == TokenKind::LeftCurlyBracket)),
             _ => {}
         }
-        if open.len() > OPEN_MAX {
+        if open.len() > OPEN_BRACKETS_MAX {
             return Some(token.span().start());
         }
     }

@@ -1,13 +1,13 @@
 //! Parses the cluster configuration into the desired state, or returns all of its errors.
 
-use crate::agents::PlacedRoles;
+use crate::agents::LocatedRoles;
 use crate::check;
 use crate::diagnostic::Diagnostic;
 use crate::findings::Findings;
-use crate::nesting::too_deep;
-use crate::place::{At, Span};
-use crate::read::{self, PlacedAgent, PlacedGroup, PlacedNode, PlacedType, Section};
-use crate::syntax::{Cause, cause};
+use crate::nesting::find_excessive_nesting;
+use crate::place::{Located, Span};
+use crate::read::{self, LocatedAgent, LocatedGroup, LocatedNode, LocatedType, Section};
+use crate::syntax::{SyntaxDiagnosis, diagnose};
 use model::desired::{ClusterSpec, GroupSpec, TypeSpec};
 use model::{AbsolutePath, ClusterName, GroupName, NodeName, TypeName};
 use std::collections::BTreeSet;
@@ -46,15 +46,15 @@ pub struct Parsed {
     /// The warnings.
     pub warnings: Vec<Diagnostic>,
     pub(crate) text: String,
-    pub(crate) cluster_at: Span,
+    pub(crate) cluster_span: Span,
     /// Every reference to a node, in file order.
-    pub(crate) mentions: Vec<At<NodeName>>,
+    pub(crate) mentions: Vec<Located<NodeName>>,
     /// Every resource whose parameters can be validated only with the metadata of its type.
-    pub(crate) agents: Vec<PlacedAgent>,
+    pub(crate) agents: Vec<LocatedAgent>,
     /// Every group that has primaries.
-    pub(crate) roles: Vec<PlacedRoles>,
+    pub(crate) roles: Vec<LocatedRoles>,
     /// Every plug-in type with its library path.
-    pub(crate) types: Vec<(At<TypeName>, AbsolutePath)>,
+    pub(crate) types: Vec<(Located<TypeName>, AbsolutePath)>,
 }
 
 impl Parsed {
@@ -79,19 +79,19 @@ pub fn parse(text: &str) -> Result<Parsed, Vec<Diagnostic>> {
         return Err(findings.into_list());
     }
     let mut findings = Findings::new(text);
-    if let Some(at) = too_deep(text) {
+    if let Some(at) = find_excessive_nesting(text) {
         findings.error(&(at..at + 1), "invalid TOML: brackets are nested too deeply");
         return Err(findings.into_list());
     }
-    let Some(mut table) = syntax(text, &mut findings) else { return Err(findings.into_list()) };
+    let Some(mut table) = parse_toml(text, &mut findings) else { return Err(findings.into_list()) };
     read::apply_defaults(&mut table, &mut findings);
-    match document(text, &table, &mut findings) {
+    match read_document(text, &table, &mut findings) {
         Some(parsed) if !findings.has_errors() => Ok(Parsed { warnings: findings.into_list(), ..parsed }),
         _ => Err(findings.into_list()),
     }
 }
 
-fn syntax<'t>(text: &'t str, findings: &mut Findings<'t>) -> Option<DeTable<'t>> {
+fn parse_toml<'t>(text: &'t str, findings: &mut Findings<'t>) -> Option<DeTable<'t>> {
     let first = match DeTable::parse(text) {
         Ok(table) => return Some(table.into_inner()),
         Err(first) => first,
@@ -109,9 +109,9 @@ fn syntax<'t>(text: &'t str, findings: &mut Findings<'t>) -> Option<DeTable<'t>>
             continue;
         }
         // Finding the cause rescans the text, so skip it once further errors are only counted.
-        let cause = if findings.full() { None } else { cause(text, &span, error.message()) };
+        let cause = if findings.is_full() { None } else { diagnose(text, &span, error.message()) };
         match cause {
-            Some(Cause { span: at, message, instead }) => {
+            Some(SyntaxDiagnosis { span: at, message, suggestion: instead }) => {
                 let line = findings.line(&at);
                 if line == findings.line(&span) || reported_lines.insert(line) {
                     findings.error_with(&at, message, instead);
@@ -124,9 +124,9 @@ fn syntax<'t>(text: &'t str, findings: &mut Findings<'t>) -> Option<DeTable<'t>>
 }
 
 /// Reads and checks all sections. Returns `None` only if an error was reported.
-fn document(text: &str, table: &DeTable<'_>, findings: &mut Findings<'_>) -> Option<Parsed> {
+fn read_document(text: &str, table: &DeTable<'_>, findings: &mut Findings<'_>) -> Option<Parsed> {
     let root = Section::new(table, 0..0, "the file".to_owned());
-    root.only_keys(&["cluster", "node", "type", "group", "defaults", "notify", "check"], findings);
+    root.check_keys(&["cluster", "node", "type", "group", "defaults", "notify", "check"], findings);
     let cluster = read::cluster(&root, findings);
     let nodes = read::nodes(&root, findings);
     let types = read::types(&root, findings);
@@ -137,13 +137,13 @@ fn document(text: &str, table: &DeTable<'_>, findings: &mut Findings<'_>) -> Opt
     check::types(&types, findings);
     check::cluster(cluster.as_ref(), &groups, findings);
     let (notify, checks) = (read::notify(&root, &groups, findings), read::checks(&root, findings));
-    let mentions = mentions(&nodes, &groups);
+    let mentions = node_references(&nodes, &groups);
     let agents =
         groups.iter().flat_map(|group| &group.resources).filter_map(|resource| resource.agent.clone());
     let agents = agents.collect();
-    let roles = groups.iter().filter_map(PlacedRoles::from_group).collect();
+    let roles = groups.iter().filter_map(LocatedRoles::from_group).collect();
     let cluster = cluster?;
-    let types = types.into_iter().map(placed).collect::<Option<Vec<_>>>()?;
+    let types = types.into_iter().map(name_and_library).collect::<Option<Vec<_>>>()?;
     let spec = ClusterSpec {
         profile: cluster.profile,
         stall_policy: cluster.stall_policy,
@@ -153,7 +153,7 @@ fn document(text: &str, table: &DeTable<'_>, findings: &mut Findings<'_>) -> Opt
         one_at_a_time: cluster.one_at_a_time.iter().map(|list| names(list)).collect(),
         nodes: nodes.into_iter().map(|node| node.spec).collect(),
         types: types.iter().map(type_spec).collect(),
-        groups: kept_apart(groups.into_iter().map(|group| group.spec).collect::<Option<_>>()?, &apart),
+        groups: keep_apart(groups.into_iter().map(|group| group.spec).collect::<Option<_>>()?, &apart),
         notify,
         checks,
         places: Default::default(),
@@ -163,7 +163,7 @@ fn document(text: &str, table: &DeTable<'_>, findings: &mut Findings<'_>) -> Opt
         spec,
         warnings: Vec::new(),
         text: text.to_owned(),
-        cluster_at: cluster.name.span,
+        cluster_span: cluster.name.span,
         mentions,
         agents,
         roles,
@@ -172,7 +172,7 @@ fn document(text: &str, table: &DeTable<'_>, findings: &mut Findings<'_>) -> Opt
 }
 
 /// Adds mutual anti-affinity between the groups of each pair.
-fn kept_apart(mut groups: Vec<GroupSpec>, pairs: &[(usize, usize)]) -> Vec<GroupSpec> {
+fn keep_apart(mut groups: Vec<GroupSpec>, pairs: &[(usize, usize)]) -> Vec<GroupSpec> {
     for (one, other) in pairs.iter().flat_map(|(one, other)| [(*one, *other), (*other, *one)]) {
         let name = groups[other].name.clone();
         if !groups[one].anti_affinity.contains(&name) {
@@ -183,7 +183,7 @@ fn kept_apart(mut groups: Vec<GroupSpec>, pairs: &[(usize, usize)]) -> Vec<Group
 }
 
 /// Returns every reference to a node, in file order.
-fn mentions(nodes: &[PlacedNode], groups: &[PlacedGroup]) -> Vec<At<NodeName>> {
+fn node_references(nodes: &[LocatedNode], groups: &[LocatedGroup]) -> Vec<Located<NodeName>> {
     let named = groups
         .iter()
         .flat_map(|group| group.preferred.iter().chain(&group.possible).chain(&group.policy.scores));
@@ -192,14 +192,14 @@ fn mentions(nodes: &[PlacedNode], groups: &[PlacedGroup]) -> Vec<At<NodeName>> {
     mentions
 }
 
-fn names(located: &[At<GroupName>]) -> Vec<GroupName> {
+fn names(located: &[Located<GroupName>]) -> Vec<GroupName> {
     located.iter().map(|name| name.value.clone()).collect()
 }
 
-fn placed(plugin: PlacedType) -> Option<(At<TypeName>, AbsolutePath)> {
+fn name_and_library(plugin: LocatedType) -> Option<(Located<TypeName>, AbsolutePath)> {
     Some((plugin.name?, plugin.library?.value))
 }
 
-fn type_spec((name, library): &(At<TypeName>, AbsolutePath)) -> TypeSpec {
+fn type_spec((name, library): &(Located<TypeName>, AbsolutePath)) -> TypeSpec {
     TypeSpec { name: name.value.clone(), library: library.clone() }
 }

@@ -7,13 +7,13 @@ pub(crate) type Span = Range<usize>;
 
 /// A value with its span in the text.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct At<T> {
+pub(crate) struct Located<T> {
     pub(crate) value: T,
     pub(crate) span: Span,
 }
 
 /// An index of line start offsets, for converting byte offsets to lines and columns.
-pub(crate) struct Lines<'t> {
+pub(crate) struct LineIndex<'t> {
     text: &'t str,
     starts: Vec<usize>,
 }
@@ -30,7 +30,7 @@ pub(crate) struct Position {
 /// must not quote a megabyte.
 const LINE_CHARS_MAX: usize = 500;
 
-impl<'t> Lines<'t> {
+impl<'t> LineIndex<'t> {
     pub(crate) fn new(text: &'t str) -> Self {
         // A byte order mark does not count as a column of the first line.
         let first = text.len() - text.trim_start_matches('\u{feff}').len();
@@ -88,7 +88,7 @@ pub(crate) fn printable(c: char) -> char {
 }
 
 /// Truncates text from the file to 80 characters for use in a message.
-pub(crate) fn quoted(text: &str) -> String {
+pub(crate) fn excerpt(text: &str) -> String {
     let mut out: String = text.chars().take(80).collect();
     if text.chars().nth(80).is_some() {
         out.push('…');
@@ -102,20 +102,20 @@ mod tests {
 
     #[test]
     fn columns_count_characters_not_bytes() {
-        let lines = Lines::new("ä = 1\r\nöö = \"x\"\r\n");
+        let lines = LineIndex::new("ä = 1\r\nöö = \"x\"\r\n");
         let at = lines.position(&(8..12));
         assert_eq!((at.line, at.column, at.length), (2, 1, 2));
         assert_eq!(at.source_line, "öö = \"x\"");
     }
 
     #[test]
-    fn places_at_and_beyond_the_end_are_places() {
+    fn spans_at_or_past_end_have_valid_positions() {
         for text in ["", "a", "a\n", "\u{feff}", "\u{feff}a\n\n"] {
             for from in 0..=text.len() + 2 {
-                let at = Lines::new(text).position(&(from..from + 3));
+                let at = LineIndex::new(text).position(&(from..from + 3));
                 assert!(at.line >= 1 && at.column >= 1 && at.length >= 1, "{text:?} {from}");
             }
         }
-        assert_eq!(Lines::new("\u{feff}a=1").position(&(3..4)).column, 1);
+        assert_eq!(LineIndex::new("\u{feff}a=1").position(&(3..4)).column, 1);
     }
 }

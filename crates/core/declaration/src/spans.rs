@@ -7,14 +7,14 @@ use crate::value::Ms;
 use model::desired::parse_duration;
 
 /// Returns a duration in canonical notation, or `None` if it is invalid. Canonical input is returned unchanged.
-pub(crate) fn duration_text(text: &str) -> Option<String> {
+pub(crate) fn normalize_duration(text: &str) -> Option<String> {
     if parse_duration(text).is_some() {
         return Some(text.to_owned());
     }
     let mut rest = text;
     let mut sum_ms = 0_u64;
     while !rest.is_empty() {
-        let (ms, after) = first_part(rest)?;
+        let (ms, after) = parse_component(rest)?;
         sum_ms = sum_ms.checked_add(ms)?;
         rest = after;
     }
@@ -22,7 +22,7 @@ pub(crate) fn duration_text(text: &str) -> Option<String> {
 }
 
 /// Parses the leading number and unit. Returns the value in milliseconds and the remaining text.
-fn first_part(text: &str) -> Option<(u64, &str)> {
+fn parse_component(text: &str) -> Option<(u64, &str)> {
     let digits = text.find(|c: char| !c.is_ascii_digit())?;
     let (number, rest) = text.split_at(digits);
     let rest = rest.trim_start_matches(' ');
@@ -42,10 +42,12 @@ fn first_part(text: &str) -> Option<(u64, &str)> {
 }
 
 /// Normalizes the duration in a value such as `3 in 15 minutes` or `assume_below 10 sec`.
-pub(crate) fn with_duration_text(text: &str) -> String {
+pub(crate) fn normalize_duration_in(text: &str) -> String {
     let parts = text.split_once(" in ").map(|parts| (" in ", parts));
     let parts = parts.or_else(|| text.split_once("assume_below ").map(|parts| ("assume_below ", parts)));
-    match parts.and_then(|(word, (before, span))| Some(format!("{before}{word}{}", duration_text(span)?))) {
+    match parts
+        .and_then(|(word, (before, span))| Some(format!("{before}{word}{}", normalize_duration(span)?)))
+    {
         Some(read) => read,
         None => text.to_owned(),
     }
@@ -56,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn spans_are_read_as_people_write_them() {
+    fn common_duration_notations_are_normalized() {
         for (text, read) in [
             ("60s", "60s"),
             ("5min", "5m"),
@@ -67,14 +69,15 @@ mod tests {
             ("1h30min", "90m"),
             ("250 msec", "250ms"),
         ] {
-            assert_eq!(duration_text(text).as_deref(), Some(read), "{text}");
+            assert_eq!(normalize_duration(text).as_deref(), Some(read), "{text}");
         }
-        for invalid in ["", "5", "min", "5 M", "5 months", "1.5h", "5min ", " 5min", "5,min", "99999999999999d"]
+        for invalid in
+            ["", "5", "min", "5 M", "5 months", "1.5h", "5min ", " 5min", "5,min", "99999999999999d"]
         {
-            assert_eq!(duration_text(invalid), None, "{invalid}");
+            assert_eq!(normalize_duration(invalid), None, "{invalid}");
         }
-        assert_eq!(with_duration_text("3 in 15 minutes"), "3 in 15m");
-        assert_eq!(with_duration_text("assume_below 10 sec"), "assume_below 10s");
-        assert_eq!(with_duration_text("never"), "never");
+        assert_eq!(normalize_duration_in("3 in 15 minutes"), "3 in 15m");
+        assert_eq!(normalize_duration_in("assume_below 10 sec"), "assume_below 10s");
+        assert_eq!(normalize_duration_in("never"), "never");
     }
 }

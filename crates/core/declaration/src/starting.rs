@@ -4,7 +4,7 @@ use model::ClusterName;
 
 /// Returns the configuration of a new cluster: all defaults, with comments that explain the next steps.
 #[must_use]
-pub fn starting_file(cluster: &ClusterName) -> String {
+pub fn default_configuration(cluster: &ClusterName) -> String {
     format!(
         r#"# Configuration of cluster `{cluster}`. To change it:
 #

@@ -3,21 +3,21 @@
 //! The parser reports only what it expected. The actual mistake is usually more specific: typographic quotes,
 //! missing quotes, or a trailing comma. This module identifies it from the line that has the error.
 
-use crate::invisible::{self, is_no_space};
-use crate::place::{Span, quoted};
+use crate::invisible::{self, is_invalid_whitespace};
+use crate::place::{Span, excerpt};
 use toml::de::{DeTable, DeValue};
 use toml_parser::Source;
 use toml_parser::lexer::{Token, TokenKind};
 
 /// A diagnosed syntax error: its span, a message, and replacement text for the span.
-pub(crate) struct Cause {
+pub(crate) struct SyntaxDiagnosis {
     pub(crate) span: Span,
     pub(crate) message: String,
-    pub(crate) instead: Option<String>,
+    pub(crate) suggestion: Option<String>,
 }
 
 /// Keys that are booleans in every section that has them.
-const FLAGS: [&str; 9] = [
+const BOOLEAN_KEYS: [&str; 9] = [
     "maintenance",
     "unmanaged",
     "optional",
@@ -33,20 +33,20 @@ const FLAGS: [&str; 9] = [
 const LINE_BYTES_MAX: usize = 4_096;
 
 /// Returns the likely cause of the error at `span`, if it can be determined.
-pub(crate) fn cause(text: &str, span: &Span, message: &str) -> Option<Cause> {
-    let line = Line::around(text, span.start);
+pub(crate) fn diagnose(text: &str, span: &Span, message: &str) -> Option<SyntaxDiagnosis> {
+    let line = Line::containing(text, span.start);
     if line.text.len() > LINE_BYTES_MAX {
         return None;
     }
     if message == "duplicate key" {
-        return duplicate(text, &line);
+        return diagnose_duplicate(text, &line);
     }
-    line.quotation_marks()
-        .or_else(|| line.spaces())
-        .or_else(|| line.comment())
-        .or_else(|| line.header())
-        .or_else(|| line.value(message))
-        .or_else(|| line.without_equals())
+    line.check_quotes()
+        .or_else(|| line.check_whitespace())
+        .or_else(|| line.check_comment())
+        .or_else(|| line.check_header())
+        .or_else(|| line.check_value(message))
+        .or_else(|| line.check_equals_sign())
 }
 
 /// A line of the text, without its line ending.
@@ -57,7 +57,7 @@ struct Line<'t> {
 }
 
 impl<'t> Line<'t> {
-    fn around(text: &'t str, at: usize) -> Self {
+    fn containing(text: &'t str, at: usize) -> Self {
         let at = text.floor_char_boundary(at);
         let start = text[..at].rfind('\n').map_or(0, |end| end + 1);
         let text = text[start..].lines().next().unwrap_or_default();
@@ -70,13 +70,17 @@ impl<'t> Line<'t> {
     }
 
     /// Creates a diagnosis for a span within the line. The suggestion is dropped unless it makes the line valid.
-    fn at(&self, span: Span, message: impl Into<String>, suggestion: Option<String>) -> Cause {
+    fn at(&self, span: Span, message: impl Into<String>, suggestion: Option<String>) -> SyntaxDiagnosis {
         let is_valid = |suggestion: &String| {
             DeTable::parse(&format!("{}{suggestion}{}", &self.text[..span.start], &self.text[span.end..]))
                 .is_ok()
         };
         let suggestion = suggestion.filter(|suggestion| suggestion.len() <= 300).filter(is_valid);
-        Cause { span: self.start + span.start..self.start + span.end, message: message.into(), instead: suggestion }
+        SyntaxDiagnosis {
+            span: self.start + span.start..self.start + span.end,
+            message: message.into(),
+            suggestion,
+        }
     }
 
     /// Returns the span from the first `=` to the comment or the end of the line, without surrounding spaces.
@@ -96,7 +100,7 @@ impl<'t> Line<'t> {
         self.text.split('=').next().unwrap_or_default().trim()
     }
 
-    fn quotation_marks(&self) -> Option<Cause> {
+    fn check_quotes(&self) -> Option<SyntaxDiagnosis> {
         let wrong = |token: &&Token| match token.kind() {
             TokenKind::Atom => self.token(token).contains(is_typographic),
             // The string opens with a plain quote but closes with a typographic one.
@@ -116,22 +120,26 @@ impl<'t> Line<'t> {
         Some(self.at(span, message, Some(value)))
     }
 
-    fn spaces(&self) -> Option<Cause> {
+    fn check_whitespace(&self) -> Option<SyntaxDiagnosis> {
         let atoms = self.tokens.iter().filter(|token| token.kind() == TokenKind::Atom);
         let found = atoms.flat_map(|token| {
             let start = token.span().start();
             self.token(token).char_indices().map(move |(at, c)| (start + at, c))
         });
-        let (at, c) = found.into_iter().find(|(_, c)| is_no_space(*c))?;
+        let (at, c) = found.into_iter().find(|(_, c)| is_invalid_whitespace(*c))?;
         let message = format!(
             "{} is not valid whitespace in TOML: delete it or replace it with an ordinary space",
-            invisible::name(c)
+            invisible::char_name(c)
         );
         let span = at..at + c.len_utf8();
-        Some(Cause { span: self.start + span.start..self.start + span.end, message, instead: None })
+        Some(SyntaxDiagnosis {
+            span: self.start + span.start..self.start + span.end,
+            message,
+            suggestion: None,
+        })
     }
 
-    fn comment(&self) -> Option<Cause> {
+    fn check_comment(&self) -> Option<SyntaxDiagnosis> {
         let indent = self.text.len() - self.text.trim_start().len();
         let marks = ["//", ";", "--", "/*"];
         let mark = marks.into_iter().find(|mark| self.text.trim_start().starts_with(mark))?;
@@ -139,7 +147,7 @@ impl<'t> Line<'t> {
     }
 
     /// Detects a section header with mismatched brackets.
-    fn header(&self) -> Option<Cause> {
+    fn check_header(&self) -> Option<SyntaxDiagnosis> {
         let header = self.text.split('#').next().unwrap_or_default().trim();
         let name = header.trim_matches(|c| matches!(c, '[' | ']' | ' '));
         let is_name = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
@@ -156,10 +164,10 @@ impl<'t> Line<'t> {
         (header != whole).then(|| self.at(start..start + header.len(), message, Some(whole)))
     }
 
-    fn value(&self, message: &str) -> Option<Cause> {
+    fn check_value(&self, message: &str) -> Option<SyntaxDiagnosis> {
         let span = self.value_span()?;
         let value = &self.text[span.clone()];
-        let key = quoted(self.key());
+        let key = excerpt(self.key());
         if value.is_empty() {
             return Some(self.at(span, format!("`{key}` has no value"), None));
         }
@@ -230,7 +238,7 @@ impl<'t> Line<'t> {
             _ => None,
         };
         let indent = &piece[..piece.len() - piece.trim_start().len()];
-        match flag.filter(|_| FLAGS.contains(&self.key())) {
+        match flag.filter(|_| BOOLEAN_KEYS.contains(&self.key())) {
             Some(flag) => whole.push_str(&format!("{indent}{flag}")),
             None => whole.push_str(&format!("{indent}\"{text}\"")),
         }
@@ -238,7 +246,7 @@ impl<'t> Line<'t> {
     }
 
     /// Detects `key: value` and `key value`.
-    fn without_equals(&self) -> Option<Cause> {
+    fn check_equals_sign(&self) -> Option<SyntaxDiagnosis> {
         let line = self.text.trim();
         if self.tokens.iter().any(|token| token.kind() == TokenKind::Equals) {
             return None;
@@ -271,7 +279,7 @@ fn is_value(text: &str) -> bool {
 
 /// Diagnoses a "duplicate key" error: a repeated key or header, or a `[[group.resource]]` before the first
 /// `[[group]]`, which implicitly defines `group` as a table.
-fn duplicate(text: &str, line: &Line<'_>) -> Option<Cause> {
+fn diagnose_duplicate(text: &str, line: &Line<'_>) -> Option<SyntaxDiagnosis> {
     let header = header_name(line.text);
     let mut before = 0;
     let mut number = 0;
@@ -285,9 +293,9 @@ fn duplicate(text: &str, line: &Line<'_>) -> Option<Cause> {
                 let span = start + indent..start + indent + other.trim().len();
                 let message = format!(
                     "`{}` appears before the first `[[{name}]]`: move it below the `[[{name}]]` that it belongs to",
-                    quoted(other.trim())
+                    excerpt(other.trim())
                 );
-                return Some(Cause { span, message, instead: None });
+                return Some(SyntaxDiagnosis { span, message, suggestion: None });
             }
             (Some(name), Some(earlier)) if name == earlier => first = first.or(Some(at + 1)),
             // Only the keys after the last header belong to this section.
@@ -301,7 +309,7 @@ fn duplicate(text: &str, line: &Line<'_>) -> Option<Cause> {
     let name = header.map_or(key_name(line.text), |_| line.text.trim());
     let offset = line.text.find(name)?;
     let scope = if header.is_some() { "" } else { " in this section" };
-    let message = format!("duplicate `{}`{scope}; first defined on line {first}", quoted(name));
+    let message = format!("duplicate `{}`{scope}; first defined on line {first}", excerpt(name));
     Some(line.at(offset..offset + name.len(), message, None))
 }
 

@@ -7,7 +7,7 @@ mod builtin;
 mod kind;
 
 pub use kind::Kind;
-pub(crate) use kind::{Wrong, list_of};
+pub(crate) use kind::{ValueError, format_list};
 
 use model::TypeName;
 use model::desired::Exclusive;
@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_tables_are_in_order_and_complete() {
+    fn tables_are_sorted_and_complete() {
         let names: Vec<&str> = types().iter().map(|kind| kind.name).collect();
         assert!(names.is_sorted(), "{names:?}");
         for kind in types() {
@@ -81,7 +81,10 @@ mod tests {
             for parameter in kind.parameters {
                 let which = format!("{}.{}", kind.name, parameter.name);
                 assert!(parameter.description.ends_with('.'), "{which}");
-                assert!(!parameter.required || parameter.default.is_none(), "{which}: required, but has a default");
+                assert!(
+                    !parameter.required || parameter.default.is_none(),
+                    "{which}: required, but has a default"
+                );
                 let common = crate::read::common_keys().any(|key| key == parameter.name);
                 assert!(!common, "{which}: every resource has a key of this name");
             }
@@ -90,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn they_are_data_that_a_program_can_read() {
+    fn tables_serialize_to_json() {
         let json = serde_json::to_value(resource_type("ip-address").unwrap()).unwrap();
         assert_eq!(json["parameters"][0]["name"], "address");
         assert_eq!(json["parameters"][0]["kind"]["is"], "network");
@@ -99,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn the_defaults_of_exclusive_are_those_of_the_contract() {
+    fn exclusive_defaults_match_contract() {
         let default = |name: &str| resource_type(name).unwrap().default_exclusive();
         assert_eq!(default("ip-address"), Exclusive::Gate);
         assert_eq!(default("dummy"), Exclusive::None);

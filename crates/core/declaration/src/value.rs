@@ -5,19 +5,19 @@ use toml::Spanned;
 use toml::de::{DeInteger, DeValue};
 
 /// A TOML value with its span.
-pub(crate) type Node<'a> = Spanned<DeValue<'a>>;
+pub(crate) type TomlValue<'a> = Spanned<DeValue<'a>>;
 
 /// Converts a TOML integer, if it fits in an `i64`.
-pub(crate) fn whole_number(number: &DeInteger<'_>) -> Option<i64> {
+pub(crate) fn to_i64(number: &DeInteger<'_>) -> Option<i64> {
     i64::from_str_radix(number.as_str(), number.radix()).ok()
 }
 
 /// Describes the type of a value for messages.
-pub(crate) fn kind_of(value: &DeValue<'_>) -> &'static str {
+pub(crate) fn describe_type(value: &DeValue<'_>) -> &'static str {
     match value {
         DeValue::String(text) if text.contains('\0') => "a string with a NUL character",
         DeValue::String(_) => "a string",
-        DeValue::Integer(number) if whole_number(number).is_none() => "a number that exceeds 64 bits",
+        DeValue::Integer(number) if to_i64(number).is_none() => "a number that exceeds 64 bits",
         DeValue::Integer(_) => "a number",
         DeValue::Float(_) => "a floating-point number",
         DeValue::Boolean(true) => "`true`",

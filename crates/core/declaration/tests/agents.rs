@@ -1,6 +1,6 @@
 //! Validation of agent and plug-in parameters against their metadata, including error locations.
 
-use declaration::{Severity, TypeDescriptions, check_agents, check_agents_unasked, parse};
+use declaration::{Severity, TypeDescriptions, check_agents, check_agents_offline, parse};
 use resource_api::{Kind, Parameter, TypeDescription, Verb};
 use std::collections::BTreeMap;
 
@@ -21,7 +21,7 @@ name = \"unit\"
 type = \"systemd:nginx.service\"
 ";
 
-fn said_of(kind: &str, parameters: &[(&str, Kind, bool)]) -> TypeDescriptions {
+fn metadata_for(kind: &str, parameters: &[(&str, Kind, bool)]) -> TypeDescriptions {
     let parameter = |(name, kind, required): &(&str, Kind, bool)| Parameter {
         name: (*name).to_owned(),
         kind: kind.clone(),
@@ -45,18 +45,20 @@ fn said_of(kind: &str, parameters: &[(&str, Kind, bool)]) -> TypeDescriptions {
     BTreeMap::from([(kind.parse().expect("a name"), Ok(description))])
 }
 
-fn said() -> TypeDescriptions {
+fn ipaddr2_metadata() -> TypeDescriptions {
     let parameters =
         [("ip", Kind::Text, true), ("cidr_netmask", Kind::Text, false), ("arp_count", Kind::Number, false)];
-    said_of("ocf:heartbeat:IPaddr2", &parameters)
+    metadata_for("ocf:heartbeat:IPaddr2", &parameters)
 }
 
 #[test]
-fn what_an_agent_does_not_take_is_an_error_at_its_place_with_the_nearest() {
-    let found = check_agents(&parse(FILE).unwrap(), &said());
+fn invalid_parameters_are_reported_with_location_and_suggestion() {
+    let found = check_agents(&parse(FILE).unwrap(), &ipaddr2_metadata());
     let actual: Vec<_> = found
         .iter()
-        .map(|finding| (finding.line, finding.column, finding.message.as_str(), finding.suggestion.as_deref()))
+        .map(|finding| {
+            (finding.line, finding.column, finding.message.as_str(), finding.suggestion.as_deref())
+        })
         .collect();
     let expected = [
         (
@@ -72,17 +74,18 @@ fn what_an_agent_does_not_take_is_an_error_at_its_place_with_the_nearest() {
 }
 
 #[test]
-fn what_an_agent_lacks_is_told_at_its_type() {
-    let found = check_agents(&parse(&FILE.replace("ip = \"10", "arp_count2 = \"10")).unwrap(), &said());
+fn missing_parameter_is_reported_at_type() {
+    let found =
+        check_agents(&parse(&FILE.replace("ip = \"10", "arp_count2 = \"10")).unwrap(), &ipaddr2_metadata());
     let missing = found.iter().find(|finding| finding.message.contains("is missing")).unwrap();
     assert_eq!((missing.line, missing.column), (7, 8));
     assert!(missing.message.ends_with("the required parameter `ip`"), "{}", missing.message);
 }
 
 #[test]
-fn an_agent_that_asks_what_nobody_answers_is_refused_with_the_question() {
+fn agent_that_needs_pacemaker_tools_is_rejected() {
     let mut metadata =
-        said_of("ocf:heartbeat:IPaddr2", &[("ip", Kind::Text, true), ("arp_count", Kind::Text, false)]);
+        metadata_for("ocf:heartbeat:IPaddr2", &[("ip", Kind::Text, true), ("arp_count", Kind::Text, false)]);
     for description in metadata.values_mut().flatten() {
         description.unanswered = vec!["crm_simulate".to_owned(), "crm_mon -d".to_owned()];
     }
@@ -93,11 +96,13 @@ fn an_agent_that_asks_what_nobody_answers_is_refused_with_the_question() {
 }
 
 #[test]
-fn an_agent_that_no_node_has_is_doubtful_and_a_unit_is_not() {
+fn uninstalled_agent_is_warning_and_unit_is_not() {
     let parsed = parse(FILE).unwrap();
-    let requested: Vec<_> = parsed.asked().into_iter().map(|(kind, library)| (kind.as_str(), library)).collect();
+    let requested: Vec<_> =
+        parsed.types_to_describe().into_iter().map(|(kind, library)| (kind.as_str(), library)).collect();
     assert_eq!(requested, [("ocf:heartbeat:IPaddr2", None)]);
-    let not_installed = BTreeMap::from([("ocf:heartbeat:IPaddr2".parse().unwrap(), Err("nobody".to_owned()))]);
+    let not_installed =
+        BTreeMap::from([("ocf:heartbeat:IPaddr2".parse().unwrap(), Err("nobody".to_owned()))]);
     let found = check_agents(&parsed, &not_installed);
     assert_eq!(found.len(), 1, "{found:?}");
     assert_eq!((found[0].severity, found[0].line), (Severity::Warning, 7));
@@ -120,13 +125,16 @@ devise = \"/dev/sdb\"
 ";
 
 #[test]
-fn what_a_plug_ins_type_does_not_take_is_told_as_an_agents_is() {
+fn plug_in_parameters_are_checked_like_those_of_agents() {
     let parsed = parse(PLUGIN).unwrap();
-    let requested: Vec<_> = parsed.asked().into_iter().map(|(kind, library)| (kind.as_str(), library)).collect();
+    let requested: Vec<_> =
+        parsed.types_to_describe().into_iter().map(|(kind, library)| (kind.as_str(), library)).collect();
     assert_eq!(requested, [("vendor-disk", Some(&"/usr/lib/vendor/vendor_disk.so".parse().unwrap()))]);
-    let found = check_agents(&parsed, &said_of("vendor-disk", &[("device", Kind::Text, true)]));
-    let actual: Vec<_> =
-        found.iter().map(|finding| (finding.line, finding.message.as_str(), finding.suggestion.as_deref())).collect();
+    let found = check_agents(&parsed, &metadata_for("vendor-disk", &[("device", Kind::Text, true)]));
+    let actual: Vec<_> = found
+        .iter()
+        .map(|finding| (finding.line, finding.message.as_str(), finding.suggestion.as_deref()))
+        .collect();
     let expected = [
         (10, "resource `disk` (type `vendor-disk`) is missing the required parameter `device`", None),
         (12, "unknown parameter `devise` in resource `disk` (type `vendor-disk`)", Some("device")),
@@ -135,8 +143,9 @@ fn what_a_plug_ins_type_does_not_take_is_told_as_an_agents_is() {
 }
 
 #[test]
-fn a_type_that_no_node_can_load_is_doubtful_at_its_registration_alone() {
-    let not_installed = BTreeMap::from([("vendor-disk".parse().unwrap(), Err("n1: no libvendor.so".to_owned()))]);
+fn unloadable_type_warns_only_at_its_registration() {
+    let not_installed =
+        BTreeMap::from([("vendor-disk".parse().unwrap(), Err("n1: no libvendor.so".to_owned()))]);
     let found = check_agents(&parse(PLUGIN).unwrap(), &not_installed);
     let [finding] = found.as_slice() else { panic!("{found:?}") };
     assert_eq!((finding.severity, finding.line, finding.column), (Severity::Warning, 4, 8));
@@ -144,7 +153,7 @@ fn a_type_that_no_node_can_load_is_doubtful_at_its_registration_alone() {
 }
 
 /// Builds a file with one group and one resource of type `kind`, plus extra resource keys and clone keys.
-fn of_type(kind: &str, resource: &str, clones: &str) -> String {
+fn file_with_type(kind: &str, resource: &str, clones: &str) -> String {
     format!(
         "[cluster]\nname = \"shop\"\n[[group]]\nname = \"g\"\n[[group.resource]]\nname = \"r\"\n\
          type = \"{kind}\"\n{resource}\n[group.clones]\n{clones}\n"
@@ -152,15 +161,19 @@ fn of_type(kind: &str, resource: &str, clones: &str) -> String {
 }
 
 #[test]
-fn what_cannot_migrate_is_not_handed_over_while_it_runs() {
+fn live_migration_requires_agent_support() {
     let kind = "ocf:heartbeat:VirtualDomain";
-    let text = of_type(kind, "live_migration = true", "").replace("[group.clones]\n", "");
+    let text = file_with_type(kind, "live_migration = true", "").replace("[group.clones]\n", "");
     let parsed = parse(&text).unwrap();
-    let mut metadata = said_of(kind, &[]);
+    let mut metadata = metadata_for(kind, &[]);
     let found = check_agents(&parsed, &metadata);
     let [finding] = found.as_slice() else { panic!("{found:?}") };
     assert_eq!((finding.severity, finding.line), (Severity::Error, 8));
-    assert!(finding.message.ends_with("`ocf:heartbeat:VirtualDomain` does not support it"), "{}", finding.message);
+    assert!(
+        finding.message.ends_with("`ocf:heartbeat:VirtualDomain` does not support it"),
+        "{}",
+        finding.message
+    );
     for description in metadata.values_mut().flatten() {
         description.verbs.extend([(Verb::MigrateTo, None), (Verb::MigrateFrom, None)]);
     }
@@ -168,10 +181,10 @@ fn what_cannot_migrate_is_not_handed_over_while_it_runs() {
 }
 
 #[test]
-fn a_group_has_primaries_only_where_something_of_it_can_be_promoted() {
+fn primaries_require_promotable_resource() {
     let kind = "ocf:heartbeat:pgsql";
-    let parsed = parse(&of_type(kind, "", "primaries = 1")).unwrap();
-    let mut metadata = said_of(kind, &[]);
+    let parsed = parse(&file_with_type(kind, "", "primaries = 1")).unwrap();
+    let mut metadata = metadata_for(kind, &[]);
     let found = check_agents(&parsed, &metadata);
     let [finding] = found.as_slice() else { panic!("{found:?}") };
     assert_eq!((finding.severity, finding.line, finding.column), (Severity::Error, 10, 13));
@@ -179,15 +192,15 @@ fn a_group_has_primaries_only_where_something_of_it_can_be_promoted() {
     metadata.values_mut().flatten().for_each(|description| description.promotable = true);
     assert_eq!(check_agents(&parsed, &metadata), []);
     assert_eq!(check_agents(&parsed, &TypeDescriptions::new()), [], "no metadata is available");
-    let builtin = parse(&of_type("dummy", "", "primaries = 1")).unwrap();
-    assert_eq!(check_agents_unasked(&builtin), [], "offline planning accepts any type");
+    let builtin = parse(&file_with_type("dummy", "", "primaries = 1")).unwrap();
+    assert_eq!(check_agents_offline(&builtin), [], "offline planning accepts any type");
     assert_eq!(check_agents(&builtin, &TypeDescriptions::new()).len(), 1);
 }
 
 #[test]
-fn a_misspelt_agent_is_refused_wherever_the_file_is_checked() {
+fn wrong_case_in_agent_name_is_rejected_online_and_offline() {
     let kind = "ocf:heartbeat:ipaddr2";
-    let parsed = parse(&of_type(kind, "", "").replace("[group.clones]\n", "")).unwrap();
+    let parsed = parse(&file_with_type(kind, "", "").replace("[group.clones]\n", "")).unwrap();
     let not_installed = TypeDescriptions::from([(kind.parse().unwrap(), Err("nobody".to_owned()))]);
     for metadata in [TypeDescriptions::new(), not_installed] {
         let found = check_agents(&parsed, &metadata);
@@ -195,16 +208,22 @@ fn a_misspelt_agent_is_refused_wherever_the_file_is_checked() {
         assert_eq!((finding.severity, finding.line, finding.column), (Severity::Error, 7, 8));
         assert_eq!(finding.suggestion.as_deref(), Some("ocf:heartbeat:IPaddr2"));
     }
-    assert_eq!(check_agents_unasked(&parsed), check_agents(&parsed, &TypeDescriptions::new()));
-    assert_eq!(check_agents(&parsed, &said_of(kind, &[])), [], "a node has an agent with exactly this name");
+    assert_eq!(check_agents_offline(&parsed), check_agents(&parsed, &TypeDescriptions::new()));
+    assert_eq!(
+        check_agents(&parsed, &metadata_for(kind, &[])),
+        [],
+        "a node has an agent with exactly this name"
+    );
 }
 
 #[test]
-fn another_slip_in_an_agents_name_is_doubtful_until_the_nodes_were_asked() {
+fn typo_in_agents_name_is_warning_until_nodes_are_queried() {
     let kind = "ocf:heartbeat:Filesytem";
-    let parsed = parse(&of_type(kind, "", "").replace("[group.clones]\n", "")).unwrap();
+    let parsed = parse(&file_with_type(kind, "", "").replace("[group.clones]\n", "")).unwrap();
     let not_installed = TypeDescriptions::from([(kind.parse().unwrap(), Err("nobody".to_owned()))]);
-    for (metadata, severity) in [(TypeDescriptions::new(), Severity::Warning), (not_installed, Severity::Error)] {
+    for (metadata, severity) in
+        [(TypeDescriptions::new(), Severity::Warning), (not_installed, Severity::Error)]
+    {
         let found = check_agents(&parsed, &metadata);
         let [finding] = found.as_slice() else { panic!("{found:?}") };
         assert_eq!(finding.severity, severity);
@@ -213,16 +232,20 @@ fn another_slip_in_an_agents_name_is_doubtful_until_the_nodes_were_asked() {
 }
 
 #[test]
-fn a_key_of_the_resource_is_no_parameter_unless_the_agent_says_so() {
+fn resource_key_is_rejected_as_parameter_unless_agent_declares_it() {
     let kind = "ocf:home:app";
     let parameters = "[group.resource.parameters]\ndepends_on = [\"ip\"]\nname = \"x\"";
-    let parsed = parse(&of_type(kind, parameters, "").replace("[group.clones]\n", "")).unwrap();
+    let parsed = parse(&file_with_type(kind, parameters, "").replace("[group.clones]\n", "")).unwrap();
     let found = check_agents(&parsed, &TypeDescriptions::new());
     let [finding] = found.as_slice() else { panic!("{found:?}") };
     assert_eq!((finding.severity, finding.line, finding.column), (Severity::Error, 9, 1));
-    assert!(finding.message.contains("move `depends_on = [\"ip\"]` above that header"), "{}", finding.message);
-    let of_another = check_agents(&parsed, &said_of(kind, &[("name", Kind::Text, true)]));
+    assert!(
+        finding.message.contains("move `depends_on = [\"ip\"]` above that header"),
+        "{}",
+        finding.message
+    );
+    let of_another = check_agents(&parsed, &metadata_for(kind, &[("name", Kind::Text, true)]));
     assert_eq!(of_another, found);
-    let own = said_of(kind, &[("name", Kind::Text, true), ("depends_on", Kind::Text, false)]);
+    let own = metadata_for(kind, &[("name", Kind::Text, true), ("depends_on", Kind::Text, false)]);
     assert_eq!(check_agents(&parsed, &own), []);
 }

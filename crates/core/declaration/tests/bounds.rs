@@ -9,7 +9,7 @@ fn first_error(text: &str) -> String {
 }
 
 #[test]
-fn a_text_that_is_too_large_is_refused_unread() {
+fn oversized_file_is_rejected_before_parsing() {
     let text = format!("[cluster]\nname = \"shop\"\n#{}", "x".repeat(TEXT_BYTES_MAX));
     assert!(first_error(&text).contains("the maximum is 1048576"));
 }
@@ -34,7 +34,7 @@ fn deep_nesting_does_not_overflow_the_stack() {
 }
 
 #[test]
-fn garbage_is_answered_with_a_bounded_list() {
+fn garbage_produces_bounded_diagnostics() {
     for garbage in ["=\n", "\0", "a", "\"", "a=[,,", "[[x]]\n", "a=1\n", "'''", "\\", "é=\n"] {
         first_error(&garbage.repeat(TEXT_BYTES_MAX / garbage.len()));
         first_error(&garbage.repeat(10_000));
@@ -42,7 +42,7 @@ fn garbage_is_answered_with_a_bounded_list() {
 }
 
 #[test]
-fn too_many_groups_or_resources_are_refused() {
+fn too_many_groups_or_resources_are_rejected() {
     let head = "[cluster]\nname = \"shop\"\n";
     let groups: String = (0..=GROUPS_MAX).map(|i| format!("[[group]]\nname=\"{i}\"\n")).collect();
     assert!(first_error(&format!("{head}{groups}")).contains("groups; the maximum is 10000"));
@@ -53,7 +53,7 @@ fn too_many_groups_or_resources_are_refused() {
 }
 
 #[test]
-fn as_many_as_are_allowed_are_accepted_in_one_long_chain() {
+fn maximum_length_dependency_chain_is_accepted() {
     let chain: String = (1..RESOURCES_MAX)
         .map(|i| format!("{{name=\"{i}\",type=\"dummy\",depends_on=[\"{}\"]}},", i - 1))
         .collect();
@@ -66,7 +66,7 @@ fn as_many_as_are_allowed_are_accepted_in_one_long_chain() {
 }
 
 #[test]
-fn thousands_of_wrong_references_and_circles_are_told_up_to_a_hundred() {
+fn errors_are_capped_at_one_hundred() {
     let head = "[cluster]\nname = \"shop\"\n[[group]]\nname=\"g\"\n";
     let wrong: String =
         (0..8_000).map(|i| format!("{{name=\"r{i}\",type=\"dummy\",depends_on=[\"x{i}\"]}},")).collect();
@@ -88,7 +88,7 @@ fn groups(count: usize, keys: impl Fn(usize) -> String) -> String {
 }
 
 #[test]
-fn chains_of_groups_as_long_as_the_file_are_no_circles() {
+fn long_group_chains_are_accepted_and_long_cycles_rejected() {
     for key in ["start_after", "prefer_after", "runs_with"] {
         let chain = |i: usize| if i == 0 { String::new() } else { format!("{key}=[\"{}\"]", i - 1) };
         let parsed = parse(&groups(GROUPS_MAX, chain)).expect("a chain is not a cycle");
@@ -100,7 +100,7 @@ fn chains_of_groups_as_long_as_the_file_are_no_circles() {
 }
 
 #[test]
-fn thousands_of_groups_that_run_with_and_refuse_each_other_are_answered() {
+fn large_colocation_conflicts_are_rejected() {
     // Use clones, so that the chain is not merged into a single vertex.
     let clones = |i: usize| {
         let before = i.saturating_sub(1);
@@ -113,7 +113,7 @@ fn thousands_of_groups_that_run_with_and_refuse_each_other_are_answered() {
 }
 
 #[test]
-fn too_many_nodes_rules_or_things_that_are_used_are_refused() {
+fn too_many_nodes_rules_or_entries_are_rejected() {
     let head = "[cluster]\nname = \"c\"\n";
     let nodes: String = (0..=NODES_MAX).map(|i| format!("[[node]]\nname=\"n{i}\"\n")).collect();
     assert!(first_error(&format!("{head}{nodes}")).contains("nodes; the maximum is 1000"));

@@ -5,7 +5,7 @@
 use declaration::{Diagnostic, Severity, parse, render};
 use std::path::{Path, PathBuf};
 
-fn answer(text: &str) -> String {
+fn render_result(text: &str) -> String {
     match parse(text) {
         Err(problems) => render(&problems, "cluster.toml"),
         Ok(parsed) => {
@@ -29,13 +29,13 @@ fn cases() -> Vec<PathBuf> {
 }
 
 #[test]
-fn every_case_is_answered_as_its_golden_file_says() {
+fn every_case_matches_its_golden_file() {
     let update = std::env::var("UPDATE_GOLDEN").is_ok();
     let mut different = Vec::new();
     for case in cases() {
         let text = std::fs::read_to_string(&case).expect("a readable case");
         let golden = case.with_extension("txt");
-        let found = answer(&text);
+        let found = render_result(&text);
         if update {
             std::fs::write(&golden, &found).expect("a writable golden file");
         } else if std::fs::read_to_string(&golden).unwrap_or_default() != found {
@@ -46,7 +46,7 @@ fn every_case_is_answered_as_its_golden_file_says() {
 }
 
 #[test]
-fn a_case_is_refused_warned_of_or_accepted_as_its_name_says() {
+fn case_name_prefix_matches_outcome() {
     for case in cases() {
         let name = case.file_stem().and_then(|name| name.to_str()).expect("a case has a name").to_owned();
         let text = std::fs::read_to_string(&case).expect("a readable case");
@@ -62,7 +62,7 @@ fn a_case_is_refused_warned_of_or_accepted_as_its_name_says() {
 }
 
 #[test]
-fn a_diagnostic_survives_being_sent() {
+fn diagnostics_round_trip_through_json() {
     for case in cases() {
         let text = std::fs::read_to_string(&case).expect("a readable case");
         let problems = parse(&text).map_or_else(|problems| problems, |parsed| parsed.warnings);
@@ -72,16 +72,16 @@ fn a_diagnostic_survives_being_sent() {
 }
 
 /// Collects all keys recursively, without descending into free-form tables.
-fn words(value: &toml::Value, found: &mut std::collections::BTreeSet<String>) {
+fn collect_keys(value: &toml::Value, found: &mut std::collections::BTreeSet<String>) {
     match value {
-        toml::Value::Array(items) => items.iter().for_each(|item| words(item, found)),
+        toml::Value::Array(items) => items.iter().for_each(|item| collect_keys(item, found)),
         toml::Value::Table(table) => {
             for (key, value) in table {
                 found.insert(key.clone());
                 let free_form = ["scores", "attributes", "capacity", "uses", "near", "parameters"];
                 let is_condition = key == "node" && value.is_table();
                 if !free_form.contains(&key.as_str()) && !is_condition {
-                    words(value, found);
+                    collect_keys(value, found);
                 }
             }
         }
@@ -90,11 +90,11 @@ fn words(value: &toml::Value, found: &mut std::collections::BTreeSet<String>) {
 }
 
 #[test]
-fn the_page_about_policies_has_a_row_for_every_word() {
+fn policies_page_documents_every_key() {
     let page = include_str!("../../../../docs/policies.md");
     let file = include_str!("cases/accepted_every_policy.toml");
     let mut found = std::collections::BTreeSet::new();
-    words(&toml::Value::Table(toml::from_str(file).expect("valid TOML")), &mut found);
+    collect_keys(&toml::Value::Table(toml::from_str(file).expect("valid TOML")), &mut found);
     assert!(found.len() > 40, "{found:?}");
     for plain in ["cluster", "node", "group", "resource", "rule", "clones", "name", "type"] {
         found.remove(plain);

@@ -57,7 +57,7 @@ interface = "eth1"
 "#;
 
 #[test]
-fn everything_added_changed_and_removed_is_said() {
+fn diff_lists_additions_changes_and_removals() {
     let expected = r#"~ cluster
 ~   profile = "default" -> "fast"
 ~ node n1
@@ -83,7 +83,7 @@ objects that the file omits are removed: 3 in total
 }
 
 #[test]
-fn nothing_and_comments_alone_are_said_plainly() {
+fn empty_and_comment_only_diffs_are_described() {
     let old = spec(OLD);
     let nothing = diff(&old, &spec(OLD), false);
     assert!(nothing.is_empty());
@@ -95,7 +95,7 @@ fn nothing_and_comments_alone_are_said_plainly() {
 }
 
 #[test]
-fn another_order_is_a_change() {
+fn reordering_is_change() {
     let mut other = spec(OLD);
     other.groups.reverse();
     other.groups[1].resources.reverse();
@@ -109,7 +109,7 @@ fn another_order_is_a_change() {
 }
 
 #[test]
-fn the_summary_is_one_short_line() {
+fn summary_is_one_short_line() {
     assert_eq!(
         diff(&spec(OLD), &spec(NEW), true).summary(),
         "cluster changed, node n1 changed, group new added, resource new/agent added, group web changed, \
@@ -118,14 +118,14 @@ fn the_summary_is_one_short_line() {
 }
 
 #[test]
-fn a_diff_survives_being_sent() {
+fn diff_round_trips_through_json() {
     let sent = diff(&spec(OLD), &spec(NEW), true);
     let json = serde_json::to_string(&sent).unwrap();
     assert_eq!(serde_json::from_str::<declaration::Diff>(&json).unwrap(), sent);
 }
 
 #[test]
-fn a_type_of_a_plug_in_is_told_with_its_library() {
+fn plug_in_type_is_listed_with_library() {
     let file = |library: &str| {
         format!("[cluster]\nname = \"shop\"\n[[type]]\nname = \"vendor-disk\"\nlibrary = \"{library}\"\n")
     };
@@ -140,7 +140,7 @@ fn a_type_of_a_plug_in_is_told_with_its_library() {
 const POLICIES: &str = include_str!("cases/accepted_every_policy.toml");
 
 #[test]
-fn every_policy_is_told_as_the_file_writes_it() {
+fn policies_are_listed_in_file_notation() {
     let bare = spec("[cluster]\nname = \"shop\"\n");
     let output = diff(&bare, &spec(POLICIES), true).to_string();
     for line in [
@@ -174,7 +174,7 @@ fn every_policy_is_told_as_the_file_writes_it() {
 }
 
 #[test]
-fn a_changed_policy_is_told_with_what_it_was() {
+fn changed_policy_shows_old_value() {
     let change = |old: &str, new: &str| {
         assert!(POLICIES.contains(old), "{old}");
         diff(&spec(POLICIES), &spec(&POLICIES.replacen(old, new, 1)), true).lines()
@@ -192,7 +192,7 @@ fn a_changed_policy_is_told_with_what_it_was() {
 }
 
 #[test]
-fn it_is_said_what_a_change_interrupts_and_why() {
+fn interruptions_are_listed_with_reasons() {
     let lines = interruptions(&spec(OLD), &spec(NEW));
     assert_eq!(
         lines,
@@ -232,7 +232,7 @@ type = "dummy"
 "#;
 
 #[test]
-fn only_what_needs_a_changed_resource_is_restarted_with_it() {
+fn only_dependents_of_changed_resource_are_restarted() {
     let changed = |from: &str, to: &str| interruptions(&spec(STACK), &spec(&STACK.replace(from, to)));
     assert_eq!(
         changed("/srv/db", "/srv/data"),

@@ -6,7 +6,7 @@ use std::path::Path;
 
 /// Returns the text with the suggestion applied. If it replaces a quoted string, the suggestion may be either a
 /// string or a value of another type, so both the quoted and the unquoted variant are returned.
-fn followed(text: &str, at: &Diagnostic) -> Vec<String> {
+fn apply_suggestion(text: &str, at: &Diagnostic) -> Vec<String> {
     let suggestion = at.suggestion.as_deref().unwrap_or_default();
     let lines: Vec<&str> = text.split('\n').collect();
     let line: Vec<char> = lines[at.line as usize - 1].chars().collect();
@@ -29,7 +29,7 @@ fn errors(text: &str) -> Vec<Diagnostic> {
 }
 
 #[test]
-fn a_suggestion_that_is_followed_is_not_refused() {
+fn applied_suggestion_fixes_error() {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/cases");
     let mut applied_count = 0;
     let mut refused = Vec::new();
@@ -43,10 +43,13 @@ fn a_suggestion_that_is_followed_is_not_refused() {
             applied_count += 1;
             // A reference to an undefined group is a separate error.
             let is_same = |diagnostic: &Diagnostic| {
-                (diagnostic.line, diagnostic.column) == (at.line, at.column) && !diagnostic.message.contains("there is no such")
+                (diagnostic.line, diagnostic.column) == (at.line, at.column)
+                    && !diagnostic.message.contains("there is no such")
             };
-            let remaining: Vec<_> =
-                followed(&text, at).iter().map(|text| errors(text).into_iter().find(is_same)).collect();
+            let remaining: Vec<_> = apply_suggestion(&text, at)
+                .iter()
+                .map(|text| errors(text).into_iter().find(is_same))
+                .collect();
             if let Some(Some(again)) = remaining.iter().find(|_| remaining.iter().all(Option::is_some)) {
                 refused.push(format!(
                     "{}:{}\n{}",

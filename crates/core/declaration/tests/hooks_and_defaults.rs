@@ -43,12 +43,15 @@ fn each_mistake_is_reported_with_its_line() {
         (format!("{check}command = [\"/bin/true\"]\nfall = 0"), 6, "fall"),
     ] {
         let found = parse(&format!("{START}{text}")).unwrap_err();
-        assert!(found.iter().any(|error| error.line == line && error.message.contains(expected)), "{text}: {found:?}");
+        assert!(
+            found.iter().any(|error| error.line == line && error.message.contains(expected)),
+            "{text}: {found:?}"
+        );
     }
 }
 
 #[test]
-fn an_empty_depends_on_turns_the_default_order_off() {
+fn empty_depends_on_disables_default_order() {
     let file = format!(
         "{START}[[group]]\nname = 'a'\n[[group.resource]]\nname = 'b'\ntype = 'dummy'\ndepends_on = []"
     );

@@ -1,8 +1,9 @@
 //! Property tests: invariants that hold for arbitrary input.
 
-use declaration::{Severity, check_against, diff, parse, render, starting_file};
+use declaration::{Severity, check_against, default_configuration, diff, parse, render};
 use model::desired::{
-    Clones, ClusterSpec, FoundTwice, GroupPolicy, GroupSpec, NodeSpec, Place, ResourceSpec,
+    Clones, ClusterSpec, GroupPolicy, GroupSpec, MultipleActivePolicy, NodeSpec, ResourceSpec,
+    SeparationScope,
 };
 use model::{ClusterName, NodeName};
 use proptest::prelude::*;
@@ -22,10 +23,17 @@ fn check(text: &str) {
             let _ = check_against(&parsed, &parsed.cluster, &[]);
         }
         Err(problems) => {
-            assert!(problems.iter().any(|problem| problem.severity == Severity::Error), "rejected without an error");
+            assert!(
+                problems.iter().any(|problem| problem.severity == Severity::Error),
+                "rejected without an error"
+            );
             let lines = text.split('\n').count();
             for problem in &problems {
-                assert!((1..=lines).contains(&(problem.line as usize)) && problem.column >= 1 && problem.length >= 1);
+                assert!(
+                    (1..=lines).contains(&(problem.line as usize))
+                        && problem.column >= 1
+                        && problem.length >= 1
+                );
             }
             let rendered = render(&problems, "f.toml");
             assert!(!rendered.contains(|c: char| c.is_control() && c != '\n'), "{rendered:?}");
@@ -39,7 +47,7 @@ fn count(text: &str, key: &str) -> usize {
     table.get(key).and_then(toml::Value::as_array).map_or(0, Vec::len)
 }
 
-fn one_of_the_good() -> impl Strategy<Value = &'static str> {
+fn valid_file() -> impl Strategy<Value = &'static str> {
     prop_oneof![Just(FULL), Just(POLICIES)]
 }
 
@@ -56,7 +64,7 @@ fn mutated() -> impl Strategy<Value = String> {
         Just("[]".to_owned()),
     ];
     let edit = (any::<prop::sample::Index>(), 0_usize..40, piece);
-    (one_of_the_good(), prop::collection::vec(edit, 1..6)).prop_map(|(valid, edits)| {
+    (valid_file(), prop::collection::vec(edit, 1..6)).prop_map(|(valid, edits)| {
         let mut text: Vec<char> = valid.chars().collect();
         for (at, length, piece) in edits {
             let from = at.index(text.len() + 1).min(text.len());
@@ -97,7 +105,7 @@ fn wrong_value() -> impl Strategy<Value = String> {
         Just("\"dummy\""),
         Just("\"\\u0000\""),
     ];
-    (one_of_the_good(), any::<prop::sample::Index>(), value).prop_map(|(valid, which, value)| {
+    (valid_file(), any::<prop::sample::Index>(), value).prop_map(|(valid, which, value)| {
         let mut lines: Vec<&str> = valid.lines().collect();
         let which = which.index(lines.len());
         let key = lines[which].split('=').next().unwrap_or_default().to_owned();
@@ -130,7 +138,7 @@ proptest! {
     #[test]
     fn default_configuration_parses_to_default_spec(name in "[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?") {
         let name = ClusterName::new(name).unwrap();
-        let parsed = parse(&starting_file(&name)).unwrap();
+        let parsed = parse(&default_configuration(&name)).unwrap();
         prop_assert_eq!(parsed.cluster, name);
         prop_assert_eq!(parsed.spec, ClusterSpec::default());
         prop_assert_eq!(parsed.warnings, vec![]);
@@ -172,7 +180,7 @@ fn any_spec() -> impl Strategy<Value = ClusterSpec> {
                 if change % 5 == 0 {
                     group.preferred_owners.reverse();
                 }
-                changed(&mut group.policy, change);
+                modify_policy(&mut group.policy, change);
                 if spec.group(&group.name).is_none() {
                     spec.groups.push(group);
                 }
@@ -185,7 +193,7 @@ fn any_spec() -> impl Strategy<Value = ClusterSpec> {
 }
 
 /// Modifies a group policy. Each bit of `change` selects a different modification.
-fn changed(policy: &mut GroupPolicy, change: u8) {
+fn modify_policy(policy: &mut GroupPolicy, change: u8) {
     let bit = |which: u8| change & (1 << which) != 0;
     if bit(0) {
         policy.priority += 1;
@@ -207,14 +215,14 @@ fn changed(policy: &mut GroupPolicy, change: u8) {
         policy.unmanaged = !policy.unmanaged;
     }
     if bit(5) {
-        policy.found_twice = FoundTwice::default();
+        policy.found_twice = MultipleActivePolicy::default();
         policy.restarts = Some("never".parse().expect("a limit"));
     }
     if bit(6) {
         policy.clones = Some(Clones::default()).filter(|_| policy.clones.is_none());
     }
     if bit(7) {
-        policy.apart_by = Place::default();
+        policy.apart_by = SeparationScope::default();
         policy.stickiness += 1;
     }
 }
@@ -226,7 +234,7 @@ fn unique<T: Clone>(chosen: &[(usize, u8)], from: &[T], name: impl Fn(&T) -> Str
 }
 
 #[test]
-fn the_file_that_says_everything_does_not_differ_from_itself() {
+fn full_examples_do_not_differ_from_themselves() {
     for text in [FULL, POLICIES] {
         let (one, other) = (parse(text).unwrap(), parse(text).unwrap());
         assert_eq!(one.warnings, []);
@@ -236,7 +244,7 @@ fn the_file_that_says_everything_does_not_differ_from_itself() {
 
 /// Ensures that a new policy key is also added to the example file.
 #[test]
-fn the_file_that_says_every_policy_does() {
+fn policy_example_covers_every_key() {
     let spec = parse(POLICIES).unwrap().spec;
     let json = serde_json::to_value(&spec).unwrap();
     let keys_of = |value: &serde_json::Value| -> std::collections::BTreeSet<String> {
@@ -253,9 +261,9 @@ fn the_file_that_says_every_policy_does() {
 }
 
 #[test]
-fn the_commented_example_of_the_starting_file_is_accepted_too() {
+fn example_in_default_configuration_is_valid() {
     let name = ClusterName::new("shop").unwrap();
-    let text = starting_file(&name);
+    let text = default_configuration(&name);
     let (head, example) = text.split_once("# [[group]]").unwrap();
     let example = format!("# [[group]]{example}").replace("\n# ", "\n").replace("# [[", "[[");
     let parsed =
@@ -265,7 +273,7 @@ fn the_commented_example_of_the_starting_file_is_accepted_too() {
 }
 
 #[test]
-fn another_cluster_is_an_error_and_strange_nodes_are_doubtful() {
+fn wrong_cluster_is_error_and_unknown_node_is_warning() {
     let parsed = parse(CONTRACT).unwrap();
     let node = |name: &str| NodeName::new(name).unwrap();
     let shop = ClusterName::new("shop").unwrap();

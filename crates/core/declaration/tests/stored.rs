@@ -32,7 +32,7 @@ depends_on = ["disk"]
 "#;
 
 #[test]
-fn what_is_refused_now_is_still_read_from_the_database() {
+fn stored_spec_loads_even_if_now_invalid() {
     let stored: ClusterSpec = serde_json::from_str(STORED).expect("a spec of the released version");
     assert_eq!(stored.groups.len(), 2);
     let written = serde_json::to_string(&stored).unwrap();

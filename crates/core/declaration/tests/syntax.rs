@@ -3,7 +3,7 @@
 use declaration::parse;
 
 /// Parses a file that ends with `line`, and returns the column, message and suggestion of the first error.
-fn told(line: &str) -> (u32, String, Option<String>) {
+fn first_error(line: &str) -> (u32, String, Option<String>) {
     let text = format!("[cluster]\nname = \"shop\"\n[[group]]\nname = \"web\"\n{line}\n");
     let found = parse(&text).expect_err(line);
     let first = &found[0];
@@ -12,7 +12,7 @@ fn told(line: &str) -> (u32, String, Option<String>) {
 }
 
 #[test]
-fn each_slip_is_named_with_what_to_write() {
+fn common_syntax_errors_have_cause_and_suggestion() {
     for (line, column, message, suggestion) in [
         ("failback = “never”", 12, "`“` is not a valid quotation mark", Some("\"never\"")),
         ("failback = \"never”", 12, "`”` is not a valid quotation mark", Some("\"never\"")),
@@ -39,7 +39,7 @@ fn each_slip_is_named_with_what_to_write() {
         ("name = \"db\"", 1, "duplicate `name` in this section; first defined on line 4", None),
         ("[cluster]", 1, "duplicate `[cluster]`; first defined on line 1", None),
     ] {
-        let (found_column, found, found_suggestion) = told(line);
+        let (found_column, found, found_suggestion) = first_error(line);
         assert!(found.contains(message), "{line}: {found}");
         assert_eq!((found_column, found_suggestion.as_deref()), (column, suggestion), "{line}: {found}");
     }

@@ -74,7 +74,7 @@ pub mod security;
 pub mod versions;
 
 /// The entries of all topics.
-pub(crate) const THEMES: &[&[&Entry]] = &[
+pub(crate) const TOPICS: &[&[&Entry]] = &[
     forming::ENTRIES,
     membership::ENTRIES,
     database::ENTRIES,

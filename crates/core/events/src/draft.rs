@@ -56,5 +56,5 @@ impl Draft {
 /// field types), the error message becomes the value.
 pub(crate) fn field<T: Serialize>(value: &T) -> Value {
     let json = serde_json::to_value(value).unwrap_or_else(|error| Value::String(error.to_string()));
-    render::bounded(json)
+    render::truncate_value(json)
 }

@@ -6,13 +6,13 @@ use std::sync::LazyLock;
 
 static ALL: LazyLock<Vec<&'static Entry>> = LazyLock::new(|| {
     let mut all: Vec<&'static Entry> =
-        catalogue::THEMES.iter().flat_map(|topic| topic.iter().copied()).collect();
+        catalogue::TOPICS.iter().flat_map(|topic| topic.iter().copied()).collect();
     all.sort_by_key(|entry| entry.id);
     all
 });
 
 /// The default terminal width.
-const COLUMNS: usize = 80;
+const TERMINAL_COLUMNS: usize = 80;
 
 /// Returns all entries, by ascending id.
 #[must_use]
@@ -32,7 +32,7 @@ pub fn entry(id: u32) -> Option<&'static Entry> {
     "unknown event `{given}`; the closest match is {} {}: run `steadfast explain {}`",
     nearest.id, nearest.name, nearest.id
 )]
-pub struct UnknownEvent {
+pub struct UnknownEventError {
     /// The requested id or name, truncated and escaped.
     pub given: String,
     /// The closest matching entry.
@@ -44,7 +44,7 @@ pub struct UnknownEvent {
 /// # Errors
 /// [`UnknownEventError`] with the closest match: the nearest id for a number, or the longest common
 /// prefix for a name.
-pub fn find(query: &str) -> Result<&'static Entry, UnknownEvent> {
+pub fn find(query: &str) -> Result<&'static Entry, UnknownEventError> {
     let query = query.trim();
     let number = query.parse::<u32>().ok();
     let is_match = |entry: &&Entry| number == Some(entry.id) || entry.name.eq_ignore_ascii_case(query);
@@ -53,13 +53,15 @@ pub fn find(query: &str) -> Result<&'static Entry, UnknownEvent> {
     }
     let nearest = match number {
         Some(number) => ALL.iter().min_by_key(|entry| entry.id.abs_diff(number)),
-        None => ALL.iter().max_by_key(|entry| (common_start(entry.name, query), std::cmp::Reverse(entry.id))),
+        None => {
+            ALL.iter().max_by_key(|entry| (common_prefix_len(entry.name, query), std::cmp::Reverse(entry.id)))
+        }
     };
-    let nearest = nearest.copied().unwrap_or(catalogue::THEMES[0][0]);
-    Err(UnknownEvent { given: query.chars().take(80).flat_map(char::escape_debug).collect(), nearest })
+    let nearest = nearest.copied().unwrap_or(catalogue::TOPICS[0][0]);
+    Err(UnknownEventError { given: query.chars().take(80).flat_map(char::escape_debug).collect(), nearest })
 }
 
-fn common_start(name: &str, given: &str) -> usize {
+fn common_prefix_len(name: &str, given: &str) -> usize {
     name.bytes().zip(given.bytes()).take_while(|(a, b)| a.eq_ignore_ascii_case(b)).count()
 }
 
@@ -67,32 +69,32 @@ fn common_start(name: &str, given: &str) -> usize {
 ///
 /// # Errors
 /// [`UnknownEventError`], as for [`find`].
-pub fn explain(query: &str) -> Result<String, UnknownEvent> {
+pub fn explain(query: &str) -> Result<String, UnknownEventError> {
     let entry = find(query)?;
     let mut out = format!("{} {} ({})\n", entry.id, entry.name, entry.level);
-    paragraph(&mut out, entry.message);
-    heading(&mut out, "Cause", entry.cause);
-    heading(&mut out, "Remedy", entry.remedy);
+    push_paragraph(&mut out, entry.message);
+    push_section(&mut out, "Cause", entry.cause);
+    push_section(&mut out, "Remedy", entry.remedy);
     if !entry.fields.is_empty() {
         out.push_str("\nFields\n");
         for field in entry.fields {
-            paragraph(&mut out, &format!("{}: {}", field.name, field.meaning));
+            push_paragraph(&mut out, &format!("{}: {}", field.name, field.meaning));
         }
     }
     Ok(out)
 }
 
-fn heading(out: &mut String, title: &str, body: &str) {
+fn push_section(out: &mut String, title: &str, body: &str) {
     out.push_str(&format!("\n{title}\n"));
-    paragraph(out, body);
+    push_paragraph(out, body);
 }
 
 /// Appends `text`, indented by two spaces and wrapped at 80 columns. Text between backticks is never wrapped, so
 /// that commands can be copied.
-pub fn paragraph(out: &mut String, text: &str) {
+pub fn push_paragraph(out: &mut String, text: &str) {
     let mut line = String::from(" ");
-    for word in words(text) {
-        if line.chars().count() + 1 + word.chars().count() > COLUMNS && line.trim() != "" {
+    for word in split_words(text) {
+        if line.chars().count() + 1 + word.chars().count() > TERMINAL_COLUMNS && line.trim() != "" {
             out.push_str(&line);
             out.push('\n');
             line = String::from(" ");
@@ -105,7 +107,7 @@ pub fn paragraph(out: &mut String, text: &str) {
 }
 
 /// Splits at spaces outside backticks.
-fn words(text: &str) -> Vec<&str> {
+fn split_words(text: &str) -> Vec<&str> {
     let mut quoted = false;
     let at_space = |c: char| {
         quoted ^= c == '`';
@@ -119,13 +121,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_entry_is_found_by_number_and_by_name() {
+    fn entry_is_found_by_id_and_by_name() {
         assert_eq!(find("1011").unwrap().name, "NODE_EVICTED");
         assert_eq!(find(" node_evicted ").unwrap().id, 1011);
     }
 
     #[test]
-    fn an_unknown_one_names_the_nearest() {
+    fn unknown_event_error_names_closest_match() {
         let error = find("1012").unwrap_err();
         assert_eq!(error.nearest.id, 1011);
         assert_eq!(
@@ -143,7 +145,7 @@ mod tests {
         for entry in entries() {
             let text = explain(&entry.id.to_string()).unwrap();
             for line in text.lines() {
-                assert!(line.chars().count() <= COLUMNS, "{}: {line}", entry.id);
+                assert!(line.chars().count() <= TERMINAL_COLUMNS, "{}: {line}", entry.id);
                 assert!(line.matches('`').count() % 2 == 0, "{}: a command is wrapped: {line}", entry.id);
             }
         }

@@ -34,4 +34,4 @@ pub use catalogue::security::*;
 pub use catalogue::versions::*;
 pub use draft::Draft;
 pub use entry::{Entry, Field, Level};
-pub use explain::{UnknownEvent, entries, entry, explain, find, paragraph};
+pub use explain::{UnknownEventError, entries, entry, explain, find, push_paragraph};

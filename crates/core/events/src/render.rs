@@ -20,18 +20,18 @@ pub(crate) fn message(entry: &Entry, fields: &Map<String, Value>) -> String {
     let mut out = String::with_capacity(entry.message.len() + 64);
     let mut rest = entry.message;
     while let Some((before, after)) = rest.split_once('[') {
-        out.push_str(&filled(entry, before, fields));
+        out.push_str(&fill_placeholders(entry, before, fields));
         let (part, after) = after.split_once(']').unwrap_or((after, ""));
-        if has_all(part, fields) {
-            out.push_str(&filled(entry, part, fields));
+        if has_all_values(part, fields) {
+            out.push_str(&fill_placeholders(entry, part, fields));
         }
         rest = after;
     }
-    out + &filled(entry, rest, fields)
+    out + &fill_placeholders(entry, rest, fields)
 }
 
 /// Whether every placeholder in `text` has a value other than null or an empty list.
-fn has_all(text: &str, fields: &Map<String, Value>) -> bool {
+fn has_all_values(text: &str, fields: &Map<String, Value>) -> bool {
     let mut names = text.split('{').skip(1).map(|after| after.split('}').next().unwrap_or_default());
     names.all(|name| match fields.get(name) {
         None | Some(Value::Null) => false,
@@ -40,31 +40,31 @@ fn has_all(text: &str, fields: &Map<String, Value>) -> bool {
     })
 }
 
-fn filled(entry: &Entry, text: &str, fields: &Map<String, Value>) -> String {
+fn fill_placeholders(entry: &Entry, text: &str, fields: &Map<String, Value>) -> String {
     let mut out = String::with_capacity(text.len() + 64);
     let mut rest = text;
     while let Some((before, after)) = rest.split_once('{') {
         out.push_str(before);
         let (name, after) = after.split_once('}').unwrap_or((after, ""));
         let declared = entry.fields.iter().find(|field| field.name == name);
-        out.push_str(&shown(declared, fields.get(name)));
+        out.push_str(&format_field(declared, fields.get(name)));
         rest = after;
     }
     out + rest
 }
 
-fn shown(declared: Option<&Field>, value: Option<&Value>) -> String {
+fn format_field(declared: Option<&Field>, value: Option<&Value>) -> String {
     match value {
         None | Some(Value::Null) => declared.and_then(|field| field.absent).unwrap_or("unknown").to_owned(),
-        Some(value) => cut(&escape(&plain(value))),
+        Some(value) => truncate_text(&escape(&to_plain_text(value))),
     }
 }
 
-fn plain(value: &Value) -> String {
+fn to_plain_text(value: &Value) -> String {
     match value {
         Value::String(text) => text.clone(),
         Value::Array(items) if items.is_empty() => "none".to_owned(),
-        Value::Array(items) => items.iter().map(plain).collect::<Vec<_>>().join(", "),
+        Value::Array(items) => items.iter().map(to_plain_text).collect::<Vec<_>>().join(", "),
         other => other.to_string(),
     }
 }
@@ -87,7 +87,7 @@ fn escape(text: &str) -> String {
     out
 }
 
-fn cut(text: &str) -> String {
+fn truncate_text(text: &str) -> String {
     match text.char_indices().nth(FIELD_CHARS_MAX) {
         None => text.to_owned(),
         Some((end, _)) => format!("{}…", &text[..end]),
@@ -95,10 +95,12 @@ fn cut(text: &str) -> String {
 }
 
 /// Truncates strings to [`FIELD_CHARS_MAX`] and lists to [`FIELD_ITEMS_MAX`].
-pub(crate) fn bounded(value: Value) -> Value {
+pub(crate) fn truncate_value(value: Value) -> Value {
     match value {
-        Value::String(text) => Value::String(cut(&text)),
-        Value::Array(items) => Value::Array(items.into_iter().take(FIELD_ITEMS_MAX).map(bounded).collect()),
+        Value::String(text) => Value::String(truncate_text(&text)),
+        Value::Array(items) => {
+            Value::Array(items.into_iter().take(FIELD_ITEMS_MAX).map(truncate_value).collect())
+        }
         other => other,
     }
 }

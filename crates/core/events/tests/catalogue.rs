@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 /// The ids borrowed from Microsoft's cluster service, each with its meaning there and the source that
 /// verifies it. An id is borrowed only if the meaning is the same and verified; other events get native
 /// ids. The only exception is marked as unverified.
-const BORROWED: &[(u32, &str, &str)] = &[
+const BORROWED_IDS: &[(u32, &str, &str)] = &[
     (1000, "the service hit an unexpected fatal error", WSFC),
     (1009, "the service could neither join an existing cluster nor form one", "KB Q218922, Q171451, Q251284"),
     (1011, "a node was evicted", WSFC),
@@ -40,13 +40,13 @@ const WSFC: &str = "failover clustering system log events";
 /// companion of 1058, and administrators who know one will search for the other.
 const UNVERIFIED: &str = "required by the design; not verified in Microsoft's documentation";
 
-fn places(entry: &Entry) -> Vec<&'static str> {
+fn placeholders(entry: &Entry) -> Vec<&'static str> {
     let after_brace = entry.message.split('{').skip(1);
     after_brace.map(|rest| rest.split_once('}').expect("every placeholder has a closing brace").0).collect()
 }
 
 #[test]
-fn every_entry_has_a_message_a_cause_and_a_remedy_in_whole_sentences() {
+fn message_cause_and_remedy_are_complete_sentences() {
     for entry in entries() {
         for (part, text) in [("message", entry.message), ("cause", entry.cause), ("remedy", entry.remedy)] {
             assert!(text.len() >= 12, "{} {part}: {text:?}", entry.name);
@@ -58,16 +58,16 @@ fn every_entry_has_a_message_a_cause_and_a_remedy_in_whole_sentences() {
 }
 
 #[test]
-fn every_event_above_information_names_a_command_or_a_setting_to_go_to() {
+fn remedy_above_information_level_names_command_or_setting() {
     for entry in entries().iter().filter(|entry| entry.level > Level::Information) {
         assert!(entry.remedy.contains('`'), "{}: {}", entry.name, entry.remedy);
     }
 }
 
 #[test]
-fn the_places_of_a_message_are_its_fields_each_once() {
+fn message_uses_each_field_exactly_once() {
     for entry in entries() {
-        let mut used = places(entry);
+        let mut used = placeholders(entry);
         let mut fields: Vec<&str> = entry.fields.iter().map(|field| field.name).collect();
         used.sort_unstable();
         fields.sort_unstable();
@@ -76,7 +76,7 @@ fn the_places_of_a_message_are_its_fields_each_once() {
 }
 
 #[test]
-fn every_field_has_a_meaning_and_optional_ones_say_what_their_absence_means() {
+fn fields_are_described_and_optional_fields_have_fallback_text() {
     for entry in entries() {
         for field in entry.fields {
             assert!(!field.meaning.is_empty(), "{}.{}", entry.name, field.name);
@@ -87,7 +87,7 @@ fn every_field_has_a_meaning_and_optional_ones_say_what_their_absence_means() {
 }
 
 #[test]
-fn no_two_entries_share_an_id_or_a_name() {
+fn ids_and_names_are_unique() {
     let ids: BTreeSet<u32> = entries().iter().map(|entry| entry.id).collect();
     let names: BTreeSet<&str> = entries().iter().map(|entry| entry.name).collect();
     assert_eq!(ids.len(), entries().len());
@@ -103,9 +103,9 @@ fn names_are_upper_snake_case() {
 }
 
 #[test]
-fn numbers_below_20000_are_borrowed_with_evidence_and_no_borrowing_is_left_over() {
-    let borrowed: BTreeSet<u32> = BORROWED.iter().map(|(id, _, _)| *id).collect();
+fn ids_below_20000_match_borrowed_id_list() {
+    let borrowed: BTreeSet<u32> = BORROWED_IDS.iter().map(|(id, _, _)| *id).collect();
     let used: BTreeSet<u32> = entries().iter().map(|entry| entry.id).filter(|id| *id < 20_000).collect();
     assert_eq!(used, borrowed);
-    assert!(BORROWED.iter().all(|(_, meaning, evidence)| !meaning.is_empty() && !evidence.is_empty()));
+    assert!(BORROWED_IDS.iter().all(|(_, meaning, evidence)| !meaning.is_empty() && !evidence.is_empty()));
 }

@@ -9,11 +9,11 @@ fn struct_name(symbolic: &str) -> String {
     symbolic.split('_').map(|word| word[..1].to_owned() + &word[1..].to_ascii_lowercase()).collect()
 }
 
-fn sources_below(dir: &Path, out: &mut Vec<PathBuf>) {
+fn collect_sources(dir: &Path, out: &mut Vec<PathBuf>) {
     let Ok(found) = std::fs::read_dir(dir) else { return };
     for path in found.map(|entry| entry.expect("a readable source directory").path()) {
         if path.is_dir() {
-            sources_below(&path, out);
+            collect_sources(&path, out);
         } else if path.extension().is_some_and(|extension| extension == "rs") {
             out.push(path);
         }
@@ -31,7 +31,7 @@ fn product_code() -> String {
     let mut sources = Vec::new();
     for crate_dir in subdirs(&crates).iter().flat_map(|group| subdirs(group)) {
         if !crate_dir.ends_with("events") {
-            sources_below(&crate_dir.join("src"), &mut sources);
+            collect_sources(&crate_dir.join("src"), &mut sources);
         }
     }
     let read = |path: PathBuf| std::fs::read_to_string(path).expect("a readable source");
@@ -41,7 +41,7 @@ fn product_code() -> String {
 }
 
 #[test]
-fn every_event_of_the_catalogue_is_raised_somewhere() {
+fn every_catalogue_event_is_raised() {
     let code = product_code();
     let raised = |name: &str| {
         code.match_indices(&format!("{name} {{")).any(|(at, _)| {

@@ -10,7 +10,7 @@ fn node(name: &str) -> NodeName {
 }
 
 #[test]
-fn a_message_is_filled_in_and_becomes_a_record() {
+fn draft_converts_to_record_with_rendered_message() {
     let draft: Draft = events::NodeEvicted { node: node("n3"), by: "root on n1".to_owned() }.into();
     let record = draft.at_revision(Revision(7)).into_record(17, node("n1"), Timestamp::from_unix_ms(0));
     assert_eq!(record.text, "Node n3 was evicted from the cluster by root on n1.");
@@ -20,7 +20,7 @@ fn a_message_is_filled_in_and_becomes_a_record() {
 }
 
 #[test]
-fn lists_and_absent_values_read_like_words() {
+fn lists_and_absent_values_render_as_text() {
     let lost = |missing: &[&str], obstacle: Option<&str>| {
         let missing = missing.iter().map(|name| node(name)).collect();
         Draft::from(events::QuorumLost {
@@ -48,13 +48,13 @@ fn lists_and_absent_values_read_like_words() {
 }
 
 #[test]
-fn a_value_that_looks_like_a_place_is_not_filled_in() {
+fn placeholders_in_values_are_not_substituted() {
     let evicted = events::NodeEvicted { node: node("n3"), by: "{node} {by}".to_owned() };
     assert_eq!(Draft::from(evicted).text(), "Node n3 was evicted from the cluster by {node} {by}.");
 }
 
 #[test]
-fn a_long_value_is_cut_in_the_record_too() {
+fn long_values_are_truncated_in_record() {
     let hostile = events::JoinMalformed { from: "x".repeat(10_000), problem: "y".repeat(10_000) };
     let record = Draft::from(hostile).into_record(1, node("n1"), Timestamp::from_unix_ms(0));
     assert!(serde_json::to_string(&record).unwrap().len() < 4_000);

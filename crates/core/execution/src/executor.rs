@@ -8,10 +8,10 @@
 //! the takeover wait. And because plans use the wall clock, which can jump, it checks the wait against the caller's
 //! monotonic clock (`may_take_over`) before it assigns a group to another node.
 
-use crate::order::{Order, Reports, is_of_newcomer};
+use crate::order::{Order, Reports, is_newcomer_failure};
 use model::stored::{ClusterState, Command, CopyStage, GroupRecord};
 use model::{Generation, GroupName, Incarnation, Moment, NodeId, ResourceName, Revision};
-use planner::{Action, Plan, Standing, State, Step};
+use planner::{Action, NodeAvailability, Plan, State, Step};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -91,7 +91,7 @@ impl From<Dispatch> for Request {
 
 /// Identifies an outstanding request.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Key {
+pub enum RequestKey {
     /// A step of a plan.
     Step(Action, GroupName, Option<ResourceName>, NodeId),
     /// The revocation (`true`) or the release (`false`) of a node's ownerships.
@@ -102,40 +102,40 @@ pub enum Key {
 
 /// The state of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Flight {
+enum RequestState {
     /// Sent, with no response yet. `wanted_again` is set if a later plan contained the same step. That plan's inputs
     /// may already have included the result, in which case no further input change follows the response.
-    Asked { wanted_again: bool },
+    Sent { wanted_again: bool },
     /// The node accepted the order at this time. Its reports show the progress from this incarnation and number on.
     Accepted(Incarnation, u64, Moment),
     /// Committed at this revision, which this node may not have applied yet.
-    Done(Revision),
+    Committed(Revision),
     /// Refused or unanswered. Not retried before this time.
-    Until(Moment),
+    RetryAt(Moment),
     /// Not sent yet, because an older ownership may still have effects. Checked again at this time.
-    Waits(Moment),
+    Blocked(Moment),
 }
 
 /// The delay before a refused request is retried.
-const AGAIN: Duration = Duration::from_millis(250);
+const REQUEST_RETRY_DELAY: Duration = Duration::from_millis(250);
 
 /// The poll interval while an older ownership has not ended. A takeover wait lasts a second or more.
-const LOOK: Duration = Duration::from_millis(100);
+const TAKEOVER_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// An accepted order is sent again if its result, such as a recorded release, has not appeared within this time.
-const RELEASE: Duration = Duration::from_secs(2);
+const ORDER_RESULT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Turns plans into requests, and tracks the outstanding ones.
 #[derive(Debug, Default)]
 pub struct Executor {
-    flights: BTreeMap<Key, Flight>,
+    requests: BTreeMap<RequestKey, RequestState>,
     /// A response arrived for a step that a later plan also contained. The next step may be due with no new input.
-    is_overtaken: bool,
+    needs_replan: bool,
 }
 
 /// The inputs that decide which steps are dispatched.
 #[derive(Clone, Copy)]
-pub struct Situation<'a> {
+pub struct ExecutorInputs<'a> {
     /// The current time on this node's CLOCK_BOOTTIME.
     pub now: Moment,
     /// The wall-clock time in milliseconds since the Unix epoch.
@@ -145,21 +145,28 @@ pub struct Situation<'a> {
     /// The latest report of each node.
     pub reports: &'a Reports,
     /// The availability of each member.
-    pub standing: &'a BTreeMap<NodeId, Standing>,
+    pub standing: &'a BTreeMap<NodeId, NodeAvailability>,
     /// Whether the given node's instance of a group may be taken over now.
-    pub may_take: &'a dyn Fn(&GroupName, NodeId) -> bool,
+    pub may_take_over: &'a dyn Fn(&GroupName, NodeId) -> bool,
 }
 
 impl Executor {
     /// Returns the requests to send for this plan. Pass the result of each to [`Self::record_accepted`],
     /// [`Self::record_committed`] or [`Self::record_refused`].
-    pub fn next(&mut self, inputs: &Situation<'_>, plan: &Plan) -> Vec<(Key, Dispatch)> {
+    pub fn next_dispatches(
+        &mut self,
+        inputs: &ExecutorInputs<'_>,
+        plan: &Plan,
+    ) -> Vec<(RequestKey, Dispatch)> {
         let mut dispatches = Vec::new();
-        self.is_overtaken = false;
-        let mut current = self.promotions(inputs);
-        let to_promote: BTreeSet<(GroupName, NodeId)> = current.iter().filter_map(promotion).collect();
-        let wanted =
-            inputs.lost().chain(inputs.demoted(plan)).chain(plan.steps.iter().filter_map(|step| inputs.step(step)));
+        self.needs_replan = false;
+        let mut current = self.unreported_promotions(inputs);
+        let to_promote: BTreeSet<(GroupName, NodeId)> =
+            current.iter().filter_map(promoted_instance).collect();
+        let wanted = inputs
+            .revoke_or_release()
+            .chain(inputs.withdraw_primaries(plan))
+            .chain(plan.steps.iter().filter_map(|step| inputs.dispatch_for_step(step)));
         for (key, dispatch) in wanted {
             // A node that was ordered to promote may be promoting although it has not reported that yet.
             let withdraws_promotion = matches!(&dispatch, Dispatch::SetPrimary { group, node, primary: false, .. }
@@ -168,115 +175,121 @@ impl Executor {
                 continue;
             }
             current.insert(key.clone());
-            if !inputs.may(&dispatch) {
+            if !inputs.may_dispatch(&dispatch) {
                 // No input changes when the wait ends, and the plan cannot schedule it: it has only the wall clock.
-                self.flights.insert(key, Flight::Waits(inputs.now.plus(LOOK)));
-            } else if !self.is_under_way(inputs, &key) {
-                self.flights.insert(key.clone(), Flight::Asked { wanted_again: false });
+                self.requests.insert(key, RequestState::Blocked(inputs.now.plus(TAKEOVER_POLL_INTERVAL)));
+            } else if !self.is_outstanding(inputs, &key) {
+                self.requests.insert(key.clone(), RequestState::Sent { wanted_again: false });
                 dispatches.push((key, dispatch));
-            } else if let Some(Flight::Asked { wanted_again }) = self.flights.get_mut(&key) {
+            } else if let Some(RequestState::Sent { wanted_again }) = self.requests.get_mut(&key) {
                 *wanted_again = true;
             }
         }
         // Forget requests that the plan no longer contains, so that they are sent immediately if they reappear.
-        self.flights.retain(|key, request| matches!(request, Flight::Asked { .. }) || current.contains(key));
+        self.requests
+            .retain(|key, request| matches!(request, RequestState::Sent { .. }) || current.contains(key));
         dispatches
     }
 
     /// Records that a node accepted an order. Its reports show the progress from `incarnation` and `report` on.
-    pub fn accepted(&mut self, now: Moment, key: &Key, incarnation: Incarnation, report: u64) {
-        self.answered(key, Flight::Accepted(incarnation, report, now));
+    pub fn record_accepted(&mut self, now: Moment, key: &RequestKey, incarnation: Incarnation, report: u64) {
+        self.record_response(key, RequestState::Accepted(incarnation, report, now));
     }
 
     /// Records that a request was committed to the database at `revision`.
-    pub fn done(&mut self, key: &Key, revision: Revision) {
-        self.answered(key, Flight::Done(revision));
+    pub fn record_committed(&mut self, key: &RequestKey, revision: Revision) {
+        self.record_response(key, RequestState::Committed(revision));
     }
 
     /// Records that a request was refused or received no response.
-    pub fn refused(&mut self, now: Moment, key: &Key) {
-        self.flights.insert(key.clone(), Flight::Until(now.plus(AGAIN)));
+    pub fn record_refused(&mut self, now: Moment, key: &RequestKey) {
+        self.requests.insert(key.clone(), RequestState::RetryAt(now.plus(REQUEST_RETRY_DELAY)));
     }
 
-    fn answered(&mut self, key: &Key, answer: Flight) {
-        let before = self.flights.insert(key.clone(), answer);
-        self.is_overtaken |= before == Some(Flight::Asked { wanted_again: true });
+    fn record_response(&mut self, key: &RequestKey, answer: RequestState) {
+        let before = self.requests.insert(key.clone(), answer);
+        self.needs_replan |= before == Some(RequestState::Sent { wanted_again: true });
     }
 
     /// The earliest time at which a request is retried or checked again. Zero means immediately.
     #[must_use]
-    pub fn next_moment(&self) -> Option<Moment> {
-        if self.is_overtaken {
+    pub fn next_wakeup(&self) -> Option<Moment> {
+        if self.needs_replan {
             return Some(Moment::default());
         }
-        let until = self.flights.values().filter_map(|request| match request {
-            Flight::Until(until) | Flight::Waits(until) => Some(*until),
-            Flight::Accepted(_, _, accepted_at) => Some(accepted_at.plus(RELEASE)),
-            Flight::Asked { .. } | Flight::Done(_) => None,
+        let until = self.requests.values().filter_map(|request| match request {
+            RequestState::RetryAt(until) | RequestState::Blocked(until) => Some(*until),
+            RequestState::Accepted(_, _, accepted_at) => Some(accepted_at.plus(ORDER_RESULT_TIMEOUT)),
+            RequestState::Sent { .. } | RequestState::Committed(_) => None,
         });
         until.min()
     }
 
     /// The promotion orders that the node has not yet covered in a report.
-    fn promotions(&self, inputs: &Situation<'_>) -> BTreeSet<Key> {
-        let is_unreported = |(key, request): &(&Key, &Flight)| match (key, request) {
-            (Key::Step(Action::Promote, _, _, _), Flight::Asked { .. }) => true,
-            (Key::Step(Action::Promote, _, _, node), Flight::Accepted(incarnation, number, accepted_at)) => {
+    fn unreported_promotions(&self, inputs: &ExecutorInputs<'_>) -> BTreeSet<RequestKey> {
+        let is_unreported = |(key, request): &(&RequestKey, &RequestState)| match (key, request) {
+            (RequestKey::Step(Action::Promote, _, _, _), RequestState::Sent { .. }) => true,
+            (
+                RequestKey::Step(Action::Promote, _, _, node),
+                RequestState::Accepted(incarnation, number, accepted_at),
+            ) => {
                 let report = inputs.reports.latest(*node).filter(|report| report.incarnation == *incarnation);
-                report.is_some_and(|report| report.number < *number) && inputs.now < accepted_at.plus(RELEASE)
+                report.is_some_and(|report| report.number < *number)
+                    && inputs.now < accepted_at.plus(ORDER_RESULT_TIMEOUT)
             }
             _ => false,
         };
-        self.flights.iter().filter(is_unreported).map(|(key, _)| key.clone()).collect()
+        self.requests.iter().filter(is_unreported).map(|(key, _)| key.clone()).collect()
     }
 
-    fn is_under_way(&self, inputs: &Situation<'_>, key: &Key) -> bool {
-        match self.flights.get(key) {
-            None | Some(Flight::Waits(_)) => false,
-            Some(Flight::Asked { .. }) => true,
-            Some(Flight::Done(revision)) => inputs.state.revision < *revision,
-            Some(Flight::Until(until)) => inputs.now < *until,
-            Some(Flight::Accepted(incarnation, number, accepted_at)) => {
-                let Key::Step(action, _, _, node) = key else { return false };
+    fn is_outstanding(&self, inputs: &ExecutorInputs<'_>, key: &RequestKey) -> bool {
+        match self.requests.get(key) {
+            None | Some(RequestState::Blocked(_)) => false,
+            Some(RequestState::Sent { .. }) => true,
+            Some(RequestState::Committed(revision)) => inputs.state.revision < *revision,
+            Some(RequestState::RetryAt(until)) => inputs.now < *until,
+            Some(RequestState::Accepted(incarnation, number, accepted_at)) => {
+                let RequestKey::Step(action, _, _, node) = key else { return false };
                 let report = inputs.reports.latest(*node).filter(|report| report.incarnation == *incarnation);
                 let is_unreported = report.is_some_and(|report| report.number < *number);
                 let awaits_result =
                     matches!(action, Action::Release | Action::Probe | Action::Promote | Action::Demote);
-                is_unreported && inputs.now < accepted_at.plus(RELEASE) || awaits_result && inputs.now < accepted_at.plus(RELEASE)
+                is_unreported && inputs.now < accepted_at.plus(ORDER_RESULT_TIMEOUT)
+                    || awaits_result && inputs.now < accepted_at.plus(ORDER_RESULT_TIMEOUT)
             }
         }
     }
 }
 
 /// The group and node of a promotion step; `None` for any other key.
-fn promotion(key: &Key) -> Option<(GroupName, NodeId)> {
+fn promoted_instance(key: &RequestKey) -> Option<(GroupName, NodeId)> {
     match key {
-        Key::Step(Action::Promote, group, _, node) => Some((group.clone(), *node)),
+        RequestKey::Step(Action::Promote, group, _, node) => Some((group.clone(), *node)),
         _ => None,
     }
 }
 
-impl Situation<'_> {
+impl ExecutorInputs<'_> {
     /// Revokes the ownerships of lost nodes, and releases revoked ownerships that can no longer have effects.
-    fn lost(&self) -> impl Iterator<Item = (Key, Dispatch)> + '_ {
+    fn revoke_or_release(&self) -> impl Iterator<Item = (RequestKey, Dispatch)> + '_ {
         let mut held: BTreeMap<NodeId, Vec<(GroupName, Generation)>> = BTreeMap::new();
         let mut ended: BTreeMap<NodeId, Vec<(GroupName, Generation)>> = BTreeMap::new();
         for (group, record) in &self.state.groups {
             let is_clone = self.state.spec.group(group).is_some_and(|spec| spec.policy.clones.is_some());
             for (node, copy) in &record.copies {
-                let lost = self.standing.get(node).is_none_or(|standing| *standing == Standing::Down);
+                let lost = self.standing.get(node).is_none_or(|standing| *standing == NodeAvailability::Down);
                 match copy.stage {
                     CopyStage::Held if lost => {
                         held.entry(*node).or_default().push((group.clone(), copy.generation));
                     }
-                    CopyStage::Revoked if lost && is_clone && (self.may_take)(group, *node) => {
+                    CopyStage::Revoked if lost && is_clone && (self.may_take_over)(group, *node) => {
                         ended.entry(*node).or_default().push((group.clone(), copy.generation));
                     }
                     CopyStage::Revoked
                         if !lost
                             && !is_clone
-                            && !(self.may_take)(group, *node)
-                            && self.has_ended(group, *node) =>
+                            && !(self.may_take_over)(group, *node)
+                            && self.is_confirmed_stopped(group, *node) =>
                     {
                         ended.entry(*node).or_default().push((group.clone(), copy.generation));
                     }
@@ -284,17 +297,20 @@ impl Situation<'_> {
                 }
             }
         }
-        let held =
-            held.into_iter().map(|(node, copies)| (Key::Node(node, true), Dispatch::Revoke { node, copies }));
+        let held = held
+            .into_iter()
+            .map(|(node, copies)| (RequestKey::Node(node, true), Dispatch::Revoke { node, copies }));
         held.chain(
-            ended.into_iter().map(|(node, copies)| (Key::Node(node, false), Dispatch::Free { node, copies })),
+            ended
+                .into_iter()
+                .map(|(node, copies)| (RequestKey::Node(node, false), Dispatch::Free { node, copies })),
         )
     }
 
     /// Whether a node has applied every revocation and reports that the group is neither open nor running there.
     /// Such a node can no longer start anything under the revoked ownership. A restarted daemon does not release a
     /// revoked ownership itself, so without this check a wait that only a release can end would last indefinitely.
-    fn has_ended(&self, group: &GroupName, node: NodeId) -> bool {
+    fn is_confirmed_stopped(&self, group: &GroupName, node: NodeId) -> bool {
         let report = self.reports.latest(node).filter(|report| report.revision >= self.state.owned_as_of);
         report.is_some_and(|report| {
             report.groups.get(group).is_none_or(|copy| {
@@ -305,11 +321,12 @@ impl Situation<'_> {
 
     /// Withdraws the designation of instances that are primary in the database, but that report being neither primary
     /// nor promoting, and that the plan does not promote.
-    fn demoted(&self, plan: &Plan) -> Vec<(Key, Dispatch)> {
+    fn withdraw_primaries(&self, plan: &Plan) -> Vec<(RequestKey, Dispatch)> {
         let mut dispatches = Vec::new();
         for (group, record) in &self.state.groups {
             for (node, copy) in record.copies.iter().filter(|(_, copy)| copy.primary) {
-                let is_up = self.standing.get(node).is_some_and(|standing| *standing != Standing::Down);
+                let is_up =
+                    self.standing.get(node).is_some_and(|standing| *standing != NodeAvailability::Down);
                 let Some(report) = self.reports.latest(*node).filter(|_| is_up) else { continue };
                 let promotes = |step: &Step| {
                     step.action == Action::Promote
@@ -319,7 +336,7 @@ impl Situation<'_> {
                 let is_primary = report.groups.get(group).is_some_and(|copy| copy.primary || copy.promoting);
                 if !is_primary && !plan.steps.iter().any(promotes) {
                     let (group, node, generation) = (group.clone(), *node, copy.generation);
-                    let key = Key::Demoted(group.clone(), node);
+                    let key = RequestKey::Demoted(group.clone(), node);
                     dispatches.push((key, Dispatch::SetPrimary { group, node, generation, primary: false }));
                 }
             }
@@ -328,14 +345,14 @@ impl Situation<'_> {
     }
 
     /// The request for a step; `None` if the step is not due or is already in progress.
-    fn step(&self, step: &Step) -> Option<(Key, Dispatch)> {
+    fn dispatch_for_step(&self, step: &Step) -> Option<(RequestKey, Dispatch)> {
         if !step.after.is_empty() || step.not_before_ms.is_some_and(|at| at > self.wall_ms) {
             return None;
         }
         let (node, _) = self.state.node_named(&step.node)?;
         let empty = GroupRecord::default();
         let record = self.state.groups.get(&step.group).unwrap_or(&empty);
-        let key = Key::Step(step.action, step.group.clone(), step.resource.clone(), node);
+        let key = RequestKey::Step(step.action, step.group.clone(), step.resource.clone(), node);
         if step.action == Action::Acquire {
             let failover = failed_elsewhere(record, node);
             let (group, if_generation) = (step.group.clone(), record.generation);
@@ -354,7 +371,7 @@ impl Situation<'_> {
             let group = step.group.clone();
             return Some((key, Dispatch::SetPrimary { group, node, generation, primary: false }));
         }
-        if self.is_being_done(step, node) {
+        if self.is_in_progress(step, node) {
             return None;
         }
         let order = Order {
@@ -369,19 +386,20 @@ impl Situation<'_> {
     }
 
     /// Whether a request may be sent. An assignment must wait until no older ownership can have effects.
-    fn may(&self, dispatch: &Dispatch) -> bool {
+    fn may_dispatch(&self, dispatch: &Dispatch) -> bool {
         let Dispatch::Own { group, node, .. } = dispatch else { return true };
         let is_clone = self.state.spec.group(group).is_some_and(|spec| spec.policy.clones.is_some());
         let record = self.state.groups.get(group);
         let mut others =
             record.into_iter().flat_map(|record| record.copies.keys()).filter(|other| *other != node);
-        is_clone || others.all(|other| (self.may_take)(group, *other))
+        is_clone || others.all(|other| (self.may_take_over)(group, *other))
     }
 
     /// Whether the node reports that the step is in progress.
-    fn is_being_done(&self, step: &Step, node: NodeId) -> bool {
+    fn is_in_progress(&self, step: &Step, node: NodeId) -> bool {
         let copy = self.reports.latest(node).and_then(|report| report.groups.get(&step.group));
-        let state = copy.zip(step.resource.as_ref()).and_then(|(copy, resource)| copy.resources.get(resource));
+        let state =
+            copy.zip(step.resource.as_ref()).and_then(|(copy, resource)| copy.resources.get(resource));
         let state = state.map(|resource| resource.state);
         match step.action {
             Action::Start => state == Some(State::Starting),
@@ -396,7 +414,7 @@ impl Situation<'_> {
 /// Whether the group has failed on another node since its last failover.
 fn failed_elsewhere(record: &GroupRecord, node: NodeId) -> bool {
     let last = record.failovers.iter().max();
-    let of_group = record.failures.iter().filter(|failure| !is_of_newcomer(&failure.reason));
+    let of_group = record.failures.iter().filter(|failure| !is_newcomer_failure(&failure.reason));
     of_group.into_iter().any(|failure| failure.node != node && last.is_none_or(|last| failure.at > *last))
 }
 

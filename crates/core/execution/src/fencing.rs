@@ -117,11 +117,11 @@ pub enum Obstacle {
 pub struct Fencer {
     first_poll: Option<Moment>,
     last_poll: Option<Moment>,
-    nodes: BTreeMap<NodeId, Progress>,
+    nodes: BTreeMap<NodeId, NodeFencing>,
 }
 
 #[derive(Debug, Default)]
-struct Progress {
+struct NodeFencing {
     /// The current cause, and the time since which a cause of its kind has been present.
     cause: Option<(Cause, Moment)>,
     retry_at: Moment,
@@ -176,7 +176,11 @@ impl Fencer {
         let mut effects = Vec::new();
         for (id, progress) in &mut self.nodes {
             let target = targets.get(id).unwrap_or(&removed);
-            progress.observe(now, target.cause.as_ref().filter(|_| target.was_seen || is_warm), was_stalled);
+            progress.update_cause(
+                now,
+                target.cause.as_ref().filter(|_| target.was_seen || is_warm),
+                was_stalled,
+            );
             effects.extend(progress.advance(now, target, *id == me).into_iter().map(|effect| (*id, effect)));
         }
         effects
@@ -196,8 +200,8 @@ impl Fencer {
     }
 }
 
-impl Progress {
-    fn observe(&mut self, now: Moment, cause: Option<&Cause>, was_stalled: bool) {
+impl NodeFencing {
+    fn update_cause(&mut self, now: Moment, cause: Option<&Cause>, was_stalled: bool) {
         let is_same = |(known, _): &(Cause, Moment)| cause.map(discriminant) == Some(discriminant(known));
         let since = self.cause.take().filter(is_same).map(|(_, since)| since);
         if since.is_none() {
@@ -251,7 +255,7 @@ impl Progress {
             }
             // Even if the write failed: the node releases its groups itself when it returns, or is fenced again.
             (Phase::Confirming(device), Some(_)) => {
-                self.run(attempt, Phase::PoweringOn, Operation::PowerOn(device))
+                self.start_operation(attempt, Phase::PoweringOn, Operation::PowerOn(device))
             }
             (Phase::Fencing(_), Some(Outcome::StorageFenced)) | (Phase::PoweringOn, Some(_)) => {
                 (self.retry_at, self.obstacle) = (now.plus(FENCE_RETRY_DELAY), None);
@@ -282,7 +286,7 @@ impl Progress {
         vec![Effect::Run(Operation::CheckPurpose(cause))]
     }
 
-    fn run(&mut self, attempt: Attempt, phase: Phase, operation: Operation) -> Vec<Effect> {
+    fn start_operation(&mut self, attempt: Attempt, phase: Phase, operation: Operation) -> Vec<Effect> {
         self.attempt = Some(Attempt { phase, ..attempt });
         vec![Effect::Run(operation)]
     }
@@ -294,7 +298,7 @@ impl Progress {
         }
         let Some(device) = attempt.untried.pop_front() else { return Vec::new() };
         (attempt.recorded, attempt.heard) = (target.recorded, target.heard);
-        self.run(attempt, Phase::Fencing(device.clone()), Operation::Fence(device))
+        self.start_operation(attempt, Phase::Fencing(device.clone()), Operation::Fence(device))
     }
 
     fn await_silence(
@@ -318,7 +322,7 @@ impl Progress {
             // The node was reset and has returned. It may own groups again, and releases its earlier ownerships itself.
             Some(_) => (fenced, Phase::PoweringOn, Operation::PowerOn(device)),
         };
-        std::iter::once(effect).chain(self.run(attempt, phase, operation)).collect()
+        std::iter::once(effect).chain(self.start_operation(attempt, phase, operation)).collect()
     }
 }
 

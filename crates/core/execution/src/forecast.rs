@@ -84,10 +84,10 @@ pub fn forecast(inputs: Inputs<'_>) -> Forecast {
     let mut losses = losses::node_losses(state, &baseline, &terms);
     let design = Design::new(state, view);
     let of_group = |group: &GroupSpec| {
-        let health = health::health(group, state, view, &baseline, &design);
+        let health = health::evaluate_health(group, state, view, &baseline, &design);
         let losses = losses.remove(&group.name).unwrap_or_default();
         let fatal = losses.iter().filter(|loss| loss.is_fatal).count();
-        let is_lost = || were_protected.contains(&group.name) || fatal > design.fatal_losses(&group.name);
+        let is_lost = || were_protected.contains(&group.name) || fatal > design.fatal_loss_count(&group.name);
         let protection = match fatal {
             _ if !health.provides_service() || !baseline.serving.contains_key(&group.name) => {
                 ProtectionState::Inactive
@@ -97,7 +97,7 @@ pub fn forecast(inputs: Inputs<'_>) -> Forecast {
             _ => ProtectionState::ByDesign,
         };
         let losses = if protection == ProtectionState::Inactive { Vec::new() } else { losses };
-        let terms = terms::of_owner(state, group, view, &terms);
+        let terms = terms::terms_for_owner(state, group, view, &terms);
         (group.name.clone(), GroupForecast { health, protection, losses, terms })
     };
     state.spec.groups.iter().map(of_group).collect()

@@ -20,7 +20,7 @@ pub enum DownMember {
 
 /// The reason why `confirm-down` is refused.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum ConfirmRefusal {
+pub enum ConfirmDownError {
     /// No node has or had the name.
     Unknown,
     /// The current member with this name is up.
@@ -42,20 +42,21 @@ fn current_alias(name: &NodeName) -> Option<NodeName> {
     with_suffix(name, "-current")
 }
 
-fn copies(state: &ClusterState, id: NodeId) -> impl Iterator<Item = (&GroupName, &CopyRecord)> {
+fn instances_on(state: &ClusterState, id: NodeId) -> impl Iterator<Item = (&GroupName, &CopyRecord)> {
     state.groups.iter().filter_map(move |(group, record)| Some((group, record.copies.get(&id)?)))
 }
 
 /// The groups that a member holds, revoked ones included.
 #[must_use]
 pub fn held_groups(state: &ClusterState, id: NodeId) -> Vec<(GroupName, Generation)> {
-    copies(state, id).map(|(group, copy)| (group.clone(), copy.generation)).collect()
+    instances_on(state, id).map(|(group, copy)| (group.clone(), copy.generation)).collect()
 }
 
 /// The former members with this name that hold groups.
 fn former_holders(state: &ClusterState, name: &NodeName) -> Vec<NodeId> {
-    let named = state.evicted.iter().filter(|(_, evicted_node)| evicted_node.name == *name).map(|(id, _)| *id);
-    named.filter(|id| copies(state, *id).next().is_some()).collect()
+    let named =
+        state.evicted.iter().filter(|(_, evicted_node)| evicted_node.name == *name).map(|(id, _)| *id);
+    named.filter(|id| instances_on(state, *id).next().is_some()).collect()
 }
 
 /// The name under which a former member is shown: its own name, or an alias if that name is ambiguous.
@@ -72,22 +73,23 @@ pub fn display_name(state: &ClusterState, id: NodeId) -> Option<NodeName> {
 ///
 /// # Errors
 /// Fails if the name is unknown or ambiguous, or if the member is up.
-pub fn down_member(
+pub fn resolve_down_member(
     state: &ClusterState,
     name: &NodeName,
     is_up: impl Fn(NodeId) -> bool,
     needs_confirmation: impl Fn(&GroupName, NodeId, &CopyRecord) -> bool,
-) -> Result<DownMember, ConfirmRefusal> {
+) -> Result<DownMember, ConfirmDownError> {
     let if_down = |id: NodeId, name: &NodeName| match is_up(id) {
-        true => Err(ConfirmRefusal::IsUp(name.clone())),
+        true => Err(ConfirmDownError::IsUp(name.clone())),
         false => Ok(DownMember::Current(name.clone())),
     };
     let current = state.node_named(name).map(|(id, _)| id);
-    let current_holds = current.is_some_and(|id| !is_up(id) && copies(state, id).next().is_some());
+    let current_holds = current.is_some_and(|id| !is_up(id) && instances_on(state, id).next().is_some());
     let mut former = former_holders(state, name);
     if current_holds {
         // An old ownership that blocks no takeover must not make the plain name ambiguous.
-        former.retain(|id| copies(state, *id).any(|(group, copy)| needs_confirmation(group, *id, copy)));
+        former
+            .retain(|id| instances_on(state, *id).any(|(group, copy)| needs_confirmation(group, *id, copy)));
     }
     match (former.as_slice(), current) {
         ([], Some(id)) => if_down(id, name),
@@ -102,13 +104,13 @@ pub fn down_member(
                 state.nodes.iter().filter(|(_, node)| current_alias(&node.name).as_ref() == Some(name));
             match (aliased.next(), aliased.next()) {
                 (Some((id, record)), None) => if_down(*id, &record.name),
-                _ => Err(ConfirmRefusal::Unknown),
+                _ => Err(ConfirmDownError::Unknown),
             }
         }
         ([id], _) if !current_holds => Ok(DownMember::Former(*id)),
         (former, _) => {
             let aliases = former.iter().filter_map(|id| former_alias(state, *id));
-            Err(ConfirmRefusal::Ambiguous(
+            Err(ConfirmDownError::Ambiguous(
                 aliases.chain(current_alias(name).filter(|_| current_holds)).collect(),
             ))
         }
@@ -146,12 +148,12 @@ mod tests {
         text.parse().unwrap()
     }
 
-    fn find(state: &ClusterState, text: &str, is_up: bool) -> Result<DownMember, ConfirmRefusal> {
-        down_member(state, &name(text), |_| is_up, |_, _, _| true)
+    fn find(state: &ClusterState, text: &str, is_up: bool) -> Result<DownMember, ConfirmDownError> {
+        resolve_down_member(state, &name(text), |_| is_up, |_, _, _| true)
     }
 
     #[test]
-    fn the_name_means_the_former_member_that_holds_groups() {
+    fn name_resolves_to_former_member_that_holds_groups() {
         let former = Ok(DownMember::Former(NodeId(3)));
         assert_eq!(find(&state_with("n2", false, &[3]), "n2", false), former);
         assert_eq!(find(&state_with("n2", true, &[3]), "n2", false), former);
@@ -160,34 +162,34 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_is_up_is_never_confirmed_down() {
+    fn running_member_is_never_confirmed_down() {
         let state = state_with("n2", true, &[5]);
         for text in ["n2", "n2-current"] {
-            assert_eq!(find(&state, text, true), Err(ConfirmRefusal::IsUp(name("n2"))));
+            assert_eq!(find(&state, text, true), Err(ConfirmDownError::IsUp(name("n2"))));
             assert_eq!(find(&state, text, false), Ok(DownMember::Current(name("n2"))));
         }
         for text in ["n9", "n2-former-5", "n2-former", "n9-former-2", "n9-current"] {
-            assert_eq!(find(&state, text, false), Err(ConfirmRefusal::Unknown), "{text}");
+            assert_eq!(find(&state, text, false), Err(ConfirmDownError::Unknown), "{text}");
         }
     }
 
     #[test]
     fn several_machines_that_hold_groups_are_confirmed_one_by_one() {
-        let both = |first, second| Err(ConfirmRefusal::Ambiguous(vec![name(first), name(second)]));
+        let both = |first, second| Err(ConfirmDownError::Ambiguous(vec![name(first), name(second)]));
         assert_eq!(find(&state_with("n2", false, &[2, 3]), "n2", false), both("n2-former-2", "n2-former-3"));
         let state = state_with("n2", true, &[3, 5]);
         assert_eq!(find(&state, "n2", false), both("n2-former-3", "n2-current"));
         assert_eq!(find(&state, "n2-former-3", false), Ok(DownMember::Former(NodeId(3))));
-        let blocks_nothing = down_member(&state, &name("n2"), |_| false, |_, _, _| false);
+        let blocks_nothing = resolve_down_member(&state, &name("n2"), |_| false, |_, _, _| false);
         assert_eq!(blocks_nothing, Ok(DownMember::Current(name("n2"))));
     }
 
     #[test]
-    fn a_former_member_is_shown_under_a_name_that_selects_it() {
+    fn display_name_of_former_member_resolves_to_it() {
         assert_eq!(display_name(&state_with("n2", false, &[3]), NodeId(3)), Some(name("n2")));
         for text in ["n2", &"n".repeat(NAME_LEN_MAX)] {
             let state = state_with(text, true, &[3, 5]);
-            let shown = crate::overview::name(&state, NodeId(3)).unwrap();
+            let shown = crate::overview::node_name(&state, NodeId(3)).unwrap();
             assert_ne!(shown, name(text), "the planner would take its groups for those of the new member");
             assert_eq!(find(&state, shown.as_str(), false), Ok(DownMember::Former(NodeId(3))));
         }

@@ -13,12 +13,12 @@ pub mod grants;
 pub mod reachability;
 pub mod view;
 
-use crate::executor::Situation;
-use crate::{Clock, Dispatch, Executor, Key, Report, Reports, Sequel};
+use crate::executor::ExecutorInputs;
+use crate::{Clock, Dispatch, Executor, Report, ReportAck, Reports, RequestKey};
 use corrections::Corrections;
 use model::stored::ClusterState;
 use model::{GroupName, Incarnation, Moment, NodeId, Revision};
-use planner::{Plan, Standing, Step, Takeover, View};
+use planner::{NodeAvailability, Plan, Step, Takeover, View};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,11 +47,11 @@ pub struct Inbox {
 
 impl Inbox {
     /// Stores a report, and returns the acknowledgement for its sender.
-    pub fn receive(&mut self, report: Report) -> Sequel {
+    pub fn receive(&mut self, report: Report) -> ReportAck {
         let node = report.node;
         let latest = |reports: &Reports| reports.latest(node).map(|known| (known.incarnation, known.number));
         let before = latest(&self.reports);
-        let sequel = self.reports.take(report);
+        let sequel = self.reports.merge(report);
         self.version += u64::from(latest(&self.reports) != before);
         sequel
     }
@@ -89,7 +89,7 @@ pub struct Planned {
     /// Why the plan was made; `None` if it is not worth recording.
     pub cause: Option<String>,
     /// The requests to send. Each needs a call of [`Leader::step_finished`].
-    pub dispatches: Vec<(Key, Dispatch)>,
+    pub dispatches: Vec<(RequestKey, Dispatch)>,
 }
 
 /// The state of the leader's loop. Every node has one.
@@ -103,7 +103,7 @@ pub struct Leader {
 impl Leader {
     /// Tracks changes of the configuration. Followers call it too, so that the next leader knows of them.
     pub fn observe_database(&mut self, state: &Arc<ClusterState>, clock: Clock) {
-        self.corrections.note(state, clock.boot, clock.wall);
+        self.corrections.track_changes(state, clock.boot, clock.wall);
     }
 
     /// Resets the state because this node is not the leader or has no quorum. Returns whether it led until now; the
@@ -114,22 +114,24 @@ impl Leader {
     }
 
     /// Records the result of a dispatched step.
-    pub fn step_finished(&mut self, now: Moment, key: &Key, result: StepResult) {
+    pub fn step_finished(&mut self, now: Moment, key: &RequestKey, result: StepResult) {
         if self.last.is_none() {
             // The step was dispatched before this node stepped down.
             return;
         }
         match result {
-            StepResult::Done(revision) => self.executor.done(key, revision),
-            StepResult::Ordered(incarnation, number) => self.executor.accepted(now, key, incarnation, number),
-            StepResult::Refused | StepResult::NotWritten => self.executor.refused(now, key),
+            StepResult::Done(revision) => self.executor.record_committed(key, revision),
+            StepResult::Ordered(incarnation, number) => {
+                self.executor.record_accepted(now, key, incarnation, number)
+            }
+            StepResult::Refused | StepResult::NotWritten => self.executor.record_refused(now, key),
         }
     }
 
     /// How long the caller may wait before the next poll, unless an input changes.
     #[must_use]
     pub fn poll_delay(&self, clock: Clock) -> Duration {
-        let retry = self.executor.next_moment().map(|next| next.since(clock.boot));
+        let retry = self.executor.next_wakeup().map(|next| next.since(clock.boot));
         // A step that waits for the end of a lease is dispatched at that moment, not at a later poll.
         let planned = self.last.as_ref().and_then(|last| last.next_ms?.checked_sub(clock.wall.unix_ms()));
         let delays = retry.into_iter().chain(planned.map(Duration::from_millis));
@@ -141,39 +143,39 @@ impl Leader {
     /// Call it only while this node leads with a quorum and [`grants::Grantor::known_term`] is the current term.
     pub fn poll(&mut self, inputs: &Inputs<'_>, inbox_version: u64) -> Decisions {
         let clock = inputs.environment.clock();
-        let clear_failures = self.corrections.due(inputs.state, clock.boot);
+        let clear_failures = self.corrections.groups_to_clear(inputs.state, clock.boot);
         let fingerprint = Fingerprint {
             revision: inputs.state.revision,
             inbox_version,
             standings: inputs.standings(),
             impaired: inputs.observed.impaired_nodes(),
-            occupied: inputs.occupied().len(),
+            occupied: inputs.blocked_resources().len(),
             clock,
         };
         let cause = match &self.last {
             None => Some("a node assumed leadership".to_owned()),
             Some(last) => last.cause_to_replan(&fingerprint, inputs.state),
         };
-        let is_due = self.executor.next_moment().is_some_and(|next| next <= clock.boot);
-        let planned = (cause.is_some() || is_due).then(|| self.plan(inputs, fingerprint, cause));
+        let is_due = self.executor.next_wakeup().is_some_and(|next| next <= clock.boot);
+        let planned = (cause.is_some() || is_due).then(|| self.make_plan(inputs, fingerprint, cause));
         Decisions { clear_failures, planned }
     }
 
-    fn plan(&mut self, inputs: &Inputs<'_>, fingerprint: Fingerprint, cause: Option<String>) -> Planned {
+    fn make_plan(&mut self, inputs: &Inputs<'_>, fingerprint: Fingerprint, cause: Option<String>) -> Planned {
         let view = inputs.view();
         let plan = planner::plan(&inputs.environment.planned_spec(&inputs.state.spec), &view);
         let may_take = |group: &GroupName, owner: NodeId| inputs.takeover(group, owner) == Takeover::Now;
         // Planning a large cluster takes time, so the clock is read again.
         let clock = inputs.environment.clock();
-        let situation = Situation {
+        let situation = ExecutorInputs {
             now: clock.boot,
             wall_ms: clock.wall.unix_ms(),
             state: inputs.state,
             reports: inputs.reports,
             standing: &fingerprint.standings,
-            may_take: &may_take,
+            may_take_over: &may_take,
         };
-        let dispatches = self.executor.next(&situation, &plan);
+        let dispatches = self.executor.next_dispatches(&situation, &plan);
         let has_new_steps = self.last.as_ref().is_none_or(|last| last.steps != plan.steps);
         self.last = Some(LastPlan { fingerprint, next_ms: plan.report.next_ms, steps: plan.steps.clone() });
         let cause = cause.filter(|cause| has_new_steps || cause != CAUSE_REPORT);
@@ -186,7 +188,7 @@ impl Leader {
 struct Fingerprint {
     revision: Revision,
     inbox_version: u64,
-    standings: BTreeMap<NodeId, Standing>,
+    standings: BTreeMap<NodeId, NodeAvailability>,
     impaired: Vec<NodeId>,
     /// The number of resources that wait for a disk or an address that another group still holds.
     occupied: usize,
@@ -226,7 +228,7 @@ impl LastPlan {
         if moments.min().is_some_and(|next_ms| current.clock.wall.unix_ms() >= next_ms) {
             causes.push("a wait in the previous plan elapsed".to_owned());
         }
-        if wall_clock_was_set(last.clock, current.clock) {
+        if wall_clock_was_stepped(last.clock, current.clock) {
             causes.push("the wall clock was stepped".to_owned());
         }
         (!causes.is_empty()).then(|| causes.join("; "))
@@ -235,7 +237,7 @@ impl LastPlan {
 
 /// Detects a step of the wall clock. Plans state their waits in wall-clock time, so without a new plan the wait for a
 /// lease could be extended by the size of the step.
-fn wall_clock_was_set(earlier: Clock, now: Clock) -> bool {
+fn wall_clock_was_stepped(earlier: Clock, now: Clock) -> bool {
     let elapsed_ms = u64::try_from(now.boot.since(earlier.boot).as_millis()).unwrap_or(u64::MAX);
     now.wall.unix_ms().abs_diff(elapsed_ms.saturating_add(earlier.wall.unix_ms())) > CLOCK_STEP_TOLERANCE_MS
 }
@@ -246,13 +248,13 @@ mod tests {
     use model::Timestamp;
 
     #[test]
-    fn a_wall_clock_that_was_set_is_noticed_and_one_that_goes_on_is_not() {
+    fn wall_clock_step_is_detected_and_normal_progress_is_not() {
         let at = |boot_ms, wall_ms| Clock {
             boot: Moment::from_ms(boot_ms),
             wall: Timestamp::from_unix_ms(wall_ms),
         };
         let day_ms = 86_400_000;
-        let was_set = |boot_ms, wall_ms| wall_clock_was_set(at(5_000, day_ms), at(boot_ms, wall_ms));
+        let was_set = |boot_ms, wall_ms| wall_clock_was_stepped(at(5_000, day_ms), at(boot_ms, wall_ms));
         assert!(!was_set(6_000, day_ms + 1_000));
         assert!(!was_set(6_000, day_ms + 1_090), "the clocks are not read at the same instant");
         assert!(was_set(6_000, 1_000), "a day back");

@@ -34,7 +34,7 @@ pub mod protection;
 pub mod runner;
 pub mod takeover_wait;
 
-pub use executor::{Dispatch, Executor, Key};
-pub use order::{CopyReport, FailureSeen, Order, Report, Reports, ResourceReport, Sequel};
-pub use runner::{Clock, Effect, Feeding, Notice, Runner, Target};
-pub use runner::{OFFLINE_WITHIN, ONLINE_WITHIN};
+pub use executor::{Dispatch, Executor, RequestKey};
+pub use order::{CopyReport, ObservedFailure, Order, Report, ReportAck, Reports, ResourceReport};
+pub use runner::{Clock, Effect, Notice, Runner, Target, WatchdogDeadline};
+pub use runner::{DEFAULT_OFFLINE_TIMEOUT, DEFAULT_ONLINE_TIMEOUT};

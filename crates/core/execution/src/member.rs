@@ -2,7 +2,7 @@
 //!
 //! The daemon and the simulation drive the same code. They supply the clock and deliver the messages.
 
-use crate::{Clock, Report, Runner, Sequel};
+use crate::{Clock, Report, ReportAck, Runner};
 use model::stored::{ClusterState, LeaseRequest};
 use model::{Moment, NodeId};
 use std::time::Duration;
@@ -25,13 +25,19 @@ pub const ORDER_REVISION_TIMEOUT: Duration = Duration::from_secs(2);
 /// Returns whether the node has received its first group. It must then request its lease immediately.
 pub fn apply_database(runner: &mut Runner, clock: Clock, me: NodeId, state: &ClusterState) -> bool {
     let owned_nothing = runner.owns_nothing();
-    runner.has_own_storage(state.shared_storage(me).is_none());
-    runner.failures_known(|group, resource| {
+    runner.set_has_own_storage(state.shared_storage(me).is_none());
+    runner.reset_cleared_backoffs(|group, resource| {
         let record = state.groups.get(group);
         record.is_some_and(|record| record.failures.iter().any(|failure| failure.resource == *resource))
     });
-    runner.follow_records(state);
-    runner.applied(clock, state.revision, &state.spec, state.copies_of(me), state.following(me));
+    runner.load_records(state);
+    runner.apply_revision(
+        clock,
+        state.revision,
+        &state.spec,
+        state.held_instances(me),
+        state.handed_over_groups(me),
+    );
     owned_nothing && !runner.owns_nothing()
 }
 
@@ -40,8 +46,8 @@ pub fn apply_database(runner: &mut Runner, clock: Clock, me: NodeId, state: &Clu
 /// A node without groups renews only after half of its `lease`: in a large cluster these requests are most of the
 /// leader's work.
 pub fn on_heartbeat(runner: &mut Runner, clock: Clock, lease: Duration) -> Option<LeaseRequest> {
-    let can_wait = runner.owns_nothing() && runner.remaining(clock) > lease / 2;
-    Some(runner.beat(clock)).filter(|_| !can_wait)
+    let can_wait = runner.owns_nothing() && runner.lease_remaining(clock) > lease / 2;
+    Some(runner.on_heartbeat(clock)).filter(|_| !can_wait)
 }
 
 /// A report to send.
@@ -98,11 +104,11 @@ impl Reporter {
     }
 
     /// Records the leader's response to an attempt; `None` if the request failed.
-    pub fn finished(&mut self, now: Moment, attempt: u64, response: Option<Sequel>) {
+    pub fn record_response(&mut self, now: Moment, attempt: u64, response: Option<ReportAck>) {
         let Some(number) = self.in_flight.take_if(|_| attempt == self.attempt) else { return };
         (self.acknowledged, self.deadline) = match response {
-            Some(Sequel::Known) => (number, now.plus(REPORT_INTERVAL)),
-            Some(Sequel::SendAll) => (0, now),
+            Some(ReportAck::Known) => (number, now.plus(REPORT_INTERVAL)),
+            Some(ReportAck::SendAll) => (0, now),
             None => (0, now.plus(REPORT_RETRY_DELAY)),
         };
     }
@@ -132,37 +138,37 @@ mod tests {
     }
 
     #[test]
-    fn changes_are_reported_at_once_and_an_unchanged_state_once_per_interval() {
+    fn changes_are_reported_immediately_and_unchanged_state_once_per_interval() {
         let mut reporter = Reporter::default();
         assert_eq!(poll(&mut reporter, 0, 1, 4), Some((1, 0)));
         assert_eq!(poll(&mut reporter, 1, 1, 5), None, "one report is in flight");
-        reporter.finished(Moment::from_ms(2), 1, Some(Sequel::Known));
+        reporter.record_response(Moment::from_ms(2), 1, Some(ReportAck::Known));
         assert_eq!(poll(&mut reporter, 2, 1, 5), Some((2, 4)));
-        reporter.finished(Moment::from_ms(3), 2, Some(Sequel::Known));
+        reporter.record_response(Moment::from_ms(3), 2, Some(ReportAck::Known));
         assert_eq!(poll(&mut reporter, 1_002, 1, 5), None);
         assert_eq!(poll(&mut reporter, 1_003, 1, 5), Some((3, 5)));
     }
 
     #[test]
-    fn a_number_that_is_older_than_the_acknowledged_report_is_no_change() {
+    fn number_older_than_acknowledged_report_is_no_change() {
         let mut reporter = Reporter::default();
         poll(&mut reporter, 0, 1, 1);
-        reporter.finished(Moment::from_ms(0), 1, Some(Sequel::Known));
+        reporter.record_response(Moment::from_ms(0), 1, Some(ReportAck::Known));
         assert_eq!(poll(&mut reporter, 0, 1, 0), None, "a leader would report to itself in an endless loop");
     }
 
     #[test]
-    fn a_failure_a_timeout_and_a_new_leader_each_lead_to_a_full_report() {
+    fn failure_timeout_and_new_leader_each_cause_full_report() {
         let mut reporter = Reporter::default();
         poll(&mut reporter, 0, 1, 4);
-        reporter.finished(Moment::from_ms(0), 1, None);
+        reporter.record_response(Moment::from_ms(0), 1, None);
         assert_eq!(poll(&mut reporter, 49, 1, 5), None);
         assert_eq!(poll(&mut reporter, 50, 1, 5), Some((2, 0)));
-        reporter.finished(Moment::from_ms(50), 2, Some(Sequel::Known));
+        reporter.record_response(Moment::from_ms(50), 2, Some(ReportAck::Known));
         assert_eq!(poll(&mut reporter, 60, 1, 6), Some((3, 5)));
         assert_eq!(poll(&mut reporter, 2_060, 1, 6), Some((4, 0)));
         assert_eq!(poll(&mut reporter, 2_061, 2, 6), Some((5, 0)));
-        reporter.finished(Moment::from_ms(2_062), 4, Some(Sequel::Known));
+        reporter.record_response(Moment::from_ms(2_062), 4, Some(ReportAck::Known));
         assert_eq!(poll(&mut reporter, 2_063, 2, 7), None, "the former leader's response is ignored");
     }
 }

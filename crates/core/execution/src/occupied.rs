@@ -5,7 +5,7 @@
 //! stopped: its node reports that, or the takeover wait has elapsed.
 
 use crate::order::{CopyReport, Reports};
-use crate::overview::name;
+use crate::overview::node_name;
 use model::desired::ResourceSpec;
 use model::stored::{ClusterState, FormerResource};
 use model::{GroupName, NodeId, ResourceName};
@@ -15,22 +15,25 @@ use planner::{Degree, NotReady, State, Takeover};
 ///
 /// `is_up` returns whether a node is available. `takeover` returns when a single resource of a lost node may be taken
 /// over, regardless of the other resources in its group.
-pub fn occupied(
+pub fn blocked_resources(
     state: &ClusterState,
     reports: &Reports,
     is_up: impl Fn(NodeId) -> bool,
     takeover: impl Fn(&GroupName, NodeId, &ResourceName) -> Takeover,
 ) -> Vec<NotReady> {
-    let held = held_things(state, reports, is_up, takeover);
+    let held = held_former_resources(state, reports, is_up, takeover);
     if held.is_empty() {
         return Vec::new();
     }
-    let resources =
-        state.spec.groups.iter().flat_map(|group| group.resources.iter().map(move |resource| (&group.name, resource)));
+    let resources = state
+        .spec
+        .groups
+        .iter()
+        .flat_map(|group| group.resources.iter().map(move |resource| (&group.name, resource)));
     let waits = resources.filter_map(|(group, resource)| {
         // Within one group, the old resource is stopped before the new one starts.
         let (.., reason) =
-            held.iter().find(|(holder, former, _)| *holder != group && former.is_same_thing(resource))?;
+            held.iter().find(|(holder, former, _)| *holder != group && former.is_duplicate_of(resource))?;
         Some(NotReady {
             kind: resource.kind.clone(),
             resource: Some(format!("{group}/{}", resource.name)),
@@ -42,7 +45,7 @@ pub fn occupied(
 }
 
 /// The removed resources that their groups may still hold, each with the reason why no other group can use it.
-fn held_things<'a>(
+fn held_former_resources<'a>(
     state: &'a ClusterState,
     reports: &Reports,
     is_up: impl Fn(NodeId) -> bool,
@@ -54,7 +57,8 @@ fn held_things<'a>(
             record.copies.keys().flat_map(|node| record.former.iter().map(move |former| (*node, former)))
         {
             // A node that reported the stop never starts the resource again, so that holds even if it is lost.
-            if former.stopped_on.contains(&node) || has_ended(state, reports, group, node, former) {
+            if former.stopped_on.contains(&node) || is_confirmed_stopped(state, reports, group, node, former)
+            {
                 continue;
             }
             let status = match is_up(node) {
@@ -67,10 +71,10 @@ fn held_things<'a>(
                     }
                 },
             };
-            let thing = former.spec.exclusive_thing();
+            let thing = former.spec.exclusive_claim();
             let thing =
                 thing.map_or_else(|| format!("`{}`", former.spec.name), |(_, thing)| thing.to_string());
-            let node = name(state, node).map_or_else(String::new, |name| name.to_string());
+            let node = node_name(state, node).map_or_else(String::new, |name| name.to_string());
             held.push((
                 group,
                 &former.spec,
@@ -82,7 +86,7 @@ fn held_things<'a>(
 }
 
 /// Whether a node has applied the configuration change and reports that the former resource is no longer running.
-fn has_ended(
+fn is_confirmed_stopped(
     state: &ClusterState,
     reports: &Reports,
     group: &GroupName,
@@ -145,16 +149,18 @@ mod tests {
     }
 
     /// Why `new` cannot start while node 1 reports state `state` for `old/ip` at `revision`.
-    fn waits(revision: u64, state: State) -> Option<String> {
-        let found = occupied(&database(), &said(revision, state), |_| true, |_, _, _| Takeover::Now);
+    fn blocking_reason(revision: u64, state: State) -> Option<String> {
+        let found =
+            blocked_resources(&database(), &reports_with(revision, state), |_| true, |_, _, _| Takeover::Now);
         found.into_iter().next().map(|blocked| blocked.reason)
     }
 
-    fn said(revision: u64, state: State) -> Reports {
-        let resource = ResourceReport { state: state, text: String::new() };
-        let copy = CopyReport { resources: [("ip".parse().unwrap(), resource)].into(), ..CopyReport::default() };
+    fn reports_with(revision: u64, state: State) -> Reports {
+        let resource = ResourceReport { state, text: String::new() };
+        let copy =
+            CopyReport { resources: [("ip".parse().unwrap(), resource)].into(), ..CopyReport::default() };
         let mut reports = Reports::default();
-        reports.take(Report {
+        reports.merge(Report {
             node: NodeId(1),
             incarnation: Incarnation([1; 8]),
             number: 1,
@@ -167,18 +173,23 @@ mod tests {
     }
 
     #[test]
-    fn the_new_owner_of_an_address_waits_until_the_old_one_has_stopped() {
+    fn moved_address_waits_until_old_resource_has_stopped() {
         let reason = "address 10.0.0.9 is still held by group old on n1, which is stopping it";
-        assert_eq!(waits(6, State::Offline).as_deref(), Some(reason), "the change is not applied yet");
-        assert_eq!(waits(7, State::Stopping).as_deref(), Some(reason));
-        assert_eq!(waits(7, State::StopFailed).as_deref(), Some(reason));
-        assert_eq!(waits(7, State::Offline), None);
+        assert_eq!(
+            blocking_reason(6, State::Offline).as_deref(),
+            Some(reason),
+            "the change is not applied yet"
+        );
+        assert_eq!(blocking_reason(7, State::Stopping).as_deref(), Some(reason));
+        assert_eq!(blocking_reason(7, State::StopFailed).as_deref(), Some(reason));
+        assert_eq!(blocking_reason(7, State::Offline), None);
     }
 
     #[test]
-    fn a_lost_node_has_it_until_its_protection_has_run_out() {
+    fn lost_node_holds_address_until_takeover_wait_elapses() {
         let lost = |takeover: Takeover| {
-            occupied(&database(), &Reports::default(), |_| false, move |_, _, _| takeover.clone()).len()
+            blocked_resources(&database(), &Reports::default(), |_| false, move |_, _, _| takeover.clone())
+                .len()
         };
         assert_eq!(
             (lost(Takeover::At(5)), lost(Takeover::Never(String::new())), lost(Takeover::Now)),
@@ -187,9 +198,15 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_had_stopped_it_before_it_was_lost_keeps_nobody_waiting() {
+    fn stop_reported_before_node_loss_blocks_nothing() {
         let never = |_: &GroupName, _, _: &ResourceName| Takeover::Never(String::new());
-        assert_eq!(occupied(&database(), &said(7, State::Offline), |_| false, never).len(), 0);
-        assert_eq!(occupied(&database(), &said(7, State::Stopping), |_| false, never).len(), 1);
+        assert_eq!(
+            blocked_resources(&database(), &reports_with(7, State::Offline), |_| false, never).len(),
+            0
+        );
+        assert_eq!(
+            blocked_resources(&database(), &reports_with(7, State::Stopping), |_| false, never).len(),
+            1
+        );
     }
 }

@@ -66,7 +66,7 @@ pub struct CopyReport {
     pub resources: BTreeMap<ResourceName, ResourceReport>,
     /// Failures that are not in the database yet.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub failures: Vec<FailureSeen>,
+    pub failures: Vec<ObservedFailure>,
     /// Resources that were added while the group ran, and have not run yet. Leaders before protocol 3 ignore them.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub added: BTreeSet<ResourceName>,
@@ -93,30 +93,30 @@ pub struct ResourceReport {
 /// Why a resource cannot run on a node. It is encoded in the text of a [`ResourceReport`], which members of every
 /// version can read and display.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Cause {
+pub struct ObstacleCause {
     text: String,
-    is_doubtful: bool,
+    is_unconfirmed: bool,
 }
 
-impl Cause {
+impl ObstacleCause {
     // Other nodes parse these prefixes, including nodes of other versions. Do not change them.
-    const CERTAIN: &str = "cannot run here: ";
-    const DOUBTFUL: &str = "could not run here: ";
+    const CONFIRMED_PREFIX: &str = "cannot run here: ";
+    const UNCONFIRMED_PREFIX: &str = "could not run here: ";
 
-    pub(crate) fn certain(why: &str) -> Self {
-        Self { text: format!("{}{why}", Self::CERTAIN), is_doubtful: false }
+    pub(crate) fn confirmed(why: &str) -> Self {
+        Self { text: format!("{}{why}", Self::CONFIRMED_PREFIX), is_unconfirmed: false }
     }
 
-    pub(crate) fn doubtful(why: &str) -> Self {
-        Self { text: format!("{}{why}", Self::DOUBTFUL), is_doubtful: true }
+    pub(crate) fn unconfirmed(why: &str) -> Self {
+        Self { text: format!("{}{why}", Self::UNCONFIRMED_PREFIX), is_unconfirmed: true }
     }
 
     /// Parses the cause from a report, if the report has one.
-    fn read(report: &ResourceReport) -> Option<Self> {
+    fn from_report(report: &ResourceReport) -> Option<Self> {
         let is_down = matches!(report.state, State::Offline | State::Failed);
-        let is_unconfirmed = report.text.starts_with(Self::DOUBTFUL);
-        let is_cause = is_unconfirmed || report.text.starts_with(Self::CERTAIN);
-        (is_down && is_cause).then(|| Self { text: report.text.clone(), is_doubtful: is_unconfirmed })
+        let is_unconfirmed = report.text.starts_with(Self::UNCONFIRMED_PREFIX);
+        let is_cause = is_unconfirmed || report.text.starts_with(Self::CONFIRMED_PREFIX);
+        (is_down && is_cause).then(|| Self { text: report.text.clone(), is_unconfirmed })
     }
 
     /// The full text, including the prefix.
@@ -128,49 +128,49 @@ impl Cause {
     /// The text without the prefix.
     #[must_use]
     pub fn reason(&self) -> &str {
-        let prefix = if self.is_doubtful { Self::DOUBTFUL } else { Self::CERTAIN };
+        let prefix = if self.is_unconfirmed { Self::UNCONFIRMED_PREFIX } else { Self::CONFIRMED_PREFIX };
         self.text.strip_prefix(prefix).unwrap_or(&self.text)
     }
 
     /// Whether the cause can no longer be verified, and so may no longer apply.
     #[must_use]
-    pub fn is_doubtful(&self) -> bool {
-        self.is_doubtful
+    pub fn is_unconfirmed(&self) -> bool {
+        self.is_unconfirmed
     }
 }
 
 /// The prefix of the failure reason of a resource that is new in a running group. Such a failure does not count against
 /// the node: the group stays there, and the resource is retried. The prefix is stored and parsed; do not change it.
-const OF_NEWCOMER: &str = "new in a running group: ";
+const NEWCOMER_PREFIX: &str = "new in a running group: ";
 
 /// Marks a failure reason as that of a resource that is new in a running group.
-pub(crate) fn reason_of_newcomer(why: &str) -> String {
-    format!("{OF_NEWCOMER}{why}")
+pub(crate) fn newcomer_failure_reason(why: &str) -> String {
+    format!("{NEWCOMER_PREFIX}{why}")
 }
 
 /// Whether a failure reason is that of a resource that is new in a running group.
 #[must_use]
-pub fn is_of_newcomer(reason: &str) -> bool {
-    reason.starts_with(OF_NEWCOMER)
+pub fn is_newcomer_failure(reason: &str) -> bool {
+    reason.starts_with(NEWCOMER_PREFIX)
 }
 
 impl ResourceReport {
     /// Whether the start failed and will be retried after a delay.
     #[must_use]
-    pub fn waits_to_start(&self) -> bool {
+    pub fn awaits_start_retry(&self) -> bool {
         self.state == State::Starting && !self.text.is_empty()
     }
 
     /// Why the resource cannot run on the reporting node, if the cause is external to the resource.
     #[must_use]
-    pub fn cause(&self) -> Option<Cause> {
-        Cause::read(self)
+    pub fn cause(&self) -> Option<ObstacleCause> {
+        ObstacleCause::from_report(self)
     }
 }
 
 /// A resource failure, as detected by its node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct FailureSeen {
+pub struct ObservedFailure {
     /// The resource that failed.
     pub resource: ResourceName,
     /// The time of the failure, on that node's wall clock.
@@ -185,7 +185,7 @@ pub struct FailureSeen {
 /// The leader's response to a report.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Sequel {
+pub enum ReportAck {
     /// The report was accepted.
     Known,
     /// The leader lacks an earlier report, and requests a full one.
@@ -198,18 +198,18 @@ pub struct Reports(BTreeMap<NodeId, Arc<Report>>);
 
 impl Reports {
     /// Merges a full or incremental report into the node's known state.
-    pub fn take(&mut self, report: Report) -> Sequel {
+    pub fn merge(&mut self, report: Report) -> ReportAck {
         let Some(known) = self.0.get_mut(&report.node).filter(|_| report.since > 0) else {
             return match report.since {
                 0 => {
-                    self.whole(report);
-                    Sequel::Known
+                    self.store_full_report(report);
+                    ReportAck::Known
                 }
-                _ => Sequel::SendAll,
+                _ => ReportAck::SendAll,
             };
         };
         if known.incarnation != report.incarnation || known.number < report.since {
-            return Sequel::SendAll;
+            return ReportAck::SendAll;
         }
         // The node's state as of this sequence number still holds at the newer revision.
         if report.number >= known.number && report.revision > known.revision {
@@ -227,10 +227,10 @@ impl Reports {
                 }
             }
         }
-        Sequel::Known
+        ReportAck::Known
     }
 
-    fn whole(&mut self, mut report: Report) {
+    fn store_full_report(&mut self, mut report: Report) {
         let is_newer =
             |known: &Arc<Report>| known.incarnation == report.incarnation && known.number > report.number;
         if self.0.get(&report.node).is_some_and(is_newer) {
@@ -270,42 +270,42 @@ mod tests {
     }
 
     #[test]
-    fn what_has_changed_is_put_into_what_was_known() {
+    fn incremental_report_is_merged() {
         let mut reports = Reports::default();
-        assert_eq!(reports.take(report(1, 0, &[("a", Some(1)), ("b", Some(2))])), Sequel::Known);
-        assert_eq!(reports.take(report(3, 1, &[("a", None), ("c", Some(3))])), Sequel::Known);
+        assert_eq!(reports.merge(report(1, 0, &[("a", Some(1)), ("b", Some(2))])), ReportAck::Known);
+        assert_eq!(reports.merge(report(3, 1, &[("a", None), ("c", Some(3))])), ReportAck::Known);
         let known: Vec<&str> =
             reports.latest(NodeId(1)).unwrap().groups.keys().map(GroupName::as_str).collect();
         assert_eq!(known, ["b", "c"]);
     }
 
     #[test]
-    fn without_what_came_before_all_of_it_is_asked_for() {
+    fn missing_base_requests_full_report() {
         let mut reports = Reports::default();
-        assert_eq!(reports.take(report(2, 1, &[])), Sequel::SendAll, "nothing is known");
-        reports.take(report(2, 0, &[]));
-        assert_eq!(reports.take(report(9, 5, &[])), Sequel::SendAll, "3 to 5 are not known");
+        assert_eq!(reports.merge(report(2, 1, &[])), ReportAck::SendAll, "nothing is known");
+        reports.merge(report(2, 0, &[]));
+        assert_eq!(reports.merge(report(9, 5, &[])), ReportAck::SendAll, "3 to 5 are not known");
         let restarted = Report { incarnation: Incarnation([2; 8]), ..report(3, 2, &[]) };
-        assert_eq!(reports.take(restarted), Sequel::SendAll);
+        assert_eq!(reports.merge(restarted), ReportAck::SendAll);
     }
 
     #[test]
-    fn a_node_on_which_nothing_changes_still_says_what_it_has_applied() {
+    fn unchanged_report_updates_applied_revision() {
         let mut reports = Reports::default();
-        reports.take(report(3, 0, &[("a", Some(1))]));
+        reports.merge(report(3, 0, &[("a", Some(1))]));
         let same = Report { revision: Revision(9), ..report(3, 3, &[]) };
-        assert_eq!(reports.take(same), Sequel::Known);
+        assert_eq!(reports.merge(same), ReportAck::Known);
         let known = reports.latest(NodeId(1)).unwrap();
         assert_eq!((known.revision, known.groups.len()), (Revision(9), 1));
     }
 
     #[test]
-    fn one_that_was_overtaken_changes_nothing() {
+    fn out_of_order_report_is_ignored() {
         let mut reports = Reports::default();
-        reports.take(report(1, 0, &[("a", Some(1))]));
-        reports.take(report(3, 1, &[("a", Some(3))]));
-        assert_eq!(reports.take(report(2, 1, &[("a", Some(2))])), Sequel::Known);
-        assert_eq!(reports.take(report(2, 0, &[("a", Some(2))])), Sequel::Known);
+        reports.merge(report(1, 0, &[("a", Some(1))]));
+        reports.merge(report(3, 1, &[("a", Some(3))]));
+        assert_eq!(reports.merge(report(2, 1, &[("a", Some(2))])), ReportAck::Known);
+        assert_eq!(reports.merge(report(2, 0, &[("a", Some(2))])), ReportAck::Known);
         let a = GroupName::new("a").unwrap();
         assert_eq!(reports.latest(NodeId(1)).unwrap().groups[&a].open, Some(Generation(3)));
     }

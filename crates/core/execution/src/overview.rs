@@ -4,42 +4,42 @@
 //! The view keeps both, so an instance may be owned but not running, or running but not owned. If a node is up but has
 //! not reported yet, its resources are in an unknown state, and the planner orders a probe.
 
-use crate::order::{CopyReport, Reports, is_of_newcomer};
+use crate::order::{CopyReport, Reports, is_newcomer_failure};
 use model::desired::{GroupSpec, WhenNoneReady};
 use model::stored::{ClusterState, CopyRecord, CopyStage, GroupRecord};
 use model::{Generation, GroupName, NodeId, NodeName};
-use planner::{CopyView, Degree, Failure, GroupView, NotReady, Standing, State, Takeover};
+use planner::{Degree, Failure, GroupView, InstanceView, NodeAvailability, NotReady, State, Takeover};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The planner's view of every configured group.
 ///
 /// `standing` is the availability of each member. `takeover` returns when a node's instance may be taken over.
-pub fn groups(
+pub fn group_views(
     state: &ClusterState,
     reports: &Reports,
-    standing: &BTreeMap<NodeId, Standing>,
+    standing: &BTreeMap<NodeId, NodeAvailability>,
     takeover: impl Fn(&GroupName, NodeId, &CopyRecord) -> Takeover,
 ) -> BTreeMap<GroupName, GroupView> {
     let empty = GroupRecord::default();
     let views = state.spec.groups.iter().map(|spec| {
         let record = state.groups.get(&spec.name).unwrap_or(&empty);
         let sources = Sources { state, reports, standing };
-        let copies = sources.nodes(spec, record).into_iter().filter_map(|node| {
-            let copy = sources.copy(spec, node, record.copies.get(&node))?;
+        let copies = sources.instance_nodes(spec, record).into_iter().filter_map(|node| {
+            let copy = sources.instance_view(spec, node, record.copies.get(&node))?;
             let takeover =
                 record.copies.get(&node).map_or(Takeover::Now, |owned| takeover(&spec.name, node, owned));
-            Some(CopyView { takeover, ..copy })
+            Some(InstanceView { takeover, ..copy })
         });
         let view = GroupView {
             wanted_offline: record.wanted_offline,
             maintenance: record.maintenance || state.maintenance,
-            asked: record.asked.and_then(|node| name(state, node)),
+            asked: record.asked.and_then(|node| node_name(state, node)),
             copies: copies.collect(),
             failures: sources.failures(spec, record),
             failovers: record.failovers.iter().map(|at| at.unix_ms()).collect(),
             kept_if_lost: BTreeMap::new(),
-            data_on: home(state, spec, record),
-            added: sources.added(spec, record),
+            data_on: data_node(state, spec, record),
+            added: sources.added_resources(spec, record),
         };
         (spec.name.clone(), view)
     });
@@ -49,21 +49,21 @@ pub fn groups(
 /// The node whose local disk holds the data of a group's database. `None` if the group has no such database, or if
 /// other machines can also write to that node's storage.
 #[must_use]
-pub fn home(state: &ClusterState, spec: &GroupSpec, record: &GroupRecord) -> Option<NodeName> {
+pub fn data_node(state: &ClusterState, spec: &GroupSpec, record: &GroupRecord) -> Option<NodeName> {
     spec.local_database()?;
     let home = record.home.or_else(|| record.copies.keys().next().copied())?;
     // A machine that has rejoined under the same name still has the data.
     let former = state.evicted.get(&home).map(|evicted| evicted.name.clone());
-    former.or_else(|| name(state, home)).filter(|_| state.shared_storage(home).is_none())
+    former.or_else(|| node_name(state, home)).filter(|_| state.shared_storage(home).is_none())
 }
 
 /// The resources that a node cannot run although their types are usable: the node reports an external cause, or their
 /// data is corrupt on that node. Corrupt data blocks the resource until an administrator clears the failure.
 pub fn not_ready(state: &ClusterState, reports: &Reports, node: NodeId) -> Vec<NotReady> {
-    obstacles(state, reports, node).chain(damaged(state, node)).collect()
+    obstructed_resources(state, reports, node).chain(corrupt_resources(state, node)).collect()
 }
 
-fn damaged(state: &ClusterState, node: NodeId) -> impl Iterator<Item = NotReady> + '_ {
+fn corrupt_resources(state: &ClusterState, node: NodeId) -> impl Iterator<Item = NotReady> + '_ {
     let prefix = resource_api::Failure::Corrupt.to_string();
     state.groups.iter().flat_map(move |(group, record)| {
         let here = record.failures.iter().filter(|failure| failure.node == node);
@@ -82,7 +82,7 @@ fn damaged(state: &ClusterState, node: NodeId) -> impl Iterator<Item = NotReady>
     })
 }
 
-fn obstacles<'a>(
+fn obstructed_resources<'a>(
     state: &'a ClusterState,
     reports: &'a Reports,
     node: NodeId,
@@ -95,12 +95,12 @@ fn obstacles<'a>(
             let cause = copy.resources.get(&resource.name)?.cause()?;
             // If the configuration forbids trying nodes that are not ready, an unconfirmed cause would keep the group
             // down permanently.
-            let is_dropped = cause.is_doubtful() && state.spec.when_none_ready == WhenNoneReady::Stay;
+            let is_dropped = cause.is_unconfirmed() && state.spec.when_none_ready == WhenNoneReady::Stay;
             (!is_dropped).then(|| NotReady {
                 kind: resource.kind.clone(),
                 resource: Some(format!("{group}/{}", resource.name)),
                 reason: cause.reason().to_owned(),
-                degree: if cause.is_doubtful() { Degree::NotReady } else { Degree::Unable },
+                degree: if cause.is_unconfirmed() { Degree::NotReady } else { Degree::Unable },
             })
         })
     })
@@ -108,7 +108,7 @@ fn obstacles<'a>(
 
 /// The name of a current or former member.
 #[must_use]
-pub fn name(state: &ClusterState, node: NodeId) -> Option<NodeName> {
+pub fn node_name(state: &ClusterState, node: NodeId) -> Option<NodeName> {
     let former = || crate::former_members::display_name(state, node);
     state.nodes.get(&node).map(|member| member.name.clone()).or_else(former)
 }
@@ -116,40 +116,40 @@ pub fn name(state: &ClusterState, node: NodeId) -> Option<NodeName> {
 struct Sources<'a> {
     state: &'a ClusterState,
     reports: &'a Reports,
-    standing: &'a BTreeMap<NodeId, Standing>,
+    standing: &'a BTreeMap<NodeId, NodeAvailability>,
 }
 
 impl Sources<'_> {
-    fn is_there(&self, node: NodeId) -> bool {
-        self.standing.get(&node).is_some_and(|standing| !matches!(standing, Standing::Down))
+    fn is_up(&self, node: NodeId) -> bool {
+        self.standing.get(&node).is_some_and(|standing| !matches!(standing, NodeAvailability::Down))
     }
 
     /// The resources that were added while the group ran on each node. A node that may not have applied the latest
     /// configuration yet cannot report them, so every resource that its report lacks counts as added.
-    fn added(
+    fn added_resources(
         &self,
         spec: &GroupSpec,
         record: &GroupRecord,
     ) -> BTreeMap<NodeName, BTreeSet<model::ResourceName>> {
         let of_node = |node: &NodeId| {
-            let report = self.reports.latest(*node).filter(|_| self.is_there(*node))?;
+            let report = self.reports.latest(*node).filter(|_| self.is_up(*node))?;
             let copy = report.groups.get(&spec.name)?;
-            let is_behind =
-                report.revision < self.state.requested && copy.resources.values().any(|entry| entry.state.serves());
+            let is_behind = report.revision < self.state.requested
+                && copy.resources.values().any(|entry| entry.state.is_serving());
             let names = spec.resources.iter().map(|resource| &resource.name);
             let added = names.filter(|name| {
                 copy.added.contains(*name) || (is_behind && !copy.resources.contains_key(*name))
             });
             let added: BTreeSet<_> = added.cloned().collect();
-            Some((name(self.state, *node).filter(|_| !added.is_empty())?, added))
+            Some((node_name(self.state, *node).filter(|_| !added.is_empty())?, added))
         };
         record.copies.keys().filter_map(of_node).collect()
     }
 
     /// The nodes that own the group, have it open or may be running it, in the order in which they joined.
-    fn nodes(&self, spec: &GroupSpec, record: &GroupRecord) -> BTreeSet<NodeId> {
+    fn instance_nodes(&self, spec: &GroupSpec, record: &GroupRecord) -> BTreeSet<NodeId> {
         let mut nodes: BTreeSet<NodeId> = record.copies.keys().copied().collect();
-        for report in self.reports.iter().filter(|report| self.is_there(report.node)) {
+        for report in self.reports.iter().filter(|report| self.is_up(report.node)) {
             if report.groups.get(&spec.name).is_some_and(|copy| copy.open.is_some() || may_run(copy)) {
                 nodes.insert(report.node);
             }
@@ -157,18 +157,24 @@ impl Sources<'_> {
         nodes
     }
 
-    fn copy(&self, spec: &GroupSpec, node: NodeId, record: Option<&CopyRecord>) -> Option<CopyView> {
-        let report = self.reports.latest(node).filter(|_| self.is_there(node));
+    fn instance_view(
+        &self,
+        spec: &GroupSpec,
+        node: NodeId,
+        record: Option<&CopyRecord>,
+    ) -> Option<InstanceView> {
+        let report = self.reports.latest(node).filter(|_| self.is_up(node));
         let copy = report.and_then(|report| report.groups.get(&spec.name));
-        let is_stale = copy.is_some_and(|copy| self.is_over(spec, copy, record));
+        let is_stale = copy.is_some_and(|copy| self.is_stale(spec, copy, record));
         let resources = match (report, copy) {
             (Some(_), Some(copy)) => {
                 let states = copy.resources.iter().filter(|(_, resource)| resource.state != State::Offline);
-                let effective = |state: State| if is_stale && state.serves() { State::Stopping } else { state };
+                let effective =
+                    |state: State| if is_stale && state.is_serving() { State::Stopping } else { state };
                 states.map(|(name, resource)| (name.clone(), effective(resource.state))).collect()
             }
             // The node is up, but has not reported yet.
-            (None, _) if self.is_there(node) => {
+            (None, _) if self.is_up(node) => {
                 spec.resources.iter().map(|resource| (resource.name.clone(), State::Unknown)).collect()
             }
             _ => BTreeMap::new(),
@@ -176,7 +182,7 @@ impl Sources<'_> {
         let primary = match copy {
             Some(copy) => copy.primary,
             // For a lost node, the role recorded in the database applies.
-            None => record.is_some_and(|record| record.primary) && !self.is_there(node),
+            None => record.is_some_and(|record| record.primary) && !self.is_up(node),
         };
         // A designation as primary applies only to the generation in which it was made.
         let chosen = record.is_some_and(|record| {
@@ -189,8 +195,8 @@ impl Sources<'_> {
         let may_own = |record: &CopyRecord| record.stage == CopyStage::Held || report.is_none();
         let is_taken = is_stale && record.is_none() && spec.policy.clones.is_none();
         let has_open = copy.is_some_and(|copy| copy.open.is_some()) && !is_taken;
-        Some(CopyView {
-            node: name(self.state, node)?,
+        Some(InstanceView {
+            node: node_name(self.state, node)?,
             owned: record.is_some_and(may_own) || has_open,
             takeover: Takeover::Now,
             primary,
@@ -203,7 +209,7 @@ impl Sources<'_> {
     /// Whether a node reports the group as open under an ownership that has ended, as it does when it resumes after a
     /// stall. The node closes the instance itself as soon as it learns of this, so its running resources count as
     /// stopping. Otherwise the group would appear to run on two nodes, and the new owner would be stopped too.
-    fn is_over(&self, spec: &GroupSpec, copy: &CopyReport, record: Option<&CopyRecord>) -> bool {
+    fn is_stale(&self, spec: &GroupSpec, copy: &CopyReport, record: Option<&CopyRecord>) -> bool {
         let latest = self.state.groups.get(&spec.name).map_or(Generation(0), |group| group.generation);
         let is_current = |open: &Generation| {
             record.is_some_and(|record| record.stage == CopyStage::Held && record.generation == *open)
@@ -213,11 +219,11 @@ impl Sources<'_> {
     }
 
     fn failures(&self, spec: &GroupSpec, record: &GroupRecord) -> Vec<Failure> {
-        let of_group = record.failures.iter().filter(|failure| !is_of_newcomer(&failure.reason));
+        let of_group = record.failures.iter().filter(|failure| !is_newcomer_failure(&failure.reason));
         let recorded = of_group.filter_map(|failure| {
             Some(Failure {
                 resource: failure.resource.clone(),
-                node: name(self.state, failure.node)?,
+                node: node_name(self.state, failure.node)?,
                 at_ms: failure.at.unix_ms(),
                 at_start: failure.at_start,
             })
@@ -225,8 +231,8 @@ impl Sources<'_> {
         let mut all: Vec<Failure> = recorded.collect();
         for report in self.reports.iter() {
             let seen = report.groups.get(&spec.name).map_or(&[][..], |copy| &copy.failures);
-            let Some(node) = name(self.state, report.node) else { continue };
-            for failure in seen.iter().filter(|failure| !is_of_newcomer(&failure.reason)) {
+            let Some(node) = node_name(self.state, report.node) else { continue };
+            for failure in seen.iter().filter(|failure| !is_newcomer_failure(&failure.reason)) {
                 let failure = Failure {
                     resource: failure.resource.clone(),
                     node: node.clone(),
@@ -292,29 +298,30 @@ mod tests {
     }
 
     /// Whether a node counts as the owner of a revoked group, given the open generation it reports (`None`: no report).
-    fn owned(is_up: bool, reported: Option<Option<Generation>>) -> bool {
+    fn is_owned(is_up: bool, reported: Option<Option<Generation>>) -> bool {
         let group: GroupName = "web".parse().unwrap();
         let state = database(&[(1, record(3, CopyStage::Revoked))]);
         let mut reports = Reports::default();
         if let Some(open) = reported {
             let copy = CopyReport { open, ..CopyReport::default() };
-            reports.take(report(1, BTreeMap::from([(group.clone(), copy)])));
+            reports.merge(report(1, BTreeMap::from([(group.clone(), copy)])));
         }
-        let standing = BTreeMap::from([(NodeId(1), if is_up { Standing::Up } else { Standing::Down })]);
-        let views = groups(&state, &reports, &standing, |_, _, _| Takeover::Now);
+        let standing =
+            BTreeMap::from([(NodeId(1), if is_up { NodeAvailability::Up } else { NodeAvailability::Down })]);
+        let views = group_views(&state, &reports, &standing, |_, _, _| Takeover::Now);
         views[&group].copies.iter().any(|copy| copy.owned)
     }
 
     #[test]
-    fn what_was_revoked_is_its_nodes_until_that_is_there_again_and_has_nothing_open() {
-        assert!(owned(false, None), "the takeover wait applies to a lost node");
-        assert!(owned(true, None), "the node has not reported yet");
-        assert!(owned(true, Some(Some(Generation(3)))), "the node closes the group itself");
-        assert!(!owned(true, Some(None)), "after a power loss the node would never release the group");
+    fn revoked_group_stays_owned_until_node_reports_it_closed() {
+        assert!(is_owned(false, None), "the takeover wait applies to a lost node");
+        assert!(is_owned(true, None), "the node has not reported yet");
+        assert!(is_owned(true, Some(Some(Generation(3)))), "the node closes the group itself");
+        assert!(!is_owned(true, Some(None)), "after a power loss the node would never release the group");
     }
 
     /// The plan when n2 owns the group in generation 8 and is starting it, while n1 also reports it as running.
-    fn planned(open: Option<Generation>) -> planner::Plan {
+    fn plan_with_duplicate(open: Option<Generation>) -> planner::Plan {
         let group: GroupName = "web".parse().unwrap();
         let state = database(&[(2, record(8, CopyStage::Held))]);
         let reported = |open, state| {
@@ -323,12 +330,13 @@ mod tests {
             BTreeMap::from([(group.clone(), CopyReport { open, resources, ..CopyReport::default() })])
         };
         let mut reports = Reports::default();
-        reports.take(report(1, reported(open, State::Online)));
-        reports.take(report(2, reported(Some(Generation(8)), State::Starting)));
-        let standing = BTreeMap::from([(NodeId(1), Standing::Up), (NodeId(2), Standing::Up)]);
-        let groups = groups(&state, &reports, &standing, |_, _, _| Takeover::Now);
-        let nodes =
-            ["n1", "n2"].map(|name| planner::NodeView::new(name.parse().unwrap(), Standing::Up)).to_vec();
+        reports.merge(report(1, reported(open, State::Online)));
+        reports.merge(report(2, reported(Some(Generation(8)), State::Starting)));
+        let standing = BTreeMap::from([(NodeId(1), NodeAvailability::Up), (NodeId(2), NodeAvailability::Up)]);
+        let groups = group_views(&state, &reports, &standing, |_, _, _| Takeover::Now);
+        let nodes = ["n1", "n2"]
+            .map(|name| planner::NodeView::new(name.parse().unwrap(), NodeAvailability::Up))
+            .to_vec();
         planner::plan(
             &state.spec,
             &planner::View { now: planner::Now::at(1_000, 0), nodes, groups, ..planner::View::default() },
@@ -336,39 +344,45 @@ mod tests {
     }
 
     #[test]
-    fn what_a_node_that_wakes_still_has_of_an_ownership_that_is_over_disturbs_nobody() {
+    fn stale_instance_on_resumed_node_does_not_disturb_new_owner() {
         let actions = |plan: &planner::Plan, node: &str| -> Vec<planner::Action> {
             let steps = plan.steps.iter().filter(|step| step.node.as_str() == node);
             steps.map(|step| step.action).collect()
         };
-        let resumed = planned(Some(Generation(7)));
+        let resumed = plan_with_duplicate(Some(Generation(7)));
         assert_eq!(actions(&resumed, "n2"), [planner::Action::Start], "n2 continues its start: {resumed:?}");
         // An instance that runs without any ownership was started outside the cluster, and is stopped.
-        let stray = planned(None);
+        let stray = plan_with_duplicate(None);
         assert_eq!(actions(&stray, "n1"), [planner::Action::Stop], "{stray:?}");
         assert!(!actions(&stray, "n2").contains(&planner::Action::Stop), "{stray:?}");
-        let newer = planned(Some(Generation(9)));
+        let newer = plan_with_duplicate(Some(Generation(9)));
         let all = [actions(&newer, "n1"), actions(&newer, "n2")].concat();
         assert!(all.contains(&planner::Action::Stop), "an unknown generation has not ended: {newer:?}");
     }
     #[test]
-    fn a_node_is_not_ready_for_what_it_cannot_run_and_for_damaged_data_until_that_is_cleared() {
+    fn node_is_not_ready_for_obstructed_or_corrupt_resources() {
         let mut state = database(&[]);
         let reasons = |state: &ClusterState, resource_state, text: &str| {
             let entry = crate::order::ResourceReport { state: resource_state, text: text.to_owned() };
             let copy =
                 CopyReport { resources: [("d".parse().unwrap(), entry)].into(), ..CopyReport::default() };
             let mut reports = Reports::default();
-            reports.take(report(1, BTreeMap::from([("web".parse().unwrap(), copy)])));
+            reports.merge(report(1, BTreeMap::from([("web".parse().unwrap(), copy)])));
             let all = not_ready(state, &reports, NodeId(1)).into_iter();
             all.map(|entry| (entry.degree, entry.reason)).collect::<Vec<_>>()
         };
-        let certain = crate::order::Cause::certain("no carrier");
-        assert_eq!(reasons(&state, State::Offline, certain.text()), [(Degree::Unable, "no carrier".to_owned())]);
+        let certain = crate::order::ObstacleCause::confirmed("no carrier");
+        assert_eq!(
+            reasons(&state, State::Offline, certain.text()),
+            [(Degree::Unable, "no carrier".to_owned())]
+        );
         assert_eq!(reasons(&state, State::Online, certain.text()), []);
         assert_eq!(reasons(&state, State::Failed, "it ended at once"), []);
-        let doubtful = crate::order::Cause::doubtful("no disk");
-        assert_eq!(reasons(&state, State::Offline, doubtful.text()), [(Degree::NotReady, "no disk".to_owned())]);
+        let doubtful = crate::order::ObstacleCause::unconfirmed("no disk");
+        assert_eq!(
+            reasons(&state, State::Offline, doubtful.text()),
+            [(Degree::NotReady, "no disk".to_owned())]
+        );
         let damaged = resource_api::Outcome::failed(resource_api::Failure::Corrupt, "bad superblock");
         let failure = model::stored::FailureRecord {
             resource: "d".parse().unwrap(),

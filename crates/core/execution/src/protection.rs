@@ -8,7 +8,7 @@ mod confined;
 pub use confined::{CONFINED_AGENTS, GateGap, gate_gap};
 
 use lease::bound::Remedy;
-use lease::{Bound, Figures, Guard, Means, Need, Settings, Wait, Watchdog};
+use lease::{Bound, Enforcement, FencingCapabilities, LeaseConfig, ProtectionNeed, Settings, Wait, Watchdog};
 use model::desired::{Exclusive, GroupSpec, ResourceSpec, StallPolicy};
 use model::stored::{ClusterState, CopyRecord, GateKind, GroupRecord, NeedRecord, NodeMeans, RestartGrace};
 use model::{GroupName, NodeId, ResourceName, TypeName};
@@ -17,15 +17,15 @@ use std::time::Duration;
 
 /// Builds the lease configuration from a profile's timers and the administrator's stall and pause settings.
 #[must_use]
-pub fn figures(
+pub fn lease_config(
     heartbeat: Duration,
     election_max: Duration,
     lease: Duration,
     in_flight: Duration,
     stall_policy: StallPolicy,
     assume_pause_below: Option<Duration>,
-) -> Figures {
-    Figures {
+) -> LeaseConfig {
+    LeaseConfig {
         heartbeat,
         election_max,
         lease,
@@ -38,7 +38,7 @@ pub fn figures(
 
 /// The target of a resource's gate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum GateOf {
+pub enum GateScope {
     /// A virtual IP address.
     Address,
     /// The resource's processes, in a dedicated cgroup.
@@ -51,18 +51,18 @@ pub enum GateOf {
 
 /// The gate target for a resource of this type.
 #[must_use]
-pub fn gate_of(kind: &TypeName) -> GateOf {
+pub fn gate_scope(kind: &TypeName) -> GateScope {
     match kind.as_str() {
-        "ip-address" | "ocf:heartbeat:IPaddr2" => GateOf::Address,
-        "process" => GateOf::Processes,
-        agent if agent.starts_with("ocf:") => GateOf::Processes,
-        _ if service_unit(kind).is_some() => GateOf::Unit,
-        _ => GateOf::Nothing,
+        "ip-address" | "ocf:heartbeat:IPaddr2" => GateScope::Address,
+        "process" => GateScope::Processes,
+        agent if agent.starts_with("ocf:") => GateScope::Processes,
+        _ if service_unit(kind).is_some() => GateScope::Unit,
+        _ => GateScope::Nothing,
     }
 }
 
 /// The systemd unit types that have no processes.
-const WITHOUT_PROCESSES: [&str; 9] =
+const UNIT_TYPES_WITHOUT_PROCESSES: [&str; 9] =
     ["automount", "mount", "path", "scope", "slice", "socket", "swap", "target", "timer"];
 
 /// The unit name for a resource type, if the type is a systemd service.
@@ -71,7 +71,7 @@ pub fn service_unit(kind: &TypeName) -> Option<String> {
     let unit = kind.as_str().strip_prefix("systemd:")?;
     match unit.rsplit_once('.') {
         Some((_, "service")) => Some(unit.to_owned()),
-        Some((_, other)) if WITHOUT_PROCESSES.contains(&other) => None,
+        Some((_, other)) if UNIT_TYPES_WITHOUT_PROCESSES.contains(&other) => None,
         _ => Some(format!("{unit}.service")),
     }
 }
@@ -82,9 +82,9 @@ pub fn service_unit(kind: &TypeName) -> Option<String> {
 pub fn unit_gap(means: &NodeMeans, group: &GroupName, spec: &ResourceSpec) -> Option<GateGap> {
     let path = || format!("{group}/{}", spec.name);
     let is_covered = || means.units.as_ref().is_some_and(|units| units.contains(&path()));
-    match gate_of(&spec.kind) {
-        GateOf::Unit if means.socket_units.contains(&path()) => Some(GateGap::Socket),
-        GateOf::Unit if !is_covered() => Some(GateGap::Unit),
+    match gate_scope(&spec.kind) {
+        GateScope::Unit if means.socket_units.contains(&path()) => Some(GateGap::Socket),
+        GateScope::Unit if !is_covered() => Some(GateGap::Unit),
         _ => None,
     }
 }
@@ -95,27 +95,27 @@ pub fn unit_gap(means: &NodeMeans, group: &GroupName, spec: &ResourceSpec) -> Op
 pub fn is_gated(spec: &ResourceSpec) -> bool {
     match spec.exclusive {
         Exclusive::Gate => true,
-        Exclusive::Process => matches!(gate_of(&spec.kind), GateOf::Processes | GateOf::Unit),
+        Exclusive::Process => matches!(gate_scope(&spec.kind), GateScope::Processes | GateScope::Unit),
         Exclusive::None => false,
     }
 }
 
 /// The protection that a resource requires.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Demand {
+pub struct Requirement {
     /// The resource.
     pub resource: ResourceName,
     /// The effective `exclusive` setting.
     pub exclusive: Exclusive,
     /// The target of the resource's gate.
-    pub gate: GateOf,
+    pub gate: GateScope,
     /// Why that gate is not sufficient, if it is not.
     pub gap: Option<GateGap>,
     /// Whether the resource writes to disks that another node can write to. No gate prevents that.
     pub writes_to_disks: bool,
 }
 
-impl Demand {
+impl Requirement {
     /// The requirement of a resource on a node. `node_gap` returns why the process gate is not sufficient on that node;
     /// `exclusive` is the strictest setting with which the node may still be running the resource.
     #[must_use]
@@ -124,15 +124,15 @@ impl Demand {
         exclusive: Exclusive,
         node_gap: impl Fn(&ResourceSpec) -> Option<GateGap>,
     ) -> Self {
-        let (resource, gate) = (spec.name.clone(), gate_of(&spec.kind));
+        let (resource, gate) = (spec.name.clone(), gate_scope(&spec.kind));
         let mut demand =
             Self { resource, exclusive, gate, gap: None, writes_to_disks: spec.storage_access().is_some() };
         match (exclusive, gate) {
-            (Exclusive::Gate, GateOf::Unit) => {
+            (Exclusive::Gate, GateScope::Unit) => {
                 demand.gap = node_gap(spec).filter(|gap| matches!(gap, GateGap::Unit | GateGap::Socket));
-                demand.gate = if demand.gap.is_some() { GateOf::Nothing } else { gate };
+                demand.gate = if demand.gap.is_some() { GateScope::Nothing } else { gate };
             }
-            (Exclusive::Process, GateOf::Processes | GateOf::Unit) => {
+            (Exclusive::Process, GateScope::Processes | GateScope::Unit) => {
                 demand.gap = gate_gap(spec).or_else(|| node_gap(spec));
                 demand.exclusive = if demand.gap.is_some() { exclusive } else { Exclusive::Gate };
                 demand.writes_to_disks |=
@@ -144,14 +144,15 @@ impl Demand {
     }
 
     /// The requirement of a resource for which only the recorded need is known, not the configuration.
-    fn of_unknown(need: &NeedRecord) -> Self {
+    fn from_need_record(need: &NeedRecord) -> Self {
         let NeedRecord { resource, exclusive } = need.clone();
-        Self { resource, exclusive, gate: GateOf::Nothing, gap: None, writes_to_disks: false }
+        Self { resource, exclusive, gate: GateScope::Nothing, gap: None, writes_to_disks: false }
     }
 
-    fn need(&self, means: &NodeMeans) -> Need {
-        let guard = if self.exclusive == Exclusive::Gate { guard(means, self.gate) } else { Guard::None };
-        Need { resource: self.resource.clone(), exclusive: self.exclusive, guard }
+    fn to_need(&self, means: &NodeMeans) -> ProtectionNeed {
+        let guard =
+            if self.exclusive == Exclusive::Gate { guard_for(means, self.gate) } else { Enforcement::None };
+        ProtectionNeed { resource: self.resource.clone(), exclusive: self.exclusive, enforcement: guard }
     }
 }
 
@@ -163,7 +164,9 @@ pub fn awaits_confirmation(spec: &GroupSpec, record: &GroupRecord, owner: NodeId
 }
 
 fn is_configured(spec: &GroupSpec, need: &NeedRecord) -> bool {
-    spec.resources.iter().any(|resource| resource.name == need.resource && resource.exclusive == need.exclusive)
+    spec.resources
+        .iter()
+        .any(|resource| resource.name == need.resource && resource.exclusive == need.exclusive)
 }
 
 /// The takeover wait for an instance, with the terms that add up to it. `spec_of` looks up the resources that may run
@@ -192,26 +195,30 @@ pub fn bound<'s>(
     let former = record.iter().flat_map(|record| &record.former);
     let former: Vec<&ResourceSpec> =
         former.filter(|old| !old.stopped_on.contains(&owner)).map(|old| &old.spec).collect();
-    let wait = |demand: &Demand| Bound::new(settings, of_node(settings, means), &[demand.need(means)]).wait();
+    let wait = |demand: &Requirement| {
+        Bound::new(settings, node_capabilities(settings, means), &[demand.to_need(means)]).wait()
+    };
     let demands = copy.needs.iter().map(|need| {
         let spec = spec_of(&need.resource);
-        let mut demand =
-            spec.map_or_else(|| Demand::of_unknown(need), |spec| Demand::new(spec, need.exclusive, gap));
+        let mut demand = spec.map_or_else(
+            || Requirement::from_need_record(need),
+            |spec| Requirement::new(spec, need.exclusive, gap),
+        );
         let mut is_outdated = configured.is_some_and(|spec| !is_configured(spec, need));
         // Until it is restarted, a resource may be of an earlier type, which the current type's gate does not cover.
         for former in former.iter().filter(|former| former.name == need.resource) {
-            let earlier = Demand::new(former, former.exclusive, gap);
+            let earlier = Requirement::new(former, former.exclusive, gap);
             if wait(&earlier) > wait(&demand) {
                 (demand, is_outdated) = (earlier, true);
             }
         }
-        if is_outdated { Demand { gap: Some(GateGap::Outdated), ..demand } } else { demand }
+        if is_outdated { Requirement { gap: Some(GateGap::Outdated), ..demand } } else { demand }
     });
-    let demands: Vec<Demand> = demands.collect();
-    let mut bound = bound_on(settings, means, demands.iter().cloned());
+    let demands: Vec<Requirement> = demands.collect();
+    let mut bound = bound_for_node(settings, means, demands.iter().cloned());
     for (resource, demand) in bound.resources.iter_mut().zip(&demands) {
-        let remedy = remedy_for_copy(state, means, group, demand);
-        resource.shorter.splice(..0, remedy.filter(|_| resource.wait > Wait::For(Duration::ZERO)));
+        let remedy = remedy_for_instance(state, means, group, demand);
+        resource.remedies.splice(..0, remedy.filter(|_| resource.wait > Wait::For(Duration::ZERO)));
     }
     match record.and_then(|record| record.restart_grace_of(owner, copy.generation)) {
         Some(_) => bound.with_restart_grace(RestartGrace::PERIOD),
@@ -220,82 +227,82 @@ pub fn bound<'s>(
 }
 
 /// The action that gives a running instance the protection that a newly started one would have.
-fn remedy_for_copy(
+fn remedy_for_instance(
     state: &ClusterState,
     means: &NodeMeans,
     group: &GroupName,
-    demand: &Demand,
+    demand: &Requirement,
 ) -> Option<Remedy> {
     match demand.gap.as_ref()? {
-        GateGap::Unit if guard(means, GateOf::Unit) == Guard::Gate => {
+        GateGap::Unit if guard_for(means, GateScope::Unit) == Enforcement::Gate => {
             Some(Remedy::RestartResource(group.clone(), demand.resource.clone()))
         }
-        GateGap::Outdated if !state.speaks(3) => Some(Remedy::UpgradeProtocol(group.clone())),
+        GateGap::Outdated if !state.supports_protocol(3) => Some(Remedy::UpgradeProtocol(group.clone())),
         _ => None,
     }
 }
 
 /// The bound for a group with these requirements on a node with these fencing capabilities.
-pub(crate) fn bound_on(
+pub(crate) fn bound_for_node(
     settings: &Settings,
     means: &NodeMeans,
-    demands: impl Iterator<Item = Demand>,
+    demands: impl Iterator<Item = Requirement>,
 ) -> Bound {
-    let demands: Vec<Demand> = demands.collect();
-    let needs: Vec<Need> = demands.iter().map(|demand| demand.need(means)).collect();
+    let demands: Vec<Requirement> = demands.collect();
+    let needs: Vec<ProtectionNeed> = demands.iter().map(|demand| demand.to_need(means)).collect();
     // One resource that writes to disks affects the whole group, because the other resources use those disks.
     let has_disks =
         demands.iter().any(|demand| demand.writes_to_disks && demand.exclusive != Exclusive::None);
-    let mut bound = Bound::new(settings, of_node(settings, means), &needs);
-    for (resource, Demand { gate, gap, .. }) in bound.resources.iter_mut().zip(demands) {
+    let mut bound = Bound::new(settings, node_capabilities(settings, means), &needs);
+    for (resource, Requirement { gate, gap, .. }) in bound.resources.iter_mut().zip(demands) {
         let could_be_gated =
             !has_disks && !matches!(gap, Some(GateGap::Unit | GateGap::Socket | GateGap::Outdated));
         // Keep only applicable remedies: some resources cannot be gated on any node, others not on this one.
-        resource.shorter.retain(|remedy| match remedy {
-            Remedy::DeclareGate => could_be_gated && guard(means, gate) != Guard::None,
-            Remedy::Gate => gate != GateOf::Nothing && !has_disks,
+        resource.remedies.retain(|remedy| match remedy {
+            Remedy::DeclareGate => could_be_gated && guard_for(means, gate) != Enforcement::None,
+            Remedy::Gate => gate != GateScope::Nothing && !has_disks,
             _ => true,
         });
-        if has_disks && resource.shorter.first() == Some(&Remedy::Watchdog) {
-            resource.shorter[0] = Remedy::FenceOrWatchdog;
-            resource.shorter.retain(|remedy| *remedy != Remedy::Fence);
+        if has_disks && resource.remedies.first() == Some(&Remedy::Watchdog) {
+            resource.remedies[0] = Remedy::FenceOrWatchdog;
+            resource.remedies.retain(|remedy| *remedy != Remedy::Fence);
         }
         resource.gate_gap = gap.map(|gap| gap.to_string());
     }
     bound
 }
 
-fn guard(means: &NodeMeans, gate: GateOf) -> Guard {
+fn guard_for(means: &NodeMeans, gate: GateScope) -> Enforcement {
     match (means.gate, gate) {
-        (Some(GateKind::Bpf), GateOf::Address) => Guard::Gate,
-        (Some(GateKind::Bpf), GateOf::Processes) if means.cgroup_gate => Guard::Gate,
-        (Some(GateKind::Bpf), GateOf::Unit) if means.units.is_some() => Guard::Gate,
-        (Some(GateKind::Nftables), GateOf::Address) => Guard::Timeouts,
-        _ => Guard::None,
+        (Some(GateKind::Bpf), GateScope::Address) => Enforcement::Gate,
+        (Some(GateKind::Bpf), GateScope::Processes) if means.cgroup_gate => Enforcement::Gate,
+        (Some(GateKind::Bpf), GateScope::Unit) if means.units.is_some() => Enforcement::Gate,
+        (Some(GateKind::Nftables), GateScope::Address) => Enforcement::NftablesGate,
+        _ => Enforcement::None,
     }
 }
 
 /// Whether only a watchdog can stop the effects of such a resource on a stalled node.
 #[must_use]
-pub fn needs_watchdog(means: &NodeMeans, exclusive: Exclusive, gate: GateOf) -> bool {
+pub fn needs_watchdog(means: &NodeMeans, exclusive: Exclusive, gate: GateScope) -> bool {
     match exclusive {
         Exclusive::None => false,
         Exclusive::Process => true,
-        Exclusive::Gate => guard(means, gate) != Guard::Gate,
+        Exclusive::Gate => guard_for(means, gate) != Enforcement::Gate,
     }
 }
 
 /// The node's fencing capabilities that apply to all of its resources.
-fn of_node(settings: &Settings, means: &NodeMeans) -> Means {
+fn node_capabilities(settings: &Settings, means: &NodeMeans) -> FencingCapabilities {
     let watchdog: Option<Watchdog> = means.watchdog.and_then(|record| {
         let (timeout, granularity) =
             (Duration::from_millis(record.timeout_ms), Duration::from_millis(record.granularity_ms));
         // A watchdog that the lease settings reject provides no protection.
-        settings.watchdog(timeout, granularity).ok()
+        settings.validate_watchdog(timeout, granularity).ok()
     });
     // Without `assume_pause_below`, a guest's gate is trusted, although it covers only hypervisor pauses up to the
     // in-flight allowance. The node reports that it is a guest, and event 20910 explains the risk.
-    Means { watchdog, guest: means.guest && settings.assumes_pauses() }
+    FencingCapabilities { watchdog, guest: means.guest && settings.has_pause_limit() }
 }
 
 /// The wait in milliseconds, rounded up; `None` if there is no automatic takeover.

@@ -27,7 +27,6 @@
 //! * `watchdog`: the deadline until which the watchdog may be fed.
 
 mod calls;
-mod feeding;
 mod local;
 mod maintenance;
 mod newcomers;
@@ -38,12 +37,13 @@ mod reconfiguration;
 mod records;
 #[cfg(test)]
 mod tests;
+mod watchdog;
 
-pub use feeding::Feeding;
+pub use watchdog::WatchdogDeadline;
 
 use crate::order::{Order, Report};
-use lease::{Granted, Holder, Pair, Settings};
-use local::{Local, Opened, Phase};
+use lease::{GrantOutcome, GroupGeneration, LeaseHolder, Settings};
+use local::{LocalGroup, OpenOwnership, Phase};
 use model::desired::{ClusterSpec, ResourceSpec};
 use model::stored::{Command, LeaseGrant, LeaseRequest};
 use model::{Generation, GroupName, Incarnation, Moment, NodeId, ResourceName, Revision, Timestamp};
@@ -78,18 +78,18 @@ pub enum Target {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Effect {
     /// Register a resource with the monitors, or update the parameters of a registered one.
-    Open(Instance),
+    RegisterResource(Instance),
     /// Unregister a resource. No further calls are made for it.
-    Forget(ResourceId),
+    UnregisterResource(ResourceId),
     /// Save a start note: the resource may run with this configuration from now on. Write it before executing any later
     /// effect, to storage that a reboot clears. The next incarnation loads it with [`Runner::load_start_notes`].
-    NoteStart(ResourceId, ResourceSpec),
+    SaveStartNote(ResourceId, ResourceSpec),
     /// Delete the start note, because the resource is confirmed stopped.
-    NoteEnd(ResourceId),
+    DeleteStartNote(ResourceId),
     /// Report that a resource's address was assigned to this node externally, although it does not own the group.
     StrayAddress(ResourceId, IpAddr),
     /// Enable (`true`) or disable health checks for a resource.
-    Watch(ResourceId, bool),
+    SetHealthChecks(ResourceId, bool),
     /// Call the resource's monitor, and pass the result to [`Runner::on_call_finished`].
     Call {
         /// The id that matches the result to the call.
@@ -99,29 +99,29 @@ pub enum Effect {
         /// The operation to perform.
         verb: Verb,
         /// The timeout of the call.
-        within: Duration,
+        timeout: Duration,
         /// Additional arguments for the operation.
         arguments: BTreeMap<String, String>,
     },
     /// Cancel this call. Its result is no longer needed.
-    Cancel(u64),
+    CancelCall(u64),
     /// Send the deadline to the monitors, terminate the existing connections of the addresses, and open the gates until
     /// the deadline. Pass the result to [`Runner::on_gate_opened`].
     OpenGate {
         /// The group and the generation of its ownership.
-        pair: Pair,
+        ownership: GroupGeneration,
         /// The gates to write.
         targets: Vec<Target>,
         /// Deadline, on CLOCK_BOOTTIME.
         until: Moment,
         /// The group was found running, so a previous incarnation had opened it in this generation. Connections are
         /// terminated only if the gate has closed since then.
-        found: bool,
+        found_running: bool,
         /// The order in which the monitors stop the resources at the deadline. Each inner list is stopped in parallel.
-        stops: Vec<Vec<ResourceName>>,
+        stop_order: Vec<Vec<ResourceName>>,
     },
     /// Extend the deadline of the gates and monitors.
-    Renew {
+    ExtendDeadline {
         /// The group.
         group: GroupName,
         /// The group's gates.
@@ -129,18 +129,18 @@ pub enum Effect {
         /// The addresses that are up and are not being removed. Their kernel lifetime may be extended to the deadline.
         /// An address that is being removed must not be listed: the kernel adds a missing address when asked to update
         /// it, which would restore the address on a node that has just given it up.
-        up: Vec<IpAddr>,
+        addresses_up: Vec<IpAddr>,
         /// Deadline, on CLOCK_BOOTTIME.
         until: Moment,
     },
     /// The resources of an open group have changed. Send the monitors the new order for stopping them at the deadline.
-    StopOrder {
+    UpdateStopOrder {
         /// The group.
         group: GroupName,
         /// Deadline, on CLOCK_BOOTTIME.
         until: Moment,
         /// As in [`Self::OpenGate`].
-        stops: Vec<Vec<ResourceName>>,
+        stop_order: Vec<Vec<ResourceName>>,
     },
     /// Remove these gates. Their resources are stopped, and no longer configured with them.
     RemoveGates(Vec<Target>),
@@ -151,16 +151,16 @@ pub enum Effect {
     /// Close these gates, but leave them installed.
     CloseGate(Vec<Target>),
     /// The group is closed on this node. Remove its gates and the monitors' deadline.
-    Closed {
+    GroupClosed {
         /// The group.
         group: GroupName,
         /// The group's gates.
         targets: Vec<Target>,
     },
     /// Record in the database that this node has released the ownership.
-    Release(Pair),
+    Release(GroupGeneration),
     /// Record a failure in the database, then call [`Runner::on_failure_recorded`].
-    Record(GroupName, crate::order::FailureSeen),
+    RecordFailure(GroupName, crate::order::ObservedFailure),
 }
 
 /// An interruption of service that must appear in the event log.
@@ -176,21 +176,21 @@ pub enum Notice {
 
 /// The default start timeout of a resource. It matches the pending timeout of Windows failover clusters, which
 /// administrators are familiar with.
-pub const ONLINE_WITHIN: Duration = Duration::from_secs(180);
+pub const DEFAULT_ONLINE_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// The default stop timeout, after which a resource is terminated by force. It is shorter than the start timeout,
 /// because every other step waits for the stop.
-pub const OFFLINE_WITHIN: Duration = Duration::from_secs(60);
+pub const DEFAULT_OFFLINE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The timeout of a forced termination, which sends a signal and then checks that it took effect.
-const TERMINATE_WITHIN: Duration = Duration::from_secs(20);
+const TERMINATE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The delay before a failed termination is retried.
-const AGAIN: Duration = Duration::from_secs(10);
+const TERMINATE_RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// A release that is not in the database after this time is proposed again. With a majority, it is committed within
 /// milliseconds.
-const WRITTEN: Duration = Duration::from_secs(2);
+const RELEASE_RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// The state machine that runs the groups of one node.
 #[derive(Debug)]
@@ -198,32 +198,32 @@ pub struct Runner {
     me: NodeId,
     incarnation: Incarnation,
     /// The latest time at which a lease granted to a previous incarnation can expire.
-    latest_of_before: Moment,
-    holder: Holder,
+    previous_lease_bound: Moment,
+    holder: LeaseHolder,
     held: BTreeMap<GroupName, Generation>,
     /// The latest generation of each group that was released here, or that a previous incarnation may have released.
-    spent: BTreeMap<GroupName, Generation>,
+    released_generations: BTreeMap<GroupName, Generation>,
     /// The start notes of previous incarnations that have not been matched to a resource yet.
-    notes: BTreeMap<ResourceId, ResourceSpec>,
+    start_notes: BTreeMap<ResourceId, ResourceSpec>,
     /// When the release of each group was last retried.
-    released: BTreeMap<GroupName, Moment>,
+    release_retried_at: BTreeMap<GroupName, Moment>,
     /// The ownerships that a previous incarnation may have held, until each is found running or released. `None` until
     /// this incarnation receives its first lease.
     inherited: Option<BTreeMap<GroupName, Generation>>,
     following: BTreeSet<GroupName>,
     records: records::Records,
     /// Whether the watchdog no longer has to cover anything that a previous incarnation left running.
-    settled: bool,
+    is_inheritance_resolved: bool,
     revision: Revision,
     /// The cluster configuration that was applied last.
     spec: Arc<ClusterSpec>,
-    groups: BTreeMap<GroupName, Local>,
+    groups: BTreeMap<GroupName, LocalGroup>,
     calls: BTreeMap<u64, (ResourceId, Verb)>,
-    last_call: u64,
-    number: u64,
+    last_call_id: u64,
+    report_number: u64,
     leaving: bool,
     /// Whether this node has the gates and the watchdog that the database records for it.
-    keeps_its_word: bool,
+    protection_matches_record: bool,
     /// Whether processes on this node cannot write to any storage that is shared with other machines.
     has_own_storage: bool,
     effects: Vec<Effect>,
@@ -231,10 +231,10 @@ pub struct Runner {
 
 /// The reason why an order is refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Refused {
+pub enum OrderError {
     /// The order is for a generation that this node does not own.
-    #[error("the order for group {group} is for generation {ordered}, but this node owns {}", in_words(*.held))]
-    OtherOwnership {
+    #[error("the order for group {group} is for generation {ordered}, but this node owns {}", describe_generation(*.held))]
+    WrongGeneration {
         /// The group that the order is about.
         group: GroupName,
         /// The generation in the order.
@@ -247,13 +247,13 @@ pub enum Refused {
     Unknown(String),
     /// The current state does not permit the action.
     #[error("{0}")]
-    NotNow(String),
+    InvalidState(String),
     /// The lease does not permit opening the group.
     #[error(transparent)]
-    Lease(#[from] lease::Refusal),
+    Lease(#[from] lease::GateOpenError),
 }
 
-fn in_words(generation: Option<Generation>) -> String {
+fn describe_generation(generation: Option<Generation>) -> String {
     generation.map_or_else(|| "no generation".to_owned(), |generation| format!("generation {generation}"))
 }
 
@@ -264,24 +264,24 @@ impl Runner {
         Self {
             me,
             incarnation,
-            latest_of_before: started_at.plus(settings.lease()),
-            holder: Holder::new(me, incarnation, settings),
+            previous_lease_bound: started_at.plus(settings.lease()),
+            holder: LeaseHolder::new(me, incarnation, settings),
             held: BTreeMap::new(),
-            spent: BTreeMap::new(),
-            released: BTreeMap::new(),
-            notes: BTreeMap::new(),
+            released_generations: BTreeMap::new(),
+            release_retried_at: BTreeMap::new(),
+            start_notes: BTreeMap::new(),
             inherited: None,
             following: BTreeSet::new(),
             records: records::Records::default(),
-            settled: false,
+            is_inheritance_resolved: false,
             revision: Revision(0),
             spec: Arc::default(),
             groups: BTreeMap::new(),
             calls: BTreeMap::new(),
-            last_call: 0,
-            number: 1,
+            last_call_id: 0,
+            report_number: 1,
             leaving: false,
-            keeps_its_word: true,
+            protection_matches_record: true,
             has_own_storage: false,
             effects: Vec::new(),
         }
@@ -290,8 +290,12 @@ impl Runner {
     /// Resets the state of a node that was evicted and has joined a cluster as `me`. No group may be open.
     /// Report numbers and call ids keep counting, so that a late response is not mistaken for a new one.
     pub fn rejoin(&mut self, me: NodeId, settings: Settings, now: Moment) {
-        let (number, last_call) = (self.number + 1, self.last_call);
-        *self = Self { number, last_call, ..Self::new(me, self.incarnation, settings, now) };
+        let (number, last_call) = (self.report_number + 1, self.last_call_id);
+        *self = Self {
+            report_number: number,
+            last_call_id: last_call,
+            ..Self::new(me, self.incarnation, settings, now)
+        };
     }
 
     /// Replaces the lease settings after the timers have changed.
@@ -300,13 +304,13 @@ impl Runner {
     }
 
     /// Takes the pending effects. Call it after every other method, and execute the effects in order.
-    pub fn effects(&mut self) -> Vec<Effect> {
+    pub fn take_effects(&mut self) -> Vec<Effect> {
         std::mem::take(&mut self.effects)
     }
 
     /// Applies the database at `revision`; an older revision is ignored. `held` lists this node's ownerships, and
     /// `following` those of them that directly follow an earlier ownership of the same group.
-    pub fn applied(
+    pub fn apply_revision(
         &mut self,
         clock: Clock,
         revision: Revision,
@@ -320,14 +324,14 @@ impl Runner {
         self.revision = revision;
         // Most revisions change only ownerships, and a configuration may have a thousand groups.
         if !Arc::ptr_eq(&self.spec, spec) {
-            self.follow_file(spec);
+            self.apply_configuration(spec);
         }
         self.held.clone_from(&held);
         self.following = following;
-        self.released.retain(|name, _| held.contains_key(name));
-        self.holder.applied(revision, held);
-        self.expire(clock);
-        self.go_on(clock);
+        self.release_retried_at.retain(|name, _| held.contains_key(name));
+        self.holder.apply_ownerships(revision, held);
+        self.stop_expired_groups(clock);
+        self.reconcile_with_lease(clock);
     }
 
     /// The latest revision of the database that was applied here.
@@ -337,22 +341,22 @@ impl Runner {
     }
 
     /// Runs the periodic work of a heartbeat, including stopping expired groups, and returns the lease request.
-    pub fn beat(&mut self, clock: Clock) -> LeaseRequest {
-        self.go_on(clock);
-        self.expire(clock);
-        self.try_again(clock);
-        self.look_for_obstacles(clock);
-        self.try_newcomers(clock);
-        self.give_back(clock);
+    pub fn on_heartbeat(&mut self, clock: Clock) -> LeaseRequest {
+        self.reconcile_with_lease(clock);
+        self.stop_expired_groups(clock);
+        self.retry_terminations(clock);
+        self.recheck_obstacles(clock);
+        self.retry_newcomers(clock);
+        self.retry_releases(clock);
         self.update_records(clock);
-        self.holder.ask(clock.boot)
+        self.holder.create_request(clock.boot)
     }
 
     /// Processes a lease grant from the leader.
-    pub fn granted(&mut self, clock: Clock, grant: &LeaseGrant) -> Granted {
-        let granted = self.holder.granted(clock.boot, grant);
-        self.expire(clock);
-        self.go_on(clock);
+    pub fn on_lease_granted(&mut self, clock: Clock, grant: &LeaseGrant) -> GrantOutcome {
+        let granted = self.holder.handle_grant(clock.boot, grant);
+        self.stop_expired_groups(clock);
+        self.reconcile_with_lease(clock);
         granted
     }
 
@@ -364,7 +368,7 @@ impl Runner {
 
     /// The time until the lease expires.
     #[must_use]
-    pub fn remaining(&self, clock: Clock) -> Duration {
+    pub fn lease_remaining(&self, clock: Clock) -> Duration {
         self.holder.remaining(clock.boot)
     }
 
@@ -372,58 +376,58 @@ impl Runner {
     ///
     /// # Errors
     /// Fails if the ownership, the lease or the current state does not permit the order.
-    pub fn order(&mut self, clock: Clock, order: &Order) -> Result<u64, Refused> {
+    pub fn execute_order(&mut self, clock: Clock, order: &Order) -> Result<u64, OrderError> {
         let held = self.held.get(&order.group).copied();
         let needs_no_ownership = matches!(order.action, Action::Stop | Action::Probe);
         // A group that this node does not own may be stopped or probed. One that it owns in another generation may not.
         if held != Some(order.generation) && !(needs_no_ownership && held.is_none()) {
             let (group, ordered) = (order.group.clone(), order.generation);
-            return Err(Refused::OtherOwnership { group, ordered, held });
+            return Err(OrderError::WrongGeneration { group, ordered, held });
         }
-        let ownership = Pair { group: order.group.clone(), generation: order.generation };
+        let ownership = GroupGeneration { group: order.group.clone(), generation: order.generation };
         match (order.action, &order.resource) {
             (Action::Probe, Some(name)) => self.probe(&order.group, name)?,
             (Action::Start, Some(name)) => self.start(clock, &ownership, name)?,
             (Action::Stop, Some(name)) => {
-                self.unit(&order.group, name)?.note_stop_reason(&order.reason);
+                self.resource_mut(&order.group, name)?.record_stop_reason(&order.reason);
                 self.stop(&order.group, name)?;
             }
-            (Action::Promote, _) => self.turn(&ownership, Verb::Promote)?,
-            (Action::Demote, _) => self.turn(&ownership, Verb::Demote)?,
-            (Action::Release, _) => self.release(&ownership)?,
+            (Action::Promote, _) => self.change_role(&ownership, Verb::Promote)?,
+            (Action::Demote, _) => self.change_role(&ownership, Verb::Demote)?,
+            (Action::Release, _) => self.release_if_stopped(&ownership)?,
             (action, resource) => {
                 let suffix = resource.as_ref().map_or_else(String::new, |name| format!("/{name}"));
-                return Err(Refused::Unknown(format!("action `{action}` for {}{suffix}", order.group)));
+                return Err(OrderError::Unknown(format!("action `{action}` for {}{suffix}", order.group)));
             }
         }
-        Ok(self.number)
+        Ok(self.report_number)
     }
 
     /// The changes since report number `since` of this incarnation. Zero requests a full report.
     #[must_use]
     pub fn report(&self, since: u64) -> Report {
-        let changed = self.groups.iter().filter(|(_, local)| local.changed > since);
+        let changed = self.groups.iter().filter(|(_, local)| local.changed_at_report > since);
         let groups = changed.map(|(name, local)| (name.clone(), local.report())).collect();
-        let (node, incarnation, number) = (self.me, self.incarnation, self.number);
+        let (node, incarnation, number) = (self.me, self.incarnation, self.report_number);
         let (revision, leaving) = (self.revision, self.leaving);
         Report { node, incarnation, number, since, revision, leaving, groups }
     }
 
     /// The current report number. It increases whenever the result of [`Self::report`] changes.
     #[must_use]
-    pub fn number(&self) -> u64 {
-        self.number
+    pub fn report_number(&self) -> u64 {
+        self.report_number
     }
 
     /// Marks the daemon as shutting down, which the next report tells the leader.
-    pub fn leave(&mut self) {
+    pub fn begin_shutdown(&mut self) {
         self.leaving = true;
-        self.number += 1;
+        self.report_number += 1;
     }
 
     /// Whether no group is open on this node.
     #[must_use]
-    pub fn is_empty(&self) -> bool {
+    pub fn is_all_closed(&self) -> bool {
         self.groups.values().all(|local| local.opened.is_none())
     }
 
@@ -444,57 +448,64 @@ impl Runner {
             if let Some(opened) = self.groups.get_mut(&name).and_then(|local| local.opened.as_mut()) {
                 opened.phase = Phase::Closing;
             }
-            self.wind_down(&name);
+            self.stop_and_close(&name);
         }
-        self.expire(clock);
+        self.stop_expired_groups(clock);
     }
 
     /// Removes a failure from the reports, because the database now contains it.
-    pub fn recorded(&mut self, group: &GroupName, failure: &crate::order::FailureSeen) {
+    pub fn on_failure_recorded(&mut self, group: &GroupName, failure: &crate::order::ObservedFailure) {
         if let Some(local) = self.groups.get_mut(group) {
             local.failures.retain(|other| other != failure);
-            self.touch(group);
+            self.mark_changed(group);
         }
     }
 
     /// Processes the result of [`Effect::OpenGate`]: starts the waiting resources, or fails them and closes the group.
-    pub fn gate_opened(&mut self, clock: Clock, ownership: &Pair, opened: Result<(), String>) {
+    pub fn on_gate_opened(&mut self, clock: Clock, ownership: &GroupGeneration, opened: Result<(), String>) {
         let Some(local) = self.groups.get_mut(&ownership.group) else { return };
         let Some(open) = &mut local.opened else { return };
         if open.generation != ownership.generation || open.phase != Phase::Opening {
             return;
         }
-        let waiting = std::mem::take(&mut local.waiting);
+        let waiting = std::mem::take(&mut local.pending_starts);
         match opened {
             Ok(()) => {
                 open.phase = Phase::Open;
                 for name in waiting {
-                    self.begin(&ownership.group, &name);
+                    self.start_or_probe(&ownership.group, &name);
                 }
             }
             Err(why) => {
                 for name in waiting {
-                    self.fail(clock, &ownership.group, &name, true, format!("could not open the gate: {why}"));
+                    self.mark_failed(
+                        clock,
+                        &ownership.group,
+                        &name,
+                        true,
+                        format!("could not open the gate: {why}"),
+                    );
                 }
                 if let Some(local) = self.groups.get_mut(&ownership.group) {
                     // No resource of the group was started.
-                    local.opened = Some(Opened { generation: ownership.generation, phase: Phase::Closing });
-                    local.settle_failed_starts();
+                    local.opened =
+                        Some(OpenOwnership { generation: ownership.generation, phase: Phase::Closing });
+                    local.reset_failed_starts();
                 }
-                self.wind_down(&ownership.group);
+                self.stop_and_close(&ownership.group);
             }
         }
-        self.touch(&ownership.group);
+        self.mark_changed(&ownership.group);
     }
 
-    fn local_group(&mut self, group: &GroupName) -> Result<&mut Local, Refused> {
-        self.groups.get_mut(group).ok_or_else(|| Refused::Unknown(group.to_string()))
+    fn local_group(&mut self, group: &GroupName) -> Result<&mut LocalGroup, OrderError> {
+        self.groups.get_mut(group).ok_or_else(|| OrderError::Unknown(group.to_string()))
     }
 
-    fn touch(&mut self, group: &GroupName) {
-        self.number += 1;
+    fn mark_changed(&mut self, group: &GroupName) {
+        self.report_number += 1;
         if let Some(local) = self.groups.get_mut(group) {
-            local.changed = self.number;
+            local.changed_at_report = self.report_number;
         }
     }
 }

@@ -19,7 +19,14 @@ pub fn settings_of(timers: &Timers, stall_policy: StallPolicy, pause_ms: Option<
     let settings = |timers: &Timers| {
         let Timers { heartbeat, election_max, lease, in_flight, .. } = *timers;
         let pause = pause_ms.map(Duration::from_millis);
-        Settings::new(protection::figures(heartbeat, election_max, lease, in_flight, stall_policy, pause))
+        Settings::new(protection::lease_config(
+            heartbeat,
+            election_max,
+            lease,
+            in_flight,
+            stall_policy,
+            pause,
+        ))
     };
     settings(timers)
         .or_else(|_| settings(&Timers::for_profile(Profile::Default)))

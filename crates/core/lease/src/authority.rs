@@ -17,8 +17,8 @@
 //! here. Each sets the ownership to [`Stage::Released`] in the cluster database, which permits an immediate takeover
 //! and survives a change of leader.
 
-use crate::bound::{Lack, Wait};
-use crate::clocks::Clocks;
+use crate::bound::{MissingProtection, Wait};
+use crate::clocks::PeerClocks;
 use crate::voter::Voter;
 use model::stored::{LeaseGrant, LeaseRequest};
 use model::{Generation, GroupName, Moment, NodeId, Revision};
@@ -29,7 +29,7 @@ use std::time::Duration;
 /// Orders requests relative to the heartbeat rounds of the consensus engine: CLOCK_MONOTONIC in nanoseconds, or a round
 /// number. Marks are compared only with each other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Mark(pub u64);
+pub struct RoundMark(pub u64);
 
 /// The ownership of a group, as recorded in the cluster database.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -72,7 +72,7 @@ pub enum TakeoverObstacle {
     /// This node still holds the ownership, which must first be revoked or released.
     StillHeld(NodeId),
     /// No wait is long enough, because a protection is missing.
-    Unprotected(Lack),
+    Unprotected(MissingProtection),
 }
 
 impl fmt::Display for TakeoverObstacle {
@@ -89,10 +89,10 @@ impl fmt::Display for TakeoverObstacle {
 
 /// The maximum number of queued requests per node. A longer queue means that no quorum has responded for longer than
 /// a lease lasts, in which case granting the requests would be useless.
-const WAITING_MAX: usize = 64;
+const PENDING_REQUESTS_MAX: usize = 64;
 
 /// The delay before a takeover is evaluated again when no peer's clock has confirmed the end of the wait yet.
-const ASK_AGAIN: Duration = Duration::from_millis(10);
+const CLOCK_CONFIRM_RETRY_DELAY: Duration = Duration::from_millis(10);
 
 /// The lease state of a leader in one term.
 ///
@@ -102,30 +102,30 @@ const ASK_AGAIN: Duration = Duration::from_millis(10);
 pub struct Authority<K: Ord = GroupName> {
     me: NodeId,
     term: u64,
-    won: Moment,
+    elected_at: Moment,
     electorates: Vec<BTreeSet<NodeId>>,
-    answered: BTreeMap<NodeId, VoterEvidence>,
-    waiting: BTreeMap<NodeId, VecDeque<Asked>>,
+    evidence: BTreeMap<NodeId, VoterEvidence>,
+    pending: BTreeMap<NodeId, VecDeque<PendingRequest>>,
     /// The arrival time of each node's most recent granted request.
-    renewed: BTreeMap<NodeId, Moment>,
-    known: Option<GrantTerms>,
-    groups: BTreeMap<K, Group>,
+    last_renewals: BTreeMap<NodeId, Moment>,
+    grant_terms: Option<GrantTerms>,
+    groups: BTreeMap<K, TrackedOwnership>,
 }
 
 /// A voter's report of its last response to a previous leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 struct VoterEvidence {
     /// An upper bound for the time of that response, on this node's clock.
-    answered: Moment,
+    responded_at: Moment,
     /// The arrival time of the report.
-    at: Moment,
+    reported_at: Moment,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-struct Asked {
+struct PendingRequest {
     request: LeaseRequest,
     arrived: Moment,
-    mark: Mark,
+    mark: RoundMark,
 }
 
 /// The parameters that all grants currently share.
@@ -136,15 +136,15 @@ struct GrantTerms {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-struct Group {
+struct TrackedOwnership {
     ownership: Ownership,
     /// For a revoked ownership: the last renewal that covered it, if there was one in this term.
-    renewed: Option<Moment>,
+    last_renewal: Option<Moment>,
 }
 
 /// The applied state of the cluster database that leases depend on.
 #[derive(Debug)]
-pub struct Applied<'a, K = GroupName> {
+pub struct AppliedOwnerships<'a, K = GroupName> {
     /// The term of the latest applied entry.
     pub entry_term: u64,
     /// The revision of the last ownership change. The latest applied revision would also be safe, but would make
@@ -157,13 +157,13 @@ pub struct Applied<'a, K = GroupName> {
 }
 
 // Implemented manually, because the derive would require `K: Clone`.
-impl<K> Clone for Applied<'_, K> {
+impl<K> Clone for AppliedOwnerships<'_, K> {
     fn clone(&self) -> Self {
         *self
     }
 }
 
-impl<K> Copy for Applied<'_, K> {}
+impl<K> Copy for AppliedOwnerships<'_, K> {}
 
 impl<K: Ord + Clone> Authority<K> {
     /// Creates the state for a `term` that this node, `me`, has won. `now` must be read after the election.
@@ -179,83 +179,84 @@ impl<K: Ord + Clone> Authority<K> {
         let mut authority = Self {
             me,
             term,
-            won: now,
+            elected_at: now,
             electorates,
-            answered: BTreeMap::new(),
-            waiting: BTreeMap::new(),
-            renewed: BTreeMap::new(),
-            known: None,
+            evidence: BTreeMap::new(),
+            pending: BTreeMap::new(),
+            last_renewals: BTreeMap::new(),
+            grant_terms: None,
             groups: BTreeMap::new(),
         };
-        if let Some(age) = voter.evidence(now, term) {
-            authority.evidence(now, me, age);
+        if let Some(age) = voter.report_evidence(now, term) {
+            authority.record_evidence(now, me, age);
         }
         authority
     }
 
     /// Records that `voter` last responded to a previous leader `age` before its response in this term
     /// ([`Voter::report_evidence`]). `now` must be read after that response arrived.
-    pub fn evidence(&mut self, now: Moment, voter: NodeId, age: Duration) {
-        let report = VoterEvidence { answered: Moment(now.0.saturating_sub(age)), at: now };
+    pub fn record_evidence(&mut self, now: Moment, voter: NodeId, age: Duration) {
+        let report = VoterEvidence { responded_at: Moment(now.0.saturating_sub(age)), reported_at: now };
         // Every report in this term is a valid upper bound. The one with the shortest transit time is the tightest.
-        let known = self.answered.entry(voter).or_insert(report);
-        if report.answered < known.answered {
+        let known = self.evidence.entry(voter).or_insert(report);
+        if report.responded_at < known.responded_at {
             *known = report;
         }
     }
 
     /// Queues a lease request. `now` and `mark` must be read after the request arrived. The caller must have verified
     /// that the request is authentic and comes from the node's accepted incarnation.
-    pub fn requested(&mut self, now: Moment, mark: Mark, request: LeaseRequest) {
-        let waiting = self.waiting.entry(request.node).or_default();
+    pub fn enqueue_request(&mut self, now: Moment, mark: RoundMark, request: LeaseRequest) {
+        let waiting = self.pending.entry(request.node).or_default();
         // Drop requests whose lease would already have expired.
-        if let Some(known) = self.known {
+        if let Some(known) = self.grant_terms {
             waiting.retain(|pending| pending.arrived.plus(known.lease) > now);
         }
-        if waiting.len() < WAITING_MAX {
-            waiting.push_back(Asked { request, arrived: now, mark });
+        if waiting.len() < PENDING_REQUESTS_MAX {
+            waiting.push_back(PendingRequest { request, arrived: now, mark });
         }
     }
 
     /// Replaces all ownerships. Call this whenever the applied state changes. Ignored if the last applied entry is
     /// from another term, or if the state is older than the current one.
-    pub fn applied(&mut self, applied: Applied<'_, K>) {
-        let older = self.known.is_some_and(|known| known.as_of > applied.as_of);
+    pub fn apply_ownerships(&mut self, applied: AppliedOwnerships<'_, K>) {
+        let older = self.grant_terms.is_some_and(|known| known.as_of > applied.as_of);
         if applied.entry_term != self.term || older {
             return;
         }
-        self.known = Some(GrantTerms { as_of: applied.as_of, lease: applied.lease });
+        self.grant_terms = Some(GrantTerms { as_of: applied.as_of, lease: applied.lease });
         let previous = std::mem::take(&mut self.groups);
         for (name, ownership) in applied.groups {
-            let same = |group: &&Group| group.ownership == *ownership;
+            let same = |group: &&TrackedOwnership| group.ownership == *ownership;
             let renewed = match previous.get(name).filter(same) {
-                Some(group) => group.renewed,
-                None => self.renewed.get(&ownership.owner).copied(),
+                Some(group) => group.last_renewal,
+                None => self.last_renewals.get(&ownership.owner).copied(),
             };
-            self.groups.insert(name.clone(), Group { ownership: *ownership, renewed });
+            self.groups
+                .insert(name.clone(), TrackedOwnership { ownership: *ownership, last_renewal: renewed });
         }
     }
 
     /// Returns the grants to send after a majority has responded to a round that started at `quorum`. `now` must be
     /// read before the call. `voter` is this node's own voter state, which records the grants as a response.
-    pub fn grants(&mut self, now: Moment, quorum: Mark, voter: &mut Voter) -> Vec<LeaseGrant> {
-        let Some(known) = self.known else { return Vec::new() };
+    pub fn issue_grants(&mut self, now: Moment, quorum: RoundMark, voter: &mut Voter) -> Vec<LeaseGrant> {
+        let Some(known) = self.grant_terms else { return Vec::new() };
         let mut grants = Vec::new();
-        for (node, waiting) in &mut self.waiting {
+        for (node, waiting) in &mut self.pending {
             let before_the_round = waiting.iter().filter(|pending| pending.mark < quorum).count();
             let Some(latest) = waiting.drain(..before_the_round).next_back() else { continue };
-            let renewed = self.renewed.entry(*node).or_insert(latest.arrived);
+            let renewed = self.last_renewals.entry(*node).or_insert(latest.arrived);
             *renewed = latest.arrived.max(*renewed);
             grants.push(LeaseGrant {
                 request: latest.request,
                 leader: self.me,
                 as_of: known.as_of,
-                lease_ns: ns(known.lease),
-                clock_ns: ns(latest.arrived.0),
+                lease_ns: saturating_nanos(known.lease),
+                clock_ns: saturating_nanos(latest.arrived.0),
             });
         }
         // A voter that has reported to a newer leader must not count itself toward an older leader's majority.
-        if !grants.is_empty() && voter.hears(now, self.term).is_err() {
+        if !grants.is_empty() && voter.record_leader_message(now, self.term).is_err() {
             grants.clear();
         }
         grants
@@ -263,8 +264,8 @@ impl<K: Ord + Clone> Authority<K> {
 
     /// Returns whether the ownerships are current, which requires an applied entry of this leader's own term.
     #[must_use]
-    pub fn is_known(&self) -> bool {
-        self.known.is_some()
+    pub fn knows_ownerships(&self) -> bool {
+        self.grant_terms.is_some()
     }
 
     /// Returns when another node may take over `group`. `wait` is the bound for its current ownership
@@ -273,15 +274,15 @@ impl<K: Ord + Clone> Authority<K> {
     /// The clock of one of `others` must confirm that the wait has elapsed. Until then, the result is a time shortly
     /// after `now`, at which the caller tries again.
     #[must_use]
-    pub fn takeover(
+    pub fn earliest_takeover(
         &self,
         now: Moment,
         group: &K,
         wait: Wait,
-        clocks: &Clocks,
+        clocks: &PeerClocks,
         others: &[NodeId],
     ) -> Takeover {
-        if self.known.is_none() {
+        if self.grant_terms.is_none() {
             return Takeover::Never(TakeoverObstacle::NotYetKnown);
         }
         // A group that has never had an owner is free.
@@ -291,37 +292,39 @@ impl<K: Ord + Clone> Authority<K> {
             (Stage::Held, _) => Takeover::Never(TakeoverObstacle::StillHeld(group.ownership.owner)),
             (Stage::Revoked, Wait::Never(lack)) => Takeover::Never(TakeoverObstacle::Unprotected(lack)),
             (Stage::Revoked, Wait::For(wait)) => {
-                let inherited = self.before(clocks);
-                let renewed = group.renewed.map_or(inherited, |renewed| renewed.max(inherited));
+                let inherited = self.predecessor_grant_bound(clocks);
+                let renewed = group.last_renewal.map_or(inherited, |renewed| renewed.max(inherited));
                 let at = renewed.plus(wait);
                 if at > now {
                     Takeover::At(at)
-                } else if clocks.confirm(renewed, wait, others.iter().copied()) {
+                } else if clocks.confirms_elapsed(renewed, wait, others.iter().copied()) {
                     Takeover::Now
                 } else {
-                    Takeover::At(now.plus(ASK_AGAIN))
+                    Takeover::At(now.plus(CLOCK_CONFIRM_RETRY_DELAY))
                 }
             }
         }
     }
 
     /// Returns an upper bound for the send time of every request that a previous leader granted.
-    fn before(&self, clocks: &Clocks) -> Moment {
+    fn predecessor_grant_bound(&self, clocks: &PeerClocks) -> Moment {
         let evidence = self.electorates.iter().map(|voters| {
-            let reports = voters.iter().filter_map(|voter| Some((*voter, *self.answered.get(voter)?)));
-            let credible = reports
-                .filter(|(voter, report)| *voter == self.me || clocks.vouch(*voter, report.answered, report.at));
-            let mut answered: Vec<Moment> = credible.map(|(_, report)| report.answered).collect();
+            let reports = voters.iter().filter_map(|voter| Some((*voter, *self.evidence.get(voter)?)));
+            let credible = reports.filter(|(voter, report)| {
+                *voter == self.me
+                    || clocks.is_report_credible(*voter, report.responded_at, report.reported_at)
+            });
+            let mut answered: Vec<Moment> = credible.map(|(_, report)| report.responded_at).collect();
             answered.sort_unstable();
             // Choose the majority whose latest response is earliest.
             answered.get(voters.len() / 2).copied()
         });
         let latest = evidence.collect::<Option<Vec<_>>>().and_then(|bounds| bounds.into_iter().max());
-        latest.map_or(self.won, |latest| latest.min(self.won))
+        latest.map_or(self.elected_at, |latest| latest.min(self.elected_at))
     }
 }
 
-fn ns(span: Duration) -> u64 {
+fn saturating_nanos(span: Duration) -> u64 {
     u64::try_from(span.as_nanos()).unwrap_or(u64::MAX)
 }
 

@@ -40,19 +40,19 @@ mod words;
 
 pub use remedies::Remedy;
 
-use crate::settings::{Figures, Settings, Watchdog};
+use crate::settings::{LeaseConfig, Settings, Watchdog};
 use model::ResourceName;
 use model::desired::{Exclusive, StallPolicy};
 use std::time::Duration;
 
 /// The mechanism on the holder that prevents a resource from having any effect after the lease expires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Guard {
+pub enum Enforcement {
     /// A gate that the kernel closes at an absolute deadline (eBPF).
     Gate,
     /// An nftables gate, whose set elements have relative timeouts. A write that opens or renews the gate is rejected
     /// if it reaches the kernel more than one lease after it was decided.
-    Timeouts,
+    NftablesGate,
     /// A SCSI-3 reservation, which the new owner takes over (PREEMPT AND ABORT) before any other access.
     Reservation,
     /// No mechanism.
@@ -61,18 +61,18 @@ pub enum Guard {
 
 /// The properties of a resource that determine its takeover wait.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Need {
+pub struct ProtectionNeed {
     /// The resource that needs the protection.
     pub resource: ResourceName,
     /// The kind of exclusivity that the resource requires.
     pub exclusive: Exclusive,
     /// The mechanism that is in place for the resource on its node.
-    pub guard: Guard,
+    pub enforcement: Enforcement,
 }
 
 /// The properties of the holder that affect the takeover wait of all its resources.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Means {
+pub struct FencingCapabilities {
     /// The node's watchdog, if one is armed.
     pub watchdog: Option<Watchdog>,
     /// Whether the node is a virtual machine, whose clocks the hypervisor can stop.
@@ -85,17 +85,17 @@ pub enum Protection {
     /// The eBPF gate blocks the resource at its absolute deadline.
     Gate,
     /// The nftables gate blocks the resource when its set elements time out.
-    Timeouts,
+    NftablesGate,
     /// The watchdog resets the node.
     Watchdog(Watchdog),
     /// The administrator asserts that no node stalls for longer than this.
-    Assumption(Duration),
+    StallAssumption(Duration),
     /// The new owner preempts the disk reservation.
     Reservation,
     /// The resource may safely run on two nodes at once.
-    Tolerance,
+    NotNeeded,
     /// The resource is unprotected, for this reason.
-    None(Lack),
+    None(MissingProtection),
 }
 
 /// A takeover wait. `Never` compares greater than every finite wait.
@@ -104,23 +104,23 @@ pub enum Wait {
     /// The takeover is safe this long after the last renewal.
     For(Duration),
     /// No wait is long enough: the node must be confirmed down, or must release the group itself.
-    Never(Lack),
+    Never(MissingProtection),
 }
 
 /// The reason why an automatic takeover is never safe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Lack {
+pub enum MissingProtection {
     /// The node is a virtual machine, and `assume_pause_below` is not set.
     PauseLimit,
     /// Nothing stops the resource's processes on a stalled node.
-    Protection,
+    Enforcement,
     /// The resource's data is on the node's local disk.
-    Data,
+    SharedData,
 }
 
 /// The quantity that a term of the formula represents.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Counted {
+pub enum TermKind {
     /// The lease (L).
     Lease,
     /// The grace period of a daemon restart (G).
@@ -137,15 +137,15 @@ pub enum Counted {
 
 /// One term of the formula for a takeover wait.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Term {
+pub struct BoundTerm {
     /// The quantity that the term represents.
-    pub counted: Counted,
+    pub kind: TermKind,
     /// The multiplier of the duration.
-    pub times: u32,
+    pub factor: u32,
     /// The duration before multiplication.
-    pub span: Duration,
+    pub duration: Duration,
     /// Whether the holder's clock measures the duration. That clock may run slow, so the term is divided by (1−ρ).
-    pub by_holder: bool,
+    pub on_holder_clock: bool,
 }
 
 /// The takeover wait of one resource.
@@ -156,11 +156,11 @@ pub struct ResourceBound {
     /// The protection that the wait relies on.
     pub protection: Protection,
     /// The terms from which `wait` is computed. Empty if the wait is zero or unbounded.
-    pub terms: Vec<Term>,
+    pub terms: Vec<BoundTerm>,
     /// The required wait.
     pub wait: Wait,
     /// Changes that would shorten the wait, most effective first.
-    pub shorter: Vec<Remedy>,
+    pub remedies: Vec<Remedy>,
     /// The reason why the resource's process gate is insufficient, if it has one.
     pub gate_gap: Option<String>,
 }
@@ -176,9 +176,9 @@ pub struct Bound {
 impl Bound {
     /// Computes the bound for a group with the given resources on a node with the given capabilities.
     #[must_use]
-    pub fn new(settings: &Settings, capabilities: Means, needs: &[Need]) -> Self {
-        let config = settings.figures();
-        let resources = needs.iter().map(|need| of_resource(config, capabilities, need)).collect();
+    pub fn new(settings: &Settings, capabilities: FencingCapabilities, needs: &[ProtectionNeed]) -> Self {
+        let config = settings.config();
+        let resources = needs.iter().map(|need| compute_resource_bound(config, capabilities, need)).collect();
         Self { resources, drift_ppm: config.drift_ppm }
     }
 
@@ -186,9 +186,9 @@ impl Bound {
     #[must_use]
     pub fn with_restart_grace(mut self, grace: Duration) -> Self {
         for resource in &mut self.resources {
-            if let Some(lease) = resource.terms.iter().find(|term| term.counted == Counted::Lease) {
-                resource.terms.push(Term { counted: Counted::RestartGrace, span: grace, ..*lease });
-                resource.wait = Wait::For(sum(&resource.terms, self.drift_ppm));
+            if let Some(lease) = resource.terms.iter().find(|term| term.kind == TermKind::Lease) {
+                resource.terms.push(BoundTerm { kind: TermKind::RestartGrace, duration: grace, ..*lease });
+                resource.wait = Wait::For(evaluate_terms(&resource.terms, self.drift_ppm));
             }
         }
         self
@@ -197,34 +197,49 @@ impl Bound {
     /// Returns the takeover wait of the group.
     #[must_use]
     pub fn wait(&self) -> Wait {
-        self.decisive().map_or(Wait::For(Duration::ZERO), |resource| resource.wait)
+        self.decisive_resource().map_or(Wait::For(Duration::ZERO), |resource| resource.wait)
     }
 
     /// Returns the first resource with the longest wait, or `None` if no resource requires a wait.
     #[must_use]
-    pub fn decisive(&self) -> Option<&ResourceBound> {
+    pub fn decisive_resource(&self) -> Option<&ResourceBound> {
         let waited_for = |resource: &&ResourceBound| resource.wait > Wait::For(Duration::ZERO);
         self.resources.iter().filter(waited_for).rev().max_by_key(|resource| resource.wait)
     }
 }
 
-fn of_resource(config: &Figures, capabilities: Means, need: &Need) -> ResourceBound {
-    let protection = protection(config, capabilities, need);
-    let terms = terms(config, capabilities, protection);
+fn compute_resource_bound(
+    config: &LeaseConfig,
+    capabilities: FencingCapabilities,
+    need: &ProtectionNeed,
+) -> ResourceBound {
+    let protection = select_protection(config, capabilities, need);
+    let terms = build_terms(config, capabilities, protection);
     let wait = match protection {
         Protection::None(lack) => Wait::Never(lack),
-        _ => Wait::For(sum(&terms, config.drift_ppm)),
+        _ => Wait::For(evaluate_terms(&terms, config.drift_ppm)),
     };
     let shorter = remedies::possible_remedies(protection, capabilities, need);
-    ResourceBound { resource: need.resource.clone(), protection, terms, wait, shorter, gate_gap: None }
+    ResourceBound {
+        resource: need.resource.clone(),
+        protection,
+        terms,
+        wait,
+        remedies: shorter,
+        gate_gap: None,
+    }
 }
 
-fn protection(config: &Figures, capabilities: Means, need: &Need) -> Protection {
-    let gate = match (need.exclusive, need.guard) {
-        (Exclusive::None, _) => return Protection::Tolerance,
-        (_, Guard::Reservation) => return Protection::Reservation,
-        (Exclusive::Gate, Guard::Gate) => Some(Protection::Gate),
-        (Exclusive::Gate, Guard::Timeouts) => Some(Protection::Timeouts),
+fn select_protection(
+    config: &LeaseConfig,
+    capabilities: FencingCapabilities,
+    need: &ProtectionNeed,
+) -> Protection {
+    let gate = match (need.exclusive, need.enforcement) {
+        (Exclusive::None, _) => return Protection::NotNeeded,
+        (_, Enforcement::Reservation) => return Protection::Reservation,
+        (Exclusive::Gate, Enforcement::Gate) => Some(Protection::Gate),
+        (Exclusive::Gate, Enforcement::NftablesGate) => Some(Protection::NftablesGate),
         _ => None,
     };
     // A hypervisor pause stops the clock of the gate and that of an emulated watchdog.
@@ -233,43 +248,53 @@ fn protection(config: &Figures, capabilities: Means, need: &Need) -> Protection 
     match (by_clock, config.stall_policy) {
         (Some(protection), _) if pauses_known => protection,
         // `assume_below` covers every cause of a stall, including a hypervisor pause.
-        (_, StallPolicy::AssumeBelow(stall)) => Protection::Assumption(stall),
-        (Some(_), StallPolicy::Strict) => Protection::None(Lack::PauseLimit),
-        (None, StallPolicy::Strict) => Protection::None(Lack::Protection),
+        (_, StallPolicy::AssumeBelow(stall)) => Protection::StallAssumption(stall),
+        (Some(_), StallPolicy::Strict) => Protection::None(MissingProtection::PauseLimit),
+        (None, StallPolicy::Strict) => Protection::None(MissingProtection::Enforcement),
     }
 }
 
-fn terms(config: &Figures, capabilities: Means, protection: Protection) -> Vec<Term> {
-    let by_holder = |counted, times, span| Term { counted, times, span, by_holder: true };
-    let lease = |times| by_holder(Counted::Lease, times, config.lease);
+fn build_terms(
+    config: &LeaseConfig,
+    capabilities: FencingCapabilities,
+    protection: Protection,
+) -> Vec<BoundTerm> {
+    let by_holder = |counted, times, span| BoundTerm {
+        kind: counted,
+        factor: times,
+        duration: span,
+        on_holder_clock: true,
+    };
+    let lease = |times| by_holder(TermKind::Lease, times, config.lease);
     let mut terms = match protection {
         Protection::Gate => vec![lease(1)],
-        Protection::Timeouts => vec![lease(2)],
+        Protection::NftablesGate => vec![lease(2)],
         Protection::Watchdog(watchdog) => {
             let span = watchdog.timeout.saturating_add(watchdog.granularity);
-            vec![lease(1), by_holder(Counted::Watchdog, 3, span)]
+            vec![lease(1), by_holder(TermKind::Watchdog, 3, span)]
         }
-        Protection::Assumption(stall) => vec![lease(1), by_holder(Counted::Stall, 2, stall)],
-        Protection::Reservation | Protection::Tolerance | Protection::None(_) => return Vec::new(),
+        Protection::StallAssumption(stall) => vec![lease(1), by_holder(TermKind::Stall, 2, stall)],
+        Protection::Reservation | Protection::NotNeeded | Protection::None(_) => return Vec::new(),
     };
-    let in_real_time = |counted, span| Term { counted, times: 1, span, by_holder: false };
+    let in_real_time =
+        |counted, span| BoundTerm { kind: counted, factor: 1, duration: span, on_holder_clock: false };
     if let Some(pause) = config.assume_pause_below.filter(|_| capabilities.guest) {
-        terms.push(in_real_time(Counted::Pause, pause));
+        terms.push(in_real_time(TermKind::Pause, pause));
     }
-    terms.push(in_real_time(Counted::InFlight, config.in_flight));
+    terms.push(in_real_time(TermKind::InFlight, config.in_flight));
     terms
 }
 
 /// Evaluates `(1+ρ) · [ Σ terms on the holder's clock / (1−ρ) + Σ terms in real time ]`. Each division rounds up.
-fn sum(terms: &[Term], drift_ppm: u32) -> Duration {
-    const WHOLE: u128 = 1_000_000;
+fn evaluate_terms(terms: &[BoundTerm], drift_ppm: u32) -> Duration {
+    const MILLION: u128 = 1_000_000;
     let drift = u128::from(drift_ppm);
     let total = |by_holder| -> u128 {
-        let counted = terms.iter().filter(|term| term.by_holder == by_holder);
-        counted.map(|term| term.span.as_nanos() * u128::from(term.times)).sum()
+        let counted = terms.iter().filter(|term| term.on_holder_clock == by_holder);
+        counted.map(|term| term.duration.as_nanos() * u128::from(term.factor)).sum()
     };
-    let real_ns = (total(true) * WHOLE).div_ceil(WHOLE - drift) + total(false);
-    let ns = (real_ns * (WHOLE + drift)).div_ceil(WHOLE);
+    let real_ns = (total(true) * MILLION).div_ceil(MILLION - drift) + total(false);
+    let ns = (real_ns * (MILLION + drift)).div_ceil(MILLION);
     // Saturate if the seconds overflow `u64`, which is more than 500 billion years.
     u64::try_from(ns / 1_000_000_000).map_or(Duration::MAX, |secs| {
         Duration::new(secs, u32::try_from(ns % 1_000_000_000).unwrap_or_default())

@@ -28,8 +28,8 @@
 //! * If the local clock was paused for longer than the takeover wait allows for, the node closes all gates before it
 //!   does anything else.
 
-use crate::Pair;
-use crate::pause::{Exchange, PauseWatch};
+use crate::GroupGeneration;
+use crate::pause::{Exchange, PauseDetector};
 use crate::settings::{LEASE_MAX, Settings};
 use model::stored::{LeaseGrant, LeaseRequest};
 use model::{Generation, GroupName, Incarnation, Moment, NodeId, Revision};
@@ -38,42 +38,42 @@ use std::time::Duration;
 
 /// The lease state of a node during one incarnation of its daemon.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub struct Holder {
+pub struct LeaseHolder {
     settings: Settings,
     node: NodeId,
     incarnation: Incarnation,
     last_number: u64,
     /// The send time of each outstanding request, by request number.
-    asked: BTreeMap<u64, Moment>,
+    outstanding_requests: BTreeMap<u64, Moment>,
     /// The revision and expiry time of each grant whose revision has not been applied locally yet.
-    waiting: Vec<(Revision, Moment)>,
+    deferred_grants: Vec<(Revision, Moment)>,
     /// The expiry time of this node's lease.
-    until: Option<Moment>,
+    lease_expiry: Option<Moment>,
     /// The applied revision, and the groups that this node owns at that revision.
     owned: Option<(Revision, BTreeMap<GroupName, Generation>)>,
     /// The ownerships that may currently have effects on this node.
-    here: BTreeMap<Pair, Here>,
-    pauses: PauseWatch,
+    gates: BTreeMap<GroupGeneration, OpenGate>,
+    pauses: PauseDetector,
 }
 
 /// The state of an ownership that has been opened or adopted, and not yet confirmed closed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-struct Here {
+struct OpenGate {
     /// The deadline given to its gate and its resource monitor.
-    until: Moment,
+    deadline: Moment,
     /// Whether it must be closed. No later grant clears this flag.
     closing: bool,
 }
 
 /// The result of processing a grant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Granted {
+pub enum GrantOutcome {
     /// The lease is valid until this time.
-    Until(Moment),
+    ValidUntil(Moment),
     /// The grant takes effect once this revision is applied locally.
-    Waits(Revision),
+    AwaitsRevision(Revision),
     /// The grant has expired, or is for another incarnation, an unknown request or a superseded request.
-    Useless,
+    Ignored,
     /// The local clock was paused for at least this long. All gates must be closed: see
     /// [`LeaseHolder::mark_for_closing`].
     Paused(Duration),
@@ -81,24 +81,24 @@ pub enum Granted {
 
 /// The reason why the gate of a group must not be opened.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
+pub enum GateOpenError {
     /// The node has no valid lease.
     #[error("cannot start {0}: this node has no valid lease, and a lease requires a leader with a quorum")]
-    NoLease(Pair),
+    NoLease(GroupGeneration),
     /// The node does not own the group in this generation, or has not had a lease in this incarnation yet.
     #[error("cannot start {0}: this node does not own that generation of the group")]
-    NotOwned(Pair),
+    NotOwned(GroupGeneration),
     /// Another generation of the group, or an expired opening of the same one, must be closed first.
     #[error("cannot start {wanted}: {first} must be stopped first")]
     NotClosed {
         /// The ownership to be opened.
-        wanted: Pair,
+        wanted: GroupGeneration,
         /// The ownership that is still open.
-        first: Pair,
+        first: GroupGeneration,
     },
 }
 
-impl Holder {
+impl LeaseHolder {
     /// Creates the state for a new daemon, without a lease. `incarnation` must never have been used before.
     #[must_use]
     pub fn new(node: NodeId, incarnation: Incarnation, settings: Settings) -> Self {
@@ -107,12 +107,12 @@ impl Holder {
             node,
             incarnation,
             last_number: 0,
-            asked: BTreeMap::new(),
-            waiting: Vec::new(),
-            until: None,
+            outstanding_requests: BTreeMap::new(),
+            deferred_grants: Vec::new(),
+            lease_expiry: None,
             owned: None,
-            here: BTreeMap::new(),
-            pauses: PauseWatch::default(),
+            gates: BTreeMap::new(),
+            pauses: PauseDetector::default(),
         }
     }
 
@@ -122,110 +122,114 @@ impl Holder {
     }
 
     /// Returns a new request to send. `now` must be read before sending, because the lease starts at `now`.
-    pub fn ask(&mut self, now: Moment) -> LeaseRequest {
+    pub fn create_request(&mut self, now: Moment) -> LeaseRequest {
         self.last_number += 1;
-        self.asked.retain(|_, sent| sent.plus(LEASE_MAX) > now);
-        self.asked.insert(self.last_number, now);
+        self.outstanding_requests.retain(|_, sent| sent.plus(LEASE_MAX) > now);
+        self.outstanding_requests.insert(self.last_number, now);
         LeaseRequest { node: self.node, incarnation: self.incarnation, number: self.last_number }
     }
 
     /// Processes a grant. `now` must be read after the grant arrived.
-    pub fn granted(&mut self, now: Moment, grant: &LeaseGrant) -> Granted {
+    pub fn handle_grant(&mut self, now: Moment, grant: &LeaseGrant) -> GrantOutcome {
         let LeaseRequest { node, incarnation, number } = grant.request;
         if (node, incarnation) != (self.node, self.incarnation) {
-            return Granted::Useless;
+            return GrantOutcome::Ignored;
         }
-        let Some(sent) = self.asked.get(&number).copied() else { return Granted::Useless };
+        let Some(sent) = self.outstanding_requests.get(&number).copied() else {
+            return GrantOutcome::Ignored;
+        };
         let lease = Duration::from_nanos(grant.lease_ns).min(LEASE_MAX);
         let clock = Duration::from_nanos(grant.clock_ns);
-        let exchange = Exchange { leader: grant.leader, sent, clock, received: now };
-        let paused = self.pauses.observe(exchange, self.settings.figures(), lease);
-        if paused > self.settings.pause_tolerated() {
-            self.stood_still(now);
-            return Granted::Paused(paused);
+        let exchange = Exchange { leader: grant.leader, sent, leader_clock: clock, received: now };
+        let paused = self.pauses.record_exchange(exchange, self.settings.config(), lease);
+        if paused > self.settings.max_tolerated_pause() {
+            self.invalidate_after_pause(now);
+            return GrantOutcome::Paused(paused);
         }
         // This grant supersedes all earlier requests.
-        self.asked = self.asked.split_off(&(number + 1));
+        self.outstanding_requests = self.outstanding_requests.split_off(&(number + 1));
         let until = sent.plus(lease);
         if until <= now {
-            return Granted::Useless;
+            return GrantOutcome::Ignored;
         }
         if self.owned.as_ref().is_none_or(|(applied, _)| *applied < grant.as_of) {
-            self.waiting.retain(|(_, until)| *until > now);
-            self.waiting.push((grant.as_of, until));
-            return Granted::Waits(grant.as_of);
+            self.deferred_grants.retain(|(_, until)| *until > now);
+            self.deferred_grants.push((grant.as_of, until));
+            return GrantOutcome::AwaitsRevision(grant.as_of);
         }
-        Granted::Until(self.prolong(until))
+        GrantOutcome::ValidUntil(self.extend_lease(until))
     }
 
     /// Records that this node has applied `revision`, at which it holds `owned`. An older revision is ignored.
-    pub fn applied(&mut self, revision: Revision, owned: BTreeMap<GroupName, Generation>) {
+    pub fn apply_ownerships(&mut self, revision: Revision, owned: BTreeMap<GroupName, Generation>) {
         if self.owned.as_ref().is_some_and(|(applied, _)| *applied > revision) {
             return;
         }
         self.owned = Some((revision, owned));
         let (usable, waiting): (Vec<_>, Vec<_>) =
-            std::mem::take(&mut self.waiting).into_iter().partition(|(as_of, _)| *as_of <= revision);
-        self.waiting = waiting;
+            std::mem::take(&mut self.deferred_grants).into_iter().partition(|(as_of, _)| *as_of <= revision);
+        self.deferred_grants = waiting;
         for (_, until) in usable {
-            self.prolong(until);
+            self.extend_lease(until);
         }
     }
 
     /// Adopts a gate left by a previous incarnation. The group may keep running until `deadline`, which the kernel
     /// enforces. If the deadline has passed or is implausible, the gate is marked for closing.
-    pub fn adopt(&mut self, now: Moment, ownership: Pair, deadline: Moment) {
+    pub fn adopt_gate(&mut self, now: Moment, ownership: GroupGeneration, deadline: Moment) {
         // No grant can produce a deadline more than the maximum lease duration from now.
         let credible = deadline > now && deadline <= now.plus(LEASE_MAX);
         let until = if credible { deadline } else { now };
-        self.here.insert(ownership, Here { until, closing: !credible });
+        self.gates.insert(ownership, OpenGate { deadline: until, closing: !credible });
     }
 
     /// Authorizes the start of a group, and returns the initial deadline for its gate and its resource monitor.
     ///
     /// # Errors
     /// Fails if the group must not start: it is not owned, the lease is not valid, or an earlier opening is not closed.
-    pub fn open(&mut self, now: Moment, ownership: &Pair) -> Result<Moment, Refusal> {
+    pub fn open(&mut self, now: Moment, ownership: &GroupGeneration) -> Result<Moment, GateOpenError> {
         if !self.owns(ownership) {
-            return Err(Refusal::NotOwned(ownership.clone()));
+            return Err(GateOpenError::NotOwned(ownership.clone()));
         }
-        let until = self.until.filter(|until| *until > now);
-        let until = until.ok_or_else(|| Refusal::NoLease(ownership.clone()))?;
-        let is_conflicting = |(other, gate): &(&Pair, &Here)| {
-            other.group == ownership.group && (*other != ownership || gate.closing || gate.until <= now)
+        let until = self.lease_expiry.filter(|until| *until > now);
+        let until = until.ok_or_else(|| GateOpenError::NoLease(ownership.clone()))?;
+        let is_conflicting = |(other, gate): &(&GroupGeneration, &OpenGate)| {
+            other.group == ownership.group && (*other != ownership || gate.closing || gate.deadline <= now)
         };
-        if let Some((first, _)) = self.here.iter().find(is_conflicting) {
-            return Err(Refusal::NotClosed { wanted: ownership.clone(), first: first.clone() });
+        if let Some((first, _)) = self.gates.iter().find(is_conflicting) {
+            return Err(GateOpenError::NotClosed { wanted: ownership.clone(), first: first.clone() });
         }
-        self.here.insert(ownership.clone(), Here { until, closing: false });
+        self.gates.insert(ownership.clone(), OpenGate { deadline: until, closing: false });
         Ok(until)
     }
 
     /// Extends the deadline of every open, unexpired and still owned group to the lease expiry. Returns the deadlines
     /// to write to the gates and send to the monitors.
-    pub fn refresh(&mut self, now: Moment) -> Vec<(Pair, Moment)> {
-        let Some(until) = self.until.filter(|until| *until > now) else { return Vec::new() };
+    pub fn extend_deadlines(&mut self, now: Moment) -> Vec<(GroupGeneration, Moment)> {
+        let Some(until) = self.lease_expiry.filter(|until| *until > now) else { return Vec::new() };
         let Some((_, owned)) = &self.owned else { return Vec::new() };
-        let is_extendable = |(ownership, gate): &(&Pair, &mut Here)| {
-            !gate.closing && gate.until > now && owned.get(&ownership.group) == Some(&ownership.generation)
+        let is_extendable = |(ownership, gate): &(&GroupGeneration, &mut OpenGate)| {
+            !gate.closing && gate.deadline > now && owned.get(&ownership.group) == Some(&ownership.generation)
         };
-        let extendable = self.here.iter_mut().filter(is_extendable);
-        extendable.map(|(ownership, gate)| {
-            gate.until = gate.until.max(until);
-            (ownership.clone(), gate.until)
-        })
-        .collect()
+        let extendable = self.gates.iter_mut().filter(is_extendable);
+        extendable
+            .map(|(ownership, gate)| {
+                gate.deadline = gate.deadline.max(until);
+                (ownership.clone(), gate.deadline)
+            })
+            .collect()
     }
 
     /// Marks and returns the ownerships that must be closed because they have expired or were lost. Each is returned
     /// by every call until [`Self::confirm_closed`], and is not extended in the meantime.
-    pub fn expire(&mut self, now: Moment) -> Vec<Pair> {
+    pub fn mark_for_closing(&mut self, now: Moment) -> Vec<GroupGeneration> {
         let mut close = Vec::new();
-        for (ownership, gate) in &mut self.here {
+        for (ownership, gate) in &mut self.gates {
             // Until this incarnation has had a lease, the applied state may be stale.
-            let known = self.owned.as_ref().filter(|_| self.until.is_some());
-            let lost = known.is_some_and(|(_, owned)| owned.get(&ownership.group) != Some(&ownership.generation));
-            gate.closing |= lost || gate.until <= now;
+            let known = self.owned.as_ref().filter(|_| self.lease_expiry.is_some());
+            let lost =
+                known.is_some_and(|(_, owned)| owned.get(&ownership.group) != Some(&ownership.generation));
+            gate.closing |= lost || gate.deadline <= now;
             if gate.closing {
                 close.push(ownership.clone());
             }
@@ -235,13 +239,13 @@ impl Holder {
 
     /// Records that an ownership is closed: first its gate was closed, then its processes were terminated and their
     /// connections destroyed. Only then may the ownership be released.
-    pub fn closed(&mut self, ownership: &Pair) {
-        self.here.remove(ownership);
+    pub fn confirm_closed(&mut self, ownership: &GroupGeneration) {
+        self.gates.remove(ownership);
     }
 
     /// Returns the ownerships that are past their deadline and not yet confirmed closed.
-    pub fn overdue(&self, now: Moment) -> impl Iterator<Item = &Pair> {
-        self.here.iter().filter(move |(_, gate)| gate.until <= now).map(|(ownership, _)| ownership)
+    pub fn overdue(&self, now: Moment) -> impl Iterator<Item = &GroupGeneration> {
+        self.gates.iter().filter(move |(_, gate)| gate.deadline <= now).map(|(ownership, _)| ownership)
     }
 
     /// Returns the time until which `group` may have effects on this node, or `None` if it is not open here. If only a
@@ -251,42 +255,42 @@ impl Holder {
     /// incarnation may be unknown.
     #[must_use]
     pub fn deadline(&self, group: &GroupName) -> Option<Moment> {
-        let gates = self.here.iter().filter(|(ownership, _)| ownership.group == *group);
-        let until = gates.map(|(_, gate)| gate.until).min()?;
-        Some(until.min(self.until.unwrap_or_default()))
+        let gates = self.gates.iter().filter(|(ownership, _)| ownership.group == *group);
+        let until = gates.map(|(_, gate)| gate.deadline).min()?;
+        Some(until.min(self.lease_expiry.unwrap_or_default()))
     }
 
     /// Returns the expiry time of the lease, or `None` if this incarnation has not had a lease.
     #[must_use]
-    pub fn until(&self) -> Option<Moment> {
-        self.until
+    pub fn lease_expiry(&self) -> Option<Moment> {
+        self.lease_expiry
     }
 
     /// Returns the remaining duration of the lease.
     #[must_use]
     pub fn remaining(&self, now: Moment) -> Duration {
-        self.until.map_or(Duration::ZERO, |until| until.since(now))
+        self.lease_expiry.map_or(Duration::ZERO, |until| until.since(now))
     }
 
-    fn owns(&self, ownership: &Pair) -> bool {
-        let owned = self.owned.as_ref().filter(|_| self.until.is_some());
+    fn owns(&self, ownership: &GroupGeneration) -> bool {
+        let owned = self.owned.as_ref().filter(|_| self.lease_expiry.is_some());
         owned.and_then(|(_, owned)| owned.get(&ownership.group)) == Some(&ownership.generation)
     }
 
-    fn prolong(&mut self, until: Moment) -> Moment {
-        *self.until.insert(self.until.map_or(until, |before| before.max(until)))
+    fn extend_lease(&mut self, until: Moment) -> Moment {
+        *self.lease_expiry.insert(self.lease_expiry.map_or(until, |before| before.max(until)))
     }
 
     /// Invalidates the lease and all deadlines after a clock pause, which made them last too long in real time.
-    fn stood_still(&mut self, now: Moment) {
-        self.asked.clear();
-        self.waiting.clear();
-        self.pauses.forget();
-        if let Some(until) = &mut self.until {
+    fn invalidate_after_pause(&mut self, now: Moment) {
+        self.outstanding_requests.clear();
+        self.deferred_grants.clear();
+        self.pauses.clear();
+        if let Some(until) = &mut self.lease_expiry {
             *until = now.min(*until);
         }
-        for gate in self.here.values_mut() {
-            *gate = Here { until: now.min(gate.until), closing: true };
+        for gate in self.gates.values_mut() {
+            *gate = OpenGate { deadline: now.min(gate.deadline), closing: true };
         }
     }
 }

@@ -51,26 +51,26 @@ pub mod settings;
 mod testing;
 pub mod voter;
 
-pub use authority::{Authority, Mark, Ownership, Stage, Takeover, TakeoverObstacle};
-pub use bound::{Bound, Guard, Means, Need, Wait};
-pub use clocks::Clocks;
-pub use holder::{Granted, Holder, Refusal};
-pub use settings::{Contradiction, Figures, Settings, Watchdog};
-pub use voter::{Deposed, Voter};
+pub use authority::{Authority, Ownership, RoundMark, Stage, Takeover, TakeoverObstacle};
+pub use bound::{Bound, Enforcement, FencingCapabilities, ProtectionNeed, Wait};
+pub use clocks::PeerClocks;
+pub use holder::{GateOpenError, GrantOutcome, LeaseHolder};
+pub use settings::{LeaseConfig, LeaseConfigError, Settings, Watchdog};
+pub use voter::{StaleLeaderError, Voter};
 
 use model::{Generation, GroupName};
 use std::fmt;
 
 /// Identifies one ownership of a group. Every new ownership, even by the same node, has a new generation.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Pair {
+pub struct GroupGeneration {
     /// The owned group.
     pub group: GroupName,
     /// The generation of the ownership.
     pub generation: Generation,
 }
 
-impl fmt::Display for Pair {
+impl fmt::Display for GroupGeneration {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} in generation {}", self.group, self.generation)
     }

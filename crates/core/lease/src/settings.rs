@@ -23,7 +23,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(3_600);
 
 /// The timing parameters of leases, before validation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub struct Figures {
+pub struct LeaseConfig {
     /// The heartbeat interval, which is also the interval between lease requests.
     pub heartbeat: Duration,
     /// The maximum election timeout.
@@ -43,7 +43,7 @@ pub struct Figures {
 
 /// A validated [`LeaseConfig`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub struct Settings(Figures);
+pub struct Settings(LeaseConfig);
 
 /// A hardware timer that resets its node unless it is fed periodically.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -69,7 +69,7 @@ impl fmt::Display for PreciseDuration {
 
 /// A timing parameter is out of range or inconsistent with another.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Contradiction {
+pub enum LeaseConfigError {
     /// The lease would expire during a change of leader, and so cause a failover.
     #[error(
         "lease ({}) must be at least 2 × election_max ({}) + 3 × heartbeat ({}) = {} to outlast a change of leader",
@@ -97,17 +97,17 @@ pub enum Contradiction {
     LeaseTooLong(Duration),
     /// The clock drift is 50 % or more.
     #[error("clock drift ({0} ppm) must be below {DRIFT_PPM_MAX} ppm")]
-    Drift(u32),
+    DriftTooHigh(u32),
     /// The in-flight time is zero.
     #[error("the in-flight time must be greater than 0 s, because packets take time to arrive")]
-    NothingInFlight,
+    ZeroInFlight,
     /// `assume_pause_below` is out of range.
     #[error(
         "assume_pause_below ({}) must be between 1 ms and {}",
         PreciseDuration(*.0),
         model::HumanDuration(PAUSE_MAX)
     )]
-    Pause(Duration),
+    PauseOutOfRange(Duration),
     /// The watchdog would reset a healthy node.
     #[error(
         "watchdog timeout ({}) must be at least 3 × heartbeat ({}) + granularity ({}) = {} to tolerate two late \
@@ -134,28 +134,28 @@ impl Settings {
     ///
     /// # Errors
     /// Returns the first inequality that does not hold.
-    pub fn new(config: Figures) -> Result<Self, Contradiction> {
-        let Figures { heartbeat, election_max, lease, in_flight, drift_ppm, .. } = config;
+    pub fn new(config: LeaseConfig) -> Result<Self, LeaseConfigError> {
+        let LeaseConfig { heartbeat, election_max, lease, in_flight, drift_ppm, .. } = config;
         // Voters detect a lost leader after the leader's own lease (election_max) plus one election timeout. The new
         // leader then needs one heartbeat to confirm its quorum, and the node needs one to repeat its request. The
         // third heartbeat allows for the loss of either.
         let needed = election_max.saturating_mul(2).saturating_add(heartbeat.saturating_mul(3));
         if lease < needed {
-            return Err(Contradiction::LeaseTooShort { lease, election_max, heartbeat, needed });
+            return Err(LeaseConfigError::LeaseTooShort { lease, election_max, heartbeat, needed });
         }
         if lease > LEASE_MAX {
-            return Err(Contradiction::LeaseTooLong(lease));
+            return Err(LeaseConfigError::LeaseTooLong(lease));
         }
         if drift_ppm >= DRIFT_PPM_MAX {
-            return Err(Contradiction::Drift(drift_ppm));
+            return Err(LeaseConfigError::DriftTooHigh(drift_ppm));
         }
         if in_flight.is_zero() {
-            return Err(Contradiction::NothingInFlight);
+            return Err(LeaseConfigError::ZeroInFlight);
         }
         if let Some(pause) = config.assume_pause_below
             && !(Duration::from_millis(1)..=PAUSE_MAX).contains(&pause)
         {
-            return Err(Contradiction::Pause(pause));
+            return Err(LeaseConfigError::PauseOutOfRange(pause));
         }
         Ok(Self(config))
     }
@@ -164,11 +164,15 @@ impl Settings {
     ///
     /// # Errors
     /// Fails if the watchdog could reset a node that feeds it on every heartbeat.
-    pub fn watchdog(&self, timeout: Duration, granularity: Duration) -> Result<Watchdog, Contradiction> {
+    pub fn validate_watchdog(
+        &self,
+        timeout: Duration,
+        granularity: Duration,
+    ) -> Result<Watchdog, LeaseConfigError> {
         let heartbeat = self.0.heartbeat;
         let needed = heartbeat.saturating_mul(3).saturating_add(granularity);
         if timeout < needed {
-            return Err(Contradiction::WatchdogTooShort { timeout, heartbeat, granularity, needed });
+            return Err(LeaseConfigError::WatchdogTooShort { timeout, heartbeat, granularity, needed });
         }
         Ok(Watchdog { timeout, granularity })
     }
@@ -181,17 +185,17 @@ impl Settings {
 
     /// Returns the longest clock pause within one lease period that the takeover wait allows for.
     #[must_use]
-    pub fn pause_tolerated(&self) -> Duration {
+    pub fn max_tolerated_pause(&self) -> Duration {
         self.0.assume_pause_below.unwrap_or(self.0.in_flight)
     }
 
     /// Returns whether `assume_pause_below` is set.
     #[must_use]
-    pub fn assumes_pauses(&self) -> bool {
+    pub fn has_pause_limit(&self) -> bool {
         self.0.assume_pause_below.is_some()
     }
 
-    pub(crate) fn figures(&self) -> &Figures {
+    pub(crate) fn config(&self) -> &LeaseConfig {
         &self.0
     }
 }
@@ -199,42 +203,48 @@ impl Settings {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{FIGURES, ms};
+    use crate::testing::{DEFAULT_CONFIG, ms};
 
     #[test]
-    fn a_lease_shorter_than_a_leader_change_is_refused_with_the_inequality() {
-        let error = Settings::new(Figures { lease: ms(899), ..FIGURES }).unwrap_err();
+    fn lease_shorter_than_leader_change_is_rejected() {
+        let error = Settings::new(LeaseConfig { lease: ms(899), ..DEFAULT_CONFIG }).unwrap_err();
         assert_eq!(
             error.to_string(),
             "lease (899 ms) must be at least 2 × election_max (300 ms) + 3 × heartbeat (100 ms) = 900 ms to outlast \
              a change of leader"
         );
-        let settings = Settings::new(Figures { lease: ms(900), ..FIGURES }).unwrap();
+        let settings = Settings::new(LeaseConfig { lease: ms(900), ..DEFAULT_CONFIG }).unwrap();
         assert_eq!(settings.lease(), ms(900));
     }
 
     #[test]
-    fn figures_without_sense_are_refused() {
+    fn out_of_range_values_are_rejected() {
         let refused = |config| Settings::new(config).unwrap_err();
         assert_eq!(
-            refused(Figures { lease: ms(60_001), ..FIGURES }),
-            Contradiction::LeaseTooLong(ms(60_001))
+            refused(LeaseConfig { lease: ms(60_001), ..DEFAULT_CONFIG }),
+            LeaseConfigError::LeaseTooLong(ms(60_001))
         );
-        assert_eq!(refused(Figures { drift_ppm: 500_000, ..FIGURES }), Contradiction::Drift(500_000));
-        assert_eq!(refused(Figures { in_flight: ms(0), ..FIGURES }), Contradiction::NothingInFlight);
+        assert_eq!(
+            refused(LeaseConfig { drift_ppm: 500_000, ..DEFAULT_CONFIG }),
+            LeaseConfigError::DriftTooHigh(500_000)
+        );
+        assert_eq!(
+            refused(LeaseConfig { in_flight: ms(0), ..DEFAULT_CONFIG }),
+            LeaseConfigError::ZeroInFlight
+        );
         for pause in [Duration::ZERO, Duration::MAX] {
-            let config = Figures { assume_pause_below: Some(pause), ..FIGURES };
-            assert_eq!(refused(config), Contradiction::Pause(pause));
+            let config = LeaseConfig { assume_pause_below: Some(pause), ..DEFAULT_CONFIG };
+            assert_eq!(refused(config), LeaseConfigError::PauseOutOfRange(pause));
         }
-        let config = Figures { election_max: Duration::MAX, heartbeat: Duration::MAX, ..FIGURES };
-        assert!(matches!(refused(config), Contradiction::LeaseTooShort { needed: Duration::MAX, .. }));
+        let config = LeaseConfig { election_max: Duration::MAX, heartbeat: Duration::MAX, ..DEFAULT_CONFIG };
+        assert!(matches!(refused(config), LeaseConfigError::LeaseTooShort { needed: Duration::MAX, .. }));
     }
 
     #[test]
-    fn a_watchdog_that_would_bite_a_healthy_node_is_refused() {
-        let settings = Settings::new(FIGURES).unwrap();
-        assert!(settings.watchdog(ms(1_300), ms(1_000)).is_ok());
-        let error = settings.watchdog(ms(1_299), ms(1_000)).unwrap_err().to_string();
+    fn watchdog_that_would_reset_healthy_node_is_rejected() {
+        let settings = Settings::new(DEFAULT_CONFIG).unwrap();
+        assert!(settings.validate_watchdog(ms(1_300), ms(1_000)).is_ok());
+        let error = settings.validate_watchdog(ms(1_299), ms(1_000)).unwrap_err().to_string();
         assert!(error.contains("timeout (1.299 s) must be at least 3 × heartbeat (100 ms)"), "{error}");
         assert!(error.contains("granularity (1 s) = 1.3 s"), "{error}");
     }

@@ -1,12 +1,12 @@
 //! Fixtures shared by the unit tests.
 
-use crate::{Figures, Pair};
+use crate::{GroupGeneration, LeaseConfig};
 use model::desired::StallPolicy;
 use model::{Generation, Moment};
 use std::time::Duration;
 
 /// The parameters of the default profile.
-pub(crate) const FIGURES: Figures = Figures {
+pub(crate) const DEFAULT_CONFIG: LeaseConfig = LeaseConfig {
     heartbeat: Duration::from_millis(100),
     election_max: Duration::from_millis(300),
     lease: Duration::from_millis(1_400),
@@ -24,6 +24,6 @@ pub(crate) fn at(ms: u64) -> Moment {
     Moment::from_ms(ms)
 }
 
-pub(crate) fn pair(group: &str, generation: u64) -> Pair {
-    Pair { group: group.parse().unwrap(), generation: Generation(generation) }
+pub(crate) fn group_generation(group: &str, generation: u64) -> GroupGeneration {
+    GroupGeneration { group: group.parse().unwrap(), generation: Generation(generation) }
 }

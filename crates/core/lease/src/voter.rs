@@ -22,15 +22,15 @@ pub struct Voter {
     /// The highest term for which a message was recorded or a report was made.
     term: u64,
     /// The time of the last message from the leader of `term`.
-    last: Option<Moment>,
+    current_leader_contact: Option<Moment>,
     /// The time of the last message from any earlier leader, or the start of this incarnation if that is later.
-    older: Moment,
+    previous_leader_contact: Moment,
 }
 
 /// A message came from a leader that has been replaced. The voter must not respond to it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the leader of term {given} has been replaced by the leader of term {term}")]
-pub struct Deposed {
+pub struct StaleLeaderError {
     /// The term of the message.
     pub given: u64,
     /// The highest term that this node knows.
@@ -41,7 +41,7 @@ impl Voter {
     /// Creates the state for a new incarnation. `started` must be read at process start, before any response is sent.
     #[must_use]
     pub fn new(started: Moment) -> Self {
-        Self { term: 0, last: None, older: started }
+        Self { term: 0, current_leader_contact: None, previous_leader_contact: started }
     }
 
     /// Records a message from the leader of `term` whose response can count toward a quorum: log entries, a heartbeat
@@ -49,27 +49,30 @@ impl Voter {
     ///
     /// # Errors
     /// Fails if the leader has been replaced. The caller must drop the message without a response.
-    pub fn hears(&mut self, now: Moment, term: u64) -> Result<(), Deposed> {
-        self.enter(term)?;
-        self.last = self.last.max(Some(now));
+    pub fn record_leader_message(&mut self, now: Moment, term: u64) -> Result<(), StaleLeaderError> {
+        self.enter_term(term)?;
+        self.current_leader_contact = self.current_leader_contact.max(Some(now));
         Ok(())
     }
 
     /// Returns the time since the last response to a leader of any term before `term`, or `None` if the leader of
     /// `term` has itself been replaced. Send the result with each response to that leader, and only after the consensus
     /// engine has accepted its message, so that the term is persisted on this node.
-    pub fn evidence(&mut self, now: Moment, term: u64) -> Option<Duration> {
-        self.enter(term).ok()?;
-        Some(now.since(self.older))
+    pub fn report_evidence(&mut self, now: Moment, term: u64) -> Option<Duration> {
+        self.enter_term(term).ok()?;
+        Some(now.since(self.previous_leader_contact))
     }
 
-    fn enter(&mut self, term: u64) -> Result<(), Deposed> {
+    fn enter_term(&mut self, term: u64) -> Result<(), StaleLeaderError> {
         if term < self.term {
-            return Err(Deposed { given: term, term: self.term });
+            return Err(StaleLeaderError { given: term, term: self.term });
         }
         if term > self.term {
             self.term = term;
-            self.older = self.last.take().map_or(self.older, |last| last.max(self.older));
+            self.previous_leader_contact = self
+                .current_leader_contact
+                .take()
+                .map_or(self.previous_leader_contact, |last| last.max(self.previous_leader_contact));
         }
         Ok(())
     }
@@ -81,41 +84,45 @@ mod tests {
     use crate::testing::{at, ms};
 
     #[test]
-    fn it_tells_how_long_ago_it_answered_an_older_leader() {
+    fn reports_time_since_last_response_to_previous_leader() {
         let mut voter = Voter::new(at(0));
-        voter.hears(at(100), 1).unwrap();
-        voter.hears(at(200), 1).unwrap();
-        assert_eq!(voter.evidence(at(250), 2), Some(ms(50)));
-        voter.hears(at(300), 2).unwrap();
-        assert_eq!(voter.evidence(at(300), 2), Some(ms(100)), "responses to the new leader are excluded");
-        voter.hears(at(400), 3).unwrap();
-        assert_eq!(voter.evidence(at(400), 3), Some(ms(100)), "they are reported to the next leader");
+        voter.record_leader_message(at(100), 1).unwrap();
+        voter.record_leader_message(at(200), 1).unwrap();
+        assert_eq!(voter.report_evidence(at(250), 2), Some(ms(50)));
+        voter.record_leader_message(at(300), 2).unwrap();
+        assert_eq!(
+            voter.report_evidence(at(300), 2),
+            Some(ms(100)),
+            "responses to the new leader are excluded"
+        );
+        voter.record_leader_message(at(400), 3).unwrap();
+        assert_eq!(voter.report_evidence(at(400), 3), Some(ms(100)), "they are reported to the next leader");
     }
 
     #[test]
-    fn after_it_has_told_the_new_leader_it_answers_no_older_one() {
+    fn rejects_old_leader_after_reporting_to_new_one() {
         let mut voter = Voter::new(at(0));
-        voter.hears(at(100), 1).unwrap();
-        voter.evidence(at(200), 2).unwrap();
-        let refused = voter.hears(at(300), 1).unwrap_err();
+        voter.record_leader_message(at(100), 1).unwrap();
+        voter.report_evidence(at(200), 2).unwrap();
+        let refused = voter.record_leader_message(at(300), 1).unwrap_err();
         assert_eq!(refused.to_string(), "the leader of term 1 has been replaced by the leader of term 2");
-        assert_eq!(voter.evidence(at(300), 1), None);
-        assert_eq!(voter.evidence(at(300), 2), Some(ms(200)), "the report remains valid");
+        assert_eq!(voter.report_evidence(at(300), 1), None);
+        assert_eq!(voter.report_evidence(at(300), 2), Some(ms(200)), "the report remains valid");
     }
 
     #[test]
-    fn restarted_it_tells_its_own_start() {
+    fn restarted_voter_reports_its_start_time() {
         let mut voter = Voter::new(at(5_000));
-        assert_eq!(voter.evidence(at(5_300), 7), Some(ms(300)));
-        voter.hears(at(5_400), 7).unwrap();
-        assert_eq!(voter.evidence(at(5_400), 7), Some(ms(400)));
+        assert_eq!(voter.report_evidence(at(5_300), 7), Some(ms(300)));
+        voter.record_leader_message(at(5_400), 7).unwrap();
+        assert_eq!(voter.report_evidence(at(5_400), 7), Some(ms(400)));
     }
 
     #[test]
-    fn messages_that_are_dated_out_of_order_count_by_the_latest() {
+    fn latest_timestamp_wins_if_messages_are_reordered() {
         let mut voter = Voter::new(at(0));
-        voter.hears(at(200), 1).unwrap();
-        voter.hears(at(100), 1).unwrap();
-        assert_eq!(voter.evidence(at(300), 2), Some(ms(100)));
+        voter.record_leader_message(at(200), 1).unwrap();
+        voter.record_leader_message(at(100), 1).unwrap();
+        assert_eq!(voter.report_evidence(at(300), 2), Some(ms(100)));
     }
 }

@@ -18,14 +18,14 @@ const END: u64 = 16;
 
 /// A mutation that breaks one rule.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Broken {
-    Nothing,
+enum Mutation {
+    None,
     /// The gate is opened without an announcement.
     NotAnnounced,
     /// The opening uses the remaining time that was computed before the announcement.
     NotReadAgain,
     /// A renewal does not require the previous element to exist.
-    RenewsWhatIsGone,
+    RenewsExpiredElement,
     /// The takeover waits for only one lease period.
     OneLease,
 }
@@ -69,8 +69,8 @@ struct State {
 
 impl State {
     /// Returns all successor states.
-    fn next(self, mutation: Broken) -> Vec<Self> {
-        let mut all = vec![self.writes(mutation)];
+    fn successors(self, mutation: Mutation) -> Vec<Self> {
+        let mut all = vec![self.step_writer(mutation)];
         if self.now < END {
             all.push(Self { now: self.now + 1, ..self });
         }
@@ -85,30 +85,30 @@ impl State {
         all
     }
 
-    fn writes(mut self, mutation: Broken) -> Self {
+    fn step_writer(mut self, mutation: Mutation) -> Self {
         let until = self.granted + LEASE;
         self.writer = match self.writer {
             Writer::Idle if until <= self.now => Writer::Idle,
             Writer::Idle if self.opened => Writer::Renews { left: until - self.now },
-            Writer::Idle if mutation == Broken::NotAnnounced => Writer::Opens { left: until - self.now },
+            Writer::Idle if mutation == Mutation::NotAnnounced => Writer::Opens { left: until - self.now },
             Writer::Idle => Writer::Announces { until, left: until - self.now },
             Writer::Announces { until, left } => {
                 self.announced = self.now + left;
                 Writer::Announced { until, before: left }
             }
-            Writer::Announced { before, .. } if mutation == Broken::NotReadAgain => {
+            Writer::Announced { before, .. } if mutation == Mutation::NotReadAgain => {
                 Writer::Opens { left: before }
             }
             Writer::Announced { until, .. } if until <= self.now => Writer::Idle,
             Writer::Announced { until, .. } => Writer::Opens { left: until - self.now },
             Writer::Opens { left } => {
-                if self.announced > self.now || mutation == Broken::NotAnnounced {
+                if self.announced > self.now || mutation == Mutation::NotAnnounced {
                     (self.announced, self.open, self.opened) = (0, self.now + left, true);
                 }
                 Writer::Idle
             }
             Writer::Renews { left } => {
-                if self.open > self.now || mutation == Broken::RenewsWhatIsGone {
+                if self.open > self.now || mutation == Mutation::RenewsExpiredElement {
                     self.open = self.now + left;
                 }
                 Writer::Idle
@@ -118,35 +118,37 @@ impl State {
     }
 
     /// Returns whether the gate is open, or will still be open, when a takeover may begin.
-    fn is_open_twice(self, mutation: Broken) -> bool {
-        let leases = if mutation == Broken::OneLease { 1 } else { 2 };
+    fn is_open_at_takeover(self, mutation: Mutation) -> bool {
+        let leases = if mutation == Mutation::OneLease { 1 } else { 2 };
         self.open > self.now && self.open > self.granted + leases * LEASE
     }
 }
 
 /// Explores all reachable states, and returns the first one that violates safety.
-fn counterexample(mutation: Broken) -> Option<State> {
+fn find_counterexample(mutation: Mutation) -> Option<State> {
     let first = State { now: 0, granted: 0, announced: 0, open: 0, writer: Writer::Idle, opened: false };
     let mut seen = BTreeSet::from([first]);
     let mut pending = vec![first];
     while let Some(state) = pending.pop() {
-        if state.is_open_twice(mutation) {
+        if state.is_open_at_takeover(mutation) {
             return Some(state);
         }
-        pending.extend(state.next(mutation).into_iter().filter(|next| seen.insert(*next)));
+        pending.extend(state.successors(mutation).into_iter().filter(|next| seen.insert(*next)));
     }
     assert!(seen.len() > 1_000, "only {} states were explored", seen.len());
     None
 }
 
 #[test]
-fn a_gate_that_counts_from_the_write_is_closed_two_leases_after_the_last_grant() {
-    assert_eq!(counterexample(Broken::Nothing), None);
+fn relative_timeout_gate_is_closed_two_leases_after_last_grant() {
+    assert_eq!(find_counterexample(Mutation::None), None);
 }
 
 #[test]
-fn each_rule_of_its_writer_is_needed() {
-    for mutation in [Broken::NotAnnounced, Broken::NotReadAgain, Broken::RenewsWhatIsGone, Broken::OneLease] {
-        assert!(counterexample(mutation).is_some(), "{mutation:?} was not detected");
+fn each_writer_rule_is_needed() {
+    for mutation in
+        [Mutation::NotAnnounced, Mutation::NotReadAgain, Mutation::RenewsExpiredElement, Mutation::OneLease]
+    {
+        assert!(find_counterexample(mutation).is_some(), "{mutation:?} was not detected");
     }
 }

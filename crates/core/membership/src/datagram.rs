@@ -16,7 +16,7 @@ pub const SEALED_LEN: usize = HEARTBEAT_BODY_LEN + TAG_LEN;
 
 /// The reason why a datagram is dropped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum Dropped {
+pub enum DatagramError {
     /// The datagram has the wrong length, or was not authenticated with this cluster's key.
     #[error("the datagram is not a heartbeat of this cluster")]
     Foreign,
@@ -39,16 +39,16 @@ pub fn seal(key: &Key, heartbeat: &Heartbeat) -> [u8; SEALED_LEN] {
 ///
 /// # Errors
 /// Fails if the datagram is not authentic or cannot be decoded. The caller counts the failure and continues.
-pub fn open(key: &Key, datagram: &[u8]) -> Result<Heartbeat, Dropped> {
+pub fn open(key: &Key, datagram: &[u8]) -> Result<Heartbeat, DatagramError> {
     if datagram.len() != SEALED_LEN {
-        return Err(Dropped::Foreign);
+        return Err(DatagramError::Foreign);
     }
     let (body, tag) = datagram.split_at(HEARTBEAT_BODY_LEN);
     let mut given = [0; TAG_LEN];
     given.copy_from_slice(tag);
     // `blake3::Hash` compares in constant time.
     if blake3::keyed_hash(key, body) != blake3::Hash::from_bytes(given) {
-        return Err(Dropped::Foreign);
+        return Err(DatagramError::Foreign);
     }
     Ok(Heartbeat::decode(body)?)
 }
@@ -70,21 +70,21 @@ mod tests {
     }
 
     #[test]
-    fn only_the_cluster_s_own_key_opens_it() {
+    fn open_requires_cluster_key_and_exact_length() {
         let sealed = seal(&[7; 32], &beat());
         assert_eq!(open(&[7; 32], &sealed), Ok(beat()));
-        assert_eq!(open(&[8; 32], &sealed), Err(Dropped::Foreign));
-        assert_eq!(open(&[7; 32], &sealed[1..]), Err(Dropped::Foreign));
-        assert_eq!(open(&[7; 32], b""), Err(Dropped::Foreign));
+        assert_eq!(open(&[8; 32], &sealed), Err(DatagramError::Foreign));
+        assert_eq!(open(&[7; 32], &sealed[1..]), Err(DatagramError::Foreign));
+        assert_eq!(open(&[7; 32], b""), Err(DatagramError::Foreign));
     }
 
     #[test]
-    fn every_flipped_bit_is_noticed() {
+    fn every_flipped_bit_is_detected() {
         let sealed = seal(&[7; 32], &beat());
         for bit in 0..sealed.len() * 8 {
             let mut changed = sealed;
             changed[bit / 8] ^= 1 << (bit % 8);
-            assert_eq!(open(&[7; 32], &changed), Err(Dropped::Foreign), "bit {bit}");
+            assert_eq!(open(&[7; 32], &changed), Err(DatagramError::Foreign), "bit {bit}");
         }
     }
 }

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 /// The delays before a node fences its peer.
 #[derive(Debug, Clone, Copy)]
-pub struct Patience {
+pub struct FenceDelays {
     /// The leader's delay after it has lost the peer.
     pub leader: Duration,
     /// The delay of a node that is not the leader. Longer than the fence devices can take.
@@ -31,13 +31,13 @@ pub struct Patience {
 /// Added to the follower's delay, because the two nodes do not detect a partition at the same time.
 const FOLLOWER_MARGIN: Duration = Duration::from_secs(4);
 
-impl Default for Patience {
+impl Default for FenceDelays {
     fn default() -> Self {
         Self::for_devices(Duration::ZERO)
     }
 }
 
-impl Patience {
+impl FenceDelays {
     /// Returns the delays for a node that its peer can fence within `timeout`, trying all its devices in sequence.
     #[must_use]
     pub fn for_devices(timeout: Duration) -> Self {
@@ -65,11 +65,11 @@ impl Patience {
 
 /// A node's current view of the cluster.
 #[derive(Debug, Clone, Copy)]
-pub struct Seen {
+pub struct FenceVoteView {
     /// The current time.
     pub now: Moment,
     /// Whether the peer is reachable.
-    pub other_is_up: bool,
+    pub peer_is_up: bool,
     /// Whether this node is the only voter, and no change of voters is in progress.
     pub votes_alone: bool,
     /// Whether the fence devices are currently a voter.
@@ -78,18 +78,18 @@ pub struct Seen {
     /// and it has the lower node ID. 2: otherwise.
     pub turn: u32,
     /// Whether this node's database contains the current incarnation of its daemon.
-    pub is_known: bool,
+    pub is_incarnation_known: bool,
 }
 
 /// The next action of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Step {
+pub enum FenceVoteAction {
     /// Do nothing.
     Wait,
     /// Power off the peer, and report the result to [`FenceVote::finish_attempt`].
-    SwitchOff(Attempt),
+    PowerOff(Attempt),
     /// Release the peer's groups, call [`FenceVote::end`], and power the peer on again.
-    SwitchOn,
+    PowerOn,
 }
 
 /// Identifies an attempt to power off the peer by the number of contacts with the peer before the attempt.
@@ -99,31 +99,31 @@ pub struct Attempt(u64);
 /// The state of the fence vote on one node.
 #[derive(Debug, Default)]
 pub struct FenceVote {
-    patience: Patience,
+    delays: FenceDelays,
     /// The voter's record. Present only while the peer is known to be off.
     record: Option<Vec<u8>>,
     contacts: u64,
     due: Option<Moment>,
-    looked: Option<Moment>,
+    last_poll: Option<Moment>,
     is_missing: bool,
 }
 
 impl FenceVote {
     /// Creates a vote with the given delays.
     #[must_use]
-    pub fn with_patience(delays: Patience) -> Self {
-        Self { patience: delays, ..Self::default() }
+    pub fn with_delays(delays: FenceDelays) -> Self {
+        Self { delays, ..Self::default() }
     }
 
     /// Replaces the delays. A delay that has already started is not affected.
-    pub fn set_patience(&mut self, delays: Patience) {
-        self.patience = delays;
+    pub fn set_delays(&mut self, delays: FenceDelays) {
+        self.delays = delays;
     }
 
     /// Accepts an administrator's confirmation that the peer is off, in place of a fence device's. The other rules
     /// still apply. Returns whether this node now has the vote. The result of an attempt in progress is ignored.
-    pub fn confirm_off(&mut self, view: &Seen, record: Vec<u8>) -> bool {
-        if view.other_is_up || !view.is_voter || !view.is_known {
+    pub fn confirm_off(&mut self, view: &FenceVoteView, record: Vec<u8>) -> bool {
+        if view.peer_is_up || !view.is_voter || !view.is_incarnation_known {
             return false;
         }
         if self.record.is_none() {
@@ -140,7 +140,7 @@ impl FenceVote {
     }
 
     /// Replaces the record if there is one, and returns whether there was.
-    pub fn replace(&mut self, record: Vec<u8>) -> bool {
+    pub fn replace_record(&mut self, record: Vec<u8>) -> bool {
         let exists = self.record.is_some();
         if exists {
             self.record = Some(record);
@@ -161,42 +161,39 @@ impl FenceVote {
     }
 
     /// Advances the state machine, and returns the next action.
-    pub fn step(&mut self, view: &Seen) -> Step {
-        let last = self.looked.replace(view.now).unwrap_or(view.now);
-        if view.other_is_up {
+    pub fn step(&mut self, view: &FenceVoteView) -> FenceVoteAction {
+        let last = self.last_poll.replace(view.now).unwrap_or(view.now);
+        if view.peer_is_up {
             self.end();
-            return Step::Wait;
+            return FenceVoteAction::Wait;
         }
         if self.record.is_some() {
             let is_done = view.votes_alone && view.turn == 0;
-            return if is_done { Step::SwitchOn } else { Step::Wait };
+            return if is_done { FenceVoteAction::PowerOn } else { FenceVoteAction::Wait };
         }
         self.is_missing = !view.votes_alone;
-        let has_stalled = view.now.since(last) > self.patience.stall;
-        if view.votes_alone || !view.is_voter || !view.is_known || has_stalled {
+        let has_stalled = view.now.since(last) > self.delays.stall;
+        if view.votes_alone || !view.is_voter || !view.is_incarnation_known || has_stalled {
             self.due = None;
-            return Step::Wait;
+            return FenceVoteAction::Wait;
         }
-        let wait = if view.turn == 0 {
-            self.patience.leader
-        } else {
-            self.patience.follower.saturating_mul(view.turn)
-        };
+        let wait =
+            if view.turn == 0 { self.delays.leader } else { self.delays.follower.saturating_mul(view.turn) };
         if *self.due.get_or_insert(view.now.plus(wait)) > view.now {
-            return Step::Wait;
+            return FenceVoteAction::Wait;
         }
-        Step::SwitchOff(Attempt(self.contacts))
+        FenceVoteAction::PowerOff(Attempt(self.contacts))
     }
 
     /// Records the result of an attempt. `record` is the voter's initial record if the peer is confirmed off, or `None`
     /// on failure. The result is ignored if the peer has made contact since the attempt started.
-    pub fn finish(&mut self, now: Moment, attempt: Attempt, record: Option<Vec<u8>>) {
-        self.looked = Some(now);
+    pub fn finish_attempt(&mut self, now: Moment, attempt: Attempt, record: Option<Vec<u8>>) {
+        self.last_poll = Some(now);
         if attempt != Attempt(self.contacts) {
             return;
         }
         self.is_missing = record.is_none();
-        self.due = record.is_none().then(|| now.plus(self.patience.retry));
+        self.due = record.is_none().then(|| now.plus(self.delays.retry));
         self.record = record;
     }
 }
@@ -205,28 +202,33 @@ impl FenceVote {
 mod tests {
     use super::*;
 
-    const LOST: Seen = Seen {
+    const LOST: FenceVoteView = FenceVoteView {
         now: Moment(Duration::ZERO),
-        other_is_up: false,
+        peer_is_up: false,
         votes_alone: false,
         is_voter: true,
         turn: 0,
-        is_known: true,
+        is_incarnation_known: true,
     };
 
     /// Polls every 200 ms from `from` to `until`, in milliseconds. Returns the time of the first fence attempt.
-    fn fences_at(vote: &mut FenceVote, view: Seen, from: u64, until: u64) -> Option<(u64, Attempt)> {
+    fn first_attempt(
+        vote: &mut FenceVote,
+        view: FenceVoteView,
+        from: u64,
+        until: u64,
+    ) -> Option<(u64, Attempt)> {
         (from..until).step_by(200).find_map(|ms| {
-            match vote.step(&Seen { now: Moment::from_ms(ms), ..view }) {
-                Step::SwitchOff(attempt) => Some((ms, attempt)),
+            match vote.step(&FenceVoteView { now: Moment::from_ms(ms), ..view }) {
+                FenceVoteAction::PowerOff(attempt) => Some((ms, attempt)),
                 _ => None,
             }
         })
     }
 
-    fn check(view: Seen, expected: Option<u64>) {
-        let found = fences_at(
-            &mut FenceVote::with_patience(Patience::for_devices(Duration::from_secs(150))),
+    fn assert_fence_time(view: FenceVoteView, expected: Option<u64>) {
+        let found = first_attempt(
+            &mut FenceVote::with_delays(FenceDelays::for_devices(Duration::from_secs(150))),
             view,
             0,
             400_000,
@@ -235,69 +237,72 @@ mod tests {
     }
 
     #[test]
-    fn the_leader_fences_first_and_a_node_that_may_lack_something_never() {
-        check(LOST, Some(1_000));
-        check(Seen { turn: 1, ..LOST }, Some(155_000));
-        check(Seen { turn: 2, ..LOST }, Some(310_000));
-        check(Seen { is_known: false, ..LOST }, None);
-        check(Seen { votes_alone: true, ..LOST }, None);
-        check(Seen { is_voter: false, ..LOST }, None);
-        check(Seen { other_is_up: true, ..LOST }, None);
+    fn leader_fences_first_and_possibly_stale_node_never_fences() {
+        assert_fence_time(LOST, Some(1_000));
+        assert_fence_time(FenceVoteView { turn: 1, ..LOST }, Some(155_000));
+        assert_fence_time(FenceVoteView { turn: 2, ..LOST }, Some(310_000));
+        assert_fence_time(FenceVoteView { is_incarnation_known: false, ..LOST }, None);
+        assert_fence_time(FenceVoteView { votes_alone: true, ..LOST }, None);
+        assert_fence_time(FenceVoteView { is_voter: false, ..LOST }, None);
+        assert_fence_time(FenceVoteView { peer_is_up: true, ..LOST }, None);
     }
 
     #[test]
-    fn the_vote_is_there_from_the_confirmed_fence_until_the_other_node_is_heard_of() {
+    fn vote_lasts_from_confirmed_fence_until_peer_contact() {
         let mut vote = FenceVote::default();
-        let (_, attempt) = fences_at(&mut vote, LOST, 0, 2_000).unwrap();
-        assert!(vote.is_missing() && !vote.replace(vec![1]) && vote.record().is_none());
-        vote.finish(Moment::from_ms(5_000), attempt, Some(vec![1]));
-        assert!(!vote.is_missing() && vote.replace(vec![2]));
-        let alone = Seen { votes_alone: true, now: Moment::from_ms(5_200), ..LOST };
-        assert_eq!(vote.step(&Seen { votes_alone: false, ..alone }), Step::Wait);
-        assert_eq!(vote.step(&alone), Step::SwitchOn);
+        let (_, attempt) = first_attempt(&mut vote, LOST, 0, 2_000).unwrap();
+        assert!(vote.is_missing() && !vote.replace_record(vec![1]) && vote.record().is_none());
+        vote.finish_attempt(Moment::from_ms(5_000), attempt, Some(vec![1]));
+        assert!(!vote.is_missing() && vote.replace_record(vec![2]));
+        let alone = FenceVoteView { votes_alone: true, now: Moment::from_ms(5_200), ..LOST };
+        assert_eq!(vote.step(&FenceVoteView { votes_alone: false, ..alone }), FenceVoteAction::Wait);
+        assert_eq!(vote.step(&alone), FenceVoteAction::PowerOn);
         vote.end();
         assert_eq!(vote.record(), None);
-        assert_eq!(vote.step(&alone), Step::Wait);
+        assert_eq!(vote.step(&alone), FenceVoteAction::Wait);
     }
 
     #[test]
-    fn a_fence_of_a_node_that_was_heard_of_meanwhile_does_not_count() {
+    fn fence_is_ignored_after_peer_contact() {
         let mut vote = FenceVote::default();
-        let (_, attempt) = fences_at(&mut vote, LOST, 0, 2_000).unwrap();
+        let (_, attempt) = first_attempt(&mut vote, LOST, 0, 2_000).unwrap();
         vote.end();
-        vote.finish(Moment::from_ms(5_000), attempt, Some(vec![1]));
+        vote.finish_attempt(Moment::from_ms(5_000), attempt, Some(vec![1]));
         assert_eq!(vote.record(), None);
     }
 
     #[test]
-    fn an_administrator_can_stand_in_for_a_device_that_hangs() {
+    fn administrator_confirmation_replaces_hung_device() {
         let mut vote = FenceVote::default();
-        let (_, attempt) = fences_at(&mut vote, LOST, 0, 2_000).unwrap();
-        for view in [Seen { is_known: false, ..LOST }, Seen { other_is_up: true, ..LOST }] {
+        let (_, attempt) = first_attempt(&mut vote, LOST, 0, 2_000).unwrap();
+        for view in [
+            FenceVoteView { is_incarnation_known: false, ..LOST },
+            FenceVoteView { peer_is_up: true, ..LOST },
+        ] {
             assert!(!vote.confirm_off(&view, vec![1]) && vote.record().is_none());
         }
-        assert!(vote.confirm_off(&LOST, vec![1]) && vote.replace(vec![2]));
-        vote.finish(Moment::from_ms(5_000), attempt, None);
+        assert!(vote.confirm_off(&LOST, vec![1]) && vote.replace_record(vec![2]));
+        vote.finish_attempt(Moment::from_ms(5_000), attempt, None);
         assert!(vote.confirm_off(&LOST, vec![1]) && !vote.is_missing());
         assert_eq!(vote.record(), Some(&[2][..]), "neither a late failure nor a repetition resets the voter");
     }
 
     #[test]
-    fn the_survivor_is_interrupted_for_its_wait_and_the_time_of_the_device() {
+    fn interruption_includes_delay_and_device_time() {
         let timers = Timers::for_profile(model::desired::Profile::Default);
-        let delays = Patience::for_devices(Duration::from_secs(150));
+        let delays = FenceDelays::for_devices(Duration::from_secs(150));
         let ms = |leads| delays.interruption(&timers, leads, Duration::from_secs(3)).as_millis();
         assert_eq!((ms(true), ms(false)), (4_600, 158_600));
     }
 
     #[test]
-    fn a_failed_fence_is_tried_again_and_a_machine_that_stood_still_begins_anew() {
+    fn failed_fence_is_retried_and_stall_restarts_delay() {
         let mut vote = FenceVote::default();
-        let (_, attempt) = fences_at(&mut vote, LOST, 0, 2_000).unwrap();
-        vote.finish(Moment::from_ms(2_000), attempt, None);
-        assert_eq!(fences_at(&mut vote, LOST, 2_200, 20_000).unwrap().0, 12_000);
+        let (_, attempt) = first_attempt(&mut vote, LOST, 0, 2_000).unwrap();
+        vote.finish_attempt(Moment::from_ms(2_000), attempt, None);
+        assert_eq!(first_attempt(&mut vote, LOST, 2_200, 20_000).unwrap().0, 12_000);
         let mut vote = FenceVote::default();
-        assert_eq!(fences_at(&mut vote, LOST, 0, 900), None);
-        assert_eq!(fences_at(&mut vote, LOST, 50_000, 60_000).unwrap().0, 51_200);
+        assert_eq!(first_attempt(&mut vote, LOST, 0, 900), None);
+        assert_eq!(first_attempt(&mut vote, LOST, 50_000, 60_000).unwrap().0, 51_200);
     }
 }

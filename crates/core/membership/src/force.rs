@@ -21,7 +21,7 @@ pub struct Survivor {
 
 /// The reason why a node must not force a quorum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Refusal {
+pub enum ForceQuorumError {
     /// This survivor has the newest log, which would be overwritten.
     NewerLog(NodeId),
     /// This survivor could be elected without the forced node, and lead a second cluster.
@@ -32,10 +32,10 @@ pub enum Refusal {
 ///
 /// # Errors
 /// Fails if another survivor has a newer log, or could be elected without `own`.
-pub fn check(own: &Survivor, others: &[Survivor], witness: Option<NodeId>) -> Result<(), Refusal> {
+pub fn check(own: &Survivor, others: &[Survivor], witness: Option<NodeId>) -> Result<(), ForceQuorumError> {
     let newest = others.iter().max_by_key(|other| other.last_entry);
     if let Some(newest) = newest.filter(|newest| newest.last_entry > own.last_entry) {
-        return Err(Refusal::NewerLog(newest.id));
+        return Err(ForceQuorumError::NewerLog(newest.id));
     }
     let could_win = |candidate: NodeId, log: &Survivor| {
         let electors = others.iter().filter(|other| other.last_entry <= log.last_entry);
@@ -45,7 +45,7 @@ pub fn check(own: &Survivor, others: &[Survivor], witness: Option<NodeId>) -> Re
     };
     // If `own` is the former leader, the others may still receive its log.
     match others.iter().find(|other| could_win(other.id, other) || could_win(other.id, own)) {
-        Some(candidate) => Err(Refusal::CouldBeElected(candidate.id)),
+        Some(candidate) => Err(ForceQuorumError::CouldBeElected(candidate.id)),
         None => Ok(()),
     }
 }
@@ -60,25 +60,28 @@ mod tests {
     }
 
     #[test]
-    fn a_later_term_is_newer_than_a_longer_log() {
+    fn later_term_is_newer_than_longer_log() {
         let all: &[&[u64]] = &[&[1, 2, 3, 4, 5, 6]];
         let others = [survivor(2, (2, 5), all), survivor(3, (2, 6), all)];
-        assert_eq!(check(&survivor(1, (1, 9), all), &others, None), Err(Refusal::NewerLog(NodeId(3))));
+        assert_eq!(
+            check(&survivor(1, (1, 9), all), &others, None),
+            Err(ForceQuorumError::NewerLog(NodeId(3)))
+        );
         assert_eq!(check(&survivor(1, (2, 6), all), &others, None), Ok(()));
     }
 
     #[test]
-    fn a_witness_that_was_not_retired_counts_as_an_elector_in_both_sets_of_a_joint_change() {
+    fn active_witness_counts_as_elector_and_joint_change_needs_both_sets() {
         let with = |voters: &[&[u64]], witness| {
             check(&survivor(1, (1, 9), voters), &[survivor(2, (1, 9), voters)], witness)
         };
-        assert_eq!(with(&[&[2, 3, 9]], Some(NodeId(9))), Err(Refusal::CouldBeElected(NodeId(2))));
+        assert_eq!(with(&[&[2, 3, 9]], Some(NodeId(9))), Err(ForceQuorumError::CouldBeElected(NodeId(2))));
         assert_eq!(with(&[&[2, 3, 9]], None), Ok(()));
         assert_eq!(with(&[&[2, 3, 9], &[3]], Some(NodeId(9))), Ok(()));
     }
 
     #[test]
-    fn a_node_that_has_no_log_yet_is_no_obstacle() {
+    fn node_without_log_does_not_prevent_forcing() {
         let joining = Survivor { id: NodeId(4), last_entry: None, voters: Vec::new() };
         assert_eq!(check(&survivor(1, (1, 9), &[&[1, 2, 3]]), &[joining], None), Ok(()));
     }

@@ -24,7 +24,7 @@ pub enum Claim {
     /// It is not yet known whether the current incarnation is alive. The claimant must retry.
     Contested {
         /// The delay before the next attempt.
-        again_in: Duration,
+        retry_after: Duration,
     },
     /// Another process is alive with this identity.
     Duplicate {
@@ -34,9 +34,9 @@ pub enum Claim {
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Holder {
+struct IdentityHolder {
     incarnation: Incarnation,
-    heard: Moment,
+    last_seen: Moment,
     /// A competing incarnation, and the time of its first claim.
     contest: Option<(Incarnation, Moment)>,
 }
@@ -46,7 +46,7 @@ struct Holder {
 pub struct Incarnations {
     contest: Duration,
     heartbeat: Duration,
-    holders: BTreeMap<NodeId, Holder>,
+    holders: BTreeMap<NodeId, IdentityHolder>,
 }
 
 impl Incarnations {
@@ -64,11 +64,12 @@ impl Incarnations {
 
     /// Records an authenticated message from `node`. Returns whether it is from the accepted incarnation. The first
     /// incarnation seen for a node is accepted.
-    pub fn heard(&mut self, now: Moment, node: NodeId, incarnation: Incarnation) -> bool {
-        let holder = self.holders.entry(node).or_insert(Holder { incarnation, heard: now, contest: None });
+    pub fn record_message(&mut self, now: Moment, node: NodeId, incarnation: Incarnation) -> bool {
+        let holder =
+            self.holders.entry(node).or_insert(IdentityHolder { incarnation, last_seen: now, contest: None });
         let is_current = holder.incarnation == incarnation;
         if is_current {
-            holder.heard = now;
+            holder.last_seen = now;
         }
         is_current
     }
@@ -81,7 +82,7 @@ impl Incarnations {
 
     /// Evaluates the claim of the incarnation `claimant` to be `node`.
     pub fn claim(&mut self, now: Moment, node: NodeId, claimant: Incarnation) -> Claim {
-        let fresh = Holder { incarnation: claimant, heard: now, contest: None };
+        let fresh = IdentityHolder { incarnation: claimant, last_seen: now, contest: None };
         let Some(holder) = self.holders.get_mut(&node) else {
             self.holders.insert(node, fresh);
             return Claim::Accepted;
@@ -89,7 +90,7 @@ impl Incarnations {
         if holder.incarnation == claimant {
             return Claim::Accepted;
         }
-        if now.since(holder.heard) >= self.contest {
+        if now.since(holder.last_seen) >= self.contest {
             *holder = fresh;
             return Claim::Accepted;
         }
@@ -102,10 +103,10 @@ impl Incarnations {
         };
         // A datagram that was in flight when its sender died can still arrive after the claim. Only a message that
         // arrives a full heartbeat interval later proves that the current incarnation is alive.
-        if holder.heard >= since.plus(self.heartbeat) {
+        if holder.last_seen >= since.plus(self.heartbeat) {
             return Claim::Duplicate { first: holder.incarnation };
         }
-        Claim::Contested { again_in: self.heartbeat }
+        Claim::Contested { retry_after: self.heartbeat }
     }
 
     /// Removes a node that is no longer a member.
@@ -131,33 +132,33 @@ mod tests {
     }
 
     #[test]
-    fn a_restart_is_accepted_once_the_old_process_has_been_silent() {
+    fn restart_is_accepted_once_old_process_is_silent() {
         let mut table = table();
-        assert!(table.heard(at(0), NODE, OLD));
+        assert!(table.record_message(at(0), NODE, OLD));
         assert!(matches!(table.claim(at(50), NODE, NEW), Claim::Contested { .. }));
-        assert!(!table.heard(at(60), NODE, NEW), "the claim is not accepted yet");
+        assert!(!table.record_message(at(60), NODE, NEW), "the claim is not accepted yet");
         // A delayed datagram from the dead process does not prove that it is alive.
-        assert!(table.heard(at(70), NODE, OLD));
+        assert!(table.record_message(at(70), NODE, OLD));
         assert!(matches!(table.claim(at(300), NODE, NEW), Claim::Contested { .. }));
         assert_eq!(table.claim(at(570), NODE, NEW), Claim::Accepted);
-        assert!(table.heard(at(600), NODE, NEW));
-        assert!(!table.heard(at(610), NODE, OLD), "the old incarnation is now ignored");
+        assert!(table.record_message(at(600), NODE, NEW));
+        assert!(!table.record_message(at(610), NODE, OLD), "the old incarnation is now ignored");
     }
 
     #[test]
-    fn a_copy_of_a_live_node_is_refused_for_as_long_as_the_first_lives() {
+    fn clone_is_rejected_while_original_is_alive() {
         let mut table = table();
-        table.heard(at(0), NODE, OLD);
+        table.record_message(at(0), NODE, OLD);
         assert!(matches!(table.claim(at(50), NODE, NEW), Claim::Contested { .. }));
         for ms in (100..1000).step_by(100) {
-            table.heard(at(ms), NODE, OLD);
+            table.record_message(at(ms), NODE, OLD);
         }
         assert_eq!(table.claim(at(1000), NODE, NEW), Claim::Duplicate { first: OLD });
-        assert!(table.heard(at(1001), NODE, OLD), "the first incarnation is unaffected");
+        assert!(table.record_message(at(1001), NODE, OLD), "the first incarnation is unaffected");
     }
 
     #[test]
-    fn whoever_is_heard_of_first_is_the_node() {
+    fn first_claim_is_accepted() {
         let mut table = table();
         assert_eq!(table.claim(at(0), NODE, NEW), Claim::Accepted);
         assert_eq!(table.claim(at(1), NODE, NEW), Claim::Accepted, "a repeated claim is not contested");

@@ -15,11 +15,11 @@ pub const CLOCK_TOLERANCE: Duration = Duration::from_secs(10);
 
 /// How long clocks must differ, or agree again, before the change is reported. A machine that has stalled reads a
 /// backlog of old heartbeats, which takes less time than this.
-pub const CLOCK_PATIENCE: Duration = Duration::from_secs(2);
+pub const CLOCK_REPORT_DELAY: Duration = Duration::from_secs(2);
 
 /// A change of a peer's state, caused by a tick or a heartbeat.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Change {
+pub enum PeerChange {
     /// The node is reachable again, or for the first time.
     NodeUp(NodeId),
     /// The node has timed out on every network.
@@ -36,7 +36,7 @@ pub enum Change {
 
 #[derive(Debug, Clone, Copy, Default)]
 struct Link {
-    heard: Option<Moment>,
+    last_seen: Option<Moment>,
     up: bool,
 }
 
@@ -47,7 +47,7 @@ struct Peer {
     up: bool,
     clock_differs: bool,
     /// The time since which the observed clock has contradicted `clock_differs`.
-    clock_doubted: Option<Moment>,
+    clock_change_since: Option<Moment>,
 }
 
 /// The reachability of the other nodes.
@@ -79,7 +79,12 @@ impl PeerTable {
     }
 
     /// Records a heartbeat. The caller must have verified that it is authentic and from the accepted incarnation.
-    pub fn heard(&mut self, now: Moment, our_clock: Timestamp, beat: &Heartbeat) -> Vec<Change> {
+    pub fn record_heartbeat(
+        &mut self,
+        now: Moment,
+        our_clock: Timestamp,
+        beat: &Heartbeat,
+    ) -> Vec<PeerChange> {
         let mut changes = Vec::new();
         let Some(peer) = self.peers.get_mut(&beat.node) else { return changes };
         // The same sequence number is sent on every network, so only a lower number indicates a replay. An immediate
@@ -91,51 +96,51 @@ impl PeerTable {
             _ => peer.sequence = Some((beat.incarnation, beat.sequence)),
         }
         let Some(link) = peer.links.get_mut(usize::from(beat.network)) else { return changes };
-        let known = link.heard.replace(now).is_some();
+        let known = link.last_seen.replace(now).is_some();
         if !link.up {
             link.up = true;
             // The first heartbeat on a network is not a recovery, so it is not reported.
             if peer.up && known {
-                changes.push(Change::NetworkUp(beat.node, beat.network));
+                changes.push(PeerChange::NetworkUp(beat.node, beat.network));
             }
         }
         if !peer.up {
             peer.up = true;
-            changes.push(Change::NodeUp(beat.node));
+            changes.push(PeerChange::NodeUp(beat.node));
         }
         let offset_ms = i64::try_from(beat.clock.unix_ms()).unwrap_or(i64::MAX)
             - i64::try_from(our_clock.unix_ms()).unwrap_or(i64::MAX);
         let differs = offset_ms.unsigned_abs() > CLOCK_TOLERANCE.as_millis() as u64;
         if differs == peer.clock_differs {
-            peer.clock_doubted = None;
-        } else if now.since(*peer.clock_doubted.get_or_insert(now)) >= CLOCK_PATIENCE {
-            peer.clock_doubted = None;
+            peer.clock_change_since = None;
+        } else if now.since(*peer.clock_change_since.get_or_insert(now)) >= CLOCK_REPORT_DELAY {
+            peer.clock_change_since = None;
             peer.clock_differs = differs;
             changes.push(if differs {
-                Change::ClockDiffers(beat.node, offset_ms)
+                PeerChange::ClockDiffers(beat.node, offset_ms)
             } else {
-                Change::ClockAgrees(beat.node)
+                PeerChange::ClockAgrees(beat.node)
             });
         }
         changes
     }
 
     /// Evaluates the timeouts, and returns the resulting changes.
-    pub fn tick(&mut self, now: Moment) -> Vec<Change> {
+    pub fn tick(&mut self, now: Moment) -> Vec<PeerChange> {
         let mut changes = Vec::new();
         for (id, peer) in &mut self.peers {
             let mut lost = Vec::new();
             for (network, link) in peer.links.iter_mut().enumerate() {
-                let silent = link.heard.is_none_or(|last_seen| now.since(last_seen) >= self.silence);
+                let silent = link.last_seen.is_none_or(|last_seen| now.since(last_seen) >= self.silence);
                 if link.up && silent {
                     link.up = false;
-                    lost.push(Change::NetworkDown(*id, u8::try_from(network).unwrap_or(u8::MAX)));
+                    lost.push(PeerChange::NetworkDown(*id, u8::try_from(network).unwrap_or(u8::MAX)));
                 }
             }
             let up = peer.links.iter().any(|link| link.up);
             if peer.up && !up {
                 peer.up = false;
-                changes.push(Change::NodeDown(*id));
+                changes.push(PeerChange::NodeDown(*id));
             } else {
                 changes.append(&mut lost);
             }
@@ -145,10 +150,10 @@ impl PeerTable {
 
     /// Restarts the timeout of every link that is up. Call this after a local stall, during which no heartbeats were
     /// read, so that the stall is not mistaken for a failure of the peers.
-    pub fn forgive(&mut self, now: Moment) {
+    pub fn restart_timeouts(&mut self, now: Moment) {
         for link in self.peers.values_mut().flat_map(|peer| &mut peer.links) {
             if link.up {
-                link.heard = Some(now);
+                link.last_seen = Some(now);
             }
         }
     }
@@ -160,7 +165,7 @@ impl PeerTable {
     }
 
     /// Returns the reachable nodes.
-    pub fn up(&self) -> impl Iterator<Item = NodeId> {
+    pub fn up_nodes(&self) -> impl Iterator<Item = NodeId> {
         self.peers.iter().filter(|(_, peer)| peer.up).map(|(node, _)| *node)
     }
 
@@ -173,7 +178,7 @@ impl PeerTable {
     /// Returns the time since the last heartbeat from a node.
     #[must_use]
     pub fn last_seen(&self, now: Moment, node: NodeId) -> Option<Duration> {
-        let latest = self.peers.get(&node)?.links.iter().filter_map(|link| link.heard).max()?;
+        let latest = self.peers.get(&node)?.links.iter().filter_map(|link| link.last_seen).max()?;
         Some(now.since(latest))
     }
 
@@ -209,69 +214,69 @@ mod tests {
         }
     }
 
-    fn hear(table: &mut PeerTable, ms: u64, beat: Heartbeat) -> Vec<Change> {
-        table.heard(Moment::from_ms(ms), Timestamp::from_unix_ms(CLOCK), &beat)
+    fn deliver(table: &mut PeerTable, ms: u64, beat: Heartbeat) -> Vec<PeerChange> {
+        table.record_heartbeat(Moment::from_ms(ms), Timestamp::from_unix_ms(CLOCK), &beat)
     }
 
     #[test]
-    fn the_loss_of_one_network_of_two_is_not_the_loss_of_the_node() {
+    fn node_stays_up_if_one_of_two_networks_fails() {
         let mut table = table();
-        assert_eq!(hear(&mut table, 0, beat(0, 1)), [Change::NodeUp(N2)]);
-        assert_eq!(hear(&mut table, 0, beat(1, 1)), [], "the network was never down");
-        hear(&mut table, 1000, beat(0, 2));
-        assert_eq!(table.tick(Moment::from_ms(1500)), [Change::NetworkDown(N2, 1)]);
+        assert_eq!(deliver(&mut table, 0, beat(0, 1)), [PeerChange::NodeUp(N2)]);
+        assert_eq!(deliver(&mut table, 0, beat(1, 1)), [], "the network was never down");
+        deliver(&mut table, 1000, beat(0, 2));
+        assert_eq!(table.tick(Moment::from_ms(1500)), [PeerChange::NetworkDown(N2, 1)]);
         assert!(table.is_up(N2) && table.is_network_up(N2, 0) && !table.is_network_up(N2, 1));
-        assert_eq!(hear(&mut table, 1600, beat(1, 3)), [Change::NetworkUp(N2, 1)]);
-        assert_eq!(table.tick(Moment::from_ms(3000)), [Change::NodeDown(N2)]);
+        assert_eq!(deliver(&mut table, 1600, beat(1, 3)), [PeerChange::NetworkUp(N2, 1)]);
+        assert_eq!(table.tick(Moment::from_ms(3000)), [PeerChange::NodeDown(N2)]);
         assert_eq!(table.tick(Moment::from_ms(9600)), [], "the change is reported only once");
         assert_eq!(table.last_seen(Moment::from_ms(9600), N2), Some(Duration::from_secs(8)));
     }
 
     #[test]
-    fn an_older_datagram_is_no_sign_of_life() {
+    fn older_sequence_number_is_ignored() {
         let mut table = table();
-        hear(&mut table, 0, beat(0, 5));
-        hear(&mut table, 1300, beat(0, 4));
-        assert_eq!(table.tick(Moment::from_ms(1400)), [Change::NodeDown(N2)]);
+        deliver(&mut table, 0, beat(0, 5));
+        deliver(&mut table, 1300, beat(0, 4));
+        assert_eq!(table.tick(Moment::from_ms(1400)), [PeerChange::NodeDown(N2)]);
     }
 
     #[test]
-    fn strangers_and_unknown_networks_are_ignored() {
+    fn non_members_and_unknown_networks_are_ignored() {
         let mut table = table();
         let non_member = Heartbeat { node: NodeId(9), ..beat(0, 1) };
-        assert_eq!(hear(&mut table, 0, non_member), []);
-        assert_eq!(hear(&mut table, 0, beat(7, 1)), []);
+        assert_eq!(deliver(&mut table, 0, non_member), []);
+        assert_eq!(deliver(&mut table, 0, beat(7, 1)), []);
         assert!(!table.is_up(N2));
     }
 
     #[test]
-    fn a_clock_a_day_off_is_told_once_and_its_return_too() {
+    fn clock_difference_and_recovery_are_reported_once() {
         let mut table = table();
         let off = Heartbeat { clock: Timestamp::from_unix_ms(CLOCK - 86_400_000), ..beat(0, 1) };
-        assert_eq!(hear(&mut table, 0, off), [Change::NodeUp(N2)]);
-        assert_eq!(hear(&mut table, 1999, off), []);
-        assert_eq!(hear(&mut table, 2000, off), [Change::ClockDiffers(N2, -86_400_000)]);
-        assert_eq!(hear(&mut table, 4100, off), []);
-        assert_eq!(hear(&mut table, 5000, beat(0, 3)), []);
-        assert_eq!(hear(&mut table, 7000, beat(0, 4)), [Change::ClockAgrees(N2)]);
+        assert_eq!(deliver(&mut table, 0, off), [PeerChange::NodeUp(N2)]);
+        assert_eq!(deliver(&mut table, 1999, off), []);
+        assert_eq!(deliver(&mut table, 2000, off), [PeerChange::ClockDiffers(N2, -86_400_000)]);
+        assert_eq!(deliver(&mut table, 4100, off), []);
+        assert_eq!(deliver(&mut table, 5000, beat(0, 3)), []);
+        assert_eq!(deliver(&mut table, 7000, beat(0, 4)), [PeerChange::ClockAgrees(N2)]);
     }
 
     #[test]
-    fn old_heartbeats_read_after_a_stall_say_nothing_about_the_clock() {
+    fn heartbeat_backlog_is_not_a_clock_difference() {
         let mut table = table();
-        hear(&mut table, 0, beat(0, 1));
+        deliver(&mut table, 0, beat(0, 1));
         let old = Heartbeat { clock: Timestamp::from_unix_ms(CLOCK - 60_000), ..beat(0, 2) };
-        assert_eq!(hear(&mut table, 9000, old), []);
-        assert_eq!(hear(&mut table, 9001, beat(0, 3)), []);
-        assert_eq!(hear(&mut table, 12_000, Heartbeat { sequence: 4, ..old }), []);
+        assert_eq!(deliver(&mut table, 9000, old), []);
+        assert_eq!(deliver(&mut table, 9001, beat(0, 3)), []);
+        assert_eq!(deliver(&mut table, 12_000, Heartbeat { sequence: 4, ..old }), []);
     }
 
     #[test]
-    fn a_stall_of_ours_takes_nobody_down() {
+    fn local_stall_marks_no_peer_down() {
         let mut table = table();
-        hear(&mut table, 0, beat(0, 1));
-        table.forgive(Moment::from_ms(5000));
+        deliver(&mut table, 0, beat(0, 1));
+        table.restart_timeouts(Moment::from_ms(5000));
         assert_eq!(table.tick(Moment::from_ms(5000)), []);
-        assert_eq!(table.tick(Moment::from_ms(6400)), [Change::NodeDown(N2)]);
+        assert_eq!(table.tick(Moment::from_ms(6400)), [PeerChange::NodeDown(N2)]);
     }
 }

@@ -53,7 +53,7 @@ fn fast_heartbeat_ms() -> u64 {
     HumanDuration(*.left),
     HumanDuration(*.right)
 )]
-pub struct Contradiction {
+pub struct InconsistentTimersError {
     left_name: &'static str,
     left: Duration,
     times: u32,
@@ -92,7 +92,7 @@ impl Timers {
     ///
     /// # Errors
     /// Returns the first inequality that does not hold.
-    pub fn check(&self) -> Result<(), Contradiction> {
+    pub fn check(&self) -> Result<(), InconsistentTimersError> {
         let rules = [
             // A single lost heartbeat must not trigger an election.
             ("election_min", self.election_min, 2, "heartbeat", self.heartbeat),
@@ -107,7 +107,7 @@ impl Timers {
         ];
         for (left_name, left, times, right_name, right) in rules {
             if left < right * times {
-                return Err(Contradiction { left_name, left, times, right_name, right });
+                return Err(InconsistentTimersError { left_name, left, times, right_name, right });
             }
         }
         Ok(())
@@ -119,14 +119,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_profile_agrees_with_itself() {
+    fn every_profile_is_consistent() {
         for profile in Profile::ALL {
             assert_eq!(Timers::for_profile(profile).check(), Ok(()), "{profile}");
         }
     }
 
     #[test]
-    fn the_profiles_are_what_the_documents_say() {
+    fn profiles_match_documentation() {
         let ms = Duration::from_millis;
         let default = Timers::for_profile(Profile::Default);
         assert_eq!(
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn a_contradiction_is_named_with_its_inequality() {
+    fn error_states_violated_inequality() {
         let mut timers = Timers::for_profile(Profile::Default);
         timers.silence = Duration::from_millis(500);
         let text = timers.check().unwrap_err().to_string();

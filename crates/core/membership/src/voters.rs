@@ -17,7 +17,7 @@ use std::collections::BTreeSet;
 
 /// The maximum number of voters. Seven voters tolerate three failures. More voters make every write wait for more
 /// disks and gain little: nine would tolerate four.
-pub const MOST_VOTERS: usize = 7;
+pub const VOTERS_MAX: usize = 7;
 
 /// The properties of a member that affect the selection of voters.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -43,7 +43,7 @@ pub enum Tiebreaker {
     Witness,
     /// A file share, cloud or disk witness. While its vote is needed, every heartbeat costs a storage access, so lost
     /// nodes are removed from the voters in that case.
-    Place,
+    Storage,
     /// A tiebreaker that votes only in a two-node cluster: fence devices, and every kind before protocol 3.
     PairOnly,
 }
@@ -54,7 +54,7 @@ pub fn choose(members: &[Member], leader: NodeId, tiebreaker: Tiebreaker) -> BTr
     let (witnesses, nodes): (Vec<&Member>, Vec<&Member>) = members.iter().partition(|member| member.witness);
     match (witnesses.first(), nodes.len()) {
         (None, 2) => BTreeSet::from([leader]),
-        (Some(witness), ..=2) => with_witness(witness, &nodes, leader),
+        (Some(witness), ..=2) => choose_with_witness(witness, &nodes, leader),
         (witness, _) => {
             let may_vote = |witness: &&Member| witness.votes || witness.ready;
             let witness = witness.copied().filter(may_vote).filter(|_| tiebreaker != Tiebreaker::PairOnly);
@@ -68,12 +68,12 @@ pub fn choose(members: &[Member], leader: NodeId, tiebreaker: Tiebreaker) -> BTr
 pub fn choose_for_first_protocol(members: &[Member]) -> BTreeSet<NodeId> {
     let nodes: Vec<&Member> = members.iter().collect();
     let mut seats = Seats::of_voters(&nodes);
-    seats.fill(MOST_VOTERS);
+    seats.fill(VOTERS_MAX);
     seats.taken
 }
 
 /// Returns the voters of a cluster with one or two nodes and a witness.
-fn with_witness(witness: &Member, nodes: &[&Member], leader: NodeId) -> BTreeSet<NodeId> {
+fn choose_with_witness(witness: &Member, nodes: &[&Member], leader: NodeId) -> BTreeSet<NodeId> {
     let alone = BTreeSet::from([leader]);
     let Some(other) = nodes.iter().find(|node| node.id != leader) else { return alone };
     if !other.up {
@@ -97,14 +97,14 @@ fn choose_among_many(
     tiebreaker: Tiebreaker,
 ) -> BTreeSet<NodeId> {
     let mut seats = Seats::of_voters(nodes);
-    if tiebreaker == Tiebreaker::Place && witness.is_some_and(|place| place.votes) {
+    if tiebreaker == Tiebreaker::Storage && witness.is_some_and(|place| place.votes) {
         let is_up = |node: &&Member| node.up || node.id == leader;
         let up: BTreeSet<NodeId> = seats.voters().filter(is_up).map(|node| node.id).collect();
         if up.len() * 2 <= seats.taken.len() + 1 {
             seats.taken = up;
         }
     }
-    let count = MOST_VOTERS - usize::from(witness.is_some() && nodes.len() > MOST_VOTERS);
+    let count = VOTERS_MAX - usize::from(witness.is_some() && nodes.len() > VOTERS_MAX);
     seats.reduce(count, leader);
     seats.fill(count);
     seats.balance(leader);
@@ -129,7 +129,7 @@ impl<'m> Seats<'m> {
     }
 
     /// Returns the number of other voters in the failure domain of `node`.
-    fn voters_beside(&self, node: &Member) -> usize {
+    fn count_domain_peers(&self, node: &Member) -> usize {
         let shares_domain =
             |voter: &&Member| voter.id != node.id && node.domain.is_some() && voter.domain == node.domain;
         self.voters().filter(shares_domain).count()
@@ -138,17 +138,19 @@ impl<'m> Seats<'m> {
     /// Returns the learner that should get the next seat.
     fn best_learner(&self) -> Option<&'m Member> {
         let learners = self.nodes.iter().copied().filter(|node| !self.taken.contains(&node.id));
-        learners.filter(|node| node.ready && node.up).min_by_key(|node| (self.voters_beside(node), node.id))
+        learners
+            .filter(|node| node.ready && node.up)
+            .min_by_key(|node| (self.count_domain_peers(node), node.id))
     }
 
     /// Returns the voter to demote first: one in the domain with the most voters, preferably one that is down.
-    fn spare_voter(&self, leader: NodeId) -> Option<&'m Member> {
+    fn voter_to_demote(&self, leader: NodeId) -> Option<&'m Member> {
         let others = self.voters().filter(|node| node.id != leader);
-        others.max_by_key(|node| (self.voters_beside(node), !node.up, node.id))
+        others.max_by_key(|node| (self.count_domain_peers(node), !node.up, node.id))
     }
 
     fn reduce(&mut self, count: usize, leader: NodeId) {
-        while let Some(spare) = self.spare_voter(leader).filter(|_| self.taken.len() > count) {
+        while let Some(spare) = self.voter_to_demote(leader).filter(|_| self.taken.len() > count) {
             self.taken.remove(&spare.id);
         }
     }
@@ -162,8 +164,8 @@ impl<'m> Seats<'m> {
     /// Moves seats to domains that have at least two voters fewer. Needed because domains are usually declared after
     /// the nodes have joined and become voters.
     fn balance(&mut self, leader: NodeId) {
-        while let Some((spare, learner)) = self.spare_voter(leader).zip(self.best_learner())
-            && self.voters_beside(learner) < self.voters_beside(spare)
+        while let Some((spare, learner)) = self.voter_to_demote(leader).zip(self.best_learner())
+            && self.count_domain_peers(learner) < self.count_domain_peers(spare)
         {
             self.taken.remove(&spare.id);
             self.taken.insert(learner.id);
@@ -181,7 +183,7 @@ mod tests {
     }
 
     /// Asserts the voters of two nodes and a witness. Node 1 is the leader, and the witness has ID 3.
-    fn check_pair(other: (bool, bool, bool), witness: (bool, bool), expected: &[u64]) {
+    fn assert_pair_voters(other: (bool, bool, bool), witness: (bool, bool), expected: &[u64]) {
         let (other_votes, other_up, other_ready) = other;
         let (witness_votes, witness_ready) = witness;
         let members = [
@@ -196,73 +198,76 @@ mod tests {
 
     #[test]
     fn two_nodes_and_a_witness_vote_until_a_node_is_lost() {
-        check_pair((true, true, true), (false, true), &[1, 2, 3]);
-        check_pair((true, true, true), (true, true), &[1, 2, 3]);
-        check_pair((true, false, false), (true, true), &[1]);
-        check_pair((true, false, false), (true, false), &[1]);
+        assert_pair_voters((true, true, true), (false, true), &[1, 2, 3]);
+        assert_pair_voters((true, true, true), (true, true), &[1, 2, 3]);
+        assert_pair_voters((true, false, false), (true, true), &[1]);
+        assert_pair_voters((true, false, false), (true, false), &[1]);
     }
 
     #[test]
-    fn a_node_that_returns_votes_again_once_it_has_caught_up_and_the_witness_answers() {
-        check_pair((false, true, false), (false, true), &[1]);
-        check_pair((false, true, true), (false, false), &[1]);
-        check_pair((false, true, true), (false, true), &[1, 2, 3]);
+    fn returning_node_votes_once_caught_up_and_witness_responds() {
+        assert_pair_voters((false, true, false), (false, true), &[1]);
+        assert_pair_voters((false, true, true), (false, false), &[1]);
+        assert_pair_voters((false, true, true), (false, true), &[1, 2, 3]);
     }
 
     #[test]
-    fn a_lost_witness_changes_nothing_while_both_nodes_are_there() {
-        check_pair((true, true, true), (true, false), &[1, 2, 3]);
-        check_pair((true, true, true), (false, false), &[1, 2]);
+    fn lost_witness_changes_nothing_while_both_nodes_are_up() {
+        assert_pair_voters((true, true, true), (true, false), &[1, 2, 3]);
+        assert_pair_voters((true, true, true), (false, false), &[1, 2]);
     }
 
     #[test]
-    fn beside_three_nodes_or_one_a_witness_rests() {
+    fn witness_has_no_vote_with_one_or_three_nodes() {
         let witness = || Member { witness: true, ..member(9, "", true, true) };
         let three: Vec<Member> = (1..=3).map(|id| member(id, "", id == 1, true)).chain([witness()]).collect();
-        check(&three, &[1, 2, 3]);
-        check(&[member(1, "", true, true), witness()], &[1]);
+        assert_voters(&three, &[1, 2, 3]);
+        assert_voters(&[member(1, "", true, true), witness()], &[1]);
     }
 
-    fn check(members: &[Member], expected: &[u64]) {
+    fn assert_voters(members: &[Member], expected: &[u64]) {
         let chosen: Vec<u64> =
             choose(members, NodeId(1), Tiebreaker::Witness).iter().map(|id| id.0).collect();
         assert_eq!(chosen, expected);
     }
 
     #[test]
-    fn everybody_up_to_seven() {
+    fn up_to_seven_nodes_vote() {
         let members: Vec<Member> = (1..=9).map(|id| member(id, "", id == 1, true)).collect();
-        check(&members[..3], &[1, 2, 3]);
-        check(&members, &[1, 2, 3, 4, 5, 6, 7]);
+        assert_voters(&members[..3], &[1, 2, 3]);
+        assert_voters(&members, &[1, 2, 3, 4, 5, 6, 7]);
     }
 
     #[test]
-    fn only_those_that_are_there_and_caught_up_get_a_vote() {
-        check(&[member(1, "", true, true), member(2, "", false, false), member(3, "", false, true)], &[1, 3]);
+    fn only_reachable_caught_up_nodes_become_voters() {
+        assert_voters(
+            &[member(1, "", true, true), member(2, "", false, false), member(3, "", false, true)],
+            &[1, 3],
+        );
     }
 
     #[test]
-    fn a_voter_that_is_down_keeps_its_vote() {
-        check(
+    fn voter_keeps_its_vote_while_down() {
+        assert_voters(
             &[member(1, "", true, true), member(2, "", true, false), member(3, "", true, true)],
             &[1, 2, 3],
         );
     }
 
     #[test]
-    fn of_two_nodes_without_a_third_vote_the_leader_votes_alone() {
+    fn leader_is_only_voter_of_two_nodes_without_tiebreaker() {
         for votes in [true, false] {
             let pair = [member(1, "", true, true), member(2, "", votes, true)];
-            check(&pair, &[1]);
+            assert_voters(&pair, &[1]);
             assert_eq!(choose_for_first_protocol(&pair).len(), 2);
         }
     }
 
     #[test]
-    fn free_seats_go_to_the_failure_domain_with_the_fewest_voters() {
+    fn free_seats_go_to_domain_with_fewest_voters() {
         let mut members: Vec<Member> = (1..=6).map(|id| member(id, "a", true, true)).collect();
         members.push(member(7, "a", false, true));
         members.push(member(8, "b", false, true));
-        check(&members, &[1, 2, 3, 4, 5, 6, 8]);
+        assert_voters(&members, &[1, 2, 3, 4, 5, 6, 8]);
     }
 }

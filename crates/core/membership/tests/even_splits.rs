@@ -1,6 +1,6 @@
 //! Tests the selection of voters in clusters with three or more nodes and a witness, while nodes fail and return.
 
-use membership::voters::{MOST_VOTERS, Member, Tiebreaker, choose};
+use membership::voters::{Member, Tiebreaker, VOTERS_MAX, choose};
 use model::{FailureDomain, NodeId};
 use std::collections::BTreeSet;
 
@@ -21,7 +21,7 @@ struct Cluster {
 impl Cluster {
     /// Creates a cluster whose nodes have joined in order, so that the first seven vote.
     fn joined(domains: &'static str, tiebreaker: Tiebreaker) -> Self {
-        let voters = (1..=domains.len().min(MOST_VOTERS) as u64).collect();
+        let voters = (1..=domains.len().min(VOTERS_MAX) as u64).collect();
         Self { domains, tiebreaker, voters, down: Ids::new() }
     }
 
@@ -52,7 +52,7 @@ impl Cluster {
 
 #[test]
 fn either_of_two_equal_domains_can_be_lost() {
-    for tiebreaker in [Tiebreaker::Witness, Tiebreaker::Place] {
+    for tiebreaker in [Tiebreaker::Witness, Tiebreaker::Storage] {
         for domains in ["aabb", "abab", "aaabbb", "aaaabbbb", "abababab", "aaaaabbbbb", "aaaaaaaabbbbbbbb"] {
             let mut cluster = Cluster::joined(domains, tiebreaker);
             cluster.settle(&[]);
@@ -79,7 +79,7 @@ fn without_declared_domains_any_half_of_up_to_six_nodes_can_be_lost() {
 }
 
 #[test]
-fn seats_move_when_domains_are_declared_later() {
+fn seats_are_rebalanced_when_domains_are_declared_later() {
     let mut cluster = Cluster::joined("--------", Tiebreaker::Witness);
     assert_eq!(cluster.settle(&[]), [1, 2, 3, 4, 5, 6, WITNESS]);
     cluster.domains = "aaaabbbb";
@@ -87,17 +87,17 @@ fn seats_move_when_domains_are_declared_later() {
 }
 
 #[test]
-fn the_witness_has_no_vote_beside_an_odd_number_of_nodes_or_before_it_is_ready() {
+fn witness_has_no_vote_with_odd_node_count_or_before_it_is_ready() {
     for domains in ["---", "aaabb", "-------"] {
         assert!(!Cluster::joined(domains, Tiebreaker::Witness).settle(&[]).contains(&WITNESS), "{domains}");
     }
     assert_eq!(Cluster::joined("aabb", Tiebreaker::Witness).settle(&[WITNESS]), [1, 2, 3, 4]);
-    assert_eq!(Cluster::joined("aaaabbbb", Tiebreaker::Witness).settle(&[WITNESS]).len(), MOST_VOTERS);
+    assert_eq!(Cluster::joined("aaaabbbb", Tiebreaker::Witness).settle(&[WITNESS]).len(), VOTERS_MAX);
     assert_eq!(Cluster::joined("aabb", Tiebreaker::PairOnly).settle(&[]), [1, 2, 3, 4]);
 }
 
 #[test]
-fn with_a_witness_no_failure_changes_the_voters() {
+fn failures_do_not_change_voters_with_witness_process() {
     let mut cluster = Cluster::joined("aaaabbbb", Tiebreaker::Witness);
     let voters = cluster.settle(&[]);
     for down in [&[5, 6, 7, 8][..], &[WITNESS], &[2], &[]] {
@@ -106,8 +106,8 @@ fn with_a_witness_no_failure_changes_the_voters() {
 }
 
 #[test]
-fn with_a_place_lost_nodes_give_up_their_votes_only_while_the_place_would_be_needed() {
-    let mut cluster = Cluster::joined("aabb", Tiebreaker::Place);
+fn lost_nodes_are_demoted_only_while_storage_witness_would_be_needed() {
+    let mut cluster = Cluster::joined("aabb", Tiebreaker::Storage);
     assert_eq!(cluster.settle(&[]), [1, 2, 3, 4, WITNESS]);
     assert_eq!(cluster.settle(&[4]), [1, 2, 3, 4, WITNESS]);
     assert_eq!(cluster.settle(&[3, 4]), [1, 2, WITNESS]);
@@ -129,12 +129,12 @@ fn explore(mut cluster: Cluster) {
             }
             cluster.voters = cluster.chosen();
             assert!(cluster.has_majority_without(&cluster.down), "from {voters:?}: {cluster:?}");
-            assert!(cluster.voters.contains(&1) && cluster.voters.len() <= MOST_VOTERS, "{cluster:?}");
+            assert!(cluster.voters.contains(&1) && cluster.voters.len() <= VOTERS_MAX, "{cluster:?}");
             assert!(cluster.voters.difference(&voters).all(|id| !cluster.down.contains(id)), "{cluster:?}");
             // A storage witness that has just become a voter may be needed immediately, which takes a second change.
             let settled = Cluster { voters: cluster.chosen(), ..cluster.clone() };
             assert!(
-                settled.voters == cluster.voters || cluster.tiebreaker == Tiebreaker::Place,
+                settled.voters == cluster.voters || cluster.tiebreaker == Tiebreaker::Storage,
                 "{cluster:?}"
             );
             assert_eq!(settled.chosen(), settled.voters, "not stable, from {voters:?}: {cluster:?}");
@@ -148,11 +148,11 @@ fn explore(mut cluster: Cluster) {
 #[test]
 fn every_choice_keeps_the_leader_and_a_live_majority_and_is_stable() {
     for domains in ["---", "aabb", "aaabb", "aaabbb"] {
-        for tiebreaker in [Tiebreaker::Witness, Tiebreaker::Place, Tiebreaker::PairOnly] {
+        for tiebreaker in [Tiebreaker::Witness, Tiebreaker::Storage, Tiebreaker::PairOnly] {
             explore(Cluster::joined(domains, tiebreaker));
         }
     }
     explore(Cluster::joined("aaabbc--", Tiebreaker::Witness));
     explore(Cluster::joined("aaaabbbb", Tiebreaker::Witness));
-    explore(Cluster::joined("aaaabbbb", Tiebreaker::Place));
+    explore(Cluster::joined("aaaabbbb", Tiebreaker::Storage));
 }

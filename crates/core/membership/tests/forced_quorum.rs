@@ -14,9 +14,9 @@ enum Rule {
     /// A node that boots as the only voter waits until another member has confirmed it.
     Confirmation,
     /// Forcing notifies the witness, or else requires the lost node's data to be wiped.
-    Promise,
+    Notification,
     /// The witness persists that notification across restarts.
-    Memory,
+    Persistence,
     /// A forced node never confirms a node that it has replaced.
     Eviction,
 }
@@ -44,7 +44,7 @@ struct Node {
 struct State {
     nodes: [Node; 2],
     witness_up: bool,
-    told: bool,
+    is_witness_notified: bool,
     witness: Voters,
 }
 
@@ -63,23 +63,23 @@ impl Steps {
 }
 
 impl State {
-    fn first() -> Self {
+    fn initial() -> Self {
         let voters = Voters { change: 0, alone: None };
         let node = Node { up: true, runs: false, confirmed: true, wiped: false, forced: 0, voters };
-        Self { nodes: [node; 2], witness_up: true, told: false, witness: voters }
+        Self { nodes: [node; 2], witness_up: true, is_witness_notified: false, witness: voters }
     }
 
-    fn witness_answers(&self) -> bool {
-        self.witness_up && !self.told
+    fn witness_responds(&self) -> bool {
+        self.witness_up && !self.is_witness_notified
     }
 
     /// Returns all successor states.
-    fn next(self, without: Option<Rule>) -> Vec<Self> {
+    fn successors(self, without: Option<Rule>) -> Vec<Self> {
         let keeps = |rule| without != Some(rule);
         let mut steps = Steps { from: self, all: Vec::new() };
         steps.add(|state| {
             state.witness_up = !state.witness_up;
-            state.told &= keeps(Rule::Memory);
+            state.is_witness_notified &= keeps(Rule::Persistence);
         });
         for (i, j) in [(0, 1), (1, 0)] {
             let (node, other) = (self.nodes[i], self.nodes[j]);
@@ -92,13 +92,13 @@ impl State {
             }
             steps.add(|state| state.nodes[i] = Node { up: false, runs: false, confirmed: false, ..node });
             let by_other = other.up && (other.forced == node.forced || !keeps(Rule::Eviction));
-            if by_other || self.witness_answers() {
+            if by_other || self.witness_responds() {
                 steps.add(|state| state.nodes[i].confirmed = true);
             }
             if !node.runs {
                 self.start(&mut steps, i, keeps(Rule::Confirmation));
                 if !other.up && node.forced == 0 {
-                    steps.add(|state| state.force(i, keeps(Rule::Promise)));
+                    steps.add(|state| state.force(i, keeps(Rule::Notification)));
                 }
             } else if node.voters.change < CHANGES_MAX {
                 self.change_voters(&mut steps, i);
@@ -117,7 +117,7 @@ impl State {
             }
             return;
         }
-        let by_witness = self.witness_answers() && self.witness.change <= node.voters.change;
+        let by_witness = self.witness_responds() && self.witness.change <= node.voters.change;
         let by_other = other.up && other.forced == node.forced && other.voters.change <= node.voters.change;
         if node.voters.alone.is_none() && (by_witness || by_other) {
             steps.add(|state| {
@@ -131,7 +131,7 @@ impl State {
     fn change_voters(&self, steps: &mut Steps, i: usize) {
         let (node, other) = (self.nodes[i], self.nodes[1 - i]);
         let change = node.voters.change + 1;
-        if !self.witness_answers() || node.forced > 0 {
+        if !self.witness_responds() || node.forced > 0 {
             return;
         }
         if node.voters.alone.is_none() {
@@ -139,15 +139,17 @@ impl State {
             steps.add(|state| (state.nodes[i].voters, state.witness) = (alone, alone));
         } else if other.up && !other.runs && !other.wiped && other.forced == 0 {
             let all = Voters { change, alone: None };
-            steps.add(|state| (state.nodes[i].voters, state.nodes[1 - i].voters, state.witness) = (all, all, all));
+            steps.add(|state| {
+                (state.nodes[i].voters, state.nodes[1 - i].voters, state.witness) = (all, all, all)
+            });
         }
     }
 
     /// Forces quorum on node `i` after an administrator has verified that the other node is down.
     fn force(&mut self, i: usize, notifies: bool) {
         if notifies {
-            match self.witness_answers() {
-                true => self.told = true,
+            match self.witness_responds() {
+                true => self.is_witness_notified = true,
                 false => self.nodes[1 - i].wiped = true,
             }
         }
@@ -158,10 +160,10 @@ impl State {
 
 /// Returns the number of reachable states, or the first state in which both nodes run groups.
 fn explore(without: Option<Rule>) -> Result<usize, State> {
-    let mut seen = BTreeSet::from([State::first()]);
-    let mut pending = vec![State::first()];
+    let mut seen = BTreeSet::from([State::initial()]);
+    let mut pending = vec![State::initial()];
     while let Some(state) = pending.pop() {
-        for next in state.next(without) {
+        for next in state.successors(without) {
             if next.nodes[0].runs && next.nodes[1].runs {
                 return Err(next);
             }
@@ -174,14 +176,14 @@ fn explore(without: Option<Rule>) -> Result<usize, State> {
 }
 
 #[test]
-fn whatever_is_lost_forced_and_started_again_one_node_runs_groups() {
+fn at_most_one_node_runs_groups_after_any_loss_force_and_boot() {
     let states = explore(None).unwrap_or_else(|both| panic!("two owners: {both:#?}"));
     assert!(states > 500, "only {states} states were explored");
 }
 
 #[test]
 fn each_rule_is_needed() {
-    for rule in [Rule::Confirmation, Rule::Promise, Rule::Memory, Rule::Eviction] {
+    for rule in [Rule::Confirmation, Rule::Notification, Rule::Persistence, Rule::Eviction] {
         assert!(explore(Some(rule)).is_err(), "omitting {rule:?} caused no violation");
     }
 }

@@ -28,7 +28,7 @@ enum Rule {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Harm {
+enum Violation {
     TwoClusters,
     LostEntry,
 }
@@ -69,7 +69,7 @@ fn last_entry(log: &[Entry]) -> Option<(u64, u64)> {
     log.last().map(|entry| (entry.term.into(), log.len() as u64))
 }
 
-fn has(log: &[Entry], (index, term): (usize, u8)) -> bool {
+fn contains_entry(log: &[Entry], (index, term): (usize, u8)) -> bool {
     log.get(index) == Some(&Entry { term, forced: None })
 }
 
@@ -83,7 +83,7 @@ impl Model {
     }
 
     /// Returns all successor states.
-    fn next(self, state: &State) -> Result<Vec<State>, Harm> {
+    fn successors(self, state: &State) -> Result<Vec<State>, Violation> {
         let mut next = vec![State { is_after_loss: true, ..state.clone() }];
         for id in self.alive(state) {
             next.extend(self.elect(state, id)?);
@@ -98,7 +98,7 @@ impl Model {
     }
 
     /// Returns the states after `id` is elected by each possible majority of the original voters.
-    fn elect(self, state: &State, id: usize) -> Result<Vec<State>, Harm> {
+    fn elect(self, state: &State, id: usize) -> Result<Vec<State>, Violation> {
         let (log, mut next) = (&state.nodes[id].log, Vec::new());
         let mut electors = self.alive(state);
         electors.retain(|other| {
@@ -112,7 +112,7 @@ impl Model {
                 continue;
             }
             if state.is_forced {
-                return Err(Harm::TwoClusters);
+                return Err(Violation::TwoClusters);
             }
             let term = quorum.iter().map(|other| state.nodes[*other].term).max().unwrap_or(0) + 1;
             if term <= TERMS_MAX && log.len() < ENTRIES_MAX {
@@ -147,7 +147,8 @@ impl Model {
             }
         }
         let last = (leader.log.len() - 1, leader.term);
-        let copies = self.voters.iter().filter(|voter| has(&state.nodes[**voter].log, last)).count();
+        let copies =
+            self.voters.iter().filter(|voter| contains_entry(&state.nodes[**voter].log, last)).count();
         if copies * 2 > self.voters.len() && !state.is_after_loss {
             add(&|successor| _ = successor.acknowledged.insert(last));
         }
@@ -155,7 +156,7 @@ impl Model {
     }
 
     /// The command starts, is aborted, queries the next survivor, or rewrites the database.
-    fn force(self, state: &State, id: usize) -> Result<Vec<State>, Harm> {
+    fn force(self, state: &State, id: usize) -> Result<Vec<State>, Violation> {
         let with_reports = |reports| {
             let mut next = state.clone();
             next.nodes[id].reports = reports;
@@ -189,13 +190,18 @@ impl Model {
         check(&own, &others, None).is_ok()
     }
 
-    fn rewrite(self, mut state: State, id: usize) -> Result<State, Harm> {
+    fn rewrite(self, mut state: State, id: usize) -> Result<State, Violation> {
         if std::mem::replace(&mut state.is_forced, true) {
-            return Err(Harm::TwoClusters);
+            return Err(Violation::TwoClusters);
         }
-        let survives = |entry| self.alive(&state).iter().any(|other| has(&state.nodes[*other].log, entry));
-        if state.acknowledged.iter().any(|entry| survives(*entry) && !has(&state.nodes[id].log, *entry)) {
-            return Err(Harm::LostEntry);
+        let survives =
+            |entry| self.alive(&state).iter().any(|other| contains_entry(&state.nodes[*other].log, entry));
+        if state
+            .acknowledged
+            .iter()
+            .any(|entry| survives(*entry) && !contains_entry(&state.nodes[id].log, *entry))
+        {
+            return Err(Violation::LostEntry);
         }
         let node = &mut state.nodes[id];
         (node.term, node.leads) = (node.term + 1, true);
@@ -204,10 +210,10 @@ impl Model {
     }
 
     /// Returns all reachable states, or the first violation.
-    fn explore(self) -> Result<BTreeSet<State>, Harm> {
+    fn explore(self) -> Result<BTreeSet<State>, Violation> {
         let (mut seen, mut pending) = (BTreeSet::from([State::default()]), vec![State::default()]);
         while let Some(state) = pending.pop() {
-            for mut next in self.next(&state)? {
+            for mut next in self.successors(&state)? {
                 for lost in self.lost.iter().filter(|_| next.is_after_loss) {
                     next.nodes[*lost] = Node::default();
                 }
@@ -230,7 +236,7 @@ const LEARNERS: Model = Model { voters: &[3], lost: &[3], without: None };
 const MAJORITY: Model = Model { voters: &[1, 2, 3], lost: &[3], without: None };
 
 #[test]
-fn survivors_form_one_cluster_that_has_every_acknowledged_entry_of_theirs() {
+fn survivors_form_one_cluster_with_all_their_acknowledged_entries() {
     for model in [HALF, LEARNERS] {
         let states = model.explore().unwrap_or_else(|violation| panic!("{violation:?} in {model:?}"));
         assert!(states.iter().any(|state| state.is_forced && !state.acknowledged.is_empty()), "{model:?}");
@@ -241,9 +247,9 @@ fn survivors_form_one_cluster_that_has_every_acknowledged_entry_of_theirs() {
 #[test]
 fn each_rule_is_needed() {
     for (model, rule, violation) in [
-        (HALF, Rule::MutualExclusion, Harm::TwoClusters),
-        (MAJORITY, Rule::NoOtherMajority, Harm::TwoClusters),
-        (HALF, Rule::NewestLog, Harm::LostEntry),
+        (HALF, Rule::MutualExclusion, Violation::TwoClusters),
+        (MAJORITY, Rule::NoOtherMajority, Violation::TwoClusters),
+        (HALF, Rule::NewestLog, Violation::LostEntry),
     ] {
         assert_eq!(Model { without: Some(rule), ..model }.explore().err(), Some(violation), "{rule:?}");
     }

@@ -15,7 +15,7 @@ enum Rule {
     /// From the first proposal of a handover on, granting a lease requires the other node's response.
     LeasesNeedBoth,
     /// A node that has started a handover exits only after the change is complete.
-    EndsAfterCommit,
+    ExitsAfterCommit,
     /// A node that is shutting down never receives the vote.
     NotToStoppingNode,
     /// While both nodes are reachable, a write is acknowledged only after it is on both disks.
@@ -25,9 +25,9 @@ enum Rule {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Harm {
+enum Violation {
     TwoNodesGrantLeases,
-    StopEndsTheOtherNode,
+    ShutdownStopsOtherNode,
     VoteBounces,
     WriteOnOneDisk,
 }
@@ -57,7 +57,7 @@ struct State {
     nodes: [Node; 2],
     /// The number of handovers started while both nodes are shutting down.
     late_hand_overs: u8,
-    harm: Option<Harm>,
+    violation: Option<Violation>,
 }
 
 struct Steps<'s> {
@@ -80,7 +80,7 @@ impl State {
         self.nodes[node].stored += 1;
     }
 
-    fn end(&mut self, node: usize) {
+    fn exit_node(&mut self, node: usize) {
         self.nodes[node] = Node { up: false, stopping: false, leads: false, ..self.nodes[node] };
         self.late_hand_overs = 0;
     }
@@ -105,22 +105,22 @@ impl Steps<'_> {
         node.leads && self.from.only_voter(known).is_some()
     }
 
-    fn add_starts_and_ends(&mut self, i: usize) {
+    fn add_starts_and_exits(&mut self, i: usize) {
         let (node, other) = (self.from.nodes[i], self.from.nodes[1 - i]);
         self.add(!node.up, |state| state.nodes[i].up = true);
-        self.add(node.up, |state| state.end(i));
+        self.add(node.up, |state| state.exit_node(i));
         self.add(node.up, |state| state.nodes[i].stopping = true);
         let other_stays = other.up && !other.stopping;
         let has_handed_over = match self.from.only_voter(node.stored) {
             Some(voter) => voter != i,
-            None => !self.keeps(Rule::EndsAfterCommit),
+            None => !self.keeps(Rule::ExitsAfterCommit),
         };
         // Offering the vote to a node just as it exits is equivalent to a crash of that node.
         let knows_all = node.stored == self.from.log.len();
         self.add(node.stopping && (has_handed_over || !other_stays), |state| {
-            state.end(i);
+            state.exit_node(i);
             if other_stays && knows_all && state.only_voter(other.stored) != Some(1 - i) {
-                state.harm = Some(Harm::StopEndsTheOtherNode);
+                state.violation = Some(Violation::ShutdownStopsOtherNode);
             }
         });
     }
@@ -150,7 +150,7 @@ impl Steps<'_> {
         let may_acknowledge = other.stored == node.stored || !self.keeps(Rule::WritesOnBothDisks);
         self.add(is_settled && other.up && may_acknowledge, |state| {
             if state.log[other.stored..].contains(&Entry::Write) {
-                state.harm = Some(Harm::WriteOnOneDisk);
+                state.violation = Some(Violation::WriteOnOneDisk);
             }
         });
         if !is_settled || node.stored == ENTRIES_MAX {
@@ -162,25 +162,26 @@ impl Steps<'_> {
         self.add(is_alone && node.stopping && may_receive, |state| {
             state.append(i, Entry::BothVote);
             state.late_hand_overs += u8::from(other.stopping);
-            state.harm = (state.late_hand_overs > 1).then_some(Harm::VoteBounces);
+            state.violation = (state.late_hand_overs > 1).then_some(Violation::VoteBounces);
         });
     }
 }
 
 /// Returns the number of reachable states, or the first violation.
-fn explore(without: Option<Rule>) -> Result<usize, Harm> {
+fn explore(without: Option<Rule>) -> Result<usize, Violation> {
     let node = Node { stored: 1, committed: 1, ..Node::default() };
-    let first = State { log: vec![Entry::OnlyVoter(0)], nodes: [node; 2], late_hand_overs: 0, harm: None };
+    let first =
+        State { log: vec![Entry::OnlyVoter(0)], nodes: [node; 2], late_hand_overs: 0, violation: None };
     let mut seen = BTreeSet::from([first.clone()]);
     let mut pending = std::collections::VecDeque::from([first]);
     while let Some(state) = pending.pop_front() {
         let mut steps = Steps { from: &state, without, all: Vec::new() };
         if steps.grants_leases_alone(0) && steps.grants_leases_alone(1) {
-            return Err(Harm::TwoNodesGrantLeases);
+            return Err(Violation::TwoNodesGrantLeases);
         }
-        state.harm.map_or(Ok(()), Err)?;
+        state.violation.map_or(Ok(()), Err)?;
         for node in 0..2 {
-            steps.add_starts_and_ends(node);
+            steps.add_starts_and_exits(node);
             steps.add_elections(node);
             steps.add_leading(node);
         }
@@ -190,19 +191,19 @@ fn explore(without: Option<Rule>) -> Result<usize, Harm> {
 }
 
 #[test]
-fn the_vote_moves_safely_in_every_order_of_stops_crashes_and_boots() {
+fn handover_is_safe_in_every_order_of_stops_crashes_and_boots() {
     let states = explore(None).unwrap();
     assert!(states > 10_000, "only {states} states were explored");
 }
 
 #[test]
-fn each_rule_prevents_its_harm() {
+fn each_rule_prevents_its_violation() {
     for (rule, violation) in [
-        (Rule::LeasesNeedBoth, Harm::TwoNodesGrantLeases),
-        (Rule::EndsAfterCommit, Harm::StopEndsTheOtherNode),
-        (Rule::NotToStoppingNode, Harm::VoteBounces),
-        (Rule::WritesOnBothDisks, Harm::WriteOnOneDisk),
-        (Rule::OnlyVoterForms, Harm::TwoNodesGrantLeases),
+        (Rule::LeasesNeedBoth, Violation::TwoNodesGrantLeases),
+        (Rule::ExitsAfterCommit, Violation::ShutdownStopsOtherNode),
+        (Rule::NotToStoppingNode, Violation::VoteBounces),
+        (Rule::WritesOnBothDisks, Violation::WriteOnOneDisk),
+        (Rule::OnlyVoterForms, Violation::TwoNodesGrantLeases),
     ] {
         assert_eq!(explore(Some(rule)), Err(violation), "without {rule:?}");
     }

@@ -15,26 +15,26 @@ pub struct Endpoint(pub SocketAddr);
 impl Endpoint {
     /// Returns an endpoint with the same port and another IP address.
     #[must_use]
-    pub fn on(self, ip: IpAddr) -> Self {
+    pub fn with_ip(self, ip: IpAddr) -> Self {
         Self(SocketAddr::new(ip, self.0.port()))
     }
 }
 
 /// An invalid endpoint, network or path. The message states the expected form.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("`{given}` is not {what}")]
-pub struct InvalidAddress {
+#[error("`{given}` is not {expected}")]
+pub struct ParseAddressError {
     given: String,
-    what: &'static str,
+    expected: &'static str,
 }
 
-fn invalid(given: &str, what: &'static str) -> InvalidAddress {
-    InvalidAddress { given: given.chars().take(80).flat_map(char::escape_debug).collect(), what }
+fn invalid(given: &str, what: &'static str) -> ParseAddressError {
+    ParseAddressError { given: given.chars().take(80).flat_map(char::escape_debug).collect(), expected: what }
 }
 
 impl FromStr for Endpoint {
-    type Err = InvalidAddress;
-    fn from_str(text: &str) -> Result<Self, InvalidAddress> {
+    type Err = ParseAddressError;
+    fn from_str(text: &str) -> Result<Self, ParseAddressError> {
         let what = "an address and port such as 10.0.0.1:7400 or [fd00::1]:7400 (names are not resolved)";
         let address: SocketAddr = text.parse().map_err(|_| invalid(text, what))?;
         if address.port() == 0 || address.ip().is_unspecified() || address.ip().is_multicast() {
@@ -55,8 +55,8 @@ pub struct Network {
 }
 
 impl FromStr for Network {
-    type Err = InvalidAddress;
-    fn from_str(text: &str) -> Result<Self, InvalidAddress> {
+    type Err = ParseAddressError;
+    fn from_str(text: &str) -> Result<Self, ParseAddressError> {
         let what = "an address with a prefix length, such as 10.0.0.100/24 or fd00::100/64";
         let (address, bits) = text.split_once('/').ok_or_else(|| invalid(text, what))?;
         let address: IpAddr = address.parse().map_err(|_| invalid(text, what))?;
@@ -92,8 +92,8 @@ impl AbsolutePath {
 }
 
 impl FromStr for AbsolutePath {
-    type Err = InvalidAddress;
-    fn from_str(text: &str) -> Result<Self, InvalidAddress> {
+    type Err = ParseAddressError;
+    fn from_str(text: &str) -> Result<Self, ParseAddressError> {
         let what = "an absolute path without `.` or `..`, such as /srv/site";
         let is_plain = |c| matches!(c, Component::RootDir | Component::Normal(_));
         // `components()` drops an inner `/./`, so the text is checked as well.
@@ -120,8 +120,8 @@ macro_rules! text {
             }
         }
         impl TryFrom<String> for $type {
-            type Error = InvalidAddress;
-            fn try_from(text: String) -> Result<Self, InvalidAddress> {
+            type Error = ParseAddressError;
+            fn try_from(text: String) -> Result<Self, ParseAddressError> {
                 text.parse()
             }
         }
@@ -141,7 +141,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn good_ones_round_trip() {
+    fn valid_values_round_trip() {
         for text in ["10.0.0.1:7400", "[fd00::1]:7400"] {
             assert_eq!(text.parse::<Endpoint>().unwrap().to_string(), text);
         }
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn bad_ones_are_refused_with_an_example() {
+    fn invalid_values_are_rejected_with_example() {
         for bad in ["", "10.0.0.1", "10.0.0.1:0", "0.0.0.0:7400", "n1:7400", "10.0.0.1:99999", "224.0.0.1:1"]
         {
             assert!(bad.parse::<Endpoint>().is_err(), "{bad}");

@@ -5,29 +5,29 @@
 //! validating constructors.
 
 mod device;
-mod exclusive_things;
+mod exclusive_claims;
 mod group;
 mod hooks;
 mod implied;
 mod local_data;
-mod places;
+mod name_index;
 mod placing;
 mod policy;
 mod rule;
 mod storage_access;
 
 pub use device::device_path;
-pub use exclusive_things::{ExclusiveThing, plain_path};
+pub use exclusive_claims::{ExclusiveClaim, normalize_path};
 pub use group::{Exclusive, Failback, GroupSpec, OnFail, ResourcePolicy, ResourceSpec, Value};
 pub use hooks::{Channel, CheckSpec, NotifySpec};
 pub use implied::ImpliedOrder;
-pub use places::Places;
+pub use name_index::GroupNameIndex;
 pub use placing::{
-    AnyOf, Clones, FoundTwice, GroupPolicy, InvalidLimit, InvalidTarget, Limit, Place, SCORE_MAX, Score,
-    Target,
+    AnyOf, Clones, FailureLimit, GroupPolicy, MultipleActivePolicy, ParseLimitError, ParseTargetError,
+    SCORE_MAX, Score, SeparationScope, Target,
 };
-pub use policy::{InvalidStallPolicy, Profile, StallPolicy, WhenNoneReady, parse_duration};
-pub use rule::{Condition, Date, Day, Effect, InvalidCondition, InvalidDate, Rule, When};
+pub use policy::{ParseStallPolicyError, Profile, StallPolicy, WhenNoneReady, parse_duration};
+pub use rule::{Condition, Date, Day, Effect, ParseConditionError, ParseDateError, Rule, TimeWindow};
 pub use storage_access::{StorageAccess, UnsafeGate, programs_of_command};
 
 use crate::{AbsolutePath, FailureDomain, GroupName, NodeName, TypeName};
@@ -74,7 +74,7 @@ pub struct ClusterSpec {
     pub checks: Vec<CheckSpec>,
     /// An index of `groups` by name.
     #[serde(skip)]
-    pub places: Places,
+    pub places: GroupNameIndex,
 }
 
 impl ClusterSpec {
@@ -117,7 +117,7 @@ impl ClusterSpec {
 
     /// The configuration files of a node's fence devices.
     #[must_use]
-    pub fn fence(&self, node: &NodeName) -> &[AbsolutePath] {
+    pub fn fence_devices(&self, node: &NodeName) -> &[AbsolutePath] {
         self.nodes.iter().find(|spec| spec.name == *node).map_or(&[], |spec| &spec.fence)
     }
 

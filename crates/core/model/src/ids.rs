@@ -85,9 +85,9 @@ macro_rules! opaque {
         }
 
         impl FromStr for $type {
-            type Err = InvalidId;
-            fn from_str(text: &str) -> Result<Self, InvalidId> {
-                let wrong = || InvalidId { what: $what, digits: 2 * $bytes };
+            type Err = ParseIdError;
+            fn from_str(text: &str) -> Result<Self, ParseIdError> {
+                let wrong = || ParseIdError { what: $what, digits: 2 * $bytes };
                 if text.len() != 2 * $bytes || !text.bytes().all(|b| b.is_ascii_hexdigit()) {
                     return Err(wrong());
                 }
@@ -101,8 +101,8 @@ macro_rules! opaque {
         }
 
         impl TryFrom<String> for $type {
-            type Error = InvalidId;
-            fn try_from(text: String) -> Result<Self, InvalidId> {
+            type Error = ParseIdError;
+            fn try_from(text: String) -> Result<Self, ParseIdError> {
                 text.parse()
             }
         }
@@ -118,7 +118,7 @@ macro_rules! opaque {
 /// A string that is not a valid hexadecimal id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("invalid {what}: expected {digits} hexadecimal digits")]
-pub struct InvalidId {
+pub struct ParseIdError {
     what: &'static str,
     digits: usize,
 }
@@ -151,7 +151,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn opaque_ids_round_trip_and_refuse_the_rest() {
+    fn opaque_ids_round_trip_and_reject_invalid_text() {
         let id = TokenId([0xab, 0, 1, 2, 3, 4, 5, 0xff]);
         assert_eq!(id.to_string(), "ab000102030405ff");
         assert_eq!("ab000102030405ff".parse::<TokenId>().unwrap(), id);

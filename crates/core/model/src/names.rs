@@ -12,8 +12,8 @@ use std::str::FromStr;
 ///
 /// The message quotes the input (truncated to 80 characters) and states the rule.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("`{}` is not a {kind}: {rule}", shown(given))]
-pub struct InvalidName {
+#[error("`{}` is not a {kind}: {rule}", escape_and_truncate(given))]
+pub struct ParseNameError {
     /// The kind of name that was expected, such as `node name`.
     pub kind: &'static str,
     /// The text as given.
@@ -22,7 +22,7 @@ pub struct InvalidName {
     pub rule: &'static str,
 }
 
-fn shown(given: &str) -> String {
+fn escape_and_truncate(given: &str) -> String {
     let mut out: String = given.chars().take(80).flat_map(char::escape_debug).collect();
     if given.chars().nth(80).is_some() {
         out.push('…');
@@ -71,10 +71,10 @@ macro_rules! name {
             /// Validates `text`.
             ///
             /// # Errors
-            /// [`InvalidName`], which quotes the text and the rule.
-            pub fn new(text: impl Into<String>) -> Result<Self, InvalidName> {
+            /// [`ParseNameError`], which quotes the text and the rule.
+            pub fn new(text: impl Into<String>) -> Result<Self, ParseNameError> {
                 let given = text.into();
-                if $check(&given) { Ok(Self(given)) } else { Err(InvalidName { kind: $kind, given, rule: $rule }) }
+                if $check(&given) { Ok(Self(given)) } else { Err(ParseNameError { kind: $kind, given, rule: $rule }) }
             }
 
             /// The name as text.
@@ -97,15 +97,15 @@ macro_rules! name {
         }
 
         impl FromStr for $type {
-            type Err = InvalidName;
-            fn from_str(s: &str) -> Result<Self, InvalidName> {
+            type Err = ParseNameError;
+            fn from_str(s: &str) -> Result<Self, ParseNameError> {
                 Self::new(s)
             }
         }
 
         impl TryFrom<String> for $type {
-            type Error = InvalidName;
-            fn try_from(s: String) -> Result<Self, InvalidName> {
+            type Error = ParseNameError;
+            fn try_from(s: String) -> Result<Self, ParseNameError> {
                 Self::new(s)
             }
         }
@@ -162,7 +162,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_cannot_be_a_path_an_option_or_a_control_character() {
+    fn names_reject_paths_options_and_control_characters() {
         for bad in ["", ".", "..", "a/b", "-rf", "a b", "a\nb", "ä", "N1", "a-", &"a".repeat(64)] {
             assert!(NodeName::new(bad).is_err(), "{bad:?}");
         }
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn types_have_their_classes() {
+    fn type_names_are_validated_by_class() {
         for good in [
             "ip-address",
             "dummy",
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn the_message_quotes_and_explains() {
+    fn error_quotes_input_and_states_rule() {
         let error = NodeName::new("Bad Name\u{1b}").unwrap_err().to_string();
         assert!(error.contains("`Bad Name\\u{1b}` is not a node name"), "{error}");
         assert!(error.contains("1 to 63 characters"), "{error}");

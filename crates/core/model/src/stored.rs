@@ -72,7 +72,5 @@ pub use state::{
     TokenRecord, TypeProblem,
 };
 pub use storage::StorageReach;
-pub use version::{
-    DOCUMENT_VERSION, PROTOCOL, ProtocolRange, SoftwareVersion, UnreadableDocument, Versioned,
-};
+pub use version::{DOCUMENT_VERSION, DocumentError, PROTOCOL, ProtocolRange, SoftwareVersion, Versioned};
 pub use vote_place::VotePlace;

@@ -19,13 +19,13 @@ pub struct Timestamp {
 }
 
 /// 9999-12-31T23:59:59.999Z, the last instant that RFC 3339 can represent.
-const LAST_UNIX_MS: u64 = 253_402_300_799_999;
+const UNIX_MS_MAX: u64 = 253_402_300_799_999;
 
 impl Timestamp {
     /// Creates a timestamp from milliseconds since the epoch, clamped to the end of the year 9999.
     #[must_use]
     pub fn from_unix_ms(unix_ms: u64) -> Self {
-        Self { unix_ms: unix_ms.min(LAST_UNIX_MS) }
+        Self { unix_ms: unix_ms.min(UNIX_MS_MAX) }
     }
 
     /// Milliseconds since the epoch.
@@ -37,7 +37,7 @@ impl Timestamp {
     /// Adds a duration, clamped to the end of the year 9999.
     #[must_use]
     pub fn plus(self, by: Duration) -> Self {
-        let ms = u64::try_from(by.as_millis()).unwrap_or(LAST_UNIX_MS);
+        let ms = u64::try_from(by.as_millis()).unwrap_or(UNIX_MS_MAX);
         Self::from_unix_ms(self.unix_ms.saturating_add(ms))
     }
 
@@ -67,14 +67,14 @@ impl fmt::Debug for Timestamp {
 /// A string that is not a valid timestamp.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("`{given}` is not a time: expected RFC 3339 such as 2026-11-22T18:30:00Z, not before 1970")]
-pub struct InvalidTimestamp {
+pub struct ParseTimestampError {
     given: String,
 }
 
 impl FromStr for Timestamp {
-    type Err = InvalidTimestamp;
-    fn from_str(text: &str) -> Result<Self, InvalidTimestamp> {
-        let invalid = || InvalidTimestamp { given: text.chars().take(80).collect() };
+    type Err = ParseTimestampError;
+    fn from_str(text: &str) -> Result<Self, ParseTimestampError> {
+        let invalid = || ParseTimestampError { given: text.chars().take(80).collect() };
         let parsed = OffsetDateTime::parse(text, &Rfc3339).map_err(|_| invalid())?;
         let ms = parsed.unix_timestamp_nanos() / 1_000_000;
         u64::try_from(ms).map(Self::from_unix_ms).map_err(|_| invalid())
@@ -82,8 +82,8 @@ impl FromStr for Timestamp {
 }
 
 impl TryFrom<String> for Timestamp {
-    type Error = InvalidTimestamp;
-    fn try_from(text: String) -> Result<Self, InvalidTimestamp> {
+    type Error = ParseTimestampError;
+    fn try_from(text: String) -> Result<Self, ParseTimestampError> {
         text.parse()
     }
 }

@@ -20,13 +20,13 @@ use std::collections::BTreeSet;
 use std::fmt::Debug;
 use std::path::PathBuf;
 
-fn folder() -> PathBuf {
+fn golden_dir() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/golden")
 }
 
 /// Asserts that the golden file `name` has the expected contents, and returns them.
-fn golden(name: &str, current: &str) -> String {
-    let path = folder().join(name);
+fn assert_golden(name: &str, current: &str) -> String {
+    let path = golden_dir().join(name);
     if std::env::var_os("UPDATE_GOLDEN").is_some() {
         std::fs::write(&path, current).unwrap();
     }
@@ -39,12 +39,12 @@ fn golden(name: &str, current: &str) -> String {
 }
 
 /// Checks the samples of one type against its golden file.
-fn check<T: Serialize + DeserializeOwned + PartialEq + Debug + Clone>(name: &str, samples: &[T]) {
+fn check_samples<T: Serialize + DeserializeOwned + PartialEq + Debug + Clone>(name: &str, samples: &[T]) {
     let documents: Vec<Versioned<T>> =
         samples.iter().map(|body| Versioned { version: DOCUMENT_VERSION, body: body.clone() }).collect();
     let mut text = serde_json::to_string_pretty(&documents).unwrap();
     text.push('\n');
-    let file = golden(&format!("{name}.v{DOCUMENT_VERSION}.json"), &text);
+    let file = assert_golden(&format!("{name}.v{DOCUMENT_VERSION}.json"), &text);
 
     let read: Vec<Versioned<T>> = serde_json::from_str(&file).unwrap();
     assert_eq!(read, documents, "{name}");
@@ -58,7 +58,7 @@ fn check<T: Serialize + DeserializeOwned + PartialEq + Debug + Clone>(name: &str
         }
     }
     for version in (1..=DOCUMENT_VERSION).filter(|version| *version != DOCUMENT_VERSION) {
-        let older = std::fs::read_to_string(folder().join(format!("{name}.v{version}.json")));
+        let older = std::fs::read_to_string(golden_dir().join(format!("{name}.v{version}.json")));
         // A type introduced after that version has no file.
         if let Ok(older) = older {
             serde_json::from_str::<Vec<Versioned<T>>>(&older).unwrap();
@@ -96,7 +96,7 @@ macro_rules! types {
 
         #[test]
         fn every_stored_type_is_read_and_written_back_byte_for_byte() {
-            $( check(&kebab(stringify!($name)), &<model::stored::$name as samples::Samples>::samples()); )*
+            $( check_samples(&to_kebab_case(stringify!($name)), &<model::stored::$name as samples::Samples>::samples()); )*
         }
     };
 }
@@ -124,7 +124,7 @@ types! {
     ProtocolRange SoftwareVersion
 }
 
-fn kebab(name: &str) -> String {
+fn to_kebab_case(name: &str) -> String {
     let mut out = String::new();
     for c in name.chars() {
         if c.is_ascii_uppercase() && !out.is_empty() {
@@ -170,7 +170,7 @@ const FIRST_COMMANDS: [&str; 30] = [
 ];
 
 #[test]
-fn a_command_that_the_first_release_cannot_read_says_its_version() {
+fn new_commands_declare_their_protocol_version() {
     for command in <model::stored::Command as samples::Samples>::samples() {
         let json = serde_json::to_value(&command).unwrap();
         let name = json.as_object().and_then(|fields| fields.keys().next()).unwrap().clone();
@@ -183,12 +183,12 @@ fn a_command_that_the_first_release_cannot_read_says_its_version() {
 
 /// `incarnations.json` lists the incarnations that have used a data directory.
 #[test]
-fn the_list_of_lives_is_read_and_written_back() {
-    check("incarnations", &[vec![Incarnation([1; 8]), Incarnation([2; 8])]]);
+fn incarnation_list_round_trips() {
+    check_samples("incarnations", &[vec![Incarnation([1; 8]), Incarnation([2; 8])]]);
 }
 
 #[test]
-fn recipients_and_checks_are_read_and_written_back() {
+fn hooks_round_trip() {
     use model::desired::{Channel, CheckSpec, ClusterSpec, NotifySpec};
     let (name, command) = (|| "ops".parse().unwrap(), || vec!["/bin/true".to_owned()]);
     let channels = [
@@ -212,13 +212,13 @@ fn recipients_and_checks_are_read_and_written_back() {
         fall: 2,
         rise: 3,
     }];
-    check("hooks", &[ClusterSpec { notify: notify.into(), checks, ..ClusterSpec::default() }]);
+    check_samples("hooks", &[ClusterSpec { notify: notify.into(), checks, ..ClusterSpec::default() }]);
 }
 
 #[test]
-fn a_heartbeat_keeps_its_layout() {
+fn heartbeat_layout_is_stable() {
     let hex: String = samples::heartbeat().encode().iter().map(|byte| format!("{byte:02x}")).collect();
-    let file = golden("heartbeat.v1.hex", &format!("{hex}\n"));
+    let file = assert_golden("heartbeat.v1.hex", &format!("{hex}\n"));
     let bytes: Vec<u8> = file
         .trim()
         .as_bytes()
@@ -230,13 +230,13 @@ fn a_heartbeat_keeps_its_layout() {
 }
 
 #[test]
-fn a_join_token_keeps_its_form() {
-    let file = golden("join-token.v1.txt", &format!("{}\n", samples::join_token()));
+fn join_token_format_is_stable() {
+    let file = assert_golden("join-token.v1.txt", &format!("{}\n", samples::join_token()));
     assert_eq!(file.parse::<JoinToken>().unwrap(), samples::join_token());
 }
 
 #[test]
-fn no_stored_type_is_without_a_file() {
+fn every_stored_type_has_golden_file() {
     let source = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("src/stored");
     let mut found = BTreeSet::new();
     for file in std::fs::read_dir(source).unwrap() {

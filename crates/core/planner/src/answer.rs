@@ -1,18 +1,18 @@
 //! The JSON form of a plan. External scripts depend on this format.
 
 use crate::plan::{Plan, Step};
-use crate::report::{Considered, GroupReport, Outcome, PlaceReport};
+use crate::report::{GroupReport, NodeEvaluation, Outcome, PlaceReport};
 use model::desired::{ClusterSpec, GroupSpec};
 use serde::Serialize;
 use std::collections::BTreeMap;
 
 /// The target placement and the steps that lead to it.
 #[derive(Debug, Serialize)]
-pub struct Answer<'a> {
+pub struct PlanOutput<'a> {
     /// The groups, by name.
-    placement: BTreeMap<&'a str, Group<'a>>,
+    placement: BTreeMap<&'a str, GroupPlacement<'a>>,
     /// The resources, by `GROUP/RESOURCE`.
-    resources: BTreeMap<String, Resource<'a>>,
+    resources: BTreeMap<String, ResourcePlacement<'a>>,
     /// The steps of the plan.
     steps: &'a [Step],
     /// The next time at which the plan may change without any new input, in Unix milliseconds.
@@ -20,12 +20,12 @@ pub struct Answer<'a> {
     /// Follow-up plans, each computed after the previous one has been executed. They are needed because only a
     /// running instance can be promoted.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    then: Vec<Answer<'a>>,
+    then: Vec<PlanOutput<'a>>,
 }
 
 /// The placement of a group.
 #[derive(Debug, Serialize)]
-pub struct Group<'a> {
+pub struct GroupPlacement<'a> {
     /// The chosen node (the first one for a clone); null if there is none.
     node: Option<&'a str>,
     /// The role on that node: `online`, or `primary` or `replica` for a group with primaries.
@@ -37,45 +37,55 @@ pub struct Group<'a> {
     /// All chosen nodes.
     nodes: Vec<&'a str>,
     /// All chosen nodes, each with its role.
-    places: Vec<Place<'a>>,
+    places: Vec<NodeRole<'a>>,
     /// The verdict on each node, if no node can run the group or the group is being explained.
-    considered: &'a [Considered],
+    considered: &'a [NodeEvaluation],
 }
 
 /// A chosen node and the group's role on it.
 #[derive(Debug, Clone, Copy, Serialize)]
-struct Place<'a> {
+struct NodeRole<'a> {
     node: &'a str,
     role: &'static str,
 }
 
 /// The placement of a resource, which is that of its group.
 #[derive(Debug, Serialize)]
-struct Resource<'a> {
+struct ResourcePlacement<'a> {
     node: Option<&'a str>,
     role: Option<&'static str>,
     nodes: Vec<&'a str>,
 }
 
-impl<'a> Answer<'a> {
+impl<'a> PlanOutput<'a> {
     /// Builds the output for consecutive plans computed from `spec`; `None` if `plans` is empty.
     pub fn new(spec: &'a ClusterSpec, plans: &'a [Plan]) -> Option<Self> {
         let (first, rest) = plans.split_first()?;
-        let then = rest.iter().map(|plan| Self::one(spec, plan)).collect();
-        Some(Self { then, ..Self::one(spec, first) })
+        let then = rest.iter().map(|plan| Self::from_plan(spec, plan)).collect();
+        Some(Self { then, ..Self::from_plan(spec, first) })
     }
 
-    fn one(spec: &'a ClusterSpec, plan: &'a Plan) -> Self {
-        let reports = || plan.report.groups.iter().filter_map(|report| Some((report, spec.group(&report.group)?)));
+    fn from_plan(spec: &'a ClusterSpec, plan: &'a Plan) -> Self {
+        let reports =
+            || plan.report.groups.iter().filter_map(|report| Some((report, spec.group(&report.group)?)));
         let resources = reports().flat_map(|(report, group)| {
-            let placement = Group::new(group, report);
+            let placement = GroupPlacement::new(group, report);
             group.resources.iter().map(move |resource| {
                 let path = format!("{}/{}", group.name, resource.name);
-                (path, Resource { node: placement.node, role: placement.role, nodes: placement.nodes.clone() })
+                (
+                    path,
+                    ResourcePlacement {
+                        node: placement.node,
+                        role: placement.role,
+                        nodes: placement.nodes.clone(),
+                    },
+                )
             })
         });
         Self {
-            placement: reports().map(|(report, group)| (group.name.as_str(), Group::new(group, report))).collect(),
+            placement: reports()
+                .map(|(report, group)| (group.name.as_str(), GroupPlacement::new(group, report)))
+                .collect(),
             resources: resources.collect(),
             steps: &plan.steps,
             next_ms: plan.report.next_ms,
@@ -84,11 +94,11 @@ impl<'a> Answer<'a> {
     }
 }
 
-impl<'a> Group<'a> {
+impl<'a> GroupPlacement<'a> {
     /// Builds the placement from the group's report.
     pub fn new(group: &GroupSpec, report: &'a GroupReport) -> Self {
         let has_primaries = group.has_primaries();
-        let place = |at: &'a PlaceReport| Place {
+        let place = |at: &'a PlaceReport| NodeRole {
             node: at.node.as_str(),
             role: match (has_primaries, at.primary) {
                 (false, _) => "online",
@@ -111,21 +121,21 @@ impl<'a> Group<'a> {
 
 /// The full explanation of one group's placement.
 #[derive(Debug, Serialize)]
-pub struct Explained<'a> {
+pub struct GroupExplanation<'a> {
     group: &'a str,
     #[serde(flatten)]
-    placed: Group<'a>,
+    placed: GroupPlacement<'a>,
     /// The group's own steps. Prerequisite steps of other groups appear only as ids.
     steps: Vec<&'a Step>,
     next_ms: Option<u64>,
 }
 
-impl<'a> Explained<'a> {
+impl<'a> GroupExplanation<'a> {
     /// Builds the explanation from a group's report and the plan that contains it.
     pub fn new(group: &'a GroupSpec, report: &'a GroupReport, plan: &'a Plan) -> Self {
         Self {
             group: group.name.as_str(),
-            placed: Group::new(group, report),
+            placed: GroupPlacement::new(group, report),
             steps: plan.steps.iter().filter(|step| step.group == group.name).collect(),
             next_ms: plan.report.next_ms,
         }

@@ -4,23 +4,23 @@
 //! reports violations. It is deliberately simple and slow. Tests check every plan with it, and an executor may do so
 //! too. A plan with violations must not be executed.
 
-mod carry_out;
 mod places;
+mod simulate;
 mod steps;
 
-pub use carry_out::carry_out;
+pub use simulate::simulate_plan;
 
 use crate::plan::Plan;
-use crate::view::{CopyView, GroupView, State, View};
+use crate::view::{GroupView, InstanceView, State, View};
 use model::GroupName;
 use model::desired::{ClusterSpec, GroupSpec};
 
 /// Returns one message for each violation in the plan.
 #[must_use]
-pub fn check(spec: &ClusterSpec, view: &View, plan: &Plan) -> Vec<String> {
+pub fn check_plan(spec: &ClusterSpec, view: &View, plan: &Plan) -> Vec<String> {
     let mut violations = Vec::new();
-    places::check(spec, view, plan, &mut violations);
-    steps::check(spec, view, plan, &mut violations);
+    places::check_placement(spec, view, plan, &mut violations);
+    steps::check_steps(spec, view, plan, &mut violations);
     violations
 }
 
@@ -30,9 +30,9 @@ fn group_view(view: &View, group: &GroupName) -> GroupView {
 }
 
 /// Whether the cluster must take no action on a group.
-fn is_left_alone(spec: &ClusterSpec, view: &View, group: &GroupSpec) -> bool {
+fn is_frozen(spec: &ClusterSpec, view: &View, group: &GroupSpec) -> bool {
     let known = group_view(view, &group.name);
-    let stuck = known.copies.iter().filter(|instance| is_there(view, instance)).any(|instance| {
+    let stuck = known.copies.iter().filter(|instance| is_on_available_node(view, instance)).any(|instance| {
         let blocked = |resource: &model::desired::ResourceSpec| {
             let state = instance.resources.get(&resource.name).copied().unwrap_or(State::Offline);
             let blocks = resource.policy.on_fail == model::desired::OnFail::Block;
@@ -42,25 +42,27 @@ fn is_left_alone(spec: &ClusterSpec, view: &View, group: &GroupSpec) -> bool {
         group.resources.iter().any(blocked)
     });
     // Found on several nodes: more than one available node runs a resource. Resources that are stopping do not count.
-    let serves = |instance: &&CopyView| {
-        let runs = |resource: &model::desired::ResourceSpec| state(&known, &instance.node, &resource.name).serves();
-        is_there(view, instance) && group.resources.iter().any(runs)
+    let serves = |instance: &&InstanceView| {
+        let runs = |resource: &model::desired::ResourceSpec| {
+            resource_state(&known, &instance.node, &resource.name).is_serving()
+        };
+        is_on_available_node(view, instance) && group.resources.iter().any(runs)
     };
     let twice = group.policy.clones.is_none()
-        && group.policy.found_twice == model::desired::FoundTwice::Block
+        && group.policy.found_twice == model::desired::MultipleActivePolicy::Block
         && known.copies.iter().filter(serves).count() > 1;
     spec.maintenance || known.maintenance || group.policy.unmanaged || stuck || twice
 }
 
 /// Whether the instance's node is available, so that it can execute steps.
-fn is_there(view: &View, instance: &CopyView) -> bool {
-    use crate::view::Standing::{Down, Isolated, Joining};
+fn is_on_available_node(view: &View, instance: &InstanceView) -> bool {
+    use crate::view::NodeAvailability::{Down, Isolated, Joining};
     let node = view.nodes.iter().find(|node| node.name == instance.node);
     node.is_some_and(|node| !matches!(node.standing, Down | Isolated | Joining))
 }
 
 /// The state of a resource on a node; offline if the view does not list it.
-fn state(known: &GroupView, node: &model::NodeName, resource: &model::ResourceName) -> State {
+fn resource_state(known: &GroupView, node: &model::NodeName, resource: &model::ResourceName) -> State {
     let instance = known.copies.iter().find(|instance| instance.node == *node);
     instance.and_then(|instance| instance.resources.get(resource)).copied().unwrap_or(State::Offline)
 }

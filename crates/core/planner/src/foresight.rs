@@ -7,7 +7,7 @@
 use crate::hypothesis::Hypothesis;
 use crate::impact::{Baseline, Impact};
 use crate::networks;
-use crate::view::{CopyView, Standing, State, Takeover, View};
+use crate::view::{InstanceView, NodeAvailability, State, Takeover, View};
 use crate::{Outcome, PlaceReport, Plan, plan};
 use model::GroupName;
 use model::desired::ClusterSpec;
@@ -16,14 +16,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// A failure scenario and the groups that it would affect.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Loss {
+pub struct FailureLoss {
     /// The failure, or two simultaneous failures.
     pub failures: Vec<String>,
     /// Groups that would be down, with the reason that the planner gives.
-    pub down: Vec<Lost>,
+    pub down: Vec<AffectedGroup>,
     /// Groups that would stay online but be unreachable at one of their addresses.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub unreachable: Vec<Lost>,
+    pub unreachable: Vec<AffectedGroup>,
     /// For a network failure: a description of the remaining connectivity.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leaves: Option<String>,
@@ -31,7 +31,7 @@ pub struct Loss {
 
 /// A group that would be down or unreachable.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Lost {
+pub struct AffectedGroup {
     /// The name of the group.
     pub group: GroupName,
     /// The reason.
@@ -41,12 +41,15 @@ pub struct Lost {
 /// Lists every single failure: each node, each resource, each configured resource type on each usable node, and each
 /// network.
 #[must_use]
-pub fn failures(spec: &ClusterSpec, view: &View) -> Vec<Hypothesis> {
-    let up = view.nodes.iter().filter(|node| matches!(node.standing, Standing::Up | Standing::Paused));
+pub fn single_failures(spec: &ClusterSpec, view: &View) -> Vec<Hypothesis> {
+    let up = view
+        .nodes
+        .iter()
+        .filter(|node| matches!(node.standing, NodeAvailability::Up | NodeAvailability::Paused));
     let up: Vec<_> = up.map(|node| &node.name).collect();
     // A drained node runs nothing, but its vote may be needed.
     let running = view.nodes.iter().filter(|node| node.standing.is_available());
-    let nodes = running.map(|node| Hypothesis::Node(node.name.clone(), Standing::Down));
+    let nodes = running.map(|node| Hypothesis::Node(node.name.clone(), NodeAvailability::Down));
     let resources = spec.groups.iter().flat_map(|group| {
         let failed =
             |name: &model::ResourceName| Hypothesis::Resource(Some(group.name.clone()), name.clone());
@@ -57,16 +60,16 @@ pub fn failures(spec: &ClusterSpec, view: &View) -> Vec<Hypothesis> {
     let kinds = kinds
         .into_iter()
         .flat_map(|kind| up.iter().map(move |node| Hypothesis::Type(kind.clone(), (*node).clone())));
-    let networks = networks::names(view).into_iter().map(|name| Hypothesis::Network(name.to_owned()));
+    let networks = networks::network_names(view).into_iter().map(|name| Hypothesis::Network(name.to_owned()));
     nodes.chain(resources).chain(kinds).chain(networks).collect()
 }
 
 /// Returns the scenarios that would leave an otherwise online group down or unreachable. Each inner list is a set of
 /// simultaneous failures.
 #[must_use]
-pub fn losses(spec: &ClusterSpec, view: &View, scenarios: &[Vec<Hypothesis>]) -> Vec<Loss> {
+pub fn find_losses(spec: &ClusterSpec, view: &View, scenarios: &[Vec<Hypothesis>]) -> Vec<FailureLoss> {
     let baseline = Baseline::new(spec, view);
-    scenarios.iter().filter_map(|together| loss(spec, &baseline, together)).collect()
+    scenarios.iter().filter_map(|together| evaluate_scenario(spec, &baseline, together)).collect()
 }
 
 /// The loss of each failure domain that has a running node.
@@ -78,63 +81,73 @@ pub fn domain_failures(spec: &ClusterSpec, view: &View) -> Vec<Hypothesis> {
 }
 
 /// Evaluates one set of simultaneous failures; `None` if no group would be down or unreachable.
-fn loss(spec: &ClusterSpec, baseline: &Baseline<'_>, together: &[Hypothesis]) -> Option<Loss> {
-    let impacts = baseline.after(together)?.impacts;
+fn evaluate_scenario(
+    spec: &ClusterSpec,
+    baseline: &Baseline<'_>,
+    together: &[Hypothesis],
+) -> Option<FailureLoss> {
+    let impacts = baseline.simulate(together)?.impacts;
     let lost = |(group, impact): (GroupName, Impact)| match impact {
-        Impact::Down { reason } => Some(Lost { group, reason }),
-        Impact::Takeover { to, is_retry: true, .. } => {
-            Some(Lost { group, reason: format!("the group would be retried on {to}, where it has failed repeatedly") })
-        }
+        Impact::Down { reason } => Some(AffectedGroup { group, reason }),
+        Impact::Takeover { to, is_retry: true, .. } => Some(AffectedGroup {
+            group,
+            reason: format!("the group would be retried on {to}, where it has failed repeatedly"),
+        }),
         _ => None,
     };
-    let down: Vec<Lost> = impacts.into_iter().filter_map(lost).collect();
+    let down: Vec<AffectedGroup> = impacts.into_iter().filter_map(lost).collect();
     let networks: Vec<&str> = together
         .iter()
         .filter_map(|failure| match failure {
-            Hypothesis::Network(text) => networks::named(&baseline.view, text),
+            Hypothesis::Network(text) => networks::resolve_network(&baseline.view, text),
             _ => None,
         })
         .collect();
-    let addresses = networks.iter().flat_map(|name| networks::addresses(spec, &baseline.view, name));
-    let unreachable: Vec<Lost> = addresses
+    let addresses = networks.iter().flat_map(|name| networks::virtual_ips_on(spec, &baseline.view, name));
+    let unreachable: Vec<AffectedGroup> = addresses
         .filter(|(group, ..)| {
             baseline.serving.contains_key(group) && down.iter().all(|lost| lost.group != **group)
         })
-        .map(|(group, resource, address)| Lost {
+        .map(|(group, resource, address)| AffectedGroup {
             group: group.clone(),
             reason: format!("clients on that network cannot reach {address} (`{resource}`)"),
         })
         .collect();
-    let leaves = networks.first().map(|name| networks::leaves(&baseline.view, name));
+    let leaves = networks.first().map(|name| networks::describe_remaining_connectivity(&baseline.view, name));
     let failures = together.iter().map(ToString::to_string).collect();
-    (!down.is_empty() || !unreachable.is_empty()).then_some(Loss { failures, down, unreachable, leaves })
+    (!down.is_empty() || !unreachable.is_empty()).then_some(FailureLoss {
+        failures,
+        down,
+        unreachable,
+        leaves,
+    })
 }
 
 /// The groups that pairs of failures would leave down.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Pairs {
+pub struct PairAnalysis {
     /// The number of pairs that were evaluated.
     pub tried: usize,
     /// The total number of pairs.
     pub of: usize,
     /// The pairs that take down a group that survives each of the two failures alone.
-    pub losses: Vec<Loss>,
+    pub losses: Vec<FailureLoss>,
 }
 
 /// Evaluates pairs of the failures in `all`, starting with pairs of whole nodes and networks. The number of pairs is
 /// quadratic, so at most `max_pairs` are evaluated. `losses` are the results for single failures. `progress` is called
 /// periodically with the number of pairs evaluated so far.
 #[must_use]
-pub fn pairs(
+pub fn analyze_pairs(
     spec: &ClusterSpec,
     view: &View,
     all: &[Hypothesis],
-    losses: &[Loss],
+    losses: &[FailureLoss],
     max_pairs: usize,
     progress: &mut dyn FnMut(usize),
-) -> Pairs {
+) -> PairAnalysis {
     let baseline = Baseline::new(spec, view);
-    let down_groups = |loss: &Loss| loss.down.iter().map(|lost| lost.group.clone()).collect();
+    let down_groups = |loss: &FailureLoss| loss.down.iter().map(|lost| lost.group.clone()).collect();
     let alone: BTreeMap<String, BTreeSet<GroupName>> =
         losses.iter().map(|loss| (loss.failures.concat(), down_groups(loss))).collect();
     let is_partial = |failure: &Hypothesis| !matches!(failure, Hypothesis::Node(..) | Hypothesis::Network(_));
@@ -146,17 +159,21 @@ pub fn pairs(
             .flat_map(|(index, first)| all[index + 1..].iter().map(move |second| [first, second]));
         pairs.filter(move |pair| small(*pair) == count)
     });
-    let mut found = Pairs { of: all.len() * all.len().saturating_sub(1) / 2, ..Pairs::default() };
+    let mut found =
+        PairAnalysis { of: all.len() * all.len().saturating_sub(1) / 2, ..PairAnalysis::default() };
     for pair in both.take(max_pairs) {
-        if found.tried.is_multiple_of(TOLD_EVERY) {
+        if found.tried.is_multiple_of(PAIRS_PER_PROGRESS_REPORT) {
             progress(found.tried);
         }
         found.tried += 1;
-        let Some(mut loss) = loss(spec, &baseline, &pair.map(Clone::clone)) else { continue };
-        let is_single_loss = |lost: &Lost| {
-            loss.failures.iter().any(|failure| alone.get(failure).is_some_and(|groups| groups.contains(&lost.group)))
+        let Some(mut loss) = evaluate_scenario(spec, &baseline, &pair.map(Clone::clone)) else { continue };
+        let is_single_loss = |lost: &AffectedGroup| {
+            loss.failures
+                .iter()
+                .any(|failure| alone.get(failure).is_some_and(|groups| groups.contains(&lost.group)))
         };
-        let down: Vec<Lost> = loss.down.iter().filter(|lost| !is_single_loss(lost)).cloned().collect();
+        let down: Vec<AffectedGroup> =
+            loss.down.iter().filter(|lost| !is_single_loss(lost)).cloned().collect();
         loss.down = down;
         // Unreachability follows from the network failure alone, so it is not reported again for the pair.
         loss.unreachable.clear();
@@ -168,33 +185,38 @@ pub fn pairs(
 }
 
 /// Progress is reported after this many pairs, which take a few hundred milliseconds in a large cluster.
-const TOLD_EVERY: usize = 100;
+const PAIRS_PER_PROGRESS_REPORT: usize = 100;
 
 /// The view after its own plan has been executed: every placed group is running.
 #[must_use]
-pub fn settled(spec: &ClusterSpec, view: &View) -> View {
-    settled_by(spec, view, &plan(spec, view))
+pub fn settled_view(spec: &ClusterSpec, view: &View) -> View {
+    view_after_plan(spec, view, &plan(spec, view))
 }
 
 /// The view after a plan. An instance of a clone that has failed and does not run is not assumed to recover, and only a
 /// running instance keeps its promotion score.
-pub(crate) fn settled_by(spec: &ClusterSpec, view: &View, plan: &Plan) -> View {
+pub(crate) fn view_after_plan(spec: &ClusterSpec, view: &View, plan: &Plan) -> View {
     let mut result = view.clone();
     for report in plan.report.groups.iter().filter(|report| report.outcome != Outcome::Frozen) {
         let Some(group) = spec.group(&report.group) else { continue };
         let known = result.groups.entry(report.group.clone()).or_default();
         let before = std::mem::take(&mut known.copies);
         let instance = |place: &PlaceReport| {
-            let running = before.iter().find(|current| current.node == place.node && current.is_running(group));
+            let running =
+                before.iter().find(|current| current.node == place.node && current.is_running(group));
             let has_failed = known.failures.iter().any(|failure| failure.node == place.node);
-            (group.policy.clones.is_none() || running.is_some() || !has_failed).then(|| CopyView {
+            (group.policy.clones.is_none() || running.is_some() || !has_failed).then(|| InstanceView {
                 node: place.node.clone(),
                 owned: true,
                 takeover: Takeover::Now,
                 primary: place.primary,
                 chosen: false,
                 promotion: running.and_then(|current| current.promotion),
-                resources: group.resources.iter().map(|resource| (resource.name.clone(), State::Online)).collect(),
+                resources: group
+                    .resources
+                    .iter()
+                    .map(|resource| (resource.name.clone(), State::Online))
+                    .collect(),
             })
         };
         let copies = report.places.iter().filter_map(instance).collect();
@@ -207,7 +229,7 @@ pub(crate) fn settled_by(spec: &ClusterSpec, view: &View, plan: &Plan) -> View {
 /// Like [`settled_view`], but assumes that all instances that the plan starts report the same promotion score.
 #[must_use]
 pub fn settled_with_scores(spec: &ClusterSpec, view: &View) -> View {
-    let mut result = settled(spec, view);
+    let mut result = settled_view(spec, view);
     for group in spec.groups.iter().filter(|group| group.has_primaries()) {
         let before = view.groups.get(&group.name).map_or(&[][..], |known| &known.copies);
         for instance in result.groups.get_mut(&group.name).into_iter().flat_map(|known| &mut known.copies) {

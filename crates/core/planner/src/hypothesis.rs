@@ -5,7 +5,7 @@
 //! its name), `domain:rack1=down`.
 
 use crate::networks;
-use crate::view::{Degree, Failure, NotReady, Standing, State, Takeover, View};
+use crate::view::{Degree, Failure, NodeAvailability, NotReady, State, Takeover, View};
 use model::desired::ClusterSpec;
 use model::{FailureDomain, GroupName, NodeName, ResourceName, TypeName};
 use std::fmt;
@@ -15,7 +15,7 @@ use std::str::FromStr;
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Hypothesis {
     /// A node enters this state.
-    Node(NodeName, Standing),
+    Node(NodeName, NodeAvailability),
     /// A resource fails on its current node often enough to exceed its restart limit.
     Resource(Option<GroupName>, ResourceName),
     /// A resource type cannot run on a node, and its running resources there fail.
@@ -32,11 +32,11 @@ pub enum Hypothesis {
     "`{0}` is not a valid hypothesis: expected `node:N=down` (or `drained`, `paused`), \
      `resource:GROUP/NAME=failed`, `type:TYPE@NODE=broken`, `network:NAME=down` or `domain:NAME=down`"
 )]
-pub struct InvalidHypothesis(String);
+pub struct ParseHypothesisError(String);
 
 /// A hypothesis refers to an unknown or ambiguous object.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum UnknownSubject {
+pub enum UnknownSubjectError {
     /// No such node.
     #[error("node `{0}` does not exist (known nodes: {1})")]
     Node(NodeName, String),
@@ -55,17 +55,19 @@ pub enum UnknownSubject {
 }
 
 impl FromStr for Hypothesis {
-    type Err = InvalidHypothesis;
-    fn from_str(text: &str) -> Result<Self, InvalidHypothesis> {
+    type Err = ParseHypothesisError;
+    fn from_str(text: &str) -> Result<Self, ParseHypothesisError> {
         let read = || {
             let (kind, rest) = text.split_once(':')?;
             let (subject, state) = rest.rsplit_once('=')?;
             match (kind, state) {
-                ("node", "down") => Some(Self::Node(subject.parse().ok()?, Standing::Down)),
-                ("node", "drained") => Some(Self::Node(subject.parse().ok()?, Standing::Draining)),
-                ("node", "paused") => Some(Self::Node(subject.parse().ok()?, Standing::Paused)),
-                ("node", "up") => Some(Self::Node(subject.parse().ok()?, Standing::Up)),
-                ("network", "down") => is_plain(subject).then(|| Self::Network(subject.to_owned())),
+                ("node", "down") => Some(Self::Node(subject.parse().ok()?, NodeAvailability::Down)),
+                ("node", "drained") => Some(Self::Node(subject.parse().ok()?, NodeAvailability::Draining)),
+                ("node", "paused") => Some(Self::Node(subject.parse().ok()?, NodeAvailability::Paused)),
+                ("node", "up") => Some(Self::Node(subject.parse().ok()?, NodeAvailability::Up)),
+                ("network", "down") => {
+                    is_network_identifier(subject).then(|| Self::Network(subject.to_owned()))
+                }
                 ("domain", "down") => Some(Self::Domain(subject.parse().ok()?)),
                 ("resource", "failed") => match subject.split_once('/') {
                     Some((group, name)) => {
@@ -80,16 +82,16 @@ impl FromStr for Hypothesis {
                 _ => None,
             }
         };
-        read().ok_or_else(|| InvalidHypothesis(text.chars().take(80).collect()))
+        read().ok_or_else(|| ParseHypothesisError(text.chars().take(80).collect()))
     }
 }
 
 impl fmt::Display for Hypothesis {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Node(node, Standing::Draining) => write!(f, "node:{node}=drained"),
-            Self::Node(node, Standing::Paused) => write!(f, "node:{node}=paused"),
-            Self::Node(node, Standing::Up) => write!(f, "node:{node}=up"),
+            Self::Node(node, NodeAvailability::Draining) => write!(f, "node:{node}=drained"),
+            Self::Node(node, NodeAvailability::Paused) => write!(f, "node:{node}=paused"),
+            Self::Node(node, NodeAvailability::Up) => write!(f, "node:{node}=up"),
             Self::Node(node, _) => write!(f, "node:{node}=down"),
             Self::Resource(Some(group), name) => write!(f, "resource:{group}/{name}=failed"),
             Self::Resource(None, name) => write!(f, "resource:{name}=failed"),
@@ -105,73 +107,80 @@ impl Hypothesis {
     ///
     /// # Errors
     /// [`UnknownSubjectError`] if the node, resource, network or failure domain is unknown or ambiguous.
-    pub fn apply(&self, spec: &ClusterSpec, view: &mut View) -> Result<(), UnknownSubject> {
+    pub fn apply(&self, spec: &ClusterSpec, view: &mut View) -> Result<(), UnknownSubjectError> {
         match self {
-            Self::Node(name, standing) => self::node(view, name, *standing),
+            Self::Node(name, standing) => self::set_node_availability(view, name, *standing),
             Self::Resource(group, name) => {
-                let group = subject(spec, group.as_ref(), name)?;
-                fail(spec, view, &group, name, None);
+                let group = find_resource_group(spec, group.as_ref(), name)?;
+                fail_resource(spec, view, &group, name, None);
                 Ok(())
             }
-            Self::Type(kind, node) => broken(spec, view, kind, node),
-            Self::Network(name) => network(view, name),
-            Self::Domain(name) => domain(spec, view, name),
+            Self::Type(kind, node) => fail_resource_type(spec, view, kind, node),
+            Self::Network(name) => fail_network(view, name),
+            Self::Domain(name) => fail_domain(spec, view, name),
         }
     }
 
     /// The time in milliseconds for which this failure suspends quorum, if that is longer than a lease.
     pub(crate) fn quorum_gap_ms(&self, view: &View) -> Option<u64> {
-        let Self::Node(name, Standing::Down) = self else { return None };
+        let Self::Node(name, NodeAvailability::Down) = self else { return None };
         view.conditions.quorum_gaps_ms.get(name).copied()
     }
 }
 
-fn check_node_exists(view: &View, name: &NodeName) -> Result<(), UnknownSubject> {
+fn check_node_exists(view: &View, name: &NodeName) -> Result<(), UnknownSubjectError> {
     if view.nodes.iter().any(|node| node.name == *name) {
         return Ok(());
     }
     let names: Vec<&str> = view.nodes.iter().map(|node| node.name.as_str()).collect();
-    Err(UnknownSubject::Node(name.clone(), names.join(", ")))
+    Err(UnknownSubjectError::Node(name.clone(), names.join(", ")))
 }
 
 /// Whether the text has the syntax of a network name or an IP address.
-fn is_plain(text: &str) -> bool {
+fn is_network_identifier(text: &str) -> bool {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | ':' | '-' | '_');
     (1..=64).contains(&text.len()) && text.chars().all(is_plain)
 }
 
-fn network(view: &mut View, text: &str) -> Result<(), UnknownSubject> {
-    let Some(name) = networks::named(view, text).map(str::to_owned) else {
-        let names: Vec<&str> = networks::names(view).into_iter().collect();
+fn fail_network(view: &mut View, text: &str) -> Result<(), UnknownSubjectError> {
+    let Some(name) = networks::resolve_network(view, text).map(str::to_owned) else {
+        let names: Vec<&str> = networks::network_names(view).into_iter().collect();
         let hint = match names.as_slice() {
             [] => "no information about the nodes' networks is available".to_owned(),
-            names => format!("known networks: {}; a node's address on a network is also accepted", names.join(", ")),
+            names => format!(
+                "known networks: {}; a node's address on a network is also accepted",
+                names.join(", ")
+            ),
         };
-        return Err(UnknownSubject::Network(text.to_owned(), hint));
+        return Err(UnknownSubjectError::Network(text.to_owned(), hint));
     };
-    disconnect(view, |view| networks::lose(view, &name));
+    disconnect(view, |view| networks::remove_network(view, &name));
     Ok(())
 }
 
-fn domain(spec: &ClusterSpec, view: &mut View, name: &FailureDomain) -> Result<(), UnknownSubject> {
+fn fail_domain(spec: &ClusterSpec, view: &mut View, name: &FailureDomain) -> Result<(), UnknownSubjectError> {
     let is_inside = |member: &NodeName| spec.failure_domain(member) == Some(name);
     let lost: Vec<NodeName> = view.nodes.iter().map(|node| node.name.clone()).filter(is_inside).collect();
     if view.conditions.tiebreaker.as_ref().is_some_and(is_inside) {
         view.witness.clear();
     } else if lost.is_empty() {
-        return Err(UnknownSubject::Domain(name.clone()));
+        return Err(UnknownSubjectError::Domain(name.clone()));
     }
-    disconnect(view, |view| networks::lose_nodes(view, &lost));
+    disconnect(view, |view| networks::mark_nodes_down(view, &lost));
     Ok(())
 }
 
-fn node(view: &mut View, name: &NodeName, standing: Standing) -> Result<(), UnknownSubject> {
+fn set_node_availability(
+    view: &mut View,
+    name: &NodeName,
+    standing: NodeAvailability,
+) -> Result<(), UnknownSubjectError> {
     check_node_exists(view, name)?;
-    if standing != Standing::Down {
+    if standing != NodeAvailability::Down {
         view.nodes.iter_mut().filter(|node| node.name == *name).for_each(|node| node.standing = standing);
         return Ok(());
     }
-    disconnect(view, |view| networks::lose_nodes(view, std::slice::from_ref(name)));
+    disconnect(view, |view| networks::mark_nodes_down(view, std::slice::from_ref(name)));
     if view.conditions.quorum_gaps_ms.contains_key(name) {
         // The survivors' leases expire before quorum returns.
         let copies = view.groups.values_mut().flat_map(|group| &mut group.copies);
@@ -190,11 +199,14 @@ fn disconnect(view: &mut View, fault: impl FnOnce(&mut View)) {
     let has_quorum = view.nodes.iter().any(|node| node.standing.is_available());
     let View { nodes, groups, conditions, now, .. } = view;
     let gone = nodes.iter().zip(before).filter(|(node, was_available)| {
-        *was_available && (node.standing == Standing::Down || (has_quorum && !node.standing.is_available()))
+        *was_available
+            && (node.standing == NodeAvailability::Down || (has_quorum && !node.standing.is_available()))
     });
     for (node, _) in gone {
         for (name, group) in groups.iter_mut() {
-            let Some(instance) = group.copies.iter_mut().find(|instance| instance.node == node.name) else { continue };
+            let Some(instance) = group.copies.iter_mut().find(|instance| instance.node == node.name) else {
+                continue;
+            };
             let wait_ms = conditions.takeover_waits_ms.get(name).and_then(|waits| waits.get(&node.name));
             instance.promotion = None;
             instance.takeover = match (group.kept_if_lost.get(&node.name), wait_ms) {
@@ -208,11 +220,11 @@ fn disconnect(view: &mut View, fault: impl FnOnce(&mut View)) {
 }
 
 /// Finds the group that contains the named resource.
-fn subject(
+fn find_resource_group(
     spec: &ClusterSpec,
     group: Option<&GroupName>,
     name: &ResourceName,
-) -> Result<GroupName, UnknownSubject> {
+) -> Result<GroupName, UnknownSubjectError> {
     let matching = spec.groups.iter().filter(|candidate| group.is_none_or(|group| candidate.name == *group));
     let matching: Vec<&GroupName> = matching
         .filter(|candidate| candidate.resources.iter().any(|resource| resource.name == *name))
@@ -220,19 +232,19 @@ fn subject(
         .collect();
     match matching.as_slice() {
         [owner] => Ok((*owner).clone()),
-        [] => {
-            Err(UnknownSubject::Resource(group.map_or(name.to_string(), |group| format!("{group}/{name}"))))
-        }
+        [] => Err(UnknownSubjectError::Resource(
+            group.map_or(name.to_string(), |group| format!("{group}/{name}")),
+        )),
         several => {
             let paths: Vec<String> = several.iter().map(|group| format!("`{group}/{name}`")).collect();
-            Err(UnknownSubject::Ambiguous(name.clone(), paths.join(" or ")))
+            Err(UnknownSubjectError::Ambiguous(name.clone(), paths.join(" or ")))
         }
     }
 }
 
 /// Marks a resource as failed wherever it may run (or on the node `only`), and records enough failures to exceed its
 /// restart limit.
-fn fail(
+fn fail_resource(
     spec: &ClusterSpec,
     view: &mut View,
     group: &GroupName,
@@ -240,13 +252,15 @@ fn fail(
     only: Option<&NodeName>,
 ) {
     let Some(group_spec) = spec.group(group) else { return };
-    let policy = group_spec.resources.iter().find(|resource| resource.name == *name).map(|resource| &resource.policy);
+    let policy =
+        group_spec.resources.iter().find(|resource| resource.name == *name).map(|resource| &resource.policy);
     let limit = policy.and_then(|policy| policy.restarts).or(group_spec.policy.restarts);
-    let tolerated = limit.map_or(crate::problem::RESTARTS.max, |limit| limit.max);
+    let tolerated = limit.map_or(crate::problem::DEFAULT_RESTART_LIMIT.max, |limit| limit.max);
     let now_ms = view.now.unix_ms;
     let Some(known) = view.groups.get_mut(group) else { return };
     let mut failed = Vec::new();
-    for instance in known.copies.iter_mut().filter(|instance| only.is_none_or(|node| instance.node == *node)) {
+    for instance in known.copies.iter_mut().filter(|instance| only.is_none_or(|node| instance.node == *node))
+    {
         let state = instance.resources.entry(name.clone()).or_insert(State::Offline);
         if state.may_run() {
             *state = State::Failed;
@@ -259,22 +273,31 @@ fn fail(
     }
 }
 
-fn broken(
+fn fail_resource_type(
     spec: &ClusterSpec,
     view: &mut View,
     kind: &TypeName,
     node: &NodeName,
-) -> Result<(), UnknownSubject> {
+) -> Result<(), UnknownSubjectError> {
     check_node_exists(view, node)?;
     for member in view.nodes.iter_mut().filter(|member| member.name == *node) {
         let reason = "simulated failure".to_owned();
-        member.not_ready.push(NotReady { kind: kind.clone(), resource: None, reason, degree: Degree::Unable });
+        member.not_ready.push(NotReady {
+            kind: kind.clone(),
+            resource: None,
+            reason,
+            degree: Degree::Unable,
+        });
     }
     let of_type = spec.groups.iter().flat_map(|group| {
-        group.resources.iter().filter(|resource| resource.kind == *kind).map(|resource| (&group.name, &resource.name))
+        group
+            .resources
+            .iter()
+            .filter(|resource| resource.kind == *kind)
+            .map(|resource| (&group.name, &resource.name))
     });
     for (group, name) in of_type {
-        fail(spec, view, group, name, Some(node));
+        fail_resource(spec, view, group, name, Some(node));
     }
     Ok(())
 }

@@ -41,12 +41,12 @@ index_type!(
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct IndexVec<I, T> {
     rows: Vec<T>,
-    of: PhantomData<I>,
+    index_type: PhantomData<I>,
 }
 
 impl<I: Copy + From<usize> + Into<usize>, T> IndexVec<I, T> {
     pub(crate) fn new(rows: Vec<T>) -> Self {
-        Self { rows, of: PhantomData }
+        Self { rows, index_type: PhantomData }
     }
 
     pub(crate) fn filled(len: usize, row: T) -> Self
@@ -64,7 +64,7 @@ impl<I: Copy + From<usize> + Into<usize>, T> IndexVec<I, T> {
         self.rows.get(index.into())
     }
 
-    pub(crate) fn places(&self) -> impl DoubleEndedIterator<Item = I> + Clone + use<I, T> {
+    pub(crate) fn indices(&self) -> impl DoubleEndedIterator<Item = I> + Clone + use<I, T> {
         (0..self.rows.len()).map(I::from)
     }
 

@@ -2,9 +2,9 @@
 //!
 //! `check`, the console and the forecast in `status` all call [`Baseline::simulate`], which runs the planner itself.
 
-use crate::foresight::settled_by;
+use crate::foresight::view_after_plan;
 use crate::hypothesis::Hypothesis;
-use crate::placement::is_there;
+use crate::placement::is_available;
 use crate::view::View;
 use crate::{Action, GroupReport, Outcome, Plan, plan, problem};
 use model::desired::{ClusterSpec, GroupSpec};
@@ -39,7 +39,7 @@ pub enum Impact {
 
 /// The cluster after a failure.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Aftermath {
+pub struct FailureOutcome {
     /// Whether any node still has quorum.
     pub has_quorum: bool,
     /// The groups that are affected.
@@ -69,20 +69,20 @@ impl<'a> Baseline<'a> {
             let nodes = serving_nodes(groups.get(&report.group)?, report, view, &available);
             (!nodes.is_empty()).then(|| (report.group.clone(), nodes.into_iter().cloned().collect()))
         });
-        let (serving, view) = (serving.collect(), settled_by(spec, view, &plan));
+        let (serving, view) = (serving.collect(), view_after_plan(spec, view, &plan));
         let reasons = plan.report.groups.into_iter().map(|report| (report.group, report.reason)).collect();
         Self { spec, groups, view, serving, reasons }
     }
 
     /// Simulates simultaneous failures; `None` if one of them names an unknown object. Runs the planner once.
     #[must_use]
-    pub fn after(&self, failures: &[Hypothesis]) -> Option<Aftermath> {
+    pub fn simulate(&self, failures: &[Hypothesis]) -> Option<FailureOutcome> {
         let mut view = self.view.clone();
         for failure in failures {
             failure.apply(self.spec, &mut view).ok()?;
         }
         let (plan, available) = (plan(self.spec, &view), available_nodes(&view));
-        let changes = changes(&plan, view.now.unix_ms);
+        let changes = start_delays_ms(&plan, view.now.unix_ms);
         let gap_ms = failures.iter().filter_map(|failure| failure.quorum_gap_ms(&view)).max().unwrap_or(0);
         let impact = |report: &GroupReport| {
             let (group, before) = (self.groups.get(&report.group)?, self.serving.get(&report.group)?);
@@ -90,7 +90,9 @@ impl<'a> Baseline<'a> {
             let change = |node: &NodeName| changes.get(&(&report.group, node)).map(|ms| gap_ms.max(*ms));
             if serving.iter().any(|node| before.contains(node) && change(node).is_none()) {
                 let mut instances = self.view.groups.get(&report.group)?.copies.iter();
-                return instances.any(|instance| !available.contains(&instance.node)).then_some(Impact::Continues);
+                return instances
+                    .any(|instance| !available.contains(&instance.node))
+                    .then_some(Impact::Continues);
             }
             let Some(node) = serving.iter().min_by_key(|node| before.contains(node)) else {
                 return Some(Impact::Down { reason: report.reason.clone() });
@@ -106,12 +108,12 @@ impl<'a> Baseline<'a> {
         };
         let impacts =
             plan.report.groups.iter().filter_map(|report| Some((report.group.clone(), impact(report)?)));
-        Some(Aftermath { has_quorum: !available.is_empty(), impacts: impacts.collect() })
+        Some(FailureOutcome { has_quorum: !available.is_empty(), impacts: impacts.collect() })
     }
 }
 
 fn available_nodes(view: &View) -> BTreeSet<&NodeName> {
-    view.nodes.iter().filter(|node| is_there(node.standing)).map(|node| &node.name).collect()
+    view.nodes.iter().filter(|node| is_available(node.standing)).map(|node| &node.name).collect()
 }
 
 /// The nodes on which a group provides its service after a plan. A frozen group (in maintenance mode, for example)
@@ -123,7 +125,9 @@ fn serving_nodes<'r>(
     available: &BTreeSet<&NodeName>,
 ) -> Vec<&'r NodeName> {
     let instances = view.groups.get(&group.name).map_or(&[][..], |known| &known.copies);
-    let runs_on = |node: &NodeName| instances.iter().any(|instance| instance.node == *node && instance.is_running(group));
+    let runs_on = |node: &NodeName| {
+        instances.iter().any(|instance| instance.node == *node && instance.is_running(group))
+    };
     let places = report.places.iter().filter(|place| place.primary || !group.has_primaries());
     let nodes = places.map(|place| &place.node).filter(|node| available.contains(node));
     nodes.filter(|node| report.outcome != Outcome::Frozen || runs_on(node)).collect()
@@ -131,7 +135,7 @@ fn serving_nodes<'r>(
 
 /// The groups and nodes on which a plan starts or promotes something, each with the milliseconds until the last of
 /// these steps may begin, counting only waits for leases.
-fn changes(plan: &Plan, now_ms: u64) -> BTreeMap<(&GroupName, &NodeName), u64> {
+fn start_delays_ms(plan: &Plan, now_ms: u64) -> BTreeMap<(&GroupName, &NodeName), u64> {
     let mut waits_ms: BTreeMap<usize, u64> = BTreeMap::new();
     let mut changes = BTreeMap::new();
     for step in &plan.steps {
@@ -149,13 +153,14 @@ fn changes(plan: &Plan, now_ms: u64) -> BTreeMap<(&GroupName, &NodeName), u64> {
 /// Whether a node is chosen only because its retry delay has passed.
 fn is_retry(spec: &ClusterSpec, view: &View, group: &GroupName, node: &NodeName) -> bool {
     let Some(known) = view.groups.get(group) else { return false };
-    let is_running = |instance: &crate::CopyView| spec.group(group).is_some_and(|spec| instance.is_running(spec));
+    let is_running =
+        |instance: &crate::InstanceView| spec.group(group).is_some_and(|spec| instance.is_running(spec));
     if !known.failures.iter().any(|failure| failure.node == *node)
         || known.copies.iter().any(|instance| instance.node == *node && is_running(instance))
     {
         return false;
     }
-    let problem = problem::build(spec, view);
+    let problem = problem::build_problem(spec, view);
     let group = problem.groups.values().find(|candidate| candidate.name() == group);
     let node = problem.nodes.iter().find(|(_, candidate)| candidate.name == node);
     group.zip(node).is_some_and(|(group, (ix, _))| problem::is_retried(&problem, group, ix))

@@ -39,9 +39,10 @@ mod view;
 
 pub use conditions::FailoverConditions;
 pub use plan::{Action, Plan, Step};
-pub use report::{Considered, GroupReport, Outcome, PlaceReport, Report};
+pub use report::{GroupReport, NodeEvaluation, Outcome, PlaceReport, Report};
 pub use view::{
-    CopyView, Degree, Failure, GroupView, NodeView, NotReady, Now, Standing, State, Takeover, View,
+    Degree, Failure, GroupView, InstanceView, NodeAvailability, NodeView, NotReady, Now, State, Takeover,
+    View,
 };
 
 use model::GroupName;
@@ -49,22 +50,22 @@ use model::desired::ClusterSpec;
 
 /// Computes a plan: the steps to execute and the reasons for them.
 pub fn plan(spec: &ClusterSpec, view: &View) -> Plan {
-    plan_with(spec, view, None)
+    plan_with_focus(spec, view, None)
 }
 
 /// Computes the same plan and returns one group's report with the verdict on every node; `None` for an unknown group.
 #[must_use]
 pub fn explain(spec: &ClusterSpec, view: &View, group: &GroupName) -> Option<GroupReport> {
-    plan_with(spec, view, Some(group)).report.groups.into_iter().find(|report| report.group == *group)
+    plan_with_focus(spec, view, Some(group)).report.groups.into_iter().find(|report| report.group == *group)
 }
 
-fn plan_with(spec: &ClusterSpec, view: &View, focus: Option<&GroupName>) -> Plan {
-    let mut problem = problem::build(spec, view);
+fn plan_with_focus(spec: &ClusterSpec, view: &View, focus: Option<&GroupName>) -> Plan {
+    let mut problem = problem::build_problem(spec, view);
     placement::mark_readiness(&mut problem, spec.when_none_ready);
     let focus = focus.and_then(|name| problem.groups.iter().find(|(_, group)| group.name() == name));
     let focus = focus.map(|(ix, _)| ix);
-    let placement = placement::place(&problem, focus);
-    let ordered = ordering::steps(&problem, &placement);
-    let report = report::report(&problem, &placement, &ordered, focus);
+    let placement = placement::place_groups(&problem, focus);
+    let ordered = ordering::build_steps(&problem, &placement);
+    let report = report::build_report(&problem, &placement, &ordered, focus);
     Plan { steps: ordered.steps, report }
 }

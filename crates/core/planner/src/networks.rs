@@ -7,19 +7,19 @@
 //! Virtual IPs are a separate matter: clients on the failed network cannot reach them, wherever the group runs. This
 //! is reported but causes no move, because the address would be just as unreachable on another node.
 
-use crate::view::{NodeView, Standing, View};
+use crate::view::{NodeAvailability, NodeView, View};
 use model::desired::{ClusterSpec, Value};
 use model::{GroupName, Network, NodeName, ResourceName};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 /// The names of all networks to which any node is attached.
-pub(crate) fn names(view: &View) -> BTreeSet<&str> {
+pub(crate) fn network_names(view: &View) -> BTreeSet<&str> {
     view.nodes.iter().flat_map(|node| node.networks.keys()).map(String::as_str).collect()
 }
 
 /// Resolves a network name, or a node's address on a network, to the network name.
-pub(crate) fn named<'v>(view: &'v View, text: &str) -> Option<&'v str> {
+pub(crate) fn resolve_network<'v>(view: &'v View, text: &str) -> Option<&'v str> {
     let address: Option<IpAddr> = text.parse().ok();
     let matches = |(name, on): &(&String, &IpAddr)| *name == text || Some(**on) == address;
     let mut all = view.nodes.iter().flat_map(|node| &node.networks);
@@ -27,8 +27,8 @@ pub(crate) fn named<'v>(view: &'v View, text: &str) -> Option<&'v str> {
 }
 
 /// Removes a network from the view. Nodes that no longer reach a majority become isolated.
-pub(crate) fn lose(view: &mut View, name: &str) {
-    let alone = votes_alone(view);
+pub(crate) fn remove_network(view: &mut View, name: &str) {
+    let alone = has_sole_survivor(view);
     for node in &mut view.nodes {
         node.networks.remove(name);
     }
@@ -40,10 +40,10 @@ pub(crate) fn lose(view: &mut View, name: &str) {
 
 /// Marks nodes as down simultaneously. If the survivors have no majority, they become isolated. Without network
 /// information, as in offline planning, no node is assumed to be isolated.
-pub(crate) fn lose_nodes(view: &mut View, names: &[NodeName]) {
-    let is_known = !votes_alone(view) && view.nodes.iter().any(|node| !node.networks.is_empty());
+pub(crate) fn mark_nodes_down(view: &mut View, names: &[NodeName]) {
+    let is_known = !has_sole_survivor(view) && view.nodes.iter().any(|node| !node.networks.is_empty());
     for node in view.nodes.iter_mut().filter(|node| names.contains(&node.name)) {
-        node.standing = Standing::Down;
+        node.standing = NodeAvailability::Down;
     }
     if is_known {
         isolate_minorities(view);
@@ -51,69 +51,82 @@ pub(crate) fn lose_nodes(view: &mut View, names: &[NodeName]) {
 }
 
 /// Whether exactly one of several nodes is still available, which implies that it holds the only vote.
-fn votes_alone(view: &View) -> bool {
-    view.nodes.len() > 1 && view.nodes.iter().filter(|node| is_there(node)).count() == 1
+fn has_sole_survivor(view: &View) -> bool {
+    view.nodes.len() > 1 && view.nodes.iter().filter(|node| is_node_available(node)).count() == 1
 }
 
 fn isolate_minorities(view: &mut View) {
-    let majority = majority(view);
-    for node in view.nodes.iter_mut().filter(|node| is_there(node)) {
+    let majority = quorate_nodes(view);
+    for node in view.nodes.iter_mut().filter(|node| is_node_available(node)) {
         if !majority.contains(&node.name) {
-            node.standing = Standing::Isolated;
+            node.standing = NodeAvailability::Isolated;
         }
     }
 }
 
 /// Describes the connectivity that remains after the loss of a network.
-pub(crate) fn leaves(view: &View, name: &str) -> String {
+pub(crate) fn describe_remaining_connectivity(view: &View, name: &str) -> String {
     let mut result = view.clone();
-    lose(&mut result, name);
-    let available = |node: &&NodeView| is_there(node);
-    let others: BTreeSet<&str> =
-        result.nodes.iter().filter(available).flat_map(|node| node.networks.keys()).map(String::as_str).collect();
+    remove_network(&mut result, name);
+    let available = |node: &&NodeView| is_node_available(node);
+    let others: BTreeSet<&str> = result
+        .nodes
+        .iter()
+        .filter(available)
+        .flat_map(|node| node.networks.keys())
+        .map(String::as_str)
+        .collect();
     let others = others.into_iter().map(|name| format!("`{name}`")).collect::<Vec<_>>().join(" and ");
     let cut_off: Vec<&str> = view
         .nodes
         .iter()
         .zip(&result.nodes)
-        .filter(|(before, after)| is_there(before) && !is_there(after))
+        .filter(|(before, after)| is_node_available(before) && !is_node_available(after))
         .map(|(before, _)| before.name.as_str())
         .collect();
     match cut_off.as_slice() {
         [] if others.is_empty() => "a single node needs no network".to_owned(),
         [] => format!("the nodes can still reach each other over network {others}"),
-        all if !result.nodes.iter().any(is_there) => match all {
+        all if !result.nodes.iter().any(is_node_available) => match all {
             [name] => format!("{name} cannot reach any other node"),
-            _ => "no node can reach a majority, so all nodes lose quorum and stop their groups"
-                .to_owned(),
+            _ => "no node can reach a majority, so all nodes lose quorum and stop their groups".to_owned(),
         },
         [name] => format!("{name} is cut off from the majority, which continues over network {others}"),
         several => {
-            format!("{} are cut off from the majority, which continues over network {others}", several.join(", "))
+            format!(
+                "{} are cut off from the majority, which continues over network {others}",
+                several.join(", ")
+            )
         }
     }
 }
 
 /// The virtual IPs whose subnet contains a node's address on the named network.
-pub(crate) fn addresses<'s>(
+pub(crate) fn virtual_ips_on<'s>(
     spec: &'s ClusterSpec,
     view: &View,
     name: &str,
 ) -> Vec<(&'s GroupName, &'s ResourceName, IpAddr)> {
     let nodes: Vec<IpAddr> = view.nodes.iter().filter_map(|node| node.networks.get(name).copied()).collect();
-    let resources =
-        spec.groups.iter().flat_map(|group| group.resources.iter().map(move |resource| (&group.name, resource)));
+    let resources = spec
+        .groups
+        .iter()
+        .flat_map(|group| group.resources.iter().map(move |resource| (&group.name, resource)));
     let address = |(group, resource): (&'s GroupName, &'s model::desired::ResourceSpec)| {
         let Some(Value::Text(text)) = resource.parameters.get("address") else { return None };
         let network: Network = text.parse().ok()?;
-        let is_on_network = nodes.iter().any(|node| holds(network, *node));
-        (resource.kind.as_str() == "ip-address" && is_on_network).then_some((group, &resource.name, network.address))
+        let is_on_network = nodes.iter().any(|node| network_contains(network, *node));
+        (resource.kind.as_str() == "ip-address" && is_on_network).then_some((
+            group,
+            &resource.name,
+            network.address,
+        ))
     };
     resources.filter_map(address).collect()
 }
 
 /// Whether an address is in a network.
-fn holds(network: Network, address: IpAddr) -> bool {
+fn network_contains(network: Network, address: IpAddr) -> bool {
     match (network.address, address) {
         (IpAddr::V4(base), IpAddr::V4(other)) => {
             let differ = base.to_bits() ^ other.to_bits();
@@ -128,17 +141,17 @@ fn holds(network: Network, address: IpAddr) -> bool {
 }
 
 /// Whether the node is a full member with quorum.
-fn is_there(node: &NodeView) -> bool {
-    crate::placement::is_there(node.standing)
+fn is_node_available(node: &NodeView) -> bool {
+    crate::placement::is_available(node.standing)
 }
 
 /// The nodes that keep quorum: the best-connected voter that reaches a majority of the votes, and all nodes that reach
 /// it. Empty if there is no such voter.
-fn majority(view: &View) -> BTreeSet<NodeName> {
+fn quorate_nodes(view: &View) -> BTreeSet<NodeName> {
     let conditions = &view.conditions;
-    let (voters, tiebreaker_votes) = electorate(view);
+    let (voters, tiebreaker_votes) = voting_members(view);
     let votes = voters.len() + usize::from(tiebreaker_votes);
-    let available = || view.nodes.iter().filter(|node| is_there(node));
+    let available = || view.nodes.iter().filter(|node| is_node_available(node));
     let can_vote = |name: &NodeName| {
         voters.contains(name) && !conditions.impaired.contains(name) && !conditions.full_disks.contains(name)
     };
@@ -169,14 +182,14 @@ fn majority(view: &View) -> BTreeSet<NodeName> {
 
 /// The voting nodes, and whether a tiebreaker votes. If the voters are unknown, all members are assumed to vote, and
 /// a tiebreaker is assumed to vote if their number is even.
-fn electorate(view: &View) -> (BTreeSet<&NodeName>, bool) {
+fn voting_members(view: &View) -> (BTreeSet<&NodeName>, bool) {
     if !view.conditions.voters.is_empty() {
         return (view.conditions.voters.iter().collect(), view.conditions.tiebreaker.is_some());
     }
     if let Some(voter) = &view.only_voter {
         return (BTreeSet::from([voter]), false);
     }
-    let members = view.nodes.iter().filter(|node| node.standing != Standing::Joining);
+    let members = view.nodes.iter().filter(|node| node.standing != NodeAvailability::Joining);
     let voters: BTreeSet<&NodeName> = members.map(|node| &node.name).collect();
     let tiebreaker_votes = voters.len().is_multiple_of(2) && !view.witness.is_empty();
     (voters, tiebreaker_votes)

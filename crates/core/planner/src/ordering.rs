@@ -14,7 +14,7 @@ mod draft;
 mod within;
 
 pub(crate) use continuity::Continuity;
-pub(crate) use draft::Because;
+pub(crate) use draft::StepCause;
 
 use crate::ids::{GroupIx, IndexVec};
 use crate::placement::Placement;
@@ -23,40 +23,41 @@ use crate::problem::Problem;
 use draft::Draft;
 
 /// The ordered steps, and their effect on each group.
-pub(crate) struct Ordered {
+pub(crate) struct OrderedSteps {
     pub(crate) steps: Vec<Step>,
     /// Whether the group has at least one step.
-    pub(crate) is_touched: IndexVec<GroupIx, bool>,
+    pub(crate) has_steps: IndexVec<GroupIx, bool>,
     pub(crate) continuity: Continuity,
 }
 
 /// Creates the steps and sorts them by their dependencies.
-pub(crate) fn steps(problem: &Problem<'_>, placement: &Placement) -> Ordered {
-    let continuity = continuity::find(problem, placement);
-    let mut draft = draw(problem, placement, &continuity, IndexVec::filled(problem.groups.len(), false));
-    while let Some(group) = draft.handed_over_in_a_circle() {
+pub(crate) fn build_steps(problem: &Problem<'_>, placement: &Placement) -> OrderedSteps {
+    let continuity = continuity::compute_continuity(problem, placement);
+    let mut draft =
+        build_draft(problem, placement, &continuity, IndexVec::filled(problem.groups.len(), false));
+    while let Some(group) = draft.find_migration_cycle() {
         let mut cold = draft.cold;
         cold[group] = true;
-        draft = draw(problem, placement, &continuity, cold);
+        draft = build_draft(problem, placement, &continuity, cold);
     }
     let mut is_touched = IndexVec::filled(problem.groups.len(), false);
     for step in &draft.steps {
         is_touched[step.group] = true;
     }
     let steps = draft.finish(problem, placement);
-    Ordered { steps, is_touched, continuity }
+    OrderedSteps { steps, has_steps: is_touched, continuity }
 }
 
-fn draw<'a>(
+fn build_draft<'a>(
     problem: &Problem<'a>,
     placement: &Placement,
     continuity: &Continuity,
     cold: IndexVec<GroupIx, bool>,
 ) -> Draft<'a> {
     let mut draft = Draft::new(problem.groups.len(), cold);
-    for group in problem.groups.places() {
-        within::steps(problem, placement, continuity, group, &mut draft);
+    for group in problem.groups.indices() {
+        within::add_group_steps(problem, placement, continuity, group, &mut draft);
     }
-    between::order(problem, placement, continuity, &mut draft);
+    between::add_group_edges(problem, placement, continuity, &mut draft);
     draft
 }

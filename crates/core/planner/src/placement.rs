@@ -12,23 +12,23 @@
 //! assuming that the previous one has been executed, until nothing changes. As a result, planning again after a plan
 //! has been executed produces no steps.
 
-mod bars;
 mod clones;
-mod keys;
+mod constraints;
+mod criteria;
 mod order;
+mod pass;
 mod primaries;
 mod readiness;
-mod room;
 mod search;
 mod single;
 
-pub(crate) use bars::{Bar, is_there};
-pub(crate) use keys::Criterion;
+pub(crate) use constraints::{Exclusion, is_available};
+pub(crate) use criteria::Criterion;
 pub(crate) use readiness::mark as mark_readiness;
 
 use crate::ids::{GroupIx, IndexVec, NodeIx};
-use crate::problem::{Aim, Frozen, Problem};
-use room::Room;
+use crate::problem::{FreezeReason, GroupTarget, Problem};
+use pass::PlacementPass;
 use std::collections::BTreeMap;
 
 /// Maximum number of passes. Two are typical and more than three have never been observed; the limit guards against
@@ -37,7 +37,7 @@ const PASSES_MAX: usize = 8;
 
 /// A node chosen for a group, and the role on it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Chosen {
+pub(crate) struct ChosenNode {
     pub(crate) node: NodeIx,
     pub(crate) primary: bool,
 }
@@ -46,10 +46,10 @@ pub(crate) struct Chosen {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Choice {
     /// The chosen nodes.
-    pub(crate) places: Vec<Chosen>,
-    pub(crate) why: PlacementReason,
+    pub(crate) places: Vec<ChosenNode>,
+    pub(crate) reason: PlacementReason,
     /// The verdict on each evaluated node. Empty if the decision required no evaluation.
-    pub(crate) weighed: Vec<(NodeIx, Verdict)>,
+    pub(crate) verdicts: Vec<(NodeIx, Verdict)>,
 }
 
 /// The reason for a group's placement.
@@ -60,19 +60,19 @@ pub(crate) enum PlacementReason {
     /// The chosen node is the best candidate.
     Best,
     /// The cluster takes no action on the group.
-    Frozen(Frozen),
+    Frozen(FreezeReason),
     /// An administrator set the group offline.
     WantedOffline,
     /// This resource failed with `on_fail = "stop"`.
     StoppedBy(crate::ids::ResourceIx),
     /// This `start_after` dependency will not be online.
-    Needs(Aim),
+    UnmetDependency(GroupTarget),
     /// The group has reached its failover limit: the number of failovers, and the retry time in Unix milliseconds.
-    GivenUp(u32, u64),
+    FailoverLimitReached(u32, u64),
     /// This unavailable node may still be running the group.
-    Held(NodeIx),
+    TakeoverBlocked(NodeIx),
     /// No node is eligible.
-    Nowhere,
+    NoEligibleNode,
 }
 
 /// The verdict on a node.
@@ -81,31 +81,31 @@ pub(crate) enum Verdict {
     /// The node was chosen.
     Chosen,
     /// A hard constraint excludes the node.
-    Barred(Bar),
+    Excluded(Exclusion),
     /// A chosen node ranks higher on this criterion.
-    Less(Criterion),
+    Outranked(Criterion),
     /// The node ranks higher, but choosing it would leave another group without a node.
     Yields,
     /// The node is eligible, but the maximum number of instances is already placed.
-    Enough,
+    InstanceLimitReached,
 }
 
 /// The placement of all groups.
 pub(crate) struct Placement {
     pub(crate) choices: IndexVec<GroupIx, Choice>,
     /// For each group that cannot stay: its current node and the constraint that excludes it.
-    pub(crate) left: BTreeMap<GroupIx, (NodeIx, Bar)>,
+    pub(crate) forced_departures: BTreeMap<GroupIx, (NodeIx, Exclusion)>,
 }
 
 /// Places every group. For the group `focus`, every node is evaluated even if the group stays.
-pub(crate) fn place(problem: &Problem<'_>, focus: Option<GroupIx>) -> Placement {
-    let order = order::order(problem);
-    let mut current = now(problem);
-    let (mut choices, left) = pass(problem, &order, &current, true, focus);
+pub(crate) fn place_groups(problem: &Problem<'_>, focus: Option<GroupIx>) -> Placement {
+    let order = order::placement_order(problem);
+    let mut current = current_placement(problem);
+    let (mut choices, left) = run_pass(problem, &order, &current, true, focus);
     // The first pass explains its decisions by the observed state, so they are kept unless a later pass chooses other
     // nodes.
     let mut passes = 1;
-    let has_move_request = problem.groups.values().any(|group| group.asked.is_some());
+    let has_move_request = problem.groups.values().any(|group| group.move_target.is_some());
     while passes < PASSES_MAX && !is_final(problem, &choices) {
         let places = IndexVec::new(choices.values().map(|choice| choice.places.clone()).collect());
         // An infeasible move request may have affected other groups. It is dropped after the first pass, so a second
@@ -114,31 +114,34 @@ pub(crate) fn place(problem: &Problem<'_>, focus: Option<GroupIx>) -> Placement 
             break;
         }
         current = places;
-        let (next, _) = pass(problem, &order, &current, false, focus);
+        let (next, _) = run_pass(problem, &order, &current, false, focus);
         let merged = choices.into_rows().into_iter().zip(next.into_rows());
-        choices =
-            IndexVec::new(merged.map(|(earlier, later)| if earlier.places == later.places { earlier } else { later }).collect());
+        choices = IndexVec::new(
+            merged
+                .map(|(earlier, later)| if earlier.places == later.places { earlier } else { later })
+                .collect(),
+        );
         passes += 1;
     }
-    Placement { choices, left }
+    Placement { choices, forced_departures: left }
 }
 
 /// Places every group once.
-fn pass(
+fn run_pass(
     problem: &Problem<'_>,
     order: &[GroupIx],
-    current: &IndexVec<GroupIx, Vec<Chosen>>,
+    current: &IndexVec<GroupIx, Vec<ChosenNode>>,
     is_first: bool,
     focus: Option<GroupIx>,
-) -> (IndexVec<GroupIx, Choice>, BTreeMap<GroupIx, (NodeIx, Bar)>) {
-    let mut pass = Room::new(problem, current, is_first, focus);
+) -> (IndexVec<GroupIx, Choice>, BTreeMap<GroupIx, (NodeIx, Exclusion)>) {
+    let mut pass = PlacementPass::new(problem, current, is_first, focus);
     for group in order {
-        choose(&mut pass, *group);
-        if pass.choice(*group).why == PlacementReason::Nowhere {
-            search::make_room(&mut pass, *group);
+        place_group(&mut pass, *group);
+        if pass.choice(*group).reason == PlacementReason::NoEligibleNode {
+            search::reassign_for(&mut pass, *group);
         }
-        if pass.choice(*group).why == PlacementReason::Best && search::is_free(&pass, *group) {
-            pass.free.push(*group);
+        if pass.choice(*group).reason == PlacementReason::Best && search::is_reassignable(&pass, *group) {
+            pass.reassignable.push(*group);
         }
     }
     pass.into_choices()
@@ -147,83 +150,91 @@ fn pass(
 /// Whether another pass cannot change the result: no group lacks a node or a dependency, may fail back, or is a clone.
 fn is_final(problem: &Problem<'_>, choices: &IndexVec<GroupIx, Choice>) -> bool {
     problem.groups.iter().zip(choices.values()).all(|((_, group), choice)| {
-        !group.mobile
+        !group.may_fail_back
             && !group.is_clone()
-            && !matches!(choice.why, PlacementReason::Nowhere | PlacementReason::Needs(_))
+            && !matches!(choice.reason, PlacementReason::NoEligibleNode | PlacementReason::UnmetDependency(_))
     })
 }
 
 /// Places one group.
-fn choose(pass: &mut Room<'_>, group: GroupIx) {
-    pass.take_up(group);
-    let choice = match decided(pass, group) {
+fn place_group(pass: &mut PlacementPass<'_>, group: GroupIx) {
+    pass.begin_turn(group);
+    let choice = match predetermined_choice(pass, group) {
         Some(choice) => choice,
-        None if pass.problem.groups[group].is_clone() => clones::choose(pass, group),
-        None => single::choose(pass, group),
+        None if pass.problem.groups[group].is_clone() => clones::place_clone(pass, group),
+        None => single::place_single(pass, group),
     };
-    pass.settle(group, choice);
+    pass.commit_choice(group, choice);
 }
 
 /// The decision for a group that is frozen or must be offline, which requires no evaluation of nodes.
-fn decided(pass: &Room<'_>, ix: GroupIx) -> Option<Choice> {
+fn predetermined_choice(pass: &PlacementPass<'_>, ix: GroupIx) -> Option<Choice> {
     let group = &pass.problem.groups[ix];
     if let Some(frozen) = group.frozen {
-        let here = group.copies.iter().filter(|instance| instance.is_here());
-        let places = here.map(|instance| Chosen { node: instance.node, primary: instance.view.primary });
+        let here = group.instances.iter().filter(|instance| instance.is_present());
+        let places = here.map(|instance| ChosenNode { node: instance.node, primary: instance.view.primary });
         return Some(Choice {
             places: places.collect(),
-            why: PlacementReason::Frozen(frozen),
-            weighed: Vec::new(),
+            reason: PlacementReason::Frozen(frozen),
+            verdicts: Vec::new(),
         });
     }
-    let unmet = |any_of: &&Vec<Aim>| !any_of.is_empty() && !any_of.iter().any(|target| pass.will_serve(*target));
+    let unmet = |any_of: &&Vec<GroupTarget>| {
+        !any_of.is_empty() && !any_of.iter().any(|target| pass.will_serve(*target))
+    };
     let needs = || {
         group
             .start_after
             .iter()
             .find(unmet)
             .and_then(|any_of| any_of.first())
-            .map(|target| PlacementReason::Needs(*target))
+            .map(|target| PlacementReason::UnmetDependency(*target))
     };
-    let why = offline(pass, ix).or_else(needs)?;
-    Some(Choice { places: Vec::new(), why, weighed: Vec::new() })
+    let why = offline_reason(pass, ix).or_else(needs)?;
+    Some(Choice { places: Vec::new(), reason: why, verdicts: Vec::new() })
 }
 
 /// The reason why a group must be offline regardless of the placement of other groups.
-fn offline(pass: &Room<'_>, ix: GroupIx) -> Option<PlacementReason> {
+fn offline_reason(pass: &PlacementPass<'_>, ix: GroupIx) -> Option<PlacementReason> {
     let (problem, group) = (pass.problem, &pass.problem.groups[ix]);
     if group.view.wanted_offline {
         return Some(PlacementReason::WantedOffline);
     }
-    let is_exhausted = || pass.here(ix).all(|node| crate::problem::worn(problem, ix, node).is_some());
-    let given_up = || {
-        let (count, until_ms) = crate::problem::given_up(problem, ix).filter(|_| !group.is_clone())?;
-        is_exhausted().then_some(PlacementReason::GivenUp(count, until_ms))
+    let is_exhausted = || {
+        pass.present_nodes(ix)
+            .all(|node| crate::problem::group_restart_limit_reached(problem, ix, node).is_some())
     };
-    let stopped_by = crate::problem::stopped_by(group).map(PlacementReason::StoppedBy);
-    stopped_by.or_else(|| held(problem, ix).map(PlacementReason::Held)).or_else(given_up)
+    let given_up = || {
+        let (count, until_ms) =
+            crate::problem::failover_limit_reached(problem, ix).filter(|_| !group.is_clone())?;
+        is_exhausted().then_some(PlacementReason::FailoverLimitReached(count, until_ms))
+    };
+    let stopped_by = crate::problem::stopping_resource(group).map(PlacementReason::StoppedBy);
+    stopped_by
+        .or_else(|| takeover_blocker(problem, ix).map(PlacementReason::TakeoverBlocked))
+        .or_else(given_up)
 }
 
 /// A lost node that may still be running a non-clone group and has no known takeover time.
-fn held(problem: &Problem<'_>, ix: GroupIx) -> Option<NodeIx> {
+fn takeover_blocker(problem: &Problem<'_>, ix: GroupIx) -> Option<NodeIx> {
     let group = &problem.groups[ix];
-    let holds = |instance: &&crate::problem::Copy<'_>| {
-        let gone = !bars::is_there(problem.nodes[instance.node].standing);
-        gone && instance.is_here() && matches!(instance.view.takeover, crate::view::Takeover::Never(_))
+    let holds = |instance: &&crate::problem::Instance<'_>| {
+        let gone = !constraints::is_available(problem.nodes[instance.node].standing);
+        gone && instance.is_present() && matches!(instance.view.takeover, crate::view::Takeover::Never(_))
     };
-    (!group.is_clone()).then(|| group.copies.iter().find(holds).map(|instance| instance.node))?
+    (!group.is_clone()).then(|| group.instances.iter().find(holds).map(|instance| instance.node))?
 }
 
 /// The current nodes of every group.
-fn now(problem: &Problem<'_>) -> IndexVec<GroupIx, Vec<Chosen>> {
+fn current_placement(problem: &Problem<'_>) -> IndexVec<GroupIx, Vec<ChosenNode>> {
     let places = |(_, group): (GroupIx, &crate::problem::Group<'_>)| {
-        let here = group.copies.iter().filter(|instance| instance.is_known_here());
-        let mut places: Vec<Chosen> =
-            here.map(|instance| Chosen { node: instance.node, primary: instance.view.primary }).collect();
+        let here = group.instances.iter().filter(|instance| instance.is_known_present());
+        let mut places: Vec<ChosenNode> =
+            here.map(|instance| ChosenNode { node: instance.node, primary: instance.view.primary }).collect();
         // If a group is found on several nodes, prefer an available node, and then the owner.
         places.sort_by_key(|place| {
-            let is_owned = group.on(place.node).is_some_and(|instance| instance.view.owned);
-            (!bars::is_there(problem.nodes[place.node].standing), !is_owned, place.node)
+            let is_owned = group.instance_on(place.node).is_some_and(|instance| instance.view.owned);
+            (!constraints::is_available(problem.nodes[place.node].standing), !is_owned, place.node)
         });
         if !group.is_clone() {
             places.truncate(1);

@@ -42,7 +42,7 @@ pub struct Step {
 impl Step {
     /// A one-line summary: `start web/ip on n1`.
     #[must_use]
-    pub fn in_short(&self) -> String {
+    pub fn summary(&self) -> String {
         let resource = self.resource.as_ref().map_or_else(String::new, |resource| format!("/{resource}"));
         let to = self.to.as_ref().map_or_else(String::new, |to| format!(" to {to}"));
         format!("{} {}{resource} on {}{to}", self.action, self.group, self.node)

@@ -6,21 +6,22 @@
 
 pub(crate) mod added;
 mod build;
-mod circles;
+mod cycles;
 mod failures;
 mod group;
+mod scores;
 mod times;
-mod worth;
 
-pub(crate) use build::build;
+pub(crate) use build::build_problem;
 pub(crate) use failures::{
-    Worn, failed_start, given_up, is_retried, is_well, stopped_by, worn, worn_resource,
+    RestartLimitReached, failover_limit_reached, group_restart_limit_reached, has_failed_start,
+    is_acceptable, is_retried, restart_limit_reached, stopping_resource,
 };
-pub(crate) use group::{Aim, Copy, Frozen, Group, RESTARTS};
-pub(crate) use worth::Unfit;
+pub(crate) use group::{DEFAULT_RESTART_LIMIT, FreezeReason, Group, GroupTarget, Instance};
+pub(crate) use scores::ConfigExclusion;
 
 use crate::ids::{GroupIx, IndexVec, NodeIx};
-use crate::view::{NotReady, Now, Standing};
+use crate::view::{NodeAvailability, NotReady, Now};
 use std::collections::BTreeMap;
 
 /// The planner's input: the configuration and the view, with all names resolved.
@@ -38,7 +39,7 @@ pub(crate) struct Problem<'a> {
 /// A member, or a former member that still has an instance.
 pub(crate) struct Node<'a> {
     pub(crate) name: &'a model::NodeName,
-    pub(crate) standing: Standing,
+    pub(crate) standing: NodeAvailability,
     /// The id of the node's failure domain. Nodes with the same id fail together.
     pub(crate) domain: usize,
     pub(crate) attributes: BTreeMap<&'a str, &'a str>,
@@ -46,12 +47,12 @@ pub(crate) struct Node<'a> {
     pub(crate) capacity: Vec<Option<u64>>,
     pub(crate) not_ready: &'a [NotReady],
     /// The group whose failure with `on_fail = "drain"` moves all groups off this node.
-    pub(crate) emptied_by: Option<GroupIx>,
+    pub(crate) drained_by: Option<GroupIx>,
 }
 
 impl Problem<'_> {
     /// The index of the named node.
-    pub(crate) fn node(&self, name: &model::NodeName) -> Option<NodeIx> {
+    pub(crate) fn node_index(&self, name: &model::NodeName) -> Option<NodeIx> {
         // A linear search suffices: a cluster has tens of nodes, and the few callers look up each name once.
         self.nodes.iter().find(|(_, node)| node.name == name).map(|(ix, _)| ix)
     }

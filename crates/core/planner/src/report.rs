@@ -9,11 +9,11 @@ mod sentences;
 mod steps;
 mod words;
 
-pub(crate) use steps::because;
+pub(crate) use steps::describe_step_cause;
 
 use crate::ids::{GroupIx, NodeIx};
-use crate::ordering::Ordered;
-use crate::placement::{Choice, Placement, PlacementReason, Verdict, is_there};
+use crate::ordering::OrderedSteps;
+use crate::placement::{Choice, Placement, PlacementReason, Verdict, is_available};
 use crate::plan::Step;
 use crate::problem::{Group, Problem};
 use crate::view::State;
@@ -44,7 +44,7 @@ pub struct GroupReport {
     pub reason: String,
     /// The verdict on each node. Filled in only if no node can run the group, or if the group is being explained.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub considered: Vec<Considered>,
+    pub considered: Vec<NodeEvaluation>,
 }
 
 /// The node on which a group, or one instance of a clone, is placed.
@@ -95,7 +95,7 @@ impl Outcome {
 
 /// A node that was considered, with the verdict on it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Considered {
+pub struct NodeEvaluation {
     /// The node that was considered.
     pub node: NodeName,
     /// `chosen`, `barred`, `yields`, `enough`, or the criterion on which the node lost.
@@ -105,82 +105,95 @@ pub struct Considered {
 }
 
 /// Maximum number of nodes reported for an unplaced group, unless that group is being explained.
-const CONSIDERED_MAX: usize = 64;
+const REPORTED_NODES_MAX: usize = 64;
 
 /// Builds the report for all groups.
-pub(crate) fn report(
+pub(crate) fn build_report(
     problem: &Problem<'_>,
     placement: &Placement,
-    ordered: &Ordered,
+    ordered: &OrderedSteps,
     focus: Option<GroupIx>,
 ) -> Report {
     let of_group = |(ix, group): (GroupIx, &Group<'_>)| {
         let choice = &placement.choices[ix];
-        let outcome = outcome(problem, ix, choice, ordered.is_touched[ix]);
-        let place = |at: &crate::placement::Chosen| PlaceReport {
+        let outcome = classify_outcome(problem, ix, choice, ordered.has_steps[ix]);
+        let place = |at: &crate::placement::ChosenNode| PlaceReport {
             node: problem.nodes[at.node].name.clone(),
             primary: at.primary,
         };
-        let lists_nodes = focus == Some(ix) || choice.why == PlacementReason::Nowhere;
+        let lists_nodes = focus == Some(ix) || choice.reason == PlacementReason::NoEligibleNode;
         let considered =
-            choice.weighed.iter().take(if focus == Some(ix) { usize::MAX } else { CONSIDERED_MAX });
-        let considered = considered.filter(|_| lists_nodes).map(|(node, verdict)| Considered {
+            choice.verdicts.iter().take(if focus == Some(ix) { usize::MAX } else { REPORTED_NODES_MAX });
+        let considered = considered.filter(|_| lists_nodes).map(|(node, verdict)| NodeEvaluation {
             node: problem.nodes[*node].name.clone(),
-            code: sentences::code(verdict),
-            reason: sentences::verdict(problem, placement, ix, *node, verdict),
+            code: sentences::verdict_code(verdict),
+            reason: sentences::describe_verdict(problem, placement, ix, *node, verdict),
         });
         GroupReport {
             group: group.name().clone(),
             outcome,
             places: choice.places.iter().map(place).collect(),
-            reason: sentences::group(problem, placement, &ordered.continuity, ix, outcome),
+            reason: sentences::describe_group(problem, placement, &ordered.continuity, ix, outcome),
             considered: considered.collect(),
         }
     };
-    Report { groups: problem.groups.iter().map(of_group).collect(), next_ms: next(problem, &ordered.steps) }
+    Report {
+        groups: problem.groups.iter().map(of_group).collect(),
+        next_ms: next_change_ms(problem, &ordered.steps),
+    }
 }
 
-fn outcome(problem: &Problem<'_>, ix: GroupIx, choice: &Choice, is_touched: bool) -> Outcome {
+fn classify_outcome(problem: &Problem<'_>, ix: GroupIx, choice: &Choice, is_touched: bool) -> Outcome {
     let group = &problem.groups[ix];
-    if matches!(choice.why, PlacementReason::Frozen(_)) {
+    if matches!(choice.reason, PlacementReason::Frozen(_)) {
         return Outcome::Frozen;
     }
-    let current_nodes = || group.copies.iter().filter(|instance| instance.is_here()).map(|instance| instance.node);
-    let is_new = |at: &crate::placement::Chosen| !current_nodes().any(|node| node == at.node);
+    let current_nodes =
+        || group.instances.iter().filter(|instance| instance.is_present()).map(|instance| instance.node);
+    let is_new = |at: &crate::placement::ChosenNode| !current_nodes().any(|node| node == at.node);
     let is_vacated = |node: NodeIx| !choice.places.iter().any(|at| at.node == node);
-    let runs = |instance: &crate::problem::Copy<'_>| {
-        instance.states.values().any(|state| state.serves()) && is_there(problem.nodes[instance.node].standing)
+    let runs = |instance: &crate::problem::Instance<'_>| {
+        instance.states.values().any(|state| state.is_serving())
+            && is_available(problem.nodes[instance.node].standing)
     };
-    let unknown =
-        |instance: &crate::problem::Copy<'_>| instance.states.values().any(|state| *state == State::Unknown);
-    let is_unknown = group.copies.iter().any(unknown);
+    let unknown = |instance: &crate::problem::Instance<'_>| {
+        instance.states.values().any(|state| *state == State::Unknown)
+    };
+    let is_unknown = group.instances.iter().any(unknown);
     match (choice.places.is_empty(), is_touched) {
         (true, true) => Outcome::Stops,
         (true, false) => Outcome::Down,
         (false, false) => Outcome::Stays,
-        (false, true) if choice.places.iter().any(is_new) && current_nodes().any(is_vacated) => Outcome::Moves,
-        (false, true) if choice.places.iter().any(is_new) && !group.copies.iter().any(runs) => {
+        (false, true) if choice.places.iter().any(is_new) && current_nodes().any(is_vacated) => {
+            Outcome::Moves
+        }
+        (false, true) if choice.places.iter().any(is_new) && !group.instances.iter().any(runs) => {
             Outcome::Starts
         }
         (false, true) if is_unknown => Outcome::Recovers,
-        (false, true) if !group.copies.iter().any(runs) && !current_nodes().any(is_vacated) => Outcome::Starts,
+        (false, true) if !group.instances.iter().any(runs) && !current_nodes().any(is_vacated) => {
+            Outcome::Starts
+        }
         (false, true) => Outcome::Recovers,
     }
 }
 
 /// The next time at which the plan may change without any new input, in Unix milliseconds.
-fn next(problem: &Problem<'_>, steps: &[Step]) -> Option<u64> {
+fn next_change_ms(problem: &Problem<'_>, steps: &[Step]) -> Option<u64> {
     let now_ms = problem.now.unix_ms;
     let leases = steps.iter().filter_map(|step| step.not_before_ms);
     let failures = problem.groups.iter().flat_map(|(ix, group)| {
-        let worn = problem.nodes.places().filter_map(move |node| crate::problem::worn(problem, ix, node));
-        let given_up = crate::problem::given_up(problem, ix).map(|(_, until_ms)| until_ms);
+        let worn = problem
+            .nodes
+            .indices()
+            .filter_map(move |node| crate::problem::group_restart_limit_reached(problem, ix, node));
+        let given_up = crate::problem::failover_limit_reached(problem, ix).map(|(_, until_ms)| until_ms);
         let has_failed = !group.view.failures.is_empty() || !group.view.failovers.is_empty();
         worn.map(|worn| worn.until_ms).chain(given_up).take(if has_failed { usize::MAX } else { 0 })
     });
     let by_calendar = problem.groups.values().any(|group| {
         matches!(group.spec.failback, model::desired::Failback::Window { .. })
-            || group.spec.policy.rules.iter().any(|rule| rule.when != model::desired::When::default())
+            || group.spec.policy.rules.iter().any(|rule| rule.when != model::desired::TimeWindow::default())
     });
     // In every time zone, a local hour begins on a quarter hour of UTC (Nepal is UTC+05:45).
     const QUARTER_MS: u64 = 900_000;
@@ -198,7 +211,7 @@ impl Report {
 
 impl Verdict {
     /// Whether the node was eligible, that is, not excluded by a hard constraint.
-    pub(crate) fn is_open(self) -> bool {
-        !matches!(self, Self::Barred(_))
+    pub(crate) fn is_eligible(self) -> bool {
+        !matches!(self, Self::Excluded(_))
     }
 }

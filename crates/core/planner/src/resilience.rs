@@ -1,7 +1,9 @@
 //! The result of `check`: the groups that each single failure, and each pair of failures, would leave down.
 
 use crate::View;
-use crate::foresight::{Loss, Lost, domain_failures, failures, losses, pairs};
+use crate::foresight::{
+    AffectedGroup, FailureLoss, analyze_pairs, domain_failures, find_losses, single_failures,
+};
 use crate::impact::Baseline;
 use model::desired::ClusterSpec;
 use serde::Serialize;
@@ -20,13 +22,13 @@ pub struct CheckResult {
     /// The number of pairs evaluated.
     pub pairs_tried: usize,
     /// Groups that are down without any failure.
-    pub down_already: Vec<Lost>,
+    pub down_already: Vec<AffectedGroup>,
     /// The failures that would leave a group down or unreachable.
-    pub losses: Vec<Loss>,
+    pub losses: Vec<FailureLoss>,
     /// The number of failure domains evaluated.
     pub domains_tried: usize,
     /// The failure domains whose loss would leave a group down.
-    pub domain_losses: Vec<Loss>,
+    pub domain_losses: Vec<FailureLoss>,
 }
 
 /// Evaluates every failure. `progress` receives the number of pairs evaluated so far and the number to evaluate.
@@ -38,21 +40,22 @@ pub fn check_failures(
 ) -> CheckResult {
     let Baseline { serving, reasons, .. } = Baseline::new(spec, view);
     let down = reasons.into_iter().filter(|(group, _)| !serving.contains_key(group));
-    let down_already = down.map(|(group, reason)| Lost { group, reason }).collect();
+    let down_already = down.map(|(group, reason)| AffectedGroup { group, reason }).collect();
     let domains: Vec<_> = domain_failures(spec, view).into_iter().map(|domain| vec![domain]).collect();
-    let all = failures(spec, view);
+    let all = single_failures(spec, view);
     let scenarios: Vec<_> = all.iter().map(|failure| vec![failure.clone()]).collect();
     let mut result = CheckResult {
         tried: all.len(),
         down_already,
-        losses: losses(spec, view, &scenarios),
+        losses: find_losses(spec, view, &scenarios),
         domains_tried: domains.len(),
-        domain_losses: losses(spec, view, &domains),
+        domain_losses: find_losses(spec, view, &domains),
         ..CheckResult::default()
     };
     if with_pairs {
         let total = (all.len() * all.len().saturating_sub(1) / 2).min(PAIRS_MAX);
-        let analysis = pairs(spec, view, &all, &result.losses, PAIRS_MAX, &mut |tried| progress(tried, total));
+        let analysis =
+            analyze_pairs(spec, view, &all, &result.losses, PAIRS_MAX, &mut |tried| progress(tried, total));
         (result.pairs, result.pairs_tried) = (analysis.of, analysis.tried);
         result.losses.extend(analysis.losses);
     }

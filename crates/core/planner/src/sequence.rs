@@ -6,18 +6,18 @@ use std::collections::BinaryHeap;
 
 /// An ordering edge: `then` comes after `first`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Link {
+pub(crate) struct Edge {
     pub(crate) first: GroupIx,
     pub(crate) then: GroupIx,
     /// Whether the edge is mandatory rather than a preference.
-    pub(crate) must: bool,
+    pub(crate) is_mandatory: bool,
 }
 
 /// Sorts all groups. The next group is always one without unsorted predecessors, chosen by rank and then by name. If
 /// there is none, a preference is violated. A cycle of mandatory edges is broken at its first group.
-pub(crate) fn sequence<K: Ord>(
+pub(crate) fn topological_order<K: Ord>(
     count: usize,
-    mut edges: Vec<Link>,
+    mut edges: Vec<Edge>,
     rank: impl Fn(GroupIx) -> K,
 ) -> Vec<GroupIx> {
     edges.retain(|edge| edge.first != edge.then);
@@ -26,7 +26,7 @@ pub(crate) fn sequence<K: Ord>(
     // For each group: the numbers of unsorted mandatory and preferred predecessors.
     let mut waits = IndexVec::<GroupIx, [u32; 2]>::filled(count, [0; 2]);
     for edge in &edges {
-        waits[edge.then][usize::from(!edge.must)] += 1;
+        waits[edge.then][usize::from(!edge.is_mandatory)] += 1;
     }
     let key = |waits: [u32; 2], ix: GroupIx| Reverse((waits.map(|count| count > 0), rank(ix), ix));
     let mut queue: BinaryHeap<_> = waits.iter().map(|(ix, waits)| key(*waits, ix)).collect();
@@ -40,7 +40,7 @@ pub(crate) fn sequence<K: Ord>(
         order.push(ix);
         let begin = edges.partition_point(|edge| edge.first < ix);
         for edge in edges[begin..].iter().take_while(|edge| edge.first == ix) {
-            let remaining = &mut waits[edge.then][usize::from(!edge.must)];
+            let remaining = &mut waits[edge.then][usize::from(!edge.is_mandatory)];
             *remaining -= 1;
             if *remaining == 0 && !is_done[edge.then] {
                 queue.push(key(waits[edge.then], edge.then));
@@ -55,23 +55,26 @@ mod tests {
     use super::*;
 
     fn ordered(count: usize, edges: &[(usize, usize, bool)]) -> Vec<usize> {
-        let edge = |(then, first, must): &(usize, usize, bool)| Link {
+        let edge = |(then, first, must): &(usize, usize, bool)| Edge {
             first: GroupIx(*first),
             then: GroupIx(*then),
-            must: *must,
+            is_mandatory: *must,
         };
-        sequence(count, edges.iter().map(edge).collect(), |_| ()).into_iter().map(|ix| ix.0).collect()
+        topological_order(count, edges.iter().map(edge).collect(), |_| ())
+            .into_iter()
+            .map(|ix| ix.0)
+            .collect()
     }
 
     #[test]
-    fn what_must_be_goes_before_what_should() {
+    fn mandatory_edges_override_preferences() {
         assert_eq!(ordered(3, &[]), [0, 1, 2]);
         assert_eq!(ordered(3, &[(0, 1, true), (1, 2, false)]), [2, 1, 0]);
         assert_eq!(ordered(2, &[(0, 1, true), (1, 0, false)]), [1, 0]);
     }
 
     #[test]
-    fn a_circle_is_broken_by_name() {
+    fn cycle_is_broken_by_name() {
         assert_eq!(ordered(3, &[(0, 2, true), (2, 0, true), (1, 0, true)]), [0, 1, 2]);
         assert_eq!(ordered(2, &[(1, 0, false), (0, 1, false), (1, 1, true)]), [0, 1]);
     }

@@ -2,8 +2,8 @@
 
 use crate::explain;
 use crate::hypothesis::Hypothesis;
-use crate::impact::{Aftermath, Baseline, Impact};
-use crate::view::{Degree, NodeView, Standing, View};
+use crate::impact::{Baseline, FailureOutcome, Impact};
+use crate::view::{Degree, NodeAvailability, NodeView, View};
 use model::desired::{ClusterSpec, GroupSpec};
 use model::{GroupName, NodeName};
 use serde::{Deserialize, Serialize};
@@ -24,7 +24,7 @@ pub struct NodeVerdict {
     /// The node.
     pub node: NodeName,
     /// The node's role.
-    pub part: Part,
+    pub part: PlacementRole,
     /// The reason, as a message.
     pub reason: String,
 }
@@ -32,7 +32,7 @@ pub struct NodeVerdict {
 /// The role of a node for a group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Part {
+pub enum PlacementRole {
     /// The group is placed on the node.
     Has,
     /// The node takes over if the current owner is lost.
@@ -51,13 +51,13 @@ pub enum Part {
 #[must_use]
 pub fn verdicts(spec: &ClusterSpec, view: &View, groups: &[GroupName]) -> Vec<GroupVerdicts> {
     let baseline = Baseline::new(spec, view);
-    let mut outcomes_by_lost_node: BTreeMap<NodeName, Option<Aftermath>> = BTreeMap::new();
+    let mut outcomes_by_lost_node: BTreeMap<NodeName, Option<FailureOutcome>> = BTreeMap::new();
     let mut of_group = |name: &GroupName| {
         let (group, report) = (spec.group(name)?, explain(spec, view, name)?);
         let owners: Vec<&NodeName> = report.places.iter().map(|place| &place.node).collect();
         let successor = match owners.as_slice() {
             [node] => {
-                let loss = || baseline.after(&[Hypothesis::Node((*node).clone(), Standing::Down)]);
+                let loss = || baseline.simulate(&[Hypothesis::Node((*node).clone(), NodeAvailability::Down)]);
                 let aftermath = outcomes_by_lost_node.entry((*node).clone()).or_insert_with(loss).as_ref();
                 match aftermath.and_then(|aftermath| aftermath.impacts.get(name)) {
                     Some(Impact::Takeover { to, .. }) => Some(to.clone()),
@@ -69,16 +69,17 @@ pub fn verdicts(spec: &ClusterSpec, view: &View, groups: &[GroupName]) -> Vec<Gr
         let verdict = |node: &NodeView| {
             let considered = report.considered.iter().find(|evaluation| evaluation.node == node.name);
             let is_barred = considered.is_none_or(|evaluation| evaluation.code == "barred");
-            let unready = unready(group, node);
+            let unready = not_ready_reason(group, node);
             let part = match () {
-                () if owners.contains(&&node.name) => Part::Has,
-                () if successor.as_ref() == Some(&node.name) => Part::TakesOver,
-                () if unready.is_some() => Part::NotReady,
-                () if is_barred => Part::Barred,
-                () => Part::Ready,
+                () if owners.contains(&&node.name) => PlacementRole::Has,
+                () if successor.as_ref() == Some(&node.name) => PlacementRole::TakesOver,
+                () if unready.is_some() => PlacementRole::NotReady,
+                () if is_barred => PlacementRole::Barred,
+                () => PlacementRole::Ready,
             };
-            let reason = considered.map_or_else(|| report.reason.clone(), |evaluation| evaluation.reason.clone());
-            let reason = unready.filter(|_| part == Part::NotReady).map_or(reason, str::to_owned);
+            let reason =
+                considered.map_or_else(|| report.reason.clone(), |evaluation| evaluation.reason.clone());
+            let reason = unready.filter(|_| part == PlacementRole::NotReady).map_or(reason, str::to_owned);
             NodeVerdict { node: node.name.clone(), part, reason }
         };
         Some(GroupVerdicts { group: name.clone(), nodes: view.nodes.iter().map(verdict).collect() })
@@ -87,7 +88,7 @@ pub fn verdicts(spec: &ClusterSpec, view: &View, groups: &[GroupName]) -> Vec<Gr
 }
 
 /// The reason why a node that is up is not ready for a group, if there is one.
-fn unready<'v>(group: &GroupSpec, node: &'v NodeView) -> Option<&'v str> {
+fn not_ready_reason<'v>(group: &GroupSpec, node: &'v NodeView) -> Option<&'v str> {
     let concerns = |problem: &&crate::NotReady| {
         problem.degree != Degree::Lowered
             && group.resources.iter().any(|resource| {
@@ -96,5 +97,5 @@ fn unready<'v>(group: &GroupSpec, node: &'v NodeView) -> Option<&'v str> {
             })
     };
     let found = node.not_ready.iter().find(concerns)?;
-    (node.standing == Standing::Up).then_some(found.reason.as_str())
+    (node.standing == NodeAvailability::Up).then_some(found.reason.as_str())
 }

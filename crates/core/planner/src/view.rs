@@ -61,7 +61,7 @@ pub struct NodeView {
     /// Name of the node.
     pub name: NodeName,
     /// The node's availability.
-    pub standing: Standing,
+    pub standing: NodeAvailability,
     /// The resource types and resources for which the node is not ready.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub not_ready: Vec<NotReady>,
@@ -77,7 +77,7 @@ pub struct NodeView {
 impl NodeView {
     /// Creates a member with the given availability and no other information.
     #[must_use]
-    pub fn new(name: NodeName, standing: Standing) -> Self {
+    pub fn new(name: NodeName, standing: NodeAvailability) -> Self {
         Self { name, standing, not_ready: Vec::new(), attributes: BTreeMap::new(), networks: BTreeMap::new() }
     }
 }
@@ -85,7 +85,7 @@ impl NodeView {
 /// The availability of a node for placing groups.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Standing {
+pub enum NodeAvailability {
     /// Available without restriction.
     Up,
     /// Available; keeps its groups but accepts no new ones.
@@ -102,11 +102,11 @@ pub enum Standing {
     Down,
 }
 
-impl Standing {
+impl NodeAvailability {
     /// Whether the node is a full member with quorum, so that it can run groups and execute steps.
     #[must_use]
     pub fn is_available(self) -> bool {
-        crate::placement::is_there(self)
+        crate::placement::is_available(self)
     }
 
     /// The name used in files and messages.
@@ -142,7 +142,7 @@ pub struct NotReady {
 
 impl NotReady {
     /// Whether the problem applies to this resource of a group.
-    pub(crate) fn concerns(&self, group: &GroupName, resource: &ResourceSpec) -> bool {
+    pub(crate) fn applies_to(&self, group: &GroupName, resource: &ResourceSpec) -> bool {
         match &self.resource {
             None => self.kind == resource.kind,
             Some(path) => path.split_once('/') == Some((group.as_str(), resource.name.as_str())),
@@ -185,7 +185,7 @@ pub struct GroupView {
     pub asked: Option<NodeName>,
     /// The group's instances, one per node on which it is present.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub copies: Vec<CopyView>,
+    pub copies: Vec<InstanceView>,
     /// Recorded failures that have not been cleared.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub failures: Vec<Failure>,
@@ -205,7 +205,7 @@ pub struct GroupView {
 
 /// The state of a group on one node: its only instance, or one instance of a clone.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CopyView {
+pub struct InstanceView {
     /// The node of the instance.
     pub node: NodeName,
     /// The cluster database records the node as an owner of the group.
@@ -262,13 +262,13 @@ pub enum State {
     Unknown,
 }
 
-impl CopyView {
+impl InstanceView {
     /// Whether this instance runs every resource that the group needs.
     #[must_use]
     pub fn is_running(&self, group: &GroupSpec) -> bool {
         let is_fine = |resource: &ResourceSpec| {
             let (state, policy) = (self.resources.get(&resource.name), &resource.policy);
-            state.is_some_and(|state| state.serves())
+            state.is_some_and(|state| state.is_serving())
                 || policy.optional
                 || policy.unmanaged
                 || (policy.on_fail == OnFail::Ignore && state == Some(&State::Failed))
@@ -292,7 +292,7 @@ impl State {
 
     /// Whether the resource provides its service, so that its dependents can run.
     #[must_use]
-    pub fn serves(self) -> bool {
+    pub fn is_serving(self) -> bool {
         matches!(self, Self::Online | Self::Changed)
     }
 }

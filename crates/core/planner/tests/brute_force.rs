@@ -11,9 +11,9 @@
 
 use crate::seed_range::seeds;
 use crate::support::plan_text;
-use crate::support::random::{self, Dice, Kind};
-use model::desired::{ClusterSpec, Effect, GroupSpec, Place, WhenNoneReady};
-use planner::{Degree, NodeView, NotReady, Plan, Standing, View};
+use crate::support::random::{self, ClusterShape, Rng};
+use model::desired::{ClusterSpec, Effect, GroupSpec, SeparationScope, WhenNoneReady};
+use planner::{Degree, NodeAvailability, NodeView, NotReady, Plan, View};
 
 /// The number of random clusters; they take a few seconds.
 const SEEDS: u64 = 5_000;
@@ -22,18 +22,18 @@ const SEEDS: u64 = 5_000;
 type Arrangement = Vec<Option<usize>>;
 
 #[test]
-fn nobody_is_left_out_who_could_have_a_place_in_all_seeds() {
+fn placeable_groups_are_placed_in_all_seeds() {
     let mut unplaced = 0;
     for seed in seeds(SEEDS) {
-        let (spec, view) = cluster(seed);
+        let (spec, view) = random_cluster(seed);
         let plan = planner::plan(&spec, &view);
-        let order = order(&spec);
-        let planned = planned(&spec, &view, &plan);
+        let order = placement_order(&spec);
+        let planned = planned_arrangement(&spec, &view, &plan);
         unplaced += usize::from(planned.iter().any(Option::is_none));
         let placed = |arrangement: &Arrangement| -> Vec<bool> {
             order.iter().map(|group| arrangement[*group].is_some()).collect()
         };
-        let best = every(&spec, &view).map(|arrangement| placed(&arrangement)).max();
+        let best = valid_arrangements(&spec, &view).map(|arrangement| placed(&arrangement)).max();
         assert_eq!(Some(placed(&planned)), best, "seed {seed}:\n{}\n{spec:#?}\n{view:#?}", plan_text(&plan));
     }
     let clusters = seeds(SEEDS).count();
@@ -41,12 +41,12 @@ fn nobody_is_left_out_who_could_have_a_place_in_all_seeds() {
 }
 
 #[test]
-fn nobody_would_be_better_off_elsewhere_in_all_seeds() {
+fn no_group_has_better_node_in_all_seeds() {
     let mut compared = 0;
     for seed in seeds(SEEDS) {
-        let (spec, view) = cluster(seed);
+        let (spec, view) = random_cluster(seed);
         let plan = planner::plan(&spec, &view);
-        let planned = planned(&spec, &view, &plan);
+        let planned = planned_arrangement(&spec, &view, &plan);
         for (group, at) in planned.iter().enumerate() {
             let Some(at) = at else { continue };
             let name = &spec.groups[group].name;
@@ -60,7 +60,7 @@ fn nobody_would_be_better_off_elsewhere_in_all_seeds() {
                 if other != *at && is_allowed(&spec, &view, &moved) {
                     compared += 1;
                     let rank = |node: usize| {
-                        let unready = unready(&spec.groups[group], &view.nodes[node]);
+                        let unready = readiness_penalty(&spec.groups[group], &view.nodes[node]);
                         (-unready, score(&spec, &view, group, node))
                     };
                     let (here, there) = (rank(*at), rank(other));
@@ -76,22 +76,22 @@ fn nobody_would_be_better_off_elsewhere_in_all_seeds() {
     assert!(compared > seeds(SEEDS).count(), "only {compared} placements were compared");
 }
 
-fn cluster(seed: u64) -> (ClusterSpec, View) {
-    let kind = Kind { nodes_max: 4, groups_max: 6, runs: false, relations: false };
-    let mut rng = Dice::new(seed);
-    let spec = random::spec(&mut rng, kind);
-    let view = random::view(&mut rng, &spec, kind);
+fn random_cluster(seed: u64) -> (ClusterSpec, View) {
+    let kind = ClusterShape { nodes_max: 4, groups_max: 6, runs: false, relations: false };
+    let mut rng = Rng::new(seed);
+    let spec = random::random_spec(&mut rng, kind);
+    let view = random::random_view(&mut rng, &spec, kind);
     (spec, view)
 }
 
 /// The placement order: by descending priority, then by name.
-fn order(spec: &ClusterSpec) -> Vec<usize> {
+fn placement_order(spec: &ClusterSpec) -> Vec<usize> {
     let mut order: Vec<usize> = (0..spec.groups.len()).collect();
     order.sort_by_key(|ix| (-spec.groups[*ix].policy.priority, spec.groups[*ix].name.clone()));
     order
 }
 
-fn planned(spec: &ClusterSpec, view: &View, plan: &Plan) -> Arrangement {
+fn planned_arrangement(spec: &ClusterSpec, view: &View, plan: &Plan) -> Arrangement {
     let place = |group: &GroupSpec| {
         let at = plan.report.group(&group.name).unwrap().places.first()?;
         view.nodes.iter().position(|node| node.name == at.node)
@@ -100,7 +100,7 @@ fn planned(spec: &ClusterSpec, view: &View, plan: &Plan) -> Arrangement {
 }
 
 /// Every arrangement that satisfies all hard constraints.
-fn every<'a>(spec: &'a ClusterSpec, view: &'a View) -> impl Iterator<Item = Arrangement> + 'a {
+fn valid_arrangements<'a>(spec: &'a ClusterSpec, view: &'a View) -> impl Iterator<Item = Arrangement> + 'a {
     let choices = view.nodes.len() + 1;
     let count = choices.pow(spec.groups.len() as u32);
     let arrangement = move |mut number: usize| -> Arrangement {
@@ -123,19 +123,19 @@ fn is_allowed(spec: &ClusterSpec, view: &View, arrangement: &Arrangement) -> boo
         let Some(at) = at else { continue };
         let node = &view.nodes[*at];
         let possible = group.possible_owners.is_empty() || group.possible_owners.contains(&node.name);
-        let ready = match unready(group, node) {
+        let ready = match readiness_penalty(group, node) {
             0 | 1 => true,
             2 => spec.when_none_ready == WhenNoneReady::BestEffort && none_ready(view, group),
             _ => false,
         };
-        if node.standing != Standing::Up || !possible || !ready {
+        if node.standing != NodeAvailability::Up || !possible || !ready {
             return false;
         }
         for never in &group.policy.never_with {
             let other = spec.groups.iter().position(|other| other.name == never.group).unwrap();
             let together = arrangement[other].is_some_and(|other| match group.policy.apart_by {
-                Place::Node => other == *at,
-                Place::FailureDomain => domain(other) == domain(*at),
+                SeparationScope::Node => other == *at,
+                SeparationScope::FailureDomain => domain(other) == domain(*at),
             });
             if together {
                 return false;
@@ -151,21 +151,22 @@ fn is_allowed(spec: &ClusterSpec, view: &View, arrangement: &Arrangement) -> boo
 
 /// The readiness penalty of a node for a group: 0 if it is ready, 1 if other nodes are preferred, 2 if it differs from
 /// the baseline, 3 if it cannot run the group.
-fn unready(group: &GroupSpec, node: &NodeView) -> i64 {
+fn readiness_penalty(group: &GroupSpec, node: &NodeView) -> i64 {
     let started = group.resources.iter().filter(|resource| !resource.policy.unmanaged);
     let of = |problem: &NotReady| match problem.degree {
         Degree::Lowered => 1,
         Degree::NotReady => 2,
         Degree::Unable => 3,
     };
-    let reasons = started.flat_map(|resource| node.not_ready.iter().filter(|problem| problem.kind == resource.kind));
+    let reasons =
+        started.flat_map(|resource| node.not_ready.iter().filter(|problem| problem.kind == resource.kind));
     reasons.map(of).max().unwrap_or(0)
 }
 
 fn none_ready(view: &View, group: &GroupSpec) -> bool {
     !view.nodes.iter().any(|node| {
         let possible = group.possible_owners.is_empty() || group.possible_owners.contains(&node.name);
-        possible && node.standing == Standing::Up && unready(group, node) < 2
+        possible && node.standing == NodeAvailability::Up && readiness_penalty(group, node) < 2
     })
 }
 

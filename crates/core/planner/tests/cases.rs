@@ -10,7 +10,7 @@ use std::fs;
 use std::path::PathBuf;
 
 #[test]
-fn every_case_is_planned_as_it_says() {
+fn every_case_produces_expected_plan() {
     let dir = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/cases");
     let mut paths: Vec<PathBuf> = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()).collect();
     paths.sort();
@@ -19,13 +19,13 @@ fn every_case_is_planned_as_it_says() {
     for path in paths {
         let name = path.file_name().unwrap().to_string_lossy().into_owned();
         let text = fs::read_to_string(&path).unwrap();
-        let case = crate::support::case(&text);
+        let case = crate::support::parse_case(&text);
         let mut plan = planner::plan(&case.spec, &case.view);
-        let violations = planner::check::check(&case.spec, &case.view, &plan);
+        let violations = planner::check::check_plan(&case.spec, &case.view, &plan);
         if !violations.is_empty() {
             errors.push(format!("{name}: the checker found violations: {}", violations.join("; ")));
         }
-        let executed = planner::check::carry_out(&case.spec, &case.view, &plan);
+        let executed = planner::check::simulate_plan(&case.spec, &case.view, &plan);
         let again = planner::plan(&case.spec, &executed);
         let probes = plan.steps.iter().any(|step| step.action == planner::Action::Probe);
         if !again.steps.is_empty() && !probes {

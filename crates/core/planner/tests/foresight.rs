@@ -2,8 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
-use planner::foresight::{Loss, failures, losses, pairs};
-use planner::hypothesis::{Hypothesis, UnknownSubject};
+use planner::foresight::{FailureLoss, analyze_pairs, find_losses, single_failures};
+use planner::hypothesis::{Hypothesis, UnknownSubjectError};
 
 const SHOP: &str = "
 [[group]]
@@ -27,19 +27,21 @@ nodes n1 n2 n3
 ";
 
 #[test]
-fn with_nodes_to_spare_no_single_failure_takes_a_group_down() {
-    let case = crate::support::case(&format!("{SHOP}web on n1\ndata on n2\n"));
-    let scenarios: Vec<_> = failures(&case.spec, &case.view).into_iter().map(|failure| vec![failure]).collect();
+fn no_single_failure_takes_group_down_with_spare_nodes() {
+    let case = crate::support::parse_case(&format!("{SHOP}web on n1\ndata on n2\n"));
+    let scenarios: Vec<_> =
+        single_failures(&case.spec, &case.view).into_iter().map(|failure| vec![failure]).collect();
     assert_eq!(scenarios.len(), 3 + 3 + 2 * 3, "nodes, resources, and types on nodes");
-    assert_eq!(losses(&case.spec, &case.view, &scenarios), Vec::new());
+    assert_eq!(find_losses(&case.spec, &case.view, &scenarios), Vec::new());
 }
 
 #[test]
-fn what_is_broken_on_the_only_other_node_makes_a_node_s_loss_a_group_s() {
+fn owner_loss_takes_group_down_if_only_standby_is_not_ready() {
     let view = "node n1 not ready: process the library is too old\nweb on n1\ndata on n2\n";
-    let case = crate::support::case(&format!("{SHOP}{view}"));
-    let scenarios: Vec<_> = failures(&case.spec, &case.view).into_iter().map(|failure| vec![failure]).collect();
-    let found = losses(&case.spec, &case.view, &scenarios);
+    let case = crate::support::parse_case(&format!("{SHOP}{view}"));
+    let scenarios: Vec<_> =
+        single_failures(&case.spec, &case.view).into_iter().map(|failure| vec![failure]).collect();
+    let found = find_losses(&case.spec, &case.view, &scenarios);
     let of = |failure: &str| {
         let loss = found.iter().find(|loss| loss.failures == [failure]);
         loss.map(|loss| loss.down.iter().map(|lost| lost.group.as_str()).collect::<Vec<_>>())
@@ -51,10 +53,10 @@ fn what_is_broken_on_the_only_other_node_makes_a_node_s_loss_a_group_s() {
 }
 
 #[test]
-fn two_failures_at_once_are_two_failures() {
-    let case = crate::support::case(&format!("{SHOP}web on n1\ndata on n2\n"));
+fn simultaneous_failures_are_combined() {
+    let case = crate::support::parse_case(&format!("{SHOP}web on n1\ndata on n2\n"));
     let both: Vec<Hypothesis> = ["node:n1=down", "node:n2=down"].map(|text| text.parse().unwrap()).into();
-    let found = losses(&case.spec, &case.view, &[both]);
+    let found = find_losses(&case.spec, &case.view, &[both]);
     assert_eq!(found.len(), 1);
     assert_eq!(found[0].failures, ["node:n1=down", "node:n2=down"]);
     let down: Vec<_> = found[0].down.iter().map(|lost| lost.group.as_str()).collect();
@@ -62,7 +64,7 @@ fn two_failures_at_once_are_two_failures() {
 }
 
 #[test]
-fn hypotheses_read_as_they_are_written() {
+fn hypotheses_round_trip_and_invalid_ones_are_rejected() {
     for text in [
         "node:n1=down",
         "node:n1=drained",
@@ -98,13 +100,13 @@ fn hypotheses_read_as_they_are_written() {
 }
 
 #[test]
-fn a_hypothesis_about_nothing_says_what_there_is() {
-    let case = crate::support::case(&format!("{SHOP}web on n1\ndata on n2\n"));
+fn unknown_subject_error_lists_alternatives() {
+    let case = crate::support::parse_case(&format!("{SHOP}web on n1\ndata on n2\n"));
     let apply = |text: &str| {
         text.parse::<Hypothesis>().unwrap().apply(&case.spec, &mut case.view.clone()).unwrap_err()
     };
-    assert!(matches!(apply("node:n9=down"), UnknownSubject::Node(_, there) if there == "n1, n2, n3"));
-    assert!(matches!(apply("resource:nothing=failed"), UnknownSubject::Resource(_)));
+    assert!(matches!(apply("node:n9=down"), UnknownSubjectError::Node(_, there) if there == "n1, n2, n3"));
+    assert!(matches!(apply("resource:nothing=failed"), UnknownSubjectError::Resource(_)));
     let both = apply("resource:ip=failed").to_string();
     assert!(both.contains("`web/ip`") && both.contains("`data/ip`"), "{both}");
 }
@@ -135,20 +137,20 @@ node n1 network 2 10.99.0.1
 node n2 network 2 10.99.0.2
 ";
 
-fn loss_of(text: &str, network: &str) -> Option<Loss> {
-    let case = crate::support::case(text);
-    losses(&case.spec, &case.view, &[vec![network.parse().unwrap()]]).pop()
+fn loss_of(text: &str, network: &str) -> Option<FailureLoss> {
+    let case = crate::support::parse_case(text);
+    find_losses(&case.spec, &case.view, &[vec![network.parse().unwrap()]]).pop()
 }
 
-fn names(of: &[planner::foresight::Lost]) -> Vec<&str> {
+fn group_names(of: &[planner::foresight::AffectedGroup]) -> Vec<&str> {
     of.iter().map(|lost| lost.group.as_str()).collect()
 }
 
 #[test]
-fn who_is_on_no_other_network_is_cut_off_and_addresses_in_the_lost_one_are_out_of_reach() {
+fn network_loss_isolates_single_homed_node_and_makes_addresses_unreachable() {
     let loss = loss_of(NETWORKS, "network:1=down").unwrap();
-    assert_eq!(names(&loss.down), ["data"], "{loss:?}");
-    assert_eq!(names(&loss.unreachable), ["web"]);
+    assert_eq!(group_names(&loss.down), ["data"], "{loss:?}");
+    assert_eq!(group_names(&loss.unreachable), ["web"]);
     let leaves = loss.leaves.unwrap();
     assert_eq!(leaves, "n3 is cut off from the majority, which continues over network `2`");
     assert_eq!(loss_of(NETWORKS, "network:2=down"), None, "all nodes remain connected over network 1");
@@ -156,22 +158,22 @@ fn who_is_on_no_other_network_is_cut_off_and_addresses_in_the_lost_one_are_out_o
 }
 
 #[test]
-fn the_loss_of_one_of_two_networks_moves_nothing() {
+fn losing_one_of_two_networks_moves_nothing() {
     let loss = loss_of(&format!("{NETWORKS}node n3 network 2 10.99.0.3\n"), "network:1=down").unwrap();
     assert_eq!(loss.down, []);
-    assert_eq!(names(&loss.unreachable), ["web"]);
+    assert_eq!(group_names(&loss.unreachable), ["web"]);
     assert_eq!(loss.leaves.unwrap(), "the nodes can still reach each other over network `2`");
 }
 
 #[test]
-fn the_loss_of_the_only_network_stops_everything() {
+fn losing_only_network_stops_all_groups() {
     let text = NETWORKS.replace("node n1 network 2 10.99.0.1\nnode n2 network 2 10.99.0.2\n", "");
     let loss = loss_of(&text, "network:1=down").unwrap();
-    assert_eq!(names(&loss.down), ["data", "web"]);
+    assert_eq!(group_names(&loss.down), ["data", "web"]);
     assert!(loss.leaves.unwrap().starts_with("no node can reach a majority"));
     assert!(loss.down[1].reason.contains("n1 is cut off from the majority"), "{:?}", loss.down);
-    let case = crate::support::case(&text);
-    assert!(failures(&case.spec, &case.view).contains(&"network:1=down".parse().unwrap()));
+    let case = crate::support::parse_case(&text);
+    assert!(single_failures(&case.spec, &case.view).contains(&"network:1=down".parse().unwrap()));
     let plan = {
         let mut view = case.view.clone();
         "network:1=down".parse::<Hypothesis>().unwrap().apply(&case.spec, &mut view).unwrap();
@@ -181,12 +183,12 @@ fn the_loss_of_the_only_network_stops_everything() {
 }
 
 #[test]
-fn one_of_two_nodes_goes_on_only_beside_a_witness() {
+fn one_of_two_nodes_keeps_quorum_only_with_witness() {
     let text = NETWORKS.replace("nodes n1 n2 n3", "nodes n1 n2").replace("data on n3\n", "");
     let text = text.replace("node n3 network 1 10.0.0.3\n", "");
-    let mut case = crate::support::case(&text);
+    let mut case = crate::support::parse_case(&text);
     let lost = |case: &crate::support::Case, what: &str| {
-        let found = losses(&case.spec, &case.view, &[vec![what.parse().unwrap()]]).pop();
+        let found = find_losses(&case.spec, &case.view, &[vec![what.parse().unwrap()]]).pop();
         found.map(|loss| loss.down.iter().map(|lost| lost.reason.clone()).collect::<Vec<_>>())
     };
     let alone = lost(&case, "node:n1=down").unwrap();
@@ -197,30 +199,30 @@ fn one_of_two_nodes_goes_on_only_beside_a_witness() {
     assert_eq!(lost(&case, "node:n2=down"), None);
     // A sole voter needs no other node.
     case.view.witness.clear();
-    case.view.nodes[1].standing = planner::Standing::Down;
+    case.view.nodes[1].standing = planner::NodeAvailability::Down;
     assert_eq!(lost(&case, "network:1=down"), Some(Vec::new()), "only the address is unreachable");
 }
 
 #[test]
-fn a_network_that_nobody_is_on_is_told_with_those_that_there_are() {
-    let case = crate::support::case(NETWORKS);
+fn unknown_network_error_lists_known_networks() {
+    let case = crate::support::parse_case(NETWORKS);
     let apply = |text: &str, view: &planner::View| {
         text.parse::<Hypothesis>().unwrap().apply(&case.spec, &mut view.clone())
     };
     let error = apply("network:3=down", &case.view).unwrap_err().to_string();
     assert!(error.contains("known networks: 1, 2"), "{error}");
-    let nothing = crate::support::case(&format!("{SHOP}web on n1\n")).view;
+    let nothing = crate::support::parse_case(&format!("{SHOP}web on n1\n")).view;
     let error = apply("network:1=down", &nothing).unwrap_err().to_string();
     assert!(error.contains("no information about the nodes' networks"), "{error}");
 }
 
 #[test]
-fn pairs_are_bounded_and_tell_what_neither_does_alone() {
-    let case = crate::support::case(&format!("{SHOP}web on n1\ndata on n2\n"));
-    let all = failures(&case.spec, &case.view);
+fn pairs_are_bounded_and_omit_single_failure_losses() {
+    let case = crate::support::parse_case(&format!("{SHOP}web on n1\ndata on n2\n"));
+    let all = single_failures(&case.spec, &case.view);
     let scenarios: Vec<_> = all.iter().map(|failure| vec![failure.clone()]).collect();
-    let alone = losses(&case.spec, &case.view, &scenarios);
-    let try_some = |most| pairs(&case.spec, &case.view, &all, &alone, most, &mut |_| {});
+    let alone = find_losses(&case.spec, &case.view, &scenarios);
+    let try_some = |most| analyze_pairs(&case.spec, &case.view, &all, &alone, most, &mut |_| {});
     let few = try_some(3);
     assert_eq!((few.tried, few.of), (3, 66), "the three pairs of nodes come first");
     assert_eq!(few.losses.len(), 1);
@@ -228,30 +230,33 @@ fn pairs_are_bounded_and_tell_what_neither_does_alone() {
     let whole = try_some(usize::MAX);
     assert_eq!(whole.tried, 66);
     assert!(
-        whole.losses.iter().all(|loss| names(&loss.down) == ["data"] || names(&loss.down).contains(&"web"))
+        whole
+            .losses
+            .iter()
+            .all(|loss| group_names(&loss.down) == ["data"] || group_names(&loss.down).contains(&"web"))
     );
 }
 
 #[test]
-fn a_group_in_maintenance_mode_does_not_survive_its_node() {
+fn group_in_maintenance_mode_is_not_taken_over() {
     let text = format!("{SHOP}web on n1\nweb maintenance\ndata on n2\n");
     let loss = loss_of(&text, "node:n1=down").unwrap();
-    assert_eq!(names(&loss.down), ["web"]);
+    assert_eq!(group_names(&loss.down), ["web"]);
     assert!(loss.down[0].reason.ends_with("n1 is down, and no node takes over"), "{loss:?}");
     assert_eq!(loss_of(&text, "node:n3=down"), None);
 }
 
 #[test]
-fn a_node_that_is_cut_off_keeps_what_a_lost_node_would_keep() {
-    let mut case = crate::support::case(&NETWORKS.replace("web on n1", "web on n3"));
+fn isolated_node_blocks_takeover_like_lost_node() {
+    let mut case = crate::support::parse_case(&NETWORKS.replace("web on n1", "web on n3"));
     let web = case.view.groups.get_mut(&"web".parse().unwrap()).unwrap();
     web.kept_if_lost.insert("n3".parse().unwrap(), "no watchdog".to_owned());
-    let found = losses(&case.spec, &case.view, &[vec!["network:1=down".parse().unwrap()]]);
-    assert_eq!(names(&found[0].down), ["data", "web"]);
+    let found = find_losses(&case.spec, &case.view, &[vec!["network:1=down".parse().unwrap()]]);
+    assert_eq!(group_names(&found[0].down), ["data", "web"]);
 }
 
 #[test]
-fn half_of_the_voters_survive_a_failure_domain_only_with_a_tiebreaker_outside_it() {
+fn half_of_voters_survive_domain_loss_only_with_outside_tiebreaker() {
     let mut text = String::new();
     for (node, domain) in [("n1", "a"), ("n2", "a"), ("n3", "b"), ("n4", "b"), ("w", "b")] {
         text += &format!("[[node]]\nname = \"{node}\"\nfailure_domain = \"{domain}\"\n");
@@ -259,7 +264,7 @@ fn half_of_the_voters_survive_a_failure_domain_only_with_a_tiebreaker_outside_it
     text += "[[group]]\nname = \"web\"\n[[group.resource]]\nname = \"d\"\ntype = \"dummy\"\n--- view\n";
     text += "nodes n1 n2 n3 n4\nweb on n1\n";
     (1..=4).for_each(|number| text += &format!("node n{number} network 1 10.0.0.{number}\n"));
-    let mut case = crate::support::case(&text);
+    let mut case = crate::support::parse_case(&text);
     case.view.conditions.voters = case.view.nodes.iter().map(|node| node.name.clone()).collect();
     case.view.witness.insert("1".to_owned(), "10.0.0.9".parse().unwrap());
     let mut fatal = |tiebreaker: Option<&str>| {
@@ -272,5 +277,5 @@ fn half_of_the_voters_survive_a_failure_domain_only_with_a_tiebreaker_outside_it
     assert_eq!(fatal(Some("w")), ["domain:b=down"]);
     assert_eq!(fatal(Some("elsewhere")), [""; 0]);
     let unknown = "domain:c=down".parse::<Hypothesis>().unwrap().apply(&case.spec, &mut case.view);
-    assert!(matches!(unknown, Err(UnknownSubject::Domain(_))));
+    assert!(matches!(unknown, Err(UnknownSubjectError::Domain(_))));
 }

@@ -8,14 +8,15 @@
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 use planner::{
-    CopyView, Degree, Failure, GroupView, NodeView, NotReady, Now, Standing, State, Takeover, View,
+    Degree, Failure, GroupView, InstanceView, NodeAvailability, NodeView, NotReady, Now, State, Takeover,
+    View,
 };
 use std::collections::BTreeMap;
 
 /// A view that uses the optional fields and every enum variant.
 fn sample() -> View {
     let node = |name: &str, standing| NodeView::new(name.parse().unwrap(), standing);
-    let mut n1 = node("n1", Standing::Up);
+    let mut n1 = node("n1", NodeAvailability::Up);
     n1.attributes.insert("rack".to_owned(), "a".to_owned());
     n1.networks.insert("1".to_owned(), "10.0.0.1".parse().unwrap());
     n1.not_ready.push(NotReady {
@@ -29,12 +30,12 @@ fn sample() -> View {
         n1.not_ready.push(NotReady { kind, resource: None, reason, degree });
     }
     let standings = [
-        Standing::Paused,
-        Standing::Draining,
-        Standing::Maintenance,
-        Standing::Joining,
-        Standing::Isolated,
-        Standing::Down,
+        NodeAvailability::Paused,
+        NodeAvailability::Draining,
+        NodeAvailability::Maintenance,
+        NodeAvailability::Joining,
+        NodeAvailability::Isolated,
+        NodeAvailability::Down,
     ];
     let others =
         standings.into_iter().enumerate().map(|(index, standing)| node(&format!("n{}", index + 2), standing));
@@ -53,7 +54,7 @@ fn sample() -> View {
         .enumerate()
         .map(|(index, state)| (format!("r{index}").parse().unwrap(), state))
         .collect();
-    let instance = |name: &str, takeover| CopyView {
+    let instance = |name: &str, takeover| InstanceView {
         node: name.parse().unwrap(),
         owned: true,
         takeover,
@@ -94,7 +95,7 @@ fn sample() -> View {
 }
 
 #[test]
-fn a_view_is_read_by_the_next_version() {
+fn stored_view_format_is_stable() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/view.v1.json");
     let written = serde_json::to_string_pretty(&sample()).unwrap() + "\n";
     if std::env::var_os("UPDATE_GOLDEN").is_some() {
@@ -103,5 +104,8 @@ fn a_view_is_read_by_the_next_version() {
     }
     let committed = std::fs::read_to_string(path).unwrap_or_default();
     assert_eq!(serde_json::from_str::<View>(&committed).unwrap(), sample(), "an old record cannot be read");
-    assert!(committed == written, "the stored format changed; if fields were only added, set UPDATE_GOLDEN=1");
+    assert!(
+        committed == written,
+        "the stored format changed; if fields were only added, set UPDATE_GOLDEN=1"
+    );
 }

@@ -5,28 +5,28 @@
 
 use crate::seed_range::seeds;
 use crate::support::plan_text;
-use crate::support::random::{self, Dice, Kind};
+use crate::support::random::{self, ClusterShape, Rng};
 use model::desired::ClusterSpec;
-use planner::check::{carry_out, check};
+use planner::check::{check_plan, simulate_plan};
 use planner::{Action, View};
 
 /// The number of clusters in a normal test run. `cargo xtask test --long` uses further seeds.
 const SEEDS: u64 = 15_000;
 
-fn cluster(seed: u64, kind: Kind) -> (Dice, ClusterSpec, View) {
-    let mut rng = Dice::new(seed);
-    let spec = random::spec(&mut rng, kind);
-    let view = random::view(&mut rng, &spec, kind);
+fn random_cluster(seed: u64, kind: ClusterShape) -> (Rng, ClusterSpec, View) {
+    let mut rng = Rng::new(seed);
+    let spec = random::random_spec(&mut rng, kind);
+    let view = random::random_view(&mut rng, &spec, kind);
     (rng, spec, view)
 }
 
 #[test]
-fn the_checker_objects_to_no_plan_in_all_seeds() {
-    let kind = Kind { nodes_max: 6, groups_max: 10, runs: true, relations: true };
+fn checker_accepts_every_plan_in_all_seeds() {
+    let kind = ClusterShape { nodes_max: 6, groups_max: 10, runs: true, relations: true };
     for seed in seeds(SEEDS) {
-        let (_, spec, view) = cluster(seed, kind);
+        let (_, spec, view) = random_cluster(seed, kind);
         let plan = planner::plan(&spec, &view);
-        let violations = check(&spec, &view, &plan);
+        let violations = check_plan(&spec, &view, &plan);
         assert!(
             violations.is_empty(),
             "seed {seed}: {}\n{}\n{spec:#?}\n{view:#?}",
@@ -37,18 +37,18 @@ fn the_checker_objects_to_no_plan_in_all_seeds() {
 }
 
 #[test]
-fn planning_again_after_a_plan_changes_nothing_in_all_seeds() {
-    let kind = Kind { nodes_max: 6, groups_max: 10, runs: true, relations: true };
+fn replanning_after_execution_changes_nothing_in_all_seeds() {
+    let kind = ClusterShape { nodes_max: 6, groups_max: 10, runs: true, relations: true };
     for seed in seeds(SEEDS) {
-        let (_, spec, view) = cluster(seed, kind);
+        let (_, spec, view) = random_cluster(seed, kind);
         let plan = planner::plan(&spec, &view);
-        let mut executed = carry_out(&spec, &view, &plan);
+        let mut executed = simulate_plan(&spec, &view, &plan);
         let mut again = planner::plan(&spec, &executed);
         // A started instance is promoted by the next plan, and the primary's dependents can start only after that.
         let primaries =
             spec.groups.iter().filter(|group| group.policy.clones.is_some_and(|clones| clones.primaries > 0));
         for _ in 0..2 * primaries.count() {
-            executed = carry_out(&spec, &executed, &again);
+            executed = simulate_plan(&spec, &executed, &again);
             again = planner::plan(&spec, &executed);
         }
         assert!(
@@ -61,10 +61,10 @@ fn planning_again_after_a_plan_changes_nothing_in_all_seeds() {
 }
 
 #[test]
-fn the_order_of_the_file_means_nothing() {
-    let kind = Kind { nodes_max: 5, groups_max: 8, runs: true, relations: true };
+fn configuration_order_does_not_affect_plan() {
+    let kind = ClusterShape { nodes_max: 5, groups_max: 8, runs: true, relations: true };
     for seed in 0..SEEDS / 4 {
-        let (mut rng, spec, view) = cluster(seed, kind);
+        let (mut rng, spec, view) = random_cluster(seed, kind);
         let mut other = spec.clone();
         for place in (1..other.groups.len()).rev() {
             let with = rng.below(place + 1);
@@ -77,10 +77,10 @@ fn the_order_of_the_file_means_nothing() {
 }
 
 #[test]
-fn the_names_of_nodes_mean_nothing() {
-    let kind = Kind { nodes_max: 5, groups_max: 8, runs: true, relations: true };
+fn node_names_do_not_affect_placement() {
+    let kind = ClusterShape { nodes_max: 5, groups_max: 8, runs: true, relations: true };
     for seed in 0..SEEDS / 4 {
-        let (_, spec, view) = cluster(seed, kind);
+        let (_, spec, view) = random_cluster(seed, kind);
         // The new names have the same length but sort differently. The join order is unchanged.
         let rename = |text: String| {
             text.replace("\"n1\"", "\"z1\"").replace("\"n2\"", "\"m2\"").replace("\"n3\"", "\"a3\"")
@@ -88,13 +88,13 @@ fn the_names_of_nodes_mean_nothing() {
         let renamed = |text: String| serde_json::from_str(&rename(text)).unwrap();
         let other: ClusterSpec = renamed(serde_json::to_string(&spec).unwrap());
         let other_view = serde_json::from_str(&rename(serde_json::to_string(&view).unwrap())).unwrap();
-        let plan = rename(serde_json::to_string(&places(&planner::plan(&spec, &view))).unwrap());
-        let again = serde_json::to_string(&places(&planner::plan(&other, &other_view))).unwrap();
+        let plan = rename(serde_json::to_string(&placement_by_group(&planner::plan(&spec, &view))).unwrap());
+        let again = serde_json::to_string(&placement_by_group(&planner::plan(&other, &other_view))).unwrap();
         assert_eq!(plan, again, "seed {seed}");
     }
 }
 
-fn places(plan: &planner::Plan) -> Vec<(String, Vec<String>)> {
+fn placement_by_group(plan: &planner::Plan) -> Vec<(String, Vec<String>)> {
     let of = |report: &planner::GroupReport| {
         (report.group.to_string(), report.places.iter().map(|at| at.node.to_string()).collect())
     };
@@ -103,14 +103,14 @@ fn places(plan: &planner::Plan) -> Vec<(String, Vec<String>)> {
 
 /// A healthy group is not affected by the failure of an unrelated group, unless a higher-priority group needs its node.
 #[test]
-fn what_happens_to_one_group_moves_no_other() {
-    let kind = Kind { nodes_max: 5, groups_max: 8, runs: false, relations: false };
+fn failure_of_one_group_moves_no_other() {
+    let kind = ClusterShape { nodes_max: 5, groups_max: 8, runs: false, relations: false };
     for seed in 0..SEEDS / 2 {
-        let (mut rng, mut spec, view) = cluster(seed, kind);
+        let (mut rng, mut spec, view) = random_cluster(seed, kind);
         for group in &mut spec.groups {
             group.policy.priority = 0;
         }
-        let settled = carry_out(&spec, &view, &planner::plan(&spec, &view));
+        let settled = simulate_plan(&spec, &view, &planner::plan(&spec, &view));
         let failing = rng.pick(&spec.groups).clone();
         let mut executed = settled.clone();
         let Some(known) = executed.groups.get_mut(&failing.name) else { continue };
@@ -126,7 +126,8 @@ fn what_happens_to_one_group_moves_no_other() {
                 known.failures.extend(std::iter::repeat_n(failure, 5));
             }
         }
-        let drains = failing.resources.iter().any(|resource| resource.policy.on_fail == model::desired::OnFail::Drain);
+        let drains =
+            failing.resources.iter().any(|resource| resource.policy.on_fail == model::desired::OnFail::Drain);
         let plan = planner::plan(&spec, &executed);
         for step in plan.steps.iter().filter(|step| step.group != failing.name && !drains) {
             // An unplaced group may gain a node, but no placed group may lose its node.
@@ -143,13 +144,13 @@ fn what_happens_to_one_group_moves_no_other() {
 /// The checker must detect planted faults: a start without its prerequisites, a duplicate placement, and a placement on
 /// a node that is down.
 #[test]
-fn the_checker_sees_what_is_wrong() {
-    let kind = Kind { nodes_max: 4, groups_max: 6, runs: true, relations: true };
+fn checker_detects_planted_faults() {
+    let kind = ClusterShape { nodes_max: 4, groups_max: 6, runs: true, relations: true };
     let mut detected = [0_usize; 3];
     for seed in 0..SEEDS / 4 {
-        let (_, spec, view) = cluster(seed, kind);
+        let (_, spec, view) = random_cluster(seed, kind);
         let plan = planner::plan(&spec, &view);
-        let is_rejected = |plan: &planner::Plan| !check(&spec, &view, plan).is_empty();
+        let is_rejected = |plan: &planner::Plan| !check_plan(&spec, &view, plan).is_empty();
         let mut unordered = plan.clone();
         if let Some(step) =
             unordered.steps.iter_mut().find(|step| step.action == Action::Start && !step.after.is_empty())
@@ -168,7 +169,7 @@ fn the_checker_sees_what_is_wrong() {
             detected[1] += usize::from(is_rejected(&doubled));
         }
         let mut misplaced = plan.clone();
-        let gone = view.nodes.iter().find(|node| node.standing == planner::Standing::Down);
+        let gone = view.nodes.iter().find(|node| node.standing == planner::NodeAvailability::Down);
         let place = misplaced
             .report
             .groups

@@ -1,10 +1,10 @@
 //! Tests of each node's role for a group.
 
-use planner::verdicts::{Part, verdicts};
+use planner::verdicts::{PlacementRole, verdicts};
 
 #[test]
-fn one_node_has_a_group_one_takes_over_and_the_others_are_ready_or_not() {
-    let case = crate::support::case(
+fn nodes_are_classified_by_role_for_group() {
+    let case = crate::support::parse_case(
         "
 [[group]]
 name = \"data\"
@@ -23,7 +23,17 @@ data on n2
     let groups = ["data".parse().unwrap(), "none".parse().unwrap()];
     let found = verdicts(&case.spec, &case.view, &groups);
     assert_eq!(found.len(), 1, "{found:?}");
-    let parts: Vec<Part> = found[0].nodes.iter().map(|node| node.part).collect();
-    assert_eq!(parts, [Part::TakesOver, Part::Has, Part::Ready, Part::NotReady, Part::Barred], "{found:#?}");
+    let parts: Vec<PlacementRole> = found[0].nodes.iter().map(|node| node.part).collect();
+    assert_eq!(
+        parts,
+        [
+            PlacementRole::TakesOver,
+            PlacementRole::Has,
+            PlacementRole::Ready,
+            PlacementRole::NotReady,
+            PlacementRole::Barred
+        ],
+        "{found:#?}"
+    );
     assert_eq!(found[0].nodes[3].reason, "the library is too old");
 }

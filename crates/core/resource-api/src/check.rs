@@ -25,7 +25,7 @@ pub enum ParameterProblem {
         name: String,
     },
     /// The value is invalid.
-    Wrong {
+    Invalid {
         /// The parameter name.
         name: String,
         /// The configured value.
@@ -40,7 +40,7 @@ impl ParameterProblem {
     #[must_use]
     pub fn name(&self) -> &str {
         match self {
-            Self::Unknown { name, .. } | Self::Missing { name } | Self::Wrong { name, .. } => name,
+            Self::Unknown { name, .. } | Self::Missing { name } | Self::Invalid { name, .. } => name,
         }
     }
 }
@@ -53,7 +53,7 @@ impl fmt::Display for ParameterProblem {
                 write!(f, "unknown parameter {name:?}; did you mean `{nearest}`?")
             }
             Self::Missing { name } => write!(f, "the parameter `{name}` is missing"),
-            Self::Wrong { name, given, expected } => {
+            Self::Invalid { name, given, expected } => {
                 write!(f, "the parameter `{name}` is {given:?}, but must be {expected}")
             }
         }
@@ -73,7 +73,10 @@ impl TypeDescription {
         let mut problems: Vec<_> = configured
             .filter_map(|(name, value)| match known(name) {
                 Some(parameter) => parameter.check(value),
-                None => Some(ParameterProblem::Unknown { name: name.clone(), nearest: self.nearest(name) }),
+                None => Some(ParameterProblem::Unknown {
+                    name: name.clone(),
+                    nearest: self.most_similar_name(name),
+                }),
             })
             .collect();
         let missing = self.parameters.iter().filter(|parameter| {
@@ -86,7 +89,7 @@ impl TypeDescription {
         problems
     }
 
-    fn nearest(&self, given: &str) -> Option<String> {
+    fn most_similar_name(&self, given: &str) -> Option<String> {
         let similarity = |name: &str| strsim::jaro_winkler(&given.to_lowercase(), &name.to_lowercase());
         let names = self.parameters.iter().map(|parameter| parameter.name.as_str());
         let best = names.max_by(|a, b| similarity(a).total_cmp(&similarity(b)))?;
@@ -102,7 +105,7 @@ impl Parameter {
         if self.default.as_ref() == Some(&text) {
             return None;
         }
-        if self.kind.takes(&text) {
+        if self.kind.accepts(&text) {
             return None;
         }
         let expected = match &self.kind {
@@ -112,19 +115,19 @@ impl Parameter {
             Kind::Duration => "a duration such as 30s or 5min".to_owned(),
             Kind::OneOf { words } => format!("one of {}", words.join(", ")),
         };
-        Some(ParameterProblem::Wrong { name: self.name.clone(), given: text, expected })
+        Some(ParameterProblem::Invalid { name: self.name.clone(), given: text, expected })
     }
 }
 
 impl Kind {
     /// Whether `text` is a valid value of this kind.
     #[must_use]
-    pub fn takes(&self, text: &str) -> bool {
+    pub fn accepts(&self, text: &str) -> bool {
         let word = text.to_ascii_lowercase();
         match self {
             Self::Text => true,
             Self::Number => text.trim().parse::<i64>().is_ok(),
-            Self::Flag => FLAGS.contains(&word.as_str()),
+            Self::Flag => BOOLEAN_WORDS.contains(&word.as_str()),
             Self::Duration => is_duration(&word),
             Self::OneOf { words } => words.iter().any(|choice| choice == text),
         }
@@ -132,7 +135,8 @@ impl Kind {
 }
 
 /// The words that agents accept for `true` and `false`.
-const FLAGS: [&str; 12] = ["true", "yes", "1", "on", "ja", "y", "false", "no", "0", "off", "nein", "n"];
+const BOOLEAN_WORDS: [&str; 12] =
+    ["true", "yes", "1", "on", "ja", "y", "false", "no", "0", "off", "nein", "n"];
 
 fn is_duration(text: &str) -> bool {
     let text = text.trim();
@@ -158,7 +162,7 @@ mod tests {
         }
     }
 
-    fn said(parameters: Vec<Parameter>, given: &[(&str, Value)]) -> Vec<String> {
+    fn problem_messages(parameters: Vec<Parameter>, given: &[(&str, Value)]) -> Vec<String> {
         let description = TypeDescription {
             name: "t".to_owned(),
             version: String::new(),
@@ -178,24 +182,27 @@ mod tests {
     }
 
     #[test]
-    fn the_unknown_and_the_missing_are_named() {
+    fn unknown_and_missing_parameters_are_reported() {
         let parameters =
             || vec![parameter("cidr_netmask", Kind::Number, false), parameter("ip", Kind::Text, true)];
         assert_eq!(
-            said(parameters(), &[("cidr_netmsk", Value::Number(24)), ("CRM_meta_promotable", text("true"))]),
+            problem_messages(
+                parameters(),
+                &[("cidr_netmsk", Value::Number(24)), ("CRM_meta_promotable", text("true"))]
+            ),
             [
                 "unknown parameter \"cidr_netmsk\"; did you mean `cidr_netmask`?",
                 "the parameter `ip` is missing"
             ]
         );
         assert_eq!(
-            said(parameters(), &[("ip", text("::1")), ("zzz\n", text(""))]),
+            problem_messages(parameters(), &[("ip", text("::1")), ("zzz\n", text(""))]),
             ["unknown parameter \"zzz\\n\""]
         );
     }
 
     #[test]
-    fn a_value_of_the_wrong_type_is_told_what_it_should_be() {
+    fn invalid_value_reports_expected_kind() {
         let words = vec!["a".to_owned(), "b".to_owned()];
         let parameters = || {
             vec![
@@ -206,12 +213,12 @@ mod tests {
             ]
         };
         let good = [("n", text("-7")), ("f", text("Yes")), ("d", text("10s")), ("o", text("a"))];
-        assert!(said(parameters(), &good).is_empty());
+        assert!(problem_messages(parameters(), &good).is_empty());
         let good = [("n", Value::Number(1)), ("f", Value::Flag(true)), ("d", Value::Number(3))];
-        assert!(said(parameters(), &good).is_empty());
+        assert!(problem_messages(parameters(), &good).is_empty());
         let bad = [("n", text("7x")), ("f", text("maybe")), ("d", text("soon")), ("o", text("c"))];
         assert_eq!(
-            said(parameters(), &bad),
+            problem_messages(parameters(), &bad),
             [
                 "the parameter `d` is \"soon\", but must be a duration such as 30s or 5min",
                 "the parameter `f` is \"maybe\", but must be true or false",
@@ -222,13 +229,13 @@ mod tests {
     }
 
     #[test]
-    fn a_default_is_right_and_a_replaced_parameter_stands_for_its_successor() {
+    fn default_is_valid_and_deprecated_parameter_satisfies_replacement() {
         let odd = Parameter { default: Some("30s".to_owned()), ..parameter("n", Kind::Number, false) };
-        assert!(said(vec![odd], &[("n", text("30s"))]).is_empty());
+        assert!(problem_messages(vec![odd], &[("n", text("30s"))]).is_empty());
         let old = Parameter { replaced_by: Some("new".to_owned()), ..parameter("old", Kind::Text, true) };
         let parameters = vec![old, parameter("new", Kind::Text, true)];
-        assert!(said(parameters.clone(), &[("old", text("x"))]).is_empty());
-        assert!(said(parameters.clone(), &[("new", text("x"))]).is_empty());
-        assert_eq!(said(parameters, &[]).len(), 2);
+        assert!(problem_messages(parameters.clone(), &[("old", text("x"))]).is_empty());
+        assert!(problem_messages(parameters.clone(), &[("new", text("x"))]).is_empty());
+        assert_eq!(problem_messages(parameters, &[]).len(), 2);
     }
 }

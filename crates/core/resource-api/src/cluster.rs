@@ -21,10 +21,10 @@ pub struct Cluster {
     pub instances: Vec<ClusterInstance>,
     /// The limits of each clone.
     #[serde(default)]
-    pub clones: BTreeMap<GroupName, Copies>,
+    pub clones: BTreeMap<GroupName, CloneLimits>,
     /// Where cluster-wide attributes are stored.
     #[serde(default)]
-    pub attributes: AttributeKeeper,
+    pub attributes: AttributeStorage,
     /// The cluster for whose nodes shared disks are reserved. `None` if there is no cluster, or if a member runs a
     /// version without reservations and would be locked out by those of the others.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -34,7 +34,7 @@ pub struct Cluster {
 /// Where cluster-wide attributes are stored.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum AttributeKeeper {
+pub enum AttributeStorage {
     /// Nowhere, because a member runs a version that does not support them.
     #[default]
     Nobody,
@@ -46,7 +46,7 @@ pub enum AttributeKeeper {
 
 /// The instance limits of a clone.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Copies {
+pub struct CloneLimits {
     /// The maximum number of instances.
     pub at_most: u32,
     /// The number of primaries; 0 if the instances have no roles.
@@ -82,10 +82,10 @@ pub struct ClusterInstance {
 impl Cluster {
     /// Creates a view that contains only this node.
     #[must_use]
-    pub fn alone(node: &str) -> Self {
+    pub fn single_node(node: &str) -> Self {
         let nodes = vec![ClusterNode { name: node.to_owned(), online: true, number: 1 }];
         let (instances, clones) = (Vec::new(), BTreeMap::new());
-        let attributes = AttributeKeeper::Monitor;
+        let attributes = AttributeStorage::Monitor;
         Self { nodes, quorate: true, instances, clones, attributes, reserves_disks: None }
     }
 }

@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 /// The maximum size of a document. A list of 150 types takes 20 KB, and the longest of their descriptions 40 KB.
 pub const MAX_DOCUMENT_BYTES: usize = 1 << 20;
 
-const HEAD: usize = 4;
+const HEADER_LEN: usize = 4;
 
 /// An invalid frame. The message is a noun phrase, to follow "sent".
 #[derive(Debug, thiserror::Error)]
@@ -20,7 +20,7 @@ pub enum FrameError {
     TooLong(usize),
     /// The document is not a valid message of this protocol version.
     #[error("a malformed frame: {0}")]
-    NoMessage(#[from] serde_json::Error),
+    Malformed(#[from] serde_json::Error),
 }
 
 /// Encodes a message as a frame.
@@ -28,11 +28,13 @@ pub enum FrameError {
 /// # Errors
 /// If the message is too long, which cannot happen for a bounded message.
 pub fn encode(message: &impl Serialize) -> Result<Vec<u8>, FrameError> {
-    let mut out = vec![0; HEAD];
+    let mut out = vec![0; HEADER_LEN];
     serde_json::to_writer(&mut out, message)?;
-    let length = out.len() - HEAD;
+    let length = out.len() - HEADER_LEN;
     match u32::try_from(length) {
-        Ok(length_u32) if length <= MAX_DOCUMENT_BYTES => out[..HEAD].copy_from_slice(&length_u32.to_be_bytes()),
+        Ok(length_u32) if length <= MAX_DOCUMENT_BYTES => {
+            out[..HEADER_LEN].copy_from_slice(&length_u32.to_be_bytes())
+        }
         _ => return Err(FrameError::TooLong(length)),
     }
     Ok(out)
@@ -54,21 +56,21 @@ impl Decoder {
     ///
     /// # Errors
     /// If the frame is invalid. The rest of the stream cannot be trusted, so the connection must be closed.
-    pub fn take<T: DeserializeOwned>(&mut self) -> Result<Option<T>, FrameError> {
-        let Some(head) = self.bytes.first_chunk::<HEAD>() else { return Ok(None) };
+    pub fn next_message<T: DeserializeOwned>(&mut self) -> Result<Option<T>, FrameError> {
+        let Some(head) = self.bytes.first_chunk::<HEADER_LEN>() else { return Ok(None) };
         let length = usize::try_from(u32::from_be_bytes(*head)).unwrap_or(usize::MAX);
         if length > MAX_DOCUMENT_BYTES {
             return Err(FrameError::TooLong(length));
         }
-        let Some(document) = self.bytes.get(HEAD..HEAD + length) else { return Ok(None) };
+        let Some(document) = self.bytes.get(HEADER_LEN..HEADER_LEN + length) else { return Ok(None) };
         let message = serde_json::from_slice(document)?;
-        self.bytes.drain(..HEAD + length);
+        self.bytes.drain(..HEADER_LEN + length);
         Ok(Some(message))
     }
 
     /// Whether an incomplete frame is buffered. At the end of the stream, this means that it was truncated.
     #[must_use]
-    pub fn is_in_the_middle(&self) -> bool {
+    pub fn has_partial_frame(&self) -> bool {
         !self.bytes.is_empty()
     }
 }
@@ -79,31 +81,34 @@ mod tests {
     use crate::message::ToMonitor;
 
     #[test]
-    fn messages_come_out_as_they_went_in_however_they_are_cut() {
+    fn messages_round_trip_with_any_chunk_size() {
         let sent = [ToMonitor::Ping { nonce: 7 }, ToMonitor::List, ToMonitor::Quit];
         let bytes: Vec<u8> = sent.iter().flat_map(|message| encode(message).unwrap()).collect();
         for size in 1..bytes.len() {
             let (mut decoder, mut got) = (Decoder::default(), Vec::new());
             for piece in bytes.chunks(size) {
                 decoder.feed(piece);
-                while let Some(message) = decoder.take::<ToMonitor>().unwrap() {
+                while let Some(message) = decoder.next_message::<ToMonitor>().unwrap() {
                     got.push(message);
                 }
             }
             assert_eq!(got, sent);
-            assert!(!decoder.is_in_the_middle());
+            assert!(!decoder.has_partial_frame());
         }
     }
 
     #[test]
-    fn what_is_too_long_or_no_message_is_an_error_and_not_waited_for() {
+    fn oversized_or_malformed_frame_fails_immediately() {
         let mut decoder = Decoder::default();
         decoder.feed(&[0xff; 4]);
-        assert!(matches!(decoder.take::<ToMonitor>(), Err(FrameError::TooLong(_))));
+        assert!(matches!(decoder.next_message::<ToMonitor>(), Err(FrameError::TooLong(_))));
         for malformed in [&b"\0\0\0\x02{}"[..], b"\0\0\0\0", b"\0\0\0\x03\xff\xfe\xfd"] {
             let mut decoder = Decoder::default();
             decoder.feed(malformed);
-            assert!(matches!(decoder.take::<ToMonitor>(), Err(FrameError::NoMessage(_))), "{malformed:?}");
+            assert!(
+                matches!(decoder.next_message::<ToMonitor>(), Err(FrameError::Malformed(_))),
+                "{malformed:?}"
+            );
         }
         assert!(encode(&"x".repeat(MAX_DOCUMENT_BYTES)).is_err());
     }

@@ -17,7 +17,7 @@ pub struct ResourceId {
 }
 
 /// The parent slice of all resource slices.
-const SLICES: &str = "steadfast";
+const PARENT_SLICE: &str = "steadfast";
 
 impl ResourceId {
     /// A name that is unique on a node and safe as a path component: group and resource names cannot contain a slash or
@@ -31,13 +31,13 @@ impl ResourceId {
     #[must_use]
     pub fn slice_name(&self) -> String {
         let escaped = |name: &str| name.replace('-', "\\x2d");
-        format!("{SLICES}-{}:{}.slice", escaped(self.group.as_str()), escaped(self.resource.as_str()))
+        format!("{PARENT_SLICE}-{}:{}.slice", escaped(self.group.as_str()), escaped(self.resource.as_str()))
     }
 
     /// The cgroup directory of that slice, relative to systemd's root cgroup.
     #[must_use]
-    pub fn slice_folder(&self) -> PathBuf {
-        Path::new(&format!("{SLICES}.slice")).join(self.slice_name())
+    pub fn slice_dir(&self) -> PathBuf {
+        Path::new(&format!("{PARENT_SLICE}.slice")).join(self.slice_name())
     }
 
     /// The name passed to agents: `GROUP.RESOURCE`. Agents use it in regular expressions and in the names of files,

@@ -8,40 +8,43 @@ use std::collections::BTreeMap;
 
 /// A FIFO queue in which a new value replaces the queued value with the same key `K`.
 #[derive(Debug)]
-pub struct Latest<K, V> {
-    next: u64,
+pub struct CoalescingQueue<K, V> {
+    next_position: u64,
     queue: BTreeMap<u64, (Option<K>, V)>,
-    places: BTreeMap<K, u64>,
+    positions: BTreeMap<K, u64>,
 }
 
-impl<K, V> Default for Latest<K, V> {
+impl<K, V> Default for CoalescingQueue<K, V> {
     fn default() -> Self {
-        Self { next: 0, queue: BTreeMap::new(), places: BTreeMap::new() }
+        Self { next_position: 0, queue: BTreeMap::new(), positions: BTreeMap::new() }
     }
 }
 
-impl<K: Ord + Clone, V> Latest<K, V> {
+impl<K: Ord + Clone, V> CoalescingQueue<K, V> {
     /// Appends the result of `make`. A queued value with the same key is removed and passed to `make`.
     pub fn push(&mut self, key: K, make: impl FnOnce(Option<V>) -> V) {
-        let previous = self.places.insert(key.clone(), self.next).and_then(|position| self.queue.remove(&position));
-        self.put(Some(key), make(previous.map(|(_, value)| value)));
+        let previous = self
+            .positions
+            .insert(key.clone(), self.next_position)
+            .and_then(|position| self.queue.remove(&position));
+        self.append(Some(key), make(previous.map(|(_, value)| value)));
     }
 
     /// Appends a value that is never superseded.
-    pub fn push_for_good(&mut self, value: V) {
-        self.put(None, value);
+    pub fn push_unkeyed(&mut self, value: V) {
+        self.append(None, value);
     }
 
-    fn put(&mut self, key: Option<K>, value: V) {
-        self.queue.insert(self.next, (key, value));
-        self.next += 1;
+    fn append(&mut self, key: Option<K>, value: V) {
+        self.queue.insert(self.next_position, (key, value));
+        self.next_position += 1;
     }
 
     /// Removes and returns the oldest value.
     pub fn pop(&mut self) -> Option<V> {
         let (_, (key, value)) = self.queue.pop_first()?;
         if let Some(key) = key {
-            self.places.remove(&key);
+            self.positions.remove(&key);
         }
         Some(value)
     }
@@ -64,14 +67,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_latest_word_waits_at_its_own_place_and_what_is_said_for_good_stays() {
-        let mut queue = Latest::default();
+    fn latest_value_moves_to_back_and_unkeyed_values_stay() {
+        let mut queue = CoalescingQueue::default();
         for number in 0..1000 {
-            queue.push("a", |previous: Option<(u32, u32)>| (number, previous.map_or(0, |(_, count)| count + 1)));
+            queue.push("a", |previous: Option<(u32, u32)>| {
+                (number, previous.map_or(0, |(_, count)| count + 1))
+            });
             if number == 0 {
                 queue.push("b", |_| (7, 0));
-                queue.push_for_good((8, 0));
-                queue.push_for_good((8, 0));
+                queue.push_unkeyed((8, 0));
+                queue.push_unkeyed((8, 0));
             }
         }
         assert_eq!(queue.len(), 4);

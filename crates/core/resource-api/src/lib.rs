@@ -34,7 +34,7 @@ pub mod verb;
 pub use check::ParameterProblem;
 pub use cluster::Cluster;
 pub use instance::{Checks, Instance, ResourceId};
-pub use latest::Latest;
+pub use latest::CoalescingQueue;
 pub use message::{FromMonitor, Hello, ToMonitor};
 pub use metadata::{Kind, Parameter, TypeDescription};
 pub use notes::{Note, Notes};

@@ -34,13 +34,13 @@ pub struct Hello {
 impl Hello {
     /// Creates the message with the versions that this software supports.
     #[must_use]
-    pub fn ours(software: impl Into<String>) -> Self {
+    pub fn current(software: impl Into<String>) -> Self {
         Self { oldest: VERSIONS.0, newest: VERSIONS.1, software: software.into() }
     }
 
     /// The newest version that both sides support.
     #[must_use]
-    pub fn common(&self, other: &Self) -> Option<u32> {
+    pub fn newest_common(&self, other: &Self) -> Option<u32> {
         let newest = self.newest.min(other.newest);
         (newest >= self.oldest.max(other.oldest)).then_some(newest)
     }
@@ -55,7 +55,7 @@ pub enum ToMonitor {
         /// The versions.
         hello: Hello,
         /// The monitor's node name and directories.
-        place: Place,
+        place: MonitorEnvironment,
     },
     /// Lists the available types. The response is [`FromMonitor::Types`].
     List,
@@ -144,7 +144,7 @@ pub enum ToMonitor {
 
 /// The environment in which a monitor runs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Place {
+pub struct MonitorEnvironment {
     /// The node name, which is passed to agents.
     pub node: String,
     /// The monitor's directory for files that do not have to survive a reboot.
@@ -167,7 +167,7 @@ pub enum FromMonitor {
     /// The available types.
     Types {
         /// The types, sorted by name.
-        types: Vec<TypeStanding>,
+        types: Vec<TypeAvailability>,
     },
     /// The description of a type.
     Described {
@@ -262,7 +262,7 @@ pub enum LoadStage {
 
 /// The availability of a type on this node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TypeStanding {
+pub struct TypeAvailability {
     /// The type name.
     pub name: TypeName,
     /// The reason why the type is unavailable; `None` if it is available.
@@ -287,10 +287,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn two_that_share_a_version_speak_the_newest_that_they_share() {
+    fn newest_common_version_is_negotiated() {
         let hello = |oldest, newest| Hello { oldest, newest, software: String::new() };
-        assert_eq!(hello(1, 3).common(&hello(2, 5)), Some(3));
-        assert_eq!(hello(1, 1).common(&hello(1, 1)), Some(1));
-        assert_eq!(hello(1, 2).common(&hello(3, 4)), None);
+        assert_eq!(hello(1, 3).newest_common(&hello(2, 5)), Some(3));
+        assert_eq!(hello(1, 1).newest_common(&hello(1, 1)), Some(1));
+        assert_eq!(hello(1, 2).newest_common(&hello(3, 4)), None);
     }
 }

@@ -75,13 +75,13 @@ impl Note {
 
     /// Whether the note expires when its node restarts.
     #[must_use]
-    pub fn is_passing(&self) -> bool {
+    pub fn is_transient(&self) -> bool {
         matches!(self, Self::Score { .. } | Self::Attribute { lasting: false, .. })
     }
 
     /// Returns the note that deletes this one.
     #[must_use]
-    pub fn removed(self) -> Self {
+    pub fn into_deletion(self) -> Self {
         match self {
             Self::Score { id, node, .. } => Self::Score { id, node, score: None },
             Self::Attribute { node, name, lasting, .. } => {
@@ -94,12 +94,12 @@ impl Note {
 
     /// The key of the note. A later note with the same key replaces it.
     #[must_use]
-    pub fn about(&self) -> NoteAbout {
+    pub fn key(&self) -> NoteKey {
         match self {
-            Self::Score { id, node, .. } => NoteAbout::Score(id.clone(), node.clone()),
-            Self::Attribute { node, name, .. } => NoteAbout::Attribute(node.clone(), name.clone()),
-            Self::ClusterAttribute { name, .. } => NoteAbout::ClusterAttribute(name.clone()),
-            Self::Ban { id, node, .. } => NoteAbout::Ban(id.clone(), node.clone()),
+            Self::Score { id, node, .. } => NoteKey::Score(id.clone(), node.clone()),
+            Self::Attribute { node, name, .. } => NoteKey::Attribute(node.clone(), name.clone()),
+            Self::ClusterAttribute { name, .. } => NoteKey::ClusterAttribute(name.clone()),
+            Self::Ban { id, node, .. } => NoteKey::Ban(id.clone(), node.clone()),
         }
     }
 
@@ -115,7 +115,7 @@ impl Note {
 
 /// The key that identifies a note.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub enum NoteAbout {
+pub enum NoteKey {
     /// The score of a resource on a node.
     Score(ResourceId, String),
     /// A node attribute, by node and name.
@@ -140,7 +140,7 @@ pub struct Notes {
 /// The limit on the number or size of notes has been exceeded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the limit is {} notes of at most {} bytes each", Notes::MAX, Notes::TEXT_MAX_BYTES)]
-pub struct TooMuch;
+pub struct NoteLimitError;
 
 impl Notes {
     /// The maximum number of notes in the whole cluster. Only a faulty agent reaches it.
@@ -152,10 +152,10 @@ impl Notes {
     ///
     /// # Errors
     /// [`NoteLimitError`] if a limit is exceeded. Nothing is changed in that case.
-    pub fn take(&mut self, note: Note) -> Result<bool, TooMuch> {
+    pub fn apply(&mut self, note: Note) -> Result<bool, NoteLimitError> {
         let full = self.len() >= Self::MAX;
         match note {
-            note if note.is_too_long() => Err(TooMuch),
+            note if note.is_too_long() => Err(NoteLimitError),
             Note::Score { id, node, score } => replace(&mut self.scores, (id, node), score, full),
             Note::Attribute { node, name, value, lasting } => {
                 let value = value.map(|value| (value, lasting));
@@ -164,14 +164,14 @@ impl Notes {
             Note::ClusterAttribute { name, value } => replace(&mut self.cluster, name, value, full),
             Note::Ban { id, node, on: false } => Ok(self.bans.remove(&(id, node))),
             Note::Ban { id, node, on: true } => match (id, node) {
-                key if full && !self.bans.contains(&key) => Err(TooMuch),
+                key if full && !self.bans.contains(&key) => Err(NoteLimitError),
                 key => Ok(self.bans.insert(key)),
             },
         }
     }
 
     /// Deletes the scores and bans of a resource.
-    pub fn forget(&mut self, id: &ResourceId) {
+    pub fn remove_resource(&mut self, id: &ResourceId) {
         self.scores.retain(|(resource, _), _| resource != id);
         self.bans.retain(|(resource, _)| resource != id);
     }
@@ -190,7 +190,7 @@ impl Notes {
 
     /// The value of an attribute of the whole cluster.
     #[must_use]
-    pub fn of_cluster(&self, name: &str) -> Option<&str> {
+    pub fn cluster_attribute(&self, name: &str) -> Option<&str> {
         self.cluster.get(name).map(String::as_str)
     }
 
@@ -201,7 +201,7 @@ impl Notes {
     }
 
     /// The cluster-wide attributes, sorted by name.
-    pub fn attributes_of_cluster(&self) -> impl Iterator<Item = (&str, &str)> {
+    pub fn cluster_attributes(&self) -> impl Iterator<Item = (&str, &str)> {
         self.cluster.iter().map(|(name, value)| (name.as_str(), value.as_str()))
     }
 
@@ -237,10 +237,10 @@ fn replace<K: Ord, V: PartialEq>(
     key: K,
     value: Option<V>,
     full: bool,
-) -> Result<bool, TooMuch> {
+) -> Result<bool, NoteLimitError> {
     match value {
         None => Ok(map.remove(&key).is_some()),
-        Some(_) if full && !map.contains_key(&key) => Err(TooMuch),
+        Some(_) if full && !map.contains_key(&key) => Err(NoteLimitError),
         Some(value) => {
             let changed = map.get(&key) != Some(&value);
             map.insert(key, value);
@@ -271,45 +271,45 @@ mod tests {
     }
 
     #[test]
-    fn the_latest_note_holds_and_what_is_told_to_another_makes_it_the_same() {
+    fn latest_note_wins_and_replay_rebuilds_set() {
         let mut notes = Notes::default();
         let of_cluster = |value: Option<&str>| Note::ClusterAttribute {
             name: "x".to_owned(),
             value: value.map(str::to_owned),
         };
         for note in [score("a", Some(5)), attribute("x", Some("1")), of_cluster(Some("2")), ban(true)] {
-            assert_eq!(notes.take(note.clone()), Ok(true));
-            assert_eq!(notes.take(note), Ok(false), "a repeated note changes nothing");
+            assert_eq!(notes.apply(note.clone()), Ok(true));
+            assert_eq!(notes.apply(note), Ok(false), "a repeated note changes nothing");
         }
-        assert_eq!(notes.take(score("a", Some(-7))), Ok(true));
+        assert_eq!(notes.apply(score("a", Some(-7))), Ok(true));
         assert_eq!((notes.score(&id("a"), "n1"), notes.score(&id("a"), "n2")), (Some(-7), None));
         assert_eq!((notes.attribute("n1", "x"), notes.attribute("n2", "x")), (Some("1"), None));
-        assert_eq!(notes.of_cluster("x"), Some("2"));
+        assert_eq!(notes.cluster_attribute("x"), Some("2"));
         let mut other = Notes::default();
-        assert!(notes.iter().all(|note| other.take(note) == Ok(true)));
+        assert!(notes.iter().all(|note| other.apply(note) == Ok(true)));
         assert_eq!(other, notes);
         for deletion in [score("a", None), attribute("x", None), of_cluster(None), ban(false)] {
-            assert_eq!(other.take(deletion.clone()), Ok(true));
-            assert_eq!(other.take(deletion), Ok(false));
+            assert_eq!(other.apply(deletion.clone()), Ok(true));
+            assert_eq!(other.apply(deletion), Ok(false));
         }
         assert_eq!(other, Notes::default());
-        notes.forget(&id("a"));
+        notes.remove_resource(&id("a"));
         assert_eq!(notes.iter().collect::<Vec<_>>(), [attribute("x", Some("1")), of_cluster(Some("2"))]);
     }
 
     #[test]
-    fn there_is_an_end_to_what_is_kept() {
+    fn note_count_and_size_are_limited() {
         let mut notes = Notes::default();
         for number in 0..Notes::MAX {
-            assert_eq!(notes.take(attribute(&number.to_string(), Some("1"))), Ok(true));
+            assert_eq!(notes.apply(attribute(&number.to_string(), Some("1"))), Ok(true));
         }
-        assert_eq!(notes.take(attribute("more", Some("1"))), Err(TooMuch));
-        assert_eq!(notes.take(score("a", Some(1))), Err(TooMuch));
-        assert_eq!(notes.take(ban(true)), Err(TooMuch));
-        assert_eq!(notes.take(attribute("7", Some("2"))), Ok(true));
+        assert_eq!(notes.apply(attribute("more", Some("1"))), Err(NoteLimitError));
+        assert_eq!(notes.apply(score("a", Some(1))), Err(NoteLimitError));
+        assert_eq!(notes.apply(ban(true)), Err(NoteLimitError));
+        assert_eq!(notes.apply(attribute("7", Some("2"))), Ok(true));
         let long = "x".repeat(Notes::TEXT_MAX_BYTES + 1);
-        assert_eq!(notes.take(attribute("7", Some(&long))), Err(TooMuch));
-        assert_eq!(notes.take(Note::Score { id: id("a"), node: long, score: None }), Err(TooMuch));
+        assert_eq!(notes.apply(attribute("7", Some(&long))), Err(NoteLimitError));
+        assert_eq!(notes.apply(Note::Score { id: id("a"), node: long, score: None }), Err(NoteLimitError));
         assert_eq!(notes.attribute("n1", "7"), Some("2"));
     }
 }

@@ -62,7 +62,7 @@ impl Outcome {
 
     /// Whether the call succeeded or, for a health check, found the resource running.
     #[must_use]
-    pub fn is_good(&self) -> bool {
+    pub fn is_success(&self) -> bool {
         matches!(self.verdict, Verdict::Done | Verdict::Running { .. })
     }
 }
@@ -217,14 +217,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn output_is_cut_at_a_character_and_keeps_its_end() {
+    fn output_keeps_tail_and_is_cut_at_char_boundary() {
         let long = "ä".repeat(Outcome::OUTPUT_MAX_BYTES) + "z";
         let cut = Outcome::done().with_output(&long).output;
         assert!(cut.len() <= Outcome::OUTPUT_MAX_BYTES && cut.ends_with('z'));
     }
 
     #[test]
-    fn what_is_shown_is_a_sentence() {
+    fn outcome_displays_verdict_and_message() {
         let message = Outcome::failed(Failure::TimedOut, "monitor, 20 s").to_string();
         assert_eq!(message, "the operation took longer than its deadline: monitor, 20 s");
         assert_eq!(Outcome::new(Verdict::Running { role: Role::Primary }).to_string(), "running as primary");

@@ -92,7 +92,7 @@ impl Verb {
 
     /// Whether the verb has no side effects, so that it can be cancelled silently at any time.
     #[must_use]
-    pub fn only_looks(self) -> bool {
+    pub fn is_read_only(self) -> bool {
         matches!(self, Self::Validate | Self::Probe | Self::LooksAlive | Self::IsAlive)
     }
 }
@@ -106,12 +106,15 @@ impl fmt::Display for Verb {
 /// A string that is not a verb.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("`{0}` is not an operation of a resource type")]
-pub struct UnknownVerb(pub String);
+pub struct ParseVerbError(pub String);
 
 impl FromStr for Verb {
-    type Err = UnknownVerb;
-    fn from_str(text: &str) -> Result<Self, UnknownVerb> {
-        Self::ALL.into_iter().find(|verb| verb.as_str() == text).ok_or_else(|| UnknownVerb(text.to_owned()))
+    type Err = ParseVerbError;
+    fn from_str(text: &str) -> Result<Self, ParseVerbError> {
+        Self::ALL
+            .into_iter()
+            .find(|verb| verb.as_str() == text)
+            .ok_or_else(|| ParseVerbError(text.to_owned()))
     }
 }
 
@@ -120,7 +123,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_round_trip_here_and_in_messages() {
+    fn verbs_round_trip_as_text_and_json() {
         for verb in Verb::ALL {
             assert_eq!(verb.as_str().parse(), Ok(verb));
             assert_eq!(serde_json::to_value(verb).unwrap(), verb.as_str());

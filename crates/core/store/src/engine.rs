@@ -20,7 +20,6 @@
 //! values (see `membership`), and the choice of voters.
 
 mod acknowledged;
-mod answer;
 mod beat;
 mod committer;
 mod disk;
@@ -34,35 +33,36 @@ mod machine_store;
 mod message;
 mod network;
 mod open;
-mod pair;
 mod place;
 mod place_voter;
 mod quorum;
+mod raft_status;
 mod record;
+mod request_handler;
 mod sealing;
 mod settings;
 mod stall;
-mod standing;
+mod two_node;
 mod types;
 mod verify;
 mod witness;
 
 pub use acknowledged::PositionNote;
-pub use beat::{Tokio, beat, engine_follows};
+pub use beat::{Tokio, align_engine_timers, next_tick};
 pub use executor::{DedicatedThread, DiskExecutor};
-pub use failure::Failure;
+pub use failure::DiskError;
 pub use force::{LogSummary, WitnessLog, force_quorum};
-pub use handle::{ChangeError, Changes, Engine, ProposeError, StartError, TransferError};
-pub use lease_hooks::{LeadingTerm, LeaseHooks, NoLeases, QuorumMoves};
+pub use handle::{Engine, MembershipChangeError, ProposeError, StartError, StateWatcher, TransferError};
+pub use lease_hooks::{LeadingTerm, LeaseHooks, NoLeases, QuorumWatcher};
 pub use machine_store::NoticeSink;
 pub use message::{MAX_MESSAGE_BYTES, MAX_PROPOSAL_BYTES, RefusedMessage};
 pub use network::{Transport, TransportError};
 pub use open::{IfMissing, OpenError, OpenStore, create_backend, open_backend, open_file};
 pub use place::{first_vote_record, vote_record_name};
 pub use place_voter::VotePlaces;
+pub use raft_status::{EngineStopReason, LostEntries, RaftPeerStatus, RaftStatus, Role};
 pub use sealing::SealingError;
 pub use settings::EngineSettings;
-pub use standing::{Lost, PeerStanding, Role, Standing, Stopped};
 
 /// The boxed future that the injected traits return.
 pub type BoxFuture<T> = std::pin::Pin<Box<dyn Future<Output = T> + Send>>;

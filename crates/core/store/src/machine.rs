@@ -20,6 +20,7 @@ mod attributes;
 mod components;
 mod configure;
 mod credentials;
+mod desired_state;
 mod fencing;
 mod form;
 mod members;
@@ -30,11 +31,10 @@ mod restart_grace;
 mod rollouts;
 mod tokens;
 mod vote_places;
-mod wanted_state;
 
 pub use fencing::apply_fencing_change;
 
-use admission::Part;
+use admission::MemberKind;
 use events::Draft;
 use model::NodeId;
 use model::Timestamp;
@@ -47,26 +47,26 @@ struct Accepted {
     /// The member that the command created.
     node: Option<NodeId>,
     /// Whether the change counts as an ownership change, which advances `owned_as_of`.
-    owned: bool,
+    ownership_changed: bool,
     /// The events to log.
     notices: Vec<Draft>,
 }
 
 impl Accepted {
     fn changed(notice: impl Into<Draft>) -> Self {
-        Self { changed: true, notices: vec![notice.into()], ..Self::as_it_is() }
+        Self { changed: true, notices: vec![notice.into()], ..Self::unchanged() }
     }
 
-    fn quietly() -> Self {
-        Self { changed: true, ..Self::as_it_is() }
+    fn without_event() -> Self {
+        Self { changed: true, ..Self::unchanged() }
     }
 
-    fn as_it_is() -> Self {
-        Self { changed: false, node: None, owned: false, notices: Vec::new() }
+    fn unchanged() -> Self {
+        Self { changed: false, node: None, ownership_changed: false, notices: Vec::new() }
     }
 
-    fn owned(self) -> Self {
-        Self { owned: true, ..self }
+    fn affects_ownership(self) -> Self {
+        Self { ownership_changed: true, ..self }
     }
 
     fn with_node(self, node: NodeId) -> Self {
@@ -74,62 +74,65 @@ impl Accepted {
     }
 }
 
-type Verdict = Result<Accepted, Rejection>;
+type CommandResult = Result<Accepted, Rejection>;
 
 /// The timestamp and the actor of the proposal that is being applied.
-struct Asked<'a> {
+struct CommandContext<'a> {
     at: Timestamp,
     actor: &'a Actor,
 }
 
-impl Asked<'_> {
-    fn by(&self) -> String {
+impl CommandContext<'_> {
+    fn actor_name(&self) -> String {
         self.actor.to_string()
     }
 }
 
 /// Applies a proposal, and returns its outcome and the events to log.
 pub fn apply(state: &mut ClusterState, proposal: &Proposal) -> (Outcome, Vec<Draft>) {
-    if let Some(outcome) = recent::outcome_of(state, proposal.request) {
+    if let Some(outcome) = recent::cached_outcome(state, proposal.request) {
         return (outcome.clone(), Vec::new());
     }
     let version = state.version();
-    let (outcome, notices) =
-        match decide(state, Asked { at: proposal.at, actor: &proposal.actor }, &proposal.command) {
-            Ok(accepted) => {
-                members::keep_version(state, version);
-                if accepted.changed {
-                    state.revision = state.revision.next();
-                    if accepted.owned {
-                        state.owned_as_of = state.revision;
-                    }
-                    if !matches!(proposal.actor, Actor::Node(_)) {
-                        state.requested = state.revision;
-                    }
+    let (outcome, notices) = match apply_command(
+        state,
+        CommandContext { at: proposal.at, actor: &proposal.actor },
+        &proposal.command,
+    ) {
+        Ok(accepted) => {
+            members::preserve_protocol_version(state, version);
+            if accepted.changed {
+                state.revision = state.revision.next();
+                if accepted.ownership_changed {
+                    state.owned_as_of = state.revision;
                 }
-                (Outcome::Done { revision: state.revision, node: accepted.node }, accepted.notices)
+                if !matches!(proposal.actor, Actor::Node(_)) {
+                    state.requested = state.revision;
+                }
             }
-            Err(rejection) => (Outcome::Refused(rejection), Vec::new()),
-        };
-    recent::remember(state, proposal.request, outcome.clone());
+            (Outcome::Done { revision: state.revision, node: accepted.node }, accepted.notices)
+        }
+        Err(rejection) => (Outcome::Refused(rejection), Vec::new()),
+    };
+    recent::cache_outcome(state, proposal.request, outcome.clone());
     (outcome, notices)
 }
 
-fn decide(state: &mut ClusterState, ctx: Asked, command: &Command) -> Verdict {
+fn apply_command(state: &mut ClusterState, ctx: CommandContext, command: &Command) -> CommandResult {
     if let Command::Form { cluster, node } = command {
         return form::form(state, &ctx, cluster, node);
     }
     let cluster = state.cluster.as_ref().ok_or(Rejection::NotFormed)?.name.clone();
     match command {
         Command::IfUnchanged { revision, command } => match state.unchanged_since(*revision) {
-            true => decide(state, ctx, command),
+            true => apply_command(state, ctx, command),
             false => Err(Rejection::RevisionMoved { expected: *revision, current: state.revision }),
         },
         Command::EndSessions {} => Ok(credentials::end_sessions(state, &ctx)),
         // Not reached: `Form` is handled above.
         Command::Form { .. } => Err(Rejection::AlreadyFormed),
         Command::Configure { cluster: given, spec, text, if_revision } => {
-            let new = configure::NewConfiguration { given, spec, text, if_revision };
+            let new = configure::NewConfiguration { cluster: given, spec, text, if_revision };
             configure::configure(state, &ctx, &cluster, &new)
         }
         Command::CreateToken { token, secret_hash, node, expires, witness } => {
@@ -138,17 +141,17 @@ fn decide(state: &mut ClusterState, ctx: Asked, command: &Command) -> Verdict {
             tokens::create(state, &ctx, &token)
         }
         Command::Admit { token, secret_hash, node } => {
-            admission::admit(state, &ctx, *token, secret_hash, node, Part::Node)
+            admission::admit(state, &ctx, *token, secret_hash, node, MemberKind::Node)
         }
         Command::AdmitWitness { token, secret_hash, witness } => {
-            admission::admit(state, &ctx, *token, secret_hash, witness, Part::Witness)
+            admission::admit(state, &ctx, *token, secret_hash, witness, MemberKind::Witness)
         }
         Command::SetVotePlace { place } => vote_places::set(state, &ctx, place),
-        Command::NumberVotePlace { node, number } => vote_places::number(state, *node, *number),
+        Command::NumberVotePlace { node, number } => vote_places::raise_number(state, *node, *number),
         Command::Confirm { node } => admission::confirm(state, &ctx, *node),
         Command::UpdateNode { node, endpoints, protocol, software, incarnation } => {
             let now =
-                members::Present { endpoints, protocol: *protocol, software, incarnation: *incarnation };
+                members::MemberReport { endpoints, protocol: *protocol, software, incarnation: *incarnation };
             members::update(state, &ctx, *node, &now)
         }
         Command::UpdateFencing { node, change } => fencing::update(state, *node, change),
@@ -156,9 +159,9 @@ fn decide(state: &mut ClusterState, ctx: Asked, command: &Command) -> Verdict {
         Command::Evict { node } => members::evict(state, &ctx, node),
         Command::Own { group, node, if_generation, failover } => {
             let (group, if_generation, failover) = (group.clone(), *if_generation, *failover);
-            ownership::own_all(state, &ctx, &[NewOwner { group, node: *node, if_generation, failover }])
+            ownership::assign_all(state, &ctx, &[NewOwner { group, node: *node, if_generation, failover }])
         }
-        Command::OwnAll { owners } => ownership::own_all(state, &ctx, owners),
+        Command::OwnAll { owners } => ownership::assign_all(state, &ctx, owners),
         Command::Release { node, copies } => ownership::release(state, ctx.at, *node, copies),
         Command::Revoke { node, copies } => ownership::revoke(state, ctx.at, *node, copies),
         Command::ConfirmConfiguration { node, copies, as_of } => needs::confirm(state, *node, copies, *as_of),
@@ -175,17 +178,17 @@ fn decide(state: &mut ClusterState, ctx: Asked, command: &Command) -> Verdict {
         Command::RecordFailure { group, resource, node, at_start, reason } => {
             let (resource, reason) = (resource.clone(), reason.clone());
             let failure = FailureRecord { resource, node: *node, at: ctx.at, at_start: *at_start, reason };
-            Ok(wanted_state::record_failure(state, group, failure))
+            Ok(desired_state::record_failure(state, group, failure))
         }
         Command::SetAttribute { node, name, value } => attributes::set(state, *node, name, value.as_ref()),
         Command::ClearFailures { group, resource, node } => {
-            wanted_state::clear_failures(state, &ctx, group, resource.as_ref(), *node)
+            desired_state::clear_failures(state, &ctx, group, resource.as_ref(), *node)
         }
-        Command::SetGroup { group, change } => wanted_state::set_group(state, &ctx, group, change),
-        Command::SetNodeIntent { node, intent } => wanted_state::set_intent(state, &ctx, node, *intent),
-        Command::SetMaintenance { on } => Ok(wanted_state::set_maintenance(state, &ctx, *on)),
-        Command::ReportMeans { node, means } => members::report_means(state, *node, means),
-        Command::SettleProfile { profile } => Ok(configure::settle(state, *profile)),
+        Command::SetGroup { group, change } => desired_state::set_group(state, &ctx, group, change),
+        Command::SetNodeIntent { node, intent } => desired_state::set_intent(state, &ctx, node, *intent),
+        Command::SetMaintenance { on } => Ok(desired_state::set_maintenance(state, &ctx, *on)),
+        Command::ReportMeans { node, means } => members::report_capabilities(state, *node, means),
+        Command::SettleProfile { profile } => Ok(configure::settle_profile(state, *profile)),
         Command::CreateCredential { name, kind, role, expires } => {
             credentials::create(state, &ctx, name, kind, *role, *expires)
         }
@@ -193,7 +196,7 @@ fn decide(state: &mut ClusterState, ctx: Asked, command: &Command) -> Verdict {
         Command::InstallBaseline { baseline } => components::install(state, &ctx, baseline),
         Command::AddSigner { name, public_key, private_key, expires } => {
             let private_key = private_key.as_ref();
-            let signer = components::Signer { name, public_key, private_key, expires: *expires };
+            let signer = components::NewSigner { name, public_key, private_key, expires: *expires };
             components::add_signer(state, &ctx, &signer)
         }
         Command::RemoveSigner { name } => components::remove_signer(state, &ctx, name),
@@ -206,6 +209,6 @@ fn decide(state: &mut ClusterState, ctx: Asked, command: &Command) -> Verdict {
         Command::ControlRollout { control } => rollouts::control(state, &ctx, control.clone()),
         Command::RecordUse { subject, files } => components::record_use(state, subject, files),
         // Not reached: data nodes unseal commands on receipt, and a witness applies no commands.
-        Command::Sealed { .. } => Ok(Accepted::as_it_is()),
+        Command::Sealed { .. } => Ok(Accepted::unchanged()),
     }
 }

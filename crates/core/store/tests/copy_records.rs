@@ -59,14 +59,15 @@ impl Database {
         (matches!(outcome, Outcome::Done { .. }), events.len())
     }
 
-    fn by_node(&mut self, command: Command) -> bool {
+    fn apply_as_node(&mut self, command: Command) -> bool {
         self.apply(Actor::Node("n1".parse().unwrap()), command).0
     }
 
     /// Configures resources by name, type and `exclusive`. Returns the number of events.
     fn configure(&mut self, resources: &[(&str, &str, &str)]) -> usize {
-        let resources =
-            resources.iter().map(|(name, kind, exclusive)| json!({"name": name, "type": kind, "exclusive": exclusive}));
+        let resources = resources
+            .iter()
+            .map(|(name, kind, exclusive)| json!({"name": name, "type": kind, "exclusive": exclusive}));
         let group =
             json!({"name": "web", "policy": {"clones": {}}, "resources": resources.collect::<Vec<_>>()});
         let spec = serde_json::from_value(json!({"groups": [group]})).unwrap();
@@ -83,7 +84,7 @@ impl Database {
 
     fn own(&mut self, node: u64) {
         let if_generation = self.state.last_generation;
-        assert!(self.by_node(Command::Own {
+        assert!(self.apply_as_node(Command::Own {
             group: web(),
             node: NodeId(node),
             if_generation,
@@ -92,15 +93,23 @@ impl Database {
     }
 
     fn confirm(&mut self, node: u64, generation: u64, as_of: Revision) -> bool {
-        self.by_node(Command::ConfirmConfiguration { node: NodeId(node), copies: copy(generation), as_of })
+        self.apply_as_node(Command::ConfirmConfiguration {
+            node: NodeId(node),
+            copies: copy(generation),
+            as_of,
+        })
     }
 
     fn begin_grace(&mut self, incarnation: Incarnation) {
-        assert!(self.by_node(Command::BeginRestartGrace { node: NodeId(1), incarnation, copies: copy(1) }));
+        assert!(self.apply_as_node(Command::BeginRestartGrace {
+            node: NodeId(1),
+            incarnation,
+            copies: copy(1)
+        }));
     }
 
     fn revoke(&mut self) -> bool {
-        self.by_node(Command::Revoke { node: NodeId(1), copies: copy(1) })
+        self.apply_as_node(Command::Revoke { node: NodeId(1), copies: copy(1) })
     }
 
     fn record(&self) -> &GroupRecord {
@@ -114,7 +123,7 @@ impl Database {
 }
 
 #[test]
-fn each_copy_keeps_its_needs_until_its_own_node_confirms() {
+fn instance_keeps_its_needs_until_its_node_confirms() {
     let mut database = Database::new(&[APP, DISK]);
     database.configure(&[("app", "process", "gate")]);
     let as_of = database.state.revision;
@@ -131,7 +140,7 @@ fn each_copy_keeps_its_needs_until_its_own_node_confirms() {
 }
 
 #[test]
-fn a_late_confirmation_is_refused_even_if_the_configuration_is_the_same_again() {
+fn late_confirmation_is_rejected_even_if_configuration_was_restored() {
     let mut database = Database::new(&[APP, DISK]);
     database.configure(&[APP]);
     let as_of = database.state.revision;
@@ -144,7 +153,7 @@ fn a_late_confirmation_is_refused_even_if_the_configuration_is_the_same_again() 
 }
 
 #[test]
-fn a_confirmation_for_another_or_a_revoked_ownership_changes_nothing() {
+fn confirmation_for_other_or_revoked_ownership_changes_nothing() {
     let mut database = Database::new(&[APP, DISK]);
     database.configure(&[APP]);
     assert!(database.revoke());
@@ -156,14 +165,14 @@ fn a_confirmation_for_another_or_a_revoked_ownership_changes_nothing() {
 }
 
 #[test]
-fn a_gate_on_storage_is_accepted_with_an_event() {
+fn gate_on_storage_is_accepted_with_event() {
     let mut database = Database::new(&[APP]);
     assert_eq!(database.configure(&[("vg", "ocf:heartbeat:LVM", "gate")]), 2);
     assert_eq!(database.configure(&[("vg", "ocf:heartbeat:LVM", "process")]), 1);
 }
 
 #[test]
-fn a_copy_is_not_revoked_during_its_grace_period() {
+fn instance_is_not_revoked_during_grace_period() {
     let mut database = Database::new(&[APP]);
     database.begin_grace(DAEMON);
     database.now_ms += u64::try_from(RestartGrace::PERIOD.as_millis()).unwrap() - 1;
@@ -172,12 +181,12 @@ fn a_copy_is_not_revoked_during_its_grace_period() {
     assert!(database.revoke());
     assert_eq!(database.record().copies[&NodeId(1)].stage, CopyStage::Revoked);
     assert_eq!(database.record().restart_grace.len(), 1, "the takeover still waits for it");
-    assert!(database.by_node(Command::Release { node: NodeId(1), copies: copy(1) }));
+    assert!(database.apply_as_node(Command::Release { node: NodeId(1), copies: copy(1) }));
     assert!(database.record().restart_grace.is_empty());
 }
 
 #[test]
-fn no_grace_period_begins_for_a_previous_daemon_or_after_the_revocation() {
+fn grace_period_is_ignored_for_old_incarnation_or_revoked_ownership() {
     let mut database = Database::new(&[APP]);
     database.begin_grace(Incarnation([9; 8]));
     assert!(database.revoke());
@@ -186,13 +195,15 @@ fn no_grace_period_begins_for_a_previous_daemon_or_after_the_revocation() {
 }
 
 #[test]
-fn a_late_end_of_an_earlier_grace_period_leaves_the_current_one() {
+fn late_end_of_earlier_grace_period_keeps_current_one() {
     let mut database = Database::new(&[APP]);
     database.begin_grace(DAEMON);
     for (incarnation, left) in [(Incarnation([9; 8]), 1), (DAEMON, 0)] {
         assert!(
-            database
-                .by_node(Command::EndRestartGrace { node: NodeId(1), groups: vec![(web(), incarnation)] })
+            database.apply_as_node(Command::EndRestartGrace {
+                node: NodeId(1),
+                groups: vec![(web(), incarnation)]
+            })
         );
         assert_eq!(database.record().restart_grace.len(), left);
     }

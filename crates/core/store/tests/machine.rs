@@ -21,15 +21,14 @@ use std::path::{Path, PathBuf};
 use store::machine::apply;
 
 #[test]
-fn the_machine_does_what_the_examples_say() {
+fn scripts_match_golden_results() {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/machine");
-    let mut files: Vec<PathBuf> =
-        std::fs::read_dir(dir).unwrap().map(|file| file.unwrap().path()).collect();
+    let mut files: Vec<PathBuf> = std::fs::read_dir(dir).unwrap().map(|file| file.unwrap().path()).collect();
     files.sort();
     assert!(files.len() > 5);
     for file in files {
         let expected = std::fs::read_to_string(&file).unwrap();
-        let played = play(&expected);
+        let played = run_script(&expected);
         if std::env::var_os("UPDATE_GOLDEN").is_some() {
             std::fs::write(&file, &played).unwrap();
         } else {
@@ -39,8 +38,8 @@ fn the_machine_does_what_the_examples_say() {
 }
 
 /// Runs a script, and returns it with the actual results in place of the expected ones.
-fn play(script: &str) -> String {
-    let mut runner = Stage::default();
+fn run_script(script: &str) -> String {
+    let mut runner = ScriptRunner::default();
     let mut out = String::new();
     for line in script.lines() {
         if line.is_empty() || line.starts_with('#') {
@@ -54,14 +53,14 @@ fn play(script: &str) -> String {
 }
 
 #[derive(Default)]
-struct Stage {
+struct ScriptRunner {
     state: ClusterState,
     at: u64,
     requests: u8,
     last: Option<Proposal>,
 }
 
-impl Stage {
+impl ScriptRunner {
     fn run(&mut self, line: &str) -> String {
         let words: Vec<&str> = line.split_whitespace().collect();
         match words[0] {
@@ -99,13 +98,18 @@ impl Stage {
         let mut same: ClusterState = serde_json::from_slice(&serde_json::to_vec(&before).unwrap()).unwrap();
         assert_eq!(apply(&mut same, &proposal).0, outcome, "same outcome after a JSON round trip");
         assert_eq!(same, self.state);
-        let without_cache = |state: &ClusterState| ClusterState { recent: Default::default(), ..state.clone() };
+        let without_cache =
+            |state: &ClusterState| ClusterState { recent: Default::default(), ..state.clone() };
         match &outcome {
             Outcome::Refused(_) => {
                 assert_eq!(without_cache(&self.state), without_cache(&before), "a rejection changes nothing");
             }
             Outcome::Done { revision, .. } if *revision == before.revision => {
-                assert_eq!(without_cache(&self.state), without_cache(&before), "no change without a new revision");
+                assert_eq!(
+                    without_cache(&self.state),
+                    without_cache(&before),
+                    "no change without a new revision"
+                );
             }
             Outcome::Done { revision, .. } => assert!(*revision <= self.state.revision),
             Outcome::Nothing => panic!("every command has an outcome"),
@@ -128,7 +132,7 @@ impl Stage {
 }
 
 /// Returns the word that follows `key`.
-fn after<'a>(words: &[&'a str], key: &str) -> Option<&'a str> {
+fn word_after<'a>(words: &[&'a str], key: &str) -> Option<&'a str> {
     words.iter().position(|word| *word == key).and_then(|at| words.get(at + 1)).copied()
 }
 
@@ -150,25 +154,25 @@ fn command(words: &[&str]) -> Command {
         "token" => Command::CreateToken {
             token: token(words[1]),
             secret_hash: "right".to_owned(),
-            node: after(words, "for").map(node),
-            expires: Timestamp::from_unix_ms(number(after(words, "until").unwrap())),
+            node: word_after(words, "for").map(node),
+            expires: Timestamp::from_unix_ms(number(word_after(words, "until").unwrap())),
             witness: words.contains(&"witness"),
         },
         "witness" => Command::AdmitWitness {
-            token: token(after(words, "with").unwrap()),
+            token: token(word_after(words, "with").unwrap()),
             secret_hash: "right".to_owned(),
             witness: new_node(words[1], words),
         },
         "admit" => Command::Admit {
-            token: token(after(words, "with").unwrap()),
-            secret_hash: after(words, "secret").unwrap_or("right").to_owned(),
+            token: token(word_after(words, "with").unwrap()),
+            secret_hash: word_after(words, "secret").unwrap_or("right").to_owned(),
             node: new_node(words[1], words),
         },
         "place" => Command::SetVotePlace {
             place: VotePlace {
                 at: words[1].to_owned(),
                 credentials: None,
-                record: after(words, "record").unwrap().to_owned(),
+                record: word_after(words, "record").unwrap().to_owned(),
                 number: 1,
             },
         },
@@ -178,36 +182,39 @@ fn command(words: &[&str]) -> Command {
             node: NodeId(number(words[1])),
             endpoints: endpoints(words),
             protocol: protocol(words),
-            software: SoftwareVersion(after(words, "software").unwrap_or("1.0").to_owned()),
-            incarnation: Incarnation([number(after(words, "life").unwrap_or("1")) as u8; 8]),
+            software: SoftwareVersion(word_after(words, "software").unwrap_or("1.0").to_owned()),
+            incarnation: Incarnation([number(word_after(words, "life").unwrap_or("1")) as u8; 8]),
         },
         "types" => Command::ReportTypes {
             node: NodeId(number(words[1])),
             types: words[2..].iter().map(|word| type_report(word)).collect(),
         },
         "attribute" => Command::SetAttribute {
-            node: after(words, "of").map(|id| NodeId(number(id))),
+            node: word_after(words, "of").map(|id| NodeId(number(id))),
             name: words[1].to_owned(),
-            value: after(words, "is").map(str::to_owned),
+            value: word_after(words, "is").map(str::to_owned),
         },
         "evict" => Command::Evict { node: node(words[1]) },
         "credential" => Command::CreateCredential {
             name: words[1].parse().unwrap(),
             kind: CredentialKind::Token { hash: "h".to_owned() },
             role: Role::Administrator,
-            expires: after(words, "until").map(|at| Timestamp::from_unix_ms(number(at))),
+            expires: word_after(words, "until").map(|at| Timestamp::from_unix_ms(number(at))),
         },
         "revoke" => Command::RevokeCredential { name: words[1].parse().unwrap() },
         "configure" => Command::Configure {
             cluster: words[1].parse().unwrap(),
             spec: ClusterSpec {
-                groups: after(words, "groups").unwrap_or("").split_terminator(',').map(group).collect(),
-                profile: serde_json::from_str(&format!("{:?}", after(words, "profile").unwrap_or("default")))
-                    .unwrap(),
+                groups: word_after(words, "groups").unwrap_or("").split_terminator(',').map(group).collect(),
+                profile: serde_json::from_str(&format!(
+                    "{:?}",
+                    word_after(words, "profile").unwrap_or("default")
+                ))
+                .unwrap(),
                 ..ClusterSpec::default()
             },
             text: words.join(" "),
-            if_revision: after(words, "if").map(|revision| Revision(number(revision))),
+            if_revision: word_after(words, "if").map(|revision| Revision(number(revision))),
         },
         other => panic!("no such command: {other}"),
     }
@@ -218,12 +225,12 @@ fn token(number: &str) -> TokenId {
 }
 
 fn endpoints(words: &[&str]) -> Vec<Endpoint> {
-    let at = after(words, "at").unwrap();
+    let at = word_after(words, "at").unwrap();
     at.split(',').map(|octet| format!("10.0.0.{octet}:7400").parse().unwrap()).collect()
 }
 
 fn protocol(words: &[&str]) -> ProtocolRange {
-    let (min, max) = after(words, "protocol").unwrap_or("1-1").split_once('-').unwrap();
+    let (min, max) = word_after(words, "protocol").unwrap_or("1-1").split_once('-').unwrap();
     ProtocolRange { min: min.parse().unwrap(), max: max.parse().unwrap() }
 }
 
@@ -231,7 +238,7 @@ fn new_node(name: &str, words: &[&str]) -> NewNode {
     NewNode {
         name: name.parse().unwrap(),
         endpoints: endpoints(words),
-        certificate: after(words, "certificate").map_or_else(|| words.join("-"), str::to_owned),
+        certificate: word_after(words, "certificate").map_or_else(|| words.join("-"), str::to_owned),
         protocol: protocol(words),
         software: SoftwareVersion("1.0".to_owned()),
     }
@@ -292,23 +299,26 @@ fn show(state: &ClusterState) -> String {
 }
 
 #[test]
-fn a_version_is_spoken_once_every_member_speaks_it_and_one_of_them_no_older_one() {
-    let mut runner = Stage::default();
+fn version_is_active_once_all_members_support_it_and_one_requires_it() {
+    let mut runner = ScriptRunner::default();
     runner.run("form shop n1 at 1 protocol 1-2");
     runner.run("token t1 until 100");
     runner.run("admit n2 at 2 with t1 protocol 1-1");
     runner.run("confirm 2");
     runner.run("update 1 at 1 protocol 2-2");
-    assert!(runner.state.speaks(1) && !runner.state.speaks(2), "n2 does not support version 2");
+    assert!(
+        runner.state.supports_protocol(1) && !runner.state.supports_protocol(2),
+        "n2 does not support version 2"
+    );
     runner.run("update 2 at 2 protocol 1-2");
-    assert!(!runner.state.speaks(2), "no node requires version 2 yet");
+    assert!(!runner.state.supports_protocol(2), "no node requires version 2 yet");
     runner.run("update 1 at 1 protocol 2-2");
-    assert!(runner.state.speaks(2) && !runner.state.speaks(3));
+    assert!(runner.state.supports_protocol(2) && !runner.state.supports_protocol(3));
 }
 
 #[test]
-fn the_record_of_a_vote_place_does_not_depend_on_the_software_that_applies_it() {
-    let mut runner = Stage::default();
+fn tiebreaker_record_is_independent_of_software_version() {
+    let mut runner = ScriptRunner::default();
     runner.run("form shop n1 at 1 protocol 2-3");
     runner.run("place dir:/mnt/nas/votes record aa");
     let protocols: Vec<_> = runner.state.witnesses.values().map(|place| place.protocol).collect();
@@ -322,9 +332,9 @@ mod chance {
     use std::collections::BTreeSet;
 
     /// A deterministic pseudo-random number generator.
-    struct Chance(u64);
+    struct SeededRng(u64);
 
-    impl Chance {
+    impl SeededRng {
         fn below(&mut self, end: u64) -> u64 {
             self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
             (self.0 >> 33) % end
@@ -332,7 +342,7 @@ mod chance {
     }
 
     /// Generates a command. Names, addresses, tokens and certificates come from small ranges, so that they collide.
-    fn line(rng: &mut Chance) -> String {
+    fn line(rng: &mut SeededRng) -> String {
         let mut pick = |end| rng.below(end);
         match pick(11) {
             0 => format!("at {}", pick(60)),
@@ -355,11 +365,11 @@ mod chance {
     }
 
     #[test]
-    fn no_sequence_of_commands_leads_to_a_state_that_contradicts_itself() {
+    fn random_commands_preserve_membership_invariants() {
         let mut joined = 0;
         for seed in 0..40 {
-            let mut rng = Chance(seed);
-            let mut runner = Stage::default();
+            let mut rng = SeededRng(seed);
+            let mut runner = ScriptRunner::default();
             runner.run("form shop n0 at 1 certificate c0");
             let mut numbers = BTreeSet::new();
             for _ in 0..400 {
@@ -370,14 +380,14 @@ mod chance {
                     runner.state.recent.clear();
                 }
                 runner.run(&line);
-                check(&runner.state, &mut numbers, &format!("seed {seed}, after `{line}`"));
+                check_invariants(&runner.state, &mut numbers, &format!("seed {seed}, after `{line}`"));
             }
             joined += numbers.len() - 1;
         }
         assert!(joined > 100, "too few nodes joined: {joined}");
     }
 
-    fn check(state: &ClusterState, numbers: &mut BTreeSet<NodeId>, when: &str) {
+    fn check_invariants(state: &ClusterState, numbers: &mut BTreeSet<NodeId>, when: &str) {
         let all_different = |what: &str, values: Vec<String>| {
             let different: BTreeSet<&String> = values.iter().collect();
             assert_eq!(different.len(), values.len(), "{when}: {what} {values:?}");
@@ -399,7 +409,7 @@ mod chance {
         let known: BTreeSet<NodeId> = state.nodes.keys().chain(state.evicted.keys()).copied().collect();
         assert_eq!(*numbers, known, "{when}: no node disappears, and no number is reused");
         for node in &members {
-            let common = members.iter().all(|other| other.protocol.common(node.protocol).is_some());
+            let common = members.iter().all(|other| other.protocol.newest_common(node.protocol).is_some());
             assert!(common && node.token.is_none(), "{when}: {node:?}");
         }
         for used in state.tokens.values().filter_map(|token| token.used.as_ref()) {
@@ -427,7 +437,7 @@ mod limits {
     }
 
     fn formed() -> ClusterState {
-        let mut runner = Stage::default();
+        let mut runner = ScriptRunner::default();
         runner.run("form shop n1 at 1");
         runner.state
     }
@@ -438,7 +448,7 @@ mod limits {
     }
 
     #[test]
-    fn a_thousand_tokens_and_no_more_until_some_are_forgotten() {
+    fn token_limit_applies_until_expired_tokens_are_deleted() {
         let week_ms = 7 * 86_400_000;
         let mut state = formed();
         for number in 0..1_000 {
@@ -452,7 +462,7 @@ mod limits {
     }
 
     #[test]
-    fn a_request_is_remembered_for_a_thousand_others_and_then_forgotten() {
+    fn request_cache_holds_1024_outcomes() {
         let mut state = formed();
         let first = propose(&mut state, 5_000, 0, token(0, 10));
         for number in 1..1_024 {

@@ -21,9 +21,9 @@ const GROUPS: [&str; 2] = ["single", "copies"];
 const NODES: u64 = 3;
 
 /// A deterministic pseudo-random number generator.
-struct Chance(u64);
+struct SeededRng(u64);
 
-impl Chance {
+impl SeededRng {
     fn below(&mut self, end: u64) -> u64 {
         self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (self.0 >> 33) % end
@@ -65,7 +65,7 @@ fn spec() -> ClusterSpec {
 }
 
 /// Forms a cluster of three confirmed members, and configures both groups.
-fn formed(database: &mut TestDatabase) {
+fn form_cluster(database: &mut TestDatabase) {
     let cluster = ClusterRecord {
         id: ClusterId([1; 16]),
         name: "shop".parse().unwrap(),
@@ -74,21 +74,21 @@ fn formed(database: &mut TestDatabase) {
         ca_key: Secret::new(""),
         heartbeat_key: Secret::new(""),
     };
-    database.must(Command::Form { cluster, node: new_node(1) });
+    database.apply_ok(Command::Form { cluster, node: new_node(1) });
     for number in 2..=NODES {
         let token = TokenId([u8::try_from(number).unwrap(); 8]);
         let (secret_hash, expires) = ("right".to_owned(), Timestamp::from_unix_ms(u64::from(u32::MAX)));
-        database.must(Command::CreateToken {
+        database.apply_ok(Command::CreateToken {
             token,
             secret_hash: secret_hash.clone(),
             node: None,
             expires,
             witness: false,
         });
-        database.must(Command::Admit { token, secret_hash, node: new_node(number) });
-        database.must(Command::Confirm { node: NodeId(number) });
+        database.apply_ok(Command::Admit { token, secret_hash, node: new_node(number) });
+        database.apply_ok(Command::Confirm { node: NodeId(number) });
     }
-    database.must(Command::Configure {
+    database.apply_ok(Command::Configure {
         cluster: "shop".parse().unwrap(),
         spec: spec(),
         text: String::new(),
@@ -112,7 +112,7 @@ impl TestDatabase {
     fn new() -> Self {
         let (state, given, revoked) = (ClusterState::default(), BTreeSet::new(), BTreeSet::new());
         let mut database = Self { state, at_ms: 0, requests: 0, given, revoked, owned: 0, refused: 0 };
-        formed(&mut database);
+        form_cluster(&mut database);
         database
     }
 
@@ -125,7 +125,7 @@ impl TestDatabase {
         Proposal { request: RequestId(request), at: Timestamp::from_unix_ms(self.at_ms), actor, command }
     }
 
-    fn must(&mut self, command: Command) {
+    fn apply_ok(&mut self, command: Command) {
         let proposal = self.proposal(command);
         let (outcome, _) = apply(&mut self.state, &proposal);
         assert!(matches!(outcome, Outcome::Done { .. }), "{:?}: {outcome}", proposal.command);
@@ -142,17 +142,23 @@ impl TestDatabase {
         let once = self.state.clone();
         assert_eq!(apply(&mut self.state, proposal).0, outcome, "{when}: a retry returns the same outcome");
         assert_eq!(self.state, once, "{when}: a retry is not applied again");
-        self.judge(&before, proposal, &outcome, when);
+        self.check_invariants(&before, proposal, &outcome, when);
     }
 
-    fn judge(&mut self, before: &ClusterState, proposal: &Proposal, outcome: &Outcome, when: &str) {
+    fn check_invariants(
+        &mut self,
+        before: &ClusterState,
+        proposal: &Proposal,
+        outcome: &Outcome,
+        when: &str,
+    ) {
         let accepted = matches!(outcome, Outcome::Done { .. });
         self.refused += usize::from(!accepted);
         if !accepted {
             assert_eq!(before.groups, self.state.groups, "{when}: a rejection changes nothing");
         }
         if let Command::OwnAll { owners } = &proposal.command {
-            let alone = one_by_one(before, proposal, owners);
+            let alone = apply_individually(before, proposal, owners);
             assert_eq!(alone.is_some(), accepted, "{when}: a batch is accepted only if each part is");
             assert!(alone.is_none_or(|groups| groups == self.state.groups), "{when}: batch result differs");
         }
@@ -165,17 +171,17 @@ impl TestDatabase {
             let primaries = is.values().filter(|copy| copy.primary).count();
             assert!(primaries <= 1, "{when}: {primaries} primaries of {name}");
             for (id, copy) in &is {
-                self.judge_copy(&name, *id, copy, (was.get(id), last), proposal, when);
+                self.check_instance(&name, *id, copy, (was.get(id), last), proposal, when);
             }
             for (id, copy) in was.iter().filter(|(id, _)| !is.contains_key(id)) {
-                self.judge_loss(&name, *id, copy, proposal, when);
+                self.check_removal(&name, *id, copy, proposal, when);
             }
         }
     }
 
     /// Checks an existing instance. A new one must result from an assignment and have the highest generation so far. A
     /// revoked one must not be held again or promoted.
-    fn judge_copy(
+    fn check_instance(
         &mut self,
         group: &GroupName,
         id: NodeId,
@@ -213,7 +219,14 @@ impl TestDatabase {
 
     /// Checks a removed instance. Its node must have released it in that generation or been confirmed down, or the
     /// group must have been taken over after a revocation.
-    fn judge_loss(&self, group: &GroupName, id: NodeId, copy: &CopyRecord, proposal: &Proposal, when: &str) {
+    fn check_removal(
+        &self,
+        group: &GroupName,
+        id: NodeId,
+        copy: &CopyRecord,
+        proposal: &Proposal,
+        when: &str,
+    ) {
         let is_justified = match &proposal.command {
             Command::Release { node, copies } => {
                 *node == id && copies.contains(&(group.clone(), copy.generation))
@@ -229,7 +242,7 @@ impl TestDatabase {
 }
 
 /// Applies each assignment as a separate command, and returns the resulting groups, or `None` if one is rejected.
-fn one_by_one(
+fn apply_individually(
     before: &ClusterState,
     proposal: &Proposal,
     owners: &[NewOwner],
@@ -260,7 +273,7 @@ fn copies(state: &ClusterState, group: &GroupName) -> BTreeMap<NodeId, CopyRecor
 }
 
 /// Generates a command for few groups and nodes, so that most commands conflict. Generations are current or stale.
-fn command(rng: &mut Chance, state: &ClusterState) -> Command {
+fn command(rng: &mut SeededRng, state: &ClusterState) -> Command {
     let name = group(GROUPS[usize::try_from(rng.below(2)).unwrap()]);
     let node = NodeId(rng.below(NODES + 1) + 1);
     let latest = state.groups.get(&name).map_or(Generation(0), |record| record.generation);
@@ -277,7 +290,8 @@ fn command(rng: &mut Chance, state: &ClusterState) -> Command {
             // Sometimes names the same group twice. Both assignments are rarely valid.
             let other = group(GROUPS[usize::try_from(rng.below(2)).unwrap()]);
             let others = state.groups.get(&other).map_or(Generation(0), |record| record.generation);
-            let new_owner = |group, node, if_generation| NewOwner { group, node, if_generation, failover: false };
+            let new_owner =
+                |group, node, if_generation| NewOwner { group, node, if_generation, failover: false };
             let next = NodeId(node.0 % NODES + 1);
             Command::OwnAll { owners: vec![new_owner(name, node, latest), new_owner(other, next, others)] }
         }
@@ -295,10 +309,10 @@ fn command(rng: &mut Chance, state: &ClusterState) -> Command {
 }
 
 #[test]
-fn no_sequence_of_commands_gives_a_group_to_two() {
+fn random_commands_never_give_group_two_owners() {
     let (mut owned, mut refused, mut together) = (0, 0, 0);
     for seed in 0..12 {
-        let (mut rng, mut database) = (Chance(seed), TestDatabase::new());
+        let (mut rng, mut database) = (SeededRng(seed), TestDatabase::new());
         let mut late: Vec<Proposal> = Vec::new();
         for step in 0..400 {
             let next = command(&mut rng, &database.state);
@@ -324,10 +338,10 @@ fn no_sequence_of_commands_gives_a_group_to_two() {
 }
 
 #[test]
-fn a_fenced_node_that_has_begun_another_life_keeps_what_it_has() {
+fn fence_of_old_incarnation_keeps_current_ownerships() {
     let mut database = TestDatabase::new();
     let start_incarnation = |database: &mut TestDatabase, incarnation: u8| {
-        database.must(Command::UpdateNode {
+        database.apply_ok(Command::UpdateNode {
             node: NodeId(2),
             endpoints: new_node(2).endpoints,
             protocol: new_node(2).protocol,
@@ -335,19 +349,25 @@ fn a_fenced_node_that_has_begun_another_life_keeps_what_it_has() {
             incarnation: Incarnation([incarnation; 8]),
         });
     };
-    let fenced =
-        |incarnation: u8| Command::ConfirmDown { node: node_name(2), incarnation: Some(Incarnation([incarnation; 8])) };
+    let fenced = |incarnation: u8| Command::ConfirmDown {
+        node: node_name(2),
+        incarnation: Some(Incarnation([incarnation; 8])),
+    };
     let own = |database: &TestDatabase| {
         let if_generation =
             database.state.groups.get(&group("single")).map_or(Generation(0), |record| record.generation);
         Command::Own { group: group("single"), node: NodeId(2), if_generation, failover: false }
     };
     start_incarnation(&mut database, 1);
-    database.must(own(&database));
-    database.must(fenced(1));
+    database.apply_ok(own(&database));
+    database.apply_ok(fenced(1));
     assert!(copies(&database.state, &group("single")).is_empty());
     start_incarnation(&mut database, 2);
-    database.must(own(&database));
-    database.must(fenced(1));
-    assert_eq!(copies(&database.state, &group("single")).len(), 1, "a fence of an old incarnation is ignored");
+    database.apply_ok(own(&database));
+    database.apply_ok(fenced(1));
+    assert_eq!(
+        copies(&database.state, &group("single")).len(),
+        1,
+        "a fence of an old incarnation is ignored"
+    );
 }

@@ -28,9 +28,9 @@ const STAGES: [RolloutStage; 7] = [
 ];
 
 /// A deterministic pseudo-random number generator.
-struct Chance(u64);
+struct SeededRng(u64);
 
-impl Chance {
+impl SeededRng {
     fn below(&mut self, end: u64) -> u64 {
         self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (self.0 >> 33) % end
@@ -97,11 +97,11 @@ impl TestDatabase {
             ca_key: Secret::new(""),
             heartbeat_key: Secret::new(""),
         };
-        database.done(Command::Form { cluster: record, node: new_node(1) });
+        database.apply_ok(Command::Form { cluster: record, node: new_node(1) });
         for number in 2..=NODES {
             database.join(number);
         }
-        database.done(Command::InstallBaseline { baseline: baseline(1) });
+        database.apply_ok(Command::InstallBaseline { baseline: baseline(1) });
         database
     }
 
@@ -109,18 +109,18 @@ impl TestDatabase {
         let token = TokenId([u8::try_from(number).unwrap(); 8]);
         let expires = Timestamp::from_unix_ms(u64::MAX);
         let secret_hash = "hash".to_owned();
-        self.done(Command::CreateToken {
+        self.apply_ok(Command::CreateToken {
             token,
             secret_hash: secret_hash.clone(),
             node: None,
             expires,
             witness: false,
         });
-        self.done(Command::Admit { token, secret_hash, node: new_node(number) });
-        self.done(Command::Confirm { node: NodeId(number) });
+        self.apply_ok(Command::Admit { token, secret_hash, node: new_node(number) });
+        self.apply_ok(Command::Confirm { node: NodeId(number) });
     }
 
-    fn ask(&mut self, command: Command) -> Result<(), Rejection> {
+    fn try_apply(&mut self, command: Command) -> Result<(), Rejection> {
         self.requests += 1;
         let mut request = [0; 16];
         request[..8].copy_from_slice(&self.requests.to_le_bytes());
@@ -135,22 +135,22 @@ impl TestDatabase {
     }
 
     #[track_caller]
-    fn done(&mut self, command: Command) {
-        self.ask(command).unwrap();
+    fn apply_ok(&mut self, command: Command) {
+        self.try_apply(command).unwrap();
     }
 
     fn start(&mut self, target: Option<Arc<SignedBaseline>>) -> Result<(), Rejection> {
         let order = self.state.nodes.keys().copied().collect();
-        self.ask(Command::StartRollout { purpose: RolloutPurpose::Repair, target, order, soak_s: 0 })
+        self.try_apply(Command::StartRollout { purpose: RolloutPurpose::Repair, target, order, soak_s: 0 })
     }
 
     fn change(&mut self, change: RolloutChange) -> Result<(), Rejection> {
         let rollout = self.rollout().id;
-        self.ask(Command::AdvanceRollout { rollout, change })
+        self.try_apply(Command::AdvanceRollout { rollout, change })
     }
 
     fn control(&mut self, control: RolloutControl) -> Result<(), Rejection> {
-        self.ask(Command::ControlRollout { control })
+        self.try_apply(Command::ControlRollout { control })
     }
 
     fn rollout(&self) -> &RolloutRecord {
@@ -171,7 +171,7 @@ impl TestDatabase {
         self.change(RolloutChange::Fail { node: NodeId(node), failure })
     }
 
-    fn turn_of(&mut self, node: u64, until: RolloutStage) {
+    fn run_turn_until(&mut self, node: u64, until: RolloutStage) {
         self.change(RolloutChange::Begin { node: NodeId(node) }).unwrap();
         for stage in STAGES.iter().take_while(|stage| **stage != until) {
             self.pass(node, *stage).unwrap();
@@ -180,12 +180,12 @@ impl TestDatabase {
 }
 
 #[test]
-fn every_node_in_turn_and_then_the_target_is_the_present_baseline() {
+fn target_becomes_current_baseline_after_all_nodes() {
     let mut database = TestDatabase::new();
     database.start(Some(baseline(2))).unwrap();
     for node in 1..=NODES {
         assert!(database.change(RolloutChange::Finish).is_err());
-        database.turn_of(node, RolloutStage::RollingBack);
+        database.run_turn_until(node, RolloutStage::RollingBack);
         let target = database.state.baseline_of(NodeId(node)).unwrap().baseline().unwrap();
         assert_eq!(target.generation.0, 2, "an updated node is compared with the target baseline");
     }
@@ -198,7 +198,7 @@ fn every_node_in_turn_and_then_the_target_is_the_present_baseline() {
 }
 
 #[test]
-fn a_second_one_is_refused_and_told_who_has_the_first() {
+fn second_rollout_is_rejected_and_error_names_first() {
     let mut database = TestDatabase::new();
     database.start(None).unwrap();
     let refused = database.start(None).unwrap_err().to_string();
@@ -206,15 +206,15 @@ fn a_second_one_is_refused_and_told_who_has_the_first() {
     // A baseline cannot be installed during a rollout either.
     database.control(RolloutControl::Abort).unwrap();
     database.start(Some(baseline(2))).unwrap();
-    assert!(database.ask(Command::InstallBaseline { baseline: baseline(2) }).is_err());
+    assert!(database.try_apply(Command::InstallBaseline { baseline: baseline(2) }).is_err());
 }
 
 #[test]
-fn a_failure_takes_that_node_back_and_stops_everything_until_somebody_says_so() {
+fn failure_rolls_back_node_and_halts_until_resumed() {
     let mut database = TestDatabase::new();
     database.start(Some(baseline(2))).unwrap();
-    database.turn_of(1, RolloutStage::RollingBack);
-    database.turn_of(2, RolloutStage::Probing);
+    database.run_turn_until(1, RolloutStage::RollingBack);
+    database.run_turn_until(2, RolloutStage::Probing);
     database.fail(2, RolloutStage::Probing).unwrap();
     assert_eq!(database.rollout().turn.as_ref().unwrap().stage, RolloutStage::RollingBack);
     assert_eq!(database.state.baseline_of(NodeId(2)).unwrap().baseline().unwrap().generation.0, 1);
@@ -223,64 +223,66 @@ fn a_failure_takes_that_node_back_and_stops_everything_until_somebody_says_so() 
         if failure.stage == RolloutStage::Probing));
     assert!(database.change(RolloutChange::Begin { node: NodeId(3) }).is_err());
     database.control(RolloutControl::Resume).unwrap();
-    database.turn_of(2, RolloutStage::RollingBack);
+    database.run_turn_until(2, RolloutStage::RollingBack);
     assert_eq!(database.rollout().done, BTreeSet::from([NodeId(1), NodeId(2)]));
 }
 
 #[test]
-fn what_a_repair_has_put_in_place_stays() {
+fn failed_repair_is_not_rolled_back() {
     let mut database = TestDatabase::new();
     database.start(None).unwrap();
-    database.turn_of(1, RolloutStage::Probing);
+    database.run_turn_until(1, RolloutStage::Probing);
     database.fail(1, RolloutStage::Probing).unwrap();
-    assert!(database.rollout().turn.is_none() && matches!(database.rollout().state, RolloutState::Failed { .. }));
+    assert!(
+        database.rollout().turn.is_none() && matches!(database.rollout().state, RolloutState::Failed { .. })
+    );
     assert!(!database.rollout().drains(NodeId(1)));
 }
 
 #[test]
-fn a_node_that_cannot_go_back_stays_out_of_use_until_it_can() {
+fn node_stays_drained_until_rollback_succeeds() {
     let mut database = TestDatabase::new();
     database.start(Some(baseline(2))).unwrap();
-    database.turn_of(1, RolloutStage::Restarting);
+    database.run_turn_until(1, RolloutStage::Restarting);
     database.control(RolloutControl::Abort).unwrap();
     database.fail(1, RolloutStage::RollingBack).unwrap();
     assert!(database.rollout().drains(NodeId(1)), "{:?}", database.rollout());
     database.control(RolloutControl::Abort).unwrap();
     database.pass(1, RolloutStage::RollingBack).unwrap();
-    assert!(database.rollout().is_over() && !database.rollout().drains(NodeId(1)));
+    assert!(database.rollout().has_ended() && !database.rollout().drains(NodeId(1)));
 }
 
 #[test]
-fn a_node_that_is_evicted_is_not_waited_for() {
+fn evicted_node_is_skipped() {
     let mut database = TestDatabase::new();
     database.start(None).unwrap();
-    database.turn_of(3, RolloutStage::Applying);
-    database.ask(Command::Evict { node: "n3".parse().unwrap() }).unwrap();
+    database.run_turn_until(3, RolloutStage::Applying);
+    database.try_apply(Command::Evict { node: "n3".parse().unwrap() }).unwrap();
     for node in [1, 2] {
-        database.turn_of(node, RolloutStage::RollingBack);
+        database.run_turn_until(node, RolloutStage::RollingBack);
     }
     database.change(RolloutChange::Finish).unwrap();
 }
 
 #[test]
-fn an_aborted_one_is_over_when_the_node_that_was_to_go_back_is_evicted() {
+fn abort_completes_when_rolling_back_node_is_evicted() {
     let mut database = TestDatabase::new();
     database.start(Some(baseline(2))).unwrap();
-    database.turn_of(3, RolloutStage::Restarting);
+    database.run_turn_until(3, RolloutStage::Restarting);
     database.control(RolloutControl::Abort).unwrap();
-    assert!(!database.rollout().is_over(), "n3 must roll back first");
-    database.ask(Command::Evict { node: "n3".parse().unwrap() }).unwrap();
-    assert!(database.rollout().is_over());
+    assert!(!database.rollout().has_ended(), "n3 must roll back first");
+    database.try_apply(Command::Evict { node: "n3".parse().unwrap() }).unwrap();
+    assert!(database.rollout().has_ended());
     database.start(None).unwrap();
 }
 
 /// Checks one transition against an independent specification of the allowed transitions.
-fn judge(before: Option<&RolloutRecord>, after: &RolloutRecord, command: &Command) {
+fn check_transition(before: Option<&RolloutRecord>, after: &RolloutRecord, command: &Command) {
     let Some(before) = before.filter(|before| before.id == after.id) else {
         assert!(after.turn.is_none() && after.done.is_empty() && after.state == RolloutState::Running);
         return;
     };
-    assert!(!before.is_over() || before == after, "an ended rollout never changes");
+    assert!(!before.has_ended() || before == after, "an ended rollout never changes");
     assert!(before.order.len() >= after.order.len(), "no node is added");
     let turn_position = |rollout: &RolloutRecord| rollout.turn.as_ref().map(|turn| (turn.node, turn.stage));
     match (turn_position(before), turn_position(after)) {
@@ -317,9 +319,9 @@ fn judge(before: Option<&RolloutRecord>, after: &RolloutRecord, command: &Comman
 }
 
 #[test]
-fn whatever_is_said_in_whatever_order_one_node_is_touched_at_a_time() {
+fn random_commands_change_one_node_at_a_time() {
     for seed in 0..2_000 {
-        let mut rng = Chance(seed);
+        let mut rng = SeededRng(seed);
         let mut database = TestDatabase::new();
         for _ in 0..80 {
             let before = database.state.rollout.clone();
@@ -344,9 +346,7 @@ fn whatever_is_said_in_whatever_order_one_node_is_touched_at_a_time() {
                 1 => Command::ControlRollout { control: RolloutControl::Pause },
                 2 => Command::ControlRollout { control: RolloutControl::Resume },
                 3 if rng.below(3) == 0 => Command::ControlRollout { control: RolloutControl::Abort },
-                4 if rng.below(10) == 0 => {
-                    Command::Evict { node: format!("n{}", node.0).parse().unwrap() }
-                }
+                4 if rng.below(10) == 0 => Command::Evict { node: format!("n{}", node.0).parse().unwrap() },
                 5 => advance(RolloutChange::Fail { node, failure }),
                 6 => advance(RolloutChange::Finish),
                 7..=9 => advance(RolloutChange::Begin { node: rng.node() }),
@@ -358,12 +358,12 @@ fn whatever_is_said_in_whatever_order_one_node_is_touched_at_a_time() {
                     remarks: BTreeSet::new(),
                 }),
             };
-            let refused = database.ask(command.clone()).is_err();
+            let refused = database.try_apply(command.clone()).is_err();
             if refused {
                 assert_eq!(before, database.state.rollout, "a refused {command:?} changed something");
             }
             if let Some(after) = &database.state.rollout {
-                judge(before.as_ref(), after, &command);
+                check_transition(before.as_ref(), after, &command);
             }
         }
     }

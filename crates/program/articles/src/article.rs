@@ -49,13 +49,13 @@ pub struct Step {
 
 /// An error in an article file.
 #[derive(Debug, thiserror::Error)]
-pub enum InvalidArticle {
+pub enum InvalidArticleError {
     /// The file is not valid TOML, or does not follow the article format.
     #[error("{0}")]
-    Form(#[from] toml::de::Error),
+    Syntax(#[from] toml::de::Error),
     /// A rule refers to a field that facts of its kind do not have.
     #[error("a fact of kind {kind:?} has no field `{word}`; valid fields: {known}")]
-    Word {
+    UnknownField {
         /// The kind of fact.
         kind: Kind,
         /// The unknown field.
@@ -65,7 +65,7 @@ pub enum InvalidArticle {
     },
     /// The article refers to an event that is not in the catalogue.
     #[error("unknown event {0}")]
-    Event(String),
+    UnknownEvent(String),
 }
 
 impl Article {
@@ -73,50 +73,51 @@ impl Article {
     ///
     /// # Errors
     /// [`InvalidArticleError`] if the text cannot be parsed, or refers to an unknown event or field.
-    pub fn read(text: &str) -> Result<Self, InvalidArticle> {
+    pub fn parse(text: &str) -> Result<Self, InvalidArticleError> {
         let article: Self = toml::from_str(text)?;
         for id in &article.events {
-            known_event(&id.to_string())?;
+            check_event_exists(&id.to_string())?;
         }
         for rule in &article.when {
-            rule.check()?;
+            rule.validate()?;
         }
         Ok(article)
     }
 }
 
 impl Rule {
-    fn check(&self) -> Result<(), InvalidArticle> {
+    fn validate(&self) -> Result<(), InvalidArticleError> {
         let condition = Condition { fact: self.fact, is: self.is.clone(), has: self.has.clone() };
-        condition.check()?;
+        condition.validate()?;
         for other in [&self.given, &self.unless].into_iter().flatten() {
-            other.check()?;
+            other.validate()?;
         }
         if let Some(undone) = &self.undone {
             let by = undone.by.to_string();
-            known_event(&by)?;
+            check_event_exists(&by)?;
             undone
                 .same
                 .iter()
-                .try_for_each(|word| check_word(Kind::Event, std::slice::from_ref(&by), word))?;
+                .try_for_each(|word| check_field_exists(Kind::Event, std::slice::from_ref(&by), word))?;
         }
-        let field_names = self.each.iter().chain(&self.differs).chain(self.undone.iter().flat_map(|undone| &undone.same));
-        let ids = condition.events();
-        field_names.into_iter().try_for_each(|word| check_word(self.fact, &ids, word))
+        let field_names =
+            self.each.iter().chain(&self.differs).chain(self.undone.iter().flat_map(|undone| &undone.same));
+        let ids = condition.event_ids();
+        field_names.into_iter().try_for_each(|word| check_field_exists(self.fact, &ids, word))
     }
 }
 
 impl Condition {
     /// The event ids that the condition selects.
-    fn events(&self) -> Vec<String> {
+    fn event_ids(&self) -> Vec<String> {
         self.is.get("id").into_iter().flatten().cloned().collect()
     }
 
-    fn check(&self) -> Result<(), InvalidArticle> {
-        let ids = self.events();
+    fn validate(&self) -> Result<(), InvalidArticleError> {
+        let ids = self.event_ids();
         let named = if self.fact == Kind::Alarm { self.is.get("event") } else { self.is.get("id") };
-        named.into_iter().flatten().try_for_each(|id| known_event(id))?;
-        self.is.keys().chain(self.has.keys()).try_for_each(|word| check_word(self.fact, &ids, word))
+        named.into_iter().flatten().try_for_each(|id| check_event_exists(id))?;
+        self.is.keys().chain(self.has.keys()).try_for_each(|word| check_field_exists(self.fact, &ids, word))
     }
 }
 
@@ -126,14 +127,14 @@ fn flowing<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Erro
     Ok(text.split_whitespace().collect::<Vec<_>>().join(" "))
 }
 
-fn known_event(id: &str) -> Result<(), InvalidArticle> {
+fn check_event_exists(id: &str) -> Result<(), InvalidArticleError> {
     let entry = id.parse().ok().and_then(events::entry);
-    entry.map(|_| ()).ok_or_else(|| InvalidArticle::Event(id.to_owned()))
+    entry.map(|_| ()).ok_or_else(|| InvalidArticleError::UnknownEvent(id.to_owned()))
 }
 
 /// Checks that facts of this kind have the field. For events, every event in `ids` must have it.
-fn check_word(kind: Kind, ids: &[String], word: &str) -> Result<(), InvalidArticle> {
-    if kind.words().contains(&word) {
+fn check_field_exists(kind: Kind, ids: &[String], word: &str) -> Result<(), InvalidArticleError> {
+    if kind.field_names().contains(&word) {
         return Ok(());
     }
     let fields = |id: &String| -> Vec<&'static str> {
@@ -143,6 +144,6 @@ fn check_word(kind: Kind, ids: &[String], word: &str) -> Result<(), InvalidArtic
     if kind == Kind::Event && !ids.is_empty() && ids.iter().all(|id| fields(id).contains(&word)) {
         return Ok(());
     }
-    let known: Vec<&str> = kind.words().iter().copied().chain(ids.iter().flat_map(fields)).collect();
-    Err(InvalidArticle::Word { kind, word: word.to_owned(), known: known.join(", ") })
+    let known: Vec<&str> = kind.field_names().iter().copied().chain(ids.iter().flat_map(fields)).collect();
+    Err(InvalidArticleError::UnknownField { kind, word: word.to_owned(), known: known.join(", ") })
 }

@@ -25,7 +25,7 @@ pub struct Action {
     /// The commands to run; empty if the step has none.
     pub commands: Vec<Command>,
     /// Whether the commands need an administrator's decision.
-    pub decide: bool,
+    pub needs_decision: bool,
 }
 
 /// The arguments of a `steadfast` command line.
@@ -47,45 +47,47 @@ pub fn diagnose(facts: &Facts) -> Vec<Diagnosis> {
 impl Diagnosis {
     fn for_article(article: &'static Article, facts: &Facts) -> Option<Self> {
         let mut evidence: Vec<Evidence> = Vec::new();
-        for found in article.when.iter().flat_map(|rule| rule.evidence(facts)) {
+        for found in article.when.iter().flat_map(|rule| rule.find_evidence(facts)) {
             // Two rules may match the same fact.
             if !evidence.iter().any(|known| known.fact == found.fact) {
                 evidence.push(found);
             }
         }
-        let actions = article.resolution.iter().map(|step| step.here(&evidence)).collect();
+        let actions = article.resolution.iter().map(|step| step.to_action(&evidence)).collect();
         (!evidence.is_empty()).then_some(Self { article, evidence, actions })
     }
 }
 
 impl Step {
-    fn here(&'static self, evidence: &[Evidence]) -> Action {
+    fn to_action(&'static self, evidence: &[Evidence]) -> Action {
         let (template, decide) = match (&self.run, &self.decide) {
             (Some(run), _) => (Some(run), false),
             (None, decide) => (decide.as_ref(), true),
         };
         let mut commands: Vec<Command> = Vec::new();
-        for command in template.iter().flat_map(|text| evidence.iter().filter_map(|item| command(text, item))) {
+        for command in
+            template.iter().flat_map(|text| evidence.iter().filter_map(|item| expand_command(text, item)))
+        {
             if !commands.contains(&command) {
                 commands.push(command);
             }
         }
-        Action { text: &self.text, commands, decide }
+        Action { text: &self.text, commands, needs_decision: decide }
     }
 }
 
 /// Substitutes the evidence's fields into the template. Returns `None` if a field is missing, or if a value could be
 /// parsed as an option: data reported by nodes must not inject arguments into the command.
-fn command(template: &str, evidence: &Evidence) -> Option<Command> {
+fn expand_command(template: &str, evidence: &Evidence) -> Option<Command> {
     let argument = |part: &str| match part.strip_prefix('{').and_then(|part| part.strip_suffix('}')) {
         None => Some(part.to_owned()),
-        Some("node") => evidence.fact.node.clone().filter(|value| is_plain(value)),
-        Some(word) => evidence.fact.words.get(word).cloned().filter(|value| is_plain(value)),
+        Some("node") => evidence.fact.node.clone().filter(|value| is_safe_argument(value)),
+        Some(word) => evidence.fact.fields.get(word).cloned().filter(|value| is_safe_argument(value)),
     };
     template.split_whitespace().map(argument).collect::<Option<_>>().map(Command)
 }
 
-fn is_plain(value: &str) -> bool {
+fn is_safe_argument(value: &str) -> bool {
     !value.is_empty()
         && !value.starts_with('-')
         && !value.contains(|c: char| c.is_whitespace() || c.is_control())

@@ -28,7 +28,7 @@ pub struct Fact {
     /// A one-sentence description.
     pub text: String,
     /// The values of the fields in [`Kind::field_names`]. For an event, its fields and `id`.
-    pub words: BTreeMap<String, String>,
+    pub fields: BTreeMap<String, String>,
 }
 
 impl Fact {
@@ -36,20 +36,20 @@ impl Fact {
     #[must_use]
     pub fn new(kind: Kind, node: Option<&str>, text: impl Into<String>) -> Self {
         let (node, text) = (node.map(str::to_owned), text.into());
-        Self { kind, node, since: None, text, words: BTreeMap::new() }
+        Self { kind, node, since: None, text, fields: BTreeMap::new() }
     }
 
     /// Adds a field.
     #[must_use]
     #[allow(clippy::needless_pass_by_value, reason = "callers pass literals and temporaries")]
-    pub fn with(mut self, name: &str, value: impl ToString) -> Self {
-        self.words.insert(name.to_owned(), value.to_string());
+    pub fn with_field(mut self, name: &str, value: impl ToString) -> Self {
+        self.fields.insert(name.to_owned(), value.to_string());
         self
     }
 
     /// Sets the start time.
     #[must_use]
-    pub fn since(mut self, since: Option<Timestamp>) -> Self {
+    pub fn with_since(mut self, since: Option<Timestamp>) -> Self {
         self.since = since;
         self
     }
@@ -101,7 +101,7 @@ impl Kind {
 
     /// The fields that a fact of this kind may have. An event also has the fields of its catalogue entry.
     #[must_use]
-    pub fn words(self) -> &'static [&'static str] {
+    pub fn field_names(self) -> &'static [&'static str] {
         match self {
             Self::Event => &["id"],
             Self::Alarm => &["event"],

@@ -17,9 +17,9 @@ mod library;
 mod rule;
 mod text;
 
-pub use article::{Article, InvalidArticle, Step};
+pub use article::{Article, InvalidArticleError, Step};
 pub use diagnosis::{Action, Command, Diagnosis, diagnose};
 pub use facts::{Fact, Facts, Kind};
-pub use library::{all, find, of_event};
+pub use library::{all, find, for_event};
 pub use rule::{Condition, Evidence, Rule, Undone};
 pub use text::explain;

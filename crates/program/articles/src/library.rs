@@ -45,7 +45,7 @@ const FILES: [&str; 36] = [
 
 static ALL: LazyLock<Vec<Article>> = LazyLock::new(|| {
     // A test parses every file, so no invalid article is released.
-    FILES.iter().filter_map(|text| Article::read(text).ok()).collect()
+    FILES.iter().filter_map(|text| Article::parse(text).ok()).collect()
 });
 
 /// Returns all articles, ordered by id.
@@ -67,6 +67,6 @@ pub fn find(query: &str) -> Option<&'static Article> {
 }
 
 /// Returns the articles related to an event.
-pub fn of_event(id: u32) -> impl Iterator<Item = &'static Article> {
+pub fn for_event(id: u32) -> impl Iterator<Item = &'static Article> {
     ALL.iter().filter(move |article| article.events.contains(&id))
 }

@@ -95,26 +95,27 @@ pub struct Evidence {
 }
 
 impl Condition {
-    fn holds(&self, fact: &Fact) -> bool {
-        matches(self.fact, &self.is, &self.has, fact)
+    fn matches_fact(&self, fact: &Fact) -> bool {
+        matches_fields(self.fact, &self.is, &self.has, fact)
     }
 }
 
 impl Rule {
     /// Returns the evidence for this rule, ordered by node and then in the order of the facts.
     #[must_use]
-    pub fn evidence(&self, facts: &Facts) -> Vec<Evidence> {
-        let found = facts.all.iter().enumerate().filter(|(index, fact)| self.holds(*index, fact, facts));
+    pub fn find_evidence(&self, facts: &Facts) -> Vec<Evidence> {
+        let found =
+            facts.all.iter().enumerate().filter(|(index, fact)| self.matches_fact(*index, fact, facts));
         let found: Vec<&Fact> = found.map(|(_, fact)| fact).collect();
         if let Some(field) = &self.differs {
-            let values: BTreeSet<_> = found.iter().map(|fact| fact.words.get(field)).collect();
+            let values: BTreeSet<_> = found.iter().map(|fact| fact.fields.get(field)).collect();
             if values.len() < 2 {
                 return Vec::new();
             }
         }
         let mut groups: Vec<(Vec<&str>, Evidence)> = Vec::new();
         for fact in found {
-            let key = self.key(fact);
+            let key = self.grouping_key(fact);
             match groups.iter_mut().find(|(known, _)| *known == key) {
                 Some((_, evidence)) => {
                     evidence.times += 1;
@@ -131,32 +132,31 @@ impl Rule {
         all
     }
 
-    fn key<'f>(&self, fact: &'f Fact) -> Vec<&'f str> {
+    fn grouping_key<'f>(&self, fact: &'f Fact) -> Vec<&'f str> {
         let mut key = vec![fact.node.as_deref().unwrap_or_default()];
         match &self.each[..] {
             [] => key.push(&fact.text),
-            words => key.extend(words.iter().map(|field| value(fact, field))),
+            words => key.extend(words.iter().map(|field| field_value(fact, field))),
         }
         key
     }
 
-    fn holds(&self, index: usize, fact: &Fact, facts: &Facts) -> bool {
+    fn matches_fact(&self, index: usize, fact: &Fact, facts: &Facts) -> bool {
         let age = |fact: &Fact| Some(facts.now?.since(fact.since?));
         let same_node = |other: &&Fact| other.node == fact.node;
         let before = |other: &Fact| match (other.since, fact.since) {
             (Some(other), Some(this)) => other <= this,
             _ => true,
         };
-        matches(self.fact, &self.is, &self.has, fact)
+        matches_fields(self.fact, &self.is, &self.has, fact)
             && self.within.is_none_or(|max_age| age(fact).is_some_and(|age| age <= max_age))
             && self.lasts.is_none_or(|min_age| age(fact).is_none_or(|age| age >= min_age))
             && self.given.as_ref().is_none_or(|given| {
-                facts.all.iter().filter(same_node).any(|other| given.holds(other) && before(other))
+                facts.all.iter().filter(same_node).any(|other| given.matches_fact(other) && before(other))
             })
-            && self
-                .unless
-                .as_ref()
-                .is_none_or(|unless| !facts.all.iter().filter(same_node).any(|other| unless.holds(other)))
+            && self.unless.as_ref().is_none_or(|unless| {
+                !facts.all.iter().filter(same_node).any(|other| unless.matches_fact(other))
+            })
             && self
                 .undone
                 .as_ref()
@@ -168,24 +168,24 @@ impl Undone {
     fn undoes(&self, later: &Fact, fact: &Fact) -> bool {
         later.kind == Kind::Event
             && (later.node.is_none() || later.node == fact.node)
-            && value(later, "id").parse() == Ok(self.by)
-            && self.same.iter().all(|field| value(later, field) == value(fact, field))
+            && field_value(later, "id").parse() == Ok(self.by)
+            && self.same.iter().all(|field| field_value(later, field) == field_value(fact, field))
     }
 }
 
-fn value<'f>(fact: &'f Fact, field: &str) -> &'f str {
-    fact.words.get(field).map_or("", String::as_str)
+fn field_value<'f>(fact: &'f Fact, field: &str) -> &'f str {
+    fact.fields.get(field).map_or("", String::as_str)
 }
 
-fn matches(
+fn matches_fields(
     kind: Kind,
     is: &BTreeMap<String, BTreeSet<String>>,
     has: &BTreeMap<String, String>,
     fact: &Fact,
 ) -> bool {
     fact.kind == kind
-        && is.iter().all(|(field, values)| values.contains(value(fact, field)))
-        && has.iter().all(|(field, text)| value(fact, field).contains(text.as_str()))
+        && is.iter().all(|(field, values)| values.contains(field_value(fact, field)))
+        && has.iter().all(|(field, text)| field_value(fact, field).contains(text.as_str()))
 }
 
 fn once() -> usize {
@@ -193,7 +193,9 @@ fn once() -> usize {
 }
 
 /// Deserializes a table of `field = 1`, `field = "a"` or `field = ["a", "b"]`.
-fn values<'de, D: Deserializer<'de>>(deserializer: D) -> Result<BTreeMap<String, BTreeSet<String>>, D::Error> {
+fn values<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<BTreeMap<String, BTreeSet<String>>, D::Error> {
     #[derive(Deserialize)]
     #[serde(untagged)]
     enum One {
@@ -220,7 +222,8 @@ fn values<'de, D: Deserializer<'de>>(deserializer: D) -> Result<BTreeMap<String,
 
 fn duration<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Duration>, D::Error> {
     let text = String::deserialize(deserializer)?;
-    let invalid =
-        || serde::de::Error::custom(format!("invalid duration `{text}`; use a value such as 90s, 15m, 1h or 7d"));
+    let invalid = || {
+        serde::de::Error::custom(format!("invalid duration `{text}`; use a value such as 90s, 15m, 1h or 7d"))
+    };
     model::desired::parse_duration(&text).map(Some).ok_or_else(invalid)
 }

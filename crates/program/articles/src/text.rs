@@ -1,7 +1,7 @@
 //! Formats an article for an 80-column terminal.
 
 use crate::article::Article;
-use events::paragraph;
+use events::push_paragraph;
 
 /// Formats an article as `steadfast explain` prints it.
 #[must_use]
@@ -9,7 +9,7 @@ pub fn explain(article: &Article) -> String {
     let mut out = format!("{} {}\n", article.id, article.title);
     let mut heading = |title: &str, paragraphs: &mut dyn Iterator<Item = String>| {
         out.push_str(&format!("\n{title}\n"));
-        paragraphs.for_each(|text| paragraph(&mut out, &text));
+        paragraphs.for_each(|text| push_paragraph(&mut out, &text));
     };
     heading("Symptoms", &mut article.symptoms.iter().map(|symptom| format!("- {symptom}")));
     heading("Cause", &mut std::iter::once(article.cause.clone()));
@@ -31,7 +31,8 @@ pub fn explain(article: &Article) -> String {
         );
     }
     if let Some(number) = &article.microsoft {
-        let text = format!("Microsoft article {number} describes the same failure in Microsoft's cluster server.");
+        let text =
+            format!("Microsoft article {number} describes the same failure in Microsoft's cluster server.");
         heading("See also", &mut std::iter::once(text));
     }
     out

@@ -1,27 +1,30 @@
 //! Checks the rules that every article must follow.
 #![allow(clippy::disallowed_methods, reason = "this test reads the articles directory")]
 
-use articles::{Article, all, explain, find, of_event};
+use articles::{Article, all, explain, find, for_event};
 use std::path::Path;
 
 #[test]
-fn every_file_is_an_article_and_is_in_the_program() {
+fn every_article_file_is_valid_and_compiled_in() {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("articles");
     let mut paths: Vec<_> = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()).collect();
     paths.sort();
     for (index, path) in paths.iter().enumerate() {
         let text = std::fs::read_to_string(path).unwrap();
-        let article = Article::read(&text).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
+        let article = Article::parse(&text).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
         let number = article.id.strip_prefix("SF-").unwrap();
         let name = path.file_name().unwrap().to_str().unwrap();
-        assert!(name.starts_with(&format!("{number}-")), "{name} must start with its article number {number}");
+        assert!(
+            name.starts_with(&format!("{number}-")),
+            "{name} must start with its article number {number}"
+        );
         assert_eq!(all().get(index), Some(&article), "{name} is missing from `library.rs`, or out of order");
     }
     assert_eq!(all().len(), paths.len());
 }
 
 #[test]
-fn every_article_says_what_why_and_what_to_do_in_whole_sentences() {
+fn symptoms_cause_and_resolution_are_complete_sentences() {
     for article in all() {
         assert!(!article.symptoms.is_empty() && !article.when.is_empty(), "{}", article.id);
         assert!(!article.title.ends_with('.'), "{}: a title must not end with a period", article.id);
@@ -54,29 +57,32 @@ fn articles_fit_eighty_columns_and_keep_commands_whole() {
 }
 
 #[test]
-fn an_article_is_found_by_its_number_by_microsofts_and_by_its_events() {
+fn article_is_found_by_id_microsoft_number_and_event() {
     for query in ["SF-0001", "sf-0001", "Q218922", "q218922", " KB218922 "] {
         assert_eq!(find(query).map(|article| article.id.as_str()), Some("SF-0001"), "{query}");
     }
     assert_eq!(find("SF-9999"), None);
     assert_eq!(find(""), None);
-    assert_eq!(of_event(1058).next().map(|article| article.id.as_str()), Some("SF-0001"));
+    assert_eq!(for_event(1058).next().map(|article| article.id.as_str()), Some("SF-0001"));
 }
 
 #[test]
-fn a_rule_that_could_never_match_is_refused() {
+fn rule_that_can_never_match_is_rejected() {
     let article = |when: &str| {
         format!(
             "id = 'a'\ntitle = 'a'\napplies_to = 'a'\nsymptoms = []\ncause = 'a'\nresolution = []\n[[when]]\n{when}"
         )
     };
     let assert_rejected = |when: &str, part: &str| {
-        let error = Article::read(&article(when)).unwrap_err().to_string();
+        let error = Article::parse(&article(when)).unwrap_err().to_string();
         assert!(error.contains(part), "{when}: {error}");
     };
-    assert!(Article::read(&article("fact = 'event'\nis = { id = 1146 }\neach = ['monitor']")).is_ok());
+    assert!(Article::parse(&article("fact = 'event'\nis = { id = 1146 }\neach = ['monitor']")).is_ok());
     assert_rejected("fact = 'rumour'", "rumour");
-    assert_rejected("fact = 'finding'\nis = { clas = 'older' }", "has no field `clas`; valid fields: class, file");
+    assert_rejected(
+        "fact = 'finding'\nis = { clas = 'older' }",
+        "has no field `clas`; valid fields: class, file",
+    );
     assert_rejected("fact = 'event'\nis = { id = 1 }", "unknown event 1");
     assert_rejected("fact = 'alarm'\nis = { event = 1 }", "unknown event 1");
     assert_rejected("fact = 'event'\nis = { id = 1146 }\neach = ['mind']", "has no field `mind`");
@@ -85,7 +91,7 @@ fn a_rule_that_could_never_match_is_refused() {
 }
 
 #[test]
-fn the_documentation_lists_all_articles() {
+fn documentation_lists_all_articles() {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/articles.md");
     let text = std::fs::read_to_string(&file).unwrap();
     let (before, _) = text.split_once("## List of articles\n").unwrap();

@@ -18,91 +18,101 @@ fn facts(all: Vec<Fact>) -> Facts {
 
 /// An event that occurred on n2 the given number of minutes ago.
 fn event(id: u32, minutes: u64) -> Fact {
-    Fact::new(Kind::Event, Some("n2"), format!("event {id}")).with("id", id).since(ago(minutes * 60_000))
+    Fact::new(Kind::Event, Some("n2"), format!("event {id}"))
+        .with_field("id", id)
+        .with_since(ago(minutes * 60_000))
 }
 
 fn alarm(id: u32) -> Fact {
-    Fact::new(Kind::Alarm, Some("n2"), format!("alarm {id}")).with("event", id)
+    Fact::new(Kind::Alarm, Some("n2"), format!("alarm {id}")).with_field("event", id)
 }
 
 fn finding(class: &str) -> Fact {
     let file = "/usr/lib/libhelper.so.4";
-    Fact::new(Kind::Finding, Some("n2"), format!("{file} is {class}")).with("class", class).with("file", file)
+    Fact::new(Kind::Finding, Some("n2"), format!("{file} is {class}"))
+        .with_field("class", class)
+        .with_field("file", file)
 }
 
 fn node(name: &str, state: &str, version: &str) -> Fact {
-    Fact::new(Kind::Node, Some(name), state).with("state", state).with("version", version)
+    Fact::new(Kind::Node, Some(name), state).with_field("state", state).with_field("version", version)
 }
 
 /// A healthy cluster with three nodes and one group, whose failures of the last day are all resolved.
-fn healthy() -> Vec<Fact> {
+fn healthy_cluster() -> Vec<Fact> {
     let group = |maintenance| {
-        Fact::new(Kind::Group, Some("n1"), "web").with("group", "web").with("maintenance", maintenance)
+        Fact::new(Kind::Group, Some("n1"), "web")
+            .with_field("group", "web")
+            .with_field("maintenance", maintenance)
     };
-    let monitor = |minutes| event(1146, minutes).with("monitor", "ocf");
+    let monitor = |minutes| event(1146, minutes).with_field("monitor", "ocf");
     vec![
         Fact::new(Kind::Cluster, Some("n1"), "")
-            .with("phase", "member")
-            .with("votes", 3)
-            .with("nodes", 3)
-            .with("witness", "none"),
+            .with_field("phase", "member")
+            .with_field("votes", 3)
+            .with_field("nodes", 3)
+            .with_field("witness", "none"),
         node("n1", "up", "0.1.0"),
         node("n2", "up", "0.1.0"),
         node("n3", "up", "0.1.0"),
-        group(false).with("state", "online"),
+        group(false).with_field("state", "online"),
         Fact::new(Kind::Resource, Some("n1"), "")
-            .with("resource", "web/ip")
-            .with("failed", false)
-            .with("group_state", "online"),
-        event(1058, 300).with("plugin", "/opt/tape.so"),
-        event(20803, 299).with("plugin", "/opt/tape.so"),
+            .with_field("resource", "web/ip")
+            .with_field("failed", false)
+            .with_field("group_state", "online"),
+        event(1058, 300).with_field("plugin", "/opt/tape.so"),
+        event(20803, 299).with_field("plugin", "/opt/tape.so"),
         event(21010, 200),
         event(21012, 190),
-        event(1127, 180).with("address", "10.0.0.1:7400"),
-        event(20401, 170).with("address", "10.0.0.1:7400"),
+        event(1127, 180).with_field("address", "10.0.0.1:7400"),
+        event(20401, 170).with_field("address", "10.0.0.1:7400"),
         event(1049, 160),
         event(1135, 150),
         event(20201, 149),
         monitor(500),
         monitor(400),
         monitor(30),
-        event(1069, 20).with("problem", "it ended"),
+        event(1069, 20).with_field("problem", "it ended"),
         // An update that was installed today.
-        finding("newer").since(ago(15 * 60_000)),
+        finding("newer").with_since(ago(15 * 60_000)),
     ]
 }
 
 #[test]
-fn a_healthy_cluster_matches_nothing() {
-    let found = diagnose(&facts(healthy()));
+fn healthy_cluster_matches_no_article() {
+    let found = diagnose(&facts(healthy_cluster()));
     assert!(found.is_empty(), "{found:#?}");
 }
 
 /// Each article's id, with one set of sample facts per rule that makes the rule match.
-fn failures() -> Vec<(&'static str, Vec<Vec<Fact>>)> {
+fn sample_failures() -> Vec<(&'static str, Vec<Vec<Fact>>)> {
     let cluster = |phase: &str, votes: u32| {
         Fact::new(Kind::Cluster, Some("n1"), phase)
-            .with("phase", phase)
-            .with("votes", votes)
-            .with("nodes", votes)
-            .with("witness", "none")
+            .with_field("phase", phase)
+            .with_field("votes", votes)
+            .with_field("nodes", votes)
+            .with_field("witness", "none")
     };
-    let failed = |minutes| event(1069, minutes).with("resource", "web/site");
-    let slow = |minutes| failed(minutes).with("problem", "it took longer than its deadline: monitor");
-    let crash = |minutes| event(1146, minutes).with("monitor", "plug-in /opt/tape.so");
-    let stale = Fact::new(Kind::Stale, Some("n2"), "").with("resource", "db/data").with("file", "/usr/lib/a");
-    let given_up = Fact::new(Kind::Resource, Some("n2"), "").with("resource", "web/site");
-    let maintenance = Fact::new(Kind::Group, None, "web").with("group", "web").with("maintenance", true);
+    let failed = |minutes| event(1069, minutes).with_field("resource", "web/site");
+    let slow = |minutes| failed(minutes).with_field("problem", "it took longer than its deadline: monitor");
+    let crash = |minutes| event(1146, minutes).with_field("monitor", "plug-in /opt/tape.so");
+    let stale = Fact::new(Kind::Stale, Some("n2"), "")
+        .with_field("resource", "db/data")
+        .with_field("file", "/usr/lib/a");
+    let given_up = Fact::new(Kind::Resource, Some("n2"), "").with_field("resource", "web/site");
+    let maintenance =
+        Fact::new(Kind::Group, None, "web").with_field("group", "web").with_field("maintenance", true);
     let alarms = |ids: &[u32]| ids.iter().map(|id| vec![alarm(*id)]).collect::<Vec<_>>();
-    let unable =
-        Fact::new(Kind::NotReady, Some("n3"), "").with("degree", "unable").with("type", "ocf:heartbeat:x");
+    let unable = Fact::new(Kind::NotReady, Some("n3"), "")
+        .with_field("degree", "unable")
+        .with_field("type", "ocf:heartbeat:x");
     vec![
         ("SF-0001", vec![vec![finding("older")], vec![alarm(1058)]]),
-        ("SF-0002", vec![vec![finding("newer").since(ago(DAY_MS / 2)), failed(5)]]),
+        ("SF-0002", vec![vec![finding("newer").with_since(ago(DAY_MS / 2)), failed(5)]]),
         ("SF-0003", vec![vec![finding("withdrawn")]]),
         ("SF-0004", vec![vec![finding("foreign")]]),
         ("SF-0005", vec![vec![stale]]),
-        ("SF-0006", vec![vec![event(21032, 9), finding("older").since(ago(60_000))]]),
+        ("SF-0006", vec![vec![event(21032, 9), finding("older").with_since(ago(60_000))]]),
         ("SF-0007", alarms(&[21022])),
         ("SF-0008", alarms(&[21018])),
         ("SF-0009", alarms(&[21016])),
@@ -113,19 +123,19 @@ fn failures() -> Vec<(&'static str, Vec<Vec<Fact>>)> {
         ("SF-0014", alarms(&[1177])),
         ("SF-0015", vec![vec![cluster("member", 2)]]),
         ("SF-0016", alarms(&[1135])),
-        ("SF-0017", vec![vec![alarm(1123)], vec![event(1127, 700).with("address", "10.0.0.1:7400")]]),
+        ("SF-0017", vec![vec![alarm(1123)], vec![event(1127, 700).with_field("address", "10.0.0.1:7400")]]),
         ("SF-0018", alarms(&[20909])),
         ("SF-0019", alarms(&[1021])),
         ("SF-0020", alarms(&[1057])),
         ("SF-0021", alarms(&[20005])),
         ("SF-0022", vec![vec![node("n1", "up", "0.2.0"), node("n2", "up", "0.1.0")]]),
-        ("SF-0023", vec![vec![alarm(1547)], vec![event(1547, 3).with("node", "n4")]]),
-        ("SF-0024", vec![vec![alarm(20209)], vec![event(20208, 3).with("node", "n4")]]),
-        ("SF-0025", vec![vec![event(1049, 3).with("resource", "web/ip")]]),
+        ("SF-0023", vec![vec![alarm(1547)], vec![event(1547, 3).with_field("node", "n4")]]),
+        ("SF-0024", vec![vec![alarm(20209)], vec![event(20208, 3).with_field("node", "n4")]]),
+        ("SF-0025", vec![vec![event(1049, 3).with_field("resource", "web/ip")]]),
         ("SF-0026", vec![vec![slow(30), slow(10)]]),
-        ("SF-0027", vec![vec![given_up.with("failed", true).with("group_state", "failed")]]),
+        ("SF-0027", vec![vec![given_up.with_field("failed", true).with_field("group_state", "failed")]]),
         ("SF-0028", vec![vec![maintenance]]),
-        ("SF-0029", vec![vec![node("n2", "draining", "0.1.0").since(ago(2 * DAY_MS))]]),
+        ("SF-0029", vec![vec![node("n2", "draining", "0.1.0").with_since(ago(2 * DAY_MS))]]),
         ("SF-0030", vec![vec![event(20004, 900)]]),
         ("SF-0031", vec![vec![Fact::new(Kind::Silence, None, "/run/s: no such socket")]]),
         ("SF-0032", vec![vec![cluster("no-cluster", 0)]]),
@@ -137,8 +147,8 @@ fn failures() -> Vec<(&'static str, Vec<Vec<Fact>>)> {
 }
 
 #[test]
-fn every_rule_of_every_article_recognises_its_failure() {
-    let failures = failures();
+fn every_rule_matches_its_sample_failure() {
+    let failures = sample_failures();
     let ids: Vec<&str> = failures.iter().map(|(id, _)| *id).collect();
     let known: Vec<&str> = all().iter().map(|article| article.id.as_str()).collect();
     assert_eq!(ids, known, "every article needs a sample failure");
@@ -146,7 +156,7 @@ fn every_rule_of_every_article_recognises_its_failure() {
         assert_eq!(samples.len(), article.when.len(), "{id}: expected one sample per rule, in rule order");
         for (rule, sample) in article.when.iter().zip(samples) {
             assert!(
-                !rule.evidence(&facts(sample.clone())).is_empty(),
+                !rule.find_evidence(&facts(sample.clone())).is_empty(),
                 "{id}: {rule:?} does not match {sample:?}"
             );
             let found = diagnose(&facts(sample));
@@ -157,7 +167,7 @@ fn every_rule_of_every_article_recognises_its_failure() {
 
 /// Simulates an option pack that was unpacked on two of three nodes.
 #[test]
-fn the_first_article_names_each_node_and_file_and_one_command_for_all() {
+fn older_components_article_lists_each_node_and_one_repair_command() {
     let on = |fact: Fact, node: &str| Fact { node: Some(node.to_owned()), ..fact };
     let older = finding("older");
     let seen = vec![on(older.clone(), "n3"), on(alarm(1058), "n3"), on(older.clone(), "n1"), on(older, "n1")];
@@ -165,17 +175,18 @@ fn the_first_article_names_each_node_and_file_and_one_command_for_all() {
     assert_eq!(found.len(), 1, "{found:?}");
     let first = &found[0];
     assert_eq!(first.article.microsoft.as_deref(), Some("Q218922"));
-    let nodes: Vec<_> = first.evidence.iter().map(|evidence| (evidence.fact.node.as_deref(), evidence.times)).collect();
+    let nodes: Vec<_> =
+        first.evidence.iter().map(|evidence| (evidence.fact.node.as_deref(), evidence.times)).collect();
     assert_eq!(nodes, [(Some("n1"), 2), (Some("n3"), 1), (Some("n3"), 1)]);
     let commands: Vec<String> = first.actions[0].commands.iter().map(ToString::to_string).collect();
-    assert_eq!((commands, first.actions[0].decide), (vec!["steadfast repair".to_owned()], false));
+    assert_eq!((commands, first.actions[0].needs_decision), (vec!["steadfast repair".to_owned()], false));
 }
 
 #[test]
-fn what_a_node_says_never_becomes_an_option() {
+fn reported_values_cannot_inject_command_options() {
     let failed = |name: &str| {
-        let fact = Fact::new(Kind::Resource, Some("n1"), name).with("resource", name);
-        facts(vec![fact.with("failed", true).with("group_state", "failed")])
+        let fact = Fact::new(Kind::Resource, Some("n1"), name).with_field("resource", name);
+        facts(vec![fact.with_field("failed", true).with_field("group_state", "failed")])
     };
     let commands = |name: &str| diagnose(&failed(name))[0].actions[0].commands.len();
     assert_eq!(commands("web/site"), 1);
@@ -186,7 +197,7 @@ fn what_a_node_says_never_becomes_an_option() {
 
 fn any_fact() -> impl Strategy<Value = Fact> {
     let words: Vec<&str> =
-        Kind::ALL.iter().flat_map(|kind| kind.words()).copied().chain(["monitor"]).collect();
+        Kind::ALL.iter().flat_map(|kind| kind.field_names()).copied().chain(["monitor"]).collect();
     let values = [
         "", "1058", "1146", "1069", "20908", "older", "newer", "unable", "draining", "true", "2", "none",
         "x y", "-x",
@@ -195,8 +206,8 @@ fn any_fact() -> impl Strategy<Value = Fact> {
     let words = proptest::collection::vec(word, 0..5);
     let (kind, node) = (proptest::sample::select(Kind::ALL.to_vec()), proptest::option::of("n[1-3]"));
     (kind, node, proptest::option::of(0..NOW_MS * 2), words).prop_map(|(kind, node, since, words)| {
-        let fact = Fact::new(kind, node.as_deref(), "").since(since.map(Timestamp::from_unix_ms));
-        words.into_iter().fold(fact, |fact, (word, value)| fact.with(word, value))
+        let fact = Fact::new(kind, node.as_deref(), "").with_since(since.map(Timestamp::from_unix_ms));
+        words.into_iter().fold(fact, |fact, (word, value)| fact.with_field(word, value))
     })
 }
 

@@ -14,7 +14,7 @@ use clap::{Parser, Subcommand};
 /// Steadfast keeps each service running on exactly one healthy node and explains every placement decision.
 /// Commands connect to the local daemon or, with --server, to any node of a cluster.
 #[derive(Debug, Parser)]
-#[command(name = "steadfast", version, arg_required_else_help = true, after_help = exit_codes())]
+#[command(name = "steadfast", version, arg_required_else_help = true, after_help = exit_codes_help())]
 pub(crate) struct Cli {
     #[command(flatten)]
     pub(crate) global: Global,
@@ -144,13 +144,13 @@ pub(crate) struct GateKeeperArgs {
     pub(crate) socket: std::path::PathBuf,
 }
 
-fn exit_codes() -> String {
+fn exit_codes_help() -> String {
     let codes = Exit::MEANINGS.map(|(exit, meaning)| format!("{} {meaning}", exit.code()));
     format!("Exit codes: {}.", codes.join(", "))
 }
 
 /// Prints the help, the version or a usage error, and returns the exit code.
-pub(crate) fn explain_usage(error: &clap::Error) -> Exit {
+pub(crate) fn print_usage(error: &clap::Error) -> Exit {
     // clap selects the stream and detects a terminal. A write error is ignored, because the exit code
     // still reports the outcome.
     let _ = error.print();
@@ -163,19 +163,19 @@ mod tests {
     use clap::CommandFactory;
 
     #[test]
-    fn the_commands_are_consistent() {
+    fn command_definitions_are_consistent() {
         Cli::command().debug_assert();
     }
 
     #[test]
-    fn a_mistyped_command_names_the_nearest() {
+    fn mistyped_command_suggests_closest_match() {
         let error = Cli::try_parse_from(["steadfast", "statsu"]).unwrap_err();
         assert!(error.to_string().contains("'status'"), "{error}");
         assert_eq!(error.exit_code(), 2);
     }
 
     #[test]
-    fn options_for_every_command_may_stand_before_and_after_it() {
+    fn global_options_are_accepted_before_and_after_command() {
         for line in ["steadfast --socket /s status", "steadfast status --socket /s"] {
             let cli = Cli::try_parse_from(line.split(' ')).unwrap();
             assert_eq!(cli.global.socket.unwrap().to_str(), Some("/s"));

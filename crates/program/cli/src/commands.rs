@@ -42,11 +42,11 @@ mod watch;
 use crate::args::Command;
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::failure::Failure;
+use crate::failure::CliError;
 use std::time::Duration;
 
 /// Runs a parsed command.
-pub(crate) async fn dispatch(command: Command, context: &mut Context<'_>) -> Result<Exit, Failure> {
+pub(crate) async fn dispatch(command: Command, context: &mut Context<'_>) -> Result<Exit, CliError> {
     match command {
         Command::Init(args) => init::run(args, context).await,
         Command::Join(args) => join::run(args, context).await,
@@ -86,7 +86,7 @@ pub(crate) async fn dispatch(command: Command, context: &mut Context<'_>) -> Res
         | Command::Demo(_)
         | Command::Monitor
         | Command::GateKeeper(_)
-        | Command::Trace(_) => Err(Failure::new("this command cannot be run as a client command")),
+        | Command::Trace(_) => Err(CliError::new("this command cannot be run as a client command")),
     }
 }
 
@@ -111,16 +111,16 @@ pub(crate) fn not_found<'n>(
     given: &str,
     known: impl Iterator<Item = &'n str>,
     list: &str,
-) -> Failure {
-    with_nearest(Failure::new(format!("no {kind} named `{given}`")).next(list), given, known)
+) -> CliError {
+    with_suggestion(CliError::new(format!("no {kind} named `{given}`")).next(list), given, known)
 }
 
 /// Adds a "did you mean" suggestion to `failure` if `given` looks like a misspelling of a name in `known`.
-pub(crate) fn with_nearest<'n>(
-    failure: Failure,
+pub(crate) fn with_suggestion<'n>(
+    failure: CliError,
     given: &str,
     known: impl Iterator<Item = &'n str>,
-) -> Failure {
+) -> CliError {
     let distance = |name: &str| strsim::osa_distance(name, given);
     let nearest = known.min_by_key(|name| distance(name));
     // Up to one edit per three characters counts as a typo; more is a different name.

@@ -1,11 +1,11 @@
 //! The context of a command: its output writer, and an API client built from the settings.
 
-use crate::failure::Failure;
+use crate::failure::CliError;
 use crate::files;
 use crate::out::Out;
 use crate::settings::{self, Environment, Global};
 use api::client::{Auth, Client};
-use api::{GroupShown, Phase};
+use api::{GroupStatus, Phase};
 use model::{Endpoint, Secret};
 use serde::Deserialize;
 use std::path::{Path, PathBuf};
@@ -30,25 +30,26 @@ impl<'a> Context<'a> {
     }
 
     /// Returns the data directory of the local daemon.
-    pub(crate) fn data_dir(&self) -> Result<PathBuf, Failure> {
-        data_dir(self.global, &settings::from_process)
+    pub(crate) fn data_dir(&self) -> Result<PathBuf, CliError> {
+        data_dir(self.global, &settings::process_env)
     }
 
     /// Fetches the cluster's groups. Fails on a witness, where an empty list would be misleading.
-    pub(crate) async fn groups(&self) -> Result<Vec<GroupShown>, Failure> {
+    pub(crate) async fn groups(&self) -> Result<Vec<GroupStatus>, CliError> {
         let status = self.client()?.status().await?;
         match status.standing.phase {
-            Phase::Witness => {
-                Err(Failure::new(format!("{} is a witness and has no information about groups", status.node))
-                    .next("connect to a cluster node with --server ADDRESS"))
-            }
+            Phase::Witness => Err(CliError::new(format!(
+                "{} is a witness and has no information about groups",
+                status.node
+            ))
+            .next("connect to a cluster node with --server ADDRESS")),
             _ => Ok(status.groups),
         }
     }
 
     /// Returns a client for the node that the settings select.
-    pub(crate) fn client(&self) -> Result<Client, Failure> {
-        Ok(target(self.global, &settings::from_process)?.client()?.if_revision(self.if_revision()))
+    pub(crate) fn client(&self) -> Result<Client, CliError> {
+        Ok(resolve_target(self.global, &settings::process_env)?.client()?.if_revision(self.if_revision()))
     }
 
     /// The value of `--if-revision`.
@@ -58,13 +59,13 @@ impl<'a> Context<'a> {
 }
 
 /// Returns the data directory of the local daemon, according to the node configuration.
-pub(crate) fn data_dir(global: &Global, environment: Environment<'_>) -> Result<PathBuf, Failure> {
+pub(crate) fn data_dir(global: &Global, environment: Environment<'_>) -> Result<PathBuf, CliError> {
     let path = config_path(global, environment);
-    let is_explicit = named(global.config.as_ref(), settings::CONFIG.variable, environment).is_some();
+    let is_explicit = option_or_env(global.config.as_ref(), settings::CONFIG.variable, environment).is_some();
     if !is_explicit && matches!(path.try_exists(), Ok(false)) {
         return Ok(PathBuf::from(settings::DATA_DIR_DEFAULT));
     }
-    let data_dir = node_file(&path)?.data_dir;
+    let data_dir = read_node_config(&path)?.data_dir;
     Ok(data_dir.unwrap_or_else(|| PathBuf::from(settings::DATA_DIR_DEFAULT)))
 }
 
@@ -72,27 +73,27 @@ pub(crate) fn data_dir(global: &Global, environment: Environment<'_>) -> Result<
 #[derive(Debug, PartialEq, Eq)]
 enum Target {
     Socket(PathBuf),
-    Network { servers: Vec<Endpoint>, ca: PathBuf, proof: Proof },
+    Network { servers: Vec<Endpoint>, ca: PathBuf, proof: AuthFiles },
 }
 
 /// The files with which the client authenticates.
 #[derive(Debug, PartialEq, Eq)]
-enum Proof {
+enum AuthFiles {
     Token(PathBuf),
     Certificate { certificate: PathBuf, key: PathBuf },
 }
 
 /// Returns the path of the node configuration.
 pub(crate) fn config_path(global: &Global, environment: Environment<'_>) -> PathBuf {
-    named(global.config.as_ref(), settings::CONFIG.variable, environment)
+    option_or_env(global.config.as_ref(), settings::CONFIG.variable, environment)
         .unwrap_or_else(|| PathBuf::from(settings::CONFIG.default))
 }
 
-fn named(option: Option<&PathBuf>, variable: &str, environment: Environment<'_>) -> Option<PathBuf> {
+fn option_or_env(option: Option<&PathBuf>, variable: &str, environment: Environment<'_>) -> Option<PathBuf> {
     option.cloned().or_else(|| environment(variable).map(PathBuf::from))
 }
 
-fn target(global: &Global, environment: Environment<'_>) -> Result<Target, Failure> {
+fn resolve_target(global: &Global, environment: Environment<'_>) -> Result<Target, CliError> {
     if let Some(socket) = &global.socket {
         return Ok(Target::Socket(socket.clone()));
     }
@@ -101,41 +102,49 @@ fn target(global: &Global, environment: Environment<'_>) -> Result<Target, Failu
     } else if global.config.is_some() {
         Vec::new()
     } else {
-        servers_of(environment)?
+        servers_from_env(environment)?
     };
-    if servers.is_empty() { socket(global, environment) } else { network(servers, global, environment) }
+    if servers.is_empty() {
+        socket_target(global, environment)
+    } else {
+        network_target(servers, global, environment)
+    }
 }
 
-fn servers_of(environment: Environment<'_>) -> Result<Vec<Endpoint>, Failure> {
+fn servers_from_env(environment: Environment<'_>) -> Result<Vec<Endpoint>, CliError> {
     let Some(list) = environment(settings::SERVER.variable) else { return Ok(Vec::new()) };
     let list = list.to_string_lossy();
     let servers = list.split(',').map(str::trim).filter(|server| !server.is_empty());
     servers
-        .map(settings::address)
+        .map(settings::parse_address)
         .collect::<Result<_, _>>()
-        .map_err(|why| Failure::usage(format!("{} is invalid", settings::SERVER.variable)).because(why))
+        .map_err(|why| CliError::usage(format!("{} is invalid", settings::SERVER.variable)).because(why))
 }
 
-fn network(servers: Vec<Endpoint>, global: &Global, environment: Environment<'_>) -> Result<Target, Failure> {
+fn network_target(
+    servers: Vec<Endpoint>,
+    global: &Global,
+    environment: Environment<'_>,
+) -> Result<Target, CliError> {
     let missing = |what: &str| {
-        Failure::usage(format!("connecting to a server requires {what}"))
+        CliError::usage(format!("connecting to a server requires {what}"))
             .next("run `steadfast credential create NAME --out DIR` on a node to create the required files")
     };
-    let ca = named(global.ca.as_ref(), settings::CA.variable, environment)
+    let ca = option_or_env(global.ca.as_ref(), settings::CA.variable, environment)
         .ok_or_else(|| missing(&format!("the cluster CA certificate ({})", settings::CA.option)))?;
-    let token = named(global.api_token_file.as_ref(), settings::API_TOKEN_FILE.variable, environment);
-    let certificate = named(global.client_cert.as_ref(), settings::CLIENT_CERT.variable, environment);
-    let key = named(global.client_key.as_ref(), settings::CLIENT_KEY.variable, environment);
+    let token = option_or_env(global.api_token_file.as_ref(), settings::API_TOKEN_FILE.variable, environment);
+    let certificate = option_or_env(global.client_cert.as_ref(), settings::CLIENT_CERT.variable, environment);
+    let key = option_or_env(global.client_key.as_ref(), settings::CLIENT_KEY.variable, environment);
     let proof = match (token, certificate, key) {
-        (Some(token), None, None) => Proof::Token(token),
-        (None, Some(certificate), Some(key)) => Proof::Certificate { certificate, key },
+        (Some(token), None, None) => AuthFiles::Token(token),
+        (None, Some(certificate), Some(key)) => AuthFiles::Certificate { certificate, key },
         (None, None, None) => {
             return Err(missing("a credential (--api-token-file, or --client-cert with --client-key)"));
         }
         (None, Some(_), None) => return Err(missing("the client certificate's key (--client-key)")),
         (None, None, Some(_)) => return Err(missing("the client key's certificate (--client-cert)")),
         (Some(_), ..) => {
-            return Err(Failure::usage("both an API token and a client certificate are specified")
+            return Err(CliError::usage("both an API token and a client certificate are specified")
                 .because("only one can be used; remove the options or environment variables of the other"));
         }
     };
@@ -144,52 +153,52 @@ fn network(servers: Vec<Endpoint>, global: &Global, environment: Environment<'_>
 
 /// Returns the socket from the node configuration. Only the default file may be missing: if an explicitly
 /// specified file were skipped, the command could connect to another node's socket.
-fn socket(global: &Global, environment: Environment<'_>) -> Result<Target, Failure> {
+fn socket_target(global: &Global, environment: Environment<'_>) -> Result<Target, CliError> {
     let path = config_path(global, environment);
-    let is_explicit = named(global.config.as_ref(), settings::CONFIG.variable, environment).is_some();
+    let is_explicit = option_or_env(global.config.as_ref(), settings::CONFIG.variable, environment).is_some();
     if !is_explicit && matches!(path.try_exists(), Ok(false)) {
         return Ok(Target::Socket(PathBuf::from(settings::SOCKET_DEFAULT)));
     }
-    socket_in(&path).map(Target::Socket)
+    socket_from_config(&path).map(Target::Socket)
 }
 
-fn socket_in(path: &Path) -> Result<PathBuf, Failure> {
-    let hint = |failure: Failure| failure.next("use --socket PATH to connect without a node configuration");
-    let file = node_file(path).map_err(hint)?;
+fn socket_from_config(path: &Path) -> Result<PathBuf, CliError> {
+    let hint = |failure: CliError| failure.next("use --socket PATH to connect without a node configuration");
+    let file = read_node_config(path).map_err(hint)?;
     Ok(file.socket.unwrap_or_else(|| PathBuf::from(settings::SOCKET_DEFAULT)))
 }
 
 /// The keys of the node configuration that the client needs. The daemon validates the rest.
 #[derive(Deserialize)]
-struct NodeFile {
+struct NodeConfig {
     socket: Option<PathBuf>,
     data_dir: Option<PathBuf>,
 }
 
-fn node_file(path: &Path) -> Result<NodeFile, Failure> {
+fn read_node_config(path: &Path) -> Result<NodeConfig, CliError> {
     let text = files::read_text(path, "the node configuration", CONFIG_BYTES_MAX)?;
     toml::from_str(&text).map_err(|error| {
-        Failure::new(format!("the node configuration {} is not valid", path.display())).because(error)
+        CliError::new(format!("the node configuration {} is not valid", path.display())).because(error)
     })
 }
 
 impl Target {
-    fn client(self) -> Result<Client, Failure> {
+    fn client(self) -> Result<Client, CliError> {
         let (servers, ca, proof) = match self {
             Self::Socket(path) => return Ok(Client::unix(path)),
             Self::Network { servers, ca, proof } => (servers, ca, proof),
         };
         let read = |path: &Path, what| files::read_text(path, what, CREDENTIAL_BYTES_MAX);
         let auth = match &proof {
-            Proof::Token(file) => Auth::Token(Secret::new(read(file, "the API token")?.trim())),
-            Proof::Certificate { certificate, key } => Auth::Certificate {
+            AuthFiles::Token(file) => Auth::Token(Secret::new(read(file, "the API token")?.trim())),
+            AuthFiles::Certificate { certificate, key } => Auth::Certificate {
                 certificate_pem: read(certificate, "the client certificate")?,
                 key_pem: Secret::new(read(key, "the client key")?),
             },
         };
         let ca_pem = read(&ca, "the cluster CA certificate")?;
         Client::tls(servers, &ca_pem, auth)
-            .map_err(|error| Failure::new("cannot set up the connection to the server").because(error))
+            .map_err(|error| CliError::new("cannot set up the connection to the server").because(error))
     }
 }
 
@@ -198,19 +207,19 @@ mod tests {
     use super::*;
     use crate::exit::Exit;
 
-    fn with<'a>(variables: &'a [(&'a str, &'a str)]) -> impl Fn(&str) -> Option<std::ffi::OsString> + 'a {
+    fn fake_env<'a>(variables: &'a [(&'a str, &'a str)]) -> impl Fn(&str) -> Option<std::ffi::OsString> + 'a {
         |name| variables.iter().find(|(known, _)| *known == name).map(|(_, value)| value.into())
     }
 
     fn socket_of(global: &Global, variables: &[(&str, &str)]) -> PathBuf {
-        match target(global, &with(variables)).unwrap() {
+        match resolve_target(global, &fake_env(variables)).unwrap() {
             Target::Socket(path) => path,
             other => panic!("{other:?}"),
         }
     }
 
     #[test]
-    fn the_socket_comes_from_the_option_then_the_named_file_then_the_default() {
+    fn socket_precedence_is_option_then_config_then_default() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("n1.toml");
         std::fs::write(&file, "node = 7\nsocket = \"/run/n1.sock\"\nunknown = true\n").unwrap();
@@ -224,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn a_named_file_that_is_missing_or_broken_is_an_error_not_another_socket() {
+    fn missing_or_invalid_explicit_config_is_error() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("n1.toml");
         let global = Global { config: Some(file.clone()), ..Global::default() };
@@ -232,7 +241,7 @@ mod tests {
             if let Some(contents) = contents {
                 std::fs::write(&file, contents).unwrap();
             }
-            let failure = target(&global, &with(&[])).unwrap_err();
+            let failure = resolve_target(&global, &fake_env(&[])).unwrap_err();
             assert_eq!(failure.exit(), Exit::Failed);
             assert!(failure.render().contains("n1.toml"), "{}", failure.render());
             assert!(failure.render().contains("--socket"), "{}", failure.render());
@@ -240,27 +249,32 @@ mod tests {
     }
 
     #[test]
-    fn an_option_beats_the_variable_of_another_way_in() {
+    fn socket_option_overrides_server_variable() {
         let variables = [("STEADFAST_SERVER", "10.0.0.1, 10.0.0.2:1"), ("STEADFAST_CA", "/ca")];
         let named = Global { socket: Some("/s".into()), ..Global::default() };
         assert_eq!(socket_of(&named, &variables), Path::new("/s"));
         let token = Global { api_token_file: Some("/t".into()), ..Global::default() };
         let servers = vec!["10.0.0.1:7400".parse().unwrap(), "10.0.0.2:1".parse().unwrap()];
-        let expected = Target::Network { servers, ca: "/ca".into(), proof: Proof::Token("/t".into()) };
-        assert_eq!(target(&token, &with(&variables)).unwrap(), expected);
+        let expected = Target::Network { servers, ca: "/ca".into(), proof: AuthFiles::Token("/t".into()) };
+        assert_eq!(resolve_target(&token, &fake_env(&variables)).unwrap(), expected);
     }
 
     #[test]
-    fn a_server_needs_an_authority_and_one_proof() {
+    fn server_requires_ca_and_exactly_one_credential() {
         let server = [("STEADFAST_SERVER", "10.0.0.1")];
         let ca = [server[0], ("STEADFAST_CA", "/ca")];
         let half = [ca[0], ca[1], ("STEADFAST_CLIENT_CERT", "/c")];
         let both = [ca[0], ca[1], ("STEADFAST_CLIENT_CERT", "/c"), ("STEADFAST_API_TOKEN_FILE", "/t")];
         let name = [("STEADFAST_SERVER", "n1")];
-        let cases: [(&[(&str, &str)], &str); 5] =
-            [(&server, "--ca"), (&ca, "a credential"), (&half, "--client-key"), (&both, "both"), (&name, "n1")];
+        let cases: [(&[(&str, &str)], &str); 5] = [
+            (&server, "--ca"),
+            (&ca, "a credential"),
+            (&half, "--client-key"),
+            (&both, "both"),
+            (&name, "n1"),
+        ];
         for (variables, word) in cases {
-            let failure = target(&Global::default(), &with(variables)).unwrap_err();
+            let failure = resolve_target(&Global::default(), &fake_env(variables)).unwrap_err();
             assert_eq!(failure.exit(), Exit::Usage);
             assert!(failure.render().contains(word), "{}", failure.render());
         }

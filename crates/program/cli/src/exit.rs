@@ -16,7 +16,7 @@ pub(crate) enum Exit {
     /// matching article.
     WouldChange = 3,
     /// No node responded.
-    NoAnswer = 4,
+    NoResponse = 4,
 }
 
 impl Exit {
@@ -29,7 +29,7 @@ impl Exit {
             Self::WouldChange,
             "a dry run found changes, `check` found a group that would be down, or `doctor` found a known problem",
         ),
-        (Self::NoAnswer, "no node responded"),
+        (Self::NoResponse, "no node responded"),
     ];
 
     /// The numeric exit code.

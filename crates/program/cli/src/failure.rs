@@ -1,26 +1,26 @@
 //! The error of a command: the action that failed, the reasons, and the command to run next.
 
 use crate::exit::Exit;
-use crate::paint::{Tone, clean, tone};
+use crate::paint::{Tone, sanitize, tone};
 use api::client::ClientError;
 use std::fmt::Display;
 
 /// The error type of all commands.
 #[derive(Debug)]
-pub(crate) enum Failure {
+pub(crate) enum CliError {
     /// The reader closed standard output. This is not reported as an error.
-    ReaderGone,
+    BrokenPipe,
     /// Any other error.
-    Message(Box<FailureMessage>),
+    Message(Box<ErrorMessage>),
 }
 
 /// The parts of an error message.
 #[derive(Debug)]
-pub(crate) struct FailureMessage {
+pub(crate) struct ErrorMessage {
     /// The exit code.
     pub(crate) exit: Exit,
     /// Rendered source diagnostics, printed verbatim before the message.
-    pub(crate) places: String,
+    pub(crate) diagnostics: String,
     /// The action that failed and its object.
     pub(crate) what: String,
     /// The reasons, one per line.
@@ -29,12 +29,17 @@ pub(crate) struct FailureMessage {
     pub(crate) next: Option<String>,
 }
 
-impl Failure {
+impl CliError {
     /// Creates an error with exit code 1 and no reasons.
     pub(crate) fn new(what: impl Into<String>) -> Self {
         let what = what.into();
-        let message =
-            FailureMessage { exit: Exit::Failed, places: String::new(), what, why: Vec::new(), next: None };
+        let message = ErrorMessage {
+            exit: Exit::Failed,
+            diagnostics: String::new(),
+            what,
+            why: Vec::new(),
+            next: None,
+        };
         Self::Message(Box::new(message))
     }
 
@@ -45,25 +50,25 @@ impl Failure {
 
     /// Turns this error into a usage error.
     pub(crate) fn into_usage(self) -> Self {
-        self.change(|message| message.exit = Exit::Usage)
+        self.map_message(|message| message.exit = Exit::Usage)
     }
 
     /// Appends a reason.
     pub(crate) fn because(self, why: impl Display) -> Self {
-        self.change(|message| message.why.push(why.to_string()))
+        self.map_message(|message| message.why.push(why.to_string()))
     }
 
     /// Sets the suggested next command.
     pub(crate) fn next(self, command: impl Into<String>) -> Self {
-        self.change(|message| message.next = Some(command.into()))
+        self.map_message(|message| message.next = Some(command.into()))
     }
 
     /// Sets the source diagnostics that precede the message.
-    pub(crate) fn places(self, places: String) -> Self {
-        self.change(|message| message.places = places)
+    pub(crate) fn with_diagnostics(self, places: String) -> Self {
+        self.map_message(|message| message.diagnostics = places)
     }
 
-    fn change(mut self, change: impl FnOnce(&mut FailureMessage)) -> Self {
+    fn map_message(mut self, change: impl FnOnce(&mut ErrorMessage)) -> Self {
         if let Self::Message(message) = &mut self {
             change(message);
         }
@@ -73,7 +78,7 @@ impl Failure {
     /// The exit code for this error.
     pub(crate) fn exit(&self) -> Exit {
         match self {
-            Self::ReaderGone => Exit::Done,
+            Self::BrokenPipe => Exit::Done,
             Self::Message(message) => message.exit,
         }
     }
@@ -81,26 +86,26 @@ impl Failure {
     /// Renders the text for standard error; empty for a broken pipe.
     pub(crate) fn render(&self) -> String {
         let Self::Message(message) = self else { return String::new() };
-        let mut text = message.places.clone();
-        text.push_str(&format!("{} {}\n", tone("error:", Tone::Bad), clean(&message.what)));
+        let mut text = message.diagnostics.clone();
+        text.push_str(&format!("{} {}\n", tone("error:", Tone::Bad), sanitize(&message.what)));
         for why in &message.why {
-            text.push_str(&format!("  {}\n", clean(why)));
+            text.push_str(&format!("  {}\n", sanitize(why)));
         }
         if let Some(next) = &message.next {
-            text.push_str(&format!("  {} {}\n", tone("next:", Tone::Strong), clean(next)));
+            text.push_str(&format!("  {} {}\n", tone("next:", Tone::Strong), sanitize(next)));
         }
         text
     }
 }
 
-impl From<ClientError> for Failure {
+impl From<ClientError> for CliError {
     fn from(error: ClientError) -> Self {
         let exit = match error {
             ClientError::Problem(_) => Exit::Failed,
-            _ => Exit::NoAnswer,
+            _ => Exit::NoResponse,
         };
-        let (what, why, next) = (error.what(), error.why(), error.next());
-        Self::Message(Box::new(FailureMessage { exit, places: String::new(), what, why, next }))
+        let (what, why, next) = (error.summary(), error.causes(), error.next_command());
+        Self::Message(Box::new(ErrorMessage { exit, diagnostics: String::new(), what, why, next }))
     }
 }
 
@@ -111,29 +116,29 @@ mod tests {
     use api::client::Client;
     use api::{Problem, ProblemKind};
 
-    fn shown(failure: &Failure) -> String {
+    fn plain_text(failure: &CliError) -> String {
         paint(&failure.render(), false)
     }
 
     #[test]
-    fn a_failure_says_what_why_and_the_next_command() {
-        let failure = Failure::new("cannot read a.toml").because("permission denied").next("sudo !!");
-        assert_eq!(shown(&failure), "error: cannot read a.toml\n  permission denied\n  next: sudo !!\n");
+    fn error_shows_action_reason_and_next_command() {
+        let failure = CliError::new("cannot read a.toml").because("permission denied").next("sudo !!");
+        assert_eq!(plain_text(&failure), "error: cannot read a.toml\n  permission denied\n  next: sudo !!\n");
         assert_eq!(failure.exit(), Exit::Failed);
-        assert_eq!(shown(&Failure::ReaderGone), "");
-        assert_eq!(Failure::ReaderGone.exit(), Exit::Done);
+        assert_eq!(plain_text(&CliError::BrokenPipe), "");
+        assert_eq!(CliError::BrokenPipe.exit(), Exit::Done);
     }
 
     #[test]
-    fn a_refusal_is_1_and_silence_is_4() {
-        let refused: Failure = ClientError::from(Problem::new(ProblemKind::Conflict, "no")).into();
+    fn rejection_exits_with_1_and_no_response_with_4() {
+        let refused: CliError = ClientError::from(Problem::new(ProblemKind::Conflict, "no")).into();
         assert_eq!(refused.exit(), Exit::Failed);
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         let error = runtime.block_on(Client::unix("/nonexistent/s").status()).unwrap_err();
-        let error = Failure::from(error);
-        assert_eq!(error.exit(), Exit::NoAnswer);
+        let error = CliError::from(error);
+        assert_eq!(error.exit(), Exit::NoResponse);
         assert_eq!(
-            shown(&error),
+            plain_text(&error),
             "error: the Steadfast daemon of this machine cannot be reached\n  \
              /nonexistent/s: no such socket: the daemon is not running, or its `socket` is another path\n  \
              next: systemctl status steadfast; without systemd: steadfast run\n"
@@ -141,9 +146,9 @@ mod tests {
     }
 
     #[test]
-    fn what_others_say_cannot_move_the_cursor() {
-        let refused: Failure =
+    fn server_messages_cannot_inject_escape_sequences() {
+        let refused: CliError =
             ClientError::from(Problem::new(ProblemKind::Conflict, "a\u{1b}[2Jb\nc")).into();
-        assert_eq!(shown(&refused), "error: a\\u{1b}[2Jb c\n");
+        assert_eq!(plain_text(&refused), "error: a\\u{1b}[2Jb c\n");
     }
 }

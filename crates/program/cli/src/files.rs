@@ -1,6 +1,6 @@
 //! Size-limited reading of files and standard input, and writing of secrets to files that only the owner can read.
 
-use crate::failure::Failure;
+use crate::failure::CliError;
 use std::fs::{File, OpenOptions};
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
@@ -8,15 +8,15 @@ use std::path::{Path, PathBuf};
 
 /// Half of a node's request size limit, because JSON escapes each newline as two characters. A configuration
 /// with thousands of groups is still smaller.
-const DECLARATION_BYTES_MAX: u64 = 2 << 20;
+const CLUSTER_CONFIG_BYTES_MAX: u64 = 2 << 20;
 
 /// Reads a cluster configuration (`-` is standard input). Returns its text and its name for use in messages.
-pub(crate) fn read_declaration(path: &Path) -> Result<(String, String), Failure> {
+pub(crate) fn read_cluster_config(path: &Path) -> Result<(String, String), CliError> {
     if path.as_os_str() == "-" {
-        let text = read_stdin("the cluster configuration", DECLARATION_BYTES_MAX)?;
+        let text = read_stdin("the cluster configuration", CLUSTER_CONFIG_BYTES_MAX)?;
         return Ok((text, "standard input".to_owned()));
     }
-    let read = read_text(path, "the cluster configuration", DECLARATION_BYTES_MAX);
+    let read = read_text(path, "the cluster configuration", CLUSTER_CONFIG_BYTES_MAX);
     let text = match path.exists() {
         true => read?,
         false => read.map_err(|failure| {
@@ -27,24 +27,24 @@ pub(crate) fn read_declaration(path: &Path) -> Result<(String, String), Failure>
 }
 
 /// Reads a UTF-8 file of at most `bytes_max` bytes. `what` describes the file in error messages.
-pub(crate) fn read_text(path: &Path, what: &str, bytes_max: u64) -> Result<String, Failure> {
+pub(crate) fn read_text(path: &Path, what: &str, bytes_max: u64) -> Result<String, CliError> {
     let description = format!("{what} {}", path.display());
     let bytes = File::open(path).and_then(|file| read_bounded(file, bytes_max));
-    text(bytes, &description, bytes_max)
+    decode_text(bytes, &description, bytes_max)
 }
 
 /// Reads one line of at most `bytes_max` bytes from standard input. It does not wait for end of file, so it works
 /// with a terminal and with a pipe that stays open.
-pub(crate) fn read_stdin_line(what: &str, bytes_max: u64) -> Result<String, Failure> {
+pub(crate) fn read_stdin_line(what: &str, bytes_max: u64) -> Result<String, CliError> {
     let mut bytes = Vec::new();
     let read = BufReader::new(io::stdin().lock()).take(bytes_max + 1).read_until(b'\n', &mut bytes);
-    text(read.map(|_| bytes), &format!("{what} from standard input"), bytes_max)
+    decode_text(read.map(|_| bytes), &format!("{what} from standard input"), bytes_max)
 }
 
 /// Reads all of standard input as UTF-8 text of at most `bytes_max` bytes.
-pub(crate) fn read_stdin(what: &str, bytes_max: u64) -> Result<String, Failure> {
+pub(crate) fn read_stdin(what: &str, bytes_max: u64) -> Result<String, CliError> {
     let bytes = read_bounded(io::stdin().lock(), bytes_max);
-    text(bytes, &format!("{what} from standard input"), bytes_max)
+    decode_text(bytes, &format!("{what} from standard input"), bytes_max)
 }
 
 /// Reads at most `bytes_max + 1` bytes, so that the caller can detect oversized input without reading all of it.
@@ -54,8 +54,8 @@ pub(crate) fn read_bounded(from: impl Read, bytes_max: u64) -> io::Result<Vec<u8
     Ok(bytes)
 }
 
-fn text(bytes: io::Result<Vec<u8>>, description: &str, bytes_max: u64) -> Result<String, Failure> {
-    let failure = || Failure::new(format!("cannot read {description}"));
+fn decode_text(bytes: io::Result<Vec<u8>>, description: &str, bytes_max: u64) -> Result<String, CliError> {
+    let failure = || CliError::new(format!("cannot read {description}"));
     let bytes = bytes.map_err(|error| failure().because(error))?;
     if bytes.len() as u64 > bytes_max {
         return Err(failure().because(format!("the input is longer than {} KiB", bytes_max >> 10)));
@@ -75,9 +75,9 @@ pub(crate) struct NewFiles {
 
 impl NewFiles {
     /// Creates the directory if necessary, then the files with mode 0600. Fails if any of the files exists.
-    pub(crate) fn create(dir: &Path, names: &[&str]) -> Result<Self, Failure> {
+    pub(crate) fn create(dir: &Path, names: &[&str]) -> Result<Self, CliError> {
         let create_error = |path: &Path, error: io::Error| {
-            Failure::new(format!("cannot create {}", path.display())).because(error)
+            CliError::new(format!("cannot create {}", path.display())).because(error)
         };
         std::fs::DirBuilder::new()
             .recursive(true)
@@ -95,13 +95,13 @@ impl NewFiles {
     }
 
     /// Writes and syncs `contents` in the order of the names given to `create`, and returns the paths.
-    pub(crate) fn fill(mut self, contents: &[&str]) -> Result<Vec<PathBuf>, Failure> {
+    pub(crate) fn fill(mut self, contents: &[&str]) -> Result<Vec<PathBuf>, CliError> {
         let files = std::mem::take(&mut self.files);
         for ((path, file), content) in files.iter().zip(contents) {
             let mut file = file;
             file.write_all(content.as_bytes())
                 .and_then(|()| file.sync_all())
-                .map_err(|error| Failure::new(format!("cannot write {}", path.display())).because(error))?;
+                .map_err(|error| CliError::new(format!("cannot write {}", path.display())).because(error))?;
         }
         Ok(files.into_iter().map(|(path, _)| path).collect())
     }
@@ -122,11 +122,11 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     #[test]
-    fn what_is_too_long_or_not_text_is_named() {
+    fn oversized_or_non_utf8_input_is_reported() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("f");
         std::fs::write(&path, b"good\nb\xffd\n").unwrap();
-        let render = |failure: Failure| failure.render();
+        let render = |failure: CliError| failure.render();
         assert!(render(read_text(&path, "the file", 99).unwrap_err()).contains("line 2 is not UTF-8"));
         assert!(render(read_text(&path, "the file", 3).unwrap_err()).contains("longer than"));
         assert!(render(read_text(dir.path(), "the file", 99).unwrap_err()).contains("directory"));
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn new_files_are_their_owners_and_replace_nothing() {
+    fn new_files_are_private_and_never_overwrite() {
         let dir = tempfile::tempdir().unwrap();
         let subdir = dir.path().join("a/b");
         let created = NewFiles::create(&subdir, &["x", "y"]).unwrap().fill(&["1", "2"]).unwrap();

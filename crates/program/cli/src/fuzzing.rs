@@ -2,7 +2,7 @@
 //!
 //! No command calls these functions, but each one runs the same rendering code as the commands.
 
-use crate::failure::Failure;
+use crate::failure::CliError;
 use crate::paint::paint;
 use crate::render;
 use api::Status;
@@ -24,5 +24,5 @@ pub fn event(event: &EventRecord) -> String {
 /// Renders a client error.
 #[must_use]
 pub fn failure(error: ClientError) -> String {
-    paint(&Failure::from(error).render(), false)
+    paint(&CliError::from(error).render(), false)
 }

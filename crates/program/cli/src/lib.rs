@@ -36,7 +36,7 @@ use args::{Cli, Command};
 use clap::Parser;
 use context::Context;
 use exit::Exit;
-use failure::Failure;
+use failure::CliError;
 use out::Out;
 use std::path::Path;
 use std::process::ExitCode;
@@ -57,12 +57,12 @@ pub fn main(
 ) -> ExitCode {
     let cli = match Cli::try_parse() {
         Ok(cli) => cli,
-        Err(error) => return args::explain_usage(&error).into(),
+        Err(error) => return args::print_usage(&error).into(),
     };
-    let mut out = Out::of_process(cli.global.color);
+    let mut out = Out::from_stdio(cli.global.color);
     match cli.command {
-        Command::Run => run(commands::run::hand_over(&cli.global)),
-        Command::Witness(args::WitnessCommand::Run) => witness(commands::run::hand_over(&cli.global)),
+        Command::Run => run(commands::run::daemon_args(&cli.global)),
+        Command::Witness(args::WitnessCommand::Run) => witness(commands::run::daemon_args(&cli.global)),
         Command::Demo(args) => demo(args),
         Command::Monitor => monitor(),
         Command::GateKeeper(args) => gate_keeper(&args.socket),
@@ -71,18 +71,18 @@ pub fn main(
             commands::guard::hook(caller, &cli.global)
         }
         command => {
-            let done = on_runtime(command, &mut Context::new(&mut out, &cli.global));
-            done.unwrap_or_else(|failure| out.fail(&failure)).into()
+            let done = run_client_command(command, &mut Context::new(&mut out, &cli.global));
+            done.unwrap_or_else(|failure| out.report_error(&failure)).into()
         }
     }
 }
 
 /// Runs a client command on a single-threaded runtime, which is enough for its requests and starts quickly.
-fn on_runtime(command: Command, context: &mut Context<'_>) -> Result<Exit, Failure> {
+fn run_client_command(command: Command, context: &mut Context<'_>) -> Result<Exit, CliError> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_io()
         .enable_time()
         .build()
-        .map_err(|error| Failure::new("cannot start the async runtime").because(error))?;
+        .map_err(|error| CliError::new("cannot start the async runtime").because(error))?;
     runtime.block_on(commands::dispatch(command, context))
 }

@@ -6,14 +6,14 @@
 //! planner input, so a command only has to plan and print, with the same planner that the daemon uses.
 
 mod file;
-mod given;
-mod moment;
+mod hypotheses;
+mod local_time;
 mod node_answer;
-mod question;
+mod options;
+mod scenario;
 mod snapshot;
-mod suppose;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use given::Given;
-pub(crate) use question::{Question, Start};
+pub(crate) use options::ScenarioOptions;
+pub(crate) use scenario::{InitialState, Scenario};

@@ -4,7 +4,7 @@
 //! failure, so that a script does not mistake truncated output for complete output.
 
 use crate::exit::Exit;
-use crate::failure::Failure;
+use crate::failure::CliError;
 use crate::paint::paint;
 use crate::settings::{self, Color};
 use serde::Serialize;
@@ -31,13 +31,13 @@ pub(crate) struct Out {
 
 impl Out {
     /// Creates a writer for the standard streams of this process.
-    pub(crate) fn of_process(color: Color) -> Self {
+    pub(crate) fn from_stdio(color: Color) -> Self {
         let (stdout, stderr) = (io::stdout(), io::stderr());
         let (terminal, stderr_terminal) = (stdout.is_terminal(), stderr.is_terminal());
         Self {
-            colour: color.wanted(terminal, &settings::from_process),
-            stderr_colour: color.wanted(stderr_terminal, &settings::from_process),
-            width: settings::columns(&settings::from_process).or_else(|| terminal_columns(&stdout)),
+            colour: color.is_enabled(terminal, &settings::process_env),
+            stderr_colour: color.is_enabled(stderr_terminal, &settings::process_env),
+            width: settings::columns(&settings::process_env).or_else(|| terminal_columns(&stdout)),
             terminal,
             stderr_terminal,
             stdout: Box::new(stdout),
@@ -56,50 +56,50 @@ impl Out {
     }
 
     /// Whether standard error is a terminal.
-    pub(crate) fn talks_to_terminal(&self) -> bool {
+    pub(crate) fn stderr_is_terminal(&self) -> bool {
         self.stderr_terminal
     }
 
     /// Prints rendered text to standard output, converting its tone markers to colours.
-    pub(crate) fn data(&mut self, text: &str) -> Result<(), Failure> {
+    pub(crate) fn data(&mut self, text: &str) -> Result<(), CliError> {
         let text = paint(text, self.colour);
         self.bytes(text.as_bytes())
     }
 
     /// Prints data byte for byte.
-    pub(crate) fn bytes(&mut self, bytes: &[u8]) -> Result<(), Failure> {
+    pub(crate) fn bytes(&mut self, bytes: &[u8]) -> Result<(), CliError> {
         match self.stdout.write_all(bytes).and_then(|()| self.stdout.flush()) {
             Ok(()) => Ok(()),
-            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Err(Failure::ReaderGone),
-            Err(error) => Err(Failure::new("cannot write to standard output").because(error)),
+            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Err(CliError::BrokenPipe),
+            Err(error) => Err(CliError::new("cannot write to standard output").because(error)),
         }
     }
 
     /// Prints a pretty-printed JSON document.
-    pub(crate) fn json<T: Serialize>(&mut self, value: &T) -> Result<(), Failure> {
-        self.json_as(serde_json::to_string_pretty(value))
+    pub(crate) fn json<T: Serialize>(&mut self, value: &T) -> Result<(), CliError> {
+        self.print_json(serde_json::to_string_pretty(value))
     }
 
     /// Prints a JSON document on one line, as part of a stream.
-    pub(crate) fn json_line<T: Serialize>(&mut self, value: &T) -> Result<(), Failure> {
-        self.json_as(serde_json::to_string(value))
+    pub(crate) fn json_line<T: Serialize>(&mut self, value: &T) -> Result<(), CliError> {
+        self.print_json(serde_json::to_string(value))
     }
 
-    fn json_as(&mut self, text: serde_json::Result<String>) -> Result<(), Failure> {
+    fn print_json(&mut self, text: serde_json::Result<String>) -> Result<(), CliError> {
         let text =
-            text.map_err(|error| Failure::new("cannot serialize the output as JSON").because(error))?;
+            text.map_err(|error| CliError::new("cannot serialize the output as JSON").because(error))?;
         self.bytes(format!("{text}\n").as_bytes())
     }
 
     /// Prints a line to standard error. Write errors are ignored.
-    pub(crate) fn say(&mut self, line: &str) {
-        self.talk(&format!("{line}\n"));
+    pub(crate) fn message(&mut self, line: &str) {
+        self.write_stderr(&format!("{line}\n"));
     }
 
     /// Prints newline-terminated lines to standard error, if there are any.
-    pub(crate) fn say_block(&mut self, lines: &str) {
+    pub(crate) fn message_block(&mut self, lines: &str) {
         if !lines.is_empty() {
-            self.talk(lines);
+            self.write_stderr(lines);
         }
     }
 
@@ -110,12 +110,12 @@ impl Out {
     }
 
     /// Prints an error and returns its exit code.
-    pub(crate) fn fail(&mut self, failure: &Failure) -> Exit {
-        self.talk(&failure.render());
+    pub(crate) fn report_error(&mut self, failure: &CliError) -> Exit {
+        self.write_stderr(&failure.render());
         failure.exit()
     }
 
-    fn talk(&mut self, text: &str) {
+    fn write_stderr(&mut self, text: &str) {
         let text = paint(text, self.stderr_colour);
         let _ = self.stderr.write_all(text.as_bytes()).and_then(|()| self.stderr.flush());
     }

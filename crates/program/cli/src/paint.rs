@@ -15,7 +15,7 @@ pub(crate) enum Tone {
     /// A state that needs an administrator.
     Bad,
     /// A transitional state or a warning.
-    Doubt,
+    Warning,
     /// A heading or an important item.
     Strong,
     /// A less important item.
@@ -26,7 +26,7 @@ const END: char = '\u{E0100}';
 const TONES: [(Tone, char, Style); 5] = [
     (Tone::Good, '\u{E0101}', AnsiColor::Green.on_default()),
     (Tone::Bad, '\u{E0102}', AnsiColor::Red.on_default().bold()),
-    (Tone::Doubt, '\u{E0103}', AnsiColor::Yellow.on_default()),
+    (Tone::Warning, '\u{E0103}', AnsiColor::Yellow.on_default()),
     (Tone::Strong, '\u{E0104}', Style::new().bold()),
     (Tone::Faint, '\u{E0105}', Style::new().dimmed()),
 ];
@@ -53,7 +53,7 @@ pub(crate) fn paint(text: &str, colour: bool) -> String {
 
 /// Makes untrusted text safe to print as one line. Newlines and tabs become spaces. Control characters,
 /// bidirectional controls and tone markers become visible escapes.
-pub(crate) fn clean(text: &str) -> String {
+pub(crate) fn sanitize(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for c in text.chars() {
         match c {
@@ -75,17 +75,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_tone_is_a_colour_or_nothing() {
+    fn tone_becomes_colour_or_is_removed() {
         let text = format!("n1 is {}", tone("up", Tone::Good));
         assert_eq!(paint(&text, false), "n1 is up");
         assert_eq!(paint(&text, true), "n1 is \u{1b}[32mup\u{1b}[0m");
     }
 
     #[test]
-    fn what_comes_from_elsewhere_has_no_power() {
-        assert_eq!(clean("a\r\nb\tc"), "a b c");
-        assert_eq!(clean("\u{1b}]0;x\u{7}"), "\\u{1b}]0;x\\u{7}");
-        assert_eq!(paint(&clean(&tone("up", Tone::Good)), true), "\\u{e0101}up\\u{e0100}");
-        assert_eq!(clean("Grüße, 東京"), "Grüße, 東京");
+    fn untrusted_text_is_escaped() {
+        assert_eq!(sanitize("a\r\nb\tc"), "a b c");
+        assert_eq!(sanitize("\u{1b}]0;x\u{7}"), "\\u{1b}]0;x\\u{7}");
+        assert_eq!(paint(&sanitize(&tone("up", Tone::Good)), true), "\\u{e0101}up\\u{e0100}");
+        assert_eq!(sanitize("Grüße, 東京"), "Grüße, 東京");
     }
 }

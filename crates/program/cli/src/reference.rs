@@ -8,12 +8,12 @@ use clap::{Arg, Command, CommandFactory};
 use std::fmt::Write as _;
 
 #[test]
-fn the_reference_is_what_the_program_does() {
-    check_at("../../../docs/command-line.md", &reference());
+fn reference_page_is_current() {
+    check_at("../../../docs/command-line.md", &generate_reference());
 }
 
 #[test]
-fn every_global_option_is_a_declared_setting() {
+fn every_global_option_is_declared_in_settings() {
     let command = Cli::command();
     let known = |arg: &Arg| {
         let long = format!("--{}", arg.get_long().unwrap());
@@ -25,7 +25,7 @@ fn every_global_option_is_a_declared_setting() {
 }
 
 #[test]
-fn every_command_in_the_manual_is_understood() {
+fn documented_commands_parse() {
     let top = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..");
     let pages = std::fs::read_dir(top.join("docs")).unwrap().map(|entry| entry.unwrap().path());
     let text: String = pages.chain([top.join("README.md")]).flat_map(std::fs::read_to_string).collect();
@@ -44,7 +44,7 @@ fn every_command_in_the_manual_is_understood() {
     assert_eq!(commands.iter().filter(is_refused).collect::<Vec<_>>(), [&""; 0]);
 }
 
-fn reference() -> String {
+fn generate_reference() -> String {
     let mut command = Cli::command();
     command.build();
     let mut out = String::from(INTRODUCTION);
@@ -54,10 +54,10 @@ fn reference() -> String {
     }
     out.push_str(SETTINGS);
     for setting in settings::ALL {
-        out.push_str(&row(setting));
+        out.push_str(&setting_row(setting));
     }
     out.push_str("\n## Commands\n");
-    subcommands(&command, "steadfast", &mut out);
+    write_subcommands(&command, "steadfast", &mut out);
     out
 }
 
@@ -89,24 +89,24 @@ local socket unless a server is specified. `--socket` and `--config` override `S
 |---|---|---|---|
 ";
 
-fn row(setting: &Setting) -> String {
+fn setting_row(setting: &Setting) -> String {
     let code = |text: &str| if text.is_empty() { String::new() } else { format!("`{text}`") };
     let Setting { option, variable, default, meaning } = setting;
     format!("| {} | {} | {default} | {meaning} |\n", code(option), code(variable))
 }
 
-fn subcommands(command: &Command, path: &str, out: &mut String) {
+fn write_subcommands(command: &Command, path: &str, out: &mut String) {
     for sub in command.get_subcommands().filter(|sub| sub.get_name() != "help" && !sub.is_hide_set()) {
         let path = format!("{path} {}", sub.get_name());
         if sub.has_subcommands() {
-            subcommands(sub, &path, out);
+            write_subcommands(sub, &path, out);
         } else {
-            one(sub, &path, out);
+            write_command(sub, &path, out);
         }
     }
 }
 
-fn one(command: &Command, path: &str, out: &mut String) {
+fn write_command(command: &Command, path: &str, out: &mut String) {
     let about = command.get_long_about().or(command.get_about()).map(ToString::to_string);
     let _ = write!(out, "\n### {path}\n\n{}\n", about.unwrap_or_default());
     let own = |arg: &&Arg| !arg.is_global_set() && !matches!(arg.get_id().as_str(), "help" | "version");

@@ -19,29 +19,29 @@ pub(crate) mod samples;
 pub(crate) mod status;
 pub(crate) mod types;
 
-use crate::paint::{Tone, clean, paint, tone};
+use crate::paint::{Tone, paint, sanitize, tone};
 
 /// Colours the state of a node, network, group or resource.
-fn state(word: &str) -> String {
+fn colour_state(word: &str) -> String {
     let emphasis = match word {
         "up" | "online" => Tone::Good,
         "down" | "failed" | "isolated" => Tone::Bad,
-        "offline" => return clean(word),
-        _ => Tone::Doubt,
+        "offline" => return sanitize(word),
+        _ => Tone::Warning,
     };
-    tone(&clean(word), emphasis)
+    tone(&sanitize(word), emphasis)
 }
 
 /// Returns the JSON name of an API enum value.
-pub(crate) use api::word;
+pub(crate) use api::json_name;
 
 /// Formats an age as `12 s ago`, or as `now` below one second, because several heartbeats arrive per second.
-fn ago(ms: u64) -> String {
-    if ms < 1000 { "now".to_owned() } else { format!("{} ago", lapse(ms)) }
+fn format_age(ms: u64) -> String {
+    if ms < 1000 { "now".to_owned() } else { format!("{} ago", format_duration(ms)) }
 }
 
 /// Formats a duration compactly, rounding down: `0.4 s`, `12 s`, `3 min`, `2 h`, `5 d`.
-fn lapse(ms: u64) -> String {
+fn format_duration(ms: u64) -> String {
     match ms / 1000 {
         0..10 => format!("{}.{} s", ms / 1000, ms % 1000 / 100),
         seconds @ 10..120 => format!("{seconds} s"),
@@ -52,7 +52,7 @@ fn lapse(ms: u64) -> String {
 }
 
 /// Renders `label  value` lines with aligned labels and wrapped values. Values may contain tone markers.
-fn facts(facts: &[(&str, String)], width: Option<u16>) -> String {
+fn labelled_lines(facts: &[(&str, String)], width: Option<u16>) -> String {
     let widest = facts.iter().map(|(label, _)| label.len()).max().unwrap_or(0) + 2;
     let line = |(label, value): &(&str, String)| {
         let gap = " ".repeat(widest - label.len());
@@ -86,7 +86,7 @@ pub(crate) fn wrap(text: &str, width: Option<u16>, indent: usize) -> String {
 
 /// Returns the sanitized value, or `-` if there is none.
 fn or_dash(value: Option<&str>) -> String {
-    value.map_or_else(|| "-".to_owned(), clean)
+    value.map_or_else(|| "-".to_owned(), sanitize)
 }
 
 #[cfg(test)]
@@ -94,16 +94,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_wrap_beside_their_label() {
-        let text =
-            facts(&[("a", "one two".to_owned()), ("long", tone("three four five", Tone::Good))], Some(16));
+    fn values_wrap_beside_label() {
+        let text = labelled_lines(
+            &[("a", "one two".to_owned()), ("long", tone("three four five", Tone::Good))],
+            Some(16),
+        );
         assert_eq!(paint(&text, false), "a     one two\nlong  three four\n      five\n");
         assert_eq!(wrap("unbreakable", Some(4), 2), "unbreakable");
     }
 
     #[test]
-    fn lapses_are_short() {
-        let shown = [0, 450, 9_999, 10_000, 119_999, 120_000, 7_200_000, 172_800_000].map(lapse);
+    fn durations_are_compact() {
+        let shown = [0, 450, 9_999, 10_000, 119_999, 120_000, 7_200_000, 172_800_000].map(format_duration);
         assert_eq!(shown, ["0.0 s", "0.4 s", "9.9 s", "10 s", "119 s", "2 min", "2 h", "2 d"]);
     }
 }

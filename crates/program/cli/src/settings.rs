@@ -133,7 +133,7 @@ const PORT_DEFAULT: u16 = 7400;
 pub(crate) type Environment<'a> = &'a dyn Fn(&str) -> Option<OsString>;
 
 /// Looks up a variable in the environment of this process.
-pub(crate) fn from_process(variable: &str) -> Option<OsString> {
+pub(crate) fn process_env(variable: &str) -> Option<OsString> {
     std::env::var_os(variable).filter(|value| !value.is_empty())
 }
 
@@ -141,30 +141,30 @@ pub(crate) fn from_process(variable: &str) -> Option<OsString> {
 #[derive(Debug, Default, clap::Args)]
 #[command(next_help_heading = "Global options")]
 pub(crate) struct Global {
-    #[arg(long, global = true, value_name = "FILE", help = CONFIG.meaning, long_help = long(&CONFIG))]
+    #[arg(long, global = true, value_name = "FILE", help = CONFIG.meaning, long_help = long_help_text(&CONFIG))]
     pub(crate) config: Option<PathBuf>,
-    #[arg(long, global = true, value_name = "PATH", help = SOCKET.meaning, long_help = long(&SOCKET))]
+    #[arg(long, global = true, value_name = "PATH", help = SOCKET.meaning, long_help = long_help_text(&SOCKET))]
     pub(crate) socket: Option<PathBuf>,
-    #[arg(long = "server", global = true, value_name = "ADDRESS", value_parser = address,
-          conflicts_with = "socket", help = SERVER.meaning, long_help = long(&SERVER))]
+    #[arg(long = "server", global = true, value_name = "ADDRESS", value_parser = parse_address,
+          conflicts_with = "socket", help = SERVER.meaning, long_help = long_help_text(&SERVER))]
     pub(crate) servers: Vec<Endpoint>,
-    #[arg(long, global = true, value_name = "FILE", help = CA.meaning, long_help = long(&CA))]
+    #[arg(long, global = true, value_name = "FILE", help = CA.meaning, long_help = long_help_text(&CA))]
     pub(crate) ca: Option<PathBuf>,
-    #[arg(long, global = true, value_name = "FILE", help = API_TOKEN_FILE.meaning, long_help = long(&API_TOKEN_FILE))]
+    #[arg(long, global = true, value_name = "FILE", help = API_TOKEN_FILE.meaning, long_help = long_help_text(&API_TOKEN_FILE))]
     pub(crate) api_token_file: Option<PathBuf>,
-    #[arg(long, global = true, value_name = "FILE", help = CLIENT_CERT.meaning, long_help = long(&CLIENT_CERT))]
+    #[arg(long, global = true, value_name = "FILE", help = CLIENT_CERT.meaning, long_help = long_help_text(&CLIENT_CERT))]
     pub(crate) client_cert: Option<PathBuf>,
-    #[arg(long, global = true, value_name = "FILE", help = CLIENT_KEY.meaning, long_help = long(&CLIENT_KEY))]
+    #[arg(long, global = true, value_name = "FILE", help = CLIENT_KEY.meaning, long_help = long_help_text(&CLIENT_KEY))]
     pub(crate) client_key: Option<PathBuf>,
     #[arg(long, global = true, value_name = "WHEN", default_value = "auto", hide_possible_values = true,
-          help = COLOR.meaning, long_help = long(&COLOR))]
+          help = COLOR.meaning, long_help = long_help_text(&COLOR))]
     pub(crate) color: Color,
     /// Apply the change only if no other change has been requested since this revision
     #[arg(long, global = true, value_name = "REVISION")]
     pub(crate) if_revision: Option<u64>,
 }
 
-fn long(setting: &Setting) -> String {
+fn long_help_text(setting: &Setting) -> String {
     let variable = match setting.variable {
         "" => String::new(),
         variable => format!("; environment variable: {variable}"),
@@ -186,7 +186,7 @@ pub(crate) enum Color {
 
 impl Color {
     /// Returns whether to colour a stream. `terminal` is whether the stream is a terminal.
-    pub(crate) fn wanted(self, terminal: bool, environment: Environment<'_>) -> bool {
+    pub(crate) fn is_enabled(self, terminal: bool, environment: Environment<'_>) -> bool {
         match self {
             Self::Always => true,
             Self::Never => false,
@@ -204,14 +204,14 @@ pub(crate) fn columns(environment: Environment<'_>) -> Option<u16> {
 }
 
 /// Parses an IP address with an optional port.
-pub(crate) fn address(text: &str) -> Result<Endpoint, String> {
+pub(crate) fn parse_address(text: &str) -> Result<Endpoint, String> {
     let host = text.trim_start_matches('[').trim_end_matches(']');
     let with_port = match host.parse::<IpAddr>() {
         Ok(IpAddr::V4(ip)) => format!("{ip}:{PORT_DEFAULT}"),
         Ok(IpAddr::V6(ip)) => format!("[{ip}]:{PORT_DEFAULT}"),
         Err(_) => text.to_owned(),
     };
-    with_port.parse().map_err(|error: model::address::InvalidAddress| error.to_string())
+    with_port.parse().map_err(|error: model::address::ParseAddressError| error.to_string())
 }
 
 #[cfg(test)]
@@ -219,7 +219,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_port_may_be_left_out_and_a_name_is_refused_with_an_example() {
+    fn port_is_optional_and_host_names_are_rejected() {
         for (given, expected) in [
             ("10.0.0.1", "10.0.0.1:7400"),
             ("10.0.0.1:1", "10.0.0.1:1"),
@@ -227,21 +227,21 @@ mod tests {
             ("[fd00::1]", "[fd00::1]:7400"),
             ("[fd00::1]:1", "[fd00::1]:1"),
         ] {
-            assert_eq!(address(given).unwrap().to_string(), expected);
+            assert_eq!(parse_address(given).unwrap().to_string(), expected);
         }
-        assert!(address("n1").unwrap_err().contains("such as 10.0.0.1:7400"));
+        assert!(parse_address("n1").unwrap_err().contains("such as 10.0.0.1:7400"));
     }
 
     #[test]
-    fn colours_follow_the_terminal_unless_somebody_objects() {
+    fn auto_colour_respects_terminal_and_environment() {
         let none = |_: &str| None;
         let no_color = |variable: &str| (variable == "NO_COLOR").then(|| "1".into());
         let dumb = |variable: &str| (variable == "TERM").then(|| "dumb".into());
-        assert!(Color::Auto.wanted(true, &none));
-        assert!(!Color::Auto.wanted(false, &none));
-        assert!(!Color::Auto.wanted(true, &no_color));
-        assert!(!Color::Auto.wanted(true, &dumb));
-        assert!(Color::Always.wanted(false, &no_color));
-        assert!(!Color::Never.wanted(true, &none));
+        assert!(Color::Auto.is_enabled(true, &none));
+        assert!(!Color::Auto.is_enabled(false, &none));
+        assert!(!Color::Auto.is_enabled(true, &no_color));
+        assert!(!Color::Auto.is_enabled(true, &dumb));
+        assert!(Color::Always.is_enabled(false, &no_color));
+        assert!(!Color::Never.is_enabled(true, &none));
     }
 }

@@ -68,7 +68,7 @@ n2    down   short
     }
 
     #[test]
-    fn without_a_terminal_a_row_is_a_line() {
+    fn rows_do_not_wrap_without_terminal() {
         let text = table(&["NAME", "STATE", "REASON"], rows(), None);
         assert_eq!(text.lines().count(), 3, "{text}");
     }

@@ -10,12 +10,12 @@
 //! node is modified.
 
 use crate::components::{changed_components, check_signed_with, signed_baseline, signed_text, valid_signers};
-use crate::rollouts::{self, Provision, check_package_managers, provide, store};
+use crate::rollouts::{self, Provision, check_package_managers, open_store, provide};
 use crate::{Node, RequestError, peer_requests};
-use api::{BundleInstall, BundleOffered, RolloutRequest, RolloutStarted, SignatureShown, SignedText};
+use api::{BundleInfo, BundleInstall, RolloutRequest, RolloutStarted, SignatureInfo, SignedText};
 use baselines::bundle::Contents;
-use baselines::capture::Maker;
-use baselines::signature::RefusedBundle;
+use baselines::capture::Provenance;
+use baselines::signature::BundleVerifyError;
 use bundle::{BundleError, read};
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
@@ -34,40 +34,41 @@ use std::time::Duration;
 use tokio::sync::mpsc::{Receiver, channel};
 
 /// The disk space that must remain free after a bundle is stored, in bytes.
-const LEFT_FREE: u64 = 4 * disk_space::NEARLY_FULL;
+const RESERVED_FREE_BYTES: u64 = 4 * disk_space::NEARLY_FULL_BYTES;
 
 /// The time that another node has to fetch the contents of a bundle.
-const PROVIDE_MAX: Duration = Duration::from_secs(600);
+const PROVIDE_TIMEOUT: Duration = Duration::from_secs(600);
 
-fn refused(text: impl Into<String>) -> RequestError {
+fn conflict(text: impl Into<String>) -> RequestError {
     RequestError::conflict(text)
 }
 
 /// Returns the current baseline, or a conflict if none exists.
-fn present(node: &Node) -> Result<Baseline, RequestError> {
+fn current_baseline(node: &Node) -> Result<Baseline, RequestError> {
     let state = node.state();
     let last = state.baselines.last().and_then(|signed| signed.baseline().ok());
     last.ok_or_else(|| {
-        refused("cannot install a bundle before a baseline has been captured").next("steadfast baseline capture")
+        conflict("cannot install a bundle before a baseline has been captured")
+            .next("steadfast baseline capture")
     })
 }
 
 /// A blocking reader for a request body that arrives through a channel.
-struct Arriving {
-    pieces: Receiver<io::Result<Bytes>>,
-    piece: Bytes,
+struct BodyReader {
+    chunks: Receiver<io::Result<Bytes>>,
+    chunk: Bytes,
 }
 
-impl Read for Arriving {
+impl Read for BodyReader {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        while self.piece.is_empty() {
-            match self.pieces.blocking_recv() {
+        while self.chunk.is_empty() {
+            match self.chunks.blocking_recv() {
                 None => return Ok(0),
-                Some(piece) => self.piece = piece?,
+                Some(piece) => self.chunk = piece?,
             }
         }
-        let length = self.piece.len().min(into.len());
-        into[..length].copy_from_slice(&self.piece.split_to(length));
+        let length = self.chunk.len().min(into.len());
+        into[..length].copy_from_slice(&self.chunk.split_to(length));
         Ok(length)
     }
 }
@@ -76,15 +77,16 @@ impl Read for Arriving {
 ///
 /// # Errors
 /// The bundle is invalid, is not signed by a valid signer, or cannot be installed on this cluster.
-pub async fn offer(
+pub async fn receive_bundle(
     node: &Node,
     actor: &Actor,
     mut body: impl Stream<Item = io::Result<Bytes>> + Unpin,
-) -> Result<BundleOffered, RequestError> {
+) -> Result<BundleInfo, RequestError> {
     let (sender, receiver) = channel(4);
     let here = node.clone();
-    let taken =
-        scheduling::run_ordinary(move || take(&here, Arriving { pieces: receiver, piece: Bytes::new() }));
+    let taken = scheduling::run_at_normal_priority(move || {
+        store_bundle(&here, BodyReader { chunks: receiver, chunk: Bytes::new() })
+    });
     let mut is_receiving = true;
     // Clients read the response only after sending the whole body, so a rejected bundle is drained and discarded.
     while let Some(piece) = body.next().await {
@@ -95,25 +97,26 @@ pub async fn offer(
         }
     }
     drop(sender);
-    let taken = taken.await.map_err(|error| refused(format!("internal error: {error}")))??;
-    let schemes: BTreeSet<PackageScheme> = schemes(&taken.bundle).collect();
+    let taken = taken.await.map_err(|error| conflict(format!("internal error: {error}")))??;
+    let schemes: BTreeSet<PackageScheme> = package_schemes(&taken.bundle).collect();
     if !schemes.is_empty() {
-        provided(node, &Provision { schemes, ..Provision::default() }).await?;
+        provision_all_nodes(node, &Provision { schemes, ..Provision::default() }).await?;
     }
-    let before = present(node)?;
-    let maker = Maker {
+    let before = current_baseline(node)?;
+    let maker = Provenance {
         cluster: before.cluster,
         made: clock::wall(),
         by: actor.to_string(),
         reason: None,
         expires: None,
     };
-    let next = target(&before, &taken, maker)?;
+    let next = target_baseline(&before, &taken, maker)?;
     let may_sign = valid_signers(&node.state(), clock::wall());
-    let needed = baselines::change::needed(Some(&before), &next, may_sign.len(), next.made);
-    let Taken { signed, bundle, signers, .. } = taken;
-    let signature = |entry: BaselineSignature| SignatureShown { signer: entry.signer, signature: entry.signature };
-    Ok(BundleOffered {
+    let needed = baselines::change::required_approval(Some(&before), &next, may_sign.len(), next.made);
+    let StoredBundle { signed, bundle, signers, .. } = taken;
+    let signature =
+        |entry: BaselineSignature| SignatureInfo { signer: entry.signer, signature: entry.signature };
+    Ok(BundleInfo {
         name: bundle.name,
         version: bundle.version,
         reason: bundle.reason,
@@ -141,53 +144,58 @@ pub async fn offer(
 }
 
 /// A bundle whose contents are in the local file store.
-struct Taken {
+struct StoredBundle {
     signed: SignedBundle,
     bundle: Bundle,
     signers: BTreeSet<String>,
     contents: Contents,
 }
 
-fn refused_bundle(error: &BundleError) -> RequestError {
-    let problem = refused(format!("the bundle was rejected: {error}"));
+fn bundle_rejection(error: &BundleError) -> RequestError {
+    let problem = conflict(format!("the bundle was rejected: {error}"));
     match error {
-        BundleError::Refused(RefusedBundle::NotSigned(_)) => problem.next("steadfast baseline signer list"),
+        BundleError::Refused(BundleVerifyError::NotSigned(_)) => {
+            problem.next("steadfast baseline signer list")
+        }
         _ => problem.next("steadfast bundle verify FILE"),
     }
 }
 
-fn take(node: &Node, from: impl Read) -> Result<Taken, RequestError> {
-    let opened = read::open(from).map_err(|error| refused_bundle(&error))?;
+fn store_bundle(node: &Node, from: impl Read) -> Result<StoredBundle, RequestError> {
+    let opened = read::open(from).map_err(|error| bundle_rejection(&error))?;
     // Expired signers are passed too, so that the error can report the expiry.
-    let known = opened.manifest(&node.state().signers, clock::wall());
-    let (bundle, signers) = known.map_err(|error| refused_bundle(&error))?;
-    fits(node, &bundle)?;
+    let known = opened.verified_manifest(&node.state().signers, clock::wall());
+    let (bundle, signers) = known.map_err(|error| bundle_rejection(&error))?;
+    check_applicable(node, &bundle)?;
     let size: u64 = bundle.blobs().iter().map(|(_, size)| size).sum();
     let free = disk_space::free_bytes(node.dir.path()).unwrap_or(u64::MAX);
     // Twice the size, because both the packages and their extracted files are stored.
-    if free < size.saturating_mul(2).saturating_add(LEFT_FREE) {
+    if free < size.saturating_mul(2).saturating_add(RESERVED_FREE_BYTES) {
         let dir = node.dir.path().display();
-        return Err(refused(format!(
+        return Err(conflict(format!(
             "not enough disk space for the bundle ({} MiB): {dir} has {} MiB free",
             size >> 20,
             free >> 20
         )));
     }
-    let store = store(node).map_err(|error| refused(error.to_string()))?;
+    let store = open_store(node).map_err(|error| conflict(error.to_string()))?;
     let signed = opened.signed().clone();
-    opened.take(&bundle, &mut |hash, from| store.put(hash, from)).map_err(|error| refused_bundle(&error))?;
-    let contents = contents(node, &bundle)?;
-    Ok(Taken { signed, bundle, signers, contents })
+    opened
+        .read_blobs(&bundle, &mut |hash, from| store.put(hash, from))
+        .map_err(|error| bundle_rejection(&error))?;
+    let contents = read_contents(node, &bundle)?;
+    Ok(StoredBundle { signed, bundle, signers, contents })
 }
 
-fn fits(node: &Node, bundle: &Bundle) -> Result<(), RequestError> {
-    let before = present(node)?;
-    baselines::bundle::fits(&before, bundle).map_err(|error| refused_by_rule(bundle, &error))?;
-    check_package_managers(schemes(bundle)).map_err(|why| cannot_have(node.name(), &why))?;
-    let is_below_symlink = |path: &AbsolutePath| led_elsewhere(path.as_path()).map(|to| (path.clone(), to));
+fn check_applicable(node: &Node, bundle: &Bundle) -> Result<(), RequestError> {
+    let before = current_baseline(node)?;
+    baselines::bundle::check_applicable(&before, bundle).map_err(|error| rule_rejection(bundle, &error))?;
+    check_package_managers(package_schemes(bundle)).map_err(|why| provision_error(node.name(), &why))?;
+    let is_below_symlink =
+        |path: &AbsolutePath| resolve_symlinked_ancestor(path.as_path()).map(|to| (path.clone(), to));
     match bundle.files.keys().find_map(is_below_symlink) {
         None => Ok(()),
-        Some((path, to)) => Err(refused(format!(
+        Some((path, to)) => Err(conflict(format!(
             "the bundle was rejected: on {}, {path} is below a symbolic link; use the path {} instead",
             node.name(),
             to.display()
@@ -196,51 +204,56 @@ fn fits(node: &Node, bundle: &Bundle) -> Result<(), RequestError> {
 }
 
 /// Returns the package format of each package in the bundle.
-fn schemes(bundle: &Bundle) -> impl Iterator<Item = PackageScheme> {
+fn package_schemes(bundle: &Bundle) -> impl Iterator<Item = PackageScheme> {
     bundle.packages.iter().map(|bundled| bundled.package.scheme)
 }
 
 /// Returns the resolved path if one of its ancestors is a symbolic link on this system.
-fn led_elsewhere(path: &Path) -> Option<PathBuf> {
+fn resolve_symlinked_ancestor(path: &Path) -> Option<PathBuf> {
     let above = path.ancestors().skip(1).find(|dir| dir.exists())?;
     let real = above.canonicalize().ok()?;
     (real != above).then(|| real.join(path.strip_prefix(above).unwrap_or(path)))
 }
 
-fn refused_by_rule(bundle: &Bundle, error: &baselines::bundle::Refused) -> RequestError {
-    use baselines::bundle::Refused;
-    let problem = refused(format!("{} {} was rejected: {error}", bundle.name, bundle.version));
+fn rule_rejection(bundle: &Bundle, error: &baselines::bundle::BundleRuleError) -> RequestError {
+    use baselines::bundle::BundleRuleError;
+    let problem = conflict(format!("{} {} was rejected: {error}", bundle.name, bundle.version));
     match error {
-        Refused::Replayed { .. } | Refused::TooEarly { .. } => problem.next("steadfast baseline history"),
-        Refused::OutOfOrder { then, .. } => problem.next(format!(
+        BundleRuleError::Replayed { .. } | BundleRuleError::TooEarly { .. } => {
+            problem.next("steadfast baseline history")
+        }
+        BundleRuleError::OutOfOrder { then, .. } => problem.next(format!(
             "steadfast baseline rollback, then install {} and {then} in this order",
             bundle.name
         )),
-        Refused::Older { .. } => {
-            problem.next("if the downgrade is intended, set `lowers` in bundle.toml and sign the bundle again")
-        }
+        BundleRuleError::Downgrade { .. } => problem
+            .next("if the downgrade is intended, set `lowers` in bundle.toml and sign the bundle again"),
         _ => problem.next("steadfast baseline show"),
     }
 }
 
 /// Reads the files and packages of a bundle, and looks up the package that owns each file on this node.
-fn contents(node: &Node, bundle: &Bundle) -> Result<Contents, RequestError> {
-    let store = store(node).map_err(|error| refused(error.to_string()))?;
+fn read_contents(node: &Node, bundle: &Bundle) -> Result<Contents, RequestError> {
+    let store = open_store(node).map_err(|error| conflict(error.to_string()))?;
     let system = System::read(Path::new("/"));
     let read = bundle::contents::contents(bundle, &store, &system);
-    let mut contents = read.map_err(|error| refused(format!("the bundle was rejected: {error}")))?;
+    let mut contents = read.map_err(|error| conflict(format!("the bundle was rejected: {error}")))?;
     let paths = contents.files.keys().map(AbsolutePath::to_path_buf).collect();
     let owners =
-        Packages::read(Path::new("/")).0.file_owners(&paths).map_err(|error| refused(error.to_string()))?;
+        Packages::read(Path::new("/")).0.file_owners(&paths).map_err(|error| conflict(error.to_string()))?;
     for (path, file) in &mut contents.files {
         file.component.package = owners.get(path.as_path()).map(|known| known.package.clone());
     }
     Ok(contents)
 }
 
-fn target(before: &Baseline, taken: &Taken, maker: Maker) -> Result<Baseline, RequestError> {
-    let next = baselines::bundle::target(before, &taken.bundle, &taken.contents, maker);
-    next.map_err(|error| refused_by_rule(&taken.bundle, &error))
+fn target_baseline(
+    before: &Baseline,
+    taken: &StoredBundle,
+    maker: Provenance,
+) -> Result<Baseline, RequestError> {
+    let next = baselines::bundle::next_baseline(before, &taken.bundle, &taken.contents, maker);
+    next.map_err(|error| rule_rejection(&taken.bundle, &error))
 }
 
 /// Starts the rollout of a bundle that has been uploaded. Nodes are updated one at a time.
@@ -252,26 +265,30 @@ pub async fn install(
     actor: Actor,
     request: &BundleInstall,
 ) -> Result<RolloutStarted, RequestError> {
-    let signature = |entry: &SignatureShown| BaselineSignature {
+    let signature = |entry: &SignatureInfo| BaselineSignature {
         signer: entry.signer.clone(),
         signature: entry.signature.clone(),
     };
     let signatures = request.bundle.signatures.iter().map(signature).collect();
     let signed = SignedBundle { text: request.bundle.text.clone(), signatures };
     let known = baselines::signature::verify_bundle(&signed, &node.state().signers, clock::wall());
-    let (bundle, signers) = known.map_err(|error| refused_bundle(&error.into()))?;
-    bundle::check::check(&bundle).map_err(|error| refused_bundle(&error.into()))?;
+    let (bundle, signers) = known.map_err(|error| bundle_rejection(&error.into()))?;
+    bundle::check::check(&bundle).map_err(|error| bundle_rejection(&error.into()))?;
     let draft = signed_baseline(&request.target.signed);
-    let wanted = draft.baseline().map_err(|error| refused(format!("invalid baseline: {error}")))?;
+    let wanted = draft.baseline().map_err(|error| conflict(format!("invalid baseline: {error}")))?;
     let here = node.clone();
-    let checked = scheduling::run_ordinary(move || check_result(&here, signed, bundle, signers, &wanted));
-    let taken = checked.await.map_err(|error| refused(format!("internal error: {error}")))??;
+    let checked = scheduling::run_at_normal_priority(move || {
+        verify_target_baseline(&here, signed, bundle, signers, &wanted)
+    });
+    let taken = checked.await.map_err(|error| conflict(format!("internal error: {error}")))??;
     let cluster_signs = request.target.cluster_signs;
-    let before = present(node)?;
+    let before = current_baseline(node)?;
     let (signed, baseline) = check_signed_with(node, &actor, draft, cluster_signs, &taken.signers).await?;
-    let packages: Vec<BundledPackage> = taken.bundle.packages.into_iter().map(|bundled| bundled.package).collect();
+    let packages: Vec<BundledPackage> =
+        taken.bundle.packages.into_iter().map(|bundled| bundled.package).collect();
     let contents = new_contents(&before, &baseline);
-    provided(node, &Provision { contents, packages: packages.clone(), ..Provision::default() }).await?;
+    provision_all_nodes(node, &Provision { contents, packages: packages.clone(), ..Provision::default() })
+        .await?;
     let purpose = RolloutPurpose::Bundle { name: taken.bundle.name, version: taken.bundle.version, packages };
     let rollout = RolloutRequest { soak_s: request.soak_s, ..RolloutRequest::default() };
     rollouts::begin(node, actor, purpose, Some(Arc::new(signed)), &rollout).await
@@ -279,26 +296,27 @@ pub async fn install(
 
 /// Checks that `wanted` is exactly the baseline that results from the bundle. Only then do the bundle's signers count
 /// as signers of that baseline.
-fn check_result(
+fn verify_target_baseline(
     node: &Node,
     signed: SignedBundle,
     bundle: Bundle,
     signers: BTreeSet<String>,
     wanted: &Baseline,
-) -> Result<Taken, RequestError> {
-    let contents = contents(node, &bundle)?;
-    let taken = Taken { signed, bundle, signers, contents };
+) -> Result<StoredBundle, RequestError> {
+    let contents = read_contents(node, &bundle)?;
+    let taken = StoredBundle { signed, bundle, signers, contents };
     let (by, reason) = (wanted.by.clone(), wanted.reason.clone());
-    let maker = Maker { cluster: wanted.cluster, made: wanted.made, by, reason, expires: wanted.expires };
-    let next = target(&present(node)?, &taken, maker)?;
+    let maker =
+        Provenance { cluster: wanted.cluster, made: wanted.made, by, reason, expires: wanted.expires };
+    let next = target_baseline(&current_baseline(node)?, &taken, maker)?;
     if next != *wanted {
         let text = "the baseline has changed since the bundle was checked";
-        return Err(refused(text).next("run the same command again"));
+        return Err(conflict(text).next("run the same command again"));
     }
-    let store = store(node).map_err(|error| refused(error.to_string()))?;
+    let store = open_store(node).map_err(|error| conflict(error.to_string()))?;
     let system = System::read(Path::new("/"));
     let kept = bundle::contents::store_packaged_files(&taken.bundle, &store, &system, &next.components);
-    kept.map_err(|error| refused(error.to_string()))?;
+    kept.map_err(|error| conflict(error.to_string()))?;
     Ok(taken)
 }
 
@@ -314,17 +332,18 @@ fn new_contents(before: &Baseline, next: &Baseline) -> Vec<ContentHash> {
     hashes_of(next).difference(&hashes_of(before)).copied().collect()
 }
 
-fn cannot_have(node: &NodeName, why: &dyn std::fmt::Display) -> RequestError {
-    refused(format!("{node} cannot receive the contents of the bundle: {why}"))
+fn provision_error(node: &NodeName, why: &dyn std::fmt::Display) -> RequestError {
+    conflict(format!("{node} cannot receive the contents of the bundle: {why}"))
 }
 
 /// Makes every node that is up fetch the contents, so that all have them before the first node is drained.
-async fn provided(node: &Node, wanted: &Provision) -> Result<(), RequestError> {
-    provide(node, wanted).await.map_err(|why| cannot_have(node.name(), &why))?;
+async fn provision_all_nodes(node: &Node, wanted: &Provision) -> Result<(), RequestError> {
+    provide(node, wanted).await.map_err(|why| provision_error(node.name(), &why))?;
     let others: Vec<_> = node.others().into_iter().filter(|other| node.is_up(other.id)).collect();
     let requests = others.iter().map(|other| async move {
-        let done: Result<(), _> = node.call_json(other.id, peer_requests::PROVIDE, wanted, PROVIDE_MAX).await;
-        done.map_err(|error| cannot_have(&other.name, &error))
+        let done: Result<(), _> =
+            node.call_json(other.id, peer_requests::PROVIDE, wanted, PROVIDE_TIMEOUT).await;
+        done.map_err(|error| provision_error(&other.name, &error))
     });
     futures::future::join_all(requests).await.into_iter().collect()
 }

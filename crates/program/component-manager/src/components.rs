@@ -31,13 +31,13 @@ pub use baseline_changes::{
 pub use inventories::{InventoryRequest, cluster_inventories, own_inventory};
 pub use report::{follow_state, report_changes};
 pub use spare::{GroupWithoutSpare, groups_without_spare};
-pub use uses::{add_used_files, forget_missing};
+pub use uses::{add_used_files, remove_obsolete_uses};
 pub(crate) use verified::{VerifiedBaseline, verified_baseline};
 
+use baselines::evaluation::{Evaluation, EvaluationInput, FileRepair};
 use baselines::inventory::{Inventory, PathContent};
-use baselines::judge::{Judgement, Mend, Question};
 use file_dependencies::Closure;
-use inventory::Stale;
+use inventory::StaleMapping;
 use model::stored::{Baseline, NodeInventory, NodeSubject};
 use model::{AbsolutePath, NodeName, Revision};
 use node_data::clock;
@@ -84,17 +84,17 @@ pub(crate) struct Observation {
     /// The files that resources need, by subject.
     pub(crate) closures: BTreeMap<String, Arc<Closure>>,
     /// The differences from the baseline; `None` without a baseline.
-    pub(crate) judgement: Option<Judgement>,
+    pub(crate) judgement: Option<Evaluation>,
     /// The processes that changed files, by path.
-    pub(crate) changers: BTreeMap<String, String>,
+    pub(crate) changed_by: BTreeMap<String, String>,
     /// Processes that still use files that were replaced, by resource.
-    pub(crate) stale: BTreeMap<String, BTreeSet<Stale>>,
+    pub(crate) stale: BTreeMap<String, BTreeSet<StaleMapping>>,
     /// Files that processes have loaded and that are in no closure, by subject.
     pub(crate) used: BTreeMap<String, BTreeSet<AbsolutePath>>,
     /// Error messages for package databases that cannot be read.
-    pub(crate) troubles: Vec<String>,
+    pub(crate) package_errors: Vec<String>,
     /// The reason why kernel change notification is unavailable, if it is.
-    pub(crate) unwatched: Option<String>,
+    pub(crate) watch_error: Option<String>,
 }
 
 /// The state shared with the observer thread: its job and its latest observation.
@@ -103,9 +103,9 @@ pub(crate) struct ComponentState {
     wake: Arc<OwnedFd>,
     observation: watch::Sender<Option<Arc<Observation>>>,
     /// The revision of the cluster database that the job was derived from.
-    followed: watch::Sender<Revision>,
+    job_revision: watch::Sender<Revision>,
     /// The time of the observer's latest scan.
-    looked: Arc<Mutex<Instant>>,
+    last_scan: Arc<Mutex<Instant>>,
 }
 
 impl ComponentState {
@@ -119,8 +119,8 @@ impl ComponentState {
             job: Mutex::default(),
             wake: Arc::new(wake),
             observation: watch::Sender::new(None),
-            followed: watch::Sender::default(),
-            looked: Arc::new(Mutex::new(Instant::now())),
+            job_revision: watch::Sender::default(),
+            last_scan: Arc::new(Mutex::new(Instant::now())),
         })
     }
 
@@ -149,7 +149,7 @@ impl ComponentState {
     /// Waits up to `limit` for an observation that covers the resources configured at `revision`. Clients query new
     /// resources immediately after applying a cluster configuration.
     pub(crate) async fn wait_for_revision(&self, revision: Revision, limit: Duration) {
-        let (mut followed, mut observation) = (self.followed.subscribe(), self.observation.subscribe());
+        let (mut followed, mut observation) = (self.job_revision.subscribe(), self.observation.subscribe());
         let matches_job = |seen: &Option<Arc<Observation>>| {
             let job = self.job();
             job.subjects.is_empty() || seen.as_ref().is_some_and(|seen| seen.job.has_same_resources(&job))
@@ -164,7 +164,8 @@ impl ComponentState {
     /// The exceptions of the baseline that have expired.
     pub(crate) fn expired_exceptions(&self) -> Vec<String> {
         let job = self.job();
-        let expired = |verified: &Arc<VerifiedBaseline>| report::expired_exceptions(&verified.baseline, clock::wall());
+        let expired =
+            |verified: &Arc<VerifiedBaseline>| report::expired_exceptions(&verified.baseline, clock::wall());
         job.baseline.as_ref().map(expired).unwrap_or_default()
     }
 
@@ -181,8 +182,9 @@ impl ComponentState {
         if job.subjects.is_empty() {
             return None;
         }
-        let is_new =
-            |seen: &Option<Arc<Observation>>| seen.as_ref().is_some_and(|latest| latest.job.scans >= job.scans);
+        let is_new = |seen: &Option<Arc<Observation>>| {
+            seen.as_ref().is_some_and(|latest| latest.job.scans >= job.scans)
+        };
         observation.wait_for(is_new).await.ok()?.clone()
     }
 }
@@ -190,33 +192,36 @@ impl ComponentState {
 impl Observation {
     /// Returns the repairs that make this node match `baseline`. `everything` also includes newer files, and files that
     /// differ only in owner or permissions.
-    pub(crate) fn mends(
+    pub(crate) fn plan_repairs(
         &self,
         baseline: &Baseline,
         node: &NodeName,
         everything: bool,
-    ) -> BTreeMap<AbsolutePath, Mend> {
+    ) -> BTreeMap<AbsolutePath, FileRepair> {
         // The caller holds the locks of the package managers.
         let (inventory, resources) = (&self.inventory, &self.job.resources);
         let now = clock::wall();
-        let question = Question { baseline, inventory, resources, node, now, installing: false };
-        baselines::judge::mends(&question, everything)
+        let question = EvaluationInput { baseline, inventory, resources, node, now, installing: false };
+        baselines::evaluation::plan_repairs(&question, everything)
     }
 
     /// Converts the observation to the format that is sent to other nodes.
     pub(crate) fn node_inventory(&self) -> NodeInventory {
-        let files = |all: &BTreeSet<Stale>| all.iter().map(|stale| stale.path.display().to_string()).collect();
+        let files =
+            |all: &BTreeSet<StaleMapping>| all.iter().map(|stale| stale.path.display().to_string()).collect();
         let mut inventory = NodeInventory {
-            troubles: self.troubles.clone(),
+            troubles: self.package_errors.clone(),
             stale: self.stale.iter().map(|(resource, all)| (resource.clone(), files(all))).collect(),
             ..NodeInventory::default()
         };
         for (path, found) in &self.inventory.files {
             match found {
-                PathContent::There(seen) => {
+                PathContent::Present(seen) => {
                     drop(inventory.components.insert(path.clone(), seen.component.clone()));
                 }
-                PathContent::Missing => drop(inventory.absent.insert(path.clone(), "file not found".to_owned())),
+                PathContent::Missing => {
+                    drop(inventory.absent.insert(path.clone(), "file not found".to_owned()))
+                }
                 PathContent::Unreadable(why) => drop(inventory.absent.insert(path.clone(), why.clone())),
             }
         }

@@ -7,31 +7,31 @@ mod notes;
 use crate::Node;
 use model::stored::{ClusterState, GuardPolicy, SignerRecord};
 use node_data::clock;
-use notes::Notes;
-use package_guard::folder::Folder;
+use notes::NoteForwarder;
+use package_guard::guard_dir::GuardDir;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
 /// The interval between checks for policy changes and new notes.
-const LOOK: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The delay after a failed write.
-const AGAIN: Duration = Duration::from_secs(10);
+const WRITE_RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// The apt hook configuration. It exists if this machine has apt and the Steadfast package is installed.
-const HOOKS_OF_APT: &str = "/etc/apt/apt.conf.d/20steadfast";
+const APT_HOOKS_PATH: &str = "/etc/apt/apt.conf.d/20steadfast";
 
 /// Writes the guard policy whenever it changes, and raises events for the guard's notes. Never returns.
-pub async fn follow(node: Node) {
-    let dir = Folder::in_data_dir(node.dir.path());
-    let mut notes = Notes::new(dir.clone());
+pub async fn sync_guard(node: Node) {
+    let dir = GuardDir::in_data_dir(node.dir.path());
+    let mut notes = NoteForwarder::new(dir.clone());
     let (mut written, mut write_failed): (Option<Option<GuardPolicy>>, bool) = (None, false);
     loop {
-        let wanted = policy(&node, &node.state());
-        if written.as_ref().is_none_or(|written| !is_same(written.as_ref(), wanted.as_ref())) {
+        let wanted = current_policy(&node, &node.state());
+        if written.as_ref().is_none_or(|written| !is_same_policy(written.as_ref(), wanted.as_ref())) {
             let (into, what) = (dir.clone(), wanted.clone());
-            let done = scheduling::run_ordinary(move || into.set_policy(what.as_ref())).await;
+            let done = scheduling::run_at_normal_priority(move || into.set_policy(what.as_ref())).await;
             let problem = match done {
                 Ok(Ok(())) => None,
                 Ok(Err(error)) => Some(format!("{}: {error}", dir.path().display())),
@@ -48,18 +48,18 @@ pub async fn follow(node: Node) {
                     if !std::mem::replace(&mut write_failed, true) {
                         node.log.raise(events::GuardBlind { problem });
                     }
-                    tokio::time::sleep(AGAIN).await;
+                    tokio::time::sleep(WRITE_RETRY_DELAY).await;
                     continue;
                 }
             }
         }
-        let is_written = notes.pass_on(&node.log, node.log.flush()).await;
-        tokio::time::sleep(if is_written { LOOK } else { AGAIN }).await;
+        let is_written = notes.forward(&node.log, node.log.flush()).await;
+        tokio::time::sleep(if is_written { POLL_INTERVAL } else { WRITE_RETRY_DELAY }).await;
     }
 }
 
 /// Returns the policy for this node; `None` if the node is not a member or has no valid baseline.
-fn policy(node: &Node, state: &ClusterState) -> Option<GuardPolicy> {
+fn current_policy(node: &Node, state: &ClusterState) -> Option<GuardPolicy> {
     let cluster = state.cluster.as_ref()?.name.clone();
     let baseline = state.baseline_of(node.id()?)?;
     baselines::signature::verify(baseline, &state.signers).ok()?;
@@ -77,7 +77,7 @@ fn policy(node: &Node, state: &ClusterState) -> Option<GuardPolicy> {
 }
 
 /// Whether two policies are equal apart from their timestamps.
-fn is_same(one: Option<&GuardPolicy>, other: Option<&GuardPolicy>) -> bool {
+fn is_same_policy(one: Option<&GuardPolicy>, other: Option<&GuardPolicy>) -> bool {
     match (one, other) {
         (Some(one), Some(other)) => {
             (&one.cluster, &one.node, &one.baseline, &one.signers)
@@ -89,10 +89,10 @@ fn is_same(one: Option<&GuardPolicy>, other: Option<&GuardPolicy>) -> bool {
 
 /// Rewrites apt's preferences in the background, because querying apt is slow.
 fn refresh_pins(policy: GuardPolicy) {
-    if !Path::new(HOOKS_OF_APT).exists() {
+    if !Path::new(APT_HOOKS_PATH).exists() {
         return;
     }
-    scheduling::run_ordinary(move || {
+    scheduling::run_at_normal_priority(move || {
         let Ok(baseline) = policy.baseline.baseline() else { return };
         if let Err(error) = package_guard::pins::refresh(&baseline) {
             tracing::warn!(%error, "could not write the apt preferences");

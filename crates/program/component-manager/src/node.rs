@@ -130,7 +130,7 @@ impl Node {
     }
 
     /// Whether this node is the leader and is supported by a majority.
-    pub(crate) fn leads(&self) -> bool {
+    pub(crate) fn is_leader(&self) -> bool {
         let leader = self.leader();
         leader.is_some() && leader == self.id()
     }

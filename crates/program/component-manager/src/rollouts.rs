@@ -30,10 +30,10 @@ mod stale_processes;
 mod turn;
 
 pub use begin::{begin, node_progress};
-pub use fetch::{PieceRequest, read_piece};
+pub use fetch::{ChunkRequest, read_chunk};
 pub use lead::lead;
 pub(crate) use packages::check_package_managers;
-pub use packages::{Provision, fetch_bundles, kept_package, provide};
+pub use packages::{Provision, fetch_bundles, provide, share_package};
 pub use retention::{retain_files, retain_now};
 pub use turn::take_turns;
 
@@ -70,6 +70,6 @@ impl RolloutProgress {
 ///
 /// # Errors
 /// [`StoreError`]: the data directory cannot be written.
-pub(crate) fn store(node: &Node) -> Result<Store, StoreError> {
+pub(crate) fn open_store(node: &Node) -> Result<Store, StoreError> {
     Store::open(&node.dir.path().join("components"))
 }

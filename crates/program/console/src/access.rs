@@ -4,7 +4,7 @@ use crate::Snapshot;
 use crate::frame::{Frame, Section, card, table};
 use crate::words::date_and_time;
 use api::verb::Verb;
-use api::{CredentialShown, SessionShown, TokenShown};
+use api::{CredentialInfo, SessionInfo, TokenInfo};
 use maud::{Markup, html};
 use model::stored::{EventRecord, Role};
 
@@ -12,25 +12,23 @@ use model::stored::{EventRecord, Role};
 #[derive(Debug)]
 pub struct Access {
     /// The credentials.
-    pub credentials: Vec<CredentialShown>,
+    pub credentials: Vec<CredentialInfo>,
     /// The join tokens.
-    pub tokens: Vec<TokenShown>,
+    pub tokens: Vec<TokenInfo>,
     /// The sessions, oldest first.
-    pub sessions: Vec<SessionShown>,
+    pub sessions: Vec<SessionInfo>,
 }
 
-fn cells<const N: usize>(texts: [&str; N]) -> Vec<Markup> {
+fn text_cells<const N: usize>(texts: [&str; N]) -> Vec<Markup> {
     texts.iter().map(|text| html! { (text) }).collect()
 }
 
 /// Renders the Access page.
 #[must_use]
 pub fn page(frame: &Frame, snapshot: &Snapshot, access: &Access) -> Markup {
-    let sessions = access
-        .sessions
-        .iter()
-        .rev()
-        .map(|session| cells([&session.user, &session.from, &session.node, &date_and_time(&session.began)]));
+    let sessions = access.sessions.iter().rev().map(|session| {
+        text_cells([&session.user, &session.from, &session.node, &date_and_time(&session.began)])
+    });
     let is_user_action = |event: &&EventRecord| {
         event.fields.get("by").and_then(|by| by.as_str()).is_some_and(|by| !by.starts_with("node "))
     };
@@ -40,24 +38,30 @@ pub fn page(frame: &Frame, snapshot: &Snapshot, access: &Access) -> Markup {
             "Viewers have read-only access. Operators can also move, start, stop, drain and repair. "
             "Administrators, and root on a node, have full access."
         }
-        (card("Credentials", &credentials(frame, &access.credentials)))
-        (card("Join tokens", &tokens(frame, &access.tokens)))
+        (card("Credentials", &credentials_section(frame, &access.credentials)))
+        (card("Join tokens", &tokens_section(frame, &access.tokens)))
         (card("Sign-ins in the last 12 hours", &html! {
             (table(&["User", "From", "Node", "Since"], sessions))
             p .verbs { (frame.button(Verb::EndSessions, "", "End all sessions")) }
         }))
         section {
             h2 { "Recent user actions" }
-            (crate::events::rows(snapshot.events.iter().rev().filter(is_user_action).take(30)))
+            (crate::events::event_rows(snapshot.events.iter().rev().filter(is_user_action).take(30)))
         }
     };
-    frame.page(Some(Section::Access), "Access", &main)
+    frame.live_page(Some(Section::Access), "Access", &main)
 }
 
-fn credentials(frame: &Frame, credentials: &[CredentialShown]) -> Markup {
-    let row = |credential: &CredentialShown| {
+fn credentials_section(frame: &Frame, credentials: &[CredentialInfo]) -> Markup {
+    let row = |credential: &CredentialInfo| {
         let expires = credential.expires.as_deref().map_or_else(|| "never".to_owned(), date_and_time);
-        let mut row = cells([&credential.name, &credential.role, &api::word(credential.form), &expires, &credential.by]);
+        let mut row = text_cells([
+            &credential.name,
+            &credential.role,
+            &api::json_name(credential.form),
+            &expires,
+            &credential.by,
+        ]);
         row.push(frame.button(Verb::Revoke, &credential.name, "Revoke"));
         row
     };
@@ -77,14 +81,14 @@ fn credentials(frame: &Frame, credentials: &[CredentialShown]) -> Markup {
     }
 }
 
-fn tokens(frame: &Frame, tokens: &[TokenShown]) -> Markup {
-    let row = |token: &TokenShown| {
+fn tokens_section(frame: &Frame, tokens: &[TokenInfo]) -> Markup {
+    let row = |token: &TokenInfo| {
         let holder = token.used_by.as_deref().or(token.node.as_deref()).unwrap_or(if token.witness {
             "a witness"
         } else {
             "any node"
         });
-        cells([holder, &token.state, &date_and_time(&token.expires), &token.by])
+        text_cells([holder, &token.state, &date_and_time(&token.expires), &token.by])
     };
     html! {
         (table(&["For", "State", "Expires", "Created by"], tokens.iter().map(row)))
@@ -106,5 +110,5 @@ pub fn secret_page(frame: &Frame, title: &str, secret: &str, usage: (&str, &str)
         section .card { pre #secret { (secret) } p { (usage.0) } pre { (usage.1) } }
         p { a href="/console/access" { "Back to Access" } }
     };
-    frame.still_page(Some(Section::Access), title, &main)
+    frame.static_page(Some(Section::Access), title, &main)
 }

@@ -4,9 +4,9 @@ use crate::Snapshot;
 use crate::frame::{Frame, Section, card, notice, table};
 use crate::marks::Mark;
 use crate::node::{degree_state, resource_path};
-use crate::words::{date_and_time, list, prose};
+use crate::words::{date_and_time, join_names, render_inline_code};
 use api::verb::Verb;
-use api::{Components, FindingShown, NodeComponents, NodeShown, NotReady};
+use api::{Components, FindingInfo, NodeComponents, NodeStatus, NotReady};
 use maud::{Markup, html};
 use model::stored::EventRecord;
 
@@ -14,7 +14,7 @@ use model::stored::EventRecord;
 const ROWS_MAX: usize = 30;
 
 /// Difference classes that only lower a node's preference: it can still take over groups.
-const HARMLESS: [&str; 4] = ["newer", "permission-changed", "out-of-order", "installing"];
+const NON_BLOCKING_CLASSES: [&str; 4] = ["newer", "permission-changed", "out-of-order", "installing"];
 
 /// Renders the Components page.
 #[must_use]
@@ -43,9 +43,9 @@ pub fn page(frame: &Frame, snapshot: &Snapshot, found: &Components) -> Markup {
             (notice(Mark::Warning, &format!("{} did not respond", silent.node), "Its components are unknown.", &html! {}))
         }
         @for node in found.nodes.iter().filter(needs_attention) { (node_card(frame, snapshot, node)) }
-        (card("Node readiness by resource", &readiness(snapshot)))
+        (card("Node readiness by resource", &readiness_table(snapshot)))
     };
-    frame.page(Some(Section::Components), "Components", &main)
+    frame.live_page(Some(Section::Components), "Components", &main)
 }
 
 fn headline(found: &Components) -> String {
@@ -56,7 +56,7 @@ fn headline(found: &Components) -> String {
         (_, []) if found.silent.is_empty() => "All nodes have the validated components.".to_owned(),
         (_, []) => "All responding nodes have the validated components.".to_owned(),
         (_, [name]) => format!("{name} differs from the baseline."),
-        (_, several) => format!("{} differ from the baseline.", list(several)),
+        (_, several) => format!("{} differ from the baseline.", join_names(several)),
     }
 }
 
@@ -67,7 +67,7 @@ fn node_card(frame: &Frame, snapshot: &Snapshot, node: &NodeComponents) -> Marku
     let content = html! {
         @if node.maintenance { p { "This node has joined, but runs no groups until it matches the baseline." } }
         @for (resource, files) in &node.stale { p { (resource) " still runs with files that were replaced: " (files.join(", ")) } }
-        @for trouble in &node.troubles { p { (prose(trouble)) } }
+        @for trouble in &node.troubles { p { (render_inline_code(trouble)) } }
         @if node.differ > 0 {
             (table(&["File", "Difference", "Since", ""], rows))
             @if surplus > 0 { p .quiet { "and " (surplus) " more: " code { "steadfast component diff " (node.node) } } }
@@ -77,8 +77,8 @@ fn node_card(frame: &Frame, snapshot: &Snapshot, node: &NodeComponents) -> Marku
     card(&format!("On {}", node.node), &content)
 }
 
-fn finding_row(frame: &Frame, snapshot: &Snapshot, node: &str, finding: &FindingShown) -> Vec<Markup> {
-    let mark = if HARMLESS.contains(&finding.class.as_str()) { Mark::Warning } else { Mark::Bad };
+fn finding_row(frame: &Frame, snapshot: &Snapshot, node: &str, finding: &FindingInfo) -> Vec<Markup> {
+    let mark = if NON_BLOCKING_CLASSES.contains(&finding.class.as_str()) { Mark::Warning } else { Mark::Bad };
     // Strip the path and the class, which the row already shows.
     let reason = finding
         .text
@@ -93,28 +93,30 @@ fn finding_row(frame: &Frame, snapshot: &Snapshot, node: &str, finding: &Finding
     } };
     vec![
         html! { code { (finding.what) } },
-        html! { (mark.state(&finding.class)) span .quiet { (prose(reason)) } },
+        html! { (mark.with_label(&finding.class)) span .quiet { (render_inline_code(reason)) } },
         since,
         html! { @if finding.what.starts_with('/') { (frame.button(Verb::Waive, &finding.what, "Waive")) } },
     ]
 }
 
-fn obstacle<'n>(node: &'n NodeShown, path: &str, kind: &str) -> Option<&'n NotReady> {
+fn find_obstacle<'n>(node: &'n NodeStatus, path: &str, kind: &str) -> Option<&'n NotReady> {
     node.not_ready
         .iter()
         .chain(&node.lowered)
         .find(|entry| entry.kind == kind && [path, kind].contains(&&*resource_path(entry)))
 }
 
-fn readiness(snapshot: &Snapshot) -> Markup {
+fn readiness_table(snapshot: &Snapshot) -> Markup {
     let (nodes, groups) = (&snapshot.status.nodes, &snapshot.status.groups);
-    let all = groups
-        .iter()
-        .flat_map(|group| group.resources.iter().map(|resource| (format!("{}/{}", group.name, resource.name), &resource.kind)));
+    let all = groups.iter().flat_map(|group| {
+        group.resources.iter().map(|resource| (format!("{}/{}", group.name, resource.name), &resource.kind))
+    });
     let mut all: Vec<_> = all.collect();
-    all.sort_by_cached_key(|(path, kind)| nodes.iter().all(|node| obstacle(node, path, kind).is_none()));
+    all.sort_by_cached_key(|(path, kind)| nodes.iter().all(|node| find_obstacle(node, path, kind).is_none()));
     let rows = all.iter().take(ROWS_MAX).map(|(path, kind)| {
-        let cell = |node| obstacle(node, path, kind).map_or_else(|| Mark::Good.state("ready"), degree_state);
+        let cell = |node| {
+            find_obstacle(node, path, kind).map_or_else(|| Mark::Good.with_label("ready"), degree_state)
+        };
         [html! { (path) }].into_iter().chain(nodes.iter().map(cell)).collect()
     });
     let headings: Vec<&str> =

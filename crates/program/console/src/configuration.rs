@@ -9,14 +9,14 @@ pub mod review;
 use crate::Snapshot;
 use crate::frame::{Frame, Section, card, group_filter, name_link, table};
 use crate::snapshot::GROUPS_MAX;
-use crate::words::address;
+use crate::words::build_url;
 use api::verb::Verb;
 use maud::{Markup, html};
 use model::desired::{Channel, GroupSpec, NotifySpec, ResourceSpec};
 
 fn edit_button(frame: &Frame, section: &str, [group, name]: [&str; 2], label: &str) -> Markup {
     let target =
-        address("/console/configuration/edit", &[("section", section), ("group", group), ("name", name)]);
+        build_url("/console/configuration/edit", &[("section", section), ("group", group), ("name", name)]);
     html! { @if frame.has_quorum { a .button href=(target) { (label) "…" } } }
 }
 
@@ -27,7 +27,7 @@ pub fn page(frame: &Frame, snapshot: &Snapshot, filter: &str) -> Markup {
     let groups: Vec<_> =
         spec.groups.iter().filter(|group| group.name.as_str().contains(filter)).take(GROUPS_MAX).collect();
     let nodes = snapshot.inputs.view.nodes.iter().map(|node| {
-        let fence = spec.fence(&node.name);
+        let fence = spec.fence_devices(&node.name);
         let files = html! { @if fence.is_empty() { "none" } @for path in fence { code { (path) } " " } };
         vec![
             name_link("node", node.name.as_str()),
@@ -50,9 +50,9 @@ pub fn page(frame: &Frame, snapshot: &Snapshot, filter: &str) -> Markup {
         div { @for group in groups { (group_card(frame, group)) } }
         (card("Nodes and their fence devices", &table(&["Node", "Fence devices", ""], nodes)))
         (card("Notifications", &table(&["Name", "Channel", ""], spec.notify.iter().map(notify_row))))
-        (card("Tiebreaker", &third_vote(frame, snapshot.status.quorum.witness.as_deref())))
+        (card("Tiebreaker", &tiebreaker_section(frame, snapshot.status.quorum.witness.as_deref())))
     };
-    frame.page(Some(Section::Configuration), "Configuration", &main)
+    frame.live_page(Some(Section::Configuration), "Configuration", &main)
 }
 
 fn group_card(frame: &Frame, group: &GroupSpec) -> Markup {
@@ -77,7 +77,7 @@ fn group_card(frame: &Frame, group: &GroupSpec) -> Markup {
     }
 }
 
-fn third_vote(frame: &Frame, current: Option<&str>) -> Markup {
+fn tiebreaker_section(frame: &Frame, current: Option<&str>) -> Markup {
     html! {
         p { (current.unwrap_or(
             "No tiebreaker is set. A two-node cluster needs one to survive the loss of either node; \
@@ -114,11 +114,11 @@ fn notify_row(recipient: &NotifySpec) -> Vec<Markup> {
 
 /// Renders the confirmation page for a test notification.
 #[must_use]
-pub fn test_sent(frame: &Frame, text: &str) -> Markup {
+pub fn test_sent_page(frame: &Frame, text: &str) -> Markup {
     let main = html! {
         h1 { "The test notification is being sent." }
         p .lead { (text) }
         a href="/console/configuration" { "Back to the configuration" }
     };
-    frame.still_page(Some(Section::Configuration), "Test", &main)
+    frame.static_page(Some(Section::Configuration), "Test", &main)
 }

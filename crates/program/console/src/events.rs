@@ -3,14 +3,14 @@
 use crate::Snapshot;
 use crate::frame::{Frame, Section, card};
 use crate::marks::Mark;
-use crate::words::{address, date_and_time, prose, time_of_day};
-use api::{EventQuery, Events, PlanMade};
+use crate::words::{build_url, date_and_time, render_inline_code, time_of_day};
+use api::{EventQuery, Events, PlanSummary};
 use events::Entry;
 use maud::{Markup, html};
 use model::stored::EventRecord;
 
 /// The number of recent events at the bottom of other pages.
-const LATEST: usize = 6;
+const RECENT_EVENTS_MAX: usize = 6;
 
 /// Renders the Events page with the results of a query.
 #[must_use]
@@ -28,14 +28,18 @@ pub fn page(frame: &Frame, query: &EventQuery, found: &Events) -> Markup {
         div { @for silent in &found.silent {
             p .quiet { (silent.node) " is unreachable; its latest events are missing." }
         } }
-        @if found.events.is_empty() { p { "No matching events." } } @else { (rows(found.events.iter().rev())) }
+        @if found.events.is_empty() { p { "No matching events." } } @else { (event_rows(found.events.iter().rev())) }
         p .quiet { "For older events, run " code { "steadfast events --since 7d" } }
     };
-    frame.page(Some(Section::Events), "Events", &main)
+    frame.live_page(Some(Section::Events), "Events", &main)
 }
 
 /// Renders the most recent events that satisfy `wanted`, and a link to the full list at `all`.
-pub(crate) fn latest(snapshot: &Snapshot, wanted: impl Fn(&&EventRecord) -> bool, all: &str) -> Markup {
+pub(crate) fn recent_events(
+    snapshot: &Snapshot,
+    wanted: impl Fn(&&EventRecord) -> bool,
+    all: &str,
+) -> Markup {
     // Skip consecutive duplicates: every node reports the loss of a peer with the same text.
     let mut newer = "";
     let events = snapshot
@@ -44,8 +48,8 @@ pub(crate) fn latest(snapshot: &Snapshot, wanted: impl Fn(&&EventRecord) -> bool
         .rev()
         .filter(wanted)
         .filter(|event| std::mem::replace(&mut newer, &event.text) != event.text)
-        .take(LATEST);
-    html! { section { h2 { "Recent events" } (rows(events)) p { a href=(all) { "All events" } } } }
+        .take(RECENT_EVENTS_MAX);
+    html! { section { h2 { "Recent events" } (event_rows(events)) p { a href=(all) { "All events" } } } }
 }
 
 const LEVELS: [(&str, &str); 4] = [
@@ -56,7 +60,7 @@ const LEVELS: [(&str, &str); 4] = [
 ];
 
 /// Renders one row per event, with the date above the first event of each day.
-pub(crate) fn rows<'e>(events: impl Iterator<Item = &'e EventRecord>) -> Markup {
+pub(crate) fn event_rows<'e>(events: impl Iterator<Item = &'e EventRecord>) -> Markup {
     let mut day = String::new();
     html! {
         ol .events { @for event in events {
@@ -66,46 +70,46 @@ pub(crate) fn rows<'e>(events: impl Iterator<Item = &'e EventRecord>) -> Markup 
             @let about = event.group().map_or([("", ""); 2], |group| [("group", group), ("time", &time)]);
             li id={ "event-" (event.node) "-" (event.seq) } {
                 time datetime=(time) { (time_of_day(&time)) }
-                (mark(&event.level).shape())
+                (level_mark(&event.level).icon())
                 span {
-                    span .unseen { (event.level) ": " } (prose(&event.text))
+                    span .unseen { (event.level) ": " } (render_inline_code(&event.text))
                     @if event.revision.is_none() { " " span .tag { (event.node) } }
                 }
-                a href=(address(&format!("/console/events/{}", event.id), &about)) { (event.id) }
+                a href=(build_url(&format!("/console/events/{}", event.id), &about)) { (event.id) }
             }
         } }
     }
 }
 
-fn mark(level: &str) -> Mark {
+fn level_mark(level: &str) -> Mark {
     match level {
         "critical" | "error" => Mark::Bad,
         "warning" => Mark::Warning,
-        _ => Mark::Nothing,
+        _ => Mark::Neutral,
     }
 }
 
 /// Renders the page that explains an event id. For a group event, `plan` is the plan that caused it, with its steps.
 #[must_use]
-pub fn explained(
+pub fn explanation_page(
     frame: &Frame,
     snapshot: &Snapshot,
     entry: &Entry,
-    plan: Option<&(PlanMade, Vec<String>)>,
+    plan: Option<&(PlanSummary, Vec<String>)>,
 ) -> Markup {
     let title = format!("Event {}", entry.id);
     let main = html! {
         h1 { (title) }
         p .lead { (entry.name) ", " (entry.level.as_str()) }
-        (card("Cause", &html! { p { (prose(entry.cause)) } h2 { "Remedy" } p { (prose(entry.remedy)) } }))
+        (card("Cause", &html! { p { (render_inline_code(entry.cause)) } h2 { "Remedy" } p { (render_inline_code(entry.remedy)) } }))
         @if let Some((plan, steps)) = plan {
             (card("Plan at the time of the event", &html! {
-                p { "Computed by " (plan.node) " at " (date_and_time(&plan.time)) ": " (prose(&plan.cause)) }
-                ol { @for step in steps { li { (prose(step)) } } }
+                p { "Computed by " (plan.node) " at " (date_and_time(&plan.time)) ": " (render_inline_code(&plan.cause)) }
+                ol { @for step in steps { li { (render_inline_code(step)) } } }
                 pre { "steadfast plan --history" }
             }))
         }
-        (latest(snapshot, |event| event.id == entry.id, "/console/events"))
+        (recent_events(snapshot, |event| event.id == entry.id, "/console/events"))
     };
-    frame.still_page(Some(Section::Events), &title, &main)
+    frame.static_page(Some(Section::Events), &title, &main)
 }

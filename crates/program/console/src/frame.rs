@@ -1,8 +1,8 @@
 //! The layout shared by all pages: navigation, the serving node, and the banner shown when that node is unreachable.
 
 use crate::marks::Mark;
-use crate::words::{address, prose, time_of_day};
-use api::RolloutShown;
+use crate::words::{build_url, render_inline_code, time_of_day};
+use api::RolloutStatus;
 use api::verb::Verb;
 use maud::{DOCTYPE, Markup, html};
 use model::stored::Role;
@@ -40,11 +40,11 @@ pub struct Frame {
     /// Whether the node has quorum. Without it, nothing can be changed.
     pub has_quorum: bool,
     /// The rollout in progress.
-    pub rollout: Option<RolloutShown>,
+    pub rollout: Option<RolloutStatus>,
     /// The name and console URL of each other node.
-    pub others: Vec<(String, String)>,
+    pub other_consoles: Vec<(String, String)>,
     /// A value that changes with the style sheet and the script, so that browsers can cache both.
-    pub version: String,
+    pub asset_version: String,
 }
 
 impl Frame {
@@ -60,17 +60,17 @@ impl Frame {
 
     /// Renders a button that opens the preview of a change, or nothing if the user cannot make that change.
     pub(crate) fn button(&self, verb: Verb, subject: &str, label: &str) -> Markup {
-        let target = address("/console/do", &[("verb", &api::word(verb)), ("subject", subject)]);
+        let target = build_url("/console/do", &[("verb", &api::json_name(verb)), ("subject", subject)]);
         html! { @if self.allows(verb) { a .button href=(target) { (label) "…" } } }
     }
 
     /// Renders a page that updates live.
-    pub(crate) fn page(&self, section: Option<Section>, title: &str, main: &Markup) -> Markup {
+    pub(crate) fn live_page(&self, section: Option<Section>, title: &str, main: &Markup) -> Markup {
         self.document(section, title, &html! { main #main data-live { (main) } })
     }
 
     /// Renders a page that does not update, because the user bases a decision on its content.
-    pub(crate) fn still_page(&self, section: Option<Section>, title: &str, main: &Markup) -> Markup {
+    pub(crate) fn static_page(&self, section: Option<Section>, title: &str, main: &Markup) -> Markup {
         self.document(section, title, &html! { main #main { (main) } })
     }
 
@@ -85,13 +85,13 @@ impl Frame {
                     meta name="color-scheme" content="light dark";
                     title { (title) " · " (name) }
                     link rel="icon" type="image/svg+xml" href="/console/icon.svg";
-                    link rel="stylesheet" href={ "/console/style.css?" (self.version) };
-                    script src={ "/console/script.js?" (self.version) } defer {}
+                    link rel="stylesheet" href={ "/console/style.css?" (self.asset_version) };
+                    script src={ "/console/script.js?" (self.asset_version) } defer {}
                 }
                 body {
                     a .skip href="#main" { "Skip to the content" }
                     (self.header(section, name))
-                    (self.gone())
+                    (self.unreachable_banner())
                     (main)
                     (Mark::symbols())
                 }
@@ -101,13 +101,13 @@ impl Frame {
 
     /// Renders an error page.
     #[must_use]
-    pub fn problem(&self, problem: &api::Problem) -> Markup {
+    pub fn error_page(&self, problem: &api::Problem) -> Markup {
         let main = html! {
             h1 { "The request failed." }
-            (refusal(problem))
+            (refusal_notice(problem))
             p { a href="/console/" { "Back to the overview" } }
         };
-        self.still_page(None, "Error", &main)
+        self.static_page(None, "Error", &main)
     }
 
     fn header(&self, section: Option<Section>, name: &str) -> Markup {
@@ -131,7 +131,7 @@ impl Frame {
                     }
                 }
                 span .speaker {
-                    (if self.has_quorum { Mark::Good } else { Mark::Bad }.shape())
+                    (if self.has_quorum { Mark::Good } else { Mark::Bad }.icon())
                     span { "served by " (self.node) ", " time { (time_of_day(&self.as_of)) } " UTC" }
                 }
                 @if let Some(user) = &self.user {
@@ -145,15 +145,15 @@ impl Frame {
     }
 
     /// Renders the hidden banner that the script shows when this node stops responding.
-    fn gone(&self) -> Markup {
+    fn unreachable_banner(&self) -> Markup {
         html! {
             div #gone role="alert" hidden {
                 p {
                     strong { (self.node) " has not responded since " time {} " UTC." }
                     " This page shows the state at that time."
-                    @if !self.others.is_empty() {
+                    @if !self.other_consoles.is_empty() {
                         " Continue on "
-                        @for (index, (name, address)) in self.others.iter().enumerate() {
+                        @for (index, (name, address)) in self.other_consoles.iter().enumerate() {
                             @if index > 0 { " or " }
                             a href=(address) { (name) }
                         }
@@ -170,15 +170,15 @@ impl Frame {
 pub fn notice(mark: Mark, title: &str, text: &str, action: &Markup) -> Markup {
     html! {
         section class={ "notice " (mark.class()) } {
-            (mark.shape())
-            div { strong { (prose(title)) } @for line in text.lines() { p { (prose(line)) } } }
+            (mark.icon())
+            div { strong { (render_inline_code(title)) } @for line in text.lines() { p { (render_inline_code(line)) } } }
             div .actions { (action) }
         }
     }
 }
 
 /// Renders the reason why a request was refused, and the next step.
-pub(crate) fn refusal(problem: &api::Problem) -> Markup {
+pub(crate) fn refusal_notice(problem: &api::Problem) -> Markup {
     let next = problem.next.as_ref().map(|next| format!("Next: `{next}`")).unwrap_or_default();
     html! { div role="alert" { (notice(Mark::Bad, &problem.message, &next, &html! {})) } }
 }

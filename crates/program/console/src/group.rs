@@ -1,27 +1,27 @@
 //! The group page: the reasons for the group's placement, its takeover delay, and its resources.
 
 use crate::Snapshot;
-use crate::events::latest;
+use crate::events::recent_events;
 use crate::frame::{Frame, Section, card, name_link, table};
 use crate::marks::Mark;
-use crate::matrix::part_words;
-use crate::words::{address, at_most, prose};
+use crate::matrix::role_label;
+use crate::words::{build_url, format_max_delay, render_inline_code};
 use api::verb::Verb;
-use api::{GroupOutlook, GroupShown, ProtectionState, ResourceShown, ResourceWait};
+use api::{GroupOutlook, GroupStatus, ProtectionState, ResourceStatus, ResourceWait};
 use maud::{Markup, html};
 use planner::verdicts::NodeVerdict;
 
 /// Renders the group page.
 #[must_use]
-pub fn page(frame: &Frame, snapshot: &Snapshot, group: &GroupShown, outlook: &GroupOutlook) -> Markup {
+pub fn page(frame: &Frame, snapshot: &Snapshot, group: &GroupStatus, outlook: &GroupOutlook) -> Markup {
     let name = &group.name;
     let location = group.owner.as_deref().map_or_else(String::new, |owner| format!(" on {owner}"));
     let verdicts = outlook.nodes.iter().map(|verdict| verdict_row(frame, snapshot, group, verdict));
     let resources = group.resources.iter().map(|resource| resource_row(frame, snapshot, group, resource));
     let main = html! {
         h1 { (name) " is " (group.state) (location) "." }
-        p .lead { (prose(&group.reason)) }
-        @if let Some(reason) = &group.degraded { p { (Mark::Warning.state("degraded")) " " (prose(reason)) } }
+        p .lead { (render_inline_code(&group.reason)) }
+        @if let Some(reason) = &group.degraded { p { (Mark::Warning.with_label("degraded")) " " (render_inline_code(reason)) } }
         p .verbs {
             (frame.button(Verb::Move, name, "Move"))
             @if group.state != "online" { (frame.button(Verb::Online, name, "Start")) }
@@ -29,42 +29,52 @@ pub fn page(frame: &Frame, snapshot: &Snapshot, group: &GroupShown, outlook: &Gr
             @if snapshot.group_view(group).is_some_and(|view| view.maintenance) {
                 (frame.button(Verb::MaintenanceOff, if snapshot.in_maintenance { "" } else { name }, "End maintenance"))
             } @else { (frame.button(Verb::MaintenanceOn, name, "Begin maintenance")) }
-            @if frame.allows_administration() { a href=(address("/console/configuration", &[("groups", name)])) { "Configure" } }
+            @if frame.allows_administration() { a href=(build_url("/console/configuration", &[("groups", name)])) { "Configure" } }
         }
         (card("Placement", &table(&["Node", "Role", "Reason", ""], verdicts)))
-        @if group.owner.is_some() { (card("If a node is lost", &takeover(group, &outlook.takeover))) }
+        @if group.owner.is_some() { (card("If a node is lost", &takeover_section(group, &outlook.takeover))) }
         (card("Resources", &table(&["Resource", "Type", "State", ""], resources)))
-        (latest(snapshot, |event| event.group() == Some(name), &address("/console/events", &[("group", name)])))
+        (recent_events(snapshot, |event| event.group() == Some(name), &build_url("/console/events", &[("group", name)])))
     };
-    frame.page(Some(Section::Overview), name, &main)
+    frame.live_page(Some(Section::Overview), name, &main)
 }
 
-fn verdict_row(frame: &Frame, snapshot: &Snapshot, group: &GroupShown, verdict: &NodeVerdict) -> Vec<Markup> {
-    let ((mark, word), node) = (part_words(snapshot, group, verdict), verdict.node.as_str());
-    let target = address("/console/do", &[("verb", "move"), ("subject", &group.name), ("to", node)]);
+fn verdict_row(
+    frame: &Frame,
+    snapshot: &Snapshot,
+    group: &GroupStatus,
+    verdict: &NodeVerdict,
+) -> Vec<Markup> {
+    let ((mark, word), node) = (role_label(snapshot, group, verdict), verdict.node.as_str());
+    let target = build_url("/console/do", &[("verb", "move"), ("subject", &group.name), ("to", node)]);
     let may_move = frame.allows(Verb::Move) && matches!(mark, Mark::Next | Mark::Ready);
     let button = html! { @if may_move { a .button href=(target) { "Move here…" } } };
-    vec![name_link("node", node), mark.state(word), prose(&verdict.reason), button]
+    vec![name_link("node", node), mark.with_label(word), render_inline_code(&verdict.reason), button]
 }
 
-fn takeover(group: &GroupShown, waits: &[ResourceWait]) -> Markup {
+fn takeover_section(group: &GroupStatus, waits: &[ResourceWait]) -> Markup {
     let row = |wait: &ResourceWait| {
         let sum = html! {
-            (wait.wait_ms.map_or_else(|| "until confirmed".to_owned(), at_most))
+            (wait.wait_ms.map_or_else(|| "until confirmed".to_owned(), format_max_delay))
             @for term in &wait.terms { span .quiet { (term.name) ": " @if term.times > 1 { (term.times) " × " } (term.ms) " ms" } }
         };
-        vec![html! { (wait.resource) }, prose(&wait.protection), sum, prose(&wait.shorter_with.join("; or "))]
+        vec![
+            html! { (wait.resource) },
+            render_inline_code(&wait.protection),
+            sum,
+            render_inline_code(&wait.shorter_with.join("; or ")),
+        ]
     };
     html! {
         @if let Some(forecast) = group.protection.as_ref().filter(|outlook| outlook.state != ProtectionState::Inactive) {
             p { @match forecast.state {
-                ProtectionState::Protected => (Mark::Good.state("protected")),
-                ProtectionState::ByDesign => (Mark::Nothing.state("unprotected by design")),
-                _ => (Mark::Warning.state("unprotected")),
+                ProtectionState::Protected => (Mark::Good.with_label("protected")),
+                ProtectionState::ByDesign => (Mark::Neutral.with_label("unprotected by design")),
+                _ => (Mark::Warning.with_label("unprotected")),
             } }
-            ul .plain { @for loss in &forecast.losses { li { (prose(&loss.reason)) } } }
+            ul .plain { @for loss in &forecast.losses { li { (render_inline_code(&loss.reason)) } } }
             @if let Some(command) = &forecast.next { p { "After that loss, run " code { (command) } "." } }
-            @if let Some(remedy) = &forecast.remedy { p { "Remedy: " (prose(remedy)) "." } }
+            @if let Some(remedy) = &forecast.remedy { p { "Remedy: " (render_inline_code(remedy)) "." } }
         }
         (table(&["Resource", "Protection", "Wait", "To shorten the wait"], waits.iter().map(row)))
     }
@@ -73,8 +83,8 @@ fn takeover(group: &GroupShown, waits: &[ResourceWait]) -> Markup {
 fn resource_row(
     frame: &Frame,
     snapshot: &Snapshot,
-    group: &GroupShown,
-    resource: &ResourceShown,
+    group: &GroupStatus,
+    resource: &ResourceStatus,
 ) -> Vec<Markup> {
     let mark = match resource.state.as_str() {
         "online" => Mark::Good,
@@ -86,8 +96,8 @@ fn resource_row(
     let failures = snapshot.group_view(group).into_iter().flat_map(|view| &view.failures);
     let failures = failures.filter(|failure| failure.resource.as_str() == resource.name).count();
     let state = html! {
-        (mark.state(&resource.state))
-        @if let Some(reason) = &resource.reason { span .quiet { (prose(reason)) } }
+        (mark.with_label(&resource.state))
+        @if let Some(reason) = &resource.reason { span .quiet { (render_inline_code(reason)) } }
         @if failures > 0 { span .quiet { "recent failures: " (failures) } }
     };
     let buttons = html! {

@@ -1,8 +1,8 @@
 //! The two sentences at the top of the overview: the current state, and the effect of the next failure.
 
 use crate::Snapshot;
-use crate::words::{at_most, list};
-use api::{GroupShown, LossOutcome, NodeLoss, Phase, ProtectionState, Status};
+use crate::words::{format_max_delay, join_names};
+use api::{GroupStatus, LossOutcome, NodeLoss, Phase, ProtectionState, Status};
 use planner::Takeover;
 use std::collections::BTreeMap;
 
@@ -10,10 +10,9 @@ use std::collections::BTreeMap;
 pub(crate) fn headline(snapshot: &Snapshot) -> (String, String) {
     let status = &snapshot.status;
     match status.standing.phase {
-        Phase::NoQuorum if status.quorum.present < status.quorum.needed => without_quorum(status),
-        Phase::Member if snapshot.inputs.leads => {
-            takeovers(snapshot).unwrap_or_else(|| (groups(snapshot), next_failure(snapshot)))
-        }
+        Phase::NoQuorum if status.quorum.present < status.quorum.needed => no_quorum_headline(status),
+        Phase::Member if snapshot.inputs.leads => takeover_headline(snapshot)
+            .unwrap_or_else(|| (groups_headline(snapshot), forecast_summary(snapshot))),
         Phase::Member | Phase::NoQuorum => (
             format!("{} cannot reach a leader.", status.node),
             "Until a leader is elected, this node knows only the state of its own groups.".to_owned(),
@@ -23,36 +22,40 @@ pub(crate) fn headline(snapshot: &Snapshot) -> (String, String) {
 }
 
 /// Builds a sentence about the groups that meet a condition, from its singular and plural predicates.
-fn sentence(
+fn describe_groups(
     status: &Status,
-    meets: impl Fn(&GroupShown) -> bool,
+    meets: impl Fn(&GroupStatus) -> bool,
     [singular, plural]: [&str; 2],
 ) -> Option<String> {
     let names: Vec<&str> =
         status.groups.iter().filter(|group| meets(group)).map(|group| group.name.as_str()).collect();
-    (!names.is_empty()).then(|| format!("{} {}.", list(&names), if names.len() == 1 { singular } else { plural }))
+    (!names.is_empty())
+        .then(|| format!("{} {}.", join_names(&names), if names.len() == 1 { singular } else { plural }))
 }
 
-fn takeovers(snapshot: &Snapshot) -> Option<(String, String)> {
+fn takeover_headline(snapshot: &Snapshot) -> Option<(String, String)> {
     let status = &snapshot.status;
-    let lost = |group: &GroupShown| snapshot.lost_copy(group).filter(|_| group.state != "online");
-    let needs_confirmation = |group: &GroupShown| {
+    let lost = |group: &GroupStatus| snapshot.lost_instance(group).filter(|_| group.state != "online");
+    let needs_confirmation = |group: &GroupStatus| {
         let about = format!("group {} ", group.name);
         status
             .alarms
             .iter()
             .any(|alarm| alarm.event == events::TakeoverNotSafe::ENTRY.id && alarm.text.starts_with(&about))
     };
-    if let Some(headline) = sentence(status, needs_confirmation, ["needs confirmation", "need confirmation"]) {
+    if let Some(headline) =
+        describe_groups(status, needs_confirmation, ["needs confirmation", "need confirmation"])
+    {
         return Some((
             headline,
             "A node is lost and may still be running. Power it off, then confirm that it is down.".to_owned(),
         ));
     }
-    let is_moving = |group: &GroupShown| {
-        lost(group).is_some() && (group.state == "pending" || group.if_lost.as_ref().is_some_and(|loss| loss.fenced))
+    let is_moving = |group: &GroupStatus| {
+        lost(group).is_some()
+            && (group.state == "pending" || group.if_lost.as_ref().is_some_and(|loss| loss.fenced))
     };
-    let headline = sentence(status, is_moving, ["is being taken over", "are being taken over"])?;
+    let headline = describe_groups(status, is_moving, ["is being taken over", "are being taken over"])?;
     let free_at = |group| match lost(group)?.takeover {
         Takeover::At(unix_ms) => Some(unix_ms),
         _ => None,
@@ -64,28 +67,35 @@ fn takeovers(snapshot: &Snapshot) -> Option<(String, String)> {
         .max()
         .map(|at| at.saturating_sub(snapshot.inputs.view.now.unix_ms));
     let more = match left_ms {
-        Some(ms @ 1..) => format!("The takeover delay ends in {}.", at_most(ms)),
+        Some(ms @ 1..) => format!("The takeover delay ends in {}.", format_max_delay(ms)),
         _ => "The takeover starts as soon as the lost node is known to run no groups.".to_owned(),
     };
     Some((headline, more))
 }
 
-fn groups(snapshot: &Snapshot) -> String {
+fn groups_headline(snapshot: &Snapshot) -> String {
     let status = &snapshot.status;
-    let is_down = |group: &GroupShown| {
+    let is_down = |group: &GroupStatus| {
         !["online", "pending"].contains(&group.state.as_str()) && !snapshot.is_wanted_offline(group)
     };
-    let stopped =
-        || sentence(status, |group| group.state != "online", ["was stopped on request", "were stopped on request"]);
-    sentence(status, is_down, ["is down", "are down"])
+    let stopped = || {
+        describe_groups(
+            status,
+            |group| group.state != "online",
+            ["was stopped on request", "were stopped on request"],
+        )
+    };
+    describe_groups(status, is_down, ["is down", "are down"])
         .or_else(|| {
-            sentence(
+            describe_groups(
                 status,
                 |group| group.state == "pending" && !snapshot.is_wanted_offline(group),
                 ["is starting", "are starting"],
             )
         })
-        .or_else(|| sentence(status, |group| group.degraded.is_some(), ["is degraded", "are degraded"]))
+        .or_else(|| {
+            describe_groups(status, |group| group.degraded.is_some(), ["is degraded", "are degraded"])
+        })
         .or_else(|| stopped().map(|stopped| format!("Nothing has failed; {stopped}")))
         .unwrap_or_else(|| {
             if status.groups.is_empty() { "No groups are configured yet." } else { "All groups are online." }
@@ -93,7 +103,7 @@ fn groups(snapshot: &Snapshot) -> String {
         })
 }
 
-fn without_quorum(status: &Status) -> (String, String) {
+fn no_quorum_headline(status: &Status) -> (String, String) {
     let quorum = &status.quorum;
     let missing: Vec<&str> = quorum.missing.iter().map(String::as_str).collect();
     (
@@ -101,12 +111,12 @@ fn without_quorum(status: &Status) -> (String, String) {
             "{} has no quorum ({} of {} votes) and has stopped its groups.",
             status.node, quorum.present, quorum.votes
         ),
-        format!("The state of {} is unknown. No changes can be made from this node.", list(&missing)),
+        format!("The state of {} is unknown. No changes can be made from this node.", join_names(&missing)),
     )
 }
 
 /// Summarizes the forecast of all groups in one sentence.
-fn next_failure(snapshot: &Snapshot) -> String {
+fn forecast_summary(snapshot: &Snapshot) -> String {
     let Status { groups, nodes, quorum, .. } = &snapshot.status;
     let mut down_by_node: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for (group, protection) in groups.iter().filter_map(|group| Some((group, group.protection.as_ref()?))) {
@@ -122,7 +132,7 @@ fn next_failure(snapshot: &Snapshot) -> String {
     let clause = |(node, groups): (&str, Vec<&str>)| {
         format!(
             "if {node} is lost, {} {} down",
-            list(&groups),
+            join_names(&groups),
             if groups.len() == 1 { "stays" } else { "stay" }
         )
     };

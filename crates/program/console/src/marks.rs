@@ -1,7 +1,7 @@
 //! Status icons. Each state has its own shape, in addition to its colour and label.
 
 use maud::{Markup, html};
-use planner::verdicts::Part;
+use planner::verdicts::PlacementRole;
 
 /// A state, as a shape and a colour.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -17,17 +17,17 @@ pub enum Mark {
     /// A cross in a square: down or failed.
     Bad,
     /// A dash: not applicable.
-    Nothing,
+    Neutral,
 }
 
-impl From<Part> for Mark {
-    fn from(part: Part) -> Self {
+impl From<PlacementRole> for Mark {
+    fn from(part: PlacementRole) -> Self {
         match part {
-            Part::Has => Self::Good,
-            Part::TakesOver => Self::Next,
-            Part::Ready => Self::Ready,
-            Part::NotReady => Self::Warning,
-            Part::Barred => Self::Nothing,
+            PlacementRole::Has => Self::Good,
+            PlacementRole::TakesOver => Self::Next,
+            PlacementRole::Ready => Self::Ready,
+            PlacementRole::NotReady => Self::Warning,
+            PlacementRole::Barred => Self::Neutral,
         }
     }
 }
@@ -42,24 +42,24 @@ impl Mark {
             Self::Ready => "ready",
             Self::Warning => "warning",
             Self::Bad => "bad",
-            Self::Nothing => "nothing",
+            Self::Neutral => "nothing",
         }
     }
 
     /// Renders the icon. It is hidden from screen readers, because a label accompanies it.
     #[must_use]
-    pub fn shape(self) -> Markup {
+    pub fn icon(self) -> Markup {
         html! { svg class={ "mark " (self.class()) } aria-hidden="true" { use href={ "#" (self.class()) } {} } }
     }
 
     /// Renders the icon with a label.
-    pub(crate) fn state(self, label: &str) -> Markup {
-        html! { span class={ "state " (self.class()) } { (self.shape()) (label) } }
+    pub(crate) fn with_label(self, label: &str) -> Markup {
+        html! { span class={ "state " (self.class()) } { (self.icon()) (label) } }
     }
 
     /// Renders the SVG definitions of all icons, which each page includes once.
     pub(crate) fn symbols() -> Markup {
-        let all = [Self::Good, Self::Next, Self::Ready, Self::Warning, Self::Bad, Self::Nothing];
+        let all = [Self::Good, Self::Next, Self::Ready, Self::Warning, Self::Bad, Self::Neutral];
         html! { svg .unseen aria-hidden="true" { @for mark in all { (mark.symbol()) } } }
     }
 
@@ -81,7 +81,7 @@ impl Mark {
                         rect x="2.5" y="2.5" width="11" height="11" rx="2" {}
                         path .cut d="m5.8 5.8 4.4 4.4m0-4.4-4.4 4.4" {}
                     }
-                    Self::Nothing => { path .line d="M4.5 8h7" {} }
+                    Self::Neutral => { path .line d="M4.5 8h7" {} }
                 }
             }
         }

@@ -3,21 +3,21 @@
 use crate::Snapshot;
 use crate::frame::{Frame, name_link};
 use crate::marks::Mark;
-use crate::what_if::address_with;
-use crate::words::{at_most, list, node_state, protection};
+use crate::what_if::url_with_failure;
+use crate::words::{format_max_delay, join_names, node_state_label, protection_label};
 use api::verb::Verb;
-use api::{GroupShown, NodeShown, NodeState, ProtectionState, UpDown};
+use api::{GroupStatus, NodeState, NodeStatus, ProtectionState, UpDown};
 use maud::{Markup, html};
-use planner::verdicts::{GroupVerdicts, NodeVerdict, Part};
+use planner::verdicts::{GroupVerdicts, NodeVerdict, PlacementRole};
 
 /// The maximum number of node columns. Larger clusters get one column per role instead.
 const COLUMNS_MAX: usize = 8;
 
-const PARTS: [(Part, &str); 4] = [
-    (Part::Has, "Runs on"),
-    (Part::TakesOver, "Takes over"),
-    (Part::Ready, "Also ready"),
-    (Part::NotReady, "Not ready"),
+const ROLE_COLUMNS: [(PlacementRole, &str); 4] = [
+    (PlacementRole::Has, "Runs on"),
+    (PlacementRole::TakesOver, "Takes over"),
+    (PlacementRole::Ready, "Also ready"),
+    (PlacementRole::NotReady, "Not ready"),
 ];
 
 /// Renders the table. `supposed` lists the simulated failures behind the snapshot; a simulation has no buttons.
@@ -28,7 +28,9 @@ pub(crate) fn matrix(
     supposed: &[String],
 ) -> Markup {
     let (nodes, is_real) = (&snapshot.status.nodes, supposed.is_empty());
-    let group_of = |placement: &GroupVerdicts| snapshot.status.groups.iter().find(|group| group.name == placement.group.as_str());
+    let group_of = |placement: &GroupVerdicts| {
+        snapshot.status.groups.iter().find(|group| group.name == placement.group.as_str())
+    };
     html! {
         @if nodes.len() > COLUMNS_MAX {
             ul .nodes { @for node in nodes { li { (node_heading(frame, snapshot, node, supposed)) } } }
@@ -36,7 +38,7 @@ pub(crate) fn matrix(
         div .scroll { table .groups .dense[nodes.len() > 4] {
             thead { tr {
                 th scope="col" { "Group" }
-                @if nodes.len() > COLUMNS_MAX { @for (_, heading) in PARTS { th scope="col" { (heading) } } } @else {
+                @if nodes.len() > COLUMNS_MAX { @for (_, heading) in ROLE_COLUMNS { th scope="col" { (heading) } } } @else {
                     @for node in nodes {
                         th .node .lost[node.state == NodeState::Down] scope="col" { (node_heading(frame, snapshot, node, supposed)) }
                     }
@@ -46,7 +48,7 @@ pub(crate) fn matrix(
             tbody { @for (group, placement) in verdicts.iter().filter_map(|placement| Some((group_of(placement)?, placement))) {
                 tr id={ "group-" (group.name) } {
                     th scope="row" { (group_heading(snapshot, group)) }
-                    @if nodes.len() > COLUMNS_MAX { @for (part, heading) in PARTS { (part_cell(placement, part, heading)) } }
+                    @if nodes.len() > COLUMNS_MAX { @for (part, heading) in ROLE_COLUMNS { (role_cell(placement, part, heading)) } }
                     @else { @for verdict in &placement.nodes { (node_cell(snapshot, group, verdict)) } }
                     @if is_real {
                         td data-label="Takeover" { @if snapshot.inputs.leads { (takeover_wait(group)) } }
@@ -61,32 +63,32 @@ pub(crate) fn matrix(
     }
 }
 
-fn group_heading(snapshot: &Snapshot, group: &GroupShown) -> Markup {
+fn group_heading(snapshot: &Snapshot, group: &GroupStatus) -> Markup {
     let resources: Vec<&str> = group.resources.iter().map(|resource| resource.name.as_str()).collect();
     html! {
         (name_link("group", &group.name)) " "
         @if snapshot.is_wanted_offline(group) { span .tag { "stopped" } }
-        @else if ["offline", "failed", "partial"].contains(&group.state.as_str()) { (Mark::Bad.state("down")) }
-        @else if group.degraded.is_some() { (Mark::Warning.state("degraded")) }
+        @else if ["offline", "failed", "partial"].contains(&group.state.as_str()) { (Mark::Bad.with_label("down")) }
+        @else if group.degraded.is_some() { (Mark::Warning.with_label("degraded")) }
         @if snapshot.group_view(group).is_some_and(|view| view.maintenance) { " " span .tag { "maintenance" } }
         span .quiet { (resources.join(", ")) }
     }
 }
 
-fn takeover_wait(group: &GroupShown) -> Markup {
+fn takeover_wait(group: &GroupStatus) -> Markup {
     let Some(forecast) = &group.protection else { return html! {} };
     html! {
         @match (forecast.state, forecast.after_ms) {
             (ProtectionState::Inactive, _) => {}
-            (ProtectionState::Unprotected, _) => (Mark::Warning.state("unprotected")),
+            (ProtectionState::Unprotected, _) => (Mark::Warning.with_label("unprotected")),
             (ProtectionState::ByDesign, _) => {
                 @if forecast.next.is_some() { "until " strong { "confirmed" } } @else { "no automatic takeover" }
                 span .quiet { "unprotected by design" }
             }
             (ProtectionState::Protected, Some(ms)) => {
-                @let bound = at_most(ms);
+                @let bound = format_max_delay(ms);
                 @match bound.strip_suffix(" at most") { Some(time) => { strong { (time) } " at most" } None => (bound) }
-                span .quiet { (protection(group)) }
+                span .quiet { (protection_label(group)) }
             }
             (ProtectionState::Protected, None) => {
                 @if forecast.successor.is_some() { "until " strong { "fenced" } }
@@ -96,23 +98,24 @@ fn takeover_wait(group: &GroupShown) -> Markup {
     }
 }
 
-fn node_heading(frame: &Frame, snapshot: &Snapshot, node: &NodeShown, supposed: &[String]) -> Markup {
-    let (all, up) = (node.networks.len(), node.networks.iter().filter(|network| network.state == UpDown::Up).count());
+fn node_heading(frame: &Frame, snapshot: &Snapshot, node: &NodeStatus, supposed: &[String]) -> Markup {
+    let (all, up) =
+        (node.networks.len(), node.networks.iter().filter(|network| network.state == UpDown::Up).count());
     let (mark, state) = match node.state {
         NodeState::Up if up < all => (Mark::Warning, format!("up, {up} of {all} networks")),
         NodeState::Up if all > 1 => (Mark::Good, format!("up, {all} networks")),
         NodeState::Up => (Mark::Good, "up".to_owned()),
         NodeState::Down if !frame.has_quorum => (Mark::Bad, "unreachable".to_owned()),
-        NodeState::Down | NodeState::Isolated => (Mark::Bad, node_state(node.state).to_owned()),
-        other => (Mark::Warning, node_state(other).to_owned()),
+        NodeState::Down | NodeState::Isolated => (Mark::Bad, node_state_label(node.state).to_owned()),
+        other => (Mark::Warning, node_state_label(other).to_owned()),
     };
     let question = if supposed.is_empty() { "What if it fails?" } else { "What if it also fails?" };
     html! {
         (name_link("node", &node.name))
         @if snapshot.status.leader.as_ref() == Some(&node.name) { " " span .tag { "leader" } }
-        span .quiet { (mark.shape()) (state) }
+        span .quiet { (mark.icon()) (state) }
         span .links {
-            @if mark != Mark::Bad { a href=(address_with(supposed, &format!("node:{}=down", node.name))) { (question) } }
+            @if mark != Mark::Bad { a href=(url_with_failure(supposed, &format!("node:{}=down", node.name))) { (question) } }
             @if supposed.is_empty() { @match node.state {
                 NodeState::Up => (frame.button(Verb::Drain, &node.name, "Drain")),
                 NodeState::Paused | NodeState::Draining => (frame.button(Verb::Resume, &node.name, "Resume")),
@@ -132,9 +135,9 @@ fn is_down(snapshot: &Snapshot, verdict: &NodeVerdict) -> bool {
 }
 
 /// Returns the icon and label for a node's role in a group.
-pub(crate) fn part_words(
+pub(crate) fn role_label(
     snapshot: &Snapshot,
-    group: &GroupShown,
+    group: &GroupStatus,
     verdict: &NodeVerdict,
 ) -> (Mark, &'static str) {
     let owns =
@@ -143,51 +146,56 @@ pub(crate) fn part_words(
     let mut instances = snapshot.group_view(group).into_iter().flat_map(|view| &view.copies);
     match (verdict.part, group.state.as_str()) {
         _ if !snapshot.inputs.leads && !is_own => {
-            (Mark::Nothing, if owns { "last known here" } else { "unknown" })
+            (Mark::Neutral, if owns { "last known here" } else { "unknown" })
         }
         _ if is_down(snapshot, verdict) => {
             if owns {
                 (Mark::Bad, "ran here")
             } else {
-                (Mark::Nothing, "lost")
+                (Mark::Neutral, "lost")
             }
         }
         (_, "online") if instances.any(|instance| instance.primary && instance.node == verdict.node) => {
             (Mark::Good, "primary here")
         }
         (_, "online") if owns => (Mark::Good, "runs here"),
-        _ if !snapshot.inputs.leads => (Mark::Nothing, "not here"),
-        (Part::Has, "online" | "pending") => (Mark::Next, "starts here"),
-        (Part::Has, "offline") => (Mark::Ready, "assigned here"),
-        (Part::Has, _) => (Mark::Bad, "failed here"),
-        (Part::TakesOver, _) => (Mark::Next, "takes over"),
-        (Part::Ready, _) => (Mark::Ready, "ready"),
-        (Part::NotReady, _) => (Mark::Warning, "not ready"),
-        (Part::Barred, _) => (Mark::Nothing, "not allowed"),
+        _ if !snapshot.inputs.leads => (Mark::Neutral, "not here"),
+        (PlacementRole::Has, "online" | "pending") => (Mark::Next, "starts here"),
+        (PlacementRole::Has, "offline") => (Mark::Ready, "assigned here"),
+        (PlacementRole::Has, _) => (Mark::Bad, "failed here"),
+        (PlacementRole::TakesOver, _) => (Mark::Next, "takes over"),
+        (PlacementRole::Ready, _) => (Mark::Ready, "ready"),
+        (PlacementRole::NotReady, _) => (Mark::Warning, "not ready"),
+        (PlacementRole::Barred, _) => (Mark::Neutral, "not allowed"),
     }
 }
 
-fn node_cell(snapshot: &Snapshot, group: &GroupShown, verdict: &NodeVerdict) -> Markup {
-    let (mark, word) = part_words(snapshot, group, verdict);
+fn node_cell(snapshot: &Snapshot, group: &GroupStatus, verdict: &NodeVerdict) -> Markup {
+    let (mark, word) = role_label(snapshot, group, verdict);
     // Shorten `/usr/lib/libpq.so.5 is older: …` to `libpq.so.5 is older`. The node page shows the full reason.
     let cause = verdict.reason.split(": ").next().unwrap_or_default();
     let cause = cause.rsplit_once('/').filter(|_| cause.starts_with('/')).map_or(cause, |(_, rest)| rest);
-    let class =
-        [(mark == Mark::Good, "here"), (is_down(snapshot, verdict), "lost")].into_iter().find(|choice| choice.0);
+    let class = [(mark == Mark::Good, "here"), (is_down(snapshot, verdict), "lost")]
+        .into_iter()
+        .find(|choice| choice.0);
     html! {
         td class=[class.map(|choice| choice.1)] data-label=(verdict.node) {
-            (mark.state(word))
+            (mark.with_label(word))
             @if mark == Mark::Warning { a .cause href={ "/console/node/" (verdict.node) } { (cause) } }
         }
     }
 }
 
-fn part_cell(placement: &GroupVerdicts, part: Part, heading: &str) -> Markup {
-    let names: Vec<&str> =
-        placement.nodes.iter().filter(|verdict| verdict.part == part).map(|verdict| verdict.node.as_str()).collect();
+fn role_cell(placement: &GroupVerdicts, part: PlacementRole, heading: &str) -> Markup {
+    let names: Vec<&str> = placement
+        .nodes
+        .iter()
+        .filter(|verdict| verdict.part == part)
+        .map(|verdict| verdict.node.as_str())
+        .collect();
     html! {
-        td .here[part == Part::Has && !names.is_empty()] data-label=(heading) {
-            @if names.is_empty() { span .quiet { "none" } } @else { (Mark::from(part).state(&list(&names))) }
+        td .here[part == PlacementRole::Has && !names.is_empty()] data-label=(heading) {
+            @if names.is_empty() { span .quiet { "none" } } @else { (Mark::from(part).with_label(&join_names(&names))) }
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Metrics in the Prometheus text format. All are gauges that reflect one node's view of the cluster.
 
-use api::{RolloutShown, Status, UpDown, word};
+use api::{RolloutStatus, Status, UpDown, json_name};
 use model::stored::ClusterState;
 use std::collections::BTreeMap;
 use std::fmt::{Display, Write as _};
@@ -47,7 +47,7 @@ fn seconds(ms: u64) -> f64 {
 
 /// Renders all metrics. `rollout` is the rollout in progress, or else the most recent one.
 #[must_use]
-pub fn exposition(status: &Status, state: &ClusterState, rollout: Option<&RolloutShown>) -> String {
+pub fn exposition(status: &Status, state: &ClusterState, rollout: Option<&RolloutStatus>) -> String {
     let mut out =
         Exposition { text: String::new(), cluster: status.cluster.as_deref().unwrap_or_default(), name: "" };
     add_cluster(&mut out, status);
@@ -81,7 +81,10 @@ fn add_cluster(out: &mut Exposition<'_>, status: &Status) {
 
 fn add_nodes(out: &mut Exposition<'_>, status: &Status) {
     out.gauge("node_state", "1 for the current state of each node.");
-    status.nodes.iter().for_each(|node| out.states(("node", &node.name), &NODE_STATES, &word(node.state)));
+    status
+        .nodes
+        .iter()
+        .for_each(|node| out.states(("node", &node.name), &NODE_STATES, &json_name(node.state)));
     out.gauge("node_network_up", "1 if heartbeats arrive from this address of a node.");
     for node in &status.nodes {
         for network in &node.networks {
@@ -146,12 +149,9 @@ fn add_forecast(out: &mut Exposition<'_>, status: &Status, state: &ClusterState)
         "1 for the forecast of each group: whether it would survive the loss of any one node.",
     );
     for (group, protection) in forecasts() {
-        out.states(("group", &group.name), &PROTECTION_STATES, &word(protection.state));
+        out.states(("group", &group.name), &PROTECTION_STATES, &json_name(protection.state));
     }
-    out.gauge(
-        "group_successor_wait_seconds",
-        "Delay before the successor node may start a group.",
-    );
+    out.gauge("group_successor_wait_seconds", "Delay before the successor node may start a group.");
     for (group, protection) in forecasts() {
         if let Some((successor, ms)) = protection.successor.as_ref().zip(protection.after_ms) {
             out.sample(&[("group", &group.name), ("node", successor)], seconds(ms));
@@ -166,7 +166,7 @@ fn add_components(
     out: &mut Exposition<'_>,
     status: &Status,
     state: &ClusterState,
-    rollout: Option<&RolloutShown>,
+    rollout: Option<&RolloutStatus>,
 ) {
     out.gauge("baseline_generation", "Generation of the baseline; 0 if there is none.")
         .sample(&[], status.baseline.generation.unwrap_or(0));
@@ -175,7 +175,9 @@ fn add_components(
     out.gauge("resources_not_ready", "Resources for which a node is not ready.");
     status.nodes.iter().for_each(|node| out.sample(&[("node", &node.name)], node.not_ready.len()));
     out.gauge("rollout_state", "1 for the current state of the latest rollout.");
-    rollout.into_iter().for_each(|latest| out.states(("purpose", &latest.purpose), &ROLLOUT_STATES, &latest.state));
+    rollout
+        .into_iter()
+        .for_each(|latest| out.states(("purpose", &latest.purpose), &ROLLOUT_STATES, &latest.state));
     let nodes = rollout.map_or(&[][..], |latest| &latest.nodes);
     out.gauge("rollout_nodes", "Nodes of the latest rollout.").sample(&[], nodes.len());
     out.gauge("rollout_nodes_done", "Nodes that the latest rollout has finished.")

@@ -1,48 +1,53 @@
 //! The node page: the node's networks, lease, groups and readiness.
 
 use crate::Snapshot;
-use crate::events::latest;
+use crate::events::recent_events;
 use crate::frame::{Frame, Section, card, name_link, table};
 use crate::marks::Mark;
-use crate::words::{address, date_and_time, node_state, prose};
+use crate::words::{build_url, date_and_time, node_state_label, render_inline_code};
 use api::verb::Verb;
-use api::{GroupShown, NodeShown, NodeState, NotReady, UpDown};
+use api::{GroupStatus, NodeState, NodeStatus, NotReady, UpDown};
 use maud::{Markup, html};
 
 /// Renders the node page.
 #[must_use]
-pub fn page(frame: &Frame, snapshot: &Snapshot, node: &NodeShown) -> Markup {
+pub fn page(frame: &Frame, snapshot: &Snapshot, node: &NodeStatus) -> Markup {
     let name = &node.name;
-    let is_here =
-        |group: &&GroupShown| group.owner.iter().flat_map(|owners| owners.split(", ")).any(|owner| owner == name);
+    let is_here = |group: &&GroupStatus| {
+        group.owner.iter().flat_map(|owners| owners.split(", ")).any(|owner| owner == name)
+    };
     let groups = snapshot.status.groups.iter().filter(is_here);
     let groups = groups.map(|group| {
-        vec![name_link("group", &group.name), html! { (group.state) }, frame.button(Verb::Move, &group.name, "Move")]
+        vec![
+            name_link("group", &group.name),
+            html! { (group.state) },
+            frame.button(Verb::Move, &group.name, "Move"),
+        ]
     });
     let main = html! {
-        h1 { (name) " is " (node_state(node.state)) "." }
+        h1 { (name) " is " (node_state_label(node.state)) "." }
         p .lead {
             "Steadfast " (node.version) ", member since " (date_and_time(&node.joined))
             @if node.voter { ", voter" }
             @if let Some(domain) = &node.failure_domain { ", failure domain " (domain) }
         }
         p .verbs { (buttons(frame, snapshot, node)) }
-        (card("Readiness", &readiness(node)))
+        (card("Readiness", &readiness_table(node)))
         (card("Groups", &table(&["Group", "State", ""], groups)))
         (card("Networks and lease", &html! { ul .plain {
             @for network in &node.networks { li {
-                @if network.state == UpDown::Up { (Mark::Good.state("up")) } @else { (Mark::Bad.state("down")) }
+                @if network.state == UpDown::Up { (Mark::Good.with_label("up")) } @else { (Mark::Bad.with_label("down")) }
                 " " (network.address)
             } }
             @if let Some(ms) = node.lease_remaining_ms { li { "Lease remaining: " (ms) " ms" } }
             @if let Some(ms) = node.last_seen_ms { li { "Last heartbeat: " (ms) " ms ago" } }
         } }))
-        (latest(snapshot, |event| event.node.as_str() == name, &address("/console/events", &[("node", name)])))
+        (recent_events(snapshot, |event| event.node.as_str() == name, &build_url("/console/events", &[("node", name)])))
     };
-    frame.page(Some(Section::Overview), name, &main)
+    frame.live_page(Some(Section::Overview), name, &main)
 }
 
-fn buttons(frame: &Frame, snapshot: &Snapshot, node: &NodeShown) -> Markup {
+fn buttons(frame: &Frame, snapshot: &Snapshot, node: &NodeStatus) -> Markup {
     let button = |verb, label| frame.button(verb, &node.name, label);
     html! {
         @match node.state {
@@ -69,18 +74,21 @@ pub(crate) fn resource_path(entry: &NotReady) -> String {
 /// Renders the degree of readiness as an icon with a label.
 pub(crate) fn degree_state(entry: &NotReady) -> Markup {
     match entry.degree {
-        api::Degree::Lowered => Mark::Ready.state("less preferred"),
-        api::Degree::NotReady => Mark::Warning.state("not ready"),
-        api::Degree::Unable => Mark::Bad.state("cannot run"),
+        api::ReadinessLevel::Lowered => Mark::Ready.with_label("less preferred"),
+        api::ReadinessLevel::NotReady => Mark::Warning.with_label("not ready"),
+        api::ReadinessLevel::Unable => Mark::Bad.with_label("cannot run"),
     }
 }
 
-fn readiness(node: &NodeShown) -> Markup {
+fn readiness_table(node: &NodeStatus) -> Markup {
     let entries = node.not_ready.iter().chain(&node.lowered);
-    let rows: Vec<_> =
-        entries.map(|entry| vec![html! { (resource_path(entry)) }, degree_state(entry), prose(&entry.reason)]).collect();
+    let rows: Vec<_> = entries
+        .map(|entry| {
+            vec![html! { (resource_path(entry)) }, degree_state(entry), render_inline_code(&entry.reason)]
+        })
+        .collect();
     html! {
-        @if rows.is_empty() { p { (Mark::Good.state("The node has reported no readiness problems.")) } }
+        @if rows.is_empty() { p { (Mark::Good.with_label("The node has reported no readiness problems.")) } }
         @else { (table(&["Resource", "Readiness", "Reason"], rows)) }
     }
 }

@@ -3,13 +3,13 @@
 use crate::Snapshot;
 use crate::frame::{Frame, Section, card, notice};
 use crate::marks::Mark;
-use crate::words::{date_and_time, list, prose};
+use crate::words::{date_and_time, join_names, render_inline_code};
 use api::verb::{VERBS, Verb};
 use articles::{Article, Diagnosis, Evidence, Kind};
 use maud::{Markup, html};
 
 /// The number of notices that are visible; the others are collapsed.
-const OPEN_MAX: usize = 3;
+const VISIBLE_NOTICES_MAX: usize = 3;
 
 /// Renders all notices of the overview.
 pub(crate) fn notices(frame: &Frame, snapshot: &Snapshot) -> Markup {
@@ -28,12 +28,13 @@ pub(crate) fn notices(frame: &Frame, snapshot: &Snapshot) -> Markup {
         ));
     }
     all.extend(snapshot.diagnoses.iter().map(|diagnosis| diagnosis_notice(frame, snapshot, diagnosis)));
-    let is_explained = |event| snapshot.diagnoses.iter().any(|diagnosis| diagnosis.article.events.contains(&event));
+    let is_explained =
+        |event| snapshot.diagnoses.iter().any(|diagnosis| diagnosis.article.events.contains(&event));
     for alarm in status.alarms.iter().filter(|alarm| !is_explained(alarm.event)).take(50) {
         let more = html! { a href={ "/console/events/" (alarm.event) } { "Cause and remedy" } };
         all.push(notice(Mark::Warning, &format!("Alarm for {}", alarm.node), &alarm.text, &more));
     }
-    let (open, collapsed) = all.split_at(all.len().min(OPEN_MAX));
+    let (open, collapsed) = all.split_at(all.len().min(VISIBLE_NOTICES_MAX));
     html! {
         @for notice in open { (notice) }
         @if !collapsed.is_empty() { details { summary { (collapsed.len()) " more" } @for notice in collapsed { (notice) } } }
@@ -51,7 +52,7 @@ fn consequence(snapshot: &Snapshot, evidence: &Evidence) -> Option<String> {
     let node = snapshot.status.nodes.iter().find(|node| node.name == *name)?;
     let mut groups: Vec<&str> = node.not_ready.iter().filter_map(|entry| entry.group.as_deref()).collect();
     groups.dedup();
-    (!groups.is_empty()).then(|| format!("{name} is not ready for {}.", list(&groups)))
+    (!groups.is_empty()).then(|| format!("{name} is not ready for {}.", join_names(&groups)))
 }
 
 fn diagnosis_notice(frame: &Frame, snapshot: &Snapshot, diagnosis: &Diagnosis) -> Markup {
@@ -94,17 +95,17 @@ pub fn article_page(frame: &Frame, snapshot: &Snapshot, article: &Article) -> Ma
     let main = html! {
         h1 { (article.title) }
         p .lead { "Known failure " (article.id) @if diagnosis.is_none() { ". It is not currently detected." } }
-        (card("Cause", &html! { p { (prose(&article.cause)) } }))
+        (card("Cause", &html! { p { (render_inline_code(&article.cause)) } }))
         @if let Some(diagnosis) = diagnosis {
             (card("Evidence", &html! { ul .plain { @for evidence in diagnosis.evidence.iter().take(50) { li {
-                (prose(&evidence_line(evidence)))
+                (render_inline_code(&evidence_line(evidence)))
                 @if let Some(since) = evidence.since { span .quiet { " since " (date_and_time(&since.to_string())) } }
             } } } }))
             (card("Resolution", &html! { @for action in &diagnosis.actions {
-                p { (prose(action.text)) }
+                p { (render_inline_code(action.text)) }
                 @for command in &action.commands { p .verbs { code { (command) } (command_button(frame, &command.0.join(" "))) } }
             } }))
         }
     };
-    frame.page(Some(Section::Overview), &article.title, &main)
+    frame.live_page(Some(Section::Overview), &article.title, &main)
 }

@@ -17,18 +17,18 @@ pub fn page(frame: &Frame, snapshot: &Snapshot, filter: &str) -> Markup {
         h1 aria-live="polite" { (headline) }
         p .lead { (more) }
         div { (notices(frame, snapshot)) }
-        @if snapshot.status.groups.is_empty() { (first_group(frame)) } @else {
+        @if snapshot.status.groups.is_empty() { (first_group_card(frame)) } @else {
             (card("Group placement and failover targets", &html! {
                 (group_filter(filter, verdicts.len(), snapshot.status.groups.len()))
                 (matrix(frame, snapshot, verdicts, &[]))
             }))
         }
-        (crate::events::latest(snapshot, |_| true, "/console/events"))
+        (crate::events::recent_events(snapshot, |_| true, "/console/events"))
     };
-    frame.page(Some(Section::Overview), &headline, &main)
+    frame.live_page(Some(Section::Overview), &headline, &main)
 }
 
-fn first_group(frame: &Frame) -> Markup {
+fn first_group_card(frame: &Frame) -> Markup {
     let content = html! {
         p { "A group is a set of resources that run on one node and move together." }
         @if frame.allows_administration() {

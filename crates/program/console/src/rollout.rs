@@ -2,27 +2,27 @@
 
 use crate::frame::{Frame, Section, card, name_link, notice, table};
 use crate::marks::Mark;
-use crate::words::{date_and_time, prose};
+use crate::words::{date_and_time, render_inline_code};
 use api::verb::Verb;
-use api::{RolloutNode, RolloutShown};
+use api::{RolloutNode, RolloutStatus};
 use maud::{Markup, html};
 
 /// Renders the rollout in progress, or else the most recent one.
 #[must_use]
-pub fn page(frame: &Frame, rollout: Option<&RolloutShown>) -> Markup {
+pub fn page(frame: &Frame, rollout: Option<&RolloutStatus>) -> Markup {
     let main = html! {
         @match rollout { Some(rollout) => (details(frame, rollout)), None => h1 { "No rollout has run yet." } }
         p { a href="/console/components" { "Back to the components" } }
     };
-    frame.page(Some(Section::Components), "Rollout", &main)
+    frame.live_page(Some(Section::Components), "Rollout", &main)
 }
 
-fn details(frame: &Frame, rollout: &RolloutShown) -> Markup {
+fn details(frame: &Frame, rollout: &RolloutStatus) -> Markup {
     let state = rollout.state.as_str();
     let row = |node: &RolloutNode| {
         vec![
             name_link("node", &node.name),
-            stage_mark(node).state(&node.state),
+            stage_mark(node).with_label(&node.state),
             html! { (node.differ.unwrap_or(0)) },
         ]
     };
@@ -32,7 +32,7 @@ fn details(frame: &Frame, rollout: &RolloutShown) -> Markup {
         div {
             @if let Some(reason) = &rollout.reason { (notice(Mark::Warning, "Rollout stopped", reason, &html! {})) }
             @for remark in &rollout.remarks { (notice(Mark::Warning, "Manual action needed", remark, &html! {})) }
-            @if let Some(at) = &rollout.at { p { (prose(at)) } }
+            @if let Some(at) = &rollout.at { p { (render_inline_code(at)) } }
         }
         p .verbs {
             @if state == "running" { (frame.button(Verb::RolloutPause, "", "Pause")) }
@@ -53,11 +53,11 @@ fn stage_mark(node: &RolloutNode) -> Mark {
 }
 
 /// Renders the progress line at the top of every page.
-pub(crate) fn progress_line(rollout: &RolloutShown) -> Markup {
+pub(crate) fn progress_line(rollout: &RolloutStatus) -> Markup {
     html! {
         p .progress {
             a href="/console/rollout" { "Rolling " (rollout.purpose) ": " (rollout.state) }
-            @for node in &rollout.nodes { (stage_mark(node).state(&format!("{} {}", node.name, node.state))) }
+            @for node in &rollout.nodes { (stage_mark(node).with_label(&format!("{} {}", node.name, node.state))) }
         }
     }
 }

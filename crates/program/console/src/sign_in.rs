@@ -8,7 +8,7 @@ use maud::{Markup, html};
 #[must_use]
 pub fn page(frame: &Frame, problem: Option<&str>) -> Markup {
     if frame.cluster.is_none() {
-        return first_steps(frame);
+        return first_steps_page(frame);
     }
     let main = html! {
         h1 { "Sign in" }
@@ -26,11 +26,11 @@ pub fn page(frame: &Frame, problem: Option<&str>) -> Markup {
             }
         }
     };
-    frame.still_page(None, "Sign in", &main)
+    frame.static_page(None, "Sign in", &main)
 }
 
 /// Renders setup instructions. Without a cluster there are no sessions and no data to protect.
-fn first_steps(frame: &Frame) -> Markup {
+fn first_steps_page(frame: &Frame) -> Markup {
     let main = html! {
         h1 { "This node is not part of a cluster yet." }
         (card("First steps", &html! {
@@ -41,5 +41,5 @@ fn first_steps(frame: &Frame) -> Markup {
             p { "Then " code { "steadfast console" } " prints a link that signs you in." }
         }))
     };
-    frame.still_page(None, "First steps", &main)
+    frame.static_page(None, "First steps", &main)
 }

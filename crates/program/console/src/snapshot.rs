@@ -1,10 +1,10 @@
 //! The state of the cluster at one point in time, with the planner's verdicts.
 
-use api::{Components, GroupShown, PlanInputs, Status};
+use api::{Components, GroupStatus, PlanInputs, Status};
 use articles::Diagnosis;
 use model::stored::EventRecord;
 use planner::verdicts::{GroupVerdicts, verdicts};
-use planner::{CopyView, GroupView, Standing};
+use planner::{GroupView, InstanceView, NodeAvailability};
 
 /// The maximum number of groups on a page. The others are reachable through the filter.
 pub(crate) const GROUPS_MAX: usize = 50;
@@ -32,8 +32,10 @@ impl Snapshot {
     /// Sorts the groups and computes their verdicts. This costs one plan per displayed group and one per node.
     #[must_use]
     pub fn new(mut status: Status, inputs: PlanInputs, components: Components) -> Self {
-        let rank = |group: &GroupShown| {
-            ["failed", "partial", "pending", "offline", "online"].iter().position(|state| *state == group.state)
+        let rank = |group: &GroupStatus| {
+            ["failed", "partial", "pending", "offline", "online"]
+                .iter()
+                .position(|state| *state == group.state)
         };
         status.groups.sort_by(|a, b| (rank(a), &a.name).cmp(&(rank(b), &b.name)));
         let (verdicts, events, diagnoses) = Default::default();
@@ -49,19 +51,26 @@ impl Snapshot {
         verdicts(&self.inputs.spec, &self.inputs.view, &names)
     }
 
-    pub(crate) fn group_view(&self, group: &GroupShown) -> Option<&GroupView> {
+    pub(crate) fn group_view(&self, group: &GroupStatus) -> Option<&GroupView> {
         self.inputs.view.groups.get(&group.name.parse::<model::GroupName>().ok()?)
     }
 
-    pub(crate) fn is_wanted_offline(&self, group: &GroupShown) -> bool {
+    pub(crate) fn is_wanted_offline(&self, group: &GroupStatus) -> bool {
         self.group_view(group).is_some_and(|view| view.wanted_offline)
     }
 
     /// Returns the instance of a group that a lost node still owns.
-    pub(crate) fn lost_copy(&self, group: &GroupShown) -> Option<&CopyView> {
+    pub(crate) fn lost_instance(&self, group: &GroupStatus) -> Option<&InstanceView> {
         let is_down = |name| {
-            self.inputs.view.nodes.iter().any(|node| node.name == name && node.standing == Standing::Down)
+            self.inputs
+                .view
+                .nodes
+                .iter()
+                .any(|node| node.name == name && node.standing == NodeAvailability::Down)
         };
-        self.group_view(group)?.copies.iter().find(|instance| instance.owned && is_down(instance.node.clone()))
+        self.group_view(group)?
+            .copies
+            .iter()
+            .find(|instance| instance.owned && is_down(instance.node.clone()))
     }
 }

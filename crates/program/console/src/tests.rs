@@ -6,7 +6,7 @@ use crate::*;
 use api::verb::Verb;
 use api::{NodeState, Phase, PlanInputs, Problem, ProblemKind, Status};
 use model::stored::{ClusterState, EventRecord, Role};
-use planner::{NodeView, Standing, Takeover, View};
+use planner::{NodeAvailability, NodeView, Takeover, View};
 use serde_json::json;
 
 /// A three-node cluster with one group on its second node.
@@ -70,9 +70,12 @@ fn frame() -> Frame {
 /// Returns the cluster of [`STATUS`] with `change` applied.
 fn snapshot(change: impl FnOnce(&mut Status, &mut PlanInputs)) -> Snapshot {
     let (spec, mut status) = (declaration::parse(FILE).unwrap().spec, status());
-    let nodes =
-        status.nodes.iter().map(|node| NodeView::new(node.name.parse().unwrap(), Standing::Up)).collect();
-    let view = planner::foresight::settled(&spec, &View { nodes, ..View::default() });
+    let nodes = status
+        .nodes
+        .iter()
+        .map(|node| NodeView::new(node.name.parse().unwrap(), NodeAvailability::Up))
+        .collect();
+    let view = planner::foresight::settled_view(&spec, &View { nodes, ..View::default() });
     let (node, steps, remarks) = Default::default();
     let mut inputs = PlanInputs { made: None, node, leads: true, revision: 42, spec, view, steps, remarks };
     change(&mut status, &mut inputs);
@@ -90,13 +93,13 @@ fn lose_protection(status: &mut Status, state: api::ProtectionState) {
 fn lose_owner(status: &mut Status, inputs: &mut PlanInputs, takeover: Takeover) {
     (status.nodes[1].state, status.groups[0].state) = (NodeState::Down, "pending".to_owned());
     status.groups[0].protection.as_mut().unwrap().state = api::ProtectionState::Inactive;
-    inputs.view.nodes[1].standing = Standing::Down;
+    inputs.view.nodes[1].standing = NodeAvailability::Down;
     inputs.view.groups.values_mut().next().unwrap().copies[0].takeover = takeover;
 }
 
 /// Compares the page's `main` element with its golden file, and checks that the page contains each of `words`.
 #[track_caller]
-fn check(name: &str, page: Markup, words: &[&str]) {
+fn check_page(name: &str, page: Markup, words: &[&str]) {
     let page = page.into_string();
     for word in words {
         assert!(page.contains(word), "{word}: {page}");
@@ -115,7 +118,7 @@ fn check(name: &str, page: Markup, words: &[&str]) {
 #[track_caller]
 fn check_overview(name: &str, words: &[&str], change: impl FnOnce(&mut Status, &mut PlanInputs)) {
     let snapshot = snapshot(change);
-    check(
+    check_page(
         name,
         overview::page(&Frame { has_quorum: snapshot.status.quorum.has, ..frame() }, &snapshot, ""),
         words,
@@ -123,7 +126,7 @@ fn check_overview(name: &str, words: &[&str], change: impl FnOnce(&mut Status, &
 }
 
 #[test]
-fn the_overview_says_whether_anything_is_down_and_what_the_next_failure_does() {
+fn overview_shows_group_states_and_forecast() {
     check_overview(
         "healthy",
         &["All groups are online.", "would survive the loss of any one node", "takes over", "1.5 s"],
@@ -154,12 +157,12 @@ fn the_overview_says_whether_anything_is_down_and_what_the_next_failure_does() {
         let first = status.nodes[0].clone();
         status
             .nodes
-            .extend((4..=9).map(|number| api::NodeShown { name: format!("n{number}"), ..first.clone() }));
+            .extend((4..=9).map(|number| api::NodeStatus { name: format!("n{number}"), ..first.clone() }));
     });
 }
 
 #[test]
-fn the_overview_follows_the_loss_of_a_node_and_of_the_quorum() {
+fn overview_shows_node_loss_and_quorum_loss() {
     check_overview(
         "takeover",
         &["web is being taken over.", "1.3 s at most", "ran here"],
@@ -180,7 +183,7 @@ fn the_overview_follows_the_loss_of_a_node_and_of_the_quorum() {
             (status.quorum.present, status.quorum.missing) = (1, vec!["n2".to_owned(), "n3".to_owned()]);
         },
     );
-    check("no-cluster", sign_in::page(&Frame::default(), None), &["steadfast init", "steadfast join"]);
+    check_page("no-cluster", sign_in::page(&Frame::default(), None), &["steadfast init", "steadfast join"]);
 }
 
 /// Renders all pages with `text` in every position where a node, an agent or a user supplies the content.
@@ -190,7 +193,7 @@ fn pages_with(text: &str) -> Vec<(&'static str, Markup)> {
     });
     (now.events[0].text, now.components.nodes[1].findings[0].text) = (text.to_owned(), text.to_owned());
     now.status.quorum.witness = Some(text.to_owned());
-    let running = api::RolloutShown { at: Some(text.to_owned()), ..serde_json::from_str(ROLLOUT).unwrap() };
+    let running = api::RolloutStatus { at: Some(text.to_owned()), ..serde_json::from_str(ROLLOUT).unwrap() };
     let frame = &Frame { rollout: Some(running.clone()), ..frame() };
     let outlook = api::GroupOutlook {
         group: "web".to_owned(),
@@ -236,20 +239,24 @@ fn pages_with(text: &str) -> Vec<(&'static str, Markup)> {
 }
 
 #[test]
-fn every_page_shows_a_rolling_repair() {
+fn every_page_shows_rollout_progress() {
     for (name, page) in pages_with("TEXT") {
-        check(name, page, &["Rolling repair: running", "n2 draining"]);
+        check_page(name, page, &["Rolling repair: running", "n2 draining"]);
     }
 }
 
 #[test]
-fn a_forecast_shows_the_overview_as_it_would_be() {
+fn what_if_page_shows_simulated_placement() {
     let page = what_if::page(&frame(), &snapshot(|_, _| {}), &["node:n2=down".to_owned()]);
-    check("what-if", page, &["nothing would stay down", "web would move", "?if=node:n2=down,node:n1=down"]);
+    check_page(
+        "what-if",
+        page,
+        &["nothing would stay down", "web would move", "?if=node:n2=down,node:n1=down"],
+    );
 }
 
 #[test]
-fn markup_in_texts_is_shown_and_not_obeyed() {
+fn markup_in_text_is_escaped() {
     for (name, page) in pages_with("<script>alert(1)</script>`<script>`\" onload=\"alert(2)") {
         let page = page.into_string();
         assert!(
@@ -263,7 +270,7 @@ fn markup_in_texts_is_shown_and_not_obeyed() {
 }
 
 #[test]
-fn the_dashboard_and_the_manual_name_the_metrics_that_there_are() {
+fn dashboard_and_docs_match_exported_metrics() {
     let text = metrics::exposition(&status(), &ClusterState::default(), None);
     assert!(text.contains("steadfast_group_takeover_bound_seconds{cluster=\"shop\",group=\"web\"} 1.45\n"));
     assert!(

@@ -1,8 +1,8 @@
 //! The preview of a change: which groups it affects, for how long, and the equivalent command.
 
-use crate::frame::{Frame, Section, card, notice, refusal};
+use crate::frame::{Frame, Section, card, notice, refusal_notice};
 use crate::marks::Mark;
-use crate::words::{address, prose};
+use crate::words::{build_url, render_inline_code};
 use api::{GroupEffect, Intent, Preview, Problem};
 use maud::{Markup, html};
 
@@ -15,28 +15,28 @@ pub fn page(frame: &Frame, intent: &Intent, preview: &Preview, problem: Option<&
     let main = html! {
         h1 { (preview.title) "?" }
         p .lead { (preview.meaning) }
-        @if let Some(problem) = problem { (refusal(problem)) }
-        @if !preview.destinations.is_empty() { (card("Target node", &destinations(intent, preview))) }
+        @if let Some(problem) = problem { (refusal_notice(problem)) }
+        @if !preview.destinations.is_empty() { (card("Target node", &destination_choices(intent, preview))) }
         @if let Some(why) = &preview.refusal {
             (notice(Mark::Bad, "This would be refused", why, &html! { a href="/console/" { "Back to the overview" } }))
         } @else {
-            (effects(&preview.groups, &preview.notes))
-            @if frame.allows(intent.verb) { (confirmation(intent, preview)) }
+            (effects_card(&preview.groups, &preview.notes))
+            @if frame.allows(intent.verb) { (confirmation_form(intent, preview)) }
         }
         p .quiet { "Equivalent command:" }
         pre { (preview.command) }
     };
-    frame.still_page(Some(Section::Overview), &preview.title, &main)
+    frame.static_page(Some(Section::Overview), &preview.title, &main)
 }
 
-fn confirmation(intent: &Intent, preview: &Preview) -> Markup {
-    let (verb, to) = (api::word(intent.verb), preview.to.as_deref().unwrap_or_default());
+fn confirmation_form(intent: &Intent, preview: &Preview) -> Markup {
+    let (verb, to) = (api::json_name(intent.verb), preview.to.as_deref().unwrap_or_default());
     let query =
         [("verb", &*verb), ("subject", &intent.subject), ("to", to), ("credentials", &intent.credentials)];
     html! {
-        form .confirm method="post" action=(address("/console/do", &query)) {
+        form .confirm method="post" action=(build_url("/console/do", &query)) {
             input type="hidden" name="revision" value=(preview.revision);
-            @if intent.verb.is_final() {
+            @if intent.verb.is_irreversible() {
                 label for="typed" { "This cannot be undone. Type " strong { (intent.subject) } " to confirm" }
                 input #typed name="typed" autocomplete="off" required;
             }
@@ -50,30 +50,30 @@ fn confirmation(intent: &Intent, preview: &Preview) -> Markup {
     }
 }
 
-fn destinations(intent: &Intent, preview: &Preview) -> Markup {
+fn destination_choices(intent: &Intent, preview: &Preview) -> Markup {
     html! {
         p .verbs { @for choice in preview.destinations.iter().filter(|destination| destination.refusal.is_none()) {
             @let query = [("verb", "move"), ("subject", &intent.subject), ("to", &choice.node)];
             @let is_chosen = preview.to.as_ref() == Some(&choice.node);
-            a .button href=(address("/console/do", &query)) aria-current=[is_chosen.then_some("true")] { (choice.node) }
+            a .button href=(build_url("/console/do", &query)) aria-current=[is_chosen.then_some("true")] { (choice.node) }
         } }
         @for choice in &preview.destinations {
-            @if let Some(why) = &choice.refusal { p .quiet { (choice.node) " is not eligible: " (prose(why)) } }
+            @if let Some(why) = &choice.refusal { p .quiet { (choice.node) " is not eligible: " (render_inline_code(why)) } }
         }
     }
 }
 
 /// Renders the card with the effects of a change.
-pub(crate) fn effects(groups: &[GroupEffect], notes: &[String]) -> Markup {
+pub(crate) fn effects_card(groups: &[GroupEffect], notes: &[String]) -> Markup {
     let surplus = groups.len().saturating_sub(LINES_MAX) + notes.len().saturating_sub(LINES_MAX);
     let content = html! { ul .plain {
-        @if groups.is_empty() { li { (Mark::Good.state("No group moves or stops now.")) } }
+        @if groups.is_empty() { li { (Mark::Good.with_label("No group moves or stops now.")) } }
         @for effect in groups.iter().take(LINES_MAX) { li {
-            (if effect.nodes.is_empty() { Mark::Bad } else { Mark::Next }.shape())
-            strong { (effect.group) } " " (effect.predicate()) "."
-            span .quiet.below { (prose(&effect.reason)) }
+            (if effect.nodes.is_empty() { Mark::Bad } else { Mark::Next }.icon())
+            strong { (effect.group) } " " (effect.describe()) "."
+            span .quiet.below { (render_inline_code(&effect.reason)) }
         } }
-        @for note in notes.iter().take(LINES_MAX) { li { (Mark::Nothing.shape()) (prose(note)) } }
+        @for note in notes.iter().take(LINES_MAX) { li { (Mark::Neutral.icon()) (render_inline_code(note)) } }
         @if surplus > 0 { li .quiet { "and " (surplus) " more" } }
     } };
     card("Expected effects", &content)

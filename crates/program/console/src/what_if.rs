@@ -4,11 +4,11 @@ use crate::Snapshot;
 use crate::frame::{Frame, Section, card, notice, table};
 use crate::marks::Mark;
 use crate::matrix::matrix;
-use crate::words::{list, prose};
+use crate::words::{join_names, render_inline_code};
 use api::NodeState;
 use maud::{Markup, html};
-use planner::Standing;
-use planner::foresight::{self, Loss};
+use planner::NodeAvailability;
+use planner::foresight::{self, FailureLoss};
 use planner::hypothesis::Hypothesis;
 
 /// Limits the work per page. Each simulated failure costs one plan, so the number of failures that are simulated is
@@ -16,7 +16,7 @@ use planner::hypothesis::Hypothesis;
 const GROUP_PLANS_MAX: usize = 30_000;
 
 /// Returns the URL of the page with one more simulated failure.
-pub(crate) fn address_with(supposed: &[String], further: &str) -> String {
+pub(crate) fn url_with_failure(supposed: &[String], further: &str) -> String {
     let all: Vec<&str> = supposed.iter().map(String::as_str).chain([further]).collect();
     format!("/console/what-if?if={}", all.join(","))
 }
@@ -30,20 +30,20 @@ pub fn page(frame: &Frame, snapshot: &Snapshot, supposed: &[String]) -> Markup {
             p .lead { "Choose a failure to see where each group would run. The simulation changes nothing." }
             (further_failures(snapshot, supposed))
         } @else {
-            @match after_failures(snapshot, supposed) {
+            @match simulate_failures(snapshot, supposed) {
                 Ok(then) => (outcome(frame, snapshot, &then, supposed)),
                 Err(problem) => { h1 { "This failure cannot be simulated." } (notice(Mark::Bad, &problem, "", &html! {})) }
             }
             p { a href="/console/what-if" { "Start over" } }
         }
     };
-    frame.page(Some(Section::WhatIf), "What if", &main)
+    frame.live_page(Some(Section::WhatIf), "What if", &main)
 }
 
 /// Simulates the failures, and returns the cluster's state once it has settled.
-fn after_failures(snapshot: &Snapshot, supposed: &[String]) -> Result<Snapshot, String> {
+fn simulate_failures(snapshot: &Snapshot, supposed: &[String]) -> Result<Snapshot, String> {
     let (mut status, mut inputs) = (snapshot.status.clone(), snapshot.inputs.clone());
-    let mut view = foresight::settled(&inputs.spec, &inputs.view);
+    let mut view = foresight::settled_view(&inputs.spec, &inputs.view);
     for text in supposed {
         let failure = text.parse::<Hypothesis>().map_err(|error| error.to_string())?;
         failure.apply(&inputs.spec, &mut view).map_err(|error| error.to_string())?;
@@ -63,28 +63,33 @@ fn after_failures(snapshot: &Snapshot, supposed: &[String]) -> Result<Snapshot, 
     }
     for (node, simulated) in status.nodes.iter_mut().zip(&view.nodes) {
         node.state = match simulated.standing {
-            Standing::Down => NodeState::Down,
-            Standing::Isolated => NodeState::Isolated,
-            Standing::Draining => NodeState::Draining,
+            NodeAvailability::Down => NodeState::Down,
+            NodeAvailability::Isolated => NodeState::Isolated,
+            NodeAvailability::Draining => NodeState::Draining,
             _ => node.state,
         };
         node.networks.clear();
     }
-    (status.leader, inputs.view) = (None, foresight::settled(&inputs.spec, &view));
+    (status.leader, inputs.view) = (None, foresight::settled_view(&inputs.spec, &view));
     Ok(Snapshot::new(status, inputs, snapshot.components.clone()))
 }
 
 fn outcome(frame: &Frame, now: &Snapshot, after: &Snapshot, supposed: &[String]) -> Markup {
     let groups = || after.status.groups.iter().filter(|group| !after.is_wanted_offline(group));
-    let down: Vec<&str> = groups().filter(|group| group.owner.is_none()).map(|group| group.name.as_str()).collect();
-    let has_moved = |group: &&api::GroupShown| {
+    let down: Vec<&str> =
+        groups().filter(|group| group.owner.is_none()).map(|group| group.name.as_str()).collect();
+    let has_moved = |group: &&api::GroupStatus| {
         group.owner.is_some()
-            && now.status.groups.iter().any(|current| current.name == group.name && current.owner != group.owner)
+            && now
+                .status
+                .groups
+                .iter()
+                .any(|current| current.name == group.name && current.owner != group.owner)
     };
     let moved: Vec<&str> = groups().filter(has_moved).map(|it| it.name.as_str()).collect();
     html! {
-        h1 { "If " (phrases(supposed)) ", " @if down.is_empty() { "nothing" } @else { (list(&down)) } " would stay down." }
-        p .lead { @if moved.is_empty() { "Nothing" } @else { (list(&moved)) } " would move. This is a forecast: nothing was changed." }
+        h1 { "If " (describe_failures(supposed)) ", " @if down.is_empty() { "nothing" } @else { (join_names(&down)) } " would stay down." }
+        p .lead { @if moved.is_empty() { "Nothing" } @else { (join_names(&moved)) } " would move. This is a forecast: nothing was changed." }
         @for group in groups().filter(|group| group.owner.is_none()).take(3) { (notice(Mark::Bad, &group.name, &group.reason, &html! {})) }
         (card("Resulting group placement", &matrix(frame, after, &after.verdicts, supposed)))
         (further_failures(after, supposed))
@@ -93,23 +98,26 @@ fn outcome(frame: &Frame, now: &Snapshot, after: &Snapshot, supposed: &[String])
 
 fn further_failures(snapshot: &Snapshot, supposed: &[String]) -> Markup {
     let (spec, view) = (&snapshot.inputs.spec, &snapshot.inputs.view);
-    let mut all = foresight::failures(spec, view);
+    let mut all = foresight::single_failures(spec, view);
     all.extend(foresight::domain_failures(spec, view));
     all.retain(|failure| !supposed.contains(&failure.to_string()));
     all.sort_by_key(|failure| {
         !matches!(failure, Hypothesis::Node(..) | Hypothesis::Network(_) | Hypothesis::Domain(_))
     });
-    let tried: Vec<_> =
-        all.iter().take(GROUP_PLANS_MAX / spec.groups.len().max(1)).map(|failure| vec![failure.clone()]).collect();
-    let losses = foresight::losses(spec, view, &tried);
-    let link = |text: &str| html! { a href=(address_with(supposed, text)) { (phrase(text)) } };
-    let row = |loss: &Loss| {
+    let tried: Vec<_> = all
+        .iter()
+        .take(GROUP_PLANS_MAX / spec.groups.len().max(1))
+        .map(|failure| vec![failure.clone()])
+        .collect();
+    let losses = foresight::find_losses(spec, view, &tried);
+    let link = |text: &str| html! { a href=(url_with_failure(supposed, text)) { (describe_failure(text)) } };
+    let row = |loss: &FailureLoss| {
         let lost = || loss.down.iter().chain(&loss.unreachable);
         let names: Vec<&str> = lost().map(|entry| entry.group.as_str()).collect();
         vec![
             link(&loss.failures.concat()),
-            Mark::Bad.state(&list(&names)),
-            prose(lost().next().map_or("", |entry| &entry.reason)),
+            Mark::Bad.with_label(&join_names(&names)),
+            render_inline_code(lost().next().map_or("", |entry| &entry.reason)),
         ]
     };
     let survived = tried
@@ -135,13 +143,13 @@ fn further_failures(snapshot: &Snapshot, supposed: &[String]) -> Markup {
     }
 }
 
-fn phrases(supposed: &[String]) -> String {
-    let all: Vec<String> = supposed.iter().map(|failure| phrase(failure)).collect();
-    list(&all.iter().map(String::as_str).collect::<Vec<_>>())
+fn describe_failures(supposed: &[String]) -> String {
+    let all: Vec<String> = supposed.iter().map(|failure| describe_failure(failure)).collect();
+    join_names(&all.iter().map(String::as_str).collect::<Vec<_>>())
 }
 
 /// Describes a simulated failure, such as `n1 is lost` for `node:n1=down`.
-fn phrase(text: &str) -> String {
+fn describe_failure(text: &str) -> String {
     let Some((subject, becomes)) = text.rsplit_once('=') else { return text.to_owned() };
     match (subject.split_once(':'), becomes) {
         (Some(("node", name)), "down") => format!("{name} is lost"),
@@ -162,7 +170,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hypotheses_are_said_in_words() {
+    fn failures_are_described_in_words() {
         for (text, expect) in [
             ("node:n1=down", "n1 is lost"),
             ("node:n1=drained", "n1 is drained"),
@@ -171,7 +179,7 @@ mod tests {
             ("network:2=down", "network 2 is lost"),
             ("nonsense", "nonsense"),
         ] {
-            assert_eq!(phrase(text), expect);
+            assert_eq!(describe_failure(text), expect);
         }
     }
 }

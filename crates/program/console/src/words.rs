@@ -1,10 +1,10 @@
 //! Text formatting helpers shared by several pages.
 
-use api::{GroupShown, NodeState};
+use api::{GroupStatus, NodeState};
 use maud::{Markup, html};
 
 /// Renders text, with the parts between backticks as `<code>`.
-pub(crate) fn prose(text: &str) -> Markup {
+pub(crate) fn render_inline_code(text: &str) -> Markup {
     html! { @for (index, part) in text.split('`').enumerate() { @if index % 2 == 1 { code { (part) } } @else { (part) } } }
 }
 
@@ -14,13 +14,13 @@ pub(crate) fn date_and_time(timestamp: &str) -> String {
 }
 
 /// Builds a URL from a path and query parameters, omitting empty values.
-pub(crate) fn address(path: &str, query: &[(&str, &str)]) -> String {
+pub(crate) fn build_url(path: &str, query: &[(&str, &str)]) -> String {
     let pairs = query.iter().copied().filter(|(_, value)| !value.is_empty());
     api::client::with_query(path, &pairs.collect::<std::collections::BTreeMap<_, _>>())
 }
 
 /// Formats the upper bound of a delay, rounded up: `13.6 s at most`.
-pub(crate) fn at_most(ms: u64) -> String {
+pub(crate) fn format_max_delay(ms: u64) -> String {
     match ms {
         0 => "no delay".to_owned(),
         1..60_000 => {
@@ -37,7 +37,7 @@ pub(crate) fn time_of_day(timestamp: &str) -> &str {
 }
 
 /// Joins names as `n1, n2 and n3`. More than five names are abbreviated.
-pub(crate) fn list(names: &[&str]) -> String {
+pub(crate) fn join_names(names: &[&str]) -> String {
     match names {
         [] => String::new(),
         [only] => (*only).to_owned(),
@@ -47,7 +47,7 @@ pub(crate) fn list(names: &[&str]) -> String {
 }
 
 /// Describes the mechanism that prevents a group from running on two nodes after its owner is lost.
-pub(crate) fn protection(group: &GroupShown) -> &str {
+pub(crate) fn protection_label(group: &GroupStatus) -> &str {
     match group.protected_by.as_deref() {
         Some("gate" | "gate-nftables") => "lease gate",
         Some("watchdog") => "watchdog",
@@ -61,7 +61,7 @@ pub(crate) fn protection(group: &GroupShown) -> &str {
 }
 
 /// Returns the label for a node state.
-pub(crate) fn node_state(state: NodeState) -> &'static str {
+pub(crate) fn node_state_label(state: NodeState) -> &'static str {
     match state {
         NodeState::Up => "up",
         NodeState::Down => "down",
@@ -79,7 +79,7 @@ mod tests {
 
     #[test]
     fn bounds_are_rounded_up() {
-        let shown = [0, 1, 1_450, 1_500, 13_501, 60_000, 61_000].map(at_most);
+        let shown = [0, 1, 1_450, 1_500, 13_501, 60_000, 61_000].map(format_max_delay);
         let expected = [
             "no delay",
             "0.1 s at most",
@@ -94,6 +94,9 @@ mod tests {
 
     #[test]
     fn lists_end_with_and() {
-        assert_eq!([list(&[]), list(&["a"]), list(&["a", "b", "c"])], ["", "a", "a, b and c"]);
+        assert_eq!(
+            [join_names(&[]), join_names(&["a"]), join_names(&["a", "b", "c"])],
+            ["", "a", "a, b and c"]
+        );
     }
 }

@@ -42,7 +42,7 @@ impl Cluster for ComponentHost {
     }
 
     fn others(&self) -> Vec<MemberHint> {
-        self.0.others()
+        self.0.other_nodes()
     }
 
     fn is_up(&self, id: NodeId) -> bool {
@@ -58,7 +58,7 @@ impl Cluster for ComponentHost {
     }
 
     fn why_no_cluster(&self) -> String {
-        status::why_not(&self.0).0
+        status::unavailable_reason(&self.0).0
     }
 
     fn write(&self, actor: Actor, command: Command) -> BoxFuture<'_, Result<Revision, WriteError>> {
@@ -98,7 +98,9 @@ impl Workload for ComponentHost {
     }
 
     fn replace_monitors(&self, processes: BTreeSet<u32>) -> BoxFuture<'_, BTreeSet<u32>> {
-        Box::pin(async move { self.0.monitors.replace(|process| processes.contains(&process)).await })
+        Box::pin(
+            async move { self.0.monitors.restart_matching(|process| processes.contains(&process)).await },
+        )
     }
 
     fn unusable_type(&self, kinds: BTreeSet<TypeName>) -> BoxFuture<'_, Option<String>> {
@@ -106,11 +108,12 @@ impl Workload for ComponentHost {
             let state = self.0.state();
             let (registered, others): (BTreeSet<_>, BTreeSet<_>) =
                 kinds.into_iter().partition(|kind| state.spec.library(kind).is_some());
-            let mut problems = self.0.monitors.unusable(&others).await;
-            let standings = self.0.monitors.standings();
+            let mut problems = self.0.monitors.unusable_types(&others).await;
+            let standings = self.0.monitors.type_availability();
             let loading = registered.iter().find(|kind| !standings.contains_key(*kind));
             problems.extend(standings.into_iter().filter(|(kind, _)| registered.contains(kind)));
-            let broken = problems.into_iter().find_map(|(kind, standing)| Some((kind, standing.err()?.reason)));
+            let broken =
+                problems.into_iter().find_map(|(kind, standing)| Some((kind, standing.err()?.reason)));
             match (broken, loading) {
                 (Some((kind, reason)), _) => Some(format!("{kind} still cannot be used: {reason}")),
                 (None, Some(kind)) => Some(format!("{kind} is being loaded")),
@@ -130,7 +133,8 @@ impl Placement for ComponentHost {
         let Some(report) = reports.latest(node) else { return BTreeSet::new() };
         let serves = |group: &&GroupSpec| {
             report.groups.get(&group.name).is_some_and(|found| {
-                let serves = |name| found.resources.get(name).is_some_and(|resource| resource.state.serves());
+                let serves =
+                    |name| found.resources.get(name).is_some_and(|resource| resource.state.is_serving());
                 group.resources.iter().all(|resource| serves(&resource.name))
             })
         };
@@ -144,7 +148,7 @@ impl Placement for ComponentHost {
         let (reports, _) = self.0.leading.reports();
         let (spec, view) =
             (node_data::spec_without_live_migration(&state.spec), view::view(&self.0, state, &reports));
-        let is_movable = |group: &&&GroupName| moves::refusal(&spec, &view, group, to).is_none();
+        let is_movable = |group: &&&GroupName| moves::move_obstacle(&spec, &view, group, to).is_none();
         groups.iter().find(is_movable).map(|group| (*group).clone())
     }
 
@@ -154,8 +158,9 @@ impl Placement for ComponentHost {
         }
         let (reports, _) = self.0.leading.reports();
         let (spec, view) = (moves::only_ready_nodes(&state.spec), view::view(&self.0, state, &reports));
-        let groups =
-            |id: &NodeId| Some((*id, moves::irreplaceable(&spec, &view, &state.nodes.get(id)?.name)));
+        let groups = |id: &NodeId| {
+            Some((*id, moves::groups_stranded_by_drain(&spec, &view, &state.nodes.get(id)?.name)))
+        };
         nodes.iter().filter_map(groups).collect()
     }
 }

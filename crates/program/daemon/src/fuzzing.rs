@@ -31,7 +31,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 ///
 /// # Errors
 /// Returns the message with which the daemon would exit.
-pub fn configuration(text: &str) -> Result<(), String> {
+pub fn parse_configuration(text: &str) -> Result<(), String> {
     Config::parse(text, Path::new("steadfast.toml")).map(drop).map_err(|error| error.to_string())
 }
 
@@ -39,18 +39,20 @@ pub fn configuration(text: &str) -> Result<(), String> {
 ///
 /// # Errors
 /// Returns the reason why the request is rejected.
-pub fn certificate_request(pem: &str) -> Result<Vec<u8>, String> {
-    authority::Request::parse(pem).map(|request| request.public_key()).map_err(|error| error.to_string())
+pub fn parse_certificate_request(pem: &str) -> Result<Vec<u8>, String> {
+    authority::SigningRequest::parse(pem)
+        .map(|request| request.public_key())
+        .map_err(|error| error.to_string())
 }
 
 /// Creates the TLS server configuration of a node that is not a cluster member.
 ///
 /// # Errors
 /// Fails if a key cannot be generated.
-pub fn stranger() -> Result<Arc<ServerConfig>, TlsError> {
-    let key = authority::new_key()?;
+pub fn non_member_tls_config() -> Result<Arc<ServerConfig>, TlsError> {
+    let key = authority::generate_key()?;
     let name: NodeName = "n1".parse().expect("the constant is a valid node name");
-    serve::stranger(&authority::self_signed(&key, &name)?, &key)
+    serve::non_member_config(&authority::self_signed(&key, &name)?, &key)
 }
 
 /// Creates the TLS server configuration of a cluster member, which verifies client certificates. All arguments are
@@ -58,18 +60,22 @@ pub fn stranger() -> Result<Arc<ServerConfig>, TlsError> {
 ///
 /// # Errors
 /// Fails if the certificate, key and CA certificate are invalid or do not match.
-pub fn member(certificate: &str, key: &str, authority: &str) -> Result<Arc<ServerConfig>, TlsError> {
-    serve::member(certificate, &Secret::new(key), authority)
+pub fn member_tls_config(
+    certificate: &str,
+    key: &str,
+    authority: &str,
+) -> Result<Arc<ServerConfig>, TlsError> {
+    serve::member_config(certificate, &Secret::new(key), authority)
 }
 
 /// A node that runs in the caller's process and opens no sockets.
 #[derive(Debug)]
-pub struct Inside {
+pub struct InProcessNode {
     node: Arc<Node>,
     components: component_manager::Node,
 }
 
-impl Inside {
+impl InProcessNode {
     /// Creates a node with the data directory `dir`. The node belongs to no cluster.
     ///
     /// # Errors
@@ -81,7 +87,7 @@ impl Inside {
             node: "n1".parse().expect("the constant is a valid node name"),
             data_dir: dir.to_owned(),
             socket: dir.join("steadfast.sock"),
-            endpoints: vec![Endpoint(from())],
+            endpoints: vec![Endpoint(loopback_address())],
             watchdog: None,
         };
         let dir = DataDir::take(&config.data_dir)?;
@@ -99,7 +105,7 @@ impl Inside {
     ///
     /// # Errors
     /// Returns the reason why the cluster could not be formed.
-    pub async fn form(&self) -> Result<(), String> {
+    pub async fn form_cluster(&self) -> Result<(), String> {
         tokio::spawn(engine::run(self.node.clone()));
         let actor = Actor::Local { node: self.node.name().clone(), uid: 0 };
         let name = "c".parse().expect("the constant is a valid cluster name");
@@ -114,13 +120,13 @@ impl Inside {
 
     /// Returns the routes as seen by a TLS client without a certificate.
     #[must_use]
-    pub fn routes_of_a_stranger(&self) -> Routes {
-        self.routes(Connection::Tls { certificate: None, from: from() })
+    pub fn unauthenticated_routes(&self) -> Routes {
+        self.routes(Connection::Tls { certificate: None, from: loopback_address() })
     }
 
     /// Returns the routes as seen by root on the local socket.
     #[must_use]
-    pub fn routes_of_root(&self) -> Routes {
+    pub fn root_routes(&self) -> Routes {
         self.routes(Connection::Local { uid: 0 })
     }
 
@@ -129,7 +135,7 @@ impl Inside {
     }
 }
 
-fn from() -> SocketAddr {
+fn loopback_address() -> SocketAddr {
     SocketAddr::from((Ipv4Addr::LOCALHOST, 7400))
 }
 

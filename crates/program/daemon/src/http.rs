@@ -3,8 +3,8 @@
 pub mod body;
 pub mod caller;
 mod compute;
+pub mod connection_limit;
 mod console_certificate;
-pub mod doors;
 mod event_tails;
 mod if_revision;
 pub mod listen;
@@ -30,12 +30,12 @@ use std::sync::Arc;
 
 /// Builds the router with all routes and their shared state.
 pub fn router(node: Arc<Node>, components: component_manager::Node) -> Router {
-    routes::all(&node)
+    routes::all_routes(&node)
         .fallback(problem::no_such_path)
         .layer(Extension(Arc::new(watcher::Watcher::new(node.clone(), components.clone()))))
         .layer(Extension(components))
-        .layer(Extension(Arc::new(session::Codes::default())))
-        .layer(axum::middleware::from_fn_with_state(node.clone(), origin::check))
+        .layer(Extension(Arc::new(session::SignInCodes::default())))
+        .layer(axum::middleware::from_fn_with_state(node.clone(), origin::check_origin))
         .with_state(node)
 }
 
@@ -44,7 +44,7 @@ pub fn router(node: Arc<Node>, components: component_manager::Node) -> Router {
 pub(crate) fn service(
     router: Router,
     connection: Connection,
-    slot: Option<Arc<doors::Place>>,
+    slot: Option<Arc<connection_limit::ConnectionSlot>>,
 ) -> impl Service<Request<Incoming>, Response = Response<Body>, Error = Infallible, Future: Send> + Clone {
     let routes = TowerToHyperService::new(router);
     service_fn(move |mut request: Request<Incoming>| {

@@ -25,7 +25,7 @@ use model::stored::SoftwareVersion;
 use node_data::plan_record::Bounds;
 use node_data::{DataDir, EventLog, PlanRecord, data_dir, identity};
 use node_runtime::config::{self, Config};
-use node_runtime::{Node, lifecycle, parts};
+use node_runtime::{Node, lifecycle, tasks};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -50,7 +50,7 @@ pub enum StartError {
     },
     /// The incarnation of this process cannot be recorded.
     #[error("could not record the new incarnation: {0}; check the disk of `data_dir` and its free space")]
-    Life(#[from] identity::IdentityError),
+    Incarnation(#[from] identity::IdentityError),
     /// The TLS key cannot be generated.
     #[error("could not generate a TLS key: {0}")]
     Tls(#[from] peer_network::tls::TlsError),
@@ -69,12 +69,12 @@ pub enum StartError {
 
 /// The timeout of a graceful shutdown. Acknowledged writes are always on disk, so exiting after the timeout loses no
 /// data; a service manager would kill the process in the same way.
-const STOP: std::time::Duration = std::time::Duration::from_secs(150);
+const SHUTDOWN_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(150);
 
 /// Runs the daemon until SIGTERM or SIGINT.
 #[must_use]
 pub fn run(config_file: &Path) -> ExitCode {
-    begin_logging();
+    init_logging();
     limits::raise_open_files();
     let started = Config::load(config_file).map_err(StartError::from).and_then(|config| {
         let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -94,7 +94,7 @@ pub fn run(config_file: &Path) -> ExitCode {
         runtime.block_on(serve(config, is_real_time))
     });
     match started {
-        Ok(RESTART) => start_installed_program(),
+        Ok(UPGRADE_RESTART) => start_installed_program(),
         Ok(_) => ExitCode::SUCCESS,
         Err(error) => {
             tracing::error!("{error}");
@@ -104,7 +104,7 @@ pub fn run(config_file: &Path) -> ExitCode {
 }
 
 /// The shutdown reason after which the installed program is started.
-const RESTART: &str = "`steadfast cluster upgrade`";
+const UPGRADE_RESTART: &str = "`steadfast cluster upgrade`";
 
 /// Replaces this process with the installed program. Under the packaged systemd unit it exits instead, so that systemd
 /// restarts the daemon with the settings of the new package.
@@ -120,12 +120,13 @@ fn start_installed_program() -> ExitCode {
 }
 
 /// Sets up logging to standard error, with the levels from `STEADFAST_LOG`.
-pub fn begin_logging() {
+pub fn init_logging() {
     use tracing_subscriber::filter::{LevelFilter, Targets};
     use tracing_subscriber::prelude::*;
     // openraft logs an error for every interrupted call. The relevant failures are raised as events, in terms that an
     // administrator understands.
-    let default_levels = || Targets::new().with_default(LevelFilter::INFO).with_target("openraft", LevelFilter::OFF);
+    let default_levels =
+        || Targets::new().with_default(LevelFilter::INFO).with_target("openraft", LevelFilter::OFF);
     let configured = std::env::var("STEADFAST_LOG").ok().and_then(|levels| levels.parse().ok());
     let lines = tracing_subscriber::fmt::layer().with_writer(std::io::stderr).with_ansi(false);
     let log = tracing_subscriber::registry().with(lines).with(configured.unwrap_or_else(default_levels));
@@ -156,57 +157,57 @@ async fn serve(config: Config, is_real_time: std::io::Result<()>) -> Result<&'st
     let socket = http::local::bind(&node.config.socket)
         .map_err(|source| StartError::Socket { path: node.config.socket.clone(), source })?;
     let router = http::router(node.clone(), components.clone());
-    let limiter = http::doors::Doors::default();
+    let limiter = http::connection_limit::ConnectionLimiter::default();
     tokio::spawn(http::local::run(socket, router.clone()));
     for index in 0..node.config.endpoints.len() {
         let (router, limiter) = (router.clone(), limiter.clone());
-        parts::keep_running(&node, "API listener", move |node| {
+        tasks::keep_running(&node, "API listener", move |node| {
             http::listen::run(node, router.clone(), limiter.clone(), index)
         });
     }
-    lifecycle::start_parts(&node);
-    manage_components(&node, &components);
+    lifecycle::start_tasks(&node);
+    start_component_tasks(&node, &components);
     // Without systemd, there is no receiver for the notification.
     let _ = sd_notify::notify(&[sd_notify::NotifyState::Ready]);
     let reason = tokio::select! {
         _ = terminate.recv() => "SIGTERM",
         _ = interrupt.recv() => "SIGINT",
-        () = node.restart_wanted.notified() => RESTART,
+        () = node.restart_requested.notified() => UPGRADE_RESTART,
     };
-    stop_in_order(&node, reason).await;
+    shut_down_gracefully(&node, reason).await;
     Ok(reason)
 }
 
-async fn stop_in_order(node: &std::sync::Arc<Node>, reason: &str) {
-    if reason != RESTART {
+async fn shut_down_gracefully(node: &std::sync::Arc<Node>, reason: &str) {
+    if reason != UPGRADE_RESTART {
         let _ = sd_notify::notify(&[sd_notify::NotifyState::Stopping]);
     }
-    if tokio::time::timeout(STOP, lifecycle::stop(node, reason)).await.is_err() {
+    if tokio::time::timeout(SHUTDOWN_TIMEOUT, lifecycle::stop(node, reason)).await.is_err() {
         tracing::error!(
             "graceful shutdown did not finish within {}; exiting anyway, without loss of data",
-            model::HumanDuration(STOP)
+            model::HumanDuration(SHUTDOWN_TIMEOUT)
         );
     }
 }
 
 /// Starts the component management tasks.
-fn manage_components(node: &Arc<Node>, components: &component_manager::Node) {
-    keep(node, components, "component watch", components::follow_state);
-    keep(node, components, "component reports", components::report_changes);
-    keep(node, components, "package guard", guard::follow);
-    keep(node, components, "validated files", rollouts::retain_files);
-    keep(node, components, "bundle packages", rollouts::fetch_bundles);
-    keep(node, components, "rollout order", rollouts::lead);
-    keep(node, components, "rollout stages", rollouts::take_turns);
+fn start_component_tasks(node: &Arc<Node>, components: &component_manager::Node) {
+    supervise(node, components, "component watch", components::follow_state);
+    supervise(node, components, "component reports", components::report_changes);
+    supervise(node, components, "package guard", guard::sync_guard);
+    supervise(node, components, "validated files", rollouts::retain_files);
+    supervise(node, components, "bundle packages", rollouts::fetch_bundles);
+    supervise(node, components, "rollout order", rollouts::lead);
+    supervise(node, components, "rollout stages", rollouts::take_turns);
 }
 
 /// Starts a component management task, and restarts it if it fails.
-fn keep<F: Future<Output = ()> + Send + 'static>(
+fn supervise<F: Future<Output = ()> + Send + 'static>(
     node: &Arc<Node>,
     components: &component_manager::Node,
     name: &'static str,
     task: impl Fn(component_manager::Node) -> F + Send + 'static,
 ) {
     let components = components.clone();
-    parts::keep_running(node, name, move |_| task(components.clone()));
+    tasks::keep_running(node, name, move |_| task(components.clone()));
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 /// A command that `--fix` ran.
 #[derive(Debug, Clone, Serialize)]
-pub struct Ran {
+pub struct ExecutedCommand {
     /// The command line.
     pub command: String,
     /// The exit code.
@@ -28,21 +28,21 @@ pub struct Report<'a> {
     /// One sentence for each piece of information that could not be retrieved.
     unseen: &'a [String],
     /// The commands that `--fix` ran.
-    ran: &'a [Ran],
+    ran: &'a [ExecutedCommand],
 }
 
 #[derive(Serialize)]
 struct Match<'a> {
     #[serde(flatten)]
-    article: Listed,
+    article: ArticleSummary,
     cause: &'static str,
-    evidence: Vec<Seen<'a>>,
+    evidence: Vec<EvidenceReport<'a>>,
     resolution: Vec<Step>,
 }
 
 /// The summary of an article.
 #[derive(Serialize)]
-pub struct Listed {
+pub struct ArticleSummary {
     article: &'static str,
     title: &'static str,
     microsoft: Option<&'static str>,
@@ -50,7 +50,7 @@ pub struct Listed {
 }
 
 #[derive(Serialize)]
-struct Seen<'a> {
+struct EvidenceReport<'a> {
     node: Option<&'a str>,
     since: Option<String>,
     times: usize,
@@ -72,7 +72,7 @@ impl<'a> Report<'a> {
         status: Option<&'a Status>,
         matches: &'a [Diagnosis],
         unseen: &'a [String],
-        ran: &'a [Ran],
+        ran: &'a [ExecutedCommand],
     ) -> Self {
         Self {
             node: status.map(|status| status.node.as_str()),
@@ -87,15 +87,15 @@ impl<'a> Report<'a> {
 impl<'a> Match<'a> {
     fn new(found: &'a Diagnosis) -> Self {
         Self {
-            article: Listed::new(found.article),
+            article: ArticleSummary::new(found.article),
             cause: &found.article.cause,
-            evidence: found.evidence.iter().map(seen).collect(),
-            resolution: found.actions.iter().map(step).collect(),
+            evidence: found.evidence.iter().map(evidence_report).collect(),
+            resolution: found.actions.iter().map(step_report).collect(),
         }
     }
 }
 
-impl Listed {
+impl ArticleSummary {
     /// Summarizes an article.
     pub fn new(article: &'static Article) -> Self {
         let Article { id, title, microsoft, events, .. } = article;
@@ -103,17 +103,17 @@ impl Listed {
     }
 }
 
-fn seen(evidence: &Evidence) -> Seen<'_> {
-    Seen {
+fn evidence_report(evidence: &Evidence) -> EvidenceReport<'_> {
+    EvidenceReport {
         node: evidence.fact.node.as_deref(),
         since: evidence.since.map(|since| since.to_string()),
         times: evidence.times,
         text: &evidence.fact.text,
-        about: &evidence.fact.words,
+        about: &evidence.fact.fields,
     }
 }
 
-fn step(action: &Action) -> Step {
+fn step_report(action: &Action) -> Step {
     let commands: Vec<String> = action.commands.iter().map(ToString::to_string).collect();
-    Step { text: action.text, fix: !action.decide && !commands.is_empty(), commands }
+    Step { text: action.text, fix: !action.needs_decision && !commands.is_empty(), commands }
 }

@@ -2,13 +2,15 @@
 
 use crate::words::valid_name;
 use model::desired::{ClusterSpec, GroupSpec};
-use planner::{CopyView, Degree, GroupView, NodeView, NotReady, Now, Standing, State, Takeover, View};
+use planner::{
+    Degree, GroupView, InstanceView, NodeAvailability, NodeView, NotReady, Now, State, Takeover, View,
+};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The number of planning rounds for a cluster to converge: instances start, are promoted, and dependent groups follow
 /// along a short chain.
-const ROUNDS: usize = 6;
+const PLANNING_ROUNDS_MAX: usize = 6;
 
 /// For each running primitive: its nodes, sorted and by their original names, each with whether it is primary there.
 pub type Placement = BTreeMap<String, Vec<(String, bool)>>;
@@ -17,7 +19,7 @@ pub type Placement = BTreeMap<String, Vec<(String, bool)>>;
 pub(crate) struct OldNode {
     pub(crate) old_name: String,
     pub(crate) name: String,
-    pub(crate) standing: Standing,
+    pub(crate) standing: NodeAvailability,
     pub(crate) attributes: BTreeMap<String, String>,
     /// The primitives that are not stopped here, each with whether it is primary.
     pub(crate) resources: BTreeMap<String, (State, bool)>,
@@ -87,10 +89,11 @@ pub fn differences(old: &Placement, new: &Placement) -> Vec<Difference> {
 impl OldState {
     /// Enumerates the loss of each node, and the permanent failure of each running primitive on its node.
     pub fn single_failures(&self) -> impl Iterator<Item = Failure> {
-        let up = || self.nodes.iter().enumerate().filter(|(_, node)| node.standing != Standing::Down);
+        let up = || self.nodes.iter().enumerate().filter(|(_, node)| node.standing != NodeAvailability::Down);
         let of_nodes = up().map(|(index, OldNode { old_name, .. })| {
             let mut state = self.clone();
-            (state.nodes[index].standing, state.nodes[index].resources) = (Standing::Down, BTreeMap::new());
+            (state.nodes[index].standing, state.nodes[index].resources) =
+                (NodeAvailability::Down, BTreeMap::new());
             Failure { title: format!("{old_name} is lost"), option: format!("--node-down={old_name}"), state }
         });
         let running =
@@ -165,7 +168,7 @@ impl OldState {
     #[must_use]
     pub fn planned_placement(&self, spec: &ClusterSpec, now: Now) -> Placement {
         let (mut state, first_view) = (self.clone(), self.view(spec, now));
-        for _ in 0..ROUNDS {
+        for _ in 0..PLANNING_ROUNDS_MAX {
             let mut view = state.view(spec, now);
             for (group, known) in &mut view.groups {
                 known.failures =
@@ -174,11 +177,11 @@ impl OldState {
             let report = planner::plan(spec, &view).report;
             let before: Vec<_> =
                 state.nodes.iter_mut().map(|node| std::mem::take(&mut node.resources)).collect();
-            for (old, group) in self.imported(spec) {
+            for (old, group) in self.imported_groups(spec) {
                 let Some(planned) = report.group(&group.name) else { continue };
                 for (node, before) in state.nodes.iter_mut().zip(&before) {
                     let place = planned.places.iter().find(|place| place.node.as_str() == node.name);
-                    for (id, resource) in members(old, group) {
+                    for (id, resource) in member_resources(old, group) {
                         let is_unmanaged =
                             planned.outcome == planner::Outcome::Frozen || resource.policy.unmanaged;
                         let then = if is_unmanaged {
@@ -197,7 +200,10 @@ impl OldState {
         state.recorded_placement()
     }
 
-    fn imported<'s>(&'s self, spec: &'s ClusterSpec) -> impl Iterator<Item = (&'s OldGroup, &'s GroupSpec)> {
+    fn imported_groups<'s>(
+        &'s self,
+        spec: &'s ClusterSpec,
+    ) -> impl Iterator<Item = (&'s OldGroup, &'s GroupSpec)> {
         self.groups.iter().filter_map(|old| Some((old, spec.group(&old.name.parse().ok()?)?)))
     }
 
@@ -207,11 +213,12 @@ impl OldState {
             let Ok(name) = node.name.parse() else { continue };
             let mut node_view =
                 NodeView { attributes: node.attributes.clone(), ..NodeView::new(name, node.standing) };
-            for (old, group) in self.imported(spec) {
+            for (old, group) in self.imported_groups(spec) {
                 let known: &mut GroupView = view.groups.entry(group.name.clone()).or_default();
-                let copy = copy_on(node, &node_view, old, group);
-                known.maintenance |=
-                    copy.is_some() && node.standing == Standing::Paused && group.policy.clones.is_none();
+                let copy = instance_on(node, &node_view, old, group);
+                known.maintenance |= copy.is_some()
+                    && node.standing == NodeAvailability::Paused
+                    && group.policy.clones.is_none();
                 let failed = copy
                     .iter()
                     .flat_map(|copy| &copy.resources)
@@ -223,7 +230,7 @@ impl OldState {
                     at_start: false,
                 }));
                 known.copies.extend(copy);
-                for (_, resource) in members(old, group).filter(|(id, _)| node.has_banned(id, old)) {
+                for (_, resource) in member_resources(old, group).filter(|(id, _)| node.has_banned(id, old)) {
                     let (kind, resource) =
                         (resource.kind.clone(), Some(format!("{}/{}", group.name, resource.name)));
                     node_view.not_ready.push(NotReady {
@@ -259,7 +266,7 @@ impl OldNode {
 }
 
 /// Returns the original IDs of a group's resources, each with the resource that it was translated to.
-fn members<'g>(
+fn member_resources<'g>(
     old: &'g OldGroup,
     group: &'g GroupSpec,
 ) -> impl Iterator<Item = (&'g String, &'g model::desired::ResourceSpec)> {
@@ -269,7 +276,12 @@ fn members<'g>(
     })
 }
 
-fn copy_on(node: &OldNode, node_view: &NodeView, old: &OldGroup, group: &GroupSpec) -> Option<CopyView> {
+fn instance_on(
+    node: &OldNode,
+    node_view: &NodeView,
+    old: &OldGroup,
+    group: &GroupSpec,
+) -> Option<InstanceView> {
     let (_, primary) = *old.members.iter().find_map(|id| node.resources.get(id))?;
     let state = |id: &String| match node.resources.get(id) {
         Some((State::Online, _)) if node.has_banned(id, old) => State::Failed,
@@ -282,13 +294,15 @@ fn copy_on(node: &OldNode, node_view: &NodeView, old: &OldGroup, group: &GroupSp
             .is_some_and(|id| old.members.iter().any(|member| member == id))
     };
     let scores = node.attributes.iter().filter(|(name, _)| is_score(name));
-    Some(CopyView {
+    Some(InstanceView {
         node: node_view.name.clone(),
         owned: true,
         takeover: Takeover::Now,
         primary,
         chosen: false,
         promotion: scores.filter_map(|(_, value)| value.replace("INFINITY", "1000000").parse().ok()).max(),
-        resources: members(old, group).map(|(id, resource)| (resource.name.clone(), state(id))).collect(),
+        resources: member_resources(old, group)
+            .map(|(id, resource)| (resource.name.clone(), state(id)))
+            .collect(),
     })
 }

@@ -2,16 +2,16 @@
 
 mod constraints;
 
-use crate::report::{Origin, Report, Unreadable};
-use crate::words::split;
+use crate::report::{Origin, ParseError, Report};
+use crate::words::split_words;
 use crate::xml::{self, Element};
 use std::collections::BTreeMap;
 
 /// The keywords that begin a clause of a resource or node statement.
-const PARTS: [&str; 6] = ["params", "attributes", "meta", "utilization", "op", "operations"];
+const CLAUSE_KEYWORDS: [&str; 6] = ["params", "attributes", "meta", "utilization", "op", "operations"];
 
 /// Splits the text into statements, each with its first line number. A trailing backslash continues a line.
-fn statements(text: &str) -> Result<Vec<(u32, String)>, Unreadable> {
+fn split_statements(text: &str) -> Result<Vec<(u32, String)>, ParseError> {
     let (mut all, mut open) = (Vec::new(), None::<(u32, String)>);
     for (number, line) in (1..).zip(text.lines().map(str::trim)) {
         if line.is_empty() || (open.is_none() && line.starts_with('#')) {
@@ -21,17 +21,17 @@ fn statements(text: &str) -> Result<Vec<(u32, String)>, Unreadable> {
         statement.extend([line.trim_end_matches('\\'), " "]);
         all.extend(open.take_if(|_| !line.ends_with('\\')));
     }
-    open.map_or(Ok(all), |(line, _)| Err(Unreadable::new(line, "the file ends inside this statement")))
+    open.map_or(Ok(all), |(line, _)| Err(ParseError::new(line, "the file ends inside this statement")))
 }
 
-pub(crate) fn parse(text: &str, report: &mut Report) -> Result<Element, Unreadable> {
+pub(crate) fn parse(text: &str, report: &mut Report) -> Result<Element, ParseError> {
     let mut sections: BTreeMap<&str, Vec<Element>> = BTreeMap::new();
-    for (line, statement) in statements(text)? {
+    for (line, statement) in split_statements(text)? {
         let parsed = match statement.strip_prefix("xml ") {
-            Some(text) => embedded_xml(text, line),
+            Some(text) => parse_embedded_xml(text, line),
             None => {
-                let words = split(&statement, "")
-                    .ok_or(Unreadable::new(line, "unterminated quote in this statement"))?;
+                let words = split_words(&statement, "")
+                    .ok_or(ParseError::new(line, "unterminated quote in this statement"))?;
                 parse_statement(&words.iter().map(String::as_str).collect::<Vec<_>>(), line)
             }
         };
@@ -52,7 +52,7 @@ pub(crate) fn parse(text: &str, report: &mut Report) -> Result<Element, Unreadab
     Ok(Element { children: children.collect(), ..Element::new("configuration", 1, &[]) })
 }
 
-fn embedded_xml(text: &str, line: u32) -> Option<(&'static str, Element)> {
+fn parse_embedded_xml(text: &str, line: u32) -> Option<(&'static str, Element)> {
     fn move_to_line(element: &mut Element, line: u32) {
         element.line = line;
         element.children.iter_mut().for_each(|child| move_to_line(child, line));
@@ -67,42 +67,49 @@ fn parse_statement(words: &[&str], line: u32) -> Option<(&'static str, Element)>
     let named = |name: &str, id: &str| Element::new(name, line, &[("id", id.trim_end_matches(':'))]);
     Some(match *words {
         ["node", id, name, ref rest @ ..] if id.ends_with(':') || id.starts_with("$id=") => {
-            ("nodes", node(id, name, rest, line)?)
+            ("nodes", parse_node(id, name, rest, line)?)
         }
-        ["node", name, ref rest @ ..] => ("nodes", node(name, name, rest, line)?),
+        ["node", name, ref rest @ ..] => ("nodes", parse_node(name, name, rest, line)?),
         ["primitive", id, agent, ref rest @ ..] => {
-            ("resources", with_parts(with_agent(named("primitive", id), agent), rest)?)
+            ("resources", with_clauses(with_agent(named("primitive", id), agent), rest)?)
         }
         ["rsc_template", id, agent, ref rest @ ..] => {
-            ("resources", with_parts(with_agent(named("template", id), agent), rest)?)
+            ("resources", with_clauses(with_agent(named("template", id), agent), rest)?)
         }
         [kind @ ("group" | "clone" | "ms" | "master"), id, ref rest @ ..] => {
             let (members, rest) = rest.split_at(
-                rest.iter().position(|word| PARTS.contains(word) || word.contains('=')).unwrap_or(rest.len()),
+                rest.iter()
+                    .position(|word| CLAUSE_KEYWORDS.contains(word) || word.contains('='))
+                    .unwrap_or(rest.len()),
             );
             let children = members.iter().map(|member| named("reference", member)).collect();
             (
                 "resources",
-                with_parts(
+                with_clauses(
                     Element { children, ..named(if kind == "ms" { "master" } else { kind }, id) },
                     rest,
                 )?,
             )
         }
-        ["property", ref rest @ ..] => ("crm_config", pair_set("cluster_property_set", rest, line)?),
-        ["rsc_defaults", ref rest @ ..] => ("rsc_defaults", pair_set("meta_attributes", rest, line)?),
-        ["op_defaults", ref rest @ ..] => ("op_defaults", pair_set("meta_attributes", rest, line)?),
+        ["property", ref rest @ ..] => ("crm_config", parse_pair_set("cluster_property_set", rest, line)?),
+        ["rsc_defaults", ref rest @ ..] => ("rsc_defaults", parse_pair_set("meta_attributes", rest, line)?),
+        ["op_defaults", ref rest @ ..] => ("op_defaults", parse_pair_set("meta_attributes", rest, line)?),
         ["location", id, ref rest @ ..] => {
-            ("constraints", constraints::location(named("rsc_location", id), rest)?)
+            ("constraints", constraints::parse_location(named("rsc_location", id), rest)?)
         }
         ["colocation" | "collocation", id, ref rest @ ..] => {
-            ("constraints", constraints::relation(named("rsc_colocation", id), rest)?)
+            ("constraints", constraints::parse_relation(named("rsc_colocation", id), rest)?)
         }
-        ["order", id, ref rest @ ..] => ("constraints", constraints::relation(named("rsc_order", id), rest)?),
+        ["order", id, ref rest @ ..] => {
+            ("constraints", constraints::parse_relation(named("rsc_order", id), rest)?)
+        }
         ["rsc_ticket", id, ..] => ("constraints", named("rsc_ticket", id)),
         ["tag", id, ref rest @ ..] => (
             "tags",
-            Element { children: rest.iter().map(|member| named("obj_ref", member)).collect(), ..named("tag", id) },
+            Element {
+                children: rest.iter().map(|member| named("obj_ref", member)).collect(),
+                ..named("tag", id)
+            },
         ),
         ["bundle", id, ..] => ("resources", named("bundle", id)),
         ["alert", id, ..] => ("alerts", named("alert", id)),
@@ -112,10 +119,10 @@ fn parse_statement(words: &[&str], line: u32) -> Option<(&'static str, Element)>
     })
 }
 
-fn node(id: &str, name: &str, rest: &[&str], line: u32) -> Option<Element> {
+fn parse_node(id: &str, name: &str, rest: &[&str], line: u32) -> Option<Element> {
     let (name, kind) = name.split_once(':').unwrap_or((name, ""));
     let id = id.trim_start_matches("$id=").trim_end_matches(':');
-    with_parts(Element::new("node", line, &[("id", id), ("uname", name), ("type", kind)]), rest)
+    with_clauses(Element::new("node", line, &[("id", id), ("uname", name), ("type", kind)]), rest)
 }
 
 /// Sets the agent of an element. Accepts `IPaddr2`, `ocf:heartbeat:IPaddr2`, `ocf::heartbeat:IPaddr2`, `systemd:nginx`
@@ -133,10 +140,10 @@ fn with_agent(mut element: Element, agent: &str) -> Element {
     element
 }
 
-fn with_parts(mut element: Element, words: &[&str]) -> Option<Element> {
+fn with_clauses(mut element: Element, words: &[&str]) -> Option<Element> {
     let line = element.line;
     let mut operations = Element::new("operations", line, &[]);
-    for part in words.chunk_by(|_, next| !PARTS.contains(next)) {
+    for part in words.chunk_by(|_, next| !CLAUSE_KEYWORDS.contains(next)) {
         match part {
             ["op", name, settings @ ..] => {
                 let mut operation = Element::new("op", line, &[("name", name)]);
@@ -149,13 +156,13 @@ fn with_parts(mut element: Element, words: &[&str]) -> Option<Element> {
             ["operations", reference] => {
                 reference.trim_start_matches('$').split_once('=').map(|(key, id)| operations.set(key, id))?;
             }
-            ["meta", pairs @ ..] => element.children.push(pair_set("meta_attributes", pairs, line)?),
-            ["utilization", pairs @ ..] => element.children.push(pair_set("utilization", pairs, line)?),
+            ["meta", pairs @ ..] => element.children.push(parse_pair_set("meta_attributes", pairs, line)?),
+            ["utilization", pairs @ ..] => element.children.push(parse_pair_set("utilization", pairs, line)?),
             [description] if description.starts_with("description=") => {
                 element.set("description", &description["description=".len()..]);
             }
             ["params" | "attributes", pairs @ ..] | pairs => {
-                element.children.push(pair_set("instance_attributes", pairs, line)?);
+                element.children.push(parse_pair_set("instance_attributes", pairs, line)?);
             }
         }
     }
@@ -165,7 +172,7 @@ fn with_parts(mut element: Element, words: &[&str]) -> Option<Element> {
     Some(element)
 }
 
-fn pair_set(kind: &str, words: &[&str], line: u32) -> Option<Element> {
+fn parse_pair_set(kind: &str, words: &[&str], line: u32) -> Option<Element> {
     let mut set = Element::new(kind, line, &[]);
     for (index, word) in words.iter().enumerate() {
         let attributes = match word.split_once('=') {
@@ -195,8 +202,11 @@ fn pair_set(kind: &str, words: &[&str], line: u32) -> Option<Element> {
 
 /// Moves primitives into their groups, and then both into their clones.
 fn nest_resources(resources: &mut Vec<Element>, report: &mut Report) {
-    let by_id: BTreeMap<String, usize> =
-        resources.iter().enumerate().map(|(index, resource)| (resource.text("id").to_owned(), index)).collect();
+    let by_id: BTreeMap<String, usize> = resources
+        .iter()
+        .enumerate()
+        .map(|(index, resource)| (resource.text("id").to_owned(), index))
+        .collect();
     for (parents, members) in
         [(&["group"][..], &["primitive"][..]), (&["clone", "master"], &["primitive", "group"])]
     {

@@ -31,15 +31,15 @@ fn toml_key(name: &str) -> String {
 
 /// A value or a header, which is commented out if validation rejects it.
 #[derive(Debug)]
-struct Piece {
+struct Fragment {
     text: String,
     origin: Origin,
-    is_refused: Cell<bool>,
+    is_rejected: Cell<bool>,
 }
 
-impl Piece {
+impl Fragment {
     fn new(text: String, origin: &Origin) -> Self {
-        Self { text, origin: origin.clone(), is_refused: Cell::new(false) }
+        Self { text, origin: origin.clone(), is_rejected: Cell::new(false) }
     }
 }
 
@@ -47,13 +47,13 @@ impl Piece {
 struct Entry {
     key: String,
     brackets: [&'static str; 2],
-    values: Vec<Piece>,
+    values: Vec<Fragment>,
 }
 
 /// A section with its subsections.
 #[derive(Debug)]
 pub(crate) struct Section {
-    header: Piece,
+    header: Fragment,
     entries: Vec<Entry>,
     pub(crate) children: Vec<Section>,
     /// Whether the section is commented out.
@@ -61,12 +61,12 @@ pub(crate) struct Section {
 }
 
 /// For each line of the file: its fragments, each with its starting column.
-type Lines<'d> = Vec<Vec<(usize, &'d Piece)>>;
+type Lines<'d> = Vec<Vec<(usize, &'d Fragment)>>;
 
 impl Section {
     pub(crate) fn new(header: &str, origin: &Origin) -> Self {
         Self {
-            header: Piece::new(header.to_owned(), origin),
+            header: Fragment::new(header.to_owned(), origin),
             entries: Vec::new(),
             children: Vec::new(),
             is_disabled: false,
@@ -83,7 +83,7 @@ impl Section {
         self.header.origin.clone()
     }
 
-    fn values(&mut self, key: &str, brackets: [&'static str; 2]) -> &mut Vec<Piece> {
+    fn values(&mut self, key: &str, brackets: [&'static str; 2]) -> &mut Vec<Fragment> {
         let index = self.entries.iter().position(|entry| entry.key == key).unwrap_or_else(|| {
             self.entries.push(Entry { key: key.to_owned(), brackets, values: Vec::new() });
             self.entries.len() - 1
@@ -93,7 +93,7 @@ impl Section {
 
     /// Sets a key to a TOML value.
     pub(crate) fn set(&mut self, key: &str, value: impl std::fmt::Display) {
-        *self.values(key, ["", ""]) = vec![Piece::new(value.to_string(), &self.header.origin)];
+        *self.values(key, ["", ""]) = vec![Fragment::new(value.to_string(), &self.header.origin)];
     }
 
     pub(crate) fn set_text(&mut self, key: &str, text: &str) {
@@ -104,17 +104,17 @@ impl Section {
     pub(crate) fn push(&mut self, key: &str, value: String, origin: &Origin) {
         let values = self.values(key, ["[", "]"]);
         if values.iter().all(|known| known.text != value) {
-            values.push(Piece::new(value, origin));
+            values.push(Fragment::new(value, origin));
         }
     }
 
     /// Adds a TOML value to an inline table.
     pub(crate) fn insert(&mut self, key: &str, name: &str, value: impl std::fmt::Display, origin: &Origin) {
-        self.values(key, ["{ ", " }"]).push(Piece::new(format!("{} = {value}", toml_key(name)), origin));
+        self.values(key, ["{ ", " }"]).push(Fragment::new(format!("{} = {value}", toml_key(name)), origin));
     }
 
     fn write<'d>(&'d self, is_comment: bool, text: &mut String, lines: &mut Lines<'d>) {
-        let is_comment = is_comment || self.is_disabled || self.header.is_refused.get();
+        let is_comment = is_comment || self.is_disabled || self.header.is_rejected.get();
         let prefix = if is_comment { "# " } else { "" };
         let _ = write!(text, "\n{prefix}{}\n", self.header.text);
         lines.extend([Vec::new(), vec![(0, &self.header)]]);
@@ -126,7 +126,7 @@ impl Section {
             for (is_refused, prefix) in [(false, prefix), (true, "# rejected, see the report: ")] {
                 let (mut line, mut pieces) =
                     (format!("{prefix}{} = {}", toml_key(&entry.key), entry.brackets[0]), Vec::new());
-                for value in entry.values.iter().filter(|value| value.is_refused.get() == is_refused) {
+                for value in entry.values.iter().filter(|value| value.is_rejected.get() == is_refused) {
                     line += if pieces.is_empty() { "" } else { ", " };
                     pieces.push((line.len(), if is_essential { &self.header } else { value }));
                     line += &value.text;
@@ -145,7 +145,7 @@ impl Section {
 #[derive(Debug)]
 pub(crate) struct Draft(pub(crate) Vec<Section>);
 
-fn piece_at<'d>(lines: &Lines<'d>, found: &Diagnostic) -> Option<&'d Piece> {
+fn fragment_at<'d>(lines: &Lines<'d>, found: &Diagnostic) -> Option<&'d Fragment> {
     let pieces = lines.get((found.line as usize).checked_sub(1)?)?;
     pieces
         .iter()
@@ -170,7 +170,7 @@ impl Draft {
             };
             errors.retain(|found| found.severity == Severity::Error);
             let refused: Vec<_> =
-                errors.iter().filter_map(|error| Some((piece_at(&lines, error)?, error))).collect();
+                errors.iter().filter_map(|error| Some((fragment_at(&lines, error)?, error))).collect();
             if refused.is_empty() || passes.next().is_none() {
                 let why = errors.first().map_or("", |error| &error.message);
                 report.no_equivalent(
@@ -180,10 +180,13 @@ impl Draft {
                 return (text, None);
             }
             for (piece, error) in refused {
-                piece.is_refused.set(true);
+                piece.is_rejected.set(true);
                 report.no_equivalent(
                     &piece.origin,
-                    format!("written as only a comment in the new file because of an error: {}", error.message),
+                    format!(
+                        "written as only a comment in the new file because of an error: {}",
+                        error.message
+                    ),
                 );
             }
         }

@@ -3,14 +3,14 @@
 mod syntax;
 
 use crate::draft::{Draft, Section, quoted, quoted_list};
-use crate::report::{Report, Unreadable};
-use crate::secrets::printable;
-use crate::words::{split, valid_name};
+use crate::report::{ParseError, Report};
+use crate::secrets::redact_secret;
+use crate::words::{split_words, valid_name};
 use std::collections::BTreeMap;
 use syntax::Statement;
 
 /// VRRP protocol settings, which the cluster's own heartbeats and certificates replace.
-const PROTOCOL: &str = "virtual_router_id advert_int authentication unicast_src_ip unicast_peer mcast_src_ip version \
+const VRRP_SETTINGS: &str = "virtual_router_id advert_int authentication unicast_src_ip unicast_peer mcast_src_ip version \
     router_id state enable_script_security";
 
 struct Translation<'f> {
@@ -18,17 +18,19 @@ struct Translation<'f> {
     report: &'f mut Report,
 }
 
-pub(crate) fn translate(text: &str, report: &mut Report) -> Result<Draft, Unreadable> {
+pub(crate) fn translate(text: &str, report: &mut Report) -> Result<Draft, ParseError> {
     let file = syntax::parse(text)?;
-    let by_name = |keyword| file.all(keyword).map(|statement| (statement.word(1), statement)).collect::<BTreeMap<_, _>>();
+    let by_name = |keyword| {
+        file.all(keyword).map(|statement| (statement.word(1), statement)).collect::<BTreeMap<_, _>>()
+    };
     let (instances, mut translation) =
         (by_name("vrrp_instance"), Translation { scripts: by_name("vrrp_script"), report });
     let synced: std::collections::BTreeSet<_> = file.all("vrrp_sync_group").flat_map(member_names).collect();
     let mut sections = vec![Section::named("[cluster]", "cluster", &file.origin())];
     for statement in &file.block {
         match statement.word(0) {
-            "global_defs" => sections.extend(translation.mail(statement)),
-            "vrrp_script" => sections.push(translation.check(statement)),
+            "global_defs" => sections.extend(translation.email_section(statement)),
+            "vrrp_script" => sections.push(translation.check_section(statement)),
             "vrrp_instance" if synced.contains(statement.word(1)) => {}
             "vrrp_instance" | "vrrp_sync_group" => {
                 let mut parts = vec![statement];
@@ -40,32 +42,40 @@ pub(crate) fn translate(text: &str, report: &mut Report) -> Result<Draft, Unread
                             .no_equivalent(&statement.origin(), format!("instance `{name}` does not exist")),
                     }
                 }
-                sections.push(translation.group(&parts));
+                sections.push(translation.group_section(&parts));
             }
-            _ => translation.leave_out(statement),
+            _ => translation.report_omitted(statement),
         }
     }
     Ok(Draft(sections))
 }
 
 fn member_names(sync_group: &Statement) -> impl Iterator<Item = &str> {
-    sync_group.all("group").flat_map(|statement| &statement.block).flat_map(|statement| &statement.words).map(String::as_str)
+    sync_group
+        .all("group")
+        .flat_map(|statement| &statement.block)
+        .flat_map(|statement| &statement.words)
+        .map(String::as_str)
 }
 
 impl Translation<'_> {
-    fn leave_out(&mut self, statement: &Statement) {
+    fn report_omitted(&mut self, statement: &Statement) {
         let (keyword, origin) = (statement.word(0), statement.origin());
         let advice = match keyword {
-            _ if PROTOCOL.split_whitespace().any(|name| name == keyword) || keyword.contains("garp") => {
+            _ if VRRP_SETTINGS.split_whitespace().any(|name| name == keyword) || keyword.contains("garp") => {
                 return self.report.differs(&origin, "this setting is not needed without VRRP");
             }
             _ if keyword.starts_with("smtp_") || keyword == "notification_email_from" => {
-                return self.report.differs(&origin, "email for all groups is sent through the node's sendmail");
+                return self
+                    .report
+                    .differs(&origin, "email for all groups is sent through the node's sendmail");
             }
             _ if keyword.starts_with("notify") => {
                 "add the service that the script starts to the group, or add a [[notify]] with a command"
             }
-            _ if keyword.contains("track_") => "add a [[check]] for the tracked item, and a rule to the group",
+            _ if keyword.contains("track_") => {
+                "add a [[check]] for the tracked item, and a rule to the group"
+            }
             "virtual_server" | "virtual_server_group" => {
                 "Steadfast is not a load balancer; keep keepalived for this block, or add HAProxy to the group"
             }
@@ -77,12 +87,12 @@ impl Translation<'_> {
         self.report.no_equivalent(&origin, advice);
     }
 
-    fn mail(&mut self, globals: &Statement) -> Option<Section> {
+    fn email_section(&mut self, globals: &Statement) -> Option<Section> {
         globals
             .block
             .iter()
             .filter(|setting| setting.word(0) != "notification_email")
-            .for_each(|setting| self.leave_out(setting));
+            .for_each(|setting| self.report_omitted(setting));
         let list = globals.all("notification_email").next()?;
         let mut section = Section::named("[[notify]]", "mail", &list.origin());
         section.set("mail", quoted_list(&list.block.iter().flat_map(|line| &line.words).collect::<Vec<_>>()));
@@ -90,13 +100,14 @@ impl Translation<'_> {
         Some(section)
     }
 
-    fn check(&mut self, script: &Statement) -> Section {
+    fn check_section(&mut self, script: &Statement) -> Section {
         let origin = script.origin();
         let mut section = Section::named("[[check]]", &valid_name(script.word(1)), &origin);
         self.report.same(&origin);
-        let line = script.all("script").last().map(|setting| setting.words[1..].join(" ")).unwrap_or_default();
-        let line = printable("command", &line, &origin, self.report);
-        let words = split(line, "")
+        let line =
+            script.all("script").last().map(|setting| setting.words[1..].join(" ")).unwrap_or_default();
+        let line = redact_secret("command", &line, &origin, self.report);
+        let words = split_words(line, "")
             .filter(|_| line.starts_with('/') && !line.contains(['|', '&', ';', '<', '>', '$']));
         section.set(
             "command",
@@ -113,14 +124,14 @@ impl Translation<'_> {
                 ("user", _) => {
                     self.report.differs(&origin, "the check runs as root; prefix it with /usr/sbin/runuser");
                 }
-                _ => self.leave_out(setting),
+                _ => self.report_omitted(setting),
             }
         }
         section
     }
 
     /// Builds a group. `parts` is either one instance, or a sync group followed by its instances.
-    fn group(&mut self, parts: &[&Statement]) -> Section {
+    fn group_section(&mut self, parts: &[&Statement]) -> Section {
         let mut group = Section::named("[[group]]", &valid_name(parts[0].word(1)), &parts[0].origin());
         let preempts = parts.iter().all(|part| part.setting("nopreempt").is_none());
         group.set_text("failback", if preempts { "immediate" } else { "never" });
@@ -129,7 +140,7 @@ impl Translation<'_> {
             for setting in &part.block {
                 match setting.word(0) {
                     "virtual_ipaddress" | "virtual_ipaddress_excluded" => {
-                        let addresses = setting.block.iter().map(|line| self.address(line, part.setting("interface")));
+                        let addresses = setting.block.iter().map(|line| self.address_section(line, part.setting("interface")));
                         group.children.extend(addresses);
                     }
                     "track_script" => {
@@ -141,14 +152,14 @@ impl Translation<'_> {
                          scores = { n1 = 101, n2 = 100 }",
                     ),
                     "interface" | "nopreempt" | "preempt" | "group" => {}
-                    _ => self.leave_out(setting),
+                    _ => self.report_omitted(setting),
                 }
             }
         }
         group
     }
 
-    fn address(&mut self, line: &Statement, interface: Option<&str>) -> Section {
+    fn address_section(&mut self, line: &Statement, interface: Option<&str>) -> Section {
         let origin = line.origin();
         let (ip, bits) = line
             .word(0)

@@ -18,7 +18,7 @@ mod secrets;
 mod words;
 mod xml;
 
-pub use report::{Finding, Unreadable, Verdict};
+pub use report::{Finding, ParseError, Verdict};
 
 use model::desired::ClusterSpec;
 
@@ -53,7 +53,7 @@ pub fn decode(bytes: &[u8]) -> String {
     let text = if !text.contains(['\x1b', '\0']) {
         text
     } else {
-        words::pattern(r"\x1b(\[[0-9;]*m|\(B)|\x00").replace_all(&text, "").into_owned()
+        words::compile_pattern(r"\x1b(\[[0-9;]*m|\(B)|\x00").replace_all(&text, "").into_owned()
     };
     text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n").replace('\u{a0}', " ")
 }
@@ -62,7 +62,7 @@ pub fn decode(bytes: &[u8]) -> String {
 ///
 /// # Errors
 /// [`ParseError`]: the text is in none of these formats, or is truncated.
-pub fn import(text: &str) -> Result<Import, Unreadable> {
+pub fn import(text: &str) -> Result<Import, ParseError> {
     let begins_a_line = |words: &[&str]| {
         text.lines().filter_map(|line| line.split_whitespace().next()).any(|first| words.contains(&first))
     };
@@ -74,7 +74,7 @@ pub fn import(text: &str) -> Result<Import, Unreadable> {
     } else if begins_a_line(&["primitive", "node", "property"]) {
         pacemaker::translate(&crmsh::parse(text, &mut report)?, &mut report)?
     } else {
-        return Err(Unreadable::new(
+        return Err(ParseError::new(
             1,
             "unknown format; expected a CIB, the output of `crm configure show`, or a keepalived.conf",
         ));

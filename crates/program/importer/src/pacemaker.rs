@@ -12,7 +12,7 @@ mod status;
 
 use crate::compare::OldState;
 use crate::draft::{Draft, Section, quoted_list};
-use crate::report::{Origin, Report, Unreadable};
+use crate::report::{Origin, ParseError, Report};
 use crate::xml::Element;
 use cib::{Cib, INFINITY, Pairs};
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,7 +33,7 @@ struct Group {
     members: Vec<String>,
     clones: Option<Section>,
     /// `clone-max`, which may exceed the number of nodes.
-    copies_max: Option<usize>,
+    instances_max: Option<usize>,
     has_primaries: bool,
     is_interleaved: bool,
     /// The number of failures after which Pacemaker bans the group from a node.
@@ -52,7 +52,7 @@ struct Group {
     /// The ids of the members that were stopped while the group ran.
     stopped_members: Vec<String>,
     /// `clone-min`.
-    copies_min: usize,
+    instances_min: usize,
     /// The groups that its `start_after` requires.
     waits_for: Vec<usize>,
     uses: BTreeMap<String, u64>,
@@ -85,14 +85,15 @@ struct Translation<'c> {
 pub(crate) fn translate(
     root: &Element,
     report: &mut Report,
-) -> Result<(Draft, Option<OldState>), Unreadable> {
-    let configuration = root.all("configuration").next().or((root.name == "configuration").then_some(root));
-    let configuration = configuration.ok_or(Unreadable::new(
+) -> Result<(Draft, Option<OldState>), ParseError> {
+    let configuration =
+        root.children_named("configuration").next().or((root.name == "configuration").then_some(root));
+    let configuration = configuration.ok_or(ParseError::new(
         root.line,
         "the XML has no <configuration> element; use `cibadmin -Q` to print the whole CIB",
     ))?;
     let cib = Cib::new(configuration);
-    let mut pairs = |section, set| cib.pairs(configuration.all(section), set, report);
+    let mut pairs = |section, set| cib.pairs(configuration.children_named(section), set, report);
     let mut translation = Translation {
         properties: pairs("crm_config", "cluster_property_set"),
         resource_defaults: pairs("rsc_defaults", "meta_attributes"),
@@ -111,9 +112,9 @@ pub(crate) fn translate(
     };
     translation.add_properties();
     translation.add_nodes(configuration);
-    configuration.below("resources").for_each(|resource| translation.add_resource(resource));
+    configuration.grandchildren("resources").for_each(|resource| translation.add_resource(resource));
     translation.add_other_sections(configuration);
-    configuration.below("constraints").for_each(|constraint| translation.add_constraint(constraint));
+    configuration.grandchildren("constraints").for_each(|constraint| translation.add_constraint(constraint));
     translation.add_containers();
     let state = translation.old_state(root);
     Ok((translation.into_draft(), state))
@@ -123,16 +124,16 @@ impl<'c> Translation<'c> {
     fn add_constraint(&mut self, constraint: &'c Element) {
         let origin = constraint.origin();
         let added = match constraint.name.as_str() {
-            _ if constraint.all("lifetime").next().is_some() => {
+            _ if constraint.children_named("lifetime").next().is_some() => {
                 Err("`lifetime` is not supported; use a rule with `until`".to_owned())
             }
             "rsc_location" => self.add_location(constraint),
             "rsc_colocation" => self.add_colocation(constraint),
             "rsc_order" => self.add_order(constraint),
-            "rsc_ticket" => {
-                Err("tickets are not supported; a cluster covers one site, and moves between sites are manual"
-                    .to_owned())
-            }
+            "rsc_ticket" => Err(
+                "tickets are not supported; a cluster covers one site, and moves between sites are manual"
+                    .to_owned(),
+            ),
             other => Err(format!("unknown constraint type <{other}>")),
         };
         match added {
@@ -176,7 +177,7 @@ impl<'c> Translation<'c> {
     }
 
     fn into_draft(mut self) -> Draft {
-        implied::name_whole_chains(&mut self.groups);
+        implied::expand_colocation_chains(&mut self.groups);
         implied::lower_yielding_groups(&mut self.groups, self.report);
         let is_opt_in = self.properties.flag("symmetric-cluster") == Some(false);
         implied::forbid_unrunnable_groups(&mut self.groups, &self.nodes, is_opt_in, self.report);
@@ -246,7 +247,7 @@ impl Group {
         for (target, (score, origin)) in &self.near {
             self.section.insert("near", target, score, origin);
         }
-        if let (Some(clones), Some(max)) = (&mut self.clones, self.copies_max) {
+        if let (Some(clones), Some(max)) = (&mut self.clones, self.instances_max) {
             clones.set("max", if possible.is_empty() { max } else { max.min(possible.len()) });
         }
         self.section.children.splice(..0, self.clones.into_iter().chain(self.rules));

@@ -30,14 +30,14 @@ pub struct Finding {
 
 /// The input cannot be parsed. The error never quotes the input, which may contain passwords.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Unreadable {
+pub struct ParseError {
     /// The line number, starting at 1.
     pub line: u32,
     /// The reason.
     pub reason: &'static str,
 }
 
-impl Unreadable {
+impl ParseError {
     pub(crate) fn new(line: u32, reason: &'static str) -> Self {
         Self { line, reason }
     }
@@ -74,7 +74,8 @@ impl Report {
     pub(crate) fn into_findings(self) -> Vec<Finding> {
         let mut findings: Vec<Finding> = self.0.into_iter().collect();
         findings.dedup_by(|finding, before| {
-            finding.verdict == Verdict::Same && (finding.line, &finding.subject) == (before.line, &before.subject)
+            finding.verdict == Verdict::Same
+                && (finding.line, &finding.subject) == (before.line, &before.subject)
         });
         findings
     }

@@ -1,7 +1,7 @@
 //! Detects passwords by parameter name or by the form of the value. When in doubt, a value is treated as a password.
 
 use crate::report::{Origin, Report};
-use crate::words::pattern;
+use crate::words::compile_pattern;
 use regex_lite::Regex;
 use std::sync::LazyLock;
 
@@ -12,7 +12,7 @@ pub(crate) fn is_secret(name: &str, value: &str) -> bool {
     const WORDS: [&str; 8] = ["pass", "pwd", "secret", "token", "credential", "community", "cookie", "auth"];
     // `password=…`, `user:password@host`, and the options of database clients and curl.
     static VALUE: LazyLock<Regex> = LazyLock::new(|| {
-        pattern(
+        compile_pattern(
             r"(?i)(pass\w*|pwd|secret\w*|token|key|auth\w*|bearer)\W?[=: ]|[:/][^\s:/@]+@|\s-[paw] ?\S|(-u|--user) ?\S+[:%]",
         )
     });
@@ -27,7 +27,7 @@ pub(crate) fn is_secret(name: &str, value: &str) -> bool {
 }
 
 /// Returns the value. If it may be a secret, returns a placeholder instead and adds a finding.
-pub(crate) fn printable<'v>(name: &str, value: &'v str, origin: &Origin, report: &mut Report) -> &'v str {
+pub(crate) fn redact_secret<'v>(name: &str, value: &'v str, origin: &Origin, report: &mut Report) -> &'v str {
     if !is_secret(name, value) {
         return value;
     }

@@ -2,7 +2,7 @@
 
 /// Splits a line into unquoted words. A word that begins with a character in `comments` ends the line. Returns `None`
 /// for an unterminated quote.
-pub(crate) fn split(line: &str, comments: &str) -> Option<Vec<String>> {
+pub(crate) fn split_words(line: &str, comments: &str) -> Option<Vec<String>> {
     let (mut words, mut word, mut quote) = (Vec::new(), None::<String>, None);
     let mut chars = line.chars().peekable();
     while let Some(char) = chars.next() {
@@ -37,7 +37,7 @@ pub(crate) fn dns_label(old: &str) -> String {
 }
 
 /// Parses a Pacemaker duration (`20`, `20s`, `2min`, `PT1M`) into milliseconds.
-pub(crate) fn milliseconds(text: &str) -> Option<u64> {
+pub(crate) fn parse_duration_ms(text: &str) -> Option<u64> {
     let text = text.trim().to_lowercase();
     let text = text.trim_start_matches("pt");
     let (number, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()));
@@ -52,7 +52,7 @@ pub(crate) fn milliseconds(text: &str) -> Option<u64> {
 }
 
 /// Formats a duration in the syntax of the cluster configuration.
-pub(crate) fn duration(ms: u64) -> String {
+pub(crate) fn format_duration(ms: u64) -> String {
     let unit = [(3_600_000, "h"), (60_000, "m"), (1_000, "s")]
         .into_iter()
         .find(|(unit, _)| ms.is_multiple_of(*unit));
@@ -61,6 +61,6 @@ pub(crate) fn duration(ms: u64) -> String {
 }
 
 /// Compiles a constant regular expression. The tests exercise every pattern.
-pub(crate) fn pattern(text: &str) -> regex_lite::Regex {
+pub(crate) fn compile_pattern(text: &str) -> regex_lite::Regex {
     regex_lite::Regex::new(text).expect("constant patterns are valid")
 }

@@ -1,6 +1,6 @@
 //! Parses XML into a tree of elements with line numbers.
 
-use crate::report::{Origin, Unreadable};
+use crate::report::{Origin, ParseError};
 use quick_xml::Reader;
 use quick_xml::events::{BytesStart, Event};
 
@@ -35,13 +35,13 @@ impl Element {
         self.get(name).unwrap_or_default()
     }
 
-    pub(crate) fn all(&self, name: &'static str) -> impl Iterator<Item = &Element> {
+    pub(crate) fn children_named(&self, name: &'static str) -> impl Iterator<Item = &Element> {
         self.children.iter().filter(move |child| child.name == name)
     }
 
     /// The children of the children with this name.
-    pub(crate) fn below(&self, name: &'static str) -> impl Iterator<Item = &Element> {
-        self.all(name).flat_map(|section| &section.children)
+    pub(crate) fn grandchildren(&self, name: &'static str) -> impl Iterator<Item = &Element> {
+        self.children_named(name).flat_map(|section| &section.children)
     }
 
     pub(crate) fn origin(&self) -> Origin {
@@ -50,7 +50,7 @@ impl Element {
     }
 }
 
-fn element(start: &BytesStart<'_>, line: u32) -> Option<Element> {
+fn parse_element(start: &BytesStart<'_>, line: u32) -> Option<Element> {
     let mut element = Element::new(start.name().as_ref(), line, &[]);
     for attribute in start.attributes() {
         let attribute = attribute.ok()?;
@@ -60,23 +60,23 @@ fn element(start: &BytesStart<'_>, line: u32) -> Option<Element> {
 }
 
 /// Parses a document, and returns its root element.
-pub(crate) fn parse(text: &str) -> Result<Element, Unreadable> {
+pub(crate) fn parse(text: &str) -> Result<Element, ParseError> {
     let (mut reader, mut open, mut root) = (Reader::from_str(text), Vec::<Element>::new(), None);
     let (mut line, mut counted) = (1, 0);
     loop {
         let position = (reader.buffer_position() as usize).clamp(counted, text.len());
         line += text.as_bytes()[counted..position].iter().filter(|byte| **byte == b'\n').count() as u32;
         counted = position;
-        let malformed = || Unreadable::new(line, "the XML is malformed or truncated here");
+        let malformed = || ParseError::new(line, "the XML is malformed or truncated here");
         let closed = match reader.read_event().map_err(|_| malformed())? {
             Event::Start(_) if open.len() == DEPTH_MAX => {
-                return Err(Unreadable::new(line, "the XML is nested too deeply"));
+                return Err(ParseError::new(line, "the XML is nested too deeply"));
             }
             Event::Start(start) => {
-                open.push(element(&start, line).ok_or_else(malformed)?);
+                open.push(parse_element(&start, line).ok_or_else(malformed)?);
                 continue;
             }
-            Event::Empty(start) => element(&start, line).ok_or_else(malformed)?,
+            Event::Empty(start) => parse_element(&start, line).ok_or_else(malformed)?,
             Event::End(_) => open.pop().ok_or_else(malformed)?,
             // An element that has lost its `<` would pass as text.
             Event::Text(stray) if stray.contains("/>") => return Err(malformed()),
@@ -86,7 +86,7 @@ pub(crate) fn parse(text: &str) -> Result<Element, Unreadable> {
         match open.last_mut() {
             Some(parent) => parent.children.push(closed),
             None if root.is_none() => root = Some(closed),
-            None => return Err(Unreadable::new(closed.line, "a second document begins here")),
+            None => return Err(ParseError::new(closed.line, "a second document begins here")),
         }
     }
 }

@@ -4,10 +4,11 @@ use crate::{CIB, CRM, KEEPALIVED, imported};
 use importer::{decode, import};
 
 #[test]
-fn no_password_is_printed_wherever_a_file_is_cut() {
+fn truncated_input_never_leaks_password() {
     for sample in [CIB, CRM, KEEPALIVED] {
         for (end, _) in sample.match_indices([' ', '\n', '2']) {
-            let printed = import(&sample[..end]).map(|result| format!("{}{:?}", result.file, result.findings));
+            let printed =
+                import(&sample[..end]).map(|result| format!("{}{:?}", result.file, result.findings));
             assert!(!format!("{printed:?}").contains("hunter"), "{printed:?}");
             assert!(sample != CIB || printed.is_err() || end == sample.len() - 1, "accepted {end} bytes");
         }
@@ -15,7 +16,7 @@ fn no_password_is_printed_wherever_a_file_is_cut() {
 }
 
 #[test]
-fn passwords_inside_other_values_are_withheld() {
+fn embedded_passwords_are_redacted() {
     for value in [
         "user=a,password=hunter2",
         "postgres://a:hunter2@db/x",
@@ -32,7 +33,7 @@ fn passwords_inside_other_values_are_withheld() {
 }
 
 #[test]
-fn encodings_and_line_ends_change_neither_the_file_nor_the_line_numbers() {
+fn encoding_and_line_endings_do_not_affect_result() {
     for sample in [CIB, CRM, KEEPALIVED] {
         let (expected, windows) = (imported(sample), format!("\u{feff}{}", sample.replace('\n', "\r\n")));
         for bytes in [
@@ -50,7 +51,7 @@ fn encodings_and_line_ends_change_neither_the_file_nor_the_line_numbers() {
 }
 
 #[test]
-fn unreadable_files_are_refused_with_a_line() {
+fn parse_errors_have_line_numbers() {
     assert_eq!(import(&CIB.replace("</nodes>", "</node>")).unwrap_err().line, 12);
     for text in [
         "",
@@ -65,7 +66,7 @@ fn unreadable_files_are_refused_with_a_line() {
 }
 
 #[test]
-fn a_history_of_200_000_lines_is_read() {
+fn history_of_200_000_lines_is_parsed() {
     let history = "<lrm_rsc_op operation='notify' call-id='1'/>\n".repeat(200_000);
     assert_eq!(
         imported(&CIB.replace("</lrm_resource>", &(history + "</lrm_resource>"))).file,

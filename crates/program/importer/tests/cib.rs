@@ -24,7 +24,7 @@ fn set(options: &str, ids: [&str; 2]) -> String {
 }
 
 #[test]
-fn a_template_gives_its_agent_parameters_and_constraints() {
+fn template_provides_agent_parameters_and_constraints() {
     let import = cluster(
         "",
         "<template id='t' class='ocf' provider='x' type='Y'><instance_attributes><nvpair name='p' value='1'/>\
@@ -99,7 +99,7 @@ fn finite_scores_add_up_and_a_negative_sum_bans() {
 }
 
 #[test]
-fn an_asymmetric_cluster_runs_groups_only_where_they_are_admitted() {
+fn opt_in_cluster_runs_groups_only_on_admitted_nodes() {
     let import = cluster(
         "<nvpair name='symmetric-cluster' value='false'/>",
         "",
@@ -110,7 +110,7 @@ fn an_asymmetric_cluster_runs_groups_only_where_they_are_admitted() {
 }
 
 #[test]
-fn unmanaged_and_stopped_resources_stay_so() {
+fn unmanaged_and_stopped_states_are_preserved() {
     let with = |id: &str, name: &str, value: &str| {
         format!(
             "<primitive id='{id}' class='ocf' type='Y'><meta_attributes><nvpair name='{name}' value='{value}'/></meta_attributes></primitive>"
@@ -123,13 +123,13 @@ fn unmanaged_and_stopped_resources_stay_so() {
 }
 
 #[test]
-fn the_old_element_master_is_a_clone_with_a_primary() {
+fn legacy_master_element_becomes_clone_with_primary() {
     let import = cluster("", "<master id='m'><primitive id='e' class='ocf' type='Y'/></master>", "");
     assert_group(&import, "m", &["[group.clones]\nprimaries = 1"]);
 }
 
 #[test]
-fn a_constraint_that_is_left_out_is_reported_with_its_line() {
+fn omitted_constraint_is_reported_with_line() {
     for (constraint, words) in [
         ("<rsc_ticket rsc='a' ticket='t'/>", "tickets are not supported"),
         ("<rsc_wish rsc='a'/>", "unknown constraint type"),
@@ -156,14 +156,18 @@ fn every_single_failure_is_planned_from_the_recorded_state() {
     let outcomes: Vec<_> = state
         .single_failures()
         .map(|failure| {
-            format!("{}: {}", failure.title, failure.state.planned_placement(&spec, planner::Now::at(0, 0))["web"][0].0)
+            format!(
+                "{}: {}",
+                failure.title,
+                failure.state.planned_placement(&spec, planner::Now::at(0, 0))["web"][0].0
+            )
         })
         .collect();
     assert_eq!(outcomes, ["n1 is lost: n2", "n2 is lost: n1", "web fails on n2: n1"]);
 }
 
 #[test]
-fn the_implied_effects_of_colocations_are_spelled_out() {
+fn implicit_colocation_effects_become_explicit() {
     let colocations = [("a", "b", ""), ("b", "c", ""), ("d", "c", "-")].map(|(id, with, sign)| {
         format!("<rsc_colocation rsc='{id}' with-rsc='{with}' score='{sign}INFINITY'/>")
     });
@@ -173,14 +177,14 @@ fn the_implied_effects_of_colocations_are_spelled_out() {
 }
 
 #[test]
-fn a_group_can_follow_the_replicas() {
+fn group_can_follow_replicas() {
     let colocation = "<rsc_colocation rsc='a' with-rsc='m' with-rsc-role='Slave' score='INFINITY'/>";
     let import = cluster("", "<master id='m'><primitive id='e' class='ocf' type='Y'/></master>", colocation);
     assert_group(&import, "a", &["runs_with = ['m']", "never_with = ['m:primary']"]);
 }
 
 #[test]
-fn a_failed_monitor_counts_until_its_resource_was_recovered() {
+fn monitor_failure_persists_until_recovery() {
     let history = [(3, 7), (4, 0)].map(|(call, code)| {
         format!("<lrm_rsc_op operation='monitor' interval='10000' call-id='{call}' rc-code='{code}'/>")
     });

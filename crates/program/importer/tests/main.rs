@@ -21,7 +21,8 @@ fn imported(text: &str) -> Import {
 /// Asserts that the named group contains these lines, and that they are not commented out.
 #[track_caller]
 fn assert_group(import: &Import, name: &str, lines: &[&str]) {
-    let group = import.file.split("\n[[group]]\n").find(|section| section.starts_with(&format!("name = \"{name}\"")));
+    let group =
+        import.file.split("\n[[group]]\n").find(|section| section.starts_with(&format!("name = \"{name}\"")));
     for line in lines {
         let line = format!("\n{}\n", line.replace('\'', "\""));
         assert!(
@@ -35,7 +36,9 @@ fn assert_group(import: &Import, name: &str, lines: &[&str]) {
 
 #[track_caller]
 fn assert_finding(import: &Import, line: u32, verdict: Verdict, words: &str) {
-    let found =
-        import.findings.iter().any(|finding| (finding.line, finding.verdict) == (line, verdict) && finding.text.contains(words));
+    let found = import
+        .findings
+        .iter()
+        .any(|finding| (finding.line, finding.verdict) == (line, verdict) && finding.text.contains(words));
     assert!(found, "{line} {verdict:?} {words}: {:?}", import.findings);
 }

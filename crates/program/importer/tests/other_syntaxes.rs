@@ -4,7 +4,7 @@ use crate::{CRM, KEEPALIVED, assert_finding, assert_group, imported};
 use importer::Verdict;
 
 #[test]
-fn a_database_on_drbd_is_read_in_old_and_new_spelling() {
+fn drbd_database_is_imported_in_old_and_new_syntax() {
     let import = imported(CRM);
     assert_group(&import, "storage", &["primaries = 1", "max = 2", "type = 'ocf:linbit:drbd'"]);
     assert_group(
@@ -34,7 +34,7 @@ fn a_database_on_drbd_is_read_in_old_and_new_spelling() {
 }
 
 #[test]
-fn a_statement_that_is_unknown_or_incomplete_is_reported() {
+fn unknown_or_incomplete_statement_is_reported() {
     for statement in [
         "wish w shop",
         "colocation c inf:",
@@ -48,7 +48,7 @@ fn a_statement_that_is_unknown_or_incomplete_is_reported() {
 }
 
 #[test]
-fn an_instance_of_keepalived_becomes_a_group_with_a_check_and_a_mail() {
+fn keepalived_instance_becomes_group_with_check_and_email() {
     let import = imported(KEEPALIVED);
     assert_group(
         &import,
@@ -64,7 +64,7 @@ fn an_instance_of_keepalived_becomes_a_group_with_a_check_and_a_mail() {
 }
 
 #[test]
-fn a_sync_group_keeps_its_instances_together() {
+fn sync_group_keeps_instances_together() {
     let second = "vrrp_instance VI_2 {\nnopreempt\nvirtual_ipaddress {\nfd00::1\n}\n}\nvrrp_sync_group G {\ngroup {\nVI_1\nVI_2\n}\n}\n";
     let import = imported(&format!("{KEEPALIVED}{second}"));
     assert_group(
@@ -76,7 +76,7 @@ fn a_sync_group_keeps_its_instances_together() {
 }
 
 #[test]
-fn a_resource_that_could_not_start_does_not_start_after_the_import() {
+fn unrunnable_resource_stays_stopped_after_import() {
     let start = "node n1 attributes kernel=5.10 utilization cpu=1\nprimitive a Dummy utilization cpu=2\nprimitive b Dummy\n";
     assert!(!imported(start).file.contains("never"));
     for cause in [
@@ -90,7 +90,7 @@ fn a_resource_that_could_not_start_does_not_start_after_the_import() {
 }
 
 #[test]
-fn a_cloned_address_is_kept_once_and_a_container_is_followed() {
+fn cloned_address_is_imported_once_and_container_is_followed() {
     let import = imported(
         "primitive ip IPaddr2 params ip=10.0.0.9\nclone all ip\nprimitive a Dummy meta container=ip",
     );
@@ -100,13 +100,13 @@ fn a_cloned_address_is_kept_once_and_a_container_is_followed() {
 }
 
 #[test]
-fn an_order_of_clones_that_disagree_on_interleave_differs() {
+fn order_of_clones_with_different_interleave_is_reported() {
     let text = "primitive a Dummy\nprimitive b Dummy\nclone c a\nclone d b meta interleave=true\norder o Mandatory: c d";
     assert_finding(&imported(text), 5, Verdict::Differs, "`interleave`");
 }
 
 #[test]
-fn a_priority_that_is_lowered_for_an_anti_colocation_is_reported() {
+fn priority_lowered_for_anti_colocation_is_reported() {
     let text = "primitive a Dummy\nprimitive b Dummy\ncolocation apart -inf: b a";
     assert_finding(&imported(text), 2, Verdict::Differs, "the priority is -1 instead of 0");
 }

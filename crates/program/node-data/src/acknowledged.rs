@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use store::engine::PositionNote;
 
 /// The size of the big-endian length prefix, in bytes.
-const LENGTH: usize = 4;
+const LENGTH_PREFIX_BYTES: usize = 4;
 
 /// The file that holds the acknowledged position.
 #[derive(Debug)]
@@ -43,7 +43,7 @@ impl PositionNote for AcknowledgedFile {
         if let Err(error) = read {
             tracing::warn!(file = %self.path.display(), %error, "could not read the acknowledged position");
         }
-        let (length, record) = content.split_at_checked(LENGTH)?;
+        let (length, record) = content.split_at_checked(LENGTH_PREFIX_BYTES)?;
         let length = u32::from_be_bytes(length.try_into().ok()?);
         record.get(..usize::try_from(length).ok()?).map(<[u8]>::to_vec)
     }
@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_record_is_read_also_after_a_longer_one() {
+    fn shorter_record_replaces_longer_one() {
         let temp = tempfile::tempdir().unwrap();
         let path = temp.path().join("run/acknowledged");
         let file = AcknowledgedFile::open(&path).unwrap();

@@ -7,7 +7,7 @@ use std::path::Path;
 
 /// A damaged file that was renamed.
 #[derive(Debug)]
-pub(crate) struct SetAside {
+pub(crate) struct DamagedFile {
     /// The original path.
     pub(crate) path: String,
     /// The new path.
@@ -38,16 +38,16 @@ pub(crate) fn open(
 ///
 /// # Errors
 /// A new file cannot be created, or the database is already open.
-pub(crate) fn open_or_begin(
+pub(crate) fn open_or_recreate(
     path: &Path,
     open: impl Fn(&Path) -> Result<Database, redb::Error>,
-) -> Result<(Database, Option<SetAside>), redb::Error> {
+) -> Result<(Database, Option<DamagedFile>), redb::Error> {
     match open(path) {
         Ok(database) => Ok((database, None)),
         Err(problem) if path.exists() && !matches!(problem, redb::Error::DatabaseAlreadyOpen) => {
             let aside = path.with_extension(format!("damaged-{}", crate::clock::wall().unix_ms()));
             std::fs::rename(path, &aside).map_err(redb::Error::Io)?;
-            let damage = SetAside {
+            let damage = DamagedFile {
                 path: path.display().to_string(),
                 aside: aside.display().to_string(),
                 problem: problem.to_string(),

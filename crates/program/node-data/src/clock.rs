@@ -6,7 +6,7 @@ use rustix::time::{ClockId, clock_gettime};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// Waits for one period. All periodic tasks use this function, so that their CPU wake-ups coincide.
-pub use store::engine::beat;
+pub use store::engine::next_tick;
 
 /// Reads `CLOCK_BOOTTIME`, which is monotonic and, unlike `CLOCK_MONOTONIC`, advances during suspend.
 #[must_use]

@@ -116,7 +116,7 @@ impl DataDir {
                 _ => {}
             }
         }
-        file_store::sync_folder(&self.path)?;
+        file_store::sync_dir(&self.path)?;
         Ok(aside)
     }
 }
@@ -126,7 +126,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_second_daemon_is_refused_by_name() {
+    fn second_daemon_is_rejected_with_pid_of_first() {
         let dir = tempfile::tempdir().unwrap();
         let first = DataDir::take(dir.path()).unwrap();
         let error = DataDir::take(dir.path()).unwrap_err().to_string();

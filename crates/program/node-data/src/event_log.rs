@@ -15,7 +15,7 @@ mod disk;
 mod journal;
 
 use crate::clock;
-use disk::{Disk, Waiting};
+use disk::{Disk, PendingEvent};
 use events::Draft;
 use model::stored::EventRecord;
 use model::{NodeName, Revision, Timestamp};
@@ -28,16 +28,16 @@ use tokio::sync::{broadcast, oneshot};
 
 /// The number of events that a node retains. At a few hundred bytes each, that is about 10 MB, and covers years in a
 /// typical cluster.
-pub(crate) const MOST_KEPT: u64 = 20_000;
+pub(crate) const RETAINED_EVENTS_MAX: u64 = 20_000;
 
 /// The number of events that are buffered while the disk cannot be written.
-pub(crate) const MOST_WAITING: usize = 4_096;
+pub(crate) const PENDING_EVENTS_MAX: usize = 4_096;
 
 /// The delay before a failed write is retried.
-const RETRY: Duration = Duration::from_millis(500);
+const WRITE_RETRY_DELAY: Duration = Duration::from_millis(500);
 
 enum Message {
-    Event(Box<Waiting>),
+    Event(Box<PendingEvent>),
     Flush(oneshot::Sender<bool>),
 }
 
@@ -64,7 +64,7 @@ impl EventLog {
     pub fn open(path: &Path, node: NodeName) -> Result<Self, redb::Error> {
         let (disk, opening_events) = disk::open(path)?;
         let disk = Arc::new(Mutex::new(disk));
-        let (queue, messages) = sync_channel(MOST_WAITING);
+        let (queue, messages) = sync_channel(PENDING_EVENTS_MAX);
         let (live, _) = broadcast::channel(1_024);
         let log = Self { queue, lost: Arc::default(), disk, live };
         let writer = Writer { node, log: log.clone() };
@@ -84,17 +84,17 @@ impl EventLog {
 
     /// Records a local event with the current time.
     pub fn raise(&self, event: impl Into<Draft>) {
-        self.enqueue(Waiting { draft: event.into(), time: clock::wall() });
+        self.enqueue(PendingEvent { draft: event.into(), time: clock::wall() });
     }
 
     /// Records the events of a change of the cluster database, once even if the change is applied repeatedly.
     pub fn raise_applied(&self, revision: Revision, at: Timestamp, drafts: Vec<Draft>) {
         for draft in drafts {
-            self.enqueue(Waiting { draft: draft.at_revision(revision), time: at });
+            self.enqueue(PendingEvent { draft: draft.at_revision(revision), time: at });
         }
     }
 
-    fn enqueue(&self, waiting: Waiting) {
+    fn enqueue(&self, waiting: PendingEvent) {
         if let Err(TrySendError::Full(_)) = self.queue.try_send(Message::Event(Box::new(waiting))) {
             self.lost.fetch_add(1, Ordering::Relaxed);
         }
@@ -144,26 +144,26 @@ struct Writer {
 impl Writer {
     /// Runs until the last handle is dropped. The writer holds a handle itself, so that is when the process exits.
     fn run(&self, messages: &Receiver<Message>) {
-        let mut waiting: Vec<Waiting> = Vec::new();
+        let mut waiting: Vec<PendingEvent> = Vec::new();
         let mut flushes = Vec::new();
         loop {
             let first = if waiting.is_empty() {
                 messages.recv().map_err(|_| RecvTimeoutError::Disconnected)
             } else {
-                messages.recv_timeout(RETRY)
+                messages.recv_timeout(WRITE_RETRY_DELAY)
             };
             if matches!(first, Err(RecvTimeoutError::Disconnected)) {
                 return;
             }
             for message in first.ok().into_iter().chain(std::iter::from_fn(|| messages.try_recv().ok())) {
                 match message {
-                    Message::Event(event) if waiting.len() < MOST_WAITING => waiting.push(*event),
+                    Message::Event(event) if waiting.len() < PENDING_EVENTS_MAX => waiting.push(*event),
                     Message::Event(_) => {
                         self.log.lost.fetch_add(1, Ordering::Relaxed);
                     }
                     Message::Flush(done) => flushes.push(done),
                 }
-                if waiting.len() >= MOST_WAITING {
+                if waiting.len() >= PENDING_EVENTS_MAX {
                     break;
                 }
             }
@@ -175,12 +175,12 @@ impl Writer {
         }
     }
 
-    fn write(&self, waiting: &mut Vec<Waiting>) {
+    fn write(&self, waiting: &mut Vec<PendingEvent>) {
         let lost = self.log.lost.swap(0, Ordering::Relaxed);
         if lost > 0 {
             let reason = "the event log could not be written fast enough".to_owned();
             let draft = events::EventsLost { count: lost, reason }.into();
-            waiting.push(Waiting { draft, time: clock::wall() });
+            waiting.push(PendingEvent { draft, time: clock::wall() });
         }
         let mut disk = self.log.disk.lock().unwrap_or_else(PoisonError::into_inner);
         match disk.append(&self.node, waiting) {
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn numbers_go_on_without_a_gap_over_restarts() {
+    async fn sequence_numbers_have_no_gaps_across_restarts() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("events.redb");
         for round in 0..3_u64 {
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_change_is_recorded_once_however_often_it_is_applied() {
+    async fn reapplied_change_is_recorded_once() {
         let dir = tempfile::tempdir().unwrap();
         let log = EventLog::open(&dir.path().join("events.redb"), node()).unwrap();
         for revision in [1, 2, 2, 1, 3] {
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn flushing_says_whether_the_events_are_on_disk() {
+    async fn flush_reports_whether_events_are_on_disk() {
         let dir = tempfile::tempdir().unwrap();
         let (disk, away) = (dir.path().join("disk"), dir.path().join("away"));
         std::fs::create_dir(&disk).unwrap();
@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_damaged_log_is_set_aside_and_said_so() {
+    async fn damaged_log_is_renamed_and_reported() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("events.redb");
         std::fs::write(&path, vec![7; 10_000]).unwrap();

@@ -2,9 +2,9 @@
 
 use crate::clock;
 use crate::data_dir::DataDir;
-use file_store::write_whole;
+use file_store::write_atomic;
 use model::Incarnation;
-use model::stored::{Identity, UnreadableDocument, Versioned};
+use model::stored::{DocumentError, Identity, Versioned};
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -29,7 +29,7 @@ pub enum IdentityError {
         /// The file.
         path: PathBuf,
         /// The decoding error.
-        source: UnreadableDocument,
+        source: DocumentError,
     },
 }
 
@@ -57,7 +57,7 @@ pub fn load(dir: &DataDir) -> Result<Option<Identity>, IdentityError> {
 /// The file cannot be written.
 pub fn store(dir: &DataDir, identity: &Identity) -> Result<(), IdentityError> {
     let path = dir.identity();
-    write_whole(&path, &Versioned::encode(identity)).map_err(|source| IdentityError::Io { path, source })
+    write_atomic(&path, &Versioned::encode(identity)).map_err(|source| IdentityError::Io { path, source })
 }
 
 /// Generates a random incarnation for this process, and stores it before any other node learns of it.
@@ -71,7 +71,7 @@ pub fn begin_incarnation(dir: &DataDir) -> Result<Vec<Incarnation>, IdentityErro
     incarnations.push(Incarnation(clock::random()));
     let surplus = incarnations.len().saturating_sub(INCARNATIONS_MAX);
     incarnations.drain(..surplus);
-    write_whole(&path, &Versioned::encode(&incarnations))
+    write_atomic(&path, &Versioned::encode(&incarnations))
         .map_err(|source| IdentityError::Io { path, source })?;
     Ok(incarnations)
 }
@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_start_is_another_incarnation_and_keeps_the_earlier_ones() {
+    fn each_start_appends_new_incarnation() {
         let temp = tempfile::tempdir().unwrap();
         let dir = DataDir::take(temp.path()).unwrap();
         let first = begin_incarnation(&dir).unwrap();
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_identity_is_named_and_left_alone() {
+    fn damaged_identity_is_reported_and_not_modified() {
         let temp = tempfile::tempdir().unwrap();
         let dir = DataDir::take(temp.path()).unwrap();
         std::fs::write(dir.identity(), "garbage").unwrap();

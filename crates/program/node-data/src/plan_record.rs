@@ -9,8 +9,8 @@
 mod disk;
 
 use crate::EventLog;
-use crate::auxiliary_database::SetAside;
-use api::{PlanInputs, PlanMade};
+use crate::auxiliary_database::DamagedFile;
+use api::{PlanInputs, PlanSummary};
 use disk::Disk;
 use model::stored::{ClusterState, SoftwareVersion};
 use model::{NodeName, Revision, Timestamp};
@@ -21,7 +21,7 @@ use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// The number of plans that can be queued. In a large cluster, each can take several megabytes.
-const WAITING_MAX: usize = 16;
+const PENDING_PLANS_MAX: usize = 16;
 
 /// The retention limits of the record.
 #[derive(Debug, Clone, Copy)]
@@ -87,13 +87,13 @@ impl PlanRecord {
     /// The writer thread cannot be started.
     pub fn open(path: &Path, node: NodeName, bounds: Bounds, log: EventLog) -> Result<Self, std::io::Error> {
         let opened = disk::open(path, bounds);
-        if let Ok((_, Some(SetAside { path, aside, problem }))) = &opened {
+        if let Ok((_, Some(DamagedFile { path, aside, problem }))) = &opened {
             let (path, aside, problem) = (path.clone(), aside.clone(), problem.clone());
             log.raise(events::PlanRecordDamaged { path, aside, problem });
         }
         let disk = opened.map(|(disk, _)| disk).map_err(|problem| problem.to_string());
         let disk = Arc::new(Mutex::new(disk));
-        let (queue, messages) = sync_channel(WAITING_MAX);
+        let (queue, messages) = sync_channel(PENDING_PLANS_MAX);
         let record = Self { queue, lost: Arc::default(), disk };
         let writer = Writer { node, log, lost: record.lost.clone(), disk: record.disk.clone() };
         std::thread::Builder::new().name("plan-record".to_owned()).spawn(move || writer.run(&messages))?;
@@ -111,7 +111,7 @@ impl PlanRecord {
     ///
     /// # Errors
     /// The record cannot be read.
-    pub fn latest(&self, limit: usize) -> Result<Vec<PlanMade>, String> {
+    pub fn latest(&self, limit: usize) -> Result<Vec<PlanSummary>, String> {
         self.reader()?.latest(limit).map_err(|error| error.to_string())
     }
 
@@ -152,7 +152,7 @@ impl Writer {
             let mut plans = Vec::new();
             #[cfg(test)]
             let mut flushes = Vec::new();
-            for message in std::iter::once(first).chain(messages.try_iter().take(WAITING_MAX)) {
+            for message in std::iter::once(first).chain(messages.try_iter().take(PENDING_PLANS_MAX)) {
                 match message {
                     Message::Plan(made) => plans.push(*made),
                     #[cfg(test)]
@@ -185,7 +185,7 @@ impl Writer {
 
 impl MadePlan {
     /// Returns the names of the groups that the plan affects.
-    fn groups(&self) -> Vec<String> {
+    fn affected_groups(&self) -> Vec<String> {
         /// More would not fit on a line.
         const SHOWN_MAX: usize = 8;
         let names: std::collections::BTreeSet<_> = self.plan.steps.iter().map(|step| &step.group).collect();

@@ -25,11 +25,11 @@ pub fn spec_without_live_migration(spec: &ClusterSpec) -> Cow<'_, ClusterSpec> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use planner::{Action, CopyView, GroupView, NodeView, Standing, State, Takeover, View};
+    use planner::{Action, GroupView, InstanceView, NodeAvailability, NodeView, State, Takeover, View};
     use std::collections::BTreeMap;
 
     #[test]
-    fn what_could_be_handed_over_while_it_runs_is_planned_to_stop_and_start() {
+    fn live_migration_is_planned_as_stop_and_start() {
         let text =
             r#"{"name": "vm", "resources": [{"name": "guest", "type": "dummy", "exclusive": "none"}]}"#;
         let mut spec =
@@ -37,7 +37,7 @@ mod tests {
         assert!(matches!(spec_without_live_migration(&spec), Cow::Borrowed(_)), "nothing to remove");
         spec.groups[0].resources[0].policy.live_migration = true;
         let node = |name: &str, standing| NodeView::new(name.parse().unwrap(), standing);
-        let here = CopyView {
+        let here = InstanceView {
             node: "n1".parse().unwrap(),
             owned: true,
             takeover: Takeover::Now,
@@ -48,7 +48,7 @@ mod tests {
         };
         let known = GroupView { copies: vec![here], ..GroupView::default() };
         let view = View {
-            nodes: vec![node("n1", Standing::Draining), node("n2", Standing::Up)],
+            nodes: vec![node("n1", NodeAvailability::Draining), node("n2", NodeAvailability::Up)],
             groups: BTreeMap::from([("vm".parse().unwrap(), known)]),
             ..View::default()
         };

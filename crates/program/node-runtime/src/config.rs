@@ -42,21 +42,21 @@ pub struct Watchdog {
 impl Watchdog {
     /// The device as it appears in messages.
     #[must_use]
-    pub fn shown_device(&self) -> &Path {
+    pub fn device_label(&self) -> &Path {
         self.device.as_deref().unwrap_or(Path::new("(auto-detected)"))
     }
 }
 
 /// The environment variable with which the packaged unit enables a watchdog if the node configuration sets none.
-const BY_DEFAULT: &str = "STEADFAST_WATCHDOG";
+const DEFAULT_WATCHDOG_ENV: &str = "STEADFAST_WATCHDOG";
 
 /// Files whose existence indicates a container.
-const OF_CONTAINERS: [&str; 3] = ["/run/systemd/container", "/run/.containerenv", "/.dockerenv"];
+const CONTAINER_MARKER_FILES: [&str; 3] = ["/run/systemd/container", "/run/.containerenv", "/.dockerenv"];
 
 /// The watchdog to use if the node configuration has no `watchdog` key.
 fn default_watchdog() -> Option<Watchdog> {
-    let is_enabled = std::env::var(BY_DEFAULT).is_ok_and(|value| value == "auto");
-    let is_container = || OF_CONTAINERS.iter().any(|path| Path::new(path).exists());
+    let is_enabled = std::env::var(DEFAULT_WATCHDOG_ENV).is_ok_and(|value| value == "auto");
+    let is_container = || CONTAINER_MARKER_FILES.iter().any(|path| Path::new(path).exists());
     (is_enabled && !is_container()).then(|| Watchdog { is_default: true, ..Watchdog::default() })
 }
 
@@ -113,7 +113,7 @@ pub enum ConfigError {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct File {
+struct ConfigFile {
     node: NodeName,
     #[serde(default = "default_data_dir")]
     data_dir: AbsolutePath,
@@ -159,7 +159,7 @@ impl TryFrom<String> for Seconds {
     }
 }
 
-fn chosen_watchdog(
+fn resolve_watchdog(
     choice: Option<WatchdogChoice>,
     timeout: Option<Duration>,
     default_config: Option<Watchdog>,
@@ -205,16 +205,16 @@ impl Config {
             let column = before.chars().rev().take_while(|c| *c != '\n').count() + 1;
             ConfigError::Invalid { path: path.to_owned(), line, column, message }
         };
-        if let Some(at) = declaration::too_deep(text) {
+        if let Some(at) = declaration::find_excessive_nesting(text) {
             return Err(invalid(at, "brackets are nested too deeply".to_owned()));
         }
-        let file: File = toml::from_str(text).map_err(|error| {
+        let file: ConfigFile = toml::from_str(text).map_err(|error| {
             let at = error.span().map_or(0, |span| span.start);
             invalid(at, error.message().to_owned())
         })?;
         let mut endpoints = vec![file.listen];
         for network in &file.networks {
-            let endpoint = file.listen.on(*network);
+            let endpoint = file.listen.with_ip(*network);
             if !endpoints.contains(&endpoint) {
                 endpoints.push(endpoint);
             }
@@ -228,7 +228,7 @@ impl Config {
             return Err(invalid(0, "at most 8 networks are supported".to_owned()));
         }
         let timeout = file.watchdog_timeout.map(|timeout| timeout.0);
-        let watchdog = chosen_watchdog(file.watchdog, timeout, default_config);
+        let watchdog = resolve_watchdog(file.watchdog, timeout, default_config);
         if watchdog.is_none() && timeout.is_some() {
             let at = text.find("watchdog_timeout").unwrap_or(0);
             return Err(invalid(at, "`watchdog_timeout` requires a `watchdog`".to_owned()));
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn the_contract_s_example_is_read() {
+    fn documented_example_parses() {
         let config = parse(
             "node = \"n1\"\ndata_dir = \"/var/lib/steadfast\"\nsocket = \"/run/steadfast/steadfast.sock\"\n\
              listen = \"10.99.0.1:7400\"\nnetworks = [\"10.99.0.1\", \"10.99.1.1\"]\n",
@@ -265,14 +265,14 @@ mod tests {
     }
 
     #[test]
-    fn the_defaults_are_valid() {
+    fn defaults_are_valid() {
         let config = parse("node = \"n1\"\nlisten = \"127.0.0.1:7400\"\n").unwrap();
         assert_eq!(config.data_dir, Path::new("/var/lib/steadfast"));
         assert_eq!(config.socket, Path::new("/run/steadfast/steadfast.sock"));
     }
 
     #[test]
-    fn a_watchdog_is_a_device_with_a_time_out_in_whole_seconds() {
+    fn watchdog_requires_absolute_path_and_whole_second_timeout() {
         let with = |lines: &str| parse(&format!("node = \"n1\"\nlisten = \"127.0.0.1:7400\"\n{lines}"));
         assert_eq!(with("").unwrap().watchdog, None);
         let given = with("watchdog = \"/dev/watchdog\"\nwatchdog_timeout = \"5s\"\n").unwrap().watchdog;
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn the_default_watchdog_can_be_turned_off_and_keeps_the_time_out_of_the_file() {
+    fn default_watchdog_can_be_disabled_and_uses_configured_timeout() {
         let default_config = || Some(Watchdog { is_default: true, ..Watchdog::default() });
         let with = |lines: &str| {
             let text = format!("node = \"n1\"\nlisten = \"127.0.0.1:7400\"\n{lines}");
@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_name_the_place_and_what_was_expected() {
+    fn errors_give_position_and_expected_value() {
         let error = parse("node = \"Bad_Name\"\nlisten = \"127.0.0.1:7400\"\n").unwrap_err();
         assert!(error.starts_with("steadfast.toml:1:8: `Bad_Name` is not a node name"), "{error}");
         let error = parse("node = \"n1\"\nlisten = \"n1:7400\"\n").unwrap_err();

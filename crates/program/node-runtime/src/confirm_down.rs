@@ -3,27 +3,31 @@
 use crate::node::Node;
 use crate::problems::rejected;
 use api::{Changed, Problem, ProblemKind};
-use execution::former_members::{self, ConfirmRefusal, DownMember};
+use execution::former_members::{self, ConfirmDownError, DownMember};
 use execution::takeover_wait::wait;
 use lease::Wait;
 use model::NodeName;
 use model::stored::{Actor, ClusterState, Command, Rejection};
 
 /// Resolves `name` to a member, and returns the member with its display name.
-fn find(node: &Node, state: &ClusterState, name: &NodeName) -> Result<(DownMember, NodeName), Problem> {
-    let found = former_members::down_member(
+fn resolve_member(
+    node: &Node,
+    state: &ClusterState,
+    name: &NodeName,
+) -> Result<(DownMember, NodeName), Problem> {
+    let found = former_members::resolve_down_member(
         state,
         name,
         |id| node.is_up(id),
         |group, id, copy| matches!(wait(state, group, id, copy), Wait::Never(_)),
     );
     let member = found.map_err(|refusal| match refusal {
-        ConfirmRefusal::Unknown => rejected(&Rejection::UnknownNode { name: name.to_string() }),
-        ConfirmRefusal::IsUp(name) => {
+        ConfirmDownError::Unknown => rejected(&Rejection::UnknownNode { name: name.to_string() }),
+        ConfirmDownError::IsUp(name) => {
             Problem::new(ProblemKind::Conflict, format!("node {name} is not down: it is sending heartbeats"))
                 .next(format!("steadfast node drain {name}"))
         }
-        ConfirmRefusal::Ambiguous(names) => {
+        ConfirmDownError::Ambiguous(names) => {
             let text =
                 format!("several current or former members named {name} own groups; no group was released");
             let commands: Vec<_> =
@@ -43,8 +47,8 @@ fn find(node: &Node, state: &ClusterState, name: &NodeName) -> Result<(DownMembe
 ///
 /// # Errors
 /// [`Problem`]: the name is unknown or ambiguous, or the member is up.
-pub fn target(node: &Node, name: &NodeName) -> Result<NodeName, Problem> {
-    Ok(find(node, &node.state(), name)?.1)
+pub fn resolve_target(node: &Node, name: &NodeName) -> Result<NodeName, Problem> {
+    Ok(resolve_member(node, &node.state(), name)?.1)
 }
 
 /// Releases the groups of the member with this name.
@@ -53,11 +57,12 @@ pub fn target(node: &Node, name: &NodeName) -> Result<NodeName, Problem> {
 /// [`Problem`]: as for [`target`], or the change was not written.
 pub async fn confirm_down(node: &Node, actor: Actor, name: &NodeName) -> Result<Changed, Problem> {
     let state = node.state();
-    let (member, display_name) = find(node, &state, name)?;
+    let (member, display_name) = resolve_member(node, &state, name)?;
     let DownMember::Former(id) = member else {
         crate::third_vote::fence_vote::confirm_off(node, &display_name).await?;
         let text = format!("node {display_name} is confirmed down; its groups are released");
-        let written = node.write(actor, Command::ConfirmDown { node: display_name, incarnation: None }).await?;
+        let written =
+            node.write(actor, Command::ConfirmDown { node: display_name, incarnation: None }).await?;
         return Ok(Changed { revision: written.revision.0, text });
     };
     // `ConfirmDown` selects a member by name. `Release` selects it by ID, and means the same in every protocol.

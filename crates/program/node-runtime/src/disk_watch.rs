@@ -6,7 +6,7 @@
 use crate::node::Node;
 use model::NodeId;
 use node_data::clock;
-use node_data::disk_space::{NEARLY_FULL, free_bytes};
+use node_data::disk_space::{NEARLY_FULL_BYTES, free_bytes};
 use peer_network::paths;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,17 +24,17 @@ const VOTER_CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 const SUCCESSOR_MARGIN: u64 = 16 << 20;
 
 /// Monitors the free space. Never returns.
-pub(crate) async fn watch(node: Arc<Node>) {
+pub(crate) async fn watch_free_space(node: Arc<Node>) {
     let path = node.dir.path().display().to_string();
     let mut is_low = false;
     loop {
         if let Some(free) = free_bytes(node.dir.path()) {
             let free_mib = free >> 20;
-            if !is_low && free < NEARLY_FULL {
+            if !is_low && free < NEARLY_FULL_BYTES {
                 is_low = true;
-                let needed_mib = NEARLY_FULL >> 20;
+                let needed_mib = NEARLY_FULL_BYTES >> 20;
                 node.log.raise(events::DiskNearlyFull { path: path.clone(), free_mib, needed_mib });
-            } else if is_low && free >= NEARLY_FULL {
+            } else if is_low && free >= NEARLY_FULL_BYTES {
                 is_low = false;
                 node.log.raise(events::DiskSpaceBack { path: path.clone(), free_mib });
             }
@@ -43,25 +43,25 @@ pub(crate) async fn watch(node: Arc<Node>) {
                 take_vote_of_low_partner(&node, free).await;
             }
         }
-        clock::beat(POLL_INTERVAL).await;
+        clock::next_tick(POLL_INTERVAL).await;
     }
 }
 
 /// Whether a node with `free` bytes should yield to one with `other_free` bytes.
-fn should_give_way(free: u64, other_free: u64) -> bool {
-    free < NEARLY_FULL && other_free >= free + SUCCESSOR_MARGIN
+fn should_yield(free: u64, other_free: u64) -> bool {
+    free < NEARLY_FULL_BYTES && other_free >= free + SUCCESSOR_MARGIN
 }
 
 /// The nodes that should lead instead of one with `free` bytes, the one with the most space first.
 fn successors(free: u64, mut others: Vec<(NodeId, u64)>) -> Vec<NodeId> {
-    others.retain(|(_, other_free)| should_give_way(free, *other_free));
+    others.retain(|(_, other_free)| should_yield(free, *other_free));
     others.sort_by_key(|(_, other_free)| std::cmp::Reverse(*other_free));
     others.into_iter().map(|(id, _)| id).collect()
 }
 
 /// The free bytes of the other nodes that are up, are not shutting down, and respond.
 async fn free_space_of_others(node: &Node) -> Vec<(NodeId, u64)> {
-    let others = node.others().into_iter().map(|other| other.id);
+    let others = node.other_nodes().into_iter().map(|other| other.id);
     let queries = others.filter(|id| node.is_up(*id) && !node.leading.is_leaving(*id)).map(|id| async move {
         let free = node.call_json::<Option<u64>>(id, paths::FREE_SPACE, &(), QUERY_TIMEOUT).await;
         Some((id, free.ok()??))
@@ -70,7 +70,7 @@ async fn free_space_of_others(node: &Node) -> Vec<(NodeId, u64)> {
 }
 
 async fn hand_over_if_low(node: &Node, free: u64) {
-    if free >= NEARLY_FULL {
+    if free >= NEARLY_FULL_BYTES {
         return;
     }
     let successors = successors(free, free_space_of_others(node).await);
@@ -84,12 +84,12 @@ async fn hand_over_if_low(node: &Node, free: u64) {
 async fn take_vote_of_low_partner(node: &Node, free: u64) {
     let (Some(engine), state) = (node.engine(), node.state()) else { return };
     let is_tiebreaker_down = !state.witnesses.is_empty() && !state.witnesses.keys().any(|id| node.is_up(*id));
-    if state.nodes.len() != 2 || !is_tiebreaker_down || engine.standing().voters.len() == 1 {
+    if state.nodes.len() != 2 || !is_tiebreaker_down || engine.raft_status().voters.len() == 1 {
         return;
     }
-    if free_space_of_others(node).await.iter().any(|(_, partner_free)| should_give_way(*partner_free, free)) {
-        let _one_at_a_time = node.changing_members.lock().await;
-        let alone = BTreeSet::from([engine.standing().node]);
+    if free_space_of_others(node).await.iter().any(|(_, partner_free)| should_yield(*partner_free, free)) {
+        let _one_at_a_time = node.membership_lock.lock().await;
+        let alone = BTreeSet::from([engine.raft_status().node]);
         if let Err(error) = engine.change_voters(alone, VOTER_CHANGE_TIMEOUT).await {
             tracing::info!(%error, "could not remove the vote of the node with a nearly full disk; retrying");
         }
@@ -103,20 +103,20 @@ mod tests {
     const MIB: u64 = 1 << 20;
 
     #[test]
-    fn a_leader_that_is_low_on_space_hands_over_to_the_node_with_the_most() {
+    fn leader_low_on_space_prefers_node_with_most_space() {
         let others = vec![(NodeId(2), 100 * MIB), (NodeId(3), 40 * MIB), (NodeId(4), 900 * MIB)];
         assert_eq!(successors(30 * MIB, others.clone()), [NodeId(4), NodeId(2)]);
-        assert_eq!(successors(NEARLY_FULL, others), []);
+        assert_eq!(successors(NEARLY_FULL_BYTES, others), []);
     }
 
     #[test]
-    fn a_successor_does_not_hand_back_when_both_disks_fluctuate() {
+    fn successor_does_not_hand_back_when_both_disks_fluctuate() {
         for (free, other_free) in (0..100).flat_map(|own| (0..100).map(move |other| (own * MIB, other * MIB)))
         {
-            if should_give_way(free, other_free) {
-                assert!(!should_give_way(other_free - 8 * MIB, free + 8 * MIB), "{free} {other_free}");
+            if should_yield(free, other_free) {
+                assert!(!should_yield(other_free - 8 * MIB, free + 8 * MIB), "{free} {other_free}");
             }
         }
-        assert!(should_give_way(5 * MIB, 50 * MIB), "both disks are low, but one will fill much sooner");
+        assert!(should_yield(5 * MIB, 50 * MIB), "both disks are low, but one will fill much sooner");
     }
 }

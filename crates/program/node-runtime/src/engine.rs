@@ -8,7 +8,7 @@
 use crate::engine_transport::PeerTransport;
 use crate::force;
 use crate::node::obstacle::Obstacle;
-use crate::node::{Node, TheEngine};
+use crate::node::{Node, NodeEngine};
 use events::Draft;
 use membership::timers::Timers;
 use model::stored::{Identity, Outcome, Proposal};
@@ -21,25 +21,25 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use store::engine::{
-    BoxFuture, DedicatedThread, DiskExecutor, Engine, EngineSettings, IfMissing, NoticeSink, OpenError,
-    ProposeError, StartError, Stopped, open_file,
+    BoxFuture, DedicatedThread, DiskExecutor, Engine, EngineSettings, EngineStopReason, IfMissing,
+    NoticeSink, OpenError, ProposeError, StartError, open_file,
 };
 
 /// The interval at which the engine's state is checked.
-const LOOK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The delay before another attempt to open a database that could not be opened.
-const AGAIN: Duration = Duration::from_secs(3);
+const OPEN_RETRY_DELAY: Duration = Duration::from_secs(3);
 
 /// Forwards the events of applied database entries to the event log.
-struct Notices(node_data::EventLog);
+struct EventLogSink(node_data::EventLog);
 
-impl NoticeSink for Notices {
+impl NoticeSink for EventLogSink {
     fn deliver(&self, revision: Revision, at: Timestamp, notices: Vec<Draft>) {
         self.0.raise_applied(revision, at, notices);
     }
 
-    fn settled(&self) -> BoxFuture<()> {
+    fn wait_until_durable(&self) -> BoxFuture<()> {
         let log = self.0.clone();
         Box::pin(async move {
             log.flush().await;
@@ -66,7 +66,7 @@ impl DiskExecutor for RealTimeCommitter {
 
 /// An error in opening the database or starting the engine.
 #[derive(Debug, thiserror::Error)]
-enum NoEngine {
+enum EngineStartError {
     #[error(transparent)]
     Open(#[from] OpenError),
     #[error(transparent)]
@@ -76,36 +76,36 @@ enum NoEngine {
 /// Supervises the engine. Never returns.
 pub async fn run(node: Arc<Node>) {
     let (mut last_error, mut reported_losses) = (String::new(), BTreeSet::new());
-    while !node.ends.load(Ordering::Relaxed) {
+    while !node.is_exiting.load(Ordering::Relaxed) {
         let identity = node.identity.borrow().clone();
         let obstacle = node.obstacle.borrow().clone();
         // An unusable database is retried; all other obstacles that block the engine keep it stopped.
-        let is_blocked = obstacle.bars_engine() && !matches!(obstacle, Obstacle::Unusable { .. });
+        let is_blocked = obstacle.blocks_engine() && !matches!(obstacle, Obstacle::Unusable { .. });
         match (identity, node.engine()) {
             (None, Some(_)) => stop(&node).await,
             (Some(_), Some(_)) if is_blocked => stop(&node).await,
             (Some(identity), None) if !is_blocked => match start(&node, &identity).await {
                 Ok(engine) => {
                     last_error.clear();
-                    started(&node, &engine, &identity).await;
+                    on_started(&node, &engine, &identity).await;
                 }
                 Err(problem) => {
                     let text = problem.to_string();
                     if last_error != text {
-                        refuse(&node, &problem);
+                        report_start_error(&node, &problem);
                         last_error = text;
                     }
-                    tokio::select! { () = tokio::time::sleep(AGAIN) => {}, () = node.engine_wanted.notified() => {} }
+                    tokio::select! { () = tokio::time::sleep(OPEN_RETRY_DELAY) => {}, () = node.engine_wakeup.notified() => {} }
                     continue;
                 }
             },
             (Some(_), Some(engine)) => {
-                tell_lost(&node, &engine, &mut reported_losses);
-                look(&node, &engine).await;
+                report_lost_entries(&node, &engine, &mut reported_losses);
+                check_engine(&node, &engine).await;
             }
             (None, None) | (Some(_), None) => {}
         }
-        tokio::select! { () = clock::beat(LOOK) => {}, () = node.engine_wanted.notified() => {} }
+        tokio::select! { () = clock::next_tick(POLL_INTERVAL) => {}, () = node.engine_wakeup.notified() => {} }
     }
     // `keep_running` would report a task that returns as failed, and restart it.
     std::future::pending::<()>().await;
@@ -118,7 +118,7 @@ pub async fn stop(node: &Node) {
     }
 }
 
-async fn start(node: &Arc<Node>, identity: &Identity) -> Result<TheEngine, NoEngine> {
+async fn start(node: &Arc<Node>, identity: &Identity) -> Result<NodeEngine, EngineStartError> {
     let _not_while_it_is_rewritten = node.confirmation.rewriting.lock().await;
     let (path, id) = (node.dir.database(), identity.node);
     // Reading and verifying the database is blocking I/O.
@@ -130,26 +130,28 @@ async fn start(node: &Arc<Node>, identity: &Identity) -> Result<TheEngine, NoEng
     // The file name contains the node ID: a node that joins again has a new ID, and no acknowledgements under it.
     let ack_path = node.monitors.run_dir().join(format!("acknowledged-{}-{id}", identity.cluster));
     match AcknowledgedFile::open(&ack_path) {
-        Ok(file) => store = store.noted_in(Arc::new(file)),
-        Err(error) => tracing::warn!(file = %ack_path.display(), %error, "cannot record acknowledged entries"),
+        Ok(file) => store = store.with_position_note(Arc::new(file)),
+        Err(error) => {
+            tracing::warn!(file = %ack_path.display(), %error, "cannot record acknowledged entries")
+        }
     }
-    store = store.with_vote_places(node.third_vote.places.clone());
-    let hold_elections = store.votes_alone() && !force::quorum_mark(node, identity).exists();
+    store = store.with_vote_places(node.tiebreaker.locations.clone());
+    let hold_elections = store.is_sole_voter() && !force::quorum_marker_path(node, identity).exists();
     if hold_elections && !node.confirmation.is_given.load(Ordering::Relaxed) {
-        store = store.holding_elections();
+        store = store.with_elections_disabled();
         node.confirmation.is_awaited.store(true, Ordering::Relaxed);
     }
     let timers = node.timers();
     let settings = EngineSettings::with_timers(timers.heartbeat, timers.election_min, timers.election_max);
-    store::engine::engine_follows(timers.heartbeat);
+    store::engine::align_engine_timers(timers.heartbeat);
     let transport = Arc::new(PeerTransport(Arc::downgrade(node)));
-    let sink = Arc::new(Notices(node.log.clone()));
+    let sink = Arc::new(EventLogSink(node.log.clone()));
     let hooks = node.leading.leases.clone();
     let executor = Arc::new(RealTimeCommitter);
     Ok(Engine::start_with_leases(settings, store, executor, transport, sink, hooks).await?)
 }
 
-async fn started(node: &Arc<Node>, engine: &TheEngine, identity: &Identity) {
+async fn on_started(node: &Arc<Node>, engine: &NodeEngine, identity: &Identity) {
     let was_stopped = matches!(*node.obstacle.borrow(), Obstacle::Stopped { .. });
     node.obstacle.send_if_modified(|obstacle| {
         let is_resolved = matches!(obstacle, Obstacle::Stopped { .. } | Obstacle::Unusable { .. });
@@ -161,22 +163,22 @@ async fn started(node: &Arc<Node>, engine: &TheEngine, identity: &Identity) {
     if was_stopped {
         node.log.raise(events::DatabaseResumed { path: node.dir.database().display().to_string() });
     }
-    node.book.follow(&engine.state());
+    node.members.update_from_state(&engine.state());
     node.set_engine(Some(engine.clone()));
     if let Some(id) = node.id() {
-        crate::running::applied(node, id, &engine.state());
+        crate::running::on_database_applied(node, id, &engine.state());
     }
-    node.follow_members();
+    node.sync_peer_table();
     // The member directory may have been empty until now, as on the node that forms the cluster.
-    node.greeting_wanted.notify_one();
-    tokio::spawn(follow(node.clone(), engine.clone()));
+    node.hello_wakeup.notify_one();
+    tokio::spawn(follow_changes(node.clone(), engine.clone()));
     tokio::spawn(vote_once_confirmed(node.clone(), engine.clone(), identity.clone()));
-    found(engine, identity).await;
+    propose_formation(engine, identity).await;
 }
 
 /// Lets a sole voter stand for election once another member has confirmed that it was not replaced (see `force.rs`).
 /// Then writes the marker that records, until the next reboot, that this node has had quorum.
-async fn vote_once_confirmed(node: Arc<Node>, engine: TheEngine, identity: Identity) {
+async fn vote_once_confirmed(node: Arc<Node>, engine: NodeEngine, identity: Identity) {
     let mut is_reported = false;
     while !engine.has_stopped() && !node.quorum().has {
         let awaits = node.confirmation.is_awaited.load(Ordering::Relaxed);
@@ -184,23 +186,23 @@ async fn vote_once_confirmed(node: Arc<Node>, engine: TheEngine, identity: Ident
         if awaits && (node.confirmation.is_given.load(Ordering::Relaxed) || !force::could_be_replaced(&state))
         {
             node.confirmation.is_awaited.store(false, Ordering::Relaxed);
-            engine.stand_for_election();
+            engine.enable_elections();
         } else if awaits && !std::mem::replace(&mut is_reported, true) {
             let others = node.other_members().into_iter().map(|other| other.name.to_string());
             let others = others.collect::<Vec<_>>().join(" or ");
             node.log.raise(events::ConfirmationAwaited { node: node.name().clone(), others });
         }
-        clock::beat(LOOK).await;
+        clock::next_tick(POLL_INTERVAL).await;
     }
     if node.quorum().has
-        && let Err(error) = std::fs::write(force::quorum_mark(&node, &identity), "")
+        && let Err(error) = std::fs::write(force::quorum_marker_path(&node, &identity), "")
     {
         tracing::warn!(%error, "could not write the quorum marker file");
     }
 }
 
 /// Commits the proposal that forms the cluster. If the daemon is killed before that, the next start resumes here.
-async fn found(engine: &TheEngine, identity: &Identity) {
+async fn propose_formation(engine: &NodeEngine, identity: &Identity) {
     let Some(founding) = &identity.founding else { return };
     if engine.state().cluster.is_some() {
         return;
@@ -229,28 +231,28 @@ async fn found(engine: &TheEngine, identity: &Identity) {
 }
 
 /// Propagates each database change to the member directory, the runner and the leader loop, until the engine stops.
-async fn follow(node: Arc<Node>, engine: TheEngine) {
+async fn follow_changes(node: Arc<Node>, engine: NodeEngine) {
     let mut changes = engine.changes();
     while let Some(state) = changes.next().await {
-        node.book.follow(&state);
-        node.follow_members();
+        node.members.update_from_state(&state);
+        node.sync_peer_table();
         if let Some(id) = node.id() {
-            crate::running::applied(&node, id, &state);
+            crate::running::on_database_applied(&node, id, &state);
         }
         node.leading.wake();
     }
 }
 
 /// Logs an event for each database that has lost acknowledged entries: this node's and, on a leader, its followers'.
-fn tell_lost(node: &Node, engine: &TheEngine, reported: &mut BTreeSet<(NodeId, u64)>) {
-    let standing = engine.standing();
+fn report_lost_entries(node: &Node, engine: &NodeEngine, reported: &mut BTreeSet<(NodeId, u64)>) {
+    let standing = engine.raft_status();
     let own = standing.lost.map(|lost| (standing.node, lost));
     let followers = standing.peers.iter().filter_map(|(peer, status)| Some((*peer, status.lost?)));
     for (id, lost) in own.into_iter().chain(followers) {
         let name = if id == standing.node {
             Some(node.name().clone())
         } else {
-            node.book.member(id).map(|member| member.name)
+            node.members.member(id).map(|member| member.name)
         };
         if let Some(node_name) = name.filter(|_| reported.insert((id, lost.acknowledged))) {
             node.log.raise(events::AcknowledgedChangesLost { node: node_name });
@@ -258,9 +260,9 @@ fn tell_lost(node: &Node, engine: &TheEngine, reported: &mut BTreeSet<(NodeId, u
     }
 }
 
-async fn look(node: &Arc<Node>, engine: &TheEngine) {
-    if let Some(stopped) = engine.standing().stopped {
-        failed(node, &stopped).await;
+async fn check_engine(node: &Arc<Node>, engine: &NodeEngine) {
+    if let Some(stopped) = engine.raft_status().stopped {
+        on_failure(node, &stopped).await;
         return;
     }
     let wanted = Timers::for_profile(engine.state().spec.profile);
@@ -274,18 +276,18 @@ async fn look(node: &Arc<Node>, engine: &TheEngine) {
 }
 
 /// Reports and shuts down an engine that has stopped itself. If the disk is full, waits for free space.
-async fn failed(node: &Arc<Node>, stopped: &Stopped) {
+async fn on_failure(node: &Arc<Node>, stopped: &EngineStopReason) {
     let path = node.dir.database().display().to_string();
     let problem = stopped.to_string();
-    if matches!(stopped, Stopped::Diverged) {
-        node.obstacle.send_replace(Obstacle::Diverged { next: join_again(node) });
+    if matches!(stopped, EngineStopReason::Diverged) {
+        node.obstacle.send_replace(Obstacle::Diverged { next: rejoin_advice(node) });
         node.log.raise(events::DatabaseUnreadable { path, problem });
         return stop(node).await;
     }
     node.obstacle.send_replace(Obstacle::Stopped { problem: problem.clone() });
     node.log.raise(events::DatabaseStopped { path, problem });
     stop(node).await;
-    if let Stopped::Storage(failure) = stopped
+    if let EngineStopReason::Storage(failure) = stopped
         && failure.kind() == ErrorKind::StorageFull
     {
         disk_space::wait_for_space(node.dir.path()).await;
@@ -293,7 +295,7 @@ async fn failed(node: &Arc<Node>, stopped: &Stopped) {
 }
 
 /// The commands with which a node rejoins after its database has become unusable.
-fn join_again(node: &Node) -> String {
+fn rejoin_advice(node: &Node) -> String {
     let name = node.name();
     format!(
         "on a healthy member: `steadfast node evict {name}` and `steadfast token create --node {name}`; \
@@ -301,14 +303,14 @@ fn join_again(node: &Node) -> String {
     )
 }
 
-fn refuse(node: &Node, problem: &NoEngine) {
+fn report_start_error(node: &Node, problem: &EngineStartError) {
     let path = node.dir.database().display().to_string();
-    let next = join_again(node);
+    let next = rejoin_advice(node);
     match problem {
-        NoEngine::Open(OpenError::TooNew { found, supported, .. }) => {
+        EngineStartError::Open(OpenError::TooNew { found, supported, .. }) => {
             node.log.raise(events::DatabaseTooNew { path, found: *found, supported: *supported });
         }
-        NoEngine::Open(OpenError::Foreign { .. } | OpenError::OtherNode { .. }) => {
+        EngineStartError::Open(OpenError::Foreign { .. } | OpenError::OtherNode { .. }) => {
             node.log.raise(events::DatabaseForeign { path, problem: problem.to_string() });
         }
         _ => node.log.raise(events::DatabaseUnreadable { path, problem: problem.to_string() }),

@@ -30,7 +30,7 @@ impl Transport for PeerTransport {
                 Ok(response) => Ok(response.into()),
                 Err(CallError::Refused(problem)) => {
                     if let Some(asked_as) = asked_as.filter(|_| problem.kind == ProblemKind::Evicted) {
-                        note_eviction(&node, asked_as, to, &problem.message);
+                        record_eviction(&node, asked_as, to, &problem.message);
                     }
                     Err(TransportError::Unreachable(problem.message))
                 }
@@ -42,16 +42,16 @@ impl Transport for PeerTransport {
 
 /// Records that member `by` rejected a request sent with the node ID `asked_as`, because that ID was evicted. One
 /// response is sufficient: a member reports an eviction only after it has applied it.
-pub(crate) fn note_eviction(node: &Node, asked_as: NodeId, by: NodeId, reason: &str) {
-    let Some(member) = node.book.member(by) else { return };
+pub(crate) fn record_eviction(node: &Node, asked_as: NodeId, by: NodeId, reason: &str) {
+    let Some(member) = node.members.member(by) else { return };
     let told_by = member.name;
     let found = Obstacle::Evicted { told_by: told_by.clone() };
-    if node.note_obstacle(asked_as, found, |own| matches!(own, Obstacle::Evicted { .. })) {
+    if node.record_obstacle(asked_as, found, |own| matches!(own, Obstacle::Evicted { .. })) {
         let identity = node.identity.borrow().clone();
         if let Some(identity) = identity {
             let cluster = identity.cluster_name.clone();
             node.log.raise(events::NotAMember { cluster, told_by, reason: reason.to_owned() });
         }
-        node.engine_wanted.notify_one();
+        node.engine_wakeup.notify_one();
     }
 }

@@ -10,8 +10,10 @@ mod tokens;
 
 pub use admit::admit;
 pub use form::form;
-pub use join::{join, refusal};
-pub use tokens::{USUAL_LIFE, Wanted as TokenWanted, create as create_token, list as list_tokens};
+pub use join::{admission_problem, join};
+pub use tokens::{
+    DEFAULT_TOKEN_TTL, TokenOptions as TokenWanted, create as create_token, list as list_tokens,
+};
 
 use crate::node::Node;
 use crate::node::obstacle::Obstacle;
@@ -24,10 +26,10 @@ use std::time::Duration;
 use store::engine::{IfMissing, open_file};
 
 /// The time that forming or joining may take to complete once it can no longer be rejected.
-const COMPLETE: Duration = Duration::from_secs(60);
+const COMPLETION_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Checks that this node may form or join a cluster: it is not a member, or its membership is no longer usable.
-fn may_enter(node: &Node) -> Result<(), Problem> {
+fn require_no_membership(node: &Node) -> Result<(), Problem> {
     let obstacle = node.obstacle.borrow().clone();
     if matches!(obstacle, Obstacle::Evicted { .. } | Obstacle::Unusable { .. } | Obstacle::Duplicate { .. }) {
         return Ok(());
@@ -40,7 +42,7 @@ fn may_enter(node: &Node) -> Result<(), Problem> {
 }
 
 /// Installs a new identity. The order of the steps is safe against a crash at any point.
-async fn enter(node: &Node, identity: Identity) -> Result<(), Problem> {
+async fn install_identity(node: &Node, identity: Identity) -> Result<(), Problem> {
     crate::engine::stop(node).await;
     let backup_dir = node
         .dir
@@ -49,8 +51,10 @@ async fn enter(node: &Node, identity: Identity) -> Result<(), Problem> {
     // Removes the backup directory only if it is empty, that is, if there were no old files.
     let _ = std::fs::remove_dir(&backup_dir);
     let (path, id) = (node.dir.database(), identity.node);
-    let created = tokio::task::spawn_blocking(move || open_file(&path, id, IfMissing::Create).map(drop)).await;
-    created.map_err(|error| internal("cannot create the cluster database", &error))?
+    let created =
+        tokio::task::spawn_blocking(move || open_file(&path, id, IfMissing::Create).map(drop)).await;
+    created
+        .map_err(|error| internal("cannot create the cluster database", &error))?
         .map_err(|error| internal("cannot create the cluster database", &error))?;
     identity::store(&node.dir, &identity).map_err(|error| internal("cannot store the identity", &error))?;
     node.become_member(identity).map_err(|error| internal("the new certificate is not usable", &error))

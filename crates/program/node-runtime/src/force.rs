@@ -14,7 +14,7 @@ pub mod survivors;
 
 use crate::node::Node;
 use crate::problems::internal;
-use crate::third_vote::fence_vote::{is_fence, switch_off};
+use crate::third_vote::fence_vote::{is_fence, power_off_permanently};
 use api::{Problem, ProblemKind, QuorumForce};
 use model::stored::{Actor, ClusterState, Command, Identity};
 use model::{NodeId, NodeName, Revision};
@@ -25,10 +25,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use store::engine::{DedicatedThread, IfMissing, WitnessLog, force_quorum, open_file};
-use survivors::{OtherNodes, names};
+use survivors::{OtherNodes, comma_separated};
 
 /// The timeout for retiring the witness.
-const RETIRE: Duration = Duration::from_secs(5);
+const RETIRE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long the request for the witness's log is retried: a node that has just started has not sent its hello yet.
 const WITNESS_RETRY_PERIOD: Duration = Duration::from_secs(5);
@@ -37,11 +37,11 @@ const WITNESS_RETRY_PERIOD: Duration = Duration::from_secs(5);
 const SILENT_WITNESS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The time that the forced node may take to become the leader.
-const LEADS: Duration = Duration::from_secs(30);
+const LEADERSHIP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Determines whether a sole voter may elect itself.
 #[derive(Debug, Default)]
-pub struct Confirmation {
+pub struct SoleVoterConfirmation {
     /// A member has confirmed this incarnation, or an administrator has forced quorum.
     pub is_given: AtomicBool,
     /// This node is the sole voter and is waiting for confirmation.
@@ -51,7 +51,7 @@ pub struct Confirmation {
 }
 
 /// The path of a file that exists if this node has had quorum since the machine booted.
-pub(crate) fn quorum_mark(node: &Node, identity: &Identity) -> PathBuf {
+pub(crate) fn quorum_marker_path(node: &Node, identity: &Identity) -> PathBuf {
     node.monitors.run_dir().join(format!("quorum-{}-{}", identity.cluster, identity.node))
 }
 
@@ -66,7 +66,7 @@ pub(crate) fn could_be_replaced(state: &ClusterState) -> bool {
 /// Fails if the cluster has quorum, a named node is not lost, another survivor must be forced instead, or `--fence` or
 /// `--will-be-wiped` is required and missing.
 pub async fn force(node: &Arc<Node>, actor: Actor, request: &QuorumForce) -> Result<Revision, Problem> {
-    let _one_at_a_time = node.entering.lock().await;
+    let _one_at_a_time = node.bootstrap_lock.lock().await;
     node.member_id()?;
     if node.quorum().has {
         return Err(Problem::new(
@@ -76,22 +76,22 @@ pub async fn force(node: &Arc<Node>, actor: Actor, request: &QuorumForce) -> Res
         .next("to remove a lost node: steadfast node evict NODE"));
     }
     let state = node.state();
-    let others = node.others().into_iter().map(|other| (other.id, other.name)).collect();
-    let others = OtherNodes::divide(others, |id| node.is_up(id), &request.lost)?;
+    let others = node.other_nodes().into_iter().map(|other| (other.id, other.name)).collect();
+    let others = OtherNodes::partition(others, |id| node.is_up(id), &request.lost)?;
     let witness = state.witnesses.keys().next().copied();
     // Retiring the witness is irreversible and discards its log, so all checks that can fail run first.
-    must_be_promised(node, &state, &others, witness.is_some(), request)?;
+    require_split_brain_protection(node, &state, &others, witness.is_some(), request)?;
     others.check_survivors(node, None).await?;
     if request.fence {
-        switch_all_off(node, &state, &others.lost).await?;
+        power_off_all(node, &state, &others.lost).await?;
     }
-    let (log, is_retired) = tell_witness(node, &state).await;
-    must_be_promised(node, &state, &others, is_retired, request)?;
+    let (log, is_retired) = retire_tiebreaker(node, &state).await;
+    require_split_brain_protection(node, &state, &others, is_retired, request)?;
     others.check_survivors(node, witness.filter(|_| !is_retired)).await?;
-    rewrite(node, log).await?;
+    rewrite_database(node, log).await?;
     node.confirmation.is_given.store(true, Ordering::Relaxed);
-    node.engine_wanted.notify_one();
-    let deadline = tokio::time::Instant::now() + LEADS;
+    node.engine_wakeup.notify_one();
+    let deadline = tokio::time::Instant::now() + LEADERSHIP_TIMEOUT;
     while !node.quorum().has {
         if tokio::time::Instant::now() > deadline {
             let text = "this node is now the only voter but is not the leader yet; still retrying";
@@ -99,13 +99,13 @@ pub async fn force(node: &Arc<Node>, actor: Actor, request: &QuorumForce) -> Res
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    let lost = names(&others.lost).replace(',', ", ");
+    let lost = comma_separated(&others.lost).replace(',', ", ");
     node.log.raise(events::QuorumForced { node: node.name().clone(), lost });
-    evict(node, actor, &state, &others.lost, request.fence).await
+    evict_lost_members(node, actor, &state, &others.lost, request.fence).await
 }
 
 /// Evicts the witness and the lost nodes. The groups of fenced nodes are released first.
-async fn evict(
+async fn evict_lost_members(
     node: &Node,
     actor: Actor,
     state: &ClusterState,
@@ -130,14 +130,14 @@ async fn evict(
 }
 
 /// Powers off the lost nodes with their fence devices, and leaves them off.
-async fn switch_all_off(
+async fn power_off_all(
     node: &Node,
     state: &ClusterState,
     lost: &[(NodeId, NodeName)],
 ) -> Result<(), Problem> {
     for (id, name) in lost {
-        if switch_off(node, state, name).await.is_none() {
-            let reason = if state.has_fence(*id) {
+        if power_off_permanently(node, state, name).await.is_none() {
+            let reason = if state.has_fence_device(*id) {
                 "no fence device confirmed the power-off (event 20919)"
             } else {
                 "it has no fence device"
@@ -151,7 +151,7 @@ async fn switch_all_off(
 }
 
 /// Fetches the log of the witness and retires the tiebreaker. Returns the log, and whether the tiebreaker has retired.
-async fn tell_witness(node: &Node, state: &ClusterState) -> (WitnessLog, bool) {
+async fn retire_tiebreaker(node: &Node, state: &ClusterState) -> (WitnessLog, bool) {
     let (Some((id, _)), Some(engine)) = (state.witnesses.first_key_value(), node.engine()) else {
         return (WitnessLog::default(), false);
     };
@@ -160,7 +160,7 @@ async fn tell_witness(node: &Node, state: &ClusterState) -> (WitnessLog, bool) {
         if is_fence(place) {
             return (WitnessLog::default(), true);
         }
-        let retired = engine.retire_vote_place(place, RETIRE).await;
+        let retired = engine.retire_vote_place(place, RETIRE_TIMEOUT).await;
         if let Err(problem) = &retired {
             tracing::warn!(%problem, "could not retire the tiebreaker");
         }
@@ -170,10 +170,10 @@ async fn tell_witness(node: &Node, state: &ClusterState) -> (WitnessLog, bool) {
     while tokio::time::Instant::now() < deadline {
         // A request to a powered-off machine would otherwise hang for the timeout that a large log needs.
         let limit = if node.is_up(*id) { Duration::MAX } else { SILENT_WITNESS_TIMEOUT };
-        let log = tokio::time::timeout(limit, engine.witness_log(*id)).await;
+        let log = tokio::time::timeout(limit, engine.fetch_witness_log(*id)).await;
         match log.unwrap_or_else(|elapsed| Err(elapsed.to_string())) {
             Ok(log) => {
-                let retired = node.call_json::<()>(*id, paths::RETIRE, &(), RETIRE).await;
+                let retired = node.call_json::<()>(*id, paths::RETIRE, &(), RETIRE_TIMEOUT).await;
                 return (log, retired.is_ok());
             }
             Err(error) => tracing::warn!(%error, "could not fetch the log of the witness"),
@@ -185,24 +185,25 @@ async fn tell_witness(node: &Node, state: &ClusterState) -> (WitnessLog, bool) {
 
 /// Requires `--fence` or `--will-be-wiped`, unless the retired tiebreaker alone keeps the lost node from gaining
 /// quorum.
-fn must_be_promised(
+fn require_split_brain_protection(
     node: &Node,
     state: &ClusterState,
     OtherNodes { lost, survivors }: &OtherNodes,
     is_retired: bool,
     request: &QuorumForce,
 ) -> Result<(), Problem> {
-    let voters = node.standing().map(|standing| standing.voters).unwrap_or_default();
+    let voters = node.raft_status().map(|standing| standing.voters).unwrap_or_default();
     let votes = lost.iter().filter(|(id, _)| voters.contains(id)).count();
     // A lost sole voter is no danger: it waits for a confirmation that no member will give.
     let are_majority = voters.len() > 1 && votes * 2 > voters.len();
-    let is_promised = lost.iter().all(|(_, name)| request.will_be_wiped.iter().any(|wiped| wiped == name.as_str()));
+    let is_promised =
+        lost.iter().all(|(_, name)| request.will_be_wiped.iter().any(|wiped| wiped == name.as_str()));
     // In a larger cluster a lost node could be confirmed or elected by another lost node, or by a survivor.
     let is_pair = lost.len() == 1 && survivors.is_empty();
     if request.fence || is_promised || (is_retired && is_pair && !are_majority) {
         return Ok(());
     }
-    let names = names(lost);
+    let names = comma_separated(lost);
     let reason = match state.witnesses.values().next() {
         Some(witness) if !is_retired => format!("witness {} could not be retired", witness.name),
         _ => "no witness would prevent it".to_owned(),
@@ -213,14 +214,14 @@ fn must_be_promised(
     );
     let mut next =
         format!("after powering them off: steadfast quorum force --lost {names} --will-be-wiped {names}");
-    if lost.iter().all(|(id, _)| state.has_fence(*id)) {
+    if lost.iter().all(|(id, _)| state.has_fence_device(*id)) {
         next.push_str(&format!("; or to fence them now: steadfast quorum force --lost {names} --fence"));
     }
     Err(Problem::new(ProblemKind::Conflict, text).next(next))
 }
 
 /// Backs up the database, and rewrites it with this node as the only voter.
-async fn rewrite(node: &Arc<Node>, log: WitnessLog) -> Result<(), Problem> {
+async fn rewrite_database(node: &Arc<Node>, log: WitnessLog) -> Result<(), Problem> {
     let failed = |error: &dyn std::fmt::Display| internal("cannot rewrite the cluster database", error);
     let own = node.member_id()?;
     let _rewrite_guard = node.confirmation.rewriting.lock().await;

@@ -78,7 +78,7 @@ fn planned_state(state: Arc<ClusterState>) -> Arc<ClusterState> {
 }
 
 /// The database, and this node's view with the conditions that a failover would meet.
-fn inputs(node: &Node) -> (Arc<ClusterState>, View) {
+fn gather_inputs(node: &Node) -> (Arc<ClusterState>, View) {
     let (reports, _) = node.leading.reports();
     let state = planned_state(node.state());
     let mut view = view::view(node, &state, &reports);
@@ -111,7 +111,7 @@ fn add_fence_vote(node: &Node, state: &ClusterState, conditions: &mut FailoverCo
 
 /// The database state, and a view on which what-if plans give the same results as the forecast.
 pub fn inputs_for_hypotheses(node: &Node) -> (Arc<ClusterState>, View) {
-    let (state, mut view) = inputs(node);
+    let (state, mut view) = gather_inputs(node);
     forecast::add_takeover_terms(&state, &mut view);
     (state, view)
 }
@@ -124,7 +124,7 @@ pub fn after_apply(state: &ClusterState, view: View, spec: &ClusterSpec) -> Fore
 
 /// The forecast, if this node leads. Call it below real-time priority.
 pub(crate) fn current(node: &Node) -> Option<Arc<Forecast>> {
-    if !planning::leads(node) {
+    if !planning::is_leader(node) {
         return None;
     }
     let latest = node.forecaster.shared().latest.clone();
@@ -136,7 +136,7 @@ pub(crate) fn current(node: &Node) -> Option<Arc<Forecast>> {
 fn refresh(node: &Node) -> Arc<Computed> {
     let _one_at_a_time = node.forecaster.computing.lock().unwrap_or_else(PoisonError::into_inner);
     let (at, cpu_before) = (clock::moment(), thread_cpu_time());
-    let (state, mut view) = inputs(node);
+    let (state, mut view) = gather_inputs(node);
     let (latest, were_protected) = {
         let mut shared = node.forecaster.shared();
         (shared.latest.clone(), shared.history.groups(&state).clone())
@@ -168,20 +168,20 @@ fn thread_cpu_time() -> Duration {
 /// Refreshes the forecast and its alarms while this node leads. Never returns.
 pub(crate) async fn run(node: Arc<Node>) {
     loop {
-        clock::beat(REFRESH_INTERVAL).await;
+        clock::next_tick(REFRESH_INTERVAL).await;
         if node.leader() != node.id() {
             let mut shared = node.forecaster.shared();
             (shared.latest, shared.alarms) = Default::default();
         }
-        if !planning::leads(&node) {
+        if !planning::is_leader(&node) {
             continue;
         }
         let leader = node.clone();
-        let refreshed = scheduling::run_below_real_time(move || {
+        let refreshed = scheduling::run_at_low_real_time(move || {
             let started = clock::moment();
             let computed = refresh(&leader);
             let transitions = leader.forecaster.shared().alarms.update(clock::moment(), &computed.forecast);
-            transitions.into_iter().for_each(|transition| log(&leader, transition));
+            transitions.into_iter().for_each(|transition| log_transition(&leader, transition));
             if computed.at >= started { computed.cost } else { Duration::ZERO }
         });
         match refreshed.await.map_err(tokio::task::JoinError::try_into_panic) {
@@ -195,7 +195,7 @@ pub(crate) async fn run(node: Arc<Node>) {
     }
 }
 
-fn log(node: &Node, transition: Transition) {
+fn log_transition(node: &Node, transition: Transition) {
     match transition {
         Transition::Raised(group, Condition::Down, reason) => {
             node.log.raise(events::GroupDown { group, reason });
@@ -207,13 +207,16 @@ fn log(node: &Node, transition: Transition) {
             node.log.raise(events::GroupUnprotected { group, reason });
         }
         Transition::Cleared(group, condition) => {
-            node.log.raise(events::GroupAlarmCleared { group, condition: describe(condition).1.to_owned() });
+            node.log.raise(events::GroupAlarmCleared {
+                group,
+                condition: event_and_adjective(condition).1.to_owned(),
+            });
         }
     }
 }
 
 /// The event number and the adjective of a condition.
-fn describe(condition: Condition) -> (u32, &'static str) {
+fn event_and_adjective(condition: Condition) -> (u32, &'static str) {
     match condition {
         Condition::Down => (events::GroupDown::ENTRY.id, "down"),
         Condition::Degraded => (events::GroupDegraded::ENTRY.id, "degraded"),
@@ -238,15 +241,16 @@ pub(crate) fn alarms(
             .and_then(|entry| entry.losses.first())
             .filter(|_| condition == Condition::Unprotected);
         let remedy = loss.and_then(|loss| loss.remedy.as_ref()).map(|remedy| format!("; remedy: {remedy}"));
-        let owner =
-            || state.groups.get(group)?.copies.keys().find_map(|id| execution::overview::name(&state, *id));
+        let owner = || {
+            state.groups.get(group)?.copies.keys().find_map(|id| execution::overview::node_name(&state, *id))
+        };
         let about = loss.map(|loss| loss.node.clone()).or_else(owner).unwrap_or_else(|| node.name().clone());
         let cause = (condition, about, format!("{reason}{}", remedy.unwrap_or_default()));
         by_cause.entry(cause).or_default().push(group.to_string());
     }
     let alarm =
         |((condition, about, reason), groups): ((Condition, model::NodeName, String), Vec<String>)| {
-            let (event, adjective) = describe(condition);
+            let (event, adjective) = event_and_adjective(condition);
             let subject = match groups.as_slice() {
                 [group] => format!("group {group} is"),
                 few if few.len() <= GROUPS_NAMED_MAX => format!("groups {} are", few.join(", ")),

@@ -1,50 +1,50 @@
 //! Leadership transfer. In a two-node cluster with a single voter, the vote is transferred too.
 
-use crate::node::{Node, TheEngine};
+use crate::node::{Node, NodeEngine};
 use model::NodeId;
 use std::time::Duration;
 use tokio::time::Instant;
 
 /// The interval at which the progress of a transfer is checked.
-const PAUSE: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The time that the other node of a two-node cluster may take to catch up and become a voter.
-const SHARE: Duration = Duration::from_secs(5);
+const SHARE_VOTE_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Node {
     /// Transfers leadership to another node that is up. Returns whether the transfer succeeded.
     pub async fn hand_over(&self, reason: &str) -> bool {
-        let _membership_guard = self.changing_members.lock().await;
+        let _membership_guard = self.membership_lock.lock().await;
         self.hand_over_while_locked(reason).await
     }
 
     /// As [`Self::hand_over`], to the first of `candidates` that can take over.
     pub(crate) async fn hand_over_to(&self, candidates: Vec<NodeId>, reason: &str) -> bool {
-        let _membership_guard = self.changing_members.lock().await;
+        let _membership_guard = self.membership_lock.lock().await;
         self.transfer_to_first(candidates, reason).await
     }
 
     /// Makes the other node of a two-node cluster a voter, unless it is down or shutting down too. The next leader then
     /// makes itself the only voter again.
-    async fn share_only_vote(&self, engine: &TheEngine) {
-        let others = self.others();
+    async fn share_only_vote(&self, engine: &NodeEngine) {
+        let others = self.other_nodes();
         let [partner] = others.as_slice() else { return };
-        let deadline = Instant::now() + SHARE;
+        let deadline = Instant::now() + SHARE_VOTE_TIMEOUT;
         while Instant::now() < deadline && self.is_up(partner.id) && !self.leading.is_leaving(partner.id) {
-            let standing = engine.standing();
+            let standing = engine.raft_status();
             if standing.voters.len() == 1 {
-                engine.share_vote(SHARE).await;
+                engine.promote_partner(SHARE_VOTE_TIMEOUT).await;
             } else if !standing.changing {
                 return;
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
     /// As [`Self::hand_over`], for a caller that holds `membership_lock`.
     pub(crate) async fn hand_over_while_locked(&self, reason: &str) -> bool {
         // Witnesses are not candidates, because a witness would immediately transfer leadership again.
-        self.transfer_to_first(self.others().iter().map(|other| other.id).collect(), reason).await
+        self.transfer_to_first(self.other_nodes().iter().map(|other| other.id).collect(), reason).await
     }
 
     async fn transfer_to_first(&self, candidates: Vec<NodeId>, reason: &str) -> bool {
@@ -52,7 +52,7 @@ impl Node {
         self.share_only_vote(&engine).await;
         for id in candidates.into_iter().filter(|id| self.is_up(*id)) {
             if engine.transfer_leadership(id).await.is_ok() {
-                if let Some(to) = self.book.member(id) {
+                if let Some(to) = self.members.member(id) {
                     let (from, to) = (self.name().clone(), to.name);
                     self.log.raise(events::LeadershipTransferred { from, to, reason: reason.to_owned() });
                 }
@@ -61,7 +61,7 @@ impl Node {
                     if engine.leader().is_some_and(|leader| Some(leader) != self.id()) {
                         return true;
                     }
-                    tokio::time::sleep(PAUSE).await;
+                    tokio::time::sleep(POLL_INTERVAL).await;
                 }
             }
         }

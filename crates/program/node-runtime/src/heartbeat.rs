@@ -2,12 +2,12 @@
 
 use crate::node::Node;
 use crate::node::obstacle::Obstacle;
-use crate::rate::PerSource;
+use crate::rate_limit::SourceRateLimiter;
 use membership::datagram::{self, SEALED_LEN};
-use membership::peers::Change;
+use membership::peers::PeerChange;
 use model::stored::Heartbeat;
 use node_data::clock;
-use peer_network::links::same_network;
+use peer_network::links::source_address_for;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::net::UdpSocket;
@@ -22,22 +22,22 @@ pub async fn run(node: Arc<Node>) {
     let mut last_tick = clock::moment();
     loop {
         let interval = node.timers().heartbeat;
-        clock::beat(interval).await;
+        clock::next_tick(interval).await;
         let now = clock::moment();
         if now.since(last_tick) > interval * 2 {
             // This node stalled, so the silence says nothing about the peers: restart their timeouts.
-            node.peers(|peers| peers.forgive(now));
+            node.peers(|peers| peers.restart_timeouts(now));
         }
         last_tick = now;
         sequence += 1;
-        send(&node, &own_ips, sequence);
-        crate::leases::renewal::beat(&node);
+        send_heartbeats(&node, &own_ips, sequence);
+        crate::leases::renewal::on_heartbeat(&node);
         let changes = node.peers(|peers| peers.tick(now));
         raise_changes(&node, changes);
     }
 }
 
-fn send(node: &Node, own_ips: &[IpAddr], sequence: u64) {
+fn send_heartbeats(node: &Node, own_ips: &[IpAddr], sequence: u64) {
     let (Some(id), Some(key)) = (node.id(), node.heartbeat_key()) else { return };
     // A node whose database cannot participate must appear down to the others. A node that is only opening its
     // database, at startup or after a profile change, keeps sending because it will participate shortly.
@@ -60,7 +60,7 @@ fn send(node: &Node, own_ips: &[IpAddr], sequence: u64) {
         // All members receive the same datagram.
         let sealed = datagram::seal(&key, &beat);
         let endpoints = others.iter().flat_map(|member| &member.endpoints);
-        for endpoint in endpoints.filter(|peer| same_network(own_ips, peer.0.ip()) == Some(*own)) {
+        for endpoint in endpoints.filter(|peer| source_address_for(own_ips, peer.0.ip()) == Some(*own)) {
             // A send error is equivalent to a lost datagram, which the receiver detects.
             let _ = socket.try_send_to(&sealed, endpoint.0);
         }
@@ -70,7 +70,7 @@ fn send(node: &Node, own_ips: &[IpAddr], sequence: u64) {
 /// Receives heartbeats on one socket until the socket fails.
 pub async fn listen(node: Arc<Node>, socket: Arc<UdpSocket>) -> std::io::Error {
     let mut buffer = [0; SEALED_LEN + 1];
-    let rejected = PerSource::default();
+    let rejected = SourceRateLimiter::default();
     loop {
         let (length, from) = match socket.recv_from(&mut buffer).await {
             Ok(received) => received,
@@ -80,7 +80,7 @@ pub async fn listen(node: Arc<Node>, socket: Arc<UdpSocket>) -> std::io::Error {
         };
         let Some(key) = node.heartbeat_key() else { continue };
         match datagram::open(&key, &buffer[..length]) {
-            Ok(beat) => take_heartbeat(&node, &beat),
+            Ok(beat) => handle_heartbeat(&node, &beat),
             Err(problem) => {
                 if let Some(count) = rejected.count(from.ip()) {
                     node.log.raise(events::HeartbeatRejected {
@@ -94,61 +94,61 @@ pub async fn listen(node: Arc<Node>, socket: Arc<UdpSocket>) -> std::io::Error {
     }
 }
 
-fn take_heartbeat(node: &Arc<Node>, beat: &Heartbeat) {
+fn handle_heartbeat(node: &Arc<Node>, beat: &Heartbeat) {
     if Some(beat.node) == node.id() {
         return;
     }
     let now = clock::moment();
-    if !node.incarnations(|incarnations| incarnations.heard(now, beat.node, beat.incarnation)) {
+    if !node.incarnations(|incarnations| incarnations.record_message(now, beat.node, beat.incarnation)) {
         return;
     }
-    node.leading.leases.observe(now, beat);
-    let changes = node.peers(|peers| peers.heard(now, clock::wall(), beat));
+    node.leading.leases.observe_heartbeat(now, beat);
+    let changes = node.peers(|peers| peers.record_heartbeat(now, clock::wall(), beat));
     raise_changes(node, changes);
 }
 
-fn raise_changes(node: &Arc<Node>, changes: Vec<Change>) {
-    if changes.iter().any(|change| matches!(change, Change::NodeUp(_) | Change::NodeDown(_))) {
+fn raise_changes(node: &Arc<Node>, changes: Vec<PeerChange>) {
+    if changes.iter().any(|change| matches!(change, PeerChange::NodeUp(_) | PeerChange::NodeDown(_))) {
         node.leading.wake();
         crate::running::agents::update_monitors(node);
     }
     for change in changes {
-        let name = |id| node.book.member(id).map(|member| member.name);
-        let address = |id, network: u8| node.book.endpoints(id).get(usize::from(network)).copied();
+        let name = |id| node.members.member(id).map(|member| member.name);
+        let address = |id, network: u8| node.members.endpoints(id).get(usize::from(network)).copied();
         match change {
-            Change::NodeUp(id) => {
+            PeerChange::NodeUp(id) => {
                 // The peer may have been unknown or unreachable at this node's last hello. Until it receives one, it
                 // treats this node's previous incarnation as current.
-                node.greeting_wanted.notify_one();
+                node.hello_wakeup.notify_one();
                 crate::running::notes::exchange(node, id);
                 if let Some(node_name) = name(id) {
                     node.log.raise(events::NodeUp { node: node_name });
                 }
             }
-            Change::NodeDown(id) => {
-                crate::running::notes::gone(node, id);
+            PeerChange::NodeDown(id) => {
+                crate::running::notes::on_node_down(node, id);
                 if let Some(node_name) = name(id) {
                     let silence = model::HumanDuration(node.timers().silence);
                     let reason = format!("no heartbeat on any network for {silence}");
                     node.log.raise(events::NodeDown { node: node_name, reason });
                 }
             }
-            Change::NetworkUp(id, network) => {
+            PeerChange::NetworkUp(id, network) => {
                 if let (Some(node_name), Some(address)) = (name(id), address(id, network)) {
                     node.log.raise(events::PeerNetworkBack { node: node_name, address });
                 }
             }
-            Change::NetworkDown(id, network) => {
+            PeerChange::NetworkDown(id, network) => {
                 if let (Some(node_name), Some(address)) = (name(id), address(id, network)) {
                     node.log.raise(events::PeerNetworkLost { node: node_name, address });
                 }
             }
-            Change::ClockDiffers(id, difference_ms) => {
+            PeerChange::ClockDiffers(id, difference_ms) => {
                 if let Some(node_name) = name(id) {
                     node.log.raise(events::ClockDiffers { node: node_name, difference_ms });
                 }
             }
-            Change::ClockAgrees(id) => {
+            PeerChange::ClockAgrees(id) => {
                 if let Some(node_name) = name(id) {
                     node.log.raise(events::ClockAgrees { node: node_name });
                 }

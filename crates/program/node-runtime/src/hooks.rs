@@ -4,7 +4,7 @@ pub(crate) mod checks;
 pub mod delivery;
 pub(crate) mod notifications;
 
-use process::{Job, RunEnd};
+use process::{Job, Termination};
 use std::time::Duration;
 
 /// The job for a program and its arguments.
@@ -21,11 +21,11 @@ fn job(command: &[String]) -> Job {
 /// Fails unless the program exits with status 0 in time. The error has the exit status and the last line of output.
 pub async fn run_to_success(job: &Job, timeout: Duration) -> Result<(), String> {
     let finished = process::run(job, timeout).await.map_err(|error| error.to_string())?;
-    let status = match finished.how {
-        RunEnd::Exited(0) => return Ok(()),
-        RunEnd::Exited(code) => format!("exited with status {code}"),
-        RunEnd::Signalled(signal) => format!("was killed by signal {signal}"),
-        RunEnd::TimedOut => format!("timed out after {}", model::HumanDuration(timeout)),
+    let status = match finished.termination {
+        Termination::Exited(0) => return Ok(()),
+        Termination::Exited(code) => format!("exited with status {code}"),
+        Termination::Signalled(signal) => format!("was killed by signal {signal}"),
+        Termination::TimedOut => format!("timed out after {}", model::HumanDuration(timeout)),
     };
     let last_line =
         finished.output.trim().lines().next_back().map(|line| format!(": {line}")).unwrap_or_default();

@@ -20,7 +20,7 @@ use crate::running::now;
 use execution::leader::reachability::{Reach, Reachability};
 use execution::leader::view::Inputs;
 use execution::leader::{Decisions, Inbox, Leader, Planned, StepResult};
-use execution::{Key, Report, Reports, Sequel};
+use execution::{Report, ReportAck, Reports, RequestKey};
 use model::NodeId;
 use model::stored::{ClusterState, SoftwareVersion};
 use node_data::clock;
@@ -29,16 +29,16 @@ use std::collections::BTreeMap;
 use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use steps::Steps;
+use steps::StepDispatcher;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, Semaphore, oneshot};
 
 /// The loop does not sleep after a poll this short, because the next step of a failover may be due.
-const SHORT_POLL: Duration = Duration::from_millis(2);
+const SHORT_POLL_MAX: Duration = Duration::from_millis(2);
 
 /// The leader's state. Every node maintains it, so that a new leader does not start empty.
 #[derive(Default)]
-pub struct Leading {
+pub struct LeaderState {
     inner: Mutex<Inner>,
     /// Notified when a new plan may be needed.
     wake: Notify,
@@ -46,27 +46,27 @@ pub struct Leading {
     pub leases: Arc<Leases>,
     reachability: Mutex<Reachability>,
     /// The state of the fence devices.
-    pub fences: fencing::devices::Fences,
+    pub fences: fencing::devices::FenceDevices,
     /// Limits the concurrent order requests to each node.
-    turns: Mutex<BTreeMap<NodeId, Arc<Semaphore>>>,
+    order_permits: Mutex<BTreeMap<NodeId, Arc<Semaphore>>>,
     /// Counts the steps that are being written into the database.
-    writes: AtomicUsize,
+    writes_in_flight: AtomicUsize,
 }
 
 /// The maximum number of concurrent order requests to one node. Each needs its own connection, and a new connection
 /// costs more than an order, so with hundreds of groups to start the requests queue for the open connections.
-const ORDERS_AT_A_TIME: usize = 4;
+const CONCURRENT_ORDERS_MAX: usize = 4;
 
 #[derive(Default)]
 struct Inner {
     inbox: Inbox,
     /// Step results that have not been passed to the executor yet.
-    results: Vec<(Key, StepResult)>,
+    results: Vec<(RequestKey, StepResult)>,
     /// The latest plan.
     plan: Option<Arc<planner::Plan>>,
 }
 
-impl Leading {
+impl LeaderState {
     fn lock(&self) -> MutexGuard<'_, Inner> {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -77,15 +77,15 @@ impl Leading {
     }
 
     /// Forces a new plan, as a report would. Used when an attribute changes or the fencing obstacles change.
-    pub fn plan_again(&self) {
+    pub fn request_replan(&self) {
         self.lock().inbox.version += 1;
         self.wake();
     }
 
     /// The semaphore that limits the order requests to a node.
-    fn turns(&self, node: NodeId) -> Arc<Semaphore> {
-        let mut permits = self.turns.lock().unwrap_or_else(PoisonError::into_inner);
-        permits.entry(node).or_insert_with(|| Arc::new(Semaphore::new(ORDERS_AT_A_TIME))).clone()
+    fn order_semaphore(&self, node: NodeId) -> Arc<Semaphore> {
+        let mut permits = self.order_permits.lock().unwrap_or_else(PoisonError::into_inner);
+        permits.entry(node).or_insert_with(|| Arc::new(Semaphore::new(CONCURRENT_ORDERS_MAX))).clone()
     }
 
     /// Whether a node's daemon is shutting down.
@@ -105,8 +105,8 @@ impl Leading {
     }
 
     /// Stores the report of a node, and returns the acknowledgement.
-    pub fn receive_report(&self, report: Report) -> Sequel {
-        self.reachability().report_received(report.node, report.revision);
+    pub fn receive_report(&self, report: Report) -> ReportAck {
+        self.reachability().record_report(report.node, report.revision);
         let ack = self.lock().inbox.receive(report);
         self.wake();
         ack
@@ -127,11 +127,11 @@ pub async fn run(node: Arc<Node>) {
     // The sender is dropped with this task, which stops the thread.
     let (_stop_sender, stop_receiver) = oneshot::channel::<()>();
     let (ended, mut has_ended) = oneshot::channel::<()>();
-    let steps = Steps { node, runtime: Handle::current() };
+    let steps = StepDispatcher { node, runtime: Handle::current() };
     let thread = std::thread::Builder::new().name("leading".to_owned()).spawn(move || {
         let _ended = ended;
         // The daemon has already logged a refusal by the kernel.
-        let _ = scheduling::make_below_real_time();
+        let _ = scheduling::make_low_real_time();
         let timers = tokio::runtime::Builder::new_current_thread().enable_time().build();
         timers.map(|timers| {
             timers.block_on(async {
@@ -157,14 +157,14 @@ pub async fn run(node: Arc<Node>) {
 
 /// Drives the state machine.
 struct LeaderLoop {
-    steps: Steps,
+    steps: StepDispatcher,
     leader: Leader,
-    raised: concerns::Reported,
+    raised: concerns::ReportedConcerns,
 }
 
 impl LeaderLoop {
-    fn new(steps: Steps) -> Self {
-        Self { steps, leader: Leader::default(), raised: concerns::Reported::default() }
+    fn new(steps: StepDispatcher) -> Self {
+        Self { steps, leader: Leader::default(), raised: concerns::ReportedConcerns::default() }
     }
 
     async fn run(mut self) {
@@ -178,7 +178,7 @@ impl LeaderLoop {
             // With a thousand groups, polls are slow and changes are continuous. Leave half of the time to the tasks
             // that keep this node the leader.
             let elapsed = clock::moment().since(woken);
-            if elapsed > SHORT_POLL {
+            if elapsed > SHORT_POLL_MAX {
                 tokio::time::sleep(elapsed).await;
             }
         }
@@ -187,9 +187,9 @@ impl LeaderLoop {
     fn poll(&mut self) {
         let node = &*self.steps.node.clone();
         self.leader.observe_database(&node.state(), now());
-        if !planning::leads(node) {
+        if !planning::is_leader(node) {
             if self.leader.step_down() {
-                self.raised = concerns::Reported::default();
+                self.raised = concerns::ReportedConcerns::default();
                 *node.leading.lock() = Inner::default();
             }
             return;
@@ -201,13 +201,13 @@ impl LeaderLoop {
         // The reports are read first, so that the database is at least as new as they are.
         let (reports, version) = node.leading.reports();
         let state = node.state();
-        if state.cluster.is_none() || !node.leading.leases.is_known(node) {
+        if state.cluster.is_none() || !node.leading.leases.knows_all_owners(node) {
             return;
         }
         if let Some(engine) = node.engine() {
             // The grant task may not have seen this state yet. A just-revoked ownership would then still count as held,
             // and its takeover delay would be applied again.
-            node.leading.leases.follow(&engine);
+            node.leading.leases.apply_database(&engine);
         }
         let observed = &view::observations(node, &state);
         let inputs = Inputs { state: &state, reports: &reports, observed, environment: node };
@@ -224,7 +224,7 @@ impl LeaderLoop {
         let revision = state.revision;
         tracing::debug!(cause, steps = plan.steps.len(), revision = revision.0, "planned");
         node.leading.lock().plan = Some(Arc::new(plan.clone()));
-        self.steps.take(dispatches, state.speaks(2));
+        self.steps.dispatch(dispatches, state.supports_protocol(2));
         self.raised.report_new(node, &state);
         if let Some(cause) = cause {
             let (time, version) = (clock::wall(), SoftwareVersion::current());
@@ -234,7 +234,7 @@ impl LeaderLoop {
 }
 
 /// Queues the results of steps for the next poll.
-fn answered(node: &Node, results: Vec<(Key, StepResult)>) {
+fn queue_step_results(node: &Node, results: Vec<(RequestKey, StepResult)>) {
     for (key, result) in &results {
         tracing::debug!(?key, ?result, "step finished");
     }

@@ -5,10 +5,10 @@
 
 pub mod renewal;
 
-use crate::node::{Node, TheEngine};
+use crate::node::{Node, NodeEngine};
 use execution::leader::grants::Grantor;
 use execution::{Clock, takeover_wait};
-use lease::{Clocks, Mark, Voter, Wait};
+use lease::{PeerClocks, RoundMark, Voter, Wait};
 use membership::timers::Timers;
 use model::desired::Profile;
 use model::stored::{Actor, ClusterState, Command, Heartbeat, LeaseGrant, LeaseRequest};
@@ -34,7 +34,7 @@ pub struct Leases {
     /// Counts grants.
     granted: watch::Sender<u64>,
     /// The clocks of the other members. Every node tracks them, in case it becomes the leader.
-    clocks: Mutex<Clocks>,
+    clocks: Mutex<PeerClocks>,
 }
 
 #[derive(Default)]
@@ -50,7 +50,7 @@ impl Default for Leases {
             voter: Mutex::new(Voter::new(clock::moment())),
             inner: Mutex::default(),
             granted: watch::Sender::new(0),
-            clocks: Mutex::new(Clocks::new(lease::settings::DRIFT_PPM)),
+            clocks: Mutex::new(PeerClocks::new(lease::settings::DRIFT_PPM)),
         }
     }
 }
@@ -64,7 +64,7 @@ impl Leases {
         self.voter.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn clocks(&self) -> MutexGuard<'_, Clocks> {
+    fn clocks(&self) -> MutexGuard<'_, PeerClocks> {
         self.clocks.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -75,34 +75,34 @@ impl Leases {
         }
         match leading {
             Some(LeadingTerm { term, electorates }) => {
-                inner.grantor.lead(clock::moment(), me, term, electorates, &mut self.voter());
+                inner.grantor.begin_term(clock::moment(), me, term, electorates, &mut self.voter());
             }
             None => inner.grantor.step_down(),
         }
     }
 
     /// Records the sender's clock from a heartbeat.
-    pub fn observe(&self, now: Moment, beat: &Heartbeat) {
-        self.clocks().observe(now, beat.node, beat.incarnation, beat.boot);
+    pub fn observe_heartbeat(&self, now: Moment, beat: &Heartbeat) {
+        self.clocks().record_heartbeat(now, beat.node, beat.incarnation, beat.boot);
     }
 
     /// Passes the locally applied database state to the grantor.
-    pub fn follow(&self, engine: &TheEngine) {
-        let (state, entry_term) = engine.applied();
+    pub fn apply_database(&self, engine: &NodeEngine) {
+        let (state, entry_term) = engine.applied_state_and_term();
         self.lock().grantor.apply_database(&state, entry_term.unwrap_or(0));
     }
 
     /// Whether this node is the leader and knows the owners of all groups.
-    pub fn is_known(&self, node: &Node) -> bool {
+    pub fn knows_all_owners(&self, node: &Node) -> bool {
         let term = node.engine().map(|engine| engine.term());
         term.is_some() && self.lock().grantor.known_term() == term
     }
 
     /// Grants the requests that a majority has confirmed.
-    fn grant(&self, engine: &TheEngine) {
+    fn grant(&self, engine: &NodeEngine) {
         let mut inner = self.lock();
         let Some(mark) = inner.grantor.term().and_then(|term| engine.quorum_mark(term)) else { return };
-        let grants = inner.grantor.grant(clock::moment(), Mark(mark), &mut self.voter());
+        let grants = inner.grantor.grant(clock::moment(), RoundMark(mark), &mut self.voter());
         if grants.is_empty() {
             return;
         }
@@ -127,36 +127,36 @@ impl Leases {
         owner: NodeId,
         wait: Wait,
     ) -> Takeover {
-        let peers: Vec<NodeId> = node.peers(|peers| peers.up().collect());
+        let peers: Vec<NodeId> = node.peers(|peers| peers.up_nodes().collect());
         let now = Clock { boot: clock::moment(), wall: clock::wall() };
         self.lock().grantor.takeover(now, (group, owner), wait, &self.clocks(), &peers)
     }
 }
 
 impl LeaseHooks for Leases {
-    fn hears(&self, term: u64) -> bool {
-        self.voter().hears(clock::moment(), term).is_ok()
+    fn admit_leader_message(&self, term: u64) -> bool {
+        self.voter().record_leader_message(clock::moment(), term).is_ok()
     }
 
-    fn answered_older(&self, term: u64) -> Option<Duration> {
-        self.voter().evidence(clock::moment(), term)
+    fn older_leader_response_age(&self, term: u64) -> Option<Duration> {
+        self.voter().report_evidence(clock::moment(), term)
     }
 
-    fn evidence(&self, term: u64, voter: NodeId, age: Duration) {
+    fn record_voter_evidence(&self, term: u64, voter: NodeId, age: Duration) {
         let now = clock::moment();
         self.lock().grantor.record_evidence(now, term, voter, age);
     }
 }
 
 /// Responds to a lease request once a majority has acknowledged a round that began after the request arrived.
-pub async fn answer_request(node: &Arc<Node>, request: LeaseRequest) -> Option<LeaseGrant> {
+pub async fn handle_lease_request(node: &Arc<Node>, request: LeaseRequest) -> Option<LeaseGrant> {
     let engine = node.engine()?;
     let leases = &node.leading.leases;
     let mut granted = leases.granted.subscribe();
     if !node.leading.reachability().admit_lease_request(request.node) {
         return None;
     }
-    if !leases.lock().grantor.queue_request(clock::moment(), Mark(engine.mark_now()), request) {
+    if !leases.lock().grantor.queue_request(clock::moment(), RoundMark(engine.mark_now()), request) {
         return None;
     }
     leases.grant(&engine);
@@ -164,7 +164,9 @@ pub async fn answer_request(node: &Arc<Node>, request: LeaseRequest) -> Option<L
         loop {
             let latest = leases.lock().latest.get(&request.node).copied();
             let is_same_incarnation = |grant: &LeaseGrant| grant.request.incarnation == request.incarnation;
-            if let Some(grant) = latest.filter(is_same_incarnation).filter(|grant| grant.request.number >= request.number) {
+            if let Some(grant) =
+                latest.filter(is_same_incarnation).filter(|grant| grant.request.number >= request.number)
+            {
                 return Some(grant);
             }
             granted.changed().await.ok()?;
@@ -177,9 +179,9 @@ pub async fn answer_request(node: &Arc<Node>, request: LeaseRequest) -> Option<L
 pub async fn settle_profile(node: Arc<Node>) {
     let mut since: Option<(Profile, Moment)> = None;
     loop {
-        clock::beat(PROFILE_POLL_INTERVAL).await;
+        clock::next_tick(PROFILE_POLL_INTERVAL).await;
         let state = node.state();
-        let Some(longest) = state.longest_profile.filter(|_| crate::planning::leads(&node)) else {
+        let Some(longest) = state.longest_profile.filter(|_| crate::planning::is_leader(&node)) else {
             since = None;
             continue;
         };
@@ -203,16 +205,16 @@ pub async fn run(node: Arc<Node>) {
             tokio::time::sleep(node.timers().heartbeat).await;
             continue;
         };
-        let mut moves = engine.quorum_moves();
+        let mut moves = engine.watch_quorum();
         loop {
             if let Some(id) = node.id() {
-                leases.set_term(id, engine.leading());
+                leases.set_term(id, engine.leading_term());
             }
-            leases.follow(&engine);
+            leases.apply_database(&engine);
             leases.grant(&engine);
             tokio::select! {
                 moved = moves.next() => if moved.is_none() { break },
-                () = clock::beat(node.timers().heartbeat) => {}
+                () = clock::next_tick(node.timers().heartbeat) => {}
             }
             if node.engine().is_none() {
                 break;

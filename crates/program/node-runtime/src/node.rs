@@ -8,11 +8,11 @@ pub mod obstacle;
 pub mod quorum;
 
 use crate::config::Config;
-use crate::force::Confirmation;
+use crate::force::SoleVoterConfirmation;
 use crate::heartbeat::Sockets;
-use crate::leading::Leading;
-use crate::running::Running;
-use crate::third_vote::ThirdVote;
+use crate::leading::LeaderState;
+use crate::running::LocalResources;
+use crate::third_vote::TiebreakerState;
 use bytes::Bytes;
 use membership::datagram::Key;
 use membership::incarnation::Incarnations;
@@ -27,17 +27,17 @@ use node_data::EventLog;
 use node_data::PlanRecord;
 use obstacle::Obstacle;
 use peer_network::tls::{self, TlsError};
-use peer_network::{Book, CallError, Links};
+use peer_network::{CallError, Links, MemberDirectory};
 use rustls::ServerConfig;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
-use store::engine::{Engine, Standing, Tokio};
+use store::engine::{Engine, RaftStatus, Tokio};
 use tokio::sync::{Notify, watch};
 
 /// The database engine on the Tokio runtime.
-pub type TheEngine = Engine<Tokio>;
+pub type NodeEngine = Engine<Tokio>;
 
 /// The state that the daemon's tasks share.
 pub struct Node {
@@ -46,7 +46,7 @@ pub struct Node {
     /// The data directory.
     pub dir: Arc<DataDir>,
     /// The incarnations that have used this data directory, with the current one last.
-    pub lives: Vec<Incarnation>,
+    pub incarnation_history: Vec<Incarnation>,
     /// The event log.
     pub log: EventLog,
     /// The plans that this node made.
@@ -54,19 +54,19 @@ pub struct Node {
     /// The resource monitors.
     pub monitors: Monitors,
     /// The resources that run here.
-    pub running: Running,
+    pub running: LocalResources,
     /// The leader's state.
-    pub leading: Leading,
+    pub leading: LeaderState,
     /// The forecast and its alarms.
     pub(crate) forecaster: crate::forecast::Forecaster,
     /// Set once, when a graceful shutdown begins and the groups are to leave this node.
-    pub leaves: AtomicBool,
+    pub is_leaving: AtomicBool,
     /// The member directory.
-    pub book: Book,
+    pub members: MemberDirectory,
     /// The connections to the other members.
     pub links: Links,
     /// The private key with which this node joins, and the certificate that it presents until then.
-    pub stranger: tls::authority::Pair,
+    pub join_key: tls::authority::CertificateAndKey,
     /// The identity of this node in its cluster; changes at `init`, at `join`, and when it is evicted.
     pub identity: watch::Sender<Option<Arc<Identity>>>,
     /// The certificate and rules of the TLS listener.
@@ -74,28 +74,28 @@ pub struct Node {
     /// The obstacle that keeps this node from participating in the cluster, if there is one.
     pub obstacle: watch::Sender<Obstacle>,
     /// Serializes `init`, `join` and `quorum force`.
-    pub entering: tokio::sync::Mutex<()>,
+    pub bootstrap_lock: tokio::sync::Mutex<()>,
     /// Serializes Raft membership changes and leadership transfers.
-    pub changing_members: tokio::sync::Mutex<()>,
+    pub membership_lock: tokio::sync::Mutex<()>,
     /// The heartbeat sockets of this node's networks.
     pub sockets: Sockets,
     /// Notified when the engine supervisor should re-evaluate whether the engine must run.
-    pub engine_wanted: Notify,
+    pub engine_wakeup: Notify,
     /// The latest hello from the witness.
     pub witness_hello: watch::Sender<Option<Hello>>,
     /// The state of a tiebreaker that has no process.
-    pub third_vote: ThirdVote,
+    pub tiebreaker: TiebreakerState,
     /// The confirmation that a sole voter needs before it elects itself.
-    pub confirmation: Confirmation,
+    pub confirmation: SoleVoterConfirmation,
     /// Notified when a member may not have received this node's hello yet.
-    pub greeting_wanted: Notify,
+    pub hello_wakeup: Notify,
     /// The members that did not respond to the latest round of hellos.
-    pub unanswered_greetings: watch::Sender<BTreeSet<NodeId>>,
+    pub unanswered_hellos: watch::Sender<BTreeSet<NodeId>>,
     /// Notified when the daemon is to shut down gracefully and execute the installed binary.
-    pub restart_wanted: Notify,
+    pub restart_requested: Notify,
     /// Set once, when the daemon is about to exit, so that the engine is not restarted.
-    pub ends: AtomicBool,
-    engine: RwLock<Option<TheEngine>>,
+    pub is_exiting: AtomicBool,
+    engine: RwLock<Option<NodeEngine>>,
     peers: Mutex<PeerTable>,
     incarnations: Mutex<Incarnations>,
     timers: RwLock<Timers>,
@@ -110,7 +110,7 @@ impl std::fmt::Debug for Node {
 }
 
 /// Creates the monitors. Their runtime directories use the first incarnation, a permanent ID of the data directory.
-fn monitors(config: &Config, first_incarnation: Incarnation, log: EventLog) -> Monitors {
+fn create_monitors(config: &Config, first_incarnation: Incarnation, log: EventLog) -> Monitors {
     let dirs = RuntimeDirs::of_node(config.node.as_str(), &config.socket, &first_incarnation.to_string());
     Monitors::new(dirs, Program::built_in(), Program::plugin_host(), move |event| {
         log.raise(event);
@@ -129,34 +129,34 @@ impl Node {
         log: EventLog,
         plan_record: PlanRecord,
     ) -> Result<Arc<Self>, TlsError> {
-        let join_key = tls::authority::stranger(&config.node)?;
-        let listener = tls::serve::stranger(&join_key.certificate, &join_key.key)?;
+        let join_key = tls::authority::generate_self_signed(&config.node)?;
+        let listener = tls::serve::non_member_config(&join_key.certificate, &join_key.key)?;
         let timers = Timers::for_profile(Profile::Default);
         let incarnation = history.last().copied().unwrap_or(Incarnation([0; 8]));
-        let monitors = monitors(&config, history.first().copied().unwrap_or(incarnation), log.clone());
+        let monitors = create_monitors(&config, history.first().copied().unwrap_or(incarnation), log.clone());
         let own_ips = config.endpoints.iter().map(|endpoint| endpoint.0.ip()).collect();
         Ok(Arc::new(Self {
-            running: Running::new(&config),
-            leading: Leading::default(),
+            running: LocalResources::new(&config),
+            leading: LeaderState::default(),
             forecaster: crate::forecast::Forecaster::default(),
-            leaves: AtomicBool::new(false),
-            book: Book::default(),
+            is_leaving: AtomicBool::new(false),
+            members: MemberDirectory::default(),
             links: Links::new(own_ips, incarnation),
-            stranger: join_key,
+            join_key,
             identity: watch::Sender::new(None),
             listener: watch::Sender::new(listener),
             obstacle: watch::Sender::new(Obstacle::default()),
-            entering: tokio::sync::Mutex::default(),
-            changing_members: tokio::sync::Mutex::default(),
+            bootstrap_lock: tokio::sync::Mutex::default(),
+            membership_lock: tokio::sync::Mutex::default(),
             sockets: Arc::new(config.endpoints.iter().map(|_| Mutex::default()).collect()),
-            engine_wanted: Notify::new(),
+            engine_wakeup: Notify::new(),
             witness_hello: watch::Sender::new(None),
-            third_vote: ThirdVote::default(),
-            confirmation: Confirmation::default(),
-            greeting_wanted: Notify::new(),
-            unanswered_greetings: watch::Sender::default(),
-            restart_wanted: Notify::new(),
-            ends: AtomicBool::new(false),
+            tiebreaker: TiebreakerState::default(),
+            confirmation: SoleVoterConfirmation::default(),
+            hello_wakeup: Notify::new(),
+            unanswered_hellos: watch::Sender::default(),
+            restart_requested: Notify::new(),
+            is_exiting: AtomicBool::new(false),
             engine: RwLock::new(None),
             peers: Mutex::new(PeerTable::new(timers.silence)),
             incarnations: Mutex::new(Incarnations::new(timers.contest, timers.heartbeat)),
@@ -164,7 +164,7 @@ impl Node {
             heartbeat_key: Mutex::default(),
             config,
             dir: Arc::new(dir),
-            lives: history,
+            incarnation_history: history,
             log,
             plan_record,
             monitors,
@@ -174,7 +174,7 @@ impl Node {
     /// The current incarnation of the daemon.
     #[must_use]
     pub fn incarnation(&self) -> Incarnation {
-        self.lives.last().copied().unwrap_or(Incarnation([0; 8]))
+        self.incarnation_history.last().copied().unwrap_or(Incarnation([0; 8]))
     }
 
     /// This node's name.
@@ -209,16 +209,18 @@ impl Node {
     /// # Errors
     /// Fails without changing anything if the certificates are not usable.
     pub fn become_member(&self, identity: Identity) -> Result<(), TlsError> {
-        let server = tls::serve::member(&identity.certificate, &identity.key, &identity.ca_certificate)?;
-        let client = tls::connect::member(&identity.certificate, &identity.key, &identity.ca_certificate)?;
+        let server =
+            tls::serve::member_config(&identity.certificate, &identity.key, &identity.ca_certificate)?;
+        let client =
+            tls::connect::member_config(&identity.certificate, &identity.key, &identity.ca_certificate)?;
         self.links.become_member(client, identity.cluster);
-        self.book.begin(&identity.members);
+        self.members.reset(&identity.members);
         self.listener.send_replace(server);
         // The identity must change before the obstacle is cleared: see `record_obstacle`.
         self.identity.send_replace(Some(Arc::new(identity)));
         self.obstacle.send_replace(Obstacle::default());
-        self.follow_members();
-        self.engine_wanted.notify_one();
+        self.sync_peer_table();
+        self.engine_wakeup.notify_one();
         Ok(())
     }
 
@@ -227,7 +229,7 @@ impl Node {
     ///
     /// A response that concerns a previous membership and arrives after the node has rejoined is ignored: the node ID
     /// changes before the obstacle is cleared, and is compared here under the obstacle's lock.
-    pub fn note_obstacle(
+    pub fn record_obstacle(
         &self,
         asked_as: NodeId,
         found: Obstacle,
@@ -244,12 +246,12 @@ impl Node {
 
     /// The engine, while it runs.
     #[must_use]
-    pub fn engine(&self) -> Option<TheEngine> {
+    pub fn engine(&self) -> Option<NodeEngine> {
         self.engine.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Installs or removes the engine, and returns the previous one.
-    pub fn set_engine(&self, engine: Option<TheEngine>) -> Option<TheEngine> {
+    pub fn set_engine(&self, engine: Option<NodeEngine>) -> Option<NodeEngine> {
         std::mem::replace(&mut *self.engine.write().unwrap_or_else(PoisonError::into_inner), engine)
     }
 
@@ -267,8 +269,8 @@ impl Node {
 
     /// The Raft status of the engine.
     #[must_use]
-    pub fn standing(&self) -> Option<Standing> {
-        self.engine().map(|engine| engine.standing())
+    pub fn raft_status(&self) -> Option<RaftStatus> {
+        self.engine().map(|engine| engine.raft_status())
     }
 
     /// The active timers.
@@ -284,7 +286,7 @@ impl Node {
         self.peers(|peers| {
             peers.set_silence(timers.silence);
             // Give the peers time to switch to a shorter heartbeat interval.
-            peers.forgive(now);
+            peers.restart_timeouts(now);
         });
         self.incarnations(|table| table.set_timers(timers.contest, timers.heartbeat));
     }
@@ -302,7 +304,7 @@ impl Node {
     /// Whether a member is up: it is this node, its heartbeats arrive, or it is a tiebreaker that passed its check.
     #[must_use]
     pub fn is_up(&self, id: NodeId) -> bool {
-        Some(id) == self.id() || self.peers(|peers| peers.is_up(id)) || self.third_vote.is_up(id)
+        Some(id) == self.id() || self.peers(|peers| peers.is_up(id)) || self.tiebreaker.is_up(id)
     }
 
     /// Whether heartbeats from another node arrive on one of its networks.
@@ -320,7 +322,7 @@ impl Node {
 
     /// The other nodes.
     #[must_use]
-    pub fn others(&self) -> Vec<MemberHint> {
+    pub fn other_nodes(&self) -> Vec<MemberHint> {
         self.other_members().into_iter().filter(|member| !member.witness).collect()
     }
 
@@ -329,11 +331,11 @@ impl Node {
     pub fn other_members(&self) -> Vec<MemberHint> {
         let own = self.id();
         let runs = |member: &MemberHint| Some(member.id) != own && !member.endpoints.is_empty();
-        self.book.members().into_iter().filter(runs).collect()
+        self.members.members().into_iter().filter(runs).collect()
     }
 
     /// Updates the peer table from the member directory.
-    pub fn follow_members(&self) {
+    pub fn sync_peer_table(&self) {
         let others: BTreeMap<NodeId, usize> =
             self.other_members().into_iter().map(|member| (member.id, member.endpoints.len())).collect();
         self.peers(|peers| peers.set_members(&others));
@@ -350,7 +352,7 @@ impl Node {
         body: Bytes,
         timeout: Duration,
     ) -> Result<Bytes, CallError> {
-        let member = self.book.member(to).ok_or(CallError::NoAddress)?;
+        let member = self.members.member(to).ok_or(CallError::NoAddress)?;
         self.links.call(&member, |network| self.is_network_up(to, network), path, body, timeout).await
     }
 
@@ -365,7 +367,7 @@ impl Node {
         body: &impl serde::Serialize,
         timeout: Duration,
     ) -> Result<T, CallError> {
-        let unreadable = |error: serde_json::Error| CallError::NoAnswer(format!("invalid JSON: {error}"));
+        let unreadable = |error: serde_json::Error| CallError::NoResponse(format!("invalid JSON: {error}"));
         let body = serde_json::to_vec(body).map_err(unreadable)?;
         let response = self.call(to, path, body.into(), timeout).await?;
         serde_json::from_slice(&response).map_err(unreadable)

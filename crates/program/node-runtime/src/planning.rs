@@ -18,8 +18,8 @@ use std::sync::Arc;
 
 /// Plans on a separate thread, because in a large cluster planning would delay heartbeats too long.
 pub async fn plan(state: Arc<ClusterState>, view: View) -> (View, Plan) {
-    let planned = scheduling::run_below_real_time(move || {
-        let plan = plan_here(&state, &view);
+    let planned = scheduling::run_at_low_real_time(move || {
+        let plan = plan_blocking(&state, &view);
         (view, plan)
     });
     match planned.await.map_err(tokio::task::JoinError::try_into_panic) {
@@ -32,12 +32,12 @@ pub async fn plan(state: Arc<ClusterState>, view: View) -> (View, Plan) {
 }
 
 /// Plans on the calling thread.
-pub fn plan_here(state: &ClusterState, view: &View) -> Plan {
+pub fn plan_blocking(state: &ClusterState, view: &View) -> Plan {
     planner::plan(&spec_without_live_migration(&state.spec), view)
 }
 
 /// Whether this node is the leader and has quorum.
-pub fn leads(node: &Node) -> bool {
+pub fn is_leader(node: &Node) -> bool {
     let own = node.id();
     // Called many times a second, so the more expensive quorum check runs only on the leader.
     own.is_some() && node.leader() == own && node.quorum().leader == own

@@ -6,7 +6,7 @@ mod own_record;
 mod quorum_watch;
 mod types;
 
-pub(crate) use members::keep_members;
-pub(crate) use own_record::{keep_own_record, own_record};
+pub(crate) use members::reconcile_members;
+pub(crate) use own_record::{reconcile_own_record, update_node_command};
 pub(crate) use quorum_watch::watch_quorum;
-pub(crate) use types::keep_types;
+pub(crate) use types::reconcile_types;

@@ -23,16 +23,16 @@
 
 pub mod agents;
 pub mod alarms;
-pub mod awake;
 pub mod gates;
 mod keeper;
-pub mod leaving;
 pub mod lifetimes;
 pub mod link_watch;
 pub mod notes;
 pub mod notify;
 pub mod reporting;
 mod restarts;
+pub mod shutdown;
+pub mod sleep_inhibitor;
 mod start_notes;
 mod storage;
 pub mod strays;
@@ -44,7 +44,7 @@ use crate::leading::fencing::target::{FenceTarget, unfence};
 use crate::leases::renewal as lease;
 use crate::node::Node;
 use api::Problem;
-use execution::{Clock, Effect, FailureSeen, Notice, Order, Report, Runner};
+use execution::{Clock, Effect, Notice, ObservedFailure, Order, Report, Runner};
 use gates::Gates;
 use lifetimes::Lifetimes;
 use model::stored::{Actor, ClusterState, Command, NodeMeans, Outcome, Proposal};
@@ -60,10 +60,10 @@ use tokio::task::AbortHandle;
 use watchdog::Watchdog;
 
 /// The delay before a failed write about this node is retried, for example while there is no quorum.
-const AGAIN: Duration = Duration::from_millis(500);
+const WRITE_RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// The resources that run here.
-pub struct Running {
+pub struct LocalResources {
     inner: Mutex<Inner>,
     /// The number of the latest report.
     pub changes: watch::Sender<u64>,
@@ -71,12 +71,12 @@ pub struct Running {
     pub watchdog: Watchdog,
     pub(crate) fence_target: FenceTarget,
     /// Limits the concurrent writes about this node.
-    turns: Semaphore,
+    write_permits: Semaphore,
 }
 
 /// The maximum number of concurrent writes about this node. Each needs its own connection to the leader, and a new
 /// connection costs more than a write.
-const WRITES_AT_A_TIME: usize = 4;
+const CONCURRENT_WRITES_MAX: usize = 4;
 
 struct Inner {
     /// `None` until this node is a member of a cluster.
@@ -87,9 +87,9 @@ struct Inner {
     /// The monitor calls in progress, by call ID.
     calls: BTreeMap<u64, AbortHandle>,
     /// The database attributes as last sent to the local monitors.
-    attributes: notes::KeptAttributes,
+    attributes: notes::StoredAttributes,
     /// The nodes whose agent notes have been received since they came up.
-    heard: BTreeSet<NodeId>,
+    notes_received: BTreeSet<NodeId>,
 }
 
 /// The current time on the boot clock and the wall clock.
@@ -97,7 +97,7 @@ pub fn now() -> Clock {
     Clock { boot: clock::moment(), wall: clock::wall() }
 }
 
-impl Running {
+impl LocalResources {
     /// Creates the state of a node that runs no resources yet.
     #[must_use]
     pub fn new(config: &Config) -> Self {
@@ -105,18 +105,19 @@ impl Running {
         let gates = Gates::new(config.node.as_str(), &config.socket);
         let watchdog = Watchdog::new(config.watchdog.as_ref());
         let (attributes, heard) = (BTreeMap::new(), BTreeSet::new());
-        let inner = Mutex::new(Inner { runner, membership: None, gates, calls, attributes, heard });
+        let inner =
+            Mutex::new(Inner { runner, membership: None, gates, calls, attributes, notes_received: heard });
         Self {
             inner,
             changes: watch::Sender::new(0),
             watchdog,
             fence_target: FenceTarget::default(),
-            turns: Semaphore::new(WRITES_AT_A_TIME),
+            write_permits: Semaphore::new(CONCURRENT_WRITES_MAX),
         }
     }
 
-    async fn propose_in_turn(&self, node: &Node, proposal: Proposal) -> Result<Outcome, Problem> {
-        let _permit = self.turns.acquire().await;
+    async fn propose_with_permit(&self, node: &Node, proposal: Proposal) -> Result<Outcome, Problem> {
+        let _permit = self.write_permits.acquire().await;
         node.propose(proposal).await
     }
 
@@ -135,20 +136,20 @@ impl Running {
     }
 
     /// The remaining time of this node's lease.
-    pub fn remaining(&self) -> Option<Duration> {
-        self.lock().runner.as_ref().map(|runner| runner.remaining(now()))
+    pub fn lease_remaining(&self) -> Option<Duration> {
+        self.lock().runner.as_ref().map(|runner| runner.lease_remaining(now()))
     }
 
     /// The mechanisms that keep resources from running on this node without a lease.
-    pub fn means(&self) -> NodeMeans {
+    pub fn capabilities(&self) -> NodeMeans {
         let watchdog = self.watchdog.promised();
         let sbd = self.fence_target.runs_sbd.load(std::sync::atomic::Ordering::Relaxed);
-        NodeMeans { watchdog, sbd, ..self.lock().gates.means() }
+        NodeMeans { watchdog, sbd, ..self.lock().gates.capabilities() }
     }
 
     /// Whether no group is open on this node.
     pub fn is_empty(&self) -> bool {
-        self.lock().runner.as_ref().is_none_or(Runner::is_empty)
+        self.lock().runner.as_ref().is_none_or(Runner::is_all_closed)
     }
 
     /// The kernel lifetimes of the virtual IPs.
@@ -158,7 +159,7 @@ impl Running {
 }
 
 /// Calls `update` with the runner locked, and applies the resulting effects. Returns `None` if there is no runner yet.
-pub fn with<R>(node: &Arc<Node>, update: impl FnOnce(&mut Runner) -> R) -> Option<R> {
+pub fn with_runner<R>(node: &Arc<Node>, update: impl FnOnce(&mut Runner) -> R) -> Option<R> {
     let mut inner = node.running.lock();
     let inner = &mut *inner;
     let runner = inner.runner.as_mut()?;
@@ -166,20 +167,20 @@ pub fn with<R>(node: &Arc<Node>, update: impl FnOnce(&mut Runner) -> R) -> Optio
     let mut renewed = BTreeMap::new();
     loop {
         // Update the watchdog deadline first: groups that the effects open depend on it.
-        node.running.watchdog.follow(|| runner.feeding(&inner.gates.means()));
-        let effects = runner.effects();
+        node.running.watchdog.update_deadline(|| runner.watchdog_deadline(&inner.gates.capabilities()));
+        let effects = runner.take_effects();
         if effects.is_empty() {
             break;
         }
         for effect in effects {
-            carry_out(node, runner, &mut inner.gates, &mut inner.calls, &mut renewed, effect);
+            apply_effect(node, runner, &mut inner.gates, &mut inner.calls, &mut renewed, effect);
         }
     }
     // All groups share the node's lease, so one message renews any number of them.
     for (until, groups) in renewed {
-        node.monitors.renew(groups, until);
+        node.monitors.renew_leases(groups, until);
     }
-    let number = runner.number();
+    let number = runner.report_number();
     node.running.changes.send_if_modified(|known| std::mem::replace(known, number) != number);
     Some(result)
 }
@@ -187,41 +188,41 @@ pub fn with<R>(node: &Arc<Node>, update: impl FnOnce(&mut Runner) -> R) -> Optio
 /// Passes the current lease settings to the runner after the timers have changed.
 pub fn set_settings(node: &Arc<Node>) {
     let settings = lease::settings(node);
-    with(node, |runner| runner.set_settings(settings));
+    with_runner(node, |runner| runner.set_settings(settings));
 }
 
 /// Passes a newly applied database state to the monitors and the runner.
-pub fn applied(node: &Arc<Node>, id: NodeId, state: &ClusterState) {
-    begin(node, id);
+pub fn on_database_applied(node: &Arc<Node>, id: NodeId, state: &ClusterState) {
+    ensure_runner(node, id);
     if let Some(cluster) = &state.cluster {
         follow_membership(node, cluster.id, id);
         // Update the monitors first: agents that are started below query the cluster state.
         agents::update_monitors(node);
         notes::follow_database(node, state);
         let settings = lease::settings(node);
-        let matches_record = gates::keeps_its_word(node, id, state);
-        let owns_first_group = with(node, |runner| {
-            runner.keeps_its_word(matches_record);
+        let matches_record = gates::protection_matches_record(node, id, state);
+        let owns_first_group = with_runner(node, |runner| {
+            runner.set_protection_matches_record(matches_record);
             // `assume_pause_below` may have changed.
             runner.set_settings(settings);
             execution::member::apply_database(runner, now(), id, state)
         });
         if owns_first_group == Some(true) {
-            lease::beat(node);
+            lease::on_heartbeat(node);
         }
     }
 }
 
 /// Creates the runner and opens the gate, unless that has been done already.
-fn begin(node: &Arc<Node>, id: NodeId) {
+fn ensure_runner(node: &Arc<Node>, id: NodeId) {
     let settings = lease::settings(node);
     let mut inner = node.running.lock();
     if inner.runner.is_none() {
         notes::restore(node);
-        inner.gates.put_cgroups(node.monitors.resources_cgroup(), node.monitors.run_dir());
-        inner.gates.open();
+        inner.gates.set_cgroup_dir(node.monitors.resources_cgroup(), node.monitors.run_dir());
+        inner.gates.install();
         let mut runner = Runner::new(id, node.incarnation(), settings, clock::moment());
-        runner.started_before(start_notes::read(node));
+        runner.load_start_notes(start_notes::read(node));
         inner.runner = Some(runner);
     }
 }
@@ -231,7 +232,7 @@ fn follow_membership(node: &Node, cluster: ClusterId, id: NodeId) {
     let settings = lease::settings(node);
     let Inner { runner, membership, .. } = &mut *node.running.lock();
     let has_changed = *membership.get_or_insert((cluster, id)) != (cluster, id);
-    if let Some(runner) = runner.as_mut().filter(|runner| has_changed && runner.is_empty()) {
+    if let Some(runner) = runner.as_mut().filter(|runner| has_changed && runner.is_all_closed()) {
         runner.rejoin(id, settings, clock::moment());
         *membership = Some((cluster, id));
     }
@@ -239,11 +240,11 @@ fn follow_membership(node: &Node, cluster: ClusterId, id: NodeId) {
 
 /// Executes an order of the leader. Returns the incarnation, and the number of the first report that reflects the
 /// order.
-pub fn order(node: &Arc<Node>, order: &Order) -> Result<(Incarnation, u64), String> {
-    if let Some(reason) = unusable(node, order) {
+pub fn execute_order(node: &Arc<Node>, order: &Order) -> Result<(Incarnation, u64), String> {
+    if let Some(reason) = unusable_type_reason(node, order) {
         return Err(reason);
     }
-    let done = with(node, |runner| runner.order(now(), order));
+    let done = with_runner(node, |runner| runner.execute_order(now(), order));
     tracing::debug!(?order, ?done, "order received");
     match done {
         None => Err("this node is not a member of a cluster".to_owned()),
@@ -253,10 +254,10 @@ pub fn order(node: &Arc<Node>, order: &Order) -> Result<(Incarnation, u64), Stri
 }
 
 /// As [`execute_order`], for several orders. Yields to other tasks after each.
-pub async fn orders(node: &Arc<Node>, orders: &[&Order]) -> Vec<Result<(Incarnation, u64), String>> {
+pub async fn execute_orders(node: &Arc<Node>, orders: &[&Order]) -> Vec<Result<(Incarnation, u64), String>> {
     let mut results = Vec::new();
     for next_order in orders {
-        results.push(order(node, next_order));
+        results.push(execute_order(node, next_order));
         tokio::task::yield_now().await;
     }
     results
@@ -264,13 +265,13 @@ pub async fn orders(node: &Arc<Node>, orders: &[&Order]) -> Vec<Result<(Incarnat
 
 /// The reason why a start order must be rejected because its plug-in is unusable on this node. The status in the
 /// database may be outdated, and a start that cannot be attempted leaves a resource that can neither start nor stop.
-fn unusable(node: &Node, order: &Order) -> Option<String> {
+fn unusable_type_reason(node: &Node, order: &Order) -> Option<String> {
     let resource = order.resource.as_ref().filter(|_| order.action == planner::Action::Start)?;
     let state = node.state();
     let group = state.spec.group(&order.group)?;
     let kind = &group.resources.iter().find(|spec| spec.name == *resource)?.kind;
     state.spec.library(kind)?;
-    match node.monitors.standings().remove(kind) {
+    match node.monitors.type_availability().remove(kind) {
         Some(Ok(())) => None,
         Some(Err(problem)) => Some(format!("type {kind} is unusable on this node: {}", problem.reason)),
         None => Some(format!("type {kind} is still being loaded")),
@@ -278,12 +279,12 @@ fn unusable(node: &Node, order: &Order) -> Option<String> {
 }
 
 /// Passes the events of the monitors to the runner, until their channel closes.
-pub async fn listen(node: Arc<Node>) {
-    let mut events = node.monitors.news();
+pub async fn handle_monitor_events(node: Arc<Node>) {
+    let mut events = node.monitors.subscribe();
     loop {
         match events.recv().await {
             Ok(Change::Changed { id, outcome, .. } | Change::Adopted { id, outcome }) => {
-                with(&node, |runner| runner.noticed(now(), &id, &outcome));
+                with_runner(&node, |runner| runner.on_monitor_event(now(), &id, &outcome));
             }
             Ok(Change::Noted(note)) => notes::share(&node, &note),
             // A duplicate address is only logged as an event.
@@ -294,7 +295,7 @@ pub async fn listen(node: Arc<Node>) {
     }
 }
 
-fn carry_out(
+fn apply_effect(
     node: &Arc<Node>,
     runner: &mut Runner,
     gates: &mut Gates,
@@ -303,22 +304,22 @@ fn carry_out(
     effect: Effect,
 ) {
     match effect {
-        Effect::Open(instance) => {
+        Effect::RegisterResource(instance) => {
             // The same configuration change may have registered the type, and a resource fails if no monitor serves
             // its type. `reconcile::types` registers types too, but later.
             node.monitors.register(&node.state().spec.types);
             let id = instance.id.clone();
             node.monitors.open(instance);
             if let Some(score) = notes::score(node, &id) {
-                runner.scored(&id, Some(score));
+                runner.set_promotion_score(&id, Some(score));
             }
         }
-        Effect::Forget(id) => node.monitors.close(&id),
-        Effect::NoteStart(id, spec) => start_notes::write(node, &id, spec),
-        Effect::NoteEnd(id) => start_notes::remove(node, &id),
-        Effect::StrayAddress(id, address) => strays::raise(node, id, address),
-        Effect::Watch(id, on) => node.monitors.watch(&id, on),
-        Effect::Call { call, id, verb, within, arguments } => {
+        Effect::UnregisterResource(id) => node.monitors.close(&id),
+        Effect::SaveStartNote(id, spec) => start_notes::write(node, &id, spec),
+        Effect::DeleteStartNote(id) => start_notes::remove(node, &id),
+        Effect::StrayAddress(id, address) => strays::report_stray_address(node, id, address),
+        Effect::SetHealthChecks(id, on) => node.monitors.watch(&id, on),
+        Effect::Call { call, id, verb, timeout: within, arguments } => {
             let is_stopping = matches!(verb, Verb::Offline | Verb::Terminate | Verb::Demote);
             let cancelled = is_stopping.then(|| gates.lifetimes().cancel_extensions());
             let node = node.clone();
@@ -330,31 +331,33 @@ fn carry_out(
             });
             calls.insert(call, task.abort_handle());
         }
-        Effect::Cancel(call) => {
+        Effect::CancelCall(call) => {
             if let Some(task) = calls.remove(&call) {
                 task.abort();
             }
         }
-        Effect::OpenGate { pair: ownership, targets, until, found, stops: order } => {
-            node.monitors.lease(&ownership.group, until, &order);
-            let opened = gates.open_for(&targets, until, found);
-            runner.gate_opened(now(), &ownership, opened);
+        Effect::OpenGate { ownership, targets, until, found_running: found, stop_order: order } => {
+            node.monitors.set_lease(&ownership.group, until, &order);
+            let opened = gates.open_targets(&targets, until, found);
+            runner.on_gate_opened(now(), &ownership, opened);
         }
-        Effect::Renew { group, targets, up, until } => {
+        Effect::ExtendDeadline { group, targets, addresses_up: up, until } => {
             gates.renew(&targets, &up, until);
             renewed.entry(until).or_default().push(group);
         }
         Effect::CloseGate(targets) => gates.close(&targets),
-        Effect::Closed { group, targets } => {
+        Effect::GroupClosed { group, targets } => {
             gates.remove(&targets);
-            node.monitors.unlease(&group);
+            node.monitors.remove_lease(&group);
         }
-        Effect::StopOrder { group, until, stops } => node.monitors.lease(&group, until, &stops),
+        Effect::UpdateStopOrder { group, until, stop_order: stops } => {
+            node.monitors.set_lease(&group, until, &stops)
+        }
         Effect::RemoveGates(targets) => gates.remove(&targets),
-        Effect::Release(ownership) => release(node, ownership),
-        Effect::Record(group, failure) => record_failure(node, group, failure),
+        Effect::Release(ownership) => release_ownership(node, ownership),
+        Effect::RecordFailure(group, failure) => record_failure(node, group, failure),
         Effect::Propose(command) => propose_once(node, command),
-        Effect::Notify(notice) => raise(node, notice),
+        Effect::Notify(notice) => raise_notice(node, notice),
     }
 }
 
@@ -368,26 +371,26 @@ async fn call_monitor(
 ) {
     let unfenced = if verb == Verb::Online { unfence(node).await } else { Ok(()) };
     let outcome = match unfenced {
-        Ok(()) => notify::call(node, id, verb, within, arguments).await,
+        Ok(()) => notify::call_with_notifications(node, id, verb, within, arguments).await,
         Err(problem) => resource_api::Outcome::failed(resource_api::Failure::Generic, problem),
     };
     tracing::debug!(%id, %verb, %outcome, "monitor call finished");
     node.running.lock().calls.remove(&call);
-    with(node, |runner| runner.outcome(now(), call, &outcome));
+    with_runner(node, |runner| runner.on_call_finished(now(), call, &outcome));
 }
 
-fn release(node: &Arc<Node>, ownership: ::lease::Pair) {
+fn release_ownership(node: &Arc<Node>, ownership: ::lease::GroupGeneration) {
     let Some(id) = node.id() else { return };
     let copies = vec![(ownership.group, ownership.generation)];
-    write_down(node, clock::wall(), Command::Release { node: id, copies }, |_| {});
+    write_with_retry(node, clock::wall(), Command::Release { node: id, copies }, |_| {});
 }
 
-fn record_failure(node: &Arc<Node>, group: GroupName, failure: FailureSeen) {
+fn record_failure(node: &Arc<Node>, group: GroupName, failure: ObservedFailure) {
     let Some(id) = node.id() else { return };
-    let FailureSeen { resource, at, at_start, reason } = failure.clone();
+    let ObservedFailure { resource, at, at_start, reason } = failure.clone();
     let command = Command::RecordFailure { group: group.clone(), resource, node: id, at_start, reason };
-    write_down(node, at, command, move |node| {
-        with(node, |runner| runner.recorded(&group, &failure));
+    write_with_retry(node, at, command, move |node| {
+        with_runner(node, |runner| runner.on_failure_recorded(&group, &failure));
     });
 }
 
@@ -400,7 +403,7 @@ fn propose_once(node: &Arc<Node>, command: Command) {
     });
 }
 
-fn raise(node: &Node, notice: Notice) {
+fn raise_notice(node: &Node, notice: Notice) {
     match notice {
         Notice::Restarting(ResourceId { group, resource }, reason) => {
             node.log.raise(events::ResourceRestarting { group, resource, reason });
@@ -413,7 +416,7 @@ fn raise(node: &Node, notice: Notice) {
 }
 
 /// Writes a command in the background, retrying until it has an outcome, and then calls `then`.
-fn write_down(
+fn write_with_retry(
     node: &Arc<Node>,
     at: model::Timestamp,
     command: Command,
@@ -423,8 +426,8 @@ fn write_down(
     let (request, actor) = (RequestId(clock::random()), Actor::Node(node.name().clone()));
     let proposal = Proposal { request, at, actor, command };
     tokio::spawn(async move {
-        while node.running.propose_in_turn(&node, proposal.clone()).await.is_err() {
-            tokio::time::sleep(AGAIN).await;
+        while node.running.propose_with_permit(&node, proposal.clone()).await.is_err() {
+            tokio::time::sleep(WRITE_RETRY_DELAY).await;
         }
         then(&node);
     });

@@ -6,21 +6,21 @@ pub mod groups;
 mod readiness;
 mod standing;
 
-pub use standing::why_not;
+pub use standing::unavailable_reason;
 
 use crate::node::Node;
 use crate::node::obstacle::Obstacle;
 use crate::planning::view;
 use crate::third_vote::fence_vote::is_fence;
-use api::{Baseline, Database, NetworkShown, NodeShown, NodeState, Quorum, Status, UpDown};
+use api::{Baseline, Database, NetworkStatus, NodeState, NodeStatus, Quorum, Status, UpDown};
 use model::NodeId;
 use model::stored::{ClusterState, NodeRecord, RolloutState, SoftwareVersion};
 use node_data::{clock, disk_space};
-use peer_network::links::same_network;
+use peer_network::links::source_address_for;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::{Arc, PoisonError};
-use store::engine::Stopped;
+use store::engine::EngineStopReason;
 
 /// The cluster status as seen from this node. The daemon adds the baseline generation and the alarms about it.
 pub async fn status(node: &Arc<Node>) -> Status {
@@ -32,7 +32,7 @@ pub fn status_with_groups(node: &Arc<Node>, known: groups::ClusterGroups) -> Sta
     let state = node.state();
     let quorum = node.quorum();
     let mut attributes = view::attributes(node);
-    let name = |id: NodeId| node.book.name(id);
+    let name = |id: NodeId| node.members.name(id);
     let identity = node.identity.borrow().clone();
     Status {
         cluster: identity.map(|identity| identity.cluster_name.to_string()),
@@ -42,13 +42,15 @@ pub fn status_with_groups(node: &Arc<Node>, known: groups::ClusterGroups) -> Sta
         as_of: clock::wall().to_string(),
         profile: state.spec.profile.to_string(),
         version: SoftwareVersion::current().to_string(),
-        standing: standing::standing(node, &quorum),
-        database: database(node),
-        baseline: Baseline { generation: None, rollout: rollout(&state) },
+        standing: standing::membership_status(node, &quorum),
+        database: database_status(node),
+        baseline: Baseline { generation: None, rollout: rollout_summary(&state) },
         nodes: state
             .nodes
             .iter()
-            .map(|(id, record)| shown(node, &state, *id, record, attributes.remove(record.name.as_str())))
+            .map(|(id, record)| {
+                node_status(node, &state, *id, record, attributes.remove(record.name.as_str()))
+            })
             .collect(),
         alarms: alarms::alarms(node, &state, &quorum, &known),
         groups: known.groups,
@@ -58,15 +60,15 @@ pub fn status_with_groups(node: &Arc<Node>, known: groups::ClusterGroups) -> Sta
             needed: quorum.needed as u32,
             present: quorum.present as u32,
             missing: quorum.missing.iter().copied().map(name).collect(),
-            witness: witness(node, &state),
+            witness: tiebreaker_summary(node, &state),
         },
     }
 }
 
 /// A one-line summary of the tiebreaker. The CLI parses ` at ` and `: up` in it (`offline/snapshot.rs`).
-fn witness(node: &Node, state: &ClusterState) -> Option<String> {
+fn tiebreaker_summary(node: &Node, state: &ClusterState) -> Option<String> {
     let (id, record) = state.witnesses.first_key_value()?;
-    let votes = node.standing().is_some_and(|standing| standing.voters.contains(id));
+    let votes = node.raft_status().is_some_and(|standing| standing.voters.contains(id));
     if let Some(place) = &record.place {
         let health = if node.is_up(*id) { "up" } else { "not responding" };
         let role = if votes { "votes when needed" } else { "standby (its vote is not needed now)" };
@@ -80,8 +82,8 @@ fn witness(node: &Node, state: &ClusterState) -> Option<String> {
 }
 
 /// A one-line summary of the rollout in progress.
-fn rollout(state: &ClusterState) -> Option<String> {
-    let rollout = state.rollout.as_ref().filter(|rollout| !rollout.is_over())?;
+fn rollout_summary(state: &ClusterState) -> Option<String> {
+    let rollout = state.rollout.as_ref().filter(|rollout| !rollout.has_ended())?;
     let at = match (&rollout.state, &rollout.turn) {
         (RolloutState::Failed { failure, .. }, _) => format!("stopped: {}", failure.reason),
         (RolloutState::Paused { by }, None) => format!("paused by {by}"),
@@ -100,11 +102,11 @@ fn rollout(state: &ClusterState) -> Option<String> {
     ))
 }
 
-fn database(node: &Node) -> Database {
+fn database_status(node: &Node) -> Database {
     let free_bytes = disk_space::free_bytes(node.dir.path());
     let (state, reason) = match &*node.obstacle.borrow() {
         Obstacle::Unusable { problem, .. } => ("unusable", Some(problem.clone())),
-        Obstacle::Diverged { .. } => ("unusable", Some(Stopped::Diverged.to_string())),
+        Obstacle::Diverged { .. } => ("unusable", Some(EngineStopReason::Diverged.to_string())),
         Obstacle::Stopped { problem } => ("stopped", Some(problem.clone())),
         _ if node.id().is_none() => ("none", Some("this node is not a member of a cluster".to_owned())),
         _ if node.engine().is_none() => ("stopped", Some("the database is being opened".to_owned())),
@@ -113,22 +115,22 @@ fn database(node: &Node) -> Database {
     Database { state: state.to_owned(), reason, free_bytes }
 }
 
-fn shown(
+fn node_status(
     node: &Node,
     state: &ClusterState,
     id: NodeId,
     record: &NodeRecord,
     attributes: Option<BTreeMap<String, String>>,
-) -> NodeShown {
+) -> NodeStatus {
     let is_local = node.id() == Some(id);
-    let standing = node.standing();
-    NodeShown {
+    let standing = node.raft_status();
+    NodeStatus {
         name: record.name.to_string(),
         id: id.0,
-        state: node_state(view::standing(node, state, node.quorum().has, id, record)),
+        state: node_state(view::node_availability(node, state, node.quorum().has, id, record)),
         voter: standing.is_some_and(|standing| standing.voters.contains(&id)),
         lease_remaining_ms: is_local
-            .then(|| node.running.remaining())
+            .then(|| node.running.lease_remaining())
             .flatten()
             .map(|left| left.as_millis() as u64),
         last_seen_ms: node.last_seen(id).filter(|_| !is_local).map(|ago| ago.as_millis() as u64),
@@ -136,7 +138,7 @@ fn shown(
             .endpoints
             .iter()
             .enumerate()
-            .map(|(network, endpoint)| NetworkShown {
+            .map(|(network, endpoint)| NetworkStatus {
                 address: endpoint.0.ip().to_string(),
                 state: if network_up(node, is_local, id, network) { UpDown::Up } else { UpDown::Down },
             })
@@ -150,15 +152,15 @@ fn shown(
     }
 }
 
-fn node_state(standing: planner::Standing) -> NodeState {
+fn node_state(standing: planner::NodeAvailability) -> NodeState {
     match standing {
-        planner::Standing::Up => NodeState::Up,
-        planner::Standing::Paused => NodeState::Paused,
-        planner::Standing::Draining => NodeState::Draining,
-        planner::Standing::Maintenance => NodeState::Maintenance,
-        planner::Standing::Joining => NodeState::Joining,
-        planner::Standing::Isolated => NodeState::Isolated,
-        planner::Standing::Down => NodeState::Down,
+        planner::NodeAvailability::Up => NodeState::Up,
+        planner::NodeAvailability::Paused => NodeState::Paused,
+        planner::NodeAvailability::Draining => NodeState::Draining,
+        planner::NodeAvailability::Maintenance => NodeState::Maintenance,
+        planner::NodeAvailability::Joining => NodeState::Joining,
+        planner::NodeAvailability::Isolated => NodeState::Isolated,
+        planner::NodeAvailability::Down => NodeState::Down,
     }
 }
 
@@ -173,11 +175,11 @@ fn network_up(node: &Node, is_local: bool, id: NodeId, network: usize) -> bool {
         .get(network)
         .is_some_and(|socket| socket.lock().unwrap_or_else(PoisonError::into_inner).is_some());
     let own_ips: Vec<IpAddr> = node.config.endpoints.iter().map(|endpoint| endpoint.0.ip()).collect();
-    let others = node.others();
+    let others = node.other_nodes();
     let any_peer_up = others.iter().any(|other| node.is_up(other.id));
     let heard_here = others.iter().any(|other| {
         other.endpoints.iter().enumerate().any(|(theirs, endpoint)| {
-            same_network(&own_ips, endpoint.0.ip()) == own_ips.get(network).copied()
+            source_address_for(&own_ips, endpoint.0.ip()) == own_ips.get(network).copied()
                 && node.is_network_up(other.id, theirs)
         })
     });

@@ -9,7 +9,7 @@ pub mod fence_vote;
 mod health;
 pub mod settings;
 
-use crate::node::{Node, TheEngine};
+use crate::node::{Node, NodeEngine};
 use fence_vote::{SharedVote, is_fence};
 use health::Health;
 use model::NodeId;
@@ -19,56 +19,56 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use store::engine::{BoxFuture, Role, Standing, VotePlaces};
+use store::engine::{BoxFuture, RaftStatus, Role, VotePlaces};
 use tokio::time::Instant;
-use vote_storage::{Place, Probe, Replacement, StorageError, Version, VoteStorage};
+use vote_storage::{Probe, ReplaceOutcome, StorageError, Version, VoteLocation, VoteStorage};
 
 /// The interval at which this node determines whether a check is due.
-const LOOK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The interval between checks, in milliseconds. The nodes that are up take turns.
-const CHECK_MS: u64 = 10_000;
+const CHECK_INTERVAL_MS: u64 = 10_000;
 
 /// The check interval while this node, as the sole voter, waits for confirmation from the tiebreaker.
-const CHECK_SOON: Duration = Duration::from_secs(2);
+const CONFIRMATION_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The timeout for one access to the tiebreaker's storage.
-const LIMIT: Duration = Duration::from_secs(5);
+const ACCESS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The interval at which the record's sequence number is raised. A restored copy with an older number cannot vote.
-const RENUMBER: Duration = Duration::from_secs(3600);
+const RENUMBER_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// The limit of open locations: the active tiebreaker, and one that `quorum set` is testing.
-const OPEN_PLACES_MAX: usize = 2;
+const OPEN_LOCATIONS_MAX: usize = 2;
 
 /// An open tiebreaker location, and the version of its record that this node has last seen.
-struct OpenPlace {
+struct OpenLocation {
     storage: VoteStorage,
     version: Mutex<Option<Version>>,
 }
 
 /// The address of a location, and its credentials file.
-type PlaceKey = (String, Option<model::AbsolutePath>);
+type LocationKey = (String, Option<model::AbsolutePath>);
 
 /// Provides access to the vote records of tiebreakers.
 #[derive(Default)]
-pub struct Places {
-    open: Mutex<BTreeMap<PlaceKey, Arc<OpenPlace>>>,
+pub struct VoteLocations {
+    open: Mutex<BTreeMap<LocationKey, Arc<OpenLocation>>>,
     fence: SharedVote,
 }
 
-impl Places {
-    fn open(&self, place: &VotePlace) -> Result<Arc<OpenPlace>, String> {
+impl VoteLocations {
+    fn open(&self, place: &VotePlace) -> Result<Arc<OpenLocation>, String> {
         let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
         let key = (place.at.clone(), place.credentials.clone());
         if let Some(known) = open.get(&key) {
             return Ok(Arc::clone(known));
         }
-        let parsed = Place::parse(&place.at).map_err(|error| error.to_string())?;
+        let parsed = VoteLocation::parse(&place.at).map_err(|error| error.to_string())?;
         let credentials = place.credentials.as_ref().map(model::AbsolutePath::as_path);
         let storage = parsed.open(credentials).map_err(|error| error.to_string())?;
-        let opened = Arc::new(OpenPlace { storage, version: Mutex::default() });
-        if open.len() >= OPEN_PLACES_MAX {
+        let opened = Arc::new(OpenLocation { storage, version: Mutex::default() });
+        if open.len() >= OPEN_LOCATIONS_MAX {
             open.clear();
         }
         open.insert(key, Arc::clone(&opened));
@@ -88,11 +88,15 @@ impl Places {
 
     /// Tests that this node can write to the location, and measures the latency.
     async fn probe(&self, place: &VotePlace) -> Result<Probe, String> {
-        self.open(place)?.storage.probe(Instant::now() + LIMIT).await.map_err(|error| error.to_string())
+        self.open(place)?
+            .storage
+            .probe(Instant::now() + ACCESS_TIMEOUT)
+            .await
+            .map_err(|error| error.to_string())
     }
 }
 
-impl VotePlaces for Places {
+impl VotePlaces for VoteLocations {
     fn read(&self, place: &VotePlace, within: Duration) -> BoxFuture<Result<Option<Vec<u8>>, String>> {
         if is_fence(place) {
             return Box::pin(std::future::ready(self.fence.read()));
@@ -122,7 +126,7 @@ impl VotePlaces for Places {
             let expected = opened.version.lock().unwrap_or_else(PoisonError::into_inner).take();
             let Some(expected) = expected else { return Ok(false) };
             let replaced = opened.storage.replace(&expected, &record, Instant::now() + within).await;
-            let Replacement::Replaced(version) = replaced.map_err(|error| error.to_string())? else {
+            let ReplaceOutcome::Replaced(version) = replaced.map_err(|error| error.to_string())? else {
                 return Ok(false);
             };
             *opened.version.lock().unwrap_or_else(PoisonError::into_inner) = Some(version);
@@ -132,7 +136,7 @@ impl VotePlaces for Places {
 }
 
 /// The results of this node's checks of one tiebreaker.
-struct Checked {
+struct CheckResults {
     voter: NodeId,
     health: Health,
     /// The time of the latest check.
@@ -143,28 +147,28 @@ struct Checked {
 
 /// The state of the tiebreaker as known to this node.
 #[derive(Default)]
-pub struct ThirdVote {
+pub struct TiebreakerState {
     /// The engine's access to the vote record.
-    pub places: Arc<Places>,
-    checked: Mutex<Option<Checked>>,
+    pub locations: Arc<VoteLocations>,
+    checked: Mutex<Option<CheckResults>>,
 }
 
-impl ThirdVote {
-    fn checked(&self) -> MutexGuard<'_, Option<Checked>> {
+impl TiebreakerState {
+    fn checked(&self) -> MutexGuard<'_, Option<CheckResults>> {
         self.checked.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Records a request from another node. That node is evidently powered on, so the fence devices' vote is revoked.
-    pub fn note_contact(&self) {
-        self.places.fence.lock().end();
+    pub fn record_peer_contact(&self) {
+        self.locations.fence.lock().end();
     }
 
     /// Whether this member is a tiebreaker whose record was readable at the latest check. One that is slow or rejected
     /// a write still counts, so that a failover tries it; [`Self::problem`] reports whether it is reliable.
     pub fn is_up(&self, id: NodeId) -> bool {
-        let is_missing = self.places.fence.lock().is_missing();
+        let is_missing = self.locations.fence.lock().is_missing();
         // A confirmed fence counts even if the last check of the devices has failed.
-        let is_held = self.places.fence.is_held();
+        let is_held = self.locations.fence.is_held();
         !is_missing
             && self.checked().as_ref().is_some_and(|checked| {
                 checked.voter == id && (is_held || checked.health.read_error.is_none())
@@ -179,7 +183,7 @@ impl ThirdVote {
 
 /// The alarm for a disk witness on one of several partitions of a disk, which earlier releases accepted.
 pub(crate) fn alarms(node: &Node) -> Vec<api::Alarm> {
-    let shares_disk = node.third_vote.checked().as_ref().is_some_and(|checked| checked.health.shares_disk);
+    let shares_disk = node.tiebreaker.checked().as_ref().is_some_and(|checked| checked.health.shares_disk);
     let alarm = shares_disk.then(|| api::Alarm {
         event: events::ThirdVoteUnusable::ENTRY.id,
         node: node.name().to_string(),
@@ -193,7 +197,7 @@ pub(crate) fn alarms(node: &Node) -> Vec<api::Alarm> {
 /// Updates the health of the tiebreaker `voter`, and logs an event if that makes it unreliable.
 fn update_health(node: &Node, (voter, place): (NodeId, &VotePlace), update: impl FnOnce(&mut Health)) {
     let new_problem = {
-        let mut checked = node.third_vote.checked();
+        let mut checked = node.tiebreaker.checked();
         let Some(checked) = checked.as_mut().filter(|checked| checked.voter == voter) else { return };
         let was_reliable = checked.health.problem().is_none();
         update(&mut checked.health);
@@ -205,25 +209,26 @@ fn update_health(node: &Node, (voter, place): (NodeId, &VotePlace), update: impl
 }
 
 /// Checks the tiebreaker whenever a check is due. Never returns.
-pub async fn check(node: Arc<Node>) {
+pub async fn run_checks(node: Arc<Node>) {
     let mut renumbered_at = Instant::now();
     loop {
-        clock::beat(LOOK).await;
+        clock::next_tick(POLL_INTERVAL).await;
         let Some(engine) = node.engine() else { continue };
         let state = engine.state();
         let Some((voter, place)) = state.vote_place() else {
-            *node.third_vote.checked() = None;
+            *node.tiebreaker.checked() = None;
             continue;
         };
-        let turn = clock::wall().unix_ms() / CHECK_MS;
+        let turn = clock::wall().unix_ms() / CHECK_INTERVAL_MS;
         if !is_due(&node, &state, voter, turn) {
             continue;
         }
         check_once(&node, &engine, (voter, place), turn).await;
         let has_failed =
-            node.third_vote.checked().as_ref().is_some_and(|last| last.health.renumber_error.is_some());
-        let is_outdated = renumbered_at.elapsed() > RENUMBER && engine.standing().role == Role::Leader;
-        if (has_failed || is_outdated) && !is_fence(place) && node.third_vote.is_up(voter) {
+            node.tiebreaker.checked().as_ref().is_some_and(|last| last.health.renumber_error.is_some());
+        let is_outdated =
+            renumbered_at.elapsed() > RENUMBER_INTERVAL && engine.raft_status().role == Role::Leader;
+        if (has_failed || is_outdated) && !is_fence(place) && node.tiebreaker.is_up(voter) {
             renumbered_at = Instant::now();
             renumber(&node, &engine, (voter, place)).await;
         }
@@ -234,26 +239,26 @@ pub async fn check(node: Arc<Node>) {
 fn is_due(node: &Node, state: &ClusterState, voter: NodeId, turn: u64) -> bool {
     // `is_up` locks the check results, so it must be called before they are locked here.
     let up_nodes: Vec<&NodeId> = state.nodes.keys().filter(|id| node.is_up(**id)).collect();
-    let checked = node.third_vote.checked();
+    let checked = node.tiebreaker.checked();
     let Some(last) = checked.as_ref().filter(|last| last.voter == voter) else { return true };
     let position = up_nodes.iter().position(|id| Some(**id) == node.id()).unwrap_or(0);
     let is_own_turn = turn % (up_nodes.len().max(1) as u64) == position as u64;
     let awaits = node.confirmation.is_awaited.load(Ordering::Relaxed);
-    let early = if awaits { Some(CHECK_SOON) } else { last.health.early_check_interval() };
+    let early = if awaits { Some(CONFIRMATION_CHECK_INTERVAL) } else { last.health.early_check_interval() };
     (is_own_turn && last.turn != turn) || early.is_some_and(|interval| last.at.elapsed() > interval)
 }
 
 /// Reads the record and, if that succeeds, probes whether it could be written in time.
-async fn check_once(node: &Node, engine: &TheEngine, (voter, place): (NodeId, &VotePlace), turn: u64) {
-    let read_error = problem_of(node, engine, place).await;
+async fn check_once(node: &Node, engine: &NodeEngine, (voter, place): (NodeId, &VotePlace), turn: u64) {
+    let read_error = check_readable(node, engine, place).await;
     let is_readable = read_error.is_none();
     let new_problem = {
-        let mut checked = node.third_vote.checked();
+        let mut checked = node.tiebreaker.checked();
         let last = checked.take().filter(|last| last.voter == voter);
         let mut health = last.map(|last| last.health).unwrap_or_default();
         let new_problem = read_error.clone().filter(|_| health.problem().is_none());
         health.read_error = read_error;
-        *checked = Some(Checked { voter, health, at: Instant::now(), turn });
+        *checked = Some(CheckResults { voter, health, at: Instant::now(), turn });
         new_problem
     };
     if let Some(problem) = new_problem {
@@ -263,11 +268,11 @@ async fn check_once(node: &Node, engine: &TheEngine, (voter, place): (NodeId, &V
     if is_fence(place) {
         return;
     }
-    let places = &node.third_vote.places;
+    let places = &node.tiebreaker.locations;
     if is_readable {
         // Forcing quorum replaces the record first, so a valid record confirms that this node was not replaced.
         node.confirmation.is_given.store(true, Ordering::Relaxed);
-        let probe = places.probe(place).await.map_err(|error| without_place(place, &error));
+        let probe = places.probe(place).await.map_err(|error| strip_location(place, &error));
         let (has_succeeded, timers) = (probe.is_ok(), node.timers());
         update_health(node, (voter, place), |health| health.record_probe(probe, &timers));
         if has_succeeded {
@@ -280,18 +285,18 @@ async fn check_once(node: &Node, engine: &TheEngine, (voter, place): (NodeId, &V
 }
 
 /// The reason why the record cannot be read now, or why the fence devices cannot be used.
-async fn problem_of(node: &Node, engine: &TheEngine, place: &VotePlace) -> Option<String> {
+async fn check_readable(node: &Node, engine: &NodeEngine, place: &VotePlace) -> Option<String> {
     if is_fence(place) {
         return fence_vote::problem(node, &engine.state());
     }
-    let reloaded = node.third_vote.places.reload(place, VoteStorage::reload_credentials).await;
-    let unreadable = engine.check_vote_place(place, LIMIT).await.err()?;
+    let reloaded = node.tiebreaker.locations.reload(place, VoteStorage::reload_credentials).await;
+    let unreadable = engine.check_vote_place(place, ACCESS_TIMEOUT).await.err()?;
     // A bad credentials file is harmless while the previous keys work, and the likely cause when they do not.
-    Some(without_place(place, &reloaded.err().unwrap_or(unreadable)))
+    Some(strip_location(place, &reloaded.err().unwrap_or(unreadable)))
 }
 
 /// Removes the location from the start of an error message, for callers that print the location themselves.
-fn without_place(place: &VotePlace, message: &str) -> String {
+fn strip_location(place: &VotePlace, message: &str) -> String {
     let rest = message.strip_prefix(place.at.as_str());
     rest.map_or_else(
         || message.to_owned(),
@@ -300,9 +305,9 @@ fn without_place(place: &VotePlace, message: &str) -> String {
 }
 
 /// Raises the sequence number in the record, and then in the database. Returns whether both were raised.
-async fn renumber(node: &Node, engine: &TheEngine, (voter, place): (NodeId, &VotePlace)) -> bool {
-    let number = engine.raise_vote_number(place, LIMIT).await;
-    let error = number.as_ref().err().map(|error| without_place(place, error));
+async fn renumber(node: &Node, engine: &NodeEngine, (voter, place): (NodeId, &VotePlace)) -> bool {
+    let number = engine.raise_vote_number(place, ACCESS_TIMEOUT).await;
+    let error = number.as_ref().err().map(|error| strip_location(place, error));
     update_health(node, (voter, place), |health| health.renumber_error = error);
     let raised = match number {
         Ok(number) => {
@@ -320,10 +325,10 @@ async fn renumber(node: &Node, engine: &TheEngine, (voter, place): (NodeId, &Vot
 
 /// Prepares a change of the voters to `chosen`. A tiebreaker that regains its vote is renumbered first, so that an
 /// older copy of its record cannot vote. Returns whether the change may proceed.
-pub(crate) async fn prepare(
+pub(crate) async fn prepare_voter_change(
     node: &Node,
-    engine: &TheEngine,
-    standing: &Standing,
+    engine: &NodeEngine,
+    standing: &RaftStatus,
     state: &ClusterState,
     chosen: &BTreeSet<NodeId>,
 ) -> bool {
@@ -334,13 +339,13 @@ pub(crate) async fn prepare(
 
 /// Whether a node responds to the leader promptly enough to remain a voter. With a storage tiebreaker, each lease
 /// renewal costs a storage access while the other node is absent, so an unresponsive node is removed sooner.
-pub(crate) fn is_answering(node: &Node, standing: &Standing, state: &ClusterState, id: NodeId) -> bool {
+pub(crate) fn is_responsive(node: &Node, standing: &RaftStatus, state: &ClusterState, id: NodeId) -> bool {
     let costs_an_access = state.vote_place().is_some_and(|(_, place)| !is_fence(place));
     let is_counted_on = !costs_an_access || id == standing.node || !state.nodes.contains_key(&id);
     if is_counted_on {
         return true;
     }
-    let age = standing.peers.get(&id).and_then(|peer| peer.answered_age);
+    let age = standing.peers.get(&id).and_then(|peer| peer.response_age);
     age.is_some_and(|age| age <= node.timers().election_max)
 }
 
@@ -349,7 +354,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_problem_names_its_place_once() {
+    fn location_prefix_is_stripped_from_errors() {
         let place =
             VotePlace { at: "dir:/votes".to_owned(), credentials: None, record: String::new(), number: 1 };
         for (message, expect) in [
@@ -357,7 +362,7 @@ mod tests {
             ("dir:/votes: permission denied", "permission denied"),
             ("its record is gone", "its record is gone"),
         ] {
-            assert_eq!(without_place(&place, message), expect);
+            assert_eq!(strip_location(&place, message), expect);
         }
     }
 }

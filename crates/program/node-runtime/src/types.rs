@@ -1,7 +1,7 @@
 //! Fetches the descriptions of resource types from any node that has them.
 
 use crate::node::Node;
-use api::{ParameterShown, TypeShown};
+use api::{ParameterInfo, ResourceTypeInfo};
 use declaration::TypeDescriptions;
 use futures::StreamExt as _;
 use model::{AbsolutePath, TypeName};
@@ -12,16 +12,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The maximum number of concurrent description requests. Each may run an agent.
-pub const AT_ONCE: usize = 4;
+pub const CONCURRENT_DESCRIBES_MAX: usize = 4;
 
 /// The timeout for another node's list of types: the timeout of its monitor, plus a margin.
-pub const LIST_MAX: Duration = Duration::from_secs(5);
+pub const LIST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The timeout for another node's description of a type, which may run an agent.
-const DESCRIBE_MAX: Duration = Duration::from_secs(10);
+const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The timeout for the description of a plug-in type, whose library may have to be loaded first.
-const IN_MAX: Duration = Duration::from_secs(20);
+const LIBRARY_DESCRIBE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The description of a type: from this node if it has the type, else from the first of the others that does.
 pub async fn description(
@@ -34,9 +34,10 @@ pub async fn description(
     {
         return Some(described);
     }
-    for other in node.others() {
+    for other in node.other_nodes() {
         if node.is_up(other.id) && should_query(other.name.as_str()) {
-            let response = node.call_json::<TypeDescription>(other.id, paths::TYPE, kind, DESCRIBE_MAX).await;
+            let response =
+                node.call_json::<TypeDescription>(other.id, paths::TYPE, kind, DESCRIBE_TIMEOUT).await;
             if let Ok(described) = response {
                 return Some(described);
             }
@@ -53,17 +54,19 @@ pub async fn descriptions(
     let requests = kinds.into_iter().map(|(kind, library)| (kind.clone(), library.cloned()));
     let requests = requests.map(|(kind, library)| async move {
         let described = match library {
-            Some(library) => description_in(node, &kind, &library).await,
-            None => description(node, &kind, |_| true).await.ok_or_else(|| "not found on any node".to_owned()),
+            Some(library) => description_from_library(node, &kind, &library).await,
+            None => {
+                description(node, &kind, |_| true).await.ok_or_else(|| "not found on any node".to_owned())
+            }
         };
         (kind, described)
     });
     let requests: Vec<_> = requests.collect();
-    futures::stream::iter(requests).buffer_unordered(AT_ONCE).collect().await
+    futures::stream::iter(requests).buffer_unordered(CONCURRENT_DESCRIBES_MAX).collect().await
 }
 
 /// The description of a plug-in type from the first node that can load the library, or the error of each node.
-async fn description_in(
+async fn description_from_library(
     node: &Arc<Node>,
     kind: &TypeName,
     library: &AbsolutePath,
@@ -74,12 +77,14 @@ async fn description_in(
         Err(error) => reasons.push(format!("{}: {error}", node.name())),
     }
     let request = LibraryType { kind: kind.clone(), library: library.clone() };
-    for other in node.others() {
+    for other in node.other_nodes() {
         if !node.is_up(other.id) {
             reasons.push(format!("{}: the node is down", other.name));
             continue;
         }
-        let response = node.call_json::<TypeDescription>(other.id, paths::LIBRARY_TYPE, &request, IN_MAX).await;
+        let response = node
+            .call_json::<TypeDescription>(other.id, paths::LIBRARY_TYPE, &request, LIBRARY_DESCRIBE_TIMEOUT)
+            .await;
         match response {
             Ok(described) => return Ok(described),
             Err(error) => reasons.push(format!("{}: {error}", other.name)),
@@ -99,20 +104,24 @@ pub struct LibraryType {
 }
 
 /// Adds a type's description to its API representation.
-pub fn with_description(base: TypeShown, described: TypeDescription) -> TypeShown {
+pub fn with_description(base: ResourceTypeInfo, described: TypeDescription) -> ResourceTypeInfo {
     let text = |text: String| Some(text).filter(|text| !text.is_empty());
-    TypeShown {
-        parameters: Some(described.parameters.into_iter().map(parameter).collect()),
+    ResourceTypeInfo {
+        parameters: Some(described.parameters.into_iter().map(parameter_to_api).collect()),
         summary: text(described.summary),
         description: text(described.description),
         version: text(described.version),
-        verbs: described.verbs.into_iter().map(|(verb, deadline_ms)| (verb.to_string(), deadline_ms)).collect(),
+        verbs: described
+            .verbs
+            .into_iter()
+            .map(|(verb, deadline_ms)| (verb.to_string(), deadline_ms))
+            .collect(),
         promotable: described.promotable,
         ..base
     }
 }
 
-fn parameter(described: Parameter) -> ParameterShown {
+fn parameter_to_api(described: Parameter) -> ParameterInfo {
     let Parameter { name, kind, required, default, unique, reloadable: _, summary, replaced_by } = described;
     let kind = match kind {
         Kind::Text => "text".to_owned(),
@@ -121,5 +130,5 @@ fn parameter(described: Parameter) -> ParameterShown {
         Kind::Duration => "duration".to_owned(),
         Kind::OneOf { words } => format!("one of {}", words.join(", ")),
     };
-    ParameterShown { name, kind, required, default, unique, summary, replaced_by }
+    ParameterInfo { name, kind, required, default, unique, summary, replaced_by }
 }

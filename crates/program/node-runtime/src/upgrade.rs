@@ -1,7 +1,7 @@
 //! Finalizes an upgrade by raising the active protocol version once every member supports a newer one.
 
 use crate::node::Node;
-use crate::reconcile::own_record;
+use crate::reconcile::update_node_command;
 use api::{Problem, ProblemKind, Upgraded};
 use model::NodeId;
 use model::stored::{Actor, ClusterState, NodeRecord, PROTOCOL, ProtocolRange};
@@ -29,7 +29,7 @@ pub async fn upgrade(node: &Node, actor: Actor) -> Result<Upgraded, Problem> {
     let version = newest_common_protocol(&node.state())?;
     // This node updates its record first; the other nodes then update their own.
     let spoken = ProtocolRange { min: version, ..PROTOCOL };
-    let written = node.write(actor, own_record(node, id, spoken)).await?;
+    let written = node.write(actor, update_node_command(node, id, spoken)).await?;
     node.catch_up(written.revision).await;
     let text = format!("the cluster now uses protocol {version}");
     Ok(done(written.revision.0, version, text))
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn an_outdated_witness_blocks_the_upgrade_and_a_vote_place_does_not() {
+    fn outdated_witness_blocks_upgrade_but_storage_tiebreaker_does_not() {
         assert_eq!(newest_common_protocol(&pair_with(member("w1", 3))).unwrap(), 3);
         let refused = newest_common_protocol(&pair_with(member("w1", 2))).unwrap_err();
         assert!(refused.message.contains("w1 must be upgraded first"), "{refused:?}");

@@ -3,7 +3,7 @@
 use crate::expected_revision;
 use crate::node::obstacle::Obstacle;
 use crate::node::quorum::Quorum;
-use crate::node::{Node, TheEngine};
+use crate::node::{Node, NodeEngine};
 use crate::problems::{internal, rejected};
 use api::{Problem, ProblemKind};
 use model::stored::{Actor, Command, Outcome, Proposal};
@@ -17,13 +17,13 @@ use tokio::time::Instant;
 
 /// The total time for which a write is retried. It is used up only if quorum is intermittent; without a reachable
 /// majority, a write fails immediately.
-const PATIENCE: Duration = Duration::from_secs(10);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The timeout of one attempt. A commit normally takes milliseconds, but a slow disk may take seconds.
-const ATTEMPT: Duration = Duration::from_secs(5);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The delay between attempts, for example during an election.
-const PAUSE: Duration = Duration::from_millis(10);
+const RETRY_DELAY: Duration = Duration::from_millis(10);
 
 /// The result of an accepted write.
 #[derive(Debug, Clone, Copy)]
@@ -40,7 +40,7 @@ impl Node {
     /// # Errors
     /// Fails if the command is rejected, there is no quorum, or the outcome is unknown.
     pub async fn write(&self, actor: Actor, command: Command) -> Result<Written, Problem> {
-        let command = expected_revision::conditional(&self.state(), command);
+        let command = expected_revision::make_conditional(&self.state(), command);
         let proposal = Proposal { request: RequestId(clock::random()), at: clock::wall(), actor, command };
         match self.propose(proposal).await? {
             Outcome::Done { revision, node } => {
@@ -59,7 +59,7 @@ impl Node {
         let mut changes = engine.changes();
         let arrived = async { while engine.state().revision < revision && changes.next().await.is_some() {} };
         // After a timeout, the caller's next request is rejected if it is based on outdated state.
-        let _ = tokio::time::timeout(ATTEMPT, arrived).await;
+        let _ = tokio::time::timeout(ATTEMPT_TIMEOUT, arrived).await;
     }
 
     /// Retries a proposal until it has an outcome. The request ID makes retries idempotent.
@@ -67,7 +67,7 @@ impl Node {
     /// # Errors
     /// Fails if no outcome is obtained. A rejection by the state machine is an outcome, not an error.
     pub async fn propose(&self, proposal: Proposal) -> Result<Outcome, Problem> {
-        if !self.state().speaks(proposal.command.since_version()) {
+        if !self.state().supports_protocol(proposal.command.since_version()) {
             let text =
                 format!("the cluster cannot {} until all its nodes are upgraded", proposal.command.verb());
             return Err(Problem::new(ProblemKind::Conflict, text).next("steadfast cluster upgrade"));
@@ -76,14 +76,14 @@ impl Node {
         // Set once an attempt may have been written somewhere.
         let mut undecided = false;
         loop {
-            let engine = self.engine_or_why()?;
+            let engine = self.require_engine()?;
             let quorum = self.quorum();
-            if !quorum.in_reach() {
+            if !quorum.is_reachable() {
                 return Err(self.no_quorum(&quorum, undecided));
             }
             match quorum.leader {
                 Some(leader) if Some(leader) == self.id() => {
-                    match self.propose_here(&engine, proposal.clone()).await {
+                    match self.propose_locally(&engine, proposal.clone()).await {
                         Ok(outcome) => return Ok(outcome),
                         Err(error @ ProposeError::TooLong(_)) => {
                             return Err(Problem::new(ProblemKind::BadRequest, error.to_string()));
@@ -93,10 +93,11 @@ impl Node {
                     }
                 }
                 Some(leader) => {
-                    let response = self.call_json::<Outcome>(leader, paths::PROPOSE, &proposal, ATTEMPT).await;
+                    let response =
+                        self.call_json::<Outcome>(leader, paths::PROPOSE, &proposal, ATTEMPT_TIMEOUT).await;
                     match response {
                         Ok(outcome) => return Ok(outcome),
-                        Err(CallError::NoAnswer(_)) => undecided = true,
+                        Err(CallError::NoResponse(_)) => undecided = true,
                         Err(CallError::Refused(problem)) if problem.kind == ProblemKind::Unknown => {
                             undecided = true;
                         }
@@ -109,20 +110,21 @@ impl Node {
                 None => {}
             }
             let waited = started.elapsed();
-            let limit = if undecided { PATIENCE } else { PATIENCE.min(self.timers().leader_wait * 2) };
+            let limit =
+                if undecided { WRITE_TIMEOUT } else { WRITE_TIMEOUT.min(self.timers().leader_wait * 2) };
             if waited >= limit {
-                return Err(self.gave_up(waited, undecided));
+                return Err(self.timeout_problem(waited, undecided));
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
     }
 
     /// Proposes on this node, which believes that it is the leader. An eviction first removes the node from the Raft
     /// membership. In the opposite order, the evicted node would stop participating in the majority that must remove
     /// it.
-    pub async fn propose_here(
+    pub async fn propose_locally(
         &self,
-        engine: &TheEngine,
+        engine: &NodeEngine,
         proposal: Proposal,
     ) -> Result<Outcome, ProposeError> {
         let command = match &proposal.command {
@@ -132,20 +134,20 @@ impl Node {
             command => command,
         };
         let Command::Evict { node } = command else {
-            return engine.propose(proposal, ATTEMPT).await;
+            return engine.propose(proposal, ATTEMPT_TIMEOUT).await;
         };
         let state = engine.state();
         let target = state.member_named(node).map(|(id, _)| id);
         let others = state.nodes.keys().any(|id| Some(*id) != target);
-        let _one_at_a_time = self.changing_members.lock().await;
+        let _one_at_a_time = self.membership_lock.lock().await;
         if let Some(id) = target.filter(|_| others) {
             if Some(id) == self.id() {
                 self.hand_over_while_locked(&format!("{node} is being evicted")).await;
                 return Err(ProposeError::NotLeader { leader: None });
             }
-            match engine.remove(id, ATTEMPT).await {
+            match engine.remove_member(id, ATTEMPT_TIMEOUT).await {
                 Ok(()) => {}
-                Err(store::engine::ChangeError::Propose(error)) => return Err(error),
+                Err(store::engine::MembershipChangeError::Propose(error)) => return Err(error),
                 // Another membership change is in progress, or a new leader is not ready yet. Nothing was written, and
                 // the next attempt looks up the leader again.
                 Err(error) => {
@@ -154,7 +156,7 @@ impl Node {
                 }
             }
         }
-        engine.propose(proposal, ATTEMPT).await
+        engine.propose(proposal, ATTEMPT_TIMEOUT).await
     }
 
     /// This node's ID in its cluster.
@@ -162,15 +164,16 @@ impl Node {
     /// # Errors
     /// Fails if this node is not a member, or its engine is not running.
     pub(crate) fn member_id(&self) -> Result<NodeId, Problem> {
-        self.engine_or_why()?;
-        self.id().ok_or_else(|| Problem::new(ProblemKind::NoCluster, crate::status::why_not(self).0))
+        self.require_engine()?;
+        self.id()
+            .ok_or_else(|| Problem::new(ProblemKind::NoCluster, crate::status::unavailable_reason(self).0))
     }
 
-    fn engine_or_why(&self) -> Result<TheEngine, Problem> {
+    fn require_engine(&self) -> Result<NodeEngine, Problem> {
         if let Some(engine) = self.engine() {
             return Ok(engine);
         }
-        let (text, next) = crate::status::why_not(self);
+        let (text, next) = crate::status::unavailable_reason(self);
         let kind = if self.id().is_none() { ProblemKind::NoCluster } else { ProblemKind::Unavailable };
         let problem = Problem::new(kind, text);
         Err(match next {
@@ -182,7 +185,7 @@ impl Node {
     /// The problem for a write that failed for lack of quorum. `undecided`: an earlier attempt may have been committed.
     #[must_use]
     pub fn no_quorum(&self, quorum: &Quorum, undecided: bool) -> Problem {
-        let missing: Vec<String> = quorum.missing.iter().map(|id| self.book.name(*id)).collect();
+        let missing: Vec<String> = quorum.missing.iter().map(|id| self.members.name(*id)).collect();
         let mut text = format!(
             "no quorum: {} of {} voters are up, {} are needed",
             quorum.present, quorum.votes, quorum.needed,
@@ -199,11 +202,12 @@ impl Node {
         problem
     }
 
-    fn gave_up(&self, waited: Duration, undecided: bool) -> Problem {
+    fn timeout_problem(&self, waited: Duration, undecided: bool) -> Problem {
         let waited = model::HumanDuration(waited);
         if undecided {
-            let text =
-                format!("no response from the leader for {waited}; the change may or may not have been applied");
+            let text = format!(
+                "no response from the leader for {waited}; the change may or may not have been applied"
+            );
             return Problem::new(ProblemKind::Unknown, text).next("steadfast status");
         }
         let stopped = matches!(*self.obstacle.borrow(), Obstacle::Stopped { .. });

@@ -11,20 +11,20 @@ use std::io;
 use std::time::Duration;
 
 /// The timeout of the whole join request.
-const ADMISSION: Duration = Duration::from_secs(30);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The timeout for connecting to the member.
-const CONNECT: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The size limit of the response.
-const LARGEST_ANSWER: usize = 4 << 20;
+const RESPONSE_BYTES_MAX: usize = 4 << 20;
 
 /// The reason why a join request failed.
 #[derive(Debug, thiserror::Error)]
 pub enum AdmissionError {
     /// The server does not belong to the cluster that issued the token. The request was not sent.
     #[error("{0} does not belong to the cluster that issued this token; the join request was not sent")]
-    Foreign(Endpoint),
+    ForeignCluster(Endpoint),
     /// The member did not respond.
     #[error("could not reach a member at {address}: {problem}")]
     Unreachable {
@@ -38,18 +38,18 @@ pub enum AdmissionError {
     Refused(Problem),
     /// The response is invalid.
     #[error("invalid response from the member: {0}")]
-    Unusable(String),
+    InvalidResponse(String),
 }
 
 impl From<serde_json::Error> for AdmissionError {
     fn from(error: serde_json::Error) -> Self {
-        Self::Unusable(error.to_string())
+        Self::InvalidResponse(error.to_string())
     }
 }
 
 impl From<TlsError> for AdmissionError {
     fn from(error: TlsError) -> Self {
-        Self::Unusable(error.to_string())
+        Self::InvalidResponse(error.to_string())
     }
 }
 
@@ -57,19 +57,19 @@ impl From<TlsError> for AdmissionError {
 ///
 /// # Errors
 /// Fails if the member is unreachable, belongs to another cluster, rejects the request or sends an invalid response.
-pub async fn request(
+pub async fn send_join_request(
     address: Endpoint,
     token: &JoinToken,
     request: &JoinRequest,
 ) -> Result<JoinAnswer, AdmissionError> {
     let body = serde_json::to_vec(request)?;
-    let sent = tokio::time::timeout(ADMISSION, post(address, token.ca_pin, body.into())).await;
+    let sent = tokio::time::timeout(JOIN_TIMEOUT, post(address, token.ca_pin, body.into())).await;
     let sent = sent.unwrap_or_else(|_| Err(io::Error::new(io::ErrorKind::TimedOut, "request timed out")));
     let (status, body) = sent.map_err(|error| {
         if verify::is_foreign_cluster(&error) {
-            return AdmissionError::Foreign(address);
+            return AdmissionError::ForeignCluster(address);
         }
-        AdmissionError::Unreachable { address, problem: verify::in_words(&error) }
+        AdmissionError::Unreachable { address, problem: verify::describe_error(&error) }
     })?;
     if status == 200 {
         return Ok(serde_json::from_slice(&body)?);
@@ -81,8 +81,8 @@ pub async fn request(
 }
 
 async fn post(address: Endpoint, pin: [u8; 32], body: Bytes) -> io::Result<(u16, Bytes)> {
-    let client = connect::pinned(Pin::Authority(pin)).map_err(io::Error::other)?;
-    let stream = connect::open(client, address, tls::SERVER_NAME, None, CONNECT).await?;
+    let client = connect::pinned_config(Pin::Authority(pin)).map_err(io::Error::other)?;
+    let stream = connect::open(client, address, tls::SERVER_NAME, None, CONNECT_TIMEOUT).await?;
     let (mut sender, connection) =
         hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
     let driver = tokio::spawn(connection);
@@ -92,7 +92,7 @@ async fn post(address: Endpoint, pin: [u8; 32], body: Bytes) -> io::Result<(u16,
         .map_err(io::Error::other)?;
     let response = sender.send_request(request).await.map_err(io::Error::other)?;
     let status = response.status().as_u16();
-    let body = Limited::new(response.into_body(), LARGEST_ANSWER)
+    let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX)
         .collect()
         .await
         .map_err(io::Error::other)?
@@ -106,18 +106,20 @@ async fn post(address: Endpoint, pin: [u8; 32], body: Bytes) -> io::Result<(u16,
 /// # Errors
 /// Returns [`AdmissionError::InvalidResponse`] if the CA does not match the token or the certificate does not match
 /// `key`.
-pub fn identity(
+pub fn build_identity(
     name: &NodeName,
     key: &Secret,
     token: &JoinToken,
     response: &JoinAnswer,
 ) -> Result<Identity, AdmissionError> {
-    let ca_certificate = tls::certificate(&response.ca_certificate)?;
+    let ca_certificate = tls::parse_certificate(&response.ca_certificate)?;
     if tls::sha256(ca_certificate.as_ref()) != token.ca_pin {
-        return Err(AdmissionError::Unusable("the cluster CA does not match the join token".to_owned()));
+        return Err(AdmissionError::InvalidResponse(
+            "the cluster CA does not match the join token".to_owned(),
+        ));
     }
     // Fails if the certificate was not issued for our key.
-    tls::serve::member(&response.certificate, key, &response.ca_certificate)?;
+    tls::serve::member_config(&response.certificate, key, &response.ca_certificate)?;
     Ok(Identity {
         cluster: response.cluster,
         cluster_name: response.cluster_name.clone(),

@@ -9,10 +9,10 @@
 //! Authorization is left to the daemon's routes.
 
 pub mod admission;
-pub mod book;
 pub mod links;
+pub mod member_directory;
 pub mod paths;
 pub mod tls;
 
-pub use book::Book;
 pub use links::{CallError, Links};
+pub use member_directory::MemberDirectory;

@@ -30,13 +30,13 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// The size limit of a peer's response: the snapshot size limit plus a margin.
-const LARGEST_ANSWER: usize = 80 << 20;
+const RESPONSE_BYTES_MAX: usize = 80 << 20;
 
 /// How long a link that did not respond is avoided, if another link is available.
-const SUSPECT: Duration = Duration::from_secs(2);
+const SUSPECT_DURATION: Duration = Duration::from_secs(2);
 
 /// The minimum timeout of one attempt. It allows for a TLS handshake and a small response.
-const SHORTEST_SHARE: Duration = Duration::from_millis(25);
+const ATTEMPT_TIMEOUT_MIN: Duration = Duration::from_millis(25);
 
 /// The maximum number of idle connections that are kept open on each link.
 const IDLE_MAX: usize = 8;
@@ -58,7 +58,7 @@ pub enum CallError {
     NoAddress,
     /// No response was received. The request may or may not have been executed.
     #[error("{0}")]
-    NoAnswer(String),
+    NoResponse(String),
     /// The peer rejected the request.
     #[error("{0}")]
     Refused(Problem),
@@ -72,7 +72,7 @@ struct Link {
     suspect_until: Option<Instant>,
 }
 
-type Key = (NodeId, Endpoint);
+type LinkKey = (NodeId, Endpoint);
 
 /// The connections of one cluster membership. A request uses the same membership from start to finish. Connections of
 /// an earlier membership are never reused, because the response would refer to the old identity ("you were evicted").
@@ -80,11 +80,11 @@ type Key = (NodeId, Endpoint);
 struct Membership {
     /// The TLS configuration and the cluster id. `None` until this node is a member.
     client: Option<(Arc<ClientConfig>, ClusterId)>,
-    links: Mutex<BTreeMap<Key, Link>>,
+    links: Mutex<BTreeMap<LinkKey, Link>>,
 }
 
 impl Membership {
-    fn with_link<R>(&self, key: Key, change: impl FnOnce(&mut Link) -> R) -> R {
+    fn with_link<R>(&self, key: LinkKey, change: impl FnOnce(&mut Link) -> R) -> R {
         let mut links = self.links.lock().unwrap_or_else(PoisonError::into_inner);
         change(links.entry(key).or_default())
     }
@@ -92,7 +92,7 @@ impl Membership {
 
 struct Inner {
     /// This node's addresses. A request is sent from the address on the destination's network.
-    own: Vec<IpAddr>,
+    local_ips: Vec<IpAddr>,
     incarnation: Incarnation,
     membership: RwLock<Arc<Membership>>,
 }
@@ -111,7 +111,7 @@ impl Links {
     /// Creates an empty pool. Requests fail until [`Self::become_member`] is called.
     #[must_use]
     pub fn new(own: Vec<IpAddr>, incarnation: Incarnation) -> Self {
-        Self(Arc::new(Inner { own, incarnation, membership: RwLock::default() }))
+        Self(Arc::new(Inner { local_ips: own, incarnation, membership: RwLock::default() }))
     }
 
     /// Uses this identity for all further requests, and closes the open connections.
@@ -146,7 +146,7 @@ impl Links {
         };
         tokio::select! {
             response = call => response,
-            Err(error @ CallError::NoAnswer(_)) = probe => Err(error),
+            Err(error @ CallError::NoResponse(_)) = probe => Err(error),
         }
     }
 
@@ -174,28 +174,28 @@ impl Links {
                 break;
             }
             let paths_left = u32::try_from(paths.len() - tried).unwrap_or(1);
-            let share = (left / paths_left).max(SHORTEST_SHARE).min(left);
-            let attempt = self.once(&membership, to, *endpoint, path, body.clone(), left);
+            let share = (left / paths_left).max(ATTEMPT_TIMEOUT_MIN).min(left);
+            let attempt = self.call_endpoint(&membership, to, *endpoint, path, body.clone(), left);
             let response = tokio::time::timeout(share, attempt).await;
             match response {
                 Ok(Ok(response)) => return Ok(response),
                 Ok(Err(refused @ CallError::Refused(_))) => return Err(refused),
                 Ok(Err(error)) => failure = error,
                 Err(_) => {
-                    failure = CallError::NoAnswer(format!(
+                    failure = CallError::NoResponse(format!(
                         "no response from {endpoint} within {}",
                         model::HumanDuration(share)
                     ));
                 }
             }
             membership.with_link((to.id, *endpoint), |link| {
-                *link = Link { idle: Vec::new(), suspect_until: Some(Instant::now() + SUSPECT) };
+                *link = Link { idle: Vec::new(), suspect_until: Some(Instant::now() + SUSPECT_DURATION) };
             });
         }
         Err(failure)
     }
 
-    async fn once(
+    async fn call_endpoint(
         &self,
         membership: &Membership,
         to: &MemberHint,
@@ -205,7 +205,7 @@ impl Links {
         timeout: Duration,
     ) -> Result<Bytes, CallError> {
         let no_response = |what: &str, error: &dyn std::fmt::Display| {
-            CallError::NoAnswer(format!("{what} {endpoint}: {error}"))
+            CallError::NoResponse(format!("{what} {endpoint}: {error}"))
         };
         let key = (to.id, endpoint);
         let (connection, response) = loop {
@@ -214,7 +214,7 @@ impl Links {
             let mut connection = match idle {
                 Some(idle) => idle,
                 None => self
-                    .connection(membership, to, endpoint, timeout)
+                    .open_connection(membership, to, endpoint, timeout)
                     .await
                     .map_err(|error| no_response("could not connect to", &error))?,
             };
@@ -237,7 +237,7 @@ impl Links {
             }
         };
         let status = response.status();
-        let body = Limited::new(response.into_body(), LARGEST_ANSWER)
+        let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX)
             .collect()
             .await
             .map_err(|error| no_response("could not read the response from", &error))?
@@ -258,7 +258,7 @@ impl Links {
     }
 
     /// Opens a connection, and verifies that the server presents the member's certificate.
-    async fn connection(
+    async fn open_connection(
         &self,
         membership: &Membership,
         to: &MemberHint,
@@ -267,13 +267,14 @@ impl Links {
     ) -> io::Result<SendRequest<Full<Bytes>>> {
         let (client, cluster) =
             membership.client.clone().ok_or_else(|| io::Error::other("this node is not a member yet"))?;
-        let from = same_network(&self.0.own, endpoint.0.ip());
+        let from = source_address_for(&self.0.local_ips, endpoint.0.ip());
         let name = match to.witness {
             true => tls::witness_name(cluster),
             false => tls::SERVER_NAME.to_owned(),
         };
         let stream = connect::open(client, endpoint, &name, from, timeout).await?;
-        let presented = connect::shown(&stream).map(|certificate| tls::fingerprint(&certificate));
+        let presented =
+            connect::server_certificate(&stream).map(|certificate| tls::fingerprint(&certificate));
         if presented.as_deref() != Some(to.certificate.as_str()) {
             return Err(io::Error::other(format!("the server's certificate is not that of {}", to.name)));
         }
@@ -292,7 +293,7 @@ impl Links {
 /// Returns the local address that shares the longest prefix with `remote`. Each network then carries only its own
 /// traffic, so the loss of one network does not affect the others.
 #[must_use]
-pub fn same_network(own: &[IpAddr], remote: IpAddr) -> Option<IpAddr> {
+pub fn source_address_for(own: &[IpAddr], remote: IpAddr) -> Option<IpAddr> {
     let bits = |ip: &IpAddr| match ip {
         IpAddr::V4(v4) => u128::from(u32::from(*v4)) << 96,
         IpAddr::V6(v6) => u128::from(*v6),
@@ -308,9 +309,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_call_leaves_from_the_network_that_it_goes_to() {
+    fn source_address_is_on_destination_network() {
         let own: Vec<IpAddr> = ["10.99.0.1", "10.99.1.1", "fd99::1"].map(|ip| ip.parse().unwrap()).into();
-        let from = |to: &str| same_network(&own, to.parse().unwrap()).map(|ip| ip.to_string());
+        let from = |to: &str| source_address_for(&own, to.parse().unwrap()).map(|ip| ip.to_string());
         assert_eq!(from("10.99.0.2").as_deref(), Some("10.99.0.1"));
         assert_eq!(from("10.99.1.2").as_deref(), Some("10.99.1.1"));
         assert_eq!(from("fd99::2").as_deref(), Some("fd99::1"));

@@ -50,14 +50,14 @@ pub enum TlsError {
 
 /// Returns the cryptography provider. ring is selected explicitly, so that other crates' features cannot change it.
 #[must_use]
-pub fn provider() -> Arc<CryptoProvider> {
+pub fn crypto_provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
 
 /// Returns the SHA-256 of a certificate in hexadecimal, by which the cluster database identifies it.
 #[must_use]
 pub fn fingerprint(certificate: &CertificateDer<'_>) -> String {
-    hex(&sha256(certificate.as_ref()))
+    to_hex(&sha256(certificate.as_ref()))
 }
 
 /// Computes a SHA-256 digest.
@@ -74,7 +74,7 @@ pub fn secret_hash(secret: &[u8]) -> String {
     blake3::hash(secret).to_hex().to_string()
 }
 
-fn hex(bytes: &[u8]) -> String {
+fn to_hex(bytes: &[u8]) -> String {
     use std::fmt::Write as _;
     bytes.iter().fold(String::new(), |mut out, byte| {
         let _ = write!(out, "{byte:02x}");
@@ -86,7 +86,7 @@ fn hex(bytes: &[u8]) -> String {
 ///
 /// # Errors
 /// Returns [`TlsError::Pem`] if `pem` contains no certificate.
-pub fn certificate(pem: &str) -> Result<CertificateDer<'static>, TlsError> {
+pub fn parse_certificate(pem: &str) -> Result<CertificateDer<'static>, TlsError> {
     Ok(CertificateDer::from_pem_slice(pem.as_bytes())?)
 }
 
@@ -94,6 +94,6 @@ pub fn certificate(pem: &str) -> Result<CertificateDer<'static>, TlsError> {
 ///
 /// # Errors
 /// Returns [`TlsError::Pem`] if `pem` contains no private key.
-pub fn private_key(pem: &str) -> Result<PrivateKeyDer<'static>, TlsError> {
+pub fn parse_private_key(pem: &str) -> Result<PrivateKeyDer<'static>, TlsError> {
     Ok(PrivateKeyDer::from_pem_slice(pem.as_bytes())?)
 }

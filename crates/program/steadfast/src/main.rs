@@ -9,7 +9,7 @@ use std::process::ExitCode;
 fn main() -> ExitCode {
     let mut arguments = std::env::args_os();
     if let Some(name) = arguments.next() {
-        lease_gate::hold_if_asked(&name);
+        lease_gate::run_holder_if_requested(&name);
         // Called by an agent, by the name of a tool of Pacemaker's?
         if let Some(done) = monitor::shim::run(&name, arguments) {
             return done;
@@ -52,7 +52,7 @@ fn gate_keeper(socket: &Path) -> ExitCode {
 fn trace(process: u32) -> ExitCode {
     use std::io::{Read as _, Write as _};
     use std::os::unix::ffi::OsStrExt as _;
-    let read = inventory::trace::Read::default();
+    let read = inventory::trace::TracedFiles::default();
     let seen = read.clone();
     std::thread::spawn(move || {
         // Whatever becomes of the input, that is its end.
@@ -71,7 +71,7 @@ fn trace(process: u32) -> ExitCode {
         // If nobody hears it, nobody goes on.
         let _ = out.write_all(b"\0").and_then(|()| out.flush());
     };
-    match inventory::trace::follow(process, &read, following) {
+    match inventory::trace::trace_descendants(process, &read, following) {
         // What was followed has ended; somebody still wants to know.
         Ok(()) => loop {
             std::thread::park();

@@ -1,30 +1,33 @@
 //! Sends and receives the witness's heartbeats, from which the nodes know that it is up.
 
 use crate::Witness;
-use crate::seat::{Seat, Welcome};
+use crate::cluster_membership::{Acceptance, ClusterMembership};
 use membership::datagram::{self, SEALED_LEN};
 use model::stored::Heartbeat;
 use node_data::{clock, disk_space};
-use peer_network::links::same_network;
+use peer_network::links::source_address_for;
 use std::net::IpAddr;
 use std::sync::{Arc, PoisonError};
 use tokio::net::UdpSocket;
 
 /// Sends heartbeats to every node on every network. Never returns.
-pub(crate) async fn send(membership: Arc<Seat>) {
+pub(crate) async fn run_sender(membership: Arc<ClusterMembership>) {
     let mut sequence = 0_u64;
     loop {
-        clock::beat(membership.timers().heartbeat).await;
+        clock::next_tick(membership.timers().heartbeat).await;
         sequence += 1;
         let votes = membership.engine().is_some_and(|engine| !engine.has_stopped());
         // With a full disk, the witness votes for as long as it can, but the nodes must not rely on it.
-        if votes && membership.welcome() == Welcome::Given && !disk_space::is_full(membership.dir.path()) {
-            send_one(&membership, sequence);
+        if votes
+            && membership.acceptance() == Acceptance::Accepted
+            && !disk_space::is_full(membership.dir.path())
+        {
+            send_heartbeat(&membership, sequence);
         }
     }
 }
 
-fn send_one(membership: &Seat, sequence: u64) {
+fn send_heartbeat(membership: &ClusterMembership, sequence: u64) {
     let Some(witness) = membership.witness.upgrade() else { return };
     let own_ips: Vec<IpAddr> = witness.config.endpoints.iter().map(|endpoint| endpoint.0.ip()).collect();
     for (network, (own, socket)) in own_ips.iter().zip(&witness.sockets).enumerate() {
@@ -38,9 +41,9 @@ fn send_one(membership: &Seat, sequence: u64) {
             boot: clock::moment(),
         };
         let sealed = datagram::seal(&membership.heartbeat_key, &beat);
-        let endpoints = membership.book.members().into_iter().filter(|member| !member.witness);
+        let endpoints = membership.member_directory.members().into_iter().filter(|member| !member.witness);
         for endpoint in endpoints.flat_map(|member| member.endpoints) {
-            if same_network(&own_ips, endpoint.0.ip()) == Some(*own) {
+            if source_address_for(&own_ips, endpoint.0.ip()) == Some(*own) {
                 // A send error is equivalent to a lost datagram: the receiver detects the missing heartbeat.
                 let _ = socket.try_send_to(&sealed, endpoint.0);
             }
@@ -58,9 +61,9 @@ pub(crate) async fn listen(witness: &Witness, socket: &UdpSocket) -> std::io::Er
             Err(error) if error.kind() == std::io::ErrorKind::ConnectionRefused => continue,
             Err(error) => return error,
         };
-        for membership in witness.all_seats() {
+        for membership in witness.all_memberships() {
             if let Ok(beat) = datagram::open(&membership.heartbeat_key, &buffer[..length]) {
-                membership.incarnations().heard(clock::moment(), beat.node, beat.incarnation);
+                membership.incarnations().record_message(clock::moment(), beat.node, beat.incarnation);
                 break;
             }
         }

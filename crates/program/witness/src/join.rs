@@ -1,15 +1,15 @@
 //! Joins clusters as their witness.
 
 use crate::Witness;
-use crate::seat::{Seat, Welcome};
-use api::{JoinCommand, JoinDone, Problem, ProblemKind};
+use crate::cluster_membership::{Acceptance, ClusterMembership};
+use api::{JoinCommand, JoinResponse, Problem, ProblemKind};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use membership::voters::MOST_VOTERS;
+use membership::voters::VOTERS_MAX;
 use model::stored::{Identity, JoinRequest, JoinToken, PROTOCOL, ProtocolRange, SoftwareVersion};
 use model::{Endpoint, Secret};
 use node_data::{DataDir, clock, identity};
-use node_runtime::enter::refusal;
+use node_runtime::enter::admission_problem;
 use node_runtime::problems::internal;
 use peer_network::admission;
 use peer_network::tls::authority;
@@ -19,7 +19,7 @@ use store::engine::{IfMissing, open_file};
 use tokio::time::Instant;
 
 /// The time allowed for the cluster to make the witness a full member.
-const COMPLETE: Duration = Duration::from_secs(60);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How long to wait for promotion to voter in a cluster of more than two nodes, which never happens before protocol 3.
 const VOTE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -28,39 +28,43 @@ const VOTE_TIMEOUT: Duration = Duration::from_secs(3);
 const WITNESS_PROTOCOL: ProtocolRange = ProtocolRange { min: 2, ..PROTOCOL };
 
 /// Joins the cluster of the node at the given address. Returns when the witness has received the Raft log.
-pub(crate) async fn join(witness: &Arc<Witness>, command: &JoinCommand) -> Result<JoinDone, Problem> {
-    let _one_at_a_time = witness.joining.lock().await;
+pub(crate) async fn join(witness: &Arc<Witness>, command: &JoinCommand) -> Result<JoinResponse, Problem> {
+    let _one_at_a_time = witness.join_lock.lock().await;
     let invalid = |error: &dyn std::fmt::Display| Problem::new(ProblemKind::BadRequest, error.to_string());
     let address: Endpoint = command.address.parse().map_err(|error| invalid(&error))?;
     let token: JoinToken = command.token.parse().map_err(|error: model::stored::TokenError| {
         invalid(&error).next("on a node of the cluster: steadfast token create --witness")
     })?;
-    let (name, key) = (&witness.config.node, &witness.stranger.key);
+    let (name, key) = (&witness.config.node, &witness.join_identity.key);
     let request = JoinRequest {
         token: token.id,
         secret: Secret::new(URL_SAFE_NO_PAD.encode(token.secret)),
         node: name.clone(),
         endpoints: witness.config.endpoints.clone(),
-        certificate_request: authority::request(key, name)
+        certificate_request: authority::create_signing_request(key, name)
             .map_err(|error| internal("could not create the certificate signing request", &error))?,
         protocol: WITNESS_PROTOCOL,
         software: SoftwareVersion::current(),
         witness: true,
     };
-    let response =
-        admission::request(address, &token, &request).await.map_err(|error| refusal(error, address))?;
-    let identity =
-        admission::identity(name, key, &token, &response).map_err(|error| refusal(error, address))?;
-    let membership = take_seat(witness, identity).await?;
+    let response = admission::send_join_request(address, &token, &request)
+        .await
+        .map_err(|error| admission_problem(error, address))?;
+    let identity = admission::build_identity(name, key, &token, &response)
+        .map_err(|error| admission_problem(error, address))?;
+    let membership = create_membership(witness, identity).await?;
     let voter = wait_for_log(&membership).await?;
     let (cluster, node) = (response.cluster_name.to_string(), name.to_string());
-    Ok(JoinDone { cluster, node, voter, warnings: response.warnings })
+    Ok(JoinResponse { cluster, node, voter, warnings: response.warnings })
 }
 
 /// Creates the directory of a new membership and starts it. The files of an earlier membership in the same cluster are
 /// moved aside.
-async fn take_seat(witness: &Arc<Witness>, identity: Identity) -> Result<Arc<Seat>, Problem> {
-    let former = witness.seats().remove(&identity.cluster);
+async fn create_membership(
+    witness: &Arc<Witness>,
+    identity: Identity,
+) -> Result<Arc<ClusterMembership>, Problem> {
+    let former = witness.lock_memberships().remove(&identity.cluster);
     if let Some(former) = former {
         former.leave().await;
         while Arc::strong_count(&former) > 1 {
@@ -76,23 +80,24 @@ async fn take_seat(witness: &Arc<Witness>, identity: Identity) -> Result<Arc<Sea
     let _ = std::fs::remove_dir(&aside);
     open_file(&dir.database(), identity.node, IfMissing::Create).map_err(|error| failed(&error))?;
     identity::store(&dir, &identity).map_err(|error| failed(&error))?;
-    Seat::take(witness, dir, identity).map_err(|error| failed(&error))
+    ClusterMembership::start(witness, dir, identity).map_err(|error| failed(&error))
 }
 
 /// Waits until the leader has replicated its log. Returns whether this witness is a voter by then.
-async fn wait_for_log(membership: &Seat) -> Result<bool, Problem> {
-    let until = Instant::now() + COMPLETE;
+async fn wait_for_log(membership: &ClusterMembership) -> Result<bool, Problem> {
+    let until = Instant::now() + JOIN_TIMEOUT;
     let mut has_log_since = None;
     while Instant::now() < until {
-        if let Welcome::Refused(why) = membership.welcome() {
+        if let Acceptance::Rejected(why) = membership.acceptance() {
             return Err(Problem::new(ProblemKind::Conflict, why));
         }
-        let standing = membership.engine().map(|engine| engine.standing());
-        if let Some(standing) = standing.filter(|status| status.leader.is_some() && status.applied.is_some()) {
+        let standing = membership.engine().map(|engine| engine.raft_status());
+        if let Some(standing) = standing.filter(|status| status.leader.is_some() && status.applied.is_some())
+        {
             let votes = standing.voters.contains(&membership.id());
             // Promotion to voter follows shortly after the log has arrived.
-            let nodes = membership.book.members().iter().filter(|member| !member.witness).count();
-            let may_get_vote = nodes.is_multiple_of(2) || nodes > MOST_VOTERS;
+            let nodes = membership.member_directory.members().iter().filter(|member| !member.witness).count();
+            let may_get_vote = nodes.is_multiple_of(2) || nodes > VOTERS_MAX;
             let waited = has_log_since.get_or_insert_with(Instant::now).elapsed();
             let is_waiting = nodes == 2 || (may_get_vote && waited < VOTE_TIMEOUT);
             if votes || (standing.learners.contains(&membership.id()) && !is_waiting) {

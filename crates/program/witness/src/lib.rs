@@ -12,21 +12,21 @@
 //! It uses the same configuration file format as a node. It writes only to its own log; the nodes raise the events
 //! about it.
 
+mod cluster_membership;
 mod engine;
-mod greeting;
 mod heartbeat;
+mod hello;
 mod join;
 mod local;
 mod network;
-mod seat;
 
+use cluster_membership::ClusterMembership;
 use model::ClusterId;
 use node_data::data_dir::DataDirError;
 use node_data::{DataDir, clock, identity};
 use node_runtime::config::{Config, ConfigError};
 use peer_network::tls::{self, TlsError, authority};
 use rustls::ServerConfig;
-use seat::Seat;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -45,7 +45,7 @@ enum StartError {
         "{} is the data directory of a node; a witness on the same machine needs its own `data_dir`, `socket` and port",
         .0.display()
     )]
-    OfNode(PathBuf),
+    NodeDataDir(PathBuf),
     #[error("could not generate a TLS key: {0}")]
     Tls(#[from] TlsError),
     #[error("could not listen on the local socket {}: {source}; check `socket` and its directory", path.display())]
@@ -59,14 +59,14 @@ pub(crate) struct Witness {
     config: Config,
     dir: DataDir,
     /// The key and self-signed certificate with which the witness joins clusters.
-    stranger: authority::Pair,
+    join_identity: authority::CertificateAndKey,
     /// The TLS configuration for clients that name no cluster. During a join, the admitting member connects back to
     /// verify that the witness holds the join key.
-    for_strangers: Arc<ServerConfig>,
+    join_tls_config: Arc<ServerConfig>,
     /// The clusters that the witness is a member of.
-    seats: Mutex<BTreeMap<ClusterId, Arc<Seat>>>,
+    memberships: Mutex<BTreeMap<ClusterId, Arc<ClusterMembership>>>,
     /// Serializes joins.
-    joining: tokio::sync::Mutex<()>,
+    join_lock: tokio::sync::Mutex<()>,
     /// The heartbeat socket of each network. `None` while the address cannot be bound.
     sockets: Vec<Mutex<Option<Arc<UdpSocket>>>>,
 }
@@ -75,27 +75,35 @@ impl Witness {
     fn new(config: Config) -> Result<Arc<Self>, StartError> {
         let dir = DataDir::take(&config.data_dir)?;
         if dir.identity().exists() {
-            return Err(StartError::OfNode(dir.path().to_owned()));
+            return Err(StartError::NodeDataDir(dir.path().to_owned()));
         }
-        let join_identity = authority::stranger(&config.node)?;
-        let join_tls_config = tls::serve::stranger(&join_identity.certificate, &join_identity.key)?;
+        let join_identity = authority::generate_self_signed(&config.node)?;
+        let join_tls_config = tls::serve::non_member_config(&join_identity.certificate, &join_identity.key)?;
         let sockets = config.endpoints.iter().map(|_| Mutex::default()).collect();
         let (memberships, joining) = (Mutex::default(), tokio::sync::Mutex::default());
-        Ok(Arc::new(Self { config, dir, stranger: join_identity, for_strangers: join_tls_config, seats: memberships, joining, sockets }))
+        Ok(Arc::new(Self {
+            config,
+            dir,
+            join_identity,
+            join_tls_config,
+            memberships,
+            join_lock: joining,
+            sockets,
+        }))
     }
 
-    fn seats(&self) -> MutexGuard<'_, BTreeMap<ClusterId, Arc<Seat>>> {
-        self.seats.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock_memberships(&self) -> MutexGuard<'_, BTreeMap<ClusterId, Arc<ClusterMembership>>> {
+        self.memberships.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn all_seats(&self) -> Vec<Arc<Seat>> {
-        self.seats().values().cloned().collect()
+    fn all_memberships(&self) -> Vec<Arc<ClusterMembership>> {
+        self.lock_memberships().values().cloned().collect()
     }
 
     /// Leaves a cluster permanently. The files are moved aside, and no further requests from that cluster are served.
-    fn retire(&self, membership: &Arc<Seat>) -> std::io::Result<()> {
+    fn retire(&self, membership: &Arc<ClusterMembership>) -> std::io::Result<()> {
         membership.dir.set_aside(&clock::wall().unix_ms().to_string())?;
-        self.seats().remove(&membership.identity.cluster);
+        self.lock_memberships().remove(&membership.identity.cluster);
         let membership = membership.clone();
         tokio::spawn(async move {
             // Allow time for the response to be sent.
@@ -106,7 +114,7 @@ impl Witness {
     }
 
     /// Restores the memberships in the data directory. One that fails is logged and does not block the others.
-    fn take_seats(self: &Arc<Self>) -> Result<(), StartError> {
+    fn restore_memberships(self: &Arc<Self>) -> Result<(), StartError> {
         for entry in std::fs::read_dir(self.dir.path())? {
             let path = entry?.path();
             if !path.join("identity.json").is_file() {
@@ -115,7 +123,7 @@ impl Witness {
             let restored = DataDir::take(&path).map_err(|error| error.to_string()).and_then(|dir| {
                 let identity = identity::load(&dir).map_err(|error| error.to_string())?;
                 let identity = identity.ok_or_else(|| "the identity file is missing".to_owned())?;
-                Seat::take(self, dir, identity).map_err(|error| error.to_string())
+                ClusterMembership::start(self, dir, identity).map_err(|error| error.to_string())
             });
             if let Err(error) = restored {
                 tracing::error!(
@@ -133,7 +141,7 @@ impl Witness {
 /// Runs the witness until SIGTERM or SIGINT.
 #[must_use]
 pub fn run(config_file: &Path) -> ExitCode {
-    daemon::begin_logging();
+    daemon::init_logging();
     let started = Config::load(config_file).map_err(StartError::from).and_then(|config| {
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         runtime.enable_all().max_blocking_threads(4).build()?.block_on(serve(config))
@@ -154,19 +162,23 @@ async fn serve(config: Config) -> Result<(), StartError> {
     let path = witness.config.socket.clone();
     let socket = daemon::http::local::bind(&path)
         .map_err(|source| StartError::Socket { path: path.clone(), source })?;
-    witness.take_seats()?;
+    witness.restore_memberships()?;
     tokio::spawn(daemon::http::local::run(socket, local::router(witness.clone())));
     for index in 0..witness.config.endpoints.len() {
         tokio::spawn(network::run(witness.clone(), index));
     }
-    tracing::info!("witness {} started (clusters: {})", witness.config.node, witness.seats().len());
+    tracing::info!(
+        "witness {} started (clusters: {})",
+        witness.config.node,
+        witness.lock_memberships().len()
+    );
     let _ = sd_notify::notify(&[sd_notify::NotifyState::Ready]);
     tokio::select! {
         _ = terminate.recv() => {}
         _ = interrupt.recv() => {}
     }
     let _ = sd_notify::notify(&[sd_notify::NotifyState::Stopping]);
-    for membership in witness.all_seats() {
+    for membership in witness.all_memberships() {
         membership.leave().await;
     }
     let _ = std::fs::remove_file(path);

@@ -2,14 +2,15 @@
 
 use crate::{Witness, join};
 use api::{
-    Baseline, Database, JoinCommand, JoinDone, Phase, Problem, ProblemKind, Quorum, Standing, Status, paths,
+    Baseline, Database, JoinCommand, JoinResponse, MembershipStatus, Phase, Problem, ProblemKind, Quorum,
+    Status, paths,
 };
 use axum::extract::State;
 use axum::routing::{get, post};
 use axum::{Extension, Json, Router};
 use daemon::http::body::Body;
 use daemon::http::caller::Connection;
-use daemon::http::problem::{Answer, Failed};
+use daemon::http::problem::{ApiError, ApiResult};
 use model::stored::SoftwareVersion;
 use node_data::{clock, disk_space};
 use std::sync::Arc;
@@ -18,12 +19,12 @@ pub(crate) fn router(witness: Arc<Witness>) -> Router {
     Router::new()
         .route(paths::STATUS, get(status))
         .route(paths::JOIN, post(join_cluster))
-        .fallback(not_here)
+        .fallback(unsupported_route)
         .with_state(witness)
 }
 
 /// Rejects all callers except root and the witness's own user.
-fn may_ask(connection: &Connection) -> Result<(), Failed> {
+fn require_authorized_user(connection: &Connection) -> Result<(), ApiError> {
     match connection {
         Connection::Local { uid } if *uid == 0 || *uid == rustix::process::geteuid().as_raw() => Ok(()),
         _ => Err(Problem::new(ProblemKind::Forbidden, "only root and the witness's user may administer it")
@@ -36,26 +37,28 @@ async fn join_cluster(
     State(witness): State<Arc<Witness>>,
     Extension(connection): Extension<Connection>,
     Body(command): Body<JoinCommand>,
-) -> Answer<JoinDone> {
-    may_ask(&connection)?;
+) -> ApiResult<JoinResponse> {
+    require_authorized_user(&connection)?;
     Ok(Json(join::join(&witness, &command).await?))
 }
 
-async fn not_here() -> Failed {
+async fn unsupported_route() -> ApiError {
     let text = "this is a witness, which only votes and has no information about nodes or groups";
-    Problem::new(ProblemKind::NotFound, text).next("run the command on a node; on the witness: steadfast status").into()
+    Problem::new(ProblemKind::NotFound, text)
+        .next("run the command on a node; on the witness: steadfast status")
+        .into()
 }
 
 /// Returns the status of the witness, which describes its role in each cluster in one sentence.
 async fn status(
     State(witness): State<Arc<Witness>>,
     Extension(connection): Extension<Connection>,
-) -> Answer<Status> {
-    may_ask(&connection)?;
-    let memberships = witness.all_seats();
+) -> ApiResult<Status> {
+    require_authorized_user(&connection)?;
+    let memberships = witness.all_memberships();
     let parts: Vec<String> = memberships.iter().map(|membership| membership.describe()).collect();
     let standing = match parts.is_empty() {
-        true => Standing {
+        true => MembershipStatus {
             phase: Phase::NoCluster,
             text: "this witness is not a member of any cluster".to_owned(),
             next: Some(
@@ -64,7 +67,7 @@ async fn status(
             ),
         },
         false => {
-            Standing { phase: Phase::Witness, text: format!("this witness {}", parts.join("; ")), next: None }
+            MembershipStatus { phase: Phase::Witness, text: format!("this witness {}", parts.join("; ")), next: None }
         }
     };
     Ok(Json(Status {

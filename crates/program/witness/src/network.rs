@@ -1,6 +1,6 @@
 //! Listens on one of the witness's addresses: TCP for requests from nodes, UDP for heartbeats.
 
-use crate::seat::Seat;
+use crate::cluster_membership::ClusterMembership;
 use crate::{Witness, heartbeat};
 use api::{Problem, ProblemKind};
 use axum::body::Bytes;
@@ -9,7 +9,7 @@ use axum::http::Request;
 use axum::routing::post;
 use axum::{Extension, Json, Router};
 use daemon::http::body::Body;
-use daemon::http::problem::{Answer, Failed};
+use daemon::http::problem::{ApiError, ApiResult};
 use hyper::body::Incoming;
 use hyper::service::{Service as _, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -18,7 +18,7 @@ use membership::incarnation::Claim;
 use model::stored::{Hello, HelloAnswer, PROTOCOL, SoftwareVersion};
 use model::{Incarnation, NodeId};
 use node_data::clock;
-use peer_network::book::Holder;
+use peer_network::member_directory::CertificateOwner;
 use peer_network::paths::{HELLO, INCARNATION, RAFT, RETIRE};
 use peer_network::tls;
 use rustls::server::Acceptor;
@@ -31,22 +31,22 @@ use tokio::sync::Semaphore;
 use tokio_rustls::LazyConfigAcceptor;
 
 /// The delay between attempts to bind an address.
-const AGAIN: Duration = Duration::from_secs(1);
+const BIND_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The time allowed for a client's TLS handshake.
-const HANDSHAKE: Duration = Duration::from_secs(3);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The maximum number of concurrent connections. Each node opens a few, and each cluster has a few nodes.
-const MOST_CONNECTIONS: usize = 512;
+const CONNECTIONS_MAX: usize = 512;
 
 /// Serves the witness's endpoint at `index`. Never returns.
 pub(crate) async fn run(witness: Arc<Witness>, index: usize) {
     let endpoint = witness.config.endpoints[index];
     let mut last_reported = String::new();
     let router = Router::new()
-        .route(RAFT, post(raft))
-        .route(HELLO, post(hello))
-        .route(RETIRE, post(retire))
+        .route(RAFT, post(handle_raft_message))
+        .route(HELLO, post(handle_hello))
+        .route(RETIRE, post(handle_retire))
         .layer(DefaultBodyLimit::max(MAX_MESSAGE_BYTES + (1 << 20)));
     loop {
         let bound = async {
@@ -57,7 +57,7 @@ pub(crate) async fn run(witness: Arc<Witness>, index: usize) {
                 let udp = Arc::new(udp);
                 *witness.sockets[index].lock().unwrap_or_else(PoisonError::into_inner) = Some(udp.clone());
                 tokio::select! {
-                    problem = accept(&witness, &router, &tcp) => problem,
+                    problem = accept_connections(&witness, &router, &tcp) => problem,
                     problem = heartbeat::listen(&witness, &udp) => problem,
                 }
             }
@@ -69,12 +69,16 @@ pub(crate) async fn run(witness: Arc<Witness>, index: usize) {
             tracing::error!("could not listen on {endpoint}: {problem}; retrying every second");
             last_reported = problem;
         }
-        tokio::time::sleep(AGAIN).await;
+        tokio::time::sleep(BIND_RETRY_DELAY).await;
     }
 }
 
-async fn accept(witness: &Arc<Witness>, router: &Router<Arc<Seat>>, listener: &TcpListener) -> io::Error {
-    let slots = Arc::new(Semaphore::new(MOST_CONNECTIONS));
+async fn accept_connections(
+    witness: &Arc<Witness>,
+    router: &Router<Arc<ClusterMembership>>,
+    listener: &TcpListener,
+) -> io::Error {
+    let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     loop {
         let stream = match listener.accept().await {
             Ok((stream, _)) => stream,
@@ -85,20 +89,25 @@ async fn accept(witness: &Arc<Witness>, router: &Router<Arc<Seat>>, listener: &T
         let (witness, router) = (witness.clone(), router.clone());
         tokio::spawn(async move {
             let _slot = slot;
-            connection(&witness, router, stream).await;
+            serve_connection(&witness, router, stream).await;
         });
     }
 }
 
-async fn connection(witness: &Witness, router: Router<Arc<Seat>>, stream: TcpStream) {
+async fn serve_connection(witness: &Witness, router: Router<Arc<ClusterMembership>>, stream: TcpStream) {
     let _ = stream.set_nodelay(true);
-    let Ok(Some((membership, stream))) = tokio::time::timeout(HANDSHAKE, handshake(witness, stream)).await else {
+    let Ok(Some((membership, stream))) =
+        tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake(witness, stream)).await
+    else {
         return;
     };
-    let fingerprint = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first()).map(tls::fingerprint);
-    let Holder::Member(node, _) = fingerprint.map_or(Holder::Unknown, |fingerprint| membership.book.holder(&fingerprint)) else {
+    let fingerprint =
+        stream.get_ref().1.peer_certificates().and_then(|chain| chain.first()).map(tls::fingerprint);
+    let CertificateOwner::Member(node, _) = fingerprint.map_or(CertificateOwner::Unknown, |fingerprint| {
+        membership.member_directory.certificate_owner(&fingerprint)
+    }) else {
         // The client may have joined recently. The next hello round fetches the member list from the known nodes.
-        membership.greeting_wanted.notify_one();
+        membership.hello_requested.notify_one();
         return;
     };
     let routes = TowerToHyperService::new(router.with_state::<()>(membership.clone()));
@@ -121,13 +130,15 @@ async fn connection(witness: &Witness, router: Router<Arc<Seat>>, stream: TcpStr
 async fn handshake(
     witness: &Witness,
     stream: TcpStream,
-) -> Option<(Arc<Seat>, tokio_rustls::server::TlsStream<TcpStream>)> {
+) -> Option<(Arc<ClusterMembership>, tokio_rustls::server::TlsStream<TcpStream>)> {
     let start = LazyConfigAcceptor::new(Acceptor::default(), stream).await.ok()?;
     let name = start.client_hello().server_name().map(str::to_owned);
-    let membership =
-        witness.all_seats().into_iter().find(|membership| Some(tls::witness_name(membership.identity.cluster)) == name);
+    let membership = witness
+        .all_memberships()
+        .into_iter()
+        .find(|membership| Some(tls::witness_name(membership.identity.cluster)) == name);
     let Some(membership) = membership else {
-        let _ = start.into_stream(witness.for_strangers.clone()).await;
+        let _ = start.into_stream(witness.join_tls_config.clone()).await;
         return None;
     };
     let stream = start.into_stream(membership.server.clone()).await.ok()?;
@@ -135,15 +146,18 @@ async fn handshake(
 }
 
 /// Passes a Raft message to the engine.
-async fn raft(
-    State(membership): State<Arc<Seat>>,
+async fn handle_raft_message(
+    State(membership): State<Arc<ClusterMembership>>,
     Extension(node): Extension<NodeId>,
     headers: axum::http::HeaderMap,
     message: Bytes,
-) -> Result<Vec<u8>, Failed> {
+) -> Result<Vec<u8>, ApiError> {
     let unavailable = |why: &str| Problem::new(ProblemKind::Unavailable, why);
-    let incarnation = headers.get(INCARNATION).and_then(|value| value.to_str().ok()?.parse::<Incarnation>().ok());
-    if !incarnation.is_some_and(|incarnation| membership.incarnations().heard(clock::moment(), node, incarnation)) {
+    let incarnation =
+        headers.get(INCARNATION).and_then(|value| value.to_str().ok()?.parse::<Incarnation>().ok());
+    if !incarnation.is_some_and(|incarnation| {
+        membership.incarnations().record_message(clock::moment(), node, incarnation)
+    }) {
         return Err(Problem::new(
             ProblemKind::Conflict,
             "a different incarnation of the calling node is registered; send a hello request first",
@@ -156,8 +170,11 @@ async fn raft(
 }
 
 /// Handles the notice that the cluster continues without this witness: leaves permanently and moves the files aside.
-async fn retire(State(membership): State<Arc<Seat>>, Extension(node): Extension<NodeId>) -> Answer<()> {
-    let by = membership.book.name(node);
+async fn handle_retire(
+    State(membership): State<Arc<ClusterMembership>>,
+    Extension(node): Extension<NodeId>,
+) -> ApiResult<()> {
+    let by = membership.member_directory.name(node);
     let retired = membership.witness.upgrade().map(|witness| witness.retire(&membership));
     match retired {
         Some(Ok(())) => {
@@ -173,18 +190,18 @@ async fn retire(State(membership): State<Arc<Seat>>, Extension(node): Extension<
 }
 
 /// Handles the hello request with which a node announces its incarnation.
-async fn hello(
-    State(membership): State<Arc<Seat>>,
+async fn handle_hello(
+    State(membership): State<Arc<ClusterMembership>>,
     Extension(node): Extension<NodeId>,
     Body(hello): Body<Hello>,
-) -> Answer<HelloAnswer> {
+) -> ApiResult<HelloAnswer> {
     if hello.node != node {
         return Err(Problem::new(ProblemKind::Forbidden, "a node may only send its own hello request").into());
     }
     let claim = membership.incarnations().claim(clock::moment(), node, hello.incarnation);
     Ok(Json(match claim {
         Claim::Accepted => {
-            membership.book.serves_at(node, &hello.endpoints);
+            membership.member_directory.set_announced_endpoints(node, &hello.endpoints);
             HelloAnswer::Welcome { protocol: PROTOCOL, software: SoftwareVersion::current() }
         }
         Claim::Contested { .. } => HelloAnswer::Contested,

@@ -50,7 +50,7 @@ pub(crate) fn cannot_power_on(agent: &str) -> bool {
 }
 
 /// Rejects an outlet whose `off` reports success while the node keeps running.
-pub(crate) fn check_ends_node(outlet: &Outlet) -> Result<(), String> {
+pub(crate) fn check_stops_node(outlet: &Outlet) -> Result<(), String> {
     let agent = outlet.agent.as_str();
     let is_enabled = |name| {
         let value = outlet.option(name).unwrap_or_default();

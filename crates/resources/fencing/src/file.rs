@@ -11,13 +11,13 @@ use std::time::Duration;
 use tokio::sync::OnceCell;
 
 /// Maximum number of bytes read from the file.
-const FILE_MAX: u64 = 16 << 10;
+const FILE_BYTES_MAX: u64 = 16 << 10;
 
-pub(crate) fn read(path: &Path, agent_dir: &Path) -> Result<Device, FenceError> {
+pub(crate) fn read_device(path: &Path, agent_dir: &Path) -> Result<Device, FenceError> {
     let file_error = |problem: String| FenceError::File { path: path.to_owned(), problem };
     let read_error = |error: std::io::Error| file_error(format!("could not read the file: {error}"));
     let file = File::open(path).map_err(|error| match error.kind() {
-        ErrorKind::NotFound => file_error(MISSING.to_owned()),
+        ErrorKind::NotFound => file_error(MISSING_FILE_MESSAGE.to_owned()),
         _ => read_error(error),
     })?;
     let metadata = file.metadata().map_err(read_error)?;
@@ -28,7 +28,7 @@ pub(crate) fn read(path: &Path, agent_dir: &Path) -> Result<Device, FenceError> 
         ));
     }
     let mut text = String::new();
-    file.take(FILE_MAX).read_to_string(&mut text).map_err(read_error)?;
+    file.take(FILE_BYTES_MAX).read_to_string(&mut text).map_err(read_error)?;
     Ok(Device { modified: metadata.modified().ok(), ..parse(&text, agent_dir).map_err(file_error)? })
 }
 
@@ -47,10 +47,10 @@ pub(crate) fn parse(text: &str, agent_dir: &Path) -> Result<Device, String> {
             ("agent", _) => outlets.push(new_outlet(value.trim())?),
             ("action", _) => return Err("`action` is set by the cluster; remove that line".to_owned()),
             ("pcmk_off_timeout", Some(outlet)) => {
-                outlet.off_limit =
-                    Duration::from_secs(number(name, value.trim_end_matches('s'), 1..=3600)?.into());
+                outlet.power_timeout =
+                    Duration::from_secs(parse_number(name, value.trim_end_matches('s'), 1..=3600)?.into());
             }
-            ("pcmk_off_retries", Some(outlet)) => outlet.off_retries = number(name, value, 0..=10)?,
+            ("pcmk_off_retries", Some(outlet)) => outlet.off_retries = parse_number(name, value, 0..=10)?,
             ("pcmk_reboot_action", Some(_)) => {
                 stays_off = match value.trim() {
                     "off" => true,
@@ -64,20 +64,19 @@ pub(crate) fn parse(text: &str, agent_dir: &Path) -> Result<Device, String> {
                 let value = if option == name { value } else { value.trim_start() };
                 outlet.options.push_str(&format!("{option}={value}\n"));
             }
-            (_, None) => return Err(NO_AGENT.to_owned()),
+            (_, None) => return Err(NO_AGENT_MESSAGE.to_owned()),
         }
     }
     if outlets.is_empty() {
-        return Err(NO_AGENT.to_owned());
+        return Err(NO_AGENT_MESSAGE.to_owned());
     }
-    outlets.iter().try_for_each(agents::check_ends_node)?;
-    Ok(Device { folder: agent_dir.to_owned(), outlets, stays_off, modified: None })
+    outlets.iter().try_for_each(agents::check_stops_node)?;
+    Ok(Device { agent_dir: agent_dir.to_owned(), outlets, stays_off, modified: None })
 }
 
-const MISSING: &str =
-    "the file does not exist on this node; it is required on every node except the one that the device fences";
+const MISSING_FILE_MESSAGE: &str = "the file does not exist on this node; it is required on every node except the one that the device fences";
 
-const NO_AGENT: &str = "the first option must name the fence agent, for example agent=fence_ipmilan";
+const NO_AGENT_MESSAGE: &str = "the first option must name the fence agent, for example agent=fence_ipmilan";
 
 /// Creates an outlet with default settings. Fails unless `agent` is a valid fence agent name.
 fn new_outlet(agent: &str) -> Result<Outlet, String> {
@@ -86,11 +85,12 @@ fn new_outlet(agent: &str) -> Result<Outlet, String> {
         return Err(format!("`{agent}` is not a fence agent; the name of a fence agent starts with fence_"));
     }
     let (agent, options, metadata) = (agent.to_owned(), String::new(), OnceCell::new());
-    Ok(Outlet { agent, options, off_limit: POWER_TIMEOUT, off_retries: 0, metadata })
+    Ok(Outlet { agent, options, power_timeout: POWER_TIMEOUT, off_retries: 0, metadata })
 }
 
-fn number(name: &str, value: &str, range: RangeInclusive<u32>) -> Result<u32, String> {
+fn parse_number(name: &str, value: &str, range: RangeInclusive<u32>) -> Result<u32, String> {
     let number = value.trim().parse().ok().filter(|number| range.contains(number));
-    number
-        .ok_or_else(|| format!("`{}` must be a number from {} to {}", name.trim(), range.start(), range.end()))
+    number.ok_or_else(|| {
+        format!("`{}` must be a number from {} to {}", name.trim(), range.start(), range.end())
+    })
 }

@@ -13,7 +13,7 @@ mod file;
 mod metadata;
 
 use metadata::Metadata;
-use process::{Ended, Job, RunEnd};
+use process::{Job, RunResult, Termination};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
@@ -21,7 +21,7 @@ use std::time::{Duration, SystemTime};
 use tokio::sync::OnceCell;
 
 /// Directory that contains the fence agents.
-const AGENTS: &str = "/usr/sbin";
+const AGENT_DIR: &str = "/usr/sbin";
 
 /// Default timeout of `off`, `on` and `reboot`: some devices wait until a machine has shut down.
 const POWER_TIMEOUT: Duration = Duration::from_secs(120);
@@ -70,7 +70,7 @@ pub enum Power {
 /// A fence device that can power off one node.
 #[derive(Debug, Clone)]
 pub struct Device {
-    folder: PathBuf,
+    agent_dir: PathBuf,
     /// Never empty.
     outlets: Vec<Outlet>,
     /// The file sets `pcmk_reboot_action=off`.
@@ -86,7 +86,7 @@ struct Outlet {
     /// The agent's options, one `name=value` per line.
     options: String,
     /// Timeout of one `off`, `on` or `reboot` action, including the agent's own `delay`.
-    off_limit: Duration,
+    power_timeout: Duration,
     /// Number of immediate retries after a failed `off` or `reboot`.
     off_retries: u32,
     metadata: OnceCell<Option<Metadata>>,
@@ -99,7 +99,7 @@ impl Device {
     /// [`FenceError::File`] if the file is missing, unreadable, insecure or invalid.
     pub async fn read(path: &Path) -> Result<Self, FenceError> {
         let owned = path.to_owned();
-        let read = tokio::task::spawn_blocking(move || file::read(&owned, Path::new(AGENTS))).await;
+        let read = tokio::task::spawn_blocking(move || file::read_device(&owned, Path::new(AGENT_DIR))).await;
         read.map_err(|error| FenceError::File { path: path.to_owned(), problem: error.to_string() })?
     }
 
@@ -108,7 +108,7 @@ impl Device {
     /// # Errors
     /// A description of the problem. It never quotes an agent's option values, which may be passwords.
     pub fn parse(text: &str) -> Result<Self, String> {
-        file::parse(text, Path::new(AGENTS))
+        file::parse(text, Path::new(AGENT_DIR))
     }
 
     /// Fences the node by powering it off or resetting it. Call [`Self::restore_power`] afterwards to let it boot.
@@ -119,7 +119,7 @@ impl Device {
         match self.resetting_outlet() {
             // `sbd` returns after the node must have reset. The node may have booted and cleared its slot by then, so
             // `status` would prove nothing.
-            Some(outlet) => self.change_with_retries(outlet, "reboot").await,
+            Some(outlet) => self.run_power_action_with_retries(outlet, "reboot").await,
             None => self.switch_off().await,
         }
     }
@@ -156,7 +156,7 @@ impl Device {
         // After a failure, a device with several outlets switches each of them on again.
         let rollbacks = u32::from(self.outlets.len() > 1);
         let outlet_timeout =
-            |outlet: &Outlet| outlet.off_limit * (1 + outlet.off_retries + rollbacks) + QUERY_TIMEOUT;
+            |outlet: &Outlet| outlet.power_timeout * (1 + outlet.off_retries + rollbacks) + QUERY_TIMEOUT;
         self.outlets.iter().map(outlet_timeout).sum()
     }
 
@@ -181,19 +181,23 @@ impl Device {
 
     async fn switch_all_off(&self) -> Result<(), FenceError> {
         for outlet in &self.outlets {
-            self.change_with_retries(outlet, "off").await?;
+            self.run_power_action_with_retries(outlet, "off").await?;
         }
         for outlet in &self.outlets {
-            if self.power_of(outlet).await? == Power::On {
-                return Err(outlet.failed("status", "reports that the node is still on".to_owned()));
+            if self.query_outlet_power(outlet).await? == Power::On {
+                return Err(outlet.agent_error("status", "reports that the node is still on".to_owned()));
             }
         }
         Ok(())
     }
 
-    async fn change_with_retries(&self, outlet: &Outlet, action: &'static str) -> Result<(), FenceError> {
+    async fn run_power_action_with_retries(
+        &self,
+        outlet: &Outlet,
+        action: &'static str,
+    ) -> Result<(), FenceError> {
         let mut retries = 0..outlet.off_retries;
-        while let Err(error) = self.change(outlet, action).await {
+        while let Err(error) = self.run_power_action(outlet, action).await {
             retries.next().ok_or(error)?;
         }
         Ok(())
@@ -206,7 +210,7 @@ impl Device {
     pub async fn switch_on(&self) -> Result<(), FenceError> {
         let mut result = Ok(());
         for outlet in &self.outlets {
-            result = result.and(self.change(outlet, "on").await);
+            result = result.and(self.run_power_action(outlet, "on").await);
         }
         result
     }
@@ -218,8 +222,10 @@ impl Device {
     pub async fn check_options(&self) -> Result<(), FenceError> {
         for outlet in &self.outlets {
             let metadata = self.metadata(outlet).await;
-            if let Some(problem) = metadata.and_then(|metadata| metadata.objection(&outlet.agent, &outlet.options)) {
-                return Err(outlet.failed("metadata", problem));
+            if let Some(problem) =
+                metadata.and_then(|metadata| metadata.find_problem(&outlet.agent, &outlet.options))
+            {
+                return Err(outlet.agent_error("metadata", problem));
             }
         }
         Ok(())
@@ -248,22 +254,25 @@ impl Device {
 
     /// Caches the metadata by the agent's path and modification time, so that a fence does not wait for the query.
     async fn load_metadata(&self, outlet: &Outlet) -> Option<Metadata> {
-        static KNOWN: Mutex<BTreeMap<(PathBuf, SystemTime), Option<Metadata>>> = Mutex::new(BTreeMap::new());
-        let cache = || KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
-        let program = self.folder.join(&outlet.agent);
+        static CACHE: Mutex<BTreeMap<(PathBuf, SystemTime), Option<Metadata>>> = Mutex::new(BTreeMap::new());
+        let cache = || CACHE.lock().unwrap_or_else(PoisonError::into_inner);
+        let program = self.agent_dir.join(&outlet.agent);
         let version = (program.clone(), tokio::fs::metadata(&program).await.ok()?.modified().ok()?);
         if let Some(metadata) = cache().get(&version) {
             return metadata.clone();
         }
-        let mut job = self.job(outlet, "action=metadata\n".to_owned());
-        (job.errors_apart, job.output_max) = (true, 256 << 10);
-        let ended =
-            process::run(&job, QUERY_TIMEOUT).await.ok().filter(|ended| matches!(ended.how, RunEnd::Exited(0)))?;
+        let mut job = self.build_job(outlet, "action=metadata\n".to_owned());
+        (job.separate_stderr, job.output_max) = (true, 256 << 10);
+        let ended = process::run(&job, QUERY_TIMEOUT)
+            .await
+            .ok()
+            .filter(|ended| matches!(ended.termination, Termination::Exited(0)))?;
         cache().entry(version).or_insert(Metadata::parse(&ended.output)).clone()
     }
 
-    fn job(&self, outlet: &Outlet, input: String) -> Job {
-        let mut job = Job::new(self.folder.join(&outlet.agent)).env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin");
+    fn build_job(&self, outlet: &Outlet, input: String) -> Job {
+        let mut job =
+            Job::new(self.agent_dir.join(&outlet.agent)).env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin");
         job.input = Some(input.into_bytes());
         job
     }
@@ -272,10 +281,10 @@ impl Device {
     ///
     /// # Errors
     /// [`FenceError::Agent`] if a `status` action fails.
-    pub async fn power(&self) -> Result<Power, FenceError> {
+    pub async fn query_power(&self) -> Result<Power, FenceError> {
         let mut power = Power::Off;
         for outlet in &self.outlets {
-            if self.power_of(outlet).await? == Power::On {
+            if self.query_outlet_power(outlet).await? == Power::On {
                 power = Power::On;
             }
         }
@@ -294,37 +303,44 @@ impl Device {
         self.outlets.iter().any(|outlet| agents::shares_power(&outlet.agent))
     }
 
-    async fn power_of(&self, outlet: &Outlet) -> Result<Power, FenceError> {
-        let ended = self.run(outlet, "status", QUERY_TIMEOUT).await?;
-        match ended.how {
-            RunEnd::Exited(0) => Ok(Power::On),
-            RunEnd::Exited(2) => Ok(Power::Off),
-            _ => Err(outlet.failed("status", outcome(&ended))),
+    async fn query_outlet_power(&self, outlet: &Outlet) -> Result<Power, FenceError> {
+        let ended = self.run_agent(outlet, "status", QUERY_TIMEOUT).await?;
+        match ended.termination {
+            Termination::Exited(0) => Ok(Power::On),
+            Termination::Exited(2) => Ok(Power::Off),
+            _ => Err(outlet.agent_error("status", describe_exit(&ended))),
         }
     }
 
-    async fn change(&self, outlet: &Outlet, action: &'static str) -> Result<(), FenceError> {
-        let ended = self.run(outlet, action, outlet.off_limit).await?;
-        match ended.how {
-            RunEnd::Exited(0) => Ok(()),
-            _ => Err(outlet.failed(action, outcome(&ended))),
+    async fn run_power_action(&self, outlet: &Outlet, action: &'static str) -> Result<(), FenceError> {
+        let ended = self.run_agent(outlet, action, outlet.power_timeout).await?;
+        match ended.termination {
+            Termination::Exited(0) => Ok(()),
+            _ => Err(outlet.agent_error(action, describe_exit(&ended))),
         }
     }
 
-    async fn run(&self, outlet: &Outlet, action: &'static str, timeout: Duration) -> Result<Ended, FenceError> {
+    async fn run_agent(
+        &self,
+        outlet: &Outlet,
+        action: &'static str,
+        timeout: Duration,
+    ) -> Result<RunResult, FenceError> {
         let mut input = outlet.options.clone();
         // Agents time out after 20 s unless Pacemaker runs them. `timeout` replaces that limit.
         let sets_timeout = TIMEOUT_OPTIONS.iter().any(|name| outlet.option(name).is_some());
-        if !sets_timeout && self.metadata(outlet).await.is_some_and(|metadata| metadata.has_option("disable_timeout")) {
+        if !sets_timeout
+            && self.metadata(outlet).await.is_some_and(|metadata| metadata.has_option("disable_timeout"))
+        {
             input.push_str("disable_timeout=true\n");
         }
         if action == "reboot" {
             // `method=onoff` would leave the node off.
             input.push_str("method=cycle\n");
         }
-        let job = self.job(outlet, format!("{input}action={action}\n"));
+        let job = self.build_job(outlet, format!("{input}action={action}\n"));
         let ended = process::run(&job, timeout).await;
-        ended.map_err(|error| outlet.failed(action, format!("could not be started: {error}")))
+        ended.map_err(|error| outlet.agent_error(action, format!("could not be started: {error}")))
     }
 }
 
@@ -335,7 +351,7 @@ impl Outlet {
         options.find(|(given, _)| given.replace('-', "_") == name).map(|(_, value)| value)
     }
 
-    fn failed(&self, action: &'static str, mut problem: String) -> FenceError {
+    fn agent_error(&self, action: &'static str, mut problem: String) -> FenceError {
         // Agents echo lines of their input in error messages, so secrets are redacted.
         for (name, value) in self.options.lines().filter_map(|line| line.split_once('=')) {
             if ["pas", "secret", "token"].iter().any(|word| name.contains(word)) && value.len() > 3 {
@@ -346,11 +362,11 @@ impl Outlet {
     }
 }
 
-fn outcome(ended: &Ended) -> String {
-    let how = match ended.how {
-        RunEnd::Exited(code) => format!("exited with code {code}"),
-        RunEnd::Signalled(signal) => format!("was killed by signal {signal}"),
-        RunEnd::TimedOut => "timed out".to_owned(),
+fn describe_exit(ended: &RunResult) -> String {
+    let how = match ended.termination {
+        Termination::Exited(code) => format!("exited with code {code}"),
+        Termination::Signalled(signal) => format!("was killed by signal {signal}"),
+        Termination::TimedOut => "timed out".to_owned(),
     };
     // Agents print this hint after the line with the cause.
     let is_cause = |line: &&str| !line.is_empty() && !line.ends_with("Please use '-h' for usage");

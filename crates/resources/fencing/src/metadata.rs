@@ -14,7 +14,7 @@ pub(crate) struct Metadata {
     pub(crate) needs_unfencing: bool,
 }
 
-fn attribute(element: &BytesStart<'_>, name: &str) -> String {
+fn attribute_value(element: &BytesStart<'_>, name: &str) -> String {
     element.try_get_attribute(name).ok().flatten().map(|found| found.value.to_string()).unwrap_or_default()
 }
 
@@ -24,21 +24,21 @@ impl Metadata {
         let (mut reader, mut metadata) = (Reader::from_str(xml), Self::default());
         loop {
             match reader.read_event().ok()? {
-                Event::Start(element) | Event::Empty(element) => metadata.add(&element),
+                Event::Start(element) | Event::Empty(element) => metadata.add_element(&element),
                 Event::Eof => return (!metadata.options.is_empty()).then_some(metadata),
                 _ => {}
             }
         }
     }
 
-    fn add(&mut self, element: &BytesStart<'_>) {
-        let name = attribute(element, "name");
+    fn add_element(&mut self, element: &BytesStart<'_>) {
+        let name = attribute_value(element, "name");
         match (element.name().as_ref(), name.as_str()) {
             ("parameter", _) => drop(self.options.insert(name.replace('-', "_"))),
             ("action", "status") => self.has_status = true,
             ("action", "on") => {
                 self.needs_unfencing =
-                    ["automatic", "on_target"].iter().any(|flag| attribute(element, flag) == "1");
+                    ["automatic", "on_target"].iter().any(|flag| attribute_value(element, flag) == "1");
             }
             _ => {}
         }
@@ -50,10 +50,11 @@ impl Metadata {
 
     /// Returns the reason why the agent cannot work as intended with these `name=value` lines, if there is one. Agents
     /// ignore unknown options, so a misspelled option would otherwise go unnoticed.
-    pub(crate) fn objection(&self, agent: &str, options: &str) -> Option<String> {
+    pub(crate) fn find_problem(&self, agent: &str, options: &str) -> Option<String> {
         if !self.has_status {
             return Some(
-                "does not list the action `status`, which is required to confirm a fence; use another agent".to_owned(),
+                "does not list the action `status`, which is required to confirm a fence; use another agent"
+                    .to_owned(),
             );
         }
         let mut names = options.lines().filter_map(|line| Some(line.split_once('=')?.0));

@@ -19,25 +19,25 @@ fn device(dir: &Path, script: &str) -> Device {
     let read = "while read -r line; do case $line in action=*) action=${line#action=};; plug=*) plug=${line#plug=};; esac; done";
     write("fence_test", format!("#!/bin/sh\nstate={}\n{read}\n{script}\n", state.display()), 0o700);
     let file = write("n1", "# the plug of n1\nagent=fence_test\nplug=7\npassword=a b\n".to_owned(), 0o600);
-    file::read(&file, dir).unwrap()
+    file::read_device(&file, dir).unwrap()
 }
 
 #[tokio::test]
-async fn a_node_is_fenced_once_it_was_switched_off_and_is_off() {
+async fn switch_off_is_confirmed_by_status() {
     let dir = tempfile::tempdir().unwrap();
     let honest =
         "echo $plug:$action >>$state; case $action in status) grep -q 7:off $state && exit 2;; esac; exit 0";
     let device = device(dir.path(), honest);
-    assert_eq!(device.power().await, Ok(Power::On));
+    assert_eq!(device.query_power().await, Ok(Power::On));
     device.switch_off().await.unwrap();
-    assert_eq!(device.power().await, Ok(Power::Off));
+    assert_eq!(device.query_power().await, Ok(Power::Off));
     device.switch_on().await.unwrap();
     let actions = std::fs::read_to_string(dir.path().join("state")).unwrap();
     assert_eq!(actions, ":metadata\n7:status\n7:off\n7:status\n7:status\n7:on\n");
 }
 
 #[tokio::test]
-async fn a_machine_with_two_power_supplies_is_off_when_both_are() {
+async fn node_with_two_outlets_is_off_only_when_both_are() {
     let dir = tempfile::tempdir().unwrap();
     // Outlet 8 stays on.
     let script = "case $action in off) [ $plug = 8 ] || touch $state$plug;; on) rm -f $state$plug;; \
@@ -46,14 +46,18 @@ async fn a_machine_with_two_power_supplies_is_off_when_both_are() {
     let text = "agent=fence_test\nplug=7\nagent=fence_test\nplug=8\n";
     let both = parse(text, dir.path()).unwrap();
     assert!(both.switch_off().await.unwrap_err().to_string().contains("still on"));
-    assert_eq!(both.power().await, Ok(Power::On));
-    assert_eq!(first_outlet.power().await, Ok(Power::On), "the node must not be left on one power supply");
+    assert_eq!(both.query_power().await, Ok(Power::On));
+    assert_eq!(
+        first_outlet.query_power().await,
+        Ok(Power::On),
+        "the node must not be left on one power supply"
+    );
     assert!(!both.shares_power());
     assert!(parse("agent=fence_ipmilan", dir.path()).unwrap().shares_power());
 }
 
 #[tokio::test]
-async fn an_agent_that_lies_fails_or_says_nothing_useful_has_fenced_nobody() {
+async fn failed_or_unconfirmed_power_off_is_an_error() {
     for (script, expected) in [
         ("exit 0", "reports that the node is still on"),
         ("[ $action = status ] && exit 2; echo no route >&2; exit 1", "`off` exited with code 1: no route"),
@@ -67,13 +71,13 @@ async fn an_agent_that_lies_fails_or_says_nothing_useful_has_fenced_nobody() {
 }
 
 #[test]
-fn files_are_read_as_people_save_them() {
+fn parser_accepts_bom_crlf_and_spaces() {
     let device = parse("\u{feff}agent = fence_test\r\n ip = 10.0.0.1\r\npassword= a b\r\n", Path::new("/"));
     assert_eq!(device.unwrap().outlets[0].options, "ip=10.0.0.1\npassword= a b\n");
 }
 
 #[test]
-fn a_file_that_cannot_be_used_says_why() {
+fn invalid_device_file_reports_reason() {
     let error_of = |text: &str| parse(text, Path::new("/")).unwrap_err();
     assert!(error_of("ip=10.0.0.1").contains("agent=fence_ipmilan"));
     assert!(error_of("agent=reboot").contains("is not a fence agent"));
@@ -87,19 +91,18 @@ fn a_file_that_cannot_be_used_says_why() {
     let open = dir.path().join("open");
     std::fs::write(&open, "agent=fence_test\n").unwrap();
     std::fs::set_permissions(&open, std::fs::Permissions::from_mode(0o644)).unwrap();
-    let error_of = |path: &Path| file::read(path, Path::new("/")).unwrap_err().to_string();
+    let error_of = |path: &Path| file::read_device(path, Path::new("/")).unwrap_err().to_string();
     assert!(error_of(&open).contains("chmod 600"));
     assert!(error_of(&dir.path().join("none")).contains("does not exist on this node"));
 }
 
 #[tokio::test]
-async fn an_agent_that_hangs_is_ended_and_tried_again() {
+async fn hanging_agent_is_killed_and_retried() {
     let dir = tempfile::tempdir().unwrap();
     let script = "case $action in off) [ -e $state$plug ] || { touch $state$plug; sleep 600; };; status) exit 2;; esac";
     device(dir.path(), script);
-    let with = |lines: &str| {
-        parse(&format!("agent=fence_test\npcmk_off_timeout=1s\n{lines}"), dir.path()).unwrap()
-    };
+    let with =
+        |lines: &str| parse(&format!("agent=fence_test\npcmk_off_timeout=1s\n{lines}"), dir.path()).unwrap();
     let (once, repeated) = (with("plug=1"), with("plug=2\npcmk_off_retries=10"));
     let (once, repeated) = tokio::join!(once.switch_off(), repeated.switch_off());
     assert!(once.unwrap_err().to_string().contains("timed out"));
@@ -107,15 +110,16 @@ async fn an_agent_that_hangs_is_ended_and_tried_again() {
 }
 
 #[tokio::test]
-async fn a_password_that_an_agent_prints_is_not_passed_on() {
+async fn password_in_agent_output_is_redacted() {
     let dir = tempfile::tempdir().unwrap();
     device(dir.path(), "echo login with sesame failed; exit 1");
-    let error = parse("agent=fence_test\npassword=sesame", dir.path()).unwrap().power().await.unwrap_err();
+    let error =
+        parse("agent=fence_test\npassword=sesame", dir.path()).unwrap().query_power().await.unwrap_err();
     assert!(error.to_string().ends_with("login with *** failed"), "{error}");
 }
 
 #[tokio::test]
-async fn the_agents_of_debian_work_unmodified_and_their_metadata_is_used() {
+async fn debian_agents_work_unmodified_and_metadata_is_used() {
     if !Path::new("/usr/sbin/fence_dummy").exists() {
         return lab::machine_lacks("the_agents_of_debian_work_unmodified", "fence-agents");
     }
@@ -124,7 +128,7 @@ async fn the_agents_of_debian_work_unmodified_and_their_metadata_is_used() {
     let dummy = Device::parse(&text).unwrap();
     dummy.check_options().await.unwrap();
     dummy.switch_on().await.unwrap();
-    assert_eq!(dummy.power().await, Ok(Power::On));
+    assert_eq!(dummy.query_power().await, Ok(Power::On));
     dummy.switch_off().await.unwrap();
     assert!(!dummy.needs_unfencing().await);
     assert!(Device::parse("agent=fence_brocade").unwrap().needs_unfencing().await);
@@ -138,13 +142,13 @@ async fn the_agents_of_debian_work_unmodified_and_their_metadata_is_used() {
 }
 
 /// An agent script that logs each action to `$state` and reports "off" between the actions `off` and `on`.
-const SWITCH: &str = "[ $action = metadata ] || echo $action >>$state; case $action in off) touch $state.off;; \
+const POWER_SWITCH_SCRIPT: &str = "[ $action = metadata ] || echo $action >>$state; case $action in off) touch $state.off;; \
                       on) rm $state.off;; status) [ -e $state.off ] && exit 2;; esac; exit 0";
 
 /// Runs a complete fence with a mock named `agent`, and returns the actions that the mock received.
-async fn actions_of_a_fence(agent: &str, options: &str) -> String {
+async fn fence_actions(agent: &str, options: &str) -> String {
     let dir = tempfile::tempdir().unwrap();
-    device(dir.path(), SWITCH);
+    device(dir.path(), POWER_SWITCH_SCRIPT);
     std::fs::rename(dir.path().join("fence_test"), dir.path().join(agent)).unwrap();
     let device = parse(&format!("agent={agent}\n{options}"), dir.path()).unwrap();
     device.fence().await.unwrap();
@@ -153,7 +157,7 @@ async fn actions_of_a_fence(agent: &str, options: &str) -> String {
 }
 
 #[test]
-fn a_network_fence_is_not_accepted_as_a_power_switch() {
+fn network_fence_is_rejected_as_power_switch() {
     for (text, expected) in [
         ("agent=fence_aws_vpc_net\nplug=i-1", "onfence_poweroff=true"),
         ("agent=fence_aws_vpc_net\nonfence-poweroff=1\nonfence_poweroff=false", "onfence_poweroff=true"),
@@ -168,12 +172,12 @@ fn a_network_fence_is_not_accepted_as_a_power_switch() {
 }
 
 #[tokio::test]
-async fn a_fenced_node_is_powered_on_unless_the_file_or_the_agent_rules_that_out() {
-    assert_eq!(actions_of_a_fence("fence_test", "").await, "off status on");
-    assert_eq!(actions_of_a_fence("fence_test", "pcmk_reboot_action=off").await, "off status");
-    assert_eq!(actions_of_a_fence("fence_aws_vpc_net", "onfence-poweroff=True").await, "off status");
-    assert_eq!(actions_of_a_fence("fence_sbd", "").await, "reboot");
-    assert_eq!(actions_of_a_fence("fence_sbd", "pcmk_reboot_action=off").await, "off status");
+async fn fenced_node_is_powered_on_unless_file_or_agent_prevents_it() {
+    assert_eq!(fence_actions("fence_test", "").await, "off status on");
+    assert_eq!(fence_actions("fence_test", "pcmk_reboot_action=off").await, "off status");
+    assert_eq!(fence_actions("fence_aws_vpc_net", "onfence-poweroff=True").await, "off status");
+    assert_eq!(fence_actions("fence_sbd", "").await, "reboot");
+    assert_eq!(fence_actions("fence_sbd", "pcmk_reboot_action=off").await, "off status");
 }
 
 #[tokio::test]
@@ -188,7 +192,7 @@ async fn known_agents_are_classified_without_their_metadata() {
 }
 
 #[test]
-fn the_timeout_of_a_device_covers_its_retries_and_outlets() {
+fn device_timeout_covers_retries_and_outlets() {
     let seconds = |text: &str| parse(text, Path::new("/")).unwrap().timeout().as_secs();
     assert_eq!(seconds("agent=fence_a"), DEFAULT_TIMEOUT.as_secs());
     assert_eq!(seconds("agent=fence_a\npcmk_off_timeout=10\npcmk_off_retries=2"), 3 * 10 + 30);
@@ -198,17 +202,18 @@ fn the_timeout_of_a_device_covers_its_retries_and_outlets() {
 /// The real `fence_sbd` for n2, with a mock `sbd` program that logs each message and reports the slot as clear.
 fn real_fence_sbd(dir: &Path, options: &str) -> Device {
     let (sbd, dir_text) = (dir.join("sbd"), dir.display());
-    let script =
-        format!("#!/bin/sh\ncase $3 in list) echo 0 n2 clear;; message) echo $4 $5 >>{dir_text}/log;; esac\n");
+    let script = format!(
+        "#!/bin/sh\ncase $3 in list) echo 0 n2 clear;; message) echo $4 $5 >>{dir_text}/log;; esac\n"
+    );
     std::fs::write(&sbd, script).unwrap();
     std::fs::set_permissions(&sbd, std::fs::Permissions::from_mode(0o700)).unwrap();
     Device::parse(&format!("agent=fence_sbd\nplug=n2\nsbd_path={dir_text}/sbd\n{options}")).unwrap()
 }
 
 #[tokio::test]
-async fn the_real_fence_sbd_resets_the_node() {
+async fn real_fence_sbd_resets_node() {
     if !Path::new("/usr/sbin/fence_sbd").exists() {
-        return lab::machine_lacks("the_real_fence_sbd_resets_the_node", "fence-agents");
+        return lab::machine_lacks("real_fence_sbd_resets_node", "fence-agents");
     }
     let dir = tempfile::tempdir().unwrap();
     let device = real_fence_sbd(dir.path(), "devices=/dev/null\nmethod=onoff");
@@ -218,7 +223,7 @@ async fn the_real_fence_sbd_resets_the_node() {
 }
 
 #[tokio::test]
-async fn a_real_agent_is_limited_by_our_timeout_and_its_error_shows_the_cause() {
+async fn real_agent_obeys_device_timeout_and_reports_cause() {
     if !Path::new("/usr/sbin/fence_sbd").exists() {
         return lab::machine_lacks("a_real_agent_is_limited_by_our_timeout", "fence-agents");
     }

@@ -8,19 +8,18 @@
 //! See `program.rs` for the programs, and `attachment.rs` for how they are attached to an interface.
 
 pub(crate) mod assembler;
-pub(crate) mod border;
-pub(crate) mod call;
+pub(crate) mod attachment;
 mod cgroup;
 pub(crate) mod instruction;
 pub(crate) mod program;
+pub(crate) mod syscall;
 
-use crate::error::{GateError, is, system};
-use crate::gate::{Coverage, Standing, Uncovered};
+use crate::error::{GateError, is_errno, system_error};
+use crate::gate::{Coverage, GateEntry, UncoveredInterface};
 use crate::interfaces::{self, Interface};
 use crate::netlink::Netlink;
-use border::Border;
-use call::{Map, MapKind, Program, ProgramKind};
-use cgroup::Cgroups;
+use attachment::TcAttachment;
+use cgroup::CgroupGates;
 use program::{Direction, Framing, address_gate};
 use rustix::io::Errno;
 use std::collections::HashMap;
@@ -28,41 +27,42 @@ use std::io;
 use std::net::{IpAddr, Ipv6Addr};
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
+use syscall::{Map, MapKind, Program, ProgramKind};
 
 /// Capacity of the address map: twice the number of addresses in the largest cluster that the planner is designed for.
 /// The kernel preallocates the entries (about 80 bytes each), so a renewal cannot fail for lack of memory.
-const ROOM: u32 = 8192;
+const ADDRESSES_MAX: u32 = 8192;
 
 /// A map key is an IPv6 address. IPv4 addresses are stored in IPv4-mapped form.
-const KEY: u32 = 16;
+const KEY_BYTES: u32 = 16;
 
 /// Link types whose packets start with an Ethernet header: `ARPHRD_ETHER`, `ARPHRD_LOOPBACK`.
-const ETHERNET: [u16; 2] = [1, 772];
+const ETHERNET_LINK_TYPES: [u16; 2] = [1, 772];
 /// Link types whose packets start with the IP header: `ARPHRD_NONE` (WireGuard, tun), `ARPHRD_PPP`, `ARPHRD_RAWIP`,
 /// `ARPHRD_TUNNEL`, `ARPHRD_TUNNEL6`, `ARPHRD_SIT`.
-const BARE: [u16; 6] = [65534, 512, 519, 768, 769, 776];
+const RAW_IP_LINK_TYPES: [u16; 6] = [65534, 512, 519, 768, 769, 776];
 /// Link types that carry no IP: `ARPHRD_CAN`, `ARPHRD_NETLINK`, `ARPHRD_VSOCKMON`.
-const WITHOUT_IP: [u16; 3] = [280, 824, 826];
+const NON_IP_LINK_TYPES: [u16; 3] = [280, 824, 826];
 
 /// This node's deadline map and programs.
 #[derive(Debug)]
 pub(crate) struct BpfGate {
     addresses: Map,
-    cgroups: Cgroups,
+    cgroups: CgroupGates,
     /// Locked separately from the deadlines, because its users may block on the RTNL lock (see `scan.rs`).
-    borders: Arc<Mutex<Borders>>,
+    interface_programs: Arc<Mutex<InterfacePrograms>>,
 }
 
 /// The address programs and their attachments to interfaces.
 #[derive(Debug)]
-pub(crate) struct Borders {
+pub(crate) struct InterfacePrograms {
     name: String,
-    border: Border,
+    attachment: TcAttachment,
     route: Netlink,
     programs: Vec<AddressProgram>,
     /// The IDs of all programs on each hook (interface index and direction) when ours was last verified to be first.
     /// The kernel does not reuse IDs, so a scan that finds the same list need not inspect each program.
-    in_place: HashMap<(u32, Direction), Vec<u32>>,
+    verified_ids: HashMap<(u32, Direction), Vec<u32>>,
 }
 
 #[derive(Debug)]
@@ -74,112 +74,123 @@ struct AddressProgram {
 }
 
 /// Prefix of the program and map names of every node's gate.
-const GATE: &str = "sf_";
+const NAME_PREFIX: &str = "sf_";
 
 /// Derives this node's program name and tc filter handle. They differ by node, because several nodes may share a
 /// network namespace.
-fn name_of(node: &str) -> (String, u32) {
+fn name_and_handle(node: &str) -> (String, u32) {
     // FNV-1a: short, stable across releases, and sufficient to distinguish a few names.
     let hash =
         node.bytes().fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193));
-    (format!("{GATE}{hash:08x}"), hash | 1)
+    (format!("{NAME_PREFIX}{hash:08x}"), hash | 1)
 }
 
 /// The name of the programs for one direction.
 fn program_name(name: &str, direction: Direction) -> String {
     match direction {
-        Direction::In => format!("{name}_in"),
-        Direction::Out => format!("{name}_out"),
+        Direction::Ingress => format!("{name}_in"),
+        Direction::Egress => format!("{name}_out"),
     }
 }
 
 impl BpfGate {
     /// Loads the programs. Adopts the map of this node's previous daemon if there is one, or creates a new map.
     pub(crate) fn open_or_adopt(node: &str, without_tcx: bool) -> Result<Self, GateError> {
-        let (name, handle) = name_of(node);
-        let mut route = Netlink::open(None).map_err(system("open a netlink socket"))?;
-        let interfaces = interfaces::all(&mut route).map_err(system("list the network interfaces"))?;
+        let (name, handle) = name_and_handle(node);
+        let mut route = Netlink::open(None).map_err(system_error("open a netlink socket"))?;
+        let interfaces = interfaces::list(&mut route).map_err(system_error("list the network interfaces"))?;
         let attachment = if without_tcx {
-            Border::Clsact(handle)
+            TcAttachment::Clsact(handle)
         } else {
             // The loopback interface always exists and is listed first.
             let ifindex = interfaces.first().map_or(1, |interface| interface.index);
-            Border::of_this_kernel(ifindex, handle).map_err(system("query the eBPF programs on the loopback interface"))?
+            TcAttachment::detect(ifindex, handle)
+                .map_err(system_error("query the eBPF programs on the loopback interface"))?
         };
-        let addresses = match adopted(attachment, &mut route, &interfaces, &name)? {
+        let addresses = match find_existing_map(attachment, &mut route, &interfaces, &name)? {
             Some(map) => map,
-            None => {
-                Map::create(MapKind::Hash, KEY, ROOM, &name).map_err(system("create the eBPF deadline map"))?
-            }
+            None => Map::create(MapKind::Hash, KEY_BYTES, ADDRESSES_MAX, &name)
+                .map_err(system_error("create the eBPF deadline map"))?,
         };
         let mut programs = Vec::new();
         for direction in Direction::BOTH {
-            for framing in [Framing::Ethernet, Framing::Bare] {
+            for framing in [Framing::Ethernet, Framing::RawIp] {
                 let code = address_gate(direction, framing, addresses.descriptor());
                 let load = || {
-                    call::load(ProgramKind::Interface, &code, &program_name(&name, direction))
-                        .and_then(call::described)
-                        .map_err(system("load the eBPF program for addresses"))
+                    syscall::load_program(ProgramKind::SchedCls, &code, &program_name(&name, direction))
+                        .and_then(syscall::describe_program)
+                        .map_err(system_error("load the eBPF program for addresses"))
                 };
                 programs.push(AddressProgram { direction, framing, programs: [load()?, load()?] });
             }
         }
-        let cgroups = Cgroups::new(&name);
-        let interface_programs =
-            Arc::new(Mutex::new(Borders { name, border: attachment, route, programs, in_place: HashMap::new() }));
-        Ok(Self { addresses, cgroups, borders: interface_programs })
+        let cgroups = CgroupGates::new(&name);
+        let interface_programs = Arc::new(Mutex::new(InterfacePrograms {
+            name,
+            attachment,
+            route,
+            programs,
+            verified_ids: HashMap::new(),
+        }));
+        Ok(Self { addresses, cgroups, interface_programs })
     }
 
     /// A shared handle to the interface attachments.
-    pub(crate) fn borders(&self) -> Arc<Mutex<Borders>> {
-        self.borders.clone()
+    pub(crate) fn interface_programs(&self) -> Arc<Mutex<InterfacePrograms>> {
+        self.interface_programs.clone()
     }
 
     /// Reattaches cgroup programs that were detached externally. Returns the number of repaired cgroups.
-    pub(crate) fn mend_cgroups(&mut self) -> usize {
-        self.cgroups.mend()
+    pub(crate) fn repair_cgroups(&mut self) -> usize {
+        self.cgroups.repair()
     }
 
     /// Sets the deadline of an address.
-    pub(crate) fn set(&self, address: IpAddr, deadline_boot_ns: u64) -> Result<(), GateError> {
-        self.addresses.set(&key(address), deadline_boot_ns).map_err(|error| {
-            if is(&error, Errno::TOOBIG) {
-                return GateError::Full { address, room: ROOM };
+    pub(crate) fn set_deadline(&self, address: IpAddr, deadline_boot_ns: u64) -> Result<(), GateError> {
+        self.addresses.set(&map_key(address), deadline_boot_ns).map_err(|error| {
+            if is_errno(&error, Errno::TOOBIG) {
+                return GateError::Full { address, room: ADDRESSES_MAX };
             }
-            system(format!("set the deadline of {address}"))(error)
+            system_error(format!("set the deadline of {address}"))(error)
         })
     }
 
     /// Stops gating an address, so that its packets pass.
     pub(crate) fn remove(&self, address: IpAddr) -> Result<(), GateError> {
-        self.addresses.remove(&key(address)).map_err(system(format!("remove the gate of {address}")))
+        self.addresses
+            .remove(&map_key(address))
+            .map_err(system_error(format!("remove the gate of {address}")))
     }
 
     /// All gated addresses with their deadlines, sorted by address.
-    pub(crate) fn standing(&self) -> Result<Vec<Standing>, GateError> {
-        let read = || -> io::Result<Vec<Standing>> {
+    pub(crate) fn entries(&self) -> Result<Vec<GateEntry>, GateError> {
+        let read = || -> io::Result<Vec<GateEntry>> {
             let mut all = Vec::new();
             for key in self.addresses.keys()? {
                 let deadline = self.addresses.get(&key)?;
                 let octets: Option<[u8; 16]> = key.try_into().ok();
                 if let (Some(octets), Some(deadline_boot_ns)) = (octets, deadline) {
                     let address = Ipv6Addr::from(octets).to_canonical();
-                    all.push(Standing { address, deadline_boot_ns });
+                    all.push(GateEntry { address, deadline_boot_ns });
                 }
             }
             all.sort_by_key(|entry| entry.address);
             Ok(all)
         };
-        read().map_err(system("read the eBPF deadline map"))
+        read().map_err(system_error("read the eBPF deadline map"))
     }
 
     /// Sets the deadline of a cgroup.
-    pub(crate) fn set_cgroup(&mut self, path: &Path, deadline_boot_ns: u64) -> Result<(), GateError> {
-        self.cgroups.set(path, deadline_boot_ns)
+    pub(crate) fn set_cgroup_deadline(
+        &mut self,
+        path: &Path,
+        deadline_boot_ns: u64,
+    ) -> Result<(), GateError> {
+        self.cgroups.set_deadline(path, deadline_boot_ns)
     }
 
     /// The deadline of a cgroup, or `None` if it is not gated.
-    pub(crate) fn cgroup(&mut self, path: &Path) -> Result<Option<u64>, GateError> {
+    pub(crate) fn cgroup_deadline(&mut self, path: &Path) -> Result<Option<u64>, GateError> {
         self.cgroups.deadline(path)
     }
 
@@ -189,34 +200,37 @@ impl BpfGate {
     }
 
     /// Detaches the programs from all interfaces and from the cgroups that this value knows.
-    pub(crate) fn dismantle(self) -> Result<(), GateError> {
-        self.borders.lock().unwrap_or_else(PoisonError::into_inner).take_away()?;
+    pub(crate) fn uninstall(self) -> Result<(), GateError> {
+        self.interface_programs.lock().unwrap_or_else(PoisonError::into_inner).detach_all()?;
         self.cgroups.remove_all()
     }
 }
 
-impl Borders {
+impl InterfacePrograms {
     /// Attaches the programs where they are missing or no longer first: on new interfaces and after external changes.
-    pub(crate) fn cover(&mut self) -> Result<Coverage, GateError> {
+    pub(crate) fn attach_missing(&mut self) -> Result<Coverage, GateError> {
         let mut coverage = Coverage::default();
-        let interfaces = interfaces::all(&mut self.route).map_err(system("list the network interfaces"))?;
-        self.in_place.retain(|(index, _), _| interfaces.iter().any(|interface| interface.index == *index));
+        let interfaces =
+            interfaces::list(&mut self.route).map_err(system_error("list the network interfaces"))?;
+        self.verified_ids
+            .retain(|(index, _), _| interfaces.iter().any(|interface| interface.index == *index));
         for interface in interfaces {
-            let Some(framing) = framing(interface.kind) else {
-                if interface.is_up && !WITHOUT_IP.contains(&interface.kind) {
-                    let why = format!("the lease gate does not support link type {}", interface.kind);
-                    coverage.uncovered.push(Uncovered { interface: interface.name, why });
+            let Some(framing) = framing_for_link_type(interface.link_type) else {
+                if interface.is_up && !NON_IP_LINK_TYPES.contains(&interface.link_type) {
+                    let why = format!("the lease gate does not support link type {}", interface.link_type);
+                    coverage.uncovered.push(UncoveredInterface { interface: interface.name, reason: why });
                 }
                 continue;
             };
-            match self.cover_one(&interface, framing) {
+            match self.attach_to_interface(&interface, framing) {
                 Ok(true) => coverage.added.push(interface.name),
                 Ok(false) => {}
                 // The interface was removed in the meantime.
-                Err(error) if is(&error, Errno::NODEV) => {}
+                Err(error) if is_errno(&error, Errno::NODEV) => {}
                 Err(error) => {
-                    let why = system(format!("attach an eBPF program to {}", interface.name))(error).to_string();
-                    coverage.uncovered.push(Uncovered { interface: interface.name, why });
+                    let why = system_error(format!("attach an eBPF program to {}", interface.name))(error)
+                        .to_string();
+                    coverage.uncovered.push(UncoveredInterface { interface: interface.name, reason: why });
                 }
             }
         }
@@ -224,17 +238,17 @@ impl Borders {
     }
 
     /// Ensures that our program runs first in both directions. Returns whether a program had to be attached.
-    fn cover_one(&mut self, interface: &Interface, framing: Framing) -> io::Result<bool> {
-        let (attachment, mut added) = (self.border, false);
+    fn attach_to_interface(&mut self, interface: &Interface, framing: Framing) -> io::Result<bool> {
+        let (attachment, mut added) = (self.attachment, false);
         for own in self.programs.iter().filter(|own| own.framing == framing) {
             let hook = (interface.index, own.direction);
-            let listed = attachment.listed(interface, own.direction)?;
-            if listed.is_some() && self.in_place.get(&hook) == listed.as_ref() {
+            let listed = attachment.program_ids(interface, own.direction)?;
+            if listed.is_some() && self.verified_ids.get(&hook) == listed.as_ref() {
                 continue;
             }
-            self.in_place.remove(&hook);
+            self.verified_ids.remove(&hook);
             let name = program_name(&self.name, own.direction);
-            let attached = attachment.find(&mut self.route, interface, own.direction, &name)?;
+            let attached = attachment.find_own_programs(&mut self.route, interface, own.direction, &name)?;
             let is_attached = |program: &Program| attached.iter().any(|found| found.program.id == program.id);
             let first = attached.first().filter(|found| found.is_first);
             if !first.is_some_and(|first| own.programs.iter().any(|program| program.id == first.program.id)) {
@@ -249,25 +263,31 @@ impl Borders {
                 attachment.detach(&mut self.route, interface, own.direction, &old.program)?;
             }
             if let Some(listed) = listed.filter(|_| matches!(&attached[..], [only] if only.is_first)) {
-                self.in_place.insert(hook, listed);
+                self.verified_ids.insert(hook, listed);
             }
         }
         Ok(added)
     }
 
-    fn take_away(&mut self) -> Result<(), GateError> {
-        for interface in interfaces::all(&mut self.route).map_err(system("list the network interfaces"))? {
+    fn detach_all(&mut self) -> Result<(), GateError> {
+        for interface in
+            interfaces::list(&mut self.route).map_err(system_error("list the network interfaces"))?
+        {
             for direction in Direction::BOTH {
                 let name = program_name(&self.name, direction);
-                let detached =
-                    self.border.find(&mut self.route, &interface, direction, &name).and_then(|found| {
+                let detached = self
+                    .attachment
+                    .find_own_programs(&mut self.route, &interface, direction, &name)
+                    .and_then(|found| {
                         found.iter().try_for_each(|found| {
-                            self.border.detach(&mut self.route, &interface, direction, &found.program)
+                            self.attachment.detach(&mut self.route, &interface, direction, &found.program)
                         })
                     });
                 match detached {
-                    Err(error) if !is(&error, Errno::NODEV) => {
-                        return Err(system(format!("detach an eBPF program from {}", interface.name))(error));
+                    Err(error) if !is_errno(&error, Errno::NODEV) => {
+                        return Err(system_error(format!("detach an eBPF program from {}", interface.name))(
+                            error,
+                        ));
                     }
                     _ => {}
                 }
@@ -278,22 +298,26 @@ impl Borders {
 }
 
 /// Returns the map of the first of this node's programs that is attached to any interface.
-fn adopted(
-    attachment: Border,
+fn find_existing_map(
+    attachment: TcAttachment,
     route: &mut Netlink,
     interfaces: &[Interface],
     name: &str,
 ) -> Result<Option<Map>, GateError> {
     for interface in interfaces {
         for direction in Direction::BOTH {
-            let find = attachment.find(route, interface, direction, &program_name(name, direction));
+            let find =
+                attachment.find_own_programs(route, interface, direction, &program_name(name, direction));
             let found = match find {
-                Err(error) if is(&error, Errno::NODEV) => Vec::new(),
-                other => other.map_err(system(format!("list the eBPF programs on {}", interface.name)))?,
+                Err(error) if is_errno(&error, Errno::NODEV) => Vec::new(),
+                other => {
+                    other.map_err(system_error(format!("list the eBPF programs on {}", interface.name)))?
+                }
             };
             if let Some(id) = found.first().and_then(|found| found.program.maps.first().copied()) {
-                let map = call::map(id).map_err(system("adopt the existing eBPF deadline map"))?;
-                if map.key_bytes() == KEY as usize {
+                let map =
+                    syscall::open_map(id).map_err(system_error("adopt the existing eBPF deadline map"))?;
+                if map.key_bytes() == KEY_BYTES as usize {
                     return Ok(Some(map));
                 }
             }
@@ -302,15 +326,15 @@ fn adopted(
     Ok(None)
 }
 
-fn framing(kind: u16) -> Option<Framing> {
-    if ETHERNET.contains(&kind) {
+fn framing_for_link_type(kind: u16) -> Option<Framing> {
+    if ETHERNET_LINK_TYPES.contains(&kind) {
         Some(Framing::Ethernet)
     } else {
-        BARE.contains(&kind).then_some(Framing::Bare)
+        RAW_IP_LINK_TYPES.contains(&kind).then_some(Framing::RawIp)
     }
 }
 
-fn key(address: IpAddr) -> [u8; 16] {
+fn map_key(address: IpAddr) -> [u8; 16] {
     match address {
         IpAddr::V4(address) => address.to_ipv6_mapped().octets(),
         IpAddr::V6(address) => address.octets(),

@@ -17,17 +17,17 @@ pub fn boot_now_ns() -> u64 {
 
 /// The time remaining until a deadline, or zero if it has passed.
 #[must_use]
-pub fn until(deadline_boot_ns: u64) -> Duration {
+pub fn time_until(deadline_boot_ns: u64) -> Duration {
     Duration::from_nanos(deadline_boot_ns.saturating_sub(boot_now_ns()))
 }
 
 /// The `CLOCK_BOOTTIME` offset of this process's time namespace, formatted as seconds and nanoseconds, from
 /// `/proc/self/timens_offsets`. `None` if there is no offset.
-pub(crate) fn shift() -> Option<String> {
-    shifted(&std::fs::read_to_string("/proc/self/timens_offsets").ok()?)
+pub(crate) fn time_namespace_offset() -> Option<String> {
+    parse_boottime_offset(&std::fs::read_to_string("/proc/self/timens_offsets").ok()?)
 }
 
-fn shifted(offsets: &str) -> Option<String> {
+fn parse_boottime_offset(offsets: &str) -> Option<String> {
     offsets.lines().find_map(|line| {
         let mut fields = line.split_whitespace();
         // Older kernels print the numeric clock ID.
@@ -42,10 +42,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_shifted_clock_is_noticed() {
-        assert_eq!(shifted("monotonic           0         0\nboottime            0         0\n"), None);
+    fn time_namespace_offset_is_detected() {
+        assert_eq!(
+            parse_boottime_offset("monotonic           0         0\nboottime            0         0\n"),
+            None
+        );
         let text = "monotonic 5 0\nboottime -3600 20\n";
-        assert_eq!(shifted(text), Some("-3600 s 20 ns".to_owned()));
-        assert_eq!(shift(), None, "the tests must run without a time namespace offset");
+        assert_eq!(parse_boottime_offset(text), Some("-3600 s 20 ns".to_owned()));
+        assert_eq!(time_namespace_offset(), None, "the tests must run without a time namespace offset");
     }
 }

@@ -55,13 +55,13 @@ pub enum GateError {
 }
 
 /// Returns a function that wraps an `io::Error` in [`GateError::System`].
-pub(crate) fn system(what: impl Into<String>) -> impl FnOnce(io::Error) -> GateError {
+pub(crate) fn system_error(what: impl Into<String>) -> impl FnOnce(io::Error) -> GateError {
     let what = what.into();
     |source| GateError::System { what, source }
 }
 
 /// Whether `error` has this error number.
-pub(crate) fn is(error: &io::Error, errno: Errno) -> bool {
+pub(crate) fn is_errno(error: &io::Error, errno: Errno) -> bool {
     Errno::from_io_error(error) == Some(errno)
 }
 

@@ -2,9 +2,9 @@
 
 use crate::bpf::BpfGate;
 use crate::error::GateError;
-use crate::look::{Look, Looker, Seen};
 use crate::nft::NftGate;
 use crate::probe;
+use crate::scan::{InterfaceScan, InterfaceScanner, ScanResult};
 use std::net::IpAddr;
 use std::os::fd::OwnedFd;
 use std::path::Path;
@@ -18,12 +18,12 @@ use std::sync::PoisonError;
 ///
 /// Methods act on the network namespace of the calling thread, which must be the same for every call.
 #[derive(Debug)]
-pub struct Gate(Made);
+pub struct Gate(Backend);
 
 #[derive(Debug)]
-enum Made {
-    OfBpf(BpfGate),
-    OfNftables(NftGate),
+enum Backend {
+    Bpf(BpfGate),
+    Nftables(NftGate),
 }
 
 /// The backend of a gate, which determines its guarantee.
@@ -31,7 +31,7 @@ enum Made {
 /// In the bounds below, D is the delay between the last lease grant and a takeover, L is the lease duration, ρ is the
 /// maximum clock drift, and ε is the maximum time for which a packet stays in flight.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Kind {
+pub enum BackendKind {
     /// Deadlines are absolute, so a delayed write cannot open the gate. A takeover is safe after
     /// D ≥ (1+ρ)·[ L/(1−ρ) + ε ].
     Bpf,
@@ -44,19 +44,19 @@ pub enum Kind {
 
 /// Selects the backend of a gate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum Choice {
+pub enum BackendChoice {
     /// The strongest backend that this machine permits.
     #[default]
     Best,
     /// eBPF attached as tc filters (clsact), even if the kernel supports tcx.
-    BpfByTrafficControl,
+    BpfClsact,
     /// nftables, even if eBPF is permitted.
     Nftables,
 }
 
 /// A gated address and its deadline.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Standing {
+pub struct GateEntry {
     /// The gated address.
     pub address: IpAddr,
     /// Packets pass until this `CLOCK_BOOTTIME` value, in nanoseconds. Zero means closed.
@@ -70,33 +70,38 @@ pub struct Coverage {
     /// Interfaces to which this call attached the gate.
     pub added: Vec<String>,
     /// Interfaces without a gate. While there is one, the gate guarantees no exclusivity on this node.
-    pub uncovered: Vec<Uncovered>,
+    pub uncovered: Vec<UncoveredInterface>,
     /// The number of gated cgroups whose program had been detached and was reattached.
-    pub cgroups_mended: usize,
+    pub cgroups_repaired: usize,
 }
 
 /// An interface without a gate, on which packets pass regardless of deadlines.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Uncovered {
+pub struct UncoveredInterface {
     /// The interface name.
     pub interface: String,
     /// The reason and the remedy, for display.
-    pub why: String,
+    pub reason: String,
 }
 
 /// Migrates the nftables gate of a previous daemon that could not use eBPF. Left in place, its table would keep the
 /// addresses closed. The table is deleted only if the eBPF programs cover every interface.
-fn replace_nftables(gate: &mut BpfGate, node: &str, owner_socket: Option<OwnedFd>) -> Result<(), GateError> {
-    let Some(mut old) = NftGate::left(node, owner_socket)? else { return Ok(()) };
-    for entry in old.standing()? {
-        gate.set(entry.address, entry.deadline_boot_ns)?;
+fn migrate_from_nftables(
+    gate: &mut BpfGate,
+    node: &str,
+    owner_socket: Option<OwnedFd>,
+) -> Result<(), GateError> {
+    let Some(mut old) = NftGate::adopt_existing(node, owner_socket)? else { return Ok(()) };
+    for entry in old.entries()? {
+        gate.set_deadline(entry.address, entry.deadline_boot_ns)?;
     }
-    let coverage = gate.borders().lock().unwrap_or_else(PoisonError::into_inner).cover()?;
-    if coverage.uncovered.is_empty() { old.dismantle() } else { Ok(()) }
+    let coverage =
+        gate.interface_programs().lock().unwrap_or_else(PoisonError::into_inner).attach_missing()?;
+    if coverage.uncovered.is_empty() { old.uninstall() } else { Ok(()) }
 }
 
 /// Traffic that the eBPF gate does not filter.
-const HOLES_OF_BPF: [&str; 3] = [
+const BPF_LIMITATIONS: [&str; 3] = [
     "frames that bypass traffic control: PACKET_QDISC_BYPASS sockets, AF_XDP, pktgen, and frames forwarded by XDP or \
      by the network card",
     "an interface that is created while the daemon is stalled, until the daemon resumes",
@@ -104,17 +109,17 @@ const HOLES_OF_BPF: [&str; 3] = [
 ];
 
 /// Traffic that the nftables gate does not filter.
-const HOLES_OF_NFTABLES: [&str; 3] = [
+const NFTABLES_LIMITATIONS: [&str; 3] = [
     "frames from raw sockets that carry a VLAN tag or declare the wrong protocol, AF_XDP, and pktgen",
     "an interface that is created while the daemon is stalled, until the daemon resumes",
     "processes: only addresses are gated",
 ];
 
 /// Applies if the kernel does not support tables that are both owned and persistent.
-const HOLE_WITHOUT_OWNER: &str =
+const UNOWNED_TABLE_LIMITATION: &str =
     "`nft flush ruleset`, until the daemon restores the table (kernel 6.9 and later preserve the table)";
 /// Applies if the table is owned and persistent.
-const HOLE_WITHOUT_KEEPER: &str = "`nft flush ruleset` after both the daemon and the gate keeper were killed, until \
+const OWNED_TABLE_LIMITATION: &str = "`nft flush ruleset` after both the daemon and the gate keeper were killed, until \
      the address lifetimes expire";
 
 impl Gate {
@@ -128,44 +133,44 @@ impl Gate {
     /// process bound. [`GateError::System`] if a system call fails.
     pub fn open_or_adopt(
         node: &str,
-        choice: Choice,
+        choice: BackendChoice,
         owner_socket: Option<OwnedFd>,
     ) -> Result<(Self, Coverage), GateError> {
         let permits = probe::probe();
-        let bpf = permits.addresses.is_ok() && choice != Choice::Nftables;
-        let nftables = permits.nftables.is_ok() && choice != Choice::BpfByTrafficControl;
+        let bpf = permits.addresses.is_ok() && choice != BackendChoice::Nftables;
+        let nftables = permits.nftables.is_ok() && choice != BackendChoice::BpfClsact;
         let mut gate = if bpf {
-            let mut gate = BpfGate::open_or_adopt(node, choice == Choice::BpfByTrafficControl)?;
+            let mut gate = BpfGate::open_or_adopt(node, choice == BackendChoice::BpfClsact)?;
             if permits.nftables.is_ok() {
-                replace_nftables(&mut gate, node, owner_socket)?;
+                migrate_from_nftables(&mut gate, node, owner_socket)?;
             }
-            Self(Made::OfBpf(gate))
+            Self(Backend::Bpf(gate))
         } else if nftables {
-            Self(Made::OfNftables(NftGate::open_or_adopt(node, owner_socket)?))
+            Self(Backend::Nftables(NftGate::open_or_adopt(node, owner_socket)?))
         } else {
             return Err(GateError::NotPermitted(permits.to_string().replace('\n', "; ")));
         };
-        let coverage = gate.cover()?;
+        let coverage = gate.ensure_coverage()?;
         Ok((gate, coverage))
     }
 
     /// The backend in use.
     #[must_use]
-    pub fn kind(&self) -> Kind {
+    pub fn kind(&self) -> BackendKind {
         match self.0 {
-            Made::OfBpf(_) => Kind::Bpf,
-            Made::OfNftables(_) => Kind::Nftables,
+            Backend::Bpf(_) => BackendKind::Bpf,
+            Backend::Nftables(_) => BackendKind::Nftables,
         }
     }
 
     /// Describes the cases in which this gate does not filter traffic, for display.
     #[must_use]
-    pub fn holes(&self) -> Vec<&'static str> {
+    pub fn limitations(&self) -> Vec<&'static str> {
         match &self.0 {
-            Made::OfBpf(_) => HOLES_OF_BPF.to_vec(),
-            Made::OfNftables(gate) => {
-                let flush = if gate.is_owned() { HOLE_WITHOUT_KEEPER } else { HOLE_WITHOUT_OWNER };
-                HOLES_OF_NFTABLES.into_iter().chain([flush]).collect()
+            Backend::Bpf(_) => BPF_LIMITATIONS.to_vec(),
+            Backend::Nftables(gate) => {
+                let flush = if gate.is_owned() { OWNED_TABLE_LIMITATION } else { UNOWNED_TABLE_LIMITATION };
+                NFTABLES_LIMITATIONS.into_iter().chain([flush]).collect()
             }
         }
     }
@@ -174,10 +179,10 @@ impl Gate {
     ///
     /// # Errors
     /// If a netlink socket cannot be opened.
-    pub fn looker(&self) -> Result<Looker, GateError> {
+    pub fn interface_scanner(&self) -> Result<InterfaceScanner, GateError> {
         match &self.0 {
-            Made::OfBpf(gate) => Ok(Looker::of_bpf(gate.borders())),
-            Made::OfNftables(_) => Looker::of_nftables(),
+            Backend::Bpf(gate) => Ok(InterfaceScanner::for_bpf(gate.interface_programs())),
+            Backend::Nftables(_) => InterfaceScanner::for_nftables(),
         }
     }
 
@@ -187,14 +192,14 @@ impl Gate {
     /// # Errors
     /// If the kernel's state cannot be read. An interface that cannot be covered is not an error; it is listed in
     /// [`Coverage::uncovered`].
-    pub fn covered(&mut self, scan: Look) -> Result<Coverage, GateError> {
+    pub fn apply_scan(&mut self, scan: InterfaceScan) -> Result<Coverage, GateError> {
         match (&mut self.0, scan.0) {
-            (Made::OfBpf(gate), Seen::OfBpf(coverage)) => {
-                Ok(Coverage { cgroups_mended: gate.mend_cgroups(), ..coverage })
+            (Backend::Bpf(gate), ScanResult::Bpf(coverage)) => {
+                Ok(Coverage { cgroups_repaired: gate.repair_cgroups(), ..coverage })
             }
-            (Made::OfNftables(gate), Seen::OfNftables(interfaces)) => gate.cover(interfaces),
+            (Backend::Nftables(gate), ScanResult::Nftables(interfaces)) => gate.attach_missing(interfaces),
             // The scan belongs to a gate with another backend, so it does not describe this gate.
-            (_, _) => self.cover(),
+            (_, _) => self.ensure_coverage(),
         }
     }
 
@@ -202,9 +207,9 @@ impl Gate {
     ///
     /// # Errors
     /// As for [`InterfaceScanner::scan`] and [`Gate::apply_scan`].
-    pub fn cover(&mut self) -> Result<Coverage, GateError> {
-        let scan = self.looker()?.look()?;
-        self.covered(scan)
+    pub fn ensure_coverage(&mut self) -> Result<Coverage, GateError> {
+        let scan = self.interface_scanner()?.scan()?;
+        self.apply_scan(scan)
     }
 
     /// Passes the packets of an address until the given `CLOCK_BOOTTIME` deadline (s + L for a grant requested at s),
@@ -213,11 +218,11 @@ impl Gate {
     /// # Errors
     /// [`GateError::Full`] or [`GateError::System`]. With nftables, [`GateError::Expired`] if the gate had already
     /// closed or the opening came too late: call [`Gate::close`] and start again. On error, the deadline is unchanged.
-    pub fn set(&mut self, address: IpAddr, deadline_boot_ns: u64) -> Result<(), GateError> {
+    pub fn set_deadline(&mut self, address: IpAddr, deadline_boot_ns: u64) -> Result<(), GateError> {
         let address = address.to_canonical();
         match &mut self.0 {
-            Made::OfBpf(gate) => gate.set(address, deadline_boot_ns),
-            Made::OfNftables(gate) => gate.set(address, deadline_boot_ns),
+            Backend::Bpf(gate) => gate.set_deadline(address, deadline_boot_ns),
+            Backend::Nftables(gate) => gate.set_deadline(address, deadline_boot_ns),
         }
     }
 
@@ -226,7 +231,7 @@ impl Gate {
     /// # Errors
     /// As for [`Gate::set_deadline`].
     pub fn close(&mut self, address: IpAddr) -> Result<(), GateError> {
-        self.set(address, 0)
+        self.set_deadline(address, 0)
     }
 
     /// Stops gating an address, so that its packets pass. Call this only after confirming that the group has stopped on
@@ -238,8 +243,8 @@ impl Gate {
     pub fn remove(&mut self, address: IpAddr) -> Result<(), GateError> {
         let address = address.to_canonical();
         match &mut self.0 {
-            Made::OfBpf(gate) => gate.remove(address),
-            Made::OfNftables(gate) => gate.remove(address),
+            Backend::Bpf(gate) => gate.remove(address),
+            Backend::Nftables(gate) => gate.remove(address),
         }
     }
 
@@ -247,10 +252,10 @@ impl Gate {
     ///
     /// # Errors
     /// If the entries cannot be read from the kernel.
-    pub fn standing(&mut self) -> Result<Vec<Standing>, GateError> {
+    pub fn entries(&mut self) -> Result<Vec<GateEntry>, GateError> {
         match &mut self.0 {
-            Made::OfBpf(gate) => gate.standing(),
-            Made::OfNftables(gate) => gate.standing(),
+            Backend::Bpf(gate) => gate.entries(),
+            Backend::Nftables(gate) => gate.entries(),
         }
     }
 
@@ -260,16 +265,16 @@ impl Gate {
     ///
     /// # Errors
     /// [`GateError::NoCgroup`], [`GateError::System`], or [`GateError::NoCgroupGate`] with nftables.
-    pub fn set_cgroup(&mut self, path: &Path, deadline_boot_ns: u64) -> Result<(), GateError> {
-        self.of_bpf(path)?.set_cgroup(path, deadline_boot_ns)
+    pub fn set_cgroup_deadline(&mut self, path: &Path, deadline_boot_ns: u64) -> Result<(), GateError> {
+        self.require_bpf(path)?.set_cgroup_deadline(path, deadline_boot_ns)
     }
 
     /// The deadline of a cgroup, or `None` if it is not gated. Also finds a gate that a previous daemon installed.
     ///
     /// # Errors
     /// As for [`Gate::set_cgroup_deadline`].
-    pub fn cgroup(&mut self, path: &Path) -> Result<Option<u64>, GateError> {
-        self.of_bpf(path)?.cgroup(path)
+    pub fn cgroup_deadline(&mut self, path: &Path) -> Result<Option<u64>, GateError> {
+        self.require_bpf(path)?.cgroup_deadline(path)
     }
 
     /// Stops gating a cgroup. A cgroup that no longer exists is not an error.
@@ -277,13 +282,13 @@ impl Gate {
     /// # Errors
     /// As for [`Gate::set_cgroup_deadline`].
     pub fn remove_cgroup(&mut self, path: &Path) -> Result<(), GateError> {
-        self.of_bpf(path)?.remove_cgroup(path)
+        self.require_bpf(path)?.remove_cgroup(path)
     }
 
-    fn of_bpf(&mut self, path: &Path) -> Result<&mut BpfGate, GateError> {
+    fn require_bpf(&mut self, path: &Path) -> Result<&mut BpfGate, GateError> {
         match &mut self.0 {
-            Made::OfBpf(gate) => Ok(gate),
-            Made::OfNftables(_) => Err(GateError::NoCgroupGate(path.display().to_string())),
+            Backend::Bpf(gate) => Ok(gate),
+            Backend::Nftables(_) => Err(GateError::NoCgroupGate(path.display().to_string())),
         }
     }
 
@@ -292,8 +297,8 @@ impl Gate {
     #[must_use]
     pub fn is_flushable(&self) -> bool {
         match &self.0 {
-            Made::OfBpf(_) => false,
-            Made::OfNftables(gate) => !gate.is_owned(),
+            Backend::Bpf(_) => false,
+            Backend::Nftables(gate) => !gate.is_owned(),
         }
     }
 
@@ -303,10 +308,10 @@ impl Gate {
     ///
     /// # Errors
     /// If the descriptor cannot be duplicated.
-    pub fn held(&self) -> Result<Option<OwnedFd>, GateError> {
+    pub fn clone_owner_socket(&self) -> Result<Option<OwnedFd>, GateError> {
         match &self.0 {
-            Made::OfBpf(_) => Ok(None),
-            Made::OfNftables(gate) => gate.held().map(Some),
+            Backend::Bpf(_) => Ok(None),
+            Backend::Nftables(gate) => gate.clone_owner_socket().map(Some),
         }
     }
 
@@ -314,10 +319,10 @@ impl Gate {
     ///
     /// # Errors
     /// If a system call fails. Parts of the gate may remain; another attempt finds and removes them.
-    pub fn dismantle(self) -> Result<(), GateError> {
+    pub fn uninstall(self) -> Result<(), GateError> {
         match self.0 {
-            Made::OfBpf(gate) => gate.dismantle(),
-            Made::OfNftables(gate) => gate.dismantle(),
+            Backend::Bpf(gate) => gate.uninstall(),
+            Backend::Nftables(gate) => gate.uninstall(),
         }
     }
 }

@@ -9,7 +9,7 @@ use std::fs;
 use std::path::Path;
 
 /// DMI vendor and product names of virtual machines.
-const PRODUCTS: [&str; 16] = [
+const VIRTUAL_DMI_NAMES: [&str; 16] = [
     "Alibaba Cloud ECS",
     "Amazon EC2",
     "Apple Virtualization",
@@ -29,7 +29,7 @@ const PRODUCTS: [&str; 16] = [
 ];
 
 /// Prefixes of device tree `compatible` strings that only virtual boards have.
-const BOARDS: [&str; 3] = ["linux,dummy-virt", "qemu,", "xen,xenvm"];
+const VIRTUAL_BOARDS: [&str; 3] = ["linux,dummy-virt", "qemu,", "xen,xenvm"];
 
 /// Whether this machine runs under a hypervisor.
 #[must_use]
@@ -41,18 +41,18 @@ fn is_guest_at(root: &Path) -> bool {
     if root.join("sys/hypervisor/type").exists() {
         return true;
     }
-    let known = [processor(root), firmware_tables(root), device_tree(root), mainframe(root)];
+    let known = [check_cpu_flag(root), check_smbios(root), check_device_tree(root), check_s390_sysinfo(root)];
     known.contains(&Some(true)) || known.iter().all(Option::is_none)
 }
 
 /// Checks the x86 CPU flag `hypervisor`. Like the other checks, returns `None` if its source is unavailable.
-fn processor(root: &Path) -> Option<bool> {
+fn check_cpu_flag(root: &Path) -> Option<bool> {
     let cpuinfo = fs::read_to_string(root.join("proc/cpuinfo")).ok()?;
     let flags = cpuinfo.lines().find(|line| line.starts_with("flags"))?;
     Some(flags.split_whitespace().any(|flag| flag == "hypervisor"))
 }
 
-fn firmware_tables(root: &Path) -> Option<bool> {
+fn check_smbios(root: &Path) -> Option<bool> {
     // BIOS Characteristics Extension Byte 2 of the SMBIOS type 0 structure has a "virtual machine" bit.
     const CHARACTERISTICS: usize = 0x13;
     const IS_VIRTUAL: u8 = 1 << 4;
@@ -70,21 +70,21 @@ fn firmware_tables(root: &Path) -> Option<bool> {
     let [product, ..] = &names;
     // Amazon EC2 also offers bare-metal instances.
     let is_bare_metal = product.as_ref().is_some_and(|name| name.trim_end().ends_with(".metal"));
-    let is_virtual = |name: &String| PRODUCTS.iter().any(|product| name.contains(product));
+    let is_virtual = |name: &String| VIRTUAL_DMI_NAMES.iter().any(|product| name.contains(product));
     Some(!is_bare_metal && names.iter().flatten().any(is_virtual))
 }
 
-fn device_tree(root: &Path) -> Option<bool> {
+fn check_device_tree(root: &Path) -> Option<bool> {
     let tree = root.join("proc/device-tree");
     let board = fs::read(tree.join("compatible")).ok()?;
     let board = String::from_utf8_lossy(&board);
-    let is_virtual = board.split('\0').any(|name| BOARDS.iter().any(|board| name.starts_with(board)));
+    let is_virtual = board.split('\0').any(|name| VIRTUAL_BOARDS.iter().any(|board| name.starts_with(board)));
     let has_hypervisor = ["hypervisor", "ibm,partition-name"].iter().any(|name| tree.join(name).exists());
     Some(is_virtual || has_hypervisor)
 }
 
 /// On s390, `/proc/sysinfo` lists the virtualization layers that this system runs on.
-fn mainframe(root: &Path) -> Option<bool> {
+fn check_s390_sysinfo(root: &Path) -> Option<bool> {
     let levels = fs::read_to_string(root.join("proc/sysinfo")).ok()?;
     Some(levels.lines().any(|line| line.starts_with("VM00") || line.starts_with("LPAR")))
 }
@@ -93,7 +93,7 @@ fn mainframe(root: &Path) -> Option<bool> {
 mod tests {
     use super::*;
 
-    fn judged(files: &[(&str, &[u8])]) -> bool {
+    fn is_guest_with_files(files: &[(&str, &[u8])]) -> bool {
         let root = tempfile::tempdir().unwrap();
         for (path, content) in files {
             let path = root.path().join(path);
@@ -130,12 +130,12 @@ mod tests {
             &[],
         ];
         for files in guests {
-            assert!(judged(files), "{files:?}");
+            assert!(is_guest_with_files(files), "{files:?}");
         }
     }
 
     #[test]
-    fn real_machines_are_no_guests() {
+    fn physical_machines_are_not_guests() {
         let machines: [&[(&str, &[u8])]; 4] = [
             &[("proc/cpuinfo", b"flags\t\t: fpu vmx\n"), (VENDOR, b"Oracle Corporation\n")],
             &[ARM, (PRODUCT, b"m6g.metal\n"), (VENDOR, b"Amazon EC2\n")],
@@ -143,7 +143,7 @@ mod tests {
             &[ARM, (PRODUCT, b"Mt. Jade\n"), (BIOS, &[0, 0x12, 0, 0])],
         ];
         for files in machines {
-            assert!(!judged(files), "{files:?}");
+            assert!(!is_guest_with_files(files), "{files:?}");
         }
     }
 }

@@ -35,13 +35,13 @@ use std::time::{Duration, Instant};
 
 /// Time after which a keeper without a daemon exits. A lease lasts at most one minute (`lease::settings::LEASE_MAX`),
 /// and an nftables gate stays open for at most twice that.
-pub const WITHOUT_DAEMON: Duration = Duration::from_secs(180);
+pub const KEEPER_IDLE_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Timeout for receiving the socket. The handover takes microseconds unless the keeper is frozen.
-const PATIENCE: Duration = Duration::from_secs(1);
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Timeout for starting a keeper, with allowance for a heavily loaded machine.
-const STARTS: Duration = Duration::from_secs(5);
+const START_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The daemon's handle to a running keeper.
 #[derive(Debug)]
@@ -55,15 +55,15 @@ impl Keeper {
     /// Connects to an existing keeper at `path`, and receives the socket that it holds. A keeper that does not respond
     /// (because it is frozen) is killed, which leaves the table without an owner so that it can be taken over.
     #[must_use]
-    pub fn find(path: &Path) -> Option<(Self, OwnedFd)> {
+    pub fn connect(path: &Path) -> Option<(Self, OwnedFd)> {
         let connection = UnixStream::connect(path).ok()?;
         let peer = sockopt::socket_peercred(&connection).ok()?;
-        if !is_ours(peer.uid) {
+        if !is_trusted_uid(peer.uid) {
             return None;
         }
-        match receive(&connection) {
+        match receive_socket(&connection) {
             Ok(owner_socket) => Some((Self { connection, child: None }, owner_socket)),
-            Err(error) if is_late(&error) => {
+            Err(error) if is_timeout(&error) => {
                 let _ = kill_process(peer.pid, Signal::KILL);
                 // Wait for the keeper to exit. The kernel may release the table later (see `NftGate::take_over`).
                 let _ = (&connection).read(&mut [0]);
@@ -81,9 +81,9 @@ impl Keeper {
     pub fn start(mut program: Command, path: &Path, socket: OwnedFd) -> io::Result<Self> {
         program.stdin(Stdio::from(socket)).stdout(Stdio::null()).stderr(Stdio::null());
         let mut child = program.spawn()?;
-        let deadline = Instant::now() + STARTS;
+        let deadline = Instant::now() + START_TIMEOUT;
         loop {
-            if let Some((mut keeper, _)) = Self::find(path) {
+            if let Some((mut keeper, _)) = Self::connect(path) {
                 keeper.child = Some(child);
                 return Ok(keeper);
             }
@@ -101,7 +101,7 @@ impl Keeper {
 
     /// Whether the keeper has exited.
     #[must_use]
-    pub fn has_ended(&self) -> bool {
+    pub fn has_exited(&self) -> bool {
         let flags = RecvFlags::PEEK | RecvFlags::DONTWAIT;
         let peeked = rustix::net::recv(&self.connection, &mut [0; 1][..], flags);
         !matches!(peeked, Err(Errno::AGAIN | Errno::INTR))
@@ -111,12 +111,12 @@ impl Keeper {
     ///
     /// # Errors
     /// If the descriptor cannot be duplicated.
-    pub fn end_notice(&self) -> io::Result<UnixStream> {
+    pub fn exit_notifier(&self) -> io::Result<UnixStream> {
         self.connection.try_clone()
     }
 
     /// Requests the keeper to exit.
-    pub fn dismiss(self) {
+    pub fn request_exit(self) {
         // The write fails if the keeper has already exited, which is the desired result.
         let _ = (&self.connection).write_all(&[0]);
     }
@@ -142,7 +142,7 @@ pub fn run_keeper(path: &Path) -> io::Result<()> {
     // The keeper also works without real-time priority.
     let _ = scheduling::make_real_time();
     let listener = listen(path)?;
-    let result = serve(&listener, io::stdin().as_fd(), WITHOUT_DAEMON);
+    let result = serve(&listener, io::stdin().as_fd(), KEEPER_IDLE_TIMEOUT);
     // Unlink before closing the listener. After that, a successor may start, and the path would be its socket.
     let _ = std::fs::remove_file(path);
     result
@@ -164,11 +164,11 @@ fn serve(listener: &UnixListener, owner_socket: BorrowedFd<'_>, idle_timeout: Du
     loop {
         let daemon = match listener.accept() {
             Ok((daemon, _)) => daemon,
-            Err(error) if is_late(&error) => return Ok(()),
+            Err(error) if is_timeout(&error) => return Ok(()),
             Err(error) => return Err(error),
         };
-        let is_daemon = sockopt::socket_peercred(&daemon).is_ok_and(|peer| is_ours(peer.uid));
-        if !is_daemon || hand_out(&daemon, owner_socket).is_err() {
+        let is_daemon = sockopt::socket_peercred(&daemon).is_ok_and(|peer| is_trusted_uid(peer.uid));
+        if !is_daemon || send_socket(&daemon, owner_socket).is_err() {
             continue;
         }
         if matches!((&daemon).read(&mut [0]), Ok(1)) {
@@ -178,15 +178,15 @@ fn serve(listener: &UnixListener, owner_socket: BorrowedFd<'_>, idle_timeout: Du
 }
 
 /// Accepts root and the daemon's user, the same users who may act through the daemon's local socket.
-fn is_ours(uid: rustix::process::Uid) -> bool {
+fn is_trusted_uid(uid: rustix::process::Uid) -> bool {
     uid.is_root() || uid == geteuid()
 }
 
-fn is_late(error: &io::Error) -> bool {
+fn is_timeout(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut)
 }
 
-fn hand_out(daemon: &UnixStream, owner_socket: BorrowedFd<'_>) -> io::Result<()> {
+fn send_socket(daemon: &UnixStream, owner_socket: BorrowedFd<'_>) -> io::Result<()> {
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
     let mut control = SendAncillaryBuffer::new(&mut space);
     let fds = [owner_socket];
@@ -195,8 +195,8 @@ fn hand_out(daemon: &UnixStream, owner_socket: BorrowedFd<'_>) -> io::Result<()>
     Ok(())
 }
 
-fn receive(keeper: &UnixStream) -> io::Result<OwnedFd> {
-    keeper.set_read_timeout(Some(PATIENCE))?;
+fn receive_socket(keeper: &UnixStream) -> io::Result<OwnedFd> {
+    keeper.set_read_timeout(Some(HANDOVER_TIMEOUT))?;
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
     let mut control = RecvAncillaryBuffer::new(&mut space);
     let mut byte = [0; 1];
@@ -206,7 +206,8 @@ fn receive(keeper: &UnixStream) -> io::Result<OwnedFd> {
         _ => None,
     });
     let owner_socket = fds.next().and_then(|mut fds| fds.next());
-    owner_socket.ok_or_else(|| io::Error::new(ErrorKind::UnexpectedEof, "the gate keeper exited or sent no socket"))
+    owner_socket
+        .ok_or_else(|| io::Error::new(ErrorKind::UnexpectedEof, "the gate keeper exited or sent no socket"))
 }
 
 #[cfg(test)]

@@ -24,15 +24,15 @@
 //! element is added before then, with the timeout s + L − c, so it expires by (c + L) + (s + L − c) = s + 2L. This is
 //! the bound of [`crate::BackendKind::Nftables`], for both openings and renewals.
 
+mod encoding;
 mod rules;
-mod words;
 
 use crate::clock;
-use crate::error::{GateError, is, system};
-use crate::gate::{Coverage, Standing, Uncovered};
+use crate::error::{GateError, is_errno, system_error};
+use crate::gate::{Coverage, GateEntry, UncoveredInterface};
 use crate::interfaces::Interface;
 use crate::netlink::{Message, Netlink};
-use rules::{ANNOUNCED, GUARDED, OPEN, Table};
+use rules::{ANNOUNCED_SET, GUARDED_SET, OPEN_SET, Table};
 use rustix::io::Errno;
 use rustix::net::netlink::NETFILTER;
 use std::collections::{BTreeMap, BTreeSet};
@@ -43,11 +43,11 @@ use std::time::{Duration, Instant};
 
 /// Time to wait for the kernel to release a table whose owner has exited. The kernel first synchronizes with all CPUs,
 /// which takes several milliseconds on a busy machine.
-const LETS_GO: Duration = Duration::from_secs(2);
+const OWNER_RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Maximum number of messages in a transaction. The kernel queues all acknowledgements before the first one is read,
 /// and drops them beyond about 250.
-const AT_ONCE: usize = 100;
+const BATCH_MESSAGES_MAX: usize = 100;
 
 /// This node's nftables table and its addresses.
 #[derive(Debug)]
@@ -70,13 +70,13 @@ impl NftGate {
         };
         let mut gate = Self {
             table: Table::for_node(node),
-            netfilter: netfilter.map_err(system("open a netlink socket"))?,
+            netfilter: netfilter.map_err(system_error("open a netlink socket"))?,
             owned: true,
             gated: BTreeSet::new(),
             opened: BTreeSet::new(),
         };
         gate.take_over()?;
-        for entry in gate.standing()? {
+        for entry in gate.entries()? {
             gate.gated.insert(entry.address);
             if entry.deadline_boot_ns > 0 {
                 gate.opened.insert(entry.address);
@@ -86,11 +86,15 @@ impl NftGate {
     }
 
     /// Adopts the gate of a previous daemon, or returns `None` if there is none.
-    pub(crate) fn left(node: &str, owner_socket: Option<OwnedFd>) -> Result<Option<Self>, GateError> {
+    pub(crate) fn adopt_existing(
+        node: &str,
+        owner_socket: Option<OwnedFd>,
+    ) -> Result<Option<Self>, GateError> {
         let table = Table::for_node(node);
-        let mut netfilter = Netlink::open(Some(NETFILTER)).map_err(system("open a netlink socket"))?;
-        let replies = netfilter.list(&table.all_chains()).map_err(system("list the nftables chains"))?;
-        if replies.iter().any(|reply| table.chain_in(reply).is_some()) {
+        let mut netfilter = Netlink::open(Some(NETFILTER)).map_err(system_error("open a netlink socket"))?;
+        let replies =
+            netfilter.dump(&table.get_chains()).map_err(system_error("list the nftables chains"))?;
+        if replies.iter().any(|reply| table.parse_own_chain(reply).is_some()) {
             return Self::open_or_adopt(node, owner_socket).map(Some);
         }
         Ok(None)
@@ -102,17 +106,22 @@ impl NftGate {
     }
 
     /// Duplicates the socket that owns the table.
-    pub(crate) fn held(&self) -> Result<OwnedFd, GateError> {
-        self.netfilter.as_fd().try_clone_to_owned().map_err(system("duplicate the socket that owns the table"))
+    pub(crate) fn clone_owner_socket(&self) -> Result<OwnedFd, GateError> {
+        self.netfilter
+            .as_fd()
+            .try_clone_to_owned()
+            .map_err(system_error("duplicate the socket that owns the table"))
     }
 
     /// Creates or takes over the table, with retries. A process that has just exited may own the table for a few more
     /// milliseconds, because the kernel releases its sockets after its exit becomes visible.
     fn take_over(&mut self) -> Result<(), GateError> {
-        let deadline = Instant::now() + LETS_GO;
+        let deadline = Instant::now() + OWNER_RELEASE_TIMEOUT;
         loop {
             match self.install() {
-                Err(GateError::NotPermitted(_)) if Instant::now() < deadline && !self.chains()?.is_empty() => {
+                Err(GateError::NotPermitted(_))
+                    if Instant::now() < deadline && !self.list_chains()?.is_empty() =>
+                {
                     std::thread::sleep(Duration::from_millis(5));
                 }
                 done => return done,
@@ -122,22 +131,25 @@ impl NftGate {
 
     /// Creates or takes over the table, and replaces its rules in the same transaction.
     fn install(&mut self) -> Result<(), GateError> {
-        let mut result = self.transact(self.table.messages(true));
-        if result.as_ref().is_err_and(|error| is(error, Errno::OPNOTSUPP) || is(error, Errno::INVAL)) {
+        let mut result = self.transact(self.table.install_messages(true));
+        if result
+            .as_ref()
+            .is_err_and(|error| is_errno(error, Errno::OPNOTSUPP) || is_errno(error, Errno::INVAL))
+        {
             // The kernel does not support owned tables, or tables that persist without their owner.
             self.owned = false;
-            result = self.transact(self.table.messages(false));
+            result = self.transact(self.table.install_messages(false));
         }
         result.map_err(|error| {
             let name = self.table.name();
-            if is(&error, Errno::PERM) {
+            if is_errno(&error, Errno::PERM) {
                 let why = format!(
                     "the nftables table netdev {name} belongs to another process, or CAP_NET_ADMIN is missing; stop \
                      the process that holds this node's gate, or see `nft list table netdev {name}`"
                 );
                 return GateError::NotPermitted(why);
             }
-            system(format!("create the nftables table netdev {name}"))(error)
+            system_error(format!("create the nftables table netdev {name}"))(error)
         })
     }
 
@@ -145,24 +157,28 @@ impl NftGate {
     ///
     /// A chain can outlive its interface, or keep the old name of a renamed interface. Such a chain does not cover the
     /// interface that now has that name, so it is recreated.
-    pub(crate) fn cover(&mut self, interfaces: Vec<Interface>) -> Result<Coverage, GateError> {
-        let mut existing = self.chains()?;
-        if !existing.contains_key(rules::IN) || !existing.contains_key(rules::OUT) {
+    pub(crate) fn attach_missing(&mut self, interfaces: Vec<Interface>) -> Result<Coverage, GateError> {
+        let mut existing = self.list_chains()?;
+        if !existing.contains_key(rules::INGRESS_CHAIN) || !existing.contains_key(rules::EGRESS_CHAIN) {
             self.opened.clear();
             self.install()?;
-            let gated: Vec<Message> =
-                self.gated.iter().map(|address| self.table.add(GUARDED, *address, None)).collect();
-            for batch in gated.chunks(AT_ONCE) {
-                self.transact(batch.to_vec()).map_err(system("restore the gated addresses"))?;
+            let gated: Vec<Message> = self
+                .gated
+                .iter()
+                .map(|address| self.table.add_element(GUARDED_SET, *address, None))
+                .collect();
+            for batch in gated.chunks(BATCH_MESSAGES_MAX) {
+                self.transact(batch.to_vec()).map_err(system_error("restore the gated addresses"))?;
             }
-            existing = self.chains()?;
+            existing = self.list_chains()?;
         }
         let mut missing = Vec::new();
         for interface in interfaces {
             let name = interface.name;
-            let chains = self.table.chains_at(&name);
+            let chains = self.table.base_chain_names(&name);
             if !chains.iter().all(|chain| existing.get(chain).is_some_and(|at| at.as_ref() == Some(&name))) {
-                let old: Vec<String> = chains.into_iter().filter(|chain| existing.contains_key(chain)).collect();
+                let old: Vec<String> =
+                    chains.into_iter().filter(|chain| existing.contains_key(chain)).collect();
                 missing.push((name, old));
             }
         }
@@ -170,13 +186,13 @@ impl NftGate {
         missing.sort_by_key(|(_, old)| !old.is_empty());
         let mut coverage = Coverage::default();
         for (name, old) in missing {
-            match self.transact(self.table.at(&name, &old.iter().collect::<Vec<_>>())) {
+            match self.transact(self.table.attach_messages(&name, &old.iter().collect::<Vec<_>>())) {
                 Ok(()) => coverage.added.push(name),
                 // The interface was removed in the meantime.
-                Err(error) if is(&error, Errno::NODEV) || is(&error, Errno::NOENT) => {}
+                Err(error) if is_errno(&error, Errno::NODEV) || is_errno(&error, Errno::NOENT) => {}
                 Err(error) => {
-                    let why = system(format!("attach an nftables chain to {name}"))(error).to_string();
-                    coverage.uncovered.push(Uncovered { interface: name, why });
+                    let why = system_error(format!("attach an nftables chain to {name}"))(error).to_string();
+                    coverage.uncovered.push(UncoveredInterface { interface: name, reason: why });
                 }
             }
         }
@@ -184,34 +200,38 @@ impl NftGate {
     }
 
     /// The chains of the table by name, each with its interface, if any.
-    fn chains(&mut self) -> Result<BTreeMap<String, Option<String>>, GateError> {
-        let replies = self.netfilter.list(&self.table.all_chains()).map_err(system("list the nftables chains"))?;
-        Ok(replies.iter().filter_map(|reply| self.table.chain_in(reply)).collect())
+    fn list_chains(&mut self) -> Result<BTreeMap<String, Option<String>>, GateError> {
+        let replies = self
+            .netfilter
+            .dump(&self.table.get_chains())
+            .map_err(system_error("list the nftables chains"))?;
+        Ok(replies.iter().filter_map(|reply| self.table.parse_own_chain(reply)).collect())
     }
 
     /// Opens, renews or closes an address.
-    pub(crate) fn set(&mut self, address: IpAddr, deadline_boot_ns: u64) -> Result<(), GateError> {
+    pub(crate) fn set_deadline(&mut self, address: IpAddr, deadline_boot_ns: u64) -> Result<(), GateError> {
         if !self.gated.contains(&address) {
-            let gated = self.transact(vec![self.table.add(GUARDED, address, None)]);
-            gated.map_err(system(format!("add {address} to the lease gate")))?;
+            let gated = self.transact(vec![self.table.add_element(GUARDED_SET, address, None)]);
+            gated.map_err(system_error(format!("add {address} to the lease gate")))?;
             self.gated.insert(address);
         }
-        let remaining_ms = until_ms(deadline_boot_ns);
+        let remaining_ms = ms_until(deadline_boot_ns);
         if remaining_ms == 0 {
             self.close(address)
         } else if self.opened.contains(&address) {
-            self.put_in_place_of(OPEN, address, remaining_ms)
+            self.replace_with_open_element(OPEN_SET, address, remaining_ms)
         } else {
             self.announce(address, remaining_ms)?;
             // The clock must be read again after the announcement, or the time bound does not hold.
-            self.open_announced(address, until_ms(deadline_boot_ns))
+            self.open_announced(address, ms_until(deadline_boot_ns))
         }
     }
 
     /// The first step of an opening: adds the announcement.
     fn announce(&mut self, address: IpAddr, remaining_ms: u64) -> Result<(), GateError> {
-        let announced = self.transact(vec![self.table.add(ANNOUNCED, address, Some(remaining_ms))]);
-        announced.map_err(system(format!("prepare to open the gate of {address}")))
+        let announced =
+            self.transact(vec![self.table.add_element(ANNOUNCED_SET, address, Some(remaining_ms))]);
+        announced.map_err(system_error(format!("prepare to open the gate of {address}")))
     }
 
     /// The second step of an opening. `remaining_ms` must be computed after the first step.
@@ -219,25 +239,33 @@ impl NftGate {
         if remaining_ms == 0 {
             return Err(GateError::Expired { address });
         }
-        self.put_in_place_of(ANNOUNCED, address, remaining_ms)?;
+        self.replace_with_open_element(ANNOUNCED_SET, address, remaining_ms)?;
         self.opened.insert(address);
         Ok(())
     }
 
     /// Atomically deletes the address from `set` and opens it for `remaining_ms`. Fails if it is no longer in `set`.
-    fn put_in_place_of(&mut self, set: &str, address: IpAddr, remaining_ms: u64) -> Result<(), GateError> {
-        let messages = vec![self.table.remove(set, address), self.table.add(OPEN, address, Some(remaining_ms))];
+    fn replace_with_open_element(
+        &mut self,
+        set: &str,
+        address: IpAddr,
+        remaining_ms: u64,
+    ) -> Result<(), GateError> {
+        let messages = vec![
+            self.table.delete_element(set, address),
+            self.table.add_element(OPEN_SET, address, Some(remaining_ms)),
+        ];
         match self.transact(messages) {
-            Err(error) if is(&error, Errno::NOENT) => Err(GateError::Expired { address }),
-            other => other.map_err(system(format!("set the deadline of {address}"))),
+            Err(error) if is_errno(&error, Errno::NOENT) => Err(GateError::Expired { address }),
+            other => other.map_err(system_error(format!("set the deadline of {address}"))),
         }
     }
 
     fn close(&mut self, address: IpAddr) -> Result<(), GateError> {
-        for set in [ANNOUNCED, OPEN] {
-            match self.transact(vec![self.table.remove(set, address)]) {
-                Err(error) if !is(&error, Errno::NOENT) => {
-                    return Err(system(format!("close the gate of {address}"))(error));
+        for set in [ANNOUNCED_SET, OPEN_SET] {
+            match self.transact(vec![self.table.delete_element(set, address)]) {
+                Err(error) if !is_errno(&error, Errno::NOENT) => {
+                    return Err(system_error(format!("close the gate of {address}"))(error));
                 }
                 _ => {}
             }
@@ -250,9 +278,9 @@ impl NftGate {
     pub(crate) fn remove(&mut self, address: IpAddr) -> Result<(), GateError> {
         self.close(address)?;
         if self.gated.remove(&address) {
-            match self.transact(vec![self.table.remove(GUARDED, address)]) {
-                Err(error) if !is(&error, Errno::NOENT) => {
-                    return Err(system(format!("remove the gate of {address}"))(error));
+            match self.transact(vec![self.table.delete_element(GUARDED_SET, address)]) {
+                Err(error) if !is_errno(&error, Errno::NOENT) => {
+                    return Err(system_error(format!("remove the gate of {address}"))(error));
                 }
                 _ => {}
             }
@@ -261,37 +289,39 @@ impl NftGate {
     }
 
     /// All gated addresses, with deadlines computed from their remaining time.
-    pub(crate) fn standing(&mut self) -> Result<Vec<Standing>, GateError> {
+    pub(crate) fn entries(&mut self) -> Result<Vec<GateEntry>, GateError> {
         let mut open = Vec::new();
         let mut all = Vec::new();
         for is_ipv6 in [false, true] {
-            let open_elements = self.elements(OPEN, is_ipv6)?;
+            let open_elements = self.list_elements(OPEN_SET, is_ipv6)?;
             let now = clock::boot_now_ns();
-            open.extend(
-                open_elements.into_iter().map(|(address, remaining_ms)| {
-                    (address, now.saturating_add(remaining_ms.saturating_mul(1_000_000)))
-                }),
-            );
-            all.extend(self.elements(GUARDED, is_ipv6)?);
+            open.extend(open_elements.into_iter().map(|(address, remaining_ms)| {
+                (address, now.saturating_add(remaining_ms.saturating_mul(1_000_000)))
+            }));
+            all.extend(self.list_elements(GUARDED_SET, is_ipv6)?);
         }
         let deadline =
             |address| open.iter().find(|(open, _)| *open == address).map_or(0, |(_, until)| *until);
-        let entry = |(address, _)| Standing { address, deadline_boot_ns: deadline(address) };
+        let entry = |(address, _)| GateEntry { address, deadline_boot_ns: deadline(address) };
         let mut all: Vec<_> = all.into_iter().map(entry).collect();
         all.sort_by_key(|entry| entry.address);
         Ok(all)
     }
 
-    fn elements(&mut self, set: &str, is_ipv6: bool) -> Result<Vec<(IpAddr, u64)>, GateError> {
-        let replies =
-            self.netfilter.list(&self.table.all_elements(set, is_ipv6)).map_err(system("read the nftables sets"))?;
-        Ok(replies.iter().flat_map(words::elements).collect())
+    fn list_elements(&mut self, set: &str, is_ipv6: bool) -> Result<Vec<(IpAddr, u64)>, GateError> {
+        let replies = self
+            .netfilter
+            .dump(&self.table.get_elements(set, is_ipv6))
+            .map_err(system_error("read the nftables sets"))?;
+        Ok(replies.iter().flat_map(encoding::parse_elements).collect())
     }
 
     /// Removes the table.
-    pub(crate) fn dismantle(mut self) -> Result<(), GateError> {
+    pub(crate) fn uninstall(mut self) -> Result<(), GateError> {
         match self.transact(vec![self.table.delete()]) {
-            Err(error) if !is(&error, Errno::NOENT) => Err(system("remove the nftables table")(error)),
+            Err(error) if !is_errno(&error, Errno::NOENT) => {
+                Err(system_error("remove the nftables table")(error))
+            }
             _ => Ok(()),
         }
     }
@@ -300,23 +330,23 @@ impl NftGate {
         if messages.is_empty() {
             return Ok(());
         }
-        self.netfilter.transact(words::ends(), messages)
+        self.netfilter.send_batch(encoding::batch_delimiters(), messages)
     }
 }
 
 /// Milliseconds until a deadline, rounded down: an address may close early, but never late.
-fn until_ms(deadline_boot_ns: u64) -> u64 {
-    u64::try_from(clock::until(deadline_boot_ns).as_millis()).unwrap_or(u64::MAX)
+fn ms_until(deadline_boot_ns: u64) -> u64 {
+    u64::try_from(clock::time_until(deadline_boot_ns).as_millis()).unwrap_or(u64::MAX)
 }
 
 /// Tests whether a table with an egress chain can be created, by creating and deleting one in a single transaction.
-pub(crate) fn try_out() -> io::Result<()> {
+pub(crate) fn probe_support() -> io::Result<()> {
     let mut netfilter = Netlink::open(Some(NETFILTER))?;
     let table = Table::named("steadfast_probe");
-    let mut messages = table.messages(false);
-    messages.extend(table.at("lo", &[]));
+    let mut messages = table.install_messages(false);
+    messages.extend(table.attach_messages("lo", &[]));
     messages.push(table.delete());
-    netfilter.transact(words::ends(), messages)
+    netfilter.send_batch(encoding::batch_delimiters(), messages)
 }
 
 #[cfg(test)]

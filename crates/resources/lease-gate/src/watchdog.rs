@@ -29,10 +29,10 @@ mod device;
 mod holder;
 mod search;
 
-pub use holder::hold_if_asked;
+pub use holder::run_holder_if_requested;
 
 use device::Device;
-use holder::Holder;
+use holder::HolderProcess;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
@@ -131,7 +131,7 @@ pub enum WatchdogError {
 pub struct Watchdog {
     identity: String,
     disarm: Sender<()>,
-    trouble: Arc<Mutex<Option<String>>>,
+    feed_error: Arc<Mutex<Option<String>>>,
     thread: JoinHandle<Result<(), WatchdogError>>,
 }
 
@@ -149,11 +149,11 @@ impl Watchdog {
     ) -> Result<Self, WatchdogError> {
         let device = match Device::arm(path, timeout) {
             // A previous daemon was killed, and its holder process still has the device open.
-            Err(WatchdogError::Busy { .. }) if holder::end(path) => Device::arm(path, timeout),
+            Err(WatchdogError::Busy { .. }) if holder::kill_stale_holder(path) => Device::arm(path, timeout),
             armed => armed,
         }?;
         let identity = device.identity().to_owned();
-        let holder_process = match device.copy().and_then(Holder::start) {
+        let holder_process = match device.clone_file().and_then(HolderProcess::start) {
             Ok(holder_process) => holder_process,
             Err(source) => {
                 // Report the original error, not a failure to disarm.
@@ -170,14 +170,18 @@ impl Watchdog {
             .spawn(move || {
                 // The watchdog is also fed without real-time priority.
                 let _ = scheduling::make_real_time();
-                let disarmed = feed(device, feed_interval, &deadline_boot_ns, &disarmed, &shared_feed_error)?;
+                let disarmed =
+                    run_feed_loop(device, feed_interval, &deadline_boot_ns, &disarmed, &shared_feed_error)?;
                 if disarmed {
-                    holder_process.end();
+                    holder_process.kill();
                 }
                 Ok(())
             })
-            .map_err(|source| WatchdogError::System { what: "start the watchdog thread".to_owned(), source })?;
-        Ok(Self { identity, disarm, trouble: feed_error, thread })
+            .map_err(|source| WatchdogError::System {
+                what: "start the watchdog thread".to_owned(),
+                source,
+            })?;
+        Ok(Self { identity, disarm, feed_error, thread })
     }
 
     /// The identity that the driver reports.
@@ -195,8 +199,8 @@ impl Watchdog {
 
     /// The error of the most recent feed, if it failed. The thread keeps trying.
     #[must_use]
-    pub fn trouble(&self) -> Option<String> {
-        self.trouble.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    pub fn last_feed_error(&self) -> Option<String> {
+        self.feed_error.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Disarms the watchdog. Call this only when nothing depends on it any more.
@@ -215,7 +219,7 @@ impl Watchdog {
 
 /// Feeds the device while the deadline is in the future. Returns `true` after disarming it on request, or `false`,
 /// leaving it armed, when the [`Watchdog`] is dropped.
-fn feed(
+fn run_feed_loop(
     device: Device,
     feed_interval: Duration,
     deadline_boot_ns: &AtomicU64,

@@ -2,9 +2,9 @@
 //!
 //! The daemon does not call this module. The socket is read by the same code as that of a real monitor.
 
-use crate::drive::{Reader, listen};
+use crate::event_queue::EventSender;
+use crate::lifecycle::{Reader, receive_messages};
 use crate::monitor::{Inner, Monitor};
-use crate::news::Telling;
 use tokio::net::UnixStream;
 use tokio::sync::mpsc;
 
@@ -14,14 +14,14 @@ use tokio::sync::mpsc;
 /// # Panics
 /// Outside a tokio runtime.
 #[must_use]
-pub fn monitor(socket: UnixStream, events: Telling) -> Monitor {
+pub fn monitor(socket: UnixStream, events: EventSender) -> Monitor {
     let (to, _) = mpsc::unbounded_channel();
     let inner = Inner::new(0, to, events);
     let task_inner = inner.clone();
     tokio::spawn(async move {
         let (reader, _writer) = socket.into_split();
-        let reason = listen(&mut Reader::new(reader), &task_inner).await;
-        task_inner.end(reason.unwrap_or_else(|| "closed its socket".to_owned()), String::new());
+        let reason = receive_messages(&mut Reader::new(reader), &task_inner).await;
+        task_inner.record_exit(reason.unwrap_or_else(|| "closed its socket".to_owned()), String::new());
     });
     Monitor(inner)
 }

@@ -15,14 +15,14 @@
 //! `steadfast type test`.
 
 mod calls;
-mod drive;
+mod event_queue;
 pub mod fuzzing;
+mod lifecycle;
 mod monitor;
-mod news;
-mod printed;
+mod output;
 mod program;
 
-pub use drive::{End, NotLoaded};
-pub use monitor::{Lost, Monitor};
-pub use news::{Hearing, News, Telling, news};
+pub use event_queue::{EventReceiver, EventSender, MonitorEvent, event_channel};
+pub use lifecycle::{MonitorExit, PluginLoadFailure};
+pub use monitor::{Monitor, MonitorLostError};
 pub use program::{Program, StartError};

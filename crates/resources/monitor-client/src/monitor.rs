@@ -1,11 +1,11 @@
 //! The handle of a running monitor, and the requests that it accepts.
 
-use crate::calls::{Calls, Noted, crashed};
-use crate::drive::{self, End};
-use crate::news::Telling;
+use crate::calls::{PendingCalls, RegisteredCall, crash_outcome};
+use crate::event_queue::EventSender;
+use crate::lifecycle::{self, MonitorExit};
 use crate::program::{Program, StartError, spawn};
 use model::{GroupName, HumanDuration, Moment, ResourceName, TypeName};
-use resource_api::message::{Hello, Place, TypeStanding};
+use resource_api::message::{Hello, MonitorEnvironment, TypeAvailability};
 use resource_api::{Cluster, Failure, Instance, Note, Outcome, ResourceId, ToMonitor, TypeDescription, Verb};
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -18,7 +18,7 @@ use tokio::time::{timeout, timeout_at};
 /// The monitor has exited or did not respond in time.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("the resource monitor {0}")]
-pub struct Lost(pub String);
+pub struct MonitorLostError(pub String);
 
 /// A handle of a running monitor. Clones refer to the same process.
 #[derive(Clone)]
@@ -26,45 +26,45 @@ pub struct Monitor(pub(crate) Arc<Inner>);
 
 pub(crate) struct Inner {
     pub(crate) pid: u32,
-    pub(crate) to: mpsc::UnboundedSender<ToMonitor>,
-    pub(crate) calls: Mutex<Calls>,
-    pub(crate) news: Telling,
+    pub(crate) sender: mpsc::UnboundedSender<ToMonitor>,
+    pub(crate) calls: Mutex<PendingCalls>,
+    pub(crate) events: EventSender,
     /// The reason of the first request to kill the monitor.
-    pub(crate) condemned: watch::Sender<Option<String>>,
-    pub(crate) ended: watch::Sender<Option<Arc<End>>>,
+    pub(crate) kill_reason: watch::Sender<Option<String>>,
+    pub(crate) exit: watch::Sender<Option<Arc<MonitorExit>>>,
     pub(crate) pongs: watch::Sender<u64>,
     /// If set, the monitor is not killed when the runtime shuts down.
     pub(crate) is_detached: AtomicBool,
 }
 
 impl Inner {
-    pub(crate) fn new(pid: u32, to: mpsc::UnboundedSender<ToMonitor>, news: Telling) -> Arc<Self> {
+    pub(crate) fn new(pid: u32, to: mpsc::UnboundedSender<ToMonitor>, news: EventSender) -> Arc<Self> {
         Arc::new(Self {
             pid,
-            to,
+            sender: to,
             calls: Mutex::default(),
-            news,
-            condemned: watch::Sender::new(None),
-            ended: watch::Sender::new(None),
+            events: news,
+            kill_reason: watch::Sender::new(None),
+            exit: watch::Sender::new(None),
             pongs: watch::Sender::new(0),
             is_detached: AtomicBool::new(false),
         })
     }
 
     /// Records the exit and notifies all waiters.
-    pub(crate) fn end(&self, reason: String, output: String) {
-        let not_loaded = self.calls().end(&reason);
-        self.news.end();
-        self.ended.send_replace(Some(Arc::new(End { how: reason, said: output, not_loaded })));
+    pub(crate) fn record_exit(&self, reason: String, output: String) {
+        let not_loaded = self.calls().fail_all(&reason);
+        self.events.close();
+        self.exit.send_replace(Some(Arc::new(MonitorExit { reason, output, load_failure: not_loaded })));
     }
 
-    pub(crate) fn calls(&self) -> MutexGuard<'_, Calls> {
+    pub(crate) fn calls(&self) -> MutexGuard<'_, PendingCalls> {
         self.calls.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn say(&self, message: ToMonitor) {
+    fn send(&self, message: ToMonitor) {
         // Fails only after the monitor has exited, which waiters learn separately.
-        let _ = self.to.send(message);
+        let _ = self.sender.send(message);
     }
 }
 
@@ -75,12 +75,12 @@ impl std::fmt::Debug for Monitor {
 }
 
 /// Cancels a call when its future is dropped.
-struct Cancelled<'m>(&'m Inner, u64);
+struct CancelOnDrop<'m>(&'m Inner, u64);
 
-impl Drop for Cancelled<'_> {
+impl Drop for CancelOnDrop<'_> {
     fn drop(&mut self) {
-        if self.0.calls().forget(self.1) {
-            self.0.say(ToMonitor::Cancel { call: self.1 });
+        if self.0.calls().remove_call(self.1) {
+            self.0.send(ToMonitor::Cancel { call: self.1 });
         }
     }
 }
@@ -92,16 +92,16 @@ impl Monitor {
     /// [`StartError`] if the process cannot be started or the handshake fails. No process is left running.
     pub async fn start(
         program: &Program,
-        place: Place,
+        place: MonitorEnvironment,
         cgroup: Option<&Path>,
-        news: Telling,
+        news: EventSender,
     ) -> Result<Self, StartError> {
         let spawned = spawn(program, cgroup)?;
         let (to, outgoing) = mpsc::unbounded_channel();
-        let ours = Hello::ours(concat!("steadfast ", env!("CARGO_PKG_VERSION")));
+        let ours = Hello::current(concat!("steadfast ", env!("CARGO_PKG_VERSION")));
         let inner = Inner::new(spawned.pid, to, news);
-        inner.say(ToMonitor::Hello { hello: ours, place });
-        drive::begin(spawned, inner.clone(), outgoing).await?;
+        inner.send(ToMonitor::Hello { hello: ours, place });
+        lifecycle::handshake_and_supervise(spawned, inner.clone(), outgoing).await?;
         Ok(Self(inner))
     }
 
@@ -113,45 +113,45 @@ impl Monitor {
 
     /// Registers a resource for calls, or updates the parameters of an open one.
     pub fn open(&self, instance: Instance) {
-        self.0.calls().opened(instance.id.clone(), instance.checks);
-        self.0.say(ToMonitor::Open { instance });
+        self.0.calls().mark_open(instance.id.clone(), instance.checks);
+        self.0.send(ToMonitor::Open { instance });
     }
 
     /// Unregisters a resource without stopping it.
     pub fn close(&self, id: &ResourceId) {
-        self.0.calls().closed(id);
-        self.0.say(ToMonitor::Close { id: id.clone() });
+        self.0.calls().mark_closed(id);
+        self.0.send(ToMonitor::Close { id: id.clone() });
     }
 
     /// Starts or stops monitoring a resource.
     pub fn watch(&self, id: &ResourceId, on: bool) {
-        self.0.calls().watched(id, on);
-        self.0.say(ToMonitor::Watch { id: id.clone(), on });
+        self.0.calls().set_watched(id, on);
+        self.0.send(ToMonitor::Watch { id: id.clone(), on });
     }
 
     /// Sends a note that was set before this monitor started, or elsewhere.
-    pub fn note(&self, note: Note) {
-        self.0.say(ToMonitor::Note { note });
+    pub fn send_note(&self, note: Note) {
+        self.0.send(ToMonitor::Note { note });
     }
 
     /// Updates the cluster state that agents can query.
-    pub fn cluster(&self, cluster: Cluster) {
-        self.0.say(ToMonitor::Cluster { cluster });
+    pub fn set_cluster(&self, cluster: Cluster) {
+        self.0.send(ToMonitor::Cluster { cluster });
     }
 
     /// Allows a group to run until a CLOCK_BOOTTIME deadline. `stops` is the stop order if the deadline passes.
     pub fn lease(&self, group: GroupName, until: Moment, stops: Vec<Vec<ResourceName>>) {
-        self.0.say(ToMonitor::Lease { group, until_boot_ns: boot_ns(until), stops });
+        self.0.send(ToMonitor::Lease { group, until_boot_ns: boot_ns(until), stops });
     }
 
     /// Extends the deadline of leased groups.
     pub fn renew(&self, groups: Vec<GroupName>, until: Moment) {
-        self.0.say(ToMonitor::Renew { groups, until_boot_ns: boot_ns(until) });
+        self.0.send(ToMonitor::Renew { groups, until_boot_ns: boot_ns(until) });
     }
 
     /// Removes the deadline of a group that no longer runs on this node.
     pub fn unlease(&self, group: GroupName) {
-        self.0.say(ToMonitor::Unlease { group });
+        self.0.send(ToMonitor::Unlease { group });
     }
 
     /// Runs an operation; dropping the future cancels it. It always returns an outcome, because a monitor that misses
@@ -163,19 +163,19 @@ impl Monitor {
         deadline: Duration,
         arguments: BTreeMap<String, String>,
     ) -> Outcome {
-        let registered = self.0.calls().begin(id, verb, deadline);
-        let Noted { call, until, answer: response } = match registered {
+        let registered = self.0.calls().register_call(id, verb, deadline);
+        let RegisteredCall { call, until, response } = match registered {
             Ok(registered) => registered,
-            Err(reason) => return crashed(id, verb, &reason),
+            Err(reason) => return crash_outcome(id, verb, &reason),
         };
-        let cancel_guard = Cancelled(&self.0, call);
+        let cancel_guard = CancelOnDrop(&self.0, call);
         // Round up, so that a short timeout does not become zero.
         let deadline_ms = u64::try_from(deadline.as_micros().div_ceil(1000).max(1)).unwrap_or(u64::MAX);
-        self.0.say(ToMonitor::Call { call, id: id.clone(), verb, deadline_ms, arguments });
+        self.0.send(ToMonitor::Call { call, id: id.clone(), verb, deadline_ms, arguments });
         let outcome = match timeout_at(until, response).await {
             Ok(Ok(outcome)) => outcome,
             // The sender is dropped only when the monitor exits, and a response is sent before that.
-            Ok(Err(_)) => crashed(id, verb, "has exited"),
+            Ok(Err(_)) => crash_outcome(id, verb, "has exited"),
             Err(_) => {
                 let allowed = HumanDuration::from_ms(deadline_ms);
                 let reason = format!("did not respond to `{verb}` of {id} within {allowed}");
@@ -191,10 +191,10 @@ impl Monitor {
     ///
     /// # Errors
     /// [`MonitorLostError`] if the monitor has exited or does not respond within `limit`.
-    pub async fn types(&self, limit: Duration) -> Result<Vec<TypeStanding>, Lost> {
-        let response = self.0.calls().list();
-        self.0.say(ToMonitor::List);
-        self.answer(response, limit, "list its resource types").await
+    pub async fn types(&self, limit: Duration) -> Result<Vec<TypeAvailability>, MonitorLostError> {
+        let response = self.0.calls().register_list();
+        self.0.send(ToMonitor::List);
+        self.await_response(response, limit, "list its resource types").await
     }
 
     /// Requests the description of a type. The inner error is the reason why there is none.
@@ -205,40 +205,42 @@ impl Monitor {
         &self,
         kind: &TypeName,
         limit: Duration,
-    ) -> Result<Result<TypeDescription, String>, Lost> {
-        let response = self.0.calls().describe(kind);
-        self.0.say(ToMonitor::Describe { kind: kind.clone() });
-        self.answer(response, limit, &format!("describe resource type {kind}")).await
+    ) -> Result<Result<TypeDescription, String>, MonitorLostError> {
+        let response = self.0.calls().register_describe(kind);
+        self.0.send(ToMonitor::Describe { kind: kind.clone() });
+        self.await_response(response, limit, &format!("describe resource type {kind}")).await
     }
 
-    async fn answer<T>(
+    async fn await_response<T>(
         &self,
         response: Option<tokio::sync::oneshot::Receiver<T>>,
         limit: Duration,
         action: &str,
-    ) -> Result<T, Lost> {
-        let Some(response) = response else { return Err(self.lost()) };
+    ) -> Result<T, MonitorLostError> {
+        let Some(response) = response else { return Err(self.lost_error()) };
         match timeout(limit, response).await {
             Ok(Ok(response)) => Ok(response),
-            Ok(Err(_)) => Err(self.lost()),
-            Err(_) => Err(Lost(format!("did not {action} within {}", HumanDuration(limit)))),
+            Ok(Err(_)) => Err(self.lost_error()),
+            Err(_) => Err(MonitorLostError(format!("did not {action} within {}", HumanDuration(limit)))),
         }
     }
 
-    fn lost(&self) -> Lost {
-        Lost(self.0.ended.borrow().as_ref().map_or_else(|| "has exited".to_owned(), |end| end.how.clone()))
+    fn lost_error(&self) -> MonitorLostError {
+        MonitorLostError(
+            self.0.exit.borrow().as_ref().map_or_else(|| "has exited".to_owned(), |end| end.reason.clone()),
+        )
     }
 
     /// Kills the monitor and reports `reason` as the cause of its exit. Running resources are not stopped.
     pub fn kill(&self, reason: String) {
-        self.0.condemned.send_if_modified(|known| known.is_none() && known.replace(reason).is_none());
+        self.0.kill_reason.send_if_modified(|known| known.is_none() && known.replace(reason).is_none());
     }
 
     /// Lets it outlive this process, so that it enforces its deadlines. Returns once it has read all earlier messages.
     ///
     /// # Errors
     /// It has exited, or did not respond within `limit`.
-    pub async fn detach(&self, limit: Duration) -> Result<(), Lost> {
+    pub async fn detach(&self, limit: Duration) -> Result<(), MonitorLostError> {
         self.0.is_detached.store(true, Ordering::Relaxed);
         // It reads its messages in order, so any response will do.
         self.types(limit).await.map(drop)
@@ -247,16 +249,16 @@ impl Monitor {
     /// Requests the monitor to exit, and kills it if it has not done so within `limit`. Running resources are not
     /// stopped.
     pub async fn quit(&self, limit: Duration) {
-        self.0.say(ToMonitor::Quit);
-        if timeout(limit, self.ended()).await.is_err() {
+        self.0.send(ToMonitor::Quit);
+        if timeout(limit, self.wait_for_exit()).await.is_err() {
             self.kill("did not exit on request and was killed".to_owned());
-            self.ended().await;
+            self.wait_for_exit().await;
         }
     }
 
     /// Waits for the monitor to exit.
-    pub async fn ended(&self) -> Arc<End> {
-        let mut ended = self.0.ended.subscribe();
+    pub async fn wait_for_exit(&self) -> Arc<MonitorExit> {
+        let mut ended = self.0.exit.subscribe();
         match ended.wait_for(Option::is_some).await.map(|end| end.clone()) {
             Ok(Some(end)) => end,
             // Unreachable: this handle keeps the sender alive.

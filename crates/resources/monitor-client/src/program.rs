@@ -1,6 +1,6 @@
 //! Monitor executables, and starting them.
 
-use crate::printed::Printed;
+use crate::output::MonitorOutput;
 use resource_api::message::VERSIONS;
 use std::ffi::OsString;
 use std::fs;
@@ -16,11 +16,11 @@ use tokio::process::{Child, Command};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Program {
     /// A description of what it monitors, for messages: "the built-in types".
-    pub what: String,
+    pub description: String,
     /// The path of the executable.
     pub path: PathBuf,
     /// The name in process listings (`argv[0]`).
-    pub shown_as: OsString,
+    pub process_name: OsString,
     /// The command-line arguments.
     pub args: Vec<OsString>,
 }
@@ -31,9 +31,9 @@ impl Program {
     #[must_use]
     pub fn built_in() -> Self {
         Self {
-            what: "the built-in types, agents and units".to_owned(),
+            description: "the built-in types, agents and units".to_owned(),
             path: "/proc/self/exe".into(),
-            shown_as: "steadfast".into(),
+            process_name: "steadfast".into(),
             args: vec!["monitor".into()],
         }
     }
@@ -44,9 +44,9 @@ impl Program {
     pub fn plugin_host() -> Self {
         let running = std::env::current_exe().unwrap_or_default();
         Self {
-            what: "plug-ins".to_owned(),
+            description: "plug-ins".to_owned(),
             path: running.with_file_name(PLUGIN_HOST),
-            shown_as: PLUGIN_HOST.into(),
+            process_name: PLUGIN_HOST.into(),
             args: Vec::new(),
         }
     }
@@ -54,7 +54,7 @@ impl Program {
     /// Adds the plug-in library as an argument.
     #[must_use]
     pub fn with_library(mut self, library: &Path) -> Self {
-        self.what = format!("the plug-in {}", library.display());
+        self.description = format!("the plug-in {}", library.display());
         self.args.push(library.into());
         self
     }
@@ -77,7 +77,7 @@ fn installation_advice(path: &Path) -> &'static str {
 pub enum StartError {
     /// The process could not be spawned.
     #[error("could not start the resource monitor {}: {source}{}", path.display(), installation_advice(path))]
-    Run {
+    Spawn {
         /// The program.
         path: PathBuf,
         /// The cause.
@@ -86,10 +86,10 @@ pub enum StartError {
     },
     /// The handshake timed out, and the monitor was killed.
     #[error("the resource monitor did not send a handshake within {0} s and was killed")]
-    Silent(u64),
+    HandshakeTimeout(u64),
     /// The monitor exited before the handshake.
     #[error("the resource monitor {how}{}", if said.is_empty() { String::new() } else { format!(": {said}") })]
-    Ended {
+    Exited {
         /// The reason for the exit.
         how: String,
         /// The last lines of the monitor's output.
@@ -100,7 +100,7 @@ pub enum StartError {
         "the resource monitor ({software}) supports monitor protocol versions {oldest} to {newest}, \
          but {} to {} are required; install the same version of Steadfast as the daemon", VERSIONS.0, VERSIONS.1
     )]
-    Versions {
+    IncompatibleProtocol {
         /// The monitor's software version.
         software: String,
         /// The oldest protocol version that it supports.
@@ -115,16 +115,16 @@ pub(crate) struct Spawned {
     pub(crate) child: Child,
     pub(crate) pid: u32,
     pub(crate) socket: UnixStream,
-    pub(crate) printed: Printed,
+    pub(crate) output: MonitorOutput,
 }
 
 /// Starts a program with a socket as its standard input, in `cgroup` if one is given.
 pub(crate) fn spawn(program: &Program, cgroup: Option<&Path>) -> Result<Spawned, StartError> {
-    let failed = |source| StartError::Run { path: program.path.clone(), source };
+    let failed = |source| StartError::Spawn { path: program.path.clone(), source };
     let (ours, theirs) = std::os::unix::net::UnixStream::pair().map_err(failed)?;
     ours.set_nonblocking(true).map_err(failed)?;
     let mut command = std::process::Command::new(&program.path);
-    command.arg0(&program.shown_as).args(&program.args).process_group(0).current_dir("/");
+    command.arg0(&program.process_name).args(&program.args).process_group(0).current_dir("/");
     // The service manager's variables are meant for the daemon, not for its monitors.
     for variable in ["NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID", "LISTEN_FDS", "LISTEN_PID"] {
         command.env_remove(variable);
@@ -139,7 +139,7 @@ pub(crate) fn spawn(program: &Program, cgroup: Option<&Path>) -> Result<Spawned,
     {
         tracing::warn!(%error, cgroup = %dir.display(), "could not move a resource monitor into its cgroup");
     }
-    let printed = Printed::read(&program.what, child.stderr.take());
+    let printed = MonitorOutput::spawn_reader(&program.description, child.stderr.take());
     let socket = UnixStream::from_std(ours).map_err(failed)?;
-    Ok(Spawned { child, pid, socket, printed })
+    Ok(Spawned { child, pid, socket, output: printed })
 }

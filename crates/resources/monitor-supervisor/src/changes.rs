@@ -2,7 +2,7 @@
 
 use super::slot::Slot;
 use super::{Change, failures};
-use monitor_client::Hearing;
+use monitor_client::EventReceiver;
 use resource_api::ResourceId;
 use resource_api::message::NoticedBy;
 use std::future::pending;
@@ -12,20 +12,20 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 /// The pause after each batch of changes; meanwhile only the latest change of each resource is kept. The delay is
 /// negligible, and it limits a flapping resource to 100 wake-ups of the subscribers per second.
-const PACE: Duration = Duration::from_millis(10);
+const BATCH_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A resource failure, and how it was detected.
 #[derive(Debug, Clone)]
-pub(super) struct Noticed {
+pub(super) struct DetectedFailure {
     outcome: resource_api::Outcome,
-    by: NoticedBy,
+    detected_by: NoticedBy,
 }
 
 impl Slot {
     /// Forwards the changes that a monitor reports, until the monitor exits.
-    pub(super) async fn listen(self: Arc<Self>, mut receiver: Hearing) {
+    pub(super) async fn forward_changes(self: Arc<Self>, mut receiver: EventReceiver) {
         loop {
-            let due = self.flapping().next();
+            let due = self.failure_limiter().next_due();
             let due = async {
                 match due {
                     Some(at) => sleep_until(at).await,
@@ -37,47 +37,47 @@ impl Slot {
                     if batch.is_empty() {
                         break;
                     }
-                    batch.into_iter().for_each(|event| self.pass_on(event.into()));
-                    sleep(PACE).await;
+                    batch.into_iter().for_each(|event| self.publish_change(event.into()));
+                    sleep(BATCH_INTERVAL).await;
                 }
                 () = due => {}
             }
-            let due = self.flapping().due(Instant::now());
+            let due = self.failure_limiter().take_due(Instant::now());
             due.into_iter().for_each(|(id, failure, left_out)| self.raise_failure(&id, &failure, left_out));
         }
         // Flush the held failures: the next monitor reports its own.
-        let rest = self.flapping().rest(Instant::now());
+        let rest = self.failure_limiter().take_all(Instant::now());
         rest.into_iter().for_each(|(id, failure, left_out)| self.raise_failure(&id, &failure, left_out));
     }
 
     /// Broadcasts a change to all subscribers. A failure also raises an event.
-    pub(super) fn pass_on(&self, change: Change) {
+    pub(super) fn publish_change(&self, change: Change) {
         if let Change::Noted(note) = &change
             && note.node().is_some()
         {
             // Only notes about a node are stored here; a cluster-wide note takes effect once it is in the cluster
             // database. Notes beyond the limit are broadcast, but not stored for the next monitor.
-            let _ = self.shared().note(note);
+            let _ = self.shared().store_note(note);
         }
         if let Change::DuplicateAddress(found) = &change {
-            (self.shared().raise)(failures::duplicate_address(found));
+            (self.shared().raise)(failures::duplicate_address_event(found));
         }
         if let Change::Changed { id, outcome, noticed_by, left_out } = &change
-            && !outcome.is_good()
+            && !outcome.is_success()
         {
-            let noticed = Noticed { outcome: outcome.clone(), by: *noticed_by };
-            let now = self.flapping().offer(id, noticed, *left_out, Instant::now());
+            let noticed = DetectedFailure { outcome: outcome.clone(), detected_by: *noticed_by };
+            let now = self.failure_limiter().offer(id, noticed, *left_out, Instant::now());
             if let Some((failure, left_out)) = now {
                 self.raise_failure(id, &failure, left_out);
             }
         }
         // Having no subscribers is not an error.
-        let _ = self.shared().news.send(change);
+        let _ = self.shared().changes.send(change);
     }
 
-    fn raise_failure(&self, id: &ResourceId, failure: &Noticed, left_out: u64) {
+    fn raise_failure(&self, id: &ResourceId, failure: &DetectedFailure, left_out: u64) {
         let Some(kind) = self.kind_of(id) else { return };
-        let occasion = failures::notice_occasion(failure.by, left_out);
+        let occasion = failures::describe_detection(failure.detected_by, left_out);
         if let Some(event) = failures::failure_event(id, &kind, &occasion, &failure.outcome) {
             (self.shared().raise)(event);
         }

@@ -6,7 +6,7 @@ use resource_api::message::{DuplicateAddress, NoticedBy};
 use resource_api::{Failure, Outcome, ResourceId, Verb, Verdict};
 
 /// Describes how a state change was detected, and how many earlier changes were suppressed.
-pub(super) fn notice_occasion(by: NoticedBy, left_out: u64) -> String {
+pub(super) fn describe_detection(by: NoticedBy, left_out: u64) -> String {
     let how = match by {
         NoticedBy::Event => "detected immediately",
         NoticedBy::LooksAlive => "detected by the looks-alive check",
@@ -21,7 +21,7 @@ pub(super) fn notice_occasion(by: NoticedBy, left_out: u64) -> String {
 
 /// The name of the operation, if a failure of this verb counts as a failure of the resource. `None` for queries,
 /// whose outcome the caller interprets.
-pub(super) fn call_occasion(verb: Verb) -> Option<&'static str> {
+pub(super) fn operation_name(verb: Verb) -> Option<&'static str> {
     let queries = [Verb::Probe, Verb::LooksAlive, Verb::IsAlive, Verb::Validate, Verb::Control];
     (!queries.contains(&verb)).then(|| verb.as_str())
 }
@@ -56,7 +56,7 @@ pub(super) fn failure_event(
 }
 
 /// The event for an IP address that another host also uses.
-pub(super) fn duplicate_address(found: &DuplicateAddress) -> Draft {
+pub(super) fn duplicate_address_event(found: &DuplicateAddress) -> Draft {
     let DuplicateAddress { id, address, interface, host } = found;
     events::DuplicateAddress {
         address: address.to_string(),
@@ -72,37 +72,38 @@ pub(super) fn duplicate_address(found: &DuplicateAddress) -> Draft {
 mod tests {
     use super::*;
 
-    fn raised(kind: &str, outcome: &Outcome) -> Option<(u32, String)> {
+    fn event_for(kind: &str, outcome: &Outcome) -> Option<(u32, String)> {
         let id = ResourceId { group: "web".parse().unwrap(), resource: "ip".parse().unwrap() };
         let event = failure_event(&id, &kind.parse().unwrap(), "online", outcome)?;
         Some((event.entry.id, event.text()))
     }
 
     #[test]
-    fn a_failure_is_told_with_what_was_printed_and_an_address_and_data_have_numbers_of_their_own() {
+    fn failure_event_has_output_and_specific_id() {
         let failed = |failure| Outcome::failed(failure, "why").with_output("the agent said no\n");
-        let (id, text) = raised("ocf:heartbeat:nginx", &failed(Failure::Generic)).unwrap();
+        let (id, text) = event_for("ocf:heartbeat:nginx", &failed(Failure::Generic)).unwrap();
         assert_eq!(id, 1069);
         assert!(text.contains("web/ip") && text.contains("(online): why"), "{text}");
         assert!(text.contains("the agent said no"), "{text}");
-        assert_eq!(raised("ip-address", &failed(Failure::Conflict)).unwrap().0, 1049);
-        assert_eq!(raised("physical-disk", &failed(Failure::Conflict)).unwrap().0, 1069);
-        assert_eq!(raised("physical-disk", &failed(Failure::Corrupt)).unwrap().0, 1066);
-        assert_eq!(raised("dummy", &Outcome::not_running()).unwrap().0, 1069);
+        assert_eq!(event_for("ip-address", &failed(Failure::Conflict)).unwrap().0, 1049);
+        assert_eq!(event_for("physical-disk", &failed(Failure::Conflict)).unwrap().0, 1069);
+        assert_eq!(event_for("physical-disk", &failed(Failure::Corrupt)).unwrap().0, 1066);
+        assert_eq!(event_for("dummy", &Outcome::not_running()).unwrap().0, 1069);
     }
 
     #[test]
-    fn what_is_no_failure_of_the_resource_is_not_told() {
-        assert_eq!(raised("dummy", &Outcome::done()), None);
+    fn non_failure_raises_no_event() {
+        assert_eq!(event_for("dummy", &Outcome::done()), None);
         for failure in [Failure::NotLoadable, Failure::Cancelled, Failure::Unimplemented] {
-            assert_eq!(raised("dummy", &Outcome::failed(failure, "")), None, "{failure}");
+            assert_eq!(event_for("dummy", &Outcome::failed(failure, "")), None, "{failure}");
         }
-        assert_eq!((call_occasion(Verb::Probe), call_occasion(Verb::Online)), (None, Some("online")));
+        assert_eq!((operation_name(Verb::Probe), operation_name(Verb::Online)), (None, Some("online")));
     }
 
     #[test]
-    fn however_much_was_printed_the_event_is_bounded() {
-        let (_, text) = raised("dummy", &Outcome::not_running().with_output(&"x".repeat(1 << 20))).unwrap();
+    fn event_size_is_bounded() {
+        let (_, text) =
+            event_for("dummy", &Outcome::not_running().with_output(&"x".repeat(1 << 20))).unwrap();
         assert!(text.len() < 64 << 10, "{}", text.len());
     }
 }

@@ -13,17 +13,17 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// The number of failures raised immediately: enough to follow a few cycles of failure and restart.
-const AT_ONCE: u32 = 5;
+const BURST_MAX: u32 = 5;
 
 /// At one event per minute, a single resource takes two weeks to fill a log of 20,000 events.
-const EVERY: Duration = Duration::from_secs(60);
+const EVENT_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Rate-limits the failures of each resource. `T` is the payload of a failure.
 #[derive(Debug)]
-pub(super) struct Flapping<T>(BTreeMap<ResourceId, Raised<T>>);
+pub(super) struct FailureRateLimiter<T>(BTreeMap<ResourceId, LimiterEntry<T>>);
 
 #[derive(Debug)]
-struct Raised<T> {
+struct LimiterEntry<T> {
     /// The start of the current interval.
     since: Instant,
     count: u32,
@@ -32,13 +32,13 @@ struct Raised<T> {
     left_out: u64,
 }
 
-impl<T> Default for Flapping<T> {
+impl<T> Default for FailureRateLimiter<T> {
     fn default() -> Self {
         Self(BTreeMap::new())
     }
 }
 
-impl<T> Flapping<T> {
+impl<T> FailureRateLimiter<T> {
     /// Records a failure that follows `left_out` already suppressed ones. Returns the failure and the suppressed count
     /// if it should be raised now; otherwise holds it for [`Self::take_due`].
     pub(super) fn offer(
@@ -48,12 +48,12 @@ impl<T> Flapping<T> {
         left_out: u64,
         now: Instant,
     ) -> Option<(T, u64)> {
-        let fresh = || Raised { since: now, count: 0, held: None, left_out: 0 };
+        let fresh = || LimiterEntry { since: now, count: 0, held: None, left_out: 0 };
         let raised = self.0.entry(id.clone()).or_insert_with(fresh);
-        if raised.held.is_none() && now.duration_since(raised.since) >= EVERY {
+        if raised.held.is_none() && now.duration_since(raised.since) >= EVENT_INTERVAL {
             *raised = fresh();
         }
-        if raised.count < AT_ONCE {
+        if raised.count < BURST_MAX {
             raised.count += 1;
             return Some((failure, left_out));
         }
@@ -63,21 +63,29 @@ impl<T> Flapping<T> {
     }
 
     /// The time at which the next held failure is due.
-    pub(super) fn next(&self) -> Option<Instant> {
-        self.0.values().filter(|raised| raised.held.is_some()).map(|raised| raised.since + EVERY).min()
+    pub(super) fn next_due(&self) -> Option<Instant> {
+        self.0
+            .values()
+            .filter(|raised| raised.held.is_some())
+            .map(|raised| raised.since + EVENT_INTERVAL)
+            .min()
     }
 
     /// Takes the failures that have been held long enough, each with the number suppressed before it.
-    pub(super) fn due(&mut self, now: Instant) -> Vec<(ResourceId, T, u64)> {
-        self.take(|raised| now.duration_since(raised.since) >= EVERY, now)
+    pub(super) fn take_due(&mut self, now: Instant) -> Vec<(ResourceId, T, u64)> {
+        self.take_matching(|raised| now.duration_since(raised.since) >= EVENT_INTERVAL, now)
     }
 
     /// Takes all held failures, whether or not they are due. Used when the monitor has exited.
-    pub(super) fn rest(&mut self, now: Instant) -> Vec<(ResourceId, T, u64)> {
-        self.take(|_| true, now)
+    pub(super) fn take_all(&mut self, now: Instant) -> Vec<(ResourceId, T, u64)> {
+        self.take_matching(|_| true, now)
     }
 
-    fn take(&mut self, when: impl Fn(&Raised<T>) -> bool, now: Instant) -> Vec<(ResourceId, T, u64)> {
+    fn take_matching(
+        &mut self,
+        when: impl Fn(&LimiterEntry<T>) -> bool,
+        now: Instant,
+    ) -> Vec<(ResourceId, T, u64)> {
         let due = self.0.iter_mut().filter(|(_, raised)| when(raised)).filter_map(|(id, raised)| {
             let failure = raised.held.take()?;
             raised.since = now;
@@ -101,13 +109,13 @@ mod tests {
     }
 
     #[test]
-    fn a_flood_is_told_a_few_times_and_then_once_a_minute_with_the_latest_and_the_count() {
-        let (mut flapping, began) = (Flapping::default(), Instant::now());
+    fn flood_is_limited_to_burst_then_one_event_per_minute() {
+        let (mut flapping, began) = (FailureRateLimiter::default(), Instant::now());
         let mut raised = 0;
         // Ten failures a second, for an hour.
         for number in 0..36_000_u64 {
             let now = began + Duration::from_millis(number * 100);
-            for (_, failure, left_out) in flapping.due(now) {
+            for (_, failure, left_out) in flapping.take_due(now) {
                 raised += 1;
                 assert_eq!(failure, number - 1, "the latest");
                 // The first five failures of the first minute were raised immediately.
@@ -117,23 +125,23 @@ mod tests {
         }
         assert_eq!(raised, 59);
         assert_eq!(flapping.offer(&id("b"), 7, 3, began), Some((7, 3)), "limits are per resource");
-        let next = flapping.next().unwrap();
-        assert_eq!(flapping.due(next), [(id("a"), 35_999, 599)], "the last failure is still raised");
-        assert_eq!(flapping.next(), None);
+        let next = flapping.next_due().unwrap();
+        assert_eq!(flapping.take_due(next), [(id("a"), 35_999, 599)], "the last failure is still raised");
+        assert_eq!(flapping.next_due(), None);
     }
 
     #[test]
-    fn what_failed_before_a_quiet_minute_does_not_count_and_what_is_held_outlives_no_resource() {
-        let (mut flapping, began) = (Flapping::default(), Instant::now());
-        let offer = |flapping: &mut Flapping<u32>, seconds| {
+    fn limit_resets_after_quiet_minute_and_forget_drops_held_failure() {
+        let (mut flapping, began) = (FailureRateLimiter::default(), Instant::now());
+        let offer = |flapping: &mut FailureRateLimiter<u32>, seconds| {
             flapping.offer(&id("a"), 0, 0, began + Duration::from_secs(seconds)).is_some()
         };
         assert!((0..5).all(|second| offer(&mut flapping, second)));
         assert!((60..65).all(|second| offer(&mut flapping, second)));
         assert!(!offer(&mut flapping, 66));
-        assert_eq!(flapping.rest(began + Duration::from_secs(66)), [(id("a"), 0, 0)]);
+        assert_eq!(flapping.take_all(began + Duration::from_secs(66)), [(id("a"), 0, 0)]);
         assert!(!offer(&mut flapping, 67));
         flapping.forget(&id("a"));
-        assert!(flapping.rest(began).is_empty());
+        assert!(flapping.take_all(began).is_empty());
     }
 }

@@ -22,6 +22,7 @@
 //!
 //! This crate does not decide what should run. Its caller, the executor, does.
 
+mod availability;
 mod changes;
 mod failures;
 mod flapping;
@@ -29,18 +30,17 @@ mod library;
 mod registered;
 mod runtime_dirs;
 mod slot;
-mod standing;
-mod trouble;
+mod unavailable;
 
+pub use availability::{TypeAvailabilityMap, TypeProblem};
 pub use monitor_client::Program;
 pub use runtime_dirs::RuntimeDirs;
-pub use standing::{Standings, TypeProblem};
 
-use crate::registered::Registered;
+use crate::registered::PluginRegistry;
 use crate::slot::Slot;
 use model::{AbsolutePath, GroupName, Moment, ResourceName, TypeName};
-use monitor_client::News;
-use resource_api::message::{DuplicateAddress, NoticedBy, TypeStanding};
+use monitor_client::MonitorEvent;
+use resource_api::message::{DuplicateAddress, NoticedBy, TypeAvailability};
 use resource_api::{Cluster, Failure, Instance, Note, Notes, Outcome, ResourceId, TypeDescription, Verb};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -49,17 +49,17 @@ use tokio::sync::{broadcast, watch};
 use tokio::time::{Instant, timeout};
 
 /// The timeout for listing a monitor's types, which reads a few directories.
-const LIST_MAX: Duration = Duration::from_secs(10);
+const LIST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The timeout for describing a type, which may run an agent.
-const DESCRIBE_MAX: Duration = Duration::from_secs(15);
+const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// How long to wait for monitors to exit when the daemon shuts down. They have no work to finish.
-const QUIT_MAX: Duration = Duration::from_secs(2);
+const QUIT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The number of changes buffered for a slow subscriber. A subscriber that lags must check all resources again,
 /// which is correct however many changes it missed.
-const NEWS_KEPT: usize = 4096;
+const CHANGE_CHANNEL_CAPACITY: usize = 4096;
 
 /// A change reported by a monitor.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -88,20 +88,20 @@ pub enum Change {
     DuplicateAddress(DuplicateAddress),
 }
 
-impl From<News> for Change {
-    fn from(news: News) -> Self {
+impl From<MonitorEvent> for Change {
+    fn from(news: MonitorEvent) -> Self {
         match news {
-            News::Changed { id, outcome, noticed_by, left_out } => {
+            MonitorEvent::Changed { id, outcome, noticed_by, left_out } => {
                 Self::Changed { id, outcome, noticed_by, left_out }
             }
-            News::Noted(note) => Self::Noted(note),
-            News::DuplicateAddress(found) => Self::DuplicateAddress(found),
+            MonitorEvent::Note(note) => Self::Noted(note),
+            MonitorEvent::DuplicateAddress(found) => Self::DuplicateAddress(found),
         }
     }
 }
 
 /// Raises an event.
-type Raise = Arc<dyn Fn(events::Draft) + Send + Sync>;
+type RaiseEventFn = Arc<dyn Fn(events::Draft) + Send + Sync>;
 
 /// This node's resource monitors. Clones share the same state.
 #[derive(Clone)]
@@ -111,7 +111,7 @@ struct Inner {
     built_in: Arc<Slot>,
     /// The program that loads plug-ins.
     host: Program,
-    registered: Mutex<Registered>,
+    registered: Mutex<PluginRegistry>,
     /// The slot that serves each open resource.
     resources: Mutex<BTreeMap<ResourceId, Arc<Slot>>>,
     shared: Arc<Shared>,
@@ -120,18 +120,18 @@ struct Inner {
 /// The state that all slots share.
 struct Shared {
     dirs: RuntimeDirs,
-    raise: Raise,
-    news: broadcast::Sender<Change>,
+    raise: RaiseEventFn,
+    changes: broadcast::Sender<Change>,
     /// The agents' notes, kept to be resent after a monitor restarts.
     notes: Mutex<Notes>,
     /// Incremented whenever the availability of types changes.
-    changed: watch::Sender<u64>,
+    availability_changed: watch::Sender<u64>,
 }
 
 impl Shared {
     /// Stores an agent's note. Returns whether it changed anything.
-    fn note(&self, note: &Note) -> Result<bool, resource_api::notes::TooMuch> {
-        self.notes.lock().unwrap_or_else(PoisonError::into_inner).take(note.clone())
+    fn store_note(&self, note: &Note) -> Result<bool, resource_api::notes::NoteLimitError> {
+        self.notes.lock().unwrap_or_else(PoisonError::into_inner).apply(note.clone())
     }
 }
 
@@ -152,9 +152,14 @@ impl Monitors {
         host: Program,
         raise: impl Fn(events::Draft) + Send + Sync + 'static,
     ) -> Self {
-        let (news, changed) = (broadcast::Sender::new(NEWS_KEPT), watch::Sender::new(0));
-        let shared =
-            Arc::new(Shared { dirs, raise: Arc::new(raise), news, notes: Mutex::default(), changed });
+        let (news, changed) = (broadcast::Sender::new(CHANGE_CHANNEL_CAPACITY), watch::Sender::new(0));
+        let shared = Arc::new(Shared {
+            dirs,
+            raise: Arc::new(raise),
+            changes: news,
+            notes: Mutex::default(),
+            availability_changed: changed,
+        });
         let built_in = Slot::new(built_in, None, shared.clone());
         let (registered, resources) = (Mutex::default(), Mutex::default());
         Self(Arc::new(Inner { built_in, host, registered, resources, shared }))
@@ -202,7 +207,7 @@ impl Monitors {
         if let Some(slot) = slot {
             let _ = slot.close(id);
         }
-        self.0.shared.notes.lock().unwrap_or_else(PoisonError::into_inner).forget(id);
+        self.0.shared.notes.lock().unwrap_or_else(PoisonError::into_inner).remove_resource(id);
     }
 
     /// Turns health checks of a resource on or off. The setting survives a monitor restart.
@@ -215,25 +220,25 @@ impl Monitors {
     /// Allows a group to run here until `until` (CLOCK_BOOTTIME). After that, the built-in monitor stops its resources
     /// of the group in the order of `stops`, even if the daemon has exited or hangs. Plug-in monitors do not get the
     /// deadline, because third-party code can block them indefinitely.
-    pub fn lease(&self, group: &GroupName, until: Moment, stops: &[Vec<ResourceName>]) {
-        self.0.built_in.lease(group, until, stops);
+    pub fn set_lease(&self, group: &GroupName, until: Moment, stops: &[Vec<ResourceName>]) {
+        self.0.built_in.set_lease(group, until, stops);
     }
 
     /// Extends the deadlines of groups that have a lease.
-    pub fn renew(&self, groups: Vec<GroupName>, until: Moment) {
-        self.0.built_in.renew(groups, until);
+    pub fn renew_leases(&self, groups: Vec<GroupName>, until: Moment) {
+        self.0.built_in.renew_leases(groups, until);
     }
 
     /// Removes the deadline of a group that has stopped completely on this node.
-    pub fn unlease(&self, group: &GroupName) {
-        self.0.built_in.unlease(group);
+    pub fn remove_lease(&self, group: &GroupName) {
+        self.0.built_in.remove_lease(group);
     }
 
     /// Stores a note set by an agent on another node, and forwards it to the built-in monitor.
-    pub fn note(&self, note: &Note) {
+    pub fn apply_note(&self, note: &Note) {
         // Notes beyond the limit are dropped.
-        if self.0.shared.note(note).is_ok_and(|is_new| is_new) {
-            self.0.built_in.note(note.clone());
+        if self.0.shared.store_note(note).is_ok_and(|is_new| is_new) {
+            self.0.built_in.send_note(note.clone());
         }
     }
 
@@ -244,8 +249,8 @@ impl Monitors {
     }
 
     /// Sets the cluster status that agents can query.
-    pub fn cluster(&self, cluster: Cluster) {
-        self.0.built_in.cluster(cluster);
+    pub fn set_cluster(&self, cluster: Cluster) {
+        self.0.built_in.set_cluster(cluster);
     }
 
     fn slot(&self, id: &ResourceId) -> Option<Arc<Slot>> {
@@ -265,13 +270,13 @@ impl Monitors {
             return Outcome::failed(Failure::Undefined, format!("{id} was not opened"));
         };
         let began = Instant::now();
-        let monitor = match slot.monitor(deadline).await {
+        let monitor = match slot.wait_for_monitor(deadline).await {
             Ok(monitor) => monitor,
             Err(why) => return Outcome::failed(Failure::NotLoadable, why),
         };
         let remaining = deadline.saturating_sub(began.elapsed());
         let outcome = monitor.call(id, verb, remaining, arguments).await;
-        if let Some((occasion, kind)) = failures::call_occasion(verb).zip(slot.kind_of(id))
+        if let Some((occasion, kind)) = failures::operation_name(verb).zip(slot.kind_of(id))
             && let Some(event) = failures::failure_event(id, &kind, occasion, &outcome)
         {
             (self.0.shared.raise)(event);
@@ -283,19 +288,19 @@ impl Monitors {
     ///
     /// # Errors
     /// The built-in monitor is not running.
-    pub async fn types(&self) -> Result<Vec<TypeStanding>, String> {
-        let monitor = self.0.built_in.monitor(LIST_MAX).await?;
-        let built_in = monitor.types(LIST_MAX).await.map_err(|lost| lost.to_string())?;
+    pub async fn types(&self) -> Result<Vec<TypeAvailability>, String> {
+        let monitor = self.0.built_in.wait_for_monitor(LIST_TIMEOUT).await?;
+        let built_in = monitor.types(LIST_TIMEOUT).await.map_err(|lost| lost.to_string())?;
         let mut types: BTreeMap<TypeName, Option<String>> =
             built_in.into_iter().map(|standing| (standing.name, standing.problem)).collect();
-        for (name, standing) in self.registered().standings() {
+        for (name, standing) in self.registered().type_availability() {
             let problem = match standing {
                 None => Some("the plug-in is still being loaded".to_owned()),
                 Some(standing) => standing.err().map(|problem| problem.reason),
             };
             types.insert(name, problem);
         }
-        Ok(types.into_iter().map(|(name, problem)| TypeStanding { name, problem }).collect())
+        Ok(types.into_iter().map(|(name, problem)| TypeAvailability { name, problem }).collect())
     }
 
     /// The description of a type.
@@ -303,8 +308,8 @@ impl Monitors {
     /// # Errors
     /// The type does not exist or is broken, or its monitor is not running.
     pub async fn describe(&self, kind: &TypeName) -> Result<TypeDescription, String> {
-        let monitor = self.slot_of(kind).monitor(DESCRIBE_MAX).await?;
-        monitor.describe(kind, DESCRIBE_MAX).await.map_err(|lost| lost.to_string())?
+        let monitor = self.slot_of(kind).wait_for_monitor(DESCRIBE_TIMEOUT).await?;
+        monitor.describe(kind, DESCRIBE_TIMEOUT).await.map_err(|lost| lost.to_string())?
     }
 
     /// Describes a type in the given library. If the library is not registered, a temporary monitor process is
@@ -319,33 +324,33 @@ impl Monitors {
     ) -> Result<TypeDescription, String> {
         let known = self.registered().library(library);
         if let Some(slot) = known {
-            let monitor = slot.monitor(DESCRIBE_MAX).await?;
-            return monitor.describe(kind, DESCRIBE_MAX).await.map_err(|lost| lost.to_string())?;
+            let monitor = slot.wait_for_monitor(DESCRIBE_TIMEOUT).await?;
+            return monitor.describe(kind, DESCRIBE_TIMEOUT).await.map_err(|lost| lost.to_string())?;
         }
         let described = registered::describe_once(&self.0.host, &self.0.shared.dirs, kind, library);
-        timeout(DESCRIBE_MAX, described)
-            .await
-            .unwrap_or_else(|_| Err(format!("the plug-in did not load within {} s", DESCRIBE_MAX.as_secs())))
+        timeout(DESCRIBE_TIMEOUT, described).await.unwrap_or_else(|_| {
+            Err(format!("the plug-in did not load within {} s", DESCRIBE_TIMEOUT.as_secs()))
+        })
     }
 
     /// Subscribes to future resource changes.
     #[must_use]
-    pub fn news(&self) -> broadcast::Receiver<Change> {
-        self.0.shared.news.subscribe()
+    pub fn subscribe(&self) -> broadcast::Receiver<Change> {
+        self.0.shared.changes.subscribe()
     }
 
     /// Subscribes to a counter that is incremented whenever the availability of types on this node changes.
     #[must_use]
-    pub fn changes(&self) -> watch::Receiver<u64> {
-        self.0.shared.changed.subscribe()
+    pub fn subscribe_availability(&self) -> watch::Receiver<u64> {
+        self.0.shared.availability_changed.subscribe()
     }
 
     /// Restarts the monitors whose PID matches the predicate, and returns their PIDs. Resources keep running.
-    pub async fn replace(&self, is_selected: impl Fn(u32) -> bool) -> BTreeSet<u32> {
+    pub async fn restart_matching(&self, is_selected: impl Fn(u32) -> bool) -> BTreeSet<u32> {
         let slots = self.registered().slots().into_iter().chain([self.0.built_in.clone()]);
         let monitors: Vec<_> =
             slots.filter_map(|slot| slot.running()).filter(|monitor| is_selected(monitor.pid())).collect();
-        futures::future::join_all(monitors.iter().map(|monitor| monitor.quit(QUIT_MAX))).await;
+        futures::future::join_all(monitors.iter().map(|monitor| monitor.quit(QUIT_TIMEOUT))).await;
         monitors.iter().map(monitor_client::Monitor::pid).collect()
     }
 
@@ -354,14 +359,14 @@ impl Monitors {
     /// # Errors
     /// That monitor does not run or respond, so it may not know the latest deadlines.
     pub async fn detach(&self) -> Result<(), String> {
-        let monitor = self.0.built_in.monitor(LIST_MAX).await?;
-        monitor.detach(LIST_MAX).await.map_err(|lost| lost.to_string())
+        let monitor = self.0.built_in.wait_for_monitor(LIST_TIMEOUT).await?;
+        monitor.detach(LIST_TIMEOUT).await.map_err(|lost| lost.to_string())
     }
 
     /// Asks all monitors to exit and waits for them. Resources keep running.
     pub async fn stop(&self) {
         let plugins = self.registered().slots();
-        let all = plugins.iter().chain([&self.0.built_in]).map(|slot| slot.stop(QUIT_MAX));
+        let all = plugins.iter().chain([&self.0.built_in]).map(|slot| slot.stop(QUIT_TIMEOUT));
         futures::future::join_all(all).await;
         self.0.shared.dirs.remove_empty_cgroups();
     }

@@ -2,7 +2,7 @@
 
 use super::library::{self, Library};
 use super::slot::Slot;
-use super::{Monitors, Program, QUIT_MAX, RuntimeDirs, Standings, TypeProblem};
+use super::{Monitors, Program, QUIT_TIMEOUT, RuntimeDirs, TypeAvailabilityMap, TypeProblem};
 use model::desired::TypeSpec;
 use model::{AbsolutePath, TypeName};
 use monitor_client::Monitor;
@@ -13,18 +13,18 @@ use tokio::task::JoinHandle;
 
 /// The registered types, and their libraries.
 #[derive(Default)]
-pub(super) struct Registered {
+pub(super) struct PluginRegistry {
     types: BTreeMap<TypeName, AbsolutePath>,
-    libraries: BTreeMap<AbsolutePath, Kept>,
+    libraries: BTreeMap<AbsolutePath, SupervisedSlot>,
 }
 
 /// A slot and the task that keeps its monitor running.
-struct Kept {
+struct SupervisedSlot {
     slot: Arc<Slot>,
-    keeper: JoinHandle<()>,
+    task: JoinHandle<()>,
 }
 
-impl Registered {
+impl PluginRegistry {
     /// The monitor of a type's library.
     pub(super) fn slot(&self, kind: &TypeName) -> Option<Arc<Slot>> {
         self.library(self.types.get(kind)?)
@@ -40,10 +40,10 @@ impl Registered {
     }
 
     /// All registered types with their availability; `None` while the library is still being loaded.
-    pub(super) fn standings(&self) -> Vec<(TypeName, Option<Result<(), TypeProblem>>)> {
+    pub(super) fn type_availability(&self) -> Vec<(TypeName, Option<Result<(), TypeProblem>>)> {
         let known = |(kind, library): (&TypeName, &AbsolutePath)| {
             let slot = self.libraries.get(library)?;
-            let standing = slot.slot.standing().of_type(kind, &library.to_string());
+            let standing = slot.slot.availability().of_type(kind, &library.to_string());
             Some((kind.clone(), standing))
         };
         self.types.iter().filter_map(known).collect()
@@ -51,7 +51,7 @@ impl Registered {
 }
 
 impl Monitors {
-    pub(super) fn registered(&self) -> MutexGuard<'_, Registered> {
+    pub(super) fn registered(&self) -> MutexGuard<'_, PluginRegistry> {
         self.0.registered.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -61,7 +61,7 @@ impl Monitors {
         let types: BTreeMap<TypeName, AbsolutePath> =
             types.iter().map(|spec| (spec.name.clone(), spec.library.clone())).collect();
         let mut registered = self.registered();
-        let has_dead_task = registered.libraries.values().any(|entry| entry.keeper.is_finished());
+        let has_dead_task = registered.libraries.values().any(|entry| entry.task.is_finished());
         if registered.types == types && !has_dead_task {
             return;
         }
@@ -71,31 +71,31 @@ impl Monitors {
         }
         let mut libraries = std::mem::take(&mut registered.libraries);
         for (library, names) in wanted {
-            let before = libraries.remove(library).filter(|entry| !entry.keeper.is_finished());
-            let entry = before.unwrap_or_else(|| self.keep_library(library, names.clone()));
-            entry.slot.serve(names);
+            let before = libraries.remove(library).filter(|entry| !entry.task.is_finished());
+            let entry = before.unwrap_or_else(|| self.spawn_library_slot(library, names.clone()));
+            entry.slot.set_types(names);
             registered.libraries.insert(library.clone(), entry);
         }
         registered.types = types;
         drop(registered);
         self.move_resources();
-        for (_, Kept { slot, keeper }) in libraries {
+        for (_, SupervisedSlot { slot, task: keeper }) in libraries {
             tokio::spawn(async move {
-                slot.stop(QUIT_MAX).await;
+                slot.stop(QUIT_TIMEOUT).await;
                 keeper.abort();
             });
         }
-        self.0.shared.changed.send_modify(|changes| *changes += 1);
+        self.0.shared.availability_changed.send_modify(|changes| *changes += 1);
     }
 
-    fn keep_library(&self, library: &AbsolutePath, types: BTreeSet<TypeName>) -> Kept {
+    fn spawn_library_slot(&self, library: &AbsolutePath, types: BTreeSet<TypeName>) -> SupervisedSlot {
         let program = self.0.host.clone().with_library(library.as_path());
         let checked_library = Library::new(library.as_path(), &program.path);
         let slot = Slot::new(program, Some(checked_library), self.0.shared.clone());
         // Set first, because events about the library name its types.
-        slot.serve(types);
+        slot.set_types(types);
         let supervised = slot.clone();
-        Kept { slot, keeper: tokio::spawn(async move { supervised.supervise().await }) }
+        SupervisedSlot { slot, task: tokio::spawn(async move { supervised.supervise().await }) }
     }
 
     /// Moves each resource whose type is now served by another monitor to that monitor.
@@ -115,24 +115,25 @@ impl Monitors {
 
     /// The availability of the registered types on this node. Omits the types of a library that is still being loaded.
     #[must_use]
-    pub fn standings(&self) -> Standings {
-        let known = self.registered().standings();
+    pub fn type_availability(&self) -> TypeAvailabilityMap {
+        let known = self.registered().type_availability();
         known.into_iter().filter_map(|(name, standing)| Some((name, standing?))).collect()
     }
 
     /// Returns those of the given unregistered types that cannot be used on this node. If their monitor is not running,
     /// that is all of them.
-    pub async fn unusable(&self, types: &BTreeSet<TypeName>) -> Standings {
+    pub async fn unusable_types(&self, types: &BTreeSet<TypeName>) -> TypeAvailabilityMap {
         if types.is_empty() {
-            return Standings::new();
+            return TypeAvailabilityMap::new();
         }
         let lost = |name: &TypeName, reason| (name.clone(), Err(TypeProblem { reason, event: None }));
         let listed = match self.types().await {
             Ok(listed) => listed,
             Err(why) => return types.iter().map(|name| lost(name, why.clone())).collect(),
         };
-        let problem_of: BTreeMap<_, _> = listed.into_iter().map(|entry| (entry.name, entry.problem)).collect();
-        let mut unusable = Standings::new();
+        let problem_of: BTreeMap<_, _> =
+            listed.into_iter().map(|entry| (entry.name, entry.problem)).collect();
+        let mut unusable = TypeAvailabilityMap::new();
         for name in types {
             let problem = match problem_of.get(name) {
                 Some(problem) => problem.clone(),
@@ -155,18 +156,18 @@ pub(super) async fn describe_once(
 ) -> Result<TypeDescription, String> {
     let program = host.clone().with_library(library.as_path());
     let (path, with) = (library.to_path_buf(), program.path.clone());
-    let checked = scheduling::run_ordinary(move || library::check(&path, &with)).await;
+    let checked = scheduling::run_at_normal_priority(move || library::check(&path, &with)).await;
     checked.map_err(|error| error.to_string())??;
     let place = dirs.create().map_err(|error| error.to_string())?;
-    let (sender, _) = monitor_client::news();
+    let (sender, _) = monitor_client::event_channel();
     let monitor = Monitor::start(&program, place, dirs.monitors_cgroup().as_deref(), sender).await;
     let monitor = monitor.map_err(|error| error.to_string())?;
-    let described = monitor.describe(kind, super::DESCRIBE_MAX).await;
+    let described = monitor.describe(kind, super::DESCRIBE_TIMEOUT).await;
     let Ok(described) = described else {
-        let end = monitor.ended().await;
-        let why = end.not_loaded.as_ref().map(|why| why.problems.join("; "));
-        return Err(why.unwrap_or_else(|| format!("the plug-in process {} while loading", end.how)));
+        let end = monitor.wait_for_exit().await;
+        let why = end.load_failure.as_ref().map(|why| why.problems.join("; "));
+        return Err(why.unwrap_or_else(|| format!("the plug-in process {} while loading", end.reason)));
     };
-    monitor.quit(QUIT_MAX).await;
+    monitor.quit(QUIT_TIMEOUT).await;
     described
 }

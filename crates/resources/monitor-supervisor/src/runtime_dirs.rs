@@ -1,7 +1,7 @@
 //! The directory and the cgroups in which monitors run.
 
 use process::Cgroup;
-use resource_api::message::Place;
+use resource_api::message::MonitorEnvironment;
 use std::fs::DirBuilder;
 use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
@@ -48,7 +48,7 @@ impl RuntimeDirs {
     fn cgroup(&self) -> Option<&Path> {
         let made = self.cgroup.get_or_init(|| {
             // No controller is enabled below it, so the daemon may stay in its own cgroup.
-            let made = Cgroup::below(&Cgroup::writable_base()?, self.cgroup_name.as_deref()?);
+            let made = Cgroup::open_or_create(&Cgroup::writable_base()?, self.cgroup_name.as_deref()?);
             let made = made.inspect_err(|error| {
                 tracing::warn!(%error, "could not create a cgroup; resources run without cgroups");
             });
@@ -61,25 +61,25 @@ impl RuntimeDirs {
     ///
     /// # Errors
     /// The directory cannot be created.
-    pub(super) fn create(&self) -> io::Result<Place> {
+    pub(super) fn create(&self) -> io::Result<MonitorEnvironment> {
         DirBuilder::new().recursive(true).mode(0o700).create(&self.run_dir)?;
         let cgroup = self.resources_cgroup();
-        Ok(Place { node: self.node.clone(), run_dir: self.run_dir.clone(), cgroup })
+        Ok(MonitorEnvironment { node: self.node.clone(), run_dir: self.run_dir.clone(), cgroup })
     }
 
     /// The parent of the per-resource cgroups.
     pub(super) fn resources_cgroup(&self) -> Option<PathBuf> {
-        self.below("resources")
+        self.child_cgroup("resources")
     }
 
     /// The cgroup of a monitor's own process.
     pub(super) fn monitors_cgroup(&self) -> Option<PathBuf> {
-        self.below("monitors")
+        self.child_cgroup("monitors")
     }
 
-    fn below(&self, name: &str) -> Option<PathBuf> {
+    fn child_cgroup(&self, name: &str) -> Option<PathBuf> {
         let dir = self.cgroup()?;
-        Some(Cgroup::below(dir, name).ok()?.path().to_owned())
+        Some(Cgroup::open_or_create(dir, name).ok()?.path().to_owned())
     }
 
     /// Removes the cgroups without processes.

@@ -3,16 +3,16 @@
 //! The monitor of a plug-in has a library. It is started only while the library's files pass their check, and counts
 //! as running only once the library has listed its types. Everything else is the same for all monitors.
 
-use super::changes::Noticed;
-use super::flapping::Flapping;
+use super::availability::Availability;
+use super::changes::DetectedFailure;
+use super::flapping::FailureRateLimiter;
 use super::library::Library;
-use super::standing::Standing;
-use super::trouble::{self, Trouble};
+use super::unavailable::{self, UnavailableError};
 use super::{Change, Shared};
 use futures::StreamExt as _;
 use model::{GroupName, Moment, ResourceName, TypeName};
-use monitor_client::{End, Monitor, Program};
-use resource_api::message::TypeStanding;
+use monitor_client::{Monitor, MonitorExit, Program};
+use resource_api::message::TypeAvailability;
 use resource_api::{Checks, Cluster, Instance, Note, ResourceId, Verb};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -23,20 +23,20 @@ use tokio::time::{Instant, sleep, timeout};
 
 /// The maximum number of concurrent probes after a monitor starts. Each may run an agent, which is several processes;
 /// a thousand at once would overload the node that is trying to recover.
-const PROBES_AT_ONCE: usize = 8;
+const CONCURRENT_PROBES_MAX: usize = 8;
 
 /// A monitor that has run this long resets the count of consecutive exits.
-const CALM: Duration = Duration::from_secs(60);
+const STABLE_UPTIME: Duration = Duration::from_secs(60);
 
 /// The maximum delay before a restart.
-const BACK_OFF_MAX: Duration = Duration::from_secs(60);
+const RESTART_DELAY_MAX: Duration = Duration::from_secs(60);
 
 /// Once the restart delay reaches this, calls no longer wait for the restart and the monitor's types are unavailable.
-const TOO_LONG: Duration = Duration::from_secs(4);
+const CRASH_LOOP_DELAY: Duration = Duration::from_secs(4);
 
 /// The timeout for a library to list its types. Longer than the 30 s after which its process gives up by itself and
 /// reports the reason, which is more useful than being killed.
-const LOAD_MAX: Duration = Duration::from_secs(40);
+const LOAD_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// A monitor process, if one is running, and the state that is sent to each new process.
 pub(super) struct Slot {
@@ -46,24 +46,24 @@ pub(super) struct Slot {
     shared: Arc<Shared>,
     /// The types that are registered to this monitor.
     types: Mutex<BTreeSet<TypeName>>,
-    kept: Mutex<BTreeMap<ResourceId, Kept>>,
+    tracked: Mutex<BTreeMap<ResourceId, TrackedResource>>,
     /// The leases of its groups. Changed only while `tracked` is locked.
     leases: Mutex<BTreeMap<GroupName, Lease>>,
     /// The cluster status. Changed only while `tracked` is locked.
     cluster: Mutex<Option<Cluster>>,
     /// Changed only while `tracked` is locked, so that a monitor gets every change exactly once.
-    current: watch::Sender<Current>,
-    standing: Mutex<Standing>,
+    current: watch::Sender<ProcessState>,
+    availability: Mutex<Availability>,
     /// Failures whose events are held back.
-    flapping: Mutex<Flapping<Noticed>>,
+    failure_limiter: Mutex<FailureRateLimiter<DetectedFailure>>,
     /// The monitor exited repeatedly. Its types stay unavailable until a process has run for `STABLE_UPTIME` or the
     /// library's files change. Otherwise the groups that depend on them would move back and forth.
-    given_up: AtomicBool,
+    crash_looping: AtomicBool,
 }
 
 /// A resource that is open in this monitor.
 #[derive(Clone)]
-pub(super) struct Kept {
+pub(super) struct TrackedResource {
     pub(super) instance: Instance,
     pub(super) watched: bool,
 }
@@ -75,13 +75,13 @@ struct Lease {
 }
 
 #[derive(Clone)]
-enum Current {
+enum ProcessState {
     /// The monitor is starting or restarting.
     Starting,
     /// The monitor is running and serves these types (listed only for plug-ins).
-    Runs(Monitor, Vec<TypeStanding>),
+    Running(Monitor, Vec<TypeAvailability>),
     /// The monitor cannot be started. The start is retried, but calls do not wait for it.
-    Broken(Trouble),
+    Broken(UnavailableError),
     /// The daemon is shutting down, or the library is no longer registered.
     Stopped,
 }
@@ -93,30 +93,30 @@ impl Slot {
             library,
             shared,
             types: Mutex::default(),
-            kept: Mutex::default(),
+            tracked: Mutex::default(),
             leases: Mutex::default(),
             cluster: Mutex::default(),
-            current: watch::Sender::new(Current::Starting),
-            standing: Mutex::new(Standing::Unknown),
-            flapping: Mutex::default(),
-            given_up: AtomicBool::new(false),
+            current: watch::Sender::new(ProcessState::Starting),
+            availability: Mutex::new(Availability::Unknown),
+            failure_limiter: Mutex::default(),
+            crash_looping: AtomicBool::new(false),
         })
     }
 
-    fn kept(&self) -> MutexGuard<'_, BTreeMap<ResourceId, Kept>> {
-        self.kept.lock().unwrap_or_else(PoisonError::into_inner)
+    fn tracked(&self) -> MutexGuard<'_, BTreeMap<ResourceId, TrackedResource>> {
+        self.tracked.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The monitor process, if it is running.
     pub(super) fn running(&self) -> Option<Monitor> {
         match &*self.current.borrow() {
-            Current::Runs(monitor, _) => Some(monitor.clone()),
+            ProcessState::Running(monitor, _) => Some(monitor.clone()),
             _ => None,
         }
     }
 
     /// Sets the types that are registered to this monitor.
-    pub(super) fn serve(&self, types: BTreeSet<TypeName>) {
+    pub(super) fn set_types(&self, types: BTreeSet<TypeName>) {
         *self.types.lock().unwrap_or_else(PoisonError::into_inner) = types;
     }
 
@@ -126,24 +126,24 @@ impl Slot {
     }
 
     /// Whether its types can be used.
-    pub(super) fn standing(&self) -> Standing {
-        self.standing.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    pub(super) fn availability(&self) -> Availability {
+        self.availability.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     pub(super) fn open(&self, instance: Instance) {
-        let mut tracked = self.kept();
+        let mut tracked = self.tracked();
         let watched = tracked.get(&instance.id).is_some_and(|resource| resource.watched);
-        tracked.insert(instance.id.clone(), Kept { instance: instance.clone(), watched });
+        tracked.insert(instance.id.clone(), TrackedResource { instance: instance.clone(), watched });
         if let Some(monitor) = self.running() {
             monitor.open(instance);
         }
     }
 
     /// Closes a resource and returns its entry.
-    pub(super) fn close(&self, id: &ResourceId) -> Option<Kept> {
-        let mut tracked = self.kept();
+    pub(super) fn close(&self, id: &ResourceId) -> Option<TrackedResource> {
+        let mut tracked = self.tracked();
         let resource = tracked.remove(id);
-        self.flapping().forget(id);
+        self.failure_limiter().forget(id);
         if let Some(monitor) = self.running() {
             monitor.close(id);
         }
@@ -151,7 +151,7 @@ impl Slot {
     }
 
     pub(super) fn watch(&self, id: &ResourceId, on: bool) {
-        let mut tracked = self.kept();
+        let mut tracked = self.tracked();
         let Some(resource) = tracked.get_mut(id) else { return };
         resource.watched = on;
         if let Some(monitor) = self.running() {
@@ -160,29 +160,29 @@ impl Slot {
     }
 
     /// Forwards a note set by an agent on another node. A restarted monitor receives it with all other notes.
-    pub(super) fn note(&self, note: Note) {
-        let _lock = self.kept();
+    pub(super) fn send_note(&self, note: Note) {
+        let _lock = self.tracked();
         if let Some(monitor) = self.running() {
-            monitor.note(note);
+            monitor.send_note(note);
         }
     }
 
     /// Sends the cluster status to the monitor if it has changed.
-    pub(super) fn cluster(&self, cluster: Cluster) {
-        let _lock = self.kept();
+    pub(super) fn set_cluster(&self, cluster: Cluster) {
+        let _lock = self.tracked();
         let mut known = self.cluster.lock().unwrap_or_else(PoisonError::into_inner);
         if known.as_ref() == Some(&cluster) {
             return;
         }
         if let Some(monitor) = self.running() {
-            monitor.cluster(cluster.clone());
+            monitor.set_cluster(cluster.clone());
         }
         *known = Some(cluster);
     }
 
     /// Sets the deadline of a group.
-    pub(super) fn lease(&self, group: &GroupName, until: Moment, stops: &[Vec<ResourceName>]) {
-        let _lock = self.kept();
+    pub(super) fn set_lease(&self, group: &GroupName, until: Moment, stops: &[Vec<ResourceName>]) {
+        let _lock = self.tracked();
         self.leases().insert(group.clone(), Lease { until, stops: stops.to_vec() });
         if let Some(monitor) = self.running() {
             monitor.lease(group.clone(), until, stops.to_vec());
@@ -190,8 +190,8 @@ impl Slot {
     }
 
     /// Extends the deadlines of these groups.
-    pub(super) fn renew(&self, groups: Vec<GroupName>, until: Moment) {
-        let _lock = self.kept();
+    pub(super) fn renew_leases(&self, groups: Vec<GroupName>, until: Moment) {
+        let _lock = self.tracked();
         let mut leases = self.leases();
         for group in &groups {
             if let Some(lease) = leases.get_mut(group) {
@@ -205,8 +205,8 @@ impl Slot {
     }
 
     /// Removes the deadline of a group that has stopped completely.
-    pub(super) fn unlease(&self, group: &GroupName) {
-        let _lock = self.kept();
+    pub(super) fn remove_lease(&self, group: &GroupName) {
+        let _lock = self.tracked();
         self.leases().remove(group);
         if let Some(monitor) = self.running() {
             monitor.unlease(group.clone());
@@ -219,46 +219,47 @@ impl Slot {
 
     /// The type of a resource.
     pub(super) fn kind_of(&self, id: &ResourceId) -> Option<TypeName> {
-        self.kept().get(id).map(|resource| resource.instance.kind.clone())
+        self.tracked().get(id).map(|resource| resource.instance.kind.clone())
     }
 
     pub(super) fn shared(&self) -> &Shared {
         &self.shared
     }
 
-    pub(super) fn flapping(&self) -> MutexGuard<'_, Flapping<Noticed>> {
-        self.flapping.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(super) fn failure_limiter(&self) -> MutexGuard<'_, FailureRateLimiter<DetectedFailure>> {
+        self.failure_limiter.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Waits up to `limit` for the monitor to run. The error is the reason why it is not running.
-    pub(super) async fn monitor(&self, limit: Duration) -> Result<Monitor, String> {
+    pub(super) async fn wait_for_monitor(&self, limit: Duration) -> Result<Monitor, String> {
         let mut current = self.current.subscribe();
-        let decided = current.wait_for(|current| !matches!(current, Current::Starting));
+        let decided = current.wait_for(|current| !matches!(current, ProcessState::Starting));
         let decided = timeout(limit, decided).await.map(|current| current.map(|current| current.clone()));
         match decided {
-            Ok(Ok(Current::Runs(monitor, _))) => Ok(monitor),
-            Ok(Ok(Current::Broken(error))) => Err(error.why),
+            Ok(Ok(ProcessState::Running(monitor, _))) => Ok(monitor),
+            Ok(Ok(ProcessState::Broken(error))) => Err(error.why),
             Ok(_) => Err("the daemon is shutting down".to_owned()),
-            Err(_) => Err(format!("the resource monitor for {} is still starting", self.program.what)),
+            Err(_) => Err(format!("the resource monitor for {} is still starting", self.program.description)),
         }
     }
 
     /// Keeps the monitor running until the slot is stopped.
     pub(super) async fn supervise(self: &Arc<Self>) {
         match &self.library {
-            None => self.keep_process().await,
+            None => self.run_restart_loop().await,
             Some(library) => {
-                let check_library = library.look(|| self.type_names(), || self.judge());
-                tokio::join!(check_library, self.keep_process());
+                let check_library =
+                    library.check_periodically(|| self.type_names(), || self.update_availability());
+                tokio::join!(check_library, self.run_restart_loop());
             }
         }
     }
 
-    async fn keep_process(self: &Arc<Self>) {
+    async fn run_restart_loop(self: &Arc<Self>) {
         let mut consecutive_exits = 0;
         let mut first = true;
-        while !matches!(*self.current.borrow(), Current::Stopped) {
-            let mut checks = self.library.as_ref().map(Library::looked);
+        while !matches!(*self.current.borrow(), ProcessState::Stopped) {
+            let mut checks = self.library.as_ref().map(Library::subscribe);
             if let Some(checks) = &mut checks {
                 // Wait for the first check of the library. The sender lives as long as the slot.
                 let _ = checks.wait_for(Option::is_some).await;
@@ -266,23 +267,23 @@ impl Slot {
             let began = Instant::now();
             let (broken, how) = match self.start().await {
                 Ok((monitor, types)) => {
-                    first = self.adopt(&monitor, types, first);
-                    let end = self.until_its_end(&monitor).await;
-                    self.ended(&end, monitor.pid());
+                    first = self.initialize_monitor(&monitor, types, first);
+                    let end = self.wait_for_exit(&monitor).await;
+                    self.handle_exit(&end, monitor.pid());
                     (false, Some(end))
                 }
                 Err(error) => {
-                    self.set_current(Current::Broken(error));
+                    self.set_current(ProcessState::Broken(error));
                     (true, None)
                 }
             };
-            consecutive_exits = if began.elapsed() > CALM { 0 } else { consecutive_exits + 1 };
-            let wait = back_off(consecutive_exits);
-            if let Some(end) = how.filter(|_| wait >= TOO_LONG) {
-                self.given_up.store(true, Ordering::Relaxed);
-                self.set_current(Current::Broken(trouble::keeps_ending(&end)));
+            consecutive_exits = if began.elapsed() > STABLE_UPTIME { 0 } else { consecutive_exits + 1 };
+            let wait = restart_delay(consecutive_exits);
+            if let Some(end) = how.filter(|_| wait >= CRASH_LOOP_DELAY) {
+                self.crash_looping.store(true, Ordering::Relaxed);
+                self.set_current(ProcessState::Broken(unavailable::crash_looping(&end)));
             }
-            let is_unavailable = broken || self.given_up.load(Ordering::Relaxed);
+            let is_unavailable = broken || self.crash_looping.load(Ordering::Relaxed);
             let changed = async {
                 match &mut checks {
                     // A change to the files may have fixed a broken library, so retry early.
@@ -290,10 +291,11 @@ impl Slot {
                     _ => std::future::pending().await,
                 }
             };
-            let files_changed = tokio::select! { () = sleep(wait) => false, files_changed = changed => files_changed };
+            let files_changed =
+                tokio::select! { () = sleep(wait) => false, files_changed = changed => files_changed };
             if files_changed {
                 consecutive_exits = 0;
-                self.given_up.store(false, Ordering::Relaxed);
+                self.crash_looping.store(false, Ordering::Relaxed);
             }
         }
         // Never return: the supervising task must not finish before the daemon does.
@@ -301,46 +303,46 @@ impl Slot {
     }
 
     /// Waits for the monitor to exit. Clears the crash-loop state once it has run for `STABLE_UPTIME`.
-    async fn until_its_end(&self, monitor: &Monitor) -> Arc<End> {
-        if self.given_up.load(Ordering::Relaxed) {
+    async fn wait_for_exit(&self, monitor: &Monitor) -> Arc<MonitorExit> {
+        if self.crash_looping.load(Ordering::Relaxed) {
             tokio::select! {
-                end = monitor.ended() => return end,
-                () = sleep(CALM) => {}
+                end = monitor.wait_for_exit() => return end,
+                () = sleep(STABLE_UPTIME) => {}
             }
-            self.given_up.store(false, Ordering::Relaxed);
-            self.judge();
+            self.crash_looping.store(false, Ordering::Relaxed);
+            self.update_availability();
         }
-        monitor.ended().await
+        monitor.wait_for_exit().await
     }
 
     /// Sets the process state unless the slot was stopped. Returns whether it was set.
-    fn set_current(&self, next: Current) -> bool {
+    fn set_current(&self, next: ProcessState) -> bool {
         let was_set = self.current.send_if_modified(|current| {
-            let is_active = !matches!(current, Current::Stopped);
+            let is_active = !matches!(current, ProcessState::Stopped);
             if is_active {
                 *current = next;
             }
             is_active
         });
-        self.judge();
+        self.update_availability();
         was_set
     }
 
     /// Recomputes whether the monitor's types can be used, and reports any change.
-    fn judge(&self) {
-        let broken = self.library.as_ref().and_then(Library::trouble);
+    fn update_availability(&self) {
+        let broken = self.library.as_ref().and_then(Library::load_error);
         let next = match (broken, &*self.current.borrow()) {
-            (Some(error), Current::Runs(..) | Current::Starting | Current::Broken(_)) => {
-                Standing::Lost(error)
+            (Some(error), ProcessState::Running(..) | ProcessState::Starting | ProcessState::Broken(_)) => {
+                Availability::Unavailable(error)
             }
-            (None, Current::Runs(..)) if self.given_up.load(Ordering::Relaxed) => return,
-            (None, Current::Runs(_, types)) => Standing::Serves(types.clone()),
-            (None, Current::Broken(error)) => Standing::Lost(error.clone()),
+            (None, ProcessState::Running(..)) if self.crash_looping.load(Ordering::Relaxed) => return,
+            (None, ProcessState::Running(_, types)) => Availability::Available(types.clone()),
+            (None, ProcessState::Broken(error)) => Availability::Unavailable(error.clone()),
             // Keep the previous availability until the start, which is brief, has finished.
-            (_, Current::Starting | Current::Stopped) => return,
+            (_, ProcessState::Starting | ProcessState::Stopped) => return,
         };
         let before = {
-            let mut standing = self.standing.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut standing = self.availability.lock().unwrap_or_else(PoisonError::into_inner);
             std::mem::replace(&mut *standing, next.clone())
         };
         if before == next {
@@ -348,9 +350,14 @@ impl Slot {
         }
         match (&before, &next) {
             // The same reason was reported already, perhaps for other types.
-            (Standing::Lost(before), Standing::Lost(now)) if before.why == now.why => {}
-            (_, Standing::Lost(Trouble { event: Some(event), .. })) => (self.shared.raise)(event.clone()),
-            (Standing::Lost(Trouble { event: Some(_), .. }), Standing::Serves(_)) => {
+            (Availability::Unavailable(before), Availability::Unavailable(now)) if before.why == now.why => {}
+            (_, Availability::Unavailable(UnavailableError { event: Some(event), .. })) => {
+                (self.shared.raise)(event.clone())
+            }
+            (
+                Availability::Unavailable(UnavailableError { event: Some(_), .. }),
+                Availability::Available(_),
+            ) => {
                 if let Some(library) = &self.library {
                     let types: Vec<String> = self.type_names().into_iter().collect();
                     let (types, plugin) = (types.join(", "), library.path().display().to_string());
@@ -359,63 +366,75 @@ impl Slot {
             }
             _ => {}
         }
-        self.shared.changed.send_modify(|changes| *changes += 1);
+        self.shared.availability_changed.send_modify(|changes| *changes += 1);
     }
 
-    async fn start(self: &Arc<Self>) -> Result<(Monitor, Vec<TypeStanding>), Trouble> {
-        if let Some(error) = self.library.as_ref().and_then(Library::trouble) {
+    async fn start(self: &Arc<Self>) -> Result<(Monitor, Vec<TypeAvailability>), UnavailableError> {
+        if let Some(error) = self.library.as_ref().and_then(Library::load_error) {
             return Err(error);
         }
-        let (dirs, what) = (&self.shared.dirs, &self.program.what);
-        let place = dirs.create().map_err(|error| trouble::no_place(what, &error))?;
-        let (sender, receiver) = monitor_client::news();
+        let (dirs, what) = (&self.shared.dirs, &self.program.description);
+        let place = dirs.create().map_err(|error| unavailable::no_runtime_dir(what, &error))?;
+        let (sender, receiver) = monitor_client::event_channel();
         let started = Monitor::start(&self.program, place, dirs.monitors_cgroup().as_deref(), sender).await;
-        let monitor = started.map_err(|error| trouble::not_started(what, &error))?;
-        tokio::spawn(self.clone().listen(receiver));
+        let monitor = started.map_err(|error| unavailable::not_started(what, &error))?;
+        tokio::spawn(self.clone().forward_changes(receiver));
         let Some(library) = &self.library else { return Ok((monitor, Vec::new())) };
-        match monitor.types(LOAD_MAX).await {
+        match monitor.types(LOAD_TIMEOUT).await {
             Ok(types) => Ok((monitor, types)),
             Err(_) => {
-                monitor.kill(format!("was killed for not loading its library in {} s", LOAD_MAX.as_secs()));
-                let end = monitor.ended().await;
-                Err(trouble::ended_early(library.path(), &self.type_names(), &end))
+                monitor
+                    .kill(format!("was killed for not loading its library in {} s", LOAD_TIMEOUT.as_secs()));
+                let end = monitor.wait_for_exit().await;
+                Err(unavailable::exited_during_startup(library.path(), &self.type_names(), &end))
             }
         }
     }
 
     /// Sends the full state to a new monitor and has it probe all resources. Always returns `false`, the value of
     /// `first` for the next monitor.
-    fn adopt(self: &Arc<Self>, monitor: &Monitor, types: Vec<TypeStanding>, first: bool) -> bool {
-        let tracked = self.kept();
+    fn initialize_monitor(
+        self: &Arc<Self>,
+        monitor: &Monitor,
+        types: Vec<TypeAvailability>,
+        first: bool,
+    ) -> bool {
+        let tracked = self.tracked();
         if self.library.is_none() {
             // Only agents use notes.
             self.shared.notes.lock().unwrap_or_else(PoisonError::into_inner).iter().for_each(|note| {
-                monitor.note(note);
+                monitor.send_note(note);
             });
         }
         if let Some(cluster) = &*self.cluster.lock().unwrap_or_else(PoisonError::into_inner) {
-            monitor.cluster(cluster.clone());
+            monitor.set_cluster(cluster.clone());
         }
         for (group, Lease { until, stops }) in &*self.leases() {
             monitor.lease(group.clone(), *until, stops.clone());
         }
-        for Kept { instance, watched } in tracked.values() {
+        for TrackedResource { instance, watched } in tracked.values() {
             monitor.open(instance.clone());
             if *watched {
                 monitor.watch(&instance.id, true);
             }
         }
-        if !self.set_current(Current::Runs(monitor.clone(), types)) {
+        if !self.set_current(ProcessState::Running(monitor.clone(), types)) {
             monitor.kill("was killed because it is no longer needed".to_owned());
             return false;
         }
-        let probed: Vec<_> =
-            tracked.values().map(|resource| (resource.instance.id.clone(), resource.instance.checks)).collect();
+        let probed: Vec<_> = tracked
+            .values()
+            .map(|resource| (resource.instance.id.clone(), resource.instance.checks))
+            .collect();
         drop(tracked);
-        tracing::info!(pid = monitor.pid(), "the resource monitor for {} is running", self.program.what);
+        tracing::info!(
+            pid = monitor.pid(),
+            "the resource monitor for {} is running",
+            self.program.description
+        );
         if !first {
             let resources = probed.len() as u64;
-            let monitor = self.program.what.clone();
+            let monitor = self.program.description.clone();
             (self.shared.raise)(events::MonitorReplaced { monitor, resources }.into());
         }
         self.probe(monitor.clone(), probed);
@@ -431,18 +450,18 @@ impl Slot {
                 async move {
                     let deadline = Duration::from_millis(checks.is_alive_deadline_ms);
                     let outcome = monitor.call(&id, Verb::Probe, deadline, BTreeMap::new()).await;
-                    slot.pass_on(Change::Adopted { id, outcome });
+                    slot.publish_change(Change::Adopted { id, outcome });
                 }
             };
             futures::stream::iter(resources.into_iter().map(probe))
-                .buffer_unordered(PROBES_AT_ONCE)
+                .buffer_unordered(CONCURRENT_PROBES_MAX)
                 .count()
                 .await;
         });
     }
 
     /// Takes over a resource from another monitor.
-    pub(super) fn take_over(self: &Arc<Self>, resource: Kept) {
+    pub(super) fn take_over(self: &Arc<Self>, resource: TrackedResource) {
         let (id, checks) = (resource.instance.id.clone(), resource.instance.checks);
         self.open(resource.instance);
         if resource.watched {
@@ -454,9 +473,9 @@ impl Slot {
         }
     }
 
-    fn ended(&self, end: &End, pid: u32) {
-        let tracked = self.kept();
-        if !self.set_current(Current::Starting) {
+    fn handle_exit(&self, end: &MonitorExit, pid: u32) {
+        let tracked = self.tracked();
+        if !self.set_current(ProcessState::Starting) {
             return;
         }
         let names: Vec<String> = tracked.keys().take(EVENT_RESOURCES_MAX).map(ToString::to_string).collect();
@@ -467,8 +486,8 @@ impl Slot {
             (_, 0) => names.join(", "),
             (_, more) => format!("{}, and {more} more", names.join(", ")),
         };
-        let printed = Some(end.said.clone()).filter(|output| !output.is_empty());
-        let (monitor, how) = (self.program.what.clone(), end.how.clone());
+        let printed = Some(end.output.clone()).filter(|output| !output.is_empty());
+        let (monitor, how) = (self.program.description.clone(), end.reason.clone());
         (self.shared.raise)(events::MonitorDied { monitor, pid, how, resources, printed }.into());
     }
 
@@ -476,9 +495,9 @@ impl Slot {
     pub(super) async fn stop(&self, limit: Duration) {
         let monitor = {
             // As for every change, hold the lock so that no resource is opened between the next two lines.
-            let _lock = self.kept();
+            let _lock = self.tracked();
             let monitor = self.running();
-            self.current.send_replace(Current::Stopped);
+            self.current.send_replace(ProcessState::Stopped);
             monitor
         };
         if let Some(monitor) = monitor {
@@ -491,10 +510,10 @@ impl Slot {
 const EVENT_RESOURCES_MAX: usize = 20;
 
 /// The restart delay: none after the first exit, then 1, 2, 4 seconds and so on.
-fn back_off(consecutive_exits: u32) -> Duration {
+fn restart_delay(consecutive_exits: u32) -> Duration {
     match consecutive_exits {
         0 | 1 => Duration::ZERO,
-        more => Duration::from_secs(1 << (more - 2).min(6)).min(BACK_OFF_MAX),
+        more => Duration::from_secs(1 << (more - 2).min(6)).min(RESTART_DELAY_MAX),
     }
 }
 
@@ -503,8 +522,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_first_end_costs_nothing_and_a_series_ever_more() {
-        let waits: Vec<u64> = (0..12).map(|consecutive_exits| back_off(consecutive_exits).as_secs()).collect();
+    fn restart_delay_starts_at_zero_and_doubles_up_to_limit() {
+        let waits: Vec<u64> =
+            (0..12).map(|consecutive_exits| restart_delay(consecutive_exits).as_secs()).collect();
         assert_eq!(waits, [0, 0, 1, 2, 4, 8, 16, 32, 60, 60, 60, 60]);
     }
 }

@@ -20,11 +20,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// The interval at which deadlines are compared with the clock.
-pub(crate) const LOOK: Duration = Duration::from_millis(100);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The time that a whole group has to stop gracefully after its lease has expired. The next owner waits for less than
 /// a second beyond the lease, so a slower graceful stop would finish too late.
-pub(crate) const IN_ORDER: Duration = Duration::from_millis(500);
+pub(crate) const GRACEFUL_STOP_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// In a guard file: a later daemon has confirmed that the group is stopped.
 const CLOSED: &str = "closed";
@@ -32,8 +32,8 @@ const CLOSED: &str = "closed";
 /// The deadlines of the groups on this node.
 #[derive(Debug)]
 pub(crate) struct Deadlines {
-    folder: PathBuf,
-    me: String,
+    guard_dir: PathBuf,
+    own_identity: String,
     groups: BTreeMap<GroupName, Deadline>,
 }
 
@@ -42,42 +42,46 @@ struct Deadline {
     until_ns: u64,
     stops: Vec<Vec<ResourceName>>,
     /// The deadline has passed, and the stop of the group has begun.
-    passed: bool,
+    expired: bool,
 }
 
 /// A group whose deadline has passed, and the order in which to stop its resources.
-pub(crate) type Passed = (GroupName, Vec<Vec<ResourceName>>);
+pub(crate) type ExpiredGroup = (GroupName, Vec<Vec<ResourceName>>);
 
 impl Deadlines {
     pub(crate) fn new(run_dir: &Path) -> Self {
-        Self { folder: run_dir.join("guards"), me: identity(std::process::id()), groups: BTreeMap::new() }
+        Self {
+            guard_dir: run_dir.join("guards"),
+            own_identity: process_identity(std::process::id()),
+            groups: BTreeMap::new(),
+        }
     }
 
     /// Sets the deadline of a group, and records this process in the group's guard file.
-    pub(crate) fn lease(&mut self, group: GroupName, until_ns: u64, stops: Vec<Vec<ResourceName>>) {
-        let recorded = std::fs::create_dir_all(&self.folder)
-            .and_then(|()| std::fs::write(self.folder.join(group.as_str()), &self.me));
+    pub(crate) fn set_lease(&mut self, group: GroupName, until_ns: u64, stops: Vec<Vec<ResourceName>>) {
+        let recorded = std::fs::create_dir_all(&self.guard_dir)
+            .and_then(|()| std::fs::write(self.guard_dir.join(group.as_str()), &self.own_identity));
         if let Err(error) = recorded {
             // A predecessor that is still running may stop the group needlessly.
             tracing::warn!(%error, %group, "could not record this monitor in the guard file of the group");
         }
-        self.groups.insert(group, Deadline { until_ns, stops, passed: false });
+        self.groups.insert(group, Deadline { until_ns, stops, expired: false });
     }
 
     /// Extends the deadlines of these groups, except those that have already expired.
     pub(crate) fn renew(&mut self, groups: &[GroupName], until_ns: u64) {
         for group in groups {
-            if let Some(deadline) = self.groups.get_mut(group).filter(|deadline| !deadline.passed) {
+            if let Some(deadline) = self.groups.get_mut(group).filter(|deadline| !deadline.expired) {
                 deadline.until_ns = until_ns;
             }
         }
     }
 
     /// Removes the deadline of a group that has stopped completely on this node.
-    pub(crate) fn closed(&mut self, group: &GroupName) {
+    pub(crate) fn remove_lease(&mut self, group: &GroupName) {
         self.groups.remove(group);
-        let file = self.folder.join(group.as_str());
-        if self.is_mine(&file) {
+        let file = self.guard_dir.join(group.as_str());
+        if self.is_own_guard_file(&file) {
             let _ = std::fs::remove_file(file);
         } else if file.exists() {
             // If this fails, a predecessor stops the group once more.
@@ -86,8 +90,8 @@ impl Deadlines {
     }
 
     /// Whether the deadline of a group has passed, so that none of its resources may be started.
-    pub(crate) fn has_passed(&self, group: &GroupName) -> bool {
-        self.groups.get(group).is_some_and(|deadline| deadline.passed || deadline.until_ns <= now_ns())
+    pub(crate) fn has_expired(&self, group: &GroupName) -> bool {
+        self.groups.get(group).is_some_and(|deadline| deadline.expired || deadline.until_ns <= now_ns())
     }
 
     /// Whether there are no deadlines to enforce.
@@ -96,11 +100,12 @@ impl Deadlines {
     }
 
     /// Returns the groups that must be stopped now. Each expiry is returned only once.
-    pub(crate) fn pass(&mut self) -> Vec<Passed> {
+    pub(crate) fn take_expired(&mut self) -> Vec<ExpiredGroup> {
         let now = now_ns();
-        let due = self.groups.iter_mut().filter(|(_, deadline)| !deadline.passed && deadline.until_ns <= now);
+        let due =
+            self.groups.iter_mut().filter(|(_, deadline)| !deadline.expired && deadline.until_ns <= now);
         let passed = due.map(|(group, deadline)| {
-            deadline.passed = true;
+            deadline.expired = true;
             (group.clone(), deadline.stops.clone())
         });
         passed.collect()
@@ -108,33 +113,34 @@ impl Deadlines {
 
     /// Like [`Self::take_expired`], for a monitor whose daemon is gone. Drops the groups that a successor has taken
     /// over, and forgets the groups that it returns.
-    pub(crate) fn pass_as_orphan(&mut self) -> Vec<Passed> {
+    pub(crate) fn take_expired_as_orphan(&mut self) -> Vec<ExpiredGroup> {
         // Not only at the deadline: after a restart grace period, the successor may be long done with the group.
         let taken: Vec<GroupName> =
             self.groups.keys().filter(|group| self.has_successor(group)).cloned().collect();
         for group in taken {
             self.groups.remove(&group);
         }
-        let passed = self.pass();
-        self.groups.retain(|_, deadline| !deadline.passed);
+        let passed = self.take_expired();
+        self.groups.retain(|_, deadline| !deadline.expired);
         passed
     }
 
     /// Whether the guard file names another running monitor, or marks the group as closed.
     fn has_successor(&self, group: &GroupName) -> bool {
-        let file = self.folder.join(group.as_str());
+        let file = self.guard_dir.join(group.as_str());
         let Ok(guard) = std::fs::read_to_string(&file) else { return false };
         let pid = guard.split(' ').next().and_then(|pid| pid.parse().ok());
-        guard == CLOSED || (guard != self.me && pid.is_some_and(|pid| identity(pid) == guard))
+        guard == CLOSED
+            || (guard != self.own_identity && pid.is_some_and(|pid| process_identity(pid) == guard))
     }
 
-    fn is_mine(&self, file: &Path) -> bool {
-        std::fs::read_to_string(file).is_ok_and(|guard| guard == self.me)
+    fn is_own_guard_file(&self, file: &Path) -> bool {
+        std::fs::read_to_string(file).is_ok_and(|guard| guard == self.own_identity)
     }
 }
 
 /// Identifies a process by PID and start time, so that a reused PID does not match.
-fn identity(pid: u32) -> String {
+fn process_identity(pid: u32) -> String {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
     // The start time is the twentieth field after the command name, which may contain any character.
     let start = stat.rsplit_once(") ").and_then(|(_, rest)| rest.split(' ').nth(19)).unwrap_or("gone");
@@ -157,32 +163,33 @@ mod tests {
     }
 
     #[test]
-    fn a_deadline_that_has_passed_is_told_once_and_not_revived() {
+    fn expired_deadline_is_returned_once_and_cannot_be_renewed() {
         let dir = tempfile::tempdir().unwrap();
         let mut deadlines = Deadlines::new(dir.path());
-        deadlines.lease(group("a"), now_ns() + 60_000_000_000, Vec::new());
-        assert!(deadlines.pass().is_empty());
+        deadlines.set_lease(group("a"), now_ns() + 60_000_000_000, Vec::new());
+        assert!(deadlines.take_expired().is_empty());
         deadlines.renew(&[group("a"), group("stranger")], now_ns());
-        assert_eq!(deadlines.pass(), [(group("a"), Vec::new())]);
-        assert!(deadlines.pass().is_empty() && deadlines.has_passed(&group("a")));
+        assert_eq!(deadlines.take_expired(), [(group("a"), Vec::new())]);
+        assert!(deadlines.take_expired().is_empty() && deadlines.has_expired(&group("a")));
         deadlines.renew(&[group("a")], u64::MAX);
-        assert!(deadlines.has_passed(&group("a")), "an expired group needs a new lease");
-        deadlines.lease(group("a"), u64::MAX, Vec::new());
-        assert!(!deadlines.has_passed(&group("a")));
+        assert!(deadlines.has_expired(&group("a")), "an expired group needs a new lease");
+        deadlines.set_lease(group("a"), u64::MAX, Vec::new());
+        assert!(!deadlines.has_expired(&group("a")));
     }
 
     #[test]
-    fn a_successor_that_lives_takes_over_the_guard_and_one_that_is_gone_does_not() {
+    fn only_running_successor_takes_over_group() {
         let dir = tempfile::tempdir().unwrap();
         let mut orphan = Deadlines::new(dir.path());
         for name in ["kept", "taken", "abandoned"] {
-            orphan.lease(group(name), 0, Vec::new());
+            orphan.set_lease(group(name), 0, Vec::new());
         }
         let mut sleeper = std::process::Command::new("sleep").arg("60").spawn().unwrap();
         let guards = dir.path().join("guards");
-        std::fs::write(guards.join("taken"), identity(sleeper.id())).unwrap();
+        std::fs::write(guards.join("taken"), process_identity(sleeper.id())).unwrap();
         std::fs::write(guards.join("abandoned"), "1 0").unwrap();
-        let stopped: Vec<GroupName> = orphan.pass_as_orphan().into_iter().map(|(group, _)| group).collect();
+        let stopped: Vec<GroupName> =
+            orphan.take_expired_as_orphan().into_iter().map(|(group, _)| group).collect();
         sleeper.kill().unwrap();
         sleeper.wait().unwrap();
         assert_eq!(stopped, [group("abandoned"), group("kept")]);
@@ -190,12 +197,13 @@ mod tests {
     }
 
     #[test]
-    fn an_orphan_gives_up_a_group_that_its_successor_has_closed_before_the_deadline() {
+    fn orphan_drops_group_closed_by_successor() {
         let dir = tempfile::tempdir().unwrap();
         let mut orphan = Deadlines::new(dir.path());
-        orphan.lease(group("a"), u64::MAX, Vec::new());
-        assert!(orphan.pass_as_orphan().is_empty() && !orphan.is_empty());
-        Deadlines { me: "successor".to_owned(), ..Deadlines::new(dir.path()) }.closed(&group("a"));
-        assert!(orphan.pass_as_orphan().is_empty() && orphan.is_empty());
+        orphan.set_lease(group("a"), u64::MAX, Vec::new());
+        assert!(orphan.take_expired_as_orphan().is_empty() && !orphan.is_empty());
+        Deadlines { own_identity: "successor".to_owned(), ..Deadlines::new(dir.path()) }
+            .remove_lease(&group("a"));
+        assert!(orphan.take_expired_as_orphan().is_empty() && orphan.is_empty());
     }
 }

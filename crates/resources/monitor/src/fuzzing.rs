@@ -9,5 +9,5 @@ use resource_api::TypeDescription;
 /// # Errors
 /// The metadata is invalid. The message is the one that a request to describe the type would return.
 pub fn metadata(name: &str, text: &str) -> Result<TypeDescription, String> {
-    crate::types::ocf::described(name, text)
+    crate::types::ocf::parse_description(name, text)
 }

@@ -2,7 +2,7 @@
 
 use crate::outbox::Outbox;
 use model::TypeName;
-use resource_api::message::{Place, TypeStanding};
+use resource_api::message::{MonitorEnvironment, TypeAvailability};
 use resource_api::{Cluster, FromMonitor, Instance, Notes, Outcome, TypeDescription, Verb};
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -30,15 +30,15 @@ pub trait ResourceType: Send + Sync {
 }
 
 /// A set of types whose names share a prefix, such as `ocf` in `ocf:heartbeat:Dummy`.
-pub trait Family: Send + Sync {
+pub trait TypeFamily: Send + Sync {
     /// The type of this name, if there is one on this node.
     fn find(&self, kind: &TypeName) -> Option<Arc<dyn ResourceType>>;
 
     /// Explains why the type was not found, and how to fix that.
-    fn why_not(&self, kind: &TypeName) -> String;
+    fn explain_missing(&self, kind: &TypeName) -> String;
 
     /// Lists the types on this node. May read directories.
-    fn list(&self) -> Vec<TypeStanding>;
+    fn list(&self) -> Vec<TypeAvailability>;
 }
 
 /// A resource. Calls never overlap, except that `terminate` may start while another call is being cancelled.
@@ -74,12 +74,12 @@ pub struct Request {
 #[derive(Debug)]
 pub struct MonitorContext {
     /// The node name, the runtime directory and the optional cgroup.
-    pub place: Place,
+    pub place: MonitorEnvironment,
     pub(crate) outbox: Arc<Outbox>,
     /// The state received from the daemon, plus the notes that local agents have set since.
-    pub(crate) known: Mutex<ClusterFacts>,
+    pub(crate) facts: Mutex<ClusterFacts>,
     /// Notified when a note arrives from the daemon.
-    pub(crate) told: tokio::sync::Notify,
+    pub(crate) note_received: tokio::sync::Notify,
 }
 
 /// The facts about the cluster that agents may ask for.
@@ -90,18 +90,18 @@ pub(crate) struct ClusterFacts {
 }
 
 impl MonitorContext {
-    pub(crate) fn new(place: Place, outbox: Arc<Outbox>) -> Self {
-        let known = ClusterFacts { notes: Notes::default(), cluster: Cluster::alone(&place.node) };
-        Self { place, outbox, known: Mutex::new(known), told: tokio::sync::Notify::new() }
+    pub(crate) fn new(place: MonitorEnvironment, outbox: Arc<Outbox>) -> Self {
+        let known = ClusterFacts { notes: Notes::default(), cluster: Cluster::single_node(&place.node) };
+        Self { place, outbox, facts: Mutex::new(known), note_received: tokio::sync::Notify::new() }
     }
 
     pub(crate) fn cluster_facts(&self) -> MutexGuard<'_, ClusterFacts> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+        self.facts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Queues a message for the daemon.
     pub fn send(&self, message: FromMonitor) {
-        self.outbox.put(message);
+        self.outbox.push(message);
     }
 }
 

@@ -16,19 +16,19 @@
 //!
 //! The monitor does not decide placement or restart policy, and does not communicate with other nodes.
 
-mod conversation;
 mod deadlines;
 pub mod fuzzing;
 pub mod kind;
 mod outbox;
 mod resource;
+mod session;
 pub mod shim;
 mod types;
 
 #[cfg(test)]
 mod tests;
 
-pub use conversation::serve;
+pub use session::serve;
 pub use types::Registry;
 
 use std::os::fd::AsFd;
@@ -48,7 +48,7 @@ pub fn run() -> ExitCode {
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         let runtime = runtime.enable_all().on_thread_start(make_real_time).build()?;
         let served = runtime
-            .block_on(async { serve(UnixStream::from_std(socket)?, Registry::of_this_machine()).await });
+            .block_on(async { serve(UnixStream::from_std(socket)?, Registry::for_this_machine()).await });
         // Do not wait for threads that may be blocked on a dead disk.
         runtime.shutdown_background();
         served

@@ -4,40 +4,40 @@
 //! each resource, with the number of changes superseded, and the latest value of each note. The number of other
 //! messages is bounded by the daemon's own requests.
 
-use resource_api::notes::NoteAbout;
-use resource_api::{FromMonitor, Latest, ResourceId};
+use resource_api::notes::NoteKey;
+use resource_api::{CoalescingQueue, FromMonitor, ResourceId};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
 
 /// The messages that wait to be written.
 #[derive(Debug, Default)]
 pub(crate) struct Outbox {
-    waiting: Mutex<Waiting>,
-    more: Notify,
+    state: Mutex<OutboxState>,
+    wakeup: Notify,
 }
 
 #[derive(Debug, Default)]
-struct Waiting {
-    messages: Latest<About, FromMonitor>,
+struct OutboxState {
+    messages: CoalescingQueue<CoalescingKey, FromMonitor>,
     closed: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-enum About {
+enum CoalescingKey {
     State(ResourceId),
-    Note(NoteAbout),
+    Note(NoteKey),
 }
 
 impl Outbox {
-    fn waiting(&self) -> MutexGuard<'_, Waiting> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock_state(&self) -> MutexGuard<'_, OutboxState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn put(&self, message: FromMonitor) {
-        let messages = &mut self.waiting().messages;
+    pub(crate) fn push(&self, message: FromMonitor) {
+        let messages = &mut self.lock_state().messages;
         match message {
             FromMonitor::Changed { id, outcome, noticed_by, left_out } => {
-                messages.push(About::State(id.clone()), |before| {
+                messages.push(CoalescingKey::State(id.clone()), |before| {
                     let before = match before {
                         Some(FromMonitor::Changed { left_out, .. }) => left_out + 1,
                         _ => 0,
@@ -46,31 +46,31 @@ impl Outbox {
                 });
             }
             FromMonitor::Note { note } => {
-                messages.push(About::Note(note.about()), |_| FromMonitor::Note { note });
+                messages.push(CoalescingKey::Note(note.key()), |_| FromMonitor::Note { note });
             }
-            message => messages.push_for_good(message),
+            message => messages.push_unkeyed(message),
         }
-        self.more.notify_one();
+        self.wakeup.notify_one();
     }
 
     /// Marks the end of the messages.
     pub(crate) fn close(&self) {
-        self.waiting().closed = true;
-        self.more.notify_one();
+        self.lock_state().closed = true;
+        self.wakeup.notify_one();
     }
 
     /// Waits for the next message; `None` once the outbox is closed and empty. Supports a single reader.
     pub(crate) async fn next(&self) -> Option<FromMonitor> {
         loop {
             {
-                let mut waiting = self.waiting();
+                let mut waiting = self.lock_state();
                 match waiting.messages.pop() {
                     Some(message) => return Some(message),
                     None if waiting.closed => return None,
                     None => {}
                 }
             }
-            self.more.notified().await;
+            self.wakeup.notified().await;
         }
     }
 }
@@ -82,14 +82,14 @@ mod tests {
     use resource_api::message::NoticedBy;
 
     #[test]
-    fn of_a_resource_that_flaps_while_nobody_reads_the_latest_state_waits_with_its_count() {
+    fn unread_changes_coalesce_to_latest_with_count() {
         let outbox = Outbox::default();
         for number in 0..100_000 {
             let id = ResourceId { group: "g".parse().unwrap(), resource: "r".parse().unwrap() };
             let outcome = if number % 2 == 0 { Outcome::not_running() } else { Outcome::running() };
-            outbox.put(FromMonitor::Changed { id, outcome, noticed_by: NoticedBy::Event, left_out: 0 });
+            outbox.push(FromMonitor::Changed { id, outcome, noticed_by: NoticedBy::Event, left_out: 0 });
             if number == 0 {
-                outbox.put(FromMonitor::Pong { nonce: 1 });
+                outbox.push(FromMonitor::Pong { nonce: 1 });
             }
         }
         outbox.close();
@@ -101,7 +101,8 @@ mod tests {
             }
             messages
         });
-        let [FromMonitor::Pong { .. }, FromMonitor::Changed { outcome, left_out: 99_999, .. }] = &messages[..]
+        let [FromMonitor::Pong { .. }, FromMonitor::Changed { outcome, left_out: 99_999, .. }] =
+            &messages[..]
         else {
             panic!("{messages:?}")
         };

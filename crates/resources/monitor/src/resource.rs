@@ -18,7 +18,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until, timeout};
 
 /// A command for the task of a resource.
-pub(crate) enum Order {
+pub(crate) enum ResourceCommand {
     /// Runs a call with this ID.
     Call(u64, Request),
     /// Cancels the call with this ID.
@@ -26,22 +26,22 @@ pub(crate) enum Order {
     /// Turns health checks on or off.
     Watch(bool),
     /// The lease has expired: stops the resource gracefully until this instant, then by force.
-    End(Instant, oneshot::Sender<()>),
+    LeaseExpired(Instant, oneshot::Sender<()>),
     /// The resource was removed from the cluster.
     Forget,
     /// Replaces the definition of the resource.
-    Become(Box<Instance>, Result<Arc<dyn Resource>, Outcome>),
+    Update(Box<Instance>, Result<Arc<dyn Resource>, Outcome>),
 }
 
 /// The timeout for a forced stop: sending a signal, and polling until it has taken effect.
-const BY_FORCE: Duration = Duration::from_secs(5);
+const FORCED_STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs the task of a resource until its command channel is closed.
 pub(crate) async fn run_resource(
     instance: Instance,
     resource: Result<Arc<dyn Resource>, Outcome>,
     context: Arc<MonitorContext>,
-    mut commands: mpsc::UnboundedReceiver<Order>,
+    mut commands: mpsc::UnboundedReceiver<ResourceCommand>,
 ) {
     let mut this = RunningResource {
         instance,
@@ -53,16 +53,16 @@ pub(crate) async fn run_resource(
         changed: Box::pin(pending()),
     };
     loop {
-        this.begin();
+        this.start_next_call();
         tokio::select! {
             biased;
             command = commands.recv() => match command {
-                Some(command) => this.take(command),
+                Some(command) => this.handle_command(command),
                 None => return,
             },
-            outcome = progress(&mut this.running) => this.finished(outcome),
-            outcome = &mut this.changed => this.noticed(outcome, NoticedBy::Event),
-            () = this.watched.as_ref().map_or_else(far, Watch::next_look) => this.look(),
+            outcome = await_operation(&mut this.running) => this.finish_operation(outcome),
+            outcome = &mut this.changed => this.report_if_changed(outcome, NoticedBy::Event),
+            () = this.watched.as_ref().map_or_else(never, CheckSchedule::sleep_until_due) => this.start_due_check(),
         }
     }
 }
@@ -72,13 +72,13 @@ struct RunningResource {
     resource: Result<Arc<dyn Resource>, Outcome>,
     context: Arc<MonitorContext>,
     waiting: VecDeque<(u64, Request)>,
-    running: Option<Running>,
-    watched: Option<Watch>,
+    running: Option<Operation>,
+    watched: Option<CheckSchedule>,
     /// Resolves on a kernel notification. Pending forever while the resource is not watched.
     changed: Future<Outcome>,
 }
 
-struct Running {
+struct Operation {
     /// The ID of the call; `None` for an operation that the monitor started itself.
     call: Option<u64>,
     verb: Verb,
@@ -86,39 +86,39 @@ struct Running {
     work: Future<Outcome>,
 }
 
-struct Watch {
+struct CheckSchedule {
     looks_alive: Option<Instant>,
     is_alive: Option<Instant>,
     /// Whether the resource was last reported as healthy, or is expected to be.
-    good: bool,
+    healthy: bool,
     /// The last check timed out. One timeout says nothing about the resource, because the machine may have been busy.
     /// A second consecutive timeout is a failure.
-    unanswered: bool,
+    last_timed_out: bool,
 }
 
-async fn progress(running: &mut Option<Running>) -> Outcome {
+async fn await_operation(running: &mut Option<Operation>) -> Outcome {
     match running {
         Some(running) => (&mut running.work).await,
         None => pending().await,
     }
 }
 
-fn far() -> Future<()> {
+fn never() -> Future<()> {
     Box::pin(pending())
 }
 
-impl Watch {
-    fn next_look(&self) -> Future<()> {
+impl CheckSchedule {
+    fn sleep_until_due(&self) -> Future<()> {
         match self.looks_alive.into_iter().chain(self.is_alive).min() {
             Some(at) => Box::pin(sleep_until(at)),
-            None => far(),
+            None => never(),
         }
     }
 }
 
 /// The time of the next check, or `None` if the interval is 0. Times are aligned to a 100 ms grid, so that a thousand
 /// resources wake this process ten times a second rather than a thousand times.
-fn after(interval_ms: u64) -> Option<Instant> {
+fn next_check_time(interval_ms: u64) -> Option<Instant> {
     static FIRST: LazyLock<Instant> = LazyLock::new(Instant::now);
     const GRID_MS: u64 = 100;
     if interval_ms == 0 {
@@ -135,8 +135,8 @@ impl RunningResource {
     fn enqueue(&mut self, call: u64, request: Request) {
         let is_stop = matches!(request.verb, Verb::Offline | Verb::Terminate);
         let is_forced = request.verb == Verb::Terminate;
-        if self.running.as_ref().is_some_and(|running| is_stop && running.verb.only_looks() || is_forced) {
-            self.cut_short();
+        if self.running.as_ref().is_some_and(|running| is_stop && running.verb.is_read_only() || is_forced) {
+            self.cancel_running();
         }
         if is_forced {
             self.cancel_waiting(|verb| format!("`{verb}` was superseded by `terminate`"));
@@ -147,67 +147,67 @@ impl RunningResource {
     fn cancel_waiting(&mut self, why: impl Fn(Verb) -> String) {
         for (call, request) in std::mem::take(&mut self.waiting) {
             let outcome = Outcome::failed(Failure::Cancelled, why(request.verb));
-            self.answer(Some(call), outcome, Duration::ZERO);
+            self.send_response(Some(call), outcome, Duration::ZERO);
         }
     }
 
-    fn take(&mut self, command: Order) {
+    fn handle_command(&mut self, command: ResourceCommand) {
         match command {
-            Order::Call(call, request) => self.enqueue(call, request),
-            Order::Cancel(call) => {
+            ResourceCommand::Call(call, request) => self.enqueue(call, request),
+            ResourceCommand::Cancel(call) => {
                 if self.running.as_ref().is_some_and(|running| running.call == Some(call)) {
-                    self.cut_short();
+                    self.cancel_running();
                 } else if let Some(at) = self.waiting.iter().position(|(waiting, _)| *waiting == call) {
                     self.waiting.remove(at);
-                    self.answer(Some(call), Outcome::failed(Failure::Cancelled, ""), Duration::ZERO);
+                    self.send_response(Some(call), Outcome::failed(Failure::Cancelled, ""), Duration::ZERO);
                 }
             }
-            Order::End(until, done) => {
+            ResourceCommand::LeaseExpired(until, done) => {
                 self.watched = None;
                 self.changed = Box::pin(pending());
-                self.cut_short();
+                self.cancel_running();
                 self.cancel_waiting(|verb| format!("`{verb}` was cancelled because the lease has expired"));
-                self.running = Some(self.ending(until, done));
+                self.running = Some(self.create_expiry_stop(until, done));
             }
-            Order::Watch(true) => {
+            ResourceCommand::Watch(true) => {
                 let checks = self.instance.checks;
-                self.watched = Some(Watch {
-                    looks_alive: after(checks.looks_alive_ms),
-                    is_alive: after(checks.is_alive_ms),
-                    good: true,
-                    unanswered: false,
+                self.watched = Some(CheckSchedule {
+                    looks_alive: next_check_time(checks.looks_alive_ms),
+                    is_alive: next_check_time(checks.is_alive_ms),
+                    healthy: true,
+                    last_timed_out: false,
                 });
-                self.listen();
+                self.subscribe_to_changes();
             }
-            Order::Forget => {
+            ResourceCommand::Forget => {
                 if let Ok(resource) = &self.resource {
                     tokio::spawn(resource.clone().forget());
                 }
             }
-            Order::Watch(false) => {
+            ResourceCommand::Watch(false) => {
                 self.watched = None;
                 self.changed = Box::pin(pending());
             }
-            Order::Become(instance, resource) => {
+            ResourceCommand::Update(instance, resource) => {
                 self.instance = *instance;
                 self.resource = resource;
                 if self.watched.is_some() {
-                    self.listen();
+                    self.subscribe_to_changes();
                 }
             }
         }
     }
 
     /// Starts the next queued call if none is running.
-    fn begin(&mut self) {
+    fn start_next_call(&mut self) {
         if self.running.is_none()
             && let Some((call, request)) = self.waiting.pop_front()
         {
-            self.running = Some(self.work(Some(call), request));
+            self.running = Some(self.create_operation(Some(call), request));
         }
     }
 
-    fn work(&self, call: Option<u64>, request: Request) -> Running {
+    fn create_operation(&self, call: Option<u64>, request: Request) -> Operation {
         let (verb, deadline) = (request.verb, request.deadline);
         let work: Future<Outcome> = match &self.resource {
             Err(why) => {
@@ -224,16 +224,16 @@ impl RunningResource {
                 })
             }
         };
-        Running { call, verb, began: Instant::now(), work }
+        Operation { call, verb, began: Instant::now(), work }
     }
 
     /// Runs `offline` with the deadline `until`, then `terminate` unless the resource has stopped.
-    fn ending(&self, until: Instant, done: oneshot::Sender<()>) -> Running {
+    fn create_expiry_stop(&self, until: Instant, done: oneshot::Sender<()>) -> Operation {
         let request = |verb, deadline| Request { verb, deadline, arguments: BTreeMap::new() };
         let remaining = until.saturating_duration_since(Instant::now());
         let (graceful, forced) = (
-            self.work(None, request(Verb::Offline, remaining)).work,
-            self.work(None, request(Verb::Terminate, BY_FORCE)).work,
+            self.create_operation(None, request(Verb::Offline, remaining)).work,
+            self.create_operation(None, request(Verb::Terminate, FORCED_STOP_TIMEOUT)).work,
         );
         let work: Future<Outcome> = Box::pin(async move {
             let mut outcome = graceful.await;
@@ -243,78 +243,78 @@ impl RunningResource {
             let _ = done.send(());
             outcome
         });
-        Running { call: None, verb: Verb::Terminate, began: Instant::now(), work }
+        Operation { call: None, verb: Verb::Terminate, began: Instant::now(), work }
     }
 
     /// Cancels the running operation.
-    fn cut_short(&mut self) {
-        if let Some(Running { call, verb, began, work }) = self.running.take() {
+    fn cancel_running(&mut self) {
+        if let Some(Operation { call, verb, began, work }) = self.running.take() {
             drop(work);
             let why = format!("`{verb}` was interrupted");
-            self.answer(call, Outcome::failed(Failure::Cancelled, why), began.elapsed());
+            self.send_response(call, Outcome::failed(Failure::Cancelled, why), began.elapsed());
         }
     }
 
-    fn finished(&mut self, outcome: Outcome) {
-        let Some(Running { call, verb, began, .. }) = self.running.take() else { return };
+    fn finish_operation(&mut self, outcome: Outcome) {
+        let Some(Operation { call, verb, began, .. }) = self.running.take() else { return };
         match (call, verb) {
             // A stop after lease expiry is not reported here; the next check or probe finds the resource stopped.
             (None, Verb::Terminate) => {}
-            (None, _) if self.looks_again(verb, &outcome) => {}
-            (None, Verb::IsAlive) => self.noticed(outcome, NoticedBy::IsAlive),
-            (None, _) => self.noticed(outcome, NoticedBy::LooksAlive),
+            (None, _) if self.retry_timed_out_check(verb, &outcome) => {}
+            (None, Verb::IsAlive) => self.report_if_changed(outcome, NoticedBy::IsAlive),
+            (None, _) => self.report_if_changed(outcome, NoticedBy::LooksAlive),
             (call, _) => {
-                if let (Some(watch), Verb::Online, true) = (&mut self.watched, verb, outcome.is_good()) {
+                if let (Some(watch), Verb::Online, true) = (&mut self.watched, verb, outcome.is_success()) {
                     // The daemon now considers the resource online, so its next failure must be reported.
-                    watch.good = true;
+                    watch.healthy = true;
                 }
-                self.answer(call, outcome, began.elapsed());
-                if self.watched.is_some() && !verb.only_looks() {
+                self.send_response(call, outcome, began.elapsed());
+                if self.watched.is_some() && !verb.is_read_only() {
                     // Subscribe again, so that notifications refer to what is running now.
-                    self.listen();
+                    self.subscribe_to_changes();
                 }
             }
         }
     }
 
     /// Schedules an immediate retry of a check that timed out for the first time. Returns whether it did.
-    fn looks_again(&mut self, verb: Verb, outcome: &Outcome) -> bool {
+    fn retry_timed_out_check(&mut self, verb: Verb, outcome: &Outcome) -> bool {
         let Some(watch) = &mut self.watched else { return false };
         let has_answer = outcome.verdict != Verdict::Failed { failure: Failure::TimedOut };
-        if has_answer || watch.unanswered {
-            watch.unanswered = false;
+        if has_answer || watch.last_timed_out {
+            watch.last_timed_out = false;
             return false;
         }
-        watch.unanswered = true;
+        watch.last_timed_out = true;
         let next = if verb == Verb::IsAlive { &mut watch.is_alive } else { &mut watch.looks_alive };
         *next = Some(Instant::now());
         true
     }
 
-    fn answer(&self, call: Option<u64>, outcome: Outcome, took: Duration) {
+    fn send_response(&self, call: Option<u64>, outcome: Outcome, took: Duration) {
         if let Some(call) = call {
             let took_us = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
             self.context.send(FromMonitor::Answer { call, outcome, took_us });
         }
     }
 
-    fn listen(&mut self) {
+    fn subscribe_to_changes(&mut self) {
         self.changed = match &self.resource {
             Ok(resource) => resource.clone().changed(),
             Err(_) => Box::pin(pending()),
         };
     }
 
-    fn noticed(&mut self, outcome: Outcome, noticed_by: NoticedBy) {
+    fn report_if_changed(&mut self, outcome: Outcome, noticed_by: NoticedBy) {
         if noticed_by == NoticedBy::Event {
             // The notification is consumed. The next call or successful check subscribes again.
             self.changed = Box::pin(pending());
         }
         let Some(watch) = &mut self.watched else { return };
-        let was_good = std::mem::replace(&mut watch.good, outcome.is_good());
-        if was_good != outcome.is_good() {
-            if outcome.is_good() {
-                self.listen();
+        let was_good = std::mem::replace(&mut watch.healthy, outcome.is_success());
+        if was_good != outcome.is_success() {
+            if outcome.is_success() {
+                self.subscribe_to_changes();
             }
             let id = self.instance.id.clone();
             self.context.send(FromMonitor::Changed { id, outcome, noticed_by, left_out: 0 });
@@ -322,16 +322,16 @@ impl RunningResource {
     }
 
     /// Starts the check that is due. If a call is running or queued, the check is skipped until its next interval.
-    fn look(&mut self) {
+    fn start_due_check(&mut self) {
         let (checks, now) = (self.instance.checks, Instant::now());
         let Some(watch) = &mut self.watched else { return };
         let due = |at: Option<Instant>| at.is_some_and(|at| at <= now);
         let (looks_alive, is_alive) = (due(watch.looks_alive), due(watch.is_alive));
         if looks_alive {
-            watch.looks_alive = after(checks.looks_alive_ms);
+            watch.looks_alive = next_check_time(checks.looks_alive_ms);
         }
         if is_alive {
-            watch.is_alive = after(checks.is_alive_ms);
+            watch.is_alive = next_check_time(checks.is_alive_ms);
         }
         // If both are due, `is-alive` also covers `looks-alive`.
         let (verb, deadline_ms) = match is_alive {
@@ -341,7 +341,8 @@ impl RunningResource {
         };
         if self.running.is_none() && self.waiting.is_empty() {
             let deadline = Duration::from_millis(deadline_ms);
-            self.running = Some(self.work(None, Request { verb, deadline, arguments: BTreeMap::new() }));
+            self.running =
+                Some(self.create_operation(None, Request { verb, deadline, arguments: BTreeMap::new() }));
         }
     }
 }

@@ -33,13 +33,13 @@ pub(crate) const ENV_SOCKET: &str = "STEADFAST_MONITOR_SHIM";
 pub(crate) const ENV_RESOURCE: &str = "STEADFAST_RESOURCE";
 
 /// The monitor responds immediately, so failing is better than making an agent wait longer than this.
-const PATIENCE: Duration = Duration::from_secs(10);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The exit code of Pacemaker's tools when they cannot connect to the cluster.
-const NOT_CONNECTED: u8 = 102;
+const EXIT_NOT_CONNECTED: u8 = 102;
 
 /// An invocation of a tool.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Asked {
+pub(crate) struct ToolRequest {
     pub(crate) resource: String,
     pub(crate) tool: String,
     pub(crate) args: Vec<String>,
@@ -47,7 +47,7 @@ pub(crate) struct Asked {
 
 /// The output and exit code of a tool.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Answered {
+pub(crate) struct ToolResponse {
     pub(crate) code: u8,
     pub(crate) out: String,
     pub(crate) err: String,
@@ -61,9 +61,9 @@ pub fn run(argv0: &OsStr, args: impl IntoIterator<Item = OsString>) -> Option<Ex
     let tool = TOOLS.into_iter().find(|tool| *tool == name)?;
     let args = args.into_iter().map(|arg| arg.to_string_lossy().into_owned()).collect();
     let resource = std::env::var(ENV_RESOURCE).unwrap_or_default();
-    let request = Asked { resource, tool: tool.to_owned(), args };
-    let response = ask(&request).unwrap_or_else(|error| Answered {
-        code: NOT_CONNECTED,
+    let request = ToolRequest { resource, tool: tool.to_owned(), args };
+    let response = send_request(&request).unwrap_or_else(|error| ToolResponse {
+        code: EXIT_NOT_CONNECTED,
         out: String::new(),
         err: format!("{tool}: no response from the resource monitor: {error}\n"),
     });
@@ -73,19 +73,19 @@ pub fn run(argv0: &OsStr, args: impl IntoIterator<Item = OsString>) -> Option<Ex
     Some(ExitCode::from(response.code))
 }
 
-fn ask(request: &Asked) -> io::Result<Answered> {
+fn send_request(request: &ToolRequest) -> io::Result<ToolResponse> {
     let socket = std::env::var_os(ENV_SOCKET).ok_or_else(|| {
         io::Error::other(format!(
             "{ENV_SOCKET} is not set; this tool works only in an agent started by a resource monitor"
         ))
     })?;
     let mut stream = UnixStream::connect(socket)?;
-    stream.set_read_timeout(Some(PATIENCE))?;
-    stream.set_write_timeout(Some(PATIENCE))?;
+    stream.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
+    stream.set_write_timeout(Some(RESPONSE_TIMEOUT))?;
     stream.write_all(&frame::encode(request).map_err(io::Error::other)?)?;
     let (mut decoder, mut buffer) = (Decoder::default(), [0; 4096]);
     loop {
-        if let Some(response) = decoder.take().map_err(io::Error::other)? {
+        if let Some(response) = decoder.next_message().map_err(io::Error::other)? {
             return Ok(response);
         }
         match stream.read(&mut buffer)? {

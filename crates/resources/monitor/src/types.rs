@@ -2,12 +2,12 @@
 
 mod dummy;
 mod file_share;
-mod given;
 mod health_check;
 mod http;
 mod ip_address;
 mod network_name;
 pub(crate) mod ocf;
+mod params;
 mod physical_disk;
 mod port;
 mod process;
@@ -15,9 +15,9 @@ mod server;
 mod systemd;
 mod web_site;
 
-use crate::kind::{Family, ResourceType};
+use crate::kind::{ResourceType, TypeFamily};
 use model::TypeName;
-use resource_api::message::TypeStanding;
+use resource_api::message::TypeAvailability;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -25,13 +25,13 @@ use std::sync::Arc;
 pub struct Registry {
     built_in: BTreeMap<TypeName, Arc<dyn ResourceType>>,
     /// Type families, keyed by the prefix of their type names (`ocf`, `systemd`).
-    families: BTreeMap<&'static str, Arc<dyn Family>>,
+    families: BTreeMap<&'static str, Arc<dyn TypeFamily>>,
 }
 
 impl Registry {
     /// Creates the registry of the built-in types and of this machine's OCF agents and systemd units.
     #[must_use]
-    pub fn of_this_machine() -> Self {
+    pub fn for_this_machine() -> Self {
         Self::with_types([
             ("dummy", Arc::new(dummy::Dummy) as Arc<dyn ResourceType>),
             ("file-share", Arc::new(file_share::FileShare::default())),
@@ -42,8 +42,8 @@ impl Registry {
             ("health-check", Arc::new(health_check::HealthCheck)),
             ("web-site", Arc::new(web_site::WebSite::default())),
         ])
-        .with("ocf", Arc::new(ocf::Ocf::of_this_machine()))
-        .with("systemd", Arc::new(systemd::Systemd::of_this_machine()))
+        .with_family("ocf", Arc::new(ocf::Ocf::for_this_machine()))
+        .with_family("systemd", Arc::new(systemd::Systemd::for_this_machine()))
     }
 
     /// Creates a registry that contains only `types`.
@@ -53,7 +53,7 @@ impl Registry {
     }
 
     /// Adds a family under the prefix of its type names.
-    pub(crate) fn with(mut self, prefix: &'static str, family: Arc<dyn Family>) -> Self {
+    pub(crate) fn with_family(mut self, prefix: &'static str, family: Arc<dyn TypeFamily>) -> Self {
         self.families.insert(prefix, family);
         self
     }
@@ -66,14 +66,14 @@ impl Registry {
         }
     }
 
-    fn family(&self, kind: &TypeName) -> Option<&Arc<dyn Family>> {
+    fn family(&self, kind: &TypeName) -> Option<&Arc<dyn TypeFamily>> {
         kind.as_str().split_once(':').and_then(|(first, _)| self.families.get(first))
     }
 
     /// Explains why a type is unavailable, and how to fix that.
-    pub(crate) fn why_not(&self, kind: &TypeName) -> String {
+    pub(crate) fn unavailable_reason(&self, kind: &TypeName) -> String {
         match self.family(kind) {
-            Some(family) => family.why_not(kind),
+            Some(family) => family.explain_missing(kind),
             None => {
                 let built_in: Vec<_> = self.built_in.keys().map(TypeName::as_str).collect();
                 let built_in = built_in.join(", ");
@@ -86,8 +86,8 @@ impl Registry {
     }
 
     /// Lists all types, each with the problem that makes it unusable on this node, if any.
-    pub(crate) fn list(&self) -> Vec<TypeStanding> {
-        let availability = |(name, kind): (&TypeName, &Arc<dyn ResourceType>)| TypeStanding {
+    pub(crate) fn list(&self) -> Vec<TypeAvailability> {
+        let availability = |(name, kind): (&TypeName, &Arc<dyn ResourceType>)| TypeAvailability {
             name: name.clone(),
             problem: kind.problem(),
         };

@@ -22,7 +22,7 @@ pub(crate) static HOST: Host = Host {
 static EVENTS: OnceLock<Mutex<Sender<Event>>> = OnceLock::new();
 
 /// Sets the channel on which the `failed` callback notifies the main loop.
-pub(crate) fn tell_of_failures(events: Sender<Event>) {
+pub(crate) fn set_event_sender(events: Sender<Event>) {
     // There is only one main loop. A second call has no effect.
     let _ = EVENTS.set(Mutex::new(events));
 }

@@ -7,7 +7,7 @@
 mod tables;
 
 use crate::callbacks::HOST;
-use crate::text::Room;
+use crate::text::TextBuffer;
 use libloading::os::unix::{Library, RTLD_LOCAL, RTLD_NOW};
 use model::TypeName;
 use resource_api::abi::{self, ABI_NEWEST, ABI_OLDEST};
@@ -64,10 +64,13 @@ pub(crate) fn load(path: &Path) -> Result<Plugin, LoadError> {
     if let Some([oldest, newest]) = range
         && (oldest > newest || newest < ABI_OLDEST || oldest > ABI_NEWEST)
     {
-        return Err(LoadError::new(LoadStage::Startup, mismatch(&format!("{oldest} to {newest}"), newest)));
+        return Err(LoadError::new(
+            LoadStage::Startup,
+            describe_abi_mismatch(&format!("{oldest} to {newest}"), newest),
+        ));
     }
-    let mut buffer = Room::new();
-    let (text, size) = buffer.parts();
+    let mut buffer = TextBuffer::new();
+    let (text, size) = buffer.as_raw_parts();
     // SAFETY: the function is called as the header specifies, with a static callback table and a buffer of
     // `size` bytes.
     let table = unsafe { startup(&raw const HOST, text, size) };
@@ -80,12 +83,12 @@ pub(crate) fn load(path: &Path) -> Result<Plugin, LoadError> {
     }
     // SAFETY: the pointer is not null, and the startup function returns a plug-in table that lives as long as
     // the library, which is never unloaded.
-    let plugin = unsafe { tables::plugin(table) };
+    let plugin = unsafe { tables::read_plugin(table) };
     plugin.map_err(|problems| LoadError { stage: LoadStage::Startup, problems })
 }
 
 /// Describes an ABI version mismatch: the versions of both sides, and which side to change.
-fn mismatch(library_versions: &str, newest: u32) -> String {
+fn describe_abi_mismatch(library_versions: &str, newest: u32) -> String {
     let advice = if newest < ABI_OLDEST {
         "the library is too old, so install a newer version of the plug-in"
     } else {

@@ -40,56 +40,58 @@ use wire::{Reader, Writer};
 fn main() {
     let code = match serve() {
         Ok(code) => code,
-        Err(Ending { code, why }) => {
+        Err(SetupError { code, reason: why }) => {
             let _ = writeln!(std::io::stderr(), "steadfast-plugin-host: {why}");
             code
         }
     };
     // Skip the library's exit handlers, which may hang while its threads are running.
-    stdio::end(code);
+    stdio::exit_immediately(code);
 }
 
 /// An error that prevents the main loop from starting, with the exit code for it.
-struct Ending {
+struct SetupError {
     code: u8,
-    why: String,
+    reason: String,
 }
 
 /// Forwards the daemon's messages to the main loop until the connection closes or fails.
-fn forward(reader: &mut Reader, events: &mpsc::Sender<Event>) {
+fn forward_messages(reader: &mut Reader, events: &mpsc::Sender<Event>) {
     loop {
-        let event = match reader.next() {
+        let event = match reader.read_message() {
             Ok(Some(message)) => Event::Message(message),
-            Ok(None) => Event::Left(None),
-            Err(why) => Event::Left(Some(why)),
+            Ok(None) => Event::Disconnected(None),
+            Err(why) => Event::Disconnected(Some(why)),
         };
-        let is_last = matches!(event, Event::Left(_));
+        let is_last = matches!(event, Event::Disconnected(_));
         if events.send(event).is_err() || is_last {
             return;
         }
     }
 }
 
-fn serve() -> Result<u8, Ending> {
-    let protocol_error = |why: String| Ending { code: exit::PROTOCOL, why };
+fn serve() -> Result<u8, SetupError> {
+    let protocol_error = |why: String| SetupError { code: exit::PROTOCOL, reason: why };
     let mut arguments = std::env::args_os().skip(1);
     let (Some(library), None) = (arguments.next().map(PathBuf::from), arguments.next()) else {
         let why = "expected the path of a plug-in library as the only argument, and a socket to the Steadfast \
                    daemon as standard input; this program is started by `steadfast run`";
-        return Err(Ending { code: exit::USAGE, why: why.to_owned() });
+        return Err(SetupError { code: exit::USAGE, reason: why.to_owned() });
     };
     let library = std::path::absolute(&library).unwrap_or(library);
-    let socket = stdio::take_socket().map_err(|error| Ending {
+    let socket = stdio::take_socket().map_err(|error| SetupError {
         code: exit::USAGE,
-        why: format!("standard input is not a socket: {error}"),
+        reason: format!("standard input is not a socket: {error}"),
     })?;
     let clone = socket.try_clone().map_err(|error| protocol_error(error.to_string()))?;
     let (mut reader, mut writer) = (Reader::new(clone), Writer::new(socket));
-    let ours = Hello::ours(concat!("steadfast-plugin-host ", env!("CARGO_PKG_VERSION")));
+    let ours = Hello::current(concat!("steadfast-plugin-host ", env!("CARGO_PKG_VERSION")));
     writer.send(&FromMonitor::Hello { hello: ours.clone() });
-    let environment = match reader.next().map_err(&protocol_error)? {
+    let environment = match reader.read_message().map_err(&protocol_error)? {
         None => return Ok(exit::DONE),
-        Some(ToMonitor::Hello { hello, place: environment }) if ours.common(&hello).is_some() => environment,
+        Some(ToMonitor::Hello { hello, place: environment }) if ours.newest_common(&hello).is_some() => {
+            environment
+        }
         Some(ToMonitor::Hello { hello, .. }) => {
             return Err(protocol_error(format!(
                 "the daemon ({}) supports monitor protocol versions {} to {}, but this program supports {} to {}",
@@ -99,13 +101,15 @@ fn serve() -> Result<u8, Ending> {
         Some(_) => return Err(protocol_error("the daemon's first message was not `hello`".to_owned())),
     };
     let (events, receiver) = mpsc::channel();
-    callbacks::tell_of_failures(events.clone());
+    callbacks::set_event_sender(events.clone());
     let reader_events = events.clone();
-    let reading = thread::Builder::new().name("reader".to_owned()).spawn(move || forward(&mut reader, &reader_events));
+    let reading = thread::Builder::new()
+        .name("reader".to_owned())
+        .spawn(move || forward_messages(&mut reader, &reader_events));
     let (loader_events, path) = (events.clone(), library.clone());
     let loading = thread::Builder::new().name("startup".to_owned()).spawn(move || {
         let _ = loader_events.send(Event::Loaded(library::load(&path)));
     });
     reading.and(loading).map_err(|error| protocol_error(format!("could not start a thread: {error}")))?;
-    Ok(MainLoop::new(library, environment, writer, events, main_loop::LOAD_MAX).live(&receiver))
+    Ok(MainLoop::new(library, environment, writer, events, main_loop::LOAD_TIMEOUT).run(&receiver))
 }

@@ -3,10 +3,10 @@
 use crate::hosted_resource::{HostedResource, Request};
 use crate::library::{LoadError, NativeType, Plugin};
 use crate::wire::Writer;
-use crate::worker::Done;
+use crate::worker::Completion;
 use model::TypeName;
 use resource_api::abi::exit;
-use resource_api::message::{LoadStage, NoticedBy, Place, TypeStanding};
+use resource_api::message::{LoadStage, MonitorEnvironment, NoticedBy, TypeAvailability};
 use resource_api::{Failure, FromMonitor, Instance, Outcome, ResourceId, ToMonitor, Verb};
 use std::collections::BTreeMap;
 use std::io::Write as _;
@@ -20,28 +20,28 @@ pub(crate) enum Event {
     /// A message from the daemon.
     Message(ToMonitor),
     /// The daemon closed the connection (`None`), or reading or decoding failed with this error.
-    Left(Option<String>),
+    Disconnected(Option<String>),
     /// The result of loading the library.
     Loaded(Result<Plugin, LoadError>),
     /// A call into the library returned.
-    Done(Done),
+    Done(Completion),
     /// The library reported a resource failure through the `failed` callback.
     Failed { group: String, name: String, why: String },
 }
 
 /// The time allowed for loading the library and running its startup function. Slow initialization belongs in
 /// `online`, which has its own deadline.
-pub(crate) const LOAD_MAX: Duration = Duration::from_secs(30);
+pub(crate) const LOAD_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The wakeup interval when no deadline or health check is pending.
-const IDLE: Duration = Duration::from_secs(3600);
+const IDLE_WAKEUP_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// A request to exit the process with this exit code.
-pub(crate) struct End(pub(crate) u8);
+pub(crate) struct Exit(pub(crate) u8);
 
 /// The context that all resources of the host share.
 pub(crate) struct HostContext {
-    pub(crate) place: Place,
+    pub(crate) environment: MonitorEnvironment,
     pub(crate) events: Sender<Event>,
     writer: Writer,
 }
@@ -51,7 +51,7 @@ impl HostContext {
         self.writer.send(message);
     }
 
-    pub(crate) fn answer(&mut self, call: u64, outcome: Outcome, took: Duration) {
+    pub(crate) fn respond(&mut self, call: u64, outcome: Outcome, took: Duration) {
         let took_us = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
         self.send(&FromMonitor::Answer { call, outcome, took_us });
     }
@@ -63,101 +63,106 @@ pub(crate) struct MainLoop {
     /// `None` until the library is loaded.
     plugin: Option<Plugin>,
     /// The timeout for loading the library, and the resulting deadline.
-    load_max: Duration,
-    load_until: Instant,
+    load_timeout: Duration,
+    load_deadline: Instant,
     /// Messages received before the library was loaded.
-    early: Vec<ToMonitor>,
+    deferred: Vec<ToMonitor>,
     resources: BTreeMap<ResourceId, HostedResource>,
 }
 
 impl MainLoop {
     pub(crate) fn new(
         library: PathBuf,
-        place: Place,
+        place: MonitorEnvironment,
         writer: Writer,
         events: Sender<Event>,
         load_max: Duration,
     ) -> Self {
         Self {
             library,
-            context: HostContext { place, events, writer },
+            context: HostContext { environment: place, events, writer },
             plugin: None,
-            load_max,
-            load_until: Instant::now() + load_max,
-            early: Vec::new(),
+            load_timeout: load_max,
+            load_deadline: Instant::now() + load_max,
+            deferred: Vec::new(),
             resources: BTreeMap::new(),
         }
     }
 
     /// Runs until the process must exit, and returns the exit code.
-    pub(crate) fn live(mut self, events: &Receiver<Event>) -> u8 {
+    pub(crate) fn run(mut self, events: &Receiver<Event>) -> u8 {
         loop {
-            let wait = self.next_moment().saturating_duration_since(Instant::now());
+            let wait = self.next_wakeup().saturating_duration_since(Instant::now());
             let result = match events.recv_timeout(wait) {
-                Ok(event) => self.take(event),
+                Ok(event) => self.handle_event(event),
                 Err(RecvTimeoutError::Timeout) => Ok(()),
                 // Unreachable in practice, because this loop holds a sender itself.
-                Err(RecvTimeoutError::Disconnected) => Err(End(exit::DONE)),
+                Err(RecvTimeoutError::Disconnected) => Err(Exit(exit::DONE)),
             };
-            if let Err(End(code)) = result.and_then(|()| self.look_at_the_clock(Instant::now())) {
+            if let Err(Exit(code)) = result.and_then(|()| self.handle_timers(Instant::now())) {
                 return code;
             }
         }
     }
 
-    fn next_moment(&self) -> Instant {
-        let loading = self.plugin.is_none().then_some(self.load_until);
-        let wakeups = self.resources.values().filter_map(HostedResource::next_moment).chain(loading);
-        wakeups.min().unwrap_or_else(|| Instant::now() + IDLE)
+    fn next_wakeup(&self) -> Instant {
+        let loading = self.plugin.is_none().then_some(self.load_deadline);
+        let wakeups = self.resources.values().filter_map(HostedResource::next_wakeup).chain(loading);
+        wakeups.min().unwrap_or_else(|| Instant::now() + IDLE_WAKEUP_INTERVAL)
     }
 
-    fn look_at_the_clock(&mut self, now: Instant) -> Result<(), End> {
-        if self.plugin.is_none() && now >= self.load_until {
-            let timeout = model::HumanDuration(self.load_max);
+    fn handle_timers(&mut self, now: Instant) -> Result<(), Exit> {
+        if self.plugin.is_none() && now >= self.load_deadline {
+            let timeout = model::HumanDuration(self.load_timeout);
             let why = format!("the startup function did not return within {timeout}");
-            return Err(self.not_loaded(&LoadError { stage: LoadStage::Startup, problems: vec![why] }));
+            return Err(
+                self.report_load_failure(&LoadError { stage: LoadStage::Startup, problems: vec![why] })
+            );
         }
         for resource in self.resources.values_mut() {
-            resource.look_if_due(now, &mut self.context);
+            resource.check_if_due(now, &mut self.context);
         }
-        let hung = self.resources.values_mut().find_map(|resource| resource.hung(now, &mut self.context));
+        let hung = self
+            .resources
+            .values_mut()
+            .find_map(|resource| resource.expire_overdue_call(now, &mut self.context));
         match hung {
-            Some(hung_call) => Err(self.give_up(&hung_call)),
+            Some(hung_call) => Err(self.abort_on_hung_call(&hung_call)),
             None => Ok(()),
         }
     }
 
     /// Prepares to exit because a call hangs, which is the only way to stop foreign code. Fails all other
     /// pending calls, so that the daemon knows that it must probe their resources again.
-    fn give_up(&mut self, hung_call: &str) -> End {
+    fn abort_on_hung_call(&mut self, hung_call: &str) -> Exit {
         let reason = format!("the plug-in host exited because {hung_call} did not return");
         let _ = writeln!(std::io::stderr(), "steadfast-plugin-host: {reason}");
         for resource in self.resources.values_mut() {
             resource.fail_all(&Outcome::failed(Failure::Crashed, &reason), &mut self.context);
         }
-        End(exit::HUNG)
+        Exit(exit::HUNG)
     }
 
-    fn take(&mut self, event: Event) -> Result<(), End> {
+    fn handle_event(&mut self, event: Event) -> Result<(), Exit> {
         match event {
-            Event::Left(None) => return Err(End(exit::DONE)),
-            Event::Left(Some(why)) => {
+            Event::Disconnected(None) => return Err(Exit(exit::DONE)),
+            Event::Disconnected(Some(why)) => {
                 let _ = writeln!(std::io::stderr(), "steadfast-plugin-host: {why}");
-                return Err(End(exit::PROTOCOL));
+                return Err(Exit(exit::PROTOCOL));
             }
             Event::Loaded(Ok(plugin)) => {
                 let (name, version) = (&plugin.name, &plugin.version);
                 let _ = writeln!(std::io::stderr(), "steadfast-plugin-host: loaded {name} {version}");
                 self.plugin = Some(plugin);
-                for message in std::mem::take(&mut self.early) {
-                    self.said(message)?;
+                for message in std::mem::take(&mut self.deferred) {
+                    self.handle_message(message)?;
                 }
             }
-            Event::Loaded(Err(error)) => return Err(self.not_loaded(&error)),
-            Event::Message(message) => self.said(message)?,
+            Event::Loaded(Err(error)) => return Err(self.report_load_failure(&error)),
+            Event::Message(message) => self.handle_message(message)?,
             Event::Done(done) => {
                 if let Some(resource) = self.resources.get_mut(&done.id)
-                    && resource.done(done.by, done.outcome, &mut self.context)
+                    && resource.handle_completion(done.source, done.outcome, &mut self.context)
                 {
                     self.resources.remove(&done.id);
                 }
@@ -168,36 +173,36 @@ impl MainLoop {
                     .iter_mut()
                     .find(|(id, _)| id.group.as_str() == group && id.resource.as_str() == name);
                 if let Some((_, resource)) = known {
-                    resource.said_to_have_failed(why);
+                    resource.record_reported_failure(why);
                 }
             }
         }
         Ok(())
     }
 
-    fn not_loaded(&mut self, error: &LoadError) -> End {
+    fn report_load_failure(&mut self, error: &LoadError) -> Exit {
         let (library, problems) = (self.library.clone(), error.problems.clone());
         self.context.send(&FromMonitor::LoadFailed { library, stage: error.stage, problems });
         let reason = error.problems.join("; ");
-        for message in std::mem::take(&mut self.early) {
+        for message in std::mem::take(&mut self.deferred) {
             if let ToMonitor::Call { call, .. } = message {
                 let outcome = Outcome::failed(Failure::NotLoadable, &reason);
-                self.context.answer(call, outcome, Duration::ZERO);
+                self.context.respond(call, outcome, Duration::ZERO);
             }
         }
-        End(if error.stage == LoadStage::Startup { exit::STARTUP } else { exit::LOAD })
+        Exit(if error.stage == LoadStage::Startup { exit::STARTUP } else { exit::LOAD })
     }
 
-    fn said(&mut self, message: ToMonitor) -> Result<(), End> {
+    fn handle_message(&mut self, message: ToMonitor) -> Result<(), Exit> {
         match message {
-            ToMonitor::Quit => return Err(End(exit::DONE)),
+            ToMonitor::Quit => return Err(Exit(exit::DONE)),
             ToMonitor::Ping { nonce } => self.context.send(&FromMonitor::Pong { nonce }),
             ToMonitor::Hello { .. } => {}
             message => match self.plugin.take() {
                 // These messages cannot be handled until the library is loaded.
-                None => self.early.push(message),
+                None => self.deferred.push(message),
                 Some(plugin) => {
-                    self.asked(message, &plugin);
+                    self.handle_request(message, &plugin);
                     self.plugin = Some(plugin);
                 }
             },
@@ -205,21 +210,21 @@ impl MainLoop {
         Ok(())
     }
 
-    fn asked(&mut self, message: ToMonitor, plugin: &Plugin) {
+    fn handle_request(&mut self, message: ToMonitor, plugin: &Plugin) {
         let context = &mut self.context;
         match message {
             ToMonitor::List => {
-                let availability = |(name, kind): (&_, &Result<_, String>)| TypeStanding {
+                let availability = |(name, kind): (&_, &Result<_, String>)| TypeAvailability {
                     name: Clone::clone(name),
                     problem: kind.as_ref().err().cloned(),
                 };
                 context.send(&FromMonitor::Types { types: plugin.types.iter().map(availability).collect() });
             }
-            ToMonitor::Describe { kind } => context.send(&described(plugin, kind)),
+            ToMonitor::Describe { kind } => context.send(&describe_type(plugin, kind)),
             ToMonitor::Open { instance } => {
-                let kind = kind_of(plugin, &instance);
+                let kind = resolve_type(plugin, &instance);
                 match self.resources.get_mut(&instance.id) {
-                    Some(known) => known.becomes(instance, kind),
+                    Some(known) => known.reconfigure(instance, kind),
                     None => {
                         self.resources.insert(instance.id.clone(), HostedResource::new(instance, kind));
                     }
@@ -234,7 +239,7 @@ impl MainLoop {
             }
             ToMonitor::Watch { id, on } => {
                 if let Some(resource) = self.resources.get_mut(&id) {
-                    resource.watch(on);
+                    resource.set_watched(on);
                 }
             }
             ToMonitor::Cancel { call } => {
@@ -244,7 +249,7 @@ impl MainLoop {
             }
             ToMonitor::Call { call, id, verb, deadline_ms, arguments } => {
                 let deadline = Duration::from_millis(deadline_ms);
-                self.call(call, &id, Request { verb, deadline, arguments });
+                self.route_call(call, &id, Request { verb, deadline, arguments });
             }
             // Native types neither query the cluster nor store notes in it.
             // The daemon sends leases only to the monitor that runs agents, because plug-in code may block for
@@ -256,19 +261,21 @@ impl MainLoop {
     }
 
     /// Passes a call to its resource. The call fails if the resource is not open.
-    fn call(&mut self, call: u64, id: &ResourceId, request: Request) {
+    fn route_call(&mut self, call: u64, id: &ResourceId, request: Request) {
         match self.resources.get_mut(id) {
-            Some(resource) if !resource.is_closing() => resource.call(call, request, &mut self.context),
+            Some(resource) if !resource.is_closing() => {
+                resource.enqueue_call(call, request, &mut self.context)
+            }
             _ => {
                 let outcome = Outcome::failed(Failure::Undefined, format!("{id} was not opened"));
-                self.context.answer(call, outcome, Duration::ZERO);
+                self.context.respond(call, outcome, Duration::ZERO);
             }
         }
     }
 }
 
 /// Builds the response to a `Describe` request.
-fn described(plugin: &Plugin, kind: TypeName) -> FromMonitor {
+fn describe_type(plugin: &Plugin, kind: TypeName) -> FromMonitor {
     let (description, reason) = match plugin.types.get(&kind) {
         Some(Ok(kind)) => (Some(kind.description.clone()), String::new()),
         Some(Err(problem)) => (None, problem.clone()),
@@ -277,7 +284,7 @@ fn described(plugin: &Plugin, kind: TypeName) -> FromMonitor {
     FromMonitor::Described { kind, description, reason }
 }
 
-fn kind_of(plugin: &Plugin, instance: &Instance) -> Result<Arc<NativeType>, Outcome> {
+fn resolve_type(plugin: &Plugin, instance: &Instance) -> Result<Arc<NativeType>, Outcome> {
     match plugin.types.get(&instance.kind) {
         Some(Ok(kind)) => Ok(kind.clone()),
         Some(Err(problem)) => Err(Outcome::failed(Failure::NotLoadable, problem)),
@@ -289,7 +296,7 @@ fn kind_of(plugin: &Plugin, instance: &Instance) -> Result<Arc<NativeType>, Outc
 }
 
 /// Maps the verb of a health check to the detection method that is reported with a change.
-pub(crate) fn noticed_by(verb: Verb) -> NoticedBy {
+pub(crate) fn detection_method(verb: Verb) -> NoticedBy {
     if verb == Verb::IsAlive { NoticedBy::IsAlive } else { NoticedBy::LooksAlive }
 }
 
@@ -303,11 +310,14 @@ mod tests {
     use std::sync::mpsc;
 
     #[test]
-    fn a_library_that_is_not_loaded_in_time_is_given_up_with_the_reason_and_who_waits_is_answered() {
+    fn load_timeout_is_reported_and_fails_pending_calls() {
         let (ours, mut theirs) = UnixStream::pair().expect("the socket pair is created");
         let (events, receiver) = mpsc::channel();
-        let place = Place { node: "n1".to_owned(), run_dir: "/nowhere".into(), cgroup: None };
-        let id = ResourceId { group: "g".parse().expect("valid name"), resource: "r".parse().expect("valid name") };
+        let place = MonitorEnvironment { node: "n1".to_owned(), run_dir: "/nowhere".into(), cgroup: None };
+        let id = ResourceId {
+            group: "g".parse().expect("valid name"),
+            resource: "r".parse().expect("valid name"),
+        };
         let call = ToMonitor::Call {
             call: 7,
             id,
@@ -318,13 +328,14 @@ mod tests {
         events.send(Event::Message(call)).expect("the channel is open");
         let main_loop =
             MainLoop::new("/a.so".into(), place, Writer::new(ours), events, Duration::from_millis(20));
-        assert_eq!(main_loop.live(&receiver), exit::STARTUP);
+        assert_eq!(main_loop.run(&receiver), exit::STARTUP);
 
         let mut bytes = Vec::new();
         theirs.read_to_end(&mut bytes).expect("the socket is readable");
         let mut decoder = Decoder::default();
         decoder.feed(&bytes);
-        let messages: Vec<FromMonitor> = std::iter::from_fn(|| decoder.take().expect("valid frames")).collect();
+        let messages: Vec<FromMonitor> =
+            std::iter::from_fn(|| decoder.next_message().expect("valid frames")).collect();
         let [FromMonitor::LoadFailed { stage, problems, .. }, FromMonitor::Answer { call: 7, outcome, .. }] =
             messages.as_slice()
         else {

@@ -19,7 +19,7 @@ pub(crate) fn take_socket() -> io::Result<UnixStream> {
 }
 
 /// Exits immediately, without running exit handlers.
-pub(crate) fn end(code: u8) -> ! {
+pub(crate) fn exit_immediately(code: u8) -> ! {
     // SAFETY: `_exit` runs no more code in this process and has no preconditions.
     unsafe { libc::_exit(i32::from(code)) }
 }

@@ -37,15 +37,15 @@ pub(crate) unsafe fn read_lossy(ptr: *const c_char) -> String {
 }
 
 /// A buffer into which a plug-in function may write a message.
-pub(crate) struct Room(Vec<u8>);
+pub(crate) struct TextBuffer(Vec<u8>);
 
-impl Room {
+impl TextBuffer {
     pub(crate) fn new() -> Self {
         Self(vec![0; TEXT_MAX_BYTES])
     }
 
     /// The pointer and size to pass to the function, which must not write beyond that size.
-    pub(crate) fn parts(&mut self) -> (*mut c_char, usize) {
+    pub(crate) fn as_raw_parts(&mut self) -> (*mut c_char, usize) {
         (self.0.as_mut_ptr().cast(), self.0.len())
     }
 
@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_no_text_is_told_so() {
+    fn invalid_strings_are_rejected() {
         let read = |bytes: &[u8]| {
             // SAFETY: each input is null-terminated, or longer than `read` ever reads.
             unsafe { read(bytes.as_ptr().cast()) }
@@ -74,8 +74,8 @@ mod tests {
     }
 
     #[test]
-    fn a_call_may_fill_all_its_room_and_forget_the_zero() {
-        let mut buffer = Room::new();
+    fn full_buffer_without_terminator_is_readable() {
+        let mut buffer = TextBuffer::new();
         assert_eq!(buffer.text(), "");
         buffer.0.fill(b'x');
         assert_eq!(buffer.text().len(), TEXT_MAX_BYTES);

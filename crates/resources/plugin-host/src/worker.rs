@@ -6,7 +6,7 @@
 
 use crate::library::NativeType;
 use crate::main_loop::Event;
-use crate::text::Room;
+use crate::text::TextBuffer;
 use resource_api::instance::as_text;
 use resource_api::{Failure, Instance, Outcome, ResourceId, Verb, abi};
 use std::ffi::{CString, c_char, c_void};
@@ -23,15 +23,15 @@ pub(crate) enum Work {
 }
 
 /// The result of a call that has returned.
-pub(crate) struct Done {
+pub(crate) struct Completion {
     pub(crate) id: ResourceId,
-    pub(crate) by: By,
+    pub(crate) source: CompletionSource,
     pub(crate) outcome: Outcome,
 }
 
 /// The thread on which a call completed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum By {
+pub(crate) enum CompletionSource {
     /// The worker thread, after a regular call.
     Worker,
     /// The worker thread, after closing the handle. The thread has exited.
@@ -43,12 +43,12 @@ pub(crate) enum By {
 /// The handle returned by `open`, or `None` while the resource is closed. A concurrent `terminate` holds the read
 /// lock during its call, and the worker opens and closes under the write lock, so a handle is never closed while
 /// it is in use.
-type Slot = RwLock<Option<AtomicPtr<c_void>>>;
+type HandleSlot = RwLock<Option<AtomicPtr<c_void>>>;
 
 /// The main loop's handle to a worker thread.
 pub(crate) struct Worker {
-    orders: Sender<Work>,
-    slot: Arc<Slot>,
+    commands: Sender<Work>,
+    slot: Arc<HandleSlot>,
     events: Sender<Event>,
     id: ResourceId,
 }
@@ -59,47 +59,50 @@ const STACK_BYTES: usize = 8 << 20;
 impl Worker {
     pub(crate) fn start(id: &ResourceId, node: &str, events: &Sender<Event>) -> io::Result<Self> {
         let (commands, receiver) = mpsc::channel();
-        let slot = Arc::new(Slot::default());
-        let thread = Thread {
+        let slot = Arc::new(HandleSlot::default());
+        let thread = WorkerThread {
             slot: slot.clone(),
             node: CString::new(node)?,
             open: None,
             events: events.clone(),
             id: id.clone(),
         };
-        builder(id).spawn(move || thread.run(&receiver))?;
-        Ok(Self { orders: commands, slot, events: events.clone(), id: id.clone() })
+        thread_builder(id).spawn(move || thread.run(&receiver))?;
+        Ok(Self { commands, slot, events: events.clone(), id: id.clone() })
     }
 
     /// Queues a command for the thread.
-    pub(crate) fn order(&self, work: Work) {
+    pub(crate) fn submit(&self, work: Work) {
         // The thread keeps receiving until it gets `Work::Close`.
-        let _ = self.orders.send(work);
+        let _ = self.commands.send(work);
     }
 
     /// Calls `terminate` on a separate thread, because the worker thread is blocked in another call.
     pub(crate) fn terminate(&self, kind: Arc<NativeType>) -> io::Result<()> {
         let (slot, events, id) = (self.slot.clone(), self.events.clone(), self.id.clone());
-        builder(&id).spawn(move || {
+        thread_builder(&id).spawn(move || {
             let open = slot.read().unwrap_or_else(PoisonError::into_inner);
-            let outcome = match (&*open, kind.call(Verb::Terminate)) {
-                (Some(handle), Some(call)) => plain(Verb::Terminate, call, handle.load(Ordering::Acquire)),
+            let outcome = match (&*open, kind.entry_point(Verb::Terminate)) {
+                (Some(handle), Some(call)) => {
+                    invoke_entry_point(Verb::Terminate, call, handle.load(Ordering::Acquire))
+                }
                 (None, _) => Outcome::failed(Failure::Generic, "the resource could not be opened"),
-                (_, None) => unimplemented(Verb::Terminate),
+                (_, None) => unimplemented_outcome(Verb::Terminate),
             };
             drop(open);
-            let _ = events.send(Event::Done(Done { id, by: By::Terminator, outcome }));
+            let _ =
+                events.send(Event::Done(Completion { id, source: CompletionSource::Terminator, outcome }));
         })?;
         Ok(())
     }
 }
 
-fn builder(id: &ResourceId) -> thread::Builder {
+fn thread_builder(id: &ResourceId) -> thread::Builder {
     thread::Builder::new().name(id.resource.to_string()).stack_size(STACK_BYTES)
 }
 
-struct Thread {
-    slot: Arc<Slot>,
+struct WorkerThread {
+    slot: Arc<HandleSlot>,
     node: CString,
     /// The definition and type for which the handle was opened.
     open: Option<(Arc<Instance>, Arc<NativeType>)>,
@@ -107,20 +110,20 @@ struct Thread {
     id: ResourceId,
 }
 
-impl Thread {
+impl WorkerThread {
     fn run(mut self, commands: &Receiver<Work>) {
         while let Ok(work) = commands.recv() {
             let (by, outcome) = match work {
                 Work::Call { instance, kind, verb, request } => {
-                    (By::Worker, self.call(&instance, &kind, verb, request))
+                    (CompletionSource::Worker, self.call(&instance, &kind, verb, request))
                 }
                 Work::Close => {
                     self.close();
-                    (By::Closed, Outcome::done())
+                    (CompletionSource::Closed, Outcome::done())
                 }
             };
-            let _ = self.events.send(Event::Done(Done { id: self.id.clone(), by, outcome }));
-            if by == By::Closed {
+            let _ = self.events.send(Event::Done(Completion { id: self.id.clone(), source: by, outcome }));
+            if by == CompletionSource::Closed {
                 return;
             }
         }
@@ -142,20 +145,20 @@ impl Thread {
         let Some(handle) = self.handle() else {
             return Outcome::failed(Failure::Undefined, "the resource is not open");
         };
-        match (verb, kind.call(verb), kind.control) {
+        match (verb, kind.entry_point(verb), kind.control) {
             (Verb::Control, _, Some(control)) => {
                 let Ok(request) = CString::new(request) else {
                     return Outcome::failed(Failure::Arguments, "the request contains a null byte");
                 };
-                let mut buffer = Room::new();
-                let (text, size) = buffer.parts();
+                let mut buffer = TextBuffer::new();
+                let (text, size) = buffer.as_raw_parts();
                 // SAFETY: the type's function is called with an open handle of that type, a null-terminated
                 // request and a buffer of `size` bytes.
                 let status = unsafe { control(handle, request.as_ptr(), text, size) };
-                outcome(verb, status, buffer.text())
+                outcome_from_status(verb, status, buffer.text())
             }
-            (verb, Some(call), _) => plain(verb, call, handle),
-            (verb, None, _) => unimplemented(verb),
+            (verb, Some(call), _) => invoke_entry_point(verb, call, handle),
+            (verb, None, _) => unimplemented_outcome(verb),
         }
     }
 
@@ -166,9 +169,11 @@ impl Thread {
     }
 
     fn open(&mut self, instance: &Arc<Instance>, kind: &Arc<NativeType>) -> Result<(), Outcome> {
-        let null_byte_error =
-            |subject: &str| Outcome::failed(Failure::NotConfigured, format!("{subject} contains a null byte"));
-        let to_c_string = |subject: &str, text: String| CString::new(text).map_err(|_| null_byte_error(subject));
+        let null_byte_error = |subject: &str| {
+            Outcome::failed(Failure::NotConfigured, format!("{subject} contains a null byte"))
+        };
+        let to_c_string =
+            |subject: &str, text: String| CString::new(text).map_err(|_| null_byte_error(subject));
         let group = to_c_string("the group name", instance.id.group.to_string())?;
         let name = to_c_string("the resource name", instance.id.resource.to_string())?;
         let mut values = Vec::new();
@@ -188,14 +193,14 @@ impl Thread {
             parameters_count: values.len(),
         };
         let mut handle = std::ptr::null_mut();
-        let mut buffer = Room::new();
-        let (text, size) = buffer.parts();
+        let mut buffer = TextBuffer::new();
+        let (text, size) = buffer.as_raw_parts();
         let mut slot = self.slot.write().unwrap_or_else(PoisonError::into_inner);
         // SAFETY: this is the type's `open`. The structure and all strings that it points to outlive the call,
         // and the buffer has `size` bytes.
         let status = unsafe { (kind.open)(&raw const resource, &raw mut handle, text, size) };
         if status != abi::OK {
-            let failed = outcome(Verb::Validate, status, buffer.text());
+            let failed = outcome_from_status(Verb::Validate, status, buffer.text());
             return Err(Outcome { text: format!("could not open the resource: {}", failed.text), ..failed });
         }
         *slot = Some(AtomicPtr::new(handle));
@@ -213,20 +218,20 @@ impl Thread {
     }
 }
 
-fn plain(verb: Verb, call: abi::Call, handle: abi::Handle) -> Outcome {
-    let mut buffer = Room::new();
-    let (text, size): (*mut c_char, usize) = buffer.parts();
+fn invoke_entry_point(verb: Verb, call: abi::Call, handle: abi::Handle) -> Outcome {
+    let mut buffer = TextBuffer::new();
+    let (text, size): (*mut c_char, usize) = buffer.as_raw_parts();
     // SAFETY: the type's function is called with an open handle of that type and a buffer of `size` bytes.
     let status = unsafe { call(handle, text, size) };
-    outcome(verb, status, buffer.text())
+    outcome_from_status(verb, status, buffer.text())
 }
 
-fn unimplemented(verb: Verb) -> Outcome {
+fn unimplemented_outcome(verb: Verb) -> Outcome {
     Outcome::failed(Failure::Unimplemented, format!("the plug-in does not implement `{verb}`"))
 }
 
 /// Converts the status code that a call returned into an outcome. Its meaning depends on the verb.
-fn outcome(verb: Verb, status: abi::Status, text: String) -> Outcome {
+fn outcome_from_status(verb: Verb, status: abi::Status, text: String) -> Outcome {
     let is_health_check = matches!(verb, Verb::Probe | Verb::LooksAlive | Verb::IsAlive);
     let failure = match status {
         abi::OK if is_health_check => return Outcome { text, ..Outcome::running() },
@@ -242,7 +247,8 @@ fn outcome(verb: Verb, status: abi::Status, text: String) -> Outcome {
         abi::NOT_INSTALLED => Failure::NotInstalled,
         abi::NOT_CONFIGURED => Failure::NotConfigured,
         other => {
-            let reason = format!("`{verb}` returned status {other}, which is undefined for it (message {text:?})");
+            let reason =
+                format!("`{verb}` returned status {other}, which is undefined for it (message {text:?})");
             return Outcome::failed(Failure::Undefined, reason);
         }
     };

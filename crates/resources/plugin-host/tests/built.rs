@@ -7,12 +7,12 @@ use tempfile::TempDir;
 // The dependency makes cargo build the shared library next to this test binary.
 use example_plugin as _;
 
-fn root() -> PathBuf {
+fn workspace_root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..")
 }
 
 /// The path of the example plug-in written in Rust.
-pub(crate) fn example_in_rust() -> PathBuf {
+pub(crate) fn rust_example_path() -> PathBuf {
     let library = std::env::current_exe().unwrap().with_file_name("libexample_plugin.so");
     assert!(library.exists(), "cargo should have built {}", library.display());
     library
@@ -33,18 +33,19 @@ impl Libraries {
     pub(crate) fn compile(&self, name: &str, source: &str, options: &[&str]) -> PathBuf {
         let mut cc = Command::new("cc");
         cc.current_dir(self.0.path()).args(["-shared", "-fPIC", "-Wall", "-Wextra", "-Werror", "-pthread"]);
-        cc.arg("-I").arg(root().join("crates/core/resource-api/include")).args(["-o", name]);
-        let output = cc.arg(root().join(source)).args(options).output().expect("a C compiler is installed");
+        cc.arg("-I").arg(workspace_root().join("crates/core/resource-api/include")).args(["-o", name]);
+        let output =
+            cc.arg(workspace_root().join(source)).args(options).output().expect("a C compiler is installed");
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         self.path(name)
     }
 
-    pub(crate) fn unruly(&self, options: &[&str]) -> PathBuf {
+    pub(crate) fn build_unruly(&self, options: &[&str]) -> PathBuf {
         self.compile("unruly.so", "crates/resources/plugin-host/tests/plugins/unruly.c", options)
     }
 
     /// Builds this version of the vendor's helper library, and links it where the plug-in finds it.
-    pub(crate) fn helper(&self, version: u32) {
+    pub(crate) fn build_helper(&self, version: u32) {
         let (file, define) = (format!("libvendor.so.{version}"), format!("-DVENDOR_VERSION={version}"));
         let source = "examples/plugins/c/vendor_helper.c";
         self.compile(&file, source, &[&define, "-Wl,-soname,libvendor.so"]);
@@ -53,7 +54,7 @@ impl Libraries {
         std::os::unix::fs::symlink(file, link).unwrap();
     }
 
-    pub(crate) fn example_in_c(&self) -> PathBuf {
+    pub(crate) fn build_c_example(&self) -> PathBuf {
         let source = "examples/plugins/c/vendor_disk.c";
         self.compile("vendor_disk.so", source, &["-L.", "-lvendor", "-Wl,-rpath,$ORIGIN"])
     }

@@ -33,7 +33,7 @@ impl Cgroup {
         })?;
         let dir = mount.join(path.trim_start_matches('/'));
         // Test by creating a cgroup: the hierarchy may be mounted read-only, or be owned by another user.
-        let trial = Self::below(&dir, &format!("steadfast-trial-{}", std::process::id())).ok()?;
+        let trial = Self::open_or_create(&dir, &format!("steadfast-trial-{}", std::process::id())).ok()?;
         trial.remove().ok()?;
         Some(dir)
     }
@@ -43,7 +43,7 @@ impl Cgroup {
     ///
     /// # Errors
     /// Fails if the cgroup cannot be created, or is not a v2 cgroup.
-    pub fn below(dir: &Path, name: &str) -> Result<Self, CgroupError> {
+    pub fn open_or_create(dir: &Path, name: &str) -> Result<Self, CgroupError> {
         let path = dir.join(name);
         let error = |what, source| CgroupError { what, path: path.clone(), source };
         match fs::create_dir(&path) {
@@ -65,7 +65,7 @@ impl Cgroup {
     }
 
     /// Opens `cgroup.procs`, to which a process writes in order to join the cgroup.
-    pub(crate) fn procs(&self) -> Result<File, CgroupError> {
+    pub(crate) fn open_procs_file(&self) -> Result<File, CgroupError> {
         let path = self.0.join("cgroup.procs");
         File::options().write(true).open(&path).map_err(|source| CgroupError { what: "open", path, source })
     }

@@ -1,12 +1,12 @@
 //! The description of a program to run, and the handle of the resulting child process.
 
 use crate::cgroup::{Cgroup, CgroupError};
-use crate::enter::{enter, record, unprotect};
 use crate::output::Output;
-use crate::record::Record;
+use crate::pid_file::PidFile;
+use crate::pre_exec::{join_cgroup_before_exec, reset_oom_score_before_exec, write_pid_before_exec};
 use crate::start;
 use crate::tree;
-use crate::watched::{Identity, Watched};
+use crate::watched::{ProcessIdentity, WatchedProcess};
 use rustix::process::{Pid, Signal, kill_process_group};
 use std::ffi::OsString;
 use std::fs::File;
@@ -18,7 +18,7 @@ use std::process::{ExitStatus, Stdio};
 use tokio::process::{Child, Command};
 
 /// The number of bytes of standard error that are kept if it is captured separately: about one screen.
-const ERRORS_MAX: usize = 4 << 10;
+const STDERR_MAX: usize = 4 << 10;
 
 /// The user and group that a program runs as.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,7 +39,7 @@ pub struct Job {
     /// The complete environment.
     pub environment: Vec<(OsString, OsString)>,
     /// The working directory. Defaults to `/`.
-    pub folder: Option<PathBuf>,
+    pub working_dir: Option<PathBuf>,
     /// The user to run as. Defaults to the user of this process.
     pub user: Option<User>,
     /// The cgroup to run in.
@@ -54,11 +54,11 @@ pub struct Job {
     /// Whether standard error is captured separately, for output that will be parsed. Otherwise both streams are
     /// merged in the order in which they are read. They use two pipes, so writes to different streams in quick
     /// succession may be reordered; the order within each stream is preserved.
-    pub errors_apart: bool,
+    pub separate_stderr: bool,
     /// A file that holds the child's PID while it runs. If this process dies, its next incarnation uses the file to
     /// find the orphaned run, and kills it before starting another run with the same PID file. Applies only to jobs
     /// that [`run`](crate::run()) waits for.
-    pub record: Option<PathBuf>,
+    pub pid_file: Option<PathBuf>,
 }
 
 impl Job {
@@ -69,14 +69,14 @@ impl Job {
             program: program.into(),
             args: Vec::new(),
             environment: Vec::new(),
-            folder: None,
+            working_dir: None,
             user: None,
             cgroup: None,
             output_max: 64 << 10,
             input: None,
             output_file: None,
-            errors_apart: false,
-            record: None,
+            separate_stderr: false,
+            pid_file: None,
         }
     }
 
@@ -103,12 +103,12 @@ impl Job {
     ///
     /// # Panics
     /// Panics if called outside a tokio runtime.
-    pub async fn start(self) -> Result<Started, SpawnError> {
+    pub async fn start(self) -> Result<ChildProcess, SpawnError> {
         start::start(self).await
     }
 
     /// Returns a pipe that already holds the whole input, so that no writer has to wait for the child to read it.
-    fn stdin(&self) -> std::io::Result<Stdio> {
+    fn prepare_stdin(&self) -> std::io::Result<Stdio> {
         const PIPE: usize = 64 << 10;
         let Some(input) = &self.input else { return Ok(Stdio::null()) };
         if input.len() > PIPE {
@@ -120,12 +120,12 @@ impl Job {
     }
 
     /// Starts the program and blocks until it has been executed: indefinitely if its disk is unresponsive.
-    pub(crate) fn spawn(&self) -> Result<Started, SpawnError> {
+    pub(crate) fn spawn(&self) -> Result<ChildProcess, SpawnError> {
         let failed = |source| SpawnError::Run { program: self.program.clone(), source };
         let mut command = std::process::Command::new(&self.program);
         command.args(&self.args).env_clear().envs(self.environment.iter().map(|(name, value)| (name, value)));
-        command.current_dir(self.folder.as_deref().unwrap_or("/".as_ref())).process_group(0);
-        command.stdin(self.stdin().map_err(failed)?).stdout(Stdio::piped()).stderr(Stdio::piped());
+        command.current_dir(self.working_dir.as_deref().unwrap_or("/".as_ref())).process_group(0);
+        command.stdin(self.prepare_stdin().map_err(failed)?).stdout(Stdio::piped()).stderr(Stdio::piped());
         if let Some(path) = &self.output_file {
             let refused = |source| SpawnError::OutputFile { path: path.clone(), source };
             // Append mode allows the file to be truncated while the child is writing to it.
@@ -136,19 +136,19 @@ impl Job {
             // When running as root, the standard library drops supplementary groups before it changes the user.
             command.gid(user.gid).uid(user.uid);
         }
-        if let Some(path) = &self.record {
-            let refused = |source| SpawnError::Record { path: path.clone(), source };
-            command.env(Record::VARIABLE, path);
-            record(&mut command, File::create(path).map_err(refused)?);
+        if let Some(path) = &self.pid_file {
+            let refused = |source| SpawnError::PidFile { path: path.clone(), source };
+            command.env(PidFile::VARIABLE, path);
+            write_pid_before_exec(&mut command, File::create(path).map_err(refused)?);
         }
         if let Some(cgroup) = &self.cgroup {
-            enter(&mut command, cgroup.procs()?);
+            join_cgroup_before_exec(&mut command, cgroup.open_procs_file()?);
         }
-        let is_protected = is_protected();
+        let is_protected = is_oom_protected();
         if is_protected {
-            unprotect(&mut command);
+            reset_oom_score_before_exec(&mut command);
         }
-        if self.record.is_some() || self.cgroup.is_some() || is_protected {
+        if self.pid_file.is_some() || self.cgroup.is_some() || is_protected {
             refuse_script_without_interpreter(&self.program).map_err(failed)?;
         }
         let mut child = Command::from(command).spawn().map_err(failed)?;
@@ -158,22 +158,22 @@ impl Job {
             // This fails if the child has already exited.
             let _ = std::fs::write(format!("/proc/{}/oom_score_adj", pid.as_raw_nonzero()), "0");
         }
-        let output = Output::keeping(self.output_max);
-        let errors = if self.errors_apart { Output::keeping(ERRORS_MAX) } else { output.clone() };
+        let output = Output::with_limit(self.output_max);
+        let errors = if self.separate_stderr { Output::with_limit(STDERR_MAX) } else { output.clone() };
         let mut readers = tokio::task::JoinSet::new();
         if let Some(stdout) = child.stdout.take() {
-            readers.spawn(output.clone().read(stdout));
+            readers.spawn(output.clone().capture(stdout));
         }
         if let Some(stderr) = child.stderr.take() {
-            readers.spawn(errors.clone().read(stderr));
+            readers.spawn(errors.clone().capture(stderr));
         }
-        Ok(Started { child, pid, output, errors, readers })
+        Ok(ChildProcess { child, pid, output, errors, readers })
     }
 }
 
 /// Whether this process is protected from the OOM killer. Children would inherit the protection, and the kernel would
 /// then kill the administrator's login session instead of a service that exhausts memory.
-fn is_protected() -> bool {
+fn is_oom_protected() -> bool {
     let own = std::fs::read_to_string("/proc/self/oom_score_adj").unwrap_or_default();
     own.trim().parse().is_ok_and(|score: i32| score < 0)
 }
@@ -213,7 +213,7 @@ pub enum SpawnError {
     },
     /// The PID file cannot be written.
     #[error("cannot write the PID file {}: {source}", path.display())]
-    Record {
+    PidFile {
         /// Path of the PID file.
         path: PathBuf,
         /// The cause.
@@ -222,7 +222,7 @@ pub enum SpawnError {
     },
     /// A run orphaned by a previous incarnation of this process was killed but has not exited.
     #[error("process {pid}, left running by a previous resource monitor, was killed but has not exited")]
-    FormerRuns {
+    OrphanStillRunning {
         /// The PID of the remaining process.
         pid: i32,
     },
@@ -233,7 +233,7 @@ pub enum SpawnError {
 
 /// The handle of a started child process.
 #[derive(Debug)]
-pub struct Started {
+pub struct ChildProcess {
     child: Child,
     pid: Pid,
     output: Output,
@@ -241,7 +241,7 @@ pub struct Started {
     readers: tokio::task::JoinSet<()>,
 }
 
-impl Started {
+impl ChildProcess {
     /// The child's PID, which is also its process group ID.
     #[must_use]
     pub fn pid(&self) -> Pid {
@@ -262,15 +262,15 @@ impl Started {
 
     /// Returns a watcher for the child's exit that can outlive this handle, or `None` if the child has exited.
     #[must_use]
-    pub fn watched(&self) -> Option<Watched> {
-        Watched::open(self.pid)
+    pub fn watch(&self) -> Option<WatchedProcess> {
+        WatchedProcess::open(self.pid)
     }
 
     /// Waits for the child to exit. Does not wait for its descendants.
     ///
     /// # Errors
     /// Fails if the operating system cannot report the exit status.
-    pub async fn ended(&mut self) -> std::io::Result<ExitStatus> {
+    pub async fn wait(&mut self) -> std::io::Result<ExitStatus> {
         self.child.wait().await
     }
 
@@ -283,10 +283,10 @@ impl Started {
     }
 
     /// Kills the child, its process group and all its descendants, unless it has already exited.
-    pub(crate) fn kill_whole(&self) {
+    pub(crate) fn kill_tree(&self) {
         // The PID cannot be reused until the child has been reaped.
         if let Some(leader) =
-            self.child.id().and_then(|_| Identity::from_pid(self.pid.as_raw_nonzero().get()))
+            self.child.id().and_then(|_| ProcessIdentity::from_pid(self.pid.as_raw_nonzero().get()))
         {
             tree::kill(leader);
         }
@@ -295,13 +295,13 @@ impl Started {
     }
 
     /// Waits until all writers have closed the output pipes, or until `timeout` has elapsed.
-    pub(crate) async fn drained(&mut self, timeout: std::time::Duration) {
+    pub(crate) async fn drain_output(&mut self, timeout: std::time::Duration) {
         let all = async { while self.readers.join_next().await.is_some() {} };
         let _ = tokio::time::timeout(timeout, all).await;
     }
 }
 
-impl Drop for Started {
+impl Drop for ChildProcess {
     fn drop(&mut self) {
         // Descendants may still write output, so keep reading until end of file.
         self.readers.detach_all();

@@ -18,24 +18,24 @@
 //! Out of scope: restart policy, and any knowledge of what the programs do.
 
 mod cgroup;
-mod enter;
 mod job;
-mod marked;
+mod marker;
 mod output;
 mod own_program;
-mod record;
+mod pid_file;
+mod pre_exec;
 mod run;
 mod start;
 mod tree;
 mod watched;
 
 pub use cgroup::{Cgroup, CgroupError};
-pub use job::{Job, SpawnError, Started, User};
-pub use marked::Mark;
+pub use job::{ChildProcess, Job, SpawnError, User};
+pub use marker::EnvironmentMarker;
 pub use output::Output;
 pub use own_program::{installed_program, is_program_replaced};
-pub use run::{Ended, RunEnd, run};
-pub use watched::{Identity, Watched};
+pub use run::{RunResult, Termination, run};
+pub use watched::{ProcessIdentity, WatchedProcess};
 
 #[cfg(test)]
 mod tests;

@@ -6,20 +6,20 @@ use tokio::io::{AsyncRead, AsyncReadExt as _};
 
 /// The tail of the output captured so far. Clones share the buffer with the tasks that read from the program.
 #[derive(Debug, Clone)]
-pub struct Output(Arc<Mutex<Kept>>);
+pub struct Output(Arc<Mutex<TailBuffer>>);
 
 #[derive(Debug)]
-struct Kept {
+struct TailBuffer {
     bytes: VecDeque<u8>,
-    at_most: usize,
+    bytes_max: usize,
     dropped: u64,
 }
 
 impl Output {
     /// Creates a buffer that keeps the last `at_most` bytes.
     #[must_use]
-    pub fn keeping(at_most: usize) -> Self {
-        Self(Arc::new(Mutex::new(Kept { bytes: VecDeque::new(), at_most, dropped: 0 })))
+    pub fn with_limit(at_most: usize) -> Self {
+        Self(Arc::new(Mutex::new(TailBuffer { bytes: VecDeque::new(), bytes_max: at_most, dropped: 0 })))
     }
 
     /// Returns the tail as text. Invalid UTF-8 is replaced, and a first line reports any discarded bytes.
@@ -46,21 +46,21 @@ impl Output {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).dropped > 0
     }
 
-    fn take(&self, new: &[u8]) {
+    fn append(&self, new: &[u8]) {
         let mut tail = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         tail.bytes.extend(new);
-        let surplus = tail.bytes.len().saturating_sub(tail.at_most);
+        let surplus = tail.bytes.len().saturating_sub(tail.bytes_max);
         tail.bytes.drain(..surplus);
         tail.dropped += u64::try_from(surplus).unwrap_or(u64::MAX);
     }
 
     /// Reads until end of file, which may be long after the program exits: its children inherit the write end, and
     /// would die of `SIGPIPE` if the pipe were closed.
-    pub(crate) async fn read(self, mut from: impl AsyncRead + Unpin) {
+    pub(crate) async fn capture(self, mut from: impl AsyncRead + Unpin) {
         // Output is read as fast as it arrives; memory use does not depend on its volume.
         let mut buffer = [0; 4096];
         while let Ok(count @ 1..) = from.read(&mut buffer).await {
-            self.take(&buffer[..count]);
+            self.append(&buffer[..count]);
         }
     }
 }
@@ -70,11 +70,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_end_is_kept_and_the_loss_is_told() {
-        let output = Output::keeping(4);
-        output.take(b"ab");
+    fn tail_is_kept_and_truncation_is_reported() {
+        let output = Output::with_limit(4);
+        output.append(b"ab");
         assert_eq!(output.text(), "ab");
-        output.take(b"cdef\xff");
+        output.append(b"cdef\xff");
         assert_eq!(output.text(), "[3 earlier bytes omitted]\ndef\u{fffd}");
         assert!(output.overflowed());
     }

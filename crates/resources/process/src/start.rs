@@ -7,7 +7,7 @@
 //! A hung spawn keeps its thread, so a check repeated every few seconds would soon exhaust the thread pool. Once a
 //! spawn has been abandoned, later starts with the same paths wait for it to return and use no thread meanwhile.
 
-use crate::job::{Job, SpawnError, Started};
+use crate::job::{ChildProcess, Job, SpawnError};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,55 +16,57 @@ use tokio::sync::{oneshot, watch};
 
 /// The paths of a job that may be on an unresponsive disk.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-struct Places {
+struct SpawnPaths {
     program: PathBuf,
-    folder: Option<PathBuf>,
+    working_dir: Option<PathBuf>,
     output_file: Option<PathBuf>,
 }
 
 /// The number of abandoned spawns that have not returned yet, for each set of paths.
-static HANGING: LazyLock<watch::Sender<BTreeMap<Places, usize>>> = LazyLock::new(watch::Sender::default);
+static HUNG_SPAWNS: LazyLock<watch::Sender<BTreeMap<SpawnPaths, usize>>> =
+    LazyLock::new(watch::Sender::default);
 
 /// Starts the job. If the future is dropped, the program is killed as soon as it has started.
-pub(crate) async fn start(job: Job) -> Result<Started, SpawnError> {
-    let paths = Places {
+pub(crate) async fn start(job: Job) -> Result<ChildProcess, SpawnError> {
+    let paths = SpawnPaths {
         program: job.program.clone(),
-        folder: job.folder.clone(),
+        working_dir: job.working_dir.clone(),
         output_file: job.output_file.clone(),
     };
     // This cannot fail, because the sender is never dropped.
-    let _ = HANGING.subscribe().wait_for(|hanging| !hanging.contains_key(&paths)).await;
-    let attempt = Attempt(Arc::new(State { places: paths, over: false.into(), given_up: false.into() }));
+    let _ = HUNG_SPAWNS.subscribe().wait_for(|hanging| !hanging.contains_key(&paths)).await;
+    let attempt = SpawnGuard(Arc::new(SpawnState { paths, finished: false.into(), abandoned: false.into() }));
     let state = attempt.0.clone();
     let (sender, receiver) = oneshot::channel();
     let program = job.program.clone();
     tokio::task::spawn_blocking(move || {
         let started = job.spawn();
-        state.is_over();
+        state.mark_finished();
         if let Err(Ok(started)) = sender.send(started) {
-            started.kill_whole();
+            started.kill_tree();
         }
     });
-    let shutdown_error = || SpawnError::Run { program, source: std::io::Error::other("the runtime is shutting down") };
+    let shutdown_error =
+        || SpawnError::Run { program, source: std::io::Error::other("the runtime is shutting down") };
     receiver.await.unwrap_or_else(|_| Err(shutdown_error()))
 }
 
-struct State {
-    places: Places,
-    over: AtomicBool,
-    given_up: AtomicBool,
+struct SpawnState {
+    paths: SpawnPaths,
+    finished: AtomicBool,
+    abandoned: AtomicBool,
 }
 
-impl State {
+impl SpawnState {
     /// Records that the spawn has returned. Both flags are changed only under the lock of `HUNG_SPAWNS`.
-    fn is_over(&self) {
-        HANGING.send_if_modified(|hanging| {
-            self.over.store(true, Ordering::Relaxed);
-            let abandoned = self.given_up.load(Ordering::Relaxed);
-            if abandoned && let Some(count) = hanging.get_mut(&self.places) {
+    fn mark_finished(&self) {
+        HUNG_SPAWNS.send_if_modified(|hanging| {
+            self.finished.store(true, Ordering::Relaxed);
+            let abandoned = self.abandoned.load(Ordering::Relaxed);
+            if abandoned && let Some(count) = hanging.get_mut(&self.paths) {
                 *count -= 1;
                 if *count == 0 {
-                    hanging.remove(&self.places);
+                    hanging.remove(&self.paths);
                 }
             }
             abandoned
@@ -73,15 +75,15 @@ impl State {
 }
 
 /// Marks the spawn as abandoned if it is dropped before the spawn has returned.
-struct Attempt(Arc<State>);
+struct SpawnGuard(Arc<SpawnState>);
 
-impl Drop for Attempt {
+impl Drop for SpawnGuard {
     fn drop(&mut self) {
-        HANGING.send_if_modified(|hanging| {
-            let abandoned = !self.0.over.load(Ordering::Relaxed);
-            self.0.given_up.store(abandoned, Ordering::Relaxed);
+        HUNG_SPAWNS.send_if_modified(|hanging| {
+            let abandoned = !self.0.finished.load(Ordering::Relaxed);
+            self.0.abandoned.store(abandoned, Ordering::Relaxed);
             if abandoned {
-                *hanging.entry(self.0.places.clone()).or_default() += 1;
+                *hanging.entry(self.0.paths.clone()).or_default() += 1;
             }
             abandoned
         });

@@ -7,7 +7,7 @@
 //! This does not work for a program that has exited, because the processes that it left behind no longer have a common
 //! ancestor. Use a cgroup or an environment marker for those.
 
-use crate::watched::Identity;
+use crate::watched::ProcessIdentity;
 use rustix::process::Signal;
 use std::collections::BTreeSet;
 use std::fs;
@@ -17,13 +17,13 @@ use std::fs;
 const ROUNDS_MAX: usize = 32;
 
 /// Kills the process tree of `leader` and returns its members. Returns an empty list if `leader` has exited.
-pub(crate) fn kill(leader: Identity) -> Vec<Identity> {
+pub(crate) fn kill(leader: ProcessIdentity) -> Vec<ProcessIdentity> {
     if !leader.signal(Signal::STOP) {
         return Vec::new();
     }
     let (mut found, mut known) = (vec![leader], BTreeSet::from([leader.pid]));
     for _ in 0..ROUNDS_MAX {
-        let more = members(leader.pid, &known);
+        let more = find_new_members(leader.pid, &known);
         if more.is_empty() {
             break;
         }
@@ -43,11 +43,11 @@ pub(crate) fn kill(leader: Identity) -> Vec<Identity> {
 }
 
 /// Returns the processes not yet in `known` that are in the leader's process group or have a parent in `known`.
-fn members(leader: i32, known: &BTreeSet<i32>) -> Vec<Identity> {
+fn find_new_members(leader: i32, known: &BTreeSet<i32>) -> Vec<ProcessIdentity> {
     let pids = fs::read_dir("/proc").into_iter().flatten().flatten();
     let pids = pids.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
     pids.filter(|pid: &i32| !known.contains(pid))
-        .filter_map(Identity::with_family)
+        .filter_map(ProcessIdentity::from_pid_with_lineage)
         .filter(|(_, family)| family.group == leader || known.contains(&family.parent))
         .map(|(identity, _)| identity)
         .collect()

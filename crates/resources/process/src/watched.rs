@@ -6,22 +6,22 @@ use tokio::net::unix::pipe::Receiver;
 
 /// A PID together with the process's start time, which distinguishes it from a later process with the same PID.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Identity {
+pub struct ProcessIdentity {
     /// The process ID.
     pub pid: i32,
     /// The start time, in clock ticks since boot.
-    pub started: u64,
+    pub start_ticks: u64,
 }
 
-impl Identity {
+impl ProcessIdentity {
     /// Returns the identity of a running process.
     #[must_use]
     pub fn from_pid(pid: i32) -> Option<Self> {
-        Self::with_family(pid).map(|(identity, _)| identity)
+        Self::from_pid_with_lineage(pid).map(|(identity, _)| identity)
     }
 
     /// Returns the identity of a running process, together with its parent and process group.
-    pub(crate) fn with_family(pid: i32) -> Option<(Self, Family)> {
+    pub(crate) fn from_pid_with_lineage(pid: i32) -> Option<(Self, Lineage)> {
         let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
         // The command name, in parentheses, may contain any character. The third and later fields follow the last
         // closing parenthesis. Of these, the state is the 1st and the start time the 20th.
@@ -32,8 +32,8 @@ impl Identity {
         if matches!((rest.first()?, threads), (&"Z", ..=1) | (&"X", _)) {
             return None;
         }
-        let family = Family { parent: rest.get(1)?.parse().ok()?, group: rest.get(2)?.parse().ok()? };
-        Some((Self { pid, started: rest.get(19)?.parse().ok()? }, family))
+        let family = Lineage { parent: rest.get(1)?.parse().ok()?, group: rest.get(2)?.parse().ok()? };
+        Some((Self { pid, start_ticks: rest.get(19)?.parse().ok()? }, family))
     }
 
     /// Signals the process; safe against PID reuse. Returns `false` if it has exited or permission is denied.
@@ -48,7 +48,7 @@ impl Identity {
 
 /// The parent and process group of a process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Family {
+pub(crate) struct Lineage {
     /// The parent's PID.
     pub(crate) parent: i32,
     /// The process group ID.
@@ -57,14 +57,14 @@ pub(crate) struct Family {
 
 /// A process whose exit is detected immediately, even if it is not a child of this process.
 #[derive(Debug)]
-pub struct Watched {
-    identity: Identity,
+pub struct WatchedProcess {
+    identity: ProcessIdentity,
     /// The pidfd, which becomes readable when the process exits. It is wrapped as a pipe because tokio polls both in
     /// the same way, and accepts a pipe without `unsafe`. Nothing is read from it.
-    handle: Receiver,
+    pidfd: Receiver,
 }
 
-impl Watched {
+impl WatchedProcess {
     /// Watches the process with this PID. Returns `None` if there is none.
     ///
     /// # Panics
@@ -72,32 +72,32 @@ impl Watched {
     #[must_use]
     pub fn open(pid: Pid) -> Option<Self> {
         let handle = pidfd_open(pid, PidfdFlags::NONBLOCK).ok()?;
-        let identity = Identity::from_pid(pid.as_raw_nonzero().get())?;
-        Some(Self { identity, handle: Receiver::from_owned_fd_unchecked(handle).ok()? })
+        let identity = ProcessIdentity::from_pid(pid.as_raw_nonzero().get())?;
+        Some(Self { identity, pidfd: Receiver::from_owned_fd_unchecked(handle).ok()? })
     }
 
     /// Watches the process with exactly this identity, if it is still running.
     #[must_use]
-    pub fn again(identity: Identity) -> Option<Self> {
+    pub fn from_identity(identity: ProcessIdentity) -> Option<Self> {
         Self::open(Pid::from_raw(identity.pid)?).filter(|found| found.identity == identity)
     }
 
     /// The identity of the process.
     #[must_use]
-    pub fn identity(&self) -> Identity {
+    pub fn identity(&self) -> ProcessIdentity {
         self.identity
     }
 
     /// Waits for the process to exit.
-    pub async fn ended(&self) {
+    pub async fn wait_for_exit(&self) {
         // An error means that there is nothing left to wait for.
-        let _ = self.handle.readable().await;
+        let _ = self.pidfd.readable().await;
     }
 
     /// Whether the process has exited.
     #[must_use]
-    pub fn has_ended(&self) -> bool {
-        Identity::from_pid(self.identity.pid) != Some(self.identity)
+    pub fn has_exited(&self) -> bool {
+        ProcessIdentity::from_pid(self.identity.pid) != Some(self.identity)
     }
 
     /// Signals the process; safe against PID reuse.
@@ -105,6 +105,6 @@ impl Watched {
     /// # Errors
     /// Fails if the process has exited or permission is denied.
     pub fn signal(&self, signal: Signal) -> io::Result<()> {
-        Ok(pidfd_send_signal(&self.handle, signal)?)
+        Ok(pidfd_send_signal(&self.pidfd, signal)?)
     }
 }

@@ -1,7 +1,7 @@
 //! One block of a shared disk that several nodes update atomically with the SCSI command COMPARE AND WRITE.
 
 use crate::block_device::{Extent, disk_extent};
-use crate::kernel::{self, Answer, Status};
+use crate::kernel::{self, ScsiResponse, Status};
 use crate::protocol::Sense;
 use std::fs::File;
 use std::os::unix::fs::FileExt as _;
@@ -9,17 +9,17 @@ use std::path::{Path, PathBuf};
 
 /// Operation codes of READ (16), COMPARE AND WRITE and SYNCHRONIZE CACHE (16), from SBC-3. In all three, byte 13 of the
 /// CDB is the low byte of the block count, so [`build_cdb`] serves all of them.
-const READ: u8 = 0x88;
+const READ_16: u8 = 0x88;
 const COMPARE_AND_WRITE: u8 = 0x89;
-const SYNCHRONIZE_CACHE: u8 = 0x91;
+const SYNCHRONIZE_CACHE_16: u8 = 0x91;
 
 /// Maximum number of attempts per command. Each attempt may be rejected with a pending unit attention.
-const TRIES: usize = 5;
+const ATTEMPTS_MAX: usize = 5;
 
 /// Size of the region at the start of the device that must be empty before the block is first used.
-const LOOKED_AT: u64 = 1 << 20;
+const EMPTY_REGION_BYTES: u64 = 1 << 20;
 
-const CHECK_DISK: &str = "check the disk and its paths with `dmesg`";
+const CHECK_DISK_REMEDY: &str = "check the disk and its paths with `dmesg`";
 
 /// A block could not be read or written.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -36,7 +36,7 @@ pub struct BlockError {
 pub struct SharedBlock {
     disk: File,
     device: PathBuf,
-    number: u64,
+    lba: u64,
     extent: Extent,
 }
 
@@ -46,19 +46,21 @@ impl SharedBlock {
     /// # Errors
     /// [`BlockError`] if `device` is not a usable block device, or is smaller than 1 MiB.
     pub fn open(device: &Path, index: u64) -> Result<Self, BlockError> {
-        let failed =
-            |problem| BlockError { problem, remedy: "specify a disk or partition that both nodes can access" };
+        let failed = |problem| BlockError {
+            problem,
+            remedy: "specify a disk or partition that both nodes can access",
+        };
         let (disk, extent) = disk_extent(device).map_err(failed)?;
-        if extent.bytes < LOOKED_AT {
+        if extent.bytes < EMPTY_REGION_BYTES {
             return Err(failed("the device is smaller than 1 MiB".to_owned()));
         }
         let disk = File::open(disk).map_err(|error| failed(error.to_string()))?;
-        Ok(Self { disk, device: device.to_owned(), number: extent.first_block + index, extent })
+        Ok(Self { disk, device: device.to_owned(), lba: extent.first_block + index, extent })
     }
 
     /// The block size in bytes.
     #[must_use]
-    pub fn bytes(&self) -> usize {
+    pub fn block_bytes(&self) -> usize {
         self.extent.block_bytes
     }
 
@@ -73,11 +75,12 @@ impl SharedBlock {
     /// # Errors
     /// [`BlockError`] if the command fails or returns less than one block.
     pub fn read(&self) -> Result<Vec<u8>, BlockError> {
-        let command = command(READ, self.number);
-        let response = self.answer(|| kernel::read_with(&self.disk, &command, self.bytes()))?;
+        let command = build_cdb(READ_16, self.lba);
+        let response =
+            self.send_with_retries(|| kernel::send_read_command(&self.disk, &command, self.block_bytes()))?;
         match response.status {
-            Status::GOOD if response.data.len() == self.bytes() => Ok(response.data),
-            _ => Err(refused("READ (16)", &response)),
+            Status::GOOD if response.data.len() == self.block_bytes() => Ok(response.data),
+            _ => Err(status_error("READ (16)", &response)),
         }
     }
 
@@ -86,12 +89,13 @@ impl SharedBlock {
     ///
     /// # Errors
     /// [`BlockError`] if a command fails. The block may nevertheless have been written.
-    pub fn replace(&self, old: &[u8], new: &[u8]) -> Result<bool, BlockError> {
-        let command = command(COMPARE_AND_WRITE, self.number);
+    pub fn compare_and_write(&self, old: &[u8], new: &[u8]) -> Result<bool, BlockError> {
+        let command = build_cdb(COMPARE_AND_WRITE, self.lba);
         let both = [old, new].concat();
-        let response = self.answer(|| kernel::write_with(&self.disk, &command, both.clone()))?;
+        let response =
+            self.send_with_retries(|| kernel::send_write_command(&self.disk, &command, both.clone()))?;
         match (response.status, Sense::parse(&response.sense)) {
-            (Status::GOOD, _) => self.synchronize().map(|()| true),
+            (Status::GOOD, _) => self.synchronize_cache().map(|()| true),
             (Status::CHECK_CONDITION, Some(sense)) if sense.key == Sense::MISCOMPARE => Ok(false),
             (Status::CHECK_CONDITION, Some(sense)) if sense.key == Sense::ILLEGAL_REQUEST => {
                 Err(BlockError {
@@ -102,19 +106,19 @@ impl SharedBlock {
                     remedy: "use a file share witness or a cloud witness",
                 })
             }
-            _ => Err(refused("COMPARE AND WRITE", &response)),
+            _ => Err(status_error("COMPARE AND WRITE", &response)),
         }
     }
 
     /// Flushes the block from the disk's write cache to the medium.
-    fn synchronize(&self) -> Result<(), BlockError> {
-        let command = command(SYNCHRONIZE_CACHE, self.number);
-        let response = self.answer(|| kernel::read_with(&self.disk, &command, 0))?;
+    fn synchronize_cache(&self) -> Result<(), BlockError> {
+        let command = build_cdb(SYNCHRONIZE_CACHE_16, self.lba);
+        let response = self.send_with_retries(|| kernel::send_read_command(&self.disk, &command, 0))?;
         match (response.status, Sense::parse(&response.sense)) {
             (Status::GOOD, _) => Ok(()),
             // A disk without a write cache need not support the command.
             (Status::CHECK_CONDITION, Some(sense)) if sense.key == Sense::ILLEGAL_REQUEST => Ok(()),
-            _ => Err(refused("SYNCHRONIZE CACHE (16)", &response)),
+            _ => Err(status_error("SYNCHRONIZE CACHE (16)", &response)),
         }
     }
 
@@ -122,18 +126,24 @@ impl SharedBlock {
     ///
     /// # Errors
     /// [`BlockError`] if the device cannot be read.
-    pub fn is_in_an_empty_place(&self) -> Result<bool, BlockError> {
-        let mut bytes = vec![0; usize::try_from(LOOKED_AT).unwrap_or(usize::MAX)];
+    pub fn is_device_otherwise_empty(&self) -> Result<bool, BlockError> {
+        let mut bytes = vec![0; usize::try_from(EMPTY_REGION_BYTES).unwrap_or(usize::MAX)];
         let read = File::open(&self.device).and_then(|device| device.read_exact_at(&mut bytes, 0));
-        read.map_err(|error| BlockError { problem: error.to_string(), remedy: "check the disk with `dmesg`" })?;
-        Ok(bytes[self.bytes() * 2..].iter().all(|byte| *byte == 0))
+        read.map_err(|error| BlockError {
+            problem: error.to_string(),
+            remedy: "check the disk with `dmesg`",
+        })?;
+        Ok(bytes[self.block_bytes() * 2..].iter().all(|byte| *byte == 0))
     }
 
     /// Sends a command, and repeats it while the disk reports a unit attention.
-    fn answer(&self, send: impl Fn() -> std::io::Result<Answer>) -> Result<Answer, BlockError> {
-        let send = || send().map_err(|error| unsent(&error));
+    fn send_with_retries(
+        &self,
+        send: impl Fn() -> std::io::Result<ScsiResponse>,
+    ) -> Result<ScsiResponse, BlockError> {
+        let send = || send().map_err(|error| transport_error(&error));
         let mut response = send()?;
-        for _ in 1..TRIES {
+        for _ in 1..ATTEMPTS_MAX {
             let sense = Sense::parse(&response.sense);
             if response.status != Status::CHECK_CONDITION
                 || sense.is_none_or(|sense| sense.key != Sense::UNIT_ATTENTION)
@@ -147,7 +157,7 @@ impl SharedBlock {
 }
 
 /// Builds a 16-byte command descriptor block (CDB) that addresses one block.
-fn command(code: u8, block: u64) -> [u8; 16] {
+fn build_cdb(code: u8, block: u64) -> [u8; 16] {
     let mut command = [0; 16];
     // Byte 13 is the low byte of the block count.
     (command[0], command[13]) = (code, 1);
@@ -156,17 +166,17 @@ fn command(code: u8, block: u64) -> [u8; 16] {
 }
 
 /// The error for a command that got no response from the disk. The command may nevertheless have been executed.
-fn unsent(error: &std::io::Error) -> BlockError {
+fn transport_error(error: &std::io::Error) -> BlockError {
     if kernel::is_unsupported(error) {
         return BlockError {
             problem: format!("the device driver does not support SCSI commands: {error}"),
             remedy: "use a SCSI disk, a file share witness or a cloud witness",
         };
     }
-    BlockError { problem: format!("a SCSI command failed: {error}"), remedy: CHECK_DISK }
+    BlockError { problem: format!("a SCSI command failed: {error}"), remedy: CHECK_DISK_REMEDY }
 }
 
-fn refused(command: &str, response: &Answer) -> BlockError {
+fn status_error(command: &str, response: &ScsiResponse) -> BlockError {
     if response.status == Status::RESERVATION_CONFLICT {
         return BlockError {
             problem: format!("{command} failed: another host has reserved the disk"),
@@ -174,10 +184,11 @@ fn refused(command: &str, response: &Answer) -> BlockError {
         };
     }
     let sense = Sense::parse(&response.sense);
-    let sense =
-        sense.map(|sense| format!(", sense key {:#x}, code {:02x?}", sense.key, sense.code)).unwrap_or_default();
+    let sense = sense
+        .map(|sense| format!(", sense key {:#x}, code {:02x?}", sense.key, sense.code))
+        .unwrap_or_default();
     let problem = format!("{command} failed: status {:#x}{sense}", response.status.0);
-    BlockError { problem, remedy: CHECK_DISK }
+    BlockError { problem, remedy: CHECK_DISK_REMEDY }
 }
 
 #[cfg(test)]
@@ -185,12 +196,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn commands_name_one_block_in_the_places_of_the_standard() {
-        assert_eq!(command(COMPARE_AND_WRITE, 0x0102), [0x89, 0, 0, 0, 0, 0, 0, 0, 1, 2, 0, 0, 0, 1, 0, 0]);
+    fn cdb_layout_follows_standard() {
+        assert_eq!(build_cdb(COMPARE_AND_WRITE, 0x0102), [0x89, 0, 0, 0, 0, 0, 0, 0, 1, 2, 0, 0, 0, 1, 0, 0]);
     }
 
     #[test]
-    fn what_is_no_disk_is_refused() {
+    fn non_block_device_is_rejected() {
         let error = SharedBlock::open(Path::new("/dev/null"), 0).unwrap_err();
         assert!(error.problem.contains("not a block device"), "{error}");
     }

@@ -42,12 +42,12 @@ pub(crate) fn disk_extent(device: &Path) -> Result<(PathBuf, Extent), String> {
     if disk.join("dm").exists() {
         return Err("device-mapper devices are not supported; specify one of the underlying disks".to_owned());
     }
-    let extent = extent(&entry, disk, is_partition)?;
+    let extent = read_extent(&entry, disk, is_partition)?;
     let name = disk.file_name().unwrap_or_default().to_string_lossy().replace('!', "/");
     Ok((Path::new("/dev").join(name), extent))
 }
 
-fn extent(entry: &Path, disk: &Path, is_partition: bool) -> Result<Extent, String> {
+fn read_extent(entry: &Path, disk: &Path, is_partition: bool) -> Result<Extent, String> {
     /// sysfs counts in 512-byte sectors, regardless of the disk's logical block size.
     const SECTOR_BYTES: u64 = 512;
     let read_number = |path: PathBuf| -> Result<u64, String> {
@@ -83,7 +83,9 @@ fn whole_disk_name(entry: &Path) -> Result<String, String> {
             true => {
                 "the disk is a multipath device, and a path added later would not be registered".to_owned()
             }
-            false => "the device is a device-mapper volume, which shares its disks with other volumes".to_owned(),
+            false => {
+                "the device is a device-mapper volume, which shares its disks with other volumes".to_owned()
+            }
         });
     }
     // sysfs replaces `/` in a device name with `!`.
@@ -99,7 +101,7 @@ fn partition_count(disk: &Path) -> usize {
 mod tests {
     use super::*;
 
-    fn folder_with(files: &[(&str, &str)]) -> tempfile::TempDir {
+    fn dir_with(files: &[(&str, &str)]) -> tempfile::TempDir {
         let dir = tempfile::tempdir().unwrap();
         for (path, content) in files {
             let path = dir.path().join(path);
@@ -110,16 +112,16 @@ mod tests {
     }
 
     #[test]
-    fn the_only_partition_stands_for_its_disk() {
-        let sys = folder_with(&[("cciss!c0d0/cciss!c0d0p1/partition", "1\n"), ("cciss!c0d0/size", "9\n")]);
+    fn sole_partition_resolves_to_its_disk() {
+        let sys = dir_with(&[("cciss!c0d0/cciss!c0d0p1/partition", "1\n"), ("cciss!c0d0/size", "9\n")]);
         let disk = sys.path().join("cciss!c0d0");
         assert_eq!(whole_disk_name(&disk), Ok("cciss/c0d0".to_owned()));
         assert_eq!(whole_disk_name(&disk.join("cciss!c0d0p1")), Ok("cciss/c0d0".to_owned()));
     }
 
     #[test]
-    fn a_partition_begins_where_sysfs_says() {
-        let sys = folder_with(&[
+    fn partition_extent_is_read_from_sysfs() {
+        let sys = dir_with(&[
             ("sdb/queue/logical_block_size", "4096\n"),
             ("sdb/size", "81920\n"),
             ("sdb/sdb1/partition", "1\n"),
@@ -127,28 +129,28 @@ mod tests {
             ("sdb/sdb1/size", "4096\n"),
         ]);
         let disk = sys.path().join("sdb");
-        let found = extent(&disk.join("sdb1"), &disk, true);
+        let found = read_extent(&disk.join("sdb1"), &disk, true);
         assert_eq!(
             found,
             Ok(Extent { first_block: 256, block_bytes: 4096, bytes: 2 << 20, has_siblings: false })
         );
-        assert_eq!(extent(&disk, &disk, false).unwrap().first_block, 0);
+        assert_eq!(read_extent(&disk, &disk, false).unwrap().first_block, 0);
         fs::create_dir(disk.join("sdb2")).unwrap();
         fs::write(disk.join("sdb2/partition"), "2\n").unwrap();
-        assert!(extent(&disk.join("sdb1"), &disk, true).unwrap().has_siblings);
+        assert!(read_extent(&disk.join("sdb1"), &disk, true).unwrap().has_siblings);
     }
 
     #[test]
     fn one_of_several_partitions_is_refused() {
-        let sys = folder_with(&[("sdb/sdb1/partition", "1\n"), ("sdb/sdb2/partition", "2\n")]);
+        let sys = dir_with(&[("sdb/sdb1/partition", "1\n"), ("sdb/sdb2/partition", "2\n")]);
         let error = whole_disk_name(&sys.path().join("sdb/sdb2")).unwrap_err();
         assert!(error.contains("one of 2 partitions"), "{error}");
         assert_eq!(whole_disk_name(&sys.path().join("sdb")), Ok("sdb".to_owned()));
     }
 
     #[test]
-    fn devices_of_the_device_mapper_are_refused() {
-        let sys = folder_with(&[("dm-0/dm/uuid", "mpath-3600\n"), ("dm-1/dm/uuid", "LVM-abc\n")]);
+    fn device_mapper_devices_are_refused() {
+        let sys = dir_with(&[("dm-0/dm/uuid", "mpath-3600\n"), ("dm-1/dm/uuid", "LVM-abc\n")]);
         for (name, expected) in [("dm-0", "multipath device"), ("dm-1", "shares its disks")] {
             let error = whole_disk_name(&sys.path().join(name)).unwrap_err();
             assert!(error.contains(expected), "{error}");
@@ -156,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_is_no_disk() {
+    fn non_block_device_is_rejected() {
         assert_eq!(whole_disk(Path::new("/dev/null")), Err("the path is not a block device".to_owned()));
         assert!(whole_disk(Path::new("/dev/none")).unwrap_err().contains("could not inspect the device"));
     }

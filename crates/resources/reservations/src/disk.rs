@@ -2,23 +2,23 @@
 
 use crate::block_device::{disk_extent, whole_disk};
 use crate::error::ReservationError;
-use crate::kernel::{self, Answer, Status};
+use crate::kernel::{self, ScsiResponse, Status};
 use crate::key::Key;
-use crate::protocol::{Registrations, Sense, Step, Unreadable, next_step, parse_holder, parse_keys};
+use crate::protocol::{Registrations, ResponseError, Sense, Step, next_step, parse_holder, parse_keys};
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
 /// PERSISTENT RESERVE IN, and its service actions.
-const RESERVE_IN: u8 = 0x5e;
+const PERSISTENT_RESERVE_IN: u8 = 0x5e;
 const READ_KEYS: (u8, &str) = (0, "READ KEYS");
 const READ_RESERVATION: (u8, &str) = (1, "READ RESERVATION");
 
 /// Initial allocation length, enough for 63 keys. If the disk reports a longer response, the command is repeated.
-const ANSWER_BYTES: u16 = 512;
+const INITIAL_RESPONSE_BYTES: u16 = 512;
 
 /// Maximum number of attempts per command. Each attempt may be rejected with a pending unit attention.
-const TRIES: usize = 5;
+const ATTEMPTS_MAX: usize = 5;
 
 /// Maximum number of steps in a takeover: one per rival, plus a few. A disk is never shared by that many nodes.
 const STEPS_MAX: usize = 256;
@@ -64,8 +64,8 @@ impl SharedDisk {
     /// # Errors
     /// [`ReservationError::Unsupported`] if the disk does not support the command, or the error of a failed command.
     pub fn registrations(&self) -> Result<Registrations, ReservationError> {
-        let keys = self.read(READ_KEYS, parse_keys)?;
-        let holder = self.read(READ_RESERVATION, parse_holder)?;
+        let keys = self.persistent_reserve_in(READ_KEYS, parse_keys)?;
+        let holder = self.persistent_reserve_in(READ_RESERVATION, parse_holder)?;
         Ok(Registrations { keys, holder })
     }
 
@@ -75,34 +75,36 @@ impl SharedDisk {
     /// # Errors
     /// [`ReservationError::Foreign`] if the reservation holder is not a rival; the reservation is left unchanged.
     /// [`ReservationError::Preempted`] if a rival won a concurrent takeover.
-    pub fn take(&self, own: Key, is_rival: impl Fn(Key) -> bool) -> Result<(), ReservationError> {
+    pub fn reserve(&self, own: Key, is_rival: impl Fn(Key) -> bool) -> Result<(), ReservationError> {
         let foreign = |holder| ReservationError::Foreign { device: self.path.clone(), holder };
         let before = self.registrations()?;
         if let Some(holder) = before.holder.filter(|holder| holder.key != own && !is_rival(holder.key)) {
             return Err(foreign(holder.key));
         }
-        self.accepted("REGISTER AND IGNORE EXISTING KEY", |disk| kernel::register(disk, own))?;
+        self.send_expecting_good("REGISTER AND IGNORE EXISTING KEY", |disk| kernel::register(disk, own))?;
         for _ in 0..STEPS_MAX {
             // A conflict means that another node was faster. The next read of the registrations shows that.
             match next_step(&self.registrations()?, own, &is_rival) {
                 Step::Preempt(rival) => {
-                    self.sent("PREEMPT AND ABORT", |disk| kernel::preempt_and_abort(disk, own, rival))?;
+                    self.send_command("PREEMPT AND ABORT", |disk| {
+                        kernel::preempt_and_abort(disk, own, rival)
+                    })?;
                 }
                 Step::Reserve => {
-                    self.sent("RESERVE", |disk| kernel::reserve(disk, own))?;
+                    self.send_command("RESERVE", |disk| kernel::reserve(disk, own))?;
                 }
                 Step::Release(held) => {
-                    self.sent("RELEASE", |disk| kernel::release(disk, own, held.kind))?;
+                    self.send_command("RELEASE", |disk| kernel::release(disk, own, held.kind))?;
                 }
                 Step::Finished => return Ok(()),
                 Step::Foreign(holder) => {
                     let _ = self.release(own);
                     return Err(foreign(holder));
                 }
-                Step::Overtaken => break,
+                Step::Preempted => break,
             }
         }
-        Err(ReservationError::Overtaken { device: self.path.clone() })
+        Err(ReservationError::Preempted { device: self.path.clone() })
     }
 
     /// Releases the reservation and unregisters the key `own`. Does nothing if the key is not registered.
@@ -115,33 +117,33 @@ impl SharedDisk {
             return Ok(());
         }
         if let Some(held) = found.holder.filter(|holder| holder.key == own) {
-            self.sent("RELEASE", |disk| kernel::release(disk, own, held.kind))?;
+            self.send_command("RELEASE", |disk| kernel::release(disk, own, held.kind))?;
         }
         // A reservation conflict is not an error here: another node has already removed the key.
-        self.sent("REGISTER", |disk| kernel::unregister(disk, own)).map(|_| ())
+        self.send_command("REGISTER", |disk| kernel::unregister(disk, own)).map(|_| ())
     }
 
     /// Sends a command for which a reservation conflict is an error, because no other node can cause one.
-    fn accepted(
+    fn send_expecting_good(
         &self,
         command: &'static str,
         send: impl Fn(&File) -> io::Result<Status>,
     ) -> Result<(), ReservationError> {
-        match self.sent(command, send)? {
+        match self.send_command(command, send)? {
             Status::GOOD => Ok(()),
-            _ => Err(self.refused(command, "reservation conflict".to_owned())),
+            _ => Err(self.rejected_error(command, "reservation conflict".to_owned())),
         }
     }
 
     /// Sends a command, and returns either `GOOD` or `RESERVATION_CONFLICT`. Any other status is an error.
-    fn sent(
+    fn send_command(
         &self,
         command: &'static str,
         send: impl Fn(&File) -> io::Result<Status>,
     ) -> Result<Status, ReservationError> {
         let mut status = Status::CHECK_CONDITION;
-        for _ in 0..TRIES {
-            status = send(&self.file).map_err(|source| self.unsent(command, source))?;
+        for _ in 0..ATTEMPTS_MAX {
+            status = send(&self.file).map_err(|source| self.ioctl_error(command, source))?;
             if status != Status::CHECK_CONDITION {
                 break;
             }
@@ -149,72 +151,76 @@ impl SharedDisk {
         match status {
             Status::GOOD | Status::RESERVATION_CONFLICT => Ok(status),
             Status::CHECK_CONDITION => {
-                Err(self
-                    .refused(command, "check condition; see `dmesg` for details".to_owned()))
+                Err(self.rejected_error(command, "check condition; see `dmesg` for details".to_owned()))
             }
-            Status(other) => Err(self.refused(command, format!("status {other:#x}"))),
+            Status(other) => Err(self.rejected_error(command, format!("status {other:#x}"))),
         }
     }
 
     /// Sends a PERSISTENT RESERVE IN service action. Retries with a larger buffer if the response was truncated.
-    fn read<T>(
+    fn persistent_reserve_in<T>(
         &self,
         (action, command): (u8, &'static str),
-        parse: impl Fn(&[u8]) -> Result<T, Unreadable>,
+        parse: impl Fn(&[u8]) -> Result<T, ResponseError>,
     ) -> Result<T, ReservationError> {
-        let mut allocation_length = ANSWER_BYTES;
-        for _ in 0..TRIES {
+        let mut allocation_length = INITIAL_RESPONSE_BYTES;
+        for _ in 0..ATTEMPTS_MAX {
             let [high, low] = allocation_length.to_be_bytes();
-            let sent = kernel::read_with(
+            let sent = kernel::send_read_command(
                 &self.file,
-                &[RESERVE_IN, action, 0, 0, 0, 0, 0, high, low, 0],
+                &[PERSISTENT_RESERVE_IN, action, 0, 0, 0, 0, 0, high, low, 0],
                 allocation_length.into(),
             );
-            let response = sent.map_err(|source| self.unsent(command, source))?;
-            if let Some(error) = self.error_in(command, &response)? {
+            let response = sent.map_err(|source| self.ioctl_error(command, source))?;
+            if let Some(error) = self.check_response(command, &response)? {
                 if error.key == Sense::UNIT_ATTENTION {
                     continue;
                 }
-                return Err(
-                    self.refused(command, format!("sense key {:#x}, code {:02x?}", error.key, error.code))
-                );
+                return Err(self.rejected_error(
+                    command,
+                    format!("sense key {:#x}, code {:02x?}", error.key, error.code),
+                ));
             }
             match parse(&response.data) {
                 Ok(read) => return Ok(read),
-                Err(Unreadable::NeedsBytes(bytes)) if bytes > usize::from(allocation_length) => {
+                Err(ResponseError::NeedsBytes(bytes)) if bytes > usize::from(allocation_length) => {
                     allocation_length = u16::try_from(bytes).unwrap_or(u16::MAX);
                 }
                 Err(_) => break,
             }
         }
-        Err(self.refused(command, "no valid response".to_owned()))
+        Err(self.rejected_error(command, "no valid response".to_owned()))
     }
 
     /// Returns the sense data of a CHECK CONDITION response, or `None` for GOOD. ILLEGAL REQUEST and any other status
     /// are errors.
-    fn error_in(&self, command: &'static str, response: &Answer) -> Result<Option<Sense>, ReservationError> {
+    fn check_response(
+        &self,
+        command: &'static str,
+        response: &ScsiResponse,
+    ) -> Result<Option<Sense>, ReservationError> {
         match (response.status, Sense::parse(&response.sense)) {
             (Status::GOOD, _) => Ok(None),
             (Status::CHECK_CONDITION, Some(sense)) if sense.key == Sense::ILLEGAL_REQUEST => {
-                Err(self.unsupported(format!("the disk does not support the SCSI command {command}")))
+                Err(self.unsupported_error(format!("the disk does not support the SCSI command {command}")))
             }
             (Status::CHECK_CONDITION, Some(sense)) => Ok(Some(sense)),
-            (Status(status), _) => Err(self.refused(command, format!("status {status:#x}"))),
+            (Status(status), _) => Err(self.rejected_error(command, format!("status {status:#x}"))),
         }
     }
 
-    fn unsupported(&self, why: String) -> ReservationError {
+    fn unsupported_error(&self, why: String) -> ReservationError {
         ReservationError::Unsupported { device: self.path.clone(), why }
     }
 
-    fn refused(&self, command: &'static str, answer: String) -> ReservationError {
+    fn rejected_error(&self, command: &'static str, answer: String) -> ReservationError {
         ReservationError::Refused { device: self.path.clone(), command, answer }
     }
 
     /// Converts an ioctl error: either the driver does not support the command, or the command failed.
-    fn unsent(&self, command: &'static str, source: io::Error) -> ReservationError {
+    fn ioctl_error(&self, command: &'static str, source: io::Error) -> ReservationError {
         if kernel::is_unsupported(&source) {
-            return self.unsupported("the device driver does not support SCSI commands".to_owned());
+            return self.unsupported_error("the device driver does not support SCSI commands".to_owned());
         }
         ReservationError::System { device: self.path.clone(), command, source }
     }
@@ -225,7 +231,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_device_that_is_no_disk_is_unsupported() {
+    fn non_block_device_is_unsupported() {
         let error = SharedDisk::open(Path::new("/dev/null")).unwrap_err();
         assert!(matches!(error, ReservationError::Unsupported { .. }), "{error}");
         assert_eq!(

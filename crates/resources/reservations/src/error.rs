@@ -25,7 +25,7 @@ pub enum ReservationError {
     },
     /// Another node won a concurrent takeover of the reservation.
     #[error("another node reserved {} at the same time", device.display())]
-    Overtaken {
+    Preempted {
         /// The device.
         device: PathBuf,
     },

@@ -13,14 +13,14 @@ use std::ptr;
 use std::time::Duration;
 
 /// The kernel's `enum pr_type` numbers the reservation types differently from the SCSI standard.
-const WRITE_EXCLUSIVE_REGISTRANTS_ONLY: u32 = 3;
+const PR_WRITE_EXCLUSIVE_REG_ONLY: u32 = 3;
 
 /// Registers without having to supply the previously registered key.
-const IGNORE_KEY: u32 = 1;
+const PR_FL_IGNORE_KEY: u32 = 1;
 
 /// `struct pr_registration`.
 #[repr(C)]
-struct Registration {
+struct PrRegistration {
     old_key: u64,
     new_key: u64,
     flags: u32,
@@ -29,7 +29,7 @@ struct Registration {
 
 /// `struct pr_reservation`.
 #[repr(C)]
-struct Reservation {
+struct PrReservation {
     key: u64,
     kind: u32,
     flags: u32,
@@ -38,17 +38,17 @@ struct Reservation {
 /// `struct pr_preempt`. The SCSI and NVMe drivers take the sender's key from `old_key` and the key to remove from
 /// `new_key`.
 #[repr(C)]
-struct Preemption {
+struct PrPreempt {
     old_key: u64,
     new_key: u64,
     kind: u32,
     flags: u32,
 }
 
-const REGISTER: libc::Ioctl = libc::_IOW::<Registration>(b'p' as u32, 200);
-const RESERVE: libc::Ioctl = libc::_IOW::<Reservation>(b'p' as u32, 201);
-const RELEASE: libc::Ioctl = libc::_IOW::<Reservation>(b'p' as u32, 202);
-const PREEMPT_ABORT: libc::Ioctl = libc::_IOW::<Preemption>(b'p' as u32, 204);
+const IOC_PR_REGISTER: libc::Ioctl = libc::_IOW::<PrRegistration>(b'p' as u32, 200);
+const IOC_PR_RESERVE: libc::Ioctl = libc::_IOW::<PrReservation>(b'p' as u32, 201);
+const IOC_PR_RELEASE: libc::Ioctl = libc::_IOW::<PrReservation>(b'p' as u32, 202);
+const IOC_PR_PREEMPT_ABORT: libc::Ioctl = libc::_IOW::<PrPreempt>(b'p' as u32, 204);
 
 /// The result of a command: a SCSI status code, or a transport error if it is greater than 255.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -64,23 +64,23 @@ impl Status {
 
 /// Registers `key` for this node, replacing any key that the node registered before.
 pub(crate) fn register(disk: &File, key: Key) -> io::Result<Status> {
-    let registration = Registration { old_key: 0, new_key: key.0, flags: IGNORE_KEY, padding: 0 };
+    let registration = PrRegistration { old_key: 0, new_key: key.0, flags: PR_FL_IGNORE_KEY, padding: 0 };
     // SAFETY: `IOC_PR_REGISTER` reads one `struct pr_registration`, which `registration` is.
-    status(unsafe { libc::ioctl(disk.as_raw_fd(), REGISTER, &raw const registration) })
+    ioctl_status(unsafe { libc::ioctl(disk.as_raw_fd(), IOC_PR_REGISTER, &raw const registration) })
 }
 
 /// Removes this node's registration with `key`.
 pub(crate) fn unregister(disk: &File, key: Key) -> io::Result<Status> {
-    let registration = Registration { old_key: key.0, new_key: 0, flags: 0, padding: 0 };
+    let registration = PrRegistration { old_key: key.0, new_key: 0, flags: 0, padding: 0 };
     // SAFETY: `IOC_PR_REGISTER` reads one `struct pr_registration`, which `registration` is.
-    status(unsafe { libc::ioctl(disk.as_raw_fd(), REGISTER, &raw const registration) })
+    ioctl_status(unsafe { libc::ioctl(disk.as_raw_fd(), IOC_PR_REGISTER, &raw const registration) })
 }
 
 /// Reserves the disk for this node, which has registered `key`.
 pub(crate) fn reserve(disk: &File, key: Key) -> io::Result<Status> {
-    let reservation = Reservation { key: key.0, kind: WRITE_EXCLUSIVE_REGISTRANTS_ONLY, flags: 0 };
+    let reservation = PrReservation { key: key.0, kind: PR_WRITE_EXCLUSIVE_REG_ONLY, flags: 0 };
     // SAFETY: `IOC_PR_RESERVE` reads one `struct pr_reservation`, which `reservation` is.
-    status(unsafe { libc::ioctl(disk.as_raw_fd(), RESERVE, &raw const reservation) })
+    ioctl_status(unsafe { libc::ioctl(disk.as_raw_fd(), IOC_PR_RESERVE, &raw const reservation) })
 }
 
 /// Releases this node's reservation. `kind` is the reservation type in the numbering of the SCSI standard.
@@ -89,26 +89,26 @@ pub(crate) fn release(disk: &File, key: Key, kind: u8) -> io::Result<Status> {
     let kind = match kind {
         1 => 1,
         3 => 2,
-        5 => WRITE_EXCLUSIVE_REGISTRANTS_ONLY,
+        5 => PR_WRITE_EXCLUSIVE_REG_ONLY,
         6 => 4,
         7 => 5,
         8 => 6,
         other => return Err(io::Error::other(format!("unknown reservation type {other}"))),
     };
-    let reservation = Reservation { key: key.0, kind, flags: 0 };
+    let reservation = PrReservation { key: key.0, kind, flags: 0 };
     // SAFETY: `IOC_PR_RELEASE` reads one `struct pr_reservation`, which `reservation` is.
-    status(unsafe { libc::ioctl(disk.as_raw_fd(), RELEASE, &raw const reservation) })
+    ioctl_status(unsafe { libc::ioctl(disk.as_raw_fd(), IOC_PR_RELEASE, &raw const reservation) })
 }
 
 /// Removes the registrations with the key `other`, aborts the commands of their node, and takes its reservation over.
 pub(crate) fn preempt_and_abort(disk: &File, own: Key, other: Key) -> io::Result<Status> {
     let preemption =
-        Preemption { old_key: own.0, new_key: other.0, kind: WRITE_EXCLUSIVE_REGISTRANTS_ONLY, flags: 0 };
+        PrPreempt { old_key: own.0, new_key: other.0, kind: PR_WRITE_EXCLUSIVE_REG_ONLY, flags: 0 };
     // SAFETY: `IOC_PR_PREEMPT_ABORT` reads one `struct pr_preempt`, which `preemption` is.
-    status(unsafe { libc::ioctl(disk.as_raw_fd(), PREEMPT_ABORT, &raw const preemption) })
+    ioctl_status(unsafe { libc::ioctl(disk.as_raw_fd(), IOC_PR_PREEMPT_ABORT, &raw const preemption) })
 }
 
-fn status(returned: c_int) -> io::Result<Status> {
+fn ioctl_status(returned: c_int) -> io::Result<Status> {
     if returned < 0 { Err(io::Error::last_os_error()) } else { Ok(Status(returned)) }
 }
 
@@ -116,38 +116,38 @@ fn status(returned: c_int) -> io::Result<Status> {
 const SG_IO: libc::Ioctl = 0x2285;
 
 /// Data transfer directions.
-const FROM_DEVICE: c_int = -3;
-const TO_DEVICE: c_int = -2;
+const SG_DXFER_FROM_DEV: c_int = -3;
+const SG_DXFER_TO_DEV: c_int = -2;
 
 /// A disk that has not responded within this time is treated as failed.
-const ANSWERED_WITHIN: Duration = Duration::from_secs(5);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Size of the sense buffer. This crate uses nothing beyond it.
 const SENSE_BYTES: u8 = 64;
 
 /// `struct sg_io_hdr`.
 #[repr(C)]
-struct ScsiCommand {
+struct SgIoHdr {
     interface_id: c_int,
-    direction: c_int,
-    command_bytes: u8,
-    sense_bytes_max: u8,
-    parts: c_ushort,
-    answer_bytes_max: c_uint,
-    answer: *mut c_void,
-    command: *const u8,
-    sense: *mut u8,
+    dxfer_direction: c_int,
+    cmd_len: u8,
+    mx_sb_len: u8,
+    iovec_count: c_ushort,
+    dxfer_len: c_uint,
+    dxferp: *mut c_void,
+    cmdp: *const u8,
+    sbp: *mut u8,
     timeout_ms: c_uint,
     flags: c_uint,
     pack_id: c_int,
-    user_pointer: *mut c_void,
+    usr_ptr: *mut c_void,
     status: u8,
     masked_status: u8,
-    message_status: u8,
-    sense_bytes: u8,
+    msg_status: u8,
+    sb_len_wr: u8,
     host_status: c_ushort,
     driver_status: c_ushort,
-    bytes_left: c_int,
+    resid: c_int,
     duration_ms: c_uint,
     info: c_uint,
 }
@@ -157,59 +157,59 @@ const DRIVER_SENSE: c_ushort = 0x08;
 
 /// A disk's response to a SCSI command. A transport failure is reported as an `io::Error` instead.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Answer {
+pub(crate) struct ScsiResponse {
     pub(crate) status: Status,
     pub(crate) sense: Vec<u8>,
     pub(crate) data: Vec<u8>,
 }
 
 /// Sends a command that reads at most `bytes_max`.
-pub(crate) fn read_with(disk: &File, command: &[u8], bytes_max: usize) -> io::Result<Answer> {
-    send(disk, command, FROM_DEVICE, vec![0; bytes_max])
+pub(crate) fn send_read_command(disk: &File, command: &[u8], bytes_max: usize) -> io::Result<ScsiResponse> {
+    send_sg_io(disk, command, SG_DXFER_FROM_DEV, vec![0; bytes_max])
 }
 
 /// Sends a command that writes `data` to the disk.
-pub(crate) fn write_with(disk: &File, command: &[u8], data: Vec<u8>) -> io::Result<Answer> {
-    send(disk, command, TO_DEVICE, data)
+pub(crate) fn send_write_command(disk: &File, command: &[u8], data: Vec<u8>) -> io::Result<ScsiResponse> {
+    send_sg_io(disk, command, SG_DXFER_TO_DEV, data)
 }
 
-fn send(disk: &File, command: &[u8], direction: c_int, mut data: Vec<u8>) -> io::Result<Answer> {
+fn send_sg_io(disk: &File, command: &[u8], direction: c_int, mut data: Vec<u8>) -> io::Result<ScsiResponse> {
     let too_long = |_| io::Error::from(io::ErrorKind::InvalidInput);
     let data_bytes = c_uint::try_from(data.len()).map_err(too_long)?;
     let command_bytes = u8::try_from(command.len()).map_err(too_long)?;
     let mut sense = vec![0; usize::from(SENSE_BYTES)];
-    let mut request = ScsiCommand {
+    let mut request = SgIoHdr {
         interface_id: c_int::from(b'S'),
-        direction,
-        command_bytes,
-        sense_bytes_max: SENSE_BYTES,
-        parts: 0,
-        answer_bytes_max: data_bytes,
-        answer: data.as_mut_ptr().cast(),
-        command: command.as_ptr(),
-        sense: sense.as_mut_ptr(),
-        timeout_ms: c_uint::try_from(ANSWERED_WITHIN.as_millis()).unwrap_or(c_uint::MAX),
+        dxfer_direction: direction,
+        cmd_len: command_bytes,
+        mx_sb_len: SENSE_BYTES,
+        iovec_count: 0,
+        dxfer_len: data_bytes,
+        dxferp: data.as_mut_ptr().cast(),
+        cmdp: command.as_ptr(),
+        sbp: sense.as_mut_ptr(),
+        timeout_ms: c_uint::try_from(COMMAND_TIMEOUT.as_millis()).unwrap_or(c_uint::MAX),
         flags: 0,
         pack_id: 0,
-        user_pointer: ptr::null_mut(),
+        usr_ptr: ptr::null_mut(),
         status: 0,
         masked_status: 0,
-        message_status: 0,
-        sense_bytes: 0,
+        msg_status: 0,
+        sb_len_wr: 0,
         host_status: 0,
         driver_status: 0,
-        bytes_left: 0,
+        resid: 0,
         duration_ms: 0,
         info: 0,
     };
     // SAFETY: the kernel reads the request and its command, and reads or writes no more of `data` and `sense` than the
     // lengths in the request. All of them outlive the call, which returns only after the command has completed.
-    status(unsafe { libc::ioctl(disk.as_raw_fd(), SG_IO, &raw mut request) })?;
-    let residual = usize::try_from(request.bytes_left).unwrap_or(0);
+    ioctl_status(unsafe { libc::ioctl(disk.as_raw_fd(), SG_IO, &raw mut request) })?;
+    let residual = usize::try_from(request.resid).unwrap_or(0);
     data.truncate(data.len().saturating_sub(residual));
-    sense.truncate(usize::from(request.sense_bytes));
+    sense.truncate(usize::from(request.sb_len_wr));
     let status = disk_status(request.status, request.host_status, request.driver_status)?;
-    Ok(Answer { status, sense, data })
+    Ok(ScsiResponse { status, sense, data })
 }
 
 /// The status that the disk returned. After a transport error `SG_IO` succeeds and leaves `status` at 0, which reads as
@@ -233,15 +233,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_and_sizes_are_those_of_the_kernel() {
+    fn ioctl_numbers_and_sizes_match_kernel() {
         // As `gcc` prints them for linux/pr.h and scsi/sg.h on x86-64 and arm64.
-        assert_eq!([REGISTER, RESERVE], [0x4018_70c8, 0x4010_70c9]);
-        assert_eq!([RELEASE, PREEMPT_ABORT], [0x4010_70ca, 0x4018_70cc]);
-        assert_eq!(size_of::<ScsiCommand>(), 88);
+        assert_eq!([IOC_PR_REGISTER, IOC_PR_RESERVE], [0x4018_70c8, 0x4010_70c9]);
+        assert_eq!([IOC_PR_RELEASE, IOC_PR_PREEMPT_ABORT], [0x4010_70ca, 0x4018_70cc]);
+        assert_eq!(size_of::<SgIoHdr>(), 88);
     }
 
     #[test]
-    fn a_transport_error_is_never_a_good_status() {
+    fn transport_error_is_never_good_status() {
         // DID_NO_CONNECT, DID_TIME_OUT, DID_TRANSPORT_FAILFAST; DRIVER_TIMEOUT of kernels before 5.14.
         for (host_status, driver_status) in [(0x01, 0), (0x03, 0), (0x0f, 0), (0, 0x06)] {
             let error = disk_status(0, host_status, driver_status).unwrap_err();
@@ -252,10 +252,10 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_no_disk_is_an_error() {
+    fn ioctls_fail_on_regular_file() {
         let file = tempfile::tempfile().unwrap();
         assert!(register(&file, Key(1)).is_err());
-        assert!(read_with(&file, &[0; 10], 8).is_err());
-        assert!(write_with(&file, &[0; 16], vec![0; 512]).is_err());
+        assert!(send_read_command(&file, &[0; 10], 8).is_err());
+        assert!(send_write_command(&file, &[0; 16], vec![0; 512]).is_err());
     }
 }

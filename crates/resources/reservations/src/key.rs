@@ -33,7 +33,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_names_its_node_within_its_cluster_only() {
+    fn key_identifies_node_only_within_its_cluster() {
         let key = Key::new(0xfeed_0001, 3);
         assert_eq!(key.to_string(), "0xfeed000100000003");
         assert_eq!(key.node_number(0xfeed_0001), Some(3));

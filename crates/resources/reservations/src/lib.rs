@@ -29,4 +29,4 @@ pub use block::{BlockError, SharedBlock};
 pub use disk::SharedDisk;
 pub use error::ReservationError;
 pub use key::Key;
-pub use protocol::{Holder, Registrations};
+pub use protocol::{Registrations, ReservationHolder};

@@ -11,7 +11,7 @@ const HEADER_BYTES: usize = 8;
 
 /// The holder of a reservation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Holder {
+pub struct ReservationHolder {
     /// The holder's reservation key.
     pub key: Key,
     /// The type of the reservation: 1 to 8, as the SCSI standard numbers them.
@@ -24,12 +24,12 @@ pub struct Registrations {
     /// The distinct keys. The disk lists a node's key once for each path on which it is registered.
     pub keys: BTreeSet<Key>,
     /// The holder, if the disk is reserved.
-    pub holder: Option<Holder>,
+    pub holder: Option<ReservationHolder>,
 }
 
 /// A response could not be parsed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Unreadable {
+pub(crate) enum ResponseError {
     /// The response was truncated; its full length is this many bytes.
     NeedsBytes(usize),
     /// The response does not have the expected format.
@@ -37,33 +37,33 @@ pub(crate) enum Unreadable {
 }
 
 /// Parses the keys in a READ KEYS response.
-pub(crate) fn parse_keys(response: &[u8]) -> Result<BTreeSet<Key>, Unreadable> {
-    let (keys, rest) = body(response)?.as_chunks::<8>();
+pub(crate) fn parse_keys(response: &[u8]) -> Result<BTreeSet<Key>, ResponseError> {
+    let (keys, rest) = response_payload(response)?.as_chunks::<8>();
     if !rest.is_empty() {
-        return Err(Unreadable::Malformed);
+        return Err(ResponseError::Malformed);
     }
     Ok(keys.iter().map(|key| Key(u64::from_be_bytes(*key))).collect())
 }
 
 /// Parses the holder in a READ RESERVATION response.
-pub(crate) fn parse_holder(response: &[u8]) -> Result<Option<Holder>, Unreadable> {
+pub(crate) fn parse_holder(response: &[u8]) -> Result<Option<ReservationHolder>, ResponseError> {
     // Key, four obsolete bytes, one reserved byte, scope and type, two obsolete bytes.
-    match body(response)? {
+    match response_payload(response)? {
         [] => Ok(None),
         [key @ .., _, _, _, _, _, scope_and_type, _, _] if key.len() == 8 => {
             let key = key.iter().fold(0, |all, byte| all << 8 | u64::from(*byte));
-            Ok(Some(Holder { key: Key(key), kind: scope_and_type & 0x0f }))
+            Ok(Some(ReservationHolder { key: Key(key), kind: scope_and_type & 0x0f }))
         }
-        _ => Err(Unreadable::Malformed),
+        _ => Err(ResponseError::Malformed),
     }
 }
 
 /// Returns the payload after the header, with the length that the header specifies.
-fn body(response: &[u8]) -> Result<&[u8], Unreadable> {
+fn response_payload(response: &[u8]) -> Result<&[u8], ResponseError> {
     let length = response.get(4..HEADER_BYTES).and_then(|length| length.try_into().ok());
     let length = length.map(u32::from_be_bytes).and_then(|length| usize::try_from(length).ok());
-    let end = length.and_then(|length| length.checked_add(HEADER_BYTES)).ok_or(Unreadable::Malformed)?;
-    response.get(HEADER_BYTES..end).ok_or(Unreadable::NeedsBytes(end))
+    let end = length.and_then(|length| length.checked_add(HEADER_BYTES)).ok_or(ResponseError::Malformed)?;
+    response.get(HEADER_BYTES..end).ok_or(ResponseError::NeedsBytes(end))
 }
 
 /// The error that a disk describes in its sense data.
@@ -109,13 +109,13 @@ pub(crate) enum Step {
     /// Reserve the disk, which has no reservation.
     Reserve,
     /// Release this node's reservation, which has the wrong type.
-    Release(Holder),
+    Release(ReservationHolder),
     /// This node holds the reservation, and no rival is registered.
     Finished,
     /// The reservation is held by a key that does not belong to a rival.
     Foreign(Key),
     /// Another node has removed this node's key.
-    Overtaken,
+    Preempted,
 }
 
 /// Decides the next step for the node with the key `own`. Only the keys of rivals are ever preempted.
@@ -125,7 +125,7 @@ pub(crate) fn next_step(found: &Registrations, own: Key, is_rival: impl Fn(Key) 
         return Step::Foreign(holder.key);
     }
     if !found.keys.contains(&own) {
-        return Step::Overtaken;
+        return Step::Preempted;
     }
     if let Some(rival) = found.keys.iter().find(|key| **key != own && is_rival(**key)) {
         return Step::Preempt(*rival);

@@ -33,8 +33,8 @@ pub fn make_real_time() -> io::Result<()> {
 ///
 /// # Errors
 /// As [`make_real_time`].
-pub fn make_below_real_time() -> io::Result<()> {
-    policy::set(Policy::BelowRealTime)
+pub fn make_low_real_time() -> io::Result<()> {
+    policy::set(Policy::LowRealTime)
 }
 
 /// Whether the calling thread has a real-time priority.
@@ -44,30 +44,33 @@ pub fn is_real_time() -> bool {
 }
 
 /// Runs a long computation on a blocking thread, which has normal priority until the computation returns.
-pub fn run_ordinary<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
-    run_at(Policy::Ordinary, work)
+pub fn run_at_normal_priority<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
+    run_with_policy(Policy::Normal, work)
 }
 
 /// Runs `work` on a blocking thread at the priority of [`make_low_real_time`], if the thread is real-time. Intended for
 /// work such as planning, which the cluster waits for but which is less urgent than heartbeats.
-pub fn run_below_real_time<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
-    run_at(Policy::BelowRealTime, work)
+pub fn run_at_low_real_time<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
+    run_with_policy(Policy::LowRealTime, work)
 }
 
-fn run_at<T: Send + 'static>(policy: Policy, work: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
+fn run_with_policy<T: Send + 'static>(
+    policy: Policy,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> JoinHandle<T> {
     tokio::task::spawn_blocking(move || {
-        let _lowered = Lowered::begin(policy);
+        let _lowered = LoweredPriorityGuard::new(policy);
         work()
     })
 }
 
 /// Lowers the priority of the calling thread, and restores it on drop, including during a panic.
-struct Lowered {
+struct LoweredPriorityGuard {
     was_real_time: bool,
 }
 
-impl Lowered {
-    fn begin(policy: Policy) -> Self {
+impl LoweredPriorityGuard {
+    fn new(policy: Policy) -> Self {
         let was_real_time = is_real_time();
         // Lowering the priority requires no privileges.
         let is_lowered = was_real_time && policy::set(policy).is_ok();
@@ -75,7 +78,7 @@ impl Lowered {
     }
 }
 
-impl Drop for Lowered {
+impl Drop for LoweredPriorityGuard {
     fn drop(&mut self) {
         if self.was_real_time {
             // Fails only if the process has lost the privilege in the meantime.
@@ -94,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn threads_and_programs_of_a_real_time_thread_are_ordinary() {
+    fn children_of_real_time_thread_have_normal_priority() {
         let (own, threads, program) = std::thread::spawn(|| {
             let _ = make_real_time();
             let thread = std::thread::spawn(is_real_time).join().unwrap();
@@ -111,15 +114,15 @@ mod tests {
     }
 
     #[test]
-    fn long_work_is_ordinary_and_its_thread_is_real_time_again_afterwards() {
+    fn priority_is_lowered_for_long_work_and_restored() {
         let start = || {
             let _ = make_real_time();
         };
         let runtime = tokio::runtime::Builder::new_current_thread();
         let runtime = { runtime }.max_blocking_threads(1).on_thread_start(start).build().unwrap();
         let (work, failed, after) = runtime.block_on(async {
-            let work = run_ordinary(is_real_time).await.unwrap();
-            let failed = run_ordinary(|| panic!("intentional panic")).await.is_err();
+            let work = run_at_normal_priority(is_real_time).await.unwrap();
+            let failed = run_at_normal_priority(|| panic!("intentional panic")).await.is_err();
             (work, failed, tokio::task::spawn_blocking(is_real_time).await.unwrap())
         });
         assert!(!work && failed);

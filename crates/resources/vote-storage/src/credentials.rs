@@ -25,7 +25,10 @@ pub(crate) fn read_credentials(path: &Path) -> Result<Credentials, (String, Stri
     let file = File::from(file.map_err(|errno| unreadable(errno.into()))?);
     let status = file.metadata().map_err(unreadable)?;
     if !status.is_file() {
-        return Err(failed("is not a regular file".to_owned(), format!("check it with `ls -l '{file_name}'`")));
+        return Err(failed(
+            "is not a regular file".to_owned(),
+            format!("check it with `ls -l '{file_name}'`"),
+        ));
     }
     let user = geteuid().as_raw();
     if status.uid() != user {
@@ -38,7 +41,8 @@ pub(crate) fn read_credentials(path: &Path) -> Result<Credentials, (String, Stri
     }
     let mut text = String::new();
     file.take(BYTES_MAX + 1).read_to_string(&mut text).map_err(unreadable)?;
-    let malformed = |problem| failed(problem, "use the lines `access_key = …` and `secret_key = …`".to_owned());
+    let malformed =
+        |problem| failed(problem, "use the lines `access_key = …` and `secret_key = …`".to_owned());
     if text.len() as u64 > BYTES_MAX {
         return Err(malformed(format!("is larger than {BYTES_MAX} bytes")));
     }
@@ -83,14 +87,14 @@ mod tests {
     use std::os::unix::fs::PermissionsExt as _;
 
     #[test]
-    fn both_keys_are_read_past_comments() {
+    fn keys_are_parsed_and_comments_ignored() {
         let credentials =
             parse_credentials("# for votes\n\naccess_key = AKIA\n secret_key=a/b+c=\n").unwrap();
         assert_eq!((credentials.key(), credentials.secret()), ("AKIA", "a/b+c="));
     }
 
     #[test]
-    fn wrong_files_are_refused_without_repeating_their_content() {
+    fn malformed_file_is_rejected_without_quoting_its_content() {
         for (text, problem) in [
             ("", "no access_key"),
             ("access_key = a", "no secret_key"),
@@ -108,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_for_others_or_of_another_kind_is_refused() {
+    fn file_with_wrong_type_mode_size_or_owner_is_rejected() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("s3");
         let problem = |path: &Path| read_credentials(path).map(drop).unwrap_err();

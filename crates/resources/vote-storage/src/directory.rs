@@ -30,12 +30,12 @@ mod problem;
 mod tests;
 
 use crate::StorageError;
+use crate::limiter::AccessPermit;
 use crate::record::{hex, random_tag};
-use crate::turns::Turn;
 use crate::worker::FileWorker;
 pub(crate) use numbered::FileVersion;
-use numbered::{NumberedFiles, RECORD, TRIAL};
-use problem::FolderProblem;
+use numbered::{NumberedFiles, RECORD_PREFIX, TRIAL_PREFIX};
+use problem::DirectoryError;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::time::Instant;
@@ -52,27 +52,35 @@ pub(crate) struct Directory {
 
 impl Directory {
     pub(crate) fn new(location: String, path: &Path) -> std::io::Result<Self> {
-        let files = NumberedFiles::new(path.to_owned(), RECORD);
+        let files = NumberedFiles::new(path.to_owned(), RECORD_PREFIX);
         let worker = Arc::new(FileWorker::start()?);
         Ok(Self { location, path: path.to_owned(), worker, files: Arc::new(Mutex::new(files)) })
     }
 
     /// Creates a scratch record in the same directory, served by the same worker thread.
     pub(crate) fn scratch(&self) -> std::io::Result<Self> {
-        let prefix = format!("{TRIAL}{}-", hex(&random_tag()?));
+        let prefix = format!("{TRIAL_PREFIX}{}-", hex(&random_tag()?));
         let files = Arc::new(Mutex::new(NumberedFiles::new(self.path.clone(), prefix)));
-        Ok(Self { location: self.location.clone(), path: self.path.clone(), worker: self.worker.clone(), files })
+        Ok(Self {
+            location: self.location.clone(),
+            path: self.path.clone(),
+            worker: self.worker.clone(),
+            files,
+        })
     }
 
     /// Returns the newest version and its content, or `None` if there is no record.
-    pub(crate) async fn read(&self, permit: Turn) -> Result<Option<(FileVersion, Vec<u8>)>, StorageError> {
+    pub(crate) async fn read(
+        &self,
+        permit: AccessPermit,
+    ) -> Result<Option<(FileVersion, Vec<u8>)>, StorageError> {
         self.run(permit, NumberedFiles::read).await
     }
 
     /// Writes the successor of `current` and returns its version, or `None` if `current` is not the newest version.
     pub(crate) async fn replace(
         &self,
-        permit: Turn,
+        permit: AccessPermit,
         current: Option<FileVersion>,
         content: Vec<u8>,
         deadline: Instant,
@@ -88,20 +96,20 @@ impl Directory {
     }
 
     /// Reads the newest version and performs the steps of an update without adding a version.
-    pub(crate) async fn probe(&self, permit: Turn) -> Result<(), StorageError> {
+    pub(crate) async fn probe(&self, permit: AccessPermit) -> Result<(), StorageError> {
         self.run(permit, NumberedFiles::probe).await
     }
 
     /// Removes all versions of a scratch record.
-    pub(crate) async fn remove(&self, permit: Turn) -> Result<(), StorageError> {
+    pub(crate) async fn remove(&self, permit: AccessPermit) -> Result<(), StorageError> {
         self.run(permit, NumberedFiles::remove_all).await
     }
 
     /// Runs a task on the worker thread. The permit is held until the task completes, even if the caller gives up.
     async fn run<T: Send + 'static>(
         &self,
-        permit: Turn,
-        task: impl FnOnce(&mut NumberedFiles) -> Result<T, FolderProblem> + Send + 'static,
+        permit: AccessPermit,
+        task: impl FnOnce(&mut NumberedFiles) -> Result<T, DirectoryError> + Send + 'static,
     ) -> Result<T, StorageError> {
         let files = self.files.clone();
         let done = self.worker.run(move || {
@@ -111,7 +119,7 @@ impl Directory {
         });
         let (problem, remedy) = match done.await {
             Ok(Ok(value)) => return Ok(value),
-            Ok(Err(problem)) => problem.in_words(&self.path),
+            Ok(Err(problem)) => problem.describe(&self.path),
             Err(_) => ("the I/O worker thread has exited".to_owned(), "restart steadfast".to_owned()),
         };
         Err(StorageError::Failed { location: self.location.clone(), problem, remedy })

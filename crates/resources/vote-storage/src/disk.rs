@@ -5,7 +5,7 @@
 //! never written: the first record requires the first MiB to be empty. The second block is used for trials.
 
 use crate::StorageError;
-use crate::turns::Turn;
+use crate::limiter::AccessPermit;
 use crate::worker::FileWorker;
 use reservations::{BlockError, SharedBlock};
 use std::path::{Path, PathBuf};
@@ -28,44 +28,52 @@ impl Disk {
 
     /// Returns the scratch record on the same disk.
     pub(crate) fn scratch(&self) -> Self {
-        Self { location: self.location.clone(), path: self.path.clone(), index: 1, worker: self.worker.clone() }
+        Self {
+            location: self.location.clone(),
+            path: self.path.clone(),
+            index: 1,
+            worker: self.worker.clone(),
+        }
     }
 
     /// Returns the whole block and the encoded record in it.
-    pub(crate) async fn read(&self, permit: Turn) -> Result<(Vec<u8>, Option<Vec<u8>>), StorageError> {
+    pub(crate) async fn read(
+        &self,
+        permit: AccessPermit,
+    ) -> Result<(Vec<u8>, Option<Vec<u8>>), StorageError> {
         self.run(permit, read_block).await
     }
 
     /// Replaces the block if it still equals `old`, and returns the new block.
     pub(crate) async fn replace(
         &self,
-        permit: Turn,
+        permit: AccessPermit,
         old: Vec<u8>,
         stored: Vec<u8>,
     ) -> Result<Option<Vec<u8>>, StorageError> {
         self.run(permit, move |shared| {
-            let new = block_with(&stored, shared.bytes())?;
-            Ok(shared.replace(&old, &new)?.then_some(new))
+            let new = encode_block(&stored, shared.block_bytes())?;
+            Ok(shared.compare_and_write(&old, &new)?.then_some(new))
         })
         .await
     }
 
     /// Writes the block with the content that it already has. Returns whether the disk has other partitions.
-    pub(crate) async fn probe(&self, permit: Turn) -> Result<bool, StorageError> {
+    pub(crate) async fn probe(&self, permit: AccessPermit) -> Result<bool, StorageError> {
         self.run(permit, |shared| {
             let (block, _) = read_block(shared)?;
             // A miscompare means that the other node has just voted. The disk has accepted the command all the same.
-            shared.replace(&block, &block)?;
+            shared.compare_and_write(&block, &block)?;
             Ok(shared.has_sibling_partitions())
         })
         .await
     }
 
     /// Zeroes the block of a scratch record.
-    pub(crate) async fn remove(&self, permit: Turn) -> Result<(), StorageError> {
+    pub(crate) async fn remove(&self, permit: AccessPermit) -> Result<(), StorageError> {
         self.run(permit, |shared| {
             let block = shared.read()?;
-            shared.replace(&block, &vec![0; block.len()]).map(drop)
+            shared.compare_and_write(&block, &vec![0; block.len()]).map(drop)
         })
         .await
     }
@@ -73,7 +81,7 @@ impl Disk {
     /// Runs a task on the worker thread. The permit is held until the task completes, even if the caller gives up.
     async fn run<T: Send + 'static>(
         &self,
-        permit: Turn,
+        permit: AccessPermit,
         task: impl FnOnce(&SharedBlock) -> Result<T, BlockError> + Send + 'static,
     ) -> Result<T, StorageError> {
         let (path, index) = (self.path.clone(), self.index);
@@ -94,14 +102,14 @@ impl Disk {
 /// Reads the whole block and the encoded record in it. Fails if the device contains other data.
 fn read_block(shared: &SharedBlock) -> Result<(Vec<u8>, Option<Vec<u8>>), BlockError> {
     let block = shared.read()?;
-    let stored = stored_in(&block)?;
-    if stored.is_none() && !shared.is_in_an_empty_place()? {
-        return Err(not_empty());
+    let stored = decode_block(&block)?;
+    if stored.is_none() && !shared.is_device_otherwise_empty()? {
+        return Err(not_empty_error());
     }
     Ok((block, stored))
 }
 
-fn not_empty() -> BlockError {
+fn not_empty_error() -> BlockError {
     BlockError {
         problem: "the device contains other data".to_owned(),
         remedy: "use an empty disk of at least 1 MiB for the disk witness",
@@ -109,19 +117,19 @@ fn not_empty() -> BlockError {
 }
 
 /// Extracts the encoded record from a block. Returns `None` if the block is empty.
-fn stored_in(block: &[u8]) -> Result<Option<Vec<u8>>, BlockError> {
-    let Some((length, rest)) = block.split_first_chunk::<2>() else { return Err(not_empty()) };
+fn decode_block(block: &[u8]) -> Result<Option<Vec<u8>>, BlockError> {
+    let Some((length, rest)) = block.split_first_chunk::<2>() else { return Err(not_empty_error()) };
     let length = usize::from(u16::from_be_bytes(*length));
     match rest.split_at_checked(length) {
         Some((stored, padding)) if padding.iter().all(|byte| *byte == 0) => {
             Ok((length > 0).then(|| stored.to_vec()))
         }
-        _ => Err(not_empty()),
+        _ => Err(not_empty_error()),
     }
 }
 
 /// Builds a block of size `bytes` that contains an encoded record.
-fn block_with(stored: &[u8], bytes: usize) -> Result<Vec<u8>, BlockError> {
+fn encode_block(stored: &[u8], bytes: usize) -> Result<Vec<u8>, BlockError> {
     let length = u16::try_from(stored.len()).ok().filter(|length| usize::from(*length) + 2 <= bytes);
     let length = length.ok_or_else(|| BlockError {
         problem: format!("a record of {} bytes does not fit in a block of {bytes} bytes", stored.len()),
@@ -138,21 +146,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_record_comes_out_of_its_block() {
+    fn record_round_trips_through_block() {
         for stored in [&b"steadfast"[..], &[7; 510]] {
-            let block = block_with(stored, 512).unwrap();
-            assert_eq!((block.len(), stored_in(&block)), (512, Ok(Some(stored.to_vec()))));
+            let block = encode_block(stored, 512).unwrap();
+            assert_eq!((block.len(), decode_block(&block)), (512, Ok(Some(stored.to_vec()))));
         }
-        assert_eq!(stored_in(&[0; 512]), Ok(None));
-        assert!(block_with(&[7; 511], 512).unwrap_err().problem.contains("does not fit"));
+        assert_eq!(decode_block(&[0; 512]), Ok(None));
+        assert!(encode_block(&[7; 511], 512).unwrap_err().problem.contains("does not fit"));
     }
 
     #[test]
-    fn what_a_file_system_or_a_partition_table_has_there_is_no_record() {
+    fn superblock_or_partition_table_is_not_a_record() {
         let xfs = [b"XFSB".as_slice(), &[0; 508]].concat();
         let boot = [&[0; 510][..], &[0x55, 0xaa]].concat();
         for block in [xfs, boot, vec![0xff; 512]] {
-            assert_eq!(stored_in(&block), Err(not_empty()));
+            assert_eq!(decode_block(&block), Err(not_empty_error()));
         }
     }
 }

@@ -7,7 +7,9 @@
 #[derive(Debug, thiserror::Error)]
 pub enum StorageError {
     /// No response arrived before the deadline.
-    #[error("{location} did not respond in time; check that its server is running and reachable from this node")]
+    #[error(
+        "{location} did not respond in time; check that its server is running and reachable from this node"
+    )]
     TimedOut {
         /// The location, as [`VoteLocation`](crate::VoteLocation) displays it.
         location: String,
@@ -22,7 +24,9 @@ pub enum StorageError {
         location: String,
     },
     /// The newest record is incomplete, or was not written by this crate.
-    #[error("the newest vote record in {location} is damaged: {problem}; use another location for the tiebreaker")]
+    #[error(
+        "the newest vote record in {location} is damaged: {problem}; use another location for the tiebreaker"
+    )]
     Damaged {
         /// The location.
         location: String,

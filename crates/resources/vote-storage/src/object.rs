@@ -8,10 +8,10 @@
 //! traffic could be modified. A store that logs URLs also logs the signatures, each of which is valid for 15 minutes
 //! and for one kind of request to one object.
 
-mod answer;
 mod client;
 mod probe;
 mod resolver;
+mod response;
 mod tls;
 
 #[cfg(test)]
@@ -25,14 +25,14 @@ mod tests;
 
 use crate::StorageError;
 use crate::credentials::read_credentials;
-use crate::place::ObjectAddress;
+use crate::location::ObjectAddress;
 use crate::record::{hex, random_tag};
-use answer::{Answer, refusal};
 use bytes::Bytes;
 use client::StoreClient;
 use hyper::Method;
 use hyper::header::{CACHE_CONTROL, HeaderName, IF_MATCH, IF_NONE_MATCH};
 use resolver::Resolver;
+use response::{StoreResponse, describe_error_response};
 use rusty_s3::actions::{DeleteObject, GetObject, PutObject};
 use rusty_s3::{Bucket, Credentials, S3Action as _, UrlStyle};
 use std::path::{Path, PathBuf};
@@ -41,7 +41,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// How long a signature is valid. Equal to the maximum clock skew that S3 allows.
-const SIGNATURE: Duration = Duration::from_secs(15 * 60);
+const SIGNATURE_VALIDITY: Duration = Duration::from_secs(15 * 60);
 
 /// A record in an object store. Clones share everything but the key.
 #[derive(Clone)]
@@ -106,28 +106,30 @@ impl ObjectStore {
 
     /// Reads the credentials file again. On an error the previous credentials stay in use.
     pub(crate) fn reload_credentials(&self) -> Result<(), StorageError> {
-        let credentials = read_credentials(&self.credentials_file).map_err(|problem| self.failed(problem))?;
+        let credentials =
+            read_credentials(&self.credentials_file).map_err(|problem| self.failure_error(problem))?;
         self.lock_session().credentials = Arc::new(credentials);
         Ok(())
     }
 
     /// Reads the trusted certificates again and closes the connections. The resolved addresses are kept.
     pub(crate) fn reconnect(&self) -> Result<(), StorageError> {
-        let client =
-            StoreClient::new(&self.address, self.resolver.clone()).map_err(|problem| self.failed(problem))?;
+        let client = StoreClient::new(&self.address, self.resolver.clone())
+            .map_err(|problem| self.failure_error(problem))?;
         self.lock_session().client = client;
         Ok(())
     }
 
     /// Returns the object's `ETag` and content, or `None` if it does not exist.
     pub(crate) async fn read(&self) -> Result<Option<(String, Vec<u8>)>, StorageError> {
-        let url = GetObject::new(&self.bucket, Some(&self.session().credentials), &self.key).sign(SIGNATURE);
+        let url = GetObject::new(&self.bucket, Some(&self.session().credentials), &self.key)
+            .sign(SIGNATURE_VALIDITY);
         let headers = [(CACHE_CONTROL, "no-cache")];
         let response = self.send(Method::GET, url.as_str(), &headers, Bytes::new()).await?;
         match response.status.as_u16() {
             200 => Ok(Some((self.etag(&response)?, response.body.to_vec()))),
             404 if response.is_missing_object() => Ok(None),
-            _ => Err(self.refused(&response)),
+            _ => Err(self.response_error(&response)),
         }
     }
 
@@ -143,23 +145,23 @@ impl ObjectStore {
         let condition = expected.map_or((IF_NONE_MATCH, "*"), |etag| (IF_MATCH, etag));
         let mut action = PutObject::new(&self.bucket, Some(&credentials), &self.key);
         action.headers_mut().insert(condition.0.as_str().to_owned(), condition.1);
-        let url = action.sign(SIGNATURE);
+        let url = action.sign(SIGNATURE_VALIDITY);
         let response = self.send(Method::PUT, url.as_str(), &[condition], content.into()).await?;
         match response.status.as_u16() {
             200 | 201 | 204 => Ok(Some(self.etag(&response)?)),
             409 | 412 => Ok(None),
             // The object that was to be replaced has been deleted.
             404 if expected.is_some() && response.is_missing_object() => Ok(None),
-            _ => Err(self.refused(&response)),
+            _ => Err(self.response_error(&response)),
         }
     }
 
     /// Deletes the object. Used for scratch records.
     pub(crate) async fn remove(&self) -> Result<(), StorageError> {
-        let url =
-            DeleteObject::new(&self.bucket, Some(&self.session().credentials), &self.key).sign(SIGNATURE);
+        let url = DeleteObject::new(&self.bucket, Some(&self.session().credentials), &self.key)
+            .sign(SIGNATURE_VALIDITY);
         let response = self.send(Method::DELETE, url.as_str(), &[], Bytes::new()).await?;
-        if response.status.is_success() { Ok(()) } else { Err(self.refused(&response)) }
+        if response.status.is_success() { Ok(()) } else { Err(self.response_error(&response)) }
     }
 
     async fn send(
@@ -168,27 +170,30 @@ impl ObjectStore {
         url: &str,
         headers: &[(HeaderName, &str)],
         body: Bytes,
-    ) -> Result<Answer, StorageError> {
-        self.session().client.send(method, url, headers, body).await.map_err(|problem| self.failed(problem))
+    ) -> Result<StoreResponse, StorageError> {
+        self.session()
+            .client
+            .send(method, url, headers, body)
+            .await
+            .map_err(|problem| self.failure_error(problem))
     }
 
     /// Extracts the `ETag` from a response.
-    fn etag(&self, response: &Answer) -> Result<String, StorageError> {
-        response
-            .etag
-            .clone()
-            .ok_or_else(|| self.unsuitable("the store responds without an ETag to identify the version"))
+    fn etag(&self, response: &StoreResponse) -> Result<String, StorageError> {
+        response.etag.clone().ok_or_else(|| {
+            self.unsuitable_error("the store responds without an ETag to identify the version")
+        })
     }
 
-    fn unsuitable(&self, problem: &str) -> StorageError {
+    fn unsuitable_error(&self, problem: &str) -> StorageError {
         StorageError::Unsuitable { location: self.location.clone(), problem: problem.to_owned() }
     }
 
-    fn refused(&self, response: &Answer) -> StorageError {
-        self.failed(refusal(response))
+    fn response_error(&self, response: &StoreResponse) -> StorageError {
+        self.failure_error(describe_error_response(response))
     }
 
-    fn failed(&self, (problem, remedy): (String, String)) -> StorageError {
+    fn failure_error(&self, (problem, remedy): (String, String)) -> StorageError {
         StorageError::Failed { location: self.location.clone(), problem, remedy }
     }
 }

@@ -36,8 +36,10 @@ impl VoteStorage {
         let probe = async {
             let begun = Instant::now();
             let shares_disk = match &self.backend {
-                Backend::Directory(directory) => directory.probe(self.turn().await?).await.map(|()| false)?,
-                Backend::Disk(disk) => disk.probe(self.turn().await?).await?,
+                Backend::Directory(directory) => {
+                    directory.probe(self.acquire_permit().await?).await.map(|()| false)?
+                }
+                Backend::Disk(disk) => disk.probe(self.acquire_permit().await?).await?,
                 Backend::Object(store) => {
                     let warm = store.probe_object().time_rewrite().await?;
                     let latency = Latency { warm, cold: store.time_cold_read().await? };
@@ -46,6 +48,6 @@ impl VoteStorage {
             };
             Ok(Probe { latency: Latency { warm: begun.elapsed(), cold: Duration::ZERO }, shares_disk })
         };
-        self.until(deadline, probe).await
+        self.with_deadline(deadline, probe).await
     }
 }

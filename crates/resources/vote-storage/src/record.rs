@@ -12,10 +12,10 @@ pub const RECORD_BYTES_MAX: usize = 4096;
 pub(crate) const STORED_BYTES_MAX: usize = RECORD_BYTES_MAX + OVERHEAD;
 
 /// The name and version of the format. A new format version requires a new header.
-const HEADING: &[u8; 17] = b"steadfast vote 1\n";
+const HEADER: &[u8; 17] = b"steadfast vote 1\n";
 const WRITER_BYTES: usize = 16;
 const CHECKSUM_BYTES: usize = 32;
-const OVERHEAD: usize = HEADING.len() + WRITER_BYTES + CHECKSUM_BYTES;
+const OVERHEAD: usize = HEADER.len() + WRITER_BYTES + CHECKSUM_BYTES;
 
 /// Random bytes, generated for each update.
 pub(crate) type WriterTag = [u8; WRITER_BYTES];
@@ -36,12 +36,12 @@ pub(crate) fn hex(tag: &WriterTag) -> String {
 /// Encodes a record for storage.
 pub(crate) fn encode(tag: &WriterTag, record: &[u8]) -> Vec<u8> {
     let checksum = checksum(tag, record);
-    [HEADING.as_slice(), tag, checksum.as_bytes(), record].concat()
+    [HEADER.as_slice(), tag, checksum.as_bytes(), record].concat()
 }
 
 /// Decodes a stored record into its tag and content.
 pub(crate) fn decode(stored: &[u8]) -> Result<(WriterTag, Vec<u8>), &'static str> {
-    let Some(rest) = stored.strip_prefix(HEADING) else {
+    let Some(rest) = stored.strip_prefix(HEADER) else {
         return Err("it is empty, or was written by another program or version");
     };
     let parts = rest.split_first_chunk::<WRITER_BYTES>();
@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn records_of_every_length_come_back() {
+    fn records_of_any_length_round_trip() {
         for length in [0, 1, 100, RECORD_BYTES_MAX] {
             let (tag, record) = (random_tag().unwrap(), vec![7; length]);
             let stored = encode(&tag, &record);
@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn every_truncated_or_changed_form_is_refused() {
+    fn truncated_or_corrupted_record_is_rejected() {
         let stored = encode(&random_tag().unwrap(), b"term 7");
         for length in 0..stored.len() {
             assert!(decode(&stored[..length]).is_err(), "{length} bytes of {}", stored.len());

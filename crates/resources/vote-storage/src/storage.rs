@@ -3,10 +3,10 @@
 use crate::StorageError;
 use crate::directory::{Directory, FileVersion};
 use crate::disk::Disk;
+use crate::limiter::{AccessLimiter, AccessPermit};
+use crate::location::{LocationKind, VoteLocation};
 use crate::object::ObjectStore;
-use crate::place::{Place, PlaceKind};
 use crate::record::{RECORD_BYTES_MAX, WriterTag, decode, encode, random_tag};
-use crate::turns::{Turn, Turns};
 use std::fmt;
 use std::path::Path;
 use std::sync::{Mutex, PoisonError};
@@ -28,30 +28,30 @@ pub(crate) enum VersionKind {
 
 /// The result of a read.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Found {
+pub struct RecordSnapshot {
     /// The version to pass to [`VoteStorage::replace`].
     pub version: Version,
     /// The record, or `None` if none has been written.
     pub record: Option<Vec<u8>>,
     /// Whether the record was written by the latest [`VoteStorage::replace`] call on this handle. This shows that an
     /// update was applied even though its response was lost.
-    pub is_latest_change: bool,
+    pub is_own_write: bool,
 }
 
 /// The result of a compare-and-swap.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Replacement {
+pub enum ReplaceOutcome {
     /// The record had the expected version and was replaced. The new version can be used for the next update.
     Replaced(Version),
     /// The record no longer has the expected version and was not modified.
-    Changed,
+    Conflict,
 }
 
 /// An open location that stores one record.
 pub struct VoteStorage {
     /// The location, for error messages.
     pub(crate) location: String,
-    pub(crate) turns: Turns,
+    pub(crate) limiter: AccessLimiter,
     pub(crate) backend: Backend,
     latest_tag: Mutex<Option<WriterTag>>,
 }
@@ -69,7 +69,7 @@ impl fmt::Debug for VoteStorage {
     }
 }
 
-impl Place {
+impl VoteLocation {
     /// Opens the location without accessing it. `credentials` is the key file of an object store. It must have mode
     /// 0600, be owned by the user of this process, and contain the lines `access_key = …` and `secret_key = …`. A
     /// directory or disk needs no credentials.
@@ -79,16 +79,18 @@ impl Place {
     pub fn open(&self, credentials: Option<&Path>) -> Result<VoteStorage, StorageError> {
         let failed = |(problem, remedy)| StorageError::Failed { location: self.to_string(), problem, remedy };
         let backend = match &self.kind {
-            PlaceKind::Directory(path) => {
+            LocationKind::Directory(path) => {
                 let directory = Directory::new(self.to_string(), path).map_err(|error| {
                     failed((format!("cannot start a thread ({error})"), "check `ulimit -u`".to_owned()))
                 })?;
                 Backend::Directory(directory)
             }
-            PlaceKind::Disk(path) => Backend::Disk(Disk::new(self.to_string(), path).map_err(|error| {
-                failed((format!("cannot start a thread ({error})"), "check `ulimit -u`".to_owned()))
-            })?),
-            PlaceKind::Object(address) => {
+            LocationKind::Disk(path) => {
+                Backend::Disk(Disk::new(self.to_string(), path).map_err(|error| {
+                    failed((format!("cannot start a thread ({error})"), "check `ulimit -u`".to_owned()))
+                })?)
+            }
+            LocationKind::Object(address) => {
                 let credentials = credentials.ok_or_else(|| {
                     let remedy = "specify a file with the lines `access_key = …` and `secret_key = …`";
                     failed(("an object store requires credentials".to_owned(), remedy.to_owned()))
@@ -98,13 +100,13 @@ impl Place {
                 ))
             }
         };
-        Ok(VoteStorage::new(self.to_string(), Turns::one_at_a_time(), backend))
+        Ok(VoteStorage::new(self.to_string(), AccessLimiter::one_at_a_time(), backend))
     }
 }
 
 impl VoteStorage {
-    pub(crate) fn new(location: String, turns: Turns, backend: Backend) -> Self {
-        Self { location, turns, backend, latest_tag: Mutex::new(None) }
+    pub(crate) fn new(location: String, turns: AccessLimiter, backend: Backend) -> Self {
+        Self { location, limiter: turns, backend, latest_tag: Mutex::new(None) }
     }
 
     /// Reads the credentials file of an object store again, so that rotated keys are used before the old ones expire.
@@ -135,9 +137,9 @@ impl VoteStorage {
     ///
     /// # Errors
     /// Fails if the location cannot be read before `deadline`, or if the record is damaged.
-    pub async fn read(&self, deadline: Instant) -> Result<Found, StorageError> {
+    pub async fn read(&self, deadline: Instant) -> Result<RecordSnapshot, StorageError> {
         let read = async {
-            let permit = self.turn().await?;
+            let permit = self.acquire_permit().await?;
             match &self.backend {
                 Backend::Directory(directory) => {
                     let (version, content) = directory.read(permit).await?.unzip();
@@ -153,7 +155,7 @@ impl VoteStorage {
                 }
             }
         };
-        let (version, content) = self.until(deadline, read).await?;
+        let (version, content) = self.with_deadline(deadline, read).await?;
         let decoded = content.map(|content| decode(&content)).transpose();
         let decoded = decoded.map_err(|problem| StorageError::Damaged {
             location: self.location.clone(),
@@ -162,7 +164,7 @@ impl VoteStorage {
         let latest = *self.latest_tag.lock().unwrap_or_else(PoisonError::into_inner);
         let is_latest_change = decoded.as_ref().is_some_and(|(tag, _)| latest == Some(*tag));
         let record = decoded.map(|(_, record)| record);
-        Ok(Found { version: Version(version), record, is_latest_change })
+        Ok(RecordSnapshot { version: Version(version), record, is_own_write: is_latest_change })
     }
 
     /// Replaces the record if it still has the version `expected`.
@@ -179,15 +181,15 @@ impl VoteStorage {
         expected: &Version,
         record: &[u8],
         deadline: Instant,
-    ) -> Result<Replacement, StorageError> {
+    ) -> Result<ReplaceOutcome, StorageError> {
         if record.len() > RECORD_BYTES_MAX {
             let problem = format!("a record of {} bytes is too large", record.len());
-            return Err(self.failed(problem, format!("write at most {RECORD_BYTES_MAX} bytes")));
+            return Err(self.failure_error(problem, format!("write at most {RECORD_BYTES_MAX} bytes")));
         }
-        let tag = random_tag().map_err(|error| self.no_random_bytes(&error))?;
+        let tag = random_tag().map_err(|error| self.getrandom_error(&error))?;
         let content = encode(&tag, record);
         let replace = async {
-            let permit = self.turn().await?;
+            let permit = self.acquire_permit().await?;
             *self.latest_tag.lock().unwrap_or_else(PoisonError::into_inner) = Some(tag);
             match (&self.backend, &expected.0) {
                 (Backend::Directory(directory), VersionKind::File(current)) => {
@@ -206,15 +208,15 @@ impl VoteStorage {
                 _ => Ok(None),
             }
         };
-        let replaced = self.until(deadline, replace).await?;
-        Ok(replaced.map_or(Replacement::Changed, |version| Replacement::Replaced(Version(version))))
+        let replaced = self.with_deadline(deadline, replace).await?;
+        Ok(replaced.map_or(ReplaceOutcome::Conflict, |version| ReplaceOutcome::Replaced(Version(version))))
     }
 
-    pub(crate) async fn turn(&self) -> Result<Turn, StorageError> {
-        self.turns.take().await.ok_or_else(|| StorageError::Busy { location: self.location.clone() })
+    pub(crate) async fn acquire_permit(&self) -> Result<AccessPermit, StorageError> {
+        self.limiter.acquire().await.ok_or_else(|| StorageError::Busy { location: self.location.clone() })
     }
 
-    pub(crate) async fn until<T>(
+    pub(crate) async fn with_deadline<T>(
         &self,
         deadline: Instant,
         access: impl Future<Output = Result<T, StorageError>>,
@@ -223,14 +225,14 @@ impl VoteStorage {
         timeout_at(deadline, access).await.unwrap_or_else(timed_out)
     }
 
-    pub(crate) fn no_random_bytes(&self, error: &std::io::Error) -> StorageError {
-        self.failed(
+    pub(crate) fn getrandom_error(&self, error: &std::io::Error) -> StorageError {
+        self.failure_error(
             format!("cannot get random bytes from the kernel ({error})"),
             "check the kernel log with `dmesg`".to_owned(),
         )
     }
 
-    fn failed(&self, problem: String, remedy: String) -> StorageError {
+    fn failure_error(&self, problem: String, remedy: String) -> StorageError {
         StorageError::Failed { location: self.location.clone(), problem, remedy }
     }
 }

@@ -1,8 +1,8 @@
 //! Tests a location before it becomes the tiebreaker: whether compare-and-swap works there, and how long it takes.
 
+use crate::limiter::AccessLimiter;
 use crate::storage::Backend;
-use crate::turns::Turns;
-use crate::{Replacement, StorageError, Version, VoteStorage};
+use crate::{ReplaceOutcome, StorageError, Version, VoteStorage};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -28,13 +28,15 @@ impl VoteStorage {
     ///
     /// # Errors
     /// Returns [`StorageError::Unsuitable`] with the reason if a test fails. Other errors are the same as for a read.
-    pub async fn try_out(&self, deadline: Instant) -> Result<Trial, StorageError> {
-        self.until(deadline, self.prepare_trial()).await?;
+    pub async fn run_trial(&self, deadline: Instant) -> Result<Trial, StorageError> {
+        self.with_deadline(deadline, self.prepare_trial()).await?;
         let scratch = self.scratch()?;
         // Concurrently, because slow connections already bring the rounds close to the deadline.
-        let (tried, cold_times) =
-            tokio::join!(scratch.measured_rounds(deadline), self.until(deadline, self.sorted_cold_times()));
-        let removed = self.until(deadline, scratch.remove()).await;
+        let (tried, cold_times) = tokio::join!(
+            scratch.run_timed_rounds(deadline),
+            self.with_deadline(deadline, self.sorted_cold_times())
+        );
+        let removed = self.with_deadline(deadline, scratch.remove()).await;
         let mut times = tried?;
         removed?;
         times.sort_unstable();
@@ -48,15 +50,15 @@ impl VoteStorage {
     async fn prepare_trial(&self) -> Result<(), StorageError> {
         match &self.backend {
             Backend::Directory(_) => Ok(()),
-            Backend::Disk(disk) => match disk.probe(self.turn().await?).await? {
-                true => Err(self.unsuitable(
+            Backend::Disk(disk) => match disk.probe(self.acquire_permit().await?).await? {
+                true => Err(self.unsuitable_error(
                     "the disk has other partitions; a SCSI reservation covers a whole disk, so the disk witness \
                      requires a dedicated disk",
                 )),
                 false => Ok(()),
             },
             Backend::Object(store) => {
-                let scratch = store.scratch().map_err(|error| self.no_random_bytes(&error))?;
+                let scratch = store.scratch().map_err(|error| self.getrandom_error(&error))?;
                 let rewritten = scratch.time_rewrite().await;
                 let removed = scratch.remove().await;
                 match rewritten {
@@ -83,26 +85,27 @@ impl VoteStorage {
     fn scratch(&self) -> Result<VoteStorage, StorageError> {
         let (limiter, backend) = match &self.backend {
             Backend::Directory(directory) => {
-                (self.turns.shared_with_scratch(), directory.scratch().map(Backend::Directory))
+                (self.limiter.shared_with_scratch(), directory.scratch().map(Backend::Directory))
             }
             Backend::Disk(disk) => {
                 let scratch = VoteStorage::new(
                     self.location.clone(),
-                    self.turns.shared_with_scratch(),
+                    self.limiter.shared_with_scratch(),
                     Backend::Disk(disk.scratch()),
                 );
                 return Ok(scratch);
             }
-            Backend::Object(store) => {
-                (Turns::two_at_a_time(), store.scratch().map(|store| Backend::Object(Box::new(store))))
-            }
+            Backend::Object(store) => (
+                AccessLimiter::two_at_a_time(),
+                store.scratch().map(|store| Backend::Object(Box::new(store))),
+            ),
         };
-        let backend = backend.map_err(|error| self.no_random_bytes(&error))?;
+        let backend = backend.map_err(|error| self.getrandom_error(&error))?;
         Ok(VoteStorage::new(self.location.clone(), limiter, backend))
     }
 
     async fn remove(&self) -> Result<(), StorageError> {
-        let permit = self.turn().await?;
+        let permit = self.acquire_permit().await?;
         match &self.backend {
             Backend::Directory(directory) => directory.remove(permit).await,
             Backend::Object(store) => store.remove().await,
@@ -110,13 +113,15 @@ impl VoteStorage {
         }
     }
 
-    async fn measured_rounds(&self, deadline: Instant) -> Result<Vec<Duration>, StorageError> {
+    async fn run_timed_rounds(&self, deadline: Instant) -> Result<Vec<Duration>, StorageError> {
         let mut times = Vec::with_capacity(ROUNDS);
         for _ in 0..ROUNDS {
             let begun = Instant::now();
             let old = self.read(deadline).await?.version;
-            let Replacement::Replaced(current) = self.replace(&old, b"first", deadline).await? else {
-                return Err(self.unsuitable("an update was rejected although there was no other writer"));
+            let ReplaceOutcome::Replaced(current) = self.replace(&old, b"first", deadline).await? else {
+                return Err(
+                    self.unsuitable_error("an update was rejected although there was no other writer")
+                );
             };
             times.push(begun.elapsed());
             self.check_old_version(&old, deadline).await?;
@@ -126,7 +131,7 @@ impl VoteStorage {
     }
 
     async fn check_old_version(&self, old: &Version, deadline: Instant) -> Result<(), StorageError> {
-        if self.replace(old, b"late", deadline).await? == Replacement::Changed {
+        if self.replace(old, b"late", deadline).await? == ReplaceOutcome::Conflict {
             return Ok(());
         }
         let condition = match &self.backend {
@@ -136,7 +141,7 @@ impl VoteStorage {
                 "the store ignores If-Match or If-None-Match, so a stale update overwrote a newer record"
             }
         };
-        Err(self.unsuitable(condition))
+        Err(self.unsuitable_error(condition))
     }
 
     /// Makes two concurrent updates of `current`, and verifies that a read returns the one that succeeded.
@@ -148,21 +153,21 @@ impl VoteStorage {
         let (first, second) =
             tokio::join!(self.replace(current, b"one", deadline), self.replace(current, b"other", deadline));
         let (version, record) = match (first?, second?) {
-            (Replacement::Replaced(version), Replacement::Changed) => (version, b"one".as_slice()),
-            (Replacement::Changed, Replacement::Replaced(version)) => (version, b"other".as_slice()),
-            (Replacement::Changed, Replacement::Changed) => {
-                return Err(self.unsuitable("two concurrent updates were both rejected"));
+            (ReplaceOutcome::Replaced(version), ReplaceOutcome::Conflict) => (version, b"one".as_slice()),
+            (ReplaceOutcome::Conflict, ReplaceOutcome::Replaced(version)) => (version, b"other".as_slice()),
+            (ReplaceOutcome::Conflict, ReplaceOutcome::Conflict) => {
+                return Err(self.unsuitable_error("two concurrent updates were both rejected"));
             }
-            _ => return Err(self.unsuitable("two concurrent updates were both accepted")),
+            _ => return Err(self.unsuitable_error("two concurrent updates were both accepted")),
         };
         let found = self.read(deadline).await?;
         if found.version != version || found.record.as_deref() != Some(record) {
-            return Err(self.unsuitable("a read after an update returned a stale record"));
+            return Err(self.unsuitable_error("a read after an update returned a stale record"));
         }
         Ok(())
     }
 
-    fn unsuitable(&self, problem: &str) -> StorageError {
+    fn unsuitable_error(&self, problem: &str) -> StorageError {
         StorageError::Unsuitable { location: self.location.clone(), problem: problem.to_owned() }
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::problem::{Doing as _, Problem};
 use resource_api::frame::{Decoder, encode};
-use resource_api::message::{Hello, Place};
+use resource_api::message::{Hello, MonitorEnvironment};
 use resource_api::{Checks, FromMonitor, Instance, Outcome, ResourceId, ToMonitor, Verb};
 use std::collections::BTreeMap;
 use std::io;
@@ -45,8 +45,8 @@ impl Monitor {
         let child = command.spawn().doing(|| format!("start {command:?}"))?;
         let socket = UnixStream::from_std(ours).doing(|| "use a socket".to_owned())?;
         let mut this = Self { child, socket, decoder: Decoder::default(), heard: Vec::new(), calls: 0 };
-        let place = Place { node: "n1".to_owned(), run_dir: run_dir.to_owned(), cgroup: None };
-        this.say(&ToMonitor::Hello { hello: Hello::ours("bench"), place }).await?;
+        let place = MonitorEnvironment { node: "n1".to_owned(), run_dir: run_dir.to_owned(), cgroup: None };
+        this.say(&ToMonitor::Hello { hello: Hello::current("bench"), place }).await?;
         this.hear(|said| matches!(said, FromMonitor::Hello { .. }).then_some(())).await?;
         Ok(this)
     }
@@ -74,7 +74,7 @@ impl Monitor {
                     0 => return Err(io::Error::other("the monitor has ended")),
                     count => self.decoder.feed(&buffer[..count]),
                 }
-                while let Some(said) = self.decoder.take().map_err(io::Error::other)? {
+                while let Some(said) = self.decoder.next_message().map_err(io::Error::other)? {
                     self.heard.push(said);
                 }
             }
@@ -127,7 +127,7 @@ impl Monitor {
     pub(crate) async fn call(&mut self, name: &str, verb: Verb) -> Result<(), Problem> {
         let call = self.ask(name, verb).await?;
         let outcome = self.answer(call).await?;
-        match outcome.is_good() {
+        match outcome.is_success() {
             true => Ok(()),
             false => Err(io::Error::other(outcome.to_string())).doing(|| format!("{verb} of {name}")),
         }

@@ -11,7 +11,7 @@ use openraft_rt_sim::SimRuntime;
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use store::engine::{ChangeError, EngineSettings, ProposeError, Role, TransferError};
+use store::engine::{EngineSettings, MembershipChangeError, ProposeError, Role, TransferError};
 
 mod leases;
 mod restored;
@@ -58,7 +58,7 @@ fn lease() -> Duration {
 }
 
 fn has_quorum(engine: &SimEngine) -> bool {
-    engine.standing().quorum_within(lease())
+    engine.raft_status().has_quorum_within(lease())
 }
 
 fn engine(simulation: &Simulation, node: NodeId) -> SimEngine {
@@ -75,7 +75,7 @@ fn cut(simulation: &Simulation, pairs: impl Fn(NodeId, NodeId) -> bool) {
 /// Who leads with a quorum, apart from one.
 fn another_leads(simulation: &Simulation, than: NodeId) -> bool {
     simulation.processes().iter().any(|(node, process)| {
-        *node != than && process.engine.standing().role == Role::Leader && has_quorum(&process.engine)
+        *node != than && process.engine.raft_status().role == Role::Leader && has_quorum(&process.engine)
     })
 }
 
@@ -83,22 +83,26 @@ fn another_leads(simulation: &Simulation, than: NodeId) -> bool {
 fn a_leader_that_is_cut_off_knows_it_within_its_lease_and_the_others_elect_another() {
     play(|simulation| async move {
         let old = leader(&simulation).unwrap();
-        let node = old.standing().node;
+        let node = old.raft_status().node;
         cut(&simulation, |a, b| (a == node) != (b == node));
         until("the old leader has no quorum", || !has_quorum(&old)).await;
-        assert_eq!(old.standing().role, Role::Leader, "and still says that it leads: never ask that alone");
+        assert_eq!(
+            old.raft_status().role,
+            Role::Leader,
+            "and still says that it leads: never ask that alone"
+        );
         until("another leads", || another_leads(&simulation, node)).await;
         let refused = old.propose(crate::client::proposal(1, crate::client::token(1)), SOON).await;
         assert!(matches!(refused, Err(ProposeError::NoQuorum)), "{refused:?}");
         cut(&simulation, |_, _| false);
-        until("it follows", || has_quorum(&old) && old.standing().role == Role::Follower).await;
+        until("it follows", || has_quorum(&old) && old.raft_status().role == Role::Follower).await;
     });
 }
 
 #[test]
 fn a_leader_that_is_heard_and_hears_nobody_is_replaced() {
     play(|simulation| async move {
-        let node = leader(&simulation).unwrap().standing().node;
+        let node = leader(&simulation).unwrap().raft_status().node;
         cut(&simulation, |_, b| b == node);
         until("another leads", || another_leads(&simulation, node)).await;
     });
@@ -108,16 +112,16 @@ fn a_leader_that_is_heard_and_hears_nobody_is_replaced() {
 fn a_minority_around_a_leader_does_not_think_that_it_has_a_quorum() {
     play(|simulation| async move {
         let first = leader(&simulation).unwrap();
-        let mut voters = first.standing().voters;
+        let mut voters = first.raft_status().voters;
         for _ in 0..2 {
             let node = simulation.add_machine();
             simulation.start(node).await;
             first.add_learner(node, SOON).await.unwrap();
-            until("it has the log", || first.standing().caught_up(node)).await;
+            until("it has the log", || first.raft_status().is_caught_up(node)).await;
             voters.insert(node);
         }
         first.change_voters(voters.clone(), SOON).await.unwrap();
-        let old = first.standing().node;
+        let old = first.raft_status().node;
         let friend = *voters.iter().find(|node| **node != old).unwrap();
         let inside = move |node| node == old || node == friend;
         cut(&simulation, |a, b| inside(a) != inside(b));
@@ -135,14 +139,14 @@ fn a_minority_around_a_leader_does_not_think_that_it_has_a_quorum() {
 #[test]
 fn a_disk_that_takes_long_for_every_fsync_costs_no_leader() {
     play(|simulation| async move {
-        let before = leader(&simulation).unwrap().standing();
+        let before = leader(&simulation).unwrap().raft_status();
         for machine in simulation.lock().machines.values() {
             machine.disk_micros.store(400_000, Ordering::Relaxed);
         }
         for _ in 0..20 {
             write(&simulation, 20).await;
         }
-        let after = leader(&simulation).unwrap().standing();
+        let after = leader(&simulation).unwrap().raft_status();
         assert_eq!((before.node, before.term), (after.node, after.term), "longer than a lease, each of them");
     });
 }
@@ -151,7 +155,7 @@ fn a_disk_that_takes_long_for_every_fsync_costs_no_leader() {
 fn leadership_goes_to_another_voter_and_to_nobody_else() {
     play(|simulation| async move {
         let old = leader(&simulation).unwrap();
-        let standing = old.standing();
+        let standing = old.raft_status();
         let to = *standing.voters.iter().find(|node| **node != standing.node).unwrap();
         let stranger = NodeId(99);
         assert_eq!(
@@ -161,7 +165,7 @@ fn leadership_goes_to_another_voter_and_to_nobody_else() {
         assert_eq!(old.transfer_leadership(stranger).await, Err(TransferError::NotAVoter(stranger)));
         assert_eq!(engine(&simulation, to).transfer_leadership(to).await, Err(TransferError::NotLeader));
         old.transfer_leadership(to).await.unwrap();
-        until("it leads", || engine(&simulation, to).standing().role == Role::Leader).await;
+        until("it leads", || engine(&simulation, to).raft_status().role == Role::Leader).await;
         assert!(write(&simulation, 10).await);
 
         // A voter that is down is not handed anything.
@@ -179,29 +183,29 @@ fn leadership_goes_to_another_voter_and_to_nobody_else() {
 fn a_removed_leader_steps_down_and_a_removed_node_disturbs_nobody() {
     play(|simulation| async move {
         let old = leader(&simulation).unwrap();
-        let node = old.standing().node;
-        old.remove(node, SOON).await.unwrap();
+        let node = old.raft_status().node;
+        old.remove_member(node, SOON).await.unwrap();
         until("another leads", || another_leads(&simulation, node)).await;
-        let after = leader_except(&simulation, node).standing();
+        let after = leader_except(&simulation, node).raft_status();
         assert!(!after.voters.contains(&node) && !after.learners.contains(&node));
 
         // It was not told to stop, and cannot know; it must not raise terms or win votes.
         sleep(SOON).await;
-        let later = leader_except(&simulation, node).standing();
+        let later = leader_except(&simulation, node).raft_status();
         assert_eq!((after.node, after.term), (later.node, later.term));
 
         // Removing it again is done already, and the last voter cannot go.
         let leads = leader_except(&simulation, node);
-        leads.remove(node, SOON).await.unwrap();
+        leads.remove_member(node, SOON).await.unwrap();
         leads.change_voters(BTreeSet::from([later.node]), SOON).await.unwrap();
-        let refused = leads.remove(later.node, SOON).await;
-        assert!(matches!(refused, Err(ChangeError::Impossible(_))), "{refused:?}");
+        let refused = leads.remove_member(later.node, SOON).await;
+        assert!(matches!(refused, Err(MembershipChangeError::Impossible(_))), "{refused:?}");
         assert!(has_quorum(&leads), "alone it is its own quorum");
     });
 }
 
 fn leader_except(simulation: &Simulation, node: NodeId) -> SimEngine {
-    let leads = |engine: &SimEngine| engine.standing().role == Role::Leader;
+    let leads = |engine: &SimEngine| engine.raft_status().role == Role::Leader;
     let mut others = simulation.processes().into_iter().filter(|(other, _)| *other != node);
     others.find_map(|(_, process)| Some(process.engine).filter(leads)).expect("another leads")
 }
@@ -210,7 +214,8 @@ fn leader_except(simulation: &Simulation, node: NodeId) -> SimEngine {
 fn a_node_that_was_away_for_long_gets_a_snapshot_and_agrees() {
     play(|simulation| async move {
         let leads = leader(&simulation).unwrap();
-        let away = *leads.standing().voters.iter().find(|node| **node != leads.standing().node).unwrap();
+        let away =
+            *leads.raft_status().voters.iter().find(|node| **node != leads.raft_status().node).unwrap();
         simulation.process(away).unwrap().power.cut();
         simulation.bury_the_dead();
         for _ in 0..60 {

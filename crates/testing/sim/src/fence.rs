@@ -6,14 +6,14 @@ use crate::place::note_exchange;
 use crate::runtime::Machines;
 use crate::scenario::Mutation;
 use crate::simulation::{Process, Simulation, now, sleep};
-use membership::fence_vote::{FenceVote, Patience, Seen, Step};
+use membership::fence_vote::{FenceDelays, FenceVote, FenceVoteAction, FenceVoteView};
 use model::stored::{ClusterState, Command, VotePlace};
 use model::{Incarnation, Moment, NodeId};
 use openraft::async_runtime::AsyncRuntime;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use store::engine::{BoxFuture, Role, Standing, VotePlaces, first_vote_record};
+use store::engine::{BoxFuture, RaftStatus, Role, VotePlaces, first_vote_record};
 
 /// A node that was not heard of for so long counts as down.
 const SILENCE: Duration = Duration::from_millis(900);
@@ -25,7 +25,7 @@ const LOOK: Duration = Duration::from_millis(50);
 const LIFE: Duration = Duration::from_millis(400);
 
 /// As in the daemon, but shorter: a device takes 300 ms at most.
-const PATIENCE: Patience = Patience {
+const PATIENCE: FenceDelays = FenceDelays {
     leader: Duration::from_millis(100),
     follower: Duration::from_millis(1_000),
     retry: Duration::from_millis(300),
@@ -44,7 +44,7 @@ pub(crate) struct Fence {
 
 impl Fence {
     pub(crate) fn new(simulation: &Simulation, node: NodeId) -> Arc<Self> {
-        let vote = Mutex::new(FenceVote::with_patience(PATIENCE));
+        let vote = Mutex::new(FenceVote::with_delays(PATIENCE));
         let outlasts_contact = simulation.mutation == Some(Mutation::FenceOutlastsContact);
         let (heard, simulation) = (AtomicU64::new(0), simulation.clone());
         Arc::new(Self { vote, heard, node, simulation, outlasts_contact })
@@ -75,7 +75,7 @@ impl VotePlaces for Fence {
     }
 
     fn replace(&self, place: &VotePlace, record: Vec<u8>, _: Duration) -> BoxFuture<Result<bool, String>> {
-        let replaced = self.vote().replace(record.clone());
+        let replaced = self.vote().replace_record(record.clone());
         if replaced {
             note_exchange(&self.simulation, self.node, place, (now(), now()), &record);
         }
@@ -90,41 +90,41 @@ pub(crate) async fn keep(simulation: Simulation, node: NodeId, process: Process)
     let life = Incarnation(u64::from(process.life).to_be_bytes());
     while process.power.is_on() {
         sleep(LOOK).await;
-        let (state, standing) = (process.engine.state(), process.engine.standing());
+        let (state, standing) = (process.engine.state(), process.engine.raft_status());
         let own = state.nodes.get(&node);
         let is_known = own.is_some_and(|own| own.incarnation == Some(life));
         if own.is_some() && !is_known {
             let _ = Machines::timeout(LIFE, tell_life(&simulation, &process, (node, life), &state)).await;
         }
         let Some((voter, place)) = state.vote_place() else { continue };
-        let seen = Seen {
-            is_known: is_known || simulation.mutation == Some(Mutation::FenceOfUnknownLife),
+        let seen = FenceVoteView {
+            is_incarnation_known: is_known || simulation.mutation == Some(Mutation::FenceOfUnknownLife),
             ..seen(&process, &standing, voter, other)
         };
         let step = process.fence.vote().step(&seen);
         match step {
-            Step::Wait => {}
-            Step::SwitchOff(attempt) => {
+            FenceVoteAction::Wait => {}
+            FenceVoteAction::PowerOff(attempt) => {
                 let is_off = switch_off(&simulation, other).await;
                 let record = is_off.then(|| first_vote_record(place));
-                process.fence.vote().finish(Moment(Duration::from_nanos(now())), attempt, record);
+                process.fence.vote().finish_attempt(Moment(Duration::from_nanos(now())), attempt, record);
             }
             // Whoever is down is switched on by the dice.
-            Step::SwitchOn => process.fence.vote().end(),
+            FenceVoteAction::PowerOn => process.fence.vote().end(),
         }
     }
 }
 
-fn seen(process: &Process, standing: &Standing, voter: NodeId, other: NodeId) -> Seen {
+fn seen(process: &Process, standing: &RaftStatus, voter: NodeId, other: NodeId) -> FenceVoteView {
     let silence = now().saturating_sub(process.fence.heard.load(Ordering::Relaxed));
     let is_first = standing.leader == Some(other) || standing.node < other;
-    Seen {
+    FenceVoteView {
         now: Moment(Duration::from_nanos(now())),
-        other_is_up: Duration::from_nanos(silence) < SILENCE && !process.fence.outlasts_contact,
+        peer_is_up: Duration::from_nanos(silence) < SILENCE && !process.fence.outlasts_contact,
         votes_alone: standing.voters.len() == 1 && !standing.changing,
         is_voter: standing.voters.contains(&voter),
         turn: if standing.role == Role::Leader { 0 } else { 2 - u32::from(is_first) },
-        is_known: false,
+        is_incarnation_known: false,
     }
 }
 
@@ -137,7 +137,7 @@ async fn tell_life(
 ) {
     /// Numbers that no client's operation has.
     const NUMBERS: u64 = u64::MAX / 4;
-    let (Some(leader), Some(own)) = (process.engine.standing().leader, state.nodes.get(&node)) else {
+    let (Some(leader), Some(own)) = (process.engine.raft_status().leader, state.nodes.get(&node)) else {
         return;
     };
     let command = Command::UpdateNode {

@@ -10,8 +10,8 @@ use crate::history::{Began, Nanos, Renewal, Wait};
 use crate::scenario::Mutation;
 use crate::simulation::{SimEngine, Simulation, now, sleep};
 use futures::future::{Either, select};
-use lease::authority::Applied;
-use lease::{Authority, Mark, Ownership, Stage, Takeover, Voter};
+use lease::authority::AppliedOwnerships;
+use lease::{Authority, Ownership, RoundMark, Stage, Takeover, Voter};
 use model::stored::LeaseRequest;
 use model::{Generation, Incarnation, Moment, NodeId, Revision};
 use std::collections::{BTreeMap, BTreeSet};
@@ -68,7 +68,7 @@ impl Keeper {
 
     /// Grants as long as this life goes on.
     pub(crate) async fn keep(self: Arc<Self>, engine: SimEngine) {
-        let mut moves = engine.quorum_moves();
+        let mut moves = engine.watch_quorum();
         while self.power.is_on() {
             let pause = if self.look(&engine) { self.simulation.dice_aside.millis(2, 12) } else { LEASE };
             match select(pin!(moves.next()), pin!(sleep(pause))).await {
@@ -82,7 +82,7 @@ impl Keeper {
     fn look(&self, engine: &SimEngine) -> bool {
         let mut guard = self.leads();
         let leads = &mut *guard;
-        let Some(LeadingTerm { term, electorates }) = engine.leading() else {
+        let Some(LeadingTerm { term, electorates }) = engine.leading_term() else {
             leads.authority = None;
             return false;
         };
@@ -94,8 +94,8 @@ impl Keeper {
         }
         leads.electorates = electorates;
         let Some((_, authority)) = &mut leads.authority else { return false };
-        if engine.applied().1 == Some(term) && !authority.is_known() {
-            authority.applied(revoked(term));
+        if engine.applied_state_and_term().1 == Some(term) && !authority.knows_ownerships() {
+            authority.apply_ownerships(revoked(term));
             let told = leads.told.get(&term).cloned().unwrap_or_default();
             let began = Began { term, node: self.node, told, electorates: leads.electorates.clone() };
             self.simulation.count("terms with evidence of the older ones");
@@ -106,7 +106,7 @@ impl Keeper {
         }
         leads.number += 1;
         let request = LeaseRequest { node: HOLDER, incarnation: Incarnation([1; 8]), number: leads.number };
-        authority.requested(moment(self.node), Mark(engine.mark_now()), request);
+        authority.enqueue_request(moment(self.node), RoundMark(engine.mark_now()), request);
         leads.asked.insert(leads.number, now());
         self.grant(leads, engine, term);
         self.note_wait(leads);
@@ -117,7 +117,7 @@ impl Keeper {
         let authority = Authority::new(moment(self.node), self.node, term, electorates, &mut self.voter());
         let mut told = std::mem::take(&mut leads.told);
         // Its own memory is evidence as well as the others'.
-        if self.voter().evidence(moment(self.node), term).is_some() {
+        if self.voter().report_evidence(moment(self.node), term).is_some() {
             told.entry(term).or_default().insert(self.node);
         }
         told.retain(|known, _| *known >= term);
@@ -131,9 +131,9 @@ impl Keeper {
             leads.mark = (sent, engine.mark_now());
         }
         let at_arrival = self.simulation.mutation == Some(Mutation::MarkAtArrival);
-        let mark = Mark(if at_arrival { leads.mark.1 } else { sent });
+        let mark = RoundMark(if at_arrival { leads.mark.1 } else { sent });
         let Some((_, authority)) = &mut leads.authority else { return };
-        for grant in authority.grants(moment(self.node), mark, &mut self.voter()) {
+        for grant in authority.issue_grants(moment(self.node), mark, &mut self.voter()) {
             let Some(asked) = leads.asked.remove(&grant.request.number) else { continue };
             leads.asked.retain(|number, _| *number > grant.request.number);
             let until = asked + LEASE.as_nanos() as Nanos;
@@ -149,12 +149,17 @@ impl Keeper {
     fn note_wait(&self, leads: &mut Leads) {
         let Some((term, authority)) = &leads.authority else { return };
         let clock = moment(self.node);
-        let over =
-            match authority.takeover(clock, &(), lease::Wait::For(LEASE), &lease::Clocks::default(), &[]) {
-                Takeover::Never(_) => return,
-                Takeover::Now => now(),
-                Takeover::At(at) => now() + at.since(clock).as_nanos() as Nanos,
-            };
+        let over = match authority.earliest_takeover(
+            clock,
+            &(),
+            lease::Wait::For(LEASE),
+            &lease::PeerClocks::default(),
+            &[],
+        ) {
+            Takeover::Never(_) => return,
+            Takeover::Now => now(),
+            Takeover::At(at) => now() + at.since(clock).as_nanos() as Nanos,
+        };
         if leads.over.is_none_or(|known| over < known) {
             leads.over = Some(over);
             self.simulation.lock().history.waits.push(Wait { term: *term, leader: self.node, over });
@@ -163,35 +168,35 @@ impl Keeper {
 }
 
 impl LeaseHooks for Keeper {
-    fn hears(&self, term: u64) -> bool {
+    fn admit_leader_message(&self, term: u64) -> bool {
         self.simulation.mutation == Some(Mutation::AnswersUnnoted)
-            || self.voter().hears(moment(self.node), term).is_ok()
+            || self.voter().record_leader_message(moment(self.node), term).is_ok()
     }
 
-    fn answered_older(&self, term: u64) -> Option<Duration> {
-        self.voter().evidence(moment(self.node), term)
+    fn older_leader_response_age(&self, term: u64) -> Option<Duration> {
+        self.voter().report_evidence(moment(self.node), term)
     }
 
-    fn evidence(&self, term: u64, voter: NodeId, age: Duration) {
+    fn record_voter_evidence(&self, term: u64, voter: NodeId, age: Duration) {
         let mut guard = self.leads();
         let leads = &mut *guard;
         leads.told.entry(term).or_default().insert(voter);
         if let Some((known, authority)) = &mut leads.authority
             && *known == term
         {
-            authority.evidence(moment(self.node), voter, age);
+            authority.record_evidence(moment(self.node), voter, age);
             self.note_wait(leads);
         }
     }
 }
 
 /// What every leader finds in its database: it was somebody's, and is revoked.
-fn revoked(term: u64) -> Applied<'static, ()> {
+fn revoked(term: u64) -> AppliedOwnerships<'static, ()> {
     static GROUPS: std::sync::LazyLock<BTreeMap<(), Ownership>> = std::sync::LazyLock::new(|| {
         let ownership = Ownership { owner: HOLDER, generation: Generation(1), stage: Stage::Revoked };
         BTreeMap::from([((), ownership)])
     });
-    Applied { entry_term: term, as_of: Revision(1), lease: LEASE, groups: &GROUPS }
+    AppliedOwnerships { entry_term: term, as_of: Revision(1), lease: LEASE, groups: &GROUPS }
 }
 
 /// A node's own clock: hours from that of any other.

@@ -141,13 +141,13 @@ fn stall(simulation: &Simulation) {
 
 /// Whoever says that it leads.
 pub(crate) fn leader(simulation: &Simulation) -> Option<SimEngine> {
-    let leads = |engine: &SimEngine| engine.standing().role == Role::Leader;
+    let leads = |engine: &SimEngine| engine.raft_status().role == Role::Leader;
     simulation.processes().into_iter().map(|(_, process)| process.engine).find(leads)
 }
 
 async fn change_members(simulation: &Simulation) {
     let Some(leader) = leader(simulation) else { return };
-    let standing = leader.standing();
+    let standing = leader.raft_status();
     let all: Vec<NodeId> = nodes(simulation);
     let voters: Vec<NodeId> = standing.voters.iter().copied().collect();
     let learners: Vec<NodeId> = standing.learners.iter().copied().collect();
@@ -201,7 +201,7 @@ fn remove(simulation: &Simulation, leader: SimEngine) {
     simulation.note(format_args!("{node} is to leave"));
     let simulation = simulation.clone();
     spawn(async move {
-        let removed = leader.remove(node, CHANGE_PATIENCE).await;
+        let removed = leader.remove_member(node, CHANGE_PATIENCE).await;
         simulation.note(format_args!("removing {node}: {removed:?}"));
         if removed.is_ok() {
             simulation.note(format_args!("{node} has left"));

@@ -15,8 +15,8 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use store::engine::{
-    BoxFuture, DiskExecutor, NoticeSink, OpenError, OpenStore, Role, StartError, Stopped, VotePlaces,
-    create_backend, open_backend,
+    BoxFuture, DiskExecutor, EngineStopReason, NoticeSink, OpenError, OpenStore, Role, StartError,
+    VotePlaces, create_backend, open_backend,
 };
 
 /// How long a transaction takes on a healthy disk, in microseconds at most.
@@ -115,8 +115,8 @@ impl Simulation {
         (is_witness, places): (bool, Arc<dyn VotePlaces>),
     ) -> Option<OpenStore> {
         match open_backend(file, node, "cluster.db") {
-            Ok(store) if is_witness => Some(store.noted_in(Arc::new(note)).of_witness()),
-            Ok(store) => Some(store.noted_in(Arc::new(note)).with_vote_places(places)),
+            Ok(store) if is_witness => Some(store.with_position_note(Arc::new(note)).for_witness()),
+            Ok(store) => Some(store.with_position_note(Arc::new(note)).with_vote_places(places)),
             Err(OpenError::Io { .. }) => None,
             Err(error) => {
                 self.alarm(format!("{node:?} does not open: {error}"));
@@ -147,8 +147,10 @@ impl Simulation {
                 .collect()
         };
         for (node, process) in machines {
-            let standing = process.engine.standing();
-            if let Some(what @ (Stopped::Internal(_) | Stopped::Diverged)) = &standing.stopped {
+            let standing = process.engine.raft_status();
+            if let Some(what @ (EngineStopReason::Internal(_) | EngineStopReason::Diverged)) =
+                &standing.stopped
+            {
                 self.alarm(format!("{node:?} stopped: {what}"));
             }
             if !process.power.is_on() {
@@ -186,7 +188,7 @@ impl Simulation {
     /// Notes who says that it leads.
     pub(crate) fn note_leaders(&self) {
         for (node, process) in self.processes() {
-            let standing = process.engine.standing();
+            let standing = process.engine.raft_status();
             if standing.role == Role::Leader {
                 self.lock().history.leaders.push((standing.term, node));
             }
@@ -196,7 +198,7 @@ impl Simulation {
     /// Honest disks lose nothing that was acknowledged, so nobody may say so.
     pub(crate) fn expect_no_losses(&self) {
         for (node, process) in self.processes() {
-            let standing = process.engine.standing();
+            let standing = process.engine.raft_status();
             let is_lost = standing.lost.is_some() || standing.peers.values().any(|peer| peer.lost.is_some());
             if is_lost && self.mutation.is_none() {
                 self.alarm(format!("{node:?} says that something was lost which had been acknowledged"));
@@ -265,7 +267,7 @@ impl NoticeSink for EventLog {
         }
     }
 
-    fn settled(&self) -> BoxFuture<()> {
+    fn wait_until_durable(&self) -> BoxFuture<()> {
         Box::pin(sleep(self.simulation.dice.micros(10, 1_000)))
     }
 }

@@ -14,7 +14,7 @@ use serde_json::Value;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
-use store::engine::{BoxFuture, Role, Standing, VotePlaces, first_vote_record};
+use store::engine::{BoxFuture, RaftStatus, Role, VotePlaces, first_vote_record};
 
 /// Where the place is on the network.
 pub(crate) const SHORE: NodeId = NodeId(900);
@@ -169,21 +169,21 @@ pub(crate) async fn choose_voters(simulation: Simulation) {
     loop {
         sleep(LOOK).await;
         let Some(engine) = leader(&simulation) else { continue };
-        let standing = engine.standing();
-        if standing.quorum_within(SILENCE * 2) {
+        let standing = engine.raft_status();
+        if standing.has_quorum_within(SILENCE * 2) {
             next_request += 1;
             step(&simulation, &engine, &standing, next_request).await;
         }
     }
 }
 
-async fn step(simulation: &Simulation, engine: &SimEngine, standing: &Standing, request: u64) {
+async fn step(simulation: &Simulation, engine: &SimEngine, standing: &RaftStatus, request: u64) {
     let state = engine.state();
     let wanted: BTreeSet<NodeId> = state.members().map(|(id, _)| id).collect();
     let present: BTreeSet<NodeId> = standing.voters.union(&standing.learners).copied().collect();
     // Each is asked for again at the next look.
     if let Some(stranger) = present.difference(&wanted).next() {
-        let _ = engine.remove(*stranger, STEP).await;
+        let _ = engine.remove_member(*stranger, STEP).await;
         return;
     }
     if let Some(missing) = wanted.difference(&present).next() {
@@ -218,21 +218,21 @@ async fn step(simulation: &Simulation, engine: &SimEngine, standing: &Standing, 
     }
 }
 
-fn answers(standing: &Standing, id: NodeId) -> bool {
-    let age = standing.peers.get(&id).and_then(|peer| peer.answered_age);
+fn answers(standing: &RaftStatus, id: NodeId) -> bool {
+    let age = standing.peers.get(&id).and_then(|peer| peer.response_age);
     id == standing.node || age.is_some_and(|age| age < SILENCE)
 }
 
-fn chosen(standing: &Standing, state: &ClusterState, place: NodeId, is_well: bool) -> BTreeSet<NodeId> {
+fn chosen(standing: &RaftStatus, state: &ClusterState, place: NodeId, is_well: bool) -> BTreeSet<NodeId> {
     let member = |id: NodeId| Member {
         id,
         domain: None,
         votes: standing.voters.contains(&id),
-        ready: if id == place { is_well } else { answers(standing, id) && standing.caught_up(id) },
+        ready: if id == place { is_well } else { answers(standing, id) && standing.is_caught_up(id) },
         up: if id == place { is_well } else { answers(standing, id) },
         witness: id == place,
     };
     let members: Vec<Member> = state.members().map(|(id, _)| member(id)).collect();
     debug_assert_eq!(standing.role, Role::Leader);
-    choose(&members, standing.node, Tiebreaker::Place)
+    choose(&members, standing.node, Tiebreaker::Storage)
 }

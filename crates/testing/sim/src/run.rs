@@ -202,7 +202,7 @@ async fn converge(simulation: &Simulation) {
 /// daemon's reconciler does.
 async fn complete_change(simulation: &Simulation) {
     let Some(leader) = leader(simulation) else { return };
-    let standing = leader.standing();
+    let standing = leader.raft_status();
     if standing.changing {
         // Asked for again until it is done, so nothing depends on this one.
         let _ = leader.change_voters(standing.voters, Duration::from_secs(1)).await;
@@ -213,7 +213,7 @@ async fn caught_up(simulation: &Simulation) -> bool {
     for _ in 0..20 {
         let states = members(simulation);
         let complete = leader(simulation).is_some_and(|leader| {
-            let standing = leader.standing();
+            let standing = leader.raft_status();
             let witnesses = usize::from(witness::is_there(simulation) || place::is_there(simulation));
             !standing.changing && states.len() + witnesses == standing.voters.len() + standing.learners.len()
         });
@@ -227,7 +227,7 @@ async fn caught_up(simulation: &Simulation) -> bool {
 
 /// The states of all members that run and read them.
 fn members(simulation: &Simulation) -> Vec<(NodeId, std::sync::Arc<ClusterState>)> {
-    let Some(standing) = leader(simulation).map(|leader| leader.standing()) else { return Vec::new() };
+    let Some(standing) = leader(simulation).map(|leader| leader.raft_status()) else { return Vec::new() };
     let member = |node: &NodeId| standing.voters.contains(node) || standing.learners.contains(node);
     let reads = |node: &NodeId| !witness::is_one(simulation, *node);
     let running = simulation.processes().into_iter().filter(|(node, _)| member(node) && reads(node));
@@ -236,7 +236,7 @@ fn members(simulation: &Simulation) -> Vec<(NodeId, std::sync::Arc<ClusterState>
 
 fn why_not(simulation: &Simulation) -> String {
     let standings = simulation.processes().into_iter().map(|(node, process)| {
-        let standing = process.engine.standing();
+        let standing = process.engine.raft_status();
         format!(
             "{node:?}: {:?} term {} leader {:?} voters {:?} learners {:?} changing {} last {:?} applied {:?}",
             standing.role,

@@ -46,11 +46,11 @@ pub(crate) async fn move_only_vote(simulation: Simulation) {
         for (_, process) in simulation.processes() {
             let engine = &process.engine;
             let is_due = simulation.dice.percent(10) && !simulation.lock().clients_stop;
-            let Some(partner) = engine.answering_partner().filter(|_| is_due) else {
+            let Some(partner) = engine.responsive_partner().filter(|_| is_due) else {
                 lead(&simulation, engine).await;
                 continue;
             };
-            if engine.share_vote(CHANGE).await && engine.transfer_leadership(partner).await.is_ok() {
+            if engine.promote_partner(CHANGE).await && engine.transfer_leadership(partner).await.is_ok() {
                 simulation.count("the only vote was handed over");
             }
         }
@@ -58,26 +58,26 @@ pub(crate) async fn move_only_vote(simulation: Simulation) {
 }
 
 async fn attend(simulation: &Simulation, witness: &SimEngine) {
-    if witness.standing().role == Role::Leader {
+    if witness.raft_status().role == Role::Leader {
         simulation.count("the witness led");
     }
-    witness.elect_a_node().await;
+    witness.run_witness_election().await;
 }
 
 async fn lead(simulation: &Simulation, leader: &SimEngine) {
-    let standing = leader.standing();
-    if standing.role != Role::Leader || !standing.quorum_within(SILENCE) {
+    let standing = leader.raft_status();
+    if standing.role != Role::Leader || !standing.has_quorum_within(SILENCE) {
         return;
     }
     let answers = |id: NodeId| {
-        let age = standing.peers.get(&id).and_then(|peer| peer.answered_age);
+        let age = standing.peers.get(&id).and_then(|peer| peer.response_age);
         id == standing.node || age.is_some_and(|age| age < SILENCE)
     };
     let member = |id: &NodeId| Member {
         id: *id,
         domain: None,
         votes: standing.voters.contains(id),
-        ready: answers(*id) && standing.caught_up(*id),
+        ready: answers(*id) && standing.is_caught_up(*id),
         up: answers(*id),
         witness: is_one(simulation, *id),
     };

@@ -18,36 +18,36 @@ use std::ptr;
 /// A resource: its path, and whether it is a directory or a file.
 struct Flag {
     path: PathBuf,
-    is_folder: bool,
+    is_dir: bool,
 }
 
 /// The result of an operation. An error consists of a status code and a message.
-type Answer = Result<(), (abi::Status, String)>;
+type CallResult = Result<(), (abi::Status, String)>;
 
 impl Flag {
-    fn online(&self) -> Answer {
-        let created = if self.is_folder { fs::create_dir_all(&self.path) } else { fs::write(&self.path, "") };
-        self.done("create", created)
+    fn online(&self) -> CallResult {
+        let created = if self.is_dir { fs::create_dir_all(&self.path) } else { fs::write(&self.path, "") };
+        self.convert_result("create", created)
     }
 
-    fn offline(&self) -> Answer {
-        let removed = if self.is_folder { fs::remove_dir(&self.path) } else { fs::remove_file(&self.path) };
+    fn offline(&self) -> CallResult {
+        let removed = if self.is_dir { fs::remove_dir(&self.path) } else { fs::remove_file(&self.path) };
         match removed {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-            other => self.done("remove", other),
+            other => self.convert_result("remove", other),
         }
     }
 
-    fn check(&self) -> Answer {
+    fn check(&self) -> CallResult {
         match fs::metadata(&self.path) {
-            Ok(metadata) if metadata.is_dir() == self.is_folder => Ok(()),
+            Ok(metadata) if metadata.is_dir() == self.is_dir => Ok(()),
             Ok(_) => Err((abi::FAILED, format!("{} has the wrong file type", self.path.display()))),
             Err(error) if error.kind() == ErrorKind::NotFound => Err((abi::NOT_RUNNING, String::new())),
-            Err(error) => self.done("check", Err(error)),
+            Err(error) => self.convert_result("check", Err(error)),
         }
     }
 
-    fn validate(&self) -> Answer {
+    fn validate(&self) -> CallResult {
         match self.path.parent() {
             Some(dir) if self.path.is_absolute() && dir.is_dir() => Ok(()),
             _ => Err((
@@ -57,7 +57,7 @@ impl Flag {
         }
     }
 
-    fn done(&self, action: &str, result: std::io::Result<()>) -> Answer {
+    fn convert_result(&self, action: &str, result: std::io::Result<()>) -> CallResult {
         let status = |kind| if kind == ErrorKind::PermissionDenied { abi::PERMISSION } else { abi::FAILED };
         let message = |error| format!("could not {action} {}: {error}", self.path.display());
         result.map_err(|error| (status(error.kind()), message(error)))
@@ -83,8 +83,8 @@ unsafe fn write_reason(text: *mut c_char, size: usize, reason: &str) {
 ///
 /// # Safety
 /// `handle` must come from `open` and not be closed yet. `text` must be writable for `size` bytes.
-unsafe fn call(
-    method: fn(&Flag) -> Answer,
+unsafe fn call_method(
+    method: fn(&Flag) -> CallResult,
     handle: abi::Handle,
     text: *mut c_char,
     size: usize,
@@ -106,7 +106,7 @@ macro_rules! calls {
     ($($name:ident)*) => {$(
         unsafe extern "C" fn $name(handle: abi::Handle, text: *mut c_char, size: usize) -> abi::Status {
             // SAFETY: the host passes an open handle and a buffer of `size` bytes, as the header specifies.
-            unsafe { call(Flag::$name, handle, text, size) }
+            unsafe { call_method(Flag::$name, handle, text, size) }
         }
     )*};
 }
@@ -128,7 +128,7 @@ unsafe extern "C" fn open<const IS_FOLDER: bool>(
         };
         if name == c"path" {
             let path = PathBuf::from(value.to_string_lossy().into_owned());
-            let flag = Box::new(Flag { path, is_folder: IS_FOLDER });
+            let flag = Box::new(Flag { path, is_dir: IS_FOLDER });
             // SAFETY: the host passes a writable location for the handle.
             unsafe { *handle = Box::into_raw(flag).cast() };
             return abi::OK;
@@ -164,7 +164,7 @@ static PARAMETERS: Table<[abi::Parameter; 1]> = Table([abi::Parameter {
     required: 1,
 }]);
 
-const fn kind(name: &'static CStr, summary: &'static CStr, open: abi::Open) -> Table<abi::Type> {
+const fn type_table(name: &'static CStr, summary: &'static CStr, open: abi::Open) -> Table<abi::Type> {
     Table(abi::Type {
         size: size::<abi::Type>(),
         name: name.as_ptr(),
@@ -186,9 +186,10 @@ const fn kind(name: &'static CStr, summary: &'static CStr, open: abi::Open) -> T
     })
 }
 
-static FILE: Table<abi::Type> = kind(c"flag-file", c"A file that exists while online.", open::<false>);
-static FOLDER: Table<abi::Type> = kind(c"flag-folder", c"A directory that exists while online.", open::<true>);
-static TYPES: Table<[*const abi::Type; 2]> = Table([(&raw const FILE).cast(), (&raw const FOLDER).cast()]);
+static FILE: Table<abi::Type> = type_table(c"flag-file", c"A file that exists while online.", open::<false>);
+static DIRECTORY: Table<abi::Type> =
+    type_table(c"flag-folder", c"A directory that exists while online.", open::<true>);
+static TYPES: Table<[*const abi::Type; 2]> = Table([(&raw const FILE).cast(), (&raw const DIRECTORY).cast()]);
 static PLUGIN: Table<abi::Plugin> = Table(abi::Plugin {
     size: size::<abi::Plugin>(),
     abi: 1,

@@ -9,8 +9,8 @@ const LIBRARY: &str = "/usr/lib/libhelper.so.4.0";
 const LINK: &str = "/usr/lib/libhelper.so.4";
 const PROGRAM: &str = "/usr/bin/tool";
 
-fn maker() -> Maker {
-    Maker {
+fn provenance() -> Provenance {
+    Provenance {
         cluster: ClusterId([5; 16]),
         made: at(9_000),
         by: "alice".to_owned(),
@@ -40,25 +40,27 @@ fn with_package(version: &str, files: &[(&str, Component)]) -> (Bundle, Contents
     let mut bundle = bundle("service-pack", "5.0");
     let PackageVersion { name, version, scheme } = package(version);
     let package = BundledPackage { name, version, scheme, blake3: ContentHash([9; 32]) };
-    let contents =
-        Contents { packages: vec![(package.package_version(), brought(files))], ..Contents::default() };
+    let contents = Contents {
+        packages: vec![(package.package_version(), incoming_files(files))],
+        ..Contents::default()
+    };
     bundle.packages.push(BundledArchive { package, size: 1 });
     (bundle, contents)
 }
 
-fn brought(files: &[(&str, Component)]) -> BTreeMap<AbsolutePath, Brought> {
+fn incoming_files(files: &[(&str, Component)]) -> BTreeMap<AbsolutePath, IncomingFile> {
     let of = |(at, original): &(&str, Component)| {
         let component = Component { package: None, ..original.clone() };
-        (path(at), Brought { component, needs: BTreeSet::new() })
+        (path(at), IncomingFile { component, needs: BTreeSet::new() })
     };
     files.iter().map(of).collect()
 }
 
 fn files(files: &[(&str, Component)]) -> Contents {
-    Contents { files: brought(files), ..Contents::default() }
+    Contents { files: incoming_files(files), ..Contents::default() }
 }
 
-fn present() -> Baseline {
+fn current_baseline() -> Baseline {
     let of_package = |component: Component| Component { package: Some(package("4.0-1")), ..component };
     baseline(&[
         (LIBRARY, packaged(4, "4.0-1")),
@@ -68,11 +70,13 @@ fn present() -> Baseline {
 }
 
 fn refusal(present: &Baseline, bundle: &Bundle, contents: &Contents) -> String {
-    target(present, bundle, contents, maker()).expect_err("the bundle must be refused").to_string()
+    next_baseline(present, bundle, contents, provenance())
+        .expect_err("the bundle must be refused")
+        .to_string()
 }
 
 #[test]
-fn a_newer_package_takes_the_place_of_its_files_and_brings_what_they_need() {
+fn newer_package_replaces_its_files_and_adds_their_dependencies() {
     let (bundle, mut contents) = with_package(
         "5.0-1",
         &[
@@ -84,7 +88,7 @@ fn a_newer_package_takes_the_place_of_its_files_and_brings_what_they_need() {
     );
     let library = contents.packages[0].1.get_mut(&path("/usr/lib/libhelper.so.5.0")).unwrap();
     library.needs.insert("libnew.so.1".to_owned());
-    let next = target(&present(), &bundle, &contents, maker()).unwrap();
+    let next = next_baseline(&current_baseline(), &bundle, &contents, provenance()).unwrap();
     let has: Vec<String> = next.components.keys().map(ToString::to_string).collect();
     assert_eq!(has, [PROGRAM, LINK, "/usr/lib/libhelper.so.5.0", "/usr/lib/libnew.so.1"]);
     assert_eq!(next.subjects["disk"].files, next.components.keys().cloned().collect());
@@ -95,12 +99,12 @@ fn a_newer_package_takes_the_place_of_its_files_and_brings_what_they_need() {
 }
 
 #[test]
-fn a_file_of_its_own_belongs_to_whom_it_belonged() {
-    let next = target(
-        &present(),
+fn bundle_file_keeps_its_owning_package() {
+    let next = next_baseline(
+        &current_baseline(),
         &bundle("fix", "1"),
         &files(&[(LIBRARY, file(8)), ("/opt/new", file(9))]),
-        maker(),
+        provenance(),
     );
     let next = next.unwrap();
     assert_eq!(next.components[&path(LIBRARY)], Component { package: Some(package("4.0-1")), ..file(8) });
@@ -109,31 +113,32 @@ fn a_file_of_its_own_belongs_to_whom_it_belonged() {
 }
 
 #[test]
-fn what_is_for_another_cluster_or_a_later_baseline_is_refused() {
+fn bundle_for_other_cluster_or_later_baseline_is_refused() {
     let other = Bundle { cluster: Some(ClusterId([6; 16])), ..bundle("fix", "1") };
-    assert!(refusal(&present(), &other, &Contents::default()).contains("built for cluster"));
+    assert!(refusal(&current_baseline(), &other, &Contents::default()).contains("built for cluster"));
     let later = Bundle { requires: BaselineGeneration(4), ..bundle("fix", "1") };
-    assert!(refusal(&present(), &later, &Contents::default()).contains("the current baseline is 3"));
+    assert!(refusal(&current_baseline(), &later, &Contents::default()).contains("the current baseline is 3"));
 }
 
 #[test]
-fn a_bundle_that_was_installed_or_is_older_is_refused() {
-    let mut present = present();
+fn installed_or_older_bundle_is_refused() {
+    let mut present = current_baseline();
     present.bundles.insert("service-pack".to_owned(), "4.1".to_owned());
     for (version, expected) in [("4.1", "not newer"), ("4.0", "older"), ("4.1~rc1", "older")] {
         let text = refusal(&present, &bundle("service-pack", version), &Contents::default());
         assert!(text.contains("service-pack 4.1 is already installed") && text.contains(expected), "{text}");
     }
     for version in ["4.2", "4.10"] {
-        target(&present, &bundle("service-pack", version), &Contents::default(), maker()).unwrap();
+        next_baseline(&present, &bundle("service-pack", version), &Contents::default(), provenance())
+            .unwrap();
     }
-    assert_eq!(versions("1.0.0-rc1", "1.0.0"), Some(Ordering::Less), "semantic versions");
+    assert_eq!(compare_versions("1.0.0-rc1", "1.0.0"), Some(Ordering::Less), "semantic versions");
     assert!(is_version("4.1") && !is_version("four") && !is_version(""));
 }
 
 #[test]
-fn an_option_pack_after_the_service_pack_is_refused_and_both_are_named() {
-    let mut present = present();
+fn out_of_order_bundle_is_refused_naming_both() {
+    let mut present = current_baseline();
     present.bundles.insert("service-pack".to_owned(), "4.1".to_owned());
     let rule = OrderRule { first: "option-pack".to_owned(), then: "service-pack".to_owned() };
     let option_pack = Bundle { order: vec![rule.clone()], ..bundle("option-pack", "1.0") };
@@ -151,29 +156,32 @@ fn an_option_pack_after_the_service_pack_is_refused_and_both_are_named() {
 }
 
 #[test]
-fn what_is_below_its_floor_is_refused() {
+fn package_below_floor_is_refused() {
     let floor =
         Floor { version: "5.0-2".to_owned(), scheme: PackageScheme::Dpkg, reason: "5.0-1 leaks".to_owned() };
     let (bundle, contents) = with_package("5.0-1", &[]);
-    let by_cluster = Baseline { floors: BTreeMap::from([("helper".to_owned(), floor.clone())]), ..present() };
+    let by_cluster =
+        Baseline { floors: BTreeMap::from([("helper".to_owned(), floor.clone())]), ..current_baseline() };
     let by_itself = Bundle { floors: by_cluster.floors.clone(), ..bundle.clone() };
-    for text in [refusal(&by_cluster, &bundle, &contents), refusal(&present(), &by_itself, &contents)] {
+    for text in
+        [refusal(&by_cluster, &bundle, &contents), refusal(&current_baseline(), &by_itself, &contents)]
+    {
         assert!(text.contains("helper 5.0-1 is below the floor 5.0-2 (5.0-1 leaks)"), "{text}");
     }
     let lower = Floor { version: "3.0".to_owned(), ..floor.clone() };
     let lower =
         Bundle { floors: BTreeMap::from([("helper".to_owned(), lower)]), ..super::tests::bundle("x", "1") };
-    let next = target(&by_cluster, &lower, &Contents::default(), maker()).unwrap();
+    let next = next_baseline(&by_cluster, &lower, &Contents::default(), provenance()).unwrap();
     assert_eq!(next.floors["helper"], floor, "a bundle never lowers a floor");
 }
 
 #[test]
-fn something_older_is_refused_unless_whoever_signed_it_says_so() {
+fn downgrade_is_refused_unless_listed_in_lowers() {
     let (mut bundle, contents) = with_package("3.0-1", &[(LIBRARY, file(3))]);
-    let text = refusal(&present(), &bundle, &contents);
+    let text = refusal(&current_baseline(), &bundle, &contents);
     assert!(text.contains("helper 3.0-1 would replace 4.0-1"), "{text}");
     bundle.lowers.insert("helper".to_owned());
-    target(&present(), &bundle, &contents, maker()).unwrap();
+    next_baseline(&current_baseline(), &bundle, &contents, provenance()).unwrap();
 
     let four = library(4, &["open", "flush"]);
     let present = baseline(&[(LIBRARY, four)]);
@@ -181,12 +189,12 @@ fn something_older_is_refused_unless_whoever_signed_it_says_so() {
     let mut bundle = super::tests::bundle("option-pack", "1.0");
     assert!(refusal(&present, &bundle, &old).contains(LIBRARY));
     bundle.lowers.insert(LIBRARY.to_owned());
-    target(&present, &bundle, &old, maker()).unwrap();
+    next_baseline(&present, &bundle, &old, provenance()).unwrap();
 }
 
 #[test]
-fn what_the_cluster_went_back_from_is_refused_though_it_is_newer() {
-    let mut present = present();
+fn withdrawn_version_is_refused_although_newer() {
+    let mut present = current_baseline();
     let known = KnownContent {
         generation: BaselineGeneration(2),
         content: file(5).content,
@@ -200,8 +208,9 @@ fn what_the_cluster_went_back_from_is_refused_though_it_is_newer() {
 }
 
 #[test]
-fn links_lead_where_they_say_or_nowhere() {
-    let to = |target: &str| linked(&path("/usr/lib/a"), target).map(|resolved| resolved.to_string());
+fn link_targets_resolve_only_within_root() {
+    let to =
+        |target: &str| resolve_link_target(&path("/usr/lib/a"), target).map(|resolved| resolved.to_string());
     assert_eq!(to("b.so").as_deref(), Some("/usr/lib/b.so"));
     assert_eq!(to("../bin/./x").as_deref(), Some("/usr/bin/x"));
     assert_eq!(to("/etc/x").as_deref(), Some("/etc/x"));
@@ -209,15 +218,19 @@ fn links_lead_where_they_say_or_nowhere() {
 }
 
 #[test]
-fn a_package_on_which_nobody_stands_is_known_by_one_file() {
+fn unused_package_is_represented_by_one_file() {
     let program = Component { mode: 0o755, ..file(6) };
     let data = Component { mode: 0o644, ..file(7) };
     let (bundle, contents) = with_package(
         "5.0-1",
         &[("/usr/share/doc/x", data.clone()), ("/usr/bin/x", program), ("/etc/x", data)],
     );
-    let next = target(&baseline(&[(PROGRAM, file(1))]), &bundle, &contents, maker()).unwrap();
+    let next = next_baseline(&baseline(&[(PROGRAM, file(1))]), &bundle, &contents, provenance()).unwrap();
     let has: Vec<String> = next.components.keys().map(ToString::to_string).collect();
     assert_eq!(has, [PROGRAM, "/usr/bin/x"]);
-    assert_eq!(crate::judge::loose(&next), [&path("/usr/bin/x")], "a repair restores the file");
+    assert_eq!(
+        crate::evaluation::unreferenced_files(&next),
+        [&path("/usr/bin/x")],
+        "a repair restores the file"
+    );
 }

@@ -4,14 +4,21 @@ use super::*;
 use crate::samples::{at, baseline, file, packaged, path};
 use model::stored::NodeSubject;
 
-fn maker() -> Maker {
-    Maker { cluster: ClusterId([5; 16]), made: at(9_000), by: "root".to_owned(), reason: None, expires: None }
+fn provenance() -> Provenance {
+    Provenance {
+        cluster: ClusterId([5; 16]),
+        made: at(9_000),
+        by: "root".to_owned(),
+        reason: None,
+        expires: None,
+    }
 }
 
 /// Returns inventories with the given files, all of which the subject `disk` depends on.
 fn nodes(all: &[(&str, &[(&str, Component)])]) -> BTreeMap<NodeName, NodeInventory> {
     let node = |files: &[(&str, Component)]| {
-        let components: BTreeMap<_, _> = files.iter().map(|(at, component)| (path(at), component.clone())).collect();
+        let components: BTreeMap<_, _> =
+            files.iter().map(|(at, component)| (path(at), component.clone())).collect();
         let files = components.keys().map(|path| (path.clone(), "asked about".to_owned())).collect();
         let subjects = BTreeMap::from([("disk".to_owned(), NodeSubject { files, ..NodeSubject::default() })]);
         NodeInventory { components, subjects, ..NodeInventory::default() }
@@ -20,10 +27,10 @@ fn nodes(all: &[(&str, &[(&str, Component)])]) -> BTreeMap<NodeName, NodeInvento
 }
 
 #[test]
-fn what_all_nodes_have_is_the_baseline_and_what_some_have_need_not_be_there() {
+fn files_missing_on_some_nodes_are_optional() {
     let (common, extra) = (("/a", packaged(1, "4.0")), ("/b", file(2)));
     let nodes = nodes(&[("n1", &[common.clone(), extra.clone()]), ("n2", std::slice::from_ref(&common))]);
-    let made = capture(None, &nodes, None, maker()).unwrap();
+    let made = capture(None, &nodes, None, provenance()).unwrap();
     assert_eq!(made.generation.0, 1);
     assert_eq!(made.components.len(), 2);
     let subject = &made.subjects["disk"];
@@ -31,25 +38,25 @@ fn what_all_nodes_have_is_the_baseline_and_what_some_have_need_not_be_there() {
 }
 
 #[test]
-fn nodes_that_differ_are_told_until_somebody_says_who_is_right() {
+fn differing_nodes_are_refused_without_reference_node() {
     let nodes = nodes(&[("n1", &[("/a", packaged(1, "4.0"))]), ("n2", &[("/a", packaged(2, "3.0"))])]);
-    let refused = capture(None, &nodes, None, maker()).unwrap_err().to_string();
+    let refused = capture(None, &nodes, None, provenance()).unwrap_err().to_string();
     assert!(
         refused.contains("1 file(s): for /a, n1 has helper 4.0") && refused.contains("n2 has helper 3.0"),
         "{refused}"
     );
-    let made = capture(None, &nodes, Some(&"n1".parse().unwrap()), maker()).unwrap();
+    let made = capture(None, &nodes, Some(&"n1".parse().unwrap()), provenance()).unwrap();
     assert_eq!(made.components[&path("/a")], packaged(1, "4.0"));
     let modes =
         self::nodes(&[("n1", &[("/a", file(1))]), ("n2", &[("/a", Component { mode: 0o4755, ..file(1) })])]);
-    assert!(capture(None, &modes, None, maker()).is_err(), "permissions must match too");
+    assert!(capture(None, &modes, None, provenance()).is_err(), "permissions must match too");
 }
 
 #[test]
-fn what_files_held_before_is_remembered_also_over_a_way_back() {
+fn content_history_survives_rollback() {
     let of = |byte, version: &str, before: Option<&Baseline>| {
         let nodes = nodes(&[("n1", &[("/a", packaged(byte, version))])]);
-        capture(before, &nodes, None, maker()).unwrap()
+        capture(before, &nodes, None, provenance()).unwrap()
     };
     let first = of(1, "4.0", None);
     let second = of(2, "5.0", Some(&first));
@@ -58,7 +65,7 @@ fn what_files_held_before_is_remembered_also_over_a_way_back() {
         baseline.known.get(&path("/a")).into_iter().flatten().map(|entry| entry.generation.0).collect()
     };
     assert_eq!(known(&third), [2, 1]);
-    let back = rollback(&third, &second, maker());
+    let back = rollback(&third, &second, provenance());
     assert_eq!((back.generation.0, known(&back)), (4, vec![3, 1]));
     assert_eq!(back.components, second.components);
     let same = of(2, "5.0", Some(&back));
@@ -66,7 +73,7 @@ fn what_files_held_before_is_remembered_also_over_a_way_back() {
 }
 
 #[test]
-fn rules_stay_and_waivers_that_are_over_go() {
+fn rules_are_kept_and_expired_waivers_dropped() {
     let mut before = baseline(&[("/a", file(1))]);
     before.order.push(model::stored::OrderRule { first: "a".to_owned(), then: "b".to_owned() });
     for until in [5_000, 50_000] {
@@ -79,62 +86,67 @@ fn rules_stay_and_waivers_that_are_over_go() {
             reason,
         });
     }
-    let made = rules(&before, maker());
+    let made = for_rule_change(&before, provenance());
     assert_eq!((made.order.len(), made.waivers.len()), (1, 1));
     assert_eq!(made.components, before.components);
 }
 
 #[test]
-fn going_back_skips_what_changed_no_file_and_what_the_cluster_went_back_from() {
+fn rollback_target_skips_unchanged_and_withdrawn_baselines() {
     let of = |byte, version: &str, before: Option<&Baseline>| {
         let nodes = nodes(&[("n1", &[("/a", packaged(byte, version))])]);
-        capture(before, &nodes, None, maker()).unwrap()
+        capture(before, &nodes, None, provenance()).unwrap()
     };
     let mut kept = vec![of(1, "4.0", None)];
     kept.push(of(2, "5.0", kept.last()));
-    kept.push(rules(&kept[1], maker()));
+    kept.push(for_rule_change(&kept[1], provenance()));
     kept.push(of(3, "6.0", kept.last()));
     let present = |kept: &[Baseline]| kept.last().cloned().unwrap();
-    let back = |kept: &[Baseline]| former(kept, &present(kept)).map(|target| target.generation.0);
+    let back =
+        |kept: &[Baseline]| default_rollback_target(kept, &present(kept)).map(|target| target.generation.0);
     assert_eq!(back(&kept), Some(3));
-    kept.push(rollback(&present(&kept), &kept[2], maker()));
+    kept.push(rollback(&present(&kept), &kept[2], provenance()));
     assert_eq!(back(&kept), Some(1), "6.0 is withdrawn and 5.0 is current");
-    kept.push(rollback(&present(&kept), &kept[0], maker()));
+    kept.push(rollback(&present(&kept), &kept[0], provenance()));
     assert_eq!(back(&kept), None);
-    assert_eq!(former(&kept[5..], &kept[5]), None, "the earlier baseline is no longer stored");
+    assert_eq!(
+        default_rollback_target(&kept[5..], &kept[5]),
+        None,
+        "the earlier baseline is no longer stored"
+    );
 }
 
 #[test]
-fn going_back_is_about_files_that_were_there() {
+fn rollback_target_ignores_added_files_unless_bundled() {
     let first = baseline(&[("/a", file(1))]);
     let mut second = baseline(&[("/a", file(1)), ("/b", file(2))]);
     second.generation = first.generation.next();
     let kept = [first.clone()];
-    assert_eq!(former(&kept, &second), None, "files were only added");
+    assert_eq!(default_rollback_target(&kept, &second), None, "files were only added");
     second.bundles.insert("pack".to_owned(), "1.0".to_owned());
-    assert_eq!(former(&kept, &second), Some(&first), "a bundle added the files");
+    assert_eq!(default_rollback_target(&kept, &second), Some(&first), "a bundle added the files");
 }
 
 #[test]
-fn what_an_earlier_baseline_did_not_know_is_still_measured_after_going_back() {
+fn rollback_keeps_subjects_unknown_to_target() {
     let to = baseline(&[("/a", file(1))]);
     let mut present = baseline(&[("/a", file(2)), ("/b", file(3))]);
     let files = BTreeSet::from([path("/a"), path("/b")]);
     present.subjects.insert("web".to_owned(), model::stored::Subject { files, ..Default::default() });
     present.subjects.insert("disk".to_owned(), to.subjects["disk"].clone());
-    let back = rollback(&present, &to, maker());
+    let back = rollback(&present, &to, provenance());
     assert_eq!(back.components, BTreeMap::from([(path("/a"), file(1)), (path("/b"), file(3))]));
     assert_eq!(back.subjects, present.subjects);
 }
 
 #[test]
-fn the_same_again_is_needless_unless_something_was_lowered_for_a_while() {
+fn identical_baseline_is_redundant_unless_downgrade_is_temporary() {
     let mut present = baseline(&[("/a", file(1))]);
-    let again = rules(&present, maker());
-    assert!(is_needless(&present, &again));
+    let again = for_rule_change(&present, provenance());
+    assert!(is_redundant(&present, &again));
     present.expires = Some(at(20_000));
-    assert!(!is_needless(&present, &again), "capturing again makes the downgrade permanent");
+    assert!(!is_redundant(&present, &again), "capturing again makes the downgrade permanent");
     present.expires = None;
     present.bundles.insert("pack".to_owned(), "1.0".to_owned());
-    assert!(!is_needless(&present, &again));
+    assert!(!is_redundant(&present, &again));
 }

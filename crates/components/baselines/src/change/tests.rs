@@ -12,7 +12,7 @@ fn floor(version: &str) -> Floor {
 }
 
 #[test]
-fn each_way_that_something_can_go_has_its_word() {
+fn each_direction_has_its_label() {
     let of = |components: &[(&str, Component)]| baseline(components).components;
     let from = of(&[
         ("/a", packaged(1, "4.0")),
@@ -38,17 +38,17 @@ fn each_way_that_something_can_go_has_its_word() {
 }
 
 #[test]
-fn the_first_and_what_only_gets_newer_need_one_and_no_reason() {
+fn first_baseline_and_upgrades_need_one_signer_and_no_reason() {
     let first = baseline(&[("/a", packaged(1, "4.0"))]);
     let next = baseline(&[("/a", packaged(2, "5.0")), ("/b", file(1))]);
     for (before, enrolled) in [(None, 3), (Some(&first), 1), (Some(&first), 3)] {
-        let needed = needed(before, &next, enrolled, at(NOW));
+        let needed = required_approval(before, &next, enrolled, at(NOW));
         assert_eq!((needed.signers, needed.reason), (1, false), "{before:?}");
     }
 }
 
 #[test]
-fn whatever_may_be_a_step_back_needs_a_reason_and_two_once_there_are_two() {
+fn possible_downgrade_needs_reason_and_second_signer_if_enrolled() {
     let before = baseline(&[("/a", packaged(1, "4.0")), ("/l", library(1, &["x", "y"]))]);
     let with = |change: &dyn Fn(&mut Baseline)| {
         let mut next = before.clone();
@@ -64,38 +64,42 @@ fn whatever_may_be_a_step_back_needs_a_reason_and_two_once_there_are_two() {
         with(&|next| next.waivers.push(waiver.clone())),
     ];
     for next in steps {
-        let alone = needed(Some(&before), &next, 1, at(NOW));
+        let alone = required_approval(Some(&before), &next, 1, at(NOW));
         assert_eq!((alone.signers, alone.reason), (1, true), "{:?}", alone.lowered);
-        assert_eq!(needed(Some(&before), &next, 2, at(NOW)).signers, 2, "{:?}", alone.lowered);
+        assert_eq!(required_approval(Some(&before), &next, 2, at(NOW)).signers, 2, "{:?}", alone.lowered);
     }
 }
 
 #[test]
-fn rules_that_go_are_a_step_back_and_rules_that_come_are_none() {
+fn removing_rules_is_downgrade_but_adding_is_not() {
     let plain = baseline(&[("/a", packaged(1, "4.0"))]);
     let mut ruled = plain.clone();
     ruled.floors.insert("helper".to_owned(), floor("4.0"));
     ruled.order.push(OrderRule { first: "option-pack".to_owned(), then: "service-pack".to_owned() });
-    assert_eq!(needed(Some(&plain), &ruled, 2, at(NOW)).signers, 1);
-    assert_eq!(needed(Some(&ruled), &plain, 2, at(NOW)).lowered.len(), 2);
+    assert_eq!(required_approval(Some(&plain), &ruled, 2, at(NOW)).signers, 1);
+    assert_eq!(required_approval(Some(&ruled), &plain, 2, at(NOW)).lowered.len(), 2);
     let mut lower = ruled.clone();
     lower.floors.insert("helper".to_owned(), floor("3.0"));
-    assert_eq!(needed(Some(&ruled), &lower, 2, at(NOW)).signers, 2);
+    assert_eq!(required_approval(Some(&ruled), &lower, 2, at(NOW)).signers, 2);
     lower.floors.insert("helper".to_owned(), floor("no version!"));
-    assert_eq!(needed(Some(&ruled), &lower, 2, at(NOW)).signers, 2);
+    assert_eq!(required_approval(Some(&ruled), &lower, 2, at(NOW)).signers, 2);
 }
 
 #[test]
-fn one_step_back_needs_one_while_the_new_one_is_on_trial() {
+fn rollback_to_previous_needs_one_signer_during_soak_period() {
     let before = baseline(&[("/a", packaged(2, "5.0"))]);
     let back_to = |generation| {
         let mut next = baseline(&[("/a", packaged(1, "4.0"))]);
         next.origin = BaselineOrigin::Rollback { to: BaselineGeneration(generation) };
         next
     };
-    let over = before.made.plus(SOAK);
-    assert_eq!(needed(Some(&before), &back_to(2), 2, at(NOW)).signers, 1);
-    assert!(needed(Some(&before), &back_to(2), 2, at(NOW)).reason);
-    assert_eq!(needed(Some(&before), &back_to(1), 2, at(NOW)).signers, 2, "two generations back");
-    assert_eq!(needed(Some(&before), &back_to(2), 2, over).signers, 2, "the soak period has expired");
+    let over = before.made.plus(SOAK_PERIOD);
+    assert_eq!(required_approval(Some(&before), &back_to(2), 2, at(NOW)).signers, 1);
+    assert!(required_approval(Some(&before), &back_to(2), 2, at(NOW)).reason);
+    assert_eq!(required_approval(Some(&before), &back_to(1), 2, at(NOW)).signers, 2, "two generations back");
+    assert_eq!(
+        required_approval(Some(&before), &back_to(2), 2, over).signers,
+        2,
+        "the soak period has expired"
+    );
 }

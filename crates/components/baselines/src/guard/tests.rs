@@ -21,8 +21,8 @@ fn offer(version: &str, installed: Option<&str>) -> Offer {
     }
 }
 
-fn why(baseline: &Baseline, offer: &Offer) -> Option<RefusalReason> {
-    refusals(baseline, std::slice::from_ref(offer), &[], at(5_000)).pop().map(|refusal| refusal.why)
+fn refusal_reason(baseline: &Baseline, offer: &Offer) -> Option<RefusalReason> {
+    refusals(baseline, std::slice::from_ref(offer), &[], at(5_000)).pop().map(|refusal| refusal.reason)
 }
 
 fn older() -> Option<RefusalReason> {
@@ -30,7 +30,7 @@ fn older() -> Option<RefusalReason> {
 }
 
 #[test]
-fn only_what_goes_back_is_refused() {
+fn only_downgrades_are_refused() {
     let baseline = validated();
     for (offered, installed, expected) in [
         ("3.0", Some("4.0"), older()),
@@ -45,20 +45,24 @@ fn only_what_goes_back_is_refused() {
         ("3.0", Some("3.0"), None), // reinstallation
         ("no version!", Some("4.0"), None),
     ] {
-        assert_eq!(why(&baseline, &offer(offered, installed)), expected, "{offered} over {installed:?}");
+        assert_eq!(
+            refusal_reason(&baseline, &offer(offered, installed)),
+            expected,
+            "{offered} over {installed:?}"
+        );
     }
 }
 
 #[test]
-fn another_scheme_or_another_name_says_nothing() {
+fn other_scheme_or_name_is_allowed() {
     let rpm = PackageVersion { scheme: PackageScheme::Rpm, ..package("3.0") };
-    assert_eq!(why(&validated(), &Offer { package: rpm, ..offer("3.0", Some("4.0")) }), None);
+    assert_eq!(refusal_reason(&validated(), &Offer { package: rpm, ..offer("3.0", Some("4.0")) }), None);
     let other = PackageVersion { name: "other".to_owned(), ..package("3.0") };
-    assert_eq!(why(&validated(), &Offer { package: other, ..offer("3.0", Some("4.0")) }), None);
+    assert_eq!(refusal_reason(&validated(), &Offer { package: other, ..offer("3.0", Some("4.0")) }), None);
 }
 
 #[test]
-fn a_floor_holds_also_for_what_gets_newer() {
+fn floor_also_applies_to_upgrades() {
     let mut baseline = validated();
     let floor = |version: &str| Floor {
         version: version.to_owned(),
@@ -67,19 +71,19 @@ fn a_floor_holds_also_for_what_gets_newer() {
     };
     baseline.floors.insert("helper".to_owned(), floor("4.2"));
     let below = Some(RefusalReason::BelowFloor { floor: "4.2".to_owned(), reason: "CVE-1".to_owned() });
-    assert_eq!(why(&baseline, &offer("4.1", Some("4.0"))), below);
-    assert_eq!(why(&baseline, &offer("4.2", Some("4.0"))), None);
+    assert_eq!(refusal_reason(&baseline, &offer("4.1", Some("4.0"))), below);
+    assert_eq!(refusal_reason(&baseline, &offer("4.2", Some("4.0"))), None);
     // A floor also applies to a package that owns no baseline file.
     baseline.floors.insert("kernel".to_owned(), floor("6.1"));
     let kernel = PackageVersion { name: "kernel".to_owned(), ..package("5.10") };
     assert!(matches!(
-        why(&baseline, &Offer { package: kernel, ..offer("5.10", None) }),
+        refusal_reason(&baseline, &Offer { package: kernel, ..offer("5.10", None) }),
         Some(RefusalReason::BelowFloor { .. })
     ));
 }
 
 #[test]
-fn what_was_taken_back_is_refused_though_it_is_newer() {
+fn withdrawn_version_is_refused_although_newer() {
     let mut baseline = validated();
     let known = |byte: u8, version: &str| KnownContent {
         generation: BaselineGeneration(2),
@@ -88,20 +92,27 @@ fn what_was_taken_back_is_refused_though_it_is_newer() {
     };
     baseline.known.insert(path(HELPER), vec![known(5, "5.0"), known(3, "3.0")]);
     assert_eq!(
-        why(&baseline, &offer("5.0", Some("4.0"))),
+        refusal_reason(&baseline, &offer("5.0", Some("4.0"))),
         Some(RefusalReason::Withdrawn { validated: "4.0".to_owned() })
     );
-    assert_eq!(why(&baseline, &offer("5.1", Some("4.0"))), None, "a later version may contain the fix");
-    assert_eq!(withdrawn(&baseline), BTreeMap::from([("helper".to_owned(), vec!["5.0".to_owned()])]));
+    assert_eq!(
+        refusal_reason(&baseline, &offer("5.1", Some("4.0"))),
+        None,
+        "a later version may contain the fix"
+    );
+    assert_eq!(
+        withdrawn_versions(&baseline),
+        BTreeMap::from([("helper".to_owned(), vec!["5.0".to_owned()])])
+    );
 }
 
 #[test]
-fn another_package_may_bring_a_file_but_not_an_older_one() {
+fn other_package_may_replace_but_not_downgrade_file() {
     let baseline = validated();
     let check_file = |at: &str, component: Component| {
         let other = PackageVersion { name: "option-pack".to_owned(), ..package("9.0") };
         let files = BTreeMap::from([(path(at), component)]);
-        why(&baseline, &Offer { package: other, files, ..offer("9.0", None) })
+        refusal_reason(&baseline, &Offer { package: other, files, ..offer("9.0", None) })
     };
     assert!(
         matches!(check_file(TAPE, library(1, &["open"])), Some(RefusalReason::OlderFile { .. })),
@@ -119,7 +130,7 @@ fn another_package_may_bring_a_file_but_not_an_older_one() {
     let other = PackageVersion { name: "option-pack".to_owned(), ..package("9.0") };
     let files = BTreeMap::from([(path(HELPER), component)]);
     let refused = refusals(&baseline, &[Offer { package: other, files, ..offer("9.0", None) }], &[], at(0));
-    let sentence = refused[0].sentence(3);
+    let sentence = refused[0].message(3);
     assert!(
         sentence.contains("option-pack 9.0 would replace the validated /usr/lib/libhelper.so.4"),
         "{sentence}"
@@ -128,7 +139,7 @@ fn another_package_may_bring_a_file_but_not_an_older_one() {
 }
 
 #[test]
-fn leave_is_for_one_package_and_one_version_and_a_while() {
+fn permit_is_limited_to_package_version_and_time() {
     let permit = |package: &str, version: Option<&str>, until| Permit {
         package: package.to_owned(),
         version: version.map(str::to_owned),

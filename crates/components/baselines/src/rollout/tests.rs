@@ -22,15 +22,20 @@ fn rollout() -> RolloutRecord {
     }
 }
 
-fn members() -> BTreeMap<NodeId, Member> {
+fn members() -> BTreeMap<NodeId, RolloutMember> {
     let of = |id: u64| {
-        let member = Member { name: format!("n{id}"), up: true, says: true, ..Member::default() };
+        let member = RolloutMember {
+            name: format!("n{id}"),
+            up: true,
+            reports_target: true,
+            ..RolloutMember::default()
+        };
         (NodeId(id), member)
     };
     (1..=3).map(of).collect()
 }
 
-fn with(id: u64, change: impl FnOnce(&mut Member)) -> BTreeMap<NodeId, Member> {
+fn members_with(id: u64, change: impl FnOnce(&mut RolloutMember)) -> BTreeMap<NodeId, RolloutMember> {
     let mut members = members();
     change(members.get_mut(&NodeId(id)).unwrap());
     members
@@ -47,86 +52,115 @@ fn soaking(since: u64) -> RolloutRecord {
     RolloutRecord { turn: Some(turn), ..rollout() }
 }
 
-fn waits(rollout: &RolloutRecord, members: &BTreeMap<NodeId, Member>, now: u64, expected: &str) {
-    match next(rollout, members, at(now)) {
-        Next::Wait(reason) => assert!(reason.contains(expected), "{reason}"),
+fn assert_waits(
+    rollout: &RolloutRecord,
+    members: &BTreeMap<NodeId, RolloutMember>,
+    now: u64,
+    expected: &str,
+) {
+    match decide_next(rollout, members, at(now)) {
+        RolloutDecision::Wait(reason) => assert!(reason.contains(expected), "{reason}"),
         other => panic!("expected to wait because `{expected}`, got {other:?}"),
     }
 }
 
 #[test]
-fn the_next_in_order_begins_only_while_nobody_else_is_away() {
-    assert_eq!(next(&rollout(), &members(), at(0)), Next::Begin(NodeId(3)));
-    waits(&rollout(), &with(3, |member| member.up = false), 0, "n3 is next but is down");
-    waits(
+fn next_node_begins_only_while_all_others_are_available() {
+    assert_eq!(decide_next(&rollout(), &members(), at(0)), RolloutDecision::Begin(NodeId(3)));
+    assert_waits(&rollout(), &members_with(3, |member| member.up = false), 0, "n3 is next but is down");
+    assert_waits(
         &rollout(),
-        &with(1, |member| member.up = false),
+        &members_with(1, |member| member.up = false),
         0,
         "n3 cannot be taken out of service while n1 is down",
     );
-    waits(&rollout(), &with(1, |member| member.drained = true), 0, "n1 is drained");
+    assert_waits(&rollout(), &members_with(1, |member| member.drained = true), 0, "n1 is drained");
     // A node in maintenance mode does not count as unavailable.
-    let joins = with(1, |member| (member.maintenance, member.up) = (true, false));
-    assert_eq!(next(&rollout(), &joins, at(0)), Next::Begin(NodeId(3)));
+    let joins = members_with(1, |member| (member.maintenance, member.up) = (true, false));
+    assert_eq!(decide_next(&rollout(), &joins, at(0)), RolloutDecision::Begin(NodeId(3)));
     let through = RolloutRecord { done: BTreeSet::from([NodeId(3), NodeId(2)]), ..rollout() };
-    assert_eq!(next(&through, &members(), at(0)), Next::Begin(NodeId(1)));
+    assert_eq!(decide_next(&through, &members(), at(0)), RolloutDecision::Begin(NodeId(1)));
     let mut fewer = members();
     fewer.remove(&NodeId(1));
-    assert_eq!(next(&through, &fewer, at(0)), Next::Finish, "an evicted node is skipped");
+    assert_eq!(decide_next(&through, &fewer, at(0)), RolloutDecision::Finish, "an evicted node is skipped");
 }
 
 #[test]
-fn who_has_what_nobody_else_is_ready_for_comes_later_or_waits_for_a_person() {
+fn node_with_irreplaceable_group_is_postponed_or_waits() {
     let keeps = |ids: &[u64]| {
         let mut members = members();
-        ids.iter().for_each(|id| members.get_mut(&NodeId(*id)).unwrap().keeps = vec!["db".to_owned()]);
+        ids.iter().for_each(|id| {
+            members.get_mut(&NodeId(*id)).unwrap().irreplaceable_groups = vec!["db".to_owned()]
+        });
         members
     };
-    assert_eq!(next(&rollout(), &keeps(&[3]), at(0)), Next::Begin(NodeId(2)));
-    waits(&rollout(), &keeps(&[1, 2, 3]), 0, "`steadfast group offline db` so that n3 can be taken out");
+    assert_eq!(decide_next(&rollout(), &keeps(&[3]), at(0)), RolloutDecision::Begin(NodeId(2)));
+    assert_waits(
+        &rollout(),
+        &keeps(&[1, 2, 3]),
+        0,
+        "`steadfast group offline db` so that n3 can be taken out",
+    );
 }
 
 #[test]
-fn what_stands_on_replaced_files_is_started_before_the_next_node_is_touched() {
-    let trying = || with(3, |member| member.trying = Some("db".to_owned()));
-    waits(&soaking(1_000), &trying(), 100_000, "starting group db on n3");
-    assert!(matches!(next(&soaking(1_000), &trying(), at(1_000_000)), Next::Failed(NodeId(3), _)));
+fn trial_group_must_start_before_next_node() {
+    let trying = || members_with(3, |member| member.trial_group = Some("db".to_owned()));
+    assert_waits(&soaking(1_000), &trying(), 100_000, "starting group db on n3");
+    assert!(matches!(
+        decide_next(&soaking(1_000), &trying(), at(1_000_000)),
+        RolloutDecision::Failed(NodeId(3), _)
+    ));
 }
 
 #[test]
-fn whoever_stops_it_is_named() {
+fn paused_or_failed_rollout_reports_cause() {
     let paused = RolloutRecord { state: RolloutState::Paused { by: "alice".to_owned() }, ..rollout() };
-    waits(&paused, &members(), 0, "paused by alice");
+    assert_waits(&paused, &members(), 0, "paused by alice");
     let failure = RolloutFailure { stage: RolloutStage::Probing, reason: "it crashed".to_owned() };
     let failed = RolloutState::Failed { node: NodeId(3), failure, at: at(0) };
-    waits(&RolloutRecord { state: failed, ..rollout() }, &members(), 0, "it crashed");
+    assert_waits(&RolloutRecord { state: failed, ..rollout() }, &members(), 0, "it crashed");
 }
 
 #[test]
-fn a_node_is_proven_when_it_was_ready_and_nothing_failed_for_as_long_as_was_wanted() {
-    waits(&soaking(1_000), &members(), 2_000, "monitoring n3 for another 9 s");
-    assert_eq!(next(&soaking(1_000), &members(), at(11_000)), Next::Proven(NodeId(3)));
-    let not_ready = || with(3, |member| member.not_ready = vec!["a library is older".to_owned()]);
-    waits(&soaking(1_000), &not_ready(), 90_000, "a library is older");
-    let late = next(&soaking(1_000), &not_ready(), at(200_000));
-    assert!(matches!(late, Next::Failed(NodeId(3), failure) if failure.reason.contains("still not ready")));
-    waits(&soaking(1_000), &with(3, |member| member.says = false), 20_000, "has not rescanned");
-    let failed =
-        next(&soaking(1_000), &with(3, |member| member.failed = vec!["db/data failed".to_owned()]), at(2_000));
-    assert!(matches!(failed, Next::Failed(_, failure) if failure.reason == "db/data failed"));
-    waits(&soaking(1_000), &with(3, |member| member.up = false), 90_000, "is not responding");
+fn node_passes_when_ready_without_failures_for_soak_time() {
+    assert_waits(&soaking(1_000), &members(), 2_000, "monitoring n3 for another 9 s");
+    assert_eq!(decide_next(&soaking(1_000), &members(), at(11_000)), RolloutDecision::Passed(NodeId(3)));
+    let not_ready = || members_with(3, |member| member.not_ready = vec!["a library is older".to_owned()]);
+    assert_waits(&soaking(1_000), &not_ready(), 90_000, "a library is older");
+    let late = decide_next(&soaking(1_000), &not_ready(), at(200_000));
+    assert!(
+        matches!(late, RolloutDecision::Failed(NodeId(3), failure) if failure.reason.contains("still not ready"))
+    );
+    assert_waits(
+        &soaking(1_000),
+        &members_with(3, |member| member.reports_target = false),
+        20_000,
+        "has not rescanned",
+    );
+    let failed = decide_next(
+        &soaking(1_000),
+        &members_with(3, |member| member.failures = vec!["db/data failed".to_owned()]),
+        at(2_000),
+    );
+    assert!(matches!(failed, RolloutDecision::Failed(_, failure) if failure.reason == "db/data failed"));
+    assert_waits(&soaking(1_000), &members_with(3, |member| member.up = false), 90_000, "is not responding");
     let mut works = soaking(1_000);
     works.turn.iter_mut().for_each(|turn| turn.stage = RolloutStage::Applying);
-    assert_eq!(next(&works, &members(), at(2_000)), Next::Works, "the node drives the earlier stages");
+    assert_eq!(
+        decide_next(&works, &members(), at(2_000)),
+        RolloutDecision::NodeWorking,
+        "the node drives the earlier stages"
+    );
 }
 
 #[test]
-fn whoever_takes_no_part_comes_first_and_the_leader_last_of_those_that_own_as_much() {
+fn maintenance_nodes_come_first_and_leader_last_among_equals() {
     let nodes = BTreeMap::from([
         (NodeId(1), (false, 0)),
         (NodeId(2), (false, 3)),
         (NodeId(3), (false, 0)),
         (NodeId(4), (true, 0)),
     ]);
-    assert_eq!(order(&nodes, Some(NodeId(1))), [4, 3, 1, 2].map(NodeId));
+    assert_eq!(order_nodes(&nodes, Some(NodeId(1))), [4, 3, 1, 2].map(NodeId));
 }

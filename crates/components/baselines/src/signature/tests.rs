@@ -28,7 +28,7 @@ fn signed(signatures: Vec<BaselineSignature>) -> SignedBaseline {
 
 /// RFC 8032, section 7.1, test 1.
 #[test]
-fn keys_are_those_of_the_standard() {
+fn keys_match_rfc_8032() {
     let hex = |text: &str| {
         let byte = |at: usize| u8::from_str_radix(&text[at..at + 2], 16).unwrap();
         STANDARD.encode((0..text.len()).step_by(2).map(byte).collect::<Vec<_>>())
@@ -40,7 +40,7 @@ fn keys_are_those_of_the_standard() {
 }
 
 #[test]
-fn a_good_signature_of_one_who_may_is_enough_and_others_do_not_count() {
+fn one_valid_signature_suffices_and_others_are_ignored() {
     let signers = BTreeMap::from([("alice".to_owned(), signer(1, None))]);
     let alice = sign("alice", &seed(1), &text()).unwrap();
     let (read, good) = verify(&signed(vec![alice.clone()]), &signers).unwrap();
@@ -51,11 +51,12 @@ fn a_good_signature_of_one_who_may_is_enough_and_others_do_not_count() {
 }
 
 #[test]
-fn every_other_signature_is_refused_by_name() {
+fn invalid_signatures_are_reported_by_signer() {
     let expired = signer(1, Some(at(1_000)));
     let signers = BTreeMap::from([("alice".to_owned(), signer(1, None)), ("bob".to_owned(), expired)]);
     let good = sign("alice", &seed(1), &text()).unwrap();
-    let refused = |signature: BaselineSignature| verify(&signed(vec![signature]), &signers).unwrap_err().to_string();
+    let refused =
+        |signature: BaselineSignature| verify(&signed(vec![signature]), &signers).unwrap_err().to_string();
     assert!(refused(sign("mallory", &seed(1), &text()).unwrap()).contains("`mallory` is not an enrolled"));
     assert!(refused(sign("alice", &seed(2), &text()).unwrap()).contains("different key"));
     assert!(refused(sign("alice", &seed(1), "something else").unwrap()).contains("different content"));
@@ -65,15 +66,15 @@ fn every_other_signature_is_refused_by_name() {
 }
 
 #[test]
-fn a_text_that_was_changed_by_one_byte_is_refused() {
+fn modified_text_is_refused() {
     let signers = BTreeMap::from([("alice".to_owned(), signer(1, None))]);
     let mut signed = signed(vec![sign("alice", &seed(1), &text()).unwrap()]);
     signed.text = signed.text.replacen("root on n1", "root on n2", 1);
-    assert!(matches!(verify(&signed, &signers), Err(RefusedBaseline::NotSigned(_))));
+    assert!(matches!(verify(&signed, &signers), Err(BaselineVerifyError::NotSigned(_))));
 }
 
 #[test]
-fn a_baseline_of_a_future_version_and_what_is_none_are_told_apart() {
+fn future_format_and_invalid_document_have_distinct_errors() {
     let read = |text: String| verify(&SignedBaseline { text, signatures: Vec::new() }, &BTreeMap::new());
     let future = text().replacen("\"version\":1", "\"version\":99", 1);
     assert!(read(future).unwrap_err().to_string().contains("newer Steadfast"));
@@ -81,15 +82,15 @@ fn a_baseline_of_a_future_version_and_what_is_none_are_told_apart() {
 }
 
 #[test]
-fn what_is_no_key_is_refused() {
+fn invalid_key_is_refused() {
     for bad in ["", "x", "AAAA", &STANDARD.encode([1; 31])] {
-        assert_eq!(sign("alice", bad, "text"), Err(InvalidKey));
-        assert_eq!(check_public_key(bad), Err(InvalidKey));
+        assert_eq!(sign("alice", bad, "text"), Err(InvalidKeyError));
+        assert_eq!(check_public_key(bad), Err(InvalidKeyError));
     }
 }
 
 #[test]
-fn a_bundle_is_read_only_if_somebody_who_may_has_signed_it_and_not_something_else() {
+fn bundle_is_parsed_only_after_valid_bundle_signature() {
     let signers = BTreeMap::from([("alice".to_owned(), signer(1, Some(at(5_000))))]);
     let signed = |text: &str, signature| SignedBundle { text: text.to_owned(), signatures: vec![signature] };
     let refused =

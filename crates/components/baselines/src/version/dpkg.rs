@@ -38,22 +38,22 @@ pub(super) fn check(text: &str) -> Result<(), &'static str> {
 }
 
 /// Compares two versions, including those that dpkg accepts only with a warning.
-pub(super) fn order(a: &str, b: &str) -> Ordering {
-    let (a, b) = (parts(a), parts(b));
-    a.0.cmp(&b.0).then_with(|| of_parts(a.1, b.1)).then_with(|| of_parts(a.2, b.2))
+pub(super) fn compare(a: &str, b: &str) -> Ordering {
+    let (a, b) = (split_version(a), split_version(b));
+    a.0.cmp(&b.0).then_with(|| compare_parts(a.1, b.1)).then_with(|| compare_parts(a.2, b.2))
 }
 
 /// Splits a version into epoch, upstream version and revision. A missing revision compares equal to `0`.
-fn parts(text: &str) -> (u32, &str, &str) {
+fn split_version(text: &str) -> (u32, &str, &str) {
     let (epoch, rest) = text.split_once(':').unwrap_or(("0", text));
     let (upstream, revision) = rest.rsplit_once('-').unwrap_or((rest, ""));
     (epoch.parse().unwrap_or(0), upstream, revision)
 }
 
-fn of_parts(a: &str, b: &str) -> Ordering {
+fn compare_parts(a: &str, b: &str) -> Ordering {
     let (mut a, mut b) = (a.bytes().peekable(), b.bytes().peekable());
     while a.peek().is_some() || b.peek().is_some() {
-        let order = of_words(&mut a, &mut b).then_with(|| of_numbers(&mut a, &mut b));
+        let order = compare_non_digits(&mut a, &mut b).then_with(|| compare_digits(&mut a, &mut b));
         if order.is_ne() {
             return order;
         }
@@ -62,11 +62,11 @@ fn of_parts(a: &str, b: &str) -> Ordering {
 }
 
 /// Consumes and compares the leading non-digit runs of both strings.
-fn of_words(a: &mut Peekable<Bytes<'_>>, b: &mut Peekable<Bytes<'_>>) -> Ordering {
+fn compare_non_digits(a: &mut Peekable<Bytes<'_>>, b: &mut Peekable<Bytes<'_>>) -> Ordering {
     let is_word = |byte: &u8| !byte.is_ascii_digit();
     loop {
         let (left, right) = (a.next_if(is_word), b.next_if(is_word));
-        let order = weight(left).cmp(&weight(right));
+        let order = sort_weight(left).cmp(&sort_weight(right));
         if order.is_ne() || (left, right) == (None, None) {
             return order;
         }
@@ -74,7 +74,7 @@ fn of_words(a: &mut Peekable<Bytes<'_>>, b: &mut Peekable<Bytes<'_>>) -> Orderin
 }
 
 /// Returns the sort weight of a character; `None` stands for the end of a run.
-fn weight(byte: Option<u8>) -> i32 {
+fn sort_weight(byte: Option<u8>) -> i32 {
     match byte {
         Some(b'~') => -1,
         None => 0,
@@ -84,7 +84,7 @@ fn weight(byte: Option<u8>) -> i32 {
 }
 
 /// Consumes and compares the leading digit runs numerically. They can have any length.
-fn of_numbers(a: &mut Peekable<Bytes<'_>>, b: &mut Peekable<Bytes<'_>>) -> Ordering {
+fn compare_digits(a: &mut Peekable<Bytes<'_>>, b: &mut Peekable<Bytes<'_>>) -> Ordering {
     while a.next_if_eq(&b'0').is_some() {}
     while b.next_if_eq(&b'0').is_some() {}
     let mut first = Ordering::Equal;

@@ -31,28 +31,28 @@ pub(super) fn check(text: &str) -> Result<(), &'static str> {
 
 /// Compares two versions. Returns `None` if they differ only in that one has no release, because rpm treats a missing
 /// release as matching any release.
-pub(super) fn order(a: &str, b: &str) -> Option<Ordering> {
-    let (a, b) = (parts(a), parts(b));
-    let order = a.0.cmp(&b.0).then_with(|| of_parts(a.1, b.1));
+pub(super) fn compare(a: &str, b: &str) -> Option<Ordering> {
+    let (a, b) = (split_version(a), split_version(b));
+    let order = a.0.cmp(&b.0).then_with(|| compare_parts(a.1, b.1));
     match (a.2, b.2) {
         _ if order.is_ne() => Some(order),
-        (Some(a), Some(b)) => Some(of_parts(a, b)),
+        (Some(a), Some(b)) => Some(compare_parts(a, b)),
         (None, None) => Some(order),
         _ => None,
     }
 }
 
 /// Splits a version into epoch, version and release.
-fn parts(text: &str) -> (u32, &str, Option<&str>) {
+fn split_version(text: &str) -> (u32, &str, Option<&str>) {
     let (epoch, rest) = text.split_once(':').unwrap_or(("0", text));
     let (version, release) = rest.split_once('-').map_or((rest, None), |(a, b)| (a, Some(b)));
     (epoch.parse().unwrap_or(0), version, release)
 }
 
-fn of_parts(a: &str, b: &str) -> Ordering {
+fn compare_parts(a: &str, b: &str) -> Ordering {
     let (mut a, mut b) = (a.as_bytes(), b.as_bytes());
     loop {
-        (a, b) = (from_next(a), from_next(b));
+        (a, b) = (skip_separators(a), skip_separators(b));
         let order = match (a.first(), b.first()) {
             (Some(b'~'), Some(b'~')) | (Some(b'^'), Some(b'^')) => {
                 (a, b) = (&a[1..], &b[1..]);
@@ -70,10 +70,10 @@ fn of_parts(a: &str, b: &str) -> Ordering {
                 if numbers != right.is_ascii_digit() {
                     return numbers.cmp(&right.is_ascii_digit());
                 }
-                let (ours, after_ours) = stretch(a, numbers);
-                let (theirs, after_theirs) = stretch(b, numbers);
+                let (ours, after_ours) = split_segment(a, numbers);
+                let (theirs, after_theirs) = split_segment(b, numbers);
                 (a, b) = (after_ours, after_theirs);
-                if numbers { of_numbers(ours, theirs) } else { ours.cmp(theirs) }
+                if numbers { compare_digits(ours, theirs) } else { ours.cmp(theirs) }
             }
         };
         if order.is_ne() {
@@ -83,19 +83,19 @@ fn of_parts(a: &str, b: &str) -> Ordering {
 }
 
 /// Skips leading separators.
-fn from_next(text: &[u8]) -> &[u8] {
+fn skip_separators(text: &[u8]) -> &[u8] {
     let is_significant = |byte: &u8| byte.is_ascii_alphanumeric() || matches!(byte, b'~' | b'^');
     &text[text.iter().position(is_significant).unwrap_or(text.len())..]
 }
 
 /// Splits off the leading segment of digits or letters, and returns it with the remainder.
-fn stretch(text: &[u8], digits: bool) -> (&[u8], &[u8]) {
+fn split_segment(text: &[u8], digits: bool) -> (&[u8], &[u8]) {
     let is_in = |byte: &u8| if digits { byte.is_ascii_digit() } else { byte.is_ascii_alphabetic() };
     text.split_at(text.iter().position(|byte| !is_in(byte)).unwrap_or(text.len()))
 }
 
 /// Compares two digit strings of any length numerically.
-fn of_numbers(a: &[u8], b: &[u8]) -> Ordering {
+fn compare_digits(a: &[u8], b: &[u8]) -> Ordering {
     let [a, b] = [a, b].map(|digits| {
         let zeros = digits.iter().take_while(|digit| **digit == b'0').count();
         &digits[zeros..]

@@ -17,7 +17,7 @@ pub(super) fn check(text: &str) -> Result<(), &'static str> {
     Ok(())
 }
 
-pub(super) fn order(a: &str, b: &str) -> Option<Ordering> {
+pub(super) fn compare(a: &str, b: &str) -> Option<Ordering> {
     let set = |text: &str| text.split_ascii_whitespace().map(str::to_owned).collect::<BTreeSet<_>>();
     let (a, b) = (set(a), set(b));
     match (a.is_subset(&b), b.is_subset(&a)) {

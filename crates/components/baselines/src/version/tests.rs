@@ -27,29 +27,31 @@ fn version(scheme: Scheme, text: &str) -> Version {
 }
 
 #[test]
-fn dpkg_s_own_vectors() {
-    check(include_str!("vectors/dpkg.txt"), |a, b| Some(dpkg::order(a, b)));
+fn matches_dpkg_test_vectors() {
+    check(include_str!("vectors/dpkg.txt"), |a, b| Some(dpkg::compare(a, b)));
 }
 
 #[test]
-fn apt_s_own_vectors() {
-    check(include_str!("vectors/apt.txt"), |a, b| version(Scheme::Dpkg, a).order(&version(Scheme::Dpkg, b)));
-}
-
-#[test]
-fn rpm_s_own_vectors() {
-    check(include_str!("vectors/rpm.txt"), rpm::order);
-}
-
-#[test]
-fn the_examples_of_semantic_versioning() {
-    check(include_str!("vectors/semver.txt"), |a, b| {
-        version(Scheme::Semver, a).order(&version(Scheme::Semver, b))
+fn matches_apt_test_vectors() {
+    check(include_str!("vectors/apt.txt"), |a, b| {
+        version(Scheme::Dpkg, a).compare(&version(Scheme::Dpkg, b))
     });
 }
 
 #[test]
-fn what_dpkg_refuses_or_warns_about_is_no_version() {
+fn matches_rpm_test_vectors() {
+    check(include_str!("vectors/rpm.txt"), rpm::compare);
+}
+
+#[test]
+fn matches_semver_examples() {
+    check(include_str!("vectors/semver.txt"), |a, b| {
+        version(Scheme::Semver, a).compare(&version(Scheme::Semver, b))
+    });
+}
+
+#[test]
+fn versions_that_dpkg_refuses_or_warns_about_are_invalid() {
     let good = [
         "0",
         "0:0",
@@ -101,7 +103,7 @@ fn what_dpkg_refuses_or_warns_about_is_no_version() {
 }
 
 #[test]
-fn what_is_no_version_says_why() {
+fn invalid_version_error_gives_reason() {
     let error = |scheme, text| Version::parse(scheme, text).unwrap_err().to_string();
     assert_eq!(
         error(Scheme::Dpkg, "foo5.2"),
@@ -120,8 +122,8 @@ fn what_is_no_version_says_why() {
 }
 
 #[test]
-fn of_rpm_an_epoch_decides_before_the_version_and_the_release_after_it() {
-    let order = |a, b| version(Scheme::Rpm, a).order(&version(Scheme::Rpm, b));
+fn rpm_compares_epoch_then_version_then_release() {
+    let order = |a, b| version(Scheme::Rpm, a).compare(&version(Scheme::Rpm, b));
     assert_eq!(order("1:1.0-1", "2.0-1"), Some(Ordering::Greater));
     assert_eq!(order("0:2.0-1", "2.0-1"), Some(Ordering::Equal));
     assert_eq!(order("2.0-1.el9", "2.0-1.el9_2"), Some(Ordering::Less));
@@ -131,8 +133,8 @@ fn of_rpm_an_epoch_decides_before_the_version_and_the_release_after_it() {
 }
 
 #[test]
-fn a_library_is_newer_when_it_defines_all_that_another_one_does_and_more() {
-    let order = |a, b| version(Scheme::Symbols, a).order(&version(Scheme::Symbols, b));
+fn superset_of_symbol_versions_is_newer() {
+    let order = |a, b| version(Scheme::Symbols, a).compare(&version(Scheme::Symbols, b));
     assert_eq!(order("HELPER_3", "HELPER_3 HELPER_4"), Some(Ordering::Less));
     assert_eq!(order("HELPER_4 HELPER_3", "HELPER_3"), Some(Ordering::Greater));
     assert_eq!(order("HELPER_4 HELPER_3", "HELPER_3  HELPER_4"), Some(Ordering::Equal));
@@ -140,11 +142,11 @@ fn a_library_is_newer_when_it_defines_all_that_another_one_does_and_more() {
 }
 
 #[test]
-fn what_has_another_scheme_is_not_ordered() {
+fn different_schemes_are_unordered() {
     let schemes = [Scheme::Dpkg, Scheme::Rpm, Scheme::Semver, Scheme::Symbols];
     for scheme in schemes {
         for other in schemes {
-            let order = version(scheme, "1.0.0").order(&version(other, "1.0.0"));
+            let order = version(scheme, "1.0.0").compare(&version(other, "1.0.0"));
             assert_eq!(order, (scheme == other).then_some(Ordering::Equal), "{scheme} {other}");
         }
     }
@@ -156,7 +158,7 @@ fn text() -> impl Strategy<Value = String> {
 }
 
 /// Asserts that `order` is reflexive, antisymmetric and transitive on three values.
-fn is_an_order(order: impl Fn(&str, &str) -> Ordering, [a, b, c]: [&str; 3]) {
+fn assert_total_order(order: impl Fn(&str, &str) -> Ordering, [a, b, c]: [&str; 3]) {
     assert_eq!(order(a, a), Ordering::Equal, "{a}");
     assert_eq!(order(a, b), order(b, a).reverse(), "{a} {b}");
     if order(a, b) == order(b, c) {
@@ -172,20 +174,20 @@ proptest! {
 
     #[test]
     fn comparison_is_total_order(a in text(), b in text(), c in text()) {
-        is_an_order(dpkg::order, [&a, &b, &c]);
+        assert_total_order(dpkg::compare, [&a, &b, &c]);
         // Add a release to each version, because rpm's order is not total without one.
         let released = [&a, &b, &c].map(|text| text.replace('-', "_") + "-1");
         let released = released.each_ref().map(String::as_str);
-        is_an_order(|a, b| rpm::order(a, b).unwrap(), released);
+        assert_total_order(|a, b| rpm::compare(a, b).unwrap(), released);
     }
 
     #[test]
     fn arbitrary_text_does_not_panic(a in ".{0,40}", b in ".{0,40}") {
         for scheme in [Scheme::Dpkg, Scheme::Rpm, Scheme::Semver, Scheme::Symbols] {
             if let (Ok(a), Ok(b)) = (Version::parse(scheme, &a), Version::parse(scheme, &b)) {
-                let _ = a.order(&b);
+                let _ = a.compare(&b);
             }
         }
-        let _ = (dpkg::order(&a, &b), rpm::order(&a, &b));
+        let _ = (dpkg::compare(&a, &b), rpm::compare(&a, &b));
     }
 }

@@ -31,19 +31,19 @@ pub(super) fn parse(bytes: &[u8]) -> Result<Image, String> {
         });
     };
     match machine.is_64 {
-        true => image::<elf::FileHeader64<Endianness>>(bytes, machine),
-        false => image::<elf::FileHeader32<Endianness>>(bytes, machine),
+        true => parse_image::<elf::FileHeader64<Endianness>>(bytes, machine),
+        false => parse_image::<elf::FileHeader32<Endianness>>(bytes, machine),
     }
 }
 
 /// The loadable segments of a file, accessed by virtual address.
-pub(super) struct Memory<'data, Elf: FileHeader> {
+pub(super) struct Segments<'data, Elf: FileHeader> {
     data: &'data [u8],
     endian: Elf::Endian,
     headers: &'data [Elf::ProgramHeader],
 }
 
-impl<'data, Elf: FileHeader> Memory<'data, Elf> {
+impl<'data, Elf: FileHeader> Segments<'data, Elf> {
     /// Returns the bytes from `address` to the end of the segment that contains it.
     pub(super) fn from(&self, address: u64) -> Option<&'data [u8]> {
         self.headers.iter().filter(|header| header.p_type(self.endian) == elf::PT_LOAD).find_map(|header| {
@@ -56,7 +56,7 @@ impl<'data, Elf: FileHeader> Memory<'data, Elf> {
 }
 
 /// Returns the entries of the dynamic table that precede `DT_NULL`.
-fn entries<Elf: FileHeader<Endian = Endianness>>(
+fn dynamic_entries<Elf: FileHeader<Endian = Endianness>>(
     dynamic: &[Elf::Dyn],
     endian: Endianness,
 ) -> Vec<(DynamicTag, u64)> {
@@ -65,7 +65,10 @@ fn entries<Elf: FileHeader<Endian = Endianness>>(
     entries.take_while(|(tag, _)| *tag != elf::DT_NULL).collect()
 }
 
-fn image<Elf: FileHeader<Endian = Endianness>>(bytes: &[u8], machine: Machine) -> Result<Image, String> {
+fn parse_image<Elf: FileHeader<Endian = Endianness>>(
+    bytes: &[u8],
+    machine: Machine,
+) -> Result<Image, String> {
     let broken = |what: &str, error: object::read::Error| format!("its {what} cannot be read ({error})");
     let header = Elf::parse(bytes).map_err(|error| broken("header", error))?;
     let endian = header.endian().map_err(|error| broken("header", error))?;
@@ -76,8 +79,8 @@ fn image<Elf: FileHeader<Endian = Endianness>>(bytes: &[u8], machine: Machine) -
     let tables = headers.iter().filter_map(|header| header.dynamic(endian, bytes).transpose());
     let tables = tables.collect::<Result<Vec<_>, _>>().map_err(|error| broken("dynamic table", error))?;
     let Some(dynamic) = tables.first() else { return Err(super::NO_DYNAMIC_TABLE.to_owned()) };
-    let memory = Memory::<Elf> { data: bytes, endian, headers };
-    let entries = entries::<Elf>(dynamic, endian);
+    let memory = Segments::<Elf> { data: bytes, endian, headers };
+    let entries = dynamic_entries::<Elf>(dynamic, endian);
     let value = |wanted| entries.iter().rev().find(|(tag, _)| *tag == wanted).map(|(_, value)| *value);
     let at = |tag| value(tag).and_then(|address| memory.from(address));
     let strings = at(elf::DT_STRTAB).ok_or("its table of names is not in it: it may be cut off")?;
@@ -89,7 +92,7 @@ fn image<Elf: FileHeader<Endian = Endianness>>(bytes: &[u8], machine: Machine) -
     let needed = needed.map(|(_, offset)| strings.at(*offset).ok_or("the name of a library is not in it"));
     let mut image = Image {
         machine,
-        interpreter: interpreter::<Elf>(headers, bytes, endian),
+        interpreter: read_interpreter::<Elf>(headers, bytes, endian),
         soname: string_of(elf::DT_SONAME),
         needed: needed.collect::<Result<_, _>>()?,
         rpath: string_of(elf::DT_RPATH),
@@ -116,7 +119,7 @@ fn image<Elf: FileHeader<Endian = Endianness>>(bytes: &[u8], machine: Machine) -
 }
 
 /// Returns the path in `PT_INTERP`.
-fn interpreter<Elf: FileHeader<Endian = Endianness>>(
+fn read_interpreter<Elf: FileHeader<Endian = Endianness>>(
     headers: &[Elf::ProgramHeader],
     bytes: &[u8],
     endian: Endianness,

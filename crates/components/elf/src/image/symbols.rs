@@ -29,7 +29,7 @@ pub(super) struct Tables<'data> {
 }
 
 /// The versions of a file, keyed by the index that its symbols use to refer to them.
-type Numbered = HashMap<u16, NamedVersion>;
+type VersionsByIndex = HashMap<u16, NamedVersion>;
 
 enum NamedVersion {
     Defined(String),
@@ -41,10 +41,10 @@ pub(super) fn read<Elf: FileHeader<Endian = Endianness>>(
     tables: &Tables<'_>,
     endian: Endianness,
 ) -> Result<(), String> {
-    let mut by_index = Numbered::new();
-    definitions(image, &mut by_index, tables, endian)?;
-    needs(image, &mut by_index, tables, endian)?;
-    let count = count::<Elf>(tables, endian);
+    let mut by_index = VersionsByIndex::new();
+    read_version_definitions(image, &mut by_index, tables, endian)?;
+    read_version_needs(image, &mut by_index, tables, endian)?;
+    let count = count_symbols::<Elf>(tables, endian);
     let symbols: &[Elf::Sym] =
         tables.symbols.read_slice_at(0, count).map_err(|()| "its table of symbols is cut off")?;
     let versym: Option<&[elf::Versym<Endianness>]> = match tables.versym {
@@ -61,13 +61,13 @@ pub(super) fn read<Elf: FileHeader<Endian = Endianness>>(
             return Err("the name of a symbol is not in it".to_owned());
         };
         let index = versym.and_then(|all| all.get(at)).map(|entry| entry.0.get(endian));
-        let named = index.and_then(|index| by_index.get(&(index.0 & VERSION)));
+        let named = index.and_then(|index| by_index.get(&(index.0 & VERSION_INDEX_MASK)));
         if !symbol.is_undefined(endian) {
             let version = match named {
                 Some(NamedVersion::Defined(version)) => Some(version.clone()),
                 _ => None,
             };
-            let hidden = index.is_some_and(|index| index.0 & !VERSION != 0);
+            let hidden = index.is_some_and(|index| index.0 & !VERSION_INDEX_MASK != 0);
             image.defined.entry(name).or_default().push(Definition { version, hidden });
         } else if bind != elf::STB_WEAK && !name.is_empty() {
             let version = match named {
@@ -81,11 +81,11 @@ pub(super) fn read<Elf: FileHeader<Endian = Endianness>>(
 }
 
 /// Mask for the version index in a `Versym` entry. The remaining bit is the hidden flag.
-const VERSION: u16 = 0x7fff;
+const VERSION_INDEX_MASK: u16 = 0x7fff;
 
-fn definitions(
+fn read_version_definitions(
     image: &mut Image,
-    by_index: &mut Numbered,
+    by_index: &mut VersionsByIndex,
     tables: &Tables<'_>,
     endian: Endianness,
 ) -> Result<(), String> {
@@ -101,7 +101,7 @@ fn definitions(
         // The first definition is the name of the library itself.
         if index > 1 {
             image.versions.push(name.clone());
-            by_index.insert(index & VERSION, NamedVersion::Defined(name));
+            by_index.insert(index & VERSION_INDEX_MASK, NamedVersion::Defined(name));
         }
         match record.vd_next.get(endian) {
             0 => break,
@@ -111,9 +111,9 @@ fn definitions(
     Ok(())
 }
 
-fn needs(
+fn read_version_needs(
     image: &mut Image,
-    by_index: &mut Numbered,
+    by_index: &mut VersionsByIndex,
     tables: &Tables<'_>,
     endian: Endianness,
 ) -> Result<(), String> {
@@ -135,7 +135,7 @@ fn needs(
                 weak: part.vna_flags.get(endian).0 & elf::VER_FLG_WEAK.0 != 0,
             };
             image.needs.push(needed.clone());
-            by_index.insert(part.vna_other.get(endian).0 & VERSION, NamedVersion::Needed(needed));
+            by_index.insert(part.vna_other.get(endian).0 & VERSION_INDEX_MASK, NamedVersion::Needed(needed));
             match part.vna_next.get(endian) {
                 0 => break,
                 next => part_at = part_at.saturating_add(next.into()),
@@ -151,7 +151,7 @@ fn needs(
 
 /// Determines the number of symbols, which the symbol table does not record. Either hash table provides it, except
 /// a GNU hash table if nothing is exported. The fallback assumes the usual layout, in which the string table follows.
-fn count<Elf: FileHeader<Endian = Endianness>>(tables: &Tables<'_>, endian: Endianness) -> usize {
+fn count_symbols<Elf: FileHeader<Endian = Endianness>>(tables: &Tables<'_>, endian: Endianness) -> usize {
     let sysv = tables.hash.and_then(|data| HashTable::<Elf>::parse(endian, data).ok());
     let gnu = tables.gnu_hash.and_then(|data| GnuHashTable::<Elf>::parse(endian, data).ok());
     let hashed = sysv.map(|table| table.symbol_table_length());

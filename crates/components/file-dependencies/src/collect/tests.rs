@@ -2,7 +2,7 @@
 
 // needs-packages: resource-agents
 
-use crate::{Closure, Reason, Root, SearchPlaces, collect_files};
+use crate::{Closure, Reason, Root, SearchPaths, collect_files};
 use std::collections::BTreeMap;
 use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
@@ -23,94 +23,101 @@ impl Machine {
         std::fs::canonicalize(self.0.path()).unwrap().join(path)
     }
 
-    fn program(&self, path: &str, text: &str) {
+    fn write_program(&self, path: &str, text: &str) {
         std::fs::write(self.at(path), text).unwrap();
         std::fs::set_permissions(self.at(path), std::fs::Permissions::from_mode(0o755)).unwrap();
     }
 
-    fn places(&self) -> SearchPlaces {
-        let mut places = SearchPlaces::of_this_machine();
+    fn places(&self) -> SearchPaths {
+        let mut places = SearchPaths::of_this_machine();
         places.path = vec![self.at("sbin"), self.at("bin"), PathBuf::from("/usr/bin"), PathBuf::from("/bin")];
         places.ocf_root = self.at("ocf");
-        places.unit_folders = vec![self.at("units")];
+        places.unit_dirs = vec![self.at("units")];
         places
     }
 
-    fn agent(&self) -> Closure {
+    fn agent_closure(&self) -> Closure {
         let (provider, name) = ("test".to_owned(), "agent".to_owned());
         collect_files(&self.places(), &[Root::Agent { provider, name, parameters: BTreeMap::new() }])
     }
 
     /// Returns the closure's files that are under the temporary root, as relative paths.
-    fn own(&self, closure: &Closure) -> Vec<String> {
+    fn local_files(&self, closure: &Closure) -> Vec<String> {
         let own = closure.files.keys().filter_map(|path| path.strip_prefix(self.at("")).ok());
         own.map(|path| path.display().to_string()).collect()
     }
 }
 
 #[test]
-fn an_agent_stands_on_what_it_reads_and_calls_and_they_in_turn() {
+fn agent_depends_transitively_on_sourced_and_called_files() {
     let machine = Machine::new();
-    machine.program(
+    machine.write_program(
         "ocf/resource.d/test/agent",
         "#!/bin/sh\n. $OCF_FUNCTIONS_DIR/funcs\n$TOOL -x\nhelp\nnone\n",
     );
     std::fs::write(machine.at("ocf/lib/heartbeat/funcs"), ": ${TOOL:=tool}\nhelp() { deep; }\n").unwrap();
-    machine.program("bin/tool", "#!/bin/sh\nother\n");
-    machine.program("bin/other", "#!/bin/sh\n");
-    machine.program("bin/deep", "#!/bin/sh\n");
-    machine.program("bin/help", "#!/bin/sh\n");
-    let closure = machine.agent();
+    machine.write_program("bin/tool", "#!/bin/sh\nother\n");
+    machine.write_program("bin/other", "#!/bin/sh\n");
+    machine.write_program("bin/deep", "#!/bin/sh\n");
+    machine.write_program("bin/help", "#!/bin/sh\n");
+    let closure = machine.agent_closure();
     let expected =
         ["bin/deep", "bin/other", "bin/tool", "ocf/lib/heartbeat/funcs", "ocf/resource.d/test/agent"];
-    assert_eq!(machine.own(&closure), expected, "`help` is a function");
-    assert!(closure.files.keys().any(|path| path.to_string_lossy().contains("libc.so")), "the shell needs libc");
+    assert_eq!(machine.local_files(&closure), expected, "`help` is a function");
+    assert!(
+        closure.files.keys().any(|path| path.to_string_lossy().contains("libc.so")),
+        "the shell needs libc"
+    );
     assert!(closure.problems.is_empty(), "{:?}", closure.problems);
     assert_eq!(
         closure.files[&machine.at("ocf/lib/heartbeat/funcs")],
         Reason::Sourced(machine.at("ocf/resource.d/test/agent"))
     );
     for dir in ["bin", "sbin"] {
-        assert!(
-            closure.folders.contains(&machine.at(dir)),
-            "a new `tool` in {dir} could change the result"
-        );
+        assert!(closure.dirs.contains(&machine.at(dir)), "a new `tool` in {dir} could change the result");
     }
 }
 
 #[test]
-fn a_program_that_comes_first_takes_the_place_of_the_other() {
+fn earlier_path_entry_shadows_later_one() {
     let machine = Machine::new();
-    machine.program("ocf/resource.d/test/agent", "#!/bin/sh\ntool\n");
-    machine.program("bin/tool", "#!/bin/sh\n");
-    assert_eq!(machine.own(&machine.agent()), ["bin/tool", "ocf/resource.d/test/agent"]);
-    machine.program("sbin/tool", "#!/bin/sh\n");
-    assert_eq!(machine.own(&machine.agent()), ["ocf/resource.d/test/agent", "sbin/tool"]);
+    machine.write_program("ocf/resource.d/test/agent", "#!/bin/sh\ntool\n");
+    machine.write_program("bin/tool", "#!/bin/sh\n");
+    assert_eq!(machine.local_files(&machine.agent_closure()), ["bin/tool", "ocf/resource.d/test/agent"]);
+    machine.write_program("sbin/tool", "#!/bin/sh\n");
+    assert_eq!(machine.local_files(&machine.agent_closure()), ["ocf/resource.d/test/agent", "sbin/tool"]);
 }
 
 #[test]
-fn each_link_on_the_way_is_a_file_of_its_own_and_circles_end() {
+fn symlinks_are_dependencies_and_cycles_terminate() {
     let machine = Machine::new();
-    machine.program("lib/tool.2", "#!/bin/sh\n");
+    machine.write_program("lib/tool.2", "#!/bin/sh\n");
     symlink("tool.2", machine.at("lib/tool")).unwrap();
     symlink("../lib/tool", machine.at("bin/tool")).unwrap();
-    machine.program("ocf/resource.d/test/agent", "#!/bin/sh\ntool\nround\n");
+    machine.write_program("ocf/resource.d/test/agent", "#!/bin/sh\ntool\nround\n");
     symlink("round", machine.at("bin/round")).unwrap();
-    let closure = machine.agent();
-    assert_eq!(machine.own(&closure), ["bin/tool", "lib/tool", "lib/tool.2", "ocf/resource.d/test/agent"]);
+    let closure = machine.agent_closure();
+    assert_eq!(
+        machine.local_files(&closure),
+        ["bin/tool", "lib/tool", "lib/tool.2", "ocf/resource.d/test/agent"]
+    );
     let places = machine.places();
     symlink("b", machine.at("bin/a")).unwrap();
     symlink("a", machine.at("bin/b")).unwrap();
     let closure = collect_files(&places, &[Root::Library { path: machine.at("bin/a"), host: None }]);
-    assert!(closure.problems.iter().any(|problem| problem.contains("leads nowhere")), "{:?}", closure.problems);
+    assert!(
+        closure.problems.iter().any(|problem| problem.contains("leads nowhere")),
+        "{:?}",
+        closure.problems
+    );
 }
 
 #[test]
-fn what_is_missing_or_damaged_is_told_and_the_rest_is_found() {
+fn missing_or_corrupt_files_are_reported() {
     let machine = Machine::new();
-    machine.program("ocf/resource.d/test/agent", "#!/opt/none/sh\n. /opt/none/funcs\ntool\n");
-    machine.program("bin/tool", "\x7fELF but cut off");
-    let closure = machine.agent();
+    machine.write_program("ocf/resource.d/test/agent", "#!/opt/none/sh\n. /opt/none/funcs\ntool\n");
+    machine.write_program("bin/tool", "\x7fELF but cut off");
+    let closure = machine.agent_closure();
     assert!(closure.problems.iter().any(|problem| problem.contains("/opt/none/sh, which is not there")));
     assert!(closure.problems.iter().any(|problem| problem.contains("tool")), "{:?}", closure.problems);
     let missing = |root| collect_files(&machine.places(), &[root]).problems.into_iter().next().unwrap();
@@ -119,29 +126,29 @@ fn what_is_missing_or_damaged_is_told_and_the_rest_is_found() {
 }
 
 #[test]
-fn scripts_that_call_or_read_each_other_in_a_circle_end() {
+fn cyclic_scripts_terminate() {
     let machine = Machine::new();
     let funcs = machine.at("ocf/lib/heartbeat/funcs");
-    machine.program("ocf/resource.d/test/agent", &format!("#!/bin/sh\n. {}\ntool\n", funcs.display()));
+    machine.write_program("ocf/resource.d/test/agent", &format!("#!/bin/sh\n. {}\ntool\n", funcs.display()));
     std::fs::write(&funcs, format!(". {}\n", funcs.display())).unwrap();
-    machine.program("bin/tool", "#!/bin/sh\ntool\n");
+    machine.write_program("bin/tool", "#!/bin/sh\ntool\n");
     let expected = ["bin/tool", "ocf/lib/heartbeat/funcs", "ocf/resource.d/test/agent"];
-    assert_eq!(machine.own(&machine.agent()), expected);
+    assert_eq!(machine.local_files(&machine.agent_closure()), expected);
 }
 
 #[test]
-fn a_unit_stands_on_its_files_and_on_what_it_starts() {
+fn unit_depends_on_its_files_and_programs() {
     let machine = Machine::new();
-    machine.program("bin/server", "#!/bin/sh\n");
+    machine.write_program("bin/server", "#!/bin/sh\n");
     let server = machine.at("bin/server");
     std::fs::write(machine.at("units/x.service"), format!("[Service]\nExecStart=-{} -f\n", server.display()))
         .unwrap();
     let closure = collect_files(&machine.places(), &[Root::Unit("x".to_owned())]);
-    assert_eq!(machine.own(&closure), ["bin/server", "units/x.service"]);
+    assert_eq!(machine.local_files(&closure), ["bin/server", "units/x.service"]);
 }
 
 #[test]
-fn the_programs_of_this_machine_fit_what_they_need() {
+fn system_programs_resolve_without_problems() {
     let machine = Machine::new();
     for name in ["sh", "ls", "ip", "nginx"] {
         if !["/usr/bin", "/usr/sbin", "/bin", "/sbin"].iter().any(|dir| Path::new(dir).join(name).exists()) {
@@ -149,7 +156,7 @@ fn the_programs_of_this_machine_fit_what_they_need() {
             continue;
         }
         let mut places = machine.places();
-        places.path = SearchPlaces::of_this_machine().path;
+        places.path = SearchPaths::of_this_machine().path;
         let closure = collect_files(&places, &[Root::Program(name.to_owned())]);
         assert!(closure.problems.is_empty(), "{name}: {:?}", closure.problems);
         let has = |part: &str| closure.files.keys().any(|path| path.to_string_lossy().contains(part));
@@ -158,8 +165,8 @@ fn the_programs_of_this_machine_fit_what_they_need() {
 }
 
 #[test]
-fn the_agents_of_this_machine_are_read() {
-    let places = SearchPlaces::of_this_machine();
+fn installed_agents_are_analyzed() {
+    let places = SearchPaths::of_this_machine();
     let dir = places.ocf_root.join("resource.d/heartbeat");
     let Ok(entries) = std::fs::read_dir(&dir) else {
         eprintln!("SKIPPED: no agents in {}", dir.display());

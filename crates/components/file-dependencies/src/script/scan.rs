@@ -12,15 +12,15 @@ const COMMANDS_MAX: usize = 100_000;
 
 /// The token that terminates a command list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum End {
-    Text,
+enum Terminator {
+    EndOfInput,
     Parenthesis,
     Backquote,
 }
 
 pub(super) fn scan(text: &str) -> Script {
     let mut scanner = Scanner { rest: text.chars().peekable(), script: Script::default(), depth: 0, line: 0 };
-    scanner.commands(End::Text);
+    scanner.scan_commands(Terminator::EndOfInput);
     scanner.script
 }
 
@@ -38,12 +38,12 @@ struct Command {
     words: Vec<Word>,
     word: Option<Word>,
     /// Whether the next word is the target of a redirection.
-    redirects: bool,
-    documents: Vec<(String, bool)>,
+    expects_redirect_target: bool,
+    heredocs: Vec<(String, bool)>,
 }
 
 impl Command {
-    fn text(&mut self, c: char) {
+    fn push_char(&mut self, c: char) {
         let word = self.word.get_or_insert_default();
         match word.0.last_mut() {
             Some(Part::Text(text)) => text.push(c),
@@ -51,13 +51,13 @@ impl Command {
         }
     }
 
-    fn part(&mut self, part: Part) {
+    fn push_part(&mut self, part: Part) {
         self.word.get_or_insert_default().0.push(part);
     }
 
     fn end_word(&mut self) {
         if let Some(word) = self.word.take()
-            && !std::mem::take(&mut self.redirects)
+            && !std::mem::take(&mut self.expects_redirect_target)
         {
             self.words.push(word);
         }
@@ -65,60 +65,60 @@ impl Command {
 }
 
 impl Scanner<'_> {
-    fn commands(&mut self, end: End) {
+    fn scan_commands(&mut self, end: Terminator) {
         self.depth += 1;
         let mut command = Command::default();
         let mut open = 0_usize;
         while let Some(c) = self.rest.next() {
             match c {
                 ' ' | '\t' | '\r' => command.end_word(),
-                '#' if command.word.is_none() => self.pass_line(),
+                '#' if command.word.is_none() => self.skip_line(),
                 '\n' => {
-                    self.end(&mut command);
-                    self.documents(&mut command);
+                    self.end_command(&mut command);
+                    self.skip_heredocs(&mut command);
                     self.line = self.script.commands.len();
                 }
-                ')' if end == End::Parenthesis && open == 0 => break,
-                '`' if end == End::Backquote => break,
-                '(' => self.opens(&mut command, &mut open),
-                ')' => self.closes(&mut command, &mut open),
+                ')' if end == Terminator::Parenthesis && open == 0 => break,
+                '`' if end == Terminator::Backquote => break,
+                '(' => self.scan_open_paren(&mut command, &mut open),
+                ')' => self.scan_close_paren(&mut command, &mut open),
                 ';' | '&' | '|' => {
                     // `&>` and `>&` redirect.
-                    if c == '&' && (self.rest.peek() == Some(&'>') || command.redirects) {
+                    if c == '&' && (self.rest.peek() == Some(&'>') || command.expects_redirect_target) {
                         continue;
                     }
-                    self.end(&mut command);
+                    self.end_command(&mut command);
                     if c == ';' {
                         self.line = self.script.commands.len();
                     }
                 }
-                '>' => self.redirects(&mut command),
-                '<' => self.reads(&mut command),
-                _ => self.in_word(&mut command, c),
+                '>' => self.scan_output_redirect(&mut command),
+                '<' => self.scan_input_redirect(&mut command),
+                _ => self.scan_word_char(&mut command, c),
             }
         }
-        self.end(&mut command);
+        self.end_command(&mut command);
         self.depth -= 1;
     }
 
-    fn end(&mut self, command: &mut Command) {
+    fn end_command(&mut self, command: &mut Command) {
         command.end_word();
-        command.redirects = false;
+        command.expects_redirect_target = false;
         let words = std::mem::take(&mut command.words);
         if !words.is_empty() && self.script.commands.len() < COMMANDS_MAX {
             self.script.commands.push(words);
         }
     }
 
-    fn pass_line(&mut self) {
+    fn skip_line(&mut self) {
         while self.rest.next_if(|c| *c != '\n').is_some() {}
     }
 
     /// Handles `(`: `name()` defines a function, `(` starts a subshell, and `((` an arithmetic expression.
-    fn opens(&mut self, command: &mut Command, open: &mut usize) {
+    fn scan_open_paren(&mut self, command: &mut Command, open: &mut usize) {
         if self.rest.next_if_eq(&'(').is_some() {
-            self.skip_sum();
-            command.part(Part::Unknown);
+            self.skip_arithmetic();
+            command.push_part(Part::Unknown);
             return;
         }
         if self.rest.peek() == Some(&')') {
@@ -130,12 +130,12 @@ impl Scanner<'_> {
             command.words.clear();
             return;
         }
-        self.end(command);
+        self.end_command(command);
         *open += 1;
     }
 
     /// Handles `)`, which ends a subshell or a `case` pattern. A pattern is not a command.
-    fn closes(&mut self, command: &mut Command, open: &mut usize) {
+    fn scan_close_paren(&mut self, command: &mut Command, open: &mut usize) {
         if *open == 0 {
             command.end_word();
             command.words.clear();
@@ -146,11 +146,11 @@ impl Scanner<'_> {
             }
         } else {
             *open -= 1;
-            self.end(command);
+            self.end_command(command);
         }
     }
 
-    fn skip_sum(&mut self) {
+    fn skip_arithmetic(&mut self) {
         let mut open = 2_usize;
         while open > 0 {
             match self.rest.next() {
@@ -162,7 +162,7 @@ impl Scanner<'_> {
         }
     }
 
-    fn redirects(&mut self, command: &mut Command) {
+    fn scan_output_redirect(&mut self, command: &mut Command) {
         // A preceding file descriptor number is part of the redirection: `2>`.
         let is_number =
             |word: &Word| matches!(word.0.as_slice(), [Part::Text(text)] if text.parse::<u8>().is_ok());
@@ -171,23 +171,23 @@ impl Scanner<'_> {
         }
         command.end_word();
         while self.rest.next_if(|c| matches!(c, '>' | '|' | '&')).is_some() {}
-        command.redirects = true;
+        command.expects_redirect_target = true;
     }
 
-    fn reads(&mut self, command: &mut Command) {
+    fn scan_input_redirect(&mut self, command: &mut Command) {
         command.end_word();
         if self.rest.next_if_eq(&'(').is_some() {
-            self.inner(End::Parenthesis);
-            command.part(Part::Unknown);
+            self.scan_nested(Terminator::Parenthesis);
+            command.push_part(Part::Unknown);
             return;
         }
         if self.rest.next_if_eq(&'<').is_none() {
             while self.rest.next_if(|c| matches!(c, '&' | '>')).is_some() {}
-            command.redirects = true;
+            command.expects_redirect_target = true;
             return;
         }
         if self.rest.next_if_eq(&'<').is_some() {
-            command.redirects = true; // `<<<`: a here-string
+            command.expects_redirect_target = true; // `<<<`: a here-string
             return;
         }
         let tabs = self.rest.next_if_eq(&'-').is_some();
@@ -199,13 +199,13 @@ impl Scanner<'_> {
             }
         }
         if !delimiter.is_empty() {
-            command.documents.push((delimiter, tabs));
+            command.heredocs.push((delimiter, tabs));
         }
     }
 
     /// Skips the here-documents that the preceding line opened.
-    fn documents(&mut self, command: &mut Command) {
-        for (delimiter, tabs) in std::mem::take(&mut command.documents) {
+    fn skip_heredocs(&mut self, command: &mut Command) {
+        for (delimiter, tabs) in std::mem::take(&mut command.heredocs) {
             loop {
                 let mut line = String::new();
                 while let Some(c) = self.rest.next_if(|c| *c != '\n') {
@@ -219,74 +219,74 @@ impl Scanner<'_> {
         }
     }
 
-    fn in_word(&mut self, command: &mut Command, c: char) {
+    fn scan_word_char(&mut self, command: &mut Command, c: char) {
         match c {
             '\\' => match self.rest.next() {
                 Some('\n') | None => {}
-                Some(c) => command.text(c),
+                Some(c) => command.push_char(c),
             },
             '\'' => {
                 command.word.get_or_insert_default();
                 while let Some(c) = self.rest.next().filter(|c| *c != '\'') {
-                    command.text(c);
+                    command.push_char(c);
                 }
             }
-            '"' => self.quoted(command),
-            '$' => self.dollar(command),
+            '"' => self.scan_double_quoted(command),
+            '$' => self.scan_expansion(command),
             '`' => {
-                self.inner(End::Backquote);
-                command.part(Part::Unknown);
+                self.scan_nested(Terminator::Backquote);
+                command.push_part(Part::Unknown);
             }
-            c => command.text(c),
+            c => command.push_char(c),
         }
     }
 
-    fn quoted(&mut self, command: &mut Command) {
+    fn scan_double_quoted(&mut self, command: &mut Command) {
         command.word.get_or_insert_default();
         while let Some(c) = self.rest.next() {
             match c {
                 '"' => return,
-                '\\' => command.text(self.rest.next().unwrap_or('\\')),
-                '$' => self.dollar(command),
+                '\\' => command.push_char(self.rest.next().unwrap_or('\\')),
+                '$' => self.scan_expansion(command),
                 '`' => {
-                    self.inner(End::Backquote);
-                    command.part(Part::Unknown);
+                    self.scan_nested(Terminator::Backquote);
+                    command.push_part(Part::Unknown);
                 }
-                c => command.text(c),
+                c => command.push_char(c),
             }
         }
     }
 
-    fn dollar(&mut self, command: &mut Command) {
+    fn scan_expansion(&mut self, command: &mut Command) {
         match self.rest.peek() {
             Some('(') => {
                 self.rest.next();
                 if self.rest.next_if_eq(&'(').is_some() {
-                    self.skip_sum();
+                    self.skip_arithmetic();
                 } else {
-                    self.inner(End::Parenthesis);
+                    self.scan_nested(Terminator::Parenthesis);
                 }
-                command.part(Part::Unknown);
+                command.push_part(Part::Unknown);
             }
             Some('{') => {
                 self.rest.next();
-                let part = self.braced();
-                command.part(part);
+                let part = self.scan_braced_expansion();
+                command.push_part(part);
             }
             Some(c) if c.is_ascii_alphabetic() || *c == '_' => {
-                let name = self.name();
-                command.part(Part::Variable { name, default: None, assigns: false });
+                let name = self.scan_name();
+                command.push_part(Part::Variable { name, default: None, assigns: false });
             }
             Some(c) if c.is_ascii_digit() || "@*#?$!-".contains(*c) => {
                 self.rest.next();
-                command.part(Part::Unknown);
+                command.push_part(Part::Unknown);
             }
             Some('\'' | '"') => {}
-            _ => command.text('$'),
+            _ => command.push_char('$'),
         }
     }
 
-    fn name(&mut self) -> String {
+    fn scan_name(&mut self) -> String {
         let mut name = String::new();
         while let Some(c) = self.rest.next_if(|c| c.is_ascii_alphanumeric() || *c == '_') {
             name.push(c);
@@ -295,8 +295,8 @@ impl Scanner<'_> {
     }
 
     /// Parses the text between `${` and `}`: a name and an optional default.
-    fn braced(&mut self) -> Part {
-        let name = self.name();
+    fn scan_braced_expansion(&mut self) -> Part {
+        let name = self.scan_name();
         self.rest.next_if_eq(&':');
         let operator = self.rest.next_if(|c| "=-+?".contains(*c));
         let mut word = Command::default();
@@ -308,13 +308,13 @@ impl Scanner<'_> {
                 Some('}') if open == 0 => break,
                 Some('}') => {
                     open -= 1;
-                    word.text('}');
+                    word.push_char('}');
                 }
                 Some('{') => {
                     open += 1;
-                    word.text('{');
+                    word.push_char('{');
                 }
-                Some(c) => self.in_word(&mut word, c),
+                Some(c) => self.scan_word_char(&mut word, c),
             }
         }
         self.depth -= 1;
@@ -326,9 +326,9 @@ impl Scanner<'_> {
         }
     }
 
-    fn inner(&mut self, end: End) {
+    fn scan_nested(&mut self, end: Terminator) {
         if self.depth < DEPTH_MAX {
-            self.commands(end);
+            self.scan_commands(end);
         }
     }
 }

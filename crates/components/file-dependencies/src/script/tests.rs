@@ -4,9 +4,9 @@ use super::*;
 use std::collections::BTreeSet;
 
 /// Summarizes the files that a script sources and the programs that it calls.
-fn meaning(text: &str) -> String {
+fn summarize(text: &str) -> String {
     let script = read(text.as_bytes());
-    let references = Meaning::from_script(&script, &mut Variables::default(), &mut BTreeSet::new());
+    let references = References::from_script(&script, &mut Variables::default(), &mut BTreeSet::new());
     let format_list = |what: &str, names: &BTreeSet<String>| match names.is_empty() {
         true => String::new(),
         false => format!("{what} {}; ", names.iter().cloned().collect::<Vec<_>>().join(" ")),
@@ -17,7 +17,7 @@ fn meaning(text: &str) -> String {
 }
 
 #[test]
-fn commands_are_found_wherever_one_can_begin() {
+fn commands_are_found_in_every_position() {
     let table = [
         ("ip addr add 10.0.0.1/8", "calls ip"),
         ("a; b && c || d | e & f", "calls a b c d e f"),
@@ -40,12 +40,12 @@ fn commands_are_found_wherever_one_can_begin() {
         ("check_binary ip", "calls check_binary ip"),
     ];
     for (text, expected) in table {
-        assert_eq!(meaning(text), expected, "{text}");
+        assert_eq!(summarize(text), expected, "{text}");
     }
 }
 
 #[test]
-fn what_is_no_command_is_none() {
+fn non_commands_are_ignored() {
     let nothing = [
         "# a comment with a; b",
         "echo 'a; b' \"c; d\"",
@@ -58,7 +58,7 @@ fn what_is_no_command_is_none() {
         "${x:?unset}",
     ];
     for text in nothing {
-        assert_eq!(meaning(text), "", "{text}");
+        assert_eq!(summarize(text), "", "{text}");
     }
 }
 
@@ -81,12 +81,12 @@ fn variables_name_programs_and_files() {
         ("export P=/usr/sbin/p; local Q=$P; $Q", "calls /usr/sbin/p"),
     ];
     for (text, expected) in table {
-        assert_eq!(meaning(text), expected, "{text}");
+        assert_eq!(summarize(text), expected, "{text}");
     }
 }
 
 #[test]
-fn what_never_ends_is_read_to_its_end() {
+fn unterminated_constructs_do_not_hang() {
     for text in [
         "'",
         "\"",
@@ -120,13 +120,13 @@ mod any {
         #[test]
         fn arbitrary_bytes_do_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..400)) {
             let script = read(&bytes);
-            Meaning::from_script(&script, &mut Variables::default(), &mut BTreeSet::new());
+            References::from_script(&script, &mut Variables::default(), &mut BTreeSet::new());
         }
 
         #[test]
         fn shell_like_text_does_not_panic(text in "[a-b $(){}`'\"\\\\;|&<>=:\n#-]{0,200}") {
             let script = read(text.as_bytes());
-            Meaning::from_script(&script, &mut Variables::default(), &mut BTreeSet::new());
+            References::from_script(&script, &mut Variables::default(), &mut BTreeSet::new());
         }
     }
 }

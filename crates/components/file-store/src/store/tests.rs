@@ -18,27 +18,27 @@ fn put(store: &Store, bytes: &[u8]) -> ContentHash {
     hash
 }
 
-fn got(store: &Store, hash: &ContentHash) -> Result<Vec<u8>, StoreError> {
+fn read_blob(store: &Store, hash: &ContentHash) -> Result<Vec<u8>, StoreError> {
     let mut out = Vec::new();
     store.read(hash, &mut out).map(|_| out)
 }
 
 #[test]
-fn what_went_in_comes_out() {
+fn blobs_round_trip() {
     let (_dir, store) = store();
-    let (small, large) = (put(&store, b"four"), put(&store, &vec![7; 3 * CHUNK + 1]));
-    assert_eq!(got(&store, &small).unwrap(), b"four");
-    assert_eq!(got(&store, &large).unwrap().len(), 3 * CHUNK + 1);
+    let (small, large) = (put(&store, b"four"), put(&store, &vec![7; 3 * CHUNK_SIZE + 1]));
+    assert_eq!(read_blob(&store, &small).unwrap(), b"four");
+    assert_eq!(read_blob(&store, &large).unwrap().len(), 3 * CHUNK_SIZE + 1);
     put(&store, b"four");
     assert!(store.has(&small) && !store.has(&hash(b"five")));
-    assert!(matches!(got(&store, &hash(b"five")), Err(StoreError::Absent(_))));
+    assert!(matches!(read_blob(&store, &hash(b"five")), Err(StoreError::Absent(_))));
 }
 
 #[test]
-fn what_is_not_what_it_should_be_stays_outside() {
+fn mismatching_or_interrupted_blob_is_not_stored() {
     let (_dir, store) = store();
     let wanted = hash(b"four");
-    assert!(matches!(store.put(&wanted, &mut &b"five"[..]), Err(StoreError::Another { .. })));
+    assert!(matches!(store.put(&wanted, &mut &b"five"[..]), Err(StoreError::HashMismatch { .. })));
     /// A reader that always fails, to simulate an interrupted transfer.
     struct Cut;
     impl Read for Cut {
@@ -47,20 +47,20 @@ fn what_is_not_what_it_should_be_stays_outside() {
         }
     }
     assert!(store.put(&wanted, &mut (&b"fo"[..]).chain(Cut)).is_err());
-    assert!(!store.has(&wanted) && store.files().unwrap().is_empty());
+    assert!(!store.has(&wanted) && store.list_files().unwrap().is_empty());
 }
 
 #[test]
-fn what_the_disk_has_forgotten_is_found_out_and_removed() {
+fn corrupt_blob_is_detected_and_removed() {
     let (_dir, store) = store();
     let hash = put(&store, b"four");
     std::fs::write(store.path(&hash), b"fouR").unwrap();
-    assert!(matches!(got(&store, &hash), Err(StoreError::Damaged(_))));
+    assert!(matches!(read_blob(&store, &hash), Err(StoreError::Corrupt(_))));
     assert!(!store.has(&hash), "the blob is removed so that it can be fetched again");
 }
 
 #[test]
-fn what_was_not_finished_is_gone_after_a_start_and_what_nobody_wants_goes() {
+fn old_partial_files_and_unreferenced_blobs_are_removed() {
     let (_dir, store) = store();
     let (one, other) = (put(&store, b"one"), put(&store, b"other"));
     let (left, fresh) =
@@ -68,9 +68,9 @@ fn what_was_not_finished_is_gone_after_a_start_and_what_nobody_wants_goes() {
     for path in [&left, &fresh] {
         std::fs::write(path, b"half").unwrap();
     }
-    let long_ago = std::time::SystemTime::now() - 2 * PART_MAX;
+    let long_ago = std::time::SystemTime::now() - 2 * PARTIAL_AGE_MAX;
     File::options().write(true).open(&left).unwrap().set_modified(long_ago).unwrap();
-    let store = Store::open(&store.folder).unwrap();
+    let store = Store::open(&store.dir).unwrap();
     assert!(!left.exists() && fresh.exists(), "the recent partial file may still be in use");
     std::fs::remove_file(fresh).unwrap();
     assert_eq!(store.retain_only(&BTreeSet::from([other]), Duration::ZERO).unwrap(), 3);

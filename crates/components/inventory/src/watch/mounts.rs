@@ -7,13 +7,13 @@ use std::io::{self, Read as _, Seek as _};
 #[derive(Debug)]
 pub(super) struct Mounts {
     file: File,
-    known: u64,
+    last_hash: u64,
 }
 
 impl Mounts {
     pub(super) fn open() -> io::Result<Self> {
-        let mut mounts = Self { file: File::open("/proc/self/mountinfo")?, known: 0 };
-        mounts.known = mounts.read();
+        let mut mounts = Self { file: File::open("/proc/self/mountinfo")?, last_hash: 0 };
+        mounts.last_hash = mounts.read_hash();
         Ok(mounts)
     }
 
@@ -23,11 +23,11 @@ impl Mounts {
 
     /// Returns whether the table changed since the last call. Must be called after every notification, to rearm it.
     pub(super) fn has_changed(&mut self) -> bool {
-        let now = self.read();
-        std::mem::replace(&mut self.known, now) != now
+        let now = self.read_hash();
+        std::mem::replace(&mut self.last_hash, now) != now
     }
 
-    fn read(&mut self) -> u64 {
+    fn read_hash(&mut self) -> u64 {
         let mut text = Vec::new();
         let read = self.file.rewind().and_then(|()| self.file.read_to_end(&mut text));
         if read.is_err() {

@@ -18,15 +18,15 @@ fn watch() -> Option<Watch> {
 }
 
 /// Returns a descriptor that never becomes readable.
-fn nobody() -> OwnedFd {
+fn idle_fd() -> OwnedFd {
     let (reader, writer) = rustix::pipe::pipe().unwrap();
     std::mem::forget(writer);
     reader
 }
 
 /// Runs `act` and returns the file names in the resulting events; `?` stands for an event without a name.
-fn told_of(watch: &mut Watch, act: impl FnOnce()) -> BTreeSet<String> {
-    let other = nobody();
+fn changed_names(watch: &mut Watch, act: impl FnOnce()) -> BTreeSet<String> {
+    let other = idle_fd();
     act();
     let mut names = BTreeSet::new();
     for _ in 0..100 {
@@ -48,24 +48,24 @@ fn told_of(watch: &mut Watch, act: impl FnOnce()) -> BTreeSet<String> {
 }
 
 #[test]
-fn whatever_happens_in_a_folder_is_told_by_name() {
+fn directory_changes_are_reported_by_name() {
     let Some(mut watch) = watch() else { return };
     let dir = tempfile::tempdir().unwrap();
     let at = |name: &str| dir.path().join(name);
     fs::write(at("there"), "1").unwrap();
     watch.add([dir.path()], []);
-    assert!(told_of(&mut watch, || fs::write(at("new"), "1").unwrap()).contains("new"));
-    assert!(told_of(&mut watch, || fs::write(at("there"), "2").unwrap()).contains("there"));
-    assert!(told_of(&mut watch, || fs::rename(at("new"), at("there")).unwrap()).contains("there"));
+    assert!(changed_names(&mut watch, || fs::write(at("new"), "1").unwrap()).contains("new"));
+    assert!(changed_names(&mut watch, || fs::write(at("there"), "2").unwrap()).contains("there"));
+    assert!(changed_names(&mut watch, || fs::rename(at("new"), at("there")).unwrap()).contains("there"));
     let mode = fs::Permissions::from_mode(0o600);
-    assert!(told_of(&mut watch, || fs::set_permissions(at("there"), mode).unwrap()).contains("there"));
+    assert!(changed_names(&mut watch, || fs::set_permissions(at("there"), mode).unwrap()).contains("there"));
     let link = || std::os::unix::fs::symlink("there", at("link")).unwrap();
-    assert!(told_of(&mut watch, link).contains("link"));
-    assert!(told_of(&mut watch, || fs::remove_file(at("there")).unwrap()).contains("there"));
+    assert!(changed_names(&mut watch, link).contains("link"));
+    assert!(changed_names(&mut watch, || fs::remove_file(at("there")).unwrap()).contains("there"));
 }
 
 #[test]
-fn a_file_system_of_which_the_kernel_does_not_tell_is_known() {
+fn unsupported_file_system_makes_watch_partial() {
     let Some(mut watch) = watch() else { return };
     let dir = tempfile::tempdir().unwrap();
     watch.add([dir.path(), Path::new("/nowhere")], [dir.path().join("none").as_path()]);
@@ -105,7 +105,7 @@ impl Drop for Subvolume {
 }
 
 #[test]
-fn a_write_through_a_hard_link_elsewhere_is_told_too() {
+fn write_through_hard_link_is_reported() {
     let Some(mut watch) = watch() else { return };
     let (dir, elsewhere) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (file, link) = (dir.path().join("file"), elsewhere.path().join("link"));
@@ -113,20 +113,20 @@ fn a_write_through_a_hard_link_elsewhere_is_told_too() {
     fs::hard_link(&file, &link).unwrap();
     watch.add([dir.path()], [file.as_path()]);
     assert!(
-        told_of(&mut watch, || fs::write(&link, "2").unwrap()).contains("link"),
+        changed_names(&mut watch, || fs::write(&link, "2").unwrap()).contains("link"),
         "the event has the name of the link"
     );
 }
 
 #[test]
-fn who_did_it_is_told_and_what_happens_elsewhere_is_not() {
+fn events_carry_pid_and_exclude_unwatched_paths() {
     let Some(mut watch) = watch() else { return };
     let (dir, elsewhere) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     watch.add([dir.path()], []);
     for number in 0..1_000 {
         fs::write(elsewhere.path().join(number.to_string()), "x").unwrap();
     }
-    let other = nobody();
+    let other = idle_fd();
     assert_eq!(watch.wait(Duration::from_millis(50), &other).unwrap(), []);
     fs::write(dir.path().join("a"), "x").unwrap();
     let events = watch.wait(Duration::from_secs(10), &other).unwrap();
@@ -135,7 +135,7 @@ fn who_did_it_is_told_and_what_happens_elsewhere_is_not() {
 }
 
 #[test]
-fn more_than_the_kernel_remembers_is_told_as_that() {
+fn queue_overflow_is_reported() {
     let Some(mut watch) = watch() else { return };
     let limit = fs::read_to_string("/proc/sys/fs/fanotify/max_queued_events").unwrap();
     let limit: usize = limit.trim().parse().unwrap();
@@ -148,5 +148,5 @@ fn more_than_the_kernel_remembers_is_told_as_that() {
     for number in 0..=limit {
         fs::write(dir.path().join(number.to_string()), "").unwrap();
     }
-    assert!(told_of(&mut watch, || {}).contains("overflow"));
+    assert!(changed_names(&mut watch, || {}).contains("overflow"));
 }

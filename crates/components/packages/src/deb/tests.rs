@@ -56,7 +56,7 @@ fn with_data(data: Vec<u8>) -> Vec<u8> {
 }
 
 #[test]
-fn what_we_write_is_read_back() {
+fn written_package_round_trips() {
     let file = NewFile { path: "./usr/lib/libhelper.so", content: b"four", mode: 0o644 };
     let bytes = write(CONTROL, &[file]).unwrap();
     let deb = parse(&bytes).unwrap();
@@ -64,15 +64,15 @@ fn what_we_write_is_read_back() {
         (deb.name.as_str(), deb.version.as_str(), deb.architecture.as_str()),
         ("helper", "4.0-1", "all")
     );
-    assert!(deb.may_have(&paths(&["/anything"]), &links()), "the package has no file list");
+    assert!(deb.may_contain(&paths(&["/anything"]), &links()), "the package has no file list");
     let wanted = paths(&["/usr/lib/libhelper.so", "/usr/lib/other"]);
-    let files = deb.files(&mut Cursor::new(&bytes), &wanted, &links(), 1 << 20).unwrap();
+    let files = deb.extract_files(&mut Cursor::new(&bytes), &wanted, &links(), 1 << 20).unwrap();
     let only = DebFile { content: DebContent::Bytes(b"four".to_vec()), mode: 0o644, uid: 0, gid: 0 };
     assert_eq!(files, BTreeMap::from([(PathBuf::from("/usr/lib/libhelper.so"), only)]));
 }
 
 #[test]
-fn whatever_dpkg_deb_writes_is_read_in_every_compression() {
+fn reads_dpkg_deb_output_in_every_compression() {
     let dir = tempfile::tempdir().unwrap();
     let root = dir.path().join("root");
     std::fs::create_dir_all(root.join("DEBIAN")).unwrap();
@@ -96,9 +96,9 @@ fn whatever_dpkg_deb_writes_is_read_in_every_compression() {
         let mut file = std::fs::File::open(&out).unwrap();
         let deb = Deb::read(&mut file).unwrap();
         assert_eq!(deb.listed, Some(paths(&["/lib/libhelper.so.4"])), "{compression}");
-        assert!(!deb.may_have(&paths(&["/lib/other"]), &links()));
+        assert!(!deb.may_contain(&paths(&["/lib/other"]), &links()));
         let wanted = paths(&["/lib/libhelper.so", "/lib/same"]);
-        let files = deb.files(&mut file, &wanted, &links(), 1 << 20).unwrap();
+        let files = deb.extract_files(&mut file, &wanted, &links(), 1 << 20).unwrap();
         let content = |path: &str| files.get(Path::new(path)).map(|file| file.content.clone());
         assert_eq!(content("/lib/libhelper.so"), Some(DebContent::Link("libhelper.so.4".to_owned())));
         assert_eq!(content("/lib/same"), Some(DebContent::Bytes(b"four".to_vec())), "{compression}");
@@ -106,18 +106,19 @@ fn whatever_dpkg_deb_writes_is_read_in_every_compression() {
 }
 
 #[test]
-fn paths_are_compared_after_the_links_of_the_root_folder() {
+fn paths_are_compared_after_resolving_root_links() {
     let root = tempfile::tempdir().unwrap();
     std::os::unix::fs::symlink("usr/lib", root.path().join("lib")).unwrap();
     let links = RootLinks::read(root.path());
     let bytes = with_data(tar(&[("./lib/libx.so", tar::EntryType::Regular, "", b"x")]));
     let wanted = paths(&["/usr/lib/libx.so"]);
-    let files = parse(&bytes).unwrap().files(&mut Cursor::new(&bytes), &wanted, &links, 1 << 20).unwrap();
+    let files =
+        parse(&bytes).unwrap().extract_files(&mut Cursor::new(&bytes), &wanted, &links, 1 << 20).unwrap();
     assert!(files.contains_key(Path::new("/usr/lib/libx.so")));
 }
 
 #[test]
-fn what_leads_out_or_is_no_file_is_nobodys() {
+fn escaping_paths_and_special_files_are_ignored() {
     let bytes = with_data(tar(&[
         ("../etc/passwd", tar::EntryType::Regular, "", b"evil"),
         ("./a/../../etc/passwd", tar::EntryType::Regular, "", b"evil"),
@@ -126,12 +127,13 @@ fn what_leads_out_or_is_no_file_is_nobodys() {
         ("./hard", tar::EntryType::Link, "../etc/shadow", b""),
     ]));
     let wanted = paths(&["/etc/passwd", "/dev/sda", "/pipe", "/hard", "/etc/shadow"]);
-    let files = parse(&bytes).unwrap().files(&mut Cursor::new(&bytes), &wanted, &links(), 1 << 20).unwrap();
+    let files =
+        parse(&bytes).unwrap().extract_files(&mut Cursor::new(&bytes), &wanted, &links(), 1 << 20).unwrap();
     assert_eq!(files, BTreeMap::new());
 }
 
 #[test]
-fn a_bomb_ends_at_its_bound() {
+fn decompression_bomb_stops_at_limit() {
     use std::io::Write as _;
     let zeros = vec![0; 8 << 20];
     let data = tar(&[("./big", tar::EntryType::Regular, "", &zeros)]);
@@ -142,7 +144,7 @@ fn a_bomb_ends_at_its_bound() {
     let bytes =
         ar(&[("debian-binary", b"2.0\n".to_vec()), ("control.tar", control()), ("data.tar.gz", small)]);
     let deb = parse(&bytes).unwrap();
-    let read = deb.files(&mut Cursor::new(&bytes), &paths(&["/big"]), &links(), 1 << 20);
+    let read = deb.extract_files(&mut Cursor::new(&bytes), &paths(&["/big"]), &links(), 1 << 20);
     assert!(matches!(read, Err(ArchiveError::TooLarge { .. })), "{read:?}");
     // The control archive is bounded too.
     let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::best());
@@ -154,7 +156,7 @@ fn a_bomb_ends_at_its_bound() {
 }
 
 #[test]
-fn what_is_none_is_refused_with_the_reason() {
+fn invalid_package_is_refused_with_reason() {
     let whole = with_data(tar(&[]));
     for length in [0, 7, 8, 40, 70, 80, 100, whole.len() - 1] {
         assert!(parse(&whole[..length]).is_err(), "truncated to {length} bytes");
@@ -165,7 +167,11 @@ fn what_is_none_is_refused_with_the_reason() {
     assert!(error(&[("control.tar", control())]).contains("format 2"));
     assert!(error(&[binary(), ("data.tar", Vec::new())]).contains("precedes control.tar"));
     assert!(error(&[binary(), ("control.tar.lz4", Vec::new())]).contains("unsupported compression"));
-    assert!(error(&[binary(), ("control.tar", tar(&[])), ("data.tar", tar(&[]))]).contains("no control file"));
+    assert!(
+        error(&[binary(), ("control.tar", tar(&[])), ("data.tar", tar(&[]))]).contains("no control file")
+    );
     let nameless = tar(&[("./control", tar::EntryType::Regular, "", b"Version: 1\n")]);
-    assert!(error(&[binary(), ("control.tar", nameless), ("data.tar", tar(&[]))]).contains("no package name"));
+    assert!(
+        error(&[binary(), ("control.tar", nameless), ("data.tar", tar(&[]))]).contains("no package name")
+    );
 }

@@ -35,12 +35,17 @@ impl Diversions {
 
     /// Returns each diversion as original path, destination and diverting package.
     pub(super) fn all(&self) -> impl Iterator<Item = (&str, &str, Option<&str>)> {
-        self.0.iter().map(|diversion| (diversion.from.as_str(), diversion.to.as_str(), diversion.by.as_deref()))
+        self.0
+            .iter()
+            .map(|diversion| (diversion.from.as_str(), diversion.to.as_str(), diversion.by.as_deref()))
     }
 
     /// Returns the actual location of the file that `package` lists as `listed`.
-    pub(super) fn put(&self, listed: &str, package: &str) -> String {
-        let diverted = self.0.iter().find(|diversion| diversion.from == listed && diversion.by.as_deref() != Some(package));
+    pub(super) fn apply(&self, listed: &str, package: &str) -> String {
+        let diverted = self
+            .0
+            .iter()
+            .find(|diversion| diversion.from == listed && diversion.by.as_deref() != Some(package));
         diverted.map_or_else(|| listed.to_owned(), |diversion| diversion.to.clone())
     }
 }

@@ -15,11 +15,11 @@ pub(super) struct Stanza {
 
 impl Stanza {
     /// Converts the stanza to a package if its state implies that files may be installed.
-    pub(super) fn package(self) -> Option<Package> {
+    pub(super) fn into_package(self) -> Option<Package> {
         let state = self.status.split(' ').next_back()?;
         let has_files = !matches!(state, "" | "not-installed" | "config-files");
         has_files.then(|| Package {
-            whole: state == "installed",
+            is_fully_installed: state == "installed",
             name: self.name,
             architecture: self.architecture,
             version: self.version,
@@ -53,14 +53,14 @@ pub(super) fn read(path: &Path, text: &str) -> Result<Vec<Stanza>, DatabaseError
         }
     }
     all.extend(current);
-    if all.iter().any(|stanza| !is_name(&stanza.name)) {
+    if all.iter().any(|stanza| !is_valid_name(&stanza.name)) {
         return Err(damaged(text.lines().count(), "a preceding stanza has no valid package name"));
     }
     Ok(all)
 }
 
 /// Validates a package name (Debian Policy 5.6.1). This is required because the name becomes part of file names.
-fn is_name(name: &str) -> bool {
+fn is_valid_name(name: &str) -> bool {
     name.starts_with(|first: char| first.is_ascii_alphanumeric())
         && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"+-.".contains(&byte))
 }

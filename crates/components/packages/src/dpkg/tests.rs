@@ -53,7 +53,7 @@ fn owners(dpkg: &Dpkg, path: &str) -> String {
 }
 
 #[test]
-fn a_file_belongs_to_who_lists_it_by_either_name_of_its_folder() {
+fn owner_is_found_with_or_without_root_link() {
     let root = root(&[
         ("status", STATUS),
         ("info/libhelper4:amd64.list", "/.\n/lib\n/lib/libhelper.so.4\n"),
@@ -61,7 +61,9 @@ fn a_file_belongs_to_who_lists_it_by_either_name_of_its_folder() {
     ]);
     let dpkg = read(&root);
     assert_eq!(dpkg.packages().len(), 2, "removed packages are excluded: {:?}", dpkg.packages());
-    assert!(dpkg.packages().iter().any(|package| package.name == "optionpack" && !package.whole));
+    assert!(
+        dpkg.packages().iter().any(|package| package.name == "optionpack" && !package.is_fully_installed)
+    );
     for path in ["/lib/libhelper.so.4", "/usr/lib/libhelper.so.4"] {
         assert_eq!(owners(&dpkg, path), "libhelper4 4.2-1", "{path}");
     }
@@ -70,21 +72,21 @@ fn a_file_belongs_to_who_lists_it_by_either_name_of_its_folder() {
 }
 
 #[test]
-fn a_package_without_a_list_has_no_files_and_hides_no_owner() {
+fn missing_file_list_is_treated_as_empty() {
     let dpkg = root(&[("status", STATUS), ("info/libhelper4:amd64.list", "/usr/lib/libhelper.so.4\n")]);
     assert_eq!(owners(&read(&dpkg), "/usr/lib/libhelper.so.4"), "libhelper4 4.2-1");
     assert_eq!(owners(&read(&dpkg), "/usr/share/optionpack/x"), "");
 }
 
 #[test]
-fn what_was_overwritten_by_force_has_both() {
+fn force_overwritten_file_has_both_owners() {
     let list = "/usr/lib/libhelper.so.4\n";
     let lists = [("status", STATUS), ("info/libhelper4:amd64.list", list), ("info/optionpack.list", list)];
     assert_eq!(owners(&read(&root(&lists)), "/usr/lib/libhelper.so.4"), "libhelper4 4.2-1, optionpack 1:3.0");
 }
 
 #[test]
-fn a_diversion_leaves_the_path_to_who_made_it() {
+fn diverting_package_owns_original_path() {
     let list = "/usr/lib/libhelper.so.4\n";
     let with = |by: &str, theirs: &str| {
         let diversion = format!("/usr/lib/libhelper.so.4\n/usr/lib/libhelper.so.4.real\n{by}\n");
@@ -105,7 +107,7 @@ fn a_diversion_leaves_the_path_to_who_made_it() {
 }
 
 #[test]
-fn what_a_run_that_was_cut_short_has_noted_is_newer() {
+fn updates_of_interrupted_run_override_status() {
     let root = root(&[
         ("status", STATUS),
         ("updates/0000", &STATUS.replace("4.2-1", "3.0-1").replace("ok installed", "ok half-installed")),
@@ -115,20 +117,20 @@ fn what_a_run_that_was_cut_short_has_noted_is_newer() {
     ]);
     let dpkg = read(&root);
     assert_eq!(owners(&dpkg, "/usr/lib/libhelper.so.4"), "libhelper4 3.0-1");
-    assert!(!dpkg.packages()[0].whole);
+    assert!(!dpkg.packages()[0].is_fully_installed);
 }
 
 #[test]
-fn a_database_that_changes_has_another_stamp() {
+fn stamp_changes_with_database() {
     let root = root(&[("status", STATUS)]);
     let dpkg = read(&root);
-    assert_eq!(*dpkg.stamp(), dpkg.stamp_now());
+    assert_eq!(*dpkg.stamp(), dpkg.current_stamp());
     std::fs::create_dir(root.path().join("var/lib/dpkg/updates")).unwrap();
-    assert_ne!(*dpkg.stamp(), dpkg.stamp_now());
+    assert_ne!(*dpkg.stamp(), dpkg.current_stamp());
 }
 
 #[test]
-fn what_cannot_be_read_is_named() {
+fn errors_name_unreadable_or_damaged_file() {
     let none = tempfile::tempdir().unwrap();
     assert!(Dpkg::read(none.path()).unwrap().is_none(), "this system has no dpkg");
     let message = |files: &[(&str, &str)]| Dpkg::read(root(files).path()).unwrap_err().to_string();
@@ -182,7 +184,7 @@ fn this_machine_s_dpkg_says_the_same() {
 }
 
 #[test]
-fn what_a_package_brought_is_told_from_what_was_put_over_it() {
+fn checksum_detects_overwritten_file() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("lib");
     std::fs::write(&file, "four").unwrap();
@@ -196,15 +198,15 @@ fn what_a_package_brought_is_told_from_what_was_put_over_it() {
     ]);
     let dpkg = read(&root);
     let package = dpkg.packages().iter().find(|package| package.name == "optionpack").unwrap();
-    assert_eq!(dpkg.as_packaged(&file, package), Some(true));
+    assert_eq!(dpkg.matches_checksum(&file, package), Some(true));
     std::fs::write(&file, "three").unwrap();
-    assert_eq!(dpkg.as_packaged(&file, package), Some(false));
-    assert_eq!(dpkg.as_packaged(Path::new("/elsewhere"), package), None, "no checksum is recorded");
-    assert!(dpkg.unpacked(package).is_some());
+    assert_eq!(dpkg.matches_checksum(&file, package), Some(false));
+    assert_eq!(dpkg.matches_checksum(Path::new("/elsewhere"), package), None, "no checksum is recorded");
+    assert!(dpkg.unpack_time(package).is_some());
 }
 
 #[test]
-fn a_diversion_is_known_by_either_name_of_its_folder() {
+fn diversion_is_found_with_or_without_root_link() {
     let root = root(&[
         ("status", STATUS),
         ("info/libhelper4:amd64.list", "/lib/libhelper.so.4\n"),
@@ -217,7 +219,7 @@ fn a_diversion_is_known_by_either_name_of_its_folder() {
 }
 
 #[test]
-fn a_database_that_dpkg_is_writing_is_read() {
+fn database_is_readable_during_concurrent_updates() {
     let root = root(&[("status", STATUS), ("updates/0000", "")]);
     let dir = root.path().join("var/lib/dpkg/updates");
     std::thread::scope(|scope| {

@@ -11,7 +11,7 @@
 //! Modified configuration files are handled by rpm's own rules (`%config`).
 
 use super::Rpm;
-use crate::unattended::{self, Ran, names};
+use crate::unattended::{self, RunOutcome, format_file_names};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};
@@ -42,7 +42,7 @@ pub enum RpmInstallError {
          packages. Output:\n{output}",
         after.as_secs()
     )]
-    TooLong {
+    TimedOut {
         /// The package files.
         what: String,
         /// The timeout.
@@ -74,13 +74,17 @@ impl Rpm {
         if packages.is_empty() {
             return Ok(());
         }
-        let what = names(packages);
+        let what = format_file_names(packages);
         let outcome = unattended::run(self.install_command(mode, packages), timeout);
-        let Ran { status, output } = outcome.map_err(RpmInstallError::Start)?;
+        let RunOutcome { status, output } = outcome.map_err(RpmInstallError::Start)?;
         match status {
-            None => Err(RpmInstallError::TooLong { what, after: timeout, output: unattended::last(&output) }),
+            None => Err(RpmInstallError::TimedOut {
+                what,
+                after: timeout,
+                output: unattended::last_lines(&output),
+            }),
             Some(status) if !status.success() => {
-                Err(RpmInstallError::Failed { what, status, output: unattended::last(&output) })
+                Err(RpmInstallError::Failed { what, status, output: unattended::last_lines(&output) })
             }
             Some(_) => Ok(()),
         }
@@ -91,7 +95,7 @@ impl Rpm {
         if self.root != Path::new("/") {
             command.arg("--root").arg(&self.root);
         }
-        command.args(["--dbpath", &format!("/{}", self.folder), "--nosignature"]);
+        command.args(["--dbpath", &format!("/{}", self.dir), "--nosignature"]);
         command.args([mode, "--oldpackage", "--replacepkgs", "--"]).args(packages);
         command
     }

@@ -2,9 +2,9 @@
 
 use super::header::Header;
 use crate::System;
-use crate::archive::{ArchiveError, Owned};
-use crate::rpm::{CONFIGURATION, GHOST};
-use crate::unpack::inside;
+use crate::archive::{ArchiveError, EntryAccess};
+use crate::rpm::{RPMFILE_CONFIG, RPMFILE_GHOST};
+use crate::unpack::normalize_path;
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt as _;
@@ -24,9 +24,9 @@ mod tag {
     pub(super) const GROUPS: u32 = 1040;
     pub(super) const DEVICES: u32 = 1095;
     pub(super) const INODES: u32 = 1096;
-    pub(super) const FOLDER_OF: u32 = 1116;
+    pub(super) const DIR_INDEXES: u32 = 1116;
     pub(super) const NAMES: u32 = 1117;
-    pub(super) const FOLDERS: u32 = 1118;
+    pub(super) const DIR_NAMES: u32 = 1118;
 }
 
 /// Device and inode number. Files with equal values are hard links to the same file.
@@ -34,7 +34,7 @@ pub(super) type Inode = (u64, u64);
 
 /// The kind of a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum FileKind {
     File,
     /// A symlink, with its literal target.
     Link(String),
@@ -43,13 +43,13 @@ pub(super) enum Kind {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Noted {
+pub(super) struct FileInfo {
     /// `None` if the path contains `..`.
     pub(super) path: Option<PathBuf>,
-    pub(super) kind: Kind,
+    pub(super) kind: FileKind,
     pub(super) size: u64,
     /// The file's length in the payload. Of several hard links, only the last carries the content.
-    pub(super) comes: u64,
+    pub(super) payload_len: u64,
     pub(super) inode: Inode,
     pub(super) is_configuration: bool,
     /// The package owns the file but does not contain it (`%ghost`).
@@ -59,27 +59,27 @@ pub(super) struct Noted {
     group: String,
 }
 
-impl Noted {
+impl FileInfo {
     /// Returns the file's mode and its numeric owner on `system`.
     ///
     /// # Errors
     /// Returns [`ArchiveError::UnknownOwner`] if the user or group does not exist.
-    pub(super) fn owned(&self, system: &System) -> Result<Owned, ArchiveError> {
-        let unknown = |kind, name: &str| ArchiveError::Ownerless {
+    pub(super) fn access_on(&self, system: &System) -> Result<EntryAccess, ArchiveError> {
+        let unknown = |kind, name: &str| ArchiveError::UnknownOwner {
             path: self.path.clone().unwrap_or_default(),
             kind,
             name: name.to_owned(),
         };
         let uid = system.user(&self.user).ok_or_else(|| unknown("user", &self.user))?;
         let gid = system.group(&self.group).ok_or_else(|| unknown("group", &self.group))?;
-        Ok(Owned { mode: self.mode, uid, gid })
+        Ok(EntryAccess { mode: self.mode, uid, gid })
     }
 }
 
 /// The parallel arrays of a header. An array shorter than the array of names means that the header is damaged.
-struct Lists<'h> {
-    folders: Vec<&'h [u8]>,
-    folder_of: Vec<u64>,
+struct FileArrays<'h> {
+    dir_names: Vec<&'h [u8]>,
+    dir_indexes: Vec<u64>,
     sizes: Vec<u64>,
     modes: Vec<u64>,
     flags: Vec<u64>,
@@ -91,20 +91,20 @@ struct Lists<'h> {
 }
 
 /// Parses all files listed in a header.
-pub(super) fn read(header: &Header) -> Result<Vec<Noted>, ArchiveError> {
-    let names = header.texts(tag::NAMES)?;
+pub(super) fn read(header: &Header) -> Result<Vec<FileInfo>, ArchiveError> {
+    let names = header.strings(tag::NAMES)?;
     let long = header.numbers(tag::LONG_SIZES)?;
-    let lists = Lists {
-        folders: header.texts(tag::FOLDERS)?,
-        folder_of: header.numbers(tag::FOLDER_OF)?,
+    let lists = FileArrays {
+        dir_names: header.strings(tag::DIR_NAMES)?,
+        dir_indexes: header.numbers(tag::DIR_INDEXES)?,
         sizes: if long.is_empty() { header.numbers(tag::SIZES)? } else { long },
         modes: header.numbers(tag::MODES)?,
         flags: header.numbers(tag::FLAGS)?,
         inodes: header.numbers(tag::INODES)?,
         devices: header.numbers(tag::DEVICES)?,
-        users: header.texts(tag::USERS)?,
-        groups: header.texts(tag::GROUPS)?,
-        links: header.texts(tag::LINKS)?,
+        users: header.strings(tag::USERS)?,
+        groups: header.strings(tag::GROUPS)?,
+        links: header.strings(tag::LINKS)?,
     };
     let (mut files, mut length) = (Vec::new(), 0);
     for (index, name) in names.into_iter().enumerate() {
@@ -116,29 +116,29 @@ pub(super) fn read(header: &Header) -> Result<Vec<Noted>, ArchiveError> {
         }
         files.push(file);
     }
-    come_once(&mut files);
+    clear_hard_link_lengths(&mut files);
     Ok(files)
 }
 
-impl Lists<'_> {
-    fn file(&self, index: usize, name: &[u8]) -> Option<Noted> {
-        let dir = self.folders.get(usize::try_from(*self.folder_of.get(index)?).ok()?)?;
+impl FileArrays<'_> {
+    fn file(&self, index: usize, name: &[u8]) -> Option<FileInfo> {
+        let dir = self.dir_names.get(usize::try_from(*self.dir_indexes.get(index)?).ok()?)?;
         let text = |list: &[&[u8]]| Some(String::from_utf8_lossy(list.get(index)?).into_owned());
         let (mode, size) = (*self.modes.get(index)?, *self.sizes.get(index)?);
         let flags = self.flags.get(index).copied().unwrap_or(0);
         let kind = match mode & 0o170_000 {
-            0o100_000 => Kind::File,
-            0o120_000 => Kind::Link(text(&self.links)?),
-            _ => Kind::Other,
+            0o100_000 => FileKind::File,
+            0o120_000 => FileKind::Link(text(&self.links)?),
+            _ => FileKind::Other,
         };
-        Some(Noted {
-            path: inside(Path::new(OsStr::from_bytes(&[dir, name].concat()))),
-            comes: if kind == Kind::Other { 0 } else { size },
+        Some(FileInfo {
+            path: normalize_path(Path::new(OsStr::from_bytes(&[dir, name].concat()))),
+            payload_len: if kind == FileKind::Other { 0 } else { size },
             kind,
             size,
             inode: (*self.devices.get(index)?, *self.inodes.get(index)?),
-            is_configuration: flags & CONFIGURATION != 0,
-            is_ghost: flags & GHOST != 0,
+            is_configuration: flags & RPMFILE_CONFIG != 0,
+            is_ghost: flags & RPMFILE_GHOST != 0,
             mode: (mode & 0o7777) as u32,
             user: text(&self.users)?,
             group: text(&self.groups)?,
@@ -147,14 +147,14 @@ impl Lists<'_> {
 }
 
 /// Sets the payload length to zero for all hard links to a file except the last.
-fn come_once(files: &mut [Noted]) {
+fn clear_hard_link_lengths(files: &mut [FileInfo]) {
     let mut last: BTreeMap<Inode, usize> = BTreeMap::new();
     for index in 0..files.len() {
-        if files[index].kind != Kind::File || files[index].is_ghost {
+        if files[index].kind != FileKind::File || files[index].is_ghost {
             continue;
         }
         if let Some(before) = last.insert(files[index].inode, index) {
-            files[before].comes = 0;
+            files[before].payload_len = 0;
         }
     }
 }

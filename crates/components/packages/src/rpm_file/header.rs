@@ -6,10 +6,10 @@ use std::io::{self, Read};
 const MAGIC: [u8; 4] = [0x8e, 0xad, 0xe8, 0x01];
 
 /// Length of the preamble: the magic number, four reserved bytes, the number of values, and the data length.
-const INTRO: usize = 16;
+const PREAMBLE_LEN: usize = 16;
 
 /// Length of an index entry: tag, type, offset and count.
-const ENTRY: usize = 16;
+const ENTRY_LEN: usize = 16;
 
 /// Maximum number of values; rpm has the same limit.
 const VALUES_MAX: u64 = 65_535;
@@ -18,7 +18,7 @@ const VALUES_MAX: u64 = 65_535;
 const BYTES_MAX: u64 = 64 << 20;
 
 /// Maximum number of strings in one array. No package has more files.
-const TEXTS_MAX: usize = 500_000;
+const STRINGS_MAX: usize = 500_000;
 
 const DAMAGED: ArchiveError = ArchiveError::NotAnRpm("a header is damaged");
 
@@ -37,7 +37,7 @@ struct Value {
 }
 
 /// Reads exactly `N` bytes.
-pub(super) fn exactly<const N: usize>(file: &mut impl Read) -> Result<[u8; N], ArchiveError> {
+pub(super) fn read_array<const N: usize>(file: &mut impl Read) -> Result<[u8; N], ArchiveError> {
     let mut bytes = [0; N];
     file.read_exact(&mut bytes).map_err(|error| match error.kind() {
         io::ErrorKind::UnexpectedEof => ArchiveError::NotAnRpm("the file is truncated"),
@@ -46,40 +46,47 @@ pub(super) fn exactly<const N: usize>(file: &mut impl Read) -> Result<[u8; N], A
     Ok(bytes)
 }
 
-fn number(bytes: &[u8]) -> u64 {
+fn decode_big_endian(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0, |number, byte| number << 8 | u64::from(*byte))
 }
 
 /// Reads exactly `length` bytes. Does not preallocate, because `length` is untrusted.
-fn some(file: &mut impl Read, length: u64) -> Result<Vec<u8>, ArchiveError> {
+fn read_exact_vec(file: &mut impl Read, length: u64) -> Result<Vec<u8>, ArchiveError> {
     let mut bytes = Vec::new();
     file.take(length).read_to_end(&mut bytes)?;
-    if bytes.len() as u64 == length { Ok(bytes) } else { Err(ArchiveError::NotAnRpm("the file is truncated")) }
+    if bytes.len() as u64 == length {
+        Ok(bytes)
+    } else {
+        Err(ArchiveError::NotAnRpm("the file is truncated"))
+    }
 }
 
 impl Header {
     pub(super) fn read(file: &mut impl Read) -> Result<Self, ArchiveError> {
-        let intro: [u8; INTRO] = exactly(file)?;
+        let intro: [u8; PREAMBLE_LEN] = read_array(file)?;
         if !intro.starts_with(&MAGIC) {
             return Err(DAMAGED);
         }
-        let (values, length) = (number(&intro[8..12]), number(&intro[12..16]));
+        let (values, length) = (decode_big_endian(&intro[8..12]), decode_big_endian(&intro[12..16]));
         if values > VALUES_MAX || length > BYTES_MAX {
             return Err(ArchiveError::TooLarge { what: "a header", most: BYTES_MAX });
         }
-        let list = some(file, values * ENTRY as u64)?;
+        let list = read_exact_vec(file, values * ENTRY_LEN as u64)?;
         let value = |entry: &[u8]| Value {
-            tag: number(&entry[..4]) as u32,
-            kind: number(&entry[4..8]) as u32,
-            offset: number(&entry[8..12]) as usize,
-            count: number(&entry[12..]) as usize,
+            tag: decode_big_endian(&entry[..4]) as u32,
+            kind: decode_big_endian(&entry[4..8]) as u32,
+            offset: decode_big_endian(&entry[8..12]) as usize,
+            count: decode_big_endian(&entry[12..]) as usize,
         };
-        Ok(Self { values: list.chunks_exact(ENTRY).map(value).collect(), bytes: some(file, length)? })
+        Ok(Self {
+            values: list.chunks_exact(ENTRY_LEN).map(value).collect(),
+            bytes: read_exact_vec(file, length)?,
+        })
     }
 
     /// Returns the encoded length of the header, in bytes.
     pub(super) fn length(&self) -> usize {
-        INTRO + self.values.len() * ENTRY + self.bytes.len()
+        PREAMBLE_LEN + self.values.len() * ENTRY_LEN + self.bytes.len()
     }
 
     /// Returns the index entry for `tag` and the data from its offset onwards. Rejects duplicate tags, because rpm
@@ -92,14 +99,14 @@ impl Header {
     }
 
     /// Returns the NUL-terminated strings of `tag`; empty if the tag is absent.
-    pub(super) fn texts(&self, tag: u32) -> Result<Vec<&[u8]>, ArchiveError> {
+    pub(super) fn strings(&self, tag: u32) -> Result<Vec<&[u8]>, ArchiveError> {
         let Some((value, mut bytes)) = self.value(tag)? else { return Ok(Vec::new()) };
         // The types STRING, STRING_ARRAY and I18NSTRING.
         if !matches!(value.kind, 6 | 8 | 9) {
             return Err(DAMAGED);
         }
-        if value.count > TEXTS_MAX {
-            return Err(ArchiveError::TooLarge { what: "a list", most: TEXTS_MAX as u64 });
+        if value.count > STRINGS_MAX {
+            return Err(ArchiveError::TooLarge { what: "a list", most: STRINGS_MAX as u64 });
         }
         let mut texts = Vec::new();
         for _ in 0..value.count {
@@ -111,8 +118,8 @@ impl Header {
     }
 
     /// Returns the first string of `tag`.
-    pub(super) fn text(&self, tag: u32) -> Result<Option<&str>, ArchiveError> {
-        let texts = self.texts(tag)?;
+    pub(super) fn string(&self, tag: u32) -> Result<Option<&str>, ArchiveError> {
+        let texts = self.strings(tag)?;
         texts.first().map(|text| std::str::from_utf8(text).map_err(|_| DAMAGED)).transpose()
     }
 
@@ -127,6 +134,6 @@ impl Header {
             _ => return Err(DAMAGED),
         };
         let bytes = value.count.checked_mul(width).and_then(|length| bytes.get(..length)).ok_or(DAMAGED)?;
-        Ok(bytes.chunks_exact(width).map(number).collect())
+        Ok(bytes.chunks_exact(width).map(decode_big_endian).collect())
     }
 }

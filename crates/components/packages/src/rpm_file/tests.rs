@@ -14,7 +14,7 @@ const SPEC: &str = "Name: helper\nEpoch: 2\nVersion: 4.0\nRelease: 1\nSummary: x
                     %ghost /var/log/helper\n";
 
 /// Builds a package with the given `%_binary_payload`. Prints SKIPPED and returns `None` if rpmbuild is missing.
-fn built(compression: &str) -> Option<Vec<u8>> {
+fn build_package(compression: &str) -> Option<Vec<u8>> {
     if Command::new("rpmbuild").arg("--version").stdout(Stdio::null()).status().is_err() {
         eprintln!("SKIPPED: rpmbuild is not installed");
         return None;
@@ -44,22 +44,27 @@ fn system() -> System {
 }
 
 /// Lists all files of a package, one per line.
-fn listed(bytes: &[u8], system: &System) -> Result<Vec<String>, ArchiveError> {
+fn list_files(bytes: &[u8], system: &System) -> Result<Vec<String>, ArchiveError> {
     let file = &mut Cursor::new(bytes);
     let mut lines = Vec::new();
-    RpmFile::read(file)?.each(file, system, 1 << 20, |path, Owned { mode, uid, gid }, entry| {
-        let content = match entry {
-            Entry::File(from) => {
-                let mut text = String::new();
-                from.read_to_string(&mut text)?;
-                format!("{:?}", text.trim())
-            }
-            Entry::Link(target) => format!("-> {target}"),
-            Entry::SameAs(other) => format!("= {}", other.display()),
-        };
-        lines.push(format!("{} {mode:o} {uid}:{gid} {content}", path.display()));
-        Ok(())
-    })?;
+    RpmFile::read(file)?.for_each_entry(
+        file,
+        system,
+        1 << 20,
+        |path, EntryAccess { mode, uid, gid }, entry| {
+            let content = match entry {
+                Entry::File(from) => {
+                    let mut text = String::new();
+                    from.read_to_string(&mut text)?;
+                    format!("{:?}", text.trim())
+                }
+                Entry::Link(target) => format!("-> {target}"),
+                Entry::HardLink(other) => format!("= {}", other.display()),
+            };
+            lines.push(format!("{} {mode:o} {uid}:{gid} {content}", path.display()));
+            Ok(())
+        },
+    )?;
     lines.sort();
     Ok(lines)
 }
@@ -73,29 +78,30 @@ const FILES: [&str; 5] = [
 ];
 
 #[test]
-fn whatever_rpmbuild_writes_is_read_in_every_compression() {
+fn reads_rpmbuild_output_in_every_compression() {
     for compression in ["w.ufdio", "w9.gzdio", "w2.xzdio", "w19.zstdio"] {
-        let Some(bytes) = built(compression) else { return };
+        let Some(bytes) = build_package(compression) else { return };
         let rpm = RpmFile::read(&mut Cursor::new(&bytes)).unwrap();
         let metadata = (rpm.name.as_str(), rpm.version.as_str(), rpm.architecture.as_str());
         assert_eq!(metadata, ("helper", "2:4.0-1", "noarch"), "{compression}");
         assert_eq!(rpm.configuration, BTreeSet::from([PathBuf::from("/etc/helper.conf")]));
         assert!(rpm.paths().all(|path| !path.starts_with("/var/log")) && rpm.paths().count() == 5);
-        assert_eq!(listed(&bytes, &system()).unwrap(), FILES, "{compression}");
+        assert_eq!(list_files(&bytes, &system()).unwrap(), FILES, "{compression}");
     }
 }
 
 #[test]
-fn an_owner_whom_the_system_does_not_know_is_told() {
-    let Some(bytes) = built("w.ufdio") else { return };
-    let error = listed(&bytes, &System::default()).unwrap_err().to_string();
+fn unknown_owner_is_reported() {
+    let Some(bytes) = build_package("w.ufdio") else { return };
+    let error = list_files(&bytes, &System::default()).unwrap_err().to_string();
     assert!(error.contains("/opt/helper/empty belongs to the user `mail`"), "{error}");
     assert!(error.contains("useradd --system mail"), "{error}");
 }
 
 /// Returns the name, content offset and length of each member of an uncompressed payload.
 fn members(bytes: &[u8]) -> Vec<(String, usize, usize)> {
-    let (mut at, mut members) = (bytes.windows(6).position(|window| window == b"070701").unwrap(), Vec::new());
+    let (mut at, mut members) =
+        (bytes.windows(6).position(|window| window == b"070701").unwrap(), Vec::new());
     loop {
         let field = |number: usize| {
             let text = std::str::from_utf8(&bytes[at + 6 + 8 * number..][..8]).unwrap();
@@ -114,14 +120,14 @@ fn members(bytes: &[u8]) -> Vec<(String, usize, usize)> {
 
 /// Packages with a file of 4 GiB or more, and all rpm 6 packages, have no names in their payload.
 #[test]
-fn the_short_form_of_the_payload_is_read_too() {
-    let Some(bytes) = built("w.ufdio") else { return };
+fn reads_stripped_payload_format() {
+    let Some(bytes) = build_package("w.ufdio") else { return };
     let rpm = RpmFile::read(&mut Cursor::new(&bytes)).unwrap();
     let number = |name: &str| {
-        let path = inside(Path::new(name));
+        let path = normalize_path(Path::new(name));
         rpm.files.iter().position(|file| file.path == path).unwrap()
     };
-    let mut short = bytes[..usize::try_from(rpm.start).unwrap()].to_vec();
+    let mut short = bytes[..usize::try_from(rpm.payload_offset).unwrap()].to_vec();
     let mut all = members(&bytes);
     let (_, end, _) = all.pop().unwrap();
     for (name, content, length) in all {
@@ -129,17 +135,17 @@ fn the_short_form_of_the_payload_is_read_too() {
         short.extend_from_slice(&bytes[content..][..length.next_multiple_of(4)]);
     }
     short.extend_from_slice(&bytes[end - 124..]);
-    assert_eq!(listed(&short, &system()).unwrap(), FILES);
+    assert_eq!(list_files(&short, &system()).unwrap(), FILES);
 }
 
 #[test]
-fn what_differs_from_its_header_is_refused() {
-    let Some(bytes) = built("w.ufdio") else { return };
+fn payload_that_differs_from_header_is_refused() {
+    let Some(bytes) = build_package("w.ufdio") else { return };
     let refused = |old: &[u8], new: &[u8]| {
         let mut changed = bytes.clone();
         let at = changed.windows(old.len()).rposition(|window| window == old).unwrap();
         changed[at..at + new.len()].copy_from_slice(new);
-        let error = listed(&changed, &system()).unwrap_err().to_string();
+        let error = list_files(&changed, &system()).unwrap_err().to_string();
         assert!(error.contains("the payload does not match the header"), "{error}");
     };
     refused(b"./opt/helper/lib\0", b"./opt/helper/lob\0");
@@ -149,30 +155,33 @@ fn what_differs_from_its_header_is_refused() {
     let header = content - 128;
     let mut changed = bytes.clone();
     changed[header + 6 + 48..][..8].copy_from_slice(b"00000001");
-    assert!(listed(&changed, &system()).is_err());
+    assert!(list_files(&changed, &system()).is_err());
 }
 
 #[test]
-fn a_bomb_ends_at_its_bound() {
-    let Some(bytes) = built("w9.gzdio") else { return };
+fn decompression_bomb_stops_at_limit() {
+    let Some(bytes) = build_package("w9.gzdio") else { return };
     let rpm = RpmFile::read(&mut Cursor::new(&bytes)).unwrap();
-    let all = rpm.each(&mut Cursor::new(&bytes), &system(), 300, |_, _, _| Ok(()));
+    let all = rpm.for_each_entry(&mut Cursor::new(&bytes), &system(), 300, |_, _, _| Ok(()));
     assert!(matches!(all, Err(ArchiveError::TooLarge { .. })), "{all:?}");
 }
 
 #[test]
-fn whatever_is_cut_off_or_flipped_is_read_or_refused() {
+fn truncation_is_refused_and_bit_flips_do_not_panic() {
     let system = system();
     for compression in ["w.ufdio", "w9.gzdio", "w2.xzdio", "w19.zstdio"] {
-        let Some(bytes) = built(compression) else { return };
+        let Some(bytes) = build_package(compression) else { return };
         // Only a checksum follows the last file, and the bundle's own checksum makes it redundant.
         for length in (0..bytes.len() - 200).step_by(7) {
-            assert!(listed(&bytes[..length], &system).is_err(), "{compression}: truncated to {length} bytes");
+            assert!(
+                list_files(&bytes[..length], &system).is_err(),
+                "{compression}: truncated to {length} bytes"
+            );
         }
         for at in (0..bytes.len()).step_by(5) {
             let mut changed = bytes.clone();
             changed[at] ^= 1 << (at % 8);
-            let _ = listed(&changed, &system);
+            let _ = list_files(&changed, &system);
         }
     }
 }
@@ -191,16 +200,17 @@ fn header(values: &[(u32, u32, u32, &[u8])]) -> Vec<u8> {
 }
 
 fn package(values: &[(u32, u32, u32, &[u8])]) -> Vec<u8> {
-    let mut lead = [0; LEAD];
+    let mut lead = [0; LEAD_LEN];
     lead[..4].copy_from_slice(&MAGIC);
     [&lead[..], &header(&[]), &header(values)].concat()
 }
 
 #[test]
-fn what_is_none_is_refused_with_the_reason() {
+fn invalid_package_is_refused_with_reason() {
     let named: [(u32, u32, u32, &[u8]); 3] =
         [(tag::NAME, 6, 1, b"x\0"), (tag::VERSION, 6, 1, b"1\0"), (tag::RELEASE, 6, 1, b"2\0")];
-    let read = |bytes: &[u8]| RpmFile::read(&mut Cursor::new(bytes)).map(|rpm| (rpm.version, rpm.architecture));
+    let read =
+        |bytes: &[u8]| RpmFile::read(&mut Cursor::new(bytes)).map(|rpm| (rpm.version, rpm.architecture));
     assert_eq!(read(&package(&named)).unwrap(), ("1-2".to_owned(), "noarch".to_owned()));
     let error =
         |more: &[(u32, u32, u32, &[u8])]| read(&package(&[&named, more].concat())).unwrap_err().to_string();
@@ -216,6 +226,6 @@ fn what_is_none_is_refused_with_the_reason() {
     assert!(read(&source).unwrap_err().to_string().contains("source packages"));
     // A header that claims to be 4 GiB must not cause an allocation of that size.
     let mut large = package(&named);
-    large[LEAD + 12..LEAD + 16].copy_from_slice(&[0xff; 4]);
+    large[LEAD_LEN + 12..LEAD_LEN + 16].copy_from_slice(&[0xff; 4]);
     assert!(read(&large).unwrap_err().to_string().contains("more than"));
 }

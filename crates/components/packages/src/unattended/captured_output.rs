@@ -11,10 +11,10 @@ use std::os::unix::fs::FileExt as _;
 use std::process::Stdio;
 
 /// Number of trailing bytes returned; enough for dpkg's output for a few hundred packages.
-const KEPT: usize = 64 << 10;
+const TAIL_SIZE: usize = 64 << 10;
 
 /// The buffer is emptied when it exceeds this size, in case a script writes output endlessly.
-const MOST: u64 = 16 << 20;
+const BUFFER_SIZE_MAX: u64 = 16 << 20;
 
 pub(super) struct CapturedOutput(File);
 
@@ -31,18 +31,18 @@ impl CapturedOutput {
     }
 
     /// Empties the buffer if it is too large. Call this periodically while the child is running.
-    pub(super) fn bound(&self) {
-        if self.0.metadata().is_ok_and(|metadata| metadata.len() > MOST) {
+    pub(super) fn enforce_limit(&self) {
+        if self.0.metadata().is_ok_and(|metadata| metadata.len() > BUFFER_SIZE_MAX) {
             // Truncating this process's own memfd cannot fail.
             let _ = self.0.set_len(0);
         }
     }
 
     /// Returns the end of the captured output.
-    pub(super) fn text(&self) -> String {
+    pub(super) fn tail(&self) -> String {
         let length = self.0.metadata().map_or(0, |metadata| metadata.len());
-        let mut bytes = vec![0; KEPT];
-        let read = self.0.read_at(&mut bytes, length.saturating_sub(KEPT as u64)).unwrap_or(0);
+        let mut bytes = vec![0; TAIL_SIZE];
+        let read = self.0.read_at(&mut bytes, length.saturating_sub(TAIL_SIZE as u64)).unwrap_or(0);
         String::from_utf8_lossy(&bytes[..read]).trim().to_owned()
     }
 }

@@ -1,35 +1,35 @@
 //! Tests of dpkg's locks.
 
 use crate::root::{Package, Root, eventually};
-use packages::lock::{holder, interrupted, try_take};
+use packages::lock::{find_holder, try_lock, unfinished_packages};
 use std::path::Path;
 
 #[test]
-fn whoever_has_the_lock_is_named() {
+fn lock_holder_is_identified() {
     let Some(root) = Root::or_skip("lock_holder_is_identified") else { return };
     let postinst = "echo > /waits; while test -e /waits; do sleep 0.05; done";
     let file = root.make(&Package { postinst, ..Package::default() });
     let mut dpkg = root.dpkg().arg("--install").arg(&file).spawn().unwrap();
     eventually("the maintainer script to wait", || root.path("waits").exists());
-    assert!(try_take(root.root()).unwrap().is_none());
-    let by = holder(root.root()).unwrap();
+    assert!(try_lock(root.root()).unwrap().is_none());
+    let by = find_holder(root.root()).unwrap();
     assert_eq!(by.pid, i32::try_from(dpkg.id()).ok());
     assert!(by.command.starts_with("dpkg --root") && by.command.ends_with("helped-4.0-1.deb"), "{by}");
-    assert_eq!(interrupted(root.root()).unwrap(), ["helped"]);
+    assert_eq!(unfinished_packages(root.root()).unwrap(), ["helped"]);
     std::fs::remove_file(root.path("waits")).unwrap();
     assert!(dpkg.wait().unwrap().success());
-    assert_eq!(holder(root.root()), None);
-    assert!(interrupted(root.root()).unwrap().is_empty());
-    assert!(try_take(root.root()).unwrap().is_some());
+    assert_eq!(find_holder(root.root()), None);
+    assert!(unfinished_packages(root.root()).unwrap().is_empty());
+    assert!(try_lock(root.root()).unwrap().is_some());
 }
 
 #[test]
-fn while_it_is_held_nobody_else_installs_and_looking_does_not_lose_it() {
+fn lock_excludes_installers_and_survives_reopening() {
     let Some(root) = Root::or_skip("lock_excludes_installers_and_survives_reopening") else { return };
     let file = root.make(&Package::default());
-    let lock = try_take(root.root()).unwrap().unwrap();
-    assert!(try_take(root.root()).unwrap().is_none(), "the lock also excludes this process");
-    assert_eq!(holder(root.root()).unwrap().pid, i32::try_from(std::process::id()).ok());
+    let lock = try_lock(root.root()).unwrap().unwrap();
+    assert!(try_lock(root.root()).unwrap().is_none(), "the lock also excludes this process");
+    assert_eq!(find_holder(root.root()).unwrap().pid, i32::try_from(std::process::id()).ok());
     // Closing the file would release a process-associated lock.
     drop(std::fs::File::open(root.path("var/lib/dpkg/lock-frontend")).unwrap());
     let refused = root.dpkg().arg("--install").arg(&file).output().unwrap();
@@ -40,7 +40,7 @@ fn while_it_is_held_nobody_else_installs_and_looking_does_not_lose_it() {
 }
 
 #[test]
-fn a_system_without_dpkg_says_where_it_was_looked_for() {
-    let error = try_take(Path::new("/proc/self/fdinfo")).unwrap_err().to_string();
+fn error_without_dpkg_names_lock_path() {
+    let error = try_lock(Path::new("/proc/self/fdinfo")).unwrap_err().to_string();
     assert!(error.contains("/var/lib/dpkg/lock-frontend"), "{error}");
 }

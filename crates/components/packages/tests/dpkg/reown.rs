@@ -1,9 +1,9 @@
 //! Tests of restoring files that an "option pack" has taken over.
 
-use crate::install::LONG;
-use crate::root::{Package, Root, ran};
+use crate::install::INSTALL_TIMEOUT;
+use crate::root::{Package, Root, run_checked};
 use packages::install::install;
-use packages::lock::try_take;
+use packages::lock::try_lock;
 use packages::reown::{Diversion, diversions, reown};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -11,7 +11,7 @@ use std::path::PathBuf;
 const LIBRARY: &str = "/usr/lib/helped/libhelper.so.4";
 
 #[test]
-fn what_replaces_took_over_belongs_to_its_owner_again() {
+fn replaced_file_returns_to_original_owner() {
     let Some(root) = Root::or_skip("replaced_file_returns_to_original_owner") else { return };
     let other = ("/usr/share/helped", "x", 0o644);
     let file = root.install(&Package { files: &[(LIBRARY, "four", 0o644), other], ..Package::default() });
@@ -24,41 +24,41 @@ fn what_replaces_took_over_belongs_to_its_owner_again() {
     });
     assert_eq!(root.owner(&LIBRARY[4..]), "option-pack");
     let files = BTreeMap::from([(PathBuf::from(LIBRARY), "helped".to_owned())]);
-    let mut lock = try_take(root.root()).unwrap().unwrap();
+    let mut lock = try_lock(root.root()).unwrap().unwrap();
     let had = reown(&lock, &files).unwrap();
     assert_eq!(had, BTreeMap::from([(PathBuf::from(LIBRARY), vec!["option-pack".to_owned()])]));
     assert!(reown(&lock, &files).unwrap().is_empty(), "reown is idempotent");
-    install(&mut lock, &[file], LONG).unwrap();
+    install(&mut lock, &[file], INSTALL_TIMEOUT).unwrap();
     assert_eq!(root.read(LIBRARY), "four");
     assert_eq!(root.owner(LIBRARY), "helped");
-    assert_eq!(ran(root.dpkg().arg("--verify")), "");
+    assert_eq!(run_checked(root.dpkg().arg("--verify")), "");
     assert!(!root.read("/var/lib/dpkg/info/option-pack.md5sums").contains("libhelper"));
     // The package keeps its other files.
     assert_eq!(root.owner("/usr/bin/option"), "option-pack");
     drop(lock);
-    ran(root.dpkg().args(["--purge", "option-pack"]));
+    run_checked(root.dpkg().args(["--purge", "option-pack"]));
     assert_eq!(root.read(LIBRARY), "four", "purging the former owner does not remove the file");
 }
 
 /// Shows why `reown` must precede the installation.
 #[test]
-fn without_it_dpkg_leaves_the_file_and_says_that_all_is_well() {
+fn without_reown_dpkg_silently_skips_file() {
     let Some(root) = Root::or_skip("without_reown_dpkg_silently_skips_file") else { return };
     let file = root.install(&Package { files: &[(LIBRARY, "four", 0o644)], ..Package::default() });
     let files = &[(LIBRARY, "three", 0o644)];
     root.install(&Package { name: "option-pack", more: "Replaces: helped\n", files, ..Package::default() });
-    let mut lock = try_take(root.root()).unwrap().unwrap();
-    install(&mut lock, &[file], LONG).unwrap();
+    let mut lock = try_lock(root.root()).unwrap().unwrap();
+    install(&mut lock, &[file], INSTALL_TIMEOUT).unwrap();
     assert_eq!(root.read(LIBRARY), "three");
 }
 
 #[test]
-fn diversions_are_named_and_stay() {
+fn diversions_are_reported_and_kept() {
     let Some(root) = Root::or_skip("diversions_are_reported_and_kept") else { return };
     root.install(&Package { files: &[(LIBRARY, "four", 0o644)], ..Package::default() });
     let (by_its_link, to) = (&LIBRARY[4..], "/usr/lib/helped/elsewhere");
     let divert = ["--package", "option-pack", "--rename", "--divert", to, "--add", LIBRARY];
-    ran(std::process::Command::new("dpkg-divert").arg("--root").arg(root.root()).args(divert));
+    run_checked(std::process::Command::new("dpkg-divert").arg("--root").arg(root.root()).args(divert));
     let found = diversions(root.root(), &BTreeSet::from([LIBRARY.into(), "/etc/other".into()])).unwrap();
     let only = Diversion { path: LIBRARY.into(), to: to.into(), by: Some("option-pack".to_owned()) };
     assert_eq!(found, [only]);

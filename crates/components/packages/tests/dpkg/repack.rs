@@ -1,9 +1,9 @@
 //! Tests of saving installed packages and restoring them.
 
-use crate::install::LONG;
-use crate::root::{Package, Root, ran};
+use crate::install::INSTALL_TIMEOUT;
+use crate::root::{Package, Root, run_checked};
 use packages::install::install;
-use packages::lock::try_take;
+use packages::lock::try_lock;
 use packages::repack::{RepackError, repack};
 use std::path::Path;
 
@@ -35,45 +35,45 @@ const THREE: Package<'_> = Package {
 };
 
 #[test]
-fn a_package_comes_back_as_it_was() {
+fn repacked_package_is_restored_exactly() {
     let Some(root) = Root::or_skip("repacked_package_is_restored_exactly") else { return };
     root.install(&FOUR);
     let listed = root.read("/var/lib/dpkg/info/helped.list");
-    let before = root.everything();
+    let before = root.snapshot();
     let kept = repack(root.root(), "helped", &root.path("out")).unwrap();
     assert_eq!((kept.name.as_str(), kept.version.as_str()), ("helped", "1:4.0-1"));
     assert_eq!(kept.file, root.path("out/helped_1%3a4.0-1_all.deb"));
-    ran(root.dpkg().args(["--purge", "helped"]));
+    run_checked(root.dpkg().args(["--purge", "helped"]));
     assert!(!root.path("/usr/bin/helped").exists());
-    let mut lock = try_take(root.root()).unwrap().unwrap();
-    install(&mut lock, &[kept.file], LONG).unwrap();
-    assert_eq!(root.everything(), before);
+    let mut lock = try_lock(root.root()).unwrap().unwrap();
+    install(&mut lock, &[kept.file], INSTALL_TIMEOUT).unwrap();
+    assert_eq!(root.snapshot(), before);
     assert_eq!(root.read("/var/lib/dpkg/info/helped.list"), listed);
-    assert_eq!(ran(root.dpkg().arg("--verify")), "");
-    assert!(ran(root.dpkg().args(["--status", "helped"])).contains("Description: helps\n with much"));
+    assert_eq!(run_checked(root.dpkg().arg("--verify")), "");
+    assert!(run_checked(root.dpkg().args(["--status", "helped"])).contains("Description: helps\n with much"));
 }
 
 #[test]
-fn versions_go_down_and_up_again() {
+fn repacked_versions_downgrade_and_upgrade() {
     let Some(root) = Root::or_skip("repacked_versions_downgrade_and_upgrade") else { return };
     let keep = || repack(root.root(), "helped", &root.path("out")).unwrap().file;
     root.install(&THREE);
-    let (three, with_three) = (keep(), root.everything());
+    let (three, with_three) = (keep(), root.snapshot());
     root.install(&FOUR);
-    let (four, with_four) = (keep(), root.everything());
-    let mut lock = try_take(root.root()).unwrap().unwrap();
-    install(&mut lock, std::slice::from_ref(&three), LONG).unwrap();
-    let mut back = root.everything();
+    let (four, with_four) = (keep(), root.snapshot());
+    let mut lock = try_lock(root.root()).unwrap().unwrap();
+    install(&mut lock, std::slice::from_ref(&three), INSTALL_TIMEOUT).unwrap();
+    let mut back = root.snapshot();
     // dpkg keeps configuration files until the package is purged.
     back.remove(&root.path("/etc/helped.conf"));
     assert_eq!(back, with_three);
-    install(&mut lock, &[four], LONG).unwrap();
-    assert_eq!(root.everything(), with_four);
-    assert_eq!(ran(root.dpkg().arg("--verify")), "");
+    install(&mut lock, &[four], INSTALL_TIMEOUT).unwrap();
+    assert_eq!(root.snapshot(), with_four);
+    assert_eq!(run_checked(root.dpkg().arg("--verify")), "");
 }
 
 #[test]
-fn what_is_broken_is_not_kept() {
+fn damaged_package_is_not_repacked() {
     let Some(root) = Root::or_skip("damaged_package_is_not_repacked") else { return };
     root.install(&FOUR);
     let refused = || repack(root.root(), "helped", &root.path("out")).unwrap_err();
@@ -93,31 +93,31 @@ fn what_is_broken_is_not_kept() {
 }
 
 #[test]
-fn a_changed_configuration_stays_a_change() {
+fn modified_configuration_survives_later_upgrade() {
     let Some(root) = Root::or_skip("modified_configuration_survives_later_upgrade") else { return };
     root.install(&FOUR);
     std::fs::write(root.path("/etc/helped.conf"), "edited").unwrap();
     let kept = repack(root.root(), "helped", &root.path("out")).unwrap();
-    let mut lock = try_take(root.root()).unwrap().unwrap();
-    install(&mut lock, &[kept.file], LONG).unwrap();
+    let mut lock = try_lock(root.root()).unwrap().unwrap();
+    install(&mut lock, &[kept.file], INSTALL_TIMEOUT).unwrap();
     // An upgrade with a new version of the file does not overwrite it.
     let files = &[("/etc/helped.conf", "as it comes now", 0o640)];
     let five = root.make(&Package { version: "1:5.0-1", files, ..FOUR });
-    install(&mut lock, &[five], LONG).unwrap();
+    install(&mut lock, &[five], INSTALL_TIMEOUT).unwrap();
     assert_eq!(root.read("/etc/helped.conf"), "edited");
 }
 
 #[test]
-fn a_diverted_file_is_found_where_it_was_put() {
+fn diverted_file_is_packed_from_its_destination() {
     let Some(root) = Root::or_skip("diverted_file_is_packed_from_its_destination") else { return };
     root.install(&FOUR);
     let divert = ["--local", "--rename", "--divert", "/usr/bin/helped.real", "--add", "/usr/bin/helped"];
-    ran(std::process::Command::new("dpkg-divert").arg("--root").arg(root.root()).args(divert));
+    run_checked(std::process::Command::new("dpkg-divert").arg("--root").arg(root.root()).args(divert));
     std::fs::write(root.path("/usr/bin/helped"), "a wrapper").unwrap();
     let kept = repack(root.root(), "helped", &root.path("out")).unwrap();
     std::fs::write(root.path("/usr/bin/helped.real"), "broken").unwrap();
-    let mut lock = try_take(root.root()).unwrap().unwrap();
-    install(&mut lock, &[kept.file], LONG).unwrap();
+    let mut lock = try_lock(root.root()).unwrap().unwrap();
+    install(&mut lock, &[kept.file], INSTALL_TIMEOUT).unwrap();
     assert_eq!(root.read("/usr/bin/helped.real"), "four");
     assert_eq!(root.read("/usr/bin/helped"), "a wrapper");
 }

@@ -110,7 +110,7 @@ impl Root {
         }
         let file = self.path(format!("out/{name}-{version}.deb"));
         let mut build = Command::new("dpkg-deb");
-        ran(build.args(["-Znone", "--root-owner-group", "--build"]).arg(dir.path()).arg(&file));
+        run_checked(build.args(["-Znone", "--root-owner-group", "--build"]).arg(dir.path()).arg(&file));
         file
     }
 
@@ -123,18 +123,18 @@ impl Root {
 
     pub(crate) fn install(&self, package: &Package<'_>) -> PathBuf {
         let file = self.make(package);
-        ran(self.dpkg().arg("--install").arg(&file));
+        run_checked(self.dpkg().arg("--install").arg(&file));
         file
     }
 
     /// Returns the owner of a file according to dpkg.
     pub(crate) fn owner(&self, path: &str) -> String {
-        let text = ran(self.dpkg().args(["--search", path]));
+        let text = run_checked(self.dpkg().args(["--search", path]));
         text.lines().next().unwrap().split(": ").next().unwrap().to_owned()
     }
 
     /// Describes every file under the root, except dpkg's database and the package files.
-    pub(crate) fn everything(&self) -> BTreeMap<PathBuf, String> {
+    pub(crate) fn snapshot(&self) -> BTreeMap<PathBuf, String> {
         let mut found = BTreeMap::new();
         let mut open = vec![self.root().to_owned()];
         while let Some(dir) = open.pop() {
@@ -164,7 +164,7 @@ impl Root {
 
 /// Runs a command, asserts that it succeeds, and returns its output.
 #[track_caller]
-pub(crate) fn ran(command: &mut Command) -> String {
+pub(crate) fn run_checked(command: &mut Command) -> String {
     let output = command.output().unwrap();
     let text =
         format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));

@@ -14,11 +14,11 @@ pub enum ClientError {
         tried: Vec<Attempt>,
     },
     /// The request was sent but no response arrived, so its outcome is unknown.
-    Unanswered(Attempt),
+    NoResponse(Attempt),
     /// A node returned an error response.
     Problem(Box<Problem>),
     /// The response did not come from Steadfast, or came from an incompatible version.
-    Foreign {
+    InvalidResponse {
         /// The address or socket.
         place: String,
         /// The defect in the response.
@@ -30,14 +30,14 @@ pub enum ClientError {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Attempt {
     /// A socket's path, or an address and port.
-    pub place: String,
+    pub target: String,
     /// The failure.
-    pub cause: Cause,
+    pub cause: ConnectionError,
 }
 
 /// The failure at one address or socket.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Cause {
+pub enum ConnectionError {
     /// The socket does not exist.
     #[error("no such socket: the daemon is not running, or its `socket` setting names a different path")]
     SocketMissing,
@@ -58,7 +58,7 @@ pub enum Cause {
     ConnectTimedOut(Duration),
     /// The connection was established, but no response arrived in time.
     #[error("no response within {} s: the daemon is frozen or overloaded", .0.as_secs())]
-    AnswerTimedOut(Duration),
+    ResponseTimedOut(Duration),
     /// The server certificate is not signed by the cluster CA.
     #[error(
         "the node belongs to another cluster, or to none yet: its certificate is not signed by this cluster's CA"
@@ -66,7 +66,7 @@ pub enum Cause {
     OtherCluster,
     /// The server certificate has expired or is not yet valid.
     #[error("the server certificate has expired or is not yet valid: compare the clocks (`date -u`)")]
-    Clock,
+    CertificateOutOfDate,
     /// The server certificate is signed by the cluster CA but is not a node certificate.
     #[error("the server certificate was issued by this cluster but is not a node certificate")]
     NotANode,
@@ -84,47 +84,49 @@ pub enum Cause {
 impl ClientError {
     /// Returns a one-line summary of the failure.
     #[must_use]
-    pub fn what(&self) -> String {
+    pub fn summary(&self) -> String {
         match self {
             Self::Unreachable { tried } if tried.iter().all(Attempt::is_local) => {
                 "the local Steadfast daemon cannot be reached".to_owned()
             }
             Self::Unreachable { .. } => "no node can be reached".to_owned(),
-            Self::Unanswered(_) => {
+            Self::NoResponse(_) => {
                 "the request was sent but no response was received, so its outcome is unknown".to_owned()
             }
             Self::Problem(problem) => problem.message.clone(),
-            Self::Foreign { place, .. } => format!("unexpected response from {place}"),
+            Self::InvalidResponse { place, .. } => format!("unexpected response from {place}"),
         }
     }
 
     /// Returns the causes, one line each.
     #[must_use]
-    pub fn why(&self) -> Vec<String> {
+    pub fn causes(&self) -> Vec<String> {
         match self {
             Self::Unreachable { tried } => tried.iter().map(ToString::to_string).collect(),
-            Self::Unanswered(attempt) => vec![attempt.to_string()],
+            Self::NoResponse(attempt) => vec![attempt.to_string()],
             Self::Problem(_) => Vec::new(),
-            Self::Foreign { why, .. } => vec![why.clone()],
+            Self::InvalidResponse { why, .. } => vec![why.clone()],
         }
     }
 
     /// Returns the suggested next command, if there is one.
     #[must_use]
-    pub fn next(&self) -> Option<String> {
+    pub fn next_command(&self) -> Option<String> {
         match self {
-            Self::Unreachable { tried } => tried.first().map(Attempt::next),
-            Self::Unanswered(_) => Some("steadfast status".to_owned()),
+            Self::Unreachable { tried } => tried.first().map(Attempt::next_command),
+            Self::NoResponse(_) => Some("steadfast status".to_owned()),
             Self::Problem(problem) => problem.next.clone(),
-            Self::Foreign { .. } => Some("steadfast --version, on this host and on that node".to_owned()),
+            Self::InvalidResponse { .. } => {
+                Some("steadfast --version, on this host and on that node".to_owned())
+            }
         }
     }
 }
 
 impl fmt::Display for ClientError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.what())?;
-        for why in self.why() {
+        f.write_str(&self.summary())?;
+        for why in self.causes() {
             write!(f, "; {why}")?;
         }
         Ok(())
@@ -142,16 +144,16 @@ impl From<Problem> for ClientError {
 impl Attempt {
     /// Returns whether the target was a local socket. A socket path contains a `/`; an address never does.
     fn is_local(&self) -> bool {
-        self.place.contains('/')
+        self.target.contains('/')
     }
 
-    fn next(&self) -> String {
+    fn next_command(&self) -> String {
         match self.cause {
-            Cause::PermissionDenied => "the same command as root, for example with sudo".to_owned(),
-            Cause::OtherCluster | Cause::NotANode => {
+            ConnectionError::PermissionDenied => "the same command as root, for example with sudo".to_owned(),
+            ConnectionError::OtherCluster | ConnectionError::NotANode => {
                 "steadfast credential create NAME --out DIR, on a node of the intended cluster".to_owned()
             }
-            Cause::Clock => "date -u, on this host and on that node".to_owned(),
+            ConnectionError::CertificateOutOfDate => "date -u, on this host and on that node".to_owned(),
             _ if self.is_local() => "systemctl status steadfast; without systemd: steadfast run".to_owned(),
             _ => "steadfast status, on one of these hosts".to_owned(),
         }
@@ -160,13 +162,13 @@ impl Attempt {
 
 impl fmt::Display for Attempt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.place, self.cause)
+        write!(f, "{}: {}", self.target, self.cause)
     }
 }
 
-impl Cause {
+impl ConnectionError {
     /// Classifies an error from connecting to the local socket.
-    pub(super) fn of_socket(error: &io::Error) -> Self {
+    pub(super) fn from_socket_error(error: &io::Error) -> Self {
         match error.kind() {
             io::ErrorKind::NotFound => Self::SocketMissing,
             io::ErrorKind::ConnectionRefused => Self::SocketAbandoned,
@@ -176,9 +178,9 @@ impl Cause {
     }
 
     /// Classifies a TCP or TLS error from connecting to an address.
-    pub(super) fn of_network(error: &io::Error) -> Self {
-        if let Some(tls) = tls_error(error) {
-            return Self::of_tls(tls);
+    pub(super) fn from_network_error(error: &io::Error) -> Self {
+        if let Some(tls) = find_tls_error(error) {
+            return Self::from_tls_error(tls);
         }
         match error.kind() {
             io::ErrorKind::ConnectionRefused => Self::Refused,
@@ -189,14 +191,14 @@ impl Cause {
         }
     }
 
-    fn of_tls(error: &rustls::Error) -> Self {
+    fn from_tls_error(error: &rustls::Error) -> Self {
         use rustls::{CertificateError as Bad, Error};
         match error {
             // The CAs of two clusters may have the same name. The issuer then matches, but the signature does not.
             Error::InvalidCertificate(Bad::UnknownIssuer | Bad::BadSignature) => Self::OtherCluster,
             Error::InvalidCertificate(
                 Bad::Expired | Bad::ExpiredContext { .. } | Bad::NotValidYet | Bad::NotValidYetContext { .. },
-            ) => Self::Clock,
+            ) => Self::CertificateOutOfDate,
             Error::InvalidCertificate(_) => Self::NotANode,
             Error::InvalidMessage(_) | Error::PeerIncompatible(_) => Self::NotTls,
             other => Self::Broken(other.to_string()),
@@ -205,7 +207,7 @@ impl Cause {
 }
 
 /// Searches the source chain of an error for a TLS error.
-pub(super) fn tls_error<'a>(error: &'a (dyn std::error::Error + 'static)) -> Option<&'a rustls::Error> {
+pub(super) fn find_tls_error<'a>(error: &'a (dyn std::error::Error + 'static)) -> Option<&'a rustls::Error> {
     let mut next = Some(error);
     while let Some(error) = next {
         if let Some(found) = error.downcast_ref::<rustls::Error>() {

@@ -1,8 +1,8 @@
 //! Sends one request and reads its response, with a timeout and a size limit.
 
-use super::connect::{Line, Place};
-use super::error::{Attempt, Cause, ClientError, tls_error};
-use super::outgoing::Outgoing;
+use super::connect::{Connection, Target};
+use super::error::{Attempt, ClientError, ConnectionError, find_tls_error};
+use super::outgoing::RequestBody;
 use super::{Client, SERVER_NAME};
 use crate::{Problem, ProblemKind};
 use bytes::Bytes;
@@ -20,21 +20,21 @@ use tokio::time::timeout;
 const BODY_BYTES_MAX: usize = 64 << 20;
 
 /// A request to a node.
-pub(super) struct Ask {
+pub(super) struct ApiRequest {
     method: Method,
     path: String,
     body: Bytes,
     /// A file to send instead of `body`.
     file: Option<PathBuf>,
     accept: &'static str,
-    answer_max: Duration,
+    response_timeout: Duration,
 }
 
-impl Ask {
+impl ApiRequest {
     /// Creates a GET request.
     pub(super) fn get(path: impl Into<String>, response_timeout: Duration) -> Self {
         let (body, accept) = (Bytes::new(), "application/json");
-        Self { method: Method::GET, path: path.into(), body, file: None, accept, answer_max: response_timeout }
+        Self { method: Method::GET, path: path.into(), body, file: None, accept, response_timeout }
     }
 
     /// Creates a DELETE request.
@@ -51,12 +51,12 @@ impl Ask {
     }
 
     /// Creates a POST request whose body is the content of a file.
-    pub(super) fn send(path: impl Into<String>, file: PathBuf, response_timeout: Duration) -> Self {
+    pub(super) fn upload(path: impl Into<String>, file: PathBuf, response_timeout: Duration) -> Self {
         Self { method: Method::POST, file: Some(file), ..Self::get(path, response_timeout) }
     }
 
     /// Creates a POST request without a body.
-    pub(super) fn act(path: impl Into<String>, response_timeout: Duration) -> Self {
+    pub(super) fn post_empty(path: impl Into<String>, response_timeout: Duration) -> Self {
         Self { method: Method::POST, ..Self::get(path, response_timeout) }
     }
 
@@ -68,33 +68,36 @@ impl Ask {
 
 impl Client {
     /// Sends a request and decodes the complete response.
-    pub(super) async fn ask<T: DeserializeOwned>(&self, request: Ask) -> Result<T, ClientError> {
-        let (place, status, body) = self.try_places(&request, Self::whole).await?;
-        understand(&place, status, &body)
+    pub(super) async fn call<T: DeserializeOwned>(&self, request: ApiRequest) -> Result<T, ClientError> {
+        let (place, status, body) = self.try_targets(&request, Self::send_and_read_body).await?;
+        decode_response(&place, status, &body)
     }
 
     /// Sends a request and returns the response as soon as its headers have arrived.
-    pub(super) async fn open(&self, request: Ask) -> Result<(String, Line, Response<Incoming>), ClientError> {
-        let (place, connection, response) = self.try_places(&request, Self::head).await?;
+    pub(super) async fn open_stream(
+        &self,
+        request: ApiRequest,
+    ) -> Result<(String, Connection, Response<Incoming>), ClientError> {
+        let (place, connection, response) = self.try_targets(&request, Self::send_request).await?;
         if response.status().is_success() {
             return Ok((place, connection, response));
         }
         let status = response.status();
-        let body = match timeout(request.answer_max, read(&place, response)).await {
+        let body = match timeout(request.response_timeout, read_body(&place, response)).await {
             Ok(body) => body?,
-            Err(_) => return Err(silent(&place, request.answer_max)),
+            Err(_) => return Err(timeout_error(&place, request.response_timeout)),
         };
-        Err(understand::<Problem>(&place, status, &body).map_or_else(|error| error, ClientError::from))
+        Err(decode_response::<Problem>(&place, status, &body).map_or_else(|error| error, ClientError::from))
     }
 
     /// Tries each target in turn. Only a GET is repeated after it was sent; see the `client` module.
-    async fn try_places<T>(
+    async fn try_targets<T>(
         &self,
-        request: &Ask,
-        exchange: impl AsyncFn(&Self, &Place<'_>, Line, &Ask) -> Result<T, ClientError>,
+        request: &ApiRequest,
+        exchange: impl AsyncFn(&Self, &Target<'_>, Connection, &ApiRequest) -> Result<T, ClientError>,
     ) -> Result<T, ClientError> {
         let mut tried = Vec::new();
-        for place in self.way.places() {
+        for place in self.transport.targets() {
             let connection = match place.connect().await {
                 Ok(connection) => connection,
                 Err(attempt) => {
@@ -102,48 +105,49 @@ impl Client {
                     continue;
                 }
             };
-            let result = match timeout(request.answer_max, exchange(self, &place, connection, request)).await {
-                Ok(result) => result,
-                Err(_) => Err(silent(&place.to_string(), request.answer_max)),
-            };
+            let result =
+                match timeout(request.response_timeout, exchange(self, &place, connection, request)).await {
+                    Ok(result) => result,
+                    Err(_) => Err(timeout_error(&place.to_string(), request.response_timeout)),
+                };
             match result {
-                Err(ClientError::Unanswered(attempt)) if request.method == Method::GET => tried.push(attempt),
+                Err(ClientError::NoResponse(attempt)) if request.method == Method::GET => tried.push(attempt),
                 outcome => return outcome,
             }
         }
         Err(ClientError::Unreachable { tried })
     }
 
-    async fn whole(
+    async fn send_and_read_body(
         &self,
-        place: &Place<'_>,
-        connection: Line,
-        request: &Ask,
+        place: &Target<'_>,
+        connection: Connection,
+        request: &ApiRequest,
     ) -> Result<(String, StatusCode, Bytes), ClientError> {
-        let (place, _line, response) = self.head(place, connection, request).await?;
+        let (place, _line, response) = self.send_request(place, connection, request).await?;
         let status = response.status();
-        let body = read(&place, response).await?;
+        let body = read_body(&place, response).await?;
         Ok((place, status, body))
     }
 
-    async fn head(
+    async fn send_request(
         &self,
-        place: &Place<'_>,
-        mut connection: Line,
-        api_request: &Ask,
-    ) -> Result<(String, Line, Response<Incoming>), ClientError> {
+        place: &Target<'_>,
+        mut connection: Connection,
+        api_request: &ApiRequest,
+    ) -> Result<(String, Connection, Response<Incoming>), ClientError> {
         let place = place.to_string();
-        let request = self.request(api_request).map_err(|error| ClientError::Foreign {
+        let request = self.build_request(api_request).map_err(|error| ClientError::InvalidResponse {
             place: place.clone(),
             why: format!("could not build the request: {error}"),
         })?;
         match connection.sender.send_request(request).await {
             Ok(response) => Ok((place, connection, response)),
-            Err(error) => Err(broken(&place, &error)),
+            Err(error) => Err(classify_send_error(&place, &error)),
         }
     }
 
-    fn request(&self, api_request: &Ask) -> Result<Request<Outgoing>, hyper::http::Error> {
+    fn build_request(&self, api_request: &ApiRequest) -> Result<Request<RequestBody>, hyper::http::Error> {
         let condition = self.if_revision.filter(|_| !api_request.method.is_safe());
         let query = condition.map(|revision| format!("?if_revision={revision}")).unwrap_or_default();
         let mut request = Request::builder()
@@ -155,32 +159,36 @@ impl Client {
         if !api_request.body.is_empty() {
             request = request.header(CONTENT_TYPE, "application/json");
         }
-        if let Some(token) = self.way.token() {
+        if let Some(token) = self.transport.token() {
             let mut value = HeaderValue::try_from(format!("Bearer {}", token.expose_secret()))?;
             value.set_sensitive(true);
             request = request.header(AUTHORIZATION, value);
         }
         request.body(match &api_request.file {
-            Some(file) => Outgoing::file(file.clone()),
-            None => Outgoing::Whole(Full::new(api_request.body.clone())),
+            Some(file) => RequestBody::file(file.clone()),
+            None => RequestBody::Buffered(Full::new(api_request.body.clone())),
         })
     }
 }
 
-async fn read(place: &str, response: Response<Incoming>) -> Result<Bytes, ClientError> {
+async fn read_body(place: &str, response: Response<Incoming>) -> Result<Bytes, ClientError> {
     match Limited::new(response.into_body(), BODY_BYTES_MAX).collect().await {
         Ok(body) => Ok(body.to_bytes()),
-        Err(error) if error.is::<LengthLimitError>() => Err(ClientError::Foreign {
+        Err(error) if error.is::<LengthLimitError>() => Err(ClientError::InvalidResponse {
             place: place.to_owned(),
             why: format!("the response is larger than {} MiB", BODY_BYTES_MAX >> 20),
         }),
-        Err(error) => Err(unanswered(place, Cause::Broken(error.to_string()))),
+        Err(error) => Err(no_response_error(place, ConnectionError::Broken(error.to_string()))),
     }
 }
 
 /// Decodes a response as `T` or, for an error status, as a [`Problem`].
-fn understand<T: DeserializeOwned>(place: &str, status: StatusCode, body: &[u8]) -> Result<T, ClientError> {
-    let foreign = |error: serde_json::Error| ClientError::Foreign {
+fn decode_response<T: DeserializeOwned>(
+    place: &str,
+    status: StatusCode,
+    body: &[u8],
+) -> Result<T, ClientError> {
+    let foreign = |error: serde_json::Error| ClientError::InvalidResponse {
         place: place.to_owned(),
         why: format!("this version cannot parse the response body (HTTP status {status}): {error}"),
     };
@@ -190,24 +198,24 @@ fn understand<T: DeserializeOwned>(place: &str, status: StatusCode, body: &[u8])
     Err(serde_json::from_slice::<Problem>(body).map_err(foreign)?.into())
 }
 
-fn silent(place: &str, response_timeout: Duration) -> ClientError {
-    unanswered(place, Cause::AnswerTimedOut(response_timeout))
+fn timeout_error(place: &str, response_timeout: Duration) -> ClientError {
+    no_response_error(place, ConnectionError::ResponseTimedOut(response_timeout))
 }
 
-fn unanswered(place: &str, cause: Cause) -> ClientError {
-    ClientError::Unanswered(Attempt { place: place.to_owned(), cause })
+fn no_response_error(place: &str, cause: ConnectionError) -> ClientError {
+    ClientError::NoResponse(Attempt { target: place.to_owned(), cause })
 }
 
 /// Classifies the failure of a request that was sent. In TLS 1.3 the client learns only at this point that its
 /// certificate was rejected; in that case the server has not read the request.
-fn broken(place: &str, error: &hyper::Error) -> ClientError {
+fn classify_send_error(place: &str, error: &hyper::Error) -> ClientError {
     if error.is_parse() {
-        return ClientError::Foreign {
+        return ClientError::InvalidResponse {
             place: place.to_owned(),
             why: "the server does not use HTTP/1.1".to_owned(),
         };
     }
-    if let Some(rustls::Error::AlertReceived(alert)) = tls_error(error) {
+    if let Some(rustls::Error::AlertReceived(alert)) = find_tls_error(error) {
         let message = format!(
             "{place} rejected the client certificate ({alert:?}): the certificate was revoked, has expired, \
              or belongs to another cluster"
@@ -216,5 +224,5 @@ fn broken(place: &str, error: &hyper::Error) -> ClientError {
         return Problem::new(ProblemKind::Unauthenticated, message).next(next).into();
     }
     let why = std::error::Error::source(error).map_or_else(|| error.to_string(), ToString::to_string);
-    unanswered(place, Cause::Broken(why))
+    no_response_error(place, ConnectionError::Broken(why))
 }

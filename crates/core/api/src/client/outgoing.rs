@@ -11,40 +11,40 @@ use std::task::{Context, Poll};
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 
 /// The size of each read from the file. A few chunks are buffered while the network catches up.
-const PIECE: usize = 256 << 10;
+const CHUNK_BYTES: usize = 256 << 10;
 
 /// A request body.
-pub(super) enum Outgoing {
-    Whole(Full<Bytes>),
-    Piped(Receiver<io::Result<Bytes>>),
+pub(super) enum RequestBody {
+    Buffered(Full<Bytes>),
+    Streamed(Receiver<io::Result<Bytes>>),
 }
 
-impl Outgoing {
+impl RequestBody {
     /// Creates a body that streams a file of any size.
     pub(super) fn file(path: PathBuf) -> Self {
         let (chunks, piped) = channel(4);
         tokio::task::spawn_blocking(move || {
-            if let Err(error) = read(&path, &chunks) {
+            if let Err(error) = send_file_chunks(&path, &chunks) {
                 // Sending fails only if the receiver was dropped, in which case no one needs the error.
                 let _ = chunks.blocking_send(Err(error));
             }
         });
-        Self::Piped(piped)
+        Self::Streamed(piped)
     }
 }
 
-fn read(path: &PathBuf, chunks: &Sender<io::Result<Bytes>>) -> io::Result<()> {
+fn send_file_chunks(path: &PathBuf, chunks: &Sender<io::Result<Bytes>>) -> io::Result<()> {
     let mut file = File::open(path)?;
     loop {
-        let mut chunk = Vec::with_capacity(PIECE);
-        let length = (&mut file).take(PIECE as u64).read_to_end(&mut chunk)?;
+        let mut chunk = Vec::with_capacity(CHUNK_BYTES);
+        let length = (&mut file).take(CHUNK_BYTES as u64).read_to_end(&mut chunk)?;
         if length == 0 || chunks.blocking_send(Ok(chunk.into())).is_err() {
             return Ok(());
         }
     }
 }
 
-impl Body for Outgoing {
+impl Body for RequestBody {
     type Data = Bytes;
     type Error = io::Error;
 
@@ -53,22 +53,24 @@ impl Body for Outgoing {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, io::Error>>> {
         match self.get_mut() {
-            Self::Whole(bytes) => Pin::new(bytes).poll_frame(context).map_err(|never| match never {}),
-            Self::Piped(chunks) => chunks.poll_recv(context).map(|chunk| chunk.map(|bytes| bytes.map(Frame::data))),
+            Self::Buffered(bytes) => Pin::new(bytes).poll_frame(context).map_err(|never| match never {}),
+            Self::Streamed(chunks) => {
+                chunks.poll_recv(context).map(|chunk| chunk.map(|bytes| bytes.map(Frame::data)))
+            }
         }
     }
 
     fn is_end_stream(&self) -> bool {
         match self {
-            Self::Whole(bytes) => bytes.is_end_stream(),
-            Self::Piped(_) => false,
+            Self::Buffered(bytes) => bytes.is_end_stream(),
+            Self::Streamed(_) => false,
         }
     }
 
     fn size_hint(&self) -> SizeHint {
         match self {
-            Self::Whole(bytes) => bytes.size_hint(),
-            Self::Piped(_) => SizeHint::default(),
+            Self::Buffered(bytes) => bytes.size_hint(),
+            Self::Streamed(_) => SizeHint::default(),
         }
     }
 }

@@ -19,14 +19,14 @@ pub fn with_query(path: &str, query: &impl Serialize) -> String {
         out.push(separator);
         out.push_str(&name);
         out.push('=');
-        escape(&mut out, &value);
+        percent_encode(&mut out, &value);
         separator = '&';
     }
     out
 }
 
 /// Percent-encodes everything but the unreserved characters of RFC 3986, section 2.3.
-fn escape(out: &mut String, value: &str) {
+fn percent_encode(out: &mut String, value: &str) {
     for byte in value.bytes() {
         if byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_' | b'~') {
             out.push(char::from(byte));
@@ -43,12 +43,12 @@ mod tests {
     use crate::EventQuery;
 
     #[test]
-    fn an_empty_query_adds_nothing() {
+    fn empty_query_adds_nothing() {
         assert_eq!(with_query("/v1/events", &EventQuery::default()), "/v1/events");
     }
 
     #[test]
-    fn values_cannot_break_out_of_their_place() {
+    fn values_are_percent_encoded() {
         let query = EventQuery {
             since: Some("2026-11-22T18:30:00+01:00".to_owned()),
             id: Some(1009),

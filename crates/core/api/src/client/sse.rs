@@ -19,7 +19,7 @@ pub(super) struct Message {
 
 /// A message or line exceeds the size limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct TooLong;
+pub(super) struct MessageTooLongError;
 
 /// Parser state: the partial message, and the complete messages that have not been taken yet.
 #[derive(Debug, Default)]
@@ -33,7 +33,7 @@ pub(super) struct Parser {
 
 impl Parser {
     /// Feeds received bytes to the parser.
-    pub(super) fn push(&mut self, bytes: &[u8]) -> Result<(), TooLong> {
+    pub(super) fn push(&mut self, bytes: &[u8]) -> Result<(), MessageTooLongError> {
         for &byte in bytes {
             let second_of_pair = self.after_cr && byte == b'\n';
             self.after_cr = byte == b'\r';
@@ -43,7 +43,7 @@ impl Parser {
                 _ => self.line.push(byte),
             }
             if self.line.len() + self.message.data.len() > MESSAGE_BYTES_MAX {
-                return Err(TooLong);
+                return Err(MessageTooLongError);
             }
         }
         Ok(())
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_are_the_same_however_the_bytes_are_cut() {
+    fn parsing_is_independent_of_chunk_boundaries() {
         let bytes =
             b": hello\r\n\r\nevent: x\ndata: one\ndata:two\rid: 7\n\ndata\n\nevent: lost\n\ndata: cut";
         let whole = vec![message("x", "one\ntwo"), message("", "")];
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_without_end_is_refused_not_collected() {
+    fn oversized_message_is_rejected() {
         let mut parser = Parser::default();
         let mut pushed = 0;
         while parser.push(&[b'a'; 4096]).is_ok() {
@@ -119,6 +119,6 @@ mod tests {
         }
         let mut parser = Parser::default();
         let line = [b"data: ".to_vec(), vec![b'a'; 4096], b"\n".to_vec()].concat();
-        assert!((0..MESSAGE_BYTES_MAX / 4096 + 1).any(|_| parser.push(&line) == Err(TooLong)));
+        assert!((0..MESSAGE_BYTES_MAX / 4096 + 1).any(|_| parser.push(&line) == Err(MessageTooLongError)));
     }
 }

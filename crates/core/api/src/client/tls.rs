@@ -22,7 +22,7 @@ pub enum Auth {
 
 /// The addresses, CA certificate or credentials given to the client cannot be used.
 #[derive(Debug, thiserror::Error)]
-pub enum InvalidCredential {
+pub enum CredentialError {
     /// The list of addresses is empty.
     #[error("no node address was specified")]
     NoAddress,
@@ -47,24 +47,24 @@ pub enum InvalidCredential {
 }
 
 /// Builds the client configuration: TLS 1.3 only, the cluster CA as the only root, and HTTP/1.1.
-pub(super) fn config(ca_pem: &str, auth: &Auth) -> Result<Arc<ClientConfig>, InvalidCredential> {
+pub(super) fn config(ca_pem: &str, auth: &Auth) -> Result<Arc<ClientConfig>, CredentialError> {
     let mut roots = RootCertStore::empty();
-    for certificate in certificates(ca_pem).map_err(InvalidCredential::Authority)? {
-        roots.add(certificate).map_err(|error| InvalidCredential::Authority(error.to_string()))?;
+    for certificate in parse_certificates(ca_pem).map_err(CredentialError::Authority)? {
+        roots.add(certificate).map_err(|error| CredentialError::Authority(error.to_string()))?;
     }
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let builder = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])
-        .map_err(InvalidCredential::Tls)?
+        .map_err(CredentialError::Tls)?
         .with_root_certificates(roots);
     let mut config = match auth {
         Auth::Token(token) if is_token(token.expose_secret()) => builder.with_no_client_auth(),
-        Auth::Token(_) => return Err(InvalidCredential::Token),
+        Auth::Token(_) => return Err(CredentialError::Token),
         Auth::Certificate { certificate_pem, key_pem } => {
-            let chain = certificates(certificate_pem).map_err(InvalidCredential::Certificate)?;
+            let chain = parse_certificates(certificate_pem).map_err(CredentialError::Certificate)?;
             let key = PrivateKeyDer::from_pem_slice(key_pem.expose_secret().as_bytes())
-                .map_err(|_| InvalidCredential::Key)?;
-            builder.with_client_auth_cert(chain, key).map_err(InvalidCredential::Mismatch)?
+                .map_err(|_| CredentialError::Key)?;
+            builder.with_client_auth_cert(chain, key).map_err(CredentialError::Mismatch)?
         }
     };
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
@@ -77,7 +77,7 @@ fn is_token(text: &str) -> bool {
 }
 
 /// Parses the certificates in `pem`. Fails if there are none.
-fn certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, String> {
+fn parse_certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, String> {
     let found: Result<Vec<_>, pem::Error> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
     match found {
         Ok(found) if found.is_empty() => Err("no `BEGIN CERTIFICATE` line was found".to_owned()),

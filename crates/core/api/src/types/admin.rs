@@ -12,7 +12,8 @@ pub struct InitRequest {
 
 /// The result of creating a cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct InitAnswer {
+#[schema(as = InitAnswer)]
+pub struct InitResponse {
     /// The cluster name.
     pub cluster: String,
     /// The name of the first node.
@@ -36,7 +37,8 @@ pub struct JoinCommand {
 
 /// The result of a join: this node is now a full member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct JoinDone {
+#[schema(as = JoinDone)]
+pub struct JoinResponse {
     /// The cluster name.
     pub cluster: String,
     /// The name of this node.
@@ -70,7 +72,8 @@ pub struct ConsoleLink {
 
 /// A new join token. The token is returned only once.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct TokenMade {
+#[schema(as = TokenMade)]
+pub struct TokenResponse {
     /// The token.
     pub token: String,
     /// The expiry time (RFC 3339).
@@ -81,7 +84,8 @@ pub struct TokenMade {
 
 /// A join token, without its secret.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct TokenShown {
+#[schema(as = TokenShown)]
+pub struct TokenInfo {
     /// The public part of the token.
     pub id: String,
     /// The node that may use the token.
@@ -125,7 +129,8 @@ pub enum CredentialForm {
 
 /// A new credential. Its secret is returned only once.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct CredentialMade {
+#[schema(as = CredentialMade)]
+pub struct CredentialResponse {
     /// The credential name.
     pub name: String,
     /// The bearer token, for a token credential.
@@ -142,7 +147,8 @@ pub struct CredentialMade {
 
 /// A credential, without its secret.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct CredentialShown {
+#[schema(as = CredentialShown)]
+pub struct CredentialInfo {
     /// The credential name.
     pub name: String,
     /// The credential type.
@@ -181,7 +187,8 @@ pub struct Upgraded {
 
 /// A web console session that may still be active.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct SessionShown {
+#[schema(as = SessionShown)]
+pub struct SessionInfo {
     /// The credential or local user.
     pub user: String,
     /// The browser's address, or `local` for a forwarded socket.

@@ -20,7 +20,8 @@ pub struct ApplyRequest {
 
 /// The changes that were applied, or would be applied in a dry run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct ApplyAnswer {
+#[schema(as = ApplyAnswer)]
+pub struct ApplyResponse {
     /// The current revision of the cluster database.
     pub revision: u64,
     /// Whether anything changed or would change.

@@ -6,7 +6,8 @@ use utoipa::ToSchema;
 
 /// An uploaded bundle and the changes that it would make.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct BundleOffered {
+#[schema(as = BundleOffered)]
+pub struct BundleInfo {
     /// The bundle name.
     pub name: String,
     /// The bundle version.

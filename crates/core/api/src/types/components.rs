@@ -1,6 +1,6 @@
 //! Components (the files that resources depend on) and baselines.
 
-use super::Silent;
+use super::UnresponsiveNode;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use utoipa::ToSchema;
@@ -21,7 +21,7 @@ pub struct Components {
     /// The nodes that responded.
     pub nodes: Vec<NodeComponents>,
     /// The nodes that did not respond. Their components are unknown.
-    pub silent: Vec<Silent>,
+    pub silent: Vec<UnresponsiveNode>,
 }
 
 /// The components of a node.
@@ -30,11 +30,11 @@ pub struct NodeComponents {
     /// The node name.
     pub node: String,
     /// The files that each kind of resource depends on.
-    pub subjects: Vec<SubjectShown>,
+    pub subjects: Vec<SubjectInfo>,
     /// The files.
-    pub components: Vec<ComponentShown>,
+    pub components: Vec<ComponentInfo>,
     /// The differences from the baseline, most severe first.
-    pub findings: Vec<FindingShown>,
+    pub findings: Vec<FindingInfo>,
     /// The total number of differences.
     pub differ: u64,
     /// Whether the node joined with different components. It runs nothing until they match.
@@ -48,20 +48,22 @@ pub struct NodeComponents {
 
 /// The files that resources of one kind depend on.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct SubjectShown {
+#[schema(as = SubjectShown)]
+pub struct SubjectInfo {
     /// The resource type, or a variant of it.
     pub name: String,
     /// The resources, as `GROUP/RESOURCE`.
     pub resources: Vec<String>,
     /// The files.
-    pub files: Vec<FileShown>,
+    pub files: Vec<FileInfo>,
     /// Inconsistencies among the files.
     pub problems: Vec<String>,
 }
 
 /// A file that a resource depends on.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct FileShown {
+#[schema(as = FileShown)]
+pub struct FileInfo {
     /// The file path.
     pub path: String,
     /// The reason why the file is a dependency.
@@ -70,7 +72,8 @@ pub struct FileShown {
 
 /// A component.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct ComponentShown {
+#[schema(as = ComponentShown)]
+pub struct ComponentInfo {
     /// The file path.
     pub path: String,
     /// `validated`, `unvalidated` (not in a baseline), or the class of difference: `older`, `foreign`, `missing`, …
@@ -91,7 +94,8 @@ pub struct ComponentShown {
 
 /// A difference from the baseline.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct FindingShown {
+#[schema(as = FindingShown)]
+pub struct FindingInfo {
     /// The file path or, if files are inconsistent with each other, the subject that they belong to.
     pub what: String,
     /// The class of difference.
@@ -110,20 +114,21 @@ pub struct BaselineQuery {
 
 /// A baseline.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct BaselineShown {
+#[schema(as = BaselineShown)]
+pub struct BaselineInfo {
     /// The summary of the baseline.
     #[serde(flatten)]
     pub summary: BaselineSummary,
     /// The files in the baseline.
-    pub components: Vec<ComponentShown>,
+    pub components: Vec<ComponentInfo>,
     /// The files that each kind of resource depends on.
-    pub subjects: Vec<SubjectShown>,
+    pub subjects: Vec<SubjectInfo>,
     /// The minimum allowed package versions.
-    pub floors: Vec<FloorShown>,
+    pub floors: Vec<FloorInfo>,
     /// Constraints on the installation order of packages.
-    pub order: Vec<OrderShown>,
+    pub order: Vec<OrderInfo>,
     /// Differences that are tolerated temporarily.
-    pub waivers: Vec<WaiverShown>,
+    pub waivers: Vec<WaiverInfo>,
     /// The signed text and its signatures: the input of `steadfast baseline sign` and `raise --file`.
     pub signed: SignedText,
 }
@@ -159,12 +164,13 @@ pub struct SignedText {
     /// A baseline, as JSON.
     pub text: String,
     /// The signatures of the text.
-    pub signatures: Vec<SignatureShown>,
+    pub signatures: Vec<SignatureInfo>,
 }
 
 /// A signature.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct SignatureShown {
+#[schema(as = SignatureShown)]
+pub struct SignatureInfo {
     /// The name of the signer.
     pub signer: String,
     /// Ed25519 (RFC 8032), base64.
@@ -173,7 +179,8 @@ pub struct SignatureShown {
 
 /// A floor: the minimum allowed version of a package.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct FloorShown {
+#[schema(as = FloorShown)]
+pub struct FloorInfo {
     /// The package.
     pub package: String,
     /// The minimum version.
@@ -182,7 +189,8 @@ pub struct FloorShown {
 
 /// A constraint on the installation order of two packages.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct OrderShown {
+#[schema(as = OrderShown)]
+pub struct OrderInfo {
     /// The package to install first.
     pub first: String,
     /// The package to install afterwards.
@@ -191,7 +199,8 @@ pub struct OrderShown {
 
 /// A waiver: a difference from the baseline that is tolerated temporarily.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct WaiverShown {
+#[schema(as = WaiverShown)]
+pub struct WaiverInfo {
     /// The file path.
     pub path: String,
     /// The node that the waiver applies to; null for all nodes.
@@ -253,7 +262,8 @@ pub enum BaselineKind {
 
 /// A request to draft a new baseline.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct BaselineWish {
+#[schema(as = BaselineWish)]
+pub struct BaselineDraftRequest {
     /// The method by which the baseline is derived.
     pub kind: BaselineKind,
     /// The nodes to capture from; empty for all available nodes.
@@ -273,16 +283,16 @@ pub struct BaselineWish {
     pub hold_s: Option<u64>,
     /// Floors to add.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub floors: Vec<FloorShown>,
+    pub floors: Vec<FloorInfo>,
     /// Packages whose floors are removed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub drop_floors: Vec<String>,
     /// Order constraints to add.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub order: Vec<OrderShown>,
+    pub order: Vec<OrderInfo>,
     /// Order constraints to remove.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub drop_order: Vec<OrderShown>,
+    pub drop_order: Vec<OrderInfo>,
     /// Files for which any difference is tolerated.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub waive: Vec<String>,
@@ -291,7 +301,7 @@ pub struct BaselineWish {
     pub waive_on: Option<String>,
 }
 
-impl BaselineWish {
+impl BaselineDraftRequest {
     /// Creates a request of this kind with no options set.
     #[must_use]
     pub fn new(kind: BaselineKind) -> Self {
@@ -343,7 +353,8 @@ pub struct BaselineInstall {
 
 /// An authorized signer of baselines.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct SignerShown {
+#[schema(as = SignerShown)]
+pub struct SignerInfo {
     /// The name of the signer.
     pub name: String,
     /// The Ed25519 public key in base64.
@@ -372,7 +383,8 @@ pub struct SignerRequest {
 
 /// The files that a running resource was observed to use.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct Used {
+#[schema(as = Used)]
+pub struct ObservedUsage {
     /// The resource type.
     #[serde(rename = "type")]
     pub kind: String,

@@ -37,12 +37,13 @@ pub struct Events {
     #[schema(value_type = Vec<Object>)]
     pub events: Vec<EventRecord>,
     /// The nodes that did not respond. Their events are missing.
-    pub silent: Vec<Silent>,
+    pub silent: Vec<UnresponsiveNode>,
 }
 
 /// A node that did not respond.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct Silent {
+#[schema(as = Silent)]
+pub struct UnresponsiveNode {
     /// The node name.
     pub node: String,
     /// The cause of the failure.

@@ -1,6 +1,6 @@
 //! Plans: their inputs, and the history of earlier ones.
 
-use super::Silent;
+use super::UnresponsiveNode;
 use model::desired::ClusterSpec;
 use planner::View;
 use serde::{Deserialize, Serialize};
@@ -11,7 +11,7 @@ use utoipa::ToSchema;
 pub struct PlanInputs {
     /// The plan that was computed from these inputs, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub made: Option<PlanMade>,
+    pub made: Option<PlanSummary>,
     /// The node that recorded the inputs.
     pub node: String,
     /// Whether that node was the leader at the time. Only the leader's plans are executed.
@@ -35,7 +35,8 @@ pub struct PlanInputs {
 
 /// The summary of a past plan.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct PlanMade {
+#[schema(as = PlanMade)]
+pub struct PlanSummary {
     /// The sequence number of the plan on the node that computed it.
     pub seq: u64,
     /// The node that computed the plan.
@@ -56,11 +57,12 @@ pub struct PlanMade {
 
 /// Past plans, oldest first.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct PlansMade {
+#[schema(as = PlansMade)]
+pub struct PlanHistory {
     /// The plans.
-    pub plans: Vec<PlanMade>,
+    pub plans: Vec<PlanSummary>,
     /// The nodes that did not respond. Their plans are missing.
-    pub silent: Vec<Silent>,
+    pub silent: Vec<UnresponsiveNode>,
 }
 
 /// Query parameters for selecting planner inputs.

@@ -1,6 +1,6 @@
 //! Resource types, and where they can be used.
 
-use super::Silent;
+use super::UnresponsiveNode;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use utoipa::ToSchema;
@@ -18,20 +18,21 @@ pub struct TypeQuery {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Types {
     /// The types, sorted by name.
-    pub types: Vec<TypeShown>,
+    pub types: Vec<ResourceTypeInfo>,
     /// The nodes that did not respond. The types that they can run are unknown.
-    pub silent: Vec<Silent>,
+    pub silent: Vec<UnresponsiveNode>,
 }
 
 /// A resource type.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct TypeShown {
+#[schema(as = TypeShown)]
+pub struct ResourceTypeInfo {
     /// The type name.
     pub name: String,
     /// The availability of the type, keyed by node.
     pub nodes: BTreeMap<String, TypeOnNode>,
     /// The parameters; null if metadata was not requested or is unavailable.
-    pub parameters: Option<Vec<ParameterShown>>,
+    pub parameters: Option<Vec<ParameterInfo>>,
     /// A one-line description; null if metadata was not requested or is unavailable.
     pub summary: Option<String>,
     /// The full description; null if metadata was not requested or is unavailable.
@@ -56,7 +57,8 @@ pub struct TypeOnNode {
 
 /// A parameter of a type.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct ParameterShown {
+#[schema(as = ParameterShown)]
+pub struct ParameterInfo {
     /// The parameter name.
     pub name: String,
     /// The value type: `text`, `number`, `flag`, `duration`, or `one of` followed by the allowed values.

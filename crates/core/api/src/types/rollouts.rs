@@ -35,7 +35,8 @@ pub struct RolloutStarted {
 
 /// The progress of a rollout.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct RolloutShown {
+#[schema(as = RolloutShown)]
+pub struct RolloutStatus {
     /// The rollout ID.
     pub id: u64,
     /// The purpose: `repair`, `rollback` or `bundle NAME VERSION`.

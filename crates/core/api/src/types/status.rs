@@ -22,7 +22,7 @@ pub struct Status {
     /// The software version of the responding node.
     pub version: String,
     /// The membership status of the responding node.
-    pub standing: Standing,
+    pub standing: MembershipStatus,
     /// The quorum status.
     pub quorum: Quorum,
     /// The state of the responding node's copy of the cluster database.
@@ -30,16 +30,17 @@ pub struct Status {
     /// The validated set of components.
     pub baseline: Baseline,
     /// The members.
-    pub nodes: Vec<NodeShown>,
+    pub nodes: Vec<NodeStatus>,
     /// The groups.
-    pub groups: Vec<GroupShown>,
+    pub groups: Vec<GroupStatus>,
     /// Conditions that need an administrator's attention.
     pub alarms: Vec<Alarm>,
 }
 
 /// The membership status of the responding node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct Standing {
+#[schema(as = Standing)]
+pub struct MembershipStatus {
     /// The machine-readable phase.
     pub phase: Phase,
     /// A human-readable description of the phase, such as the votes that are missing for quorum.
@@ -111,7 +112,8 @@ pub struct Baseline {
 
 /// The status of a node.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
-pub struct NodeShown {
+#[schema(as = NodeShown)]
+pub struct NodeStatus {
     /// The node name.
     pub name: String,
     /// The node ID.
@@ -125,7 +127,7 @@ pub struct NodeShown {
     /// Milliseconds since the last contact; null for the responding node and for a node that was never seen.
     pub last_seen_ms: Option<u64>,
     /// The node's network addresses and their states.
-    pub networks: Vec<NetworkShown>,
+    pub networks: Vec<NetworkStatus>,
     /// The resources and types that the node is not ready to run, with reasons.
     pub not_ready: Vec<NotReady>,
     /// The resources and types for which other nodes are preferred, with reasons.
@@ -164,7 +166,8 @@ pub enum NodeState {
 
 /// One address of a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct NetworkShown {
+#[schema(as = NetworkShown)]
+pub struct NetworkStatus {
     /// The address.
     pub address: String,
     /// Whether heartbeats arrive from this address.
@@ -194,7 +197,7 @@ pub struct NotReady {
     pub group: Option<String>,
     /// The severity of the restriction.
     #[serde(default)]
-    pub degree: Degree,
+    pub degree: ReadinessLevel,
     /// The reason for the restriction.
     pub reason: String,
 }
@@ -202,7 +205,8 @@ pub struct NotReady {
 /// The severity of a readiness restriction on a node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
-pub enum Degree {
+#[schema(as = Degree)]
+pub enum ReadinessLevel {
     /// The resource can run on the node, but other nodes are preferred.
     Lowered,
     /// The resource's components differ from the baseline. It is not started here while another node is ready.
@@ -214,7 +218,8 @@ pub enum Degree {
 
 /// The status of a group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct GroupShown {
+#[schema(as = GroupShown)]
+pub struct GroupStatus {
     /// The group name.
     pub name: String,
     /// `online`, `offline`, `pending`, `partial` or `failed`.
@@ -243,7 +248,7 @@ pub struct GroupShown {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub degraded: Option<String>,
     /// The resources of the group.
-    pub resources: Vec<ResourceShown>,
+    pub resources: Vec<ResourceStatus>,
     /// The nodes whose instances are promoted. Present only for a clone with roles.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub primaries: Option<Vec<String>>,
@@ -251,7 +256,8 @@ pub struct GroupShown {
 
 /// The status of a resource.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct ResourceShown {
+#[schema(as = ResourceShown)]
+pub struct ResourceStatus {
     /// The resource name.
     pub name: String,
     /// The resource type.

@@ -53,7 +53,8 @@ impl FenceRequest {
 
 /// A request to configure a passive tiebreaker (one that runs no Steadfast process) for a two-node cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct ThirdVoteRequest {
+#[schema(as = ThirdVoteRequest)]
+pub struct TiebreakerRequest {
     /// A file share witness that all nodes mount (`dir:/mnt/nas/steadfast`), a cloud witness
     /// (`s3:https://host/bucket/key`), a disk witness (`disk:/dev/disk/by-id/…`), or `fence` to use the nodes'
     /// fence devices.
@@ -65,7 +66,8 @@ pub struct ThirdVoteRequest {
 
 /// The status of the tiebreaker as seen by the responding node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct ThirdVoteShown {
+#[schema(as = ThirdVoteShown)]
+pub struct TiebreakerStatus {
     /// The location of the tiebreaker.
     pub place: String,
     /// The path, on each node, of the file that contains the credentials of the object store.

@@ -7,10 +7,10 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 /// The requests that a server has received, headers and body.
-pub(crate) type Seen = Arc<Mutex<Vec<String>>>;
+pub(crate) type RequestLog = Arc<Mutex<Vec<String>>>;
 
 /// Builds an HTTP response with a JSON body and a `Content-Length` header.
-pub(crate) fn json(status: &str, body: &str) -> Vec<u8> {
+pub(crate) fn json_response(status: &str, body: &str) -> Vec<u8> {
     format!(
         "HTTP/1.1 {status}\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
         body.len()
@@ -19,9 +19,9 @@ pub(crate) fn json(status: &str, body: &str) -> Vec<u8> {
 }
 
 /// Listens on a new Unix socket at `path` and sends `response` on every connection.
-pub(crate) fn on_socket(path: &Path, response: Vec<u8>) -> Seen {
+pub(crate) fn serve_on_socket(path: &Path, response: Vec<u8>) -> RequestLog {
     let listener = UnixListener::bind(path).unwrap();
-    let requests = Seen::default();
+    let requests = RequestLog::default();
     let record = Arc::clone(&requests);
     std::thread::spawn(move || {
         for stream in listener.incoming().map_while(Result::ok) {
@@ -32,10 +32,13 @@ pub(crate) fn on_socket(path: &Path, response: Vec<u8>) -> Seen {
 }
 
 /// Listens on a new TCP port and sends `response` on every connection, over TLS if `tls` is given.
-pub(crate) fn on_port(tls: Option<rustls::ServerConfig>, response: Vec<u8>) -> (model::Endpoint, Seen) {
+pub(crate) fn serve_on_port(
+    tls: Option<rustls::ServerConfig>,
+    response: Vec<u8>,
+) -> (model::Endpoint, RequestLog) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = model::Endpoint(listener.local_addr().unwrap());
-    let requests = Seen::default();
+    let requests = RequestLog::default();
     let record = Arc::clone(&requests);
     let tls = tls.map(Arc::new);
     std::thread::spawn(move || {
@@ -53,14 +56,14 @@ pub(crate) fn on_port(tls: Option<rustls::ServerConfig>, response: Vec<u8>) -> (
 }
 
 /// Serves one connection. An error ends only that connection.
-fn serve(mut stream: impl Read + Write, response: &[u8], requests: &Seen) {
-    if let Some(request) = request(&mut stream) {
+fn serve(mut stream: impl Read + Write, response: &[u8], requests: &RequestLog) {
+    if let Some(request) = read_request(&mut stream) {
         requests.lock().unwrap().push(request);
         let _ = stream.write_all(response).and_then(|()| stream.flush());
     }
 }
 
-fn request(stream: &mut impl Read) -> Option<String> {
+fn read_request(stream: &mut impl Read) -> Option<String> {
     let mut bytes = Vec::new();
     let mut chunk = [0; 4096];
     loop {

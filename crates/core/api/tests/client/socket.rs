@@ -1,22 +1,22 @@
 //! Requests over the local Unix socket.
 
-use crate::server::{json, on_socket};
-use api::client::{Cause, Client, ClientError};
+use crate::server::{json_response, serve_on_socket};
+use api::client::{Client, ClientError, ConnectionError};
 use api::{Problem, ProblemKind, TokenRequest};
 use tempfile::tempdir;
 
 #[tokio::test]
-async fn a_missing_socket_names_the_path_and_the_next_command() {
+async fn missing_socket_error_names_path_and_next_command() {
     let error = Client::unix("/nonexistent/steadfast.sock").export().await.unwrap_err();
     let ClientError::Unreachable { tried } = &error else { panic!("{error:?}") };
-    assert_eq!(tried[0].cause, Cause::SocketMissing);
-    assert_eq!(error.what(), "the local Steadfast daemon cannot be reached");
-    assert!(error.why()[0].starts_with("/nonexistent/steadfast.sock: no such socket"), "{error}");
-    assert!(error.next().unwrap().contains("systemctl status steadfast"));
+    assert_eq!(tried[0].cause, ConnectionError::SocketMissing);
+    assert_eq!(error.summary(), "the local Steadfast daemon cannot be reached");
+    assert!(error.causes()[0].starts_with("/nonexistent/steadfast.sock: no such socket"), "{error}");
+    assert!(error.next_command().unwrap().contains("systemctl status steadfast"));
 }
 
 #[tokio::test]
-async fn a_socket_that_a_killed_daemon_left_behind_is_told_from_a_missing_one() {
+async fn stale_socket_is_distinguished_from_missing_socket() {
     let dir = tempdir().unwrap();
     let path = dir.path().join("s");
     drop(std::os::unix::net::UnixListener::bind(&path).unwrap());
@@ -25,11 +25,11 @@ async fn a_socket_that_a_killed_daemon_left_behind_is_told_from_a_missing_one() 
 }
 
 #[tokio::test]
-async fn requests_carry_their_path_and_body_and_answers_are_typed() {
+async fn request_is_encoded_and_response_is_decoded() {
     let dir = tempdir().unwrap();
     let path = dir.path().join("s");
     let body = r#"{"token":"sfj1_x","expires":"2026-11-22T18:30:00.000Z","address":"10.0.0.1:7400"}"#;
-    let requests = on_socket(&path, json("200 OK", body));
+    let requests = serve_on_socket(&path, json_response("200 OK", body));
     let request = TokenRequest { node: Some("n2".to_owned()), ttl_s: None, witness: false };
     assert_eq!(Client::unix(&path).token_create(&request).await.unwrap().token, "sfj1_x");
     let requests = requests.lock().unwrap().remove(0);
@@ -39,12 +39,12 @@ async fn requests_carry_their_path_and_body_and_answers_are_typed() {
 }
 
 #[tokio::test]
-async fn a_problem_arrives_as_it_was_sent() {
+async fn problem_is_returned_unchanged() {
     let dir = tempdir().unwrap();
     let path = dir.path().join("s");
     let sent =
         Problem::new(ProblemKind::NoQuorum, "no quorum: n2 and n3 are missing").next("steadfast status");
-    on_socket(&path, json("503 Service Unavailable", &serde_json::to_string(&sent).unwrap()));
+    serve_on_socket(&path, json_response("503 Service Unavailable", &serde_json::to_string(&sent).unwrap()));
     let node = "n2".parse().unwrap();
     match Client::unix(&path).evict(&node).await.unwrap_err() {
         ClientError::Problem(problem) => assert_eq!(*problem, sent),
@@ -53,41 +53,41 @@ async fn a_problem_arrives_as_it_was_sent() {
 }
 
 #[tokio::test]
-async fn what_is_not_steadfast_is_called_foreign() {
+async fn other_servers_cause_invalid_response_error() {
     let page = "<html>Welcome to nginx</html>";
     for response in [
-        json("200 OK", page),
-        json("404 Not Found", page),
-        json("200 OK", r#"{"revision":"x"}"#),
+        json_response("200 OK", page),
+        json_response("404 Not Found", page),
+        json_response("200 OK", r#"{"revision":"x"}"#),
         b"SSH-2.0-OpenSSH_9.2\r\n".to_vec(),
     ] {
         let dir = tempdir().unwrap();
         let path = dir.path().join("s");
-        on_socket(&path, response);
+        serve_on_socket(&path, response);
         let error = Client::unix(&path).export().await.unwrap_err();
-        assert!(matches!(error, ClientError::Foreign { .. }), "{error:?}");
+        assert!(matches!(error, ClientError::InvalidResponse { .. }), "{error:?}");
     }
 }
 
 #[tokio::test]
-async fn an_answer_without_end_is_not_collected() {
+async fn oversized_response_is_rejected() {
     let dir = tempdir().unwrap();
     let path = dir.path().join("s");
     let size = 65 << 20;
     let head = format!("HTTP/1.1 200 OK\r\nContent-Length: {size}\r\n\r\n");
-    on_socket(&path, [head.into_bytes(), vec![b' '; size]].concat());
+    serve_on_socket(&path, [head.into_bytes(), vec![b' '; size]].concat());
     let error = Client::unix(&path).export().await.unwrap_err();
     assert!(error.to_string().contains("larger than 64 MiB"), "{error}");
 }
 
 #[tokio::test]
-async fn a_write_without_an_answer_says_that_nobody_knows() {
+async fn write_without_response_has_unknown_outcome() {
     let dir = tempdir().unwrap();
     let path = dir.path().join("s");
-    on_socket(&path, Vec::new());
+    serve_on_socket(&path, Vec::new());
     let node = "n2".parse().unwrap();
     let error = Client::unix(&path).evict(&node).await.unwrap_err();
-    assert!(matches!(error, ClientError::Unanswered(_)), "{error:?}");
+    assert!(matches!(error, ClientError::NoResponse(_)), "{error:?}");
     assert!(error.to_string().contains("outcome is unknown"), "{error}");
     let error = Client::unix(&path).export().await.unwrap_err();
     assert!(matches!(error, ClientError::Unreachable { .. }), "a read changed nothing: {error:?}");

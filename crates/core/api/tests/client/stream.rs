@@ -1,6 +1,6 @@
 //! The live event stream.
 
-use crate::server::{json, on_socket};
+use crate::server::{json_response, serve_on_socket};
 use api::EventQuery;
 use api::client::{Client, ClientError};
 use tempfile::tempdir;
@@ -13,11 +13,11 @@ fn stream(body: &str) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn events_arrive_one_by_one_until_the_node_ends_the_stream() {
+async fn events_are_delivered_until_stream_ends() {
     let dir = tempdir().unwrap();
     let path = dir.path().join("s");
     let body = format!(": alive\n\ndata: {EVENT}\n\nevent: later-invention\ndata: 1\n\ndata: {EVENT}\n\n");
-    let requests = on_socket(&path, stream(&body));
+    let requests = serve_on_socket(&path, stream(&body));
     let query = EventQuery { since: Some("15m".to_owned()), ..EventQuery::default() };
     let mut stream = Client::unix(&path).events_stream(&query).await.unwrap();
     assert_eq!(stream.next().await.unwrap().unwrap().seq, 17);
@@ -28,24 +28,24 @@ async fn events_arrive_one_by_one_until_the_node_ends_the_stream() {
 }
 
 #[tokio::test]
-async fn a_stream_that_breaks_in_the_middle_is_an_error_and_not_its_end() {
+async fn truncated_stream_is_error() {
     let dir = tempdir().unwrap();
     let path = dir.path().join("s");
-    on_socket(&path, json("200 OK", EVENT).iter().take(120).copied().collect());
+    serve_on_socket(&path, json_response("200 OK", EVENT).iter().take(120).copied().collect());
     let mut stream = Client::unix(&path).events_stream(&EventQuery::default()).await.unwrap();
     assert!(matches!(stream.next().await, Err(ClientError::Unreachable { .. })));
 }
 
 #[tokio::test]
-async fn what_is_not_an_event_and_what_is_refused_are_told() {
+async fn invalid_event_and_rejected_request_are_errors() {
     let dir = tempdir().unwrap();
     let path = dir.path().join("s");
-    on_socket(&path, stream("data: {}\n\n"));
+    serve_on_socket(&path, stream("data: {}\n\n"));
     let mut stream = Client::unix(&path).events_stream(&EventQuery::default()).await.unwrap();
-    assert!(matches!(stream.next().await, Err(ClientError::Foreign { .. })));
+    assert!(matches!(stream.next().await, Err(ClientError::InvalidResponse { .. })));
 
     let path = dir.path().join("t");
-    on_socket(&path, json("403 Forbidden", r#"{"kind":"forbidden","message":"you may not"}"#));
+    serve_on_socket(&path, json_response("403 Forbidden", r#"{"kind":"forbidden","message":"you may not"}"#));
     let refused = Client::unix(&path).events_stream(&EventQuery::default()).await.err().unwrap();
     assert!(matches!(refused, ClientError::Problem(_)), "{refused:?}");
 }

@@ -1,37 +1,37 @@
 //! Checks the health checks and failure policies of resources against each other and against their group.
 
 use crate::findings::Findings;
-use crate::place::At;
-use crate::read::{PlacedGroup, PlacedResource};
+use crate::place::Located;
+use crate::read::{LocatedGroup, LocatedResource};
 use crate::types;
 use model::ResourceName;
 use model::desired::{AnyOf, OnFail};
 use std::collections::BTreeSet;
 
 /// The default health check intervals, which apply unless the type specifies others.
-const LOOKS_ALIVE_MS: u64 = 5_000;
-const IS_ALIVE_MS: u64 = 60_000;
+const DEFAULT_LOOKS_ALIVE_MS: u64 = 5_000;
+const DEFAULT_IS_ALIVE_MS: u64 = 60_000;
 
-pub(super) fn check(group: &PlacedGroup, findings: &mut Findings<'_>) {
+pub(super) fn check(group: &LocatedGroup, findings: &mut Findings<'_>) {
     for resource in &group.resources {
-        looks(resource, findings);
-        migration(group, resource, findings);
-        failures(resource, findings);
-        unmanaged(group, resource, findings);
+        check_intervals(resource, findings);
+        check_live_migration(group, resource, findings);
+        check_failure_policy(resource, findings);
+        check_unmanaged(group, resource, findings);
     }
-    optional(group, findings);
+    check_optional_dependencies(group, findings);
 }
 
-fn looks(resource: &PlacedResource, findings: &mut Findings<'_>) {
+fn check_intervals(resource: &LocatedResource, findings: &mut Findings<'_>) {
     let care = &resource.care;
     let (quick_ms, thorough_ms) = (care.value.looks_alive_ms, care.value.is_alive_ms);
     let (Some(span), true) = (
         care.looks_alive.as_ref().or(care.is_alive.as_ref()),
-        quick_ms.unwrap_or(LOOKS_ALIVE_MS) > thorough_ms.unwrap_or(IS_ALIVE_MS),
+        quick_ms.unwrap_or(DEFAULT_LOOKS_ALIVE_MS) > thorough_ms.unwrap_or(DEFAULT_IS_ALIVE_MS),
     ) else {
         return;
     };
-    let label = resource.what();
+    let label = resource.label();
     match (quick_ms, thorough_ms) {
         (Some(_), Some(_)) => {
             let message = format!(
@@ -58,23 +58,23 @@ fn looks(resource: &PlacedResource, findings: &mut Findings<'_>) {
 }
 
 /// A group moves as a unit, so a resource that uses live migration must be the only one in its group.
-fn migration(group: &PlacedGroup, resource: &PlacedResource, findings: &mut Findings<'_>) {
+fn check_live_migration(group: &LocatedGroup, resource: &LocatedResource, findings: &mut Findings<'_>) {
     let Some(span) = resource.care.live_migration.as_ref().filter(|_| resource.care.value.live_migration)
     else {
         return;
     };
-    let label = resource.what();
+    let label = resource.label();
     if group.policy.clones.is_some() {
         let message = format!(
             "{label} cannot use live migration: {} is a clone, and clone instances do not move",
-            group.what()
+            group.label()
         );
         findings.error(span, message);
     } else if group.resources.len() > 1 {
         let message = format!(
             "{label} cannot use live migration: a group moves as a unit, and {} has {} resources; move the \
              resource to its own group and start the other group after it",
-            group.what(),
+            group.label(),
             group.resources.len()
         );
         findings.error(span, message);
@@ -90,9 +90,9 @@ fn migration(group: &PlacedGroup, resource: &PlacedResource, findings: &mut Find
     }
 }
 
-fn failures(resource: &PlacedResource, findings: &mut Findings<'_>) {
+fn check_failure_policy(resource: &LocatedResource, findings: &mut Findings<'_>) {
     let care = &resource.care;
-    let (label, on_fail) = (resource.what(), care.value.on_fail);
+    let (label, on_fail) = (resource.label(), care.value.on_fail);
     let word = on_fail.as_str();
     if let Some(span) = &care.optional
         && care.value.optional
@@ -113,13 +113,13 @@ fn failures(resource: &PlacedResource, findings: &mut Findings<'_>) {
     }
 }
 
-fn unmanaged(group: &PlacedGroup, resource: &PlacedResource, findings: &mut Findings<'_>) {
+fn check_unmanaged(group: &LocatedGroup, resource: &LocatedResource, findings: &mut Findings<'_>) {
     let care = &resource.care;
     let group_unmanaged = group.policy.value.unmanaged;
-    let label = resource.what();
+    let label = resource.label();
     match &care.unmanaged {
         Some(at) if group_unmanaged && !at.value => {
-            let message = format!("{label} cannot be managed: {} is unmanaged", group.what());
+            let message = format!("{label} cannot be managed: {} is unmanaged", group.label());
             findings.error(&at.span, message);
         }
         _ if !group_unmanaged && !care.value.unmanaged => {}
@@ -127,8 +127,9 @@ fn unmanaged(group: &PlacedGroup, resource: &PlacedResource, findings: &mut Find
             if let Some(span) = &care.on_fail
                 && care.value.on_fail != OnFail::Ignore
             {
-                let message =
-                    format!("`on_fail` of {label} has no effect: no action is taken when an unmanaged resource fails");
+                let message = format!(
+                    "`on_fail` of {label} has no effect: no action is taken when an unmanaged resource fails"
+                );
                 findings.warning(span, message);
             }
         }
@@ -136,13 +137,13 @@ fn unmanaged(group: &PlacedGroup, resource: &PlacedResource, findings: &mut Find
 }
 
 /// Warns if a required resource depends on an optional one, which effectively makes that one required too.
-fn optional(group: &PlacedGroup, findings: &mut Findings<'_>) {
+fn check_optional_dependencies(group: &LocatedGroup, findings: &mut Findings<'_>) {
     let (optional, needed): (Vec<_>, Vec<_>) =
         group.resources.iter().partition(|resource| resource.care.value.optional);
     let names: BTreeSet<&ResourceName> =
         optional.iter().filter_map(|resource| Some(&resource.name.as_ref()?.value)).collect();
     for resource in needed {
-        let is_optional = |entry: &&AnyOf<At<ResourceName>>| {
+        let is_optional = |entry: &&AnyOf<Located<ResourceName>>| {
             entry.names().iter().all(|needed| names.contains(&needed.value))
         };
         let entry = resource.depends_on.iter().find(is_optional);
@@ -150,7 +151,7 @@ fn optional(group: &PlacedGroup, findings: &mut Findings<'_>) {
             let message = format!(
                 "{} depends on the optional resource `{}`: if that resource cannot be kept running, the group \
                  fails too, unless both resources are optional",
-                resource.what(),
+                resource.label(),
                 needed.value
             );
             findings.warning(&needed.span, message);

@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 /// The search repeatedly removes vertices without successors. Every remaining vertex has a remaining
 /// successor, so following successors must lead into a cycle. It is iterative because a chain can be as
 /// long as the file.
-pub(super) fn circles(mut needs: Vec<Vec<usize>>, mut report: impl FnMut(&[usize]) -> Heard) {
-    while let Some(cycle) = first_circle(&needs) {
-        if report(&cycle) == Heard::Enough {
+pub(super) fn find_cycles(mut needs: Vec<Vec<usize>>, mut report: impl FnMut(&[usize]) -> Search) {
+    while let Some(cycle) = first_cycle(&needs) {
+        if report(&cycle) == Search::Stop {
             return;
         }
         for vertex in cycle {
@@ -21,18 +21,18 @@ pub(super) fn circles(mut needs: Vec<Vec<usize>>, mut report: impl FnMut(&[usize
 
 /// Whether to continue searching for cycles.
 #[derive(PartialEq, Eq)]
-pub(super) enum Heard {
-    Enough,
-    GoOn,
+pub(super) enum Search {
+    Stop,
+    Continue,
 }
 
 /// Returns the edges of a cycle, including the edge from the last vertex to the first.
-pub(super) fn steps(cycle: &[usize]) -> impl Iterator<Item = (usize, usize)> {
+pub(super) fn cycle_edges(cycle: &[usize]) -> impl Iterator<Item = (usize, usize)> {
     cycle.iter().copied().zip(cycle.iter().copied().cycle().skip(1))
 }
 
 /// Joins the items for a message, truncating a long list.
-pub(super) fn abridged(mut items: Vec<String>, separator: &str) -> String {
+pub(super) fn join_truncated(mut items: Vec<String>, separator: &str) -> String {
     /// The maximum number of items that keeps a message readable.
     const SHOWN_MAX: usize = 12;
     let more = items.len().saturating_sub(SHOWN_MAX);
@@ -43,7 +43,7 @@ pub(super) fn abridged(mut items: Vec<String>, separator: &str) -> String {
     items.join(separator)
 }
 
-fn first_circle(needs: &[Vec<usize>]) -> Option<Vec<usize>> {
+fn first_cycle(needs: &[Vec<usize>]) -> Option<Vec<usize>> {
     let mut needed_by: Vec<Vec<usize>> = vec![Vec::new(); needs.len()];
     let mut open: Vec<usize> = needs.iter().map(Vec::len).collect();
     for (vertex, others) in needs.iter().enumerate() {
@@ -79,26 +79,26 @@ fn first_circle(needs: &[Vec<usize>]) -> Option<Vec<usize>> {
 mod tests {
     use super::*;
 
-    fn found(needs: &[&[usize]]) -> Vec<Vec<usize>> {
+    fn all_cycles(needs: &[&[usize]]) -> Vec<Vec<usize>> {
         let mut all = Vec::new();
-        circles(needs.iter().map(|list| list.to_vec()).collect(), |cycle| {
+        find_cycles(needs.iter().map(|list| list.to_vec()).collect(), |cycle| {
             all.push(cycle.to_vec());
-            Heard::GoOn
+            Search::Continue
         });
         all
     }
 
     #[test]
-    fn every_circle_is_told_once_and_a_chain_is_none() {
-        assert_eq!(found(&[&[1], &[2], &[]]), Vec::<Vec<usize>>::new());
-        assert_eq!(found(&[&[1], &[0], &[3], &[4], &[2]]), [vec![0, 1], vec![2, 3, 4]]);
-        assert_eq!(found(&[&[1, 2], &[], &[0, 1]]), [vec![0, 2]]);
+    fn each_cycle_is_reported_once() {
+        assert_eq!(all_cycles(&[&[1], &[2], &[]]), Vec::<Vec<usize>>::new());
+        assert_eq!(all_cycles(&[&[1], &[0], &[3], &[4], &[2]]), [vec![0, 1], vec![2, 3, 4]]);
+        assert_eq!(all_cycles(&[&[1, 2], &[], &[0, 1]]), [vec![0, 2]]);
     }
 
     #[test]
-    fn a_long_circle_is_told_by_its_beginning() {
+    fn long_cycle_is_truncated() {
         let names: Vec<String> = (0..20).map(|number| number.to_string()).collect();
-        assert!(abridged(names, ", ").ends_with("10, 11, … and 8 more"));
-        assert_eq!(steps(&[4, 7, 9]).collect::<Vec<_>>(), [(4, 7), (7, 9), (9, 4)]);
+        assert!(join_truncated(names, ", ").ends_with("10, 11, … and 8 more"));
+        assert_eq!(cycle_edges(&[4, 7, 9]).collect::<Vec<_>>(), [(4, 7), (7, 9), (9, 4)]);
     }
 }

@@ -10,53 +10,56 @@ mod separate;
 
 use crate::findings::Findings;
 use crate::place::Span;
-use crate::read::{PlacedGroup, PlacedResource};
-use claim::{Claim, claims};
+use crate::read::{LocatedGroup, LocatedResource};
+use claim::{Claim, resource_claims};
 use std::collections::BTreeMap;
 
 /// Two groups, identified by their indexes in the file.
-pub(crate) type Pair = (usize, usize);
+pub(crate) type GroupIndexPair = (usize, usize);
 
 /// The maximum number of resources tracked per claim. No cluster keeps more groups than this apart.
-const HOLDERS_MAX: usize = 8;
+const CLAIMANTS_MAX: usize = 8;
 
 /// A resource with a claim.
 #[derive(Clone)]
-struct Holder<'g> {
-    place: usize,
-    group: &'g PlacedGroup,
-    resource: &'g PlacedResource,
+struct Claimant<'g> {
+    group_index: usize,
+    group: &'g LocatedGroup,
+    resource: &'g LocatedResource,
     /// The span of the claimed value.
     span: Span,
 }
 
-impl Holder<'_> {
-    fn what(&self) -> String {
-        format!("{} of {}", self.resource.what(), self.group.what())
+impl Claimant<'_> {
+    fn label(&self) -> String {
+        format!("{} of {}", self.resource.label(), self.group.label())
     }
 }
 
 /// Reports conflicting claims. Returns the pairs of groups that should be placed on different nodes.
-pub(super) fn check(groups: &[PlacedGroup], findings: &mut Findings<'_>) -> Vec<Pair> {
-    let mut held: BTreeMap<Claim, Vec<Holder<'_>>> = BTreeMap::new();
+pub(super) fn check(groups: &[LocatedGroup], findings: &mut Findings<'_>) -> Vec<GroupIndexPair> {
+    let mut held: BTreeMap<Claim, Vec<Claimant<'_>>> = BTreeMap::new();
     let mut apart = Vec::new();
     for (index, group) in groups.iter().enumerate() {
         for resource in &group.resources {
-            for (claim, span) in claims(resource) {
-                let claimant = Holder { place: index, group, resource, span };
-                let conflicts = claim.rivals().into_iter().filter_map(|key| held.get(&key)).flatten();
-                let conflicts: Vec<_> =
-                    conflicts.filter(|existing| separate::collide(&claim, existing, &claimant)).collect();
+            for (claim, span) in resource_claims(resource) {
+                let claimant = Claimant { group_index: index, group, resource, span };
+                let conflicts =
+                    claim.conflicting_keys().into_iter().filter_map(|key| held.get(&key)).flatten();
+                let conflicts: Vec<_> = conflicts
+                    .filter(|existing| separate::can_conflict(&claim, existing, &claimant))
+                    .collect();
                 if let Some(first) = conflicts.first() {
-                    report(&claim, first, &claimant, findings);
+                    report_conflict(&claim, first, &claimant, findings);
                 }
-                if !claim.is_of_cluster() {
-                    let others = conflicts.iter().filter(|existing| separate::may_be_kept_apart(existing, &claimant));
-                    apart.extend(others.map(|existing| (existing.place, index)));
+                if !claim.is_cluster_wide() {
+                    let others =
+                        conflicts.iter().filter(|existing| separate::may_be_kept_apart(existing, &claimant));
+                    apart.extend(others.map(|existing| (existing.group_index, index)));
                 }
                 for key in claim.keys() {
                     let claimants = held.entry(key).or_default();
-                    if claimants.len() < HOLDERS_MAX {
+                    if claimants.len() < CLAIMANTS_MAX {
                         claimants.push(claimant.clone());
                     }
                 }
@@ -68,13 +71,13 @@ pub(super) fn check(groups: &[PlacedGroup], findings: &mut Findings<'_>) -> Vec<
     apart
 }
 
-fn report(claim: &Claim, first: &Holder<'_>, second: &Holder<'_>, findings: &mut Findings<'_>) {
+fn report_conflict(claim: &Claim, first: &Claimant<'_>, second: &Claimant<'_>, findings: &mut Findings<'_>) {
     let line = findings.line(&first.span);
-    let (label, other) = (second.what(), first.what());
+    let (label, other) = (second.label(), first.label());
     let message = format!("{label} uses {claim}, which is already used by {other} (line {line})");
-    if claim.is_of_cluster() {
+    if claim.is_cluster_wide() {
         findings.error(&second.span, message);
-    } else if first.place == second.place {
+    } else if first.group_index == second.group_index {
         findings.warning(&second.span, format!("{message}; they conflict on the same node"));
     } else {
         let message = format!(

@@ -1,13 +1,13 @@
 //! Checks clones, and the keys that are valid only for clones.
 
 use super::links::{Link, Links};
-use super::order::name;
-use super::together::is_single;
+use super::order::group_name;
+use super::together::runs_on_one_node;
 use crate::findings::Findings;
-use crate::read::{PlacedClones, PlacedGroup};
-use model::desired::{Exclusive, OnFail, Place};
+use crate::read::{LocatedClones, LocatedGroup};
+use model::desired::{Exclusive, OnFail, SeparationScope};
 
-pub(super) fn check(groups: &[PlacedGroup], links: &Links<'_>, findings: &mut Findings<'_>) {
+pub(super) fn check(groups: &[LocatedGroup], links: &Links<'_>, findings: &mut Findings<'_>) {
     let is_clone = |index: usize| groups[index].policy.clones.is_some();
     let mut needed_by_a_clone = vec![false; groups.len()];
     let mut kept_apart = vec![false; groups.len()];
@@ -24,34 +24,34 @@ pub(super) fn check(groups: &[PlacedGroup], links: &Links<'_>, findings: &mut Fi
         }
     }
     for (index, group) in groups.iter().enumerate() {
-        roles(group, findings);
+        check_primary_references(group, findings);
         if let Some(clones) = &group.policy.clones {
-            counts(group, clones, findings);
-            only_one_can(group, findings);
-            follows_one(group, groups, &links.runs_with[index], findings);
+            check_instance_counts(group, clones, findings);
+            check_exclusive_resources(group, findings);
+            check_colocation(group, groups, &links.runs_with[index], findings);
             if let Some(span) = clones.interleave.as_ref().filter(|_| clones.value.interleave)
                 && !needed_by_a_clone[index]
             {
                 let message = format!(
                     "`interleave` of {} has no effect: no other clone starts after it",
-                    group.what()
+                    group.label()
                 );
                 findings.warning(span, message);
             }
         } else if let Some(apart) = &group.policy.apart_by
-            && apart.value != Place::Node
+            && apart.value != SeparationScope::Node
             && !kept_apart[index]
         {
             let message = format!(
                 "`apart_by` of {} has no effect: the group is not a clone and is not kept apart from another group",
-                group.what()
+                group.label()
             );
             findings.warning(&apart.span, message);
         }
     }
 }
 
-fn counts(group: &PlacedGroup, clones: &PlacedClones, findings: &mut Findings<'_>) {
+fn check_instance_counts(group: &LocatedGroup, clones: &LocatedClones, findings: &mut Findings<'_>) {
     let value = clones.value;
     let owners = u32::try_from(group.possible.len()).ok().filter(|owners| *owners > 0);
     let most = [value.max, owners].into_iter().flatten().min();
@@ -65,22 +65,21 @@ fn counts(group: &PlacedGroup, clones: &PlacedClones, findings: &mut Findings<'_
     if let (Some(most), Some(max), Some(owners)) = (value.max, &clones.max, owners)
         && most > owners
     {
-        let message =
-            format!("`max` is {most}, but {} has only {owners} possible owners", group.what());
+        let message = format!("`max` is {most}, but {} has only {owners} possible owners", group.label());
         findings.warning(max, message);
     }
     for (key, count, span) in
         [("min", value.min, &clones.min), ("primaries", value.primaries, &clones.primaries)]
     {
         if let Some(most) = most.filter(|most| count > *most) {
-            let message = format!("`{key}` of {} is {count}, but {}", group.what(), describe_limit(most));
+            let message = format!("`{key}` of {} is {count}, but {}", group.label(), describe_limit(most));
             findings.error(span.as_ref().unwrap_or(&clones.span), message);
         }
     }
 }
 
 /// Rejects an address or disk in a clone. Having one active on several nodes is what a cluster must prevent.
-fn only_one_can(group: &PlacedGroup, findings: &mut Findings<'_>) {
+fn check_exclusive_resources(group: &LocatedGroup, findings: &mut Findings<'_>) {
     for resource in &group.resources {
         let Some(spec) = &resource.spec else { continue };
         let kind = spec.kind.as_str();
@@ -90,8 +89,8 @@ fn only_one_can(group: &PlacedGroup, findings: &mut Findings<'_>) {
             let message = format!(
                 "{} (type `{kind}`) can be active on only one node at a time, but {} is a clone: move the \
                  resource to its own group that `runs_with` the clone",
-                resource.what(),
-                group.what()
+                resource.label(),
+                group.label()
             );
             findings.error(&resource.span, message);
         }
@@ -99,38 +98,38 @@ fn only_one_can(group: &PlacedGroup, findings: &mut Findings<'_>) {
 }
 
 /// Warns if a clone is colocated with a target that runs on only one node.
-fn follows_one(
-    group: &PlacedGroup,
-    groups: &[PlacedGroup],
+fn check_colocation(
+    group: &LocatedGroup,
+    groups: &[LocatedGroup],
     others: &[Link<'_>],
     findings: &mut Findings<'_>,
 ) {
-    let single = others.iter().find(|link| is_single(&groups[link.to], link.primary));
+    let single = others.iter().find(|link| runs_on_one_node(&groups[link.to], link.primary));
     if let Some(link) = single {
         let primary = if link.primary { ":primary" } else { "" };
         let message = format!(
             "{} is a clone but runs with `{}{primary}`, which runs on one node: only one instance will run",
-            group.what(),
-            name(groups, link.to)
+            group.label(),
+            group_name(groups, link.to)
         );
         findings.warning(link.span, message);
     }
 }
 
 /// Rejects settings that refer to the primary in a group that has none.
-fn roles(group: &PlacedGroup, findings: &mut Findings<'_>) {
+fn check_primary_references(group: &LocatedGroup, findings: &mut Findings<'_>) {
     if group.policy.clones.as_ref().is_some_and(|clones| clones.value.primaries > 0) {
         return;
     }
-    let why = format!("{} has no `primaries` in `[group.clones]`", group.what());
+    let why = format!("{} has no `primaries` in `[group.clones]`", group.label());
     for rule in group.policy.rules.iter().filter(|rule| rule.at.value.primary) {
-        findings.error(&rule.at.span, format!("{} refers to the primary, but {why}", rule.what));
+        findings.error(&rule.at.span, format!("{} refers to the primary, but {why}", rule.label));
     }
     for resource in &group.resources {
         if let Some(span) = &resource.care.on_fail
             && resource.care.value.on_fail == OnFail::Demote
         {
-            let message = format!("{} cannot be demoted on failure: {why}", resource.what());
+            let message = format!("{} cannot be demoted on failure: {why}", resource.label());
             findings.error_with(span, message, Some("\"restart\"".to_owned()));
         }
     }

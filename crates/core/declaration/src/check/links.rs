@@ -4,8 +4,8 @@
 //! the file.
 
 use crate::findings::Findings;
-use crate::place::{At, Span};
-use crate::read::PlacedGroup;
+use crate::place::{Located, Span};
+use crate::read::LocatedGroup;
 use model::GroupName;
 use model::desired::Target;
 use std::collections::BTreeMap;
@@ -32,19 +32,20 @@ pub(super) struct Links<'g> {
 }
 
 /// A map from group names to indexes.
-pub(super) struct Names<'g> {
-    place_of: BTreeMap<&'g GroupName, usize>,
+pub(super) struct GroupIndex<'g> {
+    index_of: BTreeMap<&'g GroupName, usize>,
     all_known: bool,
 }
 
-impl<'g> Names<'g> {
-    pub(super) fn new(groups: &'g [PlacedGroup]) -> Self {
+impl<'g> GroupIndex<'g> {
+    pub(super) fn new(groups: &'g [LocatedGroup]) -> Self {
         let mut index_of = BTreeMap::new();
-        for (index, name) in groups.iter().enumerate().filter_map(|(at, group)| Some((at, group.name.as_ref()?)))
+        for (index, name) in
+            groups.iter().enumerate().filter_map(|(at, group)| Some((at, group.name.as_ref()?)))
         {
             index_of.entry(&name.value).or_insert(index);
         }
-        Self { place_of: index_of, all_known: groups.iter().all(|group| group.name.is_some()) }
+        Self { index_of, all_known: groups.iter().all(|group| group.name.is_some()) }
     }
 
     /// Returns the index of the group that `referrer` names in `key`. Reports an error if there is none.
@@ -56,11 +57,12 @@ impl<'g> Names<'g> {
         span: &Span,
         findings: &mut Findings<'_>,
     ) -> Option<usize> {
-        let found = self.place_of.get(name).copied();
+        let found = self.index_of.get(name).copied();
         // If a group has an invalid name, the reference may be to that group.
         if found.is_none() && self.all_known {
-            let message = format!("`{key}` of {referrer} refers to `{name}`, but there is no such group in the file");
-            let valid = self.place_of.keys().map(|name| name.as_str());
+            let message =
+                format!("`{key}` of {referrer} refers to `{name}`, but there is no such group in the file");
+            let valid = self.index_of.keys().map(|name| name.as_str());
             findings.error_near(span, message, name.as_str(), valid);
         }
         found
@@ -68,13 +70,13 @@ impl<'g> Names<'g> {
 }
 
 /// Resolves all references. A reference from a group to itself is an error and produces no link.
-pub(super) fn links<'g>(groups: &'g [PlacedGroup], findings: &mut Findings<'_>) -> Links<'g> {
-    let names = Names::new(groups);
+pub(super) fn resolve_links<'g>(groups: &'g [LocatedGroup], findings: &mut Findings<'_>) -> Links<'g> {
+    let names = GroupIndex::new(groups);
     let mut links = Links::default();
     for (index, group) in groups.iter().enumerate() {
-        let mut reader = Reader { names: &names, groups, group, place: index, findings };
+        let mut reader = LinkResolver { names: &names, groups, group, index, findings };
         let policy = &group.policy;
-        links.anti_affinity.push(reader.plain(
+        links.anti_affinity.push(reader.resolve_names(
             "anti_affinity",
             "have anti-affinity with itself",
             &group.anti_affinity,
@@ -84,36 +86,47 @@ pub(super) fn links<'g>(groups: &'g [PlacedGroup], findings: &mut Findings<'_>) 
         links.near.push(reader.targets("near", "be near itself", &policy.near));
         let start_after = policy.start_after.iter().flat_map(|entry| entry.names());
         links.start_after.push(reader.targets("start_after", "start after itself", start_after));
-        links.prefer_after.push(reader.plain("prefer_after", "start after itself", &policy.prefer_after));
+        links.prefer_after.push(reader.resolve_names(
+            "prefer_after",
+            "start after itself",
+            &policy.prefer_after,
+        ));
     }
     links
 }
 
 /// Resolves the references of one group.
-struct Reader<'r, 'g, 't> {
-    names: &'r Names<'g>,
-    groups: &'g [PlacedGroup],
-    group: &'g PlacedGroup,
-    place: usize,
+struct LinkResolver<'r, 'g, 't> {
+    names: &'r GroupIndex<'g>,
+    groups: &'g [LocatedGroup],
+    group: &'g LocatedGroup,
+    index: usize,
     findings: &'r mut Findings<'t>,
 }
 
-impl<'g> Reader<'_, 'g, '_> {
-    fn plain(&mut self, key: &str, self_reference: &str, named: &'g [At<GroupName>]) -> Vec<Link<'g>> {
-        named.iter().filter_map(|at| self.link(key, self_reference, &at.value, false, &at.span)).collect()
+impl<'g> LinkResolver<'_, 'g, '_> {
+    fn resolve_names(
+        &mut self,
+        key: &str,
+        self_reference: &str,
+        named: &'g [Located<GroupName>],
+    ) -> Vec<Link<'g>> {
+        named.iter().filter_map(|at| self.resolve(key, self_reference, &at.value, false, &at.span)).collect()
     }
 
     fn targets(
         &mut self,
         key: &str,
         self_reference: &str,
-        named: impl IntoIterator<Item = &'g At<Target>>,
+        named: impl IntoIterator<Item = &'g Located<Target>>,
     ) -> Vec<Link<'g>> {
-        let resolve = |at: &'g At<Target>| self.link(key, self_reference, &at.value.group, at.value.primary, &at.span);
+        let resolve = |at: &'g Located<Target>| {
+            self.resolve(key, self_reference, &at.value.group, at.value.primary, &at.span)
+        };
         named.into_iter().filter_map(resolve).collect()
     }
 
-    fn link(
+    fn resolve(
         &mut self,
         key: &str,
         self_reference: &str,
@@ -121,13 +134,13 @@ impl<'g> Reader<'_, 'g, '_> {
         primary: bool,
         span: &'g Span,
     ) -> Option<Link<'g>> {
-        let referrer = self.group.what();
+        let referrer = self.group.label();
         if self.group.name.as_ref().is_some_and(|own| own.value == *name) {
             self.findings.error(span, format!("{referrer} cannot {self_reference}"));
             return None;
         }
         let to = self.names.find(&referrer, key, name, span, self.findings)?;
-        if to == self.place {
+        if to == self.index {
             return None;
         }
         let clones = self.groups[to].policy.clones.as_ref();

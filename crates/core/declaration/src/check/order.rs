@@ -6,69 +6,70 @@
 //! Every alternative counts as an edge. Otherwise the cluster would encounter the cycle only when the other
 //! alternatives are unavailable.
 
-use super::circles::{Heard, abridged, circles, steps};
+use super::circles::{Search, cycle_edges, find_cycles, join_truncated};
 use super::links::{Link, Links};
 use crate::findings::Findings;
 use crate::place::Span;
-use crate::read::PlacedGroup;
+use crate::read::LocatedGroup;
 use std::collections::BTreeSet;
 
-pub(super) fn check(groups: &[PlacedGroup], links: &Links<'_>, findings: &mut Findings<'_>) {
-    let starts: Kind<'_, '_> = (&links.start_after, "starts after");
-    let prefers: Kind<'_, '_> = (&links.prefer_after, "preferably starts after");
-    let runs: Kind<'_, '_> = (&links.runs_with, "runs with");
+pub(super) fn check(groups: &[LocatedGroup], links: &Links<'_>, findings: &mut Findings<'_>) {
+    let starts: LinkKind<'_, '_> = (&links.start_after, "starts after");
+    let prefers: LinkKind<'_, '_> = (&links.prefer_after, "preferably starts after");
+    let runs: LinkKind<'_, '_> = (&links.runs_with, "runs with");
     let what = "start order cycle between groups";
-    Teller { groups, kinds: &[starts, prefers], kinds_min: 1, what, advice: "" }.report(findings);
+    CycleReporter { groups, kinds: &[starts, prefers], kinds_min: 1, what, advice: "" }.report(findings);
     let what = "`runs_with` cycle between groups";
     let advice = "; put resources that belong together in one group";
-    Teller { groups, kinds: &[runs], kinds_min: 1, what, advice }.report(findings);
+    CycleReporter { groups, kinds: &[runs], kinds_min: 1, what, advice }.report(findings);
     let what = "none of these groups can start first";
     let advice = "; set `runs_with` on the group that starts later, not on the one that starts first";
-    Teller { groups, kinds: &[starts, runs], kinds_min: 2, what, advice }.report(findings);
+    CycleReporter { groups, kinds: &[starts, runs], kinds_min: 2, what, advice }.report(findings);
 }
 
 /// The links of one kind, and the phrase that describes such a link in messages.
-type Kind<'k, 'g> = (&'k [Vec<Link<'g>>], &'static str);
+type LinkKind<'k, 'g> = (&'k [Vec<Link<'g>>], &'static str);
 
 /// Reports cycles that consist of the given kinds of links.
-struct Teller<'k, 'g> {
-    groups: &'g [PlacedGroup],
-    kinds: &'k [Kind<'k, 'g>],
+struct CycleReporter<'k, 'g> {
+    groups: &'g [LocatedGroup],
+    kinds: &'k [LinkKind<'k, 'g>],
     /// The minimum number of different kinds in a cycle. Cycles with fewer are left to another reporter.
     kinds_min: usize,
     what: &'static str,
     advice: &'static str,
 }
 
-impl Teller<'_, '_> {
+impl CycleReporter<'_, '_> {
     fn report(&self, findings: &mut Findings<'_>) {
         let links_from = |index: usize| self.kinds.iter().flat_map(move |(links, _)| &links[index]);
-        let needs = (0..self.groups.len()).map(|index| links_from(index).map(|link| link.to).collect()).collect();
-        circles(needs, |cycle| {
-            self.tell_one(cycle, findings);
-            if findings.full() { Heard::Enough } else { Heard::GoOn }
+        let needs =
+            (0..self.groups.len()).map(|index| links_from(index).map(|link| link.to).collect()).collect();
+        find_cycles(needs, |cycle| {
+            self.report_cycle(cycle, findings);
+            if findings.is_full() { Search::Stop } else { Search::Continue }
         });
     }
 
-    fn tell_one(&self, cycle: &[usize], findings: &mut Findings<'_>) {
+    fn report_cycle(&self, cycle: &[usize], findings: &mut Findings<'_>) {
         let mut edges = Vec::new();
         let mut kinds = BTreeSet::new();
         let mut first: Option<&Span> = None;
-        for (from, to) in steps(cycle) {
-            let Some((span, phrase)) = self.step(from, to) else { continue };
+        for (from, to) in cycle_edges(cycle) {
+            let Some((span, phrase)) = self.find_link(from, to) else { continue };
             first = first.or(Some(span));
             kinds.insert(phrase);
             let line = findings.line(span);
-            let (one, other) = (name(self.groups, from), name(self.groups, to));
+            let (one, other) = (group_name(self.groups, from), group_name(self.groups, to));
             edges.push(format!("`{one}` {phrase} `{other}` (line {line})"));
         }
         if let Some(span) = first.filter(|_| kinds.len() >= self.kinds_min) {
-            findings.error(span, format!("{}: {}{}", self.what, abridged(edges, ", "), self.advice));
+            findings.error(span, format!("{}: {}{}", self.what, join_truncated(edges, ", "), self.advice));
         }
     }
 
     /// Returns the link from one group to another. If there are several, the first kind is used.
-    fn step(&self, from: usize, to: usize) -> Option<(&Span, &'static str)> {
+    fn find_link(&self, from: usize, to: usize) -> Option<(&Span, &'static str)> {
         self.kinds.iter().find_map(|(links, phrase)| {
             links[from].iter().find(|link| link.to == to).map(|link| (link.span, *phrase))
         })
@@ -76,6 +77,6 @@ impl Teller<'_, '_> {
 }
 
 /// Returns the name of a group for messages, or `?` if it is invalid.
-pub(super) fn name(groups: &[PlacedGroup], index: usize) -> &str {
+pub(super) fn group_name(groups: &[LocatedGroup], index: usize) -> &str {
     groups[index].name.as_ref().map_or("?", |name| name.value.as_str())
 }

@@ -1,32 +1,31 @@
 //! Reports rules that have no effect or contradict each other, and preferences for nodes that are not possible owners.
 
 use crate::findings::Findings;
-use crate::place::At;
-use crate::read::{PlacedGroup, PlacedNode, PlacedRule};
+use crate::place::Located;
+use crate::read::{LocatedGroup, LocatedNode, LocatedRule};
 use model::NodeName;
-use model::desired::{Condition, Effect, Rule, When};
+use model::desired::{Condition, Effect, Rule, TimeWindow};
 use std::collections::{BTreeMap, BTreeSet};
 
-pub(super) fn check(groups: &[PlacedGroup], nodes: &[PlacedNode], findings: &mut Findings<'_>) {
+pub(super) fn check(groups: &[LocatedGroup], nodes: &[LocatedNode], findings: &mut Findings<'_>) {
     let attributes: BTreeSet<&str> =
         nodes.iter().flat_map(|node| node.spec.attributes.keys().map(String::as_str)).collect();
     let capacities: BTreeSet<&str> =
         nodes.iter().flat_map(|node| node.spec.capacity.keys().map(String::as_str)).collect();
     let mut resources = groups.iter().flat_map(|group| &group.resources);
-    let set_by_agents =
-        resources.any(|resource| resource.spec.as_ref().is_some_and(|spec| spec.kind.as_str().starts_with("ocf:")));
+    let set_by_agents = resources
+        .any(|resource| resource.spec.as_ref().is_some_and(|spec| spec.kind.as_str().starts_with("ocf:")));
     for group in groups {
-        owners(group, findings);
+        check_owner_preferences(group, findings);
         for rule in &group.policy.rules {
-            says_something(rule, group, findings);
+            check_rule_has_effect(rule, group, findings);
             let unknown = rule.attributes.iter().filter(|name| !attributes.contains(name.value.as_str()));
             // Agents can set attributes at run time. If there are agents, warn only about likely typos.
-            let is_suspicious = |name: &&At<String>| !set_by_agents || is_near(&name.value, &attributes);
+            let is_suspicious =
+                |name: &&Located<String>| !set_by_agents || resembles_attribute(&name.value, &attributes);
             for name in unknown.filter(is_suspicious) {
-                let message = format!(
-                    "{} tests attribute `{}`, which no `[[node]]` defines",
-                    rule.what, name.value
-                );
+                let message =
+                    format!("{} tests attribute `{}`, which no `[[node]]` defines", rule.label, name.value);
                 findings.warning_near(&name.span, message, &name.value, attributes.iter().copied());
             }
         }
@@ -34,44 +33,44 @@ pub(super) fn check(groups: &[PlacedGroup], nodes: &[PlacedNode], findings: &mut
             if !capacities.contains(name.value.0.as_str()) {
                 let message = format!(
                     "{} uses `{}`, but no `[[node]]` defines a capacity for it, so it is unlimited",
-                    group.what(),
+                    group.label(),
                     name.value.0
                 );
                 findings.warning_near(&name.span, message, &name.value.0, capacities.iter().copied());
             }
         }
-        opposites(&group.policy.rules, group, findings);
+        check_contradictions(&group.policy.rules, group, findings);
     }
 }
 
 /// Returns whether `name` is within two edits of a known attribute.
-fn is_near(name: &str, attributes: &BTreeSet<&str>) -> bool {
+fn resembles_attribute(name: &str, attributes: &BTreeSet<&str>) -> bool {
     attributes.iter().any(|known| strsim::osa_distance(known, name) <= 2)
 }
 
 /// Warns about preferences and scores for nodes that are not possible owners of the group.
-fn owners(group: &PlacedGroup, findings: &mut Findings<'_>) {
+fn check_owner_preferences(group: &LocatedGroup, findings: &mut Findings<'_>) {
     if group.possible.is_empty() {
         return;
     }
     let possible: BTreeSet<&NodeName> = group.possible.iter().map(|possible| &possible.value).collect();
     let preferred = group.preferred.iter().map(|at| (at, "is a preferred owner of"));
     let scored = group.policy.scores.iter().map(|at| (at, "has a score for"));
-    for (At { value, span }, relation) in preferred.chain(scored) {
+    for (Located { value, span }, relation) in preferred.chain(scored) {
         if !possible.contains(value) {
             let message = format!(
                 "`{value}` {relation} {} but is not one of its possible owners, so the group never runs there",
-                group.what()
+                group.label()
             );
             findings.warning(span, message);
         }
     }
 }
 
-fn says_something(rule: &PlacedRule, group: &PlacedGroup, findings: &mut Findings<'_>) {
+fn check_rule_has_effect(rule: &LocatedRule, group: &LocatedGroup, findings: &mut Findings<'_>) {
     let Rule { node, when, primary, then } = &rule.at.value;
-    let always = *when == When::default();
-    let (label, span) = (&rule.what, &rule.at.span);
+    let always = *when == TimeWindow::default();
+    let (label, span) = (&rule.label, &rule.at.span);
     match then {
         Effect::Score(0) => findings.warning(span, format!("{label} has no effect: its score is 0")),
         Effect::Score(_) if node.is_empty() => {
@@ -83,8 +82,10 @@ fn says_something(rule: &PlacedRule, group: &PlacedGroup, findings: &mut Finding
         }
         Effect::Never if node.is_empty() && always => {
             let role_prefix = if *primary { "the primary of " } else { "" };
-            let message =
-                format!("{label} excludes every node at all times, so {role_prefix}{} can never run", group.what());
+            let message = format!(
+                "{label} excludes every node at all times, so {role_prefix}{} can never run",
+                group.label()
+            );
             findings.error(span, message);
         }
         Effect::Score(_) | Effect::Only | Effect::Never => {}
@@ -92,23 +93,24 @@ fn says_something(rule: &PlacedRule, group: &PlacedGroup, findings: &mut Finding
 }
 
 /// Reports pairs of rules that apply at the same times and that no node can satisfy together.
-fn opposites(rules: &[PlacedRule], group: &PlacedGroup, findings: &mut Findings<'_>) {
+fn check_contradictions(rules: &[LocatedRule], group: &LocatedGroup, findings: &mut Findings<'_>) {
     for (index, rule) in rules.iter().enumerate() {
         let mut earlier = (1..).zip(&rules[..index]);
-        let opposite = earlier.find_map(|(number, other)| Some((number, other, opposite(rule, other)?)));
+        let opposite =
+            earlier.find_map(|(number, other)| Some((number, other, find_contradiction(rule, other)?)));
         if let Some((number, other, why)) = opposite {
             let line = findings.line(&other.at.span);
             let message = format!(
                 "{} and rule {number} (line {line}) exclude every node for {}: {why}",
-                rule.what,
-                group.what()
+                rule.label,
+                group.label()
             );
             findings.error(&rule.at.span, message);
         }
     }
 }
 
-fn opposite(one: &PlacedRule, other: &PlacedRule) -> Option<String> {
+fn find_contradiction(one: &LocatedRule, other: &LocatedRule) -> Option<String> {
     let (one, other) = (&one.at.value, &other.at.value);
     if one.when != other.when || one.primary != other.primary {
         return None;
@@ -117,12 +119,12 @@ fn opposite(one: &PlacedRule, other: &PlacedRule) -> Option<String> {
         (Effect::Only, Effect::Never) | (Effect::Never, Effect::Only) if one.node == other.node => {
             Some("one is \"only\" and the other is \"never\" for the same nodes".to_owned())
         }
-        (Effect::Only, Effect::Only) => different_values(&one.node, &other.node),
+        (Effect::Only, Effect::Only) => find_conflicting_values(&one.node, &other.node),
         _ => None,
     }
 }
 
-fn different_values(
+fn find_conflicting_values(
     one: &BTreeMap<String, Condition>,
     other: &BTreeMap<String, Condition>,
 ) -> Option<String> {

@@ -16,38 +16,38 @@ mod refusal;
 
 use super::links::Links;
 use crate::findings::Findings;
-use crate::read::{PlacedGroup, PlacedNode};
-use graph::Graph;
-pub(super) use graph::is_single;
+use crate::read::{LocatedGroup, LocatedNode};
+use graph::ColocationGraph;
+pub(super) use graph::runs_on_one_node;
 
 /// The total work budget for graph traversal. A file with thousands of chained clones could exceed it; the
 /// remaining problems are then left to the planner to report.
 const STEPS_MAX: usize = 2_000_000;
 
 pub(super) fn check(
-    groups: &[PlacedGroup],
-    nodes: &[PlacedNode],
+    groups: &[LocatedGroup],
+    nodes: &[LocatedNode],
     links: &Links<'_>,
     findings: &mut Findings<'_>,
 ) {
-    let mut graph = Graph::new(groups, links);
-    let mut exclusions = refusal::Refusals::default();
-    let mut owners = owners::Owners::default();
-    let capacities = capacity::Room::new(nodes);
+    let mut graph = ColocationGraph::new(groups, links);
+    let mut exclusions = refusal::ExclusionCheck::default();
+    let mut owners = owners::OwnerCheck::default();
+    let capacities = capacity::Capacities::new(nodes);
     let mut steps = STEPS_MAX;
     for start in 0..groups.len() {
         // A group that is always colocated with an earlier one was already checked with it.
-        if !graph.is_first(start) {
+        if !graph.is_root(start) {
             continue;
         }
-        let colocated = graph.reached(start);
+        let colocated = graph.colocated_groups(start);
         let cost = colocated.iter().map(|group| 1 + groups[*group].possible.len()).sum();
         let Some(left) = steps.checked_sub(cost) else { return };
         steps = left;
         exclusions.check(groups, links, &graph, &colocated, findings);
         let common = owners.check(groups, links, &colocated, findings);
         capacities.check(groups, &colocated, common.as_ref(), findings);
-        if findings.full() {
+        if findings.is_full() {
             return;
         }
     }

@@ -9,20 +9,20 @@ use std::collections::{BTreeMap, BTreeSet};
 #[must_use]
 pub fn diff(old: &ClusterSpec, new: &ClusterSpec, text_differs: bool) -> Diff {
     let mut changes = Vec::new();
-    let mut keys = different(&cluster_keys(old), &cluster_keys(new));
-    keys.extend(order("order of nodes", &old.nodes, &new.nodes, |node| node.name.to_string()));
-    keys.extend(order("order of types", &old.types, &new.types, |plugin| plugin.name.to_string()));
-    keys.extend(order("order of groups", &old.groups, &new.groups, |group| group.name.to_string()));
+    let mut keys = diff_keys(&cluster_keys(old), &cluster_keys(new));
+    keys.extend(diff_order("order of nodes", &old.nodes, &new.nodes, |node| node.name.to_string()));
+    keys.extend(diff_order("order of types", &old.types, &new.types, |plugin| plugin.name.to_string()));
+    keys.extend(diff_order("order of groups", &old.groups, &new.groups, |group| group.name.to_string()));
     changes.extend(changed(Item::Cluster, keys));
     let item = |node: &NodeSpec| Item::Node(node.name.clone());
-    things(&old.nodes, &new.nodes, |node| node.name.clone(), item, node_keys, &mut changes);
+    diff_objects(&old.nodes, &new.nodes, |node| node.name.clone(), item, node_keys, &mut changes);
     let item = |plugin: &TypeSpec| Item::Type(plugin.name.clone());
-    things(&old.types, &new.types, |plugin| plugin.name.clone(), item, type_keys, &mut changes);
-    groups(old, new, &mut changes);
+    diff_objects(&old.types, &new.types, |plugin| plugin.name.clone(), item, type_keys, &mut changes);
+    diff_groups(old, new, &mut changes);
     Diff { changes, text_differs }
 }
 
-fn groups(old: &ClusterSpec, new: &ClusterSpec, changes: &mut Vec<Change>) {
+fn diff_groups(old: &ClusterSpec, new: &ClusterSpec, changes: &mut Vec<Change>) {
     let old_by_name: BTreeMap<_, _> = old.groups.iter().map(|group| (&group.name, group)).collect();
     let in_new: BTreeSet<_> = new.groups.iter().map(|group| &group.name).collect();
     for group in &new.groups {
@@ -31,26 +31,28 @@ fn groups(old: &ClusterSpec, new: &ClusterSpec, changes: &mut Vec<Change>) {
         match before {
             None => changes.push(added(item, group_keys(group))),
             Some(before) => {
-                let mut keys = different(&group_keys(before), &group_keys(group));
+                let mut keys = diff_keys(&group_keys(before), &group_keys(group));
                 let name = |resource: &ResourceSpec| resource.name.to_string();
-                keys.extend(order("order of resources", &before.resources, &group.resources, name));
+                keys.extend(diff_order("order of resources", &before.resources, &group.resources, name));
                 changes.extend(changed(item, keys));
             }
         }
         let before = before.map_or(&[][..], |before| &before.resources);
         let item = |resource: &ResourceSpec| Item::Resource(group.name.clone(), resource.name.clone());
         let name = |resource: &ResourceSpec| resource.name.clone();
-        things(before, &group.resources, name, item, resource_keys, changes);
+        diff_objects(before, &group.resources, name, item, resource_keys, changes);
     }
     for group in old.groups.iter().filter(|group| !in_new.contains(&group.name)) {
         changes.push(removed(Item::Group(group.name.clone())));
         let resources = group.resources.iter();
-        changes.extend(resources.map(|resource| removed(Item::Resource(group.name.clone(), resource.name.clone()))));
+        changes.extend(
+            resources.map(|resource| removed(Item::Resource(group.name.clone(), resource.name.clone()))),
+        );
     }
 }
 
 /// Compares objects that have no children: first those in `new`, in order, then those that only `old` has.
-fn things<T, N: Ord>(
+fn diff_objects<T, N: Ord>(
     old: &[T],
     new: &[T],
     name: impl Fn(&T) -> N,
@@ -63,10 +65,12 @@ fn things<T, N: Ord>(
     for object in new {
         match old_by_name.get(&name(object)) {
             None => changes.push(added(item(object), keys(object))),
-            Some(before) => changes.extend(changed(item(object), different(&keys(before), &keys(object)))),
+            Some(before) => changes.extend(changed(item(object), diff_keys(&keys(before), &keys(object)))),
         }
     }
-    changes.extend(old.iter().filter(|object| !in_new.contains(&name(object))).map(|object| removed(item(object))));
+    changes.extend(
+        old.iter().filter(|object| !in_new.contains(&name(object))).map(|object| removed(item(object))),
+    );
 }
 
 fn added(item: Item, keys: Keys) -> Change {
@@ -82,7 +86,7 @@ fn removed(item: Item) -> Change {
     Change { item, kind: ChangeKind::Removed, keys: Vec::new() }
 }
 
-fn different(old: &Keys, new: &Keys) -> Vec<KeyChange> {
+fn diff_keys(old: &Keys, new: &Keys) -> Vec<KeyChange> {
     let by_key = |keys: &Keys| keys.iter().cloned().collect::<BTreeMap<String, String>>();
     let (old_values, new_values) = (by_key(old), by_key(new));
     let gone = old.iter().filter(|(key, _)| !new_values.contains_key(key));
@@ -97,7 +101,7 @@ fn different(old: &Keys, new: &Keys) -> Vec<KeyChange> {
 
 /// Returns a change if the objects common to both lists are in a different order. The order is significant:
 /// it determines the display order and breaks ties.
-fn order<T>(key: &str, old: &[T], new: &[T], name: impl Fn(&T) -> String) -> Option<KeyChange> {
+fn diff_order<T>(key: &str, old: &[T], new: &[T], name: impl Fn(&T) -> String) -> Option<KeyChange> {
     let names = |list: &[T]| list.iter().map(&name).collect::<Vec<_>>();
     let (old, new) = (names(old), names(new));
     let in_both: BTreeSet<&String> = {

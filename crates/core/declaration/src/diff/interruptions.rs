@@ -6,48 +6,49 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The reason why a running resource is stopped. It is restarted immediately unless it was removed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Cause {
+enum StopReason {
     Removed,
     Changed,
-    Needs(ResourceName),
+    DependsOn(ResourceName),
     RunsAfter(GroupName),
 }
 
-impl Cause {
-    fn text(&self) -> String {
+impl StopReason {
+    fn describe(&self) -> String {
         match self {
             Self::Removed => "is stopped: it was removed from the configuration".to_owned(),
             Self::Changed => "is restarted: its type or parameters change".to_owned(),
-            Self::Needs(other) => format!("is restarted: it depends on {other}"),
+            Self::DependsOn(other) => format!("is restarted: it depends on {other}"),
             Self::RunsAfter(group) => format!("is restarted: its group starts after {group}"),
         }
     }
 }
 
-type Stopped = BTreeMap<ResourceName, Cause>;
+type Stopped = BTreeMap<ResourceName, StopReason>;
 
 /// Describes each resource that the new configuration interrupts, one per line. Moves are shown by `plan` instead.
 #[must_use]
 pub fn interruptions(before: &ClusterSpec, after: &ClusterSpec) -> Vec<String> {
     let mut stopped: BTreeMap<&GroupName, Stopped> = BTreeMap::new();
     for old in &before.groups {
-        stopped.insert(&old.name, stopped_of_group(old, after.group(&old.name)));
+        stopped.insert(&old.name, stopped_in_group(old, after.group(&old.name)));
     }
-    stop_what_runs_after(before, after, &mut stopped);
+    stop_dependent_groups(before, after, &mut stopped);
     let lines = before.groups.iter().flat_map(|group| {
         let stopped = &stopped[&group.name];
-        let all = group.resources.iter().filter_map(|resource| Some((resource, stopped.get(&resource.name)?)));
-        all.map(|(resource, cause)| format!("{}/{} {}", group.name, resource.name, cause.text()))
+        let all =
+            group.resources.iter().filter_map(|resource| Some((resource, stopped.get(&resource.name)?)));
+        all.map(|(resource, cause)| format!("{}/{} {}", group.name, resource.name, cause.describe()))
     });
     lines.collect()
 }
 
-fn stopped_of_group(old: &GroupSpec, new: Option<&GroupSpec>) -> Stopped {
+fn stopped_in_group(old: &GroupSpec, new: Option<&GroupSpec>) -> Stopped {
     let cause = |resource: &ResourceSpec| {
         let next = new.and_then(|new| new.resources.iter().find(|next| next.name == resource.name));
         match next {
-            None => Some(Cause::Removed),
-            Some(next) => (!next.runs_like(resource)).then_some(Cause::Changed),
+            None => Some(StopReason::Removed),
+            Some(next) => (!next.runs_like(resource)).then_some(StopReason::Changed),
         }
     };
     let mut stopped: Stopped =
@@ -55,10 +56,11 @@ fn stopped_of_group(old: &GroupSpec, new: Option<&GroupSpec>) -> Stopped {
     let Some(new) = new else { return stopped };
     let ran: BTreeSet<&ResourceName> = old.resources.iter().map(|resource| &resource.name).collect();
     loop {
-        let waits = |resource: &&ResourceSpec| ran.contains(&resource.name) && !stopped.contains_key(&resource.name);
+        let waits =
+            |resource: &&ResourceSpec| ran.contains(&resource.name) && !stopped.contains_key(&resource.name);
         let next = new.resources.iter().filter(waits).find_map(|resource| {
-            let needs = needed_and_stopped(new, resource, &stopped)?;
-            Some((resource.name.clone(), Cause::Needs(needs)))
+            let needs = find_stopped_dependency(new, resource, &stopped)?;
+            Some((resource.name.clone(), StopReason::DependsOn(needs)))
         });
         let Some((name, cause)) = next else { return stopped };
         stopped.insert(name, cause);
@@ -66,7 +68,11 @@ fn stopped_of_group(old: &GroupSpec, new: Option<&GroupSpec>) -> Stopped {
 }
 
 /// Returns a dependency of `resource` that is stopped together with all of its alternatives.
-fn needed_and_stopped(group: &GroupSpec, resource: &ResourceSpec, stopped: &Stopped) -> Option<ResourceName> {
+fn find_stopped_dependency(
+    group: &GroupSpec,
+    resource: &ResourceSpec,
+    stopped: &Stopped,
+) -> Option<ResourceName> {
     let named = resource.depends_on.iter().map(|any| any.names().iter().collect::<Vec<_>>());
     let implied = group.implied_order(resource).disks.into_iter().map(|disk| vec![disk]);
     let broken = named
@@ -76,7 +82,7 @@ fn needed_and_stopped(group: &GroupSpec, resource: &ResourceSpec, stopped: &Stop
 }
 
 /// Restarts every group whose `start_after` prerequisite is interrupted, transitively.
-fn stop_what_runs_after<'b>(
+fn stop_dependent_groups<'b>(
     before: &'b ClusterSpec,
     after: &ClusterSpec,
     stopped: &mut BTreeMap<&'b GroupName, Stopped>,
@@ -88,13 +94,14 @@ fn stop_what_runs_after<'b>(
                 let is_stopped = |group| stopped.get(group).is_some_and(|stopped| !stopped.is_empty());
                 !any.names().is_empty() && any.names().iter().all(|target| is_stopped(&target.group))
             })?;
-            let still_running = old.resources.iter().any(|resource| !stopped[&old.name].contains_key(&resource.name));
+            let still_running =
+                old.resources.iter().any(|resource| !stopped[&old.name].contains_key(&resource.name));
             still_running.then(|| (old, broken.names()[0].group.clone()))
         });
         let Some((group, after)) = next else { return };
         let stopped = stopped.entry(&group.name).or_default();
         for resource in &group.resources {
-            stopped.entry(resource.name.clone()).or_insert_with(|| Cause::RunsAfter(after.clone()));
+            stopped.entry(resource.name.clone()).or_insert_with(|| StopReason::RunsAfter(after.clone()));
         }
     }
 }

@@ -7,8 +7,9 @@
 use crate::types;
 use crate::value::Ms;
 use model::desired::{
-    AnyOf, Channel, CheckSpec, Clones, ClusterSpec, Effect, FoundTwice, GroupPolicy, GroupSpec, NodeSpec,
-    NotifySpec, OnFail, Place, ResourcePolicy, ResourceSpec, Rule, TypeSpec, WhenNoneReady,
+    AnyOf, Channel, CheckSpec, Clones, ClusterSpec, Effect, GroupPolicy, GroupSpec, MultipleActivePolicy,
+    NodeSpec, NotifySpec, OnFail, ResourcePolicy, ResourceSpec, Rule, SeparationScope, TypeSpec,
+    WhenNoneReady,
 };
 use std::fmt::Display;
 
@@ -22,7 +23,7 @@ pub(super) fn cluster_keys(spec: &ClusterSpec) -> Keys {
     keys.extend(flag("maintenance", spec.maintenance));
     let when = spec.when_none_ready;
     keys.extend((when != WhenNoneReady::default()).then(|| key("when_none_ready", quoted(&when.as_str()))));
-    let lists: Vec<String> = spec.one_at_a_time.iter().map(|list| texts(list)).collect();
+    let lists: Vec<String> = spec.one_at_a_time.iter().map(|list| quoted_list(list)).collect();
     keys.extend((!lists.is_empty()).then(|| key("one_at_a_time", bracketed(&lists))));
     keys.extend(spec.notify.iter().map(|hook| entry("notify", &hook.name, notify_value(hook))));
     keys.extend(spec.checks.iter().map(|hook| entry("check", &hook.name, check_value(hook))));
@@ -31,16 +32,17 @@ pub(super) fn cluster_keys(spec: &ClusterSpec) -> Keys {
 
 fn notify_value(NotifySpec { name: _, channel, level, events, groups }: &NotifySpec) -> String {
     let channel = match channel {
-        Channel::Command(command) => format!("command = {}", texts(command)),
-        Channel::Mail(addresses) => format!("mail = {}", texts(addresses)),
+        Channel::Command(command) => format!("command = {}", quoted_list(command)),
+        Channel::Mail(addresses) => format!("mail = {}", quoted_list(addresses)),
         Channel::Webhook(url) => format!("webhook = {}", quoted(url)),
     };
     let level = level.as_ref().map(|level| format!(", level = {}", quoted(level))).unwrap_or_default();
-    format!("{{ {channel}{level}, events = {events:?}, groups = {} }}", texts(groups))
+    format!("{{ {channel}{level}, events = {events:?}, groups = {} }}", quoted_list(groups))
 }
 
 fn check_value(CheckSpec { name: _, command, interval_ms, timeout_ms, fall, rise }: &CheckSpec) -> String {
-    let (command, interval, timeout) = (texts(command), quoted(&Ms(*interval_ms)), quoted(&Ms(*timeout_ms)));
+    let (command, interval, timeout) =
+        (quoted_list(command), quoted(&Ms(*interval_ms)), quoted(&Ms(*timeout_ms)));
     format!(
         "{{ command = {command}, interval = {interval}, timeout = {timeout}, fall = {fall}, rise = {rise} }}"
     )
@@ -95,7 +97,9 @@ fn policy_keys(policy: &GroupPolicy, keys: &mut Keys) {
     keys.extend(list("runs_with", runs_with));
     keys.extend(list("never_with", never_with));
     keys.extend(near.iter().map(|(target, score)| entry("near", target, score.to_string())));
-    keys.extend((*apart_by == Place::FailureDomain).then(|| key("apart_by", quoted(&"failure_domain"))));
+    keys.extend(
+        (*apart_by == SeparationScope::FailureDomain).then(|| key("apart_by", quoted(&"failure_domain"))),
+    );
     keys.extend(choices("start_after", start_after));
     keys.extend(list("prefer_after", prefer_after));
     keys.extend(uses.iter().map(|(name, amount)| entry("uses", name, amount.to_string())));
@@ -103,10 +107,10 @@ fn policy_keys(policy: &GroupPolicy, keys: &mut Keys) {
     keys.extend(restarts.iter().map(|limit| key("restarts", quoted(limit))));
     keys.extend(failovers.iter().map(|limit| key("failovers", quoted(limit))));
     let found_twice = match found_twice {
-        FoundTwice::ByResources => None,
-        FoundTwice::StopAll => Some("stop_all"),
-        FoundTwice::KeepOwner => Some("keep_owner"),
-        FoundTwice::Block => Some("block"),
+        MultipleActivePolicy::ByResources => None,
+        MultipleActivePolicy::StopAll => Some("stop_all"),
+        MultipleActivePolicy::KeepOwner => Some("keep_owner"),
+        MultipleActivePolicy::Block => Some("block"),
     };
     keys.extend(found_twice.map(|word| key("found_twice", quoted(&word))));
     keys.extend(clones.iter().flat_map(clone_keys));
@@ -130,7 +134,8 @@ fn rule_text(rule: &Rule) -> String {
     let Rule { node, when, primary, then } = rule;
     let mut parts: Vec<String> = Vec::new();
     if !node.is_empty() {
-        let condition = node.iter().map(|(name, condition)| format!("{} = {}", key_text(name), quoted(condition)));
+        let condition =
+            node.iter().map(|(name, condition)| format!("{} = {}", key_text(name), quoted(condition)));
         let condition: Vec<String> = condition.collect();
         parts.push(format!("node = {{ {} }}", condition.join(", ")));
     }
@@ -156,7 +161,7 @@ pub(super) fn resource_keys(resource: &ResourceSpec) -> Keys {
     if !resource.policy.default_exclusive {
         keys.push(key("exclusive", quoted(&resource.exclusive.as_str())));
     }
-    care_keys(&resource.policy, &mut keys);
+    resource_policy_keys(&resource.policy, &mut keys);
     let prefix = if types::resource_type(resource.kind.as_str()).is_some() { "" } else { "parameters." };
     keys.extend(
         resource.parameters.iter().map(|(name, value)| key(&format!("{prefix}{name}"), value.to_string())),
@@ -164,7 +169,7 @@ pub(super) fn resource_keys(resource: &ResourceSpec) -> Keys {
     keys
 }
 
-fn care_keys(policy: &ResourcePolicy, keys: &mut Keys) {
+fn resource_policy_keys(policy: &ResourcePolicy, keys: &mut Keys) {
     let ResourcePolicy {
         on_fail,
         optional,
@@ -213,7 +218,7 @@ fn flag(name: &str, set: bool) -> Option<(String, String)> {
 }
 
 fn list<T: Display>(name: &str, items: &[T]) -> Option<(String, String)> {
-    (!items.is_empty()).then(|| key(name, texts(items)))
+    (!items.is_empty()).then(|| key(name, quoted_list(items)))
 }
 
 fn choices<T: Display>(name: &str, entries: &[AnyOf<T>]) -> Option<(String, String)> {
@@ -221,13 +226,13 @@ fn choices<T: Display>(name: &str, entries: &[AnyOf<T>]) -> Option<(String, Stri
         .iter()
         .map(|entry| match entry {
             AnyOf::One(item) => quoted(item),
-            AnyOf::Any(any) => texts(any),
+            AnyOf::Any(any) => quoted_list(any),
         })
         .collect();
     (!shown.is_empty()).then(|| key(name, bracketed(&shown)))
 }
 
-fn texts<T: Display>(items: &[T]) -> String {
+fn quoted_list<T: Display>(items: &[T]) -> String {
     bracketed(&items.iter().map(quoted).collect::<Vec<_>>())
 }
 

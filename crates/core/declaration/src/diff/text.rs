@@ -14,7 +14,7 @@ impl Diff {
             return vec![if self.text_differs { only_text } else { nothing }.to_owned()];
         }
         let mut lines: Vec<String> = self.changes.iter().flat_map(change_lines).collect();
-        let removed = self.of_kind(ChangeKind::Removed);
+        let removed = self.count_changes(ChangeKind::Removed);
         if removed > 0 {
             lines.push(format!("objects that the file omits are removed: {removed} in total"));
         }
@@ -37,7 +37,7 @@ impl Diff {
         named.join(", ")
     }
 
-    fn of_kind(&self, kind: ChangeKind) -> usize {
+    fn count_changes(&self, kind: ChangeKind) -> usize {
         self.changes.iter().filter(|change| change.kind == kind).count()
     }
 }

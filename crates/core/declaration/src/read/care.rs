@@ -2,7 +2,7 @@
 
 use super::Section;
 use crate::findings::Findings;
-use crate::place::{At, Span};
+use crate::place::{Located, Span};
 use model::desired::{OnFail, ResourcePolicy};
 use std::ops::RangeInclusive;
 
@@ -21,33 +21,36 @@ pub(super) const KEYS: [&str; 9] = [
 
 /// The allowed health check intervals: from 100 ms (below that, a node would do nothing but run checks) to
 /// one hour (above that, the resource is effectively unmonitored).
-const LOOKS_MS: RangeInclusive<u64> = 100..=3_600_000;
+const CHECK_INTERVAL_RANGE_MS: RangeInclusive<u64> = 100..=3_600_000;
 
 /// The allowed start and stop timeouts: at least one second, which a busy machine may need just to launch a
 /// program, and at most one day, after which an operation has clearly hung.
-const WITHIN_MS: RangeInclusive<u64> = 1_000..=86_400_000;
+const TIMEOUT_RANGE_MS: RangeInclusive<u64> = 1_000..=86_400_000;
 
 /// The policy of a resource, with the spans of the keys that later checks report on.
 #[derive(Debug, Default)]
-pub(crate) struct PlacedCare {
+pub(crate) struct LocatedResourcePolicy {
     pub(crate) value: ResourcePolicy,
     pub(crate) on_fail: Option<Span>,
     pub(crate) optional: Option<Span>,
     pub(crate) restarts: Option<Span>,
-    pub(crate) unmanaged: Option<At<bool>>,
+    pub(crate) unmanaged: Option<Located<bool>>,
     pub(crate) live_migration: Option<Span>,
     pub(crate) looks_alive: Option<Span>,
     pub(crate) is_alive: Option<Span>,
 }
 
-pub(super) fn care(section: &Section<'_>, findings: &mut Findings<'_>) -> PlacedCare {
+pub(super) fn read_resource_policy(
+    section: &Section<'_>,
+    findings: &mut Findings<'_>,
+) -> LocatedResourcePolicy {
     let words = OnFail::ALL.map(|word| (word.as_str(), word));
-    let flag = |at: &Option<At<bool>>| at.as_ref().is_some_and(|at| at.value);
+    let flag = |at: &Option<Located<bool>>| at.as_ref().is_some_and(|at| at.value);
     let span_of = |key: &str| section.get(key).map(|value| value.span());
     let unmanaged = section.flag("unmanaged", findings);
-    let mut timeout = |key| section.duration(key, WITHIN_MS, findings).map(|at| at.value);
+    let mut timeout = |key| section.duration(key, TIMEOUT_RANGE_MS, findings).map(|at| at.value);
     let (online_within_ms, offline_within_ms) = (timeout("online_within"), timeout("offline_within"));
-    let mut interval = |key| section.duration(key, LOOKS_MS, findings).map(|at| at.value);
+    let mut interval = |key| section.duration(key, CHECK_INTERVAL_RANGE_MS, findings).map(|at| at.value);
     let (looks_alive_ms, is_alive_ms) = (interval("looks_alive"), interval("is_alive"));
     let value = ResourcePolicy {
         on_fail: section.one_of("on_fail", &words, findings).unwrap_or_default(),
@@ -63,7 +66,7 @@ pub(super) fn care(section: &Section<'_>, findings: &mut Findings<'_>) -> Placed
         online_within_ms,
         offline_within_ms,
     };
-    PlacedCare {
+    LocatedResourcePolicy {
         value,
         on_fail: span_of("on_fail"),
         optional: span_of("optional"),

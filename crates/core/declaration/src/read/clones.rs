@@ -2,14 +2,14 @@
 
 use super::{Section, keys};
 use crate::findings::Findings;
-use crate::place::{At, Span};
+use crate::place::{Located, Span};
 use model::desired::Clones;
 
 /// The maximum number of instances, equal to the maximum number of nodes in a file.
-const COPIES_MAX: i64 = crate::parse::NODES_MAX as i64;
+const INSTANCES_MAX: i64 = crate::parse::NODES_MAX as i64;
 
 /// The clone settings, with the spans of their values.
-pub(crate) struct PlacedClones {
+pub(crate) struct LocatedClones {
     pub(crate) span: Span,
     pub(crate) min: Option<Span>,
     pub(crate) max: Option<Span>,
@@ -18,14 +18,14 @@ pub(crate) struct PlacedClones {
     pub(crate) value: Clones,
 }
 
-pub(super) fn clones(group: &Section<'_>, findings: &mut Findings<'_>) -> Option<PlacedClones> {
+pub(super) fn read_clones(group: &Section<'_>, findings: &mut Findings<'_>) -> Option<LocatedClones> {
     let (table, span) = group.table("clones", "group.clones", findings)?;
-    let section = Section::new(table, span, format!("`[group.clones]` of {}", group.what));
-    section.only_keys(&keys::CLONES, findings);
+    let section = Section::new(table, span, format!("`[group.clones]` of {}", group.label));
+    section.check_keys(&keys::CLONES, findings);
     let default = Clones::default();
-    let max: Option<At<u32>> = section.number("max", 1..=COPIES_MAX, findings);
-    let min: Option<At<u32>> = section.number("min", 1..=COPIES_MAX, findings);
-    let primaries: Option<At<u32>> = section.number("primaries", 0..=COPIES_MAX, findings);
+    let max: Option<Located<u32>> = section.number("max", 1..=INSTANCES_MAX, findings);
+    let min: Option<Located<u32>> = section.number("min", 1..=INSTANCES_MAX, findings);
+    let primaries: Option<Located<u32>> = section.number("primaries", 0..=INSTANCES_MAX, findings);
     let interleave = section.flag("interleave", findings);
     let one_by_one = section.flag("one_by_one", findings);
     let value = Clones {
@@ -35,7 +35,7 @@ pub(super) fn clones(group: &Section<'_>, findings: &mut Findings<'_>) -> Option
         one_by_one: one_by_one.is_some_and(|at| at.value),
         primaries: primaries.as_ref().map_or(default.primaries, |at| at.value),
     };
-    Some(PlacedClones {
+    Some(LocatedClones {
         span: section.span,
         min: min.map(|at| at.span),
         max: max.map(|at| at.span),

@@ -4,7 +4,7 @@ use super::Section;
 use crate::findings::Findings;
 use toml::de::{DeTable, DeValue};
 
-const OF_GROUPS: [&str; 10] = [
+const GROUP_KEYS: [&str; 10] = [
     "preferred_owners",
     "possible_owners",
     "scores",
@@ -17,7 +17,7 @@ const OF_GROUPS: [&str; 10] = [
     "found_twice",
 ];
 
-const OF_RESOURCES: [&str; 5] = ["on_fail", "looks_alive", "is_alive", "online_within", "offline_within"];
+const RESOURCE_KEYS: [&str; 5] = ["on_fail", "looks_alive", "is_alive", "online_within", "offline_within"];
 
 /// Copies the defaults into each section. The copies keep their spans, so an error is reported at the default.
 pub(crate) fn apply_defaults(file: &mut DeTable<'_>, findings: &mut Findings<'_>) {
@@ -26,10 +26,10 @@ pub(crate) fn apply_defaults(file: &mut DeTable<'_>, findings: &mut Findings<'_>
     let (group_defaults, resource_defaults) =
         (defaults("group").unwrap_or_default(), defaults("resource").unwrap_or_default());
     for group in sections(file, "group") {
-        fill(group, &group_defaults, &OF_GROUPS);
+        insert_missing(group, &group_defaults, &GROUP_KEYS);
         sections(group, "resource")
             .into_iter()
-            .for_each(|resource| fill(resource, &resource_defaults, &OF_RESOURCES));
+            .for_each(|resource| insert_missing(resource, &resource_defaults, &RESOURCE_KEYS));
     }
 }
 
@@ -38,12 +38,12 @@ fn check_keys(file: &DeTable<'_>, findings: &mut Findings<'_>) {
     let Some((table, span)) = root.table("defaults", "defaults", findings) else { return };
     let only = |section: &Section<'_>, keys: &[&str], findings: &mut Findings<'_>| {
         for (key, _) in section.entries().iter().filter(|(key, _)| !keys.contains(&key.value)) {
-            section.unknown_key(&section.what, key, keys, findings);
+            section.report_unknown_key(&section.label, key, keys, findings);
         }
     };
     let defaults = Section::new(table, span, "`[defaults]`".to_owned());
     only(&defaults, &["group", "resource"], findings);
-    for (kind, keys) in [("group", &OF_GROUPS[..]), ("resource", &OF_RESOURCES)] {
+    for (kind, keys) in [("group", &GROUP_KEYS[..]), ("resource", &RESOURCE_KEYS)] {
         if let Some((table, span)) = defaults.table(kind, &format!("defaults.{kind}"), findings) {
             only(&Section::new(table, span, format!("`[defaults.{kind}]`")), keys, findings);
         }
@@ -60,7 +60,7 @@ fn sections<'t, 'i>(parent: &'t mut DeTable<'i>, key: &str) -> Vec<&'t mut DeTab
         .collect()
 }
 
-fn fill<'i>(section: &mut DeTable<'i>, defaults: &DeTable<'i>, keys: &[&str]) {
+fn insert_missing<'i>(section: &mut DeTable<'i>, defaults: &DeTable<'i>, keys: &[&str]) {
     for (key, value) in defaults.iter().filter(|(key, _)| keys.contains(&key.get_ref().as_ref())) {
         section.entry(key.clone()).or_insert_with(|| value.clone());
     }

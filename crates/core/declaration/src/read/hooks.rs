@@ -1,8 +1,8 @@
 //! Reads the `[[notify]]` and `[[check]]` sections.
 
-use super::{PlacedGroup, Section};
+use super::{LocatedGroup, Section};
 use crate::findings::Findings;
-use crate::place::At;
+use crate::place::Located;
 use crate::types::Kind;
 use model::desired::{Channel, CheckSpec, NotifySpec, Value};
 use model::{GroupName, HookName};
@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 const HOOKS_MAX: usize = 64;
 
 /// The ID of the event that reports a group's new owner.
-const GROUP_OWNED: u32 = 20_901;
+const GROUP_OWNED_EVENT: u32 = 20_901;
 
 const CHANNELS: [&str; 3] = ["command", "mail", "webhook"];
 
@@ -26,7 +26,7 @@ fn named_sections<'a>(
     let (mut names, mut sections) = (BTreeSet::new(), Vec::new());
     for (table, span) in root.tables(kind, kind, findings) {
         let section = Section::named(table, span, kind);
-        section.only_keys(keys, findings);
+        section.check_keys(keys, findings);
         let Some(name) = section.required::<HookName>("name", "a name, such as name = \"web\"", findings)
         else {
             continue;
@@ -41,15 +41,20 @@ fn named_sections<'a>(
     sections
 }
 
-fn list(section: &Section<'_>, key: &str, kind: Kind, findings: &mut Findings<'_>) -> Option<Vec<String>> {
+fn read_list(
+    section: &Section<'_>,
+    key: &str,
+    kind: Kind,
+    findings: &mut Findings<'_>,
+) -> Option<Vec<String>> {
     match kind.read(section.get(key)?) {
         Ok(Value::List(items)) => Some(items),
         Ok(_) => None,
         Err(error) => {
             findings.error_with(
                 &error.span,
-                format!("`{key}` of {} must be {kind}", section.what),
-                error.instead,
+                format!("`{key}` of {} must be {kind}", section.label),
+                error.suggestion,
             );
             None
         }
@@ -61,7 +66,7 @@ pub(crate) fn checks(root: &Section<'_>, findings: &mut Findings<'_>) -> Vec<Che
         named_sections(root, "check", &["name", "command", "interval", "timeout", "fall", "rise"], findings);
     let check = |(name, section): (HookName, Section<'_>)| {
         if section.get("command").is_none() {
-            findings.error(&section.span, format!("{} requires `command`: {}", section.what, Kind::Command));
+            findings.error(&section.span, format!("{} requires `command`: {}", section.label, Kind::Command));
         }
         let [interval_ms, timeout_ms] = [("interval", 5_000), ("timeout", 10_000)].map(|(key, default)| {
             section.duration(key, 100..=3_600_000, findings).map_or(default, |at| at.value)
@@ -70,7 +75,7 @@ pub(crate) fn checks(root: &Section<'_>, findings: &mut Findings<'_>) -> Vec<Che
             ["fall", "rise"].map(|key| section.number(key, 1..=100, findings).map_or(1, |at| at.value));
         Some(CheckSpec {
             name,
-            command: list(&section, "command", Kind::Command, findings)?,
+            command: read_list(&section, "command", Kind::Command, findings)?,
             interval_ms,
             timeout_ms,
             fall,
@@ -82,7 +87,7 @@ pub(crate) fn checks(root: &Section<'_>, findings: &mut Findings<'_>) -> Vec<Che
 
 pub(crate) fn notify(
     root: &Section<'_>,
-    groups: &[PlacedGroup],
+    groups: &[LocatedGroup],
     findings: &mut Findings<'_>,
 ) -> Vec<NotifySpec> {
     let sections = named_sections(
@@ -95,22 +100,22 @@ pub(crate) fn notify(
     let recipient = |(name, section): (HookName, Section<'_>)| {
         let levels = ["information", "warning", "error", "critical"].map(|word| (word, word));
         let (level, events) =
-            match (section.one_of("level", &levels, findings), event_numbers(&section, findings)) {
-                (None, None) => (Some("warning"), vec![GROUP_OWNED]),
+            match (section.one_of("level", &levels, findings), read_event_ids(&section, findings)) {
+                (None, None) => (Some("warning"), vec![GROUP_OWNED_EVENT]),
                 (level, events) => (level, events.unwrap_or_default()),
             };
-        let named: Vec<At<GroupName>> = section.names("groups", findings);
+        let named: Vec<Located<GroupName>> = section.names("groups", findings);
         for name in named.iter().filter(|name| !known().any(|group| group == name.value.as_str())) {
             let message = format!(
                 "`groups` of {} refers to `{}`, but there is no such group in the file",
-                section.what, name.value
+                section.label, name.value
             );
             findings.error_near(&name.span, message, name.value.as_str(), known());
         }
         let groups = named.into_iter().map(|name| name.value).collect();
         Some(NotifySpec {
             name,
-            channel: channel(&section, findings)?,
+            channel: read_channel(&section, findings)?,
             level: level.map(str::to_owned),
             events,
             groups,
@@ -119,7 +124,7 @@ pub(crate) fn notify(
     sections.into_iter().filter_map(recipient).collect()
 }
 
-fn event_numbers(section: &Section<'_>, findings: &mut Findings<'_>) -> Option<Vec<u32>> {
+fn read_event_ids(section: &Section<'_>, findings: &mut Findings<'_>) -> Option<Vec<u32>> {
     let value = section.get("events")?;
     let number = |item| match (Kind::Number { min: 1_000, max: 99_999 }).read(item) {
         Ok(Value::Number(number)) => u32::try_from(number).ok(),
@@ -130,28 +135,28 @@ fn event_numbers(section: &Section<'_>, findings: &mut Findings<'_>) -> Option<V
     if numbers.is_none() {
         findings.error(
             &value.span(),
-            format!("`events` of {} must be a list of event numbers, such as [1135, 1205]", section.what),
+            format!("`events` of {} must be a list of event numbers, such as [1135, 1205]", section.label),
         );
     }
     numbers
 }
 
-fn channel(section: &Section<'_>, findings: &mut Findings<'_>) -> Option<Channel> {
+fn read_channel(section: &Section<'_>, findings: &mut Findings<'_>) -> Option<Channel> {
     let given: Vec<_> =
         CHANNELS.into_iter().filter_map(|key| Some((key, section.get(key)?.span()))).collect();
     let [(key, span)] = given.as_slice() else {
         findings.error(
             &section.span,
-            format!("{} requires exactly one of `command`, `mail` and `webhook`", section.what),
+            format!("{} requires exactly one of `command`, `mail` and `webhook`", section.label),
         );
         return None;
     };
     let is_plain =
         |text: &str| !text.is_empty() && text.chars().all(|c| c.is_ascii_graphic() && !"\"\\<>".contains(c));
     let expected = match *key {
-        "command" => return list(section, key, Kind::Command, findings).map(Channel::Command),
+        "command" => return read_list(section, key, Kind::Command, findings).map(Channel::Command),
         "mail" => {
-            let addresses = list(section, key, Kind::Texts, findings)?;
+            let addresses = read_list(section, key, Kind::Texts, findings)?;
             if !addresses.is_empty()
                 && addresses.iter().all(|address| is_plain(address) && !address.starts_with(['-', '|', '/']))
             {
@@ -167,6 +172,6 @@ fn channel(section: &Section<'_>, findings: &mut Findings<'_>) -> Option<Channel
             "a URL that begins with https:// or http://"
         }
     };
-    findings.error(span, format!("`{key}` of {} must be {expected}", section.what));
+    findings.error(span, format!("`{key}` of {} must be {expected}", section.label));
     None
 }

@@ -24,13 +24,13 @@ pub(crate) const RULE: [&str; 7] = ["node", "hours", "days", "from", "until", "p
 
 pub(crate) const CLONES: [&str; 5] = ["max", "min", "interleave", "one_by_one", "primaries"];
 
-pub(crate) fn of_group() -> impl Iterator<Item = &'static str> {
+pub(crate) fn group_keys() -> impl Iterator<Item = &'static str> {
     group::KEYS.into_iter().chain(placing::KEYS)
 }
 
 /// Keys that a free-form table would silently accept, as (table, keys, header that they belong under). For
 /// example, `failure_domain = "a"` under `[node.attributes]` would define an attribute.
-const SWALLOWED: [(&str, &[&str], &str); 5] = [
+const MISPLACED_IN_FREE_FORM_TABLES: [(&str, &[&str], &str); 5] = [
     ("attributes", &["failure_domain", "fence"], "`[[node]]`"),
     ("scores", &["priority", "stickiness"], "`[[group]]`"),
     ("near", &["priority", "stickiness"], "`[[group]]`"),
@@ -39,14 +39,15 @@ const SWALLOWED: [(&str, &[&str], &str); 5] = [
 ];
 
 /// If `key` is misplaced in the free-form `table`, returns the header that it belongs under.
-pub(crate) fn swallowed_from(table: &str, key: &str) -> Option<&'static str> {
-    let found = SWALLOWED.iter().find(|(name, keys, _)| *name == table && keys.contains(&key));
+pub(crate) fn intended_header(table: &str, key: &str) -> Option<&'static str> {
+    let found =
+        MISPLACED_IN_FREE_FORM_TABLES.iter().find(|(name, keys, _)| *name == table && keys.contains(&key));
     found.map(|(.., header)| *header)
 }
 
 /// Returns the headers that `key` is valid under, formatted for a message. Returns `None` if there are none
 /// or the key is too generic to identify a section.
-pub(crate) fn headers_of(key: &str) -> Option<String> {
+pub(crate) fn headers_for_key(key: &str) -> Option<String> {
     if matches!(key, "name" | "type" | "node") {
         return None;
     }
@@ -54,7 +55,7 @@ pub(crate) fn headers_of(key: &str) -> Option<String> {
         ("[cluster]", CLUSTER.to_vec()),
         ("[[node]]", NODE.to_vec()),
         ("[[type]]", TYPE.to_vec()),
-        ("[[group]]", of_group().collect()),
+        ("[[group]]", group_keys().collect()),
         ("[[group.rule]]", RULE.to_vec()),
         ("[group.clones]", CLONES.to_vec()),
         ("[[group.resource]]", common_keys().collect()),

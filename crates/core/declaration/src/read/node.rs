@@ -1,24 +1,24 @@
 //! Reads the `[[node]]` sections: attributes, capacities, failure domains and fence devices.
 
-use super::values::{Word, own_text};
+use super::values::{CustomName, read_custom_value};
 use super::{Section, keys};
 use crate::findings::Findings;
 use crate::parse::NODES_MAX;
-use crate::place::{At, quoted};
+use crate::place::{Located, excerpt};
 use model::desired::{Condition, NodeSpec};
 use model::{AbsolutePath, NodeName};
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 /// A `[[node]]` section with a valid name.
-pub(crate) struct PlacedNode {
-    pub(crate) name: At<NodeName>,
+pub(crate) struct LocatedNode {
+    pub(crate) name: Located<NodeName>,
     pub(crate) spec: NodeSpec,
 }
 
 /// The allowed amounts in `capacity` and `uses`. The sum over all groups in a file fits in 64 bits, and a
 /// petabyte of memory can be expressed in bytes.
-pub(super) const AMOUNT: RangeInclusive<i64> = 0..=1_000_000_000_000_000;
+pub(super) const AMOUNT_RANGE: RangeInclusive<i64> = 0..=1_000_000_000_000_000;
 
 /// The maximum number of attributes per node. Placement rules typically need only a few.
 const ATTRIBUTES_MAX: usize = 100;
@@ -28,7 +28,7 @@ const ATTRIBUTES_MAX: usize = 100;
 pub(super) const CAPACITIES_MAX: usize = 16;
 
 /// Reads the `[[node]]` sections, skipping those without a valid name.
-pub(crate) fn nodes(root: &Section<'_>, findings: &mut Findings<'_>) -> Vec<PlacedNode> {
+pub(crate) fn nodes(root: &Section<'_>, findings: &mut Findings<'_>) -> Vec<LocatedNode> {
     let tables = root.tables("node", "node", findings);
     if let Some((_, span)) = tables.get(NODES_MAX) {
         let count = tables.len();
@@ -36,50 +36,58 @@ pub(crate) fn nodes(root: &Section<'_>, findings: &mut Findings<'_>) -> Vec<Plac
         return Vec::new();
     }
     let sections = tables.into_iter().map(|(table, span)| Section::named(table, span, "node"));
-    sections.filter_map(|section| node(&section, findings)).collect()
+    sections.filter_map(|section| read_node(&section, findings)).collect()
 }
 
-fn node(section: &Section<'_>, findings: &mut Findings<'_>) -> Option<PlacedNode> {
-    section.only_keys(&keys::NODE, findings);
-    let name: Option<At<NodeName>> =
+fn read_node(section: &Section<'_>, findings: &mut Findings<'_>) -> Option<LocatedNode> {
+    section.check_keys(&keys::NODE, findings);
+    let name: Option<Located<NodeName>> =
         section.required("name", "the node's name, such as name = \"n1\"", findings);
     let failure_domain = section.parsed("failure_domain", findings).map(|at| at.value);
-    let attributes = attributes(section, findings);
-    let capacity = amounts(section, "capacity", findings);
+    let attributes = read_attributes(section, findings);
+    let capacity = read_amounts(section, "capacity", findings);
     let capacity = capacity.into_iter().map(|(name, amount)| (name.value.0, amount)).collect();
     let fence = section.names::<AbsolutePath>("fence", findings);
     let fence = fence.into_iter().map(|path| path.value).collect();
     let name = name?;
     let spec = NodeSpec { name: name.value.clone(), failure_domain, attributes, capacity, fence };
-    Some(PlacedNode { name, spec })
+    Some(LocatedNode { name, spec })
 }
 
 /// Reads a table of named amounts: `capacity` of a node or `uses` of a group.
-pub(super) fn amounts(section: &Section<'_>, key: &str, findings: &mut Findings<'_>) -> Vec<(At<Word>, u64)> {
-    let amounts = section.numbers(key, AMOUNT, "{ memory = 64000, cpu = 16 }", findings);
+pub(super) fn read_amounts(
+    section: &Section<'_>,
+    key: &str,
+    findings: &mut Findings<'_>,
+) -> Vec<(Located<CustomName>, u64)> {
+    let amounts = section.numbers(key, AMOUNT_RANGE, "{ memory = 64000, cpu = 16 }", findings);
     if let Some((name, _)) = amounts.get(CAPACITIES_MAX) {
         let message =
-            format!("`{key}` of {} has too many entries; the maximum is {CAPACITIES_MAX}", section.what);
+            format!("`{key}` of {} has too many entries; the maximum is {CAPACITIES_MAX}", section.label);
         findings.error(&name.span, message);
     }
     amounts
 }
 
-fn attributes(section: &Section<'_>, findings: &mut Findings<'_>) -> BTreeMap<String, String> {
+fn read_attributes(section: &Section<'_>, findings: &mut Findings<'_>) -> BTreeMap<String, String> {
     let example = "{ rack = \"a\", ssd = \"yes\" }";
-    let Some(table) = section.small_table("attributes", example, findings) else { return BTreeMap::new() };
+    let Some(table) = section.free_form_table("attributes", example, findings) else {
+        return BTreeMap::new();
+    };
     let entries = table.entries();
     if let Some((name, _)) = entries.get(ATTRIBUTES_MAX) {
-        let message = format!("{} has too many entries; the maximum is {ATTRIBUTES_MAX}", table.what);
+        let message = format!("{} has too many entries; the maximum is {ATTRIBUTES_MAX}", table.label);
         findings.error(&name.span, message);
         return BTreeMap::new();
     }
     let mut attributes = BTreeMap::new();
     for (name, value) in entries {
-        let label = format!("attribute `{}` of {}", quoted(name.value), section.what);
-        let text = own_text(value, &label, findings);
-        let text = text.filter(|text| can_be_asked_for(text, &label, findings));
-        if let (Some(name), Some(text)) = (super::section::checked::<Word>(&name, findings), text) {
+        let label = format!("attribute `{}` of {}", excerpt(name.value), section.label);
+        let text = read_custom_value(value, &label, findings);
+        let text = text.filter(|text| check_matchable(text, &label, findings));
+        if let (Some(name), Some(text)) =
+            (super::section::parse_or_report::<CustomName>(&name, findings), text)
+        {
             attributes.insert(name.value.0, text.value);
         }
     }
@@ -87,13 +95,13 @@ fn attributes(section: &Section<'_>, findings: &mut Findings<'_>) -> BTreeMap<St
 }
 
 /// Rejects an attribute value that a rule would parse as an operator, so that no rule could match it.
-fn can_be_asked_for(text: &At<String>, label: &str, findings: &mut Findings<'_>) -> bool {
+fn check_matchable(text: &Located<String>, label: &str, findings: &mut Findings<'_>) -> bool {
     let is_valid = text.value.parse() == Ok(Condition::Is(text.value.clone()));
     if !is_valid {
         let message = format!(
             "{label} cannot be `{}`, because no rule could match it: the value must not be empty, begin or end \
              with a space, be `set` or `not set`, or begin with `!`, `=`, `<` or `>`",
-            quoted(&text.value)
+            excerpt(&text.value)
         );
         findings.error(&text.span, message);
     }

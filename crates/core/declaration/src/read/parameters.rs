@@ -4,13 +4,13 @@
 
 use super::keys;
 use super::resource::common_keys;
-use super::section::{Section, wrong_header};
+use super::section::{Section, report_wrong_header};
 use crate::findings::Findings;
-use crate::invisible::{unseen, visible};
+use crate::invisible::{describe_invisible, strip_invisible};
 use crate::nearest::nearest;
-use crate::place::{At, quoted};
-use crate::types::{Parameter, ResourceType, Wrong};
-use crate::value::{Node, in_quotes, kind_of, whole_number};
+use crate::place::{Located, excerpt};
+use crate::types::{Parameter, ResourceType, ValueError};
+use crate::value::{TomlValue, describe_type, in_quotes, to_i64};
 use model::desired::Value;
 use model::desired::device_path;
 use model::{AbsolutePath, Network, TypeName};
@@ -18,19 +18,19 @@ use std::net::{IpAddr, SocketAddr};
 use toml::de::DeValue;
 
 /// Parameters with the spans of their values.
-pub(super) type Parameters = Vec<(String, At<Value>)>;
+pub(super) type Parameters = Vec<(String, Located<Value>)>;
 
 /// Free-form parameters with the spans of their names and values.
-pub(crate) type Free = Vec<(At<String>, At<Value>)>;
+pub(crate) type AgentParameters = Vec<(Located<String>, Located<Value>)>;
 
-pub(super) fn of_builtin(
+pub(super) fn read_builtin(
     section: &Section<'_>,
     kind: &ResourceType,
     findings: &mut Findings<'_>,
 ) -> Parameters {
     let own = kind.parameters.iter().map(|parameter| parameter.name);
     let known: Vec<&str> = common_keys().chain(own).collect();
-    let label = format!("{} (type `{}`)", section.what, kind.name);
+    let label = format!("{} (type `{}`)", section.label, kind.name);
     if let Some((key, _)) = section.entries().into_iter().find(|(key, _)| key.value == "parameters") {
         // The parameters are misplaced, so do not also report them as missing.
         let message = format!(
@@ -40,37 +40,38 @@ pub(super) fn of_builtin(
         findings.error(&key.span, message);
         return Vec::new();
     }
-    section.only_keys_of(&label, &known, findings);
+    section.check_keys_with_label(&label, &known, findings);
     let mut parameters = Vec::new();
     for parameter in kind.parameters {
-        match section.get(parameter.name).map(|value| (value, read(parameter, value))) {
+        match section.get(parameter.name).map(|value| (value, read_value(parameter, value))) {
             None if parameter.required => {
                 let (name, kind) = (parameter.name, parameter.kind);
                 findings.error(&section.span, format!("{label} is missing `{name}`: expected {kind}"));
             }
             None => {}
             Some((value, Ok(read))) => {
-                if !VERBATIM.contains(&parameter.name) {
-                    only_visible(parameter.name, &section.what, value, findings);
+                if !VERBATIM_PARAMETERS.contains(&parameter.name) {
+                    reject_invisible(parameter.name, &section.label, value, findings);
                 }
-                parameters.push((parameter.name.to_owned(), At { value: read, span: value.span() }));
+                parameters.push((parameter.name.to_owned(), Located { value: read, span: value.span() }));
             }
             Some((_, Err(error))) => {
                 let (name, expected) = (parameter.name, parameter.kind);
-                let message = format!("`{name}` of {} must be {expected}, not {}", section.what, error.found);
-                findings.error_with(&error.span, message, error.instead);
+                let message =
+                    format!("`{name}` of {} must be {expected}, not {}", section.label, error.found);
+                findings.error_with(&error.span, message, error.suggestion);
             }
         }
     }
-    exactly_one(section, kind, findings);
+    check_exactly_one(section, kind, findings);
     parameters
 }
 
 /// Parameters in which leading or trailing spaces may be intentional: text to search for in a response.
-const VERBATIM: [&str; 1] = ["health_text"];
+const VERBATIM_PARAMETERS: [&str; 1] = ["health_text"];
 
 /// Reads the value of a parameter. A `device` may also use `fstab` notation.
-fn read(parameter: &Parameter, value: &Node<'_>) -> Result<Value, Wrong> {
+fn read_value(parameter: &Parameter, value: &TomlValue<'_>) -> Result<Value, ValueError> {
     let device = value.get_ref().as_str().filter(|_| parameter.name == "device").and_then(device_path);
     match device.filter(|path| path.parse::<AbsolutePath>().is_ok()) {
         Some(path) => Ok(Value::Text(path)),
@@ -79,23 +80,27 @@ fn read(parameter: &Parameter, value: &Node<'_>) -> Result<Value, Wrong> {
 }
 
 /// Reports an error if a string has leading or trailing whitespace or contains invisible characters.
-fn only_visible(name: &str, label: &str, value: &Node<'_>, findings: &mut Findings<'_>) {
+fn reject_invisible(name: &str, label: &str, value: &TomlValue<'_>, findings: &mut Findings<'_>) {
     if let Some(text) = value.get_ref().as_str()
-        && let Some(unseen) = unseen(text)
+        && let Some(unseen) = describe_invisible(text)
     {
-        let message = format!("`{}` of {label} {unseen}: `{}`", quoted(name), quoted(text));
-        findings.error_with(&value.span(), message, Some(visible(text)).filter(|text| !text.is_empty()));
+        let message = format!("`{}` of {label} {unseen}: `{}`", excerpt(name), excerpt(text));
+        findings.error_with(
+            &value.span(),
+            message,
+            Some(strip_invisible(text)).filter(|text| !text.is_empty()),
+        );
     }
 }
 
-fn exactly_one(section: &Section<'_>, kind: &ResourceType, findings: &mut Findings<'_>) {
+fn check_exactly_one(section: &Section<'_>, kind: &ResourceType, findings: &mut Findings<'_>) {
     let given: Vec<&str> =
         kind.exactly_one.iter().copied().filter(|name| section.get(name).is_some()).collect();
     if !kind.exactly_one.is_empty() && given.len() != 1 {
         let found = if given.is_empty() { "none".to_owned() } else { given.join(" and ") };
         let message = format!(
             "{} (type `{}`) requires exactly one of {}, but has {found}",
-            section.what,
+            section.label,
             kind.name,
             kind.exactly_one.join(", ")
         );
@@ -103,39 +108,43 @@ fn exactly_one(section: &Section<'_>, kind: &ResourceType, findings: &mut Findin
     }
 }
 
-pub(super) fn of_agent(section: &Section<'_>, kind: &TypeName, findings: &mut Findings<'_>) -> Free {
-    only_keys_of_agent(section, kind, findings);
+pub(super) fn read_agent(
+    section: &Section<'_>,
+    kind: &TypeName,
+    findings: &mut Findings<'_>,
+) -> AgentParameters {
+    check_agent_keys(section, kind, findings);
     let Some((table, span)) = section.table("parameters", "group.resource.parameters", findings) else {
         return Vec::new();
     };
-    let free = Section::new(table, span, format!("the parameters of {}", section.what));
+    let free = Section::new(table, span, format!("the parameters of {}", section.label));
     let mut parameters = Vec::new();
     for (key, value) in free.entries() {
         if kind.as_str().starts_with("systemd:") {
-            let name = At { value: key.value.to_owned(), span: key.span.clone() };
-            parameter_of_unit(&section.what, &name, findings);
+            let name = Located { value: key.value.to_owned(), span: key.span.clone() };
+            reject_unit_parameter(&section.label, &name, findings);
             continue;
         }
         if !is_parameter_name(key.value) {
             let message = format!(
                 "invalid parameter name `{}`: expected 1 to 64 letters, digits, `_`, `-` or `.`, not beginning \
                  with a digit",
-                quoted(key.value)
+                excerpt(key.value)
             );
             findings.error(&key.span, message);
         }
-        match free_value(value) {
+        match read_free_form_value(value) {
             Ok(read) => {
-                free_texts_are_visible(&key, &section.what, value, findings);
-                let name = At { value: key.value.to_owned(), span: key.span };
-                parameters.push((name, At { value: read, span: value.span() }));
+                check_invisible_characters(&key, &section.label, value, findings);
+                let name = Located { value: key.value.to_owned(), span: key.span };
+                parameters.push((name, Located { value: read, span: value.span() }));
             }
             Err((at, suggestion)) => {
                 let message = format!(
                     "`{}` of {} must be a string, a whole number, true, false, or a list of strings, not {}",
-                    quoted(key.value),
-                    free.what,
-                    kind_of(at.get_ref())
+                    excerpt(key.value),
+                    free.label,
+                    describe_type(at.get_ref())
                 );
                 findings.error_with(&at.span(), message, suggestion);
             }
@@ -145,43 +154,43 @@ pub(super) fn of_agent(section: &Section<'_>, kind: &TypeName, findings: &mut Fi
 }
 
 /// Reports a resource key that is misplaced among the agent's parameters.
-pub(crate) fn below_parameters(label: &str, key: &At<String>, findings: &mut Findings<'_>) {
+pub(crate) fn report_key_under_parameters(label: &str, key: &Located<String>, findings: &mut Findings<'_>) {
     let statement = findings.statement(&key.span);
     let message = format!(
         "`{}` of {label} is not a parameter but appears under `[group.resource.parameters]`: move `{statement}` \
          above that header, next to `type`",
-        quoted(&key.value)
+        excerpt(&key.value)
     );
     findings.error(&key.span, message);
 }
 
-fn parameter_of_unit(label: &str, key: &At<String>, findings: &mut Findings<'_>) {
+fn reject_unit_parameter(label: &str, key: &Located<String>, findings: &mut Findings<'_>) {
     if common_keys().any(|common| common == key.value) {
-        return below_parameters(label, key, findings);
+        return report_key_under_parameters(label, key, findings);
     }
     let message = format!(
         "`{}` cannot be a parameter of {label}: systemd units have no parameters; configure the unit in its unit file",
-        quoted(&key.value)
+        excerpt(&key.value)
     );
     findings.error(&key.span, message);
 }
 
 /// Reports unknown keys in the section of an agent resource. These are usually misplaced agent parameters.
-fn only_keys_of_agent(section: &Section<'_>, kind: &TypeName, findings: &mut Findings<'_>) {
-    let label = format!("{} (type `{kind}`)", section.what);
+fn check_agent_keys(section: &Section<'_>, kind: &TypeName, findings: &mut Findings<'_>) {
+    let label = format!("{} (type `{kind}`)", section.label);
     let known: Vec<&str> = common_keys().chain(["parameters"]).collect();
     for (key, _) in section.entries().into_iter().filter(|(key, _)| !known.contains(&key.value)) {
-        if keys::of_group().any(|of_group| of_group == key.value) {
-            wrong_header(&label, &key, "`[[group]]`", findings);
-        } else if nearest(key.value, section.without(&known)).is_some()
+        if keys::group_keys().any(|of_group| of_group == key.value) {
+            report_wrong_header(&label, &key, "`[[group]]`", findings);
+        } else if nearest(key.value, section.unset_keys(&known)).is_some()
             || kind.as_str().starts_with("systemd:")
         {
-            section.unknown_key(&label, &key, &known, findings);
+            section.report_unknown_key(&label, &key, &known, findings);
         } else {
             let message = format!(
                 "unknown key `{}` in {label}: if it is a parameter of that type, move it under \
                  `[group.resource.parameters]`, after all other keys of the resource",
-                quoted(key.value)
+                excerpt(key.value)
             );
             findings.error(&key.span, message);
         }
@@ -190,15 +199,20 @@ fn only_keys_of_agent(section: &Section<'_>, kind: &TypeName, findings: &mut Fin
 
 /// Reports invisible characters in the value of an agent parameter. In a path or address they are an error.
 /// Elsewhere they are a warning, because only the agent knows whether they are intended.
-fn free_texts_are_visible(key: &At<&str>, label: &str, value: &Node<'_>, findings: &mut Findings<'_>) {
+fn check_invisible_characters(
+    key: &Located<&str>,
+    label: &str,
+    value: &TomlValue<'_>,
+    findings: &mut Findings<'_>,
+) {
     let items = value.get_ref().as_array().map_or(std::slice::from_ref(value), |items| items.as_ref());
     for item in items {
         let Some(text) = item.get_ref().as_str() else { continue };
-        let (stripped, Some(unseen)) = (visible(text), unseen(text)) else { continue };
+        let (stripped, Some(unseen)) = (strip_invisible(text), describe_invisible(text)) else { continue };
         if is_path_or_address(&stripped) {
-            only_visible(key.value, label, item, findings);
+            reject_invisible(key.value, label, item, findings);
         } else if !stripped.is_empty() && !text.contains('\n') {
-            let message = format!("`{}` of {label} {unseen}: `{}`", quoted(key.value), quoted(text));
+            let message = format!("`{}` of {label} {unseen}: `{}`", excerpt(key.value), excerpt(text));
             findings.warning_with(&item.span(), message, Some(stripped));
         }
     }
@@ -220,14 +234,14 @@ fn is_parameter_name(name: &str) -> bool {
 }
 
 /// Reads the value of a free-form parameter. On failure, returns the invalid value and a suggested replacement.
-fn free_value<'a>(value: &'a Node<'a>) -> Result<Value, (&'a Node<'a>, Option<String>)> {
-    let text = |node: &'a Node<'a>| match node.get_ref() {
+fn read_free_form_value<'a>(value: &'a TomlValue<'a>) -> Result<Value, (&'a TomlValue<'a>, Option<String>)> {
+    let text = |node: &'a TomlValue<'a>| match node.get_ref() {
         DeValue::String(text) if !text.contains('\0') => Ok(text.as_ref().to_owned()),
         other => Err((node, in_quotes(other))),
     };
     match value.get_ref() {
         DeValue::Boolean(flag) => Ok(Value::Flag(*flag)),
-        DeValue::Integer(number) => whole_number(number).map(Value::Number).ok_or((value, None)),
+        DeValue::Integer(number) => to_i64(number).map(Value::Number).ok_or((value, None)),
         DeValue::Array(items) => items.iter().map(text).collect::<Result<_, _>>().map(Value::List),
         _ => text(value).map(Value::Text),
     }

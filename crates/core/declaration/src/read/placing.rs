@@ -1,13 +1,13 @@
 //! Reads the policy keys of a `[[group]]` that control where and when it runs, except its owners and failback.
 
 use super::group::values;
-use super::node::amounts;
-use super::rule::{PlacedRule, rules};
-use super::values::Word;
+use super::node::read_amounts;
+use super::rule::{LocatedRule, read_rules};
+use super::values::CustomName;
 use super::{Section, clones};
 use crate::findings::Findings;
-use crate::place::At;
-use model::desired::{AnyOf, FoundTwice, GroupPolicy, Place, SCORE_MAX, Score, Target};
+use crate::place::Located;
+use model::desired::{AnyOf, GroupPolicy, MultipleActivePolicy, SCORE_MAX, Score, SeparationScope, Target};
 use model::{GroupName, NodeName};
 use std::ops::RangeInclusive;
 
@@ -32,40 +32,40 @@ pub(super) const KEYS: [&str; 17] = [
 ];
 
 /// The policy of a group, with the spans of the keys that later checks report on.
-pub(crate) struct PlacedPolicy {
+pub(crate) struct LocatedGroupPolicy {
     pub(crate) value: GroupPolicy,
-    pub(crate) scores: Vec<At<NodeName>>,
-    pub(crate) rules: Vec<PlacedRule>,
-    pub(crate) runs_with: Vec<At<Target>>,
-    pub(crate) never_with: Vec<At<Target>>,
-    pub(crate) near: Vec<At<Target>>,
-    pub(crate) apart_by: Option<At<Place>>,
-    pub(crate) start_after: Vec<AnyOf<At<Target>>>,
-    pub(crate) prefer_after: Vec<At<GroupName>>,
-    pub(crate) uses: Vec<(At<Word>, u64)>,
-    pub(crate) clones: Option<clones::PlacedClones>,
+    pub(crate) scores: Vec<Located<NodeName>>,
+    pub(crate) rules: Vec<LocatedRule>,
+    pub(crate) runs_with: Vec<Located<Target>>,
+    pub(crate) never_with: Vec<Located<Target>>,
+    pub(crate) near: Vec<Located<Target>>,
+    pub(crate) apart_by: Option<Located<SeparationScope>>,
+    pub(crate) start_after: Vec<AnyOf<Located<Target>>>,
+    pub(crate) prefer_after: Vec<Located<GroupName>>,
+    pub(crate) uses: Vec<(Located<CustomName>, u64)>,
+    pub(crate) clones: Option<clones::LocatedClones>,
 }
 
-const SCORES: RangeInclusive<i64> = -(SCORE_MAX as i64)..=SCORE_MAX as i64;
+const SCORE_RANGE: RangeInclusive<i64> = -(SCORE_MAX as i64)..=SCORE_MAX as i64;
 
 /// Negative stickiness is not allowed: it would make a group leave its current node again and again.
-const STICKINESS: RangeInclusive<i64> = 0..=SCORE_MAX as i64;
+const STICKINESS_RANGE: RangeInclusive<i64> = 0..=SCORE_MAX as i64;
 
-pub(super) fn placing(section: &Section<'_>, findings: &mut Findings<'_>) -> PlacedPolicy {
-    let scores: Vec<(At<NodeName>, Score)> =
-        section.numbers("scores", SCORES, "{ n1 = 100, n2 = -50 }", findings);
-    let near: Vec<(At<Target>, Score)> =
-        section.numbers("near", SCORES, "{ db = 100, \"cache:primary\" = -50 }", findings);
-    let mut located = PlacedPolicy {
-        value: rest(section, findings),
-        rules: rules(section, findings),
+pub(super) fn read_group_policy(section: &Section<'_>, findings: &mut Findings<'_>) -> LocatedGroupPolicy {
+    let scores: Vec<(Located<NodeName>, Score)> =
+        section.numbers("scores", SCORE_RANGE, "{ n1 = 100, n2 = -50 }", findings);
+    let near: Vec<(Located<Target>, Score)> =
+        section.numbers("near", SCORE_RANGE, "{ db = 100, \"cache:primary\" = -50 }", findings);
+    let mut located = LocatedGroupPolicy {
+        value: read_scalar_keys(section, findings),
+        rules: read_rules(section, findings),
         runs_with: section.names("runs_with", findings),
         never_with: section.names("never_with", findings),
-        apart_by: apart_by(section, findings),
+        apart_by: read_apart_by(section, findings),
         start_after: section.choices("start_after", findings),
         prefer_after: section.names("prefer_after", findings),
-        uses: amounts(section, "uses", findings),
-        clones: clones::clones(section, findings),
+        uses: read_amounts(section, "uses", findings),
+        clones: clones::read_clones(section, findings),
         scores: scores.iter().map(|(node, _)| node.clone()).collect(),
         near: near.iter().map(|(target, _)| target.clone()).collect(),
     };
@@ -76,7 +76,7 @@ pub(super) fn placing(section: &Section<'_>, findings: &mut Findings<'_>) -> Pla
         runs_with: values(&located.runs_with),
         never_with: values(&located.never_with),
         apart_by: located.apart_by.as_ref().map(|at| at.value).unwrap_or_default(),
-        start_after: located.start_after.iter().map(choice).collect(),
+        start_after: located.start_after.iter().map(strip_spans).collect(),
         prefer_after: values(&located.prefer_after),
         uses: located.uses.iter().map(|(name, amount)| (name.value.0.clone(), *amount)).collect(),
         clones: located.clones.as_ref().map(|clones| clones.value),
@@ -86,7 +86,7 @@ pub(super) fn placing(section: &Section<'_>, findings: &mut Findings<'_>) -> Pla
 }
 
 /// Removes the spans from a list entry and its alternatives.
-pub(super) fn choice<T: Clone>(located: &AnyOf<At<T>>) -> AnyOf<T> {
+pub(super) fn strip_spans<T: Clone>(located: &AnyOf<Located<T>>) -> AnyOf<T> {
     match located {
         AnyOf::One(item) => AnyOf::One(item.value.clone()),
         AnyOf::Any(any) => AnyOf::Any(values(any)),
@@ -94,16 +94,16 @@ pub(super) fn choice<T: Clone>(located: &AnyOf<At<T>>) -> AnyOf<T> {
 }
 
 /// Reads the keys whose spans no later check needs.
-fn rest(section: &Section<'_>, findings: &mut Findings<'_>) -> GroupPolicy {
+fn read_scalar_keys(section: &Section<'_>, findings: &mut Findings<'_>) -> GroupPolicy {
     let found_twice = [
-        ("stop_all", FoundTwice::StopAll),
-        ("keep_owner", FoundTwice::KeepOwner),
-        ("block", FoundTwice::Block),
+        ("stop_all", MultipleActivePolicy::StopAll),
+        ("keep_owner", MultipleActivePolicy::KeepOwner),
+        ("block", MultipleActivePolicy::Block),
     ];
-    let number = |at: Option<At<i32>>| at.map(|at| at.value).unwrap_or_default();
+    let number = |at: Option<Located<i32>>| at.map(|at| at.value).unwrap_or_default();
     GroupPolicy {
-        priority: number(section.number("priority", SCORES, findings)),
-        stickiness: number(section.number("stickiness", STICKINESS, findings)),
+        priority: number(section.number("priority", SCORE_RANGE, findings)),
+        stickiness: number(section.number("stickiness", STICKINESS_RANGE, findings)),
         unmanaged: section.flag("unmanaged", findings).is_some_and(|at| at.value),
         restarts: section.limit("restarts", findings).map(|at| at.value),
         failovers: section.limit("failovers", findings).map(|at| at.value),
@@ -112,8 +112,8 @@ fn rest(section: &Section<'_>, findings: &mut Findings<'_>) -> GroupPolicy {
     }
 }
 
-fn apart_by(section: &Section<'_>, findings: &mut Findings<'_>) -> Option<At<Place>> {
-    let words = [("node", Place::Node), ("failure_domain", Place::FailureDomain)];
+fn read_apart_by(section: &Section<'_>, findings: &mut Findings<'_>) -> Option<Located<SeparationScope>> {
+    let words = [("node", SeparationScope::Node), ("failure_domain", SeparationScope::FailureDomain)];
     let value = section.one_of("apart_by", &words, findings)?;
-    Some(At { value, span: section.get("apart_by")?.span() })
+    Some(Located { value, span: section.get("apart_by")?.span() })
 }

@@ -1,49 +1,49 @@
 //! Reads the `[[group.resource]]` sections.
 
-use super::care::{self, PlacedCare, care};
-use super::parameters::{self, Free, Parameters};
-use super::placing::choice;
+use super::care::{self, LocatedResourcePolicy, read_resource_policy};
+use super::parameters::{self, AgentParameters, Parameters};
+use super::placing::strip_spans;
 use super::section::Section;
-use crate::agent_names::well_known;
+use crate::agent_names::find_known_agent;
 use crate::findings::Findings;
-use crate::invisible::{unseen, visible};
+use crate::invisible::{describe_invisible, strip_invisible};
 use crate::nearest::nearest;
 use crate::parse::RESOURCES_MAX;
-use crate::place::{At, Span, quoted};
+use crate::place::{Located, Span, excerpt};
 use crate::types;
 use model::desired::{AnyOf, Exclusive, ResourceSpec, Value};
 use model::{ResourceName, TypeName};
 use std::collections::BTreeSet;
 
 /// The valid parts of a `[[group.resource]]`, with their spans.
-pub(crate) struct PlacedResource {
+pub(crate) struct LocatedResource {
     /// The span of the section header.
     pub(crate) span: Span,
-    pub(crate) name: Option<At<ResourceName>>,
-    pub(crate) depends_on: Vec<AnyOf<At<ResourceName>>>,
-    pub(crate) care: PlacedCare,
+    pub(crate) name: Option<Located<ResourceName>>,
+    pub(crate) depends_on: Vec<AnyOf<Located<ResourceName>>>,
+    pub(crate) care: LocatedResourcePolicy,
     /// The parameters with the spans of their values.
-    pub(crate) parameters: Vec<(String, At<Value>)>,
+    pub(crate) parameters: Vec<(String, Located<Value>)>,
     /// Present if the type is not built in.
-    pub(crate) agent: Option<PlacedAgent>,
+    pub(crate) agent: Option<LocatedAgent>,
     /// `None` if an error was reported.
     pub(crate) spec: Option<ResourceSpec>,
 }
 
-impl PlacedResource {
+impl LocatedResource {
     /// Returns the name of the resource in messages, such as "resource `ip`".
-    pub(crate) fn what(&self) -> String {
+    pub(crate) fn label(&self) -> String {
         self.name.as_ref().map_or("this resource".to_owned(), |name| format!("resource `{}`", name.value))
     }
 }
 
 /// The parts of a resource that can be validated only with the metadata of its type.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct PlacedAgent {
+pub(crate) struct LocatedAgent {
     /// The name of the resource in messages.
-    pub(crate) what: String,
-    pub(crate) kind: At<TypeName>,
-    pub(crate) parameters: Free,
+    pub(crate) label: String,
+    pub(crate) kind: Located<TypeName>,
+    pub(crate) parameters: AgentParameters,
     /// The span of `live_migration`, if it is enabled.
     pub(crate) live_migration: Option<Span>,
 }
@@ -54,32 +54,33 @@ pub(crate) fn common_keys() -> impl Iterator<Item = &'static str> {
 }
 
 /// The plug-in types that the file registers.
-pub(crate) type Registered<'a> = BTreeSet<&'a TypeName>;
+pub(crate) type RegisteredTypes<'a> = BTreeSet<&'a TypeName>;
 
 /// Reads the resources of a group. `so_far` counts the resources of the whole file.
-pub(crate) fn resources(
+pub(crate) fn read_resources(
     group: &Section<'_>,
-    registered: &Registered<'_>,
+    registered: &RegisteredTypes<'_>,
     so_far: &mut usize,
     findings: &mut Findings<'_>,
-) -> Vec<PlacedResource> {
+) -> Vec<LocatedResource> {
     let tables = group.tables("resource", "group.resource", findings);
     let remaining = RESOURCES_MAX - *so_far;
     *so_far += tables.len().min(remaining);
     if let Some((_, span)) = tables.get(remaining) {
         findings.error(span, format!("the file has too many resources; the maximum is {RESOURCES_MAX}"));
     }
-    let sections = tables.into_iter().take(remaining).map(|(table, span)| Section::named(table, span, "resource"));
-    sections.map(|section| resource(&section, registered, findings)).collect()
+    let sections =
+        tables.into_iter().take(remaining).map(|(table, span)| Section::named(table, span, "resource"));
+    sections.map(|section| read_resource(&section, registered, findings)).collect()
 }
 
 /// Warns if `exclusive = "none"` is set for a type that is unsafe to run on two nodes at once.
-fn warn_of_two_copies(section: &Section<'_>, kind: &TypeName, findings: &mut Findings<'_>) {
+fn warn_of_non_exclusive(section: &Section<'_>, kind: &TypeName, findings: &mut Findings<'_>) {
     if matches!(kind.as_str(), "ip-address" | "physical-disk") {
         let message = format!(
             "exclusive = \"none\" declares that {} can safely run on two nodes at once, which is not true for \
              type `{kind}`",
-            section.what
+            section.label
         );
         findings.warning(&section.span, message);
     }
@@ -89,22 +90,22 @@ fn warn_of_two_copies(section: &Section<'_>, kind: &TypeName, findings: &mut Fin
 /// versions accepted it.
 fn warn_of_unsafe_gate(section: &Section<'_>, spec: Option<&ResourceSpec>, findings: &mut Findings<'_>) {
     if let Some((problem, value)) = spec.and_then(ResourceSpec::unsafe_gate).zip(section.get("exclusive")) {
-        findings.warning(&value.span(), format!("RISK OF DATA CORRUPTION in {}: {problem}", section.what));
+        findings.warning(&value.span(), format!("RISK OF DATA CORRUPTION in {}: {problem}", section.label));
     }
 }
 
-fn resource(
+fn read_resource(
     section: &Section<'_>,
-    registered: &Registered<'_>,
+    registered: &RegisteredTypes<'_>,
     findings: &mut Findings<'_>,
-) -> PlacedResource {
-    let name: Option<At<ResourceName>> =
+) -> LocatedResource {
+    let name: Option<Located<ResourceName>> =
         section.required("name", "the resource's name, such as name = \"ip\"", findings);
     let example = "its type, such as type = \"ip-address\" or type = \"ocf:heartbeat:IPaddr2\"";
     let kind = section.required_text("type", example, findings).and_then(|kind| {
-        existing_type(&kind, registered, findings).map(|value| At { value, span: kind.span })
+        resolve_type(&kind, registered, findings).map(|value| Located { value, span: kind.span })
     });
-    let mut care = care(section, findings);
+    let mut care = read_resource_policy(section, findings);
     let given = section.get("depends_on").and_then(|value| value.get_ref().as_array());
     care.value.unordered = given.is_some_and(|list| list.is_empty());
     let depends_on = if care.value.unordered { Vec::new() } else { section.choices("depends_on", findings) };
@@ -113,13 +114,13 @@ fn resource(
     let (parameters, agent) = match &kind {
         None => (None, None),
         Some(kind) => match types::resource_type(kind.value.as_str()) {
-            Some(builtin) => (Some(parameters::of_builtin(section, builtin, findings)), None),
+            Some(builtin) => (Some(parameters::read_builtin(section, builtin, findings)), None),
             None => {
-                let free = parameters::of_agent(section, &kind.value, findings);
+                let free = parameters::read_agent(section, &kind.value, findings);
                 let bare = free.iter().map(|(name, value)| (name.value.clone(), value.clone())).collect();
-                let label = section.what.clone();
+                let label = section.label.clone();
                 let live_migration = care.live_migration.clone().filter(|_| care.value.live_migration);
-                let agent = PlacedAgent { what: label, kind: kind.clone(), parameters: free, live_migration };
+                let agent = LocatedAgent { label, kind: kind.clone(), parameters: free, live_migration };
                 (Some(bare), Some(agent))
             }
         },
@@ -128,11 +129,11 @@ fn resource(
     let usual = kind.as_ref().map(Exclusive::default_for);
     care.value.default_exclusive = exclusive.is_none() && usual == Some(Exclusive::Process);
     if let (Some(kind), Some(Exclusive::None)) = (&kind, exclusive) {
-        warn_of_two_copies(section, kind, findings);
+        warn_of_non_exclusive(section, kind, findings);
     }
     let spec = name.as_ref().zip(kind).map(|(name, kind)| ResourceSpec {
         name: name.value.clone(),
-        depends_on: depends_on.iter().map(choice).collect(),
+        depends_on: depends_on.iter().map(strip_spans).collect(),
         policy: care.value.clone(),
         exclusive: exclusive.unwrap_or_else(|| Exclusive::default_for(&kind)),
         parameters: parameters.iter().flatten().map(|(key, at)| (key.clone(), at.value.clone())).collect(),
@@ -140,14 +141,14 @@ fn resource(
     });
     warn_of_unsafe_gate(section, spec.as_ref(), findings);
     let parameters: Parameters = parameters.unwrap_or_default();
-    PlacedResource { span: section.span.clone(), name, depends_on, care, parameters, agent, spec }
+    LocatedResource { span: section.span.clone(), name, depends_on, care, parameters, agent, spec }
 }
 
 /// Validates a type name: it must be built in, registered in the file, an OCF agent or a systemd unit. Each node
 /// determines later whether the type is installed.
-fn existing_type(
-    given: &At<&str>,
-    registered: &Registered<'_>,
+fn resolve_type(
+    given: &Located<&str>,
+    registered: &RegisteredTypes<'_>,
     findings: &mut Findings<'_>,
 ) -> Option<TypeName> {
     let is_known = |kind: &TypeName| {
@@ -159,34 +160,35 @@ fn existing_type(
     if kind.is_none() {
         let builtin = types::types().iter().map(|known| known.name);
         let words: Vec<&str> = builtin.chain(registered.iter().map(|known| known.as_str())).collect();
-        let suggestion = type_meant(given.value).filter(|candidate| TypeName::new(candidate.as_str()).is_ok());
-        let near = || nearest(&visible(given.value), words.iter().copied()).map(str::to_owned);
-        let unseen = unseen(given.value).map(|unseen| format!(", which {unseen}"));
+        let suggestion =
+            suggest_type(given.value).filter(|candidate| TypeName::new(candidate.as_str()).is_ok());
+        let near = || nearest(&strip_invisible(given.value), words.iter().copied()).map(str::to_owned);
+        let unseen = describe_invisible(given.value).map(|unseen| format!(", which {unseen}"));
         let message = format!(
             "unknown resource type `{}`{}; expected `ocf:PROVIDER:AGENT`, `systemd:UNIT`, a type registered \
              with `[[type]]`, or one of: {}",
-            quoted(given.value),
+            excerpt(given.value),
             unseen.unwrap_or_default(),
             words.join(", ")
         );
-        let suggestion = if findings.full() { None } else { suggestion.or_else(near) };
+        let suggestion = if findings.is_full() { None } else { suggestion.or_else(near) };
         findings.error_with(&given.span, message, suggestion);
     }
     kind
 }
 
 /// Suggests the agent or unit for a name that uses another program's notation or omits the class prefix.
-fn type_meant(given: &str) -> Option<String> {
+fn suggest_type(given: &str) -> Option<String> {
     // Matching takes time proportional to the length, and no type name is this long.
-    let given = Some(visible(given)).filter(|given| given.len() <= 200)?.replace("::", ":");
+    let given = Some(strip_invisible(given)).filter(|given| given.len() <= 200)?.replace("::", ":");
     let unit = |name: &str| format!("systemd:{name}");
     match given.split(':').collect::<Vec<_>>().as_slice() {
         ["ocf", _, _] | ["systemd", _] => Some(given),
-        ["ocf", agent] => well_known(agent),
+        ["ocf", agent] => find_known_agent(agent),
         ["service" | "lsb" | "upstart", name] => Some(unit(name)),
         [provider @ ("heartbeat" | "pacemaker" | "linbit"), agent] => Some(format!("ocf:{provider}:{agent}")),
         [name] if name.ends_with(".service") => Some(unit(name)),
-        [agent] => well_known(agent),
+        [agent] => find_known_agent(agent),
         _ => None,
     }
 }

@@ -1,10 +1,10 @@
 //! A TOML table with typed accessors that report errors.
 
-use super::keys::headers_of;
+use super::keys::headers_for_key;
 use crate::findings::Findings;
-use crate::invisible::{unseen, visible};
-use crate::place::{At, Span, quoted};
-use crate::value::{Node, in_quotes, kind_of};
+use crate::invisible::{describe_invisible, strip_invisible};
+use crate::place::{Located, Span, excerpt};
+use crate::value::{TomlValue, describe_type, in_quotes};
 use std::fmt::Display;
 use std::str::FromStr;
 use toml::de::{DeTable, DeValue};
@@ -15,87 +15,87 @@ pub(crate) struct Section<'a> {
     /// The span of the header.
     pub(crate) span: Span,
     /// The name of the section in messages, such as "group `web`".
-    pub(crate) what: String,
+    pub(crate) label: String,
 }
 
 impl<'a> Section<'a> {
     pub(crate) fn new(table: &'a DeTable<'a>, span: Span, label: String) -> Self {
-        Self { table, span, what: label }
+        Self { table, span, label }
     }
 
     /// Creates a section that is labelled with its kind and, if present, the value of its `name` key.
     pub(crate) fn named(table: &'a DeTable<'a>, span: Span, kind: &str) -> Self {
         let name = table.get("name").and_then(|name| name.get_ref().as_str());
-        let label = name.map_or(format!("this {kind}"), |name| format!("{kind} `{}`", quoted(name)));
-        Self { table, span, what: label }
+        let label = name.map_or(format!("this {kind}"), |name| format!("{kind} `{}`", excerpt(name)));
+        Self { table, span, label }
     }
 
-    pub(crate) fn get(&self, key: &str) -> Option<&'a Node<'a>> {
+    pub(crate) fn get(&self, key: &str) -> Option<&'a TomlValue<'a>> {
         self.table.get(key)
     }
 
     /// Returns all keys and values in file order.
-    pub(crate) fn entries(&self) -> Vec<(At<&'a str>, &'a Node<'a>)> {
+    pub(crate) fn entries(&self) -> Vec<(Located<&'a str>, &'a TomlValue<'a>)> {
         let mut all: Vec<_> = self
             .table
             .iter()
-            .map(|(key, value)| (At { value: key.get_ref().as_ref(), span: key.span() }, value))
+            .map(|(key, value)| (Located { value: key.get_ref().as_ref(), span: key.span() }, value))
             .collect();
         all.sort_by_key(|(key, _)| key.span.start);
         all
     }
 
     /// Reports every key that is not among `known`.
-    pub(crate) fn only_keys(&self, known: &[&str], findings: &mut Findings<'_>) {
-        self.only_keys_of(&self.what, known, findings);
+    pub(crate) fn check_keys(&self, known: &[&str], findings: &mut Findings<'_>) {
+        self.check_keys_with_label(&self.label, known, findings);
     }
 
     /// Like [`Self::check_keys`], but with a different label for the section.
-    pub(crate) fn only_keys_of(&self, label: &str, known: &[&str], findings: &mut Findings<'_>) {
+    pub(crate) fn check_keys_with_label(&self, label: &str, known: &[&str], findings: &mut Findings<'_>) {
         for (key, _) in self.entries() {
             if known.contains(&key.value) {
                 continue;
             }
-            match headers_of(key.value) {
-                Some(headers) => wrong_header(label, &key, &headers, findings),
-                None => self.unknown_key(label, &key, known, findings),
+            match headers_for_key(key.value) {
+                Some(headers) => report_wrong_header(label, &key, &headers, findings),
+                None => self.report_unknown_key(label, &key, known, findings),
             }
         }
     }
 
     /// Reports an unknown key, suggesting the closest valid key that the section does not already have.
-    pub(super) fn unknown_key(
+    pub(super) fn report_unknown_key(
         &self,
         label: &str,
-        key: &At<&str>,
+        key: &Located<&str>,
         known: &[&str],
         findings: &mut Findings<'_>,
     ) {
-        let (given, known_list) = (quoted(key.value), known.join(", "));
+        let (given, known_list) = (excerpt(key.value), known.join(", "));
         let message = format!("unknown key `{given}` in {label}; expected one of: {known_list}");
-        findings.error_near(&key.span, message, key.value, self.without(known));
+        findings.error_near(&key.span, message, key.value, self.unset_keys(known));
     }
 
     /// Returns the keys in `known` that the section does not set.
-    pub(super) fn without<'k>(&self, known: &[&'k str]) -> impl Iterator<Item = &'k str> {
+    pub(super) fn unset_keys<'k>(&self, known: &[&'k str]) -> impl Iterator<Item = &'k str> {
         known.iter().copied().filter(|known| self.get(known).is_none())
     }
 
     /// Reads a string value.
-    pub(crate) fn text(&self, key: &str, findings: &mut Findings<'_>) -> Option<At<&'a str>> {
-        self.text_that(key, |_| true, findings)
+    pub(crate) fn text(&self, key: &str, findings: &mut Findings<'_>) -> Option<Located<&'a str>> {
+        self.text_with_hint(key, |_| true, findings)
     }
 
     /// Reads a string value. For a value of another type, suggests quoting it if the result satisfies `is_valid`.
-    pub(super) fn text_that(
+    pub(super) fn text_with_hint(
         &self,
         key: &str,
         is_valid: impl Fn(&str) -> bool,
         findings: &mut Findings<'_>,
-    ) -> Option<At<&'a str>> {
+    ) -> Option<Located<&'a str>> {
         let value = self.get(key)?;
         match value.get_ref() {
-            DeValue::String(text) => Some(At { value: text.as_ref(), span: value.span() }),
+            DeValue::String(text) => Some(Located { value: text.as_ref(), span: value.span() }),
             other => {
                 let suggestion = in_quotes(other).filter(|text| is_valid(text.trim_matches('"')));
                 self.wrong_type(key, "a quoted string", value, suggestion, findings);
@@ -105,20 +105,25 @@ impl<'a> Section<'a> {
     }
 
     /// Reads a string value and parses it as `T`. The parse error of `T` becomes the message.
-    pub(crate) fn parsed<T>(&self, key: &str, findings: &mut Findings<'_>) -> Option<At<T>>
+    pub(crate) fn parsed<T>(&self, key: &str, findings: &mut Findings<'_>) -> Option<Located<T>>
     where
         T: FromStr<Err: Display>,
     {
-        let text = self.text_that(key, |text| text.parse::<T>().is_ok(), findings)?;
-        checked(&text, findings)
+        let text = self.text_with_hint(key, |text| text.parse::<T>().is_ok(), findings)?;
+        parse_or_report(&text, findings)
     }
 
     /// Like [`Self::parsed`], but reports an error if the key is missing.
-    pub(crate) fn required<T>(&self, key: &str, example: &str, findings: &mut Findings<'_>) -> Option<At<T>>
+    pub(crate) fn required<T>(
+        &self,
+        key: &str,
+        example: &str,
+        findings: &mut Findings<'_>,
+    ) -> Option<Located<T>>
     where
         T: FromStr<Err: Display>,
     {
-        self.is_there(key, example, findings);
+        self.require_key(key, example, findings);
         self.parsed(key, findings)
     }
 
@@ -128,14 +133,14 @@ impl<'a> Section<'a> {
         key: &str,
         example: &str,
         findings: &mut Findings<'_>,
-    ) -> Option<At<&'a str>> {
-        self.is_there(key, example, findings);
+    ) -> Option<Located<&'a str>> {
+        self.require_key(key, example, findings);
         self.text(key, findings)
     }
 
-    fn is_there(&self, key: &str, example: &str, findings: &mut Findings<'_>) {
+    fn require_key(&self, key: &str, example: &str, findings: &mut Findings<'_>) {
         if self.get(key).is_none() {
-            findings.error(&self.span, format!("{} is missing `{key}`: expected {example}", self.what));
+            findings.error(&self.span, format!("{} is missing `{key}`: expected {example}", self.label));
         }
     }
 
@@ -147,15 +152,15 @@ impl<'a> Section<'a> {
         findings: &mut Findings<'_>,
     ) -> Option<T> {
         let is_word = |text: &str| words.iter().any(|(word, _)| *word == text);
-        let text = self.text_that(key, is_word, findings)?;
+        let text = self.text_with_hint(key, is_word, findings)?;
         if let Some((_, value)) = words.iter().find(|(word, _)| *word == text.value) {
             return Some(*value);
         }
         let valid: Vec<String> = words.iter().map(|(word, _)| format!("\"{word}\"")).collect();
         let message = format!(
             "`{key}` of {} cannot be `{}`; expected one of: {}",
-            self.what,
-            quoted(text.value),
+            self.label,
+            excerpt(text.value),
             valid.join(", ")
         );
         findings.error_near(&text.span, message, text.value, words.iter().map(|(word, _)| *word));
@@ -209,35 +214,40 @@ impl<'a> Section<'a> {
         &self,
         key: &str,
         expected: &str,
-        found: &Node<'_>,
+        found: &TomlValue<'_>,
         suggestion: Option<String>,
         findings: &mut Findings<'_>,
     ) {
         let message =
-            format!("`{key}` of {} must be {expected}, not {}", self.what, kind_of(found.get_ref()));
+            format!("`{key}` of {} must be {expected}, not {}", self.label, describe_type(found.get_ref()));
         findings.error_with(&found.span(), message, suggestion);
     }
 }
 
 /// Reports a key that belongs under a different header.
-pub(super) fn wrong_header(label: &str, key: &At<&str>, headers: &str, findings: &mut Findings<'_>) {
+pub(super) fn report_wrong_header(
+    label: &str,
+    key: &Located<&str>,
+    headers: &str,
+    findings: &mut Findings<'_>,
+) {
     let message = format!(
         "`{}` is a key of {headers}, not of {label}: move it directly under that header, before the next one",
-        quoted(key.value)
+        excerpt(key.value)
     );
     findings.error(&key.span, message);
 }
 
-pub(super) fn checked<T: FromStr<Err: Display>>(
-    text: &At<&str>,
+pub(super) fn parse_or_report<T: FromStr<Err: Display>>(
+    text: &Located<&str>,
     findings: &mut Findings<'_>,
-) -> Option<At<T>> {
+) -> Option<Located<T>> {
     match text.value.parse() {
-        Ok(value) => Some(At { value, span: text.span.clone() }),
+        Ok(value) => Some(Located { value, span: text.span.clone() }),
         Err(error) => {
-            let unseen = unseen(text.value).map(|unseen| format!("; the value {unseen}"));
+            let unseen = describe_invisible(text.value).map(|unseen| format!("; the value {unseen}"));
             let message = format!("{error}{}", unseen.unwrap_or_default());
-            findings.error_with(&text.span, message, tidied::<T>(text.value));
+            findings.error_with(&text.span, message, suggest_name::<T>(text.value));
             None
         }
     }
@@ -245,8 +255,8 @@ pub(super) fn checked<T: FromStr<Err: Display>>(
 
 /// Suggests a valid form of `text`: first without invisible characters, then also in lower case and with
 /// hyphens in place of characters that names cannot contain.
-pub(super) fn tidied<T: FromStr>(text: &str) -> Option<String> {
-    let text = visible(text);
+pub(super) fn suggest_name<T: FromStr>(text: &str) -> Option<String> {
+    let text = strip_invisible(text);
     if text.parse::<T>().is_ok() {
         return Some(text);
     }

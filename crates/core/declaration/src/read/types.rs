@@ -3,20 +3,20 @@
 use super::{Section, keys};
 use crate::findings::Findings;
 use crate::parse::{LIBRARIES_MAX, TYPES_MAX};
-use crate::place::At;
+use crate::place::Located;
 use crate::types::resource_type;
 use model::{AbsolutePath, TypeName};
 use std::collections::BTreeSet;
 
 /// The valid parts of a `[[type]]`, with their spans.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct PlacedType {
-    pub(crate) name: Option<At<TypeName>>,
-    pub(crate) library: Option<At<AbsolutePath>>,
+pub(crate) struct LocatedType {
+    pub(crate) name: Option<Located<TypeName>>,
+    pub(crate) library: Option<Located<AbsolutePath>>,
 }
 
 /// Reads the `[[type]]` sections.
-pub(crate) fn types(root: &Section<'_>, findings: &mut Findings<'_>) -> Vec<PlacedType> {
+pub(crate) fn types(root: &Section<'_>, findings: &mut Findings<'_>) -> Vec<LocatedType> {
     let tables = root.tables("type", "type", findings);
     if let Some((_, span)) = tables.get(TYPES_MAX) {
         let count = tables.len();
@@ -24,7 +24,7 @@ pub(crate) fn types(root: &Section<'_>, findings: &mut Findings<'_>) -> Vec<Plac
         return Vec::new();
     }
     let sections = tables.into_iter().map(|(table, span)| Section::named(table, span, "type"));
-    let types: Vec<PlacedType> = sections.map(|section| one(&section, findings)).collect();
+    let types: Vec<LocatedType> = sections.map(|section| read_type(&section, findings)).collect();
     let mut libraries = BTreeSet::new();
     for library in types.iter().filter_map(|plugin| plugin.library.as_ref()) {
         if libraries.insert(&library.value) && libraries.len() == LIBRARIES_MAX + 1 {
@@ -38,18 +38,18 @@ pub(crate) fn types(root: &Section<'_>, findings: &mut Findings<'_>) -> Vec<Plac
     types
 }
 
-fn one(section: &Section<'_>, findings: &mut Findings<'_>) -> PlacedType {
-    section.only_keys(&keys::TYPE, findings);
-    let name: Option<At<TypeName>> =
+fn read_type(section: &Section<'_>, findings: &mut Findings<'_>) -> LocatedType {
+    section.check_keys(&keys::TYPE, findings);
+    let name: Option<Located<TypeName>> =
         section.required("name", "the type's name, such as name = \"vendor-disk\"", findings);
-    let name = name.filter(|name| is_free(name, findings));
+    let name = name.filter(|name| check_name_not_reserved(name, findings));
     let example = "the plug-in's library, such as library = \"/usr/lib/vendor/vendor_disk.so\"";
     let library = section.required("library", example, findings);
-    PlacedType { name, library }
+    LocatedType { name, library }
 }
 
 /// Rejects a name that is reserved. A type name must have the same meaning in every file and on every node.
-fn is_free(name: &At<TypeName>, findings: &mut Findings<'_>) -> bool {
+fn check_name_not_reserved(name: &Located<TypeName>, findings: &mut Findings<'_>) -> bool {
     let kind = name.value.as_str();
     let reason = match kind.split_once(':') {
         Some((class, _)) => format!("the prefix `{class}:` is reserved for agents and systemd units"),

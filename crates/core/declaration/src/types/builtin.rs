@@ -16,130 +16,139 @@ const fn optional(
 }
 
 /// Defines an optional parameter that has no default.
-const fn if_given(name: &'static str, kind: Kind, description: &'static str) -> Parameter {
+const fn optional_without_default(name: &'static str, kind: Kind, description: &'static str) -> Parameter {
     Parameter { name, kind, required: false, default: None, description }
 }
 
 /// The allowed intervals and timeouts: from 100 ms (below that, a node would do nothing but run checks) to one hour.
-const PERIOD: Kind = Kind::Duration { min_ms: 100, max_ms: 3_600_000 };
+const INTERVAL_KIND: Kind = Kind::Duration { min_ms: 100, max_ms: 3_600_000 };
 
 /// The built-in types, sorted by name. A test in `monitor` checks that the texts match the types' own metadata.
 pub(super) const TYPES: &[ResourceType] = &[
     ResourceType {
         name: "dummy",
-        summary: "Does nothing, for trying out groups and policies.",
+        summary: "A resource that does nothing, for testing groups and policies.",
         parameters: &[],
         exactly_one: &[],
     },
     ResourceType {
         name: "file-share",
-        summary: "Exports a folder to clients over NFS or SMB.",
+        summary: "Exports a directory over NFS or SMB.",
         parameters: &[
-            required("path", Kind::Path, "The folder."),
-            required("protocol", Kind::OneOf { words: &["nfs", "smb"] }, "How clients reach it."),
-            required("listen", Kind::Listen, "Where: the group's address, port 2049 (NFS) or 445 (SMB)."),
-            required("clients", Kind::Texts, "Addresses and networks that may use it."),
-            optional("share", Kind::Text, "the folder's own name", "The name by which clients know it."),
-            optional("read_only", Kind::Flag, "false", "Whether clients may only read."),
+            required("path", Kind::Path, "The directory to export."),
+            required("protocol", Kind::OneOf { words: &["nfs", "smb"] }, "The file sharing protocol."),
+            required("listen", Kind::Listen, "The virtual IP and port: 2049 for NFS, 445 for SMB."),
+            required("clients", Kind::Texts, "The addresses and networks that may connect."),
+            optional("share", Kind::Text, "the directory name", "The share name that clients use."),
+            optional("read_only", Kind::Flag, "false", "Whether the share is read-only."),
             optional(
                 "state_directory",
                 Kind::Path,
-                "beside the folder",
-                "Where its locks or passwords lie, on the same disk.",
+                "next to the shared directory",
+                "The directory for locks or passwords, on the same disk.",
             ),
         ],
         exactly_one: &[],
     },
     ResourceType {
         name: "health-check",
-        summary: "Fails when something else does not answer.",
+        summary: "Fails when a URL, TCP port or command stops responding.",
         parameters: &[
-            if_given("url", Kind::Url, "Is fetched; an answer below 400 is good."),
-            if_given("tcp", Kind::Endpoint, "Is connected to."),
-            if_given("command", Kind::Command, "Is run; exit code 0 is good."),
-            optional("interval", PERIOD, "10s", "From one check to the next."),
-            optional("timeout", PERIOD, "5s", "What takes longer has failed."),
-            optional("failures", Kind::Number { min: 1, max: 100 }, "3", "Failures in a row that count."),
+            optional_without_default("url", Kind::Url, "The URL to fetch; a status below 400 is a success."),
+            optional_without_default("tcp", Kind::Endpoint, "The address and port to connect to."),
+            optional_without_default(
+                "command",
+                Kind::Command,
+                "The command to run; exit code 0 is a success.",
+            ),
+            optional("interval", INTERVAL_KIND, "10s", "The interval between checks."),
+            optional("timeout", INTERVAL_KIND, "5s", "The timeout of each check."),
+            optional(
+                "failures",
+                Kind::Number { min: 1, max: 100 },
+                "3",
+                "Consecutive failed checks after which the resource fails.",
+            ),
         ],
         exactly_one: &["url", "tcp", "command"],
     },
     ResourceType {
         name: "ip-address",
-        summary: "An address that clients use, on the node that owns the group.",
+        summary: "A virtual IP on the node that owns the group.",
         parameters: &[
-            required("address", Kind::Network, "The address, with the length of its network's prefix."),
+            required("address", Kind::Network, "The IP address with its prefix length."),
             optional(
                 "interface",
                 Kind::Interface,
-                "the one with an address of the same network",
-                "The network interface that carries it.",
+                "the interface with an address in the same network",
+                "The network interface for the address.",
             ),
         ],
         exactly_one: &[],
     },
     ResourceType {
         name: "network-name",
-        summary: "A name in DNS that points to the group's address.",
+        summary: "A DNS name that points to the group's virtual IP.",
         parameters: &[
-            required("host_name", Kind::HostName, "The full name."),
-            required("address", Kind::Address, "What it points to; an address of the same group."),
-            required("server", Kind::Endpoint, "The DNS server that takes updates: the zone's primary."),
-            required("key_file", Kind::Path, "The key for it, as tsig-keygen writes it."),
-            optional("zone", Kind::HostName, "as the server says", "The zone that the name is in."),
+            required("host_name", Kind::HostName, "The fully qualified domain name."),
+            required("address", Kind::Address, "The address to publish: a virtual IP of the group."),
+            required("server", Kind::Endpoint, "The zone's primary DNS server, which accepts updates."),
+            required("key_file", Kind::Path, "The TSIG key file, in tsig-keygen format."),
+            optional("zone", Kind::HostName, "from the server", "The zone that contains the name."),
             optional(
                 "ttl",
                 Kind::Duration { min_ms: 1_000, max_ms: 86_400_000 },
                 "60s",
-                "How long resolvers may keep it.",
+                "How long resolvers may cache the record.",
             ),
         ],
         exactly_one: &[],
     },
     ResourceType {
         name: "physical-disk",
-        summary: "A disk, checked and mounted on the node that owns the group.",
+        summary: "A disk that is checked and mounted on the node that owns the group.",
         parameters: &[
-            required("device", Kind::Path, "The block device, best by a name below /dev/disk/by-id."),
-            required("mount_point", Kind::Path, "Where it is mounted."),
-            optional("filesystem", Kind::Text, "what the device says", "The file system's type."),
-            optional("options", Kind::Texts, "[]", "Options of the mount."),
+            required("device", Kind::Path, "The block device, preferably a path in /dev/disk/by-id."),
+            required("mount_point", Kind::Path, "The directory on which the disk is mounted."),
+            optional("filesystem", Kind::Text, "detected automatically", "The file system type."),
+            optional("options", Kind::Texts, "[]", "The mount options."),
             optional("check", Kind::Flag, "true", "Whether the file system is checked before it is mounted."),
             optional(
                 "reservation",
                 Kind::OneOf { words: &["auto", "off"] },
                 "auto",
-                "Whether the disk is reserved for its node, where it can be.",
+                "Whether to reserve the disk for its owner, if supported.",
             ),
         ],
         exactly_one: &[],
     },
     ResourceType {
         name: "process",
-        summary: "A program that runs in the foreground, in a cgroup of its own.",
+        summary: "A program that runs in the foreground, in its own cgroup.",
         parameters: &[
-            required("command", Kind::Command, "The program and its arguments; no shell reads them."),
-            optional("user", Kind::User, "root", "Who it runs as."),
-            optional("working_directory", Kind::Path, "/", "Where it runs."),
-            optional("environment", Kind::Variables, "[]", "Variables, each as NAME=value."),
-            optional("stop_timeout", PERIOD, "30s", "From the request to stop to the kill."),
+            required("command", Kind::Command, "The program and its arguments, run without a shell."),
+            optional("user", Kind::User, "root", "The user that the program runs as."),
+            optional("working_directory", Kind::Path, "/", "The working directory of the program."),
+            optional("environment", Kind::Variables, "[]", "Environment variables, each as NAME=value."),
+            optional("stop_timeout", INTERVAL_KIND, "30s", "The time between SIGTERM and SIGKILL."),
         ],
         exactly_one: &[],
     },
     ResourceType {
         name: "web-site",
-        summary: "A folder served over HTTP.",
+        summary: "A directory served over HTTP.",
         parameters: &[
-            required("root", Kind::Path, "The folder."),
-            required("listen", Kind::Listen, "Where it is served."),
-            optional("server_name", Kind::HostName, "every name", "The host name that it answers to."),
-            optional("health_path", Kind::Text, "/", "What is fetched to see that it works."),
+            required("root", Kind::Path, "The directory to serve."),
+            required("listen", Kind::Listen, "The address and port to listen on."),
+            optional("server_name", Kind::HostName, "any name", "The host name of the site."),
+            optional("health_path", Kind::Text, "/", "The path that the health check requests."),
             optional(
                 "health_status",
                 Kind::Number { min: 100, max: 599 },
                 "below 400",
-                "The status of a good answer.",
+                "The expected HTTP status code.",
             ),
-            if_given("health_text", Kind::Text, "What a good answer has in it."),
+            optional_without_default("health_text", Kind::Text, "Text that the response body must contain."),
         ],
         exactly_one: &[],
     },

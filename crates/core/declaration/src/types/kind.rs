@@ -1,9 +1,9 @@
 //! The kinds of parameter values, and their validation.
 
-use crate::invisible::{unseen, visible};
-use crate::place::{Span, quoted};
-use crate::spans::duration_text;
-use crate::value::{Ms, Node, in_quotes, kind_of, whole_number};
+use crate::invisible::{describe_invisible, strip_invisible};
+use crate::place::{Span, excerpt};
+use crate::spans::normalize_duration;
+use crate::value::{Ms, TomlValue, describe_type, in_quotes, to_i64};
 use model::desired::{Value, parse_duration};
 use model::{AbsolutePath, Endpoint, Network};
 use serde::Serialize;
@@ -92,78 +92,81 @@ impl fmt::Display for Kind {
 }
 
 /// A value does not match the expected kind.
-pub(crate) struct Wrong {
+pub(crate) struct ValueError {
     pub(crate) span: Span,
     /// A description of the actual value.
     pub(crate) found: String,
     /// A suggested replacement.
-    pub(crate) instead: Option<String>,
+    pub(crate) suggestion: Option<String>,
 }
 
 impl Kind {
     /// Validates and converts a TOML value.
-    pub(crate) fn read(self, value: &Node<'_>) -> Result<Value, Wrong> {
+    pub(crate) fn read(self, value: &TomlValue<'_>) -> Result<Value, ValueError> {
         match (self, value.get_ref()) {
             (Self::Flag, DeValue::Boolean(flag)) => Ok(Value::Flag(*flag)),
-            (Self::Number { min, max }, DeValue::Integer(number)) => whole_number(number)
+            (Self::Number { min, max }, DeValue::Integer(number)) => to_i64(number)
                 .filter(|number| (min..=max).contains(number))
                 .map(Value::Number)
-                .ok_or_else(|| wrong(value, None)),
-            (Self::Texts | Self::Variables | Self::Command, DeValue::Array(_)) => self.list(value),
+                .ok_or_else(|| value_error(value, None)),
+            (Self::Texts | Self::Variables | Self::Command, DeValue::Array(_)) => self.read_list(value),
             (Self::Texts | Self::Variables | Self::Command, DeValue::String(text)) => {
-                Err(wrong(value, self.as_list(text)))
+                Err(value_error(value, self.suggest_list(text)))
             }
             (Self::Flag | Self::Number { .. }, DeValue::String(text)) => {
-                let bare = self.bare(text);
+                let bare = self.suggest_unquoted(text);
                 let is_quoted = bare.as_deref() == Some(text);
-                let error = wrong(value, bare);
+                let error = value_error(value, bare);
                 let found = if is_quoted { format!("{} in quotes", error.found) } else { error.found };
-                Err(Wrong { found, ..error })
+                Err(ValueError { found, ..error })
             }
             (Self::Flag | Self::Number { .. } | Self::Texts | Self::Variables | Self::Command, _) => {
-                Err(wrong(value, None))
+                Err(value_error(value, None))
             }
-            (Self::Duration { .. }, DeValue::String(text)) => match duration_text(text) {
-                Some(read) if self.takes(&read) => Ok(Value::Text(read)),
-                _ => Err(wrong(value, self.near(text))),
+            (Self::Duration { .. }, DeValue::String(text)) => match normalize_duration(text) {
+                Some(read) if self.accepts(&read) => Ok(Value::Text(read)),
+                _ => Err(value_error(value, self.suggest(text))),
             },
-            (_, DeValue::String(text)) if self.takes(text) => Ok(Value::Text(text.as_ref().to_owned())),
-            (_, DeValue::String(text)) => Err(wrong(value, self.near(text))),
-            (_, other) => Err(wrong(value, self.quoted_right(other))),
+            (_, DeValue::String(text)) if self.accepts(text) => Ok(Value::Text(text.as_ref().to_owned())),
+            (_, DeValue::String(text)) => Err(value_error(value, self.suggest(text))),
+            (_, other) => Err(value_error(value, self.suggest_quoted(other))),
         }
     }
 
-    fn list(self, value: &Node<'_>) -> Result<Value, Wrong> {
-        let DeValue::Array(items) = value.get_ref() else { return Err(wrong(value, None)) };
+    fn read_list(self, value: &TomlValue<'_>) -> Result<Value, ValueError> {
+        let DeValue::Array(items) = value.get_ref() else { return Err(value_error(value, None)) };
         let mut texts = Vec::new();
         for (index, item) in items.iter().enumerate() {
-            let text = item.get_ref().as_str().ok_or_else(|| wrong(item, in_quotes(item.get_ref())))?;
+            let text = item.get_ref().as_str().ok_or_else(|| value_error(item, in_quotes(item.get_ref())))?;
             let is_valid = match self {
                 Self::Variables => is_variable(text),
                 Self::Command if index == 0 => is_path(text),
                 // Arguments may be empty or span several lines.
                 Self::Command => !text.contains('\0'),
-                _ => is_line(text) && unseen(text).is_none(),
+                _ => is_line(text) && describe_invisible(text).is_none(),
             };
             if !is_valid {
-                let candidate = visible(text);
+                let candidate = strip_invisible(text);
                 let is_candidate_valid = match self {
                     Self::Variables => is_variable(&candidate),
                     Self::Command => is_path(&candidate),
                     _ => is_line(&candidate),
                 };
-                return Err(wrong(item, Some(candidate).filter(|candidate| is_candidate_valid && candidate != text)));
+                return Err(value_error(
+                    item,
+                    Some(candidate).filter(|candidate| is_candidate_valid && candidate != text),
+                ));
             }
             texts.push(text.to_owned());
         }
         if texts.is_empty() && self == Self::Command {
-            return Err(wrong(value, None));
+            return Err(value_error(value, None));
         }
         Ok(Value::List(texts))
     }
 
     /// Returns whether a string is a valid value of this kind.
-    fn takes(self, text: &str) -> bool {
+    fn accepts(self, text: &str) -> bool {
         match self {
             Self::Network => text.parse::<Network>().is_ok(),
             Self::Address => text
@@ -187,9 +190,9 @@ impl Kind {
     }
 
     /// Suggests a valid value for an invalid string.
-    fn near(self, text: &str) -> Option<String> {
-        let text = visible(text);
-        if self.takes(&text) {
+    fn suggest(self, text: &str) -> Option<String> {
+        let text = strip_invisible(text);
+        if self.accepts(&text) {
             return Some(text);
         }
         let candidate = match self {
@@ -199,17 +202,17 @@ impl Kind {
             Self::Listen => format!("0.0.0.0:{}", text.strip_prefix('*').unwrap_or(&text).strip_prefix(':')?),
             Self::Path => format!("/{text}"),
             Self::Url => format!("http://{text}"),
-            Self::Duration { .. } => duration_text(&text).unwrap_or(format!("{text}s")),
+            Self::Duration { .. } => normalize_duration(&text).unwrap_or(format!("{text}s")),
             Self::HostName => text.to_lowercase(),
             Self::OneOf { words } => crate::nearest::nearest(&text, words.iter().copied())?.to_owned(),
             _ => return None,
         };
-        self.takes(&candidate).then_some(candidate)
+        self.accepts(&candidate).then_some(candidate)
     }
 
     /// Suggests the unquoted form of a boolean or number that was written as a string.
-    fn bare(self, text: &str) -> Option<String> {
-        let word = visible(text).to_ascii_lowercase();
+    fn suggest_unquoted(self, text: &str) -> Option<String> {
+        let word = strip_invisible(text).to_ascii_lowercase();
         match (self, word.as_str()) {
             (Self::Flag, "true" | "yes" | "on") => Some("true".to_owned()),
             (Self::Flag, "false" | "no" | "off") => Some("false".to_owned()),
@@ -221,29 +224,29 @@ impl Kind {
     }
 
     /// Suggests the quoted form of a bare value, adding the unit for a duration.
-    fn quoted_right(self, value: &DeValue<'_>) -> Option<String> {
+    fn suggest_quoted(self, value: &DeValue<'_>) -> Option<String> {
         let bare = in_quotes(value)?;
         let text = bare.trim_matches('"');
         let is_time = matches!(self, Self::Duration { .. });
-        let candidate = if is_time { self.near(text)? } else { text.to_owned() };
-        self.takes(&candidate).then(|| format!("\"{candidate}\""))
+        let candidate = if is_time { self.suggest(text)? } else { text.to_owned() };
+        self.accepts(&candidate).then(|| format!("\"{candidate}\""))
     }
 
     /// Suggests a list for a string. Shell quoting is not interpreted: a command is split at spaces, a list of
     /// strings is split at commas, and a string that contains quotes gets no suggestion.
-    fn as_list(self, text: &str) -> Option<String> {
+    fn suggest_list(self, text: &str) -> Option<String> {
         let items: Vec<&str> = match self {
             Self::Command if is_path(text.split_whitespace().next()?) => text.split_whitespace().collect(),
             Self::Variables if is_variable(text) => vec![text],
             Self::Texts => text.split(',').map(str::trim).collect(),
             _ => return None,
         };
-        list_of(items.into_iter())
+        format_list(items.into_iter())
     }
 }
 
 /// Formats strings as a TOML list. Returns `None` if there are none or any would need escaping.
-pub(crate) fn list_of<'t>(items: impl Iterator<Item = &'t str>) -> Option<String> {
+pub(crate) fn format_list<'t>(items: impl Iterator<Item = &'t str>) -> Option<String> {
     let items: Vec<&str> = items.collect();
     let plain = |item: &&str| is_line(item) && !item.contains(['"', '\'', '\\']);
     let list = format!("[\"{}\"]", items.join("\", \""));
@@ -251,18 +254,22 @@ pub(crate) fn list_of<'t>(items: impl Iterator<Item = &'t str>) -> Option<String
 }
 
 /// The maximum length of a suggestion. Longer ones are dropped, because a truncated one would be invalid.
-const INSTEAD_BYTES_MAX: usize = 300;
+const SUGGESTION_BYTES_MAX: usize = 300;
 
-fn wrong(value: &Node<'_>, suggestion: Option<String>) -> Wrong {
+fn value_error(value: &TomlValue<'_>, suggestion: Option<String>) -> ValueError {
     let found = match value.get_ref() {
-        DeValue::String(text) => match unseen(text) {
-            Some(unseen) => format!("`{}`, which {unseen}", quoted(text)),
-            None => format!("`{}`", quoted(text)),
+        DeValue::String(text) => match describe_invisible(text) {
+            Some(unseen) => format!("`{}`, which {unseen}", excerpt(text)),
+            None => format!("`{}`", excerpt(text)),
         },
-        DeValue::Integer(number) => quoted(&number.to_string()),
-        other => kind_of(other).to_owned(),
+        DeValue::Integer(number) => excerpt(&number.to_string()),
+        other => describe_type(other).to_owned(),
     };
-    Wrong { span: value.span(), found, instead: suggestion.filter(|text| text.len() <= INSTEAD_BYTES_MAX) }
+    ValueError {
+        span: value.span(),
+        found,
+        suggestion: suggestion.filter(|text| text.len() <= SUGGESTION_BYTES_MAX),
+    }
 }
 
 /// The kernel's limit for a path, which is also sufficient for all other values.
@@ -273,7 +280,7 @@ fn is_line(text: &str) -> bool {
 }
 
 fn is_path(text: &str) -> bool {
-    text.parse::<AbsolutePath>().is_ok() && unseen(text).is_none()
+    text.parse::<AbsolutePath>().is_ok() && describe_invisible(text).is_none()
 }
 
 /// Applies the rules of the kernel's `dev_valid_name`.

@@ -5,7 +5,7 @@ use crate::order::{CopyReport, Report, ResourceReport};
 use model::Timestamp;
 use model::desired::{ClusterSpec, Exclusive, GroupSpec, ResourceSpec};
 use model::stored::{CopyRecord, NodeRecord, PROTOCOL, SoftwareVersion};
-use planner::{CopyView, GroupView, NodeView, Now, View};
+use planner::{GroupView, InstanceView, NodeView, Now, View};
 
 fn member(name: &str) -> NodeRecord {
     NodeRecord {
@@ -69,18 +69,23 @@ pub(crate) fn state(stage: CopyStage) -> ClusterState {
 }
 
 /// The requests dispatched while both nodes are up and the group is not open anywhere.
-fn asked(executor: &mut Executor, now_ms: u64, may_take: bool) -> Vec<Dispatch> {
-    asked_after(&Reports::default(), executor, now_ms, may_take)
+fn dispatched(executor: &mut Executor, now_ms: u64, may_take: bool) -> Vec<Dispatch> {
+    dispatched_with_reports(&Reports::default(), executor, now_ms, may_take)
 }
 
 /// The revision of the latest change of ownership.
 const REVOKED: Revision = Revision(7);
 
-fn asked_after(reports: &Reports, executor: &mut Executor, now_ms: u64, may_take: bool) -> Vec<Dispatch> {
+fn dispatched_with_reports(
+    reports: &Reports,
+    executor: &mut Executor,
+    now_ms: u64,
+    may_take: bool,
+) -> Vec<Dispatch> {
     let state = ClusterState { owned_as_of: REVOKED, ..state(CopyStage::Revoked) };
-    let standing = BTreeMap::from([(NodeId(1), Standing::Up), (NodeId(2), Standing::Up)]);
-    let nodes = ["n1", "n2"].map(|name| NodeView::new(name.parse().unwrap(), Standing::Up));
-    let stopped = CopyView {
+    let standing = BTreeMap::from([(NodeId(1), NodeAvailability::Up), (NodeId(2), NodeAvailability::Up)]);
+    let nodes = ["n1", "n2"].map(|name| NodeView::new(name.parse().unwrap(), NodeAvailability::Up));
+    let stopped = InstanceView {
         node: "n1".parse().unwrap(),
         owned: false,
         takeover: planner::Takeover::Now,
@@ -93,25 +98,25 @@ fn asked_after(reports: &Reports, executor: &mut Executor, now_ms: u64, may_take
     let groups = BTreeMap::from([("web".parse().unwrap(), group)]);
     let view = View { now: Now::at(1_000, 0), nodes: nodes.to_vec(), groups, ..View::default() };
     let plan = planner::plan(&state.spec, &view);
-    let at = Situation {
+    let at = ExecutorInputs {
         now: Moment::from_ms(now_ms),
         wall_ms: 1_000,
         state: &state,
         reports,
         standing: &standing,
-        may_take: &|_, _| may_take,
+        may_take_over: &|_, _| may_take,
     };
-    executor.next(&at, &plan).into_iter().map(|(_, dispatch)| dispatch).collect()
+    executor.next_dispatches(&at, &plan).into_iter().map(|(_, dispatch)| dispatch).collect()
 }
 
 #[test]
-fn what_a_node_had_is_free_once_it_is_back_and_says_that_it_has_nothing_of_it() {
+fn revoked_ownership_is_released_when_returned_node_reports_nothing_running() {
     let asked = |revision: Revision, copy: CopyReport| {
         let groups = BTreeMap::from([("web".parse().unwrap(), copy)]);
         let (node, incarnation) = (NodeId(1), Incarnation([1; 8]));
         let mut reports = Reports::default();
-        reports.take(Report { node, incarnation, number: 1, since: 0, revision, leaving: false, groups });
-        asked_after(&reports, &mut Executor::default(), 5_000, false)
+        reports.merge(Report { node, incarnation, number: 1, since: 0, revision, leaving: false, groups });
+        dispatched_with_reports(&reports, &mut Executor::default(), 5_000, false)
     };
     let resource = |state| {
         let report = ResourceReport { state, text: "it ended".to_owned() };
@@ -127,21 +132,25 @@ fn what_a_node_had_is_free_once_it_is_back_and_says_that_it_has_nothing_of_it() 
 }
 
 #[test]
-fn an_ownership_that_waits_for_an_older_one_to_end_is_looked_at_again_without_any_news() {
+fn blocked_assignment_is_polled_without_input_change() {
     let mut executor = Executor::default();
-    assert_eq!(asked(&mut executor, 5_000, false), []);
-    assert_eq!(executor.next_moment(), Some(Moment::from_ms(5_000).plus(LOOK)));
+    assert_eq!(dispatched(&mut executor, 5_000, false), []);
+    assert_eq!(executor.next_wakeup(), Some(Moment::from_ms(5_000).plus(TAKEOVER_POLL_INTERVAL)));
     let own = Dispatch::Own {
         group: "web".parse().unwrap(),
         node: NodeId(2),
         if_generation: Generation(3),
         failover: false,
     };
-    assert_eq!(asked(&mut executor, 5_001, true), [own], "dispatched without waiting for the poll interval");
+    assert_eq!(
+        dispatched(&mut executor, 5_001, true),
+        [own],
+        "dispatched without waiting for the poll interval"
+    );
 }
 
 /// The leader's state for a clone with two instances and one primary.
-struct Promoting {
+struct PromotionFixture {
     executor: Executor,
     state: ClusterState,
     reports: Reports,
@@ -151,7 +160,7 @@ struct Promoting {
 const PG: &str = r#"{"name": "pg", "policy": {"clones": {"primaries": 1}},
                      "resources": [{"name": "d", "type": "dummy", "exclusive": "none"}]}"#;
 
-impl Promoting {
+impl PromotionFixture {
     fn new() -> Self {
         let mut state = state(CopyStage::Held);
         let mut copy = state.groups.pop_first().unwrap().1.copies.remove(&NodeId(1)).unwrap();
@@ -162,13 +171,13 @@ impl Promoting {
         state.groups.insert("pg".parse().unwrap(), record);
         let (reports, now) = (Reports::default(), Moment::from_ms(5_000));
         let mut new = Self { executor: Executor::default(), state, reports, now };
-        new.says(1, 1, "10", "");
-        new.says(2, 1, "5", "");
+        new.receive_report(1, 1, "10", "");
+        new.receive_report(2, 1, "5", "");
         new
     }
 
     /// Receives a node's report with its promotion score and its role (`primary`, `promoting` or empty).
-    fn says(&mut self, node: u64, number: u64, score: &str, role: &str) {
+    fn receive_report(&mut self, node: u64, number: u64, score: &str, role: &str) {
         let copy = crate::order::CopyReport {
             open: Some(Generation(3)),
             primary: role == "primary",
@@ -177,7 +186,7 @@ impl Promoting {
             resources: serde_json::from_str(r#"{"d": {"state": "online"}}"#).unwrap(),
             ..Default::default()
         };
-        self.reports.take(crate::order::Report {
+        self.reports.merge(crate::order::Report {
             node: NodeId(node),
             incarnation: Incarnation([1; 8]),
             number,
@@ -189,107 +198,113 @@ impl Promoting {
     }
 
     /// The requests dispatched now, each with a one-line summary.
-    fn next(&mut self) -> Vec<(Key, String)> {
-        let standing = BTreeMap::from([(NodeId(1), Standing::Up), (NodeId(2), Standing::Up)]);
-        let nodes = ["n1", "n2"].map(|name| NodeView::new(name.parse().unwrap(), Standing::Up));
-        let groups =
-            crate::overview::groups(&self.state, &self.reports, &standing, |_, _, _| planner::Takeover::Now);
+    fn dispatch(&mut self) -> Vec<(RequestKey, String)> {
+        let standing = BTreeMap::from([(NodeId(1), NodeAvailability::Up), (NodeId(2), NodeAvailability::Up)]);
+        let nodes = ["n1", "n2"].map(|name| NodeView::new(name.parse().unwrap(), NodeAvailability::Up));
+        let groups = crate::overview::group_views(&self.state, &self.reports, &standing, |_, _, _| {
+            planner::Takeover::Now
+        });
         let view = View { now: Now::at(1_000, 0), nodes: nodes.to_vec(), groups, ..View::default() };
         let plan = planner::plan(&self.state.spec, &view);
-        let at = Situation {
+        let at = ExecutorInputs {
             now: self.now,
             wall_ms: 1_000,
             state: &self.state,
             reports: &self.reports,
             standing: &standing,
-            may_take: &|_, _| true,
+            may_take_over: &|_, _| true,
         };
         let summarize = |dispatch: Dispatch| match dispatch {
             Dispatch::SetPrimary { node, primary, .. } => format!("write {node} {primary}"),
             Dispatch::Order { node, order } => format!("{} {node}", order.action),
             other => format!("{other:?}"),
         };
-        self.executor.next(&at, &plan).into_iter().map(|(key, dispatch)| (key, summarize(dispatch))).collect()
+        self.executor
+            .next_dispatches(&at, &plan)
+            .into_iter()
+            .map(|(key, dispatch)| (key, summarize(dispatch)))
+            .collect()
     }
 
     /// Asserts the summary of the last dispatched request, and returns its key.
-    fn asks(&mut self, expected: &str) -> Key {
-        let (key, summary) = self.next().pop().unwrap_or_else(|| panic!("no request, expected {expected}"));
+    fn expect_request(&mut self, expected: &str) -> RequestKey {
+        let (key, summary) =
+            self.dispatch().pop().unwrap_or_else(|| panic!("no request, expected {expected}"));
         assert_eq!(summary, expected);
         key
     }
 
     /// n1 is designated as primary in the database, and has accepted the promotion order as of its report 2.
-    fn ordered() -> Self {
+    fn with_promotion_ordered() -> Self {
         let mut new = Self::new();
-        let key = new.asks("write 1 true");
-        assert_eq!(new.next(), [], "the write has no response yet");
+        let key = new.expect_request("write 1 true");
+        assert_eq!(new.dispatch(), [], "the write has no response yet");
         new.state.revision = Revision(7);
         let record = new.state.groups.values_mut().next().unwrap();
         record.copies.get_mut(&NodeId(1)).unwrap().primary = true;
-        new.executor.done(&key, Revision(7));
-        let key = new.asks("promote 1");
-        new.executor.accepted(new.now, &key, Incarnation([1; 8]), 2);
+        new.executor.record_committed(&key, Revision(7));
+        let key = new.expect_request("promote 1");
+        new.executor.record_accepted(new.now, &key, Incarnation([1; 8]), 2);
         new
     }
 
-    fn later(&mut self, ms: u64) {
+    fn advance_ms(&mut self, ms: u64) {
         self.now = self.now.plus(Duration::from_millis(ms));
     }
 }
 
 #[test]
-fn a_promotion_that_was_told_and_is_not_reported_yet_is_neither_repeated_nor_taken_back() {
-    let mut world = Promoting::ordered();
-    assert_eq!(world.next(), [], "the promotion is not reported yet");
+fn unreported_promotion_is_neither_repeated_nor_withdrawn() {
+    let mut world = PromotionFixture::with_promotion_ordered();
+    assert_eq!(world.dispatch(), [], "the promotion is not reported yet");
     // Before the promotion is reported, n2 reports a higher score and n1 withdraws its score.
-    world.says(2, 2, "1000", "");
-    assert_eq!(world.next(), []);
+    world.receive_report(2, 2, "1000", "");
+    assert_eq!(world.dispatch(), []);
     world.reports.forget(NodeId(1));
-    world.says(1, 1, "", "");
-    assert_eq!(world.next(), []);
+    world.receive_report(1, 1, "", "");
+    assert_eq!(world.dispatch(), []);
 }
 
 #[test]
-fn a_promotion_that_takes_long_is_neither_repeated_nor_taken_back() {
-    let mut world = Promoting::ordered();
-    world.says(1, 2, "10", "promoting");
-    world.says(2, 2, "1000", "");
+fn slow_promotion_is_neither_repeated_nor_withdrawn() {
+    let mut world = PromotionFixture::with_promotion_ordered();
+    world.receive_report(1, 2, "10", "promoting");
+    world.receive_report(2, 2, "1000", "");
     for _ in 0..5 {
-        world.later(1_500);
-        assert_eq!(world.next(), []);
+        world.advance_ms(1_500);
+        assert_eq!(world.dispatch(), []);
     }
-    world.says(1, 3, "10", "primary");
-    assert_eq!(world.next(), [], "n1 remains the primary");
+    world.receive_report(1, 3, "10", "primary");
+    assert_eq!(world.dispatch(), [], "n1 remains the primary");
 }
 
 #[test]
-fn one_that_cannot_become_the_primary_any_more_is_given_up_for_another() {
-    let mut world = Promoting::ordered();
-    world.says(1, 2, "", "");
-    let key = world.asks("write 1 false");
+fn designated_primary_without_score_is_replaced() {
+    let mut world = PromotionFixture::with_promotion_ordered();
+    world.receive_report(1, 2, "", "");
+    let key = world.expect_request("write 1 false");
     world.state.revision = Revision(8);
     let record = world.state.groups.values_mut().next().unwrap();
     record.copies.get_mut(&NodeId(1)).unwrap().primary = false;
-    world.executor.done(&key, Revision(8));
-    world.asks("write 2 true");
+    world.executor.record_committed(&key, Revision(8));
+    world.expect_request("write 2 true");
 }
 
 #[test]
-fn an_answer_that_its_own_result_has_overtaken_is_followed_by_the_next_step() {
-    let mut world = Promoting::new();
-    let key = world.asks("write 1 true");
+fn response_arriving_after_its_result_triggers_next_step() {
+    let mut world = PromotionFixture::new();
+    let key = world.expect_request("write 1 true");
     // The database shows the new primary and the leader replans before the response to the write arrives.
     world.state.revision = Revision(7);
     let record = world.state.groups.values_mut().next().unwrap();
     record.copies.get_mut(&NodeId(1)).unwrap().primary = true;
-    assert_eq!(world.next(), [], "the response is outstanding");
-    assert_eq!(world.executor.next_moment(), None);
-    world.executor.done(&key, Revision(7));
+    assert_eq!(world.dispatch(), [], "the response is outstanding");
+    assert_eq!(world.executor.next_wakeup(), None);
+    world.executor.record_committed(&key, Revision(7));
     assert!(
-        world.executor.next_moment().is_some_and(|next| next <= world.now),
+        world.executor.next_wakeup().is_some_and(|next| next <= world.now),
         "nothing else would wake the leader"
     );
-    world.asks("promote 1");
-    assert_eq!(world.executor.next_moment(), None, "the leader is woken only once");
+    world.expect_request("promote 1");
+    assert_eq!(world.executor.next_wakeup(), None, "the leader is woken only once");
 }

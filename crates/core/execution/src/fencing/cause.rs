@@ -3,7 +3,7 @@
 use crate::order::Report;
 use model::stored::ClusterState;
 use model::{GroupName, NodeId, ResourceName};
-use planner::{Action, Outcome, Plan, Standing, State, Takeover, View};
+use planner::{Action, NodeAvailability, Outcome, Plan, State, Takeover, View};
 use std::collections::BTreeSet;
 use std::fmt;
 
@@ -92,29 +92,36 @@ pub fn has_purpose(
     }
     let mut fenced = view(&released);
     for member in fenced.nodes.iter_mut().filter(|member| member.name == *name) {
-        member.standing = Standing::Down;
+        member.standing = NodeAvailability::Down;
     }
     for (_, known) in fenced.groups.iter_mut().filter(|(group, _)| cause.affects(group)) {
         known.copies.retain(|copy| copy.node != *name);
     }
     let plan = planner::plan(&state.spec, &fenced);
-    let starts = starts(&plan);
+    let starts = planned_starts(&plan);
     if starts.iter().any(|(action, group)| *action != Action::Start && cause.affects(group)) {
         return true;
     }
     // Some agents give a replica its promotion score only after the primary is gone.
-    let was_primary =
-        |group| state.groups.get(group).and_then(|record| record.copies.get(&node)).is_some_and(|record| record.primary);
+    let was_primary = |group| {
+        state
+            .groups
+            .get(group)
+            .and_then(|record| record.copies.get(&node))
+            .is_some_and(|record| record.primary)
+    };
     let mut affected = plan.report.groups.iter().filter(|report| cause.affects(&report.group));
-    if affected.any(|entry| was_primary(&entry.group) && entry.outcome != Outcome::Frozen && !entry.places.is_empty()) {
+    if affected.any(|entry| {
+        was_primary(&entry.group) && entry.outcome != Outcome::Frozen && !entry.places.is_empty()
+    }) {
         return true;
     }
     // Another group may be waiting for a disk or an address that the lost node still holds.
     matches!(cause, Cause::Lost { .. })
-        && !starts.is_subset(&self::starts(&planner::plan(&state.spec, &view(state))))
+        && !starts.is_subset(&self::planned_starts(&planner::plan(&state.spec, &view(state))))
 }
 
-fn starts(plan: &Plan) -> BTreeSet<(Action, GroupName)> {
+fn planned_starts(plan: &Plan) -> BTreeSet<(Action, GroupName)> {
     let steps = plan
         .steps
         .iter()
@@ -176,32 +183,34 @@ mod tests {
     }
 
     /// Whether fencing n1 has a purpose if n1 is lost, and if a stop has failed on n1.
-    fn purposes(other: Standing, change: impl Fn(&mut ClusterState)) -> [bool; 2] {
+    fn fencing_purposes(other: NodeAvailability, change: impl Fn(&mut ClusterState)) -> [bool; 2] {
         let mut state = cluster();
         change(&mut state);
         let mut reports = Reports::default();
-        reports.take(report(OWNER, State::StopFailed));
-        reports.take(report(NodeId(2), State::Offline));
+        reports.merge(report(OWNER, State::StopFailed));
+        reports.merge(report(NodeId(2), State::Offline));
         let never = || Takeover::Never(String::new());
-        let lost = (Standing::Down, lost_cause(&state, OWNER, 0, |_| never()));
-        [lost, (Standing::Up, stop_failed_cause(reports.latest(OWNER).unwrap()))].map(|(owner, cause)| {
-            let standings = BTreeMap::from([(OWNER, owner), (NodeId(2), other)]);
-            has_purpose(&state, OWNER, &cause.unwrap(), |state| View {
-                nodes: state
-                    .nodes
-                    .iter()
-                    .map(|(id, node)| NodeView::new(node.name.clone(), standings[id]))
-                    .collect(),
-                groups: crate::overview::groups(state, &reports, &standings, |_, _, _| never()),
-                ..View::default()
-            })
-        })
+        let lost = (NodeAvailability::Down, lost_cause(&state, OWNER, 0, |_| never()));
+        [lost, (NodeAvailability::Up, stop_failed_cause(reports.latest(OWNER).unwrap()))].map(
+            |(owner, cause)| {
+                let standings = BTreeMap::from([(OWNER, owner), (NodeId(2), other)]);
+                has_purpose(&state, OWNER, &cause.unwrap(), |state| View {
+                    nodes: state
+                        .nodes
+                        .iter()
+                        .map(|(id, node)| NodeView::new(node.name.clone(), standings[id]))
+                        .collect(),
+                    groups: crate::overview::group_views(state, &reports, &standings, |_, _, _| never()),
+                    ..View::default()
+                })
+            },
+        )
     }
 
     #[test]
-    fn a_fence_has_a_purpose_only_if_another_node_would_start_the_group() {
-        assert_eq!(purposes(Standing::Up, |_| {}), [true; 2]);
-        assert_eq!(purposes(Standing::Draining, |_| {}), [false; 2]);
+    fn fence_has_purpose_only_if_another_node_would_start_group() {
+        assert_eq!(fencing_purposes(NodeAvailability::Up, |_| {}), [true; 2]);
+        assert_eq!(fencing_purposes(NodeAvailability::Draining, |_| {}), [false; 2]);
         let changes: [fn(&mut ClusterState); 6] = [
             |state| state.maintenance = true,
             |state| spec(state).maintenance = true,
@@ -211,14 +220,14 @@ mod tests {
             |state| spec(state).groups[0].possible_owners = vec!["n1".parse().unwrap()],
         ];
         for (index, change) in changes.into_iter().enumerate() {
-            assert_eq!(purposes(Standing::Up, change), [false; 2], "change {index}");
+            assert_eq!(fencing_purposes(NodeAvailability::Up, change), [false; 2], "change {index}");
         }
     }
 
     #[test]
-    fn a_lost_primary_is_fenced_for_a_replica_without_a_score_and_a_lost_replica_is_not() {
+    fn lost_primary_is_fenced_for_replica_without_score_but_lost_replica_is_not() {
         let check = |primary, maintenance| {
-            purposes(Standing::Up, |state| {
+            fencing_purposes(NodeAvailability::Up, |state| {
                 spec(state).groups[0].policy.clones = Some(Clones { primaries: 1, ..Clones::default() });
                 let mut replica = record(state).copies[&OWNER].clone();
                 replica.stage = CopyStage::Held;
@@ -231,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn a_short_wait_needs_no_fence() {
+    fn short_wait_needs_no_fence() {
         let cause = |takeover: Takeover| lost_cause(&cluster(), OWNER, 1_000, |_| takeover.clone());
         assert_eq!((cause(Takeover::Now), cause(Takeover::At(6_000))), (None, None));
         assert_eq!(cause(Takeover::At(6_001)), Some(Cause::Lost { groups: [web()].into() }));

@@ -83,7 +83,7 @@ fn power_on(number: u8) -> Effect {
 }
 
 #[test]
-fn a_hanging_device_delays_no_other_node() {
+fn hanging_device_delays_no_other_node() {
     let mut rig = Rig::new();
     rig.lose(A);
     assert_eq!(rig.wait(), Some((1_000, vec![Effect::Run(Operation::CheckPurpose(lost()))])));
@@ -97,7 +97,7 @@ fn a_hanging_device_delays_no_other_node() {
 }
 
 #[test]
-fn a_fence_without_a_purpose_is_deferred_until_it_has_one() {
+fn fence_is_deferred_until_it_has_purpose() {
     let mut rig = Rig::new();
     rig.lose(A);
     rig.wait();
@@ -128,7 +128,7 @@ fn devices_are_tried_in_order_and_again_later_while_the_node_is_lost() {
 }
 
 #[test]
-fn a_device_whose_node_keeps_running_is_distrusted_and_switched_back_on() {
+fn device_is_distrusted_and_power_restored_if_node_keeps_running() {
     let mut rig = Rig::new();
     rig.target(A).cause = Some(stop_failed());
     assert_eq!(rig.wait_ms(), Some(20_000));
@@ -140,7 +140,7 @@ fn a_device_whose_node_keeps_running_is_distrusted_and_switched_back_on() {
 }
 
 #[test]
-fn a_node_that_is_back_from_a_reset_is_not_confirmed_down_and_not_fenced_again_for_an_hour() {
+fn reset_node_is_not_confirmed_down_or_fenced_again_for_one_hour() {
     let mut rig = Rig::new();
     rig.target(A).cause = Some(stop_failed());
     rig.wait();
@@ -153,7 +153,7 @@ fn a_node_that_is_back_from_a_reset_is_not_confirmed_down_and_not_fenced_again_f
 }
 
 #[test]
-fn the_leader_hands_over_instead_of_fencing_itself() {
+fn leader_hands_over_instead_of_fencing_itself() {
     let mut rig = Rig::new();
     rig.target(ME).cause = Some(stop_failed());
     rig.wait();
@@ -161,7 +161,7 @@ fn the_leader_hands_over_instead_of_fencing_itself() {
 }
 
 #[test]
-fn the_grace_period_restarts_after_a_stall_and_is_longer_after_a_cold_start() {
+fn grace_period_restarts_after_stall_and_is_longer_after_cold_start() {
     let mut rig = Rig::new();
     rig.lose(A);
     rig.poll();

@@ -41,7 +41,7 @@ impl Condition {
     }
 
     /// Whether a worse condition masks this one, so that it is not known to have ended.
-    fn is_hidden(self, group: &GroupForecast) -> bool {
+    fn is_masked(self, group: &GroupForecast) -> bool {
         match group.health {
             Health::Down(_) => self != Self::Down,
             Health::NoPrimary(_) => self == Self::Unprotected,
@@ -74,7 +74,7 @@ impl GroupAlarms {
     pub fn update(&mut self, now: Moment, forecast: &Forecast) -> Vec<Transition> {
         let mut transitions = Vec::new();
         self.0.retain(|(name, condition), stage| {
-            let lasts = |group| condition.reason(group).is_some() || condition.is_hidden(group);
+            let lasts = |group| condition.reason(group).is_some() || condition.is_masked(group);
             let lasts = forecast.get(name).is_some_and(lasts);
             if !lasts && matches!(stage, Stage::Raised) {
                 transitions.push(Transition::Cleared(name.clone(), *condition));

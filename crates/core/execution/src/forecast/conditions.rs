@@ -40,7 +40,7 @@ pub fn failover_conditions(
     for (id, fault) in link_faults {
         let (from, to) = match fault {
             LinkFault::NoHeartbeatsFrom(other) => (other, id),
-            LinkFault::NoAnswersFrom(other) => (id, other),
+            LinkFault::NoResponsesFrom(other) => (id, other),
         };
         match name(from).zip(name(to)) {
             Some(link) => drop(conditions.broken_links.insert(link)),

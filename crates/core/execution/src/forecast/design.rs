@@ -8,7 +8,7 @@ use model::desired::ClusterSpec;
 use model::stored::ClusterState;
 use planner::foresight::fully_settled;
 use planner::impact::Baseline;
-use planner::{FailoverConditions, NodeView, Standing, View};
+use planner::{FailoverConditions, NodeAvailability, NodeView, View};
 use std::borrow::Cow;
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
@@ -37,12 +37,12 @@ impl<'a> Design<'a> {
     }
 
     /// How many instances of a group would run.
-    pub(super) fn instances(&self, group: &GroupName) -> usize {
+    pub(super) fn instance_count(&self, group: &GroupName) -> usize {
         self.view().groups.get(group).map_or(0, |known| known.copies.len())
     }
 
     /// The number of nodes whose loss the group would not survive.
-    pub(super) fn fatal_losses(&self, group: &GroupName) -> usize {
+    pub(super) fn fatal_loss_count(&self, group: &GroupName) -> usize {
         let all = self.fatal_losses.get_or_init(|| {
             let mut baseline = Baseline::new(&self.spec, self.view());
             let terms = add_terms(self.state, &mut baseline.view, Owners::Restarted);
@@ -60,11 +60,11 @@ impl<'a> Design<'a> {
 
     fn without_faults(&self) -> View {
         let network = || BTreeMap::from([("1".to_owned(), IpAddr::V4(Ipv4Addr::UNSPECIFIED))]);
-        let members = self.live.nodes.iter().filter(|node| node.standing != Standing::Joining);
+        let members = self.live.nodes.iter().filter(|node| node.standing != NodeAvailability::Joining);
         let healthy = |node: &NodeView| NodeView {
             attributes: node.attributes.clone(),
             networks: network(),
-            ..NodeView::new(node.name.clone(), Standing::Up)
+            ..NodeView::new(node.name.clone(), NodeAvailability::Up)
         };
         let has_tiebreaker = !self.state.witnesses.is_empty();
         let mut view = View {

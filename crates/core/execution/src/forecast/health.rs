@@ -1,10 +1,10 @@
 //! Determines whether a group runs as configured.
 
 use super::design::Design;
-use model::desired::{GroupSpec, When};
+use model::desired::{GroupSpec, TimeWindow};
 use model::stored::ClusterState;
 use planner::impact::Baseline;
-use planner::{CopyView, View};
+use planner::{InstanceView, View};
 use std::collections::BTreeSet;
 
 /// The state of a group compared with its configuration.
@@ -39,7 +39,7 @@ impl Health {
     }
 }
 
-pub(super) fn health(
+pub(super) fn evaluate_health(
     group: &GroupSpec,
     state: &ClusterState,
     view: &View,
@@ -48,13 +48,13 @@ pub(super) fn health(
 ) -> Health {
     let known = view.groups.get(&group.name);
     let is_available =
-        |copy: &&CopyView| view.nodes.iter().any(|n| n.name == copy.node && n.standing.is_available());
+        |copy: &&InstanceView| view.nodes.iter().any(|n| n.name == copy.node && n.standing.is_available());
     let copies = known.into_iter().flat_map(|known| &known.copies).filter(is_available);
-    let running: Vec<&CopyView> = copies.filter(|copy| copy.is_running(group)).collect();
+    let running: Vec<&InstanceView> = copies.filter(|copy| copy.is_running(group)).collect();
     let reason = baseline.reasons.get(&group.name).map_or("", String::as_str);
     if running.is_empty() {
         return match baseline.serving.contains_key(&group.name) {
-            _ if is_meant_to_be_stopped(group, view, design) => Health::Stopped,
+            _ if is_intentionally_stopped(group, view, design) => Health::Stopped,
             _ if state.groups.get(&group.name).is_some_and(|record| !record.restart_grace.is_empty()) => {
                 Health::Down("the group's state is unknown while the daemon on its node restarts".to_owned())
             }
@@ -67,7 +67,7 @@ pub(super) fn health(
         return Health::Healthy;
     };
     let (instances, primaries) =
-        (design.instances(&group.name), running.iter().filter(|copy| copy.primary).count());
+        (design.instance_count(&group.name), running.iter().filter(|copy| copy.primary).count());
     let wanted_primaries = instances.min(clones.primaries as usize);
     if primaries == 0 && clones.primaries > 0 {
         Health::NoPrimary(format!("no instance is primary ({reason})"))
@@ -88,7 +88,7 @@ pub(super) fn health(
 }
 
 /// Whether an administrator or a schedule keeps the group offline, directly or through a group that it depends on.
-fn is_meant_to_be_stopped(group: &GroupSpec, view: &View, design: &Design<'_>) -> bool {
+fn is_intentionally_stopped(group: &GroupSpec, view: &View, design: &Design<'_>) -> bool {
     let is_offline = |group: &GroupSpec| {
         group.policy.unmanaged || view.groups.get(&group.name).is_some_and(|known| known.wanted_offline)
     };
@@ -97,8 +97,8 @@ fn is_meant_to_be_stopped(group: &GroupSpec, view: &View, design: &Design<'_>) -
     }
     let (mut pending, mut visited) = (vec![group], BTreeSet::new());
     while let Some(next) = pending.pop() {
-        if is_offline(next) || next.policy.rules.iter().any(|rule| rule.when != When::default()) {
-            return design.instances(&group.name) == 0;
+        if is_offline(next) || next.policy.rules.iter().any(|rule| rule.when != TimeWindow::default()) {
+            return design.instance_count(&group.name) == 0;
         }
         let needed = next.policy.start_after.iter().flat_map(|any| any.names()).chain(&next.policy.runs_with);
         let unvisited = needed.filter(|target| visited.insert(&target.group));

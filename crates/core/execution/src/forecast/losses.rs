@@ -6,7 +6,7 @@ use model::stored::ClusterState;
 use model::{GroupName, NodeName};
 use planner::hypothesis::Hypothesis;
 use planner::impact::{Baseline, Impact};
-use planner::{Standing, View};
+use planner::{NodeAvailability, View};
 use std::collections::BTreeMap;
 
 /// The effect of a node loss on a group. Ordered by importance.
@@ -53,7 +53,8 @@ pub(super) fn node_losses(
     let mut losses: BTreeMap<GroupName, Vec<NodeLoss>> = BTreeMap::new();
     for node in baseline.view.nodes.iter().filter(|node| node.standing.is_available()) {
         let node = &node.name;
-        let Some(aftermath) = baseline.after(&[Hypothesis::Node(node.clone(), Standing::Down)]) else {
+        let Some(aftermath) = baseline.simulate(&[Hypothesis::Node(node.clone(), NodeAvailability::Down)])
+        else {
             continue;
         };
         let terms_of = |group: &GroupName| terms.get(group).and_then(|terms| terms.get(node));
@@ -62,7 +63,7 @@ pub(super) fn node_losses(
             Scenario { state, view: &baseline.view, node, has_quorum: aftermath.has_quorum, is_fenced };
         for (name, impact) in aftermath.impacts {
             let Some(group) = groups.get(&name) else { continue };
-            let loss = scenario.loss(group, impact, terms_of(&name));
+            let loss = scenario.evaluate_loss(group, impact, terms_of(&name));
             losses.entry(name).or_default().push(loss);
         }
     }
@@ -85,21 +86,21 @@ struct Scenario<'a> {
 
 impl Scenario<'_> {
     /// `terms` are the group's takeover terms on the lost node, if the group is on that node.
-    fn loss(&self, group: &GroupSpec, impact: Impact, terms: Option<&TakeoverTerms>) -> NodeLoss {
+    fn evaluate_loss(&self, group: &GroupSpec, impact: Impact, terms: Option<&TakeoverTerms>) -> NodeLoss {
         // A group on another node is affected through a group on the lost node, and may wait for the same fence.
         let has_gap = self.view.conditions.quorum_gaps_ms.contains_key(self.node);
         let is_fenced = !has_gap && terms.map_or(self.is_fenced, |terms| terms.is_fenced);
         let when = |after_ms: u64| match after_ms {
             _ if is_fenced => format!("once {} is fenced", self.node),
-            ms if has_gap => format!("once {} is fenced (estimated: {})", self.node, seconds(ms)),
+            ms if has_gap => format!("once {} is fenced (estimated: {})", self.node, format_seconds(ms)),
             0 => "immediately".to_owned(),
-            ms => format!("after {}", seconds(ms)),
+            ms => format!("after {}", format_seconds(ms)),
         };
         match impact {
-            Impact::Continues => self.described(LossOutcome::Continues, "the other instances keep running"),
+            Impact::Continues => self.new_loss(LossOutcome::Continues, "the other instances keep running"),
             Impact::Interrupted { after_ms } => NodeLoss {
                 after_ms: (!is_fenced).then_some(after_ms),
-                ..self.described(
+                ..self.new_loss(
                     LossOutcome::Interrupted,
                     &format!("the group stops, and restarts {}", when(after_ms)),
                 )
@@ -113,21 +114,26 @@ impl Scenario<'_> {
                     remedy: is_retry
                         .then(|| format!("a repair on {to}, then `steadfast resource clear RESOURCE`")),
                     successor: Some(to),
-                    ..self.described(LossOutcome::Takeover, &text)
+                    ..self.new_loss(LossOutcome::Takeover, &text)
                 }
             }
-            Impact::Down { reason } => self.down(group, &reason, terms),
+            Impact::Down { reason } => self.loss_without_takeover(group, &reason, terms),
         }
     }
 
-    fn down(&self, group: &GroupSpec, planner_reason: &str, terms: Option<&TakeoverTerms>) -> NodeLoss {
-        let down = |why: &str| self.described(LossOutcome::Down, &format!("the group stays down {why}"));
+    fn loss_without_takeover(
+        &self,
+        group: &GroupSpec,
+        planner_reason: &str,
+        terms: Option<&TakeoverTerms>,
+    ) -> NodeLoss {
+        let down = |why: &str| self.new_loss(LossOutcome::Down, &format!("the group stays down {why}"));
         let known = self.view.groups.get(&group.name);
         if terms.is_some() && !has_other_owner(self.state, group, self.node) {
             return down("because no other node may run it");
         }
         if !self.has_quorum {
-            return self.without_quorum();
+            return self.loss_without_quorum();
         }
         if self.state.spec.maintenance || known.is_some_and(|known| known.maintenance) {
             let command = match (self.state.spec.maintenance, self.state.maintenance) {
@@ -147,7 +153,7 @@ impl Scenario<'_> {
         }
     }
 
-    fn without_quorum(&self) -> NodeLoss {
+    fn loss_without_quorum(&self) -> NodeLoss {
         let conditions = &self.view.conditions;
         let survives = |node: &NodeName| node != self.node;
         let link = conditions.broken_links.iter().find(|(from, to)| survives(from) && survives(to));
@@ -167,14 +173,14 @@ impl Scenario<'_> {
                 .fences_vote
                 .then(|| format!("steadfast node confirm-down {}", self.node)),
             remedy: needs_witness.then(|| "a witness (`steadfast token create --witness`)".to_owned()),
-            ..self.described(
+            ..self.new_loss(
                 LossOutcome::Down,
                 &format!("the group stays down because the cluster loses quorum{cause}"),
             )
         }
     }
 
-    fn described(&self, outcome: LossOutcome, text: &str) -> NodeLoss {
+    fn new_loss(&self, outcome: LossOutcome, text: &str) -> NodeLoss {
         NodeLoss {
             node: self.node.clone(),
             outcome,
@@ -188,7 +194,7 @@ impl Scenario<'_> {
     }
 }
 
-fn seconds(ms: u64) -> String {
+fn format_seconds(ms: u64) -> String {
     match ms {
         0..10_000 => format!("{}.{} s", ms / 1000, ms % 1000 / 100),
         _ => format!("{} s", ms.div_ceil(1000)),

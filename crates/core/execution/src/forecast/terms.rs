@@ -1,7 +1,7 @@
 //! Takeover terms: how long a successor waits after the loss of a group's node, and why.
 
 use crate::{overview, protection, takeover_wait};
-use lease::bound::{Lack, Remedy};
+use lease::bound::{MissingProtection, Remedy};
 use lease::{Bound, Wait};
 use model::desired::{GroupSpec, ResourceSpec};
 use model::stored::{ClusterState, CopyRecord, CopyStage, NeedRecord};
@@ -10,7 +10,7 @@ use planner::{FailoverConditions, View};
 use std::collections::BTreeMap;
 
 /// The bound that the leader would wait for. During a change of profile, the longer profile applies.
-fn bound_of(state: &ClusterState, group: &GroupName, owner: NodeId, copy: &CopyRecord) -> Bound {
+fn takeover_bound(state: &ClusterState, group: &GroupName, owner: NodeId, copy: &CopyRecord) -> Bound {
     takeover_wait::bound(state, state.longest_profile.unwrap_or(state.spec.profile), group, owner, copy)
 }
 
@@ -36,8 +36,9 @@ pub struct TakeoverTerms {
 
 impl TakeoverTerms {
     fn new(state: &ClusterState, conditions: &FailoverConditions, node: &NodeName, bound: &Bound) -> Self {
-        let (wait, decisive) = (bound.wait(), bound.decisive());
-        let (is_endless, has_fence) = (matches!(wait, Wait::Never(_)), !state.spec.fence(node).is_empty());
+        let (wait, decisive) = (bound.wait(), bound.decisive_resource());
+        let (is_endless, has_fence) =
+            (matches!(wait, Wait::Never(_)), !state.spec.fence_devices(node).is_empty());
         let is_fenced = is_endless && has_fence && !conditions.unusable_fences.contains(node);
         let mut reason = match (decisive, wait) {
             (None, _) => "the group tolerates running on two nodes at once".to_owned(),
@@ -55,18 +56,18 @@ impl TakeoverTerms {
             wait,
             is_fenced,
             reason,
-            remedy: decisive.and_then(|bound| bound.shorter.first()).map(ToString::to_string),
+            remedy: decisive.and_then(|bound| bound.remedies.first()).map(ToString::to_string),
             next_command: (is_endless && !is_fenced).then(|| format!("steadfast node confirm-down {node}")),
         }
     }
 
     /// The terms for a database whose data is stored only on this node.
-    fn of_local_data(group: &GroupSpec, database: &ResourceSpec, node: &NodeName) -> Self {
+    fn for_local_data(group: &GroupSpec, database: &ResourceSpec, node: &NodeName) -> Self {
         Self {
             node: node.clone(),
-            wait: Wait::Never(Lack::Data),
+            wait: Wait::Never(MissingProtection::SharedData),
             is_fenced: false,
-            reason: format!("{}: {}", database.name, Lack::Data),
+            reason: format!("{}: {}", database.name, MissingProtection::SharedData),
             remedy: Some(Remedy::SameData.to_string()),
             next_command: Some(format!("steadfast group move {} --to NODE", group.name)),
         }
@@ -97,7 +98,7 @@ pub(super) fn add_terms(state: &ClusterState, view: &mut View, owners: Owners) -
         let known = view.groups.entry(group.name.clone()).or_default();
         let record = state.groups.get(&group.name);
         known.kept_if_lost.clear();
-        known.data_on = record.and_then(|record| overview::home(state, group, record));
+        known.data_on = record.and_then(|record| overview::data_node(state, group, record));
         for (id, member) in &state.nodes {
             let is_owner = known.copies.iter().any(|copy| copy.node == member.name);
             if !is_owner && owners != Owners::All {
@@ -106,8 +107,8 @@ pub(super) fn add_terms(state: &ClusterState, view: &mut View, owners: Owners) -
             let recorded =
                 record.and_then(|record| record.copies.get(id)).filter(|_| owners != Owners::Restarted);
             let bound = match recorded {
-                Some(copy) => bound_of(state, &group.name, *id, copy),
-                None => bound_of(state, &group.name, *id, &future_ownership(group)),
+                Some(copy) => takeover_bound(state, &group.name, *id, copy),
+                None => takeover_bound(state, &group.name, *id, &hypothetical_ownership(group)),
             };
             let mut terms = TakeoverTerms::new(state, &view.conditions, &member.name, &bound);
             match protection::wait_ms(terms.wait) {
@@ -127,7 +128,7 @@ pub(super) fn add_terms(state: &ClusterState, view: &mut View, owners: Owners) -
                 group.local_database().filter(|_| is_owner && state.shared_storage(*id).is_none())
             {
                 known.data_on.get_or_insert_with(|| member.name.clone());
-                terms = TakeoverTerms::of_local_data(group, database, &member.name);
+                terms = TakeoverTerms::for_local_data(group, database, &member.name);
             }
             all.entry(group.name.clone()).or_default().insert(member.name.clone(), terms);
         }
@@ -136,7 +137,7 @@ pub(super) fn add_terms(state: &ClusterState, view: &mut View, owners: Owners) -
 }
 
 /// The ownership that a node would receive. Generation 0 marks it as hypothetical.
-fn future_ownership(group: &GroupSpec) -> CopyRecord {
+fn hypothetical_ownership(group: &GroupSpec) -> CopyRecord {
     let need = |resource: &ResourceSpec| NeedRecord {
         resource: resource.name.clone(),
         exclusive: resource.exclusive,
@@ -160,7 +161,7 @@ pub(super) fn has_other_owner(state: &ClusterState, group: &GroupSpec, node: &No
 }
 
 /// The terms for the node that owns a group now, which may be lost already; `None` for a clone.
-pub(super) fn of_owner(
+pub(super) fn terms_for_owner(
     state: &ClusterState,
     group: &GroupSpec,
     view: &View,
@@ -173,11 +174,16 @@ pub(super) fn of_owner(
     planned.get(&group.name).and_then(|terms| terms.get(owner)).cloned().or_else(|| {
         let record = state.groups.get(&group.name)?;
         if let Some(database) =
-            group.local_database().filter(|_| overview::home(state, group, record).is_some())
+            group.local_database().filter(|_| overview::data_node(state, group, record).is_some())
         {
-            return Some(TakeoverTerms::of_local_data(group, database, owner));
+            return Some(TakeoverTerms::for_local_data(group, database, owner));
         }
         let (id, copy) = record.copies.first_key_value()?;
-        Some(TakeoverTerms::new(state, &view.conditions, owner, &bound_of(state, &group.name, *id, copy)))
+        Some(TakeoverTerms::new(
+            state,
+            &view.conditions,
+            owner,
+            &takeover_bound(state, &group.name, *id, copy),
+        ))
     })
 }

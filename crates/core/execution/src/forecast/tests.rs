@@ -7,7 +7,7 @@ use model::stored::{
     CopyRecord, CopyStage, GateKind, NeedRecord, NodeRecord, PROTOCOL, StorageReach, WatchdogRecord,
 };
 use model::{Generation, NodeId, NodeName, Timestamp};
-use planner::{CopyView, Failure, GroupView, NodeView, Now, Standing, State};
+use planner::{Failure, GroupView, InstanceView, NodeAvailability, NodeView, Now, State};
 use serde_json::{Value, json};
 
 const NOW_MS: u64 = 100_000_000;
@@ -49,7 +49,8 @@ impl Cluster {
         for number in 1..=nodes {
             let member = member(&format!("n{number}"));
             let networks = [("1".to_owned(), format!("10.0.0.{number}").parse().unwrap())].into();
-            view.nodes.push(NodeView { networks, ..NodeView::new(member.name.clone(), Standing::Up) });
+            view.nodes
+                .push(NodeView { networks, ..NodeView::new(member.name.clone(), NodeAvailability::Up) });
             view.conditions.voters.insert(member.name.clone());
             state.nodes.insert(NodeId(number), member);
         }
@@ -78,13 +79,13 @@ impl Cluster {
         forecast(Inputs { state: &self.state, view: &self.view, were_protected: &self.were_protected })
     }
 
-    fn of(&self, group: &str) -> GroupForecast {
+    fn forecast_for(&self, group: &str) -> GroupForecast {
         self.forecast().remove(&group.parse().unwrap()).unwrap()
     }
 
     #[track_caller]
     fn expect(&self, protection: ProtectionState, reason: &str) -> NodeLoss {
-        let web = self.of("web");
+        let web = self.forecast_for("web");
         assert_eq!(web.protection, protection, "{web:#?}");
         assert!(web.losses[0].reason.contains(reason), "{web:#?}");
         web.losses[0].clone()
@@ -110,13 +111,15 @@ fn member(name: &str) -> NodeRecord {
     record
 }
 
-fn instance(group: &GroupSpec, node: u64) -> (CopyRecord, CopyView) {
+fn instance(group: &GroupSpec, node: u64) -> (CopyRecord, InstanceView) {
     let primary = group.has_primaries() && node == 1;
-    let needs =
-        group.resources.iter().map(|spec| NeedRecord { resource: spec.name.clone(), exclusive: spec.exclusive });
+    let needs = group
+        .resources
+        .iter()
+        .map(|spec| NeedRecord { resource: spec.name.clone(), exclusive: spec.exclusive });
     let (generation, stage, since) = (Generation(node), CopyStage::Held, Timestamp::default());
     let record = CopyRecord { generation, stage, primary, needs: needs.collect(), since, follows: false };
-    let copy = CopyView {
+    let copy = InstanceView {
         node: name(&format!("n{node}")),
         owned: true,
         takeover: planner::Takeover::Now,
@@ -129,11 +132,11 @@ fn instance(group: &GroupSpec, node: u64) -> (CopyRecord, CopyView) {
 }
 
 #[test]
-fn a_gated_group_is_protected_by_a_named_node_after_one_lease() {
+fn gated_group_is_taken_over_by_named_node_after_one_lease() {
     for cluster in [Cluster::new(3, &[address()]), Cluster::new(2, &[address()]).with_witness()] {
         let loss = cluster.expect(ProtectionState::Protected, "if n1 is lost, n2 takes over after 1.4 s");
         assert_eq!((loss.successor, loss.after_ms), (Some(name("n2")), Some(1_453)));
-        assert_eq!(cluster.of("web").losses.len(), 1, "no other loss affects the group");
+        assert_eq!(cluster.forecast_for("web").losses.len(), 1, "no other loss affects the group");
     }
 }
 
@@ -149,22 +152,22 @@ fn maintenance_mode_removes_the_protection() {
 }
 
 #[test]
-fn a_standby_that_is_drained_or_keeps_failing_gives_no_protection() {
+fn drained_or_failing_standby_gives_no_protection() {
     let mut cluster = Cluster::new(2, &[address()]).with_witness();
-    cluster.view.nodes[1].standing = Standing::Draining;
+    cluster.view.nodes[1].standing = NodeAvailability::Draining;
     cluster.expect(ProtectionState::Unprotected, "n2 is being drained");
-    cluster.view.nodes[1].standing = Standing::Up;
+    cluster.view.nodes[1].standing = NodeAvailability::Up;
     cluster.fail_starts_on("n2");
     cluster.expect(ProtectionState::Unprotected, "but the group has failed on that node repeatedly");
 }
 
 #[test]
-fn the_loss_of_any_voter_counts_once_the_quorum_has_no_reserve() {
+fn loss_of_any_voter_is_fatal_without_spare_vote() {
     let mut cluster = Cluster::new(3, &[address()]);
-    cluster.view.nodes[2].standing = Standing::Down;
+    cluster.view.nodes[2].standing = NodeAvailability::Down;
     let reason = "if n1 is lost, the group stays down because the cluster loses quorum";
     cluster.expect(ProtectionState::Unprotected, reason);
-    assert_eq!(cluster.of("web").losses.iter().filter(|loss| loss.is_fatal).count(), 2);
+    assert_eq!(cluster.forecast_for("web").losses.iter().filter(|loss| loss.is_fatal).count(), 2);
 }
 
 #[test]
@@ -181,7 +184,7 @@ fn survivors_that_cannot_reach_each_other_or_the_tiebreaker_have_no_quorum() {
 }
 
 #[test]
-fn a_voter_with_a_full_disk_does_not_count_for_the_quorum() {
+fn voter_with_full_disk_does_not_count_for_quorum() {
     for mut cluster in [Cluster::new(3, &[address()]), Cluster::new(2, &[address()]).with_witness()] {
         cluster.view.conditions.full_disks.insert(name("n2"));
         cluster.expect(ProtectionState::Unprotected, "loses quorum (the disk of n2 is full)");
@@ -192,12 +195,12 @@ fn a_voter_with_a_full_disk_does_not_count_for_the_quorum() {
 fn members_without_a_vote_do_not_count_for_the_quorum() {
     let mut cluster = Cluster::new(5, &[address()]);
     cluster.view.conditions.voters = ["n1", "n2", "n3"].map(name).into();
-    cluster.view.nodes[2].standing = Standing::Down;
+    cluster.view.nodes[2].standing = NodeAvailability::Down;
     cluster.expect(ProtectionState::Unprotected, "loses quorum");
 }
 
 #[test]
-fn what_the_configuration_cannot_do_is_by_design() {
+fn configuration_limits_are_reported_as_by_design() {
     let reason = "if n1 is lost, the group stays down because of resource r: ";
     let loss = Cluster::new(3, &[disk()]).expect(ProtectionState::ByDesign, reason);
     assert_eq!(loss.next_command.unwrap(), "steadfast node confirm-down n1");
@@ -213,7 +216,7 @@ fn what_the_configuration_cannot_do_is_by_design() {
 }
 
 #[test]
-fn a_fence_device_protects_only_while_it_works() {
+fn fence_device_protects_only_while_it_works() {
     let mut cluster = Cluster::new(3, &[disk()]);
     let node = serde_json::from_value(json!({"name": "n1", "fence": ["/etc/steadfast/fence-n1"]})).unwrap();
     Arc::make_mut(&mut cluster.state.spec).nodes.push(node);
@@ -223,7 +226,7 @@ fn a_fence_device_protects_only_while_it_works() {
 }
 
 #[test]
-fn a_group_whose_node_loses_its_watchdog_is_unprotected_until_the_configuration_changes() {
+fn lost_watchdog_leaves_group_unprotected_until_configuration_changes() {
     let (mut cluster, mut history) =
         (Cluster::new(3, &[disk()]), super::alarms::ProtectionHistory::default());
     let mut set_watchdog = |cluster: &mut Cluster, watchdog| {
@@ -241,7 +244,7 @@ fn a_group_whose_node_loses_its_watchdog_is_unprotected_until_the_configuration_
 }
 
 #[test]
-fn a_resource_that_the_owner_may_still_run_counts_until_it_is_gone() {
+fn removed_resource_counts_while_owner_may_still_run_it() {
     let mut cluster = Cluster::new(3, &[address()]);
     let copy = cluster.state.groups.values_mut().next().unwrap().copies.values_mut().next().unwrap();
     copy.needs
@@ -250,10 +253,10 @@ fn a_resource_that_the_owner_may_still_run_counts_until_it_is_gone() {
 }
 
 #[test]
-fn a_gap_in_the_quorum_interrupts_the_groups_of_the_survivor() {
+fn quorum_gap_interrupts_groups_on_surviving_node() {
     let mut cluster = Cluster::new(2, &[address()]).with_witness();
     cluster.view.conditions.quorum_gaps_ms.insert(name("n2"), 4_600);
-    let web = cluster.of("web");
+    let web = cluster.forecast_for("web");
     assert_eq!(web.protection, ProtectionState::Protected);
     assert_eq!(
         web.losses[1].reason,
@@ -262,13 +265,13 @@ fn a_gap_in_the_quorum_interrupts_the_groups_of_the_survivor() {
 }
 
 #[test]
-fn a_group_waits_for_the_group_that_it_starts_after() {
+fn group_waits_for_its_start_after_dependency() {
     let database = group_with("db", "ip-address", "gate", json!({}));
     let mut cluster =
         Cluster::new(3, &[database, group_with("web", "dummy", "none", json!({"start_after": ["db"]}))]);
     assert_eq!(cluster.expect(ProtectionState::Protected, "takes over").after_ms, Some(1_453));
     cluster.web().copies[0].node = name("n3");
-    let losses = cluster.of("web").losses;
+    let losses = cluster.forecast_for("web").losses;
     let outcomes: Vec<_> =
         losses.iter().map(|loss| (loss.node.as_str(), loss.outcome, loss.after_ms)).collect();
     assert_eq!(
@@ -278,27 +281,27 @@ fn a_group_waits_for_the_group_that_it_starts_after() {
 }
 
 #[test]
-fn a_primary_is_protected_only_by_a_replica_that_can_be_promoted() {
+fn primary_is_protected_only_by_promotable_replica() {
     let mut cluster = Cluster::new(2, &[clone_with_primary()]).with_witness();
     cluster.expect(ProtectionState::Protected, "if n1 is lost, n2 takes over");
-    assert_eq!(cluster.of("web").losses[1].outcome, LossOutcome::Continues);
-    assert_eq!(cluster.of("web").health, Health::Healthy);
+    assert_eq!(cluster.forecast_for("web").losses[1].outcome, LossOutcome::Continues);
+    assert_eq!(cluster.forecast_for("web").health, Health::Healthy);
     cluster.web().copies[1].promotion = None;
     cluster.expect(ProtectionState::Unprotected, "if n1 is lost, the group stays down");
 }
 
 #[test]
-fn a_clone_without_a_primary_or_with_a_failing_replica_is_degraded() {
+fn clone_without_primary_or_with_failing_replica_is_degraded() {
     let mut cluster = Cluster::new(2, &[clone_with_primary()]).with_witness();
     cluster.web().copies[1].resources.clear();
     cluster.fail_starts_on("n2");
     assert_eq!(
-        cluster.of("web").health,
+        cluster.forecast_for("web").health,
         Health::Degraded("1 of 2 instances running; `r` failed on n2".to_owned())
     );
     cluster.expect(ProtectionState::Unprotected, "if n1 is lost, the group stays down");
     (cluster.web().copies[0].primary, cluster.web().copies[0].promotion) = (false, None);
-    let web = cluster.of("web");
+    let web = cluster.forecast_for("web");
     assert!(
         matches!(web.health, Health::NoPrimary(_)) && web.protection == ProtectionState::Inactive,
         "{web:#?}"
@@ -306,22 +309,27 @@ fn a_clone_without_a_primary_or_with_a_failing_replica_is_degraded() {
 }
 
 #[test]
-fn a_group_is_down_unless_an_administrator_or_a_schedule_stops_it() {
+fn group_is_down_unless_stopped_by_administrator_or_schedule() {
     let dependent = group_with("app", "dummy", "none", json!({"start_after": ["web"]}));
     let mut cluster = Cluster::new(3, &[address(), dependent]);
     cluster.view.groups.values_mut().for_each(|group| group.copies[0].resources.clear());
     cluster.web().maintenance = true;
-    assert!(matches!(cluster.of("web").health, Health::Down(reason) if reason.contains("maintenance")));
+    assert!(
+        matches!(cluster.forecast_for("web").health, Health::Down(reason) if reason.contains("maintenance"))
+    );
     (cluster.web().maintenance, cluster.web().wanted_offline) = (false, true);
-    assert_eq!([cluster.of("web").health, cluster.of("app").health], [Health::Stopped, Health::Stopped]);
+    assert_eq!(
+        [cluster.forecast_for("web").health, cluster.forecast_for("app").health],
+        [Health::Stopped, Health::Stopped]
+    );
     let never = json!({"rules": [{"when": {"days": ["fri"]}, "then": "never"}]});
     let mut scheduled = Cluster::new(3, &[group_with("web", "dummy", "none", never)]);
     scheduled.web().copies.clear();
-    assert_eq!(scheduled.of("web").health, Health::Stopped);
+    assert_eq!(scheduled.forecast_for("web").health, Health::Stopped);
 }
 
 #[test]
-fn the_forecast_of_apply_is_that_of_the_new_configuration() {
+fn forecast_after_apply_uses_new_configuration() {
     let cluster = Cluster::new(3, &[disk()]);
     let mut database = clone_with_primary();
     database["name"] = json!("db");

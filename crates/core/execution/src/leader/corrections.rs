@@ -25,36 +25,36 @@ pub(super) struct Corrections {
 
 #[derive(Debug)]
 struct Change {
-    seen: Moment,
+    seen_at: Moment,
     at: Timestamp,
-    asked: Option<Moment>,
+    requested_at: Option<Moment>,
 }
 
 impl Corrections {
     /// Compares the cluster configuration with the previous one, and records the groups that changed.
-    pub(super) fn note(&mut self, state: &Arc<ClusterState>, now: Moment, wall: Timestamp) {
+    pub(super) fn track_changes(&mut self, state: &Arc<ClusterState>, now: Moment, wall: Timestamp) {
         let is_same = |known: &Arc<ClusterState>| known.requested == state.requested;
         if self.known.as_ref().is_some_and(is_same) {
             return;
         }
         let before = self.known.replace(state.clone());
-        for group in before.iter().flat_map(|before| changed(&before.spec, &state.spec)) {
-            self.changed.insert(group, Change { seen: now, at: wall, asked: None });
+        for group in before.iter().flat_map(|before| changed_groups(&before.spec, &state.spec)) {
+            self.changed.insert(group, Change { seen_at: now, at: wall, requested_at: None });
         }
     }
 
     /// The groups whose failures are to be cleared now.
-    pub(super) fn due(&mut self, state: &ClusterState, now: Moment) -> Vec<GroupName> {
-        self.changed.retain(|_, change| now.since(change.seen) < CHANGE_RETENTION);
+    pub(super) fn groups_to_clear(&mut self, state: &ClusterState, now: Moment) -> Vec<GroupName> {
+        self.changed.retain(|_, change| now.since(change.seen_at) < CHANGE_RETENTION);
         let mut due = Vec::new();
         for (group, change) in &mut self.changed {
             let is_stale = |record: &GroupRecord| {
                 record.failures.iter().any(|failure| failure.at < change.at)
                     || record.failovers.iter().any(|at| *at < change.at)
             };
-            let was_requested = change.asked.is_some_and(|asked| now.since(asked) < RETRY_DELAY);
+            let was_requested = change.requested_at.is_some_and(|asked| now.since(asked) < RETRY_DELAY);
             if !was_requested && state.groups.get(group).is_some_and(is_stale) {
-                change.asked = Some(now);
+                change.requested_at = Some(now);
                 due.push(group.clone());
             }
         }
@@ -63,10 +63,11 @@ impl Corrections {
 }
 
 /// The groups whose resources or policy differ between the two configurations.
-fn changed(before: &ClusterSpec, after: &ClusterSpec) -> Vec<GroupName> {
+fn changed_groups(before: &ClusterSpec, after: &ClusterSpec) -> Vec<GroupName> {
     let has_changed = |group: &&GroupSpec| {
         let previous = before.group(&group.name);
-        previous.is_some_and(|previous| previous.resources != group.resources || previous.policy != group.policy)
+        previous
+            .is_some_and(|previous| previous.resources != group.resources || previous.policy != group.policy)
     };
     after.groups.iter().filter(has_changed).map(|group| group.name.clone()).collect()
 }
@@ -100,16 +101,25 @@ mod tests {
     fn failures_before_a_change_of_their_group_are_cleared_and_later_ones_are_not() {
         let (now, wall) = (Moment::from_ms(5_000), Timestamp::from_unix_ms(1_000_000));
         let mut corrections = Corrections::default();
-        corrections.note(&state(1, 1, 999_000), now, wall);
-        assert!(corrections.due(&state(1, 1, 999_000), now).is_empty(), "nothing has changed");
-        corrections.note(&state(2, 1, 999_000), now, wall);
-        assert!(corrections.due(&state(2, 1, 999_000), now).is_empty(), "only another group has changed");
-        corrections.note(&state(3, 2, 999_000), now, wall);
-        assert_eq!(corrections.due(&state(3, 2, 999_000), now), ["web".parse().unwrap()]);
-        assert!(corrections.due(&state(3, 2, 999_000), now).is_empty(), "the request is sent once");
+        corrections.track_changes(&state(1, 1, 999_000), now, wall);
+        assert!(corrections.groups_to_clear(&state(1, 1, 999_000), now).is_empty(), "nothing has changed");
+        corrections.track_changes(&state(2, 1, 999_000), now, wall);
+        assert!(
+            corrections.groups_to_clear(&state(2, 1, 999_000), now).is_empty(),
+            "only another group has changed"
+        );
+        corrections.track_changes(&state(3, 2, 999_000), now, wall);
+        assert_eq!(corrections.groups_to_clear(&state(3, 2, 999_000), now), ["web".parse().unwrap()]);
+        assert!(
+            corrections.groups_to_clear(&state(3, 2, 999_000), now).is_empty(),
+            "the request is sent once"
+        );
         let later = now.plus(RETRY_DELAY);
-        assert!(corrections.due(&state(3, 2, 1_000_001), later).is_empty(), "it failed after the change");
-        assert_eq!(corrections.due(&state(3, 2, 999_000), later), ["web".parse().unwrap()]);
-        assert!(corrections.due(&state(3, 2, 999_000), now.plus(CHANGE_RETENTION)).is_empty());
+        assert!(
+            corrections.groups_to_clear(&state(3, 2, 1_000_001), later).is_empty(),
+            "it failed after the change"
+        );
+        assert_eq!(corrections.groups_to_clear(&state(3, 2, 999_000), later), ["web".parse().unwrap()]);
+        assert!(corrections.groups_to_clear(&state(3, 2, 999_000), now.plus(CHANGE_RETENTION)).is_empty());
     }
 }

@@ -4,8 +4,8 @@
 //! ownerships from the database, and translates its results for the planner.
 
 use crate::Clock;
-use lease::authority::Applied;
-use lease::{Authority, Clocks, Mark, Ownership, Stage, Takeover, TakeoverObstacle, Voter, Wait};
+use lease::authority::AppliedOwnerships;
+use lease::{Authority, Ownership, PeerClocks, RoundMark, Stage, Takeover, TakeoverObstacle, Voter, Wait};
 use membership::timers::Timers;
 use model::stored::{ClusterState, CopyStage, LeaseGrant, LeaseRequest};
 use model::{GroupName, Moment, NodeId, Revision};
@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// Identifies an instance of a group. Each instance of a clone has its own owner and its own takeover wait.
-type CopyKey = (GroupName, NodeId);
+type InstanceKey = (GroupName, NodeId);
 
 /// The leader's side of leases.
 #[derive(Debug, Default)]
@@ -22,14 +22,14 @@ pub struct Grantor(Option<Term>);
 #[derive(Debug)]
 struct Term {
     number: u64,
-    authority: Authority<CopyKey>,
+    authority: Authority<InstanceKey>,
     /// The entry term and revision last passed to the authority. Passing a thousand groups again would be slow.
     applied: Option<(u64, Revision)>,
 }
 
 impl Grantor {
     /// Records that node `me` leads `term`, whose voters are `electorates`. Read `now` after the election was won.
-    pub fn lead(
+    pub fn begin_term(
         &mut self,
         now: Moment,
         me: NodeId,
@@ -57,13 +57,13 @@ impl Grantor {
     /// The term that this node leads, once it has applied an entry of that term and so knows all owners.
     #[must_use]
     pub fn known_term(&self) -> Option<u64> {
-        self.0.as_ref().filter(|term| term.authority.is_known()).map(|term| term.number)
+        self.0.as_ref().filter(|term| term.authority.knows_ownerships()).map(|term| term.number)
     }
 
     /// Records a voter's statement, in a response in `term`, that it last responded to an older leader `age` ago.
     pub fn record_evidence(&mut self, now: Moment, term: u64, voter: NodeId, age: Duration) {
         if let Some(current) = self.0.as_mut().filter(|current| current.number == term) {
-            current.authority.evidence(now, voter, age);
+            current.authority.record_evidence(now, voter, age);
         }
     }
 
@@ -74,18 +74,23 @@ impl Grantor {
         if term.applied.replace(latest) != Some(latest) {
             let lease = Timers::for_profile(state.spec.profile).lease;
             let groups = &ownerships(state).collect();
-            term.authority.applied(Applied { entry_term, as_of: state.owned_as_of, lease, groups });
+            term.authority.apply_ownerships(AppliedOwnerships {
+                entry_term,
+                as_of: state.owned_as_of,
+                lease,
+                groups,
+            });
         }
     }
 
     /// Queues a request. Read `now` and `mark` after it arrived. Returns false if this node is not the leader.
-    pub fn queue_request(&mut self, now: Moment, mark: Mark, request: LeaseRequest) -> bool {
-        self.0.as_mut().map(|term| term.authority.requested(now, mark, request)).is_some()
+    pub fn queue_request(&mut self, now: Moment, mark: RoundMark, request: LeaseRequest) -> bool {
+        self.0.as_mut().map(|term| term.authority.enqueue_request(now, mark, request)).is_some()
     }
 
     /// Grants the requests that arrived before `quorum`, the start of a round that a majority has acknowledged.
-    pub fn grant(&mut self, now: Moment, quorum: Mark, voter: &mut Voter) -> Vec<LeaseGrant> {
-        self.0.as_mut().map(|term| term.authority.grants(now, quorum, voter)).unwrap_or_default()
+    pub fn grant(&mut self, now: Moment, quorum: RoundMark, voter: &mut Voter) -> Vec<LeaseGrant> {
+        self.0.as_mut().map(|term| term.authority.issue_grants(now, quorum, voter)).unwrap_or_default()
     }
 
     /// When another node may take over an instance whose bound is `wait`. The clock of one of `peers` must confirm that
@@ -96,7 +101,7 @@ impl Grantor {
         clock: Clock,
         (group, owner): (&GroupName, NodeId),
         wait: Wait,
-        clocks: &Clocks,
+        clocks: &PeerClocks,
         peers: &[NodeId],
     ) -> planner::Takeover {
         let Some(term) = &self.0 else {
@@ -106,7 +111,10 @@ impl Grantor {
             let ms = u64::try_from(span.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX);
             planner::Takeover::At(clock.wall.unix_ms().saturating_add(ms))
         };
-        match (term.authority.takeover(clock.boot, &(group.clone(), owner), wait, clocks, peers), wait) {
+        match (
+            term.authority.earliest_takeover(clock.boot, &(group.clone(), owner), wait, clocks, peers),
+            wait,
+        ) {
             (Takeover::Now, _) => planner::Takeover::Now,
             (Takeover::At(at), _) => after(at.since(clock.boot)),
             // The ownership is about to be revoked, and the wait lasts at most this long from then.
@@ -119,7 +127,7 @@ impl Grantor {
     }
 }
 
-fn ownerships(state: &ClusterState) -> impl Iterator<Item = (CopyKey, Ownership)> + '_ {
+fn ownerships(state: &ClusterState) -> impl Iterator<Item = (InstanceKey, Ownership)> + '_ {
     state.groups.iter().flat_map(|(group, record)| {
         record.copies.iter().map(|(node, copy)| {
             let stage = match copy.stage {

@@ -34,7 +34,7 @@ pub enum Fault {
     /// No request passes in either direction.
     NoContact,
     /// The node does not respond to the leader's requests, while its own requests arrive.
-    NoAnswers,
+    NoResponses,
     /// The node responds, but its lease requests or reports do not arrive.
     NoRequests,
     /// Requests pass, but the node does not apply the database.
@@ -50,7 +50,7 @@ impl Fault {
                 "traffic from {leader} to {node}, or all TCP traffic between them, is being dropped (heartbeats from \
                  {node} arrive, but no responses or requests)"
             ),
-            Self::NoAnswers => format!(
+            Self::NoResponses => format!(
                 "TCP connections from {leader} to {node} fail, so {node} cannot replicate the cluster database or \
                  receive orders"
             ),
@@ -111,7 +111,7 @@ pub enum LinkFault {
     /// The node receives no heartbeats from this member.
     NoHeartbeatsFrom(NodeId),
     /// This member does not respond to the node's requests.
-    NoAnswersFrom(NodeId),
+    NoResponsesFrom(NodeId),
 }
 
 /// The leader's observations at a heartbeat.
@@ -134,7 +134,7 @@ pub struct Tick<'a> {
     /// The other members that are up according to their heartbeats.
     pub heard: &'a BTreeSet<NodeId>,
     /// For each follower, the age of the latest Raft request to which it responded.
-    pub answer_ages: &'a BTreeMap<NodeId, Duration>,
+    pub response_ages: &'a BTreeMap<NodeId, Duration>,
 }
 
 /// An output of [`Reachability::tick`].
@@ -188,7 +188,7 @@ impl Reachability {
             self.peers.entry(*id).or_insert_with(|| Peer::new(now)).observe(now, *id, tick);
         }
         let mut actions = Vec::new();
-        if let Some(successor) = self.successor(tick) {
+        if let Some(successor) = self.hand_over_target(tick) {
             self.next_hand_over = now.plus(HAND_OVER_BACKOFF);
             // Nothing is revoked during the transfer. If it fails, the timeouts run again.
             self.peers.values_mut().for_each(|peer| peer.restart_request_timeouts(now));
@@ -207,28 +207,28 @@ impl Reachability {
     /// Records a lease request. Returns whether it may be granted.
     pub fn admit_lease_request(&mut self, node: NodeId) -> bool {
         let Some(peer) = self.peers.get_mut(&node) else { return true };
-        peer.lease_requested(self.now);
+        peer.record_lease_request(self.now);
         !matches!(peer.reach(), Reach::Lost(_))
     }
 
     /// Records a report from a node that has applied `revision`.
-    pub fn report_received(&mut self, node: NodeId, revision: Revision) {
+    pub fn record_report(&mut self, node: NodeId, revision: Revision) {
         if let Some(peer) = self.peers.get_mut(&node) {
-            peer.report_received(self.now, revision);
+            peer.record_report(self.now, revision);
         }
     }
 
     /// Records that an order is being sent to a node.
-    pub fn order_sent(&mut self, node: NodeId) {
+    pub fn record_order_sent(&mut self, node: NodeId) {
         if let Some(peer) = self.peers.get_mut(&node) {
-            peer.order_sent();
+            peer.record_order_sent();
         }
     }
 
     /// Records a node's response to a probe.
-    pub fn probe_answered(&mut self, node: NodeId, links: &BrokenLinks) {
+    pub fn record_probe_response(&mut self, node: NodeId, links: &BrokenLinks) {
         if let Some(peer) = self.peers.get_mut(&node) {
-            peer.probe_answered(self.now, links);
+            peer.record_probe_response(self.now, links);
         }
     }
 
@@ -258,7 +258,7 @@ impl Reachability {
     /// The node that should lead instead, if this one receives no heartbeats or no requests from most voters.
     ///
     /// With two nodes, either could be at fault and the leader can run everything itself, so it keeps the leadership.
-    fn successor(&self, tick: &Tick<'_>) -> Option<NodeId> {
+    fn hand_over_target(&self, tick: &Tick<'_>) -> Option<NodeId> {
         if self.now < self.next_hand_over || !tick.has_raft_quorum || self.peers.len() < 2 {
             return None;
         }
@@ -266,7 +266,7 @@ impl Reachability {
         let is_majority = |count: usize| count * 2 > tick.voters.len();
         let responding = || {
             let voters = self.peers.iter().filter(|(id, _)| tick.voters.contains(id));
-            voters.filter(|(id, _)| tick.answer_ages.get(id).is_some_and(|age| *age < tick.timers.lease))
+            voters.filter(|(id, _)| tick.response_ages.get(id).is_some_and(|age| *age < tick.timers.lease))
         };
         if !is_majority(1 + tick.voters.intersection(tick.heard).count()) {
             return responding().find(|(_, peer)| peer.silent_for(now) > timeout).map(|(id, _)| *id);

@@ -6,7 +6,7 @@ use lease::Wait;
 use model::desired::ClusterSpec;
 use model::stored::{ClusterState, CopyRecord, NodeIntent, NodeRecord, ReadinessDegree};
 use model::{GroupName, NodeId, NodeName, ResourceName};
-use planner::{Degree, NodeView, NotReady, Now, Standing, Takeover, View};
+use planner::{Degree, NodeAvailability, NodeView, NotReady, Now, Takeover, View};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -45,18 +45,20 @@ impl Observations {
         reports: &Reports,
         id: NodeId,
         record: &NodeRecord,
-    ) -> Standing {
+    ) -> NodeAvailability {
         match record.intent {
-            _ if !record.confirmed => Standing::Joining,
-            _ if self.me == Some(id) && !self.has_quorum => Standing::Isolated,
-            _ if !self.is_available(id) => Standing::Down,
-            _ if reports.latest(id).is_some_and(|report| report.leaving) => Standing::Draining,
+            _ if !record.confirmed => NodeAvailability::Joining,
+            _ if self.me == Some(id) && !self.has_quorum => NodeAvailability::Isolated,
+            _ if !self.is_available(id) => NodeAvailability::Down,
+            _ if reports.latest(id).is_some_and(|report| report.leaving) => NodeAvailability::Draining,
             // The node joined with components that differ from the baseline.
-            _ if record.readiness.maintenance => Standing::Maintenance,
-            _ if state.rollout.as_ref().is_some_and(|rollout| rollout.drains(id)) => Standing::Draining,
-            NodeIntent::Active => Standing::Up,
-            NodeIntent::Paused => Standing::Paused,
-            NodeIntent::Draining => Standing::Draining,
+            _ if record.readiness.maintenance => NodeAvailability::Maintenance,
+            _ if state.rollout.as_ref().is_some_and(|rollout| rollout.drains(id)) => {
+                NodeAvailability::Draining
+            }
+            NodeIntent::Active => NodeAvailability::Up,
+            NodeIntent::Paused => NodeAvailability::Paused,
+            NodeIntent::Draining => NodeAvailability::Draining,
         }
     }
 
@@ -116,7 +118,7 @@ impl Inputs<'_> {
     #[must_use]
     pub fn view(&self) -> View {
         let Self { state, reports, observed, environment } = *self;
-        let (standings, occupied) = (self.standings(), self.occupied());
+        let (standings, occupied) = (self.standings(), self.blocked_resources());
         let mut attributes = environment.agent_attributes();
         let nodes = state.nodes.iter().map(|(id, record)| NodeView {
             not_ready: self
@@ -144,13 +146,13 @@ impl Inputs<'_> {
                 takeover => takeover,
             }
         };
-        let groups = overview::groups(state, reports, &standings, takeover);
+        let groups = overview::group_views(state, reports, &standings, takeover);
         let (witness, only_voter) = (self.witness_networks(), self.only_voter());
         View {
             now: environment.local_time(),
             nodes,
             groups,
-            old_defaults: !state.speaks(2),
+            old_defaults: !state.supports_protocol(2),
             witness,
             only_voter,
             ..View::default()
@@ -159,7 +161,7 @@ impl Inputs<'_> {
 
     /// The availability of every node.
     #[must_use]
-    pub fn standings(&self) -> BTreeMap<NodeId, Standing> {
+    pub fn standings(&self) -> BTreeMap<NodeId, NodeAvailability> {
         let standing = |id, record| self.observed.standing(self.state, self.reports, id, record);
         self.state.nodes.iter().map(|(id, record)| (*id, standing(*id, record))).collect()
     }
@@ -167,25 +169,26 @@ impl Inputs<'_> {
     /// When another node may take over `owner`'s instance of a group.
     #[must_use]
     pub fn takeover(&self, group: &GroupName, owner: NodeId) -> Takeover {
-        self.copy(group, owner).map_or(Takeover::Now, |copy| self.takeover_of_copy(group, owner, copy))
+        self.instance_record(group, owner)
+            .map_or(Takeover::Now, |copy| self.takeover_of_instance(group, owner, copy))
     }
 
     /// The resources that cannot start on any node because another group still holds their disk or address.
     #[must_use]
-    pub fn occupied(&self) -> Vec<NotReady> {
+    pub fn blocked_resources(&self) -> Vec<NotReady> {
         let takeover = |group: &GroupName, owner: NodeId, resource: &ResourceName| {
-            let Some(mut copy) = self.copy(group, owner).cloned() else { return Takeover::Now };
+            let Some(mut copy) = self.instance_record(group, owner).cloned() else { return Takeover::Now };
             copy.needs.retain(|need| need.resource == *resource);
-            self.takeover_of_copy(group, owner, &copy)
+            self.takeover_of_instance(group, owner, &copy)
         };
-        occupied::occupied(self.state, self.reports, |id| self.observed.is_available(id), takeover)
+        occupied::blocked_resources(self.state, self.reports, |id| self.observed.is_available(id), takeover)
     }
 
-    fn copy(&self, group: &GroupName, owner: NodeId) -> Option<&CopyRecord> {
+    fn instance_record(&self, group: &GroupName, owner: NodeId) -> Option<&CopyRecord> {
         self.state.groups.get(group)?.copies.get(&owner)
     }
 
-    fn takeover_of_copy(&self, group: &GroupName, owner: NodeId, copy: &CopyRecord) -> Takeover {
+    fn takeover_of_instance(&self, group: &GroupName, owner: NodeId, copy: &CopyRecord) -> Takeover {
         self.environment.takeover_after(group, owner, takeover_wait::wait(self.state, group, owner, copy))
     }
 

@@ -59,7 +59,7 @@ const LAUNCHERS: [&str; 28] = [
 ];
 
 /// Name prefixes of the systemd units that do the same.
-const UNITS_OF_LAUNCHERS: [&str; 9] =
+const LAUNCHER_UNIT_PREFIXES: [&str; 9] =
     ["containerd", "cron", "docker", "libvirt", "lxc", "podman", "snapd", "supervisor", "systemd-"];
 
 /// The reason why the process gate of a resource is not sufficient.
@@ -124,7 +124,7 @@ fn gap_of_type(spec: &ResourceSpec) -> Option<GateGap> {
         // A unit counts as confined unless it is a known launcher, such as a container runtime.
         unit if unit.starts_with("systemd:") => {
             let name = unit.trim_start_matches("systemd:");
-            let launcher = UNITS_OF_LAUNCHERS.iter().find(|launcher| name.starts_with(**launcher));
+            let launcher = LAUNCHER_UNIT_PREFIXES.iter().find(|launcher| name.starts_with(**launcher));
             launcher.map(|_| GateGap::Launcher(name.to_owned()))
         }
         kind => {
@@ -156,13 +156,13 @@ mod tests {
     }
 
     #[test]
-    fn a_plain_program_stays_behind_its_gate() {
+    fn plain_program_is_covered_by_gate() {
         assert_eq!(gap_of(r#"["/usr/bin/python3", "-m", "http.server", "80"]"#), None);
         assert_eq!(gap_of(r#"["/opt/shop/bin/suggest", "--service-name=x"]"#), None);
     }
 
     #[test]
-    fn containers_sessions_and_virtual_machines_are_found_in_arguments_too() {
+    fn launchers_are_detected_in_program_and_arguments() {
         let launcher = |name: &str| Some(GateGap::Launcher(name.to_owned()));
         assert_eq!(gap_of(r#"["/usr/bin/docker", "run", "shop"]"#), launcher("docker"));
         assert_eq!(gap_of(r#"["/bin/sh", "-c", "cd /srv;su app -c ./run"]"#), launcher("su"));
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn an_agent_that_nobody_has_looked_at_waits_as_before() {
+    fn unverified_agent_has_gate_gap() {
         let policy = r#""policy": {"default_exclusive": true}"#;
         assert_eq!(gap("ocf:heartbeat:nginx", policy), None);
         assert_eq!(gap("systemd:nginx.service", policy), None);
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_says_process_means_it() {
+    fn explicit_exclusive_process_is_honored() {
         let parameters = r#""parameters": {"command": ["/bin/sleep", "9"]}"#;
         assert_eq!(gap("process", parameters), Some(GateGap::Declared));
     }

@@ -8,35 +8,35 @@ fn ms(ms: u64) -> Duration {
 }
 
 fn settings(pause: Option<Duration>) -> Settings {
-    let figures = figures(ms(100), ms(300), ms(1_400), ms(50), StallPolicy::Strict, pause);
+    let figures = lease_config(ms(100), ms(300), ms(1_400), ms(50), StallPolicy::Strict, pause);
     Settings::new(figures).unwrap()
 }
 
-fn demand(exclusive: Exclusive, gate: GateOf) -> Demand {
-    Demand { resource: "r".parse().unwrap(), exclusive, gate, gap: None, writes_to_disks: false }
+fn demand(exclusive: Exclusive, gate: GateScope) -> Requirement {
+    Requirement { resource: "r".parse().unwrap(), exclusive, gate, gap: None, writes_to_disks: false }
 }
 
-fn wait_of(settings: &Settings, means: &NodeMeans, demand: Demand) -> Option<u64> {
-    wait_ms(bound_on(settings, means, std::iter::once(demand)).wait())
+fn wait_of(settings: &Settings, means: &NodeMeans, demand: Requirement) -> Option<u64> {
+    wait_ms(bound_for_node(settings, means, std::iter::once(demand)).wait())
 }
 
 #[test]
-fn a_gate_of_nftables_counts_for_addresses_with_two_leases_and_for_processes_not_at_all() {
+fn nftables_gate_needs_two_leases_for_addresses_and_does_not_cover_processes() {
     let waits = |kind, gate| {
         let means = NodeMeans { gate: kind, ..NodeMeans::default() };
         wait_of(&settings(None), &means, demand(Exclusive::Gate, gate))
     };
-    assert_eq!(waits(Some(GateKind::Bpf), GateOf::Address), Some(1_453));
-    assert_eq!(waits(Some(GateKind::Nftables), GateOf::Address), Some(2_856));
-    assert_eq!(waits(Some(GateKind::Nftables), GateOf::Processes), None);
-    assert_eq!(waits(None, GateOf::Address), None);
+    assert_eq!(waits(Some(GateKind::Bpf), GateScope::Address), Some(1_453));
+    assert_eq!(waits(Some(GateKind::Nftables), GateScope::Address), Some(2_856));
+    assert_eq!(waits(Some(GateKind::Nftables), GateScope::Processes), None);
+    assert_eq!(waits(None, GateScope::Address), None);
 }
 
 #[test]
-fn a_guests_gate_waits_for_the_pauses_that_somebody_vouches_for() {
+fn wait_for_guest_includes_assumed_pause() {
     let means = |guest| NodeMeans { gate: Some(GateKind::Bpf), guest, ..NodeMeans::default() };
     let waits =
-        |pause, guest| wait_of(&settings(pause), &means(guest), demand(Exclusive::Gate, GateOf::Address));
+        |pause, guest| wait_of(&settings(pause), &means(guest), demand(Exclusive::Gate, GateScope::Address));
     let without = waits(None, false);
     assert_eq!(waits(None, true), without, "event 20910 reports the remaining risk");
     assert_eq!(waits(Some(ms(1_000)), false), without, "no hypervisor, no pause");
@@ -45,19 +45,19 @@ fn a_guests_gate_waits_for_the_pauses_that_somebody_vouches_for() {
 }
 
 #[test]
-fn a_gate_is_recommended_only_where_it_would_help() {
+fn gate_is_recommended_only_where_it_would_help() {
     let means = NodeMeans { gate: Some(GateKind::Bpf), cgroup_gate: true, ..NodeMeans::default() };
     let remedies = |gate| {
         let demand = demand(Exclusive::Process, gate);
-        let bound = bound_on(&settings(None), &means, std::iter::once(demand));
-        bound.resources[0].shorter.clone()
+        let bound = bound_for_node(&settings(None), &means, std::iter::once(demand));
+        bound.resources[0].remedies.clone()
     };
-    assert_eq!(remedies(GateOf::Processes)[0], Remedy::DeclareGate);
-    assert_eq!(remedies(GateOf::Nothing)[0], Remedy::Watchdog, "the resource cannot be gated");
+    assert_eq!(remedies(GateScope::Processes)[0], Remedy::DeclareGate);
+    assert_eq!(remedies(GateScope::Nothing)[0], Remedy::Watchdog, "the resource cannot be gated");
 }
 
 /// The bound for a process on the first of two nodes that have this storage.
-fn bound_beside(storage: [Option<StorageReach>; 2], default_exclusive: bool) -> Bound {
+fn bound_with_storage(storage: [Option<StorageReach>; 2], default_exclusive: bool) -> Bound {
     let mut state = ClusterState::default();
     for (number, storage) in (1..).zip(storage) {
         let text = format!(
@@ -80,14 +80,14 @@ fn bound_beside(storage: [Option<StorageReach>; 2], default_exclusive: bool) -> 
 }
 
 #[test]
-fn a_program_is_taken_over_after_its_lease_where_no_storage_is_shared() {
+fn process_is_taken_over_after_lease_without_shared_storage() {
     let own = || Some(StorageReach::default());
     let disk =
         |disk: &str| Some(StorageReach { unused: [disk.to_owned()].into(), ..StorageReach::default() });
-    assert_eq!(wait_ms(bound_beside([own(), own()], true).wait()), Some(1_453));
-    assert_eq!(wait_ms(bound_beside([disk("a"), disk("b")], true).wait()), Some(1_453));
+    assert_eq!(wait_ms(bound_with_storage([own(), own()], true).wait()), Some(1_453));
+    assert_eq!(wait_ms(bound_with_storage([disk("a"), disk("b")], true).wait()), Some(1_453));
     let never = |storage, default_exclusive, why: &str| {
-        let bound = bound_beside(storage, default_exclusive);
+        let bound = bound_with_storage(storage, default_exclusive);
         assert_eq!(wait_ms(bound.wait()), None);
         assert_eq!(bound.resources[0].gate_gap.as_deref(), Some(why));
     };
@@ -109,7 +109,7 @@ fn resource(kind: &str, exclusive: &str) -> ResourceSpec {
 }
 
 /// A cluster of one node with all gates, which owns `web` with this resource.
-fn running(spec: &ResourceSpec) -> ClusterState {
+fn cluster_running(spec: &ResourceSpec) -> ClusterState {
     let time = "2026-01-01T00:00:00.000Z";
     let means = serde_json::json!({"gate": "bpf", "cgroup_gate": true, "storage": {}, "units": []});
     let copy = serde_json::json!({
@@ -129,11 +129,11 @@ fn web() -> GroupName {
 }
 
 /// The wait in milliseconds and the remedies for the instance of `web`.
-fn live(state: &ClusterState) -> (Option<u64>, Vec<Remedy>) {
+fn wait_and_remedies(state: &ClusterState) -> (Option<u64>, Vec<Remedy>) {
     let copy = &state.groups[&web()].copies[&NodeId(1)];
     let bound =
         bound(&settings(None), state, NodeId(1), &web(), copy, |_| state.spec.groups[0].resources.first());
-    (wait_ms(bound.wait()), bound.resources[0].shorter.clone())
+    (wait_ms(bound.wait()), bound.resources[0].remedies.clone())
 }
 
 fn node(state: &mut ClusterState) -> &mut model::stored::NodeRecord {
@@ -141,75 +141,79 @@ fn node(state: &mut ClusterState) -> &mut model::stored::NodeRecord {
 }
 
 #[test]
-fn a_fence_or_watchdog_is_recommended_for_whatever_writes_to_disks() {
+fn fence_or_watchdog_is_recommended_for_resources_that_write_to_disks() {
     let agents = ["LVM-activate", "Filesystem", "ZFS", "VirtualDomain", "mdraid", "iSCSITarget", "podman"];
     let others = ["ocf:linbit:drbd", "physical-disk", "systemd:drbd@r0", "systemd:docker"].map(String::from);
     for kind in agents.map(|agent| format!("ocf:heartbeat:{agent}")).into_iter().chain(others) {
-        let mut state = running(&resource(&kind, ""));
+        let mut state = cluster_running(&resource(&kind, ""));
         node(&mut state).means.units = Some(["web/r".to_owned()].into());
-        assert_eq!(live(&state), (None, vec![Remedy::FenceOrWatchdog, Remedy::StallPolicy]), "{kind}");
+        assert_eq!(
+            wait_and_remedies(&state),
+            (None, vec![Remedy::FenceOrWatchdog, Remedy::StallPolicy]),
+            "{kind}"
+        );
     }
 }
 
 #[test]
-fn a_gate_is_recommended_for_a_database_only_without_shared_storage_and_disks() {
+fn gate_is_recommended_for_database_only_without_shared_storage_and_disks() {
     let database = resource("ocf:heartbeat:pgsql", "");
-    let mut state = running(&database);
-    assert_eq!(live(&state).1[0], Remedy::DeclareGate);
-    let demands =
-        [&database, &resource("physical-disk", "")].map(|spec| Demand::new(spec, spec.exclusive, |_| None));
-    let with_disk = bound_on(&settings(None), &node(&mut state).means, demands.into_iter());
-    assert_eq!(with_disk.decisive().unwrap().shorter[0], Remedy::FenceOrWatchdog);
+    let mut state = cluster_running(&database);
+    assert_eq!(wait_and_remedies(&state).1[0], Remedy::DeclareGate);
+    let demands = [&database, &resource("physical-disk", "")]
+        .map(|spec| Requirement::new(spec, spec.exclusive, |_| None));
+    let with_disk = bound_for_node(&settings(None), &node(&mut state).means, demands.into_iter());
+    assert_eq!(with_disk.decisive_resource().unwrap().remedies[0], Remedy::FenceOrWatchdog);
     node(&mut state).means.storage.as_mut().unwrap().shared.insert("/srv (nfs4)".to_owned());
-    assert_eq!(live(&state).1[0], Remedy::FenceOrWatchdog);
+    assert_eq!(wait_and_remedies(&state).1[0], Remedy::FenceOrWatchdog);
 }
 
 #[test]
-fn a_resource_counts_as_its_former_type_until_its_node_confirms_the_change() {
-    let mut state = running(&resource("process", ""));
+fn resource_counts_as_former_type_until_node_confirms_change() {
+    let mut state = cluster_running(&resource("process", ""));
     let spec = resource("physical-disk", "");
     let former = model::stored::FormerResource { spec, as_of: model::Revision(1), stopped_on: [].into() };
     state.groups.get_mut(&web()).unwrap().former.push(former);
-    assert_eq!(live(&state).0, None, "the disk may still be mounted");
+    assert_eq!(wait_and_remedies(&state).0, None, "the disk may still be mounted");
     state.groups.get_mut(&web()).unwrap().former[0].stopped_on.insert(NodeId(1));
-    assert_eq!(live(&state).0, Some(1_453));
+    assert_eq!(wait_and_remedies(&state).0, Some(1_453));
 }
 
 #[test]
-fn a_lowered_setting_names_the_upgrade_if_the_cluster_cannot_confirm_it() {
-    let mut state = running(&resource("ocf:custom:Cache", ""));
+fn upgrade_is_recommended_if_lowered_setting_cannot_be_confirmed() {
+    let mut state = cluster_running(&resource("ocf:custom:Cache", ""));
     std::sync::Arc::make_mut(&mut state.spec).groups[0].resources[0] = resource("ocf:custom:Cache", "gate");
-    assert_eq!(live(&state).1[0], Remedy::Watchdog, "the gate is declared already");
+    assert_eq!(wait_and_remedies(&state).1[0], Remedy::Watchdog, "the gate is declared already");
     node(&mut state).protocol.min = 2;
-    assert_eq!(live(&state).1[0], Remedy::UpgradeProtocol(web()));
+    assert_eq!(wait_and_remedies(&state).1[0], Remedy::UpgradeProtocol(web()));
 }
 
 #[test]
-fn a_service_outside_its_gate_names_the_restart_unless_that_cannot_help() {
+fn restart_is_recommended_for_ungated_service_only_if_it_would_help() {
     for exclusive in ["", "gate"] {
-        let mut state = running(&resource("systemd:haproxy", exclusive));
-        let (wait, remedies) = live(&state);
+        let mut state = cluster_running(&resource("systemd:haproxy", exclusive));
+        let (wait, remedies) = wait_and_remedies(&state);
         assert!(wait.is_none() && remedies[0].to_string().ends_with("`steadfast resource restart web/r`"));
         assert!(!remedies.contains(&Remedy::DeclareGate));
         node(&mut state).means.socket_units.insert("web/r".to_owned());
-        assert_eq!(live(&state).1[0], Remedy::Watchdog);
+        assert_eq!(wait_and_remedies(&state).1[0], Remedy::Watchdog);
         node(&mut state).means = NodeMeans::default();
-        assert_eq!(live(&state).1[0], Remedy::Watchdog, "the node has no gate");
+        assert_eq!(wait_and_remedies(&state).1[0], Remedy::Watchdog, "the node has no gate");
     }
 }
 
 #[test]
-fn a_restart_grace_period_counts_like_the_lease() {
-    let mut state = running(&resource("ip-address", "gate"));
+fn restart_grace_period_counts_like_lease() {
+    let mut state = cluster_running(&resource("ip-address", "gate"));
     let grace = |generation| RestartGrace {
         generation: model::Generation(generation),
         incarnation: model::Incarnation([1; 8]),
         since: model::Timestamp::default(),
     };
     state.groups.get_mut(&web()).unwrap().restart_grace.insert(NodeId(1), grace(2));
-    assert_eq!(live(&state).0, Some(1_453), "the grace period belongs to another generation");
+    assert_eq!(wait_and_remedies(&state).0, Some(1_453), "the grace period belongs to another generation");
     state.groups.get_mut(&web()).unwrap().restart_grace.insert(NodeId(1), grace(1));
-    assert_eq!(live(&state).0, Some(46_543));
+    assert_eq!(wait_and_remedies(&state).0, Some(46_543));
     node(&mut state).means.gate = Some(GateKind::Nftables);
-    assert_eq!(live(&state).0, Some(93_036));
+    assert_eq!(wait_and_remedies(&state).0, Some(93_036));
 }

@@ -1,10 +1,10 @@
 //! The state of one group and its resources on this node.
 
-use crate::order::{CopyReport, FailureSeen, ResourceReport};
-use crate::protection::{GateOf, gate_of, is_gated};
+use crate::order::{CopyReport, ObservedFailure, ResourceReport};
+use crate::protection::{GateScope, gate_scope, is_gated};
 use crate::runner::Target;
 use crate::runner::newcomers::Newcomer;
-use crate::runner::obstacles::{Obstacle, Suspect};
+use crate::runner::obstacles::{Obstacle, PendingFailure};
 use model::desired::{GroupSpec, ResourceSpec, Value};
 use model::{Generation, GroupName, Moment, ResourceName};
 use planner::State;
@@ -15,26 +15,26 @@ use std::time::Duration;
 
 /// The state of a group on this node.
 #[derive(Debug)]
-pub(super) struct Local {
+pub(super) struct LocalGroup {
     pub(super) name: GroupName,
     /// The group's configuration. `None` if the group was removed, in which case its resources are stopped.
     pub(super) spec: Option<GroupSpec>,
-    pub(super) opened: Option<Opened>,
-    pub(super) units: BTreeMap<ResourceName, Unit>,
+    pub(super) opened: Option<OpenOwnership>,
+    pub(super) resources: BTreeMap<ResourceName, LocalResource>,
     /// The resources to start as soon as the gates are open.
-    pub(super) waiting: Vec<ResourceName>,
+    pub(super) pending_starts: Vec<ResourceName>,
     pub(super) primary: bool,
     /// The failures that are not in the database yet.
-    pub(super) failures: Vec<FailureSeen>,
+    pub(super) failures: Vec<ObservedFailure>,
     /// The report number of the group's last change.
-    pub(super) changed: u64,
+    pub(super) changed_at_report: u64,
     /// The resources have changed since the monitors received the stop order.
     pub(super) is_stop_order_outdated: bool,
 }
 
 /// An ownership that is open on this node, and so may have effects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Opened {
+pub(super) struct OpenOwnership {
     pub(super) generation: Generation,
     pub(super) phase: Phase,
 }
@@ -51,29 +51,29 @@ pub(super) enum Phase {
 
 /// The state of a resource on this node.
 #[derive(Debug)]
-pub(super) struct Unit {
+pub(super) struct LocalResource {
     /// The configuration that is registered with the monitor.
     pub(super) spec: ResourceSpec,
     /// A pending change of the configuration. `Some(None)` means that the resource was removed.
-    pub(super) next: Option<Option<ResourceSpec>>,
+    pub(super) pending_spec: Option<Option<ResourceSpec>>,
     pub(super) state: State,
     pub(super) text: String,
     /// The id and operation of the monitor call in progress.
     pub(super) call: Option<(u64, Verb)>,
     /// The monitor reported a problem during a call, so the resource is probed after that call.
-    pub(super) look_again: bool,
+    pub(super) needs_reprobe: bool,
     /// The promotion score that the resource agent has set.
     pub(super) score: Option<i64>,
     /// The resource has run in the current ownership.
     pub(super) has_run: bool,
     /// When a failed termination is retried. The retry needs no order.
-    pub(super) again: Option<Moment>,
+    pub(super) terminate_retry_at: Option<Moment>,
     /// The parameters are new on this node or were rejected, so the resource is probed before it is started.
-    pub(super) unproven: bool,
+    pub(super) needs_start_probe: bool,
     /// The resource was started or found running since boot, and has not been confirmed stopped since.
-    pub(super) has_note: bool,
+    pub(super) has_start_note: bool,
     /// A failure for which validation is checking whether the cause is external.
-    pub(super) suspect: Option<Suspect>,
+    pub(super) pending_failure: Option<PendingFailure>,
     /// The reason why the resource cannot run on this node.
     pub(super) obstacle: Option<Obstacle>,
     /// The retry state, if the resource is new in a running group.
@@ -88,40 +88,40 @@ pub(super) struct Unit {
     /// Why the resource was stopped, until it is started again in this ownership.
     pub(super) stop_reason: Option<String>,
     /// The disks and addresses of the group on which the resource implicitly depends.
-    pub(super) after: Vec<ResourceName>,
+    pub(super) implicit_dependencies: Vec<ResourceName>,
     /// The resource is being probed because this address is present on the node although the resource is offline.
-    pub(super) stray: Option<IpAddr>,
+    pub(super) stray_address: Option<IpAddr>,
     /// The interfaces that were down when this address was last validated on a standby.
     pub(super) links_down: Vec<String>,
     /// The last delay after which an obstacle that cannot be verified became unconfirmed.
-    pub(super) pause: Option<Duration>,
+    pub(super) obstacle_backoff: Option<Duration>,
 }
 
-impl Unit {
+impl LocalResource {
     pub(super) fn new(spec: ResourceSpec) -> Self {
         Self {
             spec,
-            next: None,
+            pending_spec: None,
             state: State::Unknown,
             text: String::new(),
             call: None,
-            look_again: false,
+            needs_reprobe: false,
             score: None,
             has_run: false,
-            again: None,
-            unproven: false,
-            has_note: false,
-            suspect: None,
+            terminate_retry_at: None,
+            needs_start_probe: false,
+            has_start_note: false,
+            pending_failure: None,
             obstacle: None,
             newcomer: None,
             probation: None,
             is_added: false,
             keeps_gate: false,
             stop_reason: None,
-            after: Vec::new(),
-            stray: None,
+            implicit_dependencies: Vec::new(),
+            stray_address: None,
             links_down: Vec::new(),
-            pause: None,
+            obstacle_backoff: None,
         }
     }
 
@@ -130,14 +130,14 @@ impl Unit {
     }
 
     /// Remembers the first reason for which a resource that has run is interrupted.
-    pub(super) fn note_stop_reason(&mut self, reason: &str) {
+    pub(super) fn record_stop_reason(&mut self, reason: &str) {
         if self.has_run {
             self.stop_reason.get_or_insert_with(|| reason.to_owned());
         }
     }
 
     /// The description of the resource that is sent to its monitor.
-    pub(super) fn instance(&self, group: &GroupName) -> Instance {
+    pub(super) fn to_instance(&self, group: &GroupName) -> Instance {
         let ResourceSpec { name, kind, policy, parameters, .. } = &self.spec;
         let defaults = Checks::default();
         let checks = Checks {
@@ -156,7 +156,7 @@ impl Unit {
     }
 }
 
-impl Local {
+impl LocalGroup {
     pub(super) fn new(spec: GroupSpec) -> Self {
         Self { spec: Some(spec.clone()), ..Self::removed(spec.name) }
     }
@@ -167,40 +167,50 @@ impl Local {
             name,
             spec: None,
             opened: None,
-            units: BTreeMap::new(),
-            waiting: Vec::new(),
+            resources: BTreeMap::new(),
+            pending_starts: Vec::new(),
             primary: false,
             failures: Vec::new(),
-            changed: 0,
+            changed_at_report: 0,
             is_stop_order_outdated: false,
         }
     }
 
-    pub(super) fn is_of(&self, spec: &GroupSpec) -> bool {
+    pub(super) fn has_spec(&self, spec: &GroupSpec) -> bool {
         self.spec.as_ref() == Some(spec)
     }
 
     pub(super) fn may_run(&self) -> bool {
-        self.units.values().any(|resource| resource.state.may_run())
+        self.resources.values().any(|resource| resource.state.may_run())
     }
 
     /// The instance's promotion score: the lowest score among its running resources that have one.
-    fn promotion(&self) -> Option<i32> {
-        let scores = self.units.values().filter(|resource| resource.state.serves()).filter_map(|resource| resource.score);
+    fn promotion_score(&self) -> Option<i32> {
+        let scores = self
+            .resources
+            .values()
+            .filter(|resource| resource.state.is_serving())
+            .filter_map(|resource| resource.score);
         let worst = scores.min()?;
         Some(i32::try_from(worst.clamp(i64::from(i32::MIN), i64::from(i32::MAX))).unwrap_or(0))
     }
 
     /// The targets of all of the group's gates.
-    pub(super) fn targets(&self) -> Vec<Target> {
-        let gated = self.units.values().filter(|resource| resource.has_gate());
-        gated.filter_map(|resource| target(&self.name, &resource.spec)).collect()
+    pub(super) fn gate_targets(&self) -> Vec<Target> {
+        let gated = self.resources.values().filter(|resource| resource.has_gate());
+        gated.filter_map(|resource| gate_target(&self.name, &resource.spec)).collect()
     }
 
     /// The gated addresses that are online and have no monitor call in progress, and so are not being removed.
     pub(super) fn addresses_up(&self) -> Vec<IpAddr> {
-        let stays = |resource: &&Unit| resource.has_gate() && resource.state.serves() && resource.call.is_none();
-        let targets = self.units.values().filter(stays).filter_map(|resource| target(&self.name, &resource.spec));
+        let stays = |resource: &&LocalResource| {
+            resource.has_gate() && resource.state.is_serving() && resource.call.is_none()
+        };
+        let targets = self
+            .resources
+            .values()
+            .filter(stays)
+            .filter_map(|resource| gate_target(&self.name, &resource.spec));
         let address = |target| match target {
             Target::Address(address) => Some(address),
             Target::Processes(_) | Target::Unit(_) => None,
@@ -209,33 +219,35 @@ impl Local {
     }
 
     /// Whether `resource` depends on `other`, explicitly or implicitly, and so must be stopped before it.
-    fn needs(resource: &Unit, other: &ResourceName) -> bool {
-        resource.after.contains(other) || resource.spec.depends_on.iter().any(|any| any.names().contains(other))
+    fn depends_on(resource: &LocalResource, other: &ResourceName) -> bool {
+        resource.implicit_dependencies.contains(other)
+            || resource.spec.depends_on.iter().any(|any| any.names().contains(other))
     }
 
     /// The resources that can be stopped now: they may be running, are not stopping, and have no running dependent.
     pub(super) fn next_to_stop(&self) -> Vec<ResourceName> {
         let is_needed = |name: &ResourceName| {
-            self.units.iter().any(|(other, resource)| {
+            self.resources.iter().any(|(other, resource)| {
                 other != name
                     && resource.state.may_run()
                     && resource.state != State::StopFailed
-                    && Self::needs(resource, name)
+                    && Self::depends_on(resource, name)
             })
         };
-        let can_stop =
-            |resource: &Unit| resource.state.may_run() && !matches!(resource.state, State::Stopping | State::StopFailed);
-        let next = self.units.iter().filter(|(name, resource)| can_stop(resource) && !is_needed(name));
+        let can_stop = |resource: &LocalResource| {
+            resource.state.may_run() && !matches!(resource.state, State::Stopping | State::StopFailed)
+        };
+        let next = self.resources.iter().filter(|(name, resource)| can_stop(resource) && !is_needed(name));
         next.map(|(name, _)| name.clone()).collect()
     }
 
     /// The order in which the resources are stopped. The resources of one inner list are stopped in parallel.
-    pub(super) fn stops(&self) -> Vec<Vec<ResourceName>> {
-        let mut left: Vec<&ResourceName> = self.units.keys().collect();
+    pub(super) fn stop_order(&self) -> Vec<Vec<ResourceName>> {
+        let mut left: Vec<&ResourceName> = self.resources.keys().collect();
         let mut order = Vec::new();
         while !left.is_empty() {
             let needed = |name: &ResourceName| {
-                left.iter().any(|other| **other != *name && Self::needs(&self.units[*other], name))
+                left.iter().any(|other| **other != *name && Self::depends_on(&self.resources[*other], name))
             };
             let (first, rest): (Vec<_>, Vec<_>) = left.iter().partition(|name| !needed(name));
             // A dependency cycle, which the planner breaks at some point. Stop the remaining resources in parallel.
@@ -247,8 +259,8 @@ impl Local {
     }
 
     /// Resets failed resources to offline after the gate could not be opened, because they were never started.
-    pub(super) fn settle_failed_starts(&mut self) {
-        for resource in self.units.values_mut() {
+    pub(super) fn reset_failed_starts(&mut self) {
+        for resource in self.resources.values_mut() {
             if resource.state == State::Failed && resource.call.is_none() {
                 resource.state = State::Offline;
             }
@@ -256,18 +268,23 @@ impl Local {
     }
 
     pub(super) fn report(&self) -> CopyReport {
-        let reported =
-            self.units.iter().filter(|(_, resource)| resource.state != State::Offline || !resource.text.is_empty());
-        let to_report = |(name, resource): (&ResourceName, &Unit)| {
+        let reported = self
+            .resources
+            .iter()
+            .filter(|(_, resource)| resource.state != State::Offline || !resource.text.is_empty());
+        let to_report = |(name, resource): (&ResourceName, &LocalResource)| {
             let state = if self.recovers_locally(resource) { State::Starting } else { resource.state };
             (name.clone(), ResourceReport { state, text: resource.text.clone() })
         };
-        let added = self.units.iter().filter(|(_, resource)| resource.is_added && self.opened.is_some());
+        let added = self.resources.iter().filter(|(_, resource)| resource.is_added && self.opened.is_some());
         CopyReport {
             open: self.opened.map(|opened| opened.generation),
             primary: self.primary,
-            promoting: self.units.values().any(|resource| matches!(resource.call, Some((_, Verb::Promote)))),
-            promotion: self.promotion(),
+            promoting: self
+                .resources
+                .values()
+                .any(|resource| matches!(resource.call, Some((_, Verb::Promote)))),
+            promotion: self.promotion_score(),
             resources: reported.map(to_report).collect(),
             failures: self.failures.clone(),
             added: added.map(|(name, _)| name.clone()).collect(),
@@ -276,19 +293,19 @@ impl Local {
 }
 
 /// The gate target of a resource: its address if it is a virtual IP, otherwise its processes or its systemd unit.
-pub(crate) fn target(group: &GroupName, spec: &ResourceSpec) -> Option<Target> {
-    let parameter = match (gate_of(&spec.kind), spec.kind.as_str()) {
-        (GateOf::Address, "ip-address") => "address",
-        (GateOf::Address, _) => "ip",
-        (GateOf::Processes, _) => {
+pub(crate) fn gate_target(group: &GroupName, spec: &ResourceSpec) -> Option<Target> {
+    let parameter = match (gate_scope(&spec.kind), spec.kind.as_str()) {
+        (GateScope::Address, "ip-address") => "address",
+        (GateScope::Address, _) => "ip",
+        (GateScope::Processes, _) => {
             let id = ResourceId { group: group.clone(), resource: spec.name.clone() };
             return Some(Target::Processes(id));
         }
-        (GateOf::Unit, _) => {
+        (GateScope::Unit, _) => {
             let id = ResourceId { group: group.clone(), resource: spec.name.clone() };
             return Some(Target::Unit(id));
         }
-        (GateOf::Nothing, _) => return None,
+        (GateScope::Nothing, _) => return None,
     };
     let Some(Value::Text(text)) = spec.parameters.get(parameter) else { return None };
     let address = text.split('/').next().unwrap_or_default();
@@ -296,7 +313,7 @@ pub(crate) fn target(group: &GroupName, spec: &ResourceSpec) -> Option<Target> {
 }
 
 /// Describes a state for messages of the form "the resource is ...".
-pub(super) fn word(state: State) -> &'static str {
+pub(super) fn describe_state(state: State) -> &'static str {
     match state {
         State::Offline => "offline",
         State::Starting => "starting",

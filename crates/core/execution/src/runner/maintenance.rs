@@ -5,7 +5,7 @@
 //! running, and opens them under its own lease.
 
 use super::{Clock, Runner};
-use lease::Pair;
+use lease::GroupGeneration;
 use model::stored::{CopyStage, RestartGrace};
 use model::{Generation, GroupName, Moment};
 use planner::State;
@@ -14,19 +14,19 @@ use std::time::Duration;
 
 impl Runner {
     pub(super) fn is_in_maintenance(&self, group: &GroupName) -> bool {
-        self.records.copies.get(group).is_some_and(|record| record.in_maintenance)
+        self.records.instances.get(group).is_some_and(|record| record.in_maintenance)
     }
 
     /// The time by which the deadline of a group may exceed the lease.
     pub(super) fn restart_grace(&self, group: &GroupName) -> Duration {
-        let grace = self.records.copies.get(group).and_then(|record| record.grace_for);
+        let grace = self.records.instances.get(group).and_then(|record| record.grace_for);
         grace.map_or(Duration::ZERO, |_| RestartGrace::PERIOD)
     }
 
     /// The open groups that are in maintenance mode.
     #[must_use]
     pub fn open_in_maintenance(&self) -> BTreeMap<GroupName, Generation> {
-        let copies = self.records.copies.iter();
+        let copies = self.records.instances.iter();
         let open =
             copies.filter(|(group, record)| record.in_maintenance && self.is_open(group, record.generation));
         open.map(|(group, record)| (group.clone(), record.generation)).collect()
@@ -34,27 +34,31 @@ impl Runner {
 
     /// Whether no group is open except these.
     #[must_use]
-    pub fn is_empty_except(&self, kept: &BTreeMap<GroupName, Generation>) -> bool {
+    pub fn is_all_closed_except(&self, kept: &BTreeMap<GroupName, Generation>) -> bool {
         self.groups.iter().all(|(group, local)| local.opened.is_none() || kept.contains_key(group))
     }
 
     /// Extends the deadlines of the groups for which the database holds a grace period of this incarnation, and returns
     /// these groups. The period counts from `requested`, which must be read before the grace period was proposed.
     pub fn extend_for_restart(&mut self, clock: Clock, requested: Moment) -> BTreeMap<GroupName, Generation> {
-        self.expire(clock);
+        self.stop_expired_groups(clock);
         let until = requested.min(clock.boot).plus(RestartGrace::PERIOD);
-        if self.holder.until().is_none_or(|lease| lease <= clock.boot || lease >= until) {
+        if self.holder.lease_expiry().is_none_or(|lease| lease <= clock.boot || lease >= until) {
             return BTreeMap::new();
         }
-        let granted = self.records.copies.iter().filter(|(group, record)| {
+        let granted = self.records.instances.iter().filter(|(group, record)| {
             record.grace_for == Some(self.incarnation) && self.is_open(group, record.generation)
         });
         let granted: BTreeMap<_, _> =
             granted.map(|(group, record)| (group.clone(), record.generation)).collect();
         for (group, generation) in &granted {
-            self.holder.adopt(clock.boot, Pair { group: group.clone(), generation: *generation }, until);
+            self.holder.adopt_gate(
+                clock.boot,
+                GroupGeneration { group: group.clone(), generation: *generation },
+                until,
+            );
         }
-        self.go_on(clock);
+        self.reconcile_with_lease(clock);
         granted
     }
 
@@ -64,18 +68,19 @@ impl Runner {
         if self.inherited.is_none() {
             return;
         }
-        for (group, record) in &self.records.copies {
+        for (group, record) in &self.records.instances {
             let needs_closing = || {
-                let is_released = self.spent.get(group).is_some_and(|spent| *spent >= record.generation);
+                let is_released =
+                    self.released_generations.get(group).is_some_and(|spent| *spent >= record.generation);
                 !is_released
                     && self.groups.get(group).is_some_and(|local| {
                         local.opened.is_none()
-                            && local.units.values().all(|resource| resource.state != State::Unknown)
+                            && local.resources.values().all(|resource| resource.state != State::Unknown)
                     })
             };
             if record.in_maintenance && record.stage == CopyStage::Revoked && needs_closing() {
-                let ownership = Pair { group: group.clone(), generation: record.generation };
-                self.holder.adopt(clock.boot, ownership, clock.boot);
+                let ownership = GroupGeneration { group: group.clone(), generation: record.generation };
+                self.holder.adopt_gate(clock.boot, ownership, clock.boot);
             }
         }
     }

@@ -4,8 +4,8 @@
 //! daemon has restarted since. With the new parameters, a probe might miss the running resource, and another node would
 //! start it too. So each start has a note until the resource is confirmed stopped.
 
-use super::calls::id;
-use super::local::{Local, Unit};
+use super::calls::resource_id;
+use super::local::{LocalGroup, LocalResource};
 use super::{Effect, Runner};
 use crate::protection::is_gated;
 use model::desired::ResourceSpec;
@@ -15,53 +15,62 @@ use std::collections::BTreeMap;
 
 impl Runner {
     /// Loads the notes that previous incarnations saved since boot. Call it before any [`Runner::apply_revision`].
-    pub fn started_before(&mut self, notes: BTreeMap<ResourceId, ResourceSpec>) {
-        self.notes = notes;
+    pub fn load_start_notes(&mut self, notes: BTreeMap<ResourceId, ResourceSpec>) {
+        self.start_notes = notes;
     }
 
     /// Creates the state of a configured resource. If its start note has other parameters, the noted ones stay in
     /// effect and the configured ones become pending.
-    pub(super) fn new_unit(
+    pub(super) fn new_resource(
         notes: &mut BTreeMap<ResourceId, ResourceSpec>,
         id: &ResourceId,
         spec: &ResourceSpec,
-    ) -> Unit {
-        let Some(noted) = notes.remove(id) else { return Unit::new(spec.clone()) };
+    ) -> LocalResource {
+        let Some(noted) = notes.remove(id) else { return LocalResource::new(spec.clone()) };
         if noted.runs_like(spec) {
-            return Unit { has_note: true, keeps_gate: is_gated(&noted), ..Unit::new(spec.clone()) };
+            return LocalResource {
+                has_start_note: true,
+                keeps_gate: is_gated(&noted),
+                ..LocalResource::new(spec.clone())
+            };
         }
-        Unit { has_note: true, next: Some(Some(spec.clone())), ..Unit::new(noted) }
+        LocalResource {
+            has_start_note: true,
+            pending_spec: Some(Some(spec.clone())),
+            ..LocalResource::new(noted)
+        }
     }
 
     /// Probes the resources that have a start note but are no longer configured. Waits for the first lease, because the
     /// local database may be out of date until then.
-    pub(super) fn look_for_orphans(&mut self) {
+    pub(super) fn probe_orphans(&mut self) {
         if self.inherited.is_none() {
             return;
         }
-        for (id, spec) in std::mem::take(&mut self.notes) {
+        for (id, spec) in std::mem::take(&mut self.start_notes) {
             let local =
-                self.groups.entry(id.group.clone()).or_insert_with(|| Local::removed(id.group.clone()));
-            let resource = Unit { has_note: true, next: Some(None), ..Unit::new(spec) };
-            self.effects.push(Effect::Open(resource.instance(&id.group)));
-            local.units.insert(id.resource.clone(), resource);
+                self.groups.entry(id.group.clone()).or_insert_with(|| LocalGroup::removed(id.group.clone()));
+            let resource =
+                LocalResource { has_start_note: true, pending_spec: Some(None), ..LocalResource::new(spec) };
+            self.effects.push(Effect::RegisterResource(resource.to_instance(&id.group)));
+            local.resources.insert(id.resource.clone(), resource);
             local.is_stop_order_outdated = true;
-            self.call(&id.group, &id.resource, Verb::Probe);
+            self.call_monitor(&id.group, &id.resource, Verb::Probe);
         }
     }
 
     /// Saves the start note of a resource that is about to be started or was found running.
-    pub(super) fn note_start(&mut self, group: &GroupName, name: &ResourceName) {
-        let Ok(resource) = self.unit(group, name) else { return };
-        resource.has_note = true;
+    pub(super) fn save_start_note(&mut self, group: &GroupName, name: &ResourceName) {
+        let Ok(resource) = self.resource_mut(group, name) else { return };
+        resource.has_start_note = true;
         let spec = resource.spec.clone();
-        self.effects.push(Effect::NoteStart(id(group, name), spec));
+        self.effects.push(Effect::SaveStartNote(resource_id(group, name), spec));
     }
 
     /// Deletes the start note of a resource that is confirmed stopped.
-    pub(super) fn note_end(&mut self, group: &GroupName, name: &ResourceName) {
-        if self.unit(group, name).is_ok_and(|resource| std::mem::take(&mut resource.has_note)) {
-            self.effects.push(Effect::NoteEnd(id(group, name)));
+    pub(super) fn delete_start_note(&mut self, group: &GroupName, name: &ResourceName) {
+        if self.resource_mut(group, name).is_ok_and(|resource| std::mem::take(&mut resource.has_start_note)) {
+            self.effects.push(Effect::DeleteStartNote(resource_id(group, name)));
         }
     }
 }

@@ -12,9 +12,9 @@
 //!   be stopped in the meantime, the obstacle of such a resource becomes *unconfirmed* after a delay. The resource is
 //!   then tried here if no other node can run it.
 
-use super::local::{Local, Phase, Unit};
+use super::local::{LocalGroup, LocalResource, Phase};
 use super::{Clock, Effect, Runner};
-use crate::order::Cause;
+use crate::order::ObstacleCause;
 use model::{GroupName, Moment, ResourceName};
 use planner::State;
 use resource_api::{Failure, Outcome, Verb, Verdict};
@@ -23,33 +23,33 @@ use std::time::Duration;
 /// An external cause that keeps a resource from running on this node.
 #[derive(Debug)]
 pub(super) struct Obstacle {
-    pub(super) cause: Cause,
+    pub(super) cause: ObstacleCause,
     /// The operation that detected the obstacle, and that is repeated to check it.
-    seen_by: Verb,
+    detected_by: Verb,
     since: Moment,
-    next_look: Moment,
+    next_check: Moment,
     /// When the obstacle becomes unconfirmed; `None` if the check is always conclusive.
-    doubtful_from: Option<Moment>,
+    unconfirmed_from: Option<Moment>,
 }
 
 /// A failure that is not recorded until validation has ruled out an external cause.
 #[derive(Debug)]
-pub(super) struct Suspect {
+pub(super) struct PendingFailure {
     at_start: bool,
     reason: String,
 }
 
 /// An obstacle is checked again after a quarter of its age, within these bounds.
-const LOOKS: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(10));
+const RECHECK_INTERVAL_BOUNDS: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(10));
 
 /// The initial and maximum delay until an obstacle that cannot be verified becomes unconfirmed. It doubles each time.
-const PAUSES: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(300));
+const UNCONFIRMED_DELAY_BOUNDS: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(300));
 
 /// The timeout of a validation, which limits how long it delays the recovery from a failure.
-pub(super) const VALIDATE_WITHIN: Duration = Duration::from_secs(2);
+pub(super) const VALIDATE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Whether the outcome is a failure that may have an external cause.
-fn may_be_outside(outcome: &Outcome) -> bool {
+fn may_be_external(outcome: &Outcome) -> bool {
     matches!(
         outcome.verdict,
         Verdict::Failed {
@@ -64,20 +64,20 @@ fn may_be_outside(outcome: &Outcome) -> bool {
 }
 
 /// Whether the resource type rejected the call outright, in which case it would reject every other call too.
-fn refuses(outcome: &Outcome) -> bool {
+fn is_rejection(outcome: &Outcome) -> bool {
     matches!(outcome.verdict, Verdict::Failed { failure }
         if failure.is_permanent_here() && !matches!(failure, Failure::Corrupt | Failure::Unimplemented))
 }
 
 /// Whether the outcome of a check shows no obstacle. A type that does not implement the check reports none.
-fn is_clear(outcome: &Outcome) -> bool {
+fn shows_no_obstacle(outcome: &Outcome) -> bool {
     let unsupported = Verdict::Failed { failure: Failure::Unimplemented };
-    outcome.is_good() || outcome.verdict == Verdict::NotRunning || outcome.verdict == unsupported
+    outcome.is_success() || outcome.verdict == Verdict::NotRunning || outcome.verdict == unsupported
 }
 
 impl Runner {
     /// Handles a failed start or health check. Validates the resource first if the cause may be external.
-    pub(super) fn suspect(
+    pub(super) fn diagnose_failure(
         &mut self,
         clock: Clock,
         group: &GroupName,
@@ -86,97 +86,111 @@ impl Runner {
         outcome: &Outcome,
     ) {
         let reason = super::calls::outcome_text(outcome);
-        let is_conclusive = self.groups.get(group).is_some_and(|local| local.has_what_it_may_need(name));
-        let Ok(resource) = self.unit(group, name) else { return };
+        let is_conclusive = self.groups.get(group).is_some_and(|local| local.are_dependencies_running(name));
+        let Ok(resource) = self.resource_mut(group, name) else { return };
         // A leader of an older version does not know of obstacles, and moves a group only for failures. So a start that
         // is ordered despite a confirmed obstacle must count as a failure.
         let was_start_forced =
-            at_start && resource.obstacle.as_ref().is_some_and(|obstacle| !obstacle.cause.is_doubtful());
-        if !is_conclusive || was_start_forced || resource.newcomer.is_some() || !may_be_outside(outcome) {
-            self.fail(clock, group, name, at_start, reason);
+            at_start && resource.obstacle.as_ref().is_some_and(|obstacle| !obstacle.cause.is_unconfirmed());
+        if !is_conclusive || was_start_forced || resource.newcomer.is_some() || !may_be_external(outcome) {
+            self.mark_failed(clock, group, name, at_start, reason);
             return;
         }
-        resource.suspect = Some(Suspect { at_start, reason });
-        self.call(group, name, Verb::Validate);
+        resource.pending_failure = Some(PendingFailure { at_start, reason });
+        self.call_monitor(group, name, Verb::Validate);
     }
 
     /// Processes the result of a validation.
-    pub(super) fn validated(
+    pub(super) fn on_validate_result(
         &mut self,
         clock: Clock,
         group: &GroupName,
         name: &ResourceName,
         outcome: &Outcome,
     ) {
-        let Ok(resource) = self.unit(group, name) else { return };
-        let Some(failure) = resource.suspect.take() else {
+        let Ok(resource) = self.resource_mut(group, name) else { return };
+        let Some(failure) = resource.pending_failure.take() else {
             let is_link_down = outcome.verdict == Verdict::Failed { failure: Failure::Generic };
             if is_link_down && resource.is_idle_address() && resource.obstacle.is_none() {
-                return self.keep_away(clock, group, name, Verb::Validate, outcome);
+                return self.record_obstacle(clock, group, name, Verb::Validate, outcome);
             }
-            self.looked_again(clock, group, name, outcome);
+            self.on_recheck_result(clock, group, name, outcome);
             return;
         };
-        if !may_be_outside(outcome) {
-            self.fail(clock, group, name, failure.at_start, failure.reason);
+        if !may_be_external(outcome) {
+            self.mark_failed(clock, group, name, failure.at_start, failure.reason);
             return;
         }
         // The resource may be partly running, so it must be stopped like any failed resource.
         resource.state = State::Failed;
-        self.effects.push(Effect::Watch(super::calls::id(group, name), false));
-        self.keep_away(clock, group, name, Verb::Validate, outcome);
+        self.effects.push(Effect::SetHealthChecks(super::calls::resource_id(group, name), false));
+        self.record_obstacle(clock, group, name, Verb::Validate, outcome);
     }
 
     /// Starts a resource, or probes it first if its type may reject the parameters.
-    pub(super) fn begin(&mut self, group: &GroupName, name: &ResourceName) {
-        let needs_probe = self.unit(group, name).is_ok_and(|resource| resource.unproven);
-        self.call(group, name, if needs_probe { Verb::Probe } else { Verb::Online });
+    pub(super) fn start_or_probe(&mut self, group: &GroupName, name: &ResourceName) {
+        let needs_probe = self.resource_mut(group, name).is_ok_and(|resource| resource.needs_start_probe);
+        self.call_monitor(group, name, if needs_probe { Verb::Probe } else { Verb::Online });
     }
 
     /// Processes the result of the probe that precedes a start.
-    pub(super) fn proven(&mut self, clock: Clock, group: &GroupName, name: &ResourceName, outcome: &Outcome) {
+    pub(super) fn on_start_probe_result(
+        &mut self,
+        clock: Clock,
+        group: &GroupName,
+        name: &ResourceName,
+        outcome: &Outcome,
+    ) {
         // Never start a resource behind a gate that has closed during the probe, or is not open yet.
-        self.expire(clock);
+        self.stop_expired_groups(clock);
         let Some(local) = self.groups.get(group) else { return };
         let is_open = local.opened.is_some_and(|opened| opened.phase == Phase::Open);
         if !is_open
-            || local.waiting.contains(name)
-            || local.units.get(name).is_none_or(|resource| resource.state != State::Starting)
+            || local.pending_starts.contains(name)
+            || local.resources.get(name).is_none_or(|resource| resource.state != State::Starting)
         {
             return;
         }
-        let is_conclusive = self.groups.get(group).is_some_and(|local| local.has_what_it_may_need(name));
-        let Ok(resource) = self.unit(group, name) else { return };
-        if !refuses(outcome) || !is_conclusive {
-            resource.unproven = false;
-            self.call(group, name, Verb::Online);
+        let is_conclusive = self.groups.get(group).is_some_and(|local| local.are_dependencies_running(name));
+        let Ok(resource) = self.resource_mut(group, name) else { return };
+        if !is_rejection(outcome) || !is_conclusive {
+            resource.needs_start_probe = false;
+            self.call_monitor(group, name, Verb::Online);
             return;
         }
         let is_newcomer = resource.newcomer.is_some();
-        let was_start_forced = resource.obstacle.as_ref().is_some_and(|obstacle| !obstacle.cause.is_doubtful());
+        let was_start_forced =
+            resource.obstacle.as_ref().is_some_and(|obstacle| !obstacle.cause.is_unconfirmed());
         if was_start_forced || is_newcomer {
-            self.fail(clock, group, name, true, super::calls::outcome_text(outcome));
+            self.mark_failed(clock, group, name, true, super::calls::outcome_text(outcome));
         }
         // The resource was never started, so it needs no stop.
-        let Ok(resource) = self.unit(group, name) else { return };
+        let Ok(resource) = self.resource_mut(group, name) else { return };
         resource.state = State::Offline;
         if !is_newcomer {
-            self.keep_away(clock, group, name, Verb::Probe, outcome);
+            self.record_obstacle(clock, group, name, Verb::Probe, outcome);
         }
     }
 
     /// Handles a probe that failed permanently for a resource that has no start note.
-    pub(super) fn refused(&mut self, clock: Clock, group: &GroupName, name: &ResourceName, outcome: &Outcome) {
-        let is_independent = self.groups.get(group).is_some_and(|local| local.may_need(name).next().is_none());
-        let Ok(resource) = self.unit(group, name) else { return };
-        resource.unproven = true;
-        match refuses(outcome) && is_independent {
-            true => self.keep_away(clock, group, name, Verb::Probe, outcome),
+    pub(super) fn on_probe_rejected(
+        &mut self,
+        clock: Clock,
+        group: &GroupName,
+        name: &ResourceName,
+        outcome: &Outcome,
+    ) {
+        let is_independent =
+            self.groups.get(group).is_some_and(|local| local.possible_dependencies(name).next().is_none());
+        let Ok(resource) = self.resource_mut(group, name) else { return };
+        resource.needs_start_probe = true;
+        match is_rejection(outcome) && is_independent {
+            true => self.record_obstacle(clock, group, name, Verb::Probe, outcome),
             false => resource.text = super::calls::outcome_text(outcome),
         }
     }
 
-    fn keep_away(
+    fn record_obstacle(
         &mut self,
         clock: Clock,
         group: &GroupName,
@@ -184,39 +198,44 @@ impl Runner {
         detected_by: Verb,
         outcome: &Outcome,
     ) {
-        let is_independent = self.groups.get(group).is_some_and(|local| local.may_need(name).next().is_none());
-        let Ok(resource) = self.unit(group, name) else { return };
-        let delay = resource.pause.map_or(PAUSES.0, |delay| (delay * 2).min(PAUSES.1));
-        resource.pause = Some(delay);
-        let cause = Cause::certain(&super::calls::outcome_text(outcome));
+        let is_independent =
+            self.groups.get(group).is_some_and(|local| local.possible_dependencies(name).next().is_none());
+        let Ok(resource) = self.resource_mut(group, name) else { return };
+        let delay = resource
+            .obstacle_backoff
+            .map_or(UNCONFIRMED_DELAY_BOUNDS.0, |delay| (delay * 2).min(UNCONFIRMED_DELAY_BOUNDS.1));
+        resource.obstacle_backoff = Some(delay);
+        let cause = ObstacleCause::confirmed(&super::calls::outcome_text(outcome));
         resource.text = cause.text().to_owned();
         resource.obstacle = Some(Obstacle {
             cause,
-            seen_by: detected_by,
+            detected_by,
             since: clock.boot,
-            next_look: clock.boot.plus(LOOKS.0),
-            doubtful_from: (!is_independent).then(|| clock.boot.plus(delay)),
+            next_check: clock.boot.plus(RECHECK_INTERVAL_BOUNDS.0),
+            unconfirmed_from: (!is_independent).then(|| clock.boot.plus(delay)),
         });
     }
 
     /// Clears or updates an obstacle from the result of a repeated check, and schedules the next check.
-    fn looked_again(&mut self, clock: Clock, group: &GroupName, name: &ResourceName, outcome: &Outcome) {
-        let Ok(resource) = self.unit(group, name) else { return };
+    fn on_recheck_result(&mut self, clock: Clock, group: &GroupName, name: &ResourceName, outcome: &Outcome) {
+        let Ok(resource) = self.resource_mut(group, name) else { return };
         let Some(obstacle) = &mut resource.obstacle else { return };
         let age = clock.boot.since(obstacle.since);
-        obstacle.next_look = clock.boot.plus((age / 4).clamp(LOOKS.0, LOOKS.1));
-        if is_clear(outcome) {
+        obstacle.next_check =
+            clock.boot.plus((age / 4).clamp(RECHECK_INTERVAL_BOUNDS.0, RECHECK_INTERVAL_BOUNDS.1));
+        if shows_no_obstacle(outcome) {
             resource.obstacle = None;
             resource.text.clear();
             return;
         }
-        let is_unconfirmed = obstacle.doubtful_from.is_some_and(|from| from <= clock.boot);
+        let is_unconfirmed = obstacle.unconfirmed_from.is_some_and(|from| from <= clock.boot);
         // An inconclusive check, such as one that timed out, keeps the previous reason.
-        let text = match may_be_outside(outcome) {
+        let text = match may_be_external(outcome) {
             true => super::calls::outcome_text(outcome),
             false => obstacle.cause.reason().to_owned(),
         };
-        obstacle.cause = if is_unconfirmed { Cause::doubtful(&text) } else { Cause::certain(&text) };
+        obstacle.cause =
+            if is_unconfirmed { ObstacleCause::unconfirmed(&text) } else { ObstacleCause::confirmed(&text) };
         resource.text = obstacle.cause.text().to_owned();
     }
 
@@ -224,58 +243,62 @@ impl Runner {
     pub fn check_standby_addresses(&mut self, links_down: &[String]) {
         let mut due = Vec::new();
         for (group, local) in self.groups.iter().filter(|(group, _)| !self.held.contains_key(*group)) {
-            let is_due = |(name, resource): &(&ResourceName, &Unit)| {
-                let is_refused = resource.obstacle.as_ref().is_some_and(|obstacle| obstacle.seen_by == Verb::Probe);
+            let is_due = |(name, resource): &(&ResourceName, &LocalResource)| {
+                let is_refused =
+                    resource.obstacle.as_ref().is_some_and(|obstacle| obstacle.detected_by == Verb::Probe);
                 // Another resource of the group may be the one that sets the interface up.
-                let is_independent = || local.may_need(name).next().is_none();
-                resource.links_down != links_down && resource.is_idle_address() && !is_refused && is_independent()
+                let is_independent = || local.possible_dependencies(name).next().is_none();
+                resource.links_down != links_down
+                    && resource.is_idle_address()
+                    && !is_refused
+                    && is_independent()
             };
-            due.extend(local.units.iter().filter(is_due).map(|(name, _)| (group.clone(), name.clone())));
+            due.extend(local.resources.iter().filter(is_due).map(|(name, _)| (group.clone(), name.clone())));
         }
         for (group, name) in due {
-            if let Ok(resource) = self.unit(&group, &name) {
+            if let Ok(resource) = self.resource_mut(&group, &name) {
                 resource.links_down = links_down.to_vec();
             }
-            self.call(&group, &name, Verb::Validate);
+            self.call_monitor(&group, &name, Verb::Validate);
         }
     }
 
     /// Repeats the check of every obstacle that is due.
-    pub(super) fn look_for_obstacles(&mut self, clock: Clock) {
+    pub(super) fn recheck_obstacles(&mut self, clock: Clock) {
         let mut due = Vec::new();
         for (group, local) in &self.groups {
-            for (name, resource) in &local.units {
+            for (name, resource) in &local.resources {
                 let is_idle = resource.call.is_none() && resource.state == State::Offline;
                 let obstacle =
-                    resource.obstacle.as_ref().filter(|known| is_idle && known.next_look <= clock.boot);
-                due.extend(obstacle.map(|known| (group.clone(), name.clone(), known.seen_by)));
+                    resource.obstacle.as_ref().filter(|known| is_idle && known.next_check <= clock.boot);
+                due.extend(obstacle.map(|known| (group.clone(), name.clone(), known.detected_by)));
             }
         }
         for (group, name, verb) in due {
-            self.call(&group, &name, verb);
+            self.call_monitor(&group, &name, verb);
         }
     }
 
     /// Handles a probe result if it confirms or clears the obstacle of an offline resource. Returns whether it did.
-    pub(super) fn is_look_at_obstacle(
+    pub(super) fn handle_obstacle_probe(
         &mut self,
         clock: Clock,
         group: &GroupName,
         name: &ResourceName,
         outcome: &Outcome,
     ) -> bool {
-        let Ok(resource) = self.unit(group, name) else { return false };
+        let Ok(resource) = self.resource_mut(group, name) else { return false };
         let is_recheck = resource.state == State::Offline
-            && resource.obstacle.as_ref().is_some_and(|obstacle| obstacle.seen_by == Verb::Probe);
-        let is_conclusive = refuses(outcome) || outcome.verdict == Verdict::NotRunning;
+            && resource.obstacle.as_ref().is_some_and(|obstacle| obstacle.detected_by == Verb::Probe);
+        let is_conclusive = is_rejection(outcome) || outcome.verdict == Verdict::NotRunning;
         if is_recheck && is_conclusive {
-            self.looked_again(clock, group, name, outcome);
+            self.on_recheck_result(clock, group, name, outcome);
         }
         is_recheck && is_conclusive
     }
 }
 
-impl Unit {
+impl LocalResource {
     fn is_address(&self) -> bool {
         self.spec.kind.as_str() == "ip-address"
     }
@@ -285,41 +308,49 @@ impl Unit {
     }
 
     /// Clears the obstacle and the related state, because the resource is running or its parameters have changed.
-    pub(super) fn forget_obstacle(&mut self) {
+    pub(super) fn clear_obstacle(&mut self) {
         self.obstacle = None;
-        self.suspect = None;
-        self.pause = None;
+        self.pending_failure = None;
+        self.obstacle_backoff = None;
     }
 }
 
-impl Local {
+impl LocalGroup {
     /// The resources that this one may need: the rest of the group, except for its own direct and indirect dependents.
-    fn may_need<'a>(&'a self, name: &ResourceName) -> impl Iterator<Item = &'a Unit> + use<'a> {
+    fn possible_dependencies<'a>(
+        &'a self,
+        name: &ResourceName,
+    ) -> impl Iterator<Item = &'a LocalResource> + use<'a> {
         let mut dependents = vec![name.clone()];
         let mut next = 0;
         while let Some(needed) = dependents.get(next).cloned() {
-            let needing = self.units.iter().filter(|(other, resource)| {
-                !dependents.contains(other) && resource.spec.depends_on.iter().any(|any| any.names().contains(&needed))
+            let needing = self.resources.iter().filter(|(other, resource)| {
+                !dependents.contains(other)
+                    && resource.spec.depends_on.iter().any(|any| any.names().contains(&needed))
             });
             let needing: Vec<ResourceName> = needing.map(|(other, _)| other.clone()).collect();
             dependents.extend(needing);
             next += 1;
         }
         // An address needs no disk, no other address, and no resource that implicitly depends on it.
-        let address = self.units.get(name).is_some_and(Unit::is_address).then(|| name.clone());
-        let is_unrelated = move |resource: &&Unit| {
+        let address = self.resources.get(name).is_some_and(LocalResource::is_address).then(|| name.clone());
+        let is_unrelated = move |resource: &&LocalResource| {
             address.as_ref().is_some_and(|address| {
                 resource.is_address()
                     || resource.spec.kind.as_str() == "physical-disk"
-                    || resource.after.contains(address)
+                    || resource.implicit_dependencies.contains(address)
             })
         };
-        let others = self.units.iter().filter(move |(other, _)| !dependents.contains(other)).map(|(_, resource)| resource);
+        let others = self
+            .resources
+            .iter()
+            .filter(move |(other, _)| !dependents.contains(other))
+            .map(|(_, resource)| resource);
         others.filter(move |resource| !is_unrelated(resource))
     }
 
     /// Whether all resources that this one may need are running, so that a check of it is conclusive.
-    fn has_what_it_may_need(&self, name: &ResourceName) -> bool {
-        self.may_need(name).all(|resource| resource.state.serves())
+    fn are_dependencies_running(&self, name: &ResourceName) -> bool {
+        self.possible_dependencies(name).all(|resource| resource.state.is_serving())
     }
 }

@@ -17,13 +17,13 @@ const PROPOSAL_RETRY_DELAY: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Default)]
 pub(super) struct Records {
-    pub(super) copies: BTreeMap<GroupName, Record>,
+    pub(super) instances: BTreeMap<GroupName, InstanceState>,
     next_proposal: Moment,
 }
 
 /// The database record of an instance on this node.
 #[derive(Debug)]
-pub(super) struct Record {
+pub(super) struct InstanceState {
     pub(super) generation: Generation,
     pub(super) stage: CopyStage,
     /// The group is in maintenance mode or unmanaged.
@@ -36,16 +36,16 @@ pub(super) struct Record {
 impl Runner {
     /// Reads this node's instances from the database. Call it directly before [`Self::apply_revision`], with the same
     /// state.
-    pub fn follow_records(&mut self, state: &ClusterState) {
+    pub fn load_records(&mut self, state: &ClusterState) {
         if state.revision < self.revision {
             return;
         }
         let (can_confirm, all_in_maintenance) =
-            (state.speaks(3), state.maintenance || state.spec.maintenance);
+            (state.supports_protocol(3), state.maintenance || state.spec.maintenance);
         let copies = state.spec.groups.iter().filter_map(|spec| {
             let group = state.groups.get(&spec.name)?;
             let copy = group.copies.get(&self.me)?;
-            let record = Record {
+            let record = InstanceState {
                 generation: copy.generation,
                 stage: copy.stage,
                 in_maintenance: all_in_maintenance || group.maintenance || spec.policy.unmanaged,
@@ -54,17 +54,19 @@ impl Runner {
             };
             Some((spec.name.clone(), record))
         });
-        self.records.copies = copies.collect();
+        self.records.instances = copies.collect();
     }
 
     /// Confirms the configuration of instances that run it, and ends the grace periods of previous incarnations.
     pub(super) fn update_records(&mut self, clock: Clock) {
         // With a lease, the gates of all open groups have been written as this revision configures them.
-        if clock.boot < self.records.next_proposal || self.remaining(clock).is_zero() {
+        if clock.boot < self.records.next_proposal || self.lease_remaining(clock).is_zero() {
             return;
         }
         let (mut copies, mut groups) = (Vec::new(), Vec::new());
-        for (group, record) in self.records.copies.iter().filter(|(_, entry)| entry.stage == CopyStage::Held) {
+        for (group, record) in
+            self.records.instances.iter().filter(|(_, entry)| entry.stage == CopyStage::Held)
+        {
             if record.awaits_confirmation && self.runs_as_configured(group, record.generation) {
                 copies.push((group.clone(), record.generation));
             }
@@ -90,7 +92,10 @@ impl Runner {
     fn runs_as_configured(&self, group: &GroupName, generation: Generation) -> bool {
         self.groups.get(group).is_some_and(|local| {
             (self.is_open(group, generation) || !local.may_run())
-                && local.units.values().all(|resource| resource.next.is_none() && resource.state != State::Unknown)
+                && local
+                    .resources
+                    .values()
+                    .all(|resource| resource.pending_spec.is_none() && resource.state != State::Unknown)
         })
     }
 }

@@ -19,11 +19,11 @@ struct TestNode {
     /// The pending monitor calls.
     calls: Vec<(u64, ResourceId, Verb)>,
     /// A one-line summary of each relevant effect.
-    done: Vec<String>,
+    actions: Vec<String>,
     /// The addresses whose lifetime the latest renewal extended.
-    kept: Vec<IpAddr>,
+    addresses_up: Vec<IpAddr>,
     /// The resources registered with the monitors. `notes` holds the saved start notes.
-    opened: BTreeMap<ResourceId, Instance>,
+    registered: BTreeMap<ResourceId, Instance>,
     notes: BTreeMap<ResourceId, ResourceSpec>,
     /// All effects, in order.
     log: Vec<Effect>,
@@ -76,10 +76,10 @@ impl TestNode {
     fn new() -> Self {
         let mut node = Self::restarted();
         let empty = std::sync::Arc::default();
-        node.runner.applied(node.clock, Revision(0), &empty, BTreeMap::new(), BTreeSet::new());
-        node.beat(0);
-        node.later(1_500);
-        node.silent_beat();
+        node.runner.apply_revision(node.clock, Revision(0), &empty, BTreeMap::new(), BTreeSet::new());
+        node.heartbeat(0);
+        node.advance_ms(1_500);
+        node.heartbeat_without_grant();
         node
     }
 
@@ -87,7 +87,7 @@ impl TestNode {
     fn restarted() -> Self {
         let ms = Duration::from_millis;
         let figures =
-            crate::protection::figures(ms(100), ms(300), ms(1400), ms(50), StallPolicy::Strict, None);
+            crate::protection::lease_config(ms(100), ms(300), ms(1400), ms(50), StallPolicy::Strict, None);
         let settings = Settings::new(figures).unwrap();
         let clock = Clock { boot: Moment::from_ms(10_000), wall: Timestamp::from_unix_ms(1_000_000) };
         let runner = Runner::new(NodeId(1), Incarnation([1; 8]), settings, clock.boot);
@@ -96,28 +96,34 @@ impl TestNode {
             runner,
             clock,
             calls,
-            done,
-            kept,
-            opened: BTreeMap::new(),
+            actions: done,
+            addresses_up: kept,
+            registered: BTreeMap::new(),
             notes: BTreeMap::new(),
             log: Vec::new(),
         }
     }
 
-    fn later(&mut self, ms: u64) {
+    fn advance_ms(&mut self, ms: u64) {
         self.clock.boot = self.clock.boot.plus(Duration::from_millis(ms));
         self.clock.wall = Timestamp::from_unix_ms(self.clock.wall.unix_ms() + ms);
     }
 
-    fn owned(&mut self, revision: u64, spec: &ClusterSpec, generation: Option<u64>) {
+    fn apply_ownership(&mut self, revision: u64, spec: &ClusterSpec, generation: Option<u64>) {
         let held = generation.map(|generation| (group("web"), Generation(generation))).into_iter().collect();
-        self.runner.applied(self.clock, Revision(revision), &spec.clone().into(), held, BTreeSet::new());
-        self.carry_out();
+        self.runner.apply_revision(
+            self.clock,
+            Revision(revision),
+            &spec.clone().into(),
+            held,
+            BTreeSet::new(),
+        );
+        self.execute_effects();
     }
 
     /// Runs a heartbeat, and grants the lease immediately.
-    fn beat(&mut self, as_of: u64) {
-        let request = self.runner.beat(self.clock);
+    fn heartbeat(&mut self, as_of: u64) {
+        let request = self.runner.on_heartbeat(self.clock);
         let grant = LeaseGrant {
             request,
             leader: NodeId(2),
@@ -125,18 +131,18 @@ impl TestNode {
             lease_ns: 1_400_000_000,
             clock_ns: 0,
         };
-        self.runner.granted(self.clock, &grant);
-        self.carry_out();
+        self.runner.on_lease_granted(self.clock, &grant);
+        self.execute_effects();
     }
 
-    fn silent_beat(&mut self) {
-        self.runner.beat(self.clock);
-        self.carry_out();
+    fn heartbeat_without_grant(&mut self) {
+        self.runner.on_heartbeat(self.clock);
+        self.execute_effects();
     }
 
-    fn carry_out(&mut self) {
+    fn execute_effects(&mut self) {
         loop {
-            let effects = self.runner.effects();
+            let effects = self.runner.take_effects();
             if effects.is_empty() {
                 return;
             }
@@ -144,23 +150,27 @@ impl TestNode {
                 self.log.push(effect.clone());
                 match effect {
                     Effect::Call { call, id, verb, .. } => self.calls.push((call, id, verb)),
-                    Effect::OpenGate { pair, targets, .. } => {
-                        self.done.push(format!("open {} {}", pair.generation, targets.len()));
-                        self.runner.gate_opened(self.clock, &pair, Ok(()));
+                    Effect::OpenGate { ownership: pair, targets, .. } => {
+                        self.actions.push(format!("open {} {}", pair.generation, targets.len()));
+                        self.runner.on_gate_opened(self.clock, &pair, Ok(()));
                     }
-                    Effect::CloseGate(_) => self.done.push("close gate".to_owned()),
-                    Effect::Closed { .. } => self.done.push("closed".to_owned()),
-                    Effect::Release(pair) => self.done.push(format!("release {}", pair.generation)),
-                    Effect::Record(_, failure) => self.done.push(format!("failed {}", failure.reason)),
-                    Effect::Cancel(call) => {
-                        self.done.push("cancel".to_owned());
+                    Effect::CloseGate(_) => self.actions.push("close gate".to_owned()),
+                    Effect::GroupClosed { .. } => self.actions.push("closed".to_owned()),
+                    Effect::Release(pair) => self.actions.push(format!("release {}", pair.generation)),
+                    Effect::RecordFailure(_, failure) => {
+                        self.actions.push(format!("failed {}", failure.reason))
+                    }
+                    Effect::CancelCall(call) => {
+                        self.actions.push("cancel".to_owned());
                         self.calls.retain(|(other, ..)| *other != call);
                     }
-                    Effect::Renew { up, .. } => self.kept = up,
-                    Effect::Open(instance) => drop(self.opened.insert(instance.id.clone(), instance)),
-                    Effect::NoteStart(id, spec) => drop(self.notes.insert(id, spec)),
-                    Effect::NoteEnd(id) => drop(self.notes.remove(&id)),
-                    Effect::StrayAddress(id, address) => self.done.push(format!("{id} has {address}")),
+                    Effect::ExtendDeadline { addresses_up: up, .. } => self.addresses_up = up,
+                    Effect::RegisterResource(instance) => {
+                        drop(self.registered.insert(instance.id.clone(), instance))
+                    }
+                    Effect::SaveStartNote(id, spec) => drop(self.notes.insert(id, spec)),
+                    Effect::DeleteStartNote(id) => drop(self.notes.remove(&id)),
+                    Effect::StrayAddress(id, address) => self.actions.push(format!("{id} has {address}")),
                     _ => {}
                 }
             }
@@ -168,14 +178,14 @@ impl TestNode {
     }
 
     /// Completes the oldest pending call, and returns its operation and resource.
-    fn answer(&mut self, outcome: &Outcome) -> String {
+    fn finish_call(&mut self, outcome: &Outcome) -> String {
         let (call, id, verb) = self.calls.remove(0);
-        self.runner.outcome(self.clock, call, outcome);
-        self.carry_out();
+        self.runner.on_call_finished(self.clock, call, outcome);
+        self.execute_effects();
         format!("{verb} {}", id.resource)
     }
 
-    fn order(&mut self, action: Action, name: Option<&str>, generation: u64) -> Result<u64, Refused> {
+    fn order(&mut self, action: Action, name: Option<&str>, generation: u64) -> Result<u64, OrderError> {
         let order = Order {
             action,
             group: group("web"),
@@ -184,8 +194,8 @@ impl TestNode {
             revision: Revision(0),
             reason: "it was ordered".to_owned(),
         };
-        let result = self.runner.order(self.clock, &order);
-        self.carry_out();
+        let result = self.runner.execute_order(self.clock, &order);
+        self.execute_effects();
         result
     }
 
@@ -198,39 +208,39 @@ impl TestNode {
     /// A node on which all resources of the group are online.
     fn running(spec: &ClusterSpec) -> Self {
         let mut node = Self::new();
-        node.owned(1, spec, None);
+        node.apply_ownership(1, spec, None);
         for _ in &spec.groups[0].resources {
-            node.answer(&Outcome::not_running());
+            node.finish_call(&Outcome::not_running());
         }
-        node.owned(2, spec, Some(1));
-        node.beat(2);
+        node.apply_ownership(2, spec, Some(1));
+        node.heartbeat(2);
         for configured in &spec.groups[0].resources {
             node.order(Action::Start, Some(configured.name.as_str()), 1).unwrap();
-            node.answer(&Outcome::done());
+            node.finish_call(&Outcome::done());
         }
-        node.done.clear();
+        node.actions.clear();
         node
     }
 }
 
 #[test]
-fn a_group_is_opened_before_anything_of_it_starts() {
+fn group_is_opened_before_any_resource_starts() {
     let spec = spec(&[("ip", "ip-address")]);
     let mut node = TestNode::new();
-    node.owned(1, &spec, Some(1));
-    assert_eq!(node.answer(&Outcome::not_running()), "probe ip");
+    node.apply_ownership(1, &spec, Some(1));
+    assert_eq!(node.finish_call(&Outcome::not_running()), "probe ip");
     let refused = node.order(Action::Start, Some("ip"), 1).unwrap_err();
-    assert!(matches!(refused, Refused::Lease(_)), "{refused}");
-    node.beat(1);
+    assert!(matches!(refused, OrderError::Lease(_)), "{refused}");
+    node.heartbeat(1);
     node.order(Action::Start, Some("ip"), 1).unwrap();
-    assert_eq!(node.done, ["open 1 1"]);
+    assert_eq!(node.actions, ["open 1 1"]);
     assert_eq!(node.state("ip"), State::Starting);
-    assert_eq!(node.answer(&Outcome::done()), "online ip");
+    assert_eq!(node.finish_call(&Outcome::done()), "online ip");
     assert_eq!(node.state("ip"), State::Online);
 }
 
 #[test]
-fn an_order_for_another_ownership_is_refused() {
+fn order_for_other_generation_is_refused() {
     let spec = spec(&[("d", "dummy")]);
     let mut node = TestNode::running(&spec);
     let refused = node.order(Action::Stop, Some("d"), 0).unwrap_err().to_string();
@@ -240,151 +250,151 @@ fn an_order_for_another_ownership_is_refused() {
 }
 
 #[test]
-fn when_the_lease_ends_everything_is_stopped_in_order_closed_and_released() {
+fn expired_lease_stops_closes_and_releases_group() {
     let spec = spec(&[("ip", "ip-address"), ("d", "dummy")]);
     let mut node = TestNode::running(&spec);
-    node.later(1_401);
-    node.silent_beat();
-    assert_eq!(node.done, ["close gate"]);
-    assert_eq!(node.answer(&Outcome::done()), "offline d", "the dependent is stopped first");
-    assert_eq!(node.answer(&Outcome::done()), "offline ip");
-    assert_eq!(node.done, ["close gate", "closed", "release 1"]);
+    node.advance_ms(1_401);
+    node.heartbeat_without_grant();
+    assert_eq!(node.actions, ["close gate"]);
+    assert_eq!(node.finish_call(&Outcome::done()), "offline d", "the dependent is stopped first");
+    assert_eq!(node.finish_call(&Outcome::done()), "offline ip");
+    assert_eq!(node.actions, ["close gate", "closed", "release 1"]);
     assert!(node.order(Action::Start, Some("ip"), 1).is_err(), "there is no lease");
 }
 
 #[test]
-fn an_address_that_is_being_taken_away_is_not_kept_by_the_next_renewal() {
+fn renewal_does_not_extend_stopping_address() {
     let spec = spec(&[("ip", "ip-address")]);
     let mut node = TestNode::running(&spec);
     let address: IpAddr = "10.0.0.9".parse().unwrap();
-    node.later(100);
-    node.beat(2);
-    assert_eq!(node.kept, [address]);
+    node.advance_ms(100);
+    node.heartbeat(2);
+    assert_eq!(node.addresses_up, [address]);
     node.order(Action::Stop, Some("ip"), 1).unwrap();
-    node.later(100);
-    node.beat(2);
-    assert_eq!(node.kept, [] as [IpAddr; 0], "the monitor may remove the address at any moment");
+    node.advance_ms(100);
+    node.heartbeat(2);
+    assert_eq!(node.addresses_up, [] as [IpAddr; 0], "the monitor may remove the address at any moment");
 }
 
 #[test]
-fn a_group_that_the_file_has_no_more_keeps_its_address_until_its_program_has_ended() {
+fn removed_group_keeps_address_until_dependent_has_stopped() {
     let spec = spec(&[("ip", "ip-address"), ("d", "dummy")]);
     let mut node = TestNode::running(&spec);
-    node.owned(3, &ClusterSpec::default(), Some(1));
+    node.apply_ownership(3, &ClusterSpec::default(), Some(1));
     for _ in 0..30 {
-        node.later(100);
-        node.beat(3);
-        assert_eq!(node.kept, ["10.0.0.9".parse::<IpAddr>().unwrap()]);
+        node.advance_ms(100);
+        node.heartbeat(3);
+        assert_eq!(node.addresses_up, ["10.0.0.9".parse::<IpAddr>().unwrap()]);
     }
-    assert_eq!(node.answer(&Outcome::done()), "offline d");
-    node.later(100);
-    node.beat(3);
-    assert_eq!(node.kept, [] as [IpAddr; 0], "the monitor may remove the address at any moment");
-    assert_eq!(node.answer(&Outcome::done()), "offline ip");
-    assert_eq!(node.done, ["closed", "release 1"]);
+    assert_eq!(node.finish_call(&Outcome::done()), "offline d");
+    node.advance_ms(100);
+    node.heartbeat(3);
+    assert_eq!(node.addresses_up, [] as [IpAddr; 0], "the monitor may remove the address at any moment");
+    assert_eq!(node.finish_call(&Outcome::done()), "offline ip");
+    assert_eq!(node.actions, ["closed", "release 1"]);
 }
 
 #[test]
-fn a_group_that_is_open_and_of_which_nothing_runs_is_opened_anew_before_anything_starts() {
+fn idle_open_group_is_reopened_before_start() {
     let spec = spec(&[("ip", "ip-address"), ("d", "dummy")]);
     let mut node = TestNode::running(&spec);
     for name in ["d", "ip"] {
         node.order(Action::Stop, Some(name), 1).unwrap();
-        node.answer(&Outcome::done());
+        node.finish_call(&Outcome::done());
     }
     // Only reopening gives a new deadline to a monitor whose deadline passed while the daemon stalled.
     node.order(Action::Start, Some("ip"), 1).unwrap();
-    node.answer(&Outcome::done());
+    node.finish_call(&Outcome::done());
     node.order(Action::Start, Some("d"), 1).unwrap();
-    assert_eq!(node.done, ["open 1 1"], "opened once, before the first start");
+    assert_eq!(node.actions, ["open 1 1"], "opened once, before the first start");
 }
 
 #[test]
-fn what_is_not_this_nodes_any_more_is_stopped_without_an_order() {
+fn group_no_longer_owned_is_stopped_without_order() {
     let spec = spec(&[("d", "dummy")]);
     let mut node = TestNode::running(&spec);
-    node.owned(3, &spec, None);
-    assert_eq!(node.answer(&Outcome::done()), "offline d");
-    assert_eq!(node.done, ["close gate", "closed", "release 1"]);
+    node.apply_ownership(3, &spec, None);
+    assert_eq!(node.finish_call(&Outcome::done()), "offline d");
+    assert_eq!(node.actions, ["close gate", "closed", "release 1"]);
 }
 
 #[test]
-fn who_is_to_stop_while_it_starts_is_cut_short() {
+fn stop_cancels_start() {
     let spec = spec(&[("d", "dummy")]);
     let mut node = TestNode::new();
-    node.owned(1, &spec, Some(1));
-    node.answer(&Outcome::not_running());
-    node.beat(1);
+    node.apply_ownership(1, &spec, Some(1));
+    node.finish_call(&Outcome::not_running());
+    node.heartbeat(1);
     node.order(Action::Start, Some("d"), 1).unwrap();
     node.order(Action::Stop, Some("d"), 1).unwrap();
-    assert_eq!(node.done, ["open 1 0", "cancel"]);
-    assert_eq!(node.answer(&Outcome::done()), "offline d");
+    assert_eq!(node.actions, ["open 1 0", "cancel"]);
+    assert_eq!(node.finish_call(&Outcome::done()), "offline d");
     assert_eq!(node.state("d"), State::Offline);
 }
 
 #[test]
-fn a_stop_that_fails_is_enforced_and_where_that_fails_too_it_stays_and_is_tried_again() {
+fn failed_stop_escalates_to_termination_which_is_retried() {
     let spec = spec(&[("d", "dummy")]);
     let mut node = TestNode::running(&spec);
     let failed = Outcome::failed(Failure::TimedOut, "it hangs");
     node.order(Action::Stop, Some("d"), 1).unwrap();
-    assert_eq!(node.answer(&failed), "offline d");
-    assert_eq!(node.answer(&failed), "terminate d");
+    assert_eq!(node.finish_call(&failed), "offline d");
+    assert_eq!(node.finish_call(&failed), "terminate d");
     assert_eq!(node.state("d"), State::StopFailed);
     let refused = node.order(Action::Release, None, 1).unwrap_err().to_string();
     assert_eq!(refused, "cannot release the group while web/d is stuck after a failed stop");
-    node.later(10_000);
-    node.silent_beat();
-    assert_eq!(node.answer(&Outcome::done()), "terminate d");
-    assert_eq!(node.done.last().unwrap(), "release 1");
+    node.advance_ms(10_000);
+    node.heartbeat_without_grant();
+    assert_eq!(node.finish_call(&Outcome::done()), "terminate d");
+    assert_eq!(node.actions.last().unwrap(), "release 1");
 }
 
 #[test]
-fn a_failure_is_recorded_until_the_database_has_it() {
+fn failure_is_reported_until_recorded_in_database() {
     let spec = spec(&[("d", "dummy")]);
     let mut node = TestNode::running(&spec);
     let id = ResourceId { group: group("web"), resource: resource("d") };
-    node.runner.noticed(node.clock, &id, &Outcome::not_running());
-    node.carry_out();
-    assert_eq!(node.done, ["failed the resource is no longer running"]);
+    node.runner.on_monitor_event(node.clock, &id, &Outcome::not_running());
+    node.execute_effects();
+    assert_eq!(node.actions, ["failed the resource is no longer running"]);
     let report = node.runner.report(0);
     let seen = report.groups[&group("web")].failures.clone();
     assert_eq!(seen.len(), 1);
-    node.runner.recorded(&group("web"), &seen[0]);
+    node.runner.on_failure_recorded(&group("web"), &seen[0]);
     assert!(node.runner.report(0).groups[&group("web")].failures.is_empty());
     assert_eq!(node.state("d"), State::Failed);
 }
 
 #[test]
-fn what_ends_while_its_node_shuts_down_has_not_failed() {
+fn exit_during_shutdown_is_not_failure() {
     let spec = spec(&[("d", "dummy")]);
     let mut node = TestNode::running(&spec);
-    node.runner.leave();
+    node.runner.begin_shutdown();
     let id = ResourceId { group: group("web"), resource: resource("d") };
-    node.runner.noticed(node.clock, &id, &Outcome::not_running());
-    node.carry_out();
-    assert_eq!(node.done, [""; 0]);
+    node.runner.on_monitor_event(node.clock, &id, &Outcome::not_running());
+    node.execute_effects();
+    assert_eq!(node.actions, [""; 0]);
     assert_eq!(node.state("d"), State::Offline);
 }
 
 #[test]
-fn what_is_found_running_and_owned_is_opened_as_soon_as_there_is_a_lease() {
+fn owned_group_found_running_is_opened_with_first_lease() {
     let spec = spec(&[("ip", "ip-address")]);
     let mut node = TestNode::restarted();
-    node.owned(1, &spec, Some(4));
-    assert_eq!(node.answer(&Outcome::running()), "probe ip");
-    node.beat(1);
-    assert_eq!(node.done, ["open 4 1"]);
+    node.apply_ownership(1, &spec, Some(4));
+    assert_eq!(node.finish_call(&Outcome::running()), "probe ip");
+    node.heartbeat(1);
+    assert_eq!(node.actions, ["open 4 1"]);
     assert_eq!(node.runner.report(0).groups[&group("web")].open, Some(Generation(4)));
 }
 
 #[test]
-fn a_gate_that_does_not_open_is_a_failed_start_and_nothing_is_left() {
+fn gate_error_fails_start_and_releases_group() {
     let spec = spec(&[("ip", "ip-address")]);
     let mut node = TestNode::new();
-    node.owned(1, &spec, Some(1));
-    node.answer(&Outcome::not_running());
-    node.beat(1);
+    node.apply_ownership(1, &spec, Some(1));
+    node.finish_call(&Outcome::not_running());
+    node.heartbeat(1);
     let order = Order {
         action: Action::Start,
         group: group("web"),
@@ -393,164 +403,168 @@ fn a_gate_that_does_not_open_is_a_failed_start_and_nothing_is_left() {
         revision: Revision(0),
         reason: String::new(),
     };
-    node.runner.order(node.clock, &order).unwrap();
-    let effects = node.runner.effects();
-    let Some(Effect::OpenGate { pair, .. }) = effects.first() else { panic!("{effects:?}") };
-    node.runner.gate_opened(node.clock, pair, Err("no room".to_owned()));
-    node.carry_out();
-    assert_eq!(node.done, ["failed could not open the gate: no room", "closed", "release 1"]);
+    node.runner.execute_order(node.clock, &order).unwrap();
+    let effects = node.runner.take_effects();
+    let Some(Effect::OpenGate { ownership: pair, .. }) = effects.first() else { panic!("{effects:?}") };
+    node.runner.on_gate_opened(node.clock, pair, Err("no room".to_owned()));
+    node.execute_effects();
+    assert_eq!(node.actions, ["failed could not open the gate: no room", "closed", "release 1"]);
     assert_eq!(node.state("ip"), State::Offline);
 }
 
 #[test]
-fn a_group_that_the_file_has_no_more_is_stopped_and_forgotten() {
+fn removed_group_is_stopped_and_unregistered() {
     let spec = spec(&[("d", "dummy")]);
     let mut node = TestNode::running(&spec);
-    node.owned(3, &ClusterSpec::default(), Some(1));
-    assert_eq!(node.answer(&Outcome::done()), "offline d");
-    assert_eq!(node.done, ["closed", "release 1"]);
+    node.apply_ownership(3, &ClusterSpec::default(), Some(1));
+    assert_eq!(node.finish_call(&Outcome::done()), "offline d");
+    assert_eq!(node.actions, ["closed", "release 1"]);
     assert!(node.runner.report(0).groups[&group("web")].is_empty());
 }
 
 #[test]
-fn changed_parameters_are_taken_up_by_what_does_not_run_and_noted_on_what_does() {
+fn changed_parameters_apply_only_after_stop() {
     let mut after = spec(&[("ip", "ip-address")]);
     let mut node = TestNode::running(&after);
     after.groups[0].resources[0].parameters =
         [("address".to_owned(), Value::Text("10.0.0.10/24".to_owned()))].into();
-    node.owned(3, &after, Some(1));
+    node.apply_ownership(3, &after, Some(1));
     assert_eq!(node.state("ip"), State::Changed);
     node.order(Action::Stop, Some("ip"), 1).unwrap();
-    node.answer(&Outcome::done());
+    node.finish_call(&Outcome::done());
     assert_eq!(node.state("ip"), State::Offline);
     node.order(Action::Start, Some("ip"), 1).unwrap();
-    assert_eq!(node.answer(&Outcome::not_running()), "probe ip", "the type may reject the new parameters");
-    assert_eq!(node.answer(&Outcome::done()), "online ip");
+    assert_eq!(
+        node.finish_call(&Outcome::not_running()),
+        "probe ip",
+        "the type may reject the new parameters"
+    );
+    assert_eq!(node.finish_call(&Outcome::done()), "online ip");
     assert_eq!(node.state("ip"), State::Online);
 }
 
 #[test]
-fn a_report_of_what_has_changed_says_nothing_else() {
+fn incremental_report_contains_only_changes() {
     let spec = spec(&[("d", "dummy")]);
     let mut node = TestNode::running(&spec);
-    let number = node.runner.number();
+    let number = node.runner.report_number();
     assert!(node.runner.report(number).groups.is_empty());
     node.order(Action::Stop, Some("d"), 1).unwrap();
     assert_eq!(node.runner.report(number).groups.len(), 1);
 }
 
 #[test]
-fn that_a_copy_is_just_becoming_the_primary_is_told_at_once_and_asked_of_its_monitor_once() {
+fn promotion_is_reported_immediately_and_called_once() {
     let spec = spec(&[("d", "dummy")]);
     let mut node = TestNode::running(&spec);
-    let before = node.runner.number();
+    let before = node.runner.report_number();
     let number = node.order(Action::Promote, None, 1).unwrap();
     let copy = |node: &TestNode, since| node.runner.report(since).groups.get(&group("web")).cloned();
     assert!(copy(&node, before).unwrap().promoting, "expected in report {number}");
     assert!(number > before);
     node.order(Action::Promote, None, 1).unwrap();
     assert_eq!(node.calls.len(), 1);
-    assert_eq!(node.answer(&Outcome::done()), "promote d");
+    assert_eq!(node.finish_call(&Outcome::done()), "promote d");
     let copy = copy(&node, number).unwrap();
     assert!(copy.primary && !copy.promoting);
 }
 
 #[test]
-fn a_primary_that_has_ended_by_itself_is_stopped_instead_of_demoted() {
+fn exited_primary_is_stopped_instead_of_demoted() {
     let mut node = TestNode::running(&spec(&[("d", "dummy")]));
     node.order(Action::Promote, None, 1).unwrap();
-    node.answer(&Outcome::done());
+    node.finish_call(&Outcome::done());
     let id = ResourceId { group: group("web"), resource: resource("d") };
-    node.runner.noticed(node.clock, &id, &Outcome::not_running());
-    node.carry_out();
+    node.runner.on_monitor_event(node.clock, &id, &Outcome::not_running());
+    node.execute_effects();
     let is_primary = |node: &TestNode| node.runner.report(0).groups[&group("web")].primary;
     assert!(is_primary(&node), "the resource may still be partly running");
     node.order(Action::Demote, None, 1).unwrap();
-    assert_eq!(node.answer(&Outcome::done()), "offline d");
+    assert_eq!(node.finish_call(&Outcome::done()), "offline d");
     assert!(!is_primary(&node));
 }
 
 #[test]
-fn what_is_found_running_without_a_lease_is_stopped_when_the_one_before_has_surely_ended() {
+fn group_found_running_without_lease_is_stopped_after_previous_lease() {
     let spec = spec(&[("ip", "ip-address")]);
     let mut node = TestNode::restarted();
-    node.owned(1, &spec, Some(4));
-    node.answer(&Outcome::running());
-    node.silent_beat();
+    node.apply_ownership(1, &spec, Some(4));
+    node.finish_call(&Outcome::running());
+    node.heartbeat_without_grant();
     assert!(node.calls.is_empty(), "the previous lease may still be valid");
-    node.later(1_400);
-    node.silent_beat();
-    assert_eq!(node.answer(&Outcome::done()), "offline ip");
-    assert_eq!(node.done, ["close gate", "closed", "release 4"]);
+    node.advance_ms(1_400);
+    node.heartbeat_without_grant();
+    assert_eq!(node.finish_call(&Outcome::done()), "offline ip");
+    assert_eq!(node.actions, ["close gate", "closed", "release 4"]);
 }
 
 #[test]
-fn what_was_released_is_not_opened_again_in_that_ownership() {
+fn released_generation_is_not_reopened() {
     let spec = spec(&[("d", "dummy")]);
     let mut node = TestNode::running(&spec);
     node.order(Action::Stop, Some("d"), 1).unwrap();
-    node.answer(&Outcome::done());
+    node.finish_call(&Outcome::done());
     node.order(Action::Release, None, 1).unwrap();
-    assert_eq!(node.done, ["closed", "release 1"]);
+    assert_eq!(node.actions, ["closed", "release 1"]);
     // The database may already contain the release, and another node may own the group.
     let refused = node.order(Action::Start, Some("d"), 1).unwrap_err().to_string();
     assert_eq!(refused, "this node has released web in generation 1");
-    node.owned(3, &spec, Some(2));
+    node.apply_ownership(3, &spec, Some(2));
     node.order(Action::Start, Some("d"), 2).unwrap();
-    assert_eq!(node.done.last().unwrap(), "open 2 0");
+    assert_eq!(node.actions.last().unwrap(), "open 2 0");
 }
 
 #[test]
-fn what_a_life_before_had_and_does_not_run_is_given_back_and_not_started() {
+fn stopped_inherited_group_is_released_and_not_started() {
     let spec = spec(&[("d", "dummy")]);
     let mut node = TestNode::restarted();
-    node.owned(1, &spec, Some(4));
-    node.beat(1);
-    assert!(node.done.is_empty(), "the resource has not been probed yet");
-    assert_eq!(node.answer(&Outcome::not_running()), "probe d");
-    node.silent_beat();
-    assert_eq!(node.done, ["closed", "release 4"]);
+    node.apply_ownership(1, &spec, Some(4));
+    node.heartbeat(1);
+    assert!(node.actions.is_empty(), "the resource has not been probed yet");
+    assert_eq!(node.finish_call(&Outcome::not_running()), "probe d");
+    node.heartbeat_without_grant();
+    assert_eq!(node.actions, ["closed", "release 4"]);
     assert!(node.order(Action::Start, Some("d"), 4).is_err(), "the predecessor may have released it");
-    node.owned(2, &spec, Some(5));
+    node.apply_ownership(2, &spec, Some(5));
     node.order(Action::Start, Some("d"), 5).unwrap();
 }
 
 #[test]
-fn a_stop_whose_monitor_died_is_enforced_again_under_a_good_lease() {
+fn termination_is_retried_under_valid_lease_after_monitor_crash() {
     let spec = spec(&[("d", "dummy")]);
     let mut node = TestNode::running(&spec);
     let died = Outcome::failed(Failure::Crashed, "its monitor ended");
     node.order(Action::Stop, Some("d"), 1).unwrap();
-    assert_eq!(node.answer(&died), "offline d");
-    assert_eq!(node.answer(&died), "terminate d");
+    assert_eq!(node.finish_call(&died), "offline d");
+    assert_eq!(node.finish_call(&died), "terminate d");
     assert_eq!(node.state("d"), State::StopFailed);
     for _ in 0..10 {
-        node.later(1_000);
-        node.beat(2);
+        node.advance_ms(1_000);
+        node.heartbeat(2);
     }
-    assert_eq!(node.answer(&Outcome::done()), "terminate d");
+    assert_eq!(node.finish_call(&Outcome::done()), "terminate d");
     assert_eq!(node.state("d"), State::Offline);
 }
 
 #[test]
-fn where_less_guards_a_node_than_the_database_says_nothing_is_opened_there() {
+fn no_group_opens_while_protection_is_weaker_than_recorded() {
     let spec = spec(&[("ip", "ip-address")]);
     let mut node = TestNode::new();
-    node.owned(1, &spec, Some(1));
-    node.answer(&Outcome::not_running());
-    node.beat(1);
-    node.runner.keeps_its_word(false);
+    node.apply_ownership(1, &spec, Some(1));
+    node.finish_call(&Outcome::not_running());
+    node.heartbeat(1);
+    node.runner.set_protection_matches_record(false);
     let refused = node.order(Action::Start, Some("ip"), 1).unwrap_err().to_string();
-    assert!(refused.contains("gate and watchdog are not recorded") && node.done.is_empty(), "{refused}");
-    node.runner.keeps_its_word(true);
+    assert!(refused.contains("gate and watchdog are not recorded") && node.actions.is_empty(), "{refused}");
+    node.runner.set_protection_matches_record(true);
     node.order(Action::Start, Some("ip"), 1).unwrap();
-    assert_eq!(node.done, ["open 1 1"]);
+    assert_eq!(node.actions, ["open 1 1"]);
 }
 
 /// The watchdog deadline on a node that has a gate for addresses but none for processes.
 fn fed_until(node: &mut TestNode) -> Moment {
     let means = model::stored::NodeMeans { gate: Some(model::stored::GateKind::Bpf), ..Default::default() };
-    node.runner.feeding(&means).until
+    node.runner.watchdog_deadline(&means).until
 }
 
 /// The expiry of a lease that was granted just now.
@@ -559,77 +573,77 @@ fn lease(node: &TestNode) -> Moment {
 }
 
 #[test]
-fn a_watchdog_is_fed_until_the_deadline_of_what_nothing_else_protects() {
+fn watchdog_is_fed_until_deadline_of_ungated_group() {
     // The first type has `exclusive = "gate"`, the second `exclusive = "process"`.
     for (kind, depends) in [("ip-address", false), ("physical-disk", true)] {
         let spec = spec(&[("r", kind)]);
         let mut node = TestNode::running(&spec);
-        node.beat(2);
-        let until = if depends { lease(&node) } else { Feeding::FOR_EVER.until };
+        node.heartbeat(2);
+        let until = if depends { lease(&node) } else { WatchdogDeadline::UNLIMITED.until };
         assert_eq!(fed_until(&mut node), until, "{kind}");
         // The lease expires while the resource keeps running. The deadline does not advance until it has stopped.
-        node.later(2_000);
-        node.silent_beat();
+        node.advance_ms(2_000);
+        node.heartbeat_without_grant();
         assert_eq!(fed_until(&mut node), until, "{kind}");
-        assert_eq!(node.answer(&Outcome::failed(Failure::TimedOut, "hangs")), "offline r");
+        assert_eq!(node.finish_call(&Outcome::failed(Failure::TimedOut, "hangs")), "offline r");
         assert_eq!(fed_until(&mut node), until, "{kind}");
-        assert_eq!(node.answer(&Outcome::done()), "terminate r");
-        assert_eq!(fed_until(&mut node), Feeding::FOR_EVER.until, "{kind}");
+        assert_eq!(node.finish_call(&Outcome::done()), "terminate r");
+        assert_eq!(fed_until(&mut node), WatchdogDeadline::UNLIMITED.until, "{kind}");
     }
 }
 
 #[test]
-fn a_new_life_feeds_no_watchdog_before_it_has_a_lease_and_knows_what_is_left() {
+fn new_incarnation_feeds_watchdog_only_after_lease_and_probes() {
     let spec = spec(&[("d", "physical-disk")]);
-    let not_fed = Feeding::NOT_YET.until;
+    let not_fed = WatchdogDeadline::UNKNOWN.until;
     // An owned group may run until the lease expires, even before it has been probed.
     let mut node = TestNode::restarted();
-    node.owned(1, &spec, Some(4));
+    node.apply_ownership(1, &spec, Some(4));
     assert_eq!(fed_until(&mut node), not_fed);
-    node.beat(1);
+    node.heartbeat(1);
     assert_eq!(fed_until(&mut node), lease(&node));
-    node.answer(&Outcome::running());
+    node.finish_call(&Outcome::running());
     assert_eq!(fed_until(&mut node), lease(&node));
     // The group is found running before the first lease. The lease of the previous incarnation is unknown.
     let mut node = TestNode::restarted();
-    node.owned(1, &spec, Some(4));
-    node.answer(&Outcome::running());
-    node.silent_beat();
+    node.apply_ownership(1, &spec, Some(4));
+    node.finish_call(&Outcome::running());
+    node.heartbeat_without_grant();
     assert_eq!(fed_until(&mut node), not_fed);
-    node.beat(1);
+    node.heartbeat(1);
     assert_eq!(fed_until(&mut node), lease(&node));
     // A group that this node no longer owns must not run here.
     let mut node = TestNode::restarted();
-    node.owned(1, &spec, None);
-    node.beat(1);
+    node.apply_ownership(1, &spec, None);
+    node.heartbeat(1);
     assert_eq!(fed_until(&mut node), not_fed, "the resource has not been probed");
-    node.answer(&Outcome::running());
+    node.finish_call(&Outcome::running());
     assert_eq!(fed_until(&mut node), not_fed, "the resource is running");
     node.order(Action::Stop, Some("d"), 4).unwrap();
-    node.answer(&Outcome::done());
-    assert_eq!(fed_until(&mut node), Feeding::FOR_EVER.until);
+    node.finish_call(&Outcome::done());
+    assert_eq!(fed_until(&mut node), WatchdogDeadline::UNLIMITED.until);
     // From then on, a resource that is started manually does not affect the watchdog.
     let id = ResourceId { group: group("web"), resource: resource("d") };
-    node.runner.noticed(node.clock, &id, &Outcome::running());
-    assert_eq!(fed_until(&mut node), Feeding::FOR_EVER.until);
+    node.runner.on_monitor_event(node.clock, &id, &Outcome::running());
+    assert_eq!(fed_until(&mut node), WatchdogDeadline::UNLIMITED.until);
 }
 
 #[test]
-fn an_address_that_somebody_gave_to_this_node_is_told_only_if_it_is_found_and_not_owned() {
+fn stray_address_is_reported_only_if_found_and_not_owned() {
     let spec = spec(&[("ip", "ip-address")]);
     let here = BTreeSet::from(["10.0.0.9".parse().unwrap()]);
     let is_reported = |owned: Option<u64>, here: &BTreeSet<_>, found: &Outcome| {
         let mut node = TestNode::new();
-        node.owned(1, &spec, None);
-        node.answer(&Outcome::not_running());
-        node.owned(2, &spec, owned);
-        node.done.clear();
-        node.runner.look_for_stray_addresses(here);
-        node.carry_out();
+        node.apply_ownership(1, &spec, None);
+        node.finish_call(&Outcome::not_running());
+        node.apply_ownership(2, &spec, owned);
+        node.actions.clear();
+        node.runner.probe_stray_addresses(here);
+        node.execute_effects();
         if !node.calls.is_empty() {
-            node.answer(found);
+            node.finish_call(found);
         }
-        node.done.iter().any(|done| done == "web/ip has 10.0.0.9")
+        node.actions.iter().any(|done| done == "web/ip has 10.0.0.9")
     };
     assert!(is_reported(None, &here, &Outcome::running()));
     assert!(!is_reported(None, &here, &Outcome::not_running()), "the address was just removed");

@@ -7,7 +7,7 @@ use model::Incarnation;
 const LEADER: NodeId = NodeId(1);
 const HOLDER: NodeId = NodeId(2);
 const TERM: u64 = 5;
-const D: Wait = Wait::For(Duration::from_millis(1_453));
+const WAIT: Wait = Wait::For(Duration::from_millis(1_453));
 
 fn group() -> GroupName {
     "web".parse().unwrap()
@@ -30,14 +30,14 @@ struct Leader {
 impl Leader {
     fn new() -> Self {
         let mut voter = Voter::new(at(0));
-        voter.hears(at(9_600), TERM - 1).unwrap();
+        voter.record_leader_message(at(9_600), TERM - 1).unwrap();
         let authority = Authority::new(at(10_000), LEADER, TERM, vec![voters(1..=3)], &mut voter);
         Self { authority, voter }
     }
 
-    fn applies(&mut self, entry_term: u64, revision: u64, stage: Stage) {
+    fn apply_stage(&mut self, entry_term: u64, revision: u64, stage: Stage) {
         let ownership = Ownership { owner: HOLDER, generation: Generation(7), stage };
-        self.authority.applied(Applied {
+        self.authority.apply_ownerships(AppliedOwnerships {
             entry_term,
             as_of: Revision(revision),
             lease: ms(1_400),
@@ -46,43 +46,43 @@ impl Leader {
     }
 
     /// Queues a request and completes a round that started after it. Returns the granted request numbers.
-    fn renews(&mut self, at_ms: u64, number: u64) -> Vec<u64> {
-        self.authority.requested(at(at_ms), Mark(at_ms), request(number));
-        self.grants(at_ms, at_ms + 1)
+    fn renew(&mut self, at_ms: u64, number: u64) -> Vec<u64> {
+        self.authority.enqueue_request(at(at_ms), RoundMark(at_ms), request(number));
+        self.issue_grants(at_ms, at_ms + 1)
     }
 
-    fn grants(&mut self, now_ms: u64, quorum: u64) -> Vec<u64> {
-        let grants = self.authority.grants(at(now_ms), Mark(quorum), &mut self.voter);
+    fn issue_grants(&mut self, now_ms: u64, quorum: u64) -> Vec<u64> {
+        let grants = self.authority.issue_grants(at(now_ms), RoundMark(quorum), &mut self.voter);
         grants.iter().map(|grant| grant.request.number).collect()
     }
 
     fn takeover(&self, now_ms: u64) -> Takeover {
-        self.authority.takeover(at(now_ms), &group(), D, &Clocks::default(), &[])
+        self.authority.earliest_takeover(at(now_ms), &group(), WAIT, &PeerClocks::default(), &[])
     }
 }
 
 /// Returns a leader that has applied an entry of its own term, with the group at `stage`.
-fn settled(stage: Stage) -> Leader {
+fn leader_at_stage(stage: Stage) -> Leader {
     let mut leader = Leader::new();
-    leader.applies(TERM, 20, stage);
+    leader.apply_stage(TERM, 20, stage);
     leader
 }
 
 #[test]
-fn a_request_is_granted_by_a_round_begun_after_it_arrived_and_by_no_other() {
-    let mut leader = settled(Stage::Held);
-    leader.authority.requested(at(11_000), Mark(500), request(1));
-    assert_eq!(leader.grants(11_010, 499), [0; 0]);
-    assert_eq!(leader.grants(11_010, 500), [0; 0], "a round with the same mark is not later");
-    assert_eq!(leader.grants(11_010, 501), [1]);
-    assert_eq!(leader.grants(11_020, 502), [0; 0], "a request is granted only once");
+fn request_is_granted_only_by_round_started_after_its_arrival() {
+    let mut leader = leader_at_stage(Stage::Held);
+    leader.authority.enqueue_request(at(11_000), RoundMark(500), request(1));
+    assert_eq!(leader.issue_grants(11_010, 499), [0; 0]);
+    assert_eq!(leader.issue_grants(11_010, 500), [0; 0], "a round with the same mark is not later");
+    assert_eq!(leader.issue_grants(11_010, 501), [1]);
+    assert_eq!(leader.issue_grants(11_020, 502), [0; 0], "a request is granted only once");
 }
 
 #[test]
-fn a_grant_says_what_it_speaks_for_how_long_it_lasts_and_when_its_request_arrived() {
-    let mut leader = settled(Stage::Held);
-    leader.authority.requested(at(11_000), Mark(500), request(1));
-    let grants = leader.authority.grants(at(11_200), Mark(501), &mut leader.voter);
+fn grant_contains_revision_duration_and_arrival_time() {
+    let mut leader = leader_at_stage(Stage::Held);
+    leader.authority.enqueue_request(at(11_000), RoundMark(500), request(1));
+    let grants = leader.authority.issue_grants(at(11_200), RoundMark(501), &mut leader.voter);
     let expected = LeaseGrant {
         request: request(1),
         leader: LEADER,
@@ -95,117 +95,144 @@ fn a_grant_says_what_it_speaks_for_how_long_it_lasts_and_when_its_request_arrive
 
 #[test]
 fn rounds_slower_than_requests_still_grant() {
-    let mut leader = settled(Stage::Held);
+    let mut leader = leader_at_stage(Stage::Held);
     for number in 1..=6 {
-        leader.authority.requested(at(10_900 + 100 * number), Mark(100 * number), request(number));
+        leader.authority.enqueue_request(at(10_900 + 100 * number), RoundMark(100 * number), request(number));
     }
-    assert_eq!(leader.grants(11_500, 250), [2], "the latest request before the round is granted");
-    assert_eq!(leader.grants(11_600, 350), [3]);
+    assert_eq!(leader.issue_grants(11_500, 250), [2], "the latest request before the round is granted");
+    assert_eq!(leader.issue_grants(11_600, 350), [3]);
 }
 
 #[test]
-fn requests_that_no_quorum_answers_do_not_pile_up() {
-    let mut leader = settled(Stage::Held);
+fn request_queue_is_bounded_without_quorum() {
+    let mut leader = leader_at_stage(Stage::Held);
     for number in 0..1_000 {
-        leader.authority.requested(at(11_000), Mark(number), request(number));
+        leader.authority.enqueue_request(at(11_000), RoundMark(number), request(number));
     }
-    assert_eq!(leader.authority.waiting[&HOLDER].len(), WAITING_MAX);
-    leader.authority.requested(at(12_400), Mark(2_000), request(1_001));
-    assert_eq!(leader.authority.waiting[&HOLDER].len(), 1, "expired requests are dropped");
+    assert_eq!(leader.authority.pending[&HOLDER].len(), PENDING_REQUESTS_MAX);
+    leader.authority.enqueue_request(at(12_400), RoundMark(2_000), request(1_001));
+    assert_eq!(leader.authority.pending[&HOLDER].len(), 1, "expired requests are dropped");
 }
 
 #[test]
-fn a_new_leader_grants_nothing_and_gives_nothing_away_before_an_entry_of_its_own() {
+fn new_leader_allows_no_grant_or_takeover_before_entry_of_own_term() {
     let mut leader = Leader::new();
-    assert_eq!(leader.renews(10_100, 1), [0; 0]);
-    leader.applies(TERM - 1, 20, Stage::Released);
-    assert_eq!(leader.grants(10_200, 99_999), [0; 0]);
+    assert_eq!(leader.renew(10_100, 1), [0; 0]);
+    leader.apply_stage(TERM - 1, 20, Stage::Released);
+    assert_eq!(leader.issue_grants(10_200, 99_999), [0; 0]);
     assert_eq!(leader.takeover(99_000), Takeover::Never(TakeoverObstacle::NotYetKnown));
-    leader.applies(TERM, 20, Stage::Released);
-    assert_eq!(leader.grants(10_300, 99_999), [1]);
+    leader.apply_stage(TERM, 20, Stage::Released);
+    assert_eq!(leader.issue_grants(10_300, 99_999), [1]);
     assert_eq!(leader.takeover(10_300), Takeover::Now);
 }
 
 #[test]
-fn a_leader_that_has_told_its_successor_grants_nothing() {
-    let mut leader = settled(Stage::Held);
-    leader.voter.evidence(at(10_900), TERM + 1).unwrap();
-    assert_eq!(leader.renews(11_000, 1), [0; 0]);
+fn leader_stops_granting_after_reporting_to_successor() {
+    let mut leader = leader_at_stage(Stage::Held);
+    leader.voter.report_evidence(at(10_900), TERM + 1).unwrap();
+    assert_eq!(leader.renew(11_000, 1), [0; 0]);
 }
 
 #[test]
-fn its_grants_are_evidence_for_its_successor() {
-    let mut leader = settled(Stage::Held);
-    assert_eq!(leader.renews(11_000, 1), [1]);
-    assert_eq!(leader.grants(11_900, 99_999), [0; 0]);
-    assert_eq!(leader.voter.evidence(at(12_000), TERM + 1), Some(ms(1_000)), "only grants are recorded");
+fn grants_are_recorded_as_evidence_for_successor() {
+    let mut leader = leader_at_stage(Stage::Held);
+    assert_eq!(leader.renew(11_000, 1), [1]);
+    assert_eq!(leader.issue_grants(11_900, 99_999), [0; 0]);
+    assert_eq!(
+        leader.voter.report_evidence(at(12_000), TERM + 1),
+        Some(ms(1_000)),
+        "only grants are recorded"
+    );
 }
 
 #[test]
-fn the_wait_counts_from_the_arrival_of_the_last_renewal_before_the_revocation_was_applied() {
-    let mut leader = settled(Stage::Held);
-    leader.renews(11_000, 1);
-    leader.authority.requested(at(11_100), Mark(11_100), request(2));
-    leader.grants(11_700, 11_101);
+fn wait_starts_at_last_renewal_before_revocation() {
+    let mut leader = leader_at_stage(Stage::Held);
+    leader.renew(11_000, 1);
+    leader.authority.enqueue_request(at(11_100), RoundMark(11_100), request(2));
+    leader.issue_grants(11_700, 11_101);
     assert_eq!(leader.takeover(12_000), Takeover::Never(TakeoverObstacle::StillHeld(HOLDER)));
-    leader.applies(TERM, 21, Stage::Revoked);
+    leader.apply_stage(TERM, 21, Stage::Revoked);
     assert_eq!(leader.takeover(12_000), Takeover::At(at(11_100 + 1_453)));
-    leader.renews(12_100, 3);
-    leader.applies(TERM, 21, Stage::Revoked);
+    leader.renew(12_100, 3);
+    leader.apply_stage(TERM, 21, Stage::Revoked);
     assert_eq!(leader.takeover(12_552), Takeover::At(at(12_553)), "later renewals do not cover it");
     assert_eq!(leader.takeover(12_553), Takeover::Now);
 }
 
 #[test]
-fn what_is_held_anew_and_revoked_again_waits_for_its_own_renewals() {
-    let mut leader = settled(Stage::Revoked);
-    leader.renews(13_000, 1);
+fn new_generation_waits_for_its_own_last_renewal() {
+    let mut leader = leader_at_stage(Stage::Revoked);
+    leader.renew(13_000, 1);
     let of = |generation, stage| BTreeMap::from([(group(), Ownership { owner: HOLDER, generation, stage })]);
     for (revision, generation, stage) in [(22, 8, Stage::Held), (23, 8, Stage::Revoked)] {
         let groups = of(Generation(generation), stage);
         let as_of = Revision(revision);
-        leader.authority.applied(Applied { entry_term: TERM, as_of, lease: ms(1_400), groups: &groups });
+        leader.authority.apply_ownerships(AppliedOwnerships {
+            entry_term: TERM,
+            as_of,
+            lease: ms(1_400),
+            groups: &groups,
+        });
     }
     assert_eq!(leader.takeover(13_500), Takeover::At(at(14_453)));
 }
 
 #[test]
-fn an_older_state_that_comes_late_changes_nothing() {
-    let mut leader = settled(Stage::Revoked);
-    leader.applies(TERM, 19, Stage::Held);
+fn stale_state_is_ignored() {
+    let mut leader = leader_at_stage(Stage::Revoked);
+    leader.apply_stage(TERM, 19, Stage::Held);
     assert_ne!(leader.takeover(10_100), Takeover::Never(TakeoverObstacle::StillHeld(HOLDER)));
 }
 
 #[test]
-fn released_or_fenced_or_never_owned_is_free_at_once() {
-    let leader = settled(Stage::Released);
+fn released_or_never_owned_group_is_free_immediately() {
+    let leader = leader_at_stage(Stage::Released);
     assert_eq!(leader.takeover(10_001), Takeover::Now);
     assert_eq!(
-        leader.authority.takeover(at(10_001), &"other".parse().unwrap(), D, &Clocks::default(), &[]),
+        leader.authority.earliest_takeover(
+            at(10_001),
+            &"other".parse().unwrap(),
+            WAIT,
+            &PeerClocks::default(),
+            &[]
+        ),
         Takeover::Now
     );
 }
 
 #[test]
-fn what_needs_no_wait_is_free_once_it_is_revoked() {
-    let leader = settled(Stage::Revoked);
+fn group_with_zero_wait_is_free_once_revoked() {
+    let leader = leader_at_stage(Stage::Revoked);
     assert_eq!(
-        leader.authority.takeover(at(10_001), &group(), Wait::For(ms(0)), &Clocks::default(), &[]),
+        leader.authority.earliest_takeover(
+            at(10_001),
+            &group(),
+            Wait::For(ms(0)),
+            &PeerClocks::default(),
+            &[]
+        ),
         Takeover::Now
     );
-    let leader = settled(Stage::Held);
-    let held = leader.authority.takeover(at(10_001), &group(), Wait::For(ms(0)), &Clocks::default(), &[]);
+    let leader = leader_at_stage(Stage::Held);
+    let held = leader.authority.earliest_takeover(
+        at(10_001),
+        &group(),
+        Wait::For(ms(0)),
+        &PeerClocks::default(),
+        &[],
+    );
     assert_eq!(held, Takeover::Never(TakeoverObstacle::StillHeld(HOLDER)));
 }
 
 #[test]
-fn what_nothing_protects_is_never_free_and_it_says_why() {
-    let leader = settled(Stage::Revoked);
-    let never = leader.authority.takeover(
+fn unprotected_group_is_never_free_and_reports_reason() {
+    let leader = leader_at_stage(Stage::Revoked);
+    let never = leader.authority.earliest_takeover(
         at(99_000),
         &group(),
-        Wait::Never(Lack::PauseLimit),
-        &Clocks::default(),
+        Wait::Never(MissingProtection::PauseLimit),
+        &PeerClocks::default(),
         &[],
     );
     let Takeover::Never(why) = never else { panic!("{never:?}") };
@@ -216,20 +243,20 @@ fn what_nothing_protects_is_never_free_and_it_says_why() {
 }
 
 #[test]
-fn without_evidence_the_wait_counts_from_the_election() {
-    let leader = settled(Stage::Revoked);
+fn wait_starts_at_election_without_evidence() {
+    let leader = leader_at_stage(Stage::Revoked);
     assert_eq!(leader.takeover(10_100), Takeover::At(at(11_453)));
 }
 
 #[test]
-fn with_a_majoritys_evidence_it_counts_from_the_last_answer_to_an_older_leader() {
-    let mut leader = settled(Stage::Revoked);
+fn majority_evidence_starts_wait_at_last_response_to_previous_leader() {
+    let mut leader = leader_at_stage(Stage::Revoked);
     // The leader's own voter last responded at 9,600 ms, and node 3 at 9,700 ms.
-    leader.authority.evidence(at(10_100), NodeId(3), ms(400));
+    leader.authority.record_evidence(at(10_100), NodeId(3), ms(400));
     assert_eq!(leader.takeover(10_100), Takeover::At(at(11_153)));
-    leader.authority.evidence(at(10_300), NodeId(3), ms(550));
+    leader.authority.record_evidence(at(10_300), NodeId(3), ms(550));
     assert_eq!(leader.takeover(10_300), Takeover::At(at(11_153)), "a slower report is a weaker bound");
-    leader.authority.evidence(at(10_300), NodeId(2), ms(900));
+    leader.authority.record_evidence(at(10_300), NodeId(2), ms(900));
     assert_eq!(
         leader.takeover(10_300),
         Takeover::At(at(11_053)),
@@ -238,70 +265,72 @@ fn with_a_majoritys_evidence_it_counts_from_the_last_answer_to_an_older_leader()
 }
 
 #[test]
-fn a_voter_that_was_restarted_does_not_make_it_wait_longer_than_the_election() {
-    let mut leader = settled(Stage::Revoked);
-    leader.authority.evidence(at(10_400), NodeId(3), ms(100));
+fn restarted_voter_does_not_delay_wait_beyond_election() {
+    let mut leader = leader_at_stage(Stage::Revoked);
+    leader.authority.record_evidence(at(10_400), NodeId(3), ms(100));
     assert_eq!(leader.takeover(10_400), Takeover::At(at(11_453)));
 }
 
 #[test]
-fn while_voters_change_both_majorities_have_to_say() {
+fn joint_membership_requires_evidence_from_both_majorities() {
     let mut voter = Voter::new(at(0));
-    voter.hears(at(9_600), TERM - 1).unwrap();
+    voter.record_leader_message(at(9_600), TERM - 1).unwrap();
     let electorates = vec![voters(1..=3), voters(4..=6)];
     let authority = Authority::new(at(10_000), LEADER, TERM, electorates, &mut voter);
     let mut leader = Leader { authority, voter };
-    leader.applies(TERM, 20, Stage::Revoked);
-    leader.authority.evidence(at(10_000), NodeId(2), ms(500));
-    leader.authority.evidence(at(10_000), NodeId(4), ms(300));
+    leader.apply_stage(TERM, 20, Stage::Revoked);
+    leader.authority.record_evidence(at(10_000), NodeId(2), ms(500));
+    leader.authority.record_evidence(at(10_000), NodeId(4), ms(300));
     assert_eq!(leader.takeover(10_000), Takeover::At(at(11_453)), "one of three is not a majority");
-    leader.authority.evidence(at(10_000), NodeId(5), ms(300));
+    leader.authority.record_evidence(at(10_000), NodeId(5), ms(300));
     assert_eq!(leader.takeover(10_000), Takeover::At(at(11_153)));
 }
 
 #[test]
-fn a_single_voter_needs_nobody_but_itself() {
+fn single_voter_uses_its_own_evidence() {
     let mut voter = Voter::new(at(9_000));
     let authority = Authority::new(at(10_000), LEADER, TERM, vec![voters([1])], &mut voter);
     let mut leader = Leader { authority, voter };
-    leader.applies(TERM, 20, Stage::Revoked);
+    leader.apply_stage(TERM, 20, Stage::Revoked);
     assert_eq!(leader.takeover(10_000), Takeover::At(at(10_453)), "the wait starts at its start time");
 }
 
 #[test]
-fn what_no_other_clock_confirms_is_asked_for_again_soon() {
-    let mut leader = settled(Stage::Held);
-    leader.applies(TERM, 21, Stage::Revoked);
+fn unconfirmed_wait_is_retried_shortly() {
+    let mut leader = leader_at_stage(Stage::Held);
+    leader.apply_stage(TERM, 21, Stage::Revoked);
     let (end, other) = (10_000 + 1_453, NodeId(3));
-    let mut clocks = Clocks::default();
-    let takeover_at =
-        |clocks: &Clocks, at_ms: u64| leader.authority.takeover(at(at_ms), &group(), D, clocks, &[other]);
+    let mut clocks = PeerClocks::default();
+    let takeover_at = |clocks: &PeerClocks, at_ms: u64| {
+        leader.authority.earliest_takeover(at(at_ms), &group(), WAIT, clocks, &[other])
+    };
     let mut receive_heartbeat = |at_ms: u64| {
-        clocks.observe(at(at_ms), other, Incarnation([1; 8]), at(at_ms));
+        clocks.record_heartbeat(at(at_ms), other, Incarnation([1; 8]), at(at_ms));
         clocks.clone()
     };
     (9_500..9_900).step_by(100).for_each(|at_ms| drop(receive_heartbeat(at_ms)));
     let before = receive_heartbeat(9_900);
     assert_eq!(takeover_at(&before, end - 1), Takeover::At(at(end)));
-    assert_eq!(takeover_at(&before, end), Takeover::At(at(end).plus(ASK_AGAIN)));
+    assert_eq!(takeover_at(&before, end), Takeover::At(at(end).plus(CLOCK_CONFIRM_RETRY_DELAY)));
     assert_eq!(takeover_at(&receive_heartbeat(end), end), Takeover::Now);
 }
 
 #[test]
-fn a_voter_whose_clock_ran_ahead_is_not_believed() {
-    let mut leader = settled(Stage::Held);
-    leader.applies(TERM, 21, Stage::Revoked);
+fn evidence_is_ignored_if_voter_clock_jumped_ahead() {
+    let mut leader = leader_at_stage(Stage::Held);
+    leader.apply_stage(TERM, 21, Stage::Revoked);
     let voter = NodeId(2);
-    let mut clocks = Clocks::default();
+    let mut clocks = PeerClocks::default();
     for at_ms in (8_000..10_000).step_by(100) {
-        clocks.observe(at(at_ms), voter, Incarnation([1; 8]), at(at_ms));
+        clocks.record_heartbeat(at(at_ms), voter, Incarnation([1; 8]), at(at_ms));
     }
     // The voter reports no response to a previous leader for 5 s, but its clock has just jumped ahead by 5 s.
-    leader.authority.evidence(at(10_100), NodeId(1), ms(2_000));
-    leader.authority.evidence(at(10_100), voter, ms(5_000));
-    let takeover_at = |clocks: &Clocks| leader.authority.takeover(at(10_300), &group(), D, clocks, &[]);
-    clocks.observe(at(10_200), voter, Incarnation([1; 8]), at(10_200));
+    leader.authority.record_evidence(at(10_100), NodeId(1), ms(2_000));
+    leader.authority.record_evidence(at(10_100), voter, ms(5_000));
+    let takeover_at =
+        |clocks: &PeerClocks| leader.authority.earliest_takeover(at(10_300), &group(), WAIT, clocks, &[]);
+    clocks.record_heartbeat(at(10_200), voter, Incarnation([1; 8]), at(10_200));
     assert_eq!(takeover_at(&clocks), Takeover::Now, "no heartbeat has revealed the jump yet");
-    clocks.observe(at(10_250), voter, Incarnation([1; 8]), at(15_250));
+    clocks.record_heartbeat(at(10_250), voter, Incarnation([1; 8]), at(15_250));
     assert_eq!(takeover_at(&clocks), Takeover::At(at(10_000 + 1_453)));
 }

@@ -1,6 +1,6 @@
 //! Remedies that would shorten a takeover wait or make an automatic takeover possible.
 
-use super::{Guard, Lack, Means, Need, Protection};
+use super::{Enforcement, FencingCapabilities, MissingProtection, Protection, ProtectionNeed};
 use model::desired::Exclusive;
 use model::{GroupName, ResourceName};
 
@@ -36,25 +36,29 @@ pub enum Remedy {
 }
 
 /// Returns the remedies that apply to a resource, most effective first.
-pub(super) fn possible_remedies(protection: Protection, capabilities: Means, need: &Need) -> Vec<Remedy> {
+pub(super) fn possible_remedies(
+    protection: Protection,
+    capabilities: FencingCapabilities,
+    need: &ProtectionNeed,
+) -> Vec<Remedy> {
     let pause = Some(Remedy::PauseLimit).filter(|_| capabilities.guest);
     // Where a gate is possible, it shortens the wait more than any watchdog.
-    let gate = match (need.exclusive, need.guard) {
-        (Exclusive::Gate, Guard::Timeouts) => Some(Remedy::Ebpf),
-        (Exclusive::Gate, Guard::None) => Some(Remedy::Gate),
-        (Exclusive::Process, Guard::None) => Some(Remedy::DeclareGate),
+    let gate = match (need.exclusive, need.enforcement) {
+        (Exclusive::Gate, Enforcement::NftablesGate) => Some(Remedy::Ebpf),
+        (Exclusive::Gate, Enforcement::None) => Some(Remedy::Gate),
+        (Exclusive::Process, Enforcement::None) => Some(Remedy::DeclareGate),
         _ => None,
     };
     let watchdog = Some(Remedy::Watchdog).filter(|_| capabilities.watchdog.is_none());
     let specific: Vec<Option<Remedy>> = match protection {
-        Protection::Reservation | Protection::Tolerance => return Vec::new(),
+        Protection::Reservation | Protection::NotNeeded => return Vec::new(),
         Protection::Gate => vec![],
-        Protection::Timeouts => vec![Some(Remedy::Ebpf)],
+        Protection::NftablesGate => vec![Some(Remedy::Ebpf)],
         Protection::Watchdog(_) => vec![gate, Some(Remedy::ShorterWatchdog)],
-        Protection::Assumption(_) => vec![pause, gate, watchdog],
-        Protection::None(Lack::PauseLimit) => vec![pause],
-        Protection::None(Lack::Data) => vec![Some(Remedy::SameData)],
-        Protection::None(Lack::Protection) => vec![gate, watchdog, Some(Remedy::StallPolicy)],
+        Protection::StallAssumption(_) => vec![pause, gate, watchdog],
+        Protection::None(MissingProtection::PauseLimit) => vec![pause],
+        Protection::None(MissingProtection::SharedData) => vec![Some(Remedy::SameData)],
+        Protection::None(MissingProtection::Enforcement) => vec![gate, watchdog, Some(Remedy::StallPolicy)],
     };
     let waits_for_a_lease = !matches!(protection, Protection::None(_));
     let profile = Some(Remedy::Profile).filter(|_| waits_for_a_lease);

@@ -1,6 +1,6 @@
 //! Formats takeover waits for `explain`, `apply` and the forecast.
 
-use super::{Bound, Counted, Lack, Protection, Remedy, ResourceBound, Term, Wait};
+use super::{Bound, BoundTerm, MissingProtection, Protection, Remedy, ResourceBound, TermKind, Wait};
 use crate::settings::PreciseDuration;
 use model::HumanDuration;
 use std::fmt;
@@ -12,11 +12,11 @@ impl Protection {
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Gate => "gate",
-            Self::Timeouts => "gate-nftables",
+            Self::NftablesGate => "gate-nftables",
             Self::Watchdog(_) => "watchdog",
-            Self::Assumption(_) => "assumption",
+            Self::StallAssumption(_) => "assumption",
             Self::Reservation => "reservation",
-            Self::Tolerance => "none-needed",
+            Self::NotNeeded => "none-needed",
             Self::None(_) => "nothing",
         }
     }
@@ -26,31 +26,33 @@ impl fmt::Display for Protection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Gate => f.write_str("the kernel closes its gate when the lease expires"),
-            Self::Timeouts => f.write_str("its nftables gate closes within one lease period of lease expiry"),
+            Self::NftablesGate => {
+                f.write_str("its nftables gate closes within one lease period of lease expiry")
+            }
             Self::Watchdog(watchdog) => {
                 let timeout = HumanDuration(watchdog.timeout);
                 write!(f, "a watchdog resets the node {timeout} after it was last fed")
             }
-            Self::Assumption(stall) => {
+            Self::StallAssumption(stall) => {
                 let limit = HumanDuration(*stall);
                 write!(f, "the only protection is the assumption that no node stalls for longer than {limit}")
             }
             Self::Reservation => f.write_str("the new owner preempts the disk reservation"),
-            Self::Tolerance => f.write_str("the resource can safely run on two nodes at once"),
+            Self::NotNeeded => f.write_str("the resource can safely run on two nodes at once"),
             Self::None(_) => f.write_str("no protection"),
         }
     }
 }
 
-impl fmt::Display for Lack {
+impl fmt::Display for MissingProtection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::PauseLimit => {
                 "the node is a virtual machine whose clock the hypervisor can stop, and `assume_pause_below` is \
                  not set"
             }
-            Self::Protection => "nothing stops the resource if its node stalls and later resumes",
-            Self::Data => "the data is on the node's local disk, and other nodes have a stale copy or none",
+            Self::Enforcement => "nothing stops the resource if its node stalls and later resumes",
+            Self::SharedData => "the data is on the node's local disk, and other nodes have a stale copy or none",
         })
     }
 }
@@ -65,7 +67,7 @@ impl fmt::Display for Wait {
     }
 }
 
-impl fmt::Display for Counted {
+impl fmt::Display for TermKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Lease => "lease",
@@ -126,25 +128,25 @@ impl fmt::Display for Remedy {
 }
 
 /// Formats a term with its factor and duration, for example `3 × 11 s watchdog`.
-impl fmt::Display for Term {
+impl fmt::Display for BoundTerm {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.times != 1 {
-            write!(f, "{} × ", self.times)?;
+        if self.factor != 1 {
+            write!(f, "{} × ", self.factor)?;
         }
-        write!(f, "{} {}", PreciseDuration(self.span), self.counted)
+        write!(f, "{} {}", PreciseDuration(self.duration), self.kind)
     }
 }
 
 impl Bound {
     /// Formats the formula for a resource's wait, or returns an empty string if the wait has no terms. Example:
     /// `(1 + 0.001) × [ (1.4 s lease) / (1 − 0.001) + 50 ms in flight ] = 1.453 s`.
-    fn sum_in_words(&self, resource: &ResourceBound) -> String {
+    fn format_formula(&self, resource: &ResourceBound) -> String {
         let Wait::For(wait) = resource.wait else { return String::new() };
         if resource.terms.is_empty() {
             return String::new();
         }
         let join = |by_holder| {
-            let terms = resource.terms.iter().filter(|term| term.by_holder == by_holder);
+            let terms = resource.terms.iter().filter(|term| term.on_holder_clock == by_holder);
             terms.map(ToString::to_string).collect::<Vec<_>>().join(" + ")
         };
         let (drift, total) = (Ppm(self.drift_ppm), PreciseDuration(wait));
@@ -180,16 +182,16 @@ impl fmt::Display for Bound {
             if is_automatic {
                 write!(f, "; {}", resource.protection)?;
             }
-            let formula = self.sum_in_words(resource);
+            let formula = self.format_formula(resource);
             if !formula.is_empty() {
                 write!(f, "\n    {formula}")?;
             }
             if let Some(gap) = &resource.gate_gap {
                 write!(f, "\n    {gap}")?;
             }
-            if self.decisive() == Some(resource) {
+            if self.decisive_resource() == Some(resource) {
                 let benefit = if is_automatic { "shorter" } else { "automatic" };
-                for remedy in &resource.shorter {
+                for remedy in &resource.remedies {
                     write!(f, "\n    {benefit} with {remedy}")?;
                 }
             }

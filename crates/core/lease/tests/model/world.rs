@@ -4,8 +4,11 @@
 //! either direction. Rates in between are no worse. The parameters make every bound a whole number of ticks on a fast
 //! clock, so that omitting any term has a visible effect.
 
-use lease::settings::Figures;
-use lease::{Authority, Bound, Guard, Holder, Means, Need, Ownership, Pair, Settings, Stage, Voter, Wait};
+use lease::settings::LeaseConfig;
+use lease::{
+    Authority, Bound, Enforcement, FencingCapabilities, GroupGeneration, LeaseHolder, Ownership,
+    ProtectionNeed, Settings, Stage, Voter, Wait,
+};
 use model::desired::{Exclusive, StallPolicy};
 use model::stored::{LeaseGrant, LeaseRequest};
 use model::{Generation, GroupName, Incarnation, Moment, NodeId};
@@ -23,7 +26,7 @@ pub(crate) const FAST: u64 = 5;
 pub(crate) const TICK: u64 = 4;
 
 /// The initial clock reading in milliseconds. Large enough that time zero lies before any wait.
-const BEGINNING: u64 = 100;
+const START_MS: u64 = 100;
 
 pub(crate) fn id(node: usize) -> NodeId {
     NodeId(node as u64 + 1)
@@ -31,8 +34,8 @@ pub(crate) fn id(node: usize) -> NodeId {
 
 /// A mutation: a broken rule or an omitted term.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Broken {
-    Nothing,
+pub(crate) enum Mutation {
+    None,
     /// ρ is assumed to be zero.
     NoDrift,
     /// ε is assumed to be zero.
@@ -79,7 +82,7 @@ pub(crate) enum Kind {
 /// The scenario to check.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct World {
-    pub(crate) broken: Broken,
+    pub(crate) mutation: Mutation,
     pub(crate) kind: Kind,
     /// Whether B may succeed A.
     pub(crate) succession: bool,
@@ -90,12 +93,12 @@ pub(crate) struct World {
     /// Whether A has completed a round with H before the first step.
     pub(crate) round_before: bool,
     /// Whether H may regain the group.
-    pub(crate) back: bool,
+    pub(crate) may_regain: bool,
     /// The last tick.
     pub(crate) end: u64,
     /// The maximum number of requests that H sends, no later than tick `last_request_tick`.
     pub(crate) requests: u64,
-    pub(crate) asks_until: u64,
+    pub(crate) last_request_tick: u64,
     pub(crate) rounds: u64,
 }
 
@@ -108,13 +111,13 @@ pub(crate) const WATCHDOG: Duration = Duration::from_millis(4 * SLOW);
 
 impl World {
     pub(crate) fn settings(&self) -> Settings {
-        Settings::new(Figures {
+        Settings::new(LeaseConfig {
             // Any step can occur at any time in the model. Liveness is not checked, so these timers are irrelevant.
             heartbeat: Duration::from_nanos(1),
             election_max: Duration::from_nanos(1),
             lease: LEASE,
             in_flight: IN_FLIGHT,
-            drift_ppm: if self.broken == Broken::NoDrift { 0 } else { 250_000 },
+            drift_ppm: if self.mutation == Mutation::NoDrift { 0 } else { 250_000 },
             stall_policy: StallPolicy::Strict,
             assume_pause_below: self.pauses.then_some(IN_FLIGHT),
         })
@@ -123,19 +126,19 @@ impl World {
 
     pub(crate) fn wait(&self) -> Wait {
         let settings = self.settings();
-        let timeout = if self.broken == Broken::WatchdogTwice { WATCHDOG * 2 / 3 } else { WATCHDOG };
-        let watchdog = settings.watchdog(timeout, Duration::ZERO).unwrap();
-        let capabilities = Means {
+        let timeout = if self.mutation == Mutation::WatchdogTwice { WATCHDOG * 2 / 3 } else { WATCHDOG };
+        let watchdog = settings.validate_watchdog(timeout, Duration::ZERO).unwrap();
+        let capabilities = FencingCapabilities {
             watchdog: Some(watchdog).filter(|_| self.kind == Kind::Process),
-            guest: self.pauses && self.broken != Broken::NoPause,
+            guest: self.pauses && self.mutation != Mutation::NoPause,
         };
         let (exclusive, guard) = match self.kind {
-            Kind::Gate => (Exclusive::Gate, Guard::Gate),
-            Kind::Process => (Exclusive::Process, Guard::None),
+            Kind::Gate => (Exclusive::Gate, Enforcement::Gate),
+            Kind::Process => (Exclusive::Process, Enforcement::None),
         };
-        let need = Need { resource: "ip".parse().unwrap(), exclusive, guard };
+        let need = ProtectionNeed { resource: "ip".parse().unwrap(), exclusive, enforcement: guard };
         match Bound::new(&settings, capabilities, &[need]).wait() {
-            Wait::For(wait) if self.broken == Broken::NoInFlight => Wait::For(wait - IN_FLIGHT * 5 / 4),
+            Wait::For(wait) if self.mutation == Mutation::NoInFlight => Wait::For(wait - IN_FLIGHT * 5 / 4),
             wait => wait,
         }
     }
@@ -157,8 +160,8 @@ pub(crate) fn group() -> GroupName {
     "g".parse().unwrap()
 }
 
-pub(crate) fn pair(generation: u64) -> Pair {
-    Pair { group: group(), generation: Generation(generation) }
+pub(crate) fn group_generation(generation: u64) -> GroupGeneration {
+    GroupGeneration { group: group(), generation: Generation(generation) }
 }
 
 /// The committed position of the log.
@@ -192,7 +195,7 @@ pub(crate) struct Leader {
     /// Whether a request may be pending.
     pub(crate) waiting: bool,
     /// The number of voters whose evidence has arrived.
-    pub(crate) told: usize,
+    pub(crate) evidence_count: usize,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -207,11 +210,11 @@ pub(crate) struct State {
     pub(crate) terms: [u64; 3],
     pub(crate) leaders: [Option<Leader>; 2],
     pub(crate) log: Log,
-    pub(crate) holder: Holder,
+    pub(crate) holder: LeaseHolder,
     pub(crate) holder_applied: Log,
     pub(crate) requests: Vec<LeaseRequest>,
     pub(crate) grants: Vec<LeaseGrant>,
-    pub(crate) asked: u64,
+    pub(crate) requests_sent: u64,
     /// A deadline that H has computed but not yet written, and the time at which it was computed.
     pub(crate) writing: Option<(Moment, Moment)>,
     /// The deadline in H's gate.
@@ -237,7 +240,7 @@ pub(crate) enum Step {
     /// A tick during which H's clock is paused.
     TickPaused,
     Restart(usize),
-    Ask,
+    Request,
     Arrive(usize, LeaseRequest),
     /// A leader starts a round, and one other voter responds.
     Round(usize, usize),
@@ -252,7 +255,7 @@ pub(crate) enum Step {
     LeaderApplies(usize),
     Revoke(usize),
     /// A leader assigns the group: back to H if the flag is set, otherwise to B.
-    Give(usize, bool),
+    Assign(usize, bool),
     Elect(usize),
     Evidence(usize),
 }
@@ -264,21 +267,21 @@ impl Model for World {
     fn init_states(&self) -> Vec<State> {
         // A slow clock on a leader, or on a voter that then understates the age of its response, only lengthens the
         // wait. H needs both rates: it is a voter, and also the holder, whose lease lasts longer on a slow clock.
-        [SLOW, FAST].map(|holder| self.beginning([FAST, FAST, holder])).into()
+        [SLOW, FAST].map(|holder| self.initial_state([FAST, FAST, holder])).into()
     }
 
     fn actions(&self, state: &State, steps: &mut Vec<Step>) {
-        self.possible(state, steps);
+        self.add_candidate_steps(state, steps);
     }
 
     fn next_state(&self, state: &State, step: Step) -> Option<State> {
         let mut next = state.clone();
-        self.take(&mut next, step).then_some(next).filter(|next| next != state)
+        self.apply_step(&mut next, step).then_some(next).filter(|next| next != state)
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
-            Property::always("one owner is effective at a time", |_, state: &State| !state.doubled()),
+            Property::always("one owner is effective at a time", |_, state: &State| !state.has_two_owners()),
             Property::sometimes("H is effective", |_, state: &State| state.last_effect.is_some()),
             Property::sometimes("a successor starts after H", |_, state: &State| {
                 state.successor && state.last_effect.is_some()
@@ -288,24 +291,29 @@ impl Model for World {
 }
 
 impl World {
-    fn beginning(&self, rates: [u64; 3]) -> State {
+    fn initial_state(&self, rates: [u64; 3]) -> State {
         let mut voters = std::array::from_fn(|_| Voter::new(Moment::default()));
         let electorate = (0..3).map(id).collect();
-        let authority =
-            Authority::new(Moment::from_ms(BEGINNING), id(A), 1, vec![electorate], &mut voters[A]);
+        let authority = Authority::new(Moment::from_ms(START_MS), id(A), 1, vec![electorate], &mut voters[A]);
         let rounds = u64::from(self.round_before);
         if self.round_before {
-            voters[H].hears(Moment::from_ms(BEGINNING), 1).unwrap();
+            voters[H].record_leader_message(Moment::from_ms(START_MS), 1).unwrap();
         }
-        let mut leader =
-            Leader { authority, applied: Log::HeldByH, rounds, quorum: rounds, told: 0, waiting: false };
-        self.leader_applies(&mut leader, Log::HeldByH, 1);
-        let mut holder = Holder::new(id(H), Incarnation([1; 8]), self.settings());
-        holder.applied(Log::HeldByH.revision(), BTreeMap::from([(group(), Generation(1))]));
+        let mut leader = Leader {
+            authority,
+            applied: Log::HeldByH,
+            rounds,
+            quorum: rounds,
+            evidence_count: 0,
+            waiting: false,
+        };
+        self.apply_on_leader(&mut leader, Log::HeldByH, 1);
+        let mut holder = LeaseHolder::new(id(H), Incarnation([1; 8]), self.settings());
+        holder.apply_ownerships(Log::HeldByH.revision(), BTreeMap::from([(group(), Generation(1))]));
         State {
             tick: 0,
             rates,
-            clocks: [BEGINNING; 3],
+            clocks: [START_MS; 3],
             paused: false,
             restarted: false,
             voters,
@@ -316,11 +324,11 @@ impl World {
             holder_applied: Log::HeldByH,
             requests: Vec::new(),
             grants: Vec::new(),
-            asked: 0,
+            requests_sent: 0,
             writing: None,
             gate: None,
             running: false,
-            fed: Moment::from_ms(BEGINNING),
+            fed: Moment::from_ms(START_MS),
             feeding: false,
             killed: false,
             last_effect: None,
@@ -335,18 +343,18 @@ impl State {
     }
 
     /// Returns whether H is effective during the current tick.
-    pub(crate) fn effective(&self) -> bool {
-        self.gate.is_some_and(|deadline| self.now(H) < deadline) || self.running && self.watched()
+    pub(crate) fn is_effective(&self) -> bool {
+        self.gate.is_some_and(|deadline| self.now(H) < deadline) || self.running && self.is_watchdog_pending()
     }
 
     /// Returns whether H's watchdog has not expired yet.
-    pub(crate) fn watched(&self) -> bool {
+    pub(crate) fn is_watchdog_pending(&self) -> bool {
         self.now(H) < self.fed.plus(WATCHDOG)
     }
 
     /// Returns whether H and its successor overlap. Packets from H's last effective tick are in flight for one more.
-    fn doubled(&self) -> bool {
-        let last = if self.effective() { Some(self.tick) } else { self.last_effect };
+    fn has_two_owners(&self) -> bool {
+        let last = if self.is_effective() { Some(self.tick) } else { self.last_effect };
         self.successor && last.is_some_and(|last| self.tick <= last + 1)
     }
 }

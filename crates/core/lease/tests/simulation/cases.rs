@@ -10,7 +10,7 @@ const SEEDS: u64 = 2_500;
 const MUTATION_SEEDS: u64 = 5_000;
 
 #[test]
-fn no_group_is_ever_effective_on_two_nodes_and_all_run_in_the_end_in_all_seeds() {
+fn groups_stay_exclusive_and_recover_in_all_seeds() {
     let (mut moves, mut count) = (0, 0);
     for seed in seeds(SEEDS) {
         let outcome = run(seed, Mutation::None);

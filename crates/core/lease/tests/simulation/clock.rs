@@ -7,18 +7,18 @@ use std::time::Duration;
 #[derive(Debug, Clone)]
 pub(crate) struct Clock {
     /// A reference point: the real time in microseconds, and the clock's reading at that time in nanoseconds.
-    set: (u64, u64),
+    reference: (u64, u64),
     /// The number of nanoseconds that the clock advances per real microsecond.
     rate: u64,
 }
 
 impl Clock {
     pub(crate) fn new(at_us: u64, reading_ns: u64, rate: u64) -> Self {
-        Self { set: (at_us, reading_ns), rate }
+        Self { reference: (at_us, reading_ns), rate }
     }
 
     pub(crate) fn ns(&self, at_us: u64) -> u64 {
-        self.set.1 + at_us.saturating_sub(self.set.0) * self.rate
+        self.reference.1 + at_us.saturating_sub(self.reference.0) * self.rate
     }
 
     pub(crate) fn now(&self, at_us: u64) -> Moment {
@@ -26,32 +26,36 @@ impl Clock {
     }
 
     /// Returns the real time at which the clock reads `moment`, but no earlier than the reference point.
-    pub(crate) fn when(&self, moment: Moment) -> u64 {
+    pub(crate) fn real_time_of(&self, moment: Moment) -> u64 {
         let ns = u64::try_from(moment.0.as_nanos()).unwrap();
-        if ns <= self.set.1 { self.set.0 } else { self.set.0 + (ns - self.set.1).div_ceil(self.rate) }
+        if ns <= self.reference.1 {
+            self.reference.0
+        } else {
+            self.reference.0 + (ns - self.reference.1).div_ceil(self.rate)
+        }
     }
 
     /// Pauses the clock at `at_us` for `for_us`.
-    pub(crate) fn stop(&mut self, at_us: u64, for_us: u64) {
-        self.set = (at_us + for_us, self.ns(at_us));
+    pub(crate) fn pause(&mut self, at_us: u64, for_us: u64) {
+        self.reference = (at_us + for_us, self.ns(at_us));
     }
 
     /// Advances the clock by `ahead_ns` at once.
     pub(crate) fn jump(&mut self, at_us: u64, ahead_ns: u64) {
-        self.set = (at_us, self.ns(at_us) + ahead_ns);
+        self.reference = (at_us, self.ns(at_us) + ahead_ns);
     }
 
     /// Resets the clock to zero, as a reboot does.
     pub(crate) fn reset(&mut self, at_us: u64) {
-        self.set = (at_us, 0);
+        self.reference = (at_us, 0);
     }
 }
 
 /// A seeded pseudorandom number generator (splitmix64).
 #[derive(Debug, Clone)]
-pub(crate) struct Dice(pub(crate) u64);
+pub(crate) struct Rng(pub(crate) u64);
 
-impl Dice {
+impl Rng {
     pub(crate) fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.0;

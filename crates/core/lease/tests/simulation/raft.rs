@@ -11,11 +11,11 @@ pub(crate) fn id(node: usize) -> NodeId {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Command {
-    Nothing,
+    Noop,
     Revoke(usize, Generation),
     Release(usize, Generation),
     /// Assigns a group to a node, provided that the group is still in the given generation.
-    Own(usize, Generation, usize),
+    Assign(usize, Generation, usize),
 }
 
 /// The persistent state of a node.
@@ -27,12 +27,12 @@ pub(crate) struct Disk {
 }
 
 impl Disk {
-    pub(crate) fn newest(&self) -> (u64, usize) {
+    pub(crate) fn last_log_id(&self) -> (u64, usize) {
         (self.log.last().map_or(0, |(term, _)| *term), self.log.len())
     }
 
     /// Stores the log from a leader. A delayed message with a shorter log does not truncate it.
-    pub(crate) fn take(&mut self, log: &[(u64, Command)]) {
+    pub(crate) fn store_log(&mut self, log: &[(u64, Command)]) {
         if !self.log.starts_with(log) {
             self.log = log.to_vec();
         }
@@ -64,14 +64,14 @@ impl Database {
         for (term, command) in &log[self.applied..] {
             self.entry_term = *term;
             let (group, next) = match *command {
-                Command::Nothing => continue,
+                Command::Noop => continue,
                 Command::Revoke(group, generation) => {
-                    (group, self.stage(group, generation, Stage::Held, Stage::Revoked))
+                    (group, self.transition(group, generation, Stage::Held, Stage::Revoked))
                 }
                 Command::Release(group, generation) => {
-                    (group, self.stage(group, generation, Stage::Revoked, Stage::Released))
+                    (group, self.transition(group, generation, Stage::Revoked, Stage::Released))
                 }
-                Command::Own(group, after, node) => {
+                Command::Assign(group, after, node) => {
                     let free =
                         self.groups[group].generation == after && self.groups[group].stage != Stage::Held;
                     let next = Ownership { owner: id(node), generation: after.next(), stage: Stage::Held };
@@ -86,7 +86,7 @@ impl Database {
         self.applied = log.len();
     }
 
-    fn stage(&self, group: usize, generation: Generation, from: Stage, to: Stage) -> Option<Ownership> {
+    fn transition(&self, group: usize, generation: Generation, from: Stage, to: Stage) -> Option<Ownership> {
         let now = self.groups[group];
         (now.generation == generation && now.stage == from).then_some(Ownership { stage: to, ..now })
     }

@@ -34,7 +34,7 @@ impl Referee {
         deadline: Option<Moment>,
         clocks: &[Clock],
     ) {
-        self.settle(at_us, clocks);
+        self.close_expired(at_us, clocks);
         self.gates[node][group].deadline = deadline.filter(|deadline| *deadline > clocks[node].now(at_us));
         if self.gates[node][group].deadline.is_none() {
             // By design, a group that its node has closed and released may be taken over immediately.
@@ -53,19 +53,19 @@ impl Referee {
     }
 
     /// Removes all gates of a machine that has crashed. No in-flight time applies.
-    pub(crate) fn gone(&mut self, at_us: u64, node: usize, clocks: &[Clock]) {
-        self.settle(at_us, clocks);
+    pub(crate) fn record_crash(&mut self, at_us: u64, node: usize, clocks: &[Clock]) {
+        self.close_expired(at_us, clocks);
         for gate in &mut self.gates[node] {
             gate.deadline = None;
         }
     }
 
     /// Closes the gates that have reached their deadline. Must also be called before a clock is paused or advanced.
-    pub(crate) fn settle(&mut self, at_us: u64, clocks: &[Clock]) {
+    pub(crate) fn close_expired(&mut self, at_us: u64, clocks: &[Clock]) {
         for (gates, clock) in self.gates.iter_mut().zip(clocks) {
             for gate in gates {
                 let Some(deadline) = gate.deadline else { continue };
-                let closes = clock.when(deadline);
+                let closes = clock.real_time_of(deadline);
                 if closes <= at_us {
                     *gate = Gate { deadline: None, quiet_from_us: closes + IN_FLIGHT_US };
                 }
@@ -80,7 +80,7 @@ impl Referee {
 
     /// Returns the node on which a group is effective, if any.
     pub(crate) fn owner(&mut self, at_us: u64, group: usize, clocks: &[Clock]) -> Option<usize> {
-        self.settle(at_us, clocks);
+        self.close_expired(at_us, clocks);
         (0..NODES).find(|node| self.gates[*node][group].deadline.is_some())
     }
 }

@@ -1,10 +1,10 @@
 //! The event queue, ordered by real time, with the simulated network and fault injection.
 
-use crate::simulation::clock::{Clock, Dice};
+use crate::simulation::clock::{Clock, Rng};
 use crate::simulation::raft::Command;
 use crate::simulation::referee::Referee;
 use crate::simulation::shell::{Effect, Shell};
-use lease::{Bound, Figures, Guard, Need, Settings, Wait};
+use lease::{Bound, Enforcement, LeaseConfig, ProtectionNeed, Settings, Wait};
 use model::Moment;
 use model::desired::{Exclusive, StallPolicy};
 use model::stored::{LeaseGrant, LeaseRequest};
@@ -96,7 +96,7 @@ pub(crate) enum Message {
 #[derive(Debug, Clone)]
 pub(crate) enum Event {
     Tick,
-    Look,
+    Poll,
     Receive(usize, Message),
     Effect(Effect),
     Restart { machine: bool },
@@ -104,8 +104,8 @@ pub(crate) enum Event {
 }
 
 pub(crate) struct World {
-    pub(crate) broken: Mutation,
-    pub(crate) dice: Dice,
+    pub(crate) mutation: Mutation,
+    pub(crate) rng: Rng,
     pub(crate) now_us: u64,
     pub(crate) clocks: Vec<Clock>,
     pub(crate) referee: Referee,
@@ -121,7 +121,7 @@ pub(crate) struct World {
     paused_us: u64,
     guests: bool,
     /// The only node whose clock can jump.
-    fails: usize,
+    faulty_clock_node: usize,
     pub(crate) wait: Wait,
     pub(crate) settings: Settings,
 }
@@ -142,12 +142,12 @@ pub(crate) fn run(seed: u64, broken: Mutation) -> Outcome {
         }
         world.now_us = at_us;
         if matches!(event, Event::Fault) {
-            world.fault();
+            world.inject_fault();
         } else if world.frozen_until_us[node] > at_us {
             let resumes_at = world.frozen_until_us[node];
             world.push(resumes_at, node, life, event);
-        } else if life == world.shells[node].life || matches!(event, Event::Receive(..)) {
-            world.happens(node, event);
+        } else if life == world.shells[node].incarnation || matches!(event, Event::Receive(..)) {
+            world.handle_event(node, event);
         }
     }
     let all_run = (0..GROUPS).all(|group| world.referee.owner(END_US, group, &world.clocks).is_some());
@@ -156,7 +156,7 @@ pub(crate) fn run(seed: u64, broken: Mutation) -> Outcome {
 
 impl World {
     fn new(seed: u64, broken: Mutation) -> Self {
-        let mut dice = Dice(seed);
+        let mut dice = Rng(seed);
         let clocks: Vec<_> = (0..NODES)
             .map(|_| {
                 // Each clock is exact, or has the maximum drift in either direction.
@@ -168,7 +168,7 @@ impl World {
         let guests = seed.is_multiple_of(4);
         let settings = settings(u32::try_from(DRIFT_PPM).unwrap(), guests);
         let mut world = Self {
-            broken,
+            mutation: broken,
             now_us: 0,
             referee: Referee::default(),
             shells: Vec::new(),
@@ -180,14 +180,14 @@ impl World {
             paused_us: 0,
             wait: wait(broken, guests),
             guests,
-            fails: usize::try_from(seed / 4 % NODES as u64).unwrap(),
+            faulty_clock_node: usize::try_from(seed / 4 % NODES as u64).unwrap(),
             settings,
-            dice,
+            rng: dice,
             clocks,
         };
         for node in 0..NODES {
             world.shells.push(Shell::new(node, world.clocks[node].now(0), settings));
-            let first = world.dice.within(0, HEARTBEAT_US);
+            let first = world.rng.within(0, HEARTBEAT_US);
             world.push(first, node, 1, Event::Tick);
         }
         world.push(1_500_000, 0, 0, Event::Fault);
@@ -202,22 +202,22 @@ impl World {
     /// Sends a message over the faulty network. A message from a node to itself always arrives promptly.
     pub(crate) fn send(&mut self, from: usize, to: usize, message: Message) {
         let is_faulty = self.now_us < HEALED_US;
-        if from != to && is_faulty && (self.cut[from][to] || self.dice.percent(3)) {
+        if from != to && is_faulty && (self.cut[from][to] || self.rng.percent(3)) {
             return;
         }
-        let delay = match self.dice.within(0, 100) {
-            0..3 if is_faulty && from != to => self.dice.within(1_000, 2_500_000),
-            3..20 if from != to => self.dice.within(500, 40_000),
-            _ => self.dice.within(20, 1_000),
+        let delay = match self.rng.within(0, 100) {
+            0..3 if is_faulty && from != to => self.rng.within(1_000, 2_500_000),
+            3..20 if from != to => self.rng.within(500, 40_000),
+            _ => self.rng.within(20, 1_000),
         };
-        if from != to && is_faulty && self.dice.percent(2) {
-            let duplicate_delay = self.dice.within(100, 1_000_000);
+        if from != to && is_faulty && self.rng.percent(2) {
+            let duplicate_delay = self.rng.within(100, 1_000_000);
             self.push(self.now_us + duplicate_delay, to, 0, Event::Receive(from, message.clone()));
         }
         self.push(self.now_us + delay, to, 0, Event::Receive(from, message));
     }
 
-    fn happens(&mut self, node: usize, event: Event) {
+    fn handle_event(&mut self, node: usize, event: Event) {
         if let Event::Restart { machine } = event {
             self.restart(node, machine);
             return;
@@ -227,39 +227,39 @@ impl World {
             return;
         }
         // The daemon may stall between reading its clock and acting on the reading.
-        if self.now_us < HEALED_US && self.dice.percent(1) && self.dice.percent(20) {
-            let freeze = self.dice.within(1_000, 3_000_000);
+        if self.now_us < HEALED_US && self.rng.percent(1) && self.rng.percent(20) {
+            let freeze = self.rng.within(1_000, 3_000_000);
             self.freeze(node, freeze);
         }
-        self.daemon(node, event);
+        self.dispatch(node, event);
     }
 
-    fn fault(&mut self) {
+    fn inject_fault(&mut self) {
         if self.now_us >= HEALED_US {
             self.cut = [[false; NODES]; NODES];
             return;
         }
-        let next = self.now_us + self.dice.within(50_000, 900_000);
+        let next = self.now_us + self.rng.within(50_000, 900_000);
         self.push(next, 0, 0, Event::Fault);
-        let node = usize::try_from(self.dice.within(0, NODES as u64)).unwrap();
-        match self.dice.within(0, 11) {
+        let node = usize::try_from(self.rng.within(0, NODES as u64)).unwrap();
+        match self.rng.within(0, 11) {
             // Clock confirmation sometimes lengthens a wait after a jump, which would mask the other mutations.
-            10 if matches!(self.broken, Mutation::None | Mutation::NoPeerClock) => self.jump(),
+            10 if matches!(self.mutation, Mutation::None | Mutation::NoPeerClock) => self.jump_clock(),
             0 | 1 => {
-                let freeze = self.dice.within(10_000, 3_500_000);
+                let freeze = self.rng.within(10_000, 3_500_000);
                 self.freeze(node, freeze);
             }
             2 => {
                 for other in 0..NODES {
                     self.cut[node][other] = true;
-                    self.cut[other][node] = self.dice.percent(70);
+                    self.cut[other][node] = self.rng.percent(70);
                 }
             }
-            3 => self.cut = std::array::from_fn(|_| std::array::from_fn(|_| self.dice.percent(30))),
+            3 => self.cut = std::array::from_fn(|_| std::array::from_fn(|_| self.rng.percent(30))),
             4 => self.cut = [[false; NODES]; NODES],
             5 | 6 => self.kill(node, false),
             7 => self.kill(node, true),
-            _ => self.stop(node),
+            _ => self.pause_node(node),
         }
     }
 
@@ -273,36 +273,36 @@ impl World {
             return;
         }
         self.shells[node].up = false;
-        self.shells[node].life += 1;
+        self.shells[node].incarnation += 1;
         self.frozen_until_us[node] = 0;
         if machine {
-            self.referee.gone(self.now_us, node, &self.clocks);
+            self.referee.record_crash(self.now_us, node, &self.clocks);
         }
         let back = self.now_us
-            + if machine { self.dice.within(300_000, 3_000_000) } else { self.dice.within(5_000, 900_000) };
-        self.push(back, node, self.shells[node].life, Event::Restart { machine });
+            + if machine { self.rng.within(300_000, 3_000_000) } else { self.rng.within(5_000, 900_000) };
+        self.push(back, node, self.shells[node].incarnation, Event::Restart { machine });
     }
 
     /// Stops a node's clock: for a suspend under the `MonotonicClock` mutation, or once per run for a hypervisor pause.
-    fn stop(&mut self, node: usize) {
-        self.referee.settle(self.now_us, &self.clocks);
-        if self.broken == Mutation::MonotonicClock {
-            let suspended = self.dice.within(100_000, 2_500_000);
+    fn pause_node(&mut self, node: usize) {
+        self.referee.close_expired(self.now_us, &self.clocks);
+        if self.mutation == Mutation::MonotonicClock {
+            let suspended = self.rng.within(100_000, 2_500_000);
             self.freeze(node, suspended);
-            self.clocks[node].stop(self.now_us, suspended);
+            self.clocks[node].pause(self.now_us, suspended);
         } else if self.guests && self.paused_us == 0 {
-            self.paused_us = self.dice.within(PAUSE_US / 2, PAUSE_US);
+            self.paused_us = self.rng.within(PAUSE_US / 2, PAUSE_US);
             self.freeze(node, self.paused_us);
-            self.clocks[node].stop(self.now_us, self.paused_us);
+            self.clocks[node].pause(self.now_us, self.paused_us);
         }
     }
 
     /// Advances a faulty clock by up to 3 s at once, possibly several times per run. Only one node per run is affected,
     /// because a jump of all clocks by the same amount is undetectable.
-    fn jump(&mut self) {
-        let node = self.fails;
-        self.referee.settle(self.now_us, &self.clocks);
-        let ahead_us = self.dice.within(20_000, 3_000_000);
+    fn jump_clock(&mut self) {
+        let node = self.faulty_clock_node;
+        self.referee.close_expired(self.now_us, &self.clocks);
+        let ahead_us = self.rng.within(20_000, 3_000_000);
         self.clocks[node].jump(self.now_us, ahead_us * 1_000);
     }
 
@@ -310,8 +310,8 @@ impl World {
         if machine {
             self.clocks[node].reset(self.now_us);
         }
-        self.begin_life(node);
-        self.push(self.now_us + 1_000, node, self.shells[node].life, Event::Tick);
+        self.start_incarnation(node);
+        self.push(self.now_us + 1_000, node, self.shells[node].incarnation, Event::Tick);
     }
 }
 
@@ -319,7 +319,7 @@ impl World {
 const PAUSE_US: u64 = 400_000;
 
 fn settings(drift_ppm: u32, guests: bool) -> Settings {
-    Settings::new(Figures {
+    Settings::new(LeaseConfig {
         heartbeat: Duration::from_micros(HEARTBEAT_US),
         election_max: Duration::from_millis(300),
         lease: Duration::from_millis(1_400),
@@ -333,8 +333,13 @@ fn settings(drift_ppm: u32, guests: bool) -> Settings {
 
 fn wait(broken: Mutation, guests: bool) -> Wait {
     let drift = if broken == Mutation::NoDrift { 0 } else { u32::try_from(DRIFT_PPM).unwrap() };
-    let capabilities = lease::Means { watchdog: None, guest: guests && broken != Mutation::NoPause };
-    let need = Need { resource: "ip".parse().unwrap(), exclusive: Exclusive::Gate, guard: Guard::Gate };
+    let capabilities =
+        lease::FencingCapabilities { watchdog: None, guest: guests && broken != Mutation::NoPause };
+    let need = ProtectionNeed {
+        resource: "ip".parse().unwrap(),
+        exclusive: Exclusive::Gate,
+        enforcement: Enforcement::Gate,
+    };
     match Bound::new(&settings(drift, guests), capabilities, &[need]).wait() {
         Wait::For(wait) if broken == Mutation::NoInFlight => Wait::For(wait - Duration::from_micros(52_500)),
         wait => wait,

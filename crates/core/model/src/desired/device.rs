@@ -19,11 +19,11 @@ pub fn device_path(text: &str) -> Option<String> {
     // Only the UUIDs of Linux file systems and of partitions have this length, and udev writes them in lower case.
     let is_long_uuid = tag.to_ascii_uppercase().ends_with("UUID") && value.len() == 36;
     let value = if is_long_uuid { value.to_ascii_lowercase() } else { value.to_owned() };
-    Some(format!("/dev/disk/{dir}/{}", value.chars().map(encoded).collect::<String>()))
+    Some(format!("/dev/disk/{dir}/{}", value.chars().map(encode_char).collect::<String>()))
 }
 
 /// Escapes a character like `blkid_encode_string` in util-linux.
-fn encoded(c: char) -> String {
+fn encode_char(c: char) -> String {
     if c.is_ascii_alphanumeric() || !c.is_ascii() || "#+-.:=@_".contains(c) {
         c.to_string()
     } else {
@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_of_fstab_are_paths_of_udev() {
+    fn fstab_specifications_map_to_udev_paths() {
         for (text, path) in [
             ("UUID=1234-ABCD", "/dev/disk/by-uuid/1234-ABCD"),
             (

@@ -1,6 +1,6 @@
 //! The configuration of groups and resources.
 
-use super::placing::{AnyOf, GroupPolicy, Limit, is_default};
+use super::placing::{AnyOf, FailureLimit, GroupPolicy, is_default};
 use crate::{GroupName, NodeName, ResourceName, TypeName};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -110,7 +110,7 @@ pub struct ResourcePolicy {
     pub optional: bool,
     /// The limit on restarts on the same node; `None` uses the group's limit.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub restarts: Option<Limit>,
+    pub restarts: Option<FailureLimit>,
     /// The cluster monitors the resource and reports its state, but takes no action on it.
     #[serde(skip_serializing_if = "is_default")]
     pub unmanaged: bool,

@@ -82,8 +82,8 @@ impl GroupSpec {
     #[must_use]
     pub fn implied_order(&self, resource: &ResourceSpec) -> ImpliedOrder<'_> {
         let mut implied = ImpliedOrder::default();
-        for dependency in self.beneath(resource) {
-            if self.may_wait_for(dependency, &resource.name) {
+        for dependency in self.implied_candidates(resource) {
+            if self.may_depend_on(dependency, &resource.name) {
                 continue;
             }
             match dependency.layer() {
@@ -95,7 +95,7 @@ impl GroupSpec {
     }
 
     /// The candidates for a resource's implied dependencies, including those that would create a cycle.
-    fn beneath(&self, resource: &ResourceSpec) -> impl Iterator<Item = &ResourceSpec> {
+    fn implied_candidates(&self, resource: &ResourceSpec) -> impl Iterator<Item = &ResourceSpec> {
         let is_ordered = resource.depends_on.is_empty() && !resource.policy.unordered;
         let layer = resource.layer();
         self.resources.iter().filter(move |candidate| is_ordered && comes_before(candidate.layer(), layer))
@@ -103,13 +103,13 @@ impl GroupSpec {
 
     /// Whether `resource` depends on `other`, directly or transitively. All candidate implied dependencies count, so
     /// that the chosen ones cannot form a cycle.
-    fn may_wait_for(&self, resource: &ResourceSpec, other: &ResourceName) -> bool {
+    fn may_depend_on(&self, resource: &ResourceSpec, other: &ResourceName) -> bool {
         let mut seen = BTreeSet::new();
         let mut pending = vec![resource];
         while let Some(current) = pending.pop() {
             let named = current.depends_on.iter().flat_map(|any| any.names());
             let needed = named.filter_map(|name| self.resources.iter().find(|next| next.name == *name));
-            for next in needed.chain(self.beneath(current)) {
+            for next in needed.chain(self.implied_candidates(current)) {
                 if next.name == *other {
                     return true;
                 }
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn a_service_comes_after_the_disks_and_addresses_of_its_group() {
+    fn service_starts_after_disks_and_addresses() {
         let group = group(&[
             ("web", "systemd:nginx.service", &[]),
             ("ip", "ip-address", &[]),
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn what_needs_a_service_is_not_waited_for_by_it() {
+    fn service_does_not_depend_on_its_dependents() {
         let group = group(&[
             ("target", "process", &[]),
             ("disk", "physical-disk", &["login"]),
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn no_two_implied_orders_contradict_each_other() {
+    fn implied_dependencies_form_no_cycle() {
         let group = group(&[
             ("one", "process", &[]),
             ("other", "process", &[]),
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_depends_on_turns_it_off() {
+    fn empty_depends_on_disables_implied_order() {
         let mut group = group(&[("web", "process", &[]), ("ip", "ip-address", &[])]);
         group.resources[0].policy.unordered = true;
         assert_eq!(implied(&group, "web"), " | ");

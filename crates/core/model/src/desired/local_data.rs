@@ -6,7 +6,7 @@
 use super::{GroupSpec, ResourceSpec, Value};
 
 /// OCF agents that run databases.
-const AGENTS: [&str; 12] = [
+const DATABASE_AGENTS: [&str; 12] = [
     "SAPDatabase",
     "db2",
     "mariadb",
@@ -22,7 +22,7 @@ const AGENTS: [&str; 12] = [
 ];
 
 /// Name prefixes of database programs and systemd units.
-const PROGRAMS: [&str; 25] = [
+const DATABASE_PROGRAMS: [&str; 25] = [
     "arangod",
     "cassandra",
     "clickhouse",
@@ -54,10 +54,12 @@ impl ResourceSpec {
     /// Whether the resource is a known database, and so stores data written by clients.
     #[must_use]
     pub fn is_database(&self) -> bool {
-        let is_program = |name: &str| PROGRAMS.iter().any(|program| name.starts_with(program));
+        let is_program = |name: &str| DATABASE_PROGRAMS.iter().any(|program| name.starts_with(program));
         match self.kind.as_str().split_once(':') {
             Some(("systemd", unit)) => is_program(unit),
-            Some((_, agent)) => agent.rsplit(':').next().is_some_and(|agent| AGENTS.contains(&agent)),
+            Some((_, agent)) => {
+                agent.rsplit(':').next().is_some_and(|agent| DATABASE_AGENTS.contains(&agent))
+            }
             None => match self.parameters.get("command") {
                 Some(Value::List(command)) => {
                     command.first().and_then(|path| path.rsplit('/').next()).is_some_and(is_program)
@@ -95,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn a_database_without_a_disk_in_its_group_has_its_data_on_its_node() {
+    fn database_without_disk_in_group_is_local() {
         let default_policy = r#", "policy": {"default_exclusive": true}"#;
         for kind in ["ocf:heartbeat:pgsql", "systemd:postgresql@15-main.service", "systemd:mariadb"] {
             assert_eq!(database(&resource("data", kind, default_policy)).as_deref(), Some("data"), "{kind}");
@@ -104,7 +106,10 @@ mod tests {
         let program = r#", "policy": {"default_exclusive": true}, "parameters": {"command": ["/usr/bin/redis-server"]}"#;
         assert_eq!(database(&resource("cache", "process", program)).as_deref(), Some("cache"));
         let disk = resource("disk", "physical-disk", "");
-        assert_eq!(database(&format!("{disk}, {}", resource("data", "ocf:heartbeat:mysql", default_policy))), None);
+        assert_eq!(
+            database(&format!("{disk}, {}", resource("data", "ocf:heartbeat:mysql", default_policy))),
+            None
+        );
         assert_eq!(database(&resource("web", "ocf:heartbeat:nginx", default_policy)), None);
     }
 }

@@ -63,23 +63,23 @@ pub struct Target {
 /// A string that is neither a group name nor `NAME:primary`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("`{0}` is neither a group name nor `NAME:primary`")]
-pub struct InvalidTarget(String);
+pub struct ParseTargetError(String);
 
 impl FromStr for Target {
-    type Err = InvalidTarget;
-    fn from_str(text: &str) -> Result<Self, InvalidTarget> {
+    type Err = ParseTargetError;
+    fn from_str(text: &str) -> Result<Self, ParseTargetError> {
         let (name, primary) = match text.strip_suffix(":primary") {
             Some(name) => (name, true),
             None => (text, false),
         };
-        let group = GroupName::new(name).map_err(|_| InvalidTarget(text.chars().take(80).collect()))?;
+        let group = GroupName::new(name).map_err(|_| ParseTargetError(text.chars().take(80).collect()))?;
         Ok(Self { group, primary })
     }
 }
 
 impl TryFrom<String> for Target {
-    type Error = InvalidTarget;
-    fn try_from(text: String) -> Result<Self, InvalidTarget> {
+    type Error = ParseTargetError;
+    fn try_from(text: String) -> Result<Self, ParseTargetError> {
         text.parse()
     }
 }
@@ -123,7 +123,7 @@ pub struct GroupPolicy {
     pub near: BTreeMap<Target, Score>,
     /// The scope of separation, both between groups and between the instances of a clone.
     #[serde(skip_serializing_if = "is_default")]
-    pub apart_by: Place,
+    pub apart_by: SeparationScope,
     /// Dependencies: the group is online only while these are.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub start_after: Vec<AnyOf<Target>>,
@@ -138,13 +138,13 @@ pub struct GroupPolicy {
     pub unmanaged: bool,
     /// The limit on restarts of its resources on the same node. A resource can override it.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub restarts: Option<Limit>,
+    pub restarts: Option<FailureLimit>,
     /// The limit on failovers, after which automatic recovery stops.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub failovers: Option<Limit>,
+    pub failovers: Option<FailureLimit>,
     /// The action taken if the group is found online on two nodes.
     #[serde(skip_serializing_if = "is_default")]
-    pub found_twice: FoundTwice,
+    pub found_twice: MultipleActivePolicy,
     /// Makes the group a clone, which runs on several nodes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub clones: Option<Clones>,
@@ -157,7 +157,7 @@ pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 /// The scope within which groups or instances count as colocated.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Place {
+pub enum SeparationScope {
     /// The same node.
     #[default]
     Node,
@@ -168,7 +168,7 @@ pub enum Place {
 /// The number of failures tolerated within a time window: `"3 in 15m"` or `"never"`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
-pub struct Limit {
+pub struct FailureLimit {
     /// The number of failures tolerated.
     pub max: u32,
     /// The window in milliseconds. Older failures do not count.
@@ -178,11 +178,11 @@ pub struct Limit {
 /// A string that is not a valid failure limit.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("`{0}` is not a valid limit: expected a count and a duration, such as `3 in 15m`, or `never`")]
-pub struct InvalidLimit(String);
+pub struct ParseLimitError(String);
 
-impl FromStr for Limit {
-    type Err = InvalidLimit;
-    fn from_str(text: &str) -> Result<Self, InvalidLimit> {
+impl FromStr for FailureLimit {
+    type Err = ParseLimitError;
+    fn from_str(text: &str) -> Result<Self, ParseLimitError> {
         if text == "never" {
             return Ok(Self { max: 0, within_ms: 0 });
         }
@@ -192,12 +192,12 @@ impl FromStr for Limit {
         });
         let (max, within_ms) = parts
             .filter(|(max, within_ms)| *max > 0 && (1_000..=366 * 86_400_000).contains(within_ms))
-            .ok_or_else(|| InvalidLimit(text.chars().take(80).collect()))?;
+            .ok_or_else(|| ParseLimitError(text.chars().take(80).collect()))?;
         Ok(Self { max, within_ms })
     }
 }
 
-impl fmt::Display for Limit {
+impl fmt::Display for FailureLimit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let units = [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1_000), ("ms", 1)];
         match units.into_iter().find(|(_, unit_ms)| self.within_ms.is_multiple_of(*unit_ms)) {
@@ -209,15 +209,15 @@ impl fmt::Display for Limit {
     }
 }
 
-impl TryFrom<String> for Limit {
-    type Error = InvalidLimit;
-    fn try_from(text: String) -> Result<Self, InvalidLimit> {
+impl TryFrom<String> for FailureLimit {
+    type Error = ParseLimitError;
+    fn try_from(text: String) -> Result<Self, ParseLimitError> {
         text.parse()
     }
 }
 
-impl From<Limit> for String {
-    fn from(limit: Limit) -> Self {
+impl From<FailureLimit> for String {
+    fn from(limit: FailureLimit) -> Self {
         limit.to_string()
     }
 }
@@ -225,7 +225,7 @@ impl From<Limit> for String {
 /// The action taken when a group is found online on more nodes than allowed.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum FoundTwice {
+pub enum MultipleActivePolicy {
     /// [`Self::StopAll`] if more than one of the nodes has one of the group's disks, otherwise [`Self::KeepOwner`].
     #[default]
     ByResources,
@@ -274,10 +274,10 @@ mod tests {
     #[test]
     fn limits_round_trip() {
         for text in ["3 in 15m", "1 in 6h", "2 in 1d", "5 in 90s", "never"] {
-            assert_eq!(text.parse::<Limit>().unwrap().to_string(), text);
+            assert_eq!(text.parse::<FailureLimit>().unwrap().to_string(), text);
         }
         for bad in ["", "3", "3 in", "0 in 15m", "3 in 15", "3 in 1ms", "-1 in 15m", "3 in 9999d", "always"] {
-            assert!(bad.parse::<Limit>().is_err(), "{bad}");
+            assert!(bad.parse::<FailureLimit>().is_err(), "{bad}");
         }
     }
 

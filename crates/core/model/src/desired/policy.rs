@@ -91,12 +91,12 @@ impl fmt::Display for StallPolicy {
 /// A string that is not a valid stall policy.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("`{0}` is not a stall policy: expected `strict` or `assume_below 10s` (1ms to 1h, in ms, s or m)")]
-pub struct InvalidStallPolicy(String);
+pub struct ParseStallPolicyError(String);
 
 impl FromStr for StallPolicy {
-    type Err = InvalidStallPolicy;
-    fn from_str(text: &str) -> Result<Self, InvalidStallPolicy> {
-        let invalid = || InvalidStallPolicy(text.chars().take(80).collect());
+    type Err = ParseStallPolicyError;
+    fn from_str(text: &str) -> Result<Self, ParseStallPolicyError> {
+        let invalid = || ParseStallPolicyError(text.chars().take(80).collect());
         if text == "strict" {
             return Ok(Self::Strict);
         }
@@ -110,8 +110,8 @@ impl FromStr for StallPolicy {
 }
 
 impl TryFrom<String> for StallPolicy {
-    type Error = InvalidStallPolicy;
-    fn try_from(text: String) -> Result<Self, InvalidStallPolicy> {
+    type Error = ParseStallPolicyError;
+    fn try_from(text: String) -> Result<Self, ParseStallPolicyError> {
         text.parse()
     }
 }

@@ -14,7 +14,7 @@ pub struct Rule {
     pub node: BTreeMap<String, Condition>,
     /// The times at which the rule applies.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub when: When,
+    pub when: TimeWindow,
     /// The rule applies only to the group's primary.
     #[serde(default, skip_serializing_if = "is_default")]
     pub primary: bool,
@@ -63,12 +63,12 @@ pub enum Condition {
 #[error(
     "`{0}` is not a valid condition: expected a value, `!= VALUE`, `< 8`, `<= 8`, `> 8`, `>= 8`, `set` or `not set`"
 )]
-pub struct InvalidCondition(String);
+pub struct ParseConditionError(String);
 
 impl Condition {
     /// Whether an attribute value satisfies the condition. `None` means that the attribute is not set.
     #[must_use]
-    pub fn holds(&self, value: Option<&str>) -> bool {
+    pub fn matches(&self, value: Option<&str>) -> bool {
         let number = || value.and_then(|value| value.parse::<i64>().ok());
         match self {
             Self::Is(wanted) => value == Some(wanted.as_str()),
@@ -84,9 +84,9 @@ impl Condition {
 }
 
 impl FromStr for Condition {
-    type Err = InvalidCondition;
-    fn from_str(text: &str) -> Result<Self, InvalidCondition> {
-        let invalid = || InvalidCondition(text.chars().take(80).collect());
+    type Err = ParseConditionError;
+    fn from_str(text: &str) -> Result<Self, ParseConditionError> {
+        let invalid = || ParseConditionError(text.chars().take(80).collect());
         let number = |text: &str| text.trim().parse::<i64>().map_err(|_| invalid());
         Ok(match text.trim() {
             "" => return Err(invalid()),
@@ -123,8 +123,8 @@ impl fmt::Display for Condition {
 }
 
 impl TryFrom<String> for Condition {
-    type Error = InvalidCondition;
-    fn try_from(text: String) -> Result<Self, InvalidCondition> {
+    type Error = ParseConditionError;
+    fn try_from(text: String) -> Result<Self, ParseConditionError> {
         text.parse()
     }
 }
@@ -138,7 +138,7 @@ impl From<Condition> for String {
 /// A time window in the cluster's local time. Unset fields match any time.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct When {
+pub struct TimeWindow {
     /// The start hour (inclusive) and end hour (exclusive). If the start is greater, the window spans midnight.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hours: Option<(u8, u8)>,
@@ -193,11 +193,11 @@ pub struct Date {
 /// A string that is not a valid date.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("`{0}` is not a valid date: expected YYYY-MM-DD, such as `2026-12-24`")]
-pub struct InvalidDate(String);
+pub struct ParseDateError(String);
 
 impl FromStr for Date {
-    type Err = InvalidDate;
-    fn from_str(text: &str) -> Result<Self, InvalidDate> {
+    type Err = ParseDateError;
+    fn from_str(text: &str) -> Result<Self, ParseDateError> {
         let number = |part: Option<&str>, digits: usize| {
             let part =
                 part.filter(|part| part.len() == digits && part.bytes().all(|b| b.is_ascii_digit()))?;
@@ -219,7 +219,7 @@ impl FromStr for Date {
             (year >= 1970 && (1..=last).contains(&day)).then_some(date)
         };
         let mut read = read;
-        read().ok_or_else(|| InvalidDate(text.chars().take(80).collect()))
+        read().ok_or_else(|| ParseDateError(text.chars().take(80).collect()))
     }
 }
 
@@ -230,8 +230,8 @@ impl fmt::Display for Date {
 }
 
 impl TryFrom<String> for Date {
-    type Error = InvalidDate;
-    fn try_from(text: String) -> Result<Self, InvalidDate> {
+    type Error = ParseDateError;
+    fn try_from(text: String) -> Result<Self, ParseDateError> {
         text.parse()
     }
 }
@@ -247,14 +247,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn conditions_round_trip_and_hold() {
+    fn conditions_round_trip_and_match() {
         for text in ["a", "!= a", "< 8", "<= 8", "> -8", ">= 8", "set", "not set"] {
             assert_eq!(text.parse::<Condition>().unwrap().to_string(), text);
         }
         for bad in ["", "!", "!=", "= a", "< a", ">=", "<= 1.5"] {
             assert!(bad.parse::<Condition>().is_err(), "{bad}");
         }
-        let holds = |text: &str, value| text.parse::<Condition>().unwrap().holds(value);
+        let holds = |text: &str, value| text.parse::<Condition>().unwrap().matches(value);
         assert!(holds("a", Some("a")) && !holds("a", Some("b")) && !holds("a", None));
         assert!(holds("!= a", None) && holds("not set", None) && holds("set", Some("")));
         assert!(holds(">= 8", Some("8")) && !holds("> 8", Some("8")) && !holds("< 8", Some("few")));

@@ -160,8 +160,10 @@ impl ResourceSpec {
 impl ClusterSpec {
     /// The resources with an [`UnsafeGate`].
     pub fn unsafe_gates(&self) -> impl Iterator<Item = (&GroupSpec, &ResourceSpec, UnsafeGate)> {
-        let resources =
-            self.groups.iter().flat_map(|group| group.resources.iter().map(move |resource| (group, resource)));
+        let resources = self
+            .groups
+            .iter()
+            .flat_map(|group| group.resources.iter().map(move |resource| (group, resource)));
         resources.filter_map(|(group, resource)| Some((group, resource, resource.unsafe_gate()?)))
     }
 }
@@ -230,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_declared_gate_is_unsafe() {
+    fn only_declared_gate_is_unsafe() {
         let problem = |exclusive| resource("ocf:heartbeat:ZFS", exclusive, &[]).unsafe_gate();
         assert_eq!((problem("gate"), problem("process")), (Some(UnsafeGate(Storage)), None));
     }

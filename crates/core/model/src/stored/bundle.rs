@@ -4,8 +4,7 @@
 //! stored as the exact text that was signed ([`SignedBundle`]).
 
 use super::{
-    BaselineSignature, BundledPackage, Content, Floor, OrderRule, PackageVersion, UnreadableDocument,
-    Versioned,
+    BaselineSignature, BundledPackage, Content, DocumentError, Floor, OrderRule, PackageVersion, Versioned,
 };
 use crate::{AbsolutePath, BaselineGeneration, ClusterId, ContentHash, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -88,7 +87,7 @@ impl SignedBundle {
     ///
     /// # Errors
     /// [`DocumentError`] if the text has a newer version or is not a bundle manifest.
-    pub fn bundle(&self) -> Result<Bundle, UnreadableDocument> {
+    pub fn bundle(&self) -> Result<Bundle, DocumentError> {
         Versioned::decode(self.text.as_bytes())
     }
 }

@@ -3,7 +3,7 @@
 //! A [`Baseline`] is stored as the exact text that was signed ([`SignedBaseline`]), because a signature covers bytes,
 //! and parsing and serializing a document again could change them.
 
-use super::UnreadableDocument;
+use super::DocumentError;
 use super::Versioned;
 use crate::{AbsolutePath, BaselineGeneration, ClusterId, ContentHash, NodeName, Secret, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -216,7 +216,7 @@ impl SignedBaseline {
     ///
     /// # Errors
     /// [`DocumentError`] if the text has a newer version or is not a baseline.
-    pub fn baseline(&self) -> Result<Baseline, UnreadableDocument> {
+    pub fn baseline(&self) -> Result<Baseline, DocumentError> {
         Versioned::decode(self.text.as_bytes())
     }
 }

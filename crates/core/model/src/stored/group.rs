@@ -193,7 +193,7 @@ impl NodeMeans {
     /// Whether this record claims any protection that `actual` does not provide. Until the database has been corrected,
     /// the node must not run anything that relies on the recorded protection.
     #[must_use]
-    pub fn promise_more_than(&self, actual: &Self) -> bool {
+    pub fn overstates(&self, actual: &Self) -> bool {
         let strength = |gate: Option<GateKind>| match gate {
             None => 0,
             Some(GateKind::Nftables) => 1,
@@ -203,13 +203,13 @@ impl NodeMeans {
             || (self.cgroup_gate && !actual.cgroup_gate)
             || (self.watchdog.is_some() && self.watchdog != actual.watchdog)
             || (!self.guest && actual.guest)
-            || self.promises_less_storage_than(actual)
+            || self.omits_storage_of(actual)
     }
 
     /// Whether programs can write to storage that was not reported.
-    fn promises_less_storage_than(&self, actual: &Self) -> bool {
+    fn omits_storage_of(&self, actual: &Self) -> bool {
         let storage = self.storage.as_ref().zip(actual.storage.as_ref());
-        storage.is_some_and(|(reported, actual)| actual.reaches_more_than(reported))
+        storage.is_some_and(|(reported, actual)| actual.has_storage_not_in(reported))
     }
 }
 
@@ -238,7 +238,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_promise_that_is_not_kept_is_seen_and_a_modest_one_is_none() {
+    fn overstated_protection_is_detected_and_understated_is_not() {
         let bpf = NodeMeans { gate: Some(GateKind::Bpf), cgroup_gate: true, ..NodeMeans::default() };
         let nftables = NodeMeans { gate: Some(GateKind::Nftables), ..NodeMeans::default() };
         let watchdog = WatchdogRecord { timeout_ms: 10_000, granularity_ms: 1_000 };
@@ -252,10 +252,11 @@ mod tests {
             (&armed, &nothing),
             (&nothing, &guest),
         ] {
-            assert!(recorded.promise_more_than(actual), "recorded {recorded:?}, actual {actual:?}");
+            assert!(recorded.overstates(actual), "recorded {recorded:?}, actual {actual:?}");
         }
-        for (recorded, actual) in [(&nothing, &bpf), (&nftables, &bpf), (&guest, &nothing), (&armed, &armed)] {
-            assert!(!recorded.promise_more_than(actual), "recorded {recorded:?}, actual {actual:?}");
+        for (recorded, actual) in [(&nothing, &bpf), (&nftables, &bpf), (&guest, &nothing), (&armed, &armed)]
+        {
+            assert!(!recorded.overstates(actual), "recorded {recorded:?}, actual {actual:?}");
         }
     }
 }

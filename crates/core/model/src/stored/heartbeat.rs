@@ -34,7 +34,7 @@ pub struct Heartbeat {
 pub enum HeartbeatError {
     /// The length or the magic number is wrong.
     #[error("not a heartbeat")]
-    Foreign,
+    Malformed,
     /// The version is not supported.
     #[error("unsupported heartbeat version {0}; this software supports version {VERSION}")]
     Version(u8),
@@ -62,9 +62,9 @@ impl Heartbeat {
     /// # Errors
     /// [`HeartbeatError`] if the length, magic number or version is wrong.
     pub fn decode(bytes: &[u8]) -> Result<Self, HeartbeatError> {
-        let body: &[u8; HEARTBEAT_BODY_LEN] = bytes.try_into().map_err(|_| HeartbeatError::Foreign)?;
+        let body: &[u8; HEARTBEAT_BODY_LEN] = bytes.try_into().map_err(|_| HeartbeatError::Malformed)?;
         if body[..4] != MAGIC {
-            return Err(HeartbeatError::Foreign);
+            return Err(HeartbeatError::Malformed);
         }
         if body[4] != VERSION {
             return Err(HeartbeatError::Version(body[4]));
@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_round_trips_and_refuses_the_rest() {
+    fn heartbeat_round_trips_and_rejects_invalid_bytes() {
         let beat = Heartbeat {
             node: NodeId(7),
             incarnation: Incarnation([9; 8]),
@@ -101,8 +101,8 @@ mod tests {
         };
         let bytes = beat.encode();
         assert_eq!(Heartbeat::decode(&bytes), Ok(beat));
-        assert_eq!(Heartbeat::decode(&bytes[1..]), Err(HeartbeatError::Foreign));
-        assert_eq!(Heartbeat::decode(b""), Err(HeartbeatError::Foreign));
+        assert_eq!(Heartbeat::decode(&bytes[1..]), Err(HeartbeatError::Malformed));
+        assert_eq!(Heartbeat::decode(b""), Err(HeartbeatError::Malformed));
         let mut newer = bytes;
         newer[4] = 2;
         assert_eq!(Heartbeat::decode(&newer), Err(HeartbeatError::Version(2)));

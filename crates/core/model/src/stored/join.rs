@@ -15,7 +15,7 @@ pub const TOKEN_PREFIX: &str = "sfj1_";
 const ID_LEN: usize = 8;
 const SECRET_LEN: usize = 16;
 const PIN_LEN: usize = 32;
-const SUM_LEN: usize = 4;
+const CHECKSUM_LEN: usize = 4;
 
 /// A join token: `sfj1_` followed by the base64url of the id, the secret, the SHA-256 of the cluster CA and a checksum.
 ///
@@ -66,7 +66,7 @@ impl FromStr for JoinToken {
     fn from_str(text: &str) -> Result<Self, TokenError> {
         let body = text.trim().strip_prefix(TOKEN_PREFIX).ok_or(TokenError::NotAToken)?;
         let bytes = URL_SAFE_NO_PAD.decode(body).map_err(|_| TokenError::Damaged)?;
-        if bytes.len() != ID_LEN + SECRET_LEN + PIN_LEN + SUM_LEN {
+        if bytes.len() != ID_LEN + SECRET_LEN + PIN_LEN + CHECKSUM_LEN {
             return Err(TokenError::Damaged);
         }
         let (bytes, sum) = bytes.split_at(ID_LEN + SECRET_LEN + PIN_LEN);
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_round_trips_and_hides_its_secret() {
+    fn token_round_trips_and_hides_secret() {
         let text = token().to_string();
         assert_eq!(text.parse::<JoinToken>().unwrap(), token());
         assert_eq!(format!(" {text}\n").parse::<JoinToken>().unwrap(), token(), "pasted with white space");
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn every_single_changed_or_missing_character_is_noticed() {
+    fn changed_or_missing_character_is_detected() {
         let text = token().to_string();
         for at in TOKEN_PREFIX.len()..text.len() {
             let mut changed = text.clone().into_bytes();
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn the_checksum_is_crc_32() {
+    fn checksum_is_crc_32() {
         assert_eq!(crc32(b"123456789"), 0xCBF4_3926, "the check value of CRC-32/ISO-HDLC");
     }
 }

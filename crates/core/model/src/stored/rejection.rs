@@ -51,7 +51,9 @@ pub enum Rejection {
         most: u64,
     },
     /// The token's secret part is wrong.
-    #[error("this token's secret does not match: it was altered; create a new one with `steadfast token create`")]
+    #[error(
+        "this token's secret does not match: it was altered; create a new one with `steadfast token create`"
+    )]
     WrongSecret,
     /// The token has already been used.
     #[error("this token was used by node `{by}` at {at}; create a new one with `steadfast token create`")]

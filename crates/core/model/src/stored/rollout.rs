@@ -244,7 +244,7 @@ pub struct FileBefore {
 impl RolloutRecord {
     /// Whether the rollout has finished or was aborted, so that another one may start.
     #[must_use]
-    pub fn is_over(&self) -> bool {
+    pub fn has_ended(&self) -> bool {
         matches!(self.state, RolloutState::Aborted { .. } | RolloutState::Finished { .. })
     }
 

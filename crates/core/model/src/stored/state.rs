@@ -109,7 +109,7 @@ impl ClusterState {
     /// Whether every member understands and preserves the features of protocol `version`. Check this before storing,
     /// sending or assuming anything that the first release lacks, including new defaults.
     #[must_use]
-    pub fn speaks(&self, version: u32) -> bool {
+    pub fn supports_protocol(&self, version: u32) -> bool {
         version <= self.version()
     }
 
@@ -123,7 +123,7 @@ impl ClusterState {
     /// The protocol range that a member with this software advertises. It excludes versions older than the one in
     /// effect.
     #[must_use]
-    pub fn spoken(&self) -> ProtocolRange {
+    pub fn advertised_protocol(&self) -> ProtocolRange {
         ProtocolRange { min: self.version().max(PROTOCOL.min), max: PROTOCOL.max }
     }
 }
@@ -137,7 +137,7 @@ impl ClusterState {
 
     /// The groups that a node may run under its lease, with their generations.
     #[must_use]
-    pub fn copies_of(&self, node: NodeId) -> BTreeMap<GroupName, Generation> {
+    pub fn held_instances(&self, node: NodeId) -> BTreeMap<GroupName, Generation> {
         let held = self.groups.iter().filter_map(|(name, record)| {
             let copy = record.copies.get(&node).filter(|copy| copy.stage == CopyStage::Held)?;
             Some((name.clone(), copy.generation))
@@ -147,7 +147,7 @@ impl ClusterState {
 
     /// The node's groups whose ownership directly follows a previous one (see [`super::CopyRecord::follows`]).
     #[must_use]
-    pub fn following(&self, node: NodeId) -> BTreeSet<GroupName> {
+    pub fn handed_over_groups(&self, node: NodeId) -> BTreeSet<GroupName> {
         let follows = |record: &GroupRecord| record.copies.get(&node).is_some_and(|copy| copy.follows);
         self.groups.iter().filter(|(_, record)| follows(record)).map(|(name, _)| name.clone()).collect()
     }
@@ -160,8 +160,8 @@ impl ClusterState {
 
     /// Whether the node has a fence device.
     #[must_use]
-    pub fn has_fence(&self, node: NodeId) -> bool {
-        self.nodes.get(&node).is_some_and(|record| !self.spec.fence(&record.name).is_empty())
+    pub fn has_fence_device(&self, node: NodeId) -> bool {
+        self.nodes.get(&node).is_some_and(|record| !self.spec.fence_devices(&record.name).is_empty())
     }
 
     /// The file share, disk or cloud witness, with its id as a voter.
@@ -191,7 +191,7 @@ impl ClusterState {
     /// The baseline that applies to a node: the target of a rollout that has reached it, otherwise the current one.
     #[must_use]
     pub fn baseline_of(&self, node: NodeId) -> Option<&Arc<SignedBaseline>> {
-        let target = self.rollout.as_ref().filter(|rollout| rollout.has_target(node) && !rollout.is_over());
+        let target = self.rollout.as_ref().filter(|rollout| rollout.has_target(node) && !rollout.has_ended());
         target.and_then(|rollout| rollout.target.as_ref()).or(self.baselines.last())
     }
 }

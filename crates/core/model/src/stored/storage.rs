@@ -26,7 +26,7 @@ pub struct StorageReach {
 impl StorageReach {
     /// Whether there is a disk or shared storage that `other` does not have.
     #[must_use]
-    pub fn reaches_more_than(&self, other: &Self) -> bool {
+    pub fn has_storage_not_in(&self, other: &Self) -> bool {
         let mut disks = self.used.iter().chain(&self.unused);
         !self.shared.is_subset(&other.shared)
             || disks.any(|disk| !other.used.contains(disk) && !other.unused.contains(disk))
@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_that_two_nodes_have_is_shared_unless_both_have_mounted_it() {
+    fn common_disk_is_shared_unless_mounted_on_both_nodes() {
         let common = |first: &StorageReach, other: &StorageReach| first.common_disk(other).cloned();
         let (system, lun) = ("QEMU_QM00001".to_owned(), "naa.60014".to_owned());
         let (own, with_lun) = (reach(&[&system], &[], &[]), reach(&[&system], &[&lun], &[]));
@@ -87,11 +87,11 @@ mod tests {
     }
 
     #[test]
-    fn a_new_disk_or_mount_reaches_further_and_one_that_is_unmounted_does_not() {
+    fn only_new_disks_and_shared_mounts_count_as_additional_storage() {
         let before = reach(&["a"], &["b"], &["/srv (nfs4)"]);
-        assert!(!reach(&["b"], &["a"], &["/srv (nfs4)"]).reaches_more_than(&before));
-        assert!(!reach(&["a"], &[], &[]).reaches_more_than(&before));
-        assert!(reach(&["a"], &["c"], &[]).reaches_more_than(&before));
-        assert!(reach(&["a"], &["b"], &["/home (nfs4)"]).reaches_more_than(&before));
+        assert!(!reach(&["b"], &["a"], &["/srv (nfs4)"]).has_storage_not_in(&before));
+        assert!(!reach(&["a"], &[], &[]).has_storage_not_in(&before));
+        assert!(reach(&["a"], &["c"], &[]).has_storage_not_in(&before));
+        assert!(reach(&["a"], &["b"], &["/home (nfs4)"]).has_storage_not_in(&before));
     }
 }

@@ -18,7 +18,7 @@ pub struct Versioned<T> {
 
 /// An error from decoding a stored document. The messages must not change: the state machine stores them in rejections.
 #[derive(Debug, thiserror::Error)]
-pub enum UnreadableDocument {
+pub enum DocumentError {
     /// Written by a newer version of the software.
     #[error(
         "written by a newer Steadfast (document version {found}, this software reads up to {DOCUMENT_VERSION}); \
@@ -49,7 +49,7 @@ impl<T: DeserializeOwned> Versioned<T> {
     ///
     /// # Errors
     /// [`DocumentError`] if the bytes have a newer version or are not a document of this type.
-    pub fn decode(bytes: &[u8]) -> Result<T, UnreadableDocument> {
+    pub fn decode(bytes: &[u8]) -> Result<T, DocumentError> {
         /// Reads only the version, so that a newer document is reported as such even if its body cannot be parsed.
         #[derive(Deserialize)]
         struct Head {
@@ -57,7 +57,7 @@ impl<T: DeserializeOwned> Versioned<T> {
         }
         let head: Head = serde_json::from_slice(bytes)?;
         if head.version > DOCUMENT_VERSION {
-            return Err(UnreadableDocument::TooNew { found: head.version });
+            return Err(DocumentError::TooNew { found: head.version });
         }
         Ok(serde_json::from_slice::<Self>(bytes)?.body)
     }
@@ -91,7 +91,7 @@ impl ProtocolRange {
 
     /// The newest version in both ranges.
     #[must_use]
-    pub fn common(self, other: Self) -> Option<u32> {
+    pub fn newest_common(self, other: Self) -> Option<u32> {
         let newest = self.max.min(other.max);
         (self.min <= self.max && other.min <= other.max && newest >= self.min.max(other.min))
             .then_some(newest)
@@ -132,20 +132,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_newer_document_is_named_as_such_even_if_its_body_is_unknown() {
+    fn newer_document_is_reported_even_if_body_is_unknown() {
         let newer = br#"{"version":9,"body":{"shape":"unknown"}}"#;
         let error = Versioned::<u64>::decode(newer).unwrap_err();
-        assert!(matches!(error, UnreadableDocument::TooNew { found: 9 }), "{error}");
+        assert!(matches!(error, DocumentError::TooNew { found: 9 }), "{error}");
         assert!(Versioned::<u64>::decode(b"\x00garbage").is_err());
         assert_eq!(Versioned::<u64>::decode(&Versioned::encode(7_u64)).unwrap(), 7);
     }
 
     #[test]
-    fn ranges_meet_or_do_not() {
+    fn newest_common_version_requires_overlap() {
         let range = |min, max| ProtocolRange { min, max };
-        assert_eq!(range(1, 2).common(range(2, 3)), Some(2));
-        assert_eq!(range(1, 1).common(range(2, 3)), None);
-        assert_eq!(range(1, 5).common(range(2, 3)), Some(3));
-        assert_eq!(range(3, 1).common(range(1, 3)), None, "a reversed range is empty");
+        assert_eq!(range(1, 2).newest_common(range(2, 3)), Some(2));
+        assert_eq!(range(1, 1).newest_common(range(2, 3)), None);
+        assert_eq!(range(1, 5).newest_common(range(2, 3)), Some(3));
+        assert_eq!(range(3, 1).newest_common(range(1, 3)), None, "a reversed range is empty");
     }
 }

@@ -154,13 +154,13 @@ fn spec() -> ClusterSpec {
         fence: Vec::new(),
     };
     let cache = GroupSpec {
-        policy: policies::of_a_group(),
+        policy: policies::group_policy(),
         resources: vec![ResourceSpec {
             depends_on: vec![
                 AnyOf::Any(vec!["ip".parse().unwrap(), "app".parse().unwrap()]),
                 AnyOf::One("site".parse().unwrap()),
             ],
-            policy: policies::of_a_resource(),
+            policy: policies::resource_policy(),
             ..resource("server", Exclusive::None)
         }],
         ..plain("cache", Failback::Never)

@@ -1,8 +1,8 @@
 //! Samples of policies that cover every field and every kind of condition and effect.
 
 use model::desired::{
-    AnyOf, Clones, Date, Day, Effect, FoundTwice, GroupPolicy, Limit, OnFail, Place, ResourcePolicy, Rule,
-    Target, When,
+    AnyOf, Clones, Date, Day, Effect, FailureLimit, GroupPolicy, MultipleActivePolicy, OnFail,
+    ResourcePolicy, Rule, SeparationScope, Target, TimeWindow,
 };
 use std::collections::BTreeMap;
 
@@ -10,12 +10,12 @@ fn target(text: &str) -> Target {
     text.parse().unwrap()
 }
 
-fn limit(text: &str) -> Option<Limit> {
+fn limit(text: &str) -> Option<FailureLimit> {
     Some(text.parse().unwrap())
 }
 
 /// No field is at its default.
-pub(super) fn of_a_group() -> GroupPolicy {
+pub(super) fn group_policy() -> GroupPolicy {
     GroupPolicy {
         priority: -3,
         stickiness: 100,
@@ -24,14 +24,14 @@ pub(super) fn of_a_group() -> GroupPolicy {
         runs_with: vec![target("db"), target("web:primary")],
         never_with: vec![target("mail")],
         near: BTreeMap::from([(target("db"), 100), (target("web:primary"), -50)]),
-        apart_by: Place::FailureDomain,
+        apart_by: SeparationScope::FailureDomain,
         start_after: vec![AnyOf::One(target("db")), AnyOf::Any(vec![target("web"), target("mail:primary")])],
         prefer_after: vec!["web".parse().unwrap()],
         uses: BTreeMap::from([("memory".to_owned(), 4096)]),
         unmanaged: true,
         restarts: limit("3 in 15m"),
         failovers: limit("never"),
-        found_twice: FoundTwice::KeepOwner,
+        found_twice: MultipleActivePolicy::KeepOwner,
         clones: Some(Clones { max: Some(3), min: 2, interleave: true, one_by_one: true, primaries: 1 }),
     }
 }
@@ -42,7 +42,7 @@ fn rules() -> Vec<Rule> {
         numbered.map(|(name, text)| (name.to_string(), text.parse().unwrap())).collect()
     };
     let date = |text: &str| Some(text.parse::<Date>().unwrap());
-    let when = When {
+    let when = TimeWindow {
         hours: Some((22, 4)),
         days: Day::ALL.to_vec(),
         from: date("2026-12-24"),
@@ -51,13 +51,13 @@ fn rules() -> Vec<Rule> {
     let every = asked(&["a", "!= a", "< 8", "<= 8", ">= -8", "> 8", "set", "not set"]);
     vec![
         Rule { node: every, when, primary: true, then: Effect::Score(-7) },
-        Rule { node: BTreeMap::new(), when: When::default(), primary: false, then: Effect::Only },
-        Rule { node: asked(&["x"]), when: When::default(), primary: false, then: Effect::Never },
+        Rule { node: BTreeMap::new(), when: TimeWindow::default(), primary: false, then: Effect::Only },
+        Rule { node: asked(&["x"]), when: TimeWindow::default(), primary: false, then: Effect::Never },
     ]
 }
 
 /// No field is at its default.
-pub(super) fn of_a_resource() -> ResourcePolicy {
+pub(super) fn resource_policy() -> ResourcePolicy {
     ResourcePolicy {
         on_fail: OnFail::Demote,
         optional: true,

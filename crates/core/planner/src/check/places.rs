@@ -1,17 +1,17 @@
 //! Checks that the placement satisfies all hard constraints.
 
-use super::{group_view, is_left_alone, state};
+use super::{group_view, is_frozen, resource_state};
 use crate::plan::Plan;
-use crate::view::{Degree, NodeView, Standing, View};
-use model::desired::{ClusterSpec, Effect, GroupSpec, Place, Rule, WhenNoneReady};
+use crate::view::{Degree, NodeAvailability, NodeView, View};
+use model::desired::{ClusterSpec, Effect, GroupSpec, Rule, SeparationScope, WhenNoneReady};
 use model::{GroupName, NodeName};
 use std::collections::BTreeMap;
 
 /// The nodes of each group, each with a flag that marks a primary.
-type Places<'a> = BTreeMap<&'a GroupName, Vec<(&'a NodeName, bool)>>;
+type Placements<'a> = BTreeMap<&'a GroupName, Vec<(&'a NodeName, bool)>>;
 
-pub(super) fn check(spec: &ClusterSpec, view: &View, plan: &Plan, violations: &mut Vec<String>) {
-    let places: Places<'_> = plan
+pub(super) fn check_placement(spec: &ClusterSpec, view: &View, plan: &Plan, violations: &mut Vec<String>) {
+    let places: Placements<'_> = plan
         .report
         .groups
         .iter()
@@ -22,27 +22,27 @@ pub(super) fn check(spec: &ClusterSpec, view: &View, plan: &Plan, violations: &m
             violations.push(format!("group {} is missing from the report", group.name));
             continue;
         };
-        if is_left_alone(spec, view, group) {
+        if is_frozen(spec, view, group) {
             continue;
         }
         let known = group_view(view, &group.name);
         if known.wanted_offline && !at.is_empty() {
             violations.push(format!("{} is placed although an administrator set it offline", group.name));
         }
-        count(group, at, violations);
+        check_instance_count(group, at, violations);
         for (node, _) in at {
             let Some(node) = view.nodes.iter().find(|member| member.name == **node) else {
                 violations.push(format!("{} is placed on the unknown node {node}", group.name));
                 continue;
             };
-            fit(spec, view, group, node, violations);
-            company(spec, view, group, node, &places, violations);
+            check_eligibility(spec, view, group, node, violations);
+            check_colocation(spec, view, group, node, &places, violations);
         }
     }
-    capacity(spec, view, &places, violations);
+    check_capacity(spec, view, &places, violations);
 }
 
-fn count(group: &GroupSpec, at: &[(&NodeName, bool)], violations: &mut Vec<String>) {
+fn check_instance_count(group: &GroupSpec, at: &[(&NodeName, bool)], violations: &mut Vec<String>) {
     let clones = group.policy.clones;
     let most = clones.map_or(1, |clones| clones.max.map_or(usize::MAX, |max| max as usize));
     let primaries = at.iter().filter(|(_, primary)| *primary).count();
@@ -60,15 +60,23 @@ fn count(group: &GroupSpec, at: &[(&NodeName, bool)], violations: &mut Vec<Strin
 }
 
 /// Checks that the node is eligible for the group, regardless of other groups.
-fn fit(spec: &ClusterSpec, view: &View, group: &GroupSpec, node: &NodeView, violations: &mut Vec<String>) {
+fn check_eligibility(
+    spec: &ClusterSpec,
+    view: &View,
+    group: &GroupSpec,
+    node: &NodeView,
+    violations: &mut Vec<String>,
+) {
     let known = group_view(view, &group.name);
     let here = known.copies.iter().any(|instance| {
-        instance.node == node.name && (instance.owned || instance.resources.values().any(|state| state.may_run()))
+        instance.node == node.name
+            && (instance.owned || instance.resources.values().any(|state| state.may_run()))
     });
-    let mut violation = |what: String| violations.push(format!("{} is placed on {}, which {what}", group.name, node.name));
+    let mut violation =
+        |what: String| violations.push(format!("{} is placed on {}, which {what}", group.name, node.name));
     match node.standing {
-        Standing::Up => {}
-        Standing::Paused if here => {}
+        NodeAvailability::Up => {}
+        NodeAvailability::Paused if here => {}
         standing => violation(format!("is {standing:?}")),
     }
     if !group.possible_owners.is_empty() && !group.possible_owners.contains(&node.name) {
@@ -80,7 +88,7 @@ fn fit(spec: &ClusterSpec, view: &View, group: &GroupSpec, node: &NodeView, viol
         violation("does not have the group's data".to_owned());
     }
     for rule in &group.policy.rules {
-        let matches = speaks(spec, view, node, rule);
+        let matches = rule_matches(spec, view, node, rule);
         if !rule.primary
             && (rule.then == Effect::Never && matches == Some(true)
                 || rule.then == Effect::Only && matches == Some(false))
@@ -88,18 +96,17 @@ fn fit(spec: &ClusterSpec, view: &View, group: &GroupSpec, node: &NodeView, viol
             violation("is excluded by a rule".to_owned());
         }
     }
-    match unreadiness(view, group, node, false) {
+    match worst_readiness_problem(view, group, node, false) {
         None | Some((Degree::Lowered, _)) => {}
         Some((Degree::NotReady, _))
-            if spec.when_none_ready == WhenNoneReady::BestEffort
-                && !some_other_is_ready(spec, view, group) => {}
+            if spec.when_none_ready == WhenNoneReady::BestEffort && !has_ready_node(spec, view, group) => {}
         Some((_, what)) => violation(what),
     }
 }
 
 /// The most severe readiness problem for starting a group on a node. Resources that already run there, were just
 /// added, or are optional (the group can run without them) count only with `as_if_nowhere`.
-fn unreadiness(
+fn worst_readiness_problem(
     view: &View,
     group: &GroupSpec,
     node: &NodeView,
@@ -109,7 +116,7 @@ fn unreadiness(
     let mut worst: Option<(Degree, String)> = None;
     for resource in &group.resources {
         let path = format!("{}/{}", group.name, resource.name);
-        let runs = state(&known, &node.name, &resource.name).serves();
+        let runs = resource_state(&known, &node.name, &resource.name).is_serving();
         // An added resource may wait on the node where its group runs.
         let is_added = known.added.get(&node.name).is_some_and(|added| added.contains(&resource.name));
         if resource.policy.unmanaged || ((runs || is_added || resource.policy.optional) && !as_if_nowhere) {
@@ -130,7 +137,7 @@ fn unreadiness(
 
 /// Whether some node is certainly ready for a group: it is up, is a possible owner, is not excluded by a rule or by
 /// readiness, and has no recorded failure of any group.
-fn some_other_is_ready(spec: &ClusterSpec, view: &View, group: &GroupSpec) -> bool {
+fn has_ready_node(spec: &ClusterSpec, view: &View, group: &GroupSpec) -> bool {
     let failed_at = |node: &NodeView| {
         view.groups.values().any(|group| group.failures.iter().any(|failure| failure.node == node.name))
     };
@@ -142,19 +149,19 @@ fn some_other_is_ready(spec: &ClusterSpec, view: &View, group: &GroupSpec) -> bo
                 .as_ref()
                 .is_none_or(|home| *home == node.name || known.asked.as_ref() == Some(&node.name));
         let ruled_out = group.policy.rules.iter().any(|rule| {
-            let matches = speaks(spec, view, node, rule);
+            let matches = rule_matches(spec, view, node, rule);
             !rule.primary
                 && (rule.then == Effect::Never && matches == Some(true)
                     || rule.then == Effect::Only && matches == Some(false))
         });
-        let unready =
-            unreadiness(view, group, node, true).is_some_and(|(degree, _)| degree > Degree::Lowered);
-        node.standing == Standing::Up && possible && !ruled_out && !unready && !failed_at(node)
+        let unready = worst_readiness_problem(view, group, node, true)
+            .is_some_and(|(degree, _)| degree > Degree::Lowered);
+        node.standing == NodeAvailability::Up && possible && !ruled_out && !unready && !failed_at(node)
     })
 }
 
 /// Whether a rule matches a node; `None` if the rule's time window is not active.
-fn speaks(spec: &ClusterSpec, view: &View, node: &NodeView, rule: &Rule) -> Option<bool> {
+fn rule_matches(spec: &ClusterSpec, view: &View, node: &NodeView, rule: &Rule) -> Option<bool> {
     let (when, now) = (&rule.when, &view.now);
     let hour = when.hours.is_none_or(|(first, until)| {
         let mut hour = first;
@@ -171,38 +178,45 @@ fn speaks(spec: &ClusterSpec, view: &View, node: &NodeView, rule: &Rule) -> Opti
         when.from.is_none_or(|from| now.date >= from) && when.until.is_none_or(|until| now.date <= until);
     let node_spec = spec.nodes.iter().find(|configured| configured.name == node.name);
     let value = |key: &str| {
-        let found = node.attributes.get(key).or_else(|| node_spec.and_then(|configured| configured.attributes.get(key)));
+        let found = node
+            .attributes
+            .get(key)
+            .or_else(|| node_spec.and_then(|configured| configured.attributes.get(key)));
         found.map(String::as_str)
     };
-    (hour && day && date).then(|| rule.node.iter().all(|(key, condition)| condition.holds(value(key))))
+    (hour && day && date).then(|| rule.node.iter().all(|(key, condition)| condition.matches(value(key))))
 }
 
 /// Checks the `runs_with`, `never_with` and failure domain constraints of a group on a node.
-fn company(
+fn check_colocation(
     spec: &ClusterSpec,
     view: &View,
     group: &GroupSpec,
     node: &NodeView,
-    places: &Places<'_>,
+    places: &Placements<'_>,
     violations: &mut Vec<String>,
 ) {
     let domain = |name: &NodeName| {
         let node_spec = spec.nodes.iter().find(|configured| configured.name == *name);
         node_spec.and_then(|configured| configured.failure_domain.clone())
     };
-    let same = |first: &NodeName, second: &NodeName, place: Place| {
+    let same = |first: &NodeName, second: &NodeName, place: SeparationScope| {
         first == second
-            || (place == Place::FailureDomain && domain(first).is_some() && domain(first) == domain(second))
+            || (place == SeparationScope::FailureDomain
+                && domain(first).is_some()
+                && domain(first) == domain(second))
     };
     for target in &group.policy.runs_with {
         let Some(at) = places.get(&target.group) else { continue };
         if !at.iter().any(|(other, primary)| **other == node.name && (*primary || !target.primary)) {
-            violations.push(format!("{} is placed on {} without {target} (runs_with)", group.name, node.name));
+            violations
+                .push(format!("{} is placed on {} without {target} (runs_with)", group.name, node.name));
         }
     }
     for target in &group.policy.never_with {
         let Some(at) = places.get(&target.group) else { continue };
-        let is_other_frozen = |name: &GroupName| spec.group(name).is_some_and(|other| is_left_alone(spec, view, other));
+        let is_other_frozen =
+            |name: &GroupName| spec.group(name).is_some_and(|other| is_frozen(spec, view, other));
         if at.iter().any(|(other, primary)| {
             (*primary || !target.primary) && same(other, &node.name, group.policy.apart_by)
         }) && !is_other_frozen(&target.group)
@@ -211,16 +225,17 @@ fn company(
         }
     }
     let own = places.get(&group.name).map_or(&[][..], Vec::as_slice);
-    if group.policy.clones.is_some() && group.policy.apart_by == Place::FailureDomain {
+    if group.policy.clones.is_some() && group.policy.apart_by == SeparationScope::FailureDomain {
         let others = own.iter().filter(|(other, _)| **other != node.name);
-        if others.into_iter().any(|(other, _)| same(other, &node.name, Place::FailureDomain)) {
-            violations.push(format!("two instances of {} are in the failure domain of {}", group.name, node.name));
+        if others.into_iter().any(|(other, _)| same(other, &node.name, SeparationScope::FailureDomain)) {
+            violations
+                .push(format!("two instances of {} are in the failure domain of {}", group.name, node.name));
         }
     }
 }
 
 /// Checks that no node exceeds its capacity. Frozen groups alone may exceed it, but then no other group may use it.
-fn capacity(spec: &ClusterSpec, view: &View, places: &Places<'_>, violations: &mut Vec<String>) {
+fn check_capacity(spec: &ClusterSpec, view: &View, places: &Placements<'_>, violations: &mut Vec<String>) {
     for node in &spec.nodes {
         for (measure, capacity) in &node.capacity {
             let users = spec.groups.iter().filter(|group| {
@@ -230,7 +245,7 @@ fn capacity(spec: &ClusterSpec, view: &View, places: &Places<'_>, violations: &m
             for group in users {
                 let amount = group.policy.uses.get(measure).copied().unwrap_or(0);
                 used += u128::from(amount);
-                has_managed_user |= amount > 0 && !is_left_alone(spec, view, group);
+                has_managed_user |= amount > 0 && !is_frozen(spec, view, group);
             }
             if has_managed_user && used > u128::from(*capacity) {
                 violations.push(format!("{} would use {used} {measure}, but has only {capacity}", node.name));

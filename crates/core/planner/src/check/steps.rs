@@ -1,6 +1,6 @@
 //! Checks that the steps are safe in every execution order that their dependencies allow.
 
-use super::{group_view, is_left_alone, is_there, state};
+use super::{group_view, is_frozen, is_on_available_node, resource_state};
 use crate::plan::{Action, Plan, Step};
 use crate::view::{State, View};
 use model::desired::{AnyOf, ClusterSpec, GroupSpec, ResourceSpec};
@@ -23,7 +23,7 @@ fn earlier_steps(plan: &Plan) -> Result<Vec<BTreeSet<usize>>, String> {
     Ok(earlier)
 }
 
-pub(super) fn check(spec: &ClusterSpec, view: &View, plan: &Plan, violations: &mut Vec<String>) {
+pub(super) fn check_steps(spec: &ClusterSpec, view: &View, plan: &Plan, violations: &mut Vec<String>) {
     let earlier = match earlier_steps(plan) {
         Ok(earlier) => earlier,
         Err(violation) => return violations.push(violation),
@@ -41,11 +41,11 @@ pub(super) fn check(spec: &ClusterSpec, view: &View, plan: &Plan, violations: &m
                 step.id, step.action, step.group, step.node
             ));
         };
-        if is_left_alone(spec, view, group) {
+        if is_frozen(spec, view, group) {
             violation("the group is frozen");
         }
         let is_available = |node: &NodeName| {
-            use crate::view::Standing::{Down, Isolated, Joining};
+            use crate::view::NodeAvailability::{Down, Isolated, Joining};
             let node = view.nodes.iter().find(|member| member.name == *node);
             node.is_some_and(|node| !matches!(node.standing, Down | Isolated | Joining))
         };
@@ -54,22 +54,22 @@ pub(super) fn check(spec: &ClusterSpec, view: &View, plan: &Plan, violations: &m
         }
         match step.action {
             Action::Start => {
-                start(view, group, step, &before, plan, &mut violation);
-                company(spec, view, step, &before, &mut violation);
+                check_start(view, group, step, &before, plan, &mut violation);
+                check_never_with(spec, view, step, &before, &mut violation);
             }
-            Action::Stop => stop(view, group, step, &before, &mut violation),
-            Action::Acquire => acquire(view, group, step, &before, &mut violation),
+            Action::Stop => check_stop(view, group, step, &before, &mut violation),
+            Action::Acquire => check_acquire(view, group, step, &before, &mut violation),
             Action::Promote => {
-                promote(view, group, step, &before, &mut violation);
-                company(spec, view, step, &before, &mut violation);
+                check_promote(view, group, step, &before, &mut violation);
+                check_never_with(spec, view, step, &before, &mut violation);
             }
-            Action::Migrate => company(spec, view, step, &before, &mut violation),
+            Action::Migrate => check_never_with(spec, view, step, &before, &mut violation),
             Action::Release | Action::Demote | Action::Probe => {}
         }
     }
 }
 
-fn is(
+fn step_matches(
     step: &Step,
     action: Action,
     group: &GroupSpec,
@@ -84,13 +84,19 @@ fn is(
 
 /// Whether the resource is certainly not running on the node after this step. That holds after a stop, and after a
 /// probe of an unknown state: if the probe finds the resource running, the remaining steps are planned again.
-fn ends(step: &Step, group: &GroupSpec, node: &NodeName, resource: &ResourceName, state: State) -> bool {
-    let is_probed = state == State::Unknown && is(step, Action::Probe, group, node, Some(resource));
-    is_probed || is(step, Action::Stop, group, node, Some(resource))
+fn ensures_stopped(
+    step: &Step,
+    group: &GroupSpec,
+    node: &NodeName,
+    resource: &ResourceName,
+    state: State,
+) -> bool {
+    let is_probed = state == State::Unknown && step_matches(step, Action::Probe, group, node, Some(resource));
+    is_probed || step_matches(step, Action::Stop, group, node, Some(resource))
 }
 
 /// Checks a start: dependencies are up, the node owns the group, and no other available node may run any part of it.
-fn start(
+fn check_start(
     view: &View,
     group: &GroupSpec,
     step: &Step,
@@ -99,16 +105,17 @@ fn start(
     violation: &mut impl FnMut(&str),
 ) {
     let known = group_view(view, &group.name);
-    let Some(resource) = group.resources.iter().find(|spec| Some(&spec.name) == step.resource.as_ref()) else {
+    let Some(resource) = group.resources.iter().find(|spec| Some(&spec.name) == step.resource.as_ref())
+    else {
         return violation("the resource does not exist");
     };
     let stopped = |name: &ResourceName| {
-        plan.steps.iter().any(|other| is(other, Action::Stop, group, &step.node, Some(name)))
+        plan.steps.iter().any(|other| step_matches(other, Action::Stop, group, &step.node, Some(name)))
     };
     for any in &resource.depends_on {
         let up = |name: &ResourceName| {
-            before.iter().any(|earlier| is(earlier, Action::Start, group, &step.node, Some(name)))
-                || (state(&known, &step.node, name).serves() && !stopped(name))
+            before.iter().any(|earlier| step_matches(earlier, Action::Start, group, &step.node, Some(name)))
+                || (resource_state(&known, &step.node, name).is_serving() && !stopped(name))
         };
         // Unmanaged resources and those with ignored failures count as up; an optional one may have been given up.
         let is_exempt = |name: &ResourceName| {
@@ -122,16 +129,22 @@ fn start(
             violation(&format!("dependency {} is not running", AnyOf::to_string(any)));
         }
     }
-    after_its_disks(view, group, resource, step, before, plan, violation);
+    check_implied_disk_order(view, group, resource, step, before, plan, violation);
     let own = known.copies.iter().find(|instance| instance.node == step.node);
-    let acquired = before.iter().any(|earlier| is(earlier, Action::Acquire, group, &step.node, None));
+    let acquired =
+        before.iter().any(|earlier| step_matches(earlier, Action::Acquire, group, &step.node, None));
     if !acquired && !own.is_some_and(|instance| instance.owned) {
         violation("the node does not own the group");
     }
     if group.policy.clones.is_none() {
-        for instance in known.copies.iter().filter(|instance| instance.node != step.node && is_there(view, instance)) {
+        for instance in known
+            .copies
+            .iter()
+            .filter(|instance| instance.node != step.node && is_on_available_node(view, instance))
+        {
             for (name, state) in instance.resources.iter().filter(|(_, state)| state.may_run()) {
-                if !before.iter().any(|earlier| ends(earlier, group, &instance.node, name, *state)) {
+                if !before.iter().any(|earlier| ensures_stopped(earlier, group, &instance.node, name, *state))
+                {
                     violation(&format!("{name} may still be running on {} ({state:?})", instance.node));
                 }
             }
@@ -140,7 +153,7 @@ fn start(
 }
 
 /// Checks the implied order: a service starts after the disks of its group, even without `depends_on`.
-fn after_its_disks(
+fn check_implied_disk_order(
     view: &View,
     group: &GroupSpec,
     resource: &ResourceSpec,
@@ -150,11 +163,12 @@ fn after_its_disks(
     violation: &mut impl FnMut(&str),
 ) {
     let is_service = matches!(resource.kind.as_str(), "process" | "dummy" | "web-site");
-    let has_implied_order = resource.depends_on.is_empty() && !resource.policy.unordered && !view.old_defaults;
+    let has_implied_order =
+        resource.depends_on.is_empty() && !resource.policy.unordered && !view.old_defaults;
     let is_plain_disk =
         |disk: &&ResourceSpec| disk.kind.as_str() == "physical-disk" && disk.depends_on.is_empty();
     for disk in group.resources.iter().filter(|disk| is_service && has_implied_order && is_plain_disk(disk)) {
-        let starts = |other: &Step| is(other, Action::Start, group, &step.node, Some(&disk.name));
+        let starts = |other: &Step| step_matches(other, Action::Start, group, &step.node, Some(&disk.name));
         if plan.steps.iter().any(starts) && !before.iter().any(|other| starts(other)) {
             violation(&format!("the resource may start before disk {}", disk.name));
         }
@@ -162,7 +176,13 @@ fn after_its_disks(
 }
 
 /// Checks that every `never_with` group has left before a group is started, promoted or migrated in.
-fn company(spec: &ClusterSpec, view: &View, step: &Step, before: &[&Step], violation: &mut impl FnMut(&str)) {
+fn check_never_with(
+    spec: &ClusterSpec,
+    view: &View,
+    step: &Step,
+    before: &[&Step],
+    violation: &mut impl FnMut(&str),
+) {
     let domain = |name: &NodeName| {
         let node = spec.nodes.iter().find(|node| node.name == *name);
         node.and_then(|node| node.failure_domain.as_ref())
@@ -177,30 +197,36 @@ fn company(spec: &ClusterSpec, view: &View, step: &Step, before: &[&Step], viola
                 (false, true) if promoted == target.primary => &group.name,
                 _ => continue,
             };
-            let Some(other_spec) = spec.group(other).filter(|other| !is_left_alone(spec, view, other)) else {
+            let Some(other_spec) = spec.group(other).filter(|other| !is_frozen(spec, view, other)) else {
                 continue;
             };
-            let by_domain = group.policy.apart_by == model::desired::Place::FailureDomain;
+            let by_domain = group.policy.apart_by == model::desired::SeparationScope::FailureDomain;
             let same = |node: &NodeName| {
                 node == place || (by_domain && domain(node).is_some() && domain(node) == domain(place))
             };
-            for instance in
-                group_view(view, other).copies.iter().filter(|instance| same(&instance.node) && is_there(view, instance))
+            for instance in group_view(view, other)
+                .copies
+                .iter()
+                .filter(|instance| same(&instance.node) && is_on_available_node(view, instance))
             {
                 let only_primary = target.primary && target.group == *other;
                 let is_vacated = |resource: &ResourceName, state: State| {
                     let stops = |done: &&Step| {
-                        ends(done, other_spec, &instance.node, resource, state)
-                            || is(done, Action::Migrate, other_spec, &instance.node, Some(resource))
+                        ensures_stopped(done, other_spec, &instance.node, resource, state)
+                            || step_matches(done, Action::Migrate, other_spec, &instance.node, Some(resource))
                     };
-                    let demotes = |done: &&Step| is(done, Action::Demote, other_spec, &instance.node, None);
+                    let demotes =
+                        |done: &&Step| step_matches(done, Action::Demote, other_spec, &instance.node, None);
                     before.iter().any(|done| stops(done) || (only_primary && demotes(done)))
                 };
                 let runs = instance.resources.iter().filter(|(_, state)| state.may_run());
-                for (name, _) in
-                    runs.filter(|(name, state)| (!only_primary || instance.primary) && !is_vacated(name, **state))
+                for (name, _) in runs
+                    .filter(|(name, state)| (!only_primary || instance.primary) && !is_vacated(name, **state))
                 {
-                    violation(&format!("{other}/{name} may still be running on {} (never_with)", instance.node));
+                    violation(&format!(
+                        "{other}/{name} may still be running on {} (never_with)",
+                        instance.node
+                    ));
                 }
             }
         }
@@ -208,15 +234,21 @@ fn company(spec: &ClusterSpec, view: &View, step: &Step, before: &[&Step], viola
 }
 
 /// Checks that the dependents of a resource are stopped before it.
-fn stop(view: &View, group: &GroupSpec, step: &Step, before: &[&Step], violation: &mut impl FnMut(&str)) {
+fn check_stop(
+    view: &View,
+    group: &GroupSpec,
+    step: &Step,
+    before: &[&Step],
+    violation: &mut impl FnMut(&str),
+) {
     let known = group_view(view, &group.name);
     let Some(name) = step.resource.as_ref() else { return violation("the step names no resource") };
     for dependent in &group.resources {
         let needs_it = dependent.depends_on.iter().any(|any| any.names() == std::slice::from_ref(name));
-        let current = state(&known, &step.node, &dependent.name);
+        let current = resource_state(&known, &step.node, &dependent.name);
         if needs_it
             && current.may_run()
-            && !before.iter().any(|other| ends(other, group, &step.node, &dependent.name, current))
+            && !before.iter().any(|other| ensures_stopped(other, group, &step.node, &dependent.name, current))
         {
             violation(&format!("the dependent resource {} may still be running", dependent.name));
         }
@@ -224,7 +256,13 @@ fn stop(view: &View, group: &GroupSpec, step: &Step, before: &[&Step], violation
 }
 
 /// Checks that every other owner has released the group, or is unavailable and past its takeover time.
-fn acquire(view: &View, group: &GroupSpec, step: &Step, before: &[&Step], violation: &mut impl FnMut(&str)) {
+fn check_acquire(
+    view: &View,
+    group: &GroupSpec,
+    step: &Step,
+    before: &[&Step],
+    violation: &mut impl FnMut(&str),
+) {
     if group.policy.clones.is_some() {
         return;
     }
@@ -232,8 +270,9 @@ fn acquire(view: &View, group: &GroupSpec, step: &Step, before: &[&Step], violat
         if instance.node == step.node || !instance.owned {
             continue;
         }
-        let released = before.iter().any(|earlier| is(earlier, Action::Release, group, &instance.node, None));
-        let taken = !is_there(view, &instance)
+        let released =
+            before.iter().any(|earlier| step_matches(earlier, Action::Release, group, &instance.node, None));
+        let taken = !is_on_available_node(view, &instance)
             && match instance.takeover {
                 crate::view::Takeover::Now => true,
                 crate::view::Takeover::At(at_ms) => {
@@ -249,11 +288,19 @@ fn acquire(view: &View, group: &GroupSpec, step: &Step, before: &[&Step], violat
 }
 
 /// Checks that a promotion does not exceed the configured number of primaries.
-fn promote(view: &View, group: &GroupSpec, step: &Step, before: &[&Step], violation: &mut impl FnMut(&str)) {
+fn check_promote(
+    view: &View,
+    group: &GroupSpec,
+    step: &Step,
+    before: &[&Step],
+    violation: &mut impl FnMut(&str),
+) {
     let max = group.policy.clones.map_or(0, |clones| clones.primaries as usize);
     let remaining = group_view(view, &group.name).copies.into_iter().filter(|instance| {
-        let demoted = before.iter().any(|earlier| is(earlier, Action::Demote, group, &instance.node, None));
-        let gone = !is_there(view, instance) && !matches!(instance.takeover, crate::view::Takeover::Never(_));
+        let demoted =
+            before.iter().any(|earlier| step_matches(earlier, Action::Demote, group, &instance.node, None));
+        let gone = !is_on_available_node(view, instance)
+            && !matches!(instance.takeover, crate::view::Takeover::Never(_));
         let is_any = instance.owned || instance.resources.values().any(|state| state.may_run());
         (instance.primary || instance.chosen) && is_any && instance.node != step.node && !demoted && !gone
     });

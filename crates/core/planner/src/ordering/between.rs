@@ -1,63 +1,64 @@
 //! Dependencies between the steps of different groups.
 
-use super::continuity::{Continuity, is_alone};
-use super::draft::{Draft, Flow};
+use super::continuity::{Continuity, is_interleaved};
+use super::draft::{Draft, StepBounds};
 use crate::ids::{GroupIx, IndexVec, NodeIx};
 use crate::placement::Placement;
 use crate::plan::Action;
-use crate::problem::{Aim, Group, Problem};
-use crate::sequence::{Link, sequence};
+use crate::problem::{Group, GroupTarget, Problem};
+use crate::sequence::{Edge, topological_order};
 use crate::view::State;
-use model::desired::Place;
+use model::desired::SeparationScope;
 
 /// Adds all dependency edges between groups.
-pub(super) fn order(
+pub(super) fn add_group_edges(
     problem: &Problem<'_>,
     placement: &Placement,
     continuity: &Continuity,
     draft: &mut Draft<'_>,
 ) {
-    let rank = rank(problem);
-    let late = late(problem, &rank, draft);
+    let rank = rank_groups(problem);
+    let late = find_lease_delayed(problem, &rank, draft);
     for (ix, group) in problem.groups.iter() {
-        needed(problem, continuity, ix, group, draft);
-        one_by_one(group, ix, draft);
+        add_dependency_edges(problem, continuity, ix, group, draft);
+        serialize_instances(group, ix, draft);
         for other in &group.prefer_after {
             // A preference is ignored if it contradicts a dependency, or if this group is already starting.
             if rank[*other] < rank[ix] && !is_starting(problem, continuity, ix, draft) {
                 if late[ix] || !late[*other] {
-                    waits(draft, |flow| &flow.up_first, ix, |flow| &flow.up_last, *other);
+                    add_flow_edges(draft, |flow| &flow.up_first, ix, |flow| &flow.up_last, *other);
                 }
-                waits(draft, |flow| &flow.down_first, *other, |flow| &flow.down_last, ix);
+                add_flow_edges(draft, |flow| &flow.down_first, *other, |flow| &flow.down_last, ix);
             }
         }
     }
     for together in &problem.one_at_a_time {
         let mut starting: Vec<GroupIx> =
-            together.iter().copied().filter(|ix| !draft.flows[*ix].up_first.is_empty()).collect();
+            together.iter().copied().filter(|ix| !draft.bounds[*ix].up_first.is_empty()).collect();
         // A group that is already starting goes first: its dependencies are up, so it waits for none of the others. A
         // group that waits for a lease to expire goes last, so that it does not delay the others.
         starting.sort_by_key(|ix| (!is_starting(problem, continuity, *ix, draft), late[*ix], rank[*ix]));
         for pair in starting.windows(2) {
-            waits(draft, |flow| &flow.up_first, pair[1], |flow| &flow.up_last, pair[0]);
+            add_flow_edges(draft, |flow| &flow.up_first, pair[1], |flow| &flow.up_last, pair[0]);
         }
     }
-    make_room(problem, placement, draft);
+    add_departure_edges(problem, placement, draft);
 }
 
 /// Ranks the groups so that each follows its `start_after` dependencies and, where possible, its `prefer_after` groups.
 /// A dependency cycle, which a valid configuration cannot contain, is broken by name.
-fn rank(problem: &Problem<'_>) -> IndexVec<GroupIx, usize> {
+fn rank_groups(problem: &Problem<'_>) -> IndexVec<GroupIx, usize> {
     let needs = problem.groups.iter().flat_map(|(then, group)| {
         let needed = group.start_after.iter().flatten();
-        needed.map(move |target| Link { first: target.group, then, must: true })
+        needed.map(move |target| Edge { first: target.group, then, is_mandatory: true })
     });
     let preferences = problem.groups.iter().flat_map(|(then, group)| {
-        group.prefer_after.iter().map(move |first| Link { first: *first, then, must: false })
+        group.prefer_after.iter().map(move |first| Edge { first: *first, then, is_mandatory: false })
     });
     let mut rank = IndexVec::filled(problem.groups.len(), 0);
-    for (position, ix) in
-        sequence(problem.groups.len(), needs.chain(preferences).collect(), |_| ()).into_iter().enumerate()
+    for (position, ix) in topological_order(problem.groups.len(), needs.chain(preferences).collect(), |_| ())
+        .into_iter()
+        .enumerate()
     {
         rank[ix] = position;
     }
@@ -65,7 +66,7 @@ fn rank(problem: &Problem<'_>) -> IndexVec<GroupIx, usize> {
 }
 
 /// Marks the groups that cannot start until a lease expires: that of their previous owner, or of a dependency's.
-fn late(
+fn find_lease_delayed(
     problem: &Problem<'_>,
     rank: &IndexVec<GroupIx, usize>,
     draft: &Draft<'_>,
@@ -74,7 +75,7 @@ fn late(
     let mut in_order: Vec<GroupIx> = problem.groups.iter().map(|(ix, _)| ix).collect();
     in_order.sort_by_key(|ix| rank[*ix]);
     for ix in in_order {
-        let mut first = draft.flows[ix].up_first.iter();
+        let mut first = draft.bounds[ix].up_first.iter();
         let waits = first.any(|(_, step)| draft.steps[*step].not_before_ms.is_some());
         let mut needed = problem.groups[ix].start_after.iter().flatten();
         late[ix] = waits || needed.any(|target| late[target.group]);
@@ -85,35 +86,41 @@ fn late(
 /// Whether a group is already starting on every node where it has something to start, has nothing to stop first, and
 /// has all its dependencies up.
 fn is_starting(problem: &Problem<'_>, continuity: &Continuity, ix: GroupIx, draft: &Draft<'_>) -> bool {
-    let (group, flow) = (&problem.groups[ix], &draft.flows[ix]);
+    let (group, flow) = (&problem.groups[ix], &draft.bounds[ix]);
     let has_needs = |node| {
-        group.start_after.iter().all(|any_of| any_of.is_empty() || continuity.goes_on(problem, ix, any_of, node))
+        group
+            .start_after
+            .iter()
+            .all(|any_of| any_of.is_empty() || continuity.dependency_keeps_running(problem, ix, any_of, node))
     };
-    let starting = |instance: &crate::problem::Copy<'_>| {
+    let starting = |instance: &crate::problem::Instance<'_>| {
         instance.view.owned && instance.states.values().any(|state| *state == State::Starting)
     };
     flow.down_first.is_empty()
-        && flow.up_first.iter().all(|(node, _)| group.on(*node).is_some_and(starting) && has_needs(*node))
+        && flow
+            .up_first
+            .iter()
+            .all(|(node, _)| group.instance_on(*node).is_some_and(starting) && has_needs(*node))
 }
 
 /// Makes every step in `list` of the group `ix` wait for every step in `first` of the group `other`.
-fn waits(
+fn add_flow_edges(
     draft: &mut Draft<'_>,
-    list: impl Fn(&Flow) -> &Vec<(NodeIx, usize)>,
+    list: impl Fn(&StepBounds) -> &Vec<(NodeIx, usize)>,
     ix: GroupIx,
-    first: impl Fn(&Flow) -> &Vec<(NodeIx, usize)>,
+    first: impl Fn(&StepBounds) -> &Vec<(NodeIx, usize)>,
     other: GroupIx,
 ) {
-    let (then, first) = (list(&draft.flows[ix]).clone(), first(&draft.flows[other]).clone());
+    let (then, first) = (list(&draft.bounds[ix]).clone(), first(&draft.bounds[other]).clone());
     for (_, step) in &then {
         for (_, before) in &first {
-            draft.after(*step, *before);
+            draft.add_edge(*step, *before);
         }
     }
 }
 
 /// Orders a group relative to its `start_after` dependencies: it starts after them and stops before them.
-fn needed(
+fn add_dependency_edges(
     problem: &Problem<'_>,
     continuity: &Continuity,
     ix: GroupIx,
@@ -121,26 +128,27 @@ fn needed(
     draft: &mut Draft<'_>,
 ) {
     for any_of in group.start_after.iter().filter(|any_of| !any_of.is_empty()) {
-        for (node, step) in draft.flows[ix].up_first.clone() {
-            if continuity.goes_on(problem, ix, any_of, node) {
+        for (node, step) in draft.bounds[ix].up_first.clone() {
+            if continuity.dependency_keeps_running(problem, ix, any_of, node) {
                 continue;
             }
-            let counts = |target: &Aim, on: NodeIx| !is_alone(problem, ix, *target) || on == node;
+            let counts =
+                |target: &GroupTarget, on: NodeIx| !is_interleaved(problem, ix, *target) || on == node;
             let first = any_of.iter().find_map(|target| {
-                let up = &draft.flows[target.group].up_last;
+                let up = &draft.bounds[target.group].up_last;
                 let up: Vec<usize> =
                     up.iter().filter(|(on, _)| counts(target, *on)).map(|(_, step)| *step).collect();
                 (!up.is_empty()).then_some(up)
             });
             for before in first.into_iter().flatten() {
-                draft.after(step, before);
+                draft.add_edge(step, before);
             }
         }
-        for (node, step) in draft.flows[ix].down_last.clone() {
+        for (node, step) in draft.bounds[ix].down_last.clone() {
             for target in any_of {
-                for (on, later) in draft.flows[target.group].down_first.clone() {
-                    if !is_alone(problem, ix, *target) || on == node {
-                        draft.after(later, step);
+                for (on, later) in draft.bounds[target.group].down_first.clone() {
+                    if !is_interleaved(problem, ix, *target) || on == node {
+                        draft.add_edge(later, step);
                     }
                 }
             }
@@ -149,29 +157,29 @@ fn needed(
 }
 
 /// Serializes the starts, and the stops, of the instances of a clone with `one_by_one`.
-fn one_by_one(group: &Group<'_>, ix: GroupIx, draft: &mut Draft<'_>) {
+fn serialize_instances(group: &Group<'_>, ix: GroupIx, draft: &mut Draft<'_>) {
     if !group.clones.is_some_and(|clones| clones.one_by_one) {
         return;
     }
-    let flow = draft.flows[ix].clone();
-    chain(&flow.up_first, &flow.up_last, draft);
-    chain(&flow.down_first, &flow.down_last, draft);
+    let flow = draft.bounds[ix].clone();
+    chain_nodes(&flow.up_first, &flow.up_last, draft);
+    chain_nodes(&flow.down_first, &flow.down_last, draft);
 }
 
-fn chain(first: &[(NodeIx, usize)], last: &[(NodeIx, usize)], draft: &mut Draft<'_>) {
+fn chain_nodes(first: &[(NodeIx, usize)], last: &[(NodeIx, usize)], draft: &mut Draft<'_>) {
     let mut nodes: Vec<NodeIx> = first.iter().map(|(node, _)| *node).collect();
     nodes.dedup();
     for pair in nodes.windows(2) {
         for (_, step) in first.iter().filter(|(node, _)| *node == pair[1]) {
             for (_, before) in last.iter().filter(|(node, _)| *node == pair[0]) {
-                draft.after(*step, *before);
+                draft.add_edge(*step, *before);
             }
         }
     }
 }
 
 /// A step by which a group vacates a node, and for which an arriving group may have to wait.
-struct Leaving {
+struct Departure {
     group: GroupIx,
     node: NodeIx,
     step: usize,
@@ -181,29 +189,32 @@ struct Leaving {
 
 /// Makes a group that arrives on a node wait for departing groups that use the same limited capacity or conflict with
 /// it through `never_with`.
-fn make_room(problem: &Problem<'_>, placement: &Placement, draft: &mut Draft<'_>) {
-    let departures = leaving(problem, placement, draft);
+fn add_departure_edges(problem: &Problem<'_>, placement: &Placement, draft: &mut Draft<'_>) {
+    let departures = collect_departures(problem, placement, draft);
     if departures.is_empty() {
         return;
     }
     for (ix, group) in problem.groups.iter() {
         let others = || departures.iter().filter(|departure| departure.group != ix);
-        if !(group.uses.is_empty() && group.apart.is_empty() && group.apart_from_primary.is_empty()) {
-            for (node, step) in draft.flows[ix].up_first.clone() {
-                for departure in others().filter(|departure| is_in_the_way(problem, group, node, departure)) {
-                    draft.after(step, departure.step);
+        if !(group.uses.is_empty() && group.never_with.is_empty() && group.never_with_primary.is_empty()) {
+            for (node, step) in draft.bounds[ix].up_first.clone() {
+                for departure in others().filter(|departure| blocks_arrival(problem, group, node, departure))
+                {
+                    draft.add_edge(step, departure.step);
                 }
             }
         }
         // A promotion can happen on an instance that is already running, so it needs its own edges.
-        let steps = 0..if group.primary_apart.is_empty() { 0 } else { draft.steps.len() };
+        let steps = 0..if group.primary_never_with.is_empty() { 0 } else { draft.steps.len() };
         for step in steps {
             let (of, node) = (draft.steps[step].group, draft.steps[step].node);
             if of == ix && draft.steps[step].action == Action::Promote {
-                let apart =
-                    |departure: &&Leaving| !departure.primary_only && is_apart(problem, &group.primary_apart, node, departure);
+                let apart = |departure: &&Departure| {
+                    !departure.primary_only
+                        && violates_never_with(problem, &group.primary_never_with, node, departure)
+                };
                 for departure in others().filter(apart) {
-                    draft.after(step, departure.step);
+                    draft.add_edge(step, departure.step);
                 }
             }
         }
@@ -211,13 +222,13 @@ fn make_room(problem: &Problem<'_>, placement: &Placement, draft: &mut Draft<'_>
 }
 
 /// Collects the steps by which a group leaves a node or a primary becomes a replica.
-fn leaving(problem: &Problem<'_>, placement: &Placement, draft: &Draft<'_>) -> Vec<Leaving> {
+fn collect_departures(problem: &Problem<'_>, placement: &Placement, draft: &Draft<'_>) -> Vec<Departure> {
     let mut departures = Vec::new();
     for (group, _) in problem.groups.iter() {
-        let flow = &draft.flows[group];
+        let flow = &draft.bounds[group];
         let stays = |node: NodeIx| placement.choices[group].places.iter().find(|place| place.node == node);
         let gone = flow.down_last.iter().filter(|(node, _)| stays(*node).is_none());
-        departures.extend(gone.map(|(node, step)| Leaving {
+        departures.extend(gone.map(|(node, step)| Departure {
             group,
             node: *node,
             step: *step,
@@ -226,7 +237,7 @@ fn leaving(problem: &Problem<'_>, placement: &Placement, draft: &Draft<'_>) -> V
         // A live-migrated group vacates its node with the migration step, which is recorded as a starting step.
         let handed_over =
             flow.up_first.iter().filter(|(_, step)| draft.steps[*step].action == Action::Migrate);
-        departures.extend(handed_over.map(|(_, step)| Leaving {
+        departures.extend(handed_over.map(|(_, step)| Departure {
             group,
             node: draft.steps[*step].node,
             step: *step,
@@ -235,7 +246,7 @@ fn leaving(problem: &Problem<'_>, placement: &Placement, draft: &Draft<'_>) -> V
         let demoted = flow.down_first.iter().filter(|(node, step)| {
             draft.steps[*step].action == Action::Demote && stays(*node).is_some_and(|place| !place.primary)
         });
-        departures.extend(demoted.map(|(node, step)| Leaving {
+        departures.extend(demoted.map(|(node, step)| Departure {
             group,
             node: *node,
             step: *step,
@@ -245,19 +256,25 @@ fn leaving(problem: &Problem<'_>, placement: &Placement, draft: &Draft<'_>) -> V
     departures
 }
 
-fn is_in_the_way(problem: &Problem<'_>, group: &Group<'_>, node: NodeIx, departure: &Leaving) -> bool {
+fn blocks_arrival(problem: &Problem<'_>, group: &Group<'_>, node: NodeIx, departure: &Departure) -> bool {
     let uses = |measure: usize| problem.groups[departure.group].uses.iter().any(|(of, _)| *of == measure);
     let limited = |measure: usize| problem.nodes[node].capacity[measure].is_some();
     let shares = |(of, _): &(usize, u64)| limited(*of) && uses(*of);
-    is_apart(problem, &group.apart_from_primary, node, departure)
-        || (!departure.primary_only && is_apart(problem, &group.apart, node, departure))
+    violates_never_with(problem, &group.never_with_primary, node, departure)
+        || (!departure.primary_only && violates_never_with(problem, &group.never_with, node, departure))
         || (!departure.primary_only && node == departure.node && group.uses.iter().any(shares))
 }
 
 /// Whether the departing group is in `never` and conflicts on this node, or in its failure domain.
-fn is_apart(problem: &Problem<'_>, never: &[(GroupIx, Place)], node: NodeIx, departure: &Leaving) -> bool {
+fn violates_never_with(
+    problem: &Problem<'_>,
+    never: &[(GroupIx, SeparationScope)],
+    node: NodeIx,
+    departure: &Departure,
+) -> bool {
     let same_domain = problem.nodes[node].domain == problem.nodes[departure.node].domain;
     never.iter().any(|(other, place)| {
-        *other == departure.group && (node == departure.node || (*place == Place::FailureDomain && same_domain))
+        *other == departure.group
+            && (node == departure.node || (*place == SeparationScope::FailureDomain && same_domain))
     })
 }

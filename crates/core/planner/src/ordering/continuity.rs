@@ -1,78 +1,84 @@
 //! Determines which resources keep running, and which must be restarted because they failed, changed, or depend on
 //! something that is interrupted.
 
-use super::draft::Because;
+use super::draft::StepCause;
 use crate::ids::{GroupIx, IndexVec, NodeIx, ResourceIx};
-use crate::placement::{Chosen, Placement, is_there};
-use crate::problem::{Aim, Copy, Group, Problem, is_well};
+use crate::placement::{ChosenNode, Placement, is_available};
+use crate::problem::{Group, GroupTarget, Instance, Problem, is_acceptable};
 use crate::view::State;
-use model::desired::{FoundTwice, OnFail};
+use model::desired::{MultipleActivePolicy, OnFail};
 
 /// For each group: the instances that stay on their nodes, and which of their resources must be stopped.
 pub(crate) struct Continuity {
-    groups: IndexVec<GroupIx, Vec<Kept>>,
+    groups: IndexVec<GroupIx, Vec<RetainedInstance>>,
 }
 
 /// An instance that stays on its node.
-pub(crate) struct Kept {
+pub(crate) struct RetainedInstance {
     pub(crate) node: NodeIx,
     /// For each resource: the cause of its stop, if it must be restarted. Empty if nothing is stopped.
-    stopped: IndexVec<ResourceIx, Option<Because>>,
+    stop_causes: IndexVec<ResourceIx, Option<StepCause>>,
     /// The instance is a primary and remains one.
     primary: bool,
     /// All resources are running, and none is stopped.
-    pub(super) goes_on: bool,
+    pub(super) keeps_running: bool,
     /// No running resource is stopped, although others, such as a newly added one, may still have to start.
     is_uninterrupted: bool,
 }
 
-impl Kept {
+impl RetainedInstance {
     /// The cause for stopping a resource, if it is stopped.
-    pub(super) fn stopped(&self, resource: ResourceIx) -> Option<Because> {
-        self.stopped.get(resource).copied().flatten()
+    pub(super) fn stop_cause(&self, resource: ResourceIx) -> Option<StepCause> {
+        self.stop_causes.get(resource).copied().flatten()
     }
 
     /// The cause for the first resource that is stopped.
-    pub(super) fn first_stopped(&self) -> Option<Because> {
-        self.stopped.values().find_map(|cause| *cause)
+    pub(super) fn first_stop_cause(&self) -> Option<StepCause> {
+        self.stop_causes.values().find_map(|cause| *cause)
     }
 }
 
 impl Continuity {
     /// The instance of a group that stays on this node, if there is one.
-    pub(crate) fn kept(&self, group: GroupIx, node: NodeIx) -> Option<&Kept> {
+    pub(crate) fn retained_on(&self, group: GroupIx, node: NodeIx) -> Option<&RetainedInstance> {
         self.groups[group].iter().find(|kept| kept.node == node)
     }
 
     /// A resource that must be stopped in an instance that stays on its node, with the node and the cause.
-    pub(crate) fn interrupted(&self, group: GroupIx) -> Option<(NodeIx, ResourceIx, Because)> {
+    pub(crate) fn first_interruption(&self, group: GroupIx) -> Option<(NodeIx, ResourceIx, StepCause)> {
         let stopped = self.groups[group].iter().flat_map(|kept| {
-            kept.stopped.iter().filter_map(|(ix, cause)| Some((kept.node, ix, (*cause)?)))
+            kept.stop_causes.iter().filter_map(|(ix, cause)| Some((kept.node, ix, (*cause)?)))
         });
         // Report the root cause in preference to a dependent resource.
-        let first = |(_, _, cause): &(NodeIx, ResourceIx, Because)| {
-            matches!(cause, Because::NeedsResource(_) | Because::NotRunning)
+        let first = |(_, _, cause): &(NodeIx, ResourceIx, StepCause)| {
+            matches!(cause, StepCause::ResourceDependency(_) | StepCause::NotRunning)
         };
         stopped.min_by_key(first)
     }
 
     /// Whether at least one of the alternative dependencies of the group's instance on `node` keeps running.
-    pub(super) fn goes_on(&self, problem: &Problem<'_>, group: GroupIx, any_of: &[Aim], node: NodeIx) -> bool {
-        self.has_enough(problem, group, any_of, node, |kept| kept.goes_on)
-    }
-
-    /// Whether at least one alternative has as many qualifying instances as the group's instance on `node` requires.
-    fn has_enough(
+    pub(super) fn dependency_keeps_running(
         &self,
         problem: &Problem<'_>,
         group: GroupIx,
-        any_of: &[Aim],
+        any_of: &[GroupTarget],
         node: NodeIx,
-        qualifies: impl Fn(&Kept) -> bool,
+    ) -> bool {
+        self.has_enough_instances(problem, group, any_of, node, |kept| kept.keeps_running)
+    }
+
+    /// Whether at least one alternative has as many qualifying instances as the group's instance on `node` requires.
+    fn has_enough_instances(
+        &self,
+        problem: &Problem<'_>,
+        group: GroupIx,
+        any_of: &[GroupTarget],
+        node: NodeIx,
+        qualifies: impl Fn(&RetainedInstance) -> bool,
     ) -> bool {
         any_of.iter().any(|target| {
-            let is_local = is_alone(problem, group, *target);
-            let counts = |kept: &&Kept| {
+            let is_local = is_interleaved(problem, group, *target);
+            let counts = |kept: &&RetainedInstance| {
                 qualifies(kept) && (kept.primary || !target.primary) && (!is_local || kept.node == node)
             };
             let min = problem.groups[target.group].clones.map_or(1, |clones| clones.min.max(1) as usize);
@@ -83,24 +89,25 @@ impl Continuity {
 }
 
 /// Whether each instance of a group depends only on the target's instance on the same node (`interleave`).
-pub(super) fn is_alone(problem: &Problem<'_>, group: GroupIx, target: Aim) -> bool {
+pub(super) fn is_interleaved(problem: &Problem<'_>, group: GroupIx, target: GroupTarget) -> bool {
     let interleaves = |ix: GroupIx| problem.groups[ix].clones.is_some_and(|clones| clones.interleave);
     problem.groups[group].is_clone() && interleaves(target.group)
 }
 
 /// Determines, in dependency order, which resources keep running.
-pub(super) fn find(problem: &Problem<'_>, placement: &Placement) -> Continuity {
+pub(super) fn compute_continuity(problem: &Problem<'_>, placement: &Placement) -> Continuity {
     let mut found = Continuity { groups: IndexVec::new(problem.groups.iter().map(|_| Vec::new()).collect()) };
-    for ix in needed_first(problem) {
+    for ix in dependency_order(problem) {
         let group = &problem.groups[ix];
         if group.frozen.is_some() {
-            found.groups[ix] = group.copies.iter().map(|instance| frozen(group, instance)).collect();
+            found.groups[ix] =
+                group.instances.iter().map(|instance| retain_frozen(group, instance)).collect();
             continue;
         }
         let places = &placement.choices[ix].places;
         let kept = places.iter().filter_map(|place| {
-            let instance = group.on(place.node).filter(|instance| instance.is_here())?;
-            Some(kept(problem, &found, ix, instance, *place))
+            let instance = group.instance_on(place.node).filter(|instance| instance.is_present())?;
+            Some(retain_instance(problem, &found, ix, instance, *place))
         });
         let kept = kept.collect();
         found.groups[ix] = kept;
@@ -109,11 +116,11 @@ pub(super) fn find(problem: &Problem<'_>, placement: &Placement) -> Continuity {
 }
 
 /// Sorts groups after their `start_after` dependencies. A cycle, which a valid configuration cannot contain, is broken.
-fn needed_first(problem: &Problem<'_>) -> Vec<GroupIx> {
+fn dependency_order(problem: &Problem<'_>) -> Vec<GroupIx> {
     let mut order = Vec::with_capacity(problem.groups.len());
     let mut visited = IndexVec::<GroupIx, u8>::filled(problem.groups.len(), 0);
     let mut stack = Vec::new();
-    for root in problem.groups.places() {
+    for root in problem.groups.indices() {
         stack.push((root, false));
         while let Some((ix, is_after)) = stack.pop() {
             if is_after {
@@ -131,54 +138,69 @@ fn needed_first(problem: &Problem<'_>) -> Vec<GroupIx> {
     order
 }
 
-fn frozen(group: &Group<'_>, instance: &Copy<'_>) -> Kept {
-    Kept {
+fn retain_frozen(group: &Group<'_>, instance: &Instance<'_>) -> RetainedInstance {
+    RetainedInstance {
         node: instance.node,
-        stopped: IndexVec::new(Vec::new()),
+        stop_causes: IndexVec::new(Vec::new()),
         primary: instance.view.primary,
-        goes_on: group.frozen_serves(instance),
+        keeps_running: group.is_frozen_instance_serving(instance),
         is_uninterrupted: false,
     }
 }
 
-fn kept(problem: &Problem<'_>, found: &Continuity, ix: GroupIx, instance: &Copy<'_>, place: Chosen) -> Kept {
+fn retain_instance(
+    problem: &Problem<'_>,
+    found: &Continuity,
+    ix: GroupIx,
+    instance: &Instance<'_>,
+    place: ChosenNode,
+) -> RetainedInstance {
     let group = &problem.groups[ix];
     let own_cause = |resource: ResourceIx, state: State| match state {
-        State::Failed if group.resource(resource).policy.on_fail != OnFail::Ignore => Some(Because::Failed),
-        State::Stopping => Some(Because::NotRunning),
-        State::Changed => Some(Because::Changed),
+        State::Failed if group.resource(resource).policy.on_fail != OnFail::Ignore => Some(StepCause::Failed),
+        State::Stopping => Some(StepCause::NotRunning),
+        State::Changed => Some(StepCause::Changed),
         _ => None,
     };
-    let instance_cause = group_wide(problem, found, ix, instance);
+    let instance_cause = instance_restart_cause(problem, found, ix, instance);
     let cause = |(resource, state): (ResourceIx, &State)| {
         own_cause(resource, *state).or(instance_cause.filter(|_| *state != State::Offline))
     };
     let mut stopped = IndexVec::new(Vec::new());
     if instance.states.iter().any(|entry| cause(entry).is_some()) {
         stopped = IndexVec::new(instance.states.iter().map(cause).collect());
-        stop_what_needs(group, instance, &mut stopped);
+        stop_dependents(group, instance, &mut stopped);
     }
-    let is_well =
-        |(resource, state): (ResourceIx, &State)| is_well(problem, group, resource, instance.node, *state);
-    Kept {
+    let is_well = |(resource, state): (ResourceIx, &State)| {
+        is_acceptable(problem, group, resource, instance.node, *state)
+    };
+    RetainedInstance {
         node: instance.node,
         primary: instance.view.primary && place.primary,
-        goes_on: stopped.len() == 0 && instance.states.iter().all(is_well),
-        is_uninterrupted: stopped.len() == 0 && instance.view.owned && instance.states.values().any(|state| state.serves()),
-        stopped,
+        keeps_running: stopped.len() == 0 && instance.states.iter().all(is_well),
+        is_uninterrupted: stopped.len() == 0
+            && instance.view.owned
+            && instance.states.values().any(|state| state.is_serving()),
+        stop_causes: stopped,
     }
 }
 
 /// The cause for restarting the whole instance, if there is one.
-fn group_wide(problem: &Problem<'_>, found: &Continuity, ix: GroupIx, instance: &Copy<'_>) -> Option<Because> {
+fn instance_restart_cause(
+    problem: &Problem<'_>,
+    found: &Continuity,
+    ix: GroupIx,
+    instance: &Instance<'_>,
+) -> Option<StepCause> {
     let group = &problem.groups[ix];
     if is_found_twice(problem, group) {
-        return Some(Because::FoundTwice);
+        return Some(StepCause::FoundTwice);
     }
-    let is_available = |kept: &Kept| kept.goes_on || kept.is_uninterrupted;
+    let is_available = |kept: &RetainedInstance| kept.keeps_running || kept.is_uninterrupted;
     let mut needed = group.start_after.iter().filter(|any_of| !any_of.is_empty());
-    let broken = needed.find(|any_of| !found.has_enough(problem, ix, any_of, instance.node, is_available));
-    broken.and_then(|any_of| any_of.first()).map(|target| Because::NeedsGroup(target.group))
+    let broken =
+        needed.find(|any_of| !found.has_enough_instances(problem, ix, any_of, instance.node, is_available));
+    broken.and_then(|any_of| any_of.first()).map(|target| StepCause::GroupDependency(target.group))
 }
 
 /// Whether the group was found on several nodes, and its policy stops all of them.
@@ -186,31 +208,41 @@ fn group_wide(problem: &Problem<'_>, found: &Continuity, ix: GroupIx, instance: 
 /// Every node probes a new resource at the same time. So a resource of unknown state is no evidence, and neither is one
 /// that runs nowhere and has only failed its probe or start.
 fn is_found_twice(problem: &Problem<'_>, group: &Group<'_>) -> bool {
-    if group.is_clone() || group.copies.len() < 2 {
+    if group.is_clone() || group.instances.len() < 2 {
         return false;
     }
-    let is_found = |instance: &Copy<'_>, resource: ResourceIx| match instance.states[resource] {
+    let is_found = |instance: &Instance<'_>, resource: ResourceIx| match instance.states[resource] {
         State::Offline | State::Unknown => false,
-        State::Failed | State::Stopping => group.copies.iter().any(|other| other.states[resource].serves()),
+        State::Failed | State::Stopping => {
+            group.instances.iter().any(|other| other.states[resource].is_serving())
+        }
         State::Starting | State::Online | State::Changed | State::StopFailed => true,
     };
-    let has_disk = |instance: &&Copy<'_>| group.resources().any(|(ix, spec)| spec.is_disk() && is_found(instance, ix));
+    let has_disk = |instance: &&Instance<'_>| {
+        group.resources().any(|(ix, spec)| spec.is_disk() && is_found(instance, ix))
+    };
     let stops_all = match group.spec.policy.found_twice {
-        FoundTwice::ByResources => group.old_defaults || group.copies.iter().filter(has_disk).count() > 1,
-        other => other == FoundTwice::StopAll,
+        MultipleActivePolicy::ByResources => {
+            group.old_defaults || group.instances.iter().filter(has_disk).count() > 1
+        }
+        other => other == MultipleActivePolicy::StopAll,
     };
-    let runs = |instance: &&Copy<'_>| {
+    let runs = |instance: &&Instance<'_>| {
         let stays = |(ix, state): (ResourceIx, &State)| *state != State::Stopping && is_found(instance, ix);
-        let is_up = |name| instance.view.resources.get(name).is_some_and(|state| state.serves());
-        is_there(problem.nodes[instance.node].standing)
-            && (instance.states.iter().any(stays) || instance.strangers.iter().any(|name| is_up(*name)))
+        let is_up = |name| instance.view.resources.get(name).is_some_and(|state| state.is_serving());
+        is_available(problem.nodes[instance.node].standing)
+            && (instance.states.iter().any(stays) || instance.orphans.iter().any(|name| is_up(*name)))
     };
-    stops_all && group.copies.iter().filter(runs).count() > 1
+    stops_all && group.instances.iter().filter(runs).count() > 1
 }
 
 /// Propagates stops: a running resource is stopped too if a dependency is stopped and no alternative keeps running.
-fn stop_what_needs(group: &Group<'_>, instance: &Copy<'_>, stopped: &mut IndexVec<ResourceIx, Option<Because>>) {
-    let needs = group.needs();
+fn stop_dependents(
+    group: &Group<'_>,
+    instance: &Instance<'_>,
+    stopped: &mut IndexVec<ResourceIx, Option<StepCause>>,
+) {
+    let needs = group.dependencies();
     let mut changed = true;
     while changed {
         changed = false;
@@ -225,8 +257,10 @@ fn stop_what_needs(group: &Group<'_>, instance: &Copy<'_>, stopped: &mut IndexVe
                     && !any_of.iter().any(goes_on)
                     && any_of.iter().any(|other| stopped[*other].is_some())
             });
-            if let Some(other) = broken.and_then(|any_of| any_of.iter().find(|other| stopped[**other].is_some())) {
-                stopped[resource] = Some(Because::NeedsResource(*other));
+            if let Some(other) =
+                broken.and_then(|any_of| any_of.iter().find(|other| stopped[**other].is_some()))
+            {
+                stopped[resource] = Some(StepCause::ResourceDependency(*other));
                 changed = true;
             }
         }

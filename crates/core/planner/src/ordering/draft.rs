@@ -9,9 +9,9 @@ use model::ResourceName;
 
 /// The cause of a step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Because {
+pub(crate) enum StepCause {
     /// The step follows from the placement; the group's report gives the reason.
-    Placed,
+    Placement,
     /// The resource failed.
     Failed,
     /// The resource's parameters have changed.
@@ -19,19 +19,19 @@ pub(crate) enum Because {
     /// The resource should be running but is not.
     NotRunning,
     /// The resource depends on this resource of its group, which is stopped.
-    NeedsResource(ResourceIx),
+    ResourceDependency(ResourceIx),
     /// The group depends on this group, which is interrupted.
-    NeedsGroup(GroupIx),
+    GroupDependency(GroupIx),
     /// The group was found running on several nodes.
     FoundTwice,
     /// The resource is no longer in the cluster configuration.
-    Stranger,
+    Orphaned,
     /// The resource's state is unknown.
     Unknown,
 }
 
 /// A step that has no final id yet.
-pub(super) struct Drafted<'a> {
+pub(super) struct DraftStep<'a> {
     pub(super) action: Action,
     pub(super) group: GroupIx,
     pub(super) resource: Option<&'a ResourceName>,
@@ -39,12 +39,12 @@ pub(super) struct Drafted<'a> {
     pub(super) to: Option<NodeIx>,
     pub(super) not_before_ms: Option<u64>,
     pub(super) after: Vec<usize>,
-    pub(super) because: Because,
+    pub(super) cause: StepCause,
 }
 
 /// The first and last steps of a group on each node. Edges between groups attach to these steps.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Flow {
+pub(super) struct StepBounds {
     /// The first stopping steps: stops and demotions that wait for no other step of the group.
     pub(super) down_first: Vec<(NodeIx, usize)>,
     /// The last stopping steps.
@@ -57,58 +57,67 @@ pub(super) struct Flow {
 
 /// The steps under construction, with the first and last steps of each group.
 pub(super) struct Draft<'a> {
-    pub(super) steps: Vec<Drafted<'a>>,
-    pub(super) flows: IndexVec<GroupIx, Flow>,
+    pub(super) steps: Vec<DraftStep<'a>>,
+    pub(super) bounds: IndexVec<GroupIx, StepBounds>,
     /// Groups that are stopped and started although they support live migration.
     pub(super) cold: IndexVec<GroupIx, bool>,
 }
 
 impl<'a> Draft<'a> {
     pub(super) fn new(groups: usize, cold: IndexVec<GroupIx, bool>) -> Self {
-        Self { steps: Vec::new(), flows: IndexVec::filled(groups, Flow::default()), cold }
+        Self { steps: Vec::new(), bounds: IndexVec::filled(groups, StepBounds::default()), cold }
     }
 
     /// Adds a step for a whole group and returns its index.
-    pub(super) fn add(&mut self, action: Action, group: GroupIx, node: NodeIx, cause: Because) -> usize {
-        self.add_of(action, group, None, node, cause)
+    pub(super) fn add_group_step(
+        &mut self,
+        action: Action,
+        group: GroupIx,
+        node: NodeIx,
+        cause: StepCause,
+    ) -> usize {
+        self.add_step(action, group, None, node, cause)
     }
 
     /// Adds a step for a resource of a group and returns its index.
-    pub(super) fn add_of(
+    pub(super) fn add_step(
         &mut self,
         action: Action,
         group: GroupIx,
         resource: impl Into<Option<&'a ResourceName>>,
         node: NodeIx,
-        cause: Because,
+        cause: StepCause,
     ) -> usize {
         let resource = resource.into();
         let (to, not_before_ms, after) = (None, None, Vec::new());
-        self.steps.push(Drafted { action, group, resource, node, to, not_before_ms, after, because: cause });
+        self.steps.push(DraftStep { action, group, resource, node, to, not_before_ms, after, cause });
         self.steps.len() - 1
     }
 
     /// Makes `step` wait for `first`.
-    pub(super) fn after(&mut self, step: usize, first: usize) {
+    pub(super) fn add_edge(&mut self, step: usize, first: usize) {
         if step != first && !self.steps[step].after.contains(&first) {
             self.steps[step].after.push(first);
         }
     }
 
     /// A group that cannot be live-migrated because its migration step is blocked by a dependency cycle.
-    pub(super) fn handed_over_in_a_circle(&self) -> Option<GroupIx> {
+    pub(super) fn find_migration_cycle(&self) -> Option<GroupIx> {
         if !self.steps.iter().any(|step| step.action == Action::Migrate) {
             return None;
         }
-        let pending = self.sorted().err()?;
-        let stuck =
-            self.steps.iter().zip(pending).find(|(step, pending)| step.action == Action::Migrate && *pending > 0);
+        let pending = self.sort_steps().err()?;
+        let stuck = self
+            .steps
+            .iter()
+            .zip(pending)
+            .find(|(step, pending)| step.action == Action::Migrate && *pending > 0);
         stuck.map(|(step, _)| step.group)
     }
 
     /// Sorts the steps topologically, keeping their order of creation where possible. If there is a cycle, the error
     /// holds the number of unfinished prerequisites of each step.
-    fn sorted(&self) -> Result<Vec<usize>, Vec<usize>> {
+    fn sort_steps(&self) -> Result<Vec<usize>, Vec<usize>> {
         let count = self.steps.len();
         let mut pending: Vec<usize> = self.steps.iter().map(|step| step.after.len()).collect();
         let mut waiting: Vec<Vec<usize>> = vec![Vec::new(); count];
@@ -134,26 +143,36 @@ impl<'a> Draft<'a> {
 
     /// Sorts the steps and assigns their ids.
     pub(super) fn finish(self, problem: &Problem<'_>, placement: &Placement) -> Vec<Step> {
-        let order = self.sorted().unwrap_or_else(|pending| {
-            panic!("steps form a dependency cycle:\n{}", self.stuck(problem, &pending))
+        let order = self.sort_steps().unwrap_or_else(|pending| {
+            panic!("steps form a dependency cycle:\n{}", self.describe_blocked_steps(problem, &pending))
         });
         let mut ids = vec![usize::MAX; order.len()];
         for (id, step) in order.iter().enumerate() {
             ids[*step] = id;
         }
-        order.into_iter().map(|step| self.step(problem, placement, step, &ids)).collect()
+        order.into_iter().map(|step| self.finalize_step(problem, placement, step, &ids)).collect()
     }
 
     /// Lists the blocked steps, for the message of a panic that should be unreachable.
-    fn stuck(&self, problem: &Problem<'_>, pending: &[usize]) -> String {
-        let stuck = self.steps.iter().enumerate().filter(|(step, _)| pending[*step] > 0).map(|(step, drafted)| {
-            let (group, node) = (problem.groups[drafted.group].name(), problem.nodes[drafted.node].name);
-            format!("{step} {} {group}/{:?} on {node} after {:?}", drafted.action, drafted.resource, drafted.after)
-        });
+    fn describe_blocked_steps(&self, problem: &Problem<'_>, pending: &[usize]) -> String {
+        let stuck =
+            self.steps.iter().enumerate().filter(|(step, _)| pending[*step] > 0).map(|(step, drafted)| {
+                let (group, node) = (problem.groups[drafted.group].name(), problem.nodes[drafted.node].name);
+                format!(
+                    "{step} {} {group}/{:?} on {node} after {:?}",
+                    drafted.action, drafted.resource, drafted.after
+                )
+            });
         stuck.collect::<Vec<_>>().join("\n")
     }
 
-    fn step(&self, problem: &Problem<'_>, placement: &Placement, step: usize, ids: &[usize]) -> Step {
+    fn finalize_step(
+        &self,
+        problem: &Problem<'_>,
+        placement: &Placement,
+        step: usize,
+        ids: &[usize],
+    ) -> Step {
         let drafted = &self.steps[step];
         let group = &problem.groups[drafted.group];
         let mut after: Vec<usize> = drafted.after.iter().map(|first| ids[*first]).collect();
@@ -167,13 +186,13 @@ impl<'a> Draft<'a> {
             to: drafted.to.map(|node| problem.nodes[node].name.clone()),
             not_before_ms: drafted.not_before_ms,
             after,
-            reason: report::because(
+            reason: report::describe_step_cause(
                 problem,
                 placement,
                 drafted.group,
                 drafted.node,
                 drafted.action,
-                drafted.because,
+                drafted.cause,
             ),
         }
     }

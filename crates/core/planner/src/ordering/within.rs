@@ -1,16 +1,16 @@
 //! The steps of one group: stops on the nodes that it leaves, starts on new nodes, and restarts where it stays.
 
-use super::continuity::{Continuity, Kept};
-use super::draft::{Because, Draft};
+use super::continuity::{Continuity, RetainedInstance};
+use super::draft::{Draft, StepCause};
 use crate::ids::{GroupIx, IndexVec, NodeIx, ResourceIx};
-use crate::placement::{Chosen, Placement, is_there};
+use crate::placement::{ChosenNode, Placement, is_available};
 use crate::plan::Action;
-use crate::problem::{Copy, Group, Problem, worn_resource};
+use crate::problem::{Group, Instance, Problem, restart_limit_reached};
 use crate::view::{State, Takeover};
 use model::desired::{OnFail, ResourceSpec};
 
 /// Adds the steps of a group.
-pub(super) fn steps<'a>(
+pub(super) fn add_group_steps<'a>(
     problem: &Problem<'a>,
     placement: &Placement,
     continuity: &Continuity,
@@ -23,79 +23,81 @@ pub(super) fn steps<'a>(
     }
     let places = &placement.choices[ix].places;
     if !draft.cold[ix]
-        && let Some((from, resource, to)) = migration(problem, ix, places)
+        && let Some((from, resource, to)) = find_live_migration(problem, ix, places)
     {
-        migrate(ix, from, resource, to, draft);
+        add_migration_steps(ix, from, resource, to, draft);
         return;
     }
-    if places.len() == group.copies.len() && places.iter().all(|at| rests(group, continuity, ix, *at)) {
+    if places.len() == group.instances.len()
+        && places.iter().all(|at| needs_no_steps(group, continuity, ix, *at))
+    {
         return;
     }
-    for instance in group.copies.iter().filter(|instance| instance.is_here()) {
+    for instance in group.instances.iter().filter(|instance| instance.is_present()) {
         let stays = places.iter().any(|at| at.node == instance.node);
-        if is_there(problem.nodes[instance.node].standing) {
-            down(problem, continuity, ix, instance, places, stays, draft);
+        if is_available(problem.nodes[instance.node].standing) {
+            add_stop_steps(problem, continuity, ix, instance, places, stays, draft);
         }
     }
     // A group must be down on every other node before it starts. The instances of a clone are independent.
     let gone: Vec<usize> = match group.is_clone() {
         true => Vec::new(),
-        false => draft.flows[ix].down_last.iter().map(|(_, step)| *step).collect(),
+        false => draft.bounds[ix].down_last.iter().map(|(_, step)| *step).collect(),
     };
     for at in places {
-        up(problem, continuity, ix, *at, &gone, draft);
+        add_start_steps(problem, continuity, ix, *at, &gone, draft);
     }
 }
 
 /// Whether an instance needs no steps: it is owned, has the right role, has no orphaned resources and keeps running.
-fn rests(group: &Group<'_>, continuity: &Continuity, ix: GroupIx, at: Chosen) -> bool {
-    let is_converged = |instance: &&Copy<'_>| {
+fn needs_no_steps(group: &Group<'_>, continuity: &Continuity, ix: GroupIx, at: ChosenNode) -> bool {
+    let is_converged = |instance: &&Instance<'_>| {
         let (is, may_be) = (instance.view.primary, instance.view.may_be_primary());
-        instance.view.owned && is == at.primary && may_be == at.primary && instance.strangers.is_empty()
+        instance.view.owned && is == at.primary && may_be == at.primary && instance.orphans.is_empty()
     };
-    continuity.kept(ix, at.node).is_some_and(|kept| kept.goes_on)
-        && group.on(at.node).filter(is_converged).is_some()
+    continuity.retained_on(ix, at.node).is_some_and(|kept| kept.keeps_running)
+        && group.instance_on(at.node).filter(is_converged).is_some()
 }
 
 /// Adds the demote, stop and release steps of an instance.
-fn down<'a>(
+fn add_stop_steps<'a>(
     problem: &Problem<'a>,
     continuity: &Continuity,
     ix: GroupIx,
-    instance: &Copy<'a>,
-    places: &[Chosen],
+    instance: &Instance<'a>,
+    places: &[ChosenNode],
     stays: bool,
     draft: &mut Draft<'a>,
 ) {
     let (group, node) = (&problem.groups[ix], instance.node);
-    let kept = continuity.kept(ix, node).filter(|_| stays);
+    let kept = continuity.retained_on(ix, node).filter(|_| stays);
     let cause = |resource: ResourceIx| match kept {
-        Some(kept) => kept.stopped(resource),
-        None => instance.states[resource].may_run().then_some(Because::Placed),
+        Some(kept) => kept.stop_cause(resource),
+        None => instance.states[resource].may_run().then_some(StepCause::Placement),
     };
     let mut stops = IndexVec::<ResourceIx, Option<usize>>::filled(group.spec.resources.len(), None);
     let mut steps: Vec<usize> = Vec::new();
-    for name in &instance.strangers {
-        steps.push(draft.add_of(Action::Stop, ix, *name, node, Because::Stranger));
+    for name in &instance.orphans {
+        steps.push(draft.add_step(Action::Stop, ix, *name, node, StepCause::Orphaned));
     }
     for (resource, spec) in group.resources().rev() {
         if let Some(cause) = cause(resource) {
             // A resource in an unknown state is probed, not stopped: on a node that never ran it there may be nothing
             // to stop, and its agent could take a long time to discover that.
             let step = match instance.states[resource] {
-                State::Unknown => draft.add_of(Action::Probe, ix, &spec.name, node, Because::Unknown),
-                _ => draft.add_of(Action::Stop, ix, &spec.name, node, cause),
+                State::Unknown => draft.add_step(Action::Probe, ix, &spec.name, node, StepCause::Unknown),
+                _ => draft.add_step(Action::Stop, ix, &spec.name, node, cause),
             };
             stops[resource] = Some(step);
             steps.push(step);
         }
     }
-    let stopped = if steps.len() > 1 { group.needs() } else { IndexVec::new(Vec::new()) };
+    let stopped = if steps.len() > 1 { group.dependencies() } else { IndexVec::new(Vec::new()) };
     for (resource, needs) in stopped.iter() {
         let Some(first) = stops[resource] else { continue };
         for before in needs.iter().flatten().copied().chain(group.addresses_before(resource)) {
             if let Some(then) = stops[before] {
-                draft.after(then, first);
+                draft.add_edge(then, first);
             }
         }
     }
@@ -104,92 +106,95 @@ fn down<'a>(
     let has_role = instance.view.primary || instance.view.chosen && !stays_primary;
     let demoted = has_role && (!stays_primary || !steps.is_empty());
     if demoted {
-        let stopped = kept.and_then(|kept| kept.first_stopped());
-        let cause = stopped.filter(|_| stays_primary).unwrap_or(Because::Placed);
-        let step = draft.add(Action::Demote, ix, node, cause);
+        let stopped = kept.and_then(|kept| kept.first_stop_cause());
+        let cause = stopped.filter(|_| stays_primary).unwrap_or(StepCause::Placement);
+        let step = draft.add_group_step(Action::Demote, ix, node, cause);
         for stop in &steps {
-            draft.after(*stop, step);
+            draft.add_edge(*stop, step);
         }
         steps.push(step);
     }
     if !stays && instance.view.owned {
-        let release = draft.add(Action::Release, ix, node, Because::Placed);
-        for step in ends(draft, &steps).1 {
-            draft.after(release, step);
+        let release = draft.add_group_step(Action::Release, ix, node, StepCause::Placement);
+        for step in step_bounds(draft, &steps).1 {
+            draft.add_edge(release, step);
         }
         steps.push(release);
     }
-    let (first, last) = ends(draft, &steps);
-    draft.flows[ix].down_first.extend(first.into_iter().map(|step| (node, step)));
-    draft.flows[ix].down_last.extend(last.into_iter().map(|step| (node, step)));
+    let (first, last) = step_bounds(draft, &steps);
+    draft.bounds[ix].down_first.extend(first.into_iter().map(|step| (node, step)));
+    draft.bounds[ix].down_last.extend(last.into_iter().map(|step| (node, step)));
 }
 
 /// Promotes the instance on a node, after its other steps and after every demotion in the group.
-fn promote<'a>(
+fn add_promote_step<'a>(
     problem: &Problem<'a>,
     ix: GroupIx,
     node: NodeIx,
     steps: &[usize],
     draft: &mut Draft<'a>,
 ) -> usize {
-    let promote = draft.add(Action::Promote, ix, node, Because::Placed);
-    draft.steps[promote].not_before_ms = primary_not_before(problem, &problem.groups[ix], node);
-    for step in ends(draft, steps).1 {
-        draft.after(promote, step);
+    let promote = draft.add_group_step(Action::Promote, ix, node, StepCause::Placement);
+    draft.steps[promote].not_before_ms = promotion_time_ms(problem, &problem.groups[ix], node);
+    for step in step_bounds(draft, steps).1 {
+        draft.add_edge(promote, step);
     }
     let demoted = |step: &&(NodeIx, usize)| draft.steps[step.1].action == Action::Demote;
     let demotions: Vec<usize> =
-        draft.flows[ix].down_first.iter().filter(demoted).map(|(_, step)| *step).collect();
+        draft.bounds[ix].down_first.iter().filter(demoted).map(|(_, step)| *step).collect();
     for step in demotions {
-        draft.after(promote, step);
+        draft.add_edge(promote, step);
     }
     promote
 }
 
 /// Adds the acquire, probe, start and promote steps on a chosen node.
-fn up<'a>(
+fn add_start_steps<'a>(
     problem: &Problem<'a>,
     continuity: &Continuity,
     ix: GroupIx,
-    at: Chosen,
+    at: ChosenNode,
     gone: &[usize],
     draft: &mut Draft<'a>,
 ) {
     let (group, node) = (&problem.groups[ix], at.node);
-    let instance = group.on(node);
-    let kept = continuity.kept(ix, node);
+    let instance = group.instance_on(node);
+    let kept = continuity.retained_on(ix, node);
     let mut steps: Vec<usize> = Vec::new();
     if instance.is_none_or(|instance| !instance.view.owned) {
-        let acquire = draft.add(Action::Acquire, ix, node, Because::Placed);
-        draft.steps[acquire].not_before_ms = not_before(problem, group, node);
+        let acquire = draft.add_group_step(Action::Acquire, ix, node, StepCause::Placement);
+        draft.steps[acquire].not_before_ms = takeover_time_ms(problem, group, node);
         steps.push(acquire);
     }
-    if let Some(unknown) = instance.filter(|instance| instance.states.values().any(|state| *state == State::Unknown)) {
-        let is_probed = |resource| kept.is_some_and(|kept| kept.stopped(resource).is_some());
+    if let Some(unknown) =
+        instance.filter(|instance| instance.states.values().any(|state| *state == State::Unknown))
+    {
+        let is_probed = |resource| kept.is_some_and(|kept| kept.stop_cause(resource).is_some());
         let all = unknown.states.iter().filter(|(_, state)| **state == State::Unknown);
         for (resource, _) in all.filter(|(resource, _)| !is_probed(*resource)) {
-            draft.add_of(Action::Probe, ix, &group.resource(resource).name, node, Because::Unknown);
+            draft.add_step(Action::Probe, ix, &group.resource(resource).name, node, StepCause::Unknown);
         }
         // A probe changes nothing and need not wait. A change of ownership must wait for the other nodes' stops.
         for (step, before) in steps.iter().flat_map(|step| gone.iter().map(move |before| (*step, *before))) {
-            draft.after(step, before);
+            draft.add_edge(step, before);
         }
         return;
     }
-    let starts = starts(problem, group, ix, node, instance, kept, draft);
+    let starts = start_resources(problem, group, ix, node, instance, kept, draft);
     let acquires = steps.clone();
-    let needs = if starts.values().any(Option::is_some) { group.needs() } else { IndexVec::new(Vec::new()) };
+    let needs =
+        if starts.values().any(Option::is_some) { group.dependencies() } else { IndexVec::new(Vec::new()) };
     for (resource, step) in starts.iter().filter_map(|(resource, step)| Some((resource, (*step)?))) {
         for any in &needs[resource] {
             // If an alternative is already running, do not wait. Otherwise wait for the first one that is started.
             let runs = |other: &ResourceIx| starts[*other].is_none() && is_up(instance, kept, *other);
             let starting = any.iter().find_map(|other| starts[*other]);
             if let Some(first) = starting.filter(|_| !any.iter().any(runs)) {
-                draft.after(step, first);
+                draft.add_edge(step, first);
             }
         }
         for first in group.addresses_before(resource).into_iter().filter_map(|address| starts[address]) {
-            draft.after(step, first);
+            draft.add_edge(step, first);
         }
         if draft.steps[step].after.is_empty() {
             draft.steps[step].after.extend(&acquires);
@@ -197,59 +202,60 @@ fn up<'a>(
         steps.push(step);
     }
     if at.primary && (instance.is_none_or(|instance| !instance.view.primary) || !steps.is_empty()) {
-        let promote = promote(problem, ix, node, &steps, draft);
+        let promote = add_promote_step(problem, ix, node, &steps, draft);
         steps.push(promote);
     }
-    let (first, last) = ends(draft, &steps);
-    let here = draft.flows[ix].down_last.iter().filter(|(on, _)| *on == node).map(|(_, step)| *step);
+    let (first, last) = step_bounds(draft, &steps);
+    let here = draft.bounds[ix].down_last.iter().filter(|(on, _)| *on == node).map(|(_, step)| *step);
     let before: Vec<usize> = here.chain(gone.iter().copied()).collect();
     for step in &first {
         for other in &before {
-            draft.after(*step, *other);
+            draft.add_edge(*step, *other);
         }
     }
-    draft.flows[ix].up_first.extend(first.into_iter().map(|step| (node, step)));
-    draft.flows[ix].up_last.extend(last.into_iter().map(|step| (node, step)));
+    draft.bounds[ix].up_first.extend(first.into_iter().map(|step| (node, step)));
+    draft.bounds[ix].up_last.extend(last.into_iter().map(|step| (node, step)));
 }
 
 /// Adds a start step for each resource that is not running and can be started.
-fn starts<'a>(
+fn start_resources<'a>(
     problem: &Problem<'a>,
     group: &Group<'a>,
     ix: GroupIx,
     node: NodeIx,
-    instance: Option<&Copy<'_>>,
-    kept: Option<&Kept>,
+    instance: Option<&Instance<'_>>,
+    kept: Option<&RetainedInstance>,
     draft: &mut Draft<'a>,
 ) -> IndexVec<ResourceIx, Option<usize>> {
     let mut starts = IndexVec::filled(group.spec.resources.len(), None);
-    let waiting = crate::problem::added::waiting(problem, group, node);
+    let waiting = crate::problem::added::waiting_resources(problem, group, node);
     for (resource, spec) in group.resources().filter(|(resource, _)| !waiting.contains(resource)) {
         let ignored = spec.policy.on_fail == OnFail::Ignore
             && instance.is_some_and(|instance| instance.states[resource] == State::Failed)
-            && kept.is_some_and(|kept| kept.stopped(resource).is_none());
-        let given_up = spec.policy.optional && worn_resource(problem, group, resource, node).is_some();
+            && kept.is_some_and(|kept| kept.stop_cause(resource).is_none());
+        let given_up =
+            spec.policy.optional && restart_limit_reached(problem, group, resource, node).is_some();
         if is_up(instance, kept, resource) || ignored || given_up || spec.policy.unmanaged {
             continue;
         }
-        let cause = match (kept.and_then(|kept| kept.stopped(resource)), instance) {
+        let cause = match (kept.and_then(|kept| kept.stop_cause(resource)), instance) {
             (Some(cause), _) => cause,
-            (None, Some(instance)) if instance.view.owned => Because::NotRunning,
-            _ => Because::Placed,
+            (None, Some(instance)) if instance.view.owned => StepCause::NotRunning,
+            _ => StepCause::Placement,
         };
-        starts[resource] = Some(draft.add_of(Action::Start, ix, &spec.name, node, cause));
+        starts[resource] = Some(draft.add_step(Action::Start, ix, &spec.name, node, cause));
     }
     starts
 }
 
 /// Whether a resource is running on a node and will not be stopped.
-fn is_up(instance: Option<&Copy<'_>>, kept: Option<&Kept>, resource: ResourceIx) -> bool {
-    instance.is_some_and(|instance| instance.states[resource].serves())
-        && kept.is_some_and(|kept| kept.stopped(resource).is_none())
+fn is_up(instance: Option<&Instance<'_>>, kept: Option<&RetainedInstance>, resource: ResourceIx) -> bool {
+    instance.is_some_and(|instance| instance.states[resource].is_serving())
+        && kept.is_some_and(|kept| kept.stop_cause(resource).is_none())
 }
 
 /// Returns the sources and the sinks among these steps, considering only the edges between them.
-fn ends(draft: &Draft<'_>, steps: &[usize]) -> (Vec<usize>, Vec<usize>) {
+fn step_bounds(draft: &Draft<'_>, steps: &[usize]) -> (Vec<usize>, Vec<usize>) {
     let waits = |step: &usize| draft.steps[*step].after.iter().any(|first| steps.contains(first));
     let is_waited_for = |step: &usize| steps.iter().any(|other| draft.steps[*other].after.contains(step));
     let first = steps.iter().copied().filter(|step| !waits(step)).collect();
@@ -257,20 +263,24 @@ fn ends(draft: &Draft<'_>, steps: &[usize]) -> (Vec<usize>, Vec<usize>) {
 }
 
 /// For a group that is not a clone: the time by which every lost node has certainly stopped it, in Unix milliseconds.
-fn not_before(problem: &Problem<'_>, group: &Group<'_>, to: NodeIx) -> Option<u64> {
-    let others = group.copies.iter().filter(|instance| !group.is_clone() && instance.node != to && instance.is_here());
-    others.filter_map(|instance| lease_end(problem, instance)).max()
+fn takeover_time_ms(problem: &Problem<'_>, group: &Group<'_>, to: NodeIx) -> Option<u64> {
+    let others = group
+        .instances
+        .iter()
+        .filter(|instance| !group.is_clone() && instance.node != to && instance.is_present());
+    others.filter_map(|instance| lease_expiry_ms(problem, instance)).max()
 }
 
 /// The time by which every lost primary has certainly given up that role, in Unix milliseconds.
-fn primary_not_before(problem: &Problem<'_>, group: &Group<'_>, to: NodeIx) -> Option<u64> {
-    let others = group.copies.iter().filter(|instance| instance.node != to && instance.view.may_be_primary());
-    others.filter_map(|instance| lease_end(problem, instance)).max()
+fn promotion_time_ms(problem: &Problem<'_>, group: &Group<'_>, to: NodeIx) -> Option<u64> {
+    let others =
+        group.instances.iter().filter(|instance| instance.node != to && instance.view.may_be_primary());
+    others.filter_map(|instance| lease_expiry_ms(problem, instance)).max()
 }
 
-fn lease_end(problem: &Problem<'_>, instance: &Copy<'_>) -> Option<u64> {
+fn lease_expiry_ms(problem: &Problem<'_>, instance: &Instance<'_>) -> Option<u64> {
     match instance.view.takeover {
-        _ if is_there(problem.nodes[instance.node].standing) => None,
+        _ if is_available(problem.nodes[instance.node].standing) => None,
         Takeover::At(at_ms) => Some(at_ms).filter(|at_ms| *at_ms > problem.now.unix_ms),
         Takeover::Now | Takeover::Never(_) => None,
     }
@@ -278,30 +288,38 @@ fn lease_end(problem: &Problem<'_>, instance: &Copy<'_>) -> Option<u64> {
 
 /// The source node, resource and target node of a live migration, if one is possible: the group consists of a single
 /// resource that supports it, that resource is online, and the source node is available.
-fn migration<'a>(
+fn find_live_migration<'a>(
     problem: &Problem<'a>,
     ix: GroupIx,
-    places: &[Chosen],
+    places: &[ChosenNode],
 ) -> Option<(NodeIx, &'a ResourceSpec, NodeIx)> {
     let group = &problem.groups[ix];
-    let ([to], [instance], [resource]) = (places, group.copies.as_slice(), group.spec.resources.as_slice()) else {
+    let ([to], [instance], [resource]) =
+        (places, group.instances.as_slice(), group.spec.resources.as_slice())
+    else {
         return None;
     };
     let is_supported = resource.policy.live_migration && !group.is_clone();
     let runs = instance.view.owned
-        && instance.strangers.is_empty()
+        && instance.orphans.is_empty()
         && instance.states.values().all(|state| *state == State::Online)
-        && is_there(problem.nodes[instance.node].standing);
+        && is_available(problem.nodes[instance.node].standing);
     (is_supported && runs && instance.node != to.node).then_some((instance.node, resource, to.node))
 }
 
-fn migrate<'a>(ix: GroupIx, from: NodeIx, resource: &'a ResourceSpec, to: NodeIx, draft: &mut Draft<'a>) {
-    let step = draft.add_of(Action::Migrate, ix, &resource.name, from, Because::Placed);
+fn add_migration_steps<'a>(
+    ix: GroupIx,
+    from: NodeIx,
+    resource: &'a ResourceSpec,
+    to: NodeIx,
+    draft: &mut Draft<'a>,
+) {
+    let step = draft.add_step(Action::Migrate, ix, &resource.name, from, StepCause::Placement);
     draft.steps[step].to = Some(to);
-    let release = draft.add(Action::Release, ix, from, Because::Placed);
-    draft.after(release, step);
-    let acquire = draft.add(Action::Acquire, ix, to, Because::Placed);
-    draft.after(acquire, release);
-    draft.flows[ix].up_first.push((to, step));
-    draft.flows[ix].up_last.push((to, acquire));
+    let release = draft.add_group_step(Action::Release, ix, from, StepCause::Placement);
+    draft.add_edge(release, step);
+    let acquire = draft.add_group_step(Action::Acquire, ix, to, StepCause::Placement);
+    draft.add_edge(acquire, release);
+    draft.bounds[ix].up_first.push((to, step));
+    draft.bounds[ix].up_last.push((to, acquire));
 }

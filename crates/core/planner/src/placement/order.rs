@@ -6,26 +6,27 @@
 
 use crate::ids::GroupIx;
 use crate::problem::{Group, Problem};
-use crate::sequence::{Link, sequence};
+use crate::sequence::{Edge, topological_order};
 
 /// All groups, in placement order.
-pub(super) fn order(problem: &Problem<'_>) -> Vec<GroupIx> {
+pub(super) fn placement_order(problem: &Problem<'_>) -> Vec<GroupIx> {
     let placeable = problem.groups.iter().filter(|(_, group)| group.frozen.is_none());
     let edges = placeable.flat_map(|(ix, group)| {
         // A lower-priority group that is not a dependency is placed later, even if this group refers to it.
-        let first = looks_at(group).filter(|other| problem.groups[*other].priority >= group.priority);
-        first.map(move |first| Link { first, then: ix, must: true })
+        let first =
+            referenced_groups(group).filter(|other| problem.groups[*other].priority >= group.priority);
+        first.map(move |first| Edge { first, then: ix, is_mandatory: true })
     });
-    sequence(problem.groups.len(), edges.collect(), |ix| {
+    topological_order(problem.groups.len(), edges.collect(), |ix| {
         let group = &problem.groups[ix];
         (group.frozen.is_none(), std::cmp::Reverse(group.priority))
     })
 }
 
 /// The groups whose placement affects the placement of this group.
-fn looks_at<'a>(group: &'a Group<'_>) -> impl Iterator<Item = GroupIx> + 'a {
+fn referenced_groups<'a>(group: &'a Group<'_>) -> impl Iterator<Item = GroupIx> + 'a {
     let needed = group.runs_with.iter().chain(group.start_after.iter().flatten());
     let near = group.near.iter().map(|(target, ..)| target);
-    let primaries = group.apart_from_primary.iter().map(|(other, _)| *other);
+    let primaries = group.never_with_primary.iter().map(|(other, _)| *other);
     needed.chain(near).map(|target| target.group).chain(primaries)
 }

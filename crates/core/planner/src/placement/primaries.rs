@@ -4,21 +4,21 @@
 //! once it is up, and the next plan promotes it. An eligible primary is kept, and so is an instance whose promotion is
 //! in progress, because the reported scores change during a promotion.
 
-use super::keys;
-use super::room::Room;
-use super::{Chosen, bars};
+use super::criteria;
+use super::pass::PlacementPass;
+use super::{ChosenNode, constraints};
 use crate::ids::GroupIx;
-use crate::problem::is_well;
+use crate::problem::is_acceptable;
 use crate::view::{State, Takeover};
-use model::desired::{OnFail, Place};
+use model::desired::{OnFail, SeparationScope};
 
 /// Marks the chosen nodes whose instances are to be primaries.
-pub(super) fn choose(pass: &Room<'_>, ix: GroupIx, places: &mut [Chosen]) {
+pub(super) fn choose_primaries(pass: &PlacementPass<'_>, ix: GroupIx, places: &mut [ChosenNode]) {
     let (problem, group) = (pass.problem, &pass.problem.groups[ix]);
     let wanted = group.clones.map_or(0, |clones| clones.primaries as usize);
     // A lost primary that may still be running counts toward the limit.
-    let lost = group.copies.iter().filter(|instance| {
-        let gone = !bars::is_there(problem.nodes[instance.node].standing);
+    let lost = group.instances.iter().filter(|instance| {
+        let gone = !constraints::is_available(problem.nodes[instance.node].standing);
         gone && instance.view.may_be_primary() && matches!(instance.view.takeover, Takeover::Never(_))
     });
     let wanted = wanted.saturating_sub(lost.count());
@@ -29,27 +29,31 @@ pub(super) fn choose(pass: &Room<'_>, ix: GroupIx, places: &mut [Chosen]) {
         .iter()
         .enumerate()
         .filter_map(|(index, at)| {
-            let instance = group.on(at.node)?;
-            let is_well = |(resource, state): (_, &_)| is_well(problem, group, resource, at.node, *state);
+            let instance = group.instance_on(at.node)?;
+            let is_well =
+                |(resource, state): (_, &_)| is_acceptable(problem, group, resource, at.node, *state);
             let runs = instance.states.iter().all(is_well);
             let must_demote = instance.states.iter().any(|(resource, state)| {
                 *state == State::Failed && group.resource(resource).policy.on_fail == OnFail::Demote
             });
-            let reported = instance.view.promotion.filter(|score| *score >= 0).or(instance.view.primary.then_some(0))?;
-            let configured =
-                problem.primary_worth(group, at.node).filter(|_| runs || (instance.view.primary && !must_demote))?;
+            let reported =
+                instance.view.promotion.filter(|score| *score >= 0).or(instance.view.primary.then_some(0))?;
+            let configured = problem
+                .primary_score(group, at.node)
+                .filter(|_| runs || (instance.view.primary && !must_demote))?;
             // A `never_with` group that was placed earlier excludes the node for the primary.
-            let conflicts = |(other, scope): &(GroupIx, Place)| {
-                pass.shares(*other, at.node, *scope) == bars::Presence::Fixed
+            let conflicts = |(other, scope): &(GroupIx, SeparationScope)| {
+                pass.presence_of(*other, at.node, *scope) == constraints::Presence::Placed
             };
-            if group.primary_apart.iter().any(conflicts) {
+            if group.primary_never_with.iter().any(conflicts) {
                 return None;
             }
             let has_role = instance.view.may_be_primary();
-            let is_kept = has_role && !group.mobile && pass.asked(ix).is_none();
-            let is_requested = pass.asked(ix) == Some(at.node);
-            let score = i64::from(reported) + i64::from(configured) + keys::followers(pass, ix, at.node);
-            let mask = keys::carries(pass, ix, at.node);
+            let is_kept = has_role && !group.may_fail_back && pass.feasible_move_target(ix).is_none();
+            let is_requested = pass.feasible_move_target(ix) == Some(at.node);
+            let score =
+                i64::from(reported) + i64::from(configured) + criteria::colocated_score(pass, ix, at.node);
+            let mask = criteria::colocation_mask(pass, ix, at.node);
             Some(((!mask, !is_requested, !is_kept, -score, !has_role, at.node), index))
         })
         .collect();

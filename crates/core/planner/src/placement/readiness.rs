@@ -1,6 +1,6 @@
 //! Finds the groups for which no node is ready. They are started on a best-effort basis on the least affected node.
 
-use super::bars::{self, Bar};
+use super::constraints::{self, Exclusion};
 use crate::ids::GroupIx;
 use crate::problem::Problem;
 use crate::view::Degree;
@@ -10,7 +10,10 @@ use model::desired::WhenNoneReady;
 /// is ready but full, and is not placed on a node that was never validated.
 pub(crate) fn mark(problem: &mut Problem<'_>, policy: WhenNoneReady) {
     let is_unvalidated = |degree: &Degree| *degree == Degree::NotReady;
-    let has_unvalidated = problem.nodes.iter().any(|(_, node)| node.not_ready.iter().any(|entry| is_unvalidated(&entry.degree)));
+    let has_unvalidated = problem
+        .nodes
+        .iter()
+        .any(|(_, node)| node.not_ready.iter().any(|entry| is_unvalidated(&entry.degree)));
     if policy == WhenNoneReady::Stay || !has_unvalidated {
         return;
     }
@@ -24,15 +27,17 @@ pub(crate) fn mark(problem: &mut Problem<'_>, policy: WhenNoneReady) {
 /// Evaluates the group as if it ran nowhere: the question is where it could be started, and the result must not change
 /// when a plan is executed.
 fn is_none_ready(problem: &Problem<'_>, ix: GroupIx) -> bool {
-    let exclusions = problem
-        .nodes
-        .places()
-        .map(|node| (bars::fixed(problem, ix, node, false), bars::degree(problem, ix, node, false)));
+    let exclusions = problem.nodes.indices().map(|node| {
+        (
+            constraints::static_exclusion(problem, ix, node, false),
+            constraints::readiness_degree(problem, ix, node, false),
+        )
+    });
     let mut has_fallback = false;
     for (exclusion, degree) in exclusions {
         match exclusion {
             None => return false,
-            Some(Bar::NotReady(..)) => has_fallback |= degree == Some(Degree::NotReady),
+            Some(Exclusion::NotReady(..)) => has_fallback |= degree == Some(Degree::NotReady),
             Some(_) => {}
         }
     }

@@ -1,26 +1,26 @@
 //! Placement of a group that runs on one node.
 
-use super::bars::{self, MakesRoom};
-use super::keys::{self, Key};
-use super::room::Room;
-use super::{Bar, Choice, Chosen, PlacementReason, Verdict};
+use super::constraints::{self, Displaces};
+use super::criteria::{self, RankKey};
+use super::pass::PlacementPass;
+use super::{Choice, ChosenNode, Exclusion, PlacementReason, Verdict};
 use crate::ids::{GroupIx, NodeIx};
-use crate::problem::failed_start;
+use crate::problem::has_failed_start;
 
 /// Chooses the best node for a group, or records why there is none.
-pub(super) fn choose(pass: &mut Room<'_>, ix: GroupIx) -> Choice {
-    let chosen = |node| vec![Chosen { node, primary: false }];
-    if let Some(node) = stays(pass, ix) {
-        return Choice { places: chosen(node), why: PlacementReason::Stays, weighed: Vec::new() };
+pub(super) fn place_single(pass: &mut PlacementPass<'_>, ix: GroupIx) -> Choice {
+    let chosen = |node| vec![ChosenNode { node, primary: false }];
+    if let Some(node) = uncontested_node(pass, ix) {
+        return Choice { places: chosen(node), reason: PlacementReason::Stays, verdicts: Vec::new() };
     }
-    let mut best: Option<(Key, NodeIx)> = None;
+    let mut best: Option<(RankKey, NodeIx)> = None;
     let mut ranked = Vec::new();
     let mut verdicts = Vec::with_capacity(pass.problem.nodes.len());
-    for node in pass.problem.nodes.places() {
-        match can_be(pass, ix, node) {
-            Err(exclusion) => verdicts.push((node, Verdict::Barred(exclusion))),
+    for node in pass.problem.nodes.indices() {
+        match check_constraints(pass, ix, node) {
+            Err(exclusion) => verdicts.push((node, Verdict::Excluded(exclusion))),
             Ok(displaces) => {
-                let key = keys::key(pass, ix, node, displaces);
+                let key = criteria::rank_key(pass, ix, node, displaces);
                 ranked.push((node, key));
                 if best.is_none_or(|(best_key, _)| key < best_key) {
                     best = Some((key, node));
@@ -30,49 +30,55 @@ pub(super) fn choose(pass: &mut Room<'_>, ix: GroupIx) -> Choice {
     }
     let departure = pass.current(ix).first().and_then(|place| {
         verdicts.iter().find_map(|(node, verdict)| match verdict {
-            Verdict::Barred(exclusion) if *node == place.node => Some((*node, *exclusion)),
+            Verdict::Excluded(exclusion) if *node == place.node => Some((*node, *exclusion)),
             _ => None,
         })
     });
     if let Some((node, exclusion)) = departure {
-        pass.leaves(ix, node, exclusion);
+        pass.record_departure(ix, node, exclusion);
     }
     let Some((best_key, node)) = best else {
-        return Choice { places: Vec::new(), why: PlacementReason::Nowhere, weighed: verdicts };
+        return Choice { places: Vec::new(), reason: PlacementReason::NoEligibleNode, verdicts };
     };
     verdicts.extend(ranked.into_iter().map(|(other, key)| match other == node {
         true => (other, Verdict::Chosen),
-        false => (other, Verdict::Less(best_key.differs(&key))),
+        false => (other, Verdict::Outranked(best_key.first_difference(&key))),
     }));
     verdicts.sort_unstable_by_key(|(node, _)| *node);
-    let kept = !pass.problem.groups[ix].mobile && pass.is_here(ix, node);
+    let kept = !pass.problem.groups[ix].may_fail_back && pass.is_currently_on(ix, node);
     Choice {
         places: chosen(node),
-        why: if kept { PlacementReason::Stays } else { PlacementReason::Best },
-        weighed: verdicts,
+        reason: if kept { PlacementReason::Stays } else { PlacementReason::Best },
+        verdicts,
     }
 }
 
 /// Checks all hard constraints for a group on a node.
-pub(super) fn can_be(pass: &Room<'_>, ix: GroupIx, node: NodeIx) -> Result<MakesRoom, Bar> {
-    match bars::fixed(pass.problem, ix, node, pass.is_here(ix, node)) {
+pub(super) fn check_constraints(
+    pass: &PlacementPass<'_>,
+    ix: GroupIx,
+    node: NodeIx,
+) -> Result<Displaces, Exclusion> {
+    match constraints::static_exclusion(pass.problem, ix, node, pass.is_currently_on(ix, node)) {
         Some(exclusion) => Err(exclusion),
-        None => bars::taken(pass, ix, node),
+        None => constraints::check_against_other_groups(pass, ix, node),
     }
 }
 
 /// Fast path: the group's current node, if its failback policy keeps it there and no higher-ranking criterion can
 /// favor another node.
-fn stays(pass: &Room<'_>, ix: GroupIx) -> Option<NodeIx> {
+fn uncontested_node(pass: &PlacementPass<'_>, ix: GroupIx) -> Option<NodeIx> {
     let (problem, group) = (pass.problem, &pass.problem.groups[ix]);
     let node = pass.current(ix).first()?.node;
-    let is_kept = !group.mobile && pass.asked(ix).is_none() && pass.focus != Some(ix);
-    let carries_all =
-        || group.carried.is_empty() || keys::carries(pass, ix, node) == keys::carries_all(problem, ix);
+    let is_kept = !group.may_fail_back && pass.feasible_move_target(ix).is_none() && pass.focus != Some(ix);
+    let carries_all = || {
+        group.colocated.is_empty()
+            || criteria::colocation_mask(pass, ix, node) == criteria::full_colocation_mask(problem, ix)
+    };
     let is_fine = is_kept
         && !pass.is_leaving(ix, node)
-        && bars::taken(pass, ix, node) == Ok(MakesRoom(false))
-        && !failed_start(problem, group, node)
+        && constraints::check_against_other_groups(pass, ix, node) == Ok(Displaces(false))
+        && !has_failed_start(problem, group, node)
         && carries_all();
     is_fine.then_some(node)
 }

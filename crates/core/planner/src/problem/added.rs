@@ -7,34 +7,41 @@ use std::collections::BTreeSet;
 
 /// The readiness problem that blocks an added resource on a node. `None` if there is none, or if the rest of the group
 /// is not running there either.
-pub(crate) fn obstacle<'a>(
+pub(crate) fn blocking_problem<'a>(
     problem: &Problem<'a>,
     group: &Group<'_>,
     resource: ResourceIx,
     node: NodeIx,
 ) -> Option<&'a NotReady> {
-    let (added, instance) = (group.view.added.get(problem.nodes[node].name)?, group.on(node)?);
+    let (added, instance) = (group.view.added.get(problem.nodes[node].name)?, group.instance_on(node)?);
     let spec = group.resource(resource);
     let mut earlier = group.resources().filter(|(_, other)| !added.contains(&other.name));
-    let is_running = earlier.all(|(ix, _)| super::is_well(problem, group, ix, node, instance.states[ix]));
-    if !is_running || !added.contains(&spec.name) || instance.states[resource].serves() {
+    let is_running =
+        earlier.all(|(ix, _)| super::is_acceptable(problem, group, ix, node, instance.states[ix]));
+    if !is_running || !added.contains(&spec.name) || instance.states[resource].is_serving() {
         return None;
     }
     let mut reasons = problem.nodes[node].not_ready.iter();
-    reasons.find(|reason| reason.degree == Degree::Unable && reason.concerns(group.name(), spec))
+    reasons.find(|reason| reason.degree == Degree::Unable && reason.applies_to(group.name(), spec))
 }
 
 /// The resources that are not started on a node: those with a [`blocking_problem`], and their stopped dependents.
-pub(crate) fn waiting(problem: &Problem<'_>, group: &Group<'_>, node: NodeIx) -> BTreeSet<ResourceIx> {
+pub(crate) fn waiting_resources(
+    problem: &Problem<'_>,
+    group: &Group<'_>,
+    node: NodeIx,
+) -> BTreeSet<ResourceIx> {
     let resources = group.resources().map(|(ix, _)| ix);
     let mut waiting: BTreeSet<_> =
-        resources.filter(|ix| obstacle(problem, group, *ix, node).is_some()).collect();
-    let Some(instance) = group.on(node).filter(|_| !waiting.is_empty()) else { return waiting };
-    let needs = group.needs();
+        resources.filter(|ix| blocking_problem(problem, group, *ix, node).is_some()).collect();
+    let Some(instance) = group.instance_on(node).filter(|_| !waiting.is_empty()) else { return waiting };
+    let needs = group.dependencies();
     loop {
-        let is_unmet =
-            |any_of: &Vec<ResourceIx>| !any_of.is_empty() && any_of.iter().all(|other| waiting.contains(other));
-        let mut stopped = needs.iter().filter(|(ix, _)| !waiting.contains(ix) && !instance.states[*ix].serves());
+        let is_unmet = |any_of: &Vec<ResourceIx>| {
+            !any_of.is_empty() && any_of.iter().all(|other| waiting.contains(other))
+        };
+        let mut stopped =
+            needs.iter().filter(|(ix, _)| !waiting.contains(ix) && !instance.states[*ix].is_serving());
         let Some((next, _)) = stopped.find(|(_, needs)| needs.iter().any(is_unmet)) else { return waiting };
         waiting.insert(next);
     }

@@ -1,23 +1,24 @@
 //! Builds the problem by resolving every name in the configuration and the view.
 
-use super::group::{Aim, Copy, Frozen, Group};
-use super::{Node, Problem, circles, times};
+use super::group::{FreezeReason, Group, GroupTarget, Instance};
+use super::{Node, Problem, cycles, times};
 use crate::ids::{GroupIx, IndexVec, NodeIx};
-use crate::view::{GroupView, NodeView, Standing, State, View};
+use crate::view::{GroupView, NodeAvailability, NodeView, State, View};
 use model::desired::{
-    AnyOf, ClusterSpec, FoundTwice, GroupSpec, Limit, OnFail, Place, ResourceSpec, SCORE_MAX, Score, Target,
+    AnyOf, ClusterSpec, FailureLimit, GroupSpec, MultipleActivePolicy, OnFail, ResourceSpec, SCORE_MAX,
+    Score, SeparationScope, Target,
 };
 use model::{GroupName, NodeName, ResourceName};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The failover window if the limit allows none and therefore has no window. This is the default of Windows clusters.
-const FAILOVERS_WITHIN_MS: u64 = 6 * 3_600_000;
+const DEFAULT_FAILOVER_WINDOW_MS: u64 = 6 * 3_600_000;
 
 /// The score for sharing a location with an `anti_affinity` group. It outweighs every preference, so the groups share
 /// a location only if there is no alternative.
-const ANTI_AFFINITY: Score = -SCORE_MAX;
+const ANTI_AFFINITY_SCORE: Score = -SCORE_MAX;
 
-static NOTHING_KNOWN: GroupView = GroupView {
+static EMPTY_GROUP_VIEW: GroupView = GroupView {
     wanted_offline: false,
     maintenance: false,
     asked: None,
@@ -30,14 +31,14 @@ static NOTHING_KNOWN: GroupView = GroupView {
 };
 
 /// Lookup tables from names to indices.
-struct Names<'a> {
+struct NameIndex<'a> {
     nodes: BTreeMap<&'a NodeName, NodeIx>,
     /// Sorted by name.
     groups: &'a [&'a str],
     measures: &'a [&'a str],
 }
 
-impl Names<'_> {
+impl NameIndex<'_> {
     fn group(&self, name: &GroupName) -> Option<GroupIx> {
         self.groups.binary_search(&name.as_str()).ok().map(GroupIx)
     }
@@ -46,13 +47,13 @@ impl Names<'_> {
         self.measures.binary_search(&name).ok()
     }
 
-    fn aim(&self, target: &Target) -> Option<Aim> {
-        self.group(&target.group).map(|group| Aim { group, primary: target.primary })
+    fn resolve_target(&self, target: &Target) -> Option<GroupTarget> {
+        self.group(&target.group).map(|group| GroupTarget { group, primary: target.primary })
     }
 }
 
 /// Builds the problem from a configuration and a view.
-pub(crate) fn build<'a>(spec: &'a ClusterSpec, view: &'a View) -> Problem<'a> {
+pub(crate) fn build_problem<'a>(spec: &'a ClusterSpec, view: &'a View) -> Problem<'a> {
     let mut sorted: Vec<&GroupSpec> = spec.groups.iter().collect();
     sorted.sort_by(|left, right| left.name.cmp(&right.name));
     sorted.dedup_by(|left, right| left.name == right.name);
@@ -61,8 +62,8 @@ pub(crate) fn build<'a>(spec: &'a ClusterSpec, view: &'a View) -> Problem<'a> {
     measures.sort_unstable();
     measures.dedup();
     let groups: Vec<&str> = sorted.iter().map(|group| group.name.as_str()).collect();
-    let nodes = nodes(spec, view, &groups, &measures);
-    let names = Names {
+    let nodes = build_nodes(spec, view, &groups, &measures);
+    let names = NameIndex {
         nodes: nodes.iter().enumerate().map(|(ix, node)| (node.name, NodeIx(ix))).collect(),
         groups: &groups,
         measures: &measures,
@@ -80,12 +81,12 @@ pub(crate) fn build<'a>(spec: &'a ClusterSpec, view: &'a View) -> Problem<'a> {
     let groups = sorted.iter().map(|group| {
         while known.next_if(|(name, _)| **name < group.name).is_some() {}
         let known =
-            known.next_if(|(name, _)| **name == group.name).map_or(&NOTHING_KNOWN, |(_, known)| known);
+            known.next_if(|(name, _)| **name == group.name).map_or(&EMPTY_GROUP_VIEW, |(_, known)| known);
         build_group(&problem, &names, group, known, view.old_defaults)
     });
     problem.groups = IndexVec::new(groups.collect());
-    relate(&mut problem);
-    empty_nodes(&mut problem);
+    derive_relations(&mut problem);
+    mark_drained_nodes(&mut problem);
     let known = |list: &Vec<GroupName>| list.iter().filter_map(|name| names.group(name)).collect();
     problem.one_at_a_time = spec.one_at_a_time.iter().map(known).collect();
     problem
@@ -93,7 +94,12 @@ pub(crate) fn build<'a>(spec: &'a ClusterSpec, view: &'a View) -> Problem<'a> {
 
 /// The members, followed by former members that still have an instance. The latter count as down, so that their groups
 /// are taken over under the same rules.
-fn nodes<'a>(spec: &'a ClusterSpec, view: &'a View, groups: &[&str], measures: &[&str]) -> Vec<Node<'a>> {
+fn build_nodes<'a>(
+    spec: &'a ClusterSpec,
+    view: &'a View,
+    groups: &[&str],
+    measures: &[&str],
+) -> Vec<Node<'a>> {
     let of_file: BTreeMap<_, _> = spec.nodes.iter().map(|node| (&node.name, node)).collect();
     let mut domains = BTreeMap::new();
     let node = |node: &'a NodeView| {
@@ -110,7 +116,7 @@ fn nodes<'a>(spec: &'a ClusterSpec, view: &'a View, groups: &[&str], measures: &
             attributes: of_file.chain(&node.attributes).map(|(key, value)| (&**key, &**value)).collect(),
             capacity: measures.iter().map(|key| configured?.capacity.get(*key).copied()).collect(),
             not_ready: &node.not_ready,
-            emptied_by: None,
+            drained_by: None,
         }
     };
     let mut nodes: Vec<Node<'a>> = view.nodes.iter().map(node).collect();
@@ -122,35 +128,40 @@ fn nodes<'a>(spec: &'a ClusterSpec, view: &'a View, groups: &[&str], measures: &
         copies.map(|instance| &instance.node).filter(|name| !members.contains(name)).collect();
     nodes.extend(gone.into_iter().enumerate().map(|(offset, name)| Node {
         name,
-        standing: Standing::Down,
+        standing: NodeAvailability::Down,
         domain: domains.len() + offset,
         attributes: BTreeMap::new(),
         capacity: vec![None; measures.len()],
         not_ready: &[],
-        emptied_by: None,
+        drained_by: None,
     }));
     nodes
 }
 
-fn with_span(limit: Limit) -> Limit {
-    let within_ms = if limit.within_ms == 0 { FAILOVERS_WITHIN_MS } else { limit.within_ms };
-    Limit { within_ms, ..limit }
+fn with_default_window(limit: FailureLimit) -> FailureLimit {
+    let within_ms = if limit.within_ms == 0 { DEFAULT_FAILOVER_WINDOW_MS } else { limit.within_ms };
+    FailureLimit { within_ms, ..limit }
 }
 
 fn build_group<'a>(
     problem: &Problem<'a>,
-    names: &Names<'_>,
+    names: &NameIndex<'_>,
     spec: &'a GroupSpec,
     view: &'a GroupView,
     old_defaults: bool,
 ) -> Group<'a> {
     let policy = &spec.policy;
-    let copies = copies(names, spec, view);
-    let near = policy.near.iter().filter_map(|(to, score)| Some((names.aim(to)?, *score, Place::Node)));
+    let copies = build_instances(names, spec, view);
+    let near = policy
+        .near
+        .iter()
+        .filter_map(|(to, score)| Some((names.resolve_target(to)?, *score, SeparationScope::Node)));
     let avoided = spec.anti_affinity.iter().filter_map(|name| names.group(name));
-    let avoided = avoided.map(|group| (Aim { group, primary: false }, ANTI_AFFINITY, policy.apart_by));
-    let alternatives = |any_of: &AnyOf<Target>| any_of.names().iter().filter_map(|to| names.aim(to)).collect();
-    let never_with = |primary: bool| -> Vec<(GroupIx, Place)> {
+    let avoided =
+        avoided.map(|group| (GroupTarget { group, primary: false }, ANTI_AFFINITY_SCORE, policy.apart_by));
+    let alternatives =
+        |any_of: &AnyOf<Target>| any_of.names().iter().filter_map(|to| names.resolve_target(to)).collect();
+    let never_with = |primary: bool| -> Vec<(GroupIx, SeparationScope)> {
         let targets = policy.never_with.iter().filter(|to| to.primary == primary);
         targets.filter_map(|to| Some((names.group(&to.group)?, policy.apart_by))).collect()
     };
@@ -160,124 +171,128 @@ fn build_group<'a>(
         spec,
         view,
         priority: policy.priority,
-        runs_with: policy.runs_with.iter().filter_map(|to| names.aim(to)).collect(),
-        apart: never_with(false),
-        apart_from_primary: never_with(true),
-        primary_apart: Vec::new(),
+        runs_with: policy.runs_with.iter().filter_map(|to| names.resolve_target(to)).collect(),
+        never_with: never_with(false),
+        never_with_primary: never_with(true),
+        primary_never_with: Vec::new(),
         near: near.chain(avoided).collect(),
         start_after: policy.start_after.iter().map(alternatives).collect(),
         prefer_after: policy.prefer_after.iter().filter_map(|name| names.group(name)).collect(),
-        carried: Vec::new(),
+        colocated: Vec::new(),
         uses: policy.uses.iter().filter_map(|(key, n)| Some((names.measure(key)?, *n))).collect(),
         clones: policy.clones,
-        mobile: times::may_return(spec.failback, &problem.now),
-        asked: view.asked.as_ref().and_then(|node| names.nodes.get(node).copied()),
+        may_fail_back: times::is_failback_allowed(spec.failback, &problem.now),
+        move_target: view.asked.as_ref().and_then(|node| names.nodes.get(node).copied()),
         frozen: None,
-        failovers: policy.failovers.map(with_span),
-        copies,
+        failover_limit: policy.failovers.map(with_default_window),
+        instances: copies,
     };
-    group.frozen = frozen(problem, &group);
-    if group.copies.iter().any(|instance| is_unknown(problem, instance)) {
+    group.frozen = freeze_reason(problem, &group);
+    if group.instances.iter().any(|instance| is_unknown(problem, instance)) {
         // Probe first: do not move a group away from a node on which it may be healthy.
-        group.mobile = false;
-        group.asked = None;
+        group.may_fail_back = false;
+        group.move_target = None;
     }
     group
 }
 
 /// Whether an available node owns the instance and has not yet reported the state of all its resources.
-fn is_unknown(problem: &Problem<'_>, instance: &Copy<'_>) -> bool {
-    let is_available = crate::placement::is_there(problem.nodes[instance.node].standing);
+fn is_unknown(problem: &Problem<'_>, instance: &Instance<'_>) -> bool {
+    let is_available = crate::placement::is_available(problem.nodes[instance.node].standing);
     is_available && instance.is_unknown()
 }
 
-fn copies<'a>(names: &Names<'_>, spec: &GroupSpec, view: &'a GroupView) -> Vec<Copy<'a>> {
-    let instance = |instance: &'a crate::view::CopyView| {
+fn build_instances<'a>(names: &NameIndex<'_>, spec: &GroupSpec, view: &'a GroupView) -> Vec<Instance<'a>> {
+    let instance = |instance: &'a crate::view::InstanceView| {
         let node = *names.nodes.get(&instance.node)?;
-        let state = |resource: &ResourceSpec| instance.resources.get(&resource.name).copied().unwrap_or(State::Offline);
+        let state = |resource: &ResourceSpec| {
+            instance.resources.get(&resource.name).copied().unwrap_or(State::Offline)
+        };
         let states: Vec<State> = spec.resources.iter().map(state).collect();
         // Fast path: there are no orphans if the configured resources account for all that may be running.
         let runs = |states: &mut dyn Iterator<Item = &State>| states.filter(|state| state.may_run()).count();
         let strangers = match runs(&mut instance.resources.values()) == runs(&mut states.iter()) {
             true => Vec::new(),
-            false => strangers(spec, instance),
+            false => find_orphans(spec, instance),
         };
-        Some(Copy { node, view: instance, states: IndexVec::new(states), strangers })
+        Some(Instance { node, view: instance, states: IndexVec::new(states), orphans: strangers })
     };
     view.copies.iter().filter_map(instance).collect()
 }
 
 /// The resources that may be running but are no longer in the configuration.
-fn strangers<'a>(spec: &GroupSpec, instance: &'a crate::view::CopyView) -> Vec<&'a ResourceName> {
+fn find_orphans<'a>(spec: &GroupSpec, instance: &'a crate::view::InstanceView) -> Vec<&'a ResourceName> {
     let known = |name: &ResourceName| spec.resources.iter().any(|resource| resource.name == *name);
     let orphans = instance.resources.iter().filter(|(name, state)| state.may_run() && !known(name));
     orphans.map(|(name, _)| name).collect()
 }
 
 /// The reason why the cluster must take no action on a group, if there is one.
-fn frozen(problem: &Problem<'_>, group: &Group<'_>) -> Option<Frozen> {
+fn freeze_reason(problem: &Problem<'_>, group: &Group<'_>) -> Option<FreezeReason> {
     if problem.maintenance {
-        return Some(Frozen::Cluster);
+        return Some(FreezeReason::Cluster);
     }
     if group.view.maintenance {
-        return Some(Frozen::Maintenance);
+        return Some(FreezeReason::Maintenance);
     }
     if group.spec.policy.unmanaged {
-        return Some(Frozen::Unmanaged);
+        return Some(FreezeReason::Unmanaged);
     }
-    for instance in &group.copies {
+    for instance in &group.instances {
         // A failed stop on a lost node does not freeze the group: the takeover rules for that node apply instead.
-        let is_available = crate::placement::is_there(problem.nodes[instance.node].standing);
+        let is_available = crate::placement::is_available(problem.nodes[instance.node].standing);
         for (ix, state) in instance.states.iter().filter(|_| is_available) {
             let policy = &group.resource(ix).policy;
             if policy.unmanaged && state.may_run() {
-                return Some(Frozen::UnmanagedResource(ix, instance.node));
+                return Some(FreezeReason::UnmanagedResource(ix, instance.node));
             }
             match (state, policy.on_fail) {
-                (State::StopFailed, _) => return Some(Frozen::StopFailed(ix, instance.node)),
-                (State::Failed, OnFail::Block) => return Some(Frozen::Blocked(ix, instance.node)),
+                (State::StopFailed, _) => return Some(FreezeReason::StopFailed(ix, instance.node)),
+                (State::Failed, OnFail::Block) => return Some(FreezeReason::Blocked(ix, instance.node)),
                 _ => {}
             }
         }
     }
-    let running = group.copies.iter().filter(|instance| instance.may_run()).count();
-    let twice = !group.is_clone() && running > 1 && group.spec.policy.found_twice == FoundTwice::Block;
+    let running = group.instances.iter().filter(|instance| instance.may_run()).count();
+    let twice =
+        !group.is_clone() && running > 1 && group.spec.policy.found_twice == MultipleActivePolicy::Block;
     // During a move the group may still be stopping on its old node. It counts as found twice only if it is serving on
     // two available nodes.
-    let serves = |instance: &&Copy<'_>| {
-        let is_available = crate::placement::is_there(problem.nodes[instance.node].standing);
-        is_available && instance.states.values().any(|state| state.serves())
+    let serves = |instance: &&Instance<'_>| {
+        let is_available = crate::placement::is_available(problem.nodes[instance.node].standing);
+        is_available && instance.states.values().any(|state| state.is_serving())
     };
-    (twice && group.copies.iter().filter(serves).count() > 1).then_some(Frozen::FoundTwice)
+    (twice && group.instances.iter().filter(serves).count() > 1).then_some(FreezeReason::FoundTwice)
 }
 
 /// Derives the relations between groups: breaks dependency cycles, adds the reverse edges of `never_with` and
 /// `runs_with`, and lets dependencies inherit the priority of their dependents.
-fn relate(problem: &mut Problem<'_>) {
-    let edges_of = |ix: usize| problem.groups[GroupIx(ix)].start_after.iter().flatten().map(|aim| aim.group.0);
-    for (dependent, dependency) in circles::closing(problem.groups.len(), edges_of) {
+fn derive_relations(problem: &mut Problem<'_>) {
+    let edges_of =
+        |ix: usize| problem.groups[GroupIx(ix)].start_after.iter().flatten().map(|aim| aim.group.0);
+    for (dependent, dependency) in cycles::find_back_edges(problem.groups.len(), edges_of) {
         for any_of in &mut problem.groups[GroupIx(dependent)].start_after {
             any_of.retain(|aim| aim.group.0 != dependency);
         }
     }
-    let indices: Vec<GroupIx> = problem.groups.places().collect();
+    let indices: Vec<GroupIx> = problem.groups.indices().collect();
     for ix in &indices {
-        for (other, place) in problem.groups[*ix].apart.clone() {
-            if !problem.groups[other].apart.contains(&(*ix, place)) {
-                problem.groups[other].apart.push((*ix, place));
+        for (other, place) in problem.groups[*ix].never_with.clone() {
+            if !problem.groups[other].never_with.contains(&(*ix, place)) {
+                problem.groups[other].never_with.push((*ix, place));
             }
         }
-        for (other, place) in problem.groups[*ix].apart_from_primary.clone() {
-            problem.groups[other].primary_apart.push((*ix, place));
+        for (other, place) in problem.groups[*ix].never_with_primary.clone() {
+            problem.groups[other].primary_never_with.push((*ix, place));
         }
         for aim in problem.groups[*ix].runs_with.clone() {
-            problem.groups[aim.group].carried.push(*ix);
+            problem.groups[aim.group].colocated.push(*ix);
         }
     }
     // Drop affinities to colocated groups: they follow this group anyway, so it would chase or flee them indefinitely.
     for ix in &indices {
         let near = std::mem::take(&mut problem.groups[*ix].near);
-        let stays = near.into_iter().filter(|(aim, ..)| !follows(problem, aim.group, *ix));
+        let stays = near.into_iter().filter(|(aim, ..)| !is_colocated_with(problem, aim.group, *ix));
         problem.groups[*ix].near = stays.collect();
     }
     // In order of descending priority, raise each dependency to the priority of its dependent. Each group is raised at
@@ -302,7 +317,7 @@ fn relate(problem: &mut Problem<'_>) {
 }
 
 /// Whether `group` must run with `other`, directly or through a chain of `runs_with`.
-fn follows(problem: &Problem<'_>, group: GroupIx, other: GroupIx) -> bool {
+fn is_colocated_with(problem: &Problem<'_>, group: GroupIx, other: GroupIx) -> bool {
     let mut queue = vec![group];
     let mut next = 0;
     while let Some(current) = queue.get(next).copied() {
@@ -320,22 +335,22 @@ fn follows(problem: &Problem<'_>, group: GroupIx, other: GroupIx) -> bool {
 }
 
 /// Marks the nodes that are drained by a failure with `on_fail = "drain"`, until that failure expires.
-fn empty_nodes(problem: &mut Problem<'_>) {
+fn mark_drained_nodes(problem: &mut Problem<'_>) {
     let mut drained = Vec::new();
     for (ix, group) in problem.groups.iter().filter(|(_, group)| !group.view.failures.is_empty()) {
         for failure in &group.view.failures {
             let drains = group
                 .resources()
                 .find(|(_, spec)| spec.policy.on_fail == OnFail::Drain && spec.name == failure.resource);
-            let node = problem.node(&failure.node);
+            let node = problem.node_index(&failure.node);
             if let (Some((resource, _)), Some(node)) = (drains, node)
-                && super::failures::worn_resource(problem, group, resource, node).is_some()
+                && super::failures::restart_limit_reached(problem, group, resource, node).is_some()
             {
                 drained.push((node, ix));
             }
         }
     }
     for (node, ix) in drained {
-        problem.nodes[node].emptied_by = Some(ix);
+        problem.nodes[node].drained_by = Some(ix);
     }
 }

@@ -7,32 +7,35 @@ use model::desired::{OnFail, ResourceSpec};
 
 /// A resource has failed on a node more often than its policy tolerates.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Worn {
+pub(crate) struct RestartLimitReached {
     pub(crate) resource: ResourceIx,
     /// The number of failures within the restart window.
     pub(crate) failures: u32,
     /// When the oldest failure expires or the next retry is due, in Unix milliseconds.
     pub(crate) until_ms: u64,
     /// `until_ms` is the time of a retry, which happens although the failures have not expired.
-    pub(crate) is_tried_again: bool,
+    pub(crate) is_retry: bool,
 }
 
 /// The minimum and maximum retry delay if the configuration sets no limit. Between these bounds, the delay equals the
 /// duration of the current series of failures.
-const PAUSE_MS: (u64, u64) = (2_000, 300_000);
+const RETRY_DELAY_RANGE_MS: (u64, u64) = (2_000, 300_000);
 
 /// The number of unexpired failures of a resource on a node, and the expiry time of the oldest.
-fn counted(
+fn count_unexpired(
     problem: &Problem<'_>,
     group: &Group<'_>,
     resource: ResourceIx,
     node: NodeIx,
 ) -> Option<(u32, u64)> {
     let (name, node) = (&group.resource(resource).name, problem.nodes[node].name);
-    let within_ms = span_ms(group, resource);
+    let within_ms = failure_window_ms(group, resource);
     let now_ms = problem.now.unix_ms;
-    let matching = group.view.failures.iter().filter(|failure| failure.resource == *name && failure.node == *node);
-    let unexpired = matching.map(|failure| failure.at_ms.saturating_add(within_ms)).filter(|expiry_ms| *expiry_ms > now_ms);
+    let matching =
+        group.view.failures.iter().filter(|failure| failure.resource == *name && failure.node == *node);
+    let unexpired = matching
+        .map(|failure| failure.at_ms.saturating_add(within_ms))
+        .filter(|expiry_ms| *expiry_ms > now_ms);
     unexpired.fold(None, |found, expiry_ms| match found {
         None => Some((1, expiry_ms)),
         Some((count, first)) => Some((count + 1, first.min(expiry_ms))),
@@ -40,42 +43,47 @@ fn counted(
 }
 
 /// The time after which a failure expires. A limit that tolerates no failure has no window, so the default applies.
-fn span_ms(group: &Group<'_>, resource: ResourceIx) -> u64 {
-    match group.restarts(resource).within_ms {
-        0 => super::RESTARTS.within_ms,
+fn failure_window_ms(group: &Group<'_>, resource: ResourceIx) -> u64 {
+    match group.restart_limit(resource).within_ms {
+        0 => super::DEFAULT_RESTART_LIMIT.within_ms,
         within_ms => within_ms,
     }
 }
 
 /// The restart limit that currently excludes a node for a group, if there is one.
-pub(crate) fn worn(problem: &Problem<'_>, group: GroupIx, node: NodeIx) -> Option<Worn> {
+pub(crate) fn group_restart_limit_reached(
+    problem: &Problem<'_>,
+    group: GroupIx,
+    node: NodeIx,
+) -> Option<RestartLimitReached> {
     let group = &problem.groups[group];
     if group.view.failures.is_empty() {
         return None;
     }
     // Past failures are no reason to stop a resource that is now running on this node.
-    let runs = |ix: ResourceIx| group.on(node).is_some_and(|instance| instance.states[ix].serves());
+    let runs =
+        |ix: ResourceIx| group.instance_on(node).is_some_and(|instance| instance.states[ix].is_serving());
     let of = |(ix, _): (ResourceIx, _)| {
-        let exceeded = worn_resource(problem, group, ix, node).filter(|_| !runs(ix))?;
-        until_next_try(problem, group, node, exceeded)
+        let exceeded = restart_limit_reached(problem, group, ix, node).filter(|_| !runs(ix))?;
+        apply_retry_delay(problem, group, node, exceeded)
     };
     group.resources().filter(|(_, spec)| !spec.policy.optional && !spec.policy.unmanaged).find_map(of)
 }
 
 /// The restart limit that one resource has currently exceeded on a node, if any.
-pub(crate) fn worn_resource(
+pub(crate) fn restart_limit_reached(
     problem: &Problem<'_>,
     group: &Group<'_>,
     resource: ResourceIx,
     node: NodeIx,
-) -> Option<Worn> {
+) -> Option<RestartLimitReached> {
     let tolerated = match group.resource(resource).policy.on_fail {
-        OnFail::Restart | OnFail::Demote => group.restarts(resource).max,
+        OnFail::Restart | OnFail::Demote => group.restart_limit(resource).max,
         OnFail::Failover | OnFail::Drain => 0,
         OnFail::Ignore | OnFail::Stop | OnFail::Block => return None,
     };
-    let (failures, until_ms) = counted(problem, group, resource, node)?;
-    let exceeded = Worn { resource, failures, until_ms, is_tried_again: false };
+    let (failures, until_ms) = count_unexpired(problem, group, resource, node)?;
+    let exceeded = RestartLimitReached { resource, failures, until_ms, is_retry: false };
     (failures > tolerated).then_some(exceeded)
 }
 
@@ -84,41 +92,54 @@ pub(crate) fn worn_resource(
 pub(crate) fn is_retried(problem: &Problem<'_>, group: &Group<'_>, node: NodeIx) -> bool {
     !group.view.failures.is_empty()
         && group.resources().any(|(ix, spec)| {
-            !spec.policy.optional && !spec.policy.unmanaged && worn_resource(problem, group, ix, node).is_some()
+            !spec.policy.optional
+                && !spec.policy.unmanaged
+                && restart_limit_reached(problem, group, ix, node).is_some()
         })
 }
 
 /// Without a configured limit, failures exclude a node only until the next retry. A group that is running on another
 /// node is not moved back for a retry.
-fn until_next_try(problem: &Problem<'_>, group: &Group<'_>, node: NodeIx, exceeded: Worn) -> Option<Worn> {
-    let runs = |instance: &super::Copy<'_>| {
-        let is_available = crate::placement::is_there(problem.nodes[instance.node].standing);
-        is_available && instance.states.values().any(|state| state.serves())
+fn apply_retry_delay(
+    problem: &Problem<'_>,
+    group: &Group<'_>,
+    node: NodeIx,
+    exceeded: RestartLimitReached,
+) -> Option<RestartLimitReached> {
+    let runs = |instance: &super::Instance<'_>| {
+        let is_available = crate::placement::is_available(problem.nodes[instance.node].standing);
+        is_available && instance.states.values().any(|state| state.is_serving())
     };
-    let runs_elsewhere = !group.is_clone() && group.copies.iter().any(|instance| instance.node != node && runs(instance));
-    let is_limited = group.limits_restarts(exceeded.resource) || group.failovers.is_some();
+    let runs_elsewhere =
+        !group.is_clone() && group.instances.iter().any(|instance| instance.node != node && runs(instance));
+    let is_limited = group.has_configured_restart_limit(exceeded.resource) || group.failover_limit.is_some();
     if is_limited || runs_elsewhere {
         return Some(exceeded);
     }
-    let at_ms = next_try_ms(problem, group, exceeded.resource, node).min(exceeded.until_ms);
-    (at_ms > problem.now.unix_ms).then_some(Worn { until_ms: at_ms, is_tried_again: true, ..exceeded })
+    let at_ms = next_retry_ms(problem, group, exceeded.resource, node).min(exceeded.until_ms);
+    (at_ms > problem.now.unix_ms).then_some(RestartLimitReached {
+        until_ms: at_ms,
+        is_retry: true,
+        ..exceeded
+    })
 }
 
 /// The time of the next retry of a resource on a node where it failed, in Unix milliseconds.
-fn next_try_ms(problem: &Problem<'_>, group: &Group<'_>, resource: ResourceIx, node: NodeIx) -> u64 {
+fn next_retry_ms(problem: &Problem<'_>, group: &Group<'_>, resource: ResourceIx, node: NodeIx) -> u64 {
     let (name, node) = (&group.resource(resource).name, problem.nodes[node].name);
-    let matching = group.view.failures.iter().filter(|failure| failure.resource == *name && failure.node == *node);
+    let matching =
+        group.view.failures.iter().filter(|failure| failure.resource == *name && failure.node == *node);
     let mut times: Vec<u64> = matching.map(|failure| failure.at_ms).collect();
     times.sort_unstable();
     let last = times.last().copied().unwrap_or_default();
     // A gap of more than twice the maximum delay starts a new series of failures.
-    let is_same = |pair: &&[u64]| pair[1] - pair[0] <= 2 * PAUSE_MS.1;
+    let is_same = |pair: &&[u64]| pair[1] - pair[0] <= 2 * RETRY_DELAY_RANGE_MS.1;
     let since = times.windows(2).rev().take_while(is_same).last().map_or(last, |pair| pair[0]);
-    last.saturating_add((last - since).clamp(PAUSE_MS.0, PAUSE_MS.1))
+    last.saturating_add((last - since).clamp(RETRY_DELAY_RANGE_MS.0, RETRY_DELAY_RANGE_MS.1))
 }
 
 /// Whether a resource needs no further action on a node: it is running, or its policy accepts its current state.
-pub(crate) fn is_well(
+pub(crate) fn is_acceptable(
     problem: &Problem<'_>,
     group: &Group<'_>,
     resource: ResourceIx,
@@ -126,21 +147,21 @@ pub(crate) fn is_well(
     state: State,
 ) -> bool {
     let policy = &group.resource(resource).policy;
-    state.serves()
+    state.is_serving()
         || policy.unmanaged
         || (state == State::Failed && policy.on_fail == OnFail::Ignore)
-        || (policy.optional && worn_resource(problem, group, resource, node).is_some())
+        || (policy.optional && restart_limit_reached(problem, group, resource, node).is_some())
 }
 
 /// Whether the group has an unexpired start failure on a node. Optional resources and those with `on_fail = "ignore"`
 /// do not count, because the group runs without them.
-pub(crate) fn failed_start(problem: &Problem<'_>, group: &Group<'_>, node: NodeIx) -> bool {
+pub(crate) fn has_failed_start(problem: &Problem<'_>, group: &Group<'_>, node: NodeIx) -> bool {
     let name = problem.nodes[node].name;
     group.view.failures.iter().any(|failure| {
         failure.at_start
             && failure.node == *name
             && group.resources().any(|(ix, spec)| {
-                let expiry_ms = failure.at_ms.saturating_add(span_ms(group, ix));
+                let expiry_ms = failure.at_ms.saturating_add(failure_window_ms(group, ix));
                 let is_required = !spec.policy.optional && spec.policy.on_fail != OnFail::Ignore;
                 let counts = spec.name == failure.resource && is_required;
                 counts && expiry_ms > problem.now.unix_ms
@@ -149,8 +170,9 @@ pub(crate) fn failed_start(problem: &Problem<'_>, group: &Group<'_>, node: NodeI
 }
 
 /// The resource whose failure keeps the group stopped until an administrator clears it (`on_fail = "stop"`).
-pub(crate) fn stopped_by(group: &Group<'_>) -> Option<ResourceIx> {
-    let failed = |spec: &ResourceSpec| group.view.failures.iter().any(|failure| failure.resource == spec.name);
+pub(crate) fn stopping_resource(group: &Group<'_>) -> Option<ResourceIx> {
+    let failed =
+        |spec: &ResourceSpec| group.view.failures.iter().any(|failure| failure.resource == spec.name);
     let stops = |spec: &ResourceSpec| spec.policy.on_fail == OnFail::Stop && failed(spec);
     let mut resources = group.resources().filter(|_| !group.view.failures.is_empty());
     resources.find(|(_, spec)| stops(spec)).map(|(ix, _)| ix)
@@ -159,15 +181,17 @@ pub(crate) fn stopped_by(group: &Group<'_>) -> Option<ResourceIx> {
 /// If the group has reached its failover limit: the number of failovers, and the expiry time of the oldest in Unix
 /// milliseconds. If the limit allows no failover, the exceeded restart limit counts instead. A failover does not count
 /// if its failure was cleared or belongs to a resource that is no longer configured.
-pub(crate) fn given_up(problem: &Problem<'_>, ix: GroupIx) -> Option<(u32, u64)> {
+pub(crate) fn failover_limit_reached(problem: &Problem<'_>, ix: GroupIx) -> Option<(u32, u64)> {
     let group = &problem.groups[ix];
-    let limit = group.failovers?;
+    let limit = group.failover_limit?;
     if limit.max == 0 {
-        let exceeded = problem.nodes.places().filter_map(|node| worn(problem, ix, node));
+        let exceeded =
+            problem.nodes.indices().filter_map(|node| group_restart_limit_reached(problem, ix, node));
         return exceeded.map(|exceeded| (0, exceeded.until_ms)).max();
     }
     let has_cause = |at: &&u64| {
-        let is_configured = |name: &model::ResourceName| group.resources().any(|(_, spec)| spec.name == *name);
+        let is_configured =
+            |name: &model::ResourceName| group.resources().any(|(_, spec)| spec.name == *name);
         group.view.failures.iter().any(|failure| failure.at_ms <= **at && is_configured(&failure.resource))
     };
     let counted = group.view.failovers.iter().filter(has_cause);

@@ -1,14 +1,16 @@
 //! The planner's representation of a group.
 
-use super::circles;
+use super::cycles;
 use crate::ids::{GroupIx, IndexVec, NodeIx, ResourceIx};
 use crate::view::{GroupView, State};
 use model::ResourceName;
-use model::desired::{AnyOf, Clones, GroupSpec, ImpliedOrder, Limit, OnFail, Place, ResourceSpec, Score};
+use model::desired::{
+    AnyOf, Clones, FailureLimit, GroupSpec, ImpliedOrder, OnFail, ResourceSpec, Score, SeparationScope,
+};
 use std::collections::BTreeMap;
 
 /// The restart limit if the configuration sets none. It is the default of Windows clusters, which administrators know.
-pub(crate) const RESTARTS: Limit = Limit { max: 3, within_ms: 15 * 60_000 };
+pub(crate) const DEFAULT_RESTART_LIMIT: FailureLimit = FailureLimit { max: 3, within_ms: 15 * 60_000 };
 
 /// A configured group, with its observed state and resolved relations.
 pub(crate) struct Group<'a> {
@@ -16,27 +18,27 @@ pub(crate) struct Group<'a> {
     pub(crate) view: &'a GroupView,
     /// The maximum of the group's own priority and the priorities of its dependents.
     pub(crate) priority: i32,
-    pub(crate) runs_with: Vec<Aim>,
+    pub(crate) runs_with: Vec<GroupTarget>,
     /// The groups with which this group never shares a location. The relation is symmetric.
-    pub(crate) apart: Vec<(GroupIx, Place)>,
+    pub(crate) never_with: Vec<(GroupIx, SeparationScope)>,
     /// The groups with whose primary this group never shares a location.
-    pub(crate) apart_from_primary: Vec<(GroupIx, Place)>,
+    pub(crate) never_with_primary: Vec<(GroupIx, SeparationScope)>,
     /// The groups that never share a location with this group's primary: the reverse of `never_with_primary`.
-    pub(crate) primary_apart: Vec<(GroupIx, Place)>,
-    pub(crate) near: Vec<(Aim, Score, Place)>,
-    pub(crate) start_after: Vec<Vec<Aim>>,
+    pub(crate) primary_never_with: Vec<(GroupIx, SeparationScope)>,
+    pub(crate) near: Vec<(GroupTarget, Score, SeparationScope)>,
+    pub(crate) start_after: Vec<Vec<GroupTarget>>,
     pub(crate) prefer_after: Vec<GroupIx>,
     /// The groups that name this group in `runs_with`, sorted by name.
-    pub(crate) carried: Vec<GroupIx>,
+    pub(crate) colocated: Vec<GroupIx>,
     pub(crate) uses: Vec<(usize, u64)>,
     pub(crate) clones: Option<Clones>,
-    pub(crate) copies: Vec<Copy<'a>>,
+    pub(crate) instances: Vec<Instance<'a>>,
     /// Whether the failback policy currently allows a move to a better node.
-    pub(crate) mobile: bool,
-    pub(crate) asked: Option<NodeIx>,
-    pub(crate) frozen: Option<Frozen>,
+    pub(crate) may_fail_back: bool,
+    pub(crate) move_target: Option<NodeIx>,
+    pub(crate) frozen: Option<FreezeReason>,
     /// The configured failover limit, if there is one.
-    pub(crate) failovers: Option<Limit>,
+    pub(crate) failover_limit: Option<FailureLimit>,
     /// No node is ready for the group, so it is started on a best-effort basis.
     pub(crate) none_ready: bool,
     /// Only `depends_on` orders the resources; the implied order does not apply.
@@ -45,26 +47,26 @@ pub(crate) struct Group<'a> {
 
 /// A reference to another group, or only to its primary.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Aim {
+pub(crate) struct GroupTarget {
     pub(crate) group: GroupIx,
     pub(crate) primary: bool,
 }
 
 /// The dependencies of each resource: every inner list is required, and is satisfied by any one of its members.
-pub(crate) type Needs = IndexVec<ResourceIx, Vec<Vec<ResourceIx>>>;
+pub(crate) type Dependencies = IndexVec<ResourceIx, Vec<Vec<ResourceIx>>>;
 
 /// The instance of a group on a node.
-pub(crate) struct Copy<'a> {
+pub(crate) struct Instance<'a> {
     pub(crate) node: NodeIx,
-    pub(crate) view: &'a crate::view::CopyView,
+    pub(crate) view: &'a crate::view::InstanceView,
     pub(crate) states: IndexVec<ResourceIx, State>,
     /// Resources that may be running but are no longer in the configuration.
-    pub(crate) strangers: Vec<&'a ResourceName>,
+    pub(crate) orphans: Vec<&'a ResourceName>,
 }
 
 /// The reason why the cluster takes no action on a group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Frozen {
+pub(crate) enum FreezeReason {
     /// The whole cluster is in maintenance mode.
     Cluster,
     /// The group is in maintenance mode.
@@ -99,21 +101,21 @@ impl<'a> Group<'a> {
     }
 
     /// The effective restart limit of a resource.
-    pub(crate) fn restarts(&self, resource: ResourceIx) -> Limit {
-        self.restarts_of_file(resource).unwrap_or(RESTARTS)
+    pub(crate) fn restart_limit(&self, resource: ResourceIx) -> FailureLimit {
+        self.configured_restart_limit(resource).unwrap_or(DEFAULT_RESTART_LIMIT)
     }
 
     /// Whether the configuration sets a restart limit for a resource.
-    pub(crate) fn limits_restarts(&self, resource: ResourceIx) -> bool {
-        self.restarts_of_file(resource).is_some()
+    pub(crate) fn has_configured_restart_limit(&self, resource: ResourceIx) -> bool {
+        self.configured_restart_limit(resource).is_some()
     }
 
-    fn restarts_of_file(&self, resource: ResourceIx) -> Option<Limit> {
+    fn configured_restart_limit(&self, resource: ResourceIx) -> Option<FailureLimit> {
         self.resource(resource).policy.restarts.or(self.spec.policy.restarts)
     }
 
     /// The dependencies between the group's resources. Computed on demand, because most groups need no steps.
-    pub(crate) fn needs(&self) -> Needs {
+    pub(crate) fn dependencies(&self) -> Dependencies {
         let index_by_name: BTreeMap<&ResourceName, ResourceIx> =
             self.resources().map(|(ix, spec)| (&spec.name, ix)).collect();
         let resolve = |any_of: &AnyOf<ResourceName>| {
@@ -124,10 +126,10 @@ impl<'a> Group<'a> {
             let implied = disks.iter().filter_map(|name| Some(vec![index_by_name.get(name).copied()?]));
             spec.depends_on.iter().map(resolve).chain(implied).collect()
         };
-        let mut needs: Needs = IndexVec::new(self.spec.resources.iter().map(of_resource).collect());
+        let mut needs: Dependencies = IndexVec::new(self.spec.resources.iter().map(of_resource).collect());
         // Resources in a dependency cycle could not be started or stopped in any order.
         let edges_of = |ix: usize| needs[ResourceIx(ix)].iter().flatten().map(|other| other.0);
-        for (dependent, dependency) in circles::closing(needs.len(), edges_of) {
+        for (dependent, dependency) in cycles::find_back_edges(needs.len(), edges_of) {
             for any_of in &mut needs[ResourceIx(dependent)] {
                 any_of.retain(|other| other.0 != dependency);
             }
@@ -147,19 +149,22 @@ impl<'a> Group<'a> {
     }
 
     /// The group's instance on a node.
-    pub(crate) fn on(&self, node: NodeIx) -> Option<&Copy<'_>> {
-        self.copies.iter().find(|instance| instance.node == node)
+    pub(crate) fn instance_on(&self, node: NodeIx) -> Option<&Instance<'_>> {
+        self.instances.iter().find(|instance| instance.node == node)
     }
 
     /// Whether an instance of a frozen group counts as online for its dependents. It does if it is serving, or if an
     /// administrator manages it manually, in which case its presence is enough.
-    pub(crate) fn frozen_serves(&self, instance: &Copy<'_>) -> bool {
+    pub(crate) fn is_frozen_instance_serving(&self, instance: &Instance<'_>) -> bool {
         match self.frozen {
             Some(
-                Frozen::Cluster | Frozen::Maintenance | Frozen::Unmanaged | Frozen::UnmanagedResource(..),
-            ) => instance.is_here(),
+                FreezeReason::Cluster
+                | FreezeReason::Maintenance
+                | FreezeReason::Unmanaged
+                | FreezeReason::UnmanagedResource(..),
+            ) => instance.is_present(),
             _ => instance.states.iter().all(|(resource, state)| {
-                state.serves()
+                state.is_serving()
                     || (*state == State::Failed && self.resource(resource).policy.on_fail == OnFail::Ignore)
             }),
         }
@@ -170,10 +175,10 @@ impl<'a> Group<'a> {
     }
 }
 
-impl Copy<'_> {
+impl Instance<'_> {
     /// Whether any resource of the instance may be running.
     pub(crate) fn may_run(&self) -> bool {
-        !self.strangers.is_empty() || self.states.values().any(|state| state.may_run())
+        !self.orphans.is_empty() || self.states.values().any(|state| state.may_run())
     }
 
     /// Whether the node owns the instance and the state of one of its resources is unknown.
@@ -183,13 +188,13 @@ impl Copy<'_> {
 
     /// Whether the instance is certainly present: the node owns it, or reports a resource that is not offline. A node
     /// that has not yet probed a new group does not attract that group.
-    pub(crate) fn is_known_here(&self) -> bool {
+    pub(crate) fn is_known_present(&self) -> bool {
         let runs = |state: &State| state.may_run() && *state != State::Unknown;
-        self.view.owned || !self.strangers.is_empty() || self.states.values().any(runs)
+        self.view.owned || !self.orphans.is_empty() || self.states.values().any(runs)
     }
 
     /// Whether the instance may be present: the node owns it, or one of its resources may be running.
-    pub(crate) fn is_here(&self) -> bool {
+    pub(crate) fn is_present(&self) -> bool {
         self.view.owned || self.may_run()
     }
 }

@@ -1,7 +1,7 @@
 //! Explains why a group changes its node or its primary. Used for the group's report and for its steps.
 
 use super::obstacle;
-use super::words::{names, needs, resource};
+use super::words::{describe_unmet_dependency, format_node_list, resource_name};
 use crate::ids::{GroupIx, NodeIx};
 use crate::placement::{Criterion, Placement, PlacementReason, Verdict};
 use crate::problem::{Problem, is_retried};
@@ -18,80 +18,95 @@ pub(super) struct Decision<'d> {
 
 impl Decision<'_> {
     /// The chosen nodes on which the group is not present yet.
-    fn new_places(&self) -> Vec<NodeIx> {
+    fn new_nodes(&self) -> Vec<NodeIx> {
         let group = &self.problem.groups[self.ix];
-        let is_here = |node: NodeIx| group.on(node).is_some_and(|instance| instance.is_here());
+        let is_here = |node: NodeIx| group.instance_on(node).is_some_and(|instance| instance.is_present());
         let places = self.placement.choices[self.ix].places.iter().map(|place| place.node);
         places.filter(|node| !is_here(*node)).collect()
     }
 
     /// The first node on which the group is present but was not placed.
-    pub(super) fn left(&self) -> Option<NodeIx> {
+    pub(super) fn vacated_node(&self) -> Option<NodeIx> {
         let places = &self.placement.choices[self.ix].places;
-        let here = self.problem.groups[self.ix].copies.iter().filter(|instance| instance.is_here());
+        let here = self.problem.groups[self.ix].instances.iter().filter(|instance| instance.is_present());
         here.map(|instance| instance.node).find(|node| !places.iter().any(|place| place.node == *node))
     }
 
     /// Explains a move from one node to another: `n1 is down; only n2 can run the group`.
-    pub(super) fn moves(&self, from: NodeIx) -> String {
-        match self.verdict(from) {
+    pub(super) fn explain_move(&self, from: NodeIx) -> String {
+        match self.verdict_for(from) {
             // The reason for leaving already names the better node.
-            Some(Verdict::Less(_)) => self.leaves(from),
-            _ => match self.new_places().as_slice() {
-                [] => self.leaves(from),
-                new => format!("{}; {}", self.leaves(from), self.comes(new)),
+            Some(Verdict::Outranked(_)) => self.explain_departure(from),
+            _ => match self.new_nodes().as_slice() {
+                [] => self.explain_departure(from),
+                new => format!("{}; {}", self.explain_departure(from), self.explain_choice(new)),
             },
         }
     }
 
     /// Explains the choice of the new nodes, or of all chosen nodes if none is new.
-    pub(super) fn starts(&self) -> String {
-        let new = self.new_places();
+    pub(super) fn explain_start(&self) -> String {
+        let new = self.new_nodes();
         let all = self.placement.choices[self.ix].places.iter().map(|place| place.node).collect();
-        self.comes(&if new.is_empty() { all } else { new })
+        self.explain_choice(&if new.is_empty() { all } else { new })
     }
 
     /// Explains why the group leaves a node.
-    pub(super) fn leaves(&self, from: NodeIx) -> String {
-        let exclusion = self.placement.left.get(&self.ix).filter(|(node, _)| *node == from).map(|(_, exclusion)| *exclusion);
-        let verdict = exclusion.map(Verdict::Barred).or_else(|| self.verdict(from));
+    pub(super) fn explain_departure(&self, from: NodeIx) -> String {
+        let exclusion = self
+            .placement
+            .forced_departures
+            .get(&self.ix)
+            .filter(|(node, _)| *node == from)
+            .map(|(_, exclusion)| *exclusion);
+        let verdict = exclusion.map(Verdict::Excluded).or_else(|| self.verdict_for(from));
         let to = self.placement.choices[self.ix].places.first().map(|place| place.node);
         match (verdict, to) {
-            (Some(Verdict::Barred(exclusion)), _) => obstacle::sentence(self.problem, self.ix, from, &exclusion),
-            (Some(Verdict::Less(criterion)), Some(to)) => self.better(criterion, from, to),
+            (Some(Verdict::Excluded(exclusion)), _) => {
+                obstacle::describe_exclusion(self.problem, self.ix, from, &exclusion)
+            }
+            (Some(Verdict::Outranked(criterion)), Some(to)) => self.explain_ranking(criterion, from, to),
             (_, Some(to)) => format!("the group is placed on {}", self.problem.nodes[to].name),
             (_, None) => "the group must be offline".to_owned(),
         }
     }
 
     /// Explains why these nodes were chosen, using the criterion on which the runner-up lost.
-    pub(super) fn comes(&self, to: &[NodeIx]) -> String {
+    pub(super) fn explain_choice(&self, to: &[NodeIx]) -> String {
         let choice = &self.placement.choices[self.ix];
-        let lost = choice.weighed.iter().filter_map(|(_, verdict)| match verdict {
-            Verdict::Less(criterion) => Some(*criterion),
+        let lost = choice.verdicts.iter().filter_map(|(_, verdict)| match verdict {
+            Verdict::Outranked(criterion) => Some(*criterion),
             _ => None,
         });
-        let names = names(self.problem, to);
+        let names = format_node_list(self.problem, to);
         let is_single = to.len() == 1;
         let (is, has) = if is_single { ("is", "has") } else { ("are", "have") };
         match lost.max() {
             None if choice.places.len() > 1 => "the group runs on every eligible node".to_owned(),
-            None if choice.weighed.is_empty() => format!("{names} already {has} the group"),
+            None if choice.verdicts.is_empty() => format!("{names} already {has} the group"),
             None => format!("only {names} can run the group"),
-            Some(Criterion::MakesRoom) => format!("no other group has to leave {names}"),
-            Some(Criterion::Carries) => format!("{names} can run the most colocated groups"),
-            Some(Criterion::Asked) => format!("{names} {} requested as the move target", if is_single { "was" } else { "were" }),
+            Some(Criterion::Displacement) => format!("no other group has to leave {names}"),
+            Some(Criterion::Colocation) => format!("{names} can run the most colocated groups"),
+            Some(Criterion::MoveTarget) => {
+                format!("{names} {} requested as the move target", if is_single { "was" } else { "were" })
+            }
             Some(Criterion::FailedStart) if to.iter().any(|node| self.is_retried(*node)) => {
                 format!("the group recently failed on all eligible nodes; retrying on {names}")
             }
             Some(Criterion::FailedStart) => format!("the group has no recent start failure on {names}"),
-            Some(Criterion::Stays | Criterion::Here) => format!("the group is already on {names}"),
-            Some(Criterion::Ready) => format!("{names} {has} the best readiness for the group"),
+            Some(Criterion::Stays | Criterion::CurrentNode) => format!("the group is already on {names}"),
+            Some(Criterion::Readiness) => format!("{names} {has} the best readiness for the group"),
             Some(Criterion::Score) => format!("{names} {has} the highest score"),
-            Some(Criterion::Domain) => format!("using {names} spreads the instances over the most failure domains"),
-            Some(Criterion::Share) => format!("{names} {is} the least utilized among equally ranked nodes"),
-            Some(Criterion::Count) => format!("{names} {has} the fewest groups among equally ranked nodes"),
-            Some(Criterion::Order) => format!("{names} joined first among equally ranked nodes"),
+            Some(Criterion::Domain) => {
+                format!("using {names} spreads the instances over the most failure domains")
+            }
+            Some(Criterion::Utilization) => {
+                format!("{names} {is} the least utilized among equally ranked nodes")
+            }
+            Some(Criterion::GroupCount) => {
+                format!("{names} {has} the fewest groups among equally ranked nodes")
+            }
+            Some(Criterion::JoinOrder) => format!("{names} joined first among equally ranked nodes"),
         }
     }
 
@@ -100,58 +115,72 @@ impl Decision<'_> {
     }
 
     /// Explains why `to` ranks above the current node `from` on this criterion.
-    fn better(&self, criterion: Criterion, from: NodeIx, to: NodeIx) -> String {
+    fn explain_ranking(&self, criterion: Criterion, from: NodeIx, to: NodeIx) -> String {
         let (from, to) = (self.problem.nodes[from].name, self.problem.nodes[to].name);
         match criterion {
-            Criterion::MakesRoom => format!("another group would have to leave {from}, but none has to leave {to}"),
-            Criterion::Carries => format!("{to} can run more colocated groups than {from}"),
-            Criterion::Asked => format!("{to} was requested as the move target"),
+            Criterion::Displacement => {
+                format!("another group would have to leave {from}, but none has to leave {to}")
+            }
+            Criterion::Colocation => format!("{to} can run more colocated groups than {from}"),
+            Criterion::MoveTarget => format!("{to} was requested as the move target"),
             Criterion::FailedStart => {
                 format!("the group recently failed to start on {from}; {to} is the best alternative")
             }
-            Criterion::Ready => format!("{to} has better readiness for the group than {from}"),
+            Criterion::Readiness => format!("{to} has better readiness for the group than {from}"),
             Criterion::Score => format!("{to} has a higher score than {from}"),
             Criterion::Domain => {
                 format!("the failure domain of {to} has fewer instances than that of {from}")
             }
-            Criterion::Share => format!("{to} is less utilized than {from}"),
-            Criterion::Count => format!("{to} has fewer groups than {from}"),
-            Criterion::Stays | Criterion::Here | Criterion::Order => format!("{to} ranks above {from}"),
+            Criterion::Utilization => format!("{to} is less utilized than {from}"),
+            Criterion::GroupCount => format!("{to} has fewer groups than {from}"),
+            Criterion::Stays | Criterion::CurrentNode | Criterion::JoinOrder => {
+                format!("{to} ranks above {from}")
+            }
         }
     }
 
-    fn verdict(&self, node: NodeIx) -> Option<Verdict> {
-        let weighed = &self.placement.choices[self.ix].weighed;
+    fn verdict_for(&self, node: NodeIx) -> Option<Verdict> {
+        let weighed = &self.placement.choices[self.ix].verdicts;
         weighed.iter().find(|(candidate, _)| *candidate == node).map(|(_, verdict)| *verdict)
     }
 
     /// Explains briefly why the group is placed on no node.
-    pub(super) fn offline(&self, from: NodeIx) -> String {
-        match self.placement.choices[self.ix].why {
+    pub(super) fn explain_offline(&self, from: NodeIx) -> String {
+        match self.placement.choices[self.ix].reason {
             PlacementReason::WantedOffline => "an administrator set the group offline".to_owned(),
             PlacementReason::StoppedBy(failed) => {
-                format!("`{}` failed and its on_fail policy is `stop`", resource(self.problem, self.ix, failed))
+                format!(
+                    "`{}` failed and its on_fail policy is `stop`",
+                    resource_name(self.problem, self.ix, failed)
+                )
             }
-            PlacementReason::Needs(other) => needs(self.problem, other),
-            PlacementReason::GivenUp(..) => "the group failed and has reached its failover limit".to_owned(),
-            _ => format!("{}; no other node can run the group", self.leaves(from)),
+            PlacementReason::UnmetDependency(other) => describe_unmet_dependency(self.problem, other),
+            PlacementReason::FailoverLimitReached(..) => {
+                "the group failed and has reached its failover limit".to_owned()
+            }
+            _ => format!("{}; no other node can run the group", self.explain_departure(from)),
         }
     }
 
     /// Explains a promotion or demotion.
-    pub(super) fn primary(&self) -> String {
+    pub(super) fn explain_role_change(&self) -> String {
         let group = &self.problem.groups[self.ix];
         let places = &self.placement.choices[self.ix].places;
         let is_to_be = |node: NodeIx| places.iter().any(|place| place.node == node && place.primary);
-        let was = group.copies.iter().filter(|instance| instance.view.primary && instance.is_here());
+        let was = group.instances.iter().filter(|instance| instance.view.primary && instance.is_present());
         let was = was.map(|instance| instance.node).find(|node| !is_to_be(*node));
         let new = places.iter().find(|place| {
-            place.primary && !group.on(place.node).is_some_and(|instance| instance.is_here() && instance.view.primary)
+            place.primary
+                && !group
+                    .instance_on(place.node)
+                    .is_some_and(|instance| instance.is_present() && instance.view.primary)
         });
         let name = |node: NodeIx| self.problem.nodes[node].name;
-        let why = was.and_then(|was| self.gives_up(was));
+        let why = was.and_then(|was| self.explain_demotion(was));
         match (why, was.map(name), new.map(|place| place.node)) {
-            (_, _, Some(new)) if group.asked == Some(new) => format!("{} was requested as the primary", name(new)),
+            (_, _, Some(new)) if group.move_target == Some(new) => {
+                format!("{} was requested as the primary", name(new))
+            }
             (Some(why), _, Some(new)) => format!("{why}; {} is the best candidate for promotion", name(new)),
             (None, Some(was), Some(new)) => format!("{} ranks above {was} as the primary", name(new)),
             (None, None, Some(new)) => format!("{} is the best candidate for promotion", name(new)),
@@ -162,12 +191,12 @@ impl Decision<'_> {
     }
 
     /// The reason why the old primary loses its role, if it leaves its node or failed with `on_fail = "demote"`.
-    fn gives_up(&self, was: NodeIx) -> Option<String> {
+    fn explain_demotion(&self, was: NodeIx) -> Option<String> {
         let group = &self.problem.groups[self.ix];
         if !self.placement.choices[self.ix].places.iter().any(|place| place.node == was) {
-            return Some(self.leaves(was));
+            return Some(self.explain_departure(was));
         }
-        let instance = group.on(was)?;
+        let instance = group.instance_on(was)?;
         let failed = instance.states.iter().find(|(resource, state)| {
             **state == State::Failed && group.resource(*resource).policy.on_fail == OnFail::Demote
         });

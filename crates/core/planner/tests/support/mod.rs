@@ -26,10 +26,10 @@ pub struct Case {
 }
 
 /// Parses a case. Panics with the offending line if it is malformed.
-pub fn case(text: &str) -> Case {
+pub fn parse_case(text: &str) -> Case {
     let (given, expected) = text.split_once("--- plan\n").unwrap_or((text, ""));
     let (file, lines) = given.split_once("--- view\n").expect("a case has a line `--- view`");
-    let spec = spec(file);
+    let spec = parse_spec(file);
     let mut view = view(&spec, lines);
     let mut explain = None;
     for line in lines.lines() {
@@ -45,7 +45,7 @@ pub fn case(text: &str) -> Case {
 }
 
 /// Parses a cluster configuration, adding a `[cluster]` section if there is none.
-pub fn spec(file: &str) -> ClusterSpec {
+pub fn parse_spec(file: &str) -> ClusterSpec {
     let file = match file.contains("[cluster]") {
         true => file.to_owned(),
         false => format!("[cluster]\nname = \"c\"\n{file}"),

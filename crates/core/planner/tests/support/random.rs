@@ -2,18 +2,19 @@
 
 use super::view::NOW_MS;
 use model::desired::{
-    AnyOf, Clones, ClusterSpec, Exclusive, Failback, GroupPolicy, GroupSpec, Limit, NodeSpec, OnFail, Place,
-    ResourcePolicy, ResourceSpec, Target,
+    AnyOf, Clones, ClusterSpec, Exclusive, Failback, FailureLimit, GroupPolicy, GroupSpec, NodeSpec, OnFail,
+    ResourcePolicy, ResourceSpec, SeparationScope, Target,
 };
 use planner::{
-    CopyView, Degree, Failure, GroupView, NodeView, NotReady, Now, Standing, State, Takeover, View,
+    Degree, Failure, GroupView, InstanceView, NodeAvailability, NodeView, NotReady, Now, State, Takeover,
+    View,
 };
 use std::collections::BTreeMap;
 
 /// A seeded pseudorandom number generator (SplitMix64, Vigna 2015).
-pub struct Dice(u64);
+pub struct Rng(u64);
 
-impl Dice {
+impl Rng {
     pub fn new(seed: u64) -> Self {
         Self(seed)
     }
@@ -43,7 +44,7 @@ impl Dice {
 
 /// The size limits and features of a random cluster.
 #[derive(Clone, Copy)]
-pub struct Kind {
+pub struct ClusterShape {
     pub nodes_max: usize,
     pub groups_max: usize,
     /// Groups already have instances, some of them unhealthy.
@@ -53,7 +54,7 @@ pub struct Kind {
 }
 
 /// Generates a cluster configuration.
-pub fn spec(rng: &mut Dice, kind: Kind) -> ClusterSpec {
+pub fn random_spec(rng: &mut Rng, kind: ClusterShape) -> ClusterSpec {
     let nodes = 1 + rng.below(kind.nodes_max);
     let groups = 1 + rng.below(kind.groups_max);
     let limited = rng.one_in(2);
@@ -73,11 +74,11 @@ pub fn spec(rng: &mut Dice, kind: Kind) -> ClusterSpec {
         .collect();
     let mut spec = ClusterSpec { nodes, ..ClusterSpec::default() };
     for number in 0..groups {
-        let group = group(rng, kind, &names, &spec.groups, number, limited);
+        let group = random_group(rng, kind, &names, &spec.groups, number, limited);
         spec.groups.push(group);
     }
     if kind.relations && rng.one_in(3) {
-        wish_in_circles(rng, &mut spec.groups);
+        add_cyclic_preferences(rng, &mut spec.groups);
     }
     if kind.relations && rng.one_in(5) && groups > 1 {
         spec.one_at_a_time = vec![spec.groups.iter().map(|group| group.name.clone()).collect()];
@@ -86,15 +87,15 @@ pub fn spec(rng: &mut Dice, kind: Kind) -> ClusterSpec {
 }
 
 /// Adds preferences that may form cycles, and may therefore refer to groups later in the configuration.
-fn wish_in_circles(rng: &mut Dice, groups: &mut [GroupSpec]) {
+fn add_cyclic_preferences(rng: &mut Rng, groups: &mut [GroupSpec]) {
     for index in 0..groups.len() {
         let other = groups[rng.below(groups.len())].name.clone();
         let policy = &mut groups[index].policy;
         match rng.below(4) {
             _ if groups[index].name == other => {}
-            0 => drop(
-                policy.near.insert(Target { group: other, primary: false }, rng.below(200) as i32 - 100),
-            ),
+            0 => {
+                drop(policy.near.insert(Target { group: other, primary: false }, rng.below(200) as i32 - 100))
+            }
             1 => policy.prefer_after = vec![other],
             2 if !groups[index].anti_affinity.contains(&other) => groups[index].anti_affinity.push(other),
             _ => {}
@@ -102,15 +103,15 @@ fn wish_in_circles(rng: &mut Dice, groups: &mut [GroupSpec]) {
     }
 }
 
-fn group(
-    rng: &mut Dice,
-    kind: Kind,
+fn random_group(
+    rng: &mut Rng,
+    kind: ClusterShape,
     nodes: &[model::NodeName],
     before: &[GroupSpec],
     number: usize,
     limited: bool,
 ) -> GroupSpec {
-    let some = |rng: &mut Dice| -> Vec<model::NodeName> {
+    let some = |rng: &mut Rng| -> Vec<model::NodeName> {
         nodes.iter().filter(|_| !rng.one_in(3)).cloned().collect()
     };
     let mut policy = GroupPolicy::default();
@@ -127,9 +128,9 @@ fn group(
         policy.stickiness = rng.below(100) as i32;
     }
     if rng.one_in(6) {
-        policy.restarts = Some(Limit { max: rng.below(2) as u32, within_ms: 900_000 });
+        policy.restarts = Some(FailureLimit { max: rng.below(2) as u32, within_ms: 900_000 });
     }
-    let target = |rng: &mut Dice| {
+    let target = |rng: &mut Rng| {
         let other: &GroupSpec = rng.pick(before);
         let primary = other.policy.clones.is_some_and(|clones| clones.primaries > 0) && rng.one_in(2);
         Target { group: other.name.clone(), primary }
@@ -137,7 +138,7 @@ fn group(
     if !before.is_empty() && rng.one_in(4) {
         policy.never_with = vec![target(rng)];
         if rng.one_in(4) {
-            policy.apart_by = Place::FailureDomain;
+            policy.apart_by = SeparationScope::FailureDomain;
         }
     }
     if kind.relations && !before.is_empty() {
@@ -181,14 +182,15 @@ fn group(
         resources: Vec::new(),
     };
     for index in 0..resources {
-        let earlier: Vec<model::ResourceName> = group.resources.iter().map(|spec| spec.name.clone()).collect();
-        let spec = resource(rng, index, &earlier);
+        let earlier: Vec<model::ResourceName> =
+            group.resources.iter().map(|spec| spec.name.clone()).collect();
+        let spec = random_resource(rng, index, &earlier);
         group.resources.push(spec);
     }
     group
 }
 
-fn resource(rng: &mut Dice, index: usize, earlier: &[model::ResourceName]) -> ResourceSpec {
+fn random_resource(rng: &mut Rng, index: usize, earlier: &[model::ResourceName]) -> ResourceSpec {
     let depends_on = match (earlier, rng.below(4)) {
         ([], _) | (_, 0) => Vec::new(),
         (earlier, 1) => vec![AnyOf::Any(earlier.to_vec())],
@@ -218,18 +220,18 @@ fn resource(rng: &mut Dice, index: usize, earlier: &[model::ResourceName]) -> Re
 }
 
 /// Generates a view for a configuration.
-pub fn view(rng: &mut Dice, spec: &ClusterSpec, kind: Kind) -> View {
+pub fn random_view(rng: &mut Rng, spec: &ClusterSpec, kind: ClusterShape) -> View {
     let nodes = spec.nodes.iter().map(|node| NodeView {
         standing: match rng.below(10) {
-            0 => Standing::Down,
+            0 => NodeAvailability::Down,
             1 => *rng.pick(&[
-                Standing::Draining,
-                Standing::Paused,
-                Standing::Isolated,
-                Standing::Maintenance,
-                Standing::Joining,
+                NodeAvailability::Draining,
+                NodeAvailability::Paused,
+                NodeAvailability::Isolated,
+                NodeAvailability::Maintenance,
+                NodeAvailability::Joining,
             ]),
-            _ => Standing::Up,
+            _ => NodeAvailability::Up,
         },
         not_ready: match rng.one_in(8) {
             true => vec![NotReady {
@@ -240,7 +242,7 @@ pub fn view(rng: &mut Dice, spec: &ClusterSpec, kind: Kind) -> View {
             }],
             false => Vec::new(),
         },
-        ..NodeView::new(node.name.clone(), Standing::Up)
+        ..NodeView::new(node.name.clone(), NodeAvailability::Up)
     });
     let mut view = View {
         conditions: Default::default(),
@@ -260,7 +262,7 @@ pub fn view(rng: &mut Dice, spec: &ClusterSpec, kind: Kind) -> View {
     view
 }
 
-fn random_group_view(rng: &mut Dice, spec: &ClusterSpec, group: &GroupSpec) -> GroupView {
+fn random_group_view(rng: &mut Rng, spec: &ClusterSpec, group: &GroupSpec) -> GroupView {
     let mut known = GroupView {
         wanted_offline: rng.one_in(15),
         maintenance: rng.one_in(20),
@@ -303,7 +305,7 @@ fn random_group_view(rng: &mut Dice, spec: &ClusterSpec, group: &GroupSpec) -> G
             }
         }
         let primary = index < primaries && rng.one_in(2);
-        known.copies.push(CopyView {
+        known.copies.push(InstanceView {
             node,
             owned: group.policy.clones.is_some() || index == 0,
             takeover: match rng.below(6) {

@@ -25,7 +25,8 @@
 
 use model::desired::ClusterSpec;
 use planner::{
-    CopyView, Degree, Failure, GroupView, NodeView, NotReady, Now, Standing, State, Takeover, View,
+    Degree, Failure, GroupView, InstanceView, NodeAvailability, NodeView, NotReady, Now, State, Takeover,
+    View,
 };
 use std::collections::BTreeMap;
 
@@ -37,13 +38,13 @@ pub fn view(spec: &ClusterSpec, lines: &str) -> View {
     let now = Now { unix_ms: NOW_MS, hour: 12, ..Now::default() };
     let mut view = View { now, ..View::default() };
     for line in lines.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#')) {
-        let read = read(spec, &mut view, line);
+        let read = parse_line(spec, &mut view, line);
         read.unwrap_or_else(|| panic!("unrecognized view line: {line}"));
     }
     view
 }
 
-fn read(spec: &ClusterSpec, view: &mut View, line: &str) -> Option<()> {
+fn parse_line(spec: &ClusterSpec, view: &mut View, line: &str) -> Option<()> {
     let words: Vec<&str> = line.split_whitespace().collect();
     match words.as_slice() {
         ["if", _] | ["explain", _] => {}
@@ -54,19 +55,21 @@ fn read(spec: &ClusterSpec, view: &mut View, line: &str) -> Option<()> {
             view.now.hour = hour.parse().ok()?;
         }
         ["nodes", names @ ..] => view.nodes.extend(
-            names.iter().map(|name| NodeView::new(name.parse().expect("a node's name"), Standing::Up)),
+            names
+                .iter()
+                .map(|name| NodeView::new(name.parse().expect("a node's name"), NodeAvailability::Up)),
         ),
-        ["node", name, rest @ ..] => node(view, name, rest, line)?,
+        ["node", name, rest @ ..] => parse_node_line(view, name, rest, line)?,
         [group, rest @ ..] => {
             let known = view.groups.entry(group.parse().ok()?).or_default();
-            self::group(spec.group(&group.parse().ok()?), known, rest, line)?;
+            self::parse_group_line(spec.group(&group.parse().ok()?), known, rest, line)?;
         }
         [] => {}
     }
     Some(())
 }
 
-fn node(view: &mut View, name: &str, rest: &[&str], line: &str) -> Option<()> {
+fn parse_node_line(view: &mut View, name: &str, rest: &[&str], line: &str) -> Option<()> {
     let node = view.nodes.iter_mut().find(|node| node.name.as_str() == name)?;
     match rest {
         ["attribute", pair] => {
@@ -92,13 +95,13 @@ fn node(view: &mut View, name: &str, rest: &[&str], line: &str) -> Option<()> {
         }
         [standing] => {
             node.standing = match *standing {
-                "up" => Standing::Up,
-                "down" => Standing::Down,
-                "paused" => Standing::Paused,
-                "draining" => Standing::Draining,
-                "maintenance" => Standing::Maintenance,
-                "joining" => Standing::Joining,
-                "isolated" => Standing::Isolated,
+                "up" => NodeAvailability::Up,
+                "down" => NodeAvailability::Down,
+                "paused" => NodeAvailability::Paused,
+                "draining" => NodeAvailability::Draining,
+                "maintenance" => NodeAvailability::Maintenance,
+                "joining" => NodeAvailability::Joining,
+                "isolated" => NodeAvailability::Isolated,
                 _ => return None,
             }
         }
@@ -108,7 +111,7 @@ fn node(view: &mut View, name: &str, rest: &[&str], line: &str) -> Option<()> {
 }
 
 /// Parses a line about a group. If the group is not in the configuration, the line must list its resources.
-fn group(
+fn parse_group_line(
     spec: Option<&model::desired::GroupSpec>,
     known: &mut GroupView,
     rest: &[&str],
@@ -145,7 +148,7 @@ fn group(
                 _ => (line, None),
             };
             let node = place.trim_end_matches(':');
-            let mut instance = CopyView {
+            let mut instance = InstanceView {
                 node: node.parse().ok()?,
                 owned: *how == "on",
                 takeover: Takeover::Now,
@@ -169,8 +172,10 @@ fn group(
                 instance.takeover = Takeover::Never(why.to_owned());
             }
             instance.resources = match states {
-                None => spec?.resources.iter().map(|resource| (resource.name.clone(), State::Online)).collect(),
-                Some(states) => states.split(", ").map(state).collect::<Option<_>>()?,
+                None => {
+                    spec?.resources.iter().map(|resource| (resource.name.clone(), State::Online)).collect()
+                }
+                Some(states) => states.split(", ").map(parse_resource_state).collect::<Option<_>>()?,
             };
             known.copies.push(instance);
         }
@@ -179,7 +184,7 @@ fn group(
     Some(())
 }
 
-fn state(text: &str) -> Option<(model::ResourceName, State)> {
+fn parse_resource_state(text: &str) -> Option<(model::ResourceName, State)> {
     let (name, state) = text.trim().split_once(' ')?;
     let state = match state {
         "offline" => State::Offline,

@@ -12,8 +12,8 @@
 //! The second location is not required to survive a reboot. If it is lost too, this module detects nothing, but a
 //! leader still detects the loss on its followers (`network.rs`).
 
-use super::record::{self, Name};
-use super::standing::Lost;
+use super::raft_status::LostEntries;
+use super::record::{self, RecordName};
 use super::types::{LogId, Vote};
 use model::NodeId;
 use serde::{Deserialize, Serialize};
@@ -21,7 +21,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// The reason for which a node that has lost entries refuses to request or grant a vote.
-pub(crate) const LACKS_ENTRIES: &str =
+pub(crate) const LOST_ENTRIES_REASON: &str =
     "this node has lost acknowledged log entries and votes only for a candidate that has them";
 
 /// Stores one short record outside the database file.
@@ -42,7 +42,7 @@ pub(crate) struct Position {
 }
 
 /// Tracks this node's acknowledged position, mirrors it to the [`PositionNote`], and tracks the positions of peers.
-pub(crate) struct Acknowledged {
+pub(crate) struct AckTracker {
     note: Option<Arc<dyn PositionNote>>,
     position: Mutex<Position>,
     peers: Mutex<BTreeMap<NodeId, PeerPosition>>,
@@ -54,15 +54,17 @@ struct PeerPosition {
     /// The leader's term, and the latest entry that the peer acknowledged in that term.
     acknowledged: Option<(u64, LogId)>,
     /// The most recently detected loss of entries on the peer.
-    lost: Option<Lost>,
+    lost: Option<LostEntries>,
 }
 
-impl Acknowledged {
+impl AckTracker {
     /// Initializes the vote and the last entry, each from the note or from the database file, whichever is newer.
     pub(crate) fn new(note: Option<Arc<dyn PositionNote>>, in_file: Position) -> Self {
         let noted = note.as_ref().and_then(|note| note.read()).and_then(|record| {
-            let noted = record::unseal::<Position>(Name::Acknowledged, &record);
-            noted.inspect_err(|error| tracing::warn!(%error, "could not read the last acknowledged position")).ok()
+            let noted = record::decode::<Position>(RecordName::Acknowledged, &record);
+            noted
+                .inspect_err(|error| tracing::warn!(%error, "could not read the last acknowledged position"))
+                .ok()
         });
         let noted = noted.unwrap_or_default();
         let recency = |vote: &Option<Vote>| vote.map(|vote| (vote.leader_id.term, vote.committed));
@@ -77,18 +79,18 @@ impl Acknowledged {
     }
 
     /// Records that `vote` is durable.
-    pub(crate) fn voted(&self, vote: Vote) {
+    pub(crate) fn record_vote(&self, vote: Vote) {
         self.update(|position| position.vote = Some(vote));
     }
 
     /// Records that the log is durable up to and including `last`.
-    pub(crate) fn appended(&self, last: LogId) {
+    pub(crate) fn record_append(&self, last: LogId) {
         self.update(|position| position.last = position.last.max(Some(last)));
     }
 
     /// Records that the log is about to be truncated from `before` to `last` at a leader's request. If acknowledged
     /// entries are already missing from the log, the position does not change.
-    pub(crate) fn truncated(&self, before: Option<LogId>, last: Option<LogId>) {
+    pub(crate) fn record_truncation(&self, before: Option<LogId>, last: Option<LogId>) {
         self.update(|position| {
             if position.last <= before {
                 position.last = position.last.min(last);
@@ -97,30 +99,33 @@ impl Acknowledged {
     }
 
     /// Returns the latest entry that `peer` has acknowledged to this node as the leader of `term`.
-    pub(crate) fn by_peer(&self, peer: NodeId, term: u64) -> Option<LogId> {
-        let acknowledged = self.of_peer(peer, |position| position.acknowledged);
+    pub(crate) fn peer_last_entry(&self, peer: NodeId, term: u64) -> Option<LogId> {
+        let acknowledged = self.with_peer(peer, |position| position.acknowledged);
         acknowledged.filter(|(acknowledged_term, _)| *acknowledged_term == term).map(|(_, last)| last)
     }
 
     /// Records that `peer` has acknowledged the entry `last` to this node as the leader of `term`.
-    pub(crate) fn peer_appended(&self, peer: NodeId, term: u64, last: LogId) {
-        let last = self.by_peer(peer, term).map_or(last, |before| before.max(last));
-        self.of_peer(peer, |position| position.acknowledged = Some((term, last)));
+    pub(crate) fn record_peer_append(&self, peer: NodeId, term: u64, last: LogId) {
+        let last = self.peer_last_entry(peer, term).map_or(last, |before| before.max(last));
+        self.with_peer(peer, |position| position.acknowledged = Some((term, last)));
     }
 
     /// Records that `peer` no longer has an entry that it acknowledged.
-    pub(crate) fn peer_lost(&self, peer: NodeId, acknowledged: LogId) {
-        self.of_peer(peer, |position| {
-            *position = PeerPosition { acknowledged: None, lost: Some(Lost { acknowledged: acknowledged.index }) };
+    pub(crate) fn record_peer_loss(&self, peer: NodeId, acknowledged: LogId) {
+        self.with_peer(peer, |position| {
+            *position = PeerPosition {
+                acknowledged: None,
+                lost: Some(LostEntries { acknowledged: acknowledged.index }),
+            };
         });
     }
 
     /// Returns the most recently detected loss of entries on `peer`.
-    pub(crate) fn lost_by(&self, peer: NodeId) -> Option<Lost> {
-        self.of_peer(peer, |position| position.lost)
+    pub(crate) fn peer_lost_entries(&self, peer: NodeId) -> Option<LostEntries> {
+        self.with_peer(peer, |position| position.lost)
     }
 
-    fn of_peer<T>(&self, peer: NodeId, access: impl FnOnce(&mut PeerPosition) -> T) -> T {
+    fn with_peer<T>(&self, peer: NodeId, access: impl FnOnce(&mut PeerPosition) -> T) -> T {
         access(self.peers.lock().unwrap_or_else(PoisonError::into_inner).entry(peer).or_default())
     }
 
@@ -129,7 +134,7 @@ impl Acknowledged {
         let before = *position;
         change(&mut position);
         if let Some(note) = self.note.as_ref().filter(|_| *position != before) {
-            note.write(&record::seal(Name::Acknowledged, &*position));
+            note.write(&record::encode(RecordName::Acknowledged, &*position));
         }
     }
 }

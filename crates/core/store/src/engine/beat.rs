@@ -21,14 +21,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
 
 /// Waits for the next tick of period `every`. Ticks of all periods are counted from one process-wide origin.
-pub fn beat(every: Duration) -> impl Future<Output = ()> + Send {
-    static FIRST: LazyLock<TokioInstant> = LazyLock::new(begin_of_second);
-    TokioRuntime::sleep_until(next(*FIRST, TokioInstant::now(), every))
+pub fn next_tick(every: Duration) -> impl Future<Output = ()> + Send {
+    static FIRST: LazyLock<TokioInstant> = LazyLock::new(start_of_second);
+    TokioRuntime::sleep_until(first_tick_after(*FIRST, TokioInstant::now(), every))
 }
 
 /// Returns the monotonic instant at which the current wall-clock second began.
 #[expect(clippy::disallowed_methods, reason = "only sets the phase of the ticks; no decision depends on it")]
-fn begin_of_second() -> TokioInstant {
+fn start_of_second() -> TokioInstant {
     let (now, wall) = (TokioInstant::now(), SystemTime::now());
     let since_epoch = wall.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     now - Duration::from_nanos(since_epoch.subsec_nanos().into())
@@ -39,17 +39,17 @@ fn begin_of_second() -> TokioInstant {
 pub struct Tokio(TokioRuntime);
 
 /// The tick period of openraft's timers, in microseconds. Zero disables the alignment.
-static LOOK_US: AtomicU64 = AtomicU64::new(0);
+static RAFT_TICK_INTERVAL_US: AtomicU64 = AtomicU64::new(0);
 
 /// Aligns openraft's timers to two ticks per heartbeat interval. The setting is process-wide: a daemon has one engine,
 /// and test engines with other intervals only check their timers more or less often.
-pub fn engine_follows(heartbeat: Duration) {
+pub fn align_engine_timers(heartbeat: Duration) {
     let half = u64::try_from(heartbeat.as_micros() / 2).unwrap_or(0);
-    LOOK_US.store(half, Ordering::Relaxed);
+    RAFT_TICK_INTERVAL_US.store(half, Ordering::Relaxed);
 }
 
 /// Returns the first instant after `at` that is a whole multiple of `every` after `first`.
-fn next(first: TokioInstant, at: TokioInstant, every: Duration) -> TokioInstant {
+fn first_tick_after(first: TokioInstant, at: TokioInstant, every: Duration) -> TokioInstant {
     let every_us = every.as_micros().max(1);
     let ticks = (at - first).as_micros() / every_us + 1;
     first + Duration::from_micros(u64::try_from(ticks * every_us).unwrap_or(u64::MAX))
@@ -71,8 +71,8 @@ impl AsyncRuntime for Tokio {
 
     fn sleep_until(deadline: Self::Instant) -> Self::Sleep {
         static FIRST: LazyLock<TokioInstant> = LazyLock::new(TokioInstant::now);
-        let every = Duration::from_micros(LOOK_US.load(Ordering::Relaxed));
-        let at = if every.is_zero() { deadline } else { next(*FIRST, deadline, every) };
+        let every = Duration::from_micros(RAFT_TICK_INTERVAL_US.load(Ordering::Relaxed));
+        let at = if every.is_zero() { deadline } else { first_tick_after(*FIRST, deadline, every) };
         TokioRuntime::sleep_until(at)
     }
 
@@ -124,18 +124,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn moments_are_a_beat_apart_and_never_early() {
+    fn ticks_are_one_period_apart_and_never_early() {
         let every = Duration::from_millis(50);
-        let first = begin_of_second();
-        let mut at = next(first, TokioInstant::now(), every);
-        let mut before = next(first, at, every);
+        let first = start_of_second();
+        let mut at = first_tick_after(first, TokioInstant::now(), every);
+        let mut before = first_tick_after(first, at, every);
         for _ in 0..100 {
-            let then = next(first, at, every);
+            let then = first_tick_after(first, at, every);
             assert!(then > at && then - at <= every);
             assert!(then == before || then - before == every);
             before = then;
             at += Duration::from_micros(7_001);
         }
-        assert_eq!(next(first, before, every) - before, every, "the tick after a tick is one period later");
+        assert_eq!(
+            first_tick_after(first, before, every) - before,
+            every,
+            "the tick after a tick is one period later"
+        );
     }
 }

@@ -2,7 +2,7 @@
 
 use super::disk::Disk;
 use super::executor::DiskExecutor;
-use super::failure::guarded;
+use super::failure::catch_redb_panic;
 use std::sync::Arc;
 
 /// Writes all queued jobs in one transaction and reports the result to each job, until the disk is closed. Jobs that
@@ -10,7 +10,7 @@ use std::sync::Arc;
 pub(super) async fn run(disk: Arc<Disk>, executor: Arc<dyn DiskExecutor>) {
     while let Some(batch) = disk.next_batch().await {
         executor.latency().await;
-        let outcome = guarded("writing the database", || disk.commit(&batch));
+        let outcome = catch_redb_panic("writing the database", || disk.commit(&batch));
         if let Err(failure) = &outcome {
             disk.fail(failure.clone());
         }

@@ -6,9 +6,9 @@
 //!
 //! The queue consists of a mutex and a waker, and is independent of the async runtime.
 
-use super::failure::{Failure, guarded};
+use super::failure::{DiskError, catch_redb_panic};
 use super::open::tables::{LOG, SINGLE};
-use super::record::Name;
+use super::record::RecordName;
 use futures::channel::oneshot;
 use redb::{Database, Durability, ReadableDatabase};
 use std::mem;
@@ -20,7 +20,7 @@ use std::task::{Poll, Waker};
 #[derive(Debug)]
 pub(crate) enum Write {
     /// Stores a singleton record.
-    Single(Name, Vec<u8>),
+    Single(RecordName, Vec<u8>),
     /// Stores a log entry.
     Entry(u64, Vec<u8>),
     /// Removes the entry at this index and all later entries.
@@ -30,12 +30,12 @@ pub(crate) enum Write {
 }
 
 /// The callback that receives the result of a job after the fsync has succeeded or failed.
-pub(crate) type Done = Box<dyn FnOnce(Result<(), Failure>) + Send>;
+pub(crate) type CompletionCallback = Box<dyn FnOnce(Result<(), DiskError>) + Send>;
 
 /// Writes that are applied atomically, in one transaction.
 pub(crate) struct Job {
     pub(crate) writes: Vec<Write>,
-    pub(crate) done: Done,
+    pub(crate) done: CompletionCallback,
 }
 
 /// An open database file and its write queue.
@@ -54,7 +54,7 @@ struct Queue {
     closing: bool,
     released: bool,
     waiting_for_release: Vec<oneshot::Sender<()>>,
-    failure: Option<Failure>,
+    failure: Option<DiskError>,
     committer: Option<Waker>,
 }
 
@@ -70,9 +70,9 @@ impl Disk {
     }
 
     /// Queues writes. `done` is called once they are durable or have failed.
-    pub(crate) fn submit(&self, writes: Vec<Write>, done: Done) {
+    pub(crate) fn submit(&self, writes: Vec<Write>, done: CompletionCallback) {
         let mut queue = self.queue();
-        if let Some(failure) = queue.failure.clone().or_else(|| queue.closing.then(closed)) {
+        if let Some(failure) = queue.failure.clone().or_else(|| queue.closing.then(closed_error)) {
             drop(queue);
             done(Err(failure));
             return;
@@ -82,11 +82,11 @@ impl Disk {
     }
 
     /// Queues writes immediately, and returns a future that completes once they are durable or have failed.
-    pub(crate) fn write(&self, writes: Vec<Write>) -> impl Future<Output = Result<(), Failure>> + use<> {
+    pub(crate) fn write(&self, writes: Vec<Write>) -> impl Future<Output = Result<(), DiskError>> + use<> {
         let (sender, outcome) = oneshot::channel();
         // The receiver is gone if the caller was cancelled. The write is performed regardless.
         self.submit(writes, Box::new(|result| drop(sender.send(result))));
-        async { outcome.await.unwrap_or_else(|_| Err(closed())) }
+        async { outcome.await.unwrap_or_else(|_| Err(closed_error())) }
     }
 
     /// Queues the commit pointer. It is written at the end of the next batch, or by [`Disk::flush_committed`] if no
@@ -95,7 +95,7 @@ impl Disk {
     /// Safety does not depend on the pointer: every committed entry is already durable on a majority, and is applied
     /// again after a restart as soon as a leader reports it as committed. The pointer therefore does not need an fsync
     /// per write. It is queued after the entries that it covers, so it can never point past them.
-    pub(crate) fn note_committed(&self, record: Vec<u8>) -> bool {
+    pub(crate) fn queue_commit_pointer(&self, record: Vec<u8>) -> bool {
         self.queue().committed.replace(record).is_none()
     }
 
@@ -107,7 +107,7 @@ impl Disk {
     }
 
     /// Returns the first write error, if any.
-    pub(crate) fn failure(&self) -> Option<Failure> {
+    pub(crate) fn failure(&self) -> Option<DiskError> {
         self.queue().failure.clone()
     }
 
@@ -129,21 +129,21 @@ impl Disk {
     }
 
     /// Returns the stored records of the entries in `range`, in index order.
-    pub(crate) fn entries(&self, range: Range<u64>) -> Result<Vec<(u64, Vec<u8>)>, Failure> {
-        guarded("reading the log", || self.read_entries(range))
+    pub(crate) fn entries(&self, range: Range<u64>) -> Result<Vec<(u64, Vec<u8>)>, DiskError> {
+        catch_redb_panic("reading the log", || self.read_entries(range))
     }
 
-    fn read_entries(&self, range: Range<u64>) -> Result<Vec<(u64, Vec<u8>)>, Failure> {
+    fn read_entries(&self, range: Range<u64>) -> Result<Vec<(u64, Vec<u8>)>, DiskError> {
         let operation = "reading the log";
         let file = self.file.read().unwrap_or_else(PoisonError::into_inner);
         let transaction =
-            file.as_ref().ok_or_else(closed)?.begin_read().map_err(|e| Failure::new(operation, e))?;
-        let log = transaction.open_table(LOG).map_err(|e| Failure::new(operation, e))?;
+            file.as_ref().ok_or_else(closed_error)?.begin_read().map_err(|e| DiskError::new(operation, e))?;
+        let log = transaction.open_table(LOG).map_err(|e| DiskError::new(operation, e))?;
         log.range(range)
-            .map_err(|e| Failure::new(operation, e))?
+            .map_err(|e| DiskError::new(operation, e))?
             .map(|row| row.map(|(index, record)| (index.value(), record.value().to_vec())))
             .collect::<Result<_, _>>()
-            .map_err(|e| Failure::new(operation, e))
+            .map_err(|e| DiskError::new(operation, e))
     }
 
     fn queue(&self) -> MutexGuard<'_, Queue> {
@@ -172,19 +172,19 @@ impl Disk {
     }
 
     /// Writes `batch` in one transaction with one fsync.
-    pub(super) fn commit(&self, batch: &Batch) -> Result<(), Failure> {
+    pub(super) fn commit(&self, batch: &Batch) -> Result<(), DiskError> {
         if let Some(failure) = self.failure() {
             return Err(failure);
         }
         let operation = "writing the database";
         let file = self.file.read().unwrap_or_else(PoisonError::into_inner);
-        let file = file.as_ref().ok_or_else(closed)?;
-        let mut transaction = file.begin_write().map_err(|e| Failure::new(operation, e))?;
-        transaction.set_durability(Durability::Immediate).map_err(|e| Failure::new(operation, e))?;
+        let file = file.as_ref().ok_or_else(closed_error)?;
+        let mut transaction = file.begin_write().map_err(|e| DiskError::new(operation, e))?;
+        transaction.set_durability(Durability::Immediate).map_err(|e| DiskError::new(operation, e))?;
         {
-            let mut log = transaction.open_table(LOG).map_err(|e| Failure::new(operation, e))?;
-            let mut single = transaction.open_table(SINGLE).map_err(|e| Failure::new(operation, e))?;
-            let mut put = |name: Name, record: &[u8]| single.insert(name.key(), record).map(drop);
+            let mut log = transaction.open_table(LOG).map_err(|e| DiskError::new(operation, e))?;
+            let mut single = transaction.open_table(SINGLE).map_err(|e| DiskError::new(operation, e))?;
+            let mut put = |name: RecordName, record: &[u8]| single.insert(name.key(), record).map(drop);
             for write in batch.jobs.iter().flat_map(|job| &job.writes) {
                 match write {
                     Write::Single(name, record) => put(*name, record),
@@ -192,17 +192,17 @@ impl Disk {
                     Write::TruncateFrom(index) => log.retain_in(*index.., |_, _| false),
                     Write::PurgeTo(index) => log.retain_in(..=*index, |_, _| false),
                 }
-                .map_err(|e| Failure::new(operation, e))?;
+                .map_err(|e| DiskError::new(operation, e))?;
             }
             if let Some(record) = &batch.committed {
-                put(Name::Committed, record).map_err(|e| Failure::new(operation, e))?;
+                put(RecordName::Committed, record).map_err(|e| DiskError::new(operation, e))?;
             }
         }
-        transaction.commit().map_err(|e| Failure::new(operation, e))
+        transaction.commit().map_err(|e| DiskError::new(operation, e))
     }
 
     /// Records a write error. All later writes fail with the first recorded error.
-    pub(super) fn fail(&self, failure: Failure) {
+    pub(super) fn fail(&self, failure: DiskError) {
         let mut queue = self.queue();
         queue.failure.get_or_insert(failure);
     }
@@ -229,6 +229,6 @@ impl Queue {
     }
 }
 
-fn closed() -> Failure {
-    Failure::other("using the database", "the database is closed")
+fn closed_error() -> DiskError {
+    DiskError::other("using the database", "the database is closed")
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 /// once.
 #[derive(Debug, Clone, thiserror::Error)]
 #[error("storage error while {what}: {source}")]
-pub struct Failure {
+pub struct DiskError {
     /// The operation that failed, such as "writing the database".
     pub what: &'static str,
     /// The underlying I/O error.
@@ -17,7 +17,7 @@ pub struct Failure {
     pub source: Arc<io::Error>,
 }
 
-impl Failure {
+impl DiskError {
     pub(crate) fn new(what: &'static str, error: impl Into<redb::Error>) -> Self {
         Self { what, source: Arc::new(io_error(error.into())) }
     }
@@ -33,20 +33,20 @@ impl Failure {
     }
 }
 
-impl From<Failure> for io::Error {
-    fn from(failure: Failure) -> Self {
+impl From<DiskError> for io::Error {
+    fn from(failure: DiskError) -> Self {
         Self::new(failure.kind(), failure)
     }
 }
 
 /// Runs `work` and converts a panic into a [`DiskError`]. redb panics on an inconsistent file. Such a panic must not
 /// leave waiting callers without a result, or terminate a task that other tasks depend on.
-pub(crate) fn guarded<T>(
+pub(crate) fn catch_redb_panic<T>(
     what: &'static str,
-    work: impl FnOnce() -> Result<T, Failure>,
-) -> Result<T, Failure> {
+    work: impl FnOnce() -> Result<T, DiskError>,
+) -> Result<T, DiskError> {
     catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|_| {
-        Err(Failure::other(what, "an internal check failed; the file was modified while it was in use"))
+        Err(DiskError::other(what, "an internal check failed; the file was modified while it was in use"))
     })
 }
 

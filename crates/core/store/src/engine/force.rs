@@ -10,7 +10,7 @@ use super::executor::DiskExecutor;
 use super::handle::{Engine, StartError};
 use super::message::{Answer, PeerReply, PeerRequest, decode, encode};
 use super::open::OpenStore;
-use super::record::{self, Name};
+use super::record::{self, RecordName};
 use super::types::{Entry, LeaderId, LogId, Payload, Vote};
 use super::verify::StoredSnapshot;
 use model::NodeId;
@@ -25,7 +25,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The time that the witness has to send its log.
-const LIMIT: Duration = Duration::from_secs(30);
+const WITNESS_LOG_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The decrypted log of a witness, following the last entry that is committed on this node.
 #[derive(Default)]
@@ -54,7 +54,8 @@ impl<R: AsyncRuntime> Engine<R> {
     /// Summarises the log of this node.
     #[must_use]
     pub fn log_summary(&self) -> LogSummary {
-        let voters = self.with_metrics(|metrics| metrics.membership_config.membership().get_joint_config().clone());
+        let voters =
+            self.with_metrics(|metrics| metrics.membership_config.membership().get_joint_config().clone());
         LogSummary { last_entry: self.0.peers.logs.last().map(|id| (id.leader_id.term, id.index)), voters }
     }
 
@@ -62,7 +63,7 @@ impl<R: AsyncRuntime> Engine<R> {
     ///
     /// # Errors
     /// A description of the problem if the witness returns no usable response.
-    pub async fn witness_log(&self, witness: NodeId) -> Result<WitnessLog, String> {
+    pub async fn fetch_witness_log(&self, witness: NodeId) -> Result<WitnessLog, String> {
         let after = self.with_metrics(|metrics| metrics.last_applied);
         if let Ok(entries) = self.fetch_log(witness, after).await {
             return Ok(WitnessLog { snapshot: None, after, entries });
@@ -79,8 +80,15 @@ impl<R: AsyncRuntime> Engine<R> {
 
     async fn fetch_log(&self, from: NodeId, after: Option<LogId>) -> Result<Vec<Entry>, String> {
         let describe = |error: &dyn std::fmt::Display| error.to_string();
-        let request = encode(&PeerRequest::<R>::Log { from: self.0.node, after }).map_err(|error| describe(&error))?;
-        let answer = self.0.peers.transport.send(from, request, LIMIT).await.map_err(|error| describe(&error))?;
+        let request =
+            encode(&PeerRequest::<R>::Log { from: self.0.node, after }).map_err(|error| describe(&error))?;
+        let answer = self
+            .0
+            .peers
+            .transport
+            .send(from, request, WITNESS_LOG_TIMEOUT)
+            .await
+            .map_err(|error| describe(&error))?;
         let mut entries: Vec<Entry> = match decode(&answer).map_err(|error| describe(&error))? {
             Answer { reply: PeerReply::<R>::Log(entries), .. } => {
                 serde_json::from_str(&entries).map_err(|error| describe(&error))?
@@ -93,7 +101,7 @@ impl<R: AsyncRuntime> Engine<R> {
     }
 
     /// Returns the response to a log request: the entries that follow `after`, as they are stored on this witness.
-    pub(super) fn log_after(&self, after: Option<LogId>) -> PeerReply<R> {
+    pub(super) fn handle_log_request(&self, after: Option<LogId>) -> PeerReply<R> {
         let refuse = |reason: &str| PeerReply::Stopped(reason.to_owned());
         if !self.0.peers.audience.is_witness {
             return refuse("only a witness can send its log");
@@ -131,27 +139,30 @@ pub async fn force_quorum(
         if let Some(snapshot) = witness.snapshot {
             let covered = snapshot.meta.last_log_id;
             writes.push(Write::TruncateFrom(0));
-            writes.push(Write::Single(Name::Snapshot, record::seal(Name::Snapshot, &snapshot)));
-            writes.extend(
-                covered.map(|covered| Write::Single(Name::Purged, record::seal(Name::Purged, &covered))),
-            );
+            writes.push(Write::Single(RecordName::Snapshot, record::encode(RecordName::Snapshot, &snapshot)));
+            writes.extend(covered.map(|covered| {
+                Write::Single(RecordName::Purged, record::encode(RecordName::Purged, &covered))
+            }));
         } else {
             writes.push(Write::TruncateFrom(witness.after.map_or(0, |after| after.index + 1)));
         }
-        let seal =
-            |entry: &Entry| Write::Entry(entry.index(), record::seal(Name::Entry(entry.index()), entry));
+        let seal = |entry: &Entry| {
+            Write::Entry(entry.index(), record::encode(RecordName::Entry(entry.index()), entry))
+        };
         writes.extend(witness.entries.iter().map(seal));
     }
     // Write the state that the node would have if it had won another election and then changed the voters.
     let latest_term =
         log.vote.map_or(0, |vote| vote.leader_id.term).max(last.map_or(0, |last| last.leader_id.term));
     let vote = Vote::new(latest_term + 1, node);
-    let log_id =
-        LogId::new(LeaderId::new(latest_term + 1, node).to_committed(), last.map_or(0, |last| last.index + 1));
+    let log_id = LogId::new(
+        LeaderId::new(latest_term + 1, node).to_committed(),
+        last.map_or(0, |last| last.index + 1),
+    );
     let membership = Membership::new_with_defaults(vec![BTreeSet::from([node])], [node]);
     let change = Entry::new(log_id, Payload::Membership(membership));
-    writes.push(Write::Single(Name::Vote, record::seal(Name::Vote, &vote)));
-    writes.push(Write::Entry(log_id.index, record::seal(Name::Entry(log_id.index), &change)));
+    writes.push(Write::Single(RecordName::Vote, record::encode(RecordName::Vote, &vote)));
+    writes.push(Write::Entry(log_id.index, record::encode(RecordName::Entry(log_id.index), &change)));
     let written = disk.write(writes).await;
     disk.close().await;
     written.map_err(|error| StartError::Storage(error.to_string()))

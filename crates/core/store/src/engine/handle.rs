@@ -1,20 +1,20 @@
 //! The handle of a running engine.
 
-use super::acknowledged::{Acknowledged, Position};
+use super::acknowledged::{AckTracker, Position};
 use super::disk::{Disk, Write};
 use super::executor::DiskExecutor;
 use super::lease_hooks::{LeaseHooks, NoLeases};
 use super::log::LogStore;
-use super::machine_store::{AppliedState, MachineStore, Newest, NoticeSink};
+use super::machine_store::{AppliedState, LatestSnapshot, MachineStore, NoticeSink};
 use super::message::MAX_PROPOSAL_BYTES;
 use super::network::{Peers, Transport};
 use super::open::OpenStore;
-use super::record::{self, Name};
-use super::sealing::Audience;
+use super::raft_status::{EngineStopReason, RaftStatus, Role, peer_statuses};
+use super::record::{self, RecordName};
+use super::sealing::SealingPolicy;
 use super::settings::EngineSettings;
-use super::standing::{Role, Standing, Stopped, peers};
 use super::types::{Types, Vote};
-use super::{Failure, committer};
+use super::{DiskError, committer};
 use model::NodeId;
 use model::stored::{ClusterState, Outcome, Proposal, Versioned};
 use openraft::alias::{InstantOf, WatchOf, WatchReceiverOf};
@@ -49,7 +49,7 @@ pub(super) struct Shared<R: AsyncRuntime> {
     pub(super) base: InstantOf<Types<R>>,
     pub(super) peers: Peers<R>,
     /// On a witness, the snapshot most recently fetched from a data node. `None` on a data node.
-    pub(super) fetched: Option<Newest>,
+    pub(super) fetched: Option<LatestSnapshot>,
 }
 
 /// An error that prevented the engine from starting.
@@ -87,12 +87,12 @@ pub enum ProposeError {
     Undecided,
     /// The engine has stopped. As with [`Self::Undecided`], a proposal that was in progress may still be applied.
     #[error("the database engine on this node has stopped ({0})")]
-    Stopped(Stopped),
+    Stopped(EngineStopReason),
 }
 
 /// An error that prevented a change of the voters or learners.
 #[derive(Debug, Clone, thiserror::Error)]
-pub enum ChangeError {
+pub enum MembershipChangeError {
     /// The change failed in the same way as a proposal can.
     #[error(transparent)]
     Propose(#[from] ProposeError),
@@ -149,31 +149,31 @@ impl<R: AsyncRuntime> Engine<R> {
         sink: Arc<dyn NoticeSink>,
         hooks: Arc<dyn LeaseHooks>,
     ) -> Result<Self, StartError> {
-        let (is_witness, elects) = (store.is_witness, !store.holds_elections);
+        let (is_witness, elects) = (store.is_witness, !store.elections_disabled);
         let OpenStore { node, format, disk, mut log, snapshot, note, sealing, places, .. } = store;
-        let config = settings.config(elects).map_err(|error| StartError::Timers(error.to_string()))?;
+        let config =
+            settings.to_raft_config(elects).map_err(|error| StartError::Timers(error.to_string()))?;
         executor
             .run(Box::pin(committer::run(Arc::clone(&disk), Arc::clone(&executor))))
             .map_err(StartError::Thread)?;
         let covered = snapshot.as_ref().and_then(|(meta, _)| meta.last_log_id);
         let in_file = Position { vote: log.vote, last: log.last.max(covered) };
-        let acknowledged = Acknowledged::new(note, in_file);
-        log.vote = vote_put_back(&disk, log.vote, &acknowledged).await?;
+        let acknowledged = AckTracker::new(note, in_file);
+        log.vote = restore_lost_vote(&disk, log.vote, &acknowledged).await?;
         let initial = snapshot.as_ref().map(|(meta, state)| AppliedState::new(state, meta.last_log_id));
         let (readers, states) = <WatchOf<Types<R>> as Watch>::channel(initial.unwrap_or_default());
-        let fetched = is_witness.then(Newest::default);
+        let fetched = is_witness.then(LatestSnapshot::default);
         let machine = MachineStore::<R>::new(node, Arc::clone(&disk), snapshot, readers, sink)
             .with_format(format)
-            .sealed_with(sealing.clone(), fetched.clone());
+            .with_sealing(sealing.clone(), fetched.clone());
         let logs = LogStore::new(Arc::clone(&disk), log, acknowledged, sealing.clone());
-        let audience = Audience { sealing, is_witness, states: states.clone() };
+        let audience = SealingPolicy { sealing, is_witness, states: states.clone() };
         let peers = Peers::new(&settings, transport, hooks, logs.clone(), audience, places);
         match Raft::<R>::new(node, Arc::new(config), peers.clone(), logs, machine).await {
             Ok(raft) => {
-                peers.quorum.runs(raft.metrics());
+                peers.quorum.attach_metrics(raft.metrics());
                 let ended = Arc::new(AtomicBool::new(false));
-                let _exit_watcher =
-                    R::spawn(note_the_end::<R>(raft.server_metrics(), Arc::clone(&ended)));
+                let _exit_watcher = R::spawn(watch_core_exit::<R>(raft.server_metrics(), Arc::clone(&ended)));
                 let base = <InstantOf<Types<R>> as Instant>::now();
                 Ok(Self(Arc::new(Shared { node, settings, raft, ended, disk, states, base, peers, fetched })))
             }
@@ -185,7 +185,7 @@ impl<R: AsyncRuntime> Engine<R> {
     }
 
     /// Enables the elections that [`OpenStore::with_elections_disabled`] disabled.
-    pub fn stand_for_election(&self) {
+    pub fn enable_elections(&self) {
         self.0.raft.runtime_config().elect(true);
     }
 
@@ -200,7 +200,7 @@ impl<R: AsyncRuntime> Engine<R> {
             Err(RaftError::APIError(InitializeError::NotAllowed(_) | InitializeError::NotInMembers(_))) => {
                 Ok(false)
             }
-            Err(RaftError::Fatal(fatal)) => Err(ProposeError::Stopped(self.stopped(&fatal))),
+            Err(RaftError::Fatal(fatal)) => Err(ProposeError::Stopped(self.stop_reason(&fatal))),
         }
     }
 
@@ -218,7 +218,7 @@ impl<R: AsyncRuntime> Engine<R> {
                 self.wait_for_partner_disk(written.log_id.index, timeout / 2).await;
                 Ok(written.data)
             }
-            Ok(Err(error)) => Err(self.not_written(&error)),
+            Ok(Err(error)) => Err(self.to_propose_error(&error)),
             Err(_elapsed) => Err(ProposeError::Undecided),
         }
     }
@@ -249,7 +249,7 @@ impl<R: AsyncRuntime> Engine<R> {
 
     /// Returns whether openraft's core is running. The metrics alone are not sufficient: a core that panics leaves its
     /// last metrics unchanged, and they would show it as the leader indefinitely.
-    pub(super) fn runs(&self, metrics: &RaftMetrics<Types<R>>) -> bool {
+    pub(super) fn is_core_running(&self, metrics: &RaftMetrics<Types<R>>) -> bool {
         metrics.running_state.is_ok() && !self.0.ended.load(Ordering::Relaxed)
     }
 
@@ -259,7 +259,7 @@ impl<R: AsyncRuntime> Engine<R> {
     }
 
     /// Converts `at` to a mark: the nanoseconds since the engine started, plus 1. Any earlier instant becomes 0.
-    pub(super) fn mark(&self, at: InstantOf<Types<R>>) -> u64 {
+    pub(super) fn to_mark(&self, at: InstantOf<Types<R>>) -> u64 {
         if at < self.0.base {
             return 0;
         }
@@ -268,8 +268,8 @@ impl<R: AsyncRuntime> Engine<R> {
 
     /// Returns a watcher for subsequent changes of the state.
     #[must_use]
-    pub fn changes(&self) -> Changes<R> {
-        Changes(self.0.states.clone())
+    pub fn changes(&self) -> StateWatcher<R> {
+        StateWatcher(self.0.states.clone())
     }
 
     /// Returns the current leader, if known. Cheaper than reading `leader` from [`Self::raft_status`].
@@ -287,18 +287,19 @@ impl<R: AsyncRuntime> Engine<R> {
     /// Returns whether openraft has stopped. `stopped` in [`Self::raft_status`] gives the reason.
     #[must_use]
     pub fn has_stopped(&self) -> bool {
-        self.with_metrics(|metrics| !self.runs(metrics))
+        self.with_metrics(|metrics| !self.is_core_running(metrics))
     }
 
     /// Returns the replication status of this node.
     #[must_use]
-    pub fn standing(&self) -> Standing {
+    pub fn raft_status(&self) -> RaftStatus {
         // Clone the metrics instead of holding the borrow, because `quorum` borrows them too.
         let metrics = self.with_metrics(RaftMetrics::clone);
         let node = self.0.node;
         let panicked = self.0.ended.load(Ordering::Relaxed).then_some(&Fatal::Panicked);
-        let stopped = metrics.running_state.as_ref().err().or(panicked).map(|fatal| self.stopped(fatal));
-        let stopped = stopped.or_else(|| self.0.peers.logs.has_diverged().then_some(Stopped::Diverged));
+        let stopped = metrics.running_state.as_ref().err().or(panicked).map(|fatal| self.stop_reason(fatal));
+        let stopped =
+            stopped.or_else(|| self.0.peers.logs.has_diverged().then_some(EngineStopReason::Diverged));
         let role = match metrics.state {
             _ if stopped.is_some() => Role::Stopped,
             ServerState::Leader => Role::Leader,
@@ -314,7 +315,7 @@ impl<R: AsyncRuntime> Engine<R> {
             Role::Leader => (None, quorum.age_as_leader()),
             _ => quorum.ages_as_follower(metrics.current_leader),
         };
-        Standing {
+        RaftStatus {
             node,
             role,
             term: metrics.current_term,
@@ -326,9 +327,9 @@ impl<R: AsyncRuntime> Engine<R> {
             learners: members.learner_ids().collect(),
             changing: members.get_joint_config().len() > 1
                 || metrics.membership_config.log_id() != metrics.committed_membership_config.log_id(),
-            peers: peers(&metrics, &self.0.peers.logs.acknowledged),
+            peers: peer_statuses(&metrics, &self.0.peers.logs.acknowledged),
             voters,
-            lost: self.0.peers.logs.lost(),
+            lost: self.0.peers.logs.lost_entries(),
             stopped,
         }
     }
@@ -337,42 +338,46 @@ impl<R: AsyncRuntime> Engine<R> {
     /// catch up afterwards ([`RaftStatus::is_caught_up`]).
     ///
     /// # Errors
-    /// [`ChangeError`] if the change was not made or its outcome is unknown.
-    pub async fn add_learner(&self, node: NodeId, timeout: Duration) -> Result<(), ChangeError> {
-        self.change(ChangeMembers::AddNodes(BTreeMap::from([(node, ())])), true, timeout).await
+    /// [`MembershipChangeError`] if the change was not made or its outcome is unknown.
+    pub async fn add_learner(&self, node: NodeId, timeout: Duration) -> Result<(), MembershipChangeError> {
+        self.change_membership(ChangeMembers::AddNodes(BTreeMap::from([(node, ())])), true, timeout).await
     }
 
     /// Replaces the set of voters. Each new voter must already be a learner or a voter. A current voter that is not in
     /// `voters` becomes a learner.
     ///
     /// # Errors
-    /// [`ChangeError`] if the change was not made or its outcome is unknown.
-    pub async fn change_voters(&self, voters: BTreeSet<NodeId>, timeout: Duration) -> Result<(), ChangeError> {
-        self.change(ChangeMembers::ReplaceAllVoters(voters), true, timeout).await
+    /// [`MembershipChangeError`] if the change was not made or its outcome is unknown.
+    pub async fn change_voters(
+        &self,
+        voters: BTreeSet<NodeId>,
+        timeout: Duration,
+    ) -> Result<(), MembershipChangeError> {
+        self.change_membership(ChangeMembers::ReplaceAllVoters(voters), true, timeout).await
     }
 
     /// Removes a voter or learner. Succeeds without a change if `node` is neither.
     ///
     /// # Errors
-    /// [`ChangeError`] if the change was not made or its outcome is unknown.
-    pub async fn remove(&self, node: NodeId, timeout: Duration) -> Result<(), ChangeError> {
-        let (status, removed) = (self.standing(), BTreeSet::from([node]));
+    /// [`MembershipChangeError`] if the change was not made or its outcome is unknown.
+    pub async fn remove_member(&self, node: NodeId, timeout: Duration) -> Result<(), MembershipChangeError> {
+        let (status, removed) = (self.raft_status(), BTreeSet::from([node]));
         if status.voters.contains(&node) {
-            self.change(ChangeMembers::RemoveVoters(removed), false, timeout).await
+            self.change_membership(ChangeMembers::RemoveVoters(removed), false, timeout).await
         } else if status.learners.contains(&node) {
-            self.change(ChangeMembers::RemoveNodes(removed), true, timeout).await
+            self.change_membership(ChangeMembers::RemoveNodes(removed), true, timeout).await
         } else {
             Ok(())
         }
     }
 
     /// Submits a membership change. If `keep` is set, a removed voter remains as a learner.
-    async fn change(
+    async fn change_membership(
         &self,
         change: ChangeMembers<NodeId, ()>,
         keep: bool,
         timeout: Duration,
-    ) -> Result<(), ChangeError> {
+    ) -> Result<(), MembershipChangeError> {
         let changed = R::timeout(timeout, self.0.raft.change_membership(change, keep)).await;
         let error = match changed {
             Ok(Ok(_)) => return Ok(()),
@@ -382,11 +387,11 @@ impl<R: AsyncRuntime> Engine<R> {
         match error.api_error() {
             Some(ClientWriteError::ChangeMembershipError(
                 ChangeMembershipError::InProgress(_) | ChangeMembershipError::UncommittedLeaderLog(_),
-            )) => Err(ChangeError::Busy),
+            )) => Err(MembershipChangeError::Busy),
             Some(ClientWriteError::ChangeMembershipError(other)) => {
-                Err(ChangeError::Impossible(other.to_string()))
+                Err(MembershipChangeError::Impossible(other.to_string()))
             }
-            _ => Err(self.not_written(&error).into()),
+            _ => Err(self.to_propose_error(&error).into()),
         }
     }
 
@@ -398,7 +403,7 @@ impl<R: AsyncRuntime> Engine<R> {
     /// # Errors
     /// [`TransferError`] if the transfer was not started.
     pub async fn transfer_leadership(&self, to: NodeId) -> Result<(), TransferError> {
-        let status = self.standing();
+        let status = self.raft_status();
         if status.role != Role::Leader {
             return Err(TransferError::NotLeader);
         }
@@ -407,8 +412,8 @@ impl<R: AsyncRuntime> Engine<R> {
         }
         let lease = self.0.settings.election_max;
         let is_responding =
-            status.peers.get(&to).and_then(|peer| peer.answered_age).is_some_and(|age| age <= lease);
-        if !is_responding || !status.caught_up(to) || !status.quorum_within(lease) || status.changing {
+            status.peers.get(&to).and_then(|peer| peer.response_age).is_some_and(|age| age <= lease);
+        if !is_responding || !status.is_caught_up(to) || !status.has_quorum_within(lease) || status.changing {
             return Err(TransferError::NotReady(to));
         }
         self.0.raft.trigger().transfer_leader(to).await.map_err(|_| TransferError::Stopped)
@@ -421,9 +426,9 @@ impl<R: AsyncRuntime> Engine<R> {
         self.0.disk.close().await;
     }
 
-    fn not_written(&self, error: &WriteError<R>) -> ProposeError {
+    fn to_propose_error(&self, error: &WriteError<R>) -> ProposeError {
         match error {
-            RaftError::Fatal(fatal) => ProposeError::Stopped(self.stopped(fatal)),
+            RaftError::Fatal(fatal) => ProposeError::Stopped(self.stop_reason(fatal)),
             RaftError::APIError(ClientWriteError::ForwardToLeader(ForwardToLeader {
                 reason: ForwardReason::LeaseExpired,
                 ..
@@ -436,29 +441,29 @@ impl<R: AsyncRuntime> Engine<R> {
         }
     }
 
-    fn stopped(&self, fatal: &Fatal<Types<R>>) -> Stopped {
+    fn stop_reason(&self, fatal: &Fatal<Types<R>>) -> EngineStopReason {
         // Prefer the disk's error, which preserves the I/O error kind. openraft keeps only the message.
         match (self.0.disk.failure(), fatal) {
-            (Some(failure), _) => Stopped::Storage(failure),
-            (None, Fatal::Stopped) => Stopped::Shutdown,
+            (Some(failure), _) => EngineStopReason::Storage(failure),
+            (None, Fatal::Stopped) => EngineStopReason::Shutdown,
             (None, Fatal::StorageError(error)) => {
-                Stopped::Storage(Failure::other("using the database", error.to_string()))
+                EngineStopReason::Storage(DiskError::other("using the database", error.to_string()))
             }
-            (None, Fatal::Panicked) => Stopped::Internal("the replication task panicked".to_owned()),
+            (None, Fatal::Panicked) => EngineStopReason::Internal("the replication task panicked".to_owned()),
         }
     }
 }
 
 /// Returns the latest vote that this node has acknowledged, and writes it to the file again if the file has lost it.
-async fn vote_put_back(
+async fn restore_lost_vote(
     disk: &Disk,
     in_file: Option<Vote>,
-    acknowledged: &Acknowledged,
+    acknowledged: &AckTracker,
 ) -> Result<Option<Vote>, StartError> {
     let latest = acknowledged.position().vote;
     if let Some(vote) = latest.filter(|_| latest != in_file) {
-        let record = record::seal(Name::Vote, &vote);
-        if let Err(error) = disk.write(vec![Write::Single(Name::Vote, record)]).await {
+        let record = record::encode(RecordName::Vote, &vote);
+        if let Err(error) = disk.write(vec![Write::Single(RecordName::Vote, record)]).await {
             disk.close().await;
             return Err(StartError::Storage(error.to_string()));
         }
@@ -467,15 +472,15 @@ async fn vote_put_back(
 }
 
 /// Sets `ended` when openraft's core drops the metrics sender, which it does on exit and on a panic.
-async fn note_the_end<R: AsyncRuntime>(mut metrics: ServerMetrics<R>, ended: Arc<AtomicBool>) {
+async fn watch_core_exit<R: AsyncRuntime>(mut metrics: ServerMetrics<R>, ended: Arc<AtomicBool>) {
     while metrics.changed().await.is_ok() {}
     ended.store(true, Ordering::Relaxed);
 }
 
 /// Watches the applied state. Only the latest state is delivered; intermediate states are skipped.
-pub struct Changes<R: AsyncRuntime>(WatchReceiverOf<Types<R>, AppliedState>);
+pub struct StateWatcher<R: AsyncRuntime>(WatchReceiverOf<Types<R>, AppliedState>);
 
-impl<R: AsyncRuntime> Changes<R> {
+impl<R: AsyncRuntime> StateWatcher<R> {
     /// Waits for a state that this watcher has not returned yet. Returns `None` once the engine has stopped.
     pub async fn next(&mut self) -> Option<Arc<ClusterState>> {
         self.0.changed().await.ok()?;

@@ -24,15 +24,15 @@ use model::stored::ClusterState;
 pub trait LeaseHooks: Send + Sync + 'static {
     /// Records the arrival of a message from the leader of `term` whose response can count toward its quorum. Called
     /// before openraft processes the message. Returns `false` if that leader has been replaced and must be rejected.
-    fn hears(&self, term: u64) -> bool;
+    fn admit_leader_message(&self, term: u64) -> bool;
 
     /// Returns the time since this node last responded to a leader of a term before `term`. Called just before the
     /// response to the leader of `term` is sent, after openraft has accepted the message.
-    fn answered_older(&self, term: u64) -> Option<Duration>;
+    fn older_leader_response_age(&self, term: u64) -> Option<Duration>;
 
     /// Records, on the leader of `term`, that `voter` last responded to an older leader `age` before it sent its
     /// current response.
-    fn evidence(&self, term: u64, voter: NodeId, age: Duration);
+    fn record_voter_evidence(&self, term: u64, voter: NodeId, age: Duration);
 }
 
 /// Hooks for an engine without leases: they record nothing and accept every leader.
@@ -40,15 +40,15 @@ pub trait LeaseHooks: Send + Sync + 'static {
 pub struct NoLeases;
 
 impl LeaseHooks for NoLeases {
-    fn hears(&self, _: u64) -> bool {
+    fn admit_leader_message(&self, _: u64) -> bool {
         true
     }
 
-    fn answered_older(&self, _: u64) -> Option<Duration> {
+    fn older_leader_response_age(&self, _: u64) -> Option<Duration> {
         None
     }
 
-    fn evidence(&self, _: u64, _: NodeId, _: Duration) {}
+    fn record_voter_evidence(&self, _: u64, _: NodeId, _: Duration) {}
 }
 
 /// A term in which this node is the leader.
@@ -61,16 +61,16 @@ pub struct LeadingTerm {
 }
 
 /// Watches for progress of the quorum acknowledgement, and for changes of the role, term or membership.
-pub struct QuorumMoves<R: AsyncRuntime> {
+pub struct QuorumWatcher<R: AsyncRuntime> {
     metrics: WatchReceiverOf<Types<R>, RaftMetrics<Types<R>>>,
-    seen: Option<Acknowledged<R>>,
+    seen: Option<LeaseMetrics<R>>,
 }
 
 /// The metrics that leases depend on: the role, the term, the log ID of the membership, and the send time of the latest
 /// round that a majority has acknowledged.
-type Acknowledged<R> = (ServerState, u64, Option<LogId>, Option<InstantOf<Types<R>>>);
+type LeaseMetrics<R> = (ServerState, u64, Option<LogId>, Option<InstantOf<Types<R>>>);
 
-impl<R: AsyncRuntime> QuorumMoves<R> {
+impl<R: AsyncRuntime> QuorumWatcher<R> {
     /// Waits until a metric that leases depend on may have changed. Returns `None` once the engine has stopped. Every
     /// response from a follower updates the metrics, so in a large cluster most updates are filtered out here.
     pub async fn next(&mut self) -> Option<()> {
@@ -91,9 +91,9 @@ impl<R: AsyncRuntime> QuorumMoves<R> {
 impl<R: AsyncRuntime> Engine<R> {
     /// Returns the term and its voters if this node considers itself the leader.
     #[must_use]
-    pub fn leading(&self) -> Option<LeadingTerm> {
+    pub fn leading_term(&self) -> Option<LeadingTerm> {
         self.with_metrics(|metrics| {
-            let leads = metrics.state == ServerState::Leader && self.runs(metrics);
+            let leads = metrics.state == ServerState::Leader && self.is_core_running(metrics);
             let electorates = metrics.membership_config.membership().get_joint_config();
             leads.then(|| LeadingTerm {
                 term: metrics.current_term,
@@ -105,7 +105,7 @@ impl<R: AsyncRuntime> Engine<R> {
     /// Reads the clock that timestamps replication rounds, in nanoseconds, for comparison with [`Self::quorum_mark`].
     #[must_use]
     pub fn mark_now(&self) -> u64 {
-        self.mark(<InstantOf<Types<R>> as Instant>::now())
+        self.to_mark(<InstantOf<Types<R>> as Instant>::now())
     }
 
     /// Returns the send time of the latest round that a majority has acknowledged, or `None` unless this node is the
@@ -116,7 +116,7 @@ impl<R: AsyncRuntime> Engine<R> {
     pub fn quorum_mark(&self, term: u64) -> Option<u64> {
         self.with_metrics(|metrics| {
             let leads = metrics.state == ServerState::Leader && metrics.current_term == term;
-            if !leads || !self.runs(metrics) {
+            if !leads || !self.is_core_running(metrics) {
                 return None;
             }
             let mut voters = metrics.membership_config.voter_ids();
@@ -125,24 +125,24 @@ impl<R: AsyncRuntime> Engine<R> {
                 return Some(self.mark_now());
             }
             let acked = metrics.last_quorum_acked?;
-            Some(self.mark(*acked))
+            Some(self.to_mark(*acked))
         })
     }
 
     /// Returns a watcher for quorum acknowledgements.
     #[must_use]
-    pub fn quorum_moves(&self) -> QuorumMoves<R> {
-        QuorumMoves { metrics: self.metrics_receiver(), seen: None }
+    pub fn watch_quorum(&self) -> QuorumWatcher<R> {
+        QuorumWatcher { metrics: self.metrics_receiver(), seen: None }
     }
 
     /// Returns the applied state and the term of its last entry, read atomically.
     #[must_use]
-    pub fn applied(&self) -> (Arc<ClusterState>, Option<u64>) {
+    pub fn applied_state_and_term(&self) -> (Arc<ClusterState>, Option<u64>) {
         self.state_and_term()
     }
 
     /// Sends a heartbeat now, so that followers learn the commit index and respond before the next regular heartbeat.
-    pub async fn beat_now(&self) {
+    pub async fn send_heartbeat_now(&self) {
         self.trigger_heartbeat().await;
     }
 }

@@ -4,12 +4,12 @@
 //! made them durable, and only then is openraft notified that they are flushed. Replication to the peers therefore
 //! runs in parallel with the local fsync.
 
-use super::acknowledged::Acknowledged;
+use super::acknowledged::AckTracker;
 use super::disk::{Disk, Write};
-use super::failure::Failure;
-use super::record::{self, Name};
+use super::failure::DiskError;
+use super::raft_status::LostEntries;
+use super::record::{self, RecordName};
 use super::sealing::Sealing;
-use super::standing::Lost;
 use super::types::{Entry, LogId, Types, Vote};
 use openraft::async_runtime::AsyncRuntime;
 use openraft::entry::RaftEntry;
@@ -25,14 +25,14 @@ use std::time::Duration;
 /// How long the write of a commit pointer is deferred, so that it can join another batch. This is long enough to add
 /// no fsync under a steady write load. It is also short enough that a `kill -9` after a brief idle period does not lose
 /// the pointer; otherwise the restarted node would show an older revision than before until a leader is elected.
-const COMMITTED_LINGER: Duration = Duration::from_millis(100);
+const COMMIT_POINTER_FLUSH_DELAY: Duration = Duration::from_millis(100);
 
 /// The log of one node. Clones read and write the same log.
 #[derive(Clone)]
 pub(crate) struct LogStore {
     disk: Arc<Disk>,
     log: Arc<Mutex<Log>>,
-    pub(crate) acknowledged: Arc<Acknowledged>,
+    pub(crate) acknowledged: Arc<AckTracker>,
     sealing: Sealing,
 }
 
@@ -52,22 +52,26 @@ pub(crate) struct Log {
 }
 
 impl LogStore {
-    pub(crate) fn new(disk: Arc<Disk>, log: Log, acknowledged: Acknowledged, sealing: Sealing) -> Self {
+    pub(crate) fn new(disk: Arc<Disk>, log: Log, acknowledged: AckTracker, sealing: Sealing) -> Self {
         Self { disk, log: Arc::new(Mutex::new(log)), acknowledged: Arc::new(acknowledged), sealing }
     }
 
     /// Returns the entries that this node has acknowledged but no longer has, if any.
-    pub(crate) fn lost(&self) -> Option<Lost> {
+    pub(crate) fn lost_entries(&self) -> Option<LostEntries> {
         let log = self.log();
         let acknowledged = self.acknowledged.position().last?;
         let present = log.last.max(log.purged);
-        (Some(acknowledged) > present).then_some(Lost { acknowledged: acknowledged.index })
+        (Some(acknowledged) > present).then_some(LostEntries { acknowledged: acknowledged.index })
     }
 
     /// Compares the log IDs from a leader with the last committed entry of this log, and returns whether the two logs
     /// have ever been found to differ there. Divergence means that a majority has lost acknowledged entries. openraft
     /// assumes that committed entries are identical on all nodes, and would continue with two different states.
-    pub(crate) fn diverges(&self, leader: &Vote, mut leader_log_ids: impl Iterator<Item = LogId>) -> bool {
+    pub(crate) fn detect_divergence(
+        &self,
+        leader: &Vote,
+        mut leader_log_ids: impl Iterator<Item = LogId>,
+    ) -> bool {
         let mut log = self.log();
         // A replaced leader can legitimately have different entries. It is rejected because of its older term.
         let is_current_leader = log.vote.is_none_or(|own| own.leader_id.term <= leader.leader_id.term);
@@ -83,8 +87,8 @@ impl LogStore {
 
     /// Returns whether a candidate whose log ends at `candidates_last` lacks entries that this node has acknowledged
     /// and lost. openraft performs the equivalent check for the entries that are still in the log.
-    pub(crate) fn are_lost_to(&self, candidates_last: Option<LogId>) -> bool {
-        self.lost().is_some() && candidates_last < self.acknowledged.position().last
+    pub(crate) fn candidate_lacks_lost_entries(&self, candidates_last: Option<LogId>) -> bool {
+        self.lost_entries().is_some() && candidates_last < self.acknowledged.position().last
     }
 
     /// Returns the ID of the last entry, even if that entry has been purged.
@@ -115,7 +119,7 @@ impl LogStore {
         let mut entries = Vec::new();
         if first < end_on_disk {
             for (index, bytes) in self.disk.entries(first..end_on_disk)? {
-                let entry = record::unseal(Name::Entry(index), &bytes)
+                let entry = record::decode(RecordName::Entry(index), &bytes)
                     .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error.to_string()))?;
                 entries.push(entry);
             }
@@ -161,20 +165,22 @@ impl<R: AsyncRuntime> RaftLogStorage<Types<R>> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
-        self.disk.write(vec![Write::Single(Name::Vote, record::seal(Name::Vote, vote))]).await?;
+        self.disk
+            .write(vec![Write::Single(RecordName::Vote, record::encode(RecordName::Vote, vote))])
+            .await?;
         self.log().vote = Some(*vote);
-        self.acknowledged.voted(*vote);
+        self.acknowledged.record_vote(*vote);
         Ok(())
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         let Some(committed) = committed else { return Ok(()) };
         self.log().committed = Some(committed);
-        if self.disk.note_committed(record::seal(Name::Committed, &committed)) {
+        if self.disk.queue_commit_pointer(record::encode(RecordName::Committed, &committed)) {
             // A weak reference, so that the timer does not keep the file open.
             let disk = Arc::downgrade(&self.disk);
             let _flush_timer = R::spawn(async move {
-                R::sleep(COMMITTED_LINGER).await;
+                R::sleep(COMMIT_POINTER_FLUSH_DELAY).await;
                 if let Some(disk) = disk.upgrade() {
                     disk.flush_committed();
                 }
@@ -197,9 +203,9 @@ impl<R: AsyncRuntime> RaftLogStorage<Types<R>> for LogStore {
         let (last, truncations) = {
             let mut log = self.log();
             for entry in entries {
-                self.sealing.learn_from_entry(&entry);
+                self.sealing.derive_keys_from_entry(&entry);
                 let index = entry.index();
-                writes.push(Write::Entry(index, record::seal(Name::Entry(index), &entry)));
+                writes.push(Write::Entry(index, record::encode(RecordName::Entry(index), &entry)));
                 indexes.push(index);
                 log.last = Some(entry.log_id());
                 log.overlay.insert(index, entry);
@@ -207,7 +213,7 @@ impl<R: AsyncRuntime> RaftLogStorage<Types<R>> for LogStore {
             (log.last, log.truncations)
         };
         let (log, acknowledged) = (Arc::clone(&self.log), Arc::clone(&self.acknowledged));
-        let done = move |outcome: Result<(), Failure>| {
+        let done = move |outcome: Result<(), DiskError>| {
             let mut log = log.lock().unwrap_or_else(PoisonError::into_inner);
             // These indexes cannot have been reused: openraft appends at a truncated index only after the truncation
             // has completed, and the truncation is queued after this job.
@@ -215,7 +221,7 @@ impl<R: AsyncRuntime> RaftLogStorage<Types<R>> for LogStore {
                 log.overlay.remove(&index);
             }
             if let Some(last) = last.filter(|_| outcome.is_ok() && log.truncations == truncations) {
-                acknowledged.appended(last);
+                acknowledged.record_append(last);
             }
             drop(log);
             flushed.io_completed(outcome.map_err(io::Error::from));
@@ -229,7 +235,7 @@ impl<R: AsyncRuntime> RaftLogStorage<Types<R>> for LogStore {
         {
             let mut log = self.log();
             log.overlay.split_off(&first);
-            self.acknowledged.truncated(log.last, last);
+            self.acknowledged.record_truncation(log.last, last);
             log.last = log.last.min(last);
             log.truncations += 1;
         }
@@ -244,9 +250,9 @@ impl<R: AsyncRuntime> RaftLogStorage<Types<R>> for LogStore {
             log.overlay = log.overlay.split_off(&(upto.index + 1));
             log.purged = Some(upto);
             log.last = log.last.max(Some(upto));
-            self.acknowledged.appended(upto);
+            self.acknowledged.record_append(upto);
         }
-        let purged = Write::Single(Name::Purged, record::seal(Name::Purged, &upto));
+        let purged = Write::Single(RecordName::Purged, record::encode(RecordName::Purged, &upto));
         // The result can be ignored: if this write fails, all later writes fail too.
         self.disk.submit(vec![Write::PurgeTo(upto.index), purged], Box::new(|_| ()));
         Ok(())

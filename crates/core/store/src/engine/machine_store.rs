@@ -6,8 +6,8 @@
 
 use super::BoxFuture;
 use super::disk::{Disk, Write};
-use super::open::{FORMAT, Marker};
-use super::record::{self, Name};
+use super::open::{INITIAL_FORMAT, Marker};
+use super::record::{self, RecordName};
 use super::sealing::Sealing;
 use super::types::{LogId, Snapshot, SnapshotData, SnapshotMeta, StoredMembership, Types};
 use super::verify::StoredSnapshot;
@@ -34,11 +34,11 @@ pub trait NoticeSink: Send + Sync + 'static {
 
     /// Completes when all events delivered so far are durable. Awaited before a snapshot replaces the log entries from
     /// which the events could otherwise be delivered again.
-    fn settled(&self) -> BoxFuture<()>;
+    fn wait_until_durable(&self) -> BoxFuture<()>;
 }
 
 /// An in-memory copy of the latest snapshot. A snapshot is small, and peers request it.
-pub(crate) type Newest = Arc<Mutex<Option<(SnapshotMeta, SnapshotData)>>>;
+pub(crate) type LatestSnapshot = Arc<Mutex<Option<(SnapshotMeta, SnapshotData)>>>;
 
 /// An applied state and the term of its last entry.
 #[derive(Debug, Clone, Default)]
@@ -65,11 +65,11 @@ pub(crate) struct MachineStore<R: AsyncRuntime> {
     readers: Mutex<WatchSenderOf<Types<R>, AppliedState>>,
     sink: Arc<dyn NoticeSink>,
     disk: Arc<Disk>,
-    newest: Newest,
+    newest: LatestSnapshot,
     sealing: Sealing,
     /// On a witness, the snapshot most recently fetched from a data node. A witness applies no commands, so it cannot
     /// build a snapshot itself.
-    fetched: Option<Newest>,
+    fetched: Option<LatestSnapshot>,
 }
 
 impl<R: AsyncRuntime> MachineStore<R> {
@@ -84,7 +84,7 @@ impl<R: AsyncRuntime> MachineStore<R> {
         let (meta, state) = snapshot.clone().unwrap_or_default();
         Self {
             node,
-            format: FORMAT,
+            format: INITIAL_FORMAT,
             state,
             applied: meta.last_log_id,
             membership: meta.last_membership,
@@ -103,20 +103,20 @@ impl<R: AsyncRuntime> MachineStore<R> {
     }
 
     /// Sets the shared sealing key. `fetched` is `Some` only on a witness.
-    pub(crate) fn sealed_with(self, sealing: Sealing, fetched: Option<Newest>) -> Self {
+    pub(crate) fn with_sealing(self, sealing: Sealing, fetched: Option<LatestSnapshot>) -> Self {
         Self { sealing, fetched, ..self }
     }
 
     /// Raises the file's format marker to the active protocol version. Software that does not support that version must
     /// reject the file as too new, because it would otherwise drop unknown fields or report them as corruption.
-    async fn mark_format(&mut self) -> io::Result<()> {
+    async fn raise_format_marker(&mut self) -> io::Result<()> {
         let format = self.state.version();
         if format <= self.format {
             return Ok(());
         }
         self.format = format;
-        let marker = record::seal(Name::Marker, &Marker { format, node: self.node });
-        Ok(self.disk.write(vec![Write::Single(Name::Marker, marker)]).await?)
+        let marker = record::encode(RecordName::Marker, &Marker { format, node: self.node });
+        Ok(self.disk.write(vec![Write::Single(RecordName::Marker, marker)]).await?)
     }
 
     fn publish(&self) {
@@ -164,7 +164,7 @@ impl<R: AsyncRuntime> RaftStateMachine<Types<R>> for MachineStore<R> {
             };
             responses.extend(responder.map(|responder| (responder, outcome)));
         }
-        self.mark_format().await?;
+        self.raise_format_marker().await?;
         // Publish before responding, so that a client can read its own write.
         self.publish();
         for (responder, outcome) in responses {
@@ -193,12 +193,12 @@ impl<R: AsyncRuntime> RaftStateMachine<Types<R>> for MachineStore<R> {
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, state: SnapshotData) -> io::Result<()> {
-        self.sealing.learn_from_state(&state);
-        store(&self.disk, &self.newest, meta, &state).await?;
+        self.sealing.derive_keys_from_state(&state);
+        write_snapshot(&self.disk, &self.newest, meta, &state).await?;
         self.applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
         self.state = state;
-        self.mark_format().await?;
+        self.raise_format_marker().await?;
         self.publish();
         Ok(())
     }
@@ -215,22 +215,27 @@ pub(crate) struct SnapshotBuilder {
     state: SnapshotData,
     sink: Arc<dyn NoticeSink>,
     disk: Arc<Disk>,
-    newest: Newest,
+    newest: LatestSnapshot,
 }
 
 impl<R: AsyncRuntime> RaftSnapshotBuilder<Types<R>> for SnapshotBuilder {
     type SnapshotData = SnapshotData;
 
     async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
-        self.sink.settled().await;
-        store(&self.disk, &self.newest, &self.meta, &self.state).await?;
+        self.sink.wait_until_durable().await;
+        write_snapshot(&self.disk, &self.newest, &self.meta, &self.state).await?;
         Ok(Snapshot { meta: self.meta.clone(), snapshot: Arc::clone(&self.state) })
     }
 }
 
 /// Writes a snapshot unless an equal or newer one exists. If a snapshot from the leader is installed while a local one
 /// is being built, the local one must not restore a state whose subsequent log entries have been purged.
-async fn store(disk: &Disk, newest: &Newest, meta: &SnapshotMeta, state: &SnapshotData) -> io::Result<()> {
+async fn write_snapshot(
+    disk: &Disk,
+    newest: &LatestSnapshot,
+    meta: &SnapshotMeta,
+    state: &SnapshotData,
+) -> io::Result<()> {
     let written = {
         // Compare and queue under one lock, so that snapshots are queued in log order.
         let mut newest = newest.lock().unwrap_or_else(PoisonError::into_inner);
@@ -239,7 +244,7 @@ async fn store(disk: &Disk, newest: &Newest, meta: &SnapshotMeta, state: &Snapsh
         }
         *newest = Some((meta.clone(), Arc::clone(state)));
         let document = StoredSnapshot { meta: meta.clone(), state: state.as_ref() };
-        disk.write(vec![Write::Single(Name::Snapshot, record::seal(Name::Snapshot, &document))])
+        disk.write(vec![Write::Single(RecordName::Snapshot, record::encode(RecordName::Snapshot, &document))])
     };
     Ok(written.await?)
 }

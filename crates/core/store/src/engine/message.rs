@@ -5,7 +5,7 @@
 
 use super::types::{LogId, SnapshotData, SnapshotMeta, Types, Vote};
 use model::NodeId;
-use model::stored::{UnreadableDocument, Versioned};
+use model::stored::{DocumentError, Versioned};
 use openraft::async_runtime::AsyncRuntime;
 use openraft::entry::RaftEntry;
 use openraft::raft::{
@@ -26,13 +26,13 @@ pub const MAX_PROPOSAL_BYTES: usize = 8 << 20;
 
 /// The highest accepted log index and term. At one million increments per second, it is not reached in 100,000 years.
 /// The limit ensures that incrementing a received value cannot overflow.
-const COUNT_MAX: u64 = 1 << 62;
+const INDEX_AND_TERM_MAX: u64 = 1 << 62;
 
 /// Returns whether a sender with `vote` can know these log IDs: none is from a later term, and all values are in range.
-fn is_known_in<const N: usize>(vote: &Vote, ids: [Option<LogId>; N]) -> bool {
+fn are_plausible_for_vote<const N: usize>(vote: &Vote, ids: [Option<LogId>; N]) -> bool {
     let term = vote.leader_id.term;
-    let is_plausible = |id: &LogId| id.leader_id.term <= term && id.index <= COUNT_MAX;
-    term <= COUNT_MAX && ids.iter().flatten().all(is_plausible)
+    let is_plausible = |id: &LogId| id.leader_id.term <= term && id.index <= INDEX_AND_TERM_MAX;
+    term <= INDEX_AND_TERM_MAX && ids.iter().flatten().all(is_plausible)
 }
 
 /// A request to a peer.
@@ -91,20 +91,24 @@ impl<R: AsyncRuntime> PeerRequest<R> {
                     let expected = before.map_or(Some(0), |before| before.index.checked_add(1));
                     Some(id.index) == expected && before.is_none_or(|before| before.leader_id <= id.leader_id)
                 });
-                entries_follow && is_known_in(&request.vote, [last, request.leader_commit])
+                entries_follow && are_plausible_for_vote(&request.vote, [last, request.leader_commit])
             }
-            Self::Vote(request) | Self::PreVote(request) => is_known_in(&request.vote, [request.last_log_id]),
-            Self::Transfer(request) => is_known_in(request.from_leader(), [request.last_log_id().copied()]),
+            Self::Vote(request) | Self::PreVote(request) => {
+                are_plausible_for_vote(&request.vote, [request.last_log_id])
+            }
+            Self::Transfer(request) => {
+                are_plausible_for_vote(request.from_leader(), [request.last_log_id().copied()])
+            }
             Self::Snapshot { vote, meta, .. } => {
                 let membership = *meta.last_membership.log_id();
-                membership <= meta.last_log_id && is_known_in(vote, [meta.last_log_id])
+                membership <= meta.last_log_id && are_plausible_for_vote(vote, [meta.last_log_id])
             }
             Self::State { .. } | Self::Log { .. } => true,
         }
     }
 
     /// Returns the sender's term for an append or snapshot request, and `None` for all other requests.
-    pub(crate) fn term_of_leader(&self) -> Option<u64> {
+    pub(crate) fn leader_term(&self) -> Option<u64> {
         match self {
             Self::Append { request, .. } => Some(request.vote.leader_id.term),
             Self::Snapshot { vote, .. } => Some(vote.leader_id.term),
@@ -179,16 +183,16 @@ pub enum RefusedMessage {
     TooLong(usize),
     /// The message is malformed, or has a newer version.
     #[error("the message is {0}")]
-    Unreadable(#[from] UnreadableDocument),
+    Unreadable(#[from] DocumentError),
     /// No correct leader or candidate could have sent the message.
     #[error("node number {0} sent an inconsistent Raft message")]
-    Contradictory(NodeId),
+    Inconsistent(NodeId),
     /// The encrypted contents of the message cannot be decrypted.
     #[error(transparent)]
     Sealed(#[from] super::sealing::SealingError),
     /// The message names a sender other than the authenticated peer.
     #[error("node number {from} sent a message that claims to be from node number {claimed}")]
-    NotItsOwn {
+    SenderMismatch {
         /// The actual sender, identified by its certificate.
         from: NodeId,
         /// The sender that the message names.

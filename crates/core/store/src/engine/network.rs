@@ -1,13 +1,13 @@
 //! openraft's network layer, implemented on top of the injected transport.
 
 use super::BoxFuture;
-use super::acknowledged::LACKS_ENTRIES;
+use super::acknowledged::LOST_ENTRIES_REASON;
 use super::lease_hooks::LeaseHooks;
 use super::log::LogStore;
 use super::message::{Answer, PeerReply, PeerRequest, decode, encode};
 use super::place_voter::{PlaceVoter, VotePlaces};
-use super::quorum::{HOLDS_ELECTIONS, Quorum};
-use super::sealing::Audience;
+use super::quorum::{ELECTIONS_DEFERRED_REASON, QuorumTracker};
+use super::sealing::SealingPolicy;
 use super::settings::EngineSettings;
 use super::types::{LogId, Snapshot, SnapshotData, Types, Vote};
 use model::NodeId;
@@ -49,18 +49,18 @@ pub enum TransportError {
 
 /// The maximum size of an append request, in bytes. A larger one is split, so that a lagging peer is not sent more than
 /// it can acknowledge before the timeout. A single entry that exceeds the limit is sent alone.
-const APPEND_BYTES: usize = 1 << 20;
+const APPEND_BYTES_MAX: usize = 1 << 20;
 
 /// The lowest link throughput that the timeouts allow for.
 const BYTES_PER_SECOND_MIN: u32 = 1 << 20;
 
 /// The multiple of openraft's timeout (one heartbeat interval) that an append with entries may take, because the peer
 /// responds only after an fsync, and disks can stall. Heartbeats carry no entries and do not wait for a disk.
-const ENTRIES_PATIENCE: u32 = 5;
+const APPEND_TIMEOUT_FACTOR: u32 = 5;
 
 /// The time that a peer has to install a received snapshot, enough for an fsync on a slow disk. It is kept short,
 /// because the peer falls further behind while the leader waits for a lost snapshot.
-const SNAPSHOT_PATIENCE: Duration = Duration::from_secs(2);
+const SNAPSHOT_INSTALL_TIMEOUT: Duration = Duration::from_secs(2);
 
 fn transfer_time(bytes: usize) -> Duration {
     Duration::from_secs(1) * u32::try_from(bytes).unwrap_or(u32::MAX) / BYTES_PER_SECOND_MIN
@@ -69,10 +69,10 @@ fn transfer_time(bytes: usize) -> Duration {
 /// Creates the links to peers, and holds the state that they share.
 pub(crate) struct Peers<R: AsyncRuntime> {
     pub(crate) transport: Arc<dyn Transport>,
-    pub(crate) quorum: Arc<Quorum<R>>,
+    pub(crate) quorum: Arc<QuorumTracker<R>>,
     pub(crate) hooks: Arc<dyn LeaseHooks>,
     pub(crate) logs: LogStore,
-    pub(crate) audience: Audience<R>,
+    pub(crate) audience: SealingPolicy<R>,
     pub(crate) places: Arc<PlaceVoter<R>>,
 }
 
@@ -82,10 +82,10 @@ impl<R: AsyncRuntime> Peers<R> {
         transport: Arc<dyn Transport>,
         hooks: Arc<dyn LeaseHooks>,
         logs: LogStore,
-        audience: Audience<R>,
+        audience: SealingPolicy<R>,
         places: Arc<dyn VotePlaces>,
     ) -> Self {
-        let quorum = Quorum::new(settings);
+        let quorum = QuorumTracker::new(settings);
         let places = PlaceVoter::new(places, Arc::clone(&quorum), logs.clone(), audience.states.clone());
         Self { transport, quorum, hooks, logs, audience, places }
     }
@@ -110,7 +110,7 @@ impl<R: AsyncRuntime> RaftNetworkFactory<Types<R>> for Peers<R> {
 
     async fn new_client(&mut self, target: NodeId, _node: &()) -> Link<R> {
         let Self { transport, quorum, hooks, logs, audience, places } = self.clone();
-        Link { target, transport, quorum, hooks, logs, audience, places, told: None }
+        Link { target, transport, quorum, hooks, logs, audience, places, last_heartbeat: None }
     }
 }
 
@@ -122,30 +122,32 @@ impl<R: AsyncRuntime> RaftNetworkFactory<Types<R>> for Peers<R> {
 pub(crate) struct Link<R: AsyncRuntime> {
     target: NodeId,
     transport: Arc<dyn Transport>,
-    quorum: Arc<Quorum<R>>,
+    quorum: Arc<QuorumTracker<R>>,
     hooks: Arc<dyn LeaseHooks>,
     logs: LogStore,
-    audience: Audience<R>,
+    audience: SealingPolicy<R>,
     /// Computes the responses of a passive tiebreaker.
     places: Arc<PlaceVoter<R>>,
     /// The contents of the previous request, if it was a heartbeat that the peer acknowledged.
-    told: Option<News>,
+    last_heartbeat: Option<HeartbeatContents>,
 }
 
 /// The contents of a heartbeat: the term, the previous log ID, and the leader's last committed log ID.
-type News = (u64, Option<LogId>, Option<LogId>);
+type HeartbeatContents = (u64, Option<LogId>, Option<LogId>);
 
 impl<R: AsyncRuntime> Link<R> {
     /// Returns whether to omit this heartbeat. Every second heartbeat to a learner is omitted if it has nothing new.
     /// Most members of a large cluster are learners, which neither count toward a quorum nor campaign.
-    fn skips(&mut self, request: &AppendEntriesRequest<Types<R>>) -> bool {
-        let previous = self.told.take();
-        request.entries.is_empty() && previous == Some(news(request)) && !self.quorum.votes(self.target)
+    fn should_skip_heartbeat(&mut self, request: &AppendEntriesRequest<Types<R>>) -> bool {
+        let previous = self.last_heartbeat.take();
+        request.entries.is_empty()
+            && previous == Some(heartbeat_contents(request))
+            && !self.quorum.is_voter(self.target)
     }
 
     /// Records the peer's acknowledgement, or detects that it lacks an entry that it acknowledged in this term before
     /// the request was sent. No other leader can have truncated the entry in the meantime, so the peer has lost it.
-    fn compare(
+    fn track_peer_position(
         &self,
         term: u64,
         before: Option<LogId>,
@@ -155,44 +157,44 @@ impl<R: AsyncRuntime> Link<R> {
     ) {
         match (reply, sent, acknowledged) {
             (AppendEntriesResponse::Success, Some(sent), _) => {
-                self.logs.acknowledged.peer_appended(self.target, term, sent);
+                self.logs.acknowledged.record_peer_append(self.target, term, sent);
             }
             (AppendEntriesResponse::Conflict, _, Some(last)) if before <= acknowledged => {
-                self.logs.acknowledged.peer_lost(self.target, last);
+                self.logs.acknowledged.record_peer_loss(self.target, last);
             }
             _ => {}
         }
     }
 
     /// Fails if this node has lost acknowledged entries, and therefore must not request votes.
-    fn may_be_elected(&self) -> Result<(), RPCError<Types<R>>> {
-        match self.logs.lost() {
-            Some(_) => Err(RPCError::Unreachable(Unreachable::from_string(LACKS_ENTRIES))),
+    fn ensure_may_campaign(&self) -> Result<(), RPCError<Types<R>>> {
+        match self.logs.lost_entries() {
+            Some(_) => Err(RPCError::Unreachable(Unreachable::from_string(LOST_ENTRIES_REASON))),
             None => Ok(()),
         }
     }
 
-    async fn ask(
+    async fn send_request(
         &self,
         request: PeerRequest<R>,
         timeout: Duration,
     ) -> Result<PeerReply<R>, RPCError<Types<R>>> {
-        self.send(encode(&request).map_err(broken)?, timeout).await
+        self.send(encode(&request).map_err(network_error)?, timeout).await
     }
 
     /// Sends a message as the leader of `term` and records the lease evidence. Fails while the leader must stay silent.
-    async fn lead(
+    async fn send_as_leader(
         &self,
         term: u64,
         message: Vec<u8>,
         timeout: Duration,
     ) -> Result<PeerReply<R>, RPCError<Types<R>>> {
-        if self.quorum.is_silent(term) {
+        if self.quorum.must_stay_silent(term) {
             return Err(RPCError::Unreachable(Unreachable::from_string("paused after quorum loss")));
         }
         let Answer { reply, evidence_ns } = self.exchange(message, timeout).await?;
         if let Some(age) = evidence_ns {
-            self.hooks.evidence(term, self.target, Duration::from_nanos(age));
+            self.hooks.record_voter_evidence(term, self.target, Duration::from_nanos(age));
         }
         Ok(reply)
     }
@@ -204,10 +206,12 @@ impl<R: AsyncRuntime> Link<R> {
     async fn exchange(&self, message: Vec<u8>, timeout: Duration) -> Result<Answer<R>, RPCError<Types<R>>> {
         let answer =
             self.transport.send(self.target, message, timeout).await.map_err(|error| match error {
-                TransportError::Unreachable(reason) => RPCError::Unreachable(Unreachable::from_string(reason)),
-                TransportError::Interrupted(reason) => broken(reason),
+                TransportError::Unreachable(reason) => {
+                    RPCError::Unreachable(Unreachable::from_string(reason))
+                }
+                TransportError::Interrupted(reason) => network_error(reason),
             })?;
-        match decode(&answer).map_err(broken)? {
+        match decode(&answer).map_err(network_error)? {
             Answer { reply: PeerReply::Stopped(reason), .. } => {
                 Err(RPCError::Unreachable(Unreachable::from_string(reason)))
             }
@@ -216,17 +220,17 @@ impl<R: AsyncRuntime> Link<R> {
     }
 }
 
-fn news<R: AsyncRuntime>(request: &AppendEntriesRequest<Types<R>>) -> News {
+fn heartbeat_contents<R: AsyncRuntime>(request: &AppendEntriesRequest<Types<R>>) -> HeartbeatContents {
     (request.vote.leader_id.term, request.prev_log_id, request.leader_commit)
 }
 
-pub(super) fn broken<R: AsyncRuntime>(reason: impl ToString) -> RPCError<Types<R>> {
+pub(super) fn network_error<R: AsyncRuntime>(reason: impl ToString) -> RPCError<Types<R>> {
     RPCError::Network(NetworkError::from_string(reason))
 }
 
 /// Returns the error for a response of the wrong type.
-fn mismatch<R: AsyncRuntime>() -> RPCError<Types<R>> {
-    broken("the response type does not match the request")
+fn unexpected_response<R: AsyncRuntime>() -> RPCError<Types<R>> {
+    network_error("the response type does not match the request")
 }
 
 impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Link<R> {
@@ -240,23 +244,23 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Link<R> {
         if let Some(place) = self.places.place(self.target) {
             return self.places.append((self.target, &place), &request, option.hard_ttl()).await;
         }
-        if self.skips(&request) {
+        if self.should_skip_heartbeat(&request) {
             return Ok(AppendEntriesResponse::Success);
         }
-        let heartbeat = request.entries.is_empty().then(|| news(&request));
-        if !request.entries.is_empty() && self.audience.is_sealed_for(self.target) {
-            self.audience.sealing.seal_entries(&mut request.entries).map_err(broken)?;
+        let heartbeat = request.entries.is_empty().then(|| heartbeat_contents(&request));
+        if !request.entries.is_empty() && self.audience.must_seal_for(self.target) {
+            self.audience.sealing.seal_entries(&mut request.entries).map_err(network_error)?;
         }
         let (term, before) = (request.vote.leader_id.term, request.prev_log_id);
-        let acknowledged = self.logs.acknowledged.by_peer(self.target, term);
-        let (message, sent) = shortened(request, self.quorum.age_as_leader())?;
-        let factor = if message.entries == 0 { 1 } else { ENTRIES_PATIENCE };
+        let acknowledged = self.logs.acknowledged.peer_last_entry(self.target, term);
+        let (message, sent) = encode_append(request, self.quorum.age_as_leader())?;
+        let factor = if message.entries == 0 { 1 } else { APPEND_TIMEOUT_FACTOR };
         let timeout = option.hard_ttl() * factor + transfer_time(message.bytes.len());
-        let PeerReply::Append(reply) = self.lead(term, message.bytes, timeout).await? else {
-            return Err(mismatch());
+        let PeerReply::Append(reply) = self.send_as_leader(term, message.bytes, timeout).await? else {
+            return Err(unexpected_response());
         };
-        self.compare(term, before, acknowledged, sent, &reply);
-        self.told = heartbeat.filter(|_| matches!(reply, AppendEntriesResponse::Success));
+        self.track_peer_position(term, before, acknowledged, sent, &reply);
+        self.last_heartbeat = heartbeat.filter(|_| matches!(reply, AppendEntriesResponse::Success));
         match reply {
             AppendEntriesResponse::Success if message.shortened => {
                 Ok(AppendEntriesResponse::PartialSuccess(sent))
@@ -270,13 +274,13 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Link<R> {
         request: VoteRequest<Types<R>>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types<R>>, RPCError<Types<R>>> {
-        self.may_be_elected()?;
+        self.ensure_may_campaign()?;
         if let Some(place) = self.places.place(self.target) {
             return self.places.vote(&place, &request, option.hard_ttl()).await;
         }
-        match self.ask(PeerRequest::Vote(request), option.hard_ttl()).await? {
+        match self.send_request(PeerRequest::Vote(request), option.hard_ttl()).await? {
             PeerReply::Vote(reply) => Ok(reply),
-            _ => Err(mismatch()),
+            _ => Err(unexpected_response()),
         }
     }
 
@@ -286,16 +290,16 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Link<R> {
         request: VoteRequest<Types<R>>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types<R>>, RPCError<Types<R>>> {
-        if self.quorum.holds_elections() {
-            return Err(RPCError::Unreachable(Unreachable::from_string(HOLDS_ELECTIONS)));
+        if self.quorum.defers_elections() {
+            return Err(RPCError::Unreachable(Unreachable::from_string(ELECTIONS_DEFERRED_REASON)));
         }
-        self.may_be_elected()?;
+        self.ensure_may_campaign()?;
         if let Some(place) = self.places.place(self.target) {
             return self.places.pre_vote(&place, &request, option.hard_ttl()).await;
         }
-        match self.ask(PeerRequest::PreVote(request), option.hard_ttl()).await? {
+        match self.send_request(PeerRequest::PreVote(request), option.hard_ttl()).await? {
             PeerReply::Vote(reply) => Ok(reply),
-            _ => Err(mismatch()),
+            _ => Err(unexpected_response()),
         }
     }
 
@@ -304,9 +308,9 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Link<R> {
         request: TransferLeaderRequest<Types<R>>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<Types<R>>, RPCError<Types<R>>> {
-        match self.ask(PeerRequest::Transfer(request), option.hard_ttl()).await? {
+        match self.send_request(PeerRequest::Transfer(request), option.hard_ttl()).await? {
             PeerReply::Transfer(reply) => Ok(reply),
-            _ => Err(mismatch()),
+            _ => Err(unexpected_response()),
         }
     }
 
@@ -319,30 +323,30 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Link<R> {
     ) -> Result<SnapshotResponse<Types<R>>, StreamingError<Types<R>>> {
         let (meta, mut state) = (snapshot.meta, snapshot.snapshot);
         if let Some(place) = self.places.place(self.target) {
-            let (last, timeout) = (meta.last_log_id, option.hard_ttl().min(SNAPSHOT_PATIENCE));
-            let followed = self.places.follow((self.target, &place), vote, last, timeout).await;
-            let higher_vote = followed.map_err(streaming)?.err();
+            let (last, timeout) = (meta.last_log_id, option.hard_ttl().min(SNAPSHOT_INSTALL_TIMEOUT));
+            let followed = self.places.follow_leader((self.target, &place), vote, last, timeout).await;
+            let higher_vote = followed.map_err(streaming_error)?.err();
             return Ok(SnapshotResponse::new(higher_vote.unwrap_or(vote)));
         }
-        if self.audience.is_sealed_for(self.target) {
+        if self.audience.must_seal_for(self.target) {
             let sealed = self.audience.sealing.seal_state(meta.last_log_id, &state);
-            state = sealed.map_err(|error| streaming(broken(error)))?;
+            state = sealed.map_err(|error| streaming_error(network_error(error)))?;
         }
         let request = PeerRequest::<R>::Snapshot { vote, meta, state };
         if !request.is_consistent() {
-            return Err(streaming(RPCError::Unreachable(Unreachable::from_string("no longer leader"))));
+            return Err(streaming_error(RPCError::Unreachable(Unreachable::from_string("no longer leader"))));
         }
-        let message = encode(&request).map_err(|error| streaming(broken(error)))?;
-        let timeout = option.hard_ttl().min(SNAPSHOT_PATIENCE + transfer_time(message.len()));
-        match self.lead(vote.leader_id.term, message, timeout).await.map_err(streaming)? {
+        let message = encode(&request).map_err(|error| streaming_error(network_error(error)))?;
+        let timeout = option.hard_ttl().min(SNAPSHOT_INSTALL_TIMEOUT + transfer_time(message.len()));
+        match self.send_as_leader(vote.leader_id.term, message, timeout).await.map_err(streaming_error)? {
             PeerReply::Snapshot(reply) => Ok(reply),
-            _ => Err(streaming(mismatch())),
+            _ => Err(streaming_error(unexpected_response())),
         }
     }
 }
 
 /// An encoded append request.
-struct Append {
+struct EncodedAppend {
     bytes: Vec<u8>,
     entries: usize,
     shortened: bool,
@@ -350,10 +354,10 @@ struct Append {
 
 /// Encodes `request`, dropping trailing entries until it fits [`APPEND_BYTES_MAX`] or has only one entry. Also returns
 /// the ID of the last included entry.
-fn shortened<R: AsyncRuntime>(
+fn encode_append<R: AsyncRuntime>(
     mut request: AppendEntriesRequest<Types<R>>,
     quorum_age: Option<Duration>,
-) -> Result<(Append, Option<LogId>), RPCError<Types<R>>> {
+) -> Result<(EncodedAppend, Option<LogId>), RPCError<Types<R>>> {
     let quorum_age_ms = quorum_age.and_then(|age| u64::try_from(age.as_millis()).ok());
     let mut shortened = false;
     loop {
@@ -361,17 +365,19 @@ fn shortened<R: AsyncRuntime>(
         let sent = request.entries.last().map(RaftEntry::log_id);
         let message = PeerRequest::Append { quorum_age_ms, request };
         let bytes = encode(&message);
-        if entries <= 1 || bytes.as_ref().is_ok_and(|bytes| bytes.len() <= APPEND_BYTES) {
-            return Ok((Append { bytes: bytes.map_err(broken)?, entries, shortened }, sent));
+        if entries <= 1 || bytes.as_ref().is_ok_and(|bytes| bytes.len() <= APPEND_BYTES_MAX) {
+            return Ok((EncodedAppend { bytes: bytes.map_err(network_error)?, entries, shortened }, sent));
         }
-        let PeerRequest::Append { request: mut longer, .. } = message else { return Err(mismatch()) };
+        let PeerRequest::Append { request: mut longer, .. } = message else {
+            return Err(unexpected_response());
+        };
         longer.entries.truncate(entries / 2);
         request = longer;
         shortened = true;
     }
 }
 
-fn streaming<R: AsyncRuntime>(error: RPCError<Types<R>>) -> StreamingError<Types<R>> {
+fn streaming_error<R: AsyncRuntime>(error: RPCError<Types<R>>) -> StreamingError<Types<R>> {
     match error {
         RPCError::Timeout(error) => StreamingError::Timeout(error),
         RPCError::Unreachable(error) => StreamingError::Unreachable(error),

@@ -23,7 +23,7 @@ use super::acknowledged::PositionNote;
 use super::disk::Disk;
 use super::log::Log;
 use super::place_voter::{NoPlaces, VotePlaces};
-use super::record::{self, Name};
+use super::record::{self, RecordName};
 use super::sealing::Sealing;
 use super::types::{SnapshotData, SnapshotMeta};
 use super::verify;
@@ -45,7 +45,7 @@ const CACHE_BYTES: usize = 4 << 20;
 
 /// The format version of a new file. The marker is later raised to the active protocol version, so that software that
 /// does not support that version rejects the file.
-pub(super) const FORMAT: u32 = 1;
+pub(super) const INITIAL_FORMAT: u32 = 1;
 
 /// The tables of the file.
 pub(crate) mod tables {
@@ -77,7 +77,7 @@ pub enum IfMissing {
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     /// The file does not exist.
-    #[error("{file} is missing, but this node is already a cluster member; {REPAIR}")]
+    #[error("{file} is missing, but this node is already a cluster member; {REPAIR_HINT}")]
     Missing {
         /// The database file.
         file: String,
@@ -91,7 +91,7 @@ pub enum OpenError {
         what: String,
     },
     /// The file is a Steadfast database, but is corrupt.
-    #[error("{file} is damaged ({what}) and was left unchanged; {REPAIR}")]
+    #[error("{file} is damaged ({what}) and was left unchanged; {REPAIR_HINT}")]
     Damaged {
         /// The database file.
         file: String,
@@ -138,7 +138,7 @@ pub enum OpenError {
     },
 }
 
-const REPAIR: &str = "restore the file from a backup, or rejoin this node: run `steadfast node evict` for it on \
+const REPAIR_HINT: &str = "restore the file from a backup, or rejoin this node: run `steadfast node evict` for it on \
                       another member, move its data directory away, and run `steadfast join`";
 
 /// A verified and opened database, on which an engine can be started.
@@ -152,14 +152,14 @@ pub struct OpenStore {
     pub(super) sealing: Sealing,
     pub(super) is_witness: bool,
     pub(super) voters: BTreeSet<NodeId>,
-    pub(super) holds_elections: bool,
+    pub(super) elections_disabled: bool,
     pub(super) places: Arc<dyn VotePlaces>,
 }
 
 impl OpenStore {
     /// Records acknowledgements in `note` as well, so that a rollback of the database file can be detected.
     #[must_use]
-    pub fn noted_in(self, note: Arc<dyn PositionNote>) -> Self {
+    pub fn with_position_note(self, note: Arc<dyn PositionNote>) -> Self {
         Self { note: Some(note), ..self }
     }
 
@@ -171,25 +171,25 @@ impl OpenStore {
 
     /// Returns whether this node is the only voter according to its log.
     #[must_use]
-    pub fn votes_alone(&self) -> bool {
+    pub fn is_sole_voter(&self) -> bool {
         self.voters == BTreeSet::from([self.node])
     }
 
     /// Prevents the node from requesting votes until [`super::Engine::enable_elections`] is called.
     #[must_use]
-    pub fn holding_elections(self) -> Self {
-        Self { holds_elections: true, ..self }
+    pub fn with_elections_disabled(self) -> Self {
+        Self { elections_disabled: true, ..self }
     }
 
     /// Marks the database as that of a witness, which stores changes in encrypted form and does not apply them.
     #[must_use]
-    pub fn of_witness(self) -> Self {
-        Self { is_witness: true, holds_elections: true, ..self }
+    pub fn for_witness(self) -> Self {
+        Self { is_witness: true, elections_disabled: true, ..self }
     }
 }
 
 /// The verified contents of a database file.
-pub(super) struct Loaded {
+pub(super) struct VerifiedContents {
     pub(super) format: u32,
     pub(super) log: Log,
     pub(super) snapshot: Option<(SnapshotMeta, SnapshotData)>,
@@ -217,7 +217,7 @@ pub fn open_file(path: &Path, node: NodeId, if_missing: IfMissing) -> Result<Ope
         Err(TryLockError::WouldBlock) => return Err(OpenError::Locked { file: label }),
         Err(TryLockError::Error(source)) => return Err(io(source)),
     }
-    let backend = FileBackend::new(file).map_err(|error| refused(&label, error))?;
+    let backend = FileBackend::new(file).map_err(|error| to_open_error(&label, error))?;
     open_backend(backend, node, &label)
 }
 
@@ -227,11 +227,11 @@ pub fn open_file(path: &Path, node: NodeId, if_missing: IfMissing) -> Result<Ope
 /// [`OpenError`]. The contents of the storage are left unchanged.
 pub fn open_backend(backend: impl StorageBackend, node: NodeId, label: &str) -> Result<OpenStore, OpenError> {
     let bytes = read_whole(&backend, label)?;
-    let Loaded { format, log, snapshot, sealing, voters } = verify::verify(&bytes, node, label)?;
+    let VerifiedContents { format, log, snapshot, sealing, voters } = verify::verify(&bytes, node, label)?;
     let io = |source| OpenError::Io { file: label.to_owned(), source };
     backend.write(0, &bytes).and_then(|()| backend.sync_data()).map_err(io)?;
     drop(bytes);
-    let database = guarded(label, || builder().create_with_backend(backend))?;
+    let database = catch_open_panic(label, || builder().create_with_backend(backend))?;
     let disk = Arc::new(Disk::new(database));
     Ok(OpenStore {
         node,
@@ -243,7 +243,7 @@ pub fn open_backend(backend: impl StorageBackend, node: NodeId, label: &str) -> 
         sealing,
         is_witness: false,
         voters,
-        holds_elections: false,
+        elections_disabled: false,
         places: Arc::new(NoPlaces),
     })
 }
@@ -251,7 +251,7 @@ pub fn open_backend(backend: impl StorageBackend, node: NodeId, label: &str) -> 
 fn read_whole(backend: &impl StorageBackend, label: &str) -> Result<Vec<u8>, OpenError> {
     let io = |source| OpenError::Io { file: label.to_owned(), source };
     let len = backend.len().map_err(io)?;
-    let mut bytes = vec![0; usize::try_from(len).map_err(|_| damaged(label, "the file is too large"))?];
+    let mut bytes = vec![0; usize::try_from(len).map_err(|_| damaged_error(label, "the file is too large"))?];
     backend.read(0, &mut bytes).map_err(io)?;
     Ok(bytes)
 }
@@ -261,13 +261,13 @@ fn read_whole(backend: &impl StorageBackend, label: &str) -> Result<Vec<u8>, Ope
 /// # Errors
 /// [`OpenError`] if the database cannot be written.
 pub fn create_backend(backend: impl StorageBackend, node: NodeId, label: &str) -> Result<(), OpenError> {
-    guarded(label, || {
+    catch_open_panic(label, || {
         let database = builder().create_with_backend(backend)?;
         let initialize = || -> Result<(), redb::Error> {
             let transaction = database.begin_write()?;
             transaction.open_table(tables::LOG)?;
-            let marker = record::seal(Name::Marker, &Marker { format: FORMAT, node });
-            transaction.open_table(tables::SINGLE)?.insert(Name::Marker.key(), marker.as_slice())?;
+            let marker = record::encode(RecordName::Marker, &Marker { format: INITIAL_FORMAT, node });
+            transaction.open_table(tables::SINGLE)?.insert(RecordName::Marker.key(), marker.as_slice())?;
             Ok(transaction.commit()?)
         };
         initialize().map_err(|error| DatabaseError::Storage(super::failure::io_error(error).into()))?;
@@ -284,7 +284,7 @@ fn create_file(path: &Path, node: NodeId) -> Result<(), OpenError> {
     let mut options = OpenOptions::new();
     options.read(true).write(true).create(true).truncate(true).mode(0o600);
     let file = options.open(&temporary).map_err(io)?;
-    let backend = FileBackend::new(file).map_err(|error| refused(&label, error))?;
+    let backend = FileBackend::new(file).map_err(|error| to_open_error(&label, error))?;
     create_backend(backend, node, &label)?;
     std::fs::rename(&temporary, path).map_err(io)?;
     let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
@@ -298,21 +298,21 @@ pub(super) fn builder() -> Builder {
 }
 
 /// Runs a redb operation on a file that may be damaged, and converts both errors and panics into an [`OpenError`].
-pub(super) fn guarded<T>(
+pub(super) fn catch_open_panic<T>(
     label: &str,
     open: impl FnOnce() -> Result<T, DatabaseError>,
 ) -> Result<T, OpenError> {
     match catch_unwind(AssertUnwindSafe(open)) {
-        Ok(opened) => opened.map_err(|error| refused(label, error)),
-        Err(_) => Err(damaged(label, "its pages are inconsistent")),
+        Ok(opened) => opened.map_err(|error| to_open_error(label, error)),
+        Err(_) => Err(damaged_error(label, "its pages are inconsistent")),
     }
 }
 
-pub(super) fn damaged(label: &str, what: impl std::fmt::Display) -> OpenError {
+pub(super) fn damaged_error(label: &str, what: impl std::fmt::Display) -> OpenError {
     OpenError::Damaged { file: label.to_owned(), what: what.to_string() }
 }
 
-pub(super) fn refused(label: &str, error: DatabaseError) -> OpenError {
+pub(super) fn to_open_error(label: &str, error: DatabaseError) -> OpenError {
     let file = label.to_owned();
     match error {
         DatabaseError::DatabaseAlreadyOpen => OpenError::Locked { file },

@@ -41,11 +41,12 @@ impl VoteRecord {
     ///
     /// # Errors
     /// A description of the problem if the record is missing, unreadable, replaced or stale, and so cannot vote.
-    pub(crate) fn read(place: &VotePlace, stored: Option<&[u8]>) -> Result<Self, String> {
+    pub(crate) fn decode(place: &VotePlace, stored: Option<&[u8]>) -> Result<Self, String> {
         let stored = stored.ok_or(
             "the vote record is missing; the location was emptied, or refers to different storage on this node",
         )?;
-        let record: Self = Versioned::decode(stored).map_err(|error| format!("the vote record is {error}"))?;
+        let record: Self =
+            Versioned::decode(stored).map_err(|error| format!("the vote record is {error}"))?;
         if record.name != place.record {
             return Err(
                 "the vote record was replaced; the tiebreaker was set again, or quorum was forced on a node"
@@ -62,11 +63,11 @@ impl VoteRecord {
     }
 
     /// Returns whether this record belongs to `place` and is not stale.
-    pub(crate) fn is_of(&self, place: &VotePlace) -> bool {
+    pub(crate) fn is_current_for(&self, place: &VotePlace) -> bool {
         self.name == place.record && self.number >= place.number
     }
 
-    pub(crate) fn write(&self) -> Vec<u8> {
+    pub(crate) fn encode(&self) -> Vec<u8> {
         Versioned::encode(self)
     }
 
@@ -74,7 +75,7 @@ impl VoteRecord {
     ///
     /// # Errors
     /// The stored vote, if it supersedes the leader's.
-    pub(crate) fn following(&self, leader: &Vote, last: Option<LogId>) -> Result<Self, Vote> {
+    pub(crate) fn accept_append(&self, leader: &Vote, last: Option<LogId>) -> Result<Self, Vote> {
         if *leader >= self.vote {
             Ok(Self { vote: *leader, last: self.last.max(last), ..self.clone() })
         } else {
@@ -83,7 +84,7 @@ impl VoteRecord {
     }
 
     /// Returns whether a candidate whose log ends at `last` would be granted the vote.
-    pub(crate) fn would_elect(&self, candidate: &Vote, last: Option<LogId>) -> bool {
+    pub(crate) fn would_grant_vote(&self, candidate: &Vote, last: Option<LogId>) -> bool {
         *candidate >= self.vote && last >= self.last
     }
 
@@ -91,8 +92,8 @@ impl VoteRecord {
     ///
     /// # Errors
     /// The stored vote, if the request is denied.
-    pub(crate) fn electing(&self, candidate: &Vote, last: Option<LogId>) -> Result<Self, Vote> {
-        if self.would_elect(candidate, last) {
+    pub(crate) fn grant_vote(&self, candidate: &Vote, last: Option<LogId>) -> Result<Self, Vote> {
+        if self.would_grant_vote(candidate, last) {
             Ok(Self { vote: *candidate, ..self.clone() })
         } else {
             Err(self.vote)
@@ -100,12 +101,12 @@ impl VoteRecord {
     }
 
     /// Returns the record with a sequence number above both its own and `known`.
-    pub(crate) fn numbered_after(&self, known: u64) -> Self {
+    pub(crate) fn with_number_above(&self, known: u64) -> Self {
         Self { number: self.number.max(known) + 1, ..self.clone() }
     }
 
     /// Returns the record under a name that no node expects, so that it can never vote again.
-    pub(crate) fn retired(&self) -> Self {
+    pub(crate) fn with_retired_name(&self) -> Self {
         Self { name: format!("{} retired", self.name), ..self.clone() }
     }
 }
@@ -133,42 +134,45 @@ mod tests {
     }
 
     fn first() -> VoteRecord {
-        VoteRecord::read(&place(1), Some(&first_vote_record(&place(1)))).unwrap()
+        VoteRecord::decode(&place(1), Some(&first_vote_record(&place(1)))).unwrap()
     }
 
     #[test]
-    fn one_candidate_gets_the_vote_of_a_term() {
-        let given = first().electing(&candidate(3, 1), entry(2, 8)).unwrap();
-        assert_eq!(given.electing(&candidate(3, 2), entry(2, 9)), Err(candidate(3, 1)));
-        assert_eq!(given.electing(&candidate(3, 1), entry(2, 8)), Ok(given.clone()), "repeated request");
-        assert!(given.electing(&candidate(4, 2), entry(2, 8)).is_ok());
+    fn vote_is_granted_to_one_candidate_per_term() {
+        let given = first().grant_vote(&candidate(3, 1), entry(2, 8)).unwrap();
+        assert_eq!(given.grant_vote(&candidate(3, 2), entry(2, 9)), Err(candidate(3, 1)));
+        assert_eq!(given.grant_vote(&candidate(3, 1), entry(2, 8)), Ok(given.clone()), "repeated request");
+        assert!(given.grant_vote(&candidate(4, 2), entry(2, 8)).is_ok());
     }
 
     #[test]
-    fn a_candidate_without_the_newest_entry_gets_no_vote() {
-        let record = first().following(&leader(2, 1), entry(2, 8)).unwrap();
-        assert!(!record.would_elect(&candidate(3, 2), entry(2, 7)));
-        assert!(!record.would_elect(&candidate(3, 2), entry(1, 90)));
-        assert!(record.would_elect(&candidate(3, 2), entry(2, 8)));
-        let of_older_entry = record.following(&leader(2, 1), entry(2, 5)).unwrap();
+    fn candidate_without_last_entry_is_denied() {
+        let record = first().accept_append(&leader(2, 1), entry(2, 8)).unwrap();
+        assert!(!record.would_grant_vote(&candidate(3, 2), entry(2, 7)));
+        assert!(!record.would_grant_vote(&candidate(3, 2), entry(1, 90)));
+        assert!(record.would_grant_vote(&candidate(3, 2), entry(2, 8)));
+        let of_older_entry = record.accept_append(&leader(2, 1), entry(2, 5)).unwrap();
         assert_eq!(of_older_entry.last, entry(2, 8), "the last entry never moves backward");
     }
 
     #[test]
-    fn a_replaced_leader_is_sent_away() {
-        let given = first().electing(&candidate(4, 2), entry(2, 8)).unwrap();
-        assert_eq!(given.following(&leader(3, 1), entry(3, 9)), Err(candidate(4, 2)));
-        assert!(given.following(&leader(4, 1), entry(2, 8)).is_ok(), "the other voters elected this leader");
+    fn replaced_leader_is_rejected() {
+        let given = first().grant_vote(&candidate(4, 2), entry(2, 8)).unwrap();
+        assert_eq!(given.accept_append(&leader(3, 1), entry(3, 9)), Err(candidate(4, 2)));
+        assert!(
+            given.accept_append(&leader(4, 1), entry(2, 8)).is_ok(),
+            "the other voters elected this leader"
+        );
     }
 
     #[test]
-    fn a_record_that_was_lost_replaced_or_restored_has_no_vote() {
-        let stored = first().numbered_after(6).write();
-        assert_eq!(VoteRecord::read(&place(7), Some(&stored)).unwrap().number, 7);
-        let problem = |place: &VotePlace, stored| VoteRecord::read(place, stored).unwrap_err();
+    fn missing_replaced_or_stale_record_cannot_vote() {
+        let stored = first().with_number_above(6).encode();
+        assert_eq!(VoteRecord::decode(&place(7), Some(&stored)).unwrap().number, 7);
+        let problem = |place: &VotePlace, stored| VoteRecord::decode(place, stored).unwrap_err();
         assert!(problem(&place(8), Some(&stored)).contains("number 7, expected at least 8"));
         assert!(problem(&place(1), None).contains("emptied"));
         assert!(problem(&place(1), Some(b"{\"version\":9,\"body\":{}}")).contains("newer Steadfast"));
-        assert!(problem(&place(1), Some(&first().retired().write())).contains("replaced"));
+        assert!(problem(&place(1), Some(&first().with_retired_name().encode())).contains("replaced"));
     }
 }

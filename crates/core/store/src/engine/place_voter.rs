@@ -16,9 +16,9 @@ use super::BoxFuture;
 use super::handle::Engine;
 use super::log::LogStore;
 use super::machine_store::AppliedState;
-use super::network::broken;
+use super::network::network_error;
 use super::place::VoteRecord;
-use super::quorum::Quorum;
+use super::quorum::QuorumTracker;
 use super::types::{LogId, Types, Vote};
 use model::NodeId;
 use model::stored::VotePlace;
@@ -31,10 +31,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The interval for polling whether an entry is durable on this node.
-const DISK_LOOK: Duration = Duration::from_millis(1);
+const DURABILITY_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The minimum timeout of an append with entries, which may wait for a disk. Heartbeats use the heartbeat interval.
-const PATIENCE: Duration = Duration::from_secs(1);
+const APPEND_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
 /// Reads and updates the vote records of passive tiebreakers.
 pub trait VotePlaces: Send + Sync + 'static {
@@ -67,21 +67,21 @@ impl VotePlaces for NoPlaces {
 /// Computes the Raft responses of a passive tiebreaker from its vote record.
 pub(crate) struct PlaceVoter<R: AsyncRuntime> {
     places: Arc<dyn VotePlaces>,
-    quorum: Arc<Quorum<R>>,
+    quorum: Arc<QuorumTracker<R>>,
     logs: LogStore,
     states: WatchReceiverOf<Types<R>, AppliedState>,
     /// The record as this node last read or wrote it. The lock is held for the duration of an access.
-    known: MutexOf<Types<R>, Option<VoteRecord>>,
+    cached_record: MutexOf<Types<R>, Option<VoteRecord>>,
 }
 
 impl<R: AsyncRuntime> PlaceVoter<R> {
     pub(crate) fn new(
         places: Arc<dyn VotePlaces>,
-        quorum: Arc<Quorum<R>>,
+        quorum: Arc<QuorumTracker<R>>,
         logs: LogStore,
         states: WatchReceiverOf<Types<R>, AppliedState>,
     ) -> Arc<Self> {
-        Arc::new(Self { places, quorum, logs, states, known: MutexOf::<Types<R>, _>::new(None) })
+        Arc::new(Self { places, quorum, logs, states, cached_record: MutexOf::<Types<R>, _>::new(None) })
     }
 
     /// Returns the storage location of `voter` if it is a passive tiebreaker.
@@ -97,29 +97,31 @@ impl<R: AsyncRuntime> PlaceVoter<R> {
         timeout: Duration,
     ) -> Result<AppendEntriesResponse<Types<R>>, RPCError<Types<R>>> {
         let last = request.entries.last().map(RaftEntry::log_id).or(request.prev_log_id);
-        let timeout = if request.entries.is_empty() { timeout } else { timeout.max(PATIENCE) };
-        let followed = self.follow(place, request.vote, last, timeout).await?;
+        let timeout = if request.entries.is_empty() { timeout } else { timeout.max(APPEND_TIMEOUT_MIN) };
+        let followed = self.follow_leader(place, request.vote, last, timeout).await?;
         Ok(followed.map_or_else(AppendEntriesResponse::HigherVote, |()| AppendEntriesResponse::Success))
     }
 
     /// Accepts the entries of `leader` up to `last`. The inner error is the stored vote that supersedes the leader's.
-    pub(crate) async fn follow(
+    pub(crate) async fn follow_leader(
         &self,
         (voter, place): (NodeId, &VotePlace),
         leader: Vote,
         last: Option<LogId>,
         timeout: Duration,
     ) -> Result<Result<(), Vote>, RPCError<Types<R>>> {
-        if !self.quorum.needs(voter) {
-            return Err(unreachable("the tiebreaker is idle because the nodes form a majority without it"));
+        if !self.quorum.needs_tiebreaker(voter) {
+            return Err(unreachable_error(
+                "the tiebreaker is idle because the nodes form a majority without it",
+            ));
         }
         let followed = async {
             while self.logs.acknowledged.position().last < last {
-                R::sleep(DISK_LOOK).await;
+                R::sleep(DURABILITY_POLL_INTERVAL).await;
             }
-            self.change(place, timeout, |record| record.following(&leader, last)).await
+            self.update_record(place, timeout, |record| record.accept_append(&leader, last)).await
         };
-        Ok(in_time::<R, _>(timeout, followed).await.map_err(broken)?.map(drop))
+        Ok(with_timeout::<R, _>(timeout, followed).await.map_err(network_error)?.map(drop))
     }
 
     /// Handles a vote request: grants the vote, or returns the stored vote with the denial.
@@ -129,9 +131,10 @@ impl<R: AsyncRuntime> PlaceVoter<R> {
         request: &VoteRequest<Types<R>>,
         timeout: Duration,
     ) -> Result<VoteResponse<Types<R>>, RPCError<Types<R>>> {
-        self.leader_goes_first(request)?;
-        let change = self.change(place, timeout, |record| record.electing(&request.vote, request.last_log_id));
-        let granted = in_time::<R, _>(timeout, change).await.map_err(broken)?;
+        self.defer_to_recent_leader(request)?;
+        let change = self
+            .update_record(place, timeout, |record| record.grant_vote(&request.vote, request.last_log_id));
+        let granted = with_timeout::<R, _>(timeout, change).await.map_err(network_error)?;
         Ok(match granted {
             Ok(record) => VoteResponse::new(record.vote, record.last, true),
             Err(stored_vote) => VoteResponse::new(stored_vote, None, false),
@@ -145,47 +148,47 @@ impl<R: AsyncRuntime> PlaceVoter<R> {
         request: &VoteRequest<Types<R>>,
         timeout: Duration,
     ) -> Result<VoteResponse<Types<R>>, RPCError<Types<R>>> {
-        self.leader_goes_first(request)?;
-        let record = in_time::<R, _>(timeout, self.read(place, timeout)).await.map_err(broken)?;
-        let would_grant = record.would_elect(&request.vote, request.last_log_id);
+        self.defer_to_recent_leader(request)?;
+        let record = with_timeout::<R, _>(timeout, self.read(place, timeout)).await.map_err(network_error)?;
+        let would_grant = record.would_grant_vote(&request.vote, request.last_log_id);
         Ok(VoteResponse::new(record.vote, record.last, would_grant))
     }
 
     /// Fails if a leader was heard from recently, except during a leadership transfer. If the link between two nodes
     /// fails, either could obtain the tiebreaker's vote. The leader accesses it immediately and the follower later,
     /// so the leader remains in place and no group moves.
-    fn leader_goes_first(&self, request: &VoteRequest<Types<R>>) -> Result<(), RPCError<Types<R>>> {
-        match self.quorum.has_heard_lately() && !request.leadership_transfer {
-            true => Err(unreachable("the tiebreaker is briefly reserved for the current leader")),
+    fn defer_to_recent_leader(&self, request: &VoteRequest<Types<R>>) -> Result<(), RPCError<Types<R>>> {
+        match self.quorum.has_recent_leader_contact() && !request.leadership_transfer {
+            true => Err(unreachable_error("the tiebreaker is briefly reserved for the current leader")),
             false => Ok(()),
         }
     }
 
     async fn read(&self, place: &VotePlace, timeout: Duration) -> Result<VoteRecord, String> {
-        let mut known = self.known.lock().await;
+        let mut known = self.cached_record.lock().await;
         *known = None;
         let stored = self.places.read(place, timeout).await?;
-        let record = VoteRecord::read(place, stored.as_deref())?;
+        let record = VoteRecord::decode(place, stored.as_deref())?;
         *known = Some(record.clone());
         Ok(record)
     }
 
     /// Updates the record by compare-and-swap, and retries whenever another node has changed it first. The inner error
     /// comes from `decide`, and leaves the record unchanged.
-    async fn change<E: Send>(
+    async fn update_record<E: Send>(
         &self,
         place: &VotePlace,
         timeout: Duration,
         decide: impl Fn(&VoteRecord) -> Result<VoteRecord, E> + Send + Sync,
     ) -> Result<Result<VoteRecord, E>, String> {
-        let mut known = self.known.lock().await;
+        let mut known = self.cached_record.lock().await;
         loop {
             // Take the cached record, so that a cancelled or failed access cannot leave a stale one behind.
-            let current = match known.take().filter(|record| record.is_of(place)) {
+            let current = match known.take().filter(|record| record.is_current_for(place)) {
                 Some(current) => current,
                 None => {
                     let stored = self.places.read(place, timeout).await?;
-                    VoteRecord::read(place, stored.as_deref())?
+                    VoteRecord::decode(place, stored.as_deref())?
                 }
             };
             let next = match decide(&current) {
@@ -195,7 +198,7 @@ impl<R: AsyncRuntime> PlaceVoter<R> {
                     return Ok(Err(refused));
                 }
             };
-            if self.places.replace(place, next.write(), timeout).await? {
+            if self.places.replace(place, next.encode(), timeout).await? {
                 *known = Some(next.clone());
                 return Ok(Ok(next));
             }
@@ -203,7 +206,7 @@ impl<R: AsyncRuntime> PlaceVoter<R> {
     }
 }
 
-async fn in_time<R: AsyncRuntime, T: Send>(
+async fn with_timeout<R: AsyncRuntime, T: Send>(
     timeout: Duration,
     access: impl Future<Output = Result<T, String>> + Send,
 ) -> Result<T, String> {
@@ -212,7 +215,7 @@ async fn in_time<R: AsyncRuntime, T: Send>(
         .unwrap_or_else(|_| Err("the tiebreaker did not respond in time".to_owned()))
 }
 
-fn unreachable<R: AsyncRuntime>(reason: &str) -> RPCError<Types<R>> {
+fn unreachable_error<R: AsyncRuntime>(reason: &str) -> RPCError<Types<R>> {
     RPCError::Unreachable(Unreachable::from_string(reason))
 }
 
@@ -222,7 +225,7 @@ impl<R: AsyncRuntime> Engine<R> {
     /// # Errors
     /// The reason why the tiebreaker cannot vote.
     pub async fn check_vote_place(&self, place: &VotePlace, timeout: Duration) -> Result<(), String> {
-        in_time::<R, _>(timeout, self.0.peers.places.read(place, timeout)).await.map(drop)
+        with_timeout::<R, _>(timeout, self.0.peers.places.read(place, timeout)).await.map(drop)
     }
 
     /// Increments the record's sequence number, by which a stale copy is detected. Returns the new number, which the
@@ -231,8 +234,9 @@ impl<R: AsyncRuntime> Engine<R> {
     /// # Errors
     /// The reason why the record could not be updated.
     pub async fn raise_vote_number(&self, place: &VotePlace, timeout: Duration) -> Result<u64, String> {
-        let raise = |record: &VoteRecord| Ok::<_, ()>(record.numbered_after(place.number));
-        let raised = in_time::<R, _>(timeout, self.0.peers.places.change(place, timeout, raise)).await?;
+        let raise = |record: &VoteRecord| Ok::<_, ()>(record.with_number_above(place.number));
+        let raised =
+            with_timeout::<R, _>(timeout, self.0.peers.places.update_record(place, timeout, raise)).await?;
         Ok(raised.map_or(place.number, |record| record.number))
     }
 
@@ -241,7 +245,9 @@ impl<R: AsyncRuntime> Engine<R> {
     /// # Errors
     /// The reason why the record could not be updated.
     pub async fn retire_vote_place(&self, place: &VotePlace, timeout: Duration) -> Result<(), String> {
-        let retire = |record: &VoteRecord| Ok::<_, ()>(record.retired());
-        in_time::<R, _>(timeout, self.0.peers.places.change(place, timeout, retire)).await.map(drop)
+        let retire = |record: &VoteRecord| Ok::<_, ()>(record.with_retired_name());
+        with_timeout::<R, _>(timeout, self.0.peers.places.update_record(place, timeout, retire))
+            .await
+            .map(drop)
     }
 }

@@ -10,7 +10,7 @@
 //! the end of the stall (`stall.rs`).
 
 use super::settings::EngineSettings;
-use super::stall::Stalls;
+use super::stall::StallDetector;
 use super::types::Types;
 use model::NodeId;
 use openraft::alias::{InstantOf, WatchReceiverOf};
@@ -23,69 +23,72 @@ use std::time::Duration;
 type Metrics<R> = WatchReceiverOf<Types<R>, RaftMetrics<Types<R>>>;
 
 /// The reason for which a node refuses to request or grant a pre-vote after a stall.
-pub(crate) const HOLDS_ELECTIONS: &str = "this node has just stalled and is waiting for its leader";
+pub(crate) const ELECTIONS_DEFERRED_REASON: &str = "this node has just stalled and is waiting for its leader";
 
 /// This node's view of the cluster's quorum.
-pub(crate) struct Quorum<R: AsyncRuntime> {
+pub(crate) struct QuorumTracker<R: AsyncRuntime> {
     /// openraft's metrics. Set once openraft has started.
     metrics: OnceLock<Metrics<R>>,
     heartbeat: Duration,
     /// How long a leader may rely on its latest quorum.
     lease: Duration,
     /// The length of each period of silence, and of each period of sending, after quorum loss.
-    turn: Duration,
-    heard: Mutex<Option<Heard<R>>>,
+    silence_period: Duration,
+    leader_contact: Mutex<Option<LeaderContact<R>>>,
     /// A term in which this node is the leader but has had no quorum yet, and the time of its first message.
-    without: Mutex<Option<(u64, InstantOf<Types<R>>)>>,
+    no_quorum_since: Mutex<Option<(u64, InstantOf<Types<R>>)>>,
     /// The index of the first uncommitted entry, and the time at which it was first observed as such.
     uncommitted: Mutex<Option<(u64, InstantOf<Types<R>>)>>,
-    stalls: Arc<Stalls<R>>,
+    stalls: Arc<StallDetector<R>>,
 }
 
 /// The most recent message from a leader.
-struct Heard<R: AsyncRuntime> {
+struct LeaderContact<R: AsyncRuntime> {
     leader: NodeId,
     at: InstantOf<Types<R>>,
     /// The time of the leader's latest quorum, or `None` if a new leader has not had one yet.
     quorum_at: Option<InstantOf<Types<R>>>,
 }
 
-impl<R: AsyncRuntime> Quorum<R> {
+impl<R: AsyncRuntime> QuorumTracker<R> {
     pub(crate) fn new(settings: &EngineSettings) -> Arc<Self> {
-        let (lease, turn) = (settings.election_max, settings.quorum_loss_turn());
+        let (lease, turn) = (settings.election_max, settings.silence_period());
         Arc::new(Self {
             metrics: OnceLock::new(),
             heartbeat: settings.heartbeat,
             lease,
-            turn,
-            heard: Mutex::default(),
-            without: Mutex::default(),
+            silence_period: turn,
+            leader_contact: Mutex::default(),
+            no_quorum_since: Mutex::default(),
             uncommitted: Mutex::default(),
-            stalls: Stalls::watch(settings),
+            stalls: StallDetector::start(settings),
         })
     }
 
     /// Attaches openraft's metrics once openraft has started.
-    pub(crate) fn runs(&self, metrics: Metrics<R>) {
+    pub(crate) fn attach_metrics(&self, metrics: Metrics<R>) {
         // openraft starts only once, so the cell is empty.
         let _ = self.metrics.set(metrics);
     }
 
     /// Returns whether `member` is a voter. During joint consensus, membership in either set counts.
-    pub(crate) fn votes(&self, member: NodeId) -> bool {
+    pub(crate) fn is_voter(&self, member: NodeId) -> bool {
         let metrics = self.metrics.get();
         // Until openraft has started, no member is known to be a learner.
-        metrics.is_none_or(|metrics| metrics.borrow_watched().membership_config.voter_ids().any(|id| id == member))
+        metrics.is_none_or(|metrics| {
+            metrics.borrow_watched().membership_config.voter_ids().any(|id| id == member)
+        })
     }
 
     /// Returns whether this leader needs the vote of the passive tiebreaker `place`. It does not while the other
     /// responsive voters form a majority without it and entries are being committed.
-    pub(crate) fn needs(&self, place: NodeId) -> bool {
+    pub(crate) fn needs_tiebreaker(&self, place: NodeId) -> bool {
         let Some(metrics) = self.metrics.get() else { return false };
         let metrics = metrics.borrow_watched();
         let response_timeout = self.heartbeat * 2;
         let response_age = |id: &NodeId| metrics.heartbeat.as_ref()?.get(id)?.as_ref().map(|at| at.elapsed());
-        let is_responding = |id: &NodeId| *id == metrics.id || response_age(id).is_some_and(|ago| ago <= response_timeout);
+        let is_responding =
+            |id: &NodeId| *id == metrics.id || response_age(id).is_some_and(|ago| ago <= response_timeout);
         let sets = metrics.membership_config.membership().get_joint_config();
         let mut sets_with_place = sets.iter().filter(|set| set.contains(&place)).peekable();
         let is_voter = sets_with_place.peek().is_some();
@@ -110,34 +113,35 @@ impl<R: AsyncRuntime> Quorum<R> {
     }
 
     /// Returns whether this follower heard from a leader so recently that the leader may yet continue without it.
-    pub(crate) fn has_heard_lately(&self) -> bool {
-        let heard = self.heard.lock().unwrap_or_else(PoisonError::into_inner);
+    pub(crate) fn has_recent_leader_contact(&self) -> bool {
+        let heard = self.leader_contact.lock().unwrap_or_else(PoisonError::into_inner);
         heard.as_ref().is_some_and(|heard| heard.at.elapsed() < self.lease * 2)
     }
 
     /// Returns, on the leader, the time since the latest request that a majority has acknowledged was sent.
     pub(crate) fn age_as_leader(&self) -> Option<Duration> {
-        age_of(&self.metrics.get()?.borrow_watched())
+        leader_quorum_age(&self.metrics.get()?.borrow_watched())
     }
 
     /// Returns whether this node, as the leader of `term`, has lost its quorum and is in a period of silence. Called
     /// before each message is sent.
-    pub(crate) fn is_silent(&self, term: u64) -> bool {
-        let age = self.age_without(self.age_as_leader(), term);
-        let awake = self.stalls.woke_ago().map_or(age, |ago| ago.min(age));
+    pub(crate) fn must_stay_silent(&self, term: u64) -> bool {
+        let age = self.time_without_quorum(self.age_as_leader(), term);
+        let awake = self.stalls.time_since_stall().map_or(age, |ago| ago.min(age));
         let since_loss = awake.checked_sub(self.lease);
-        since_loss.is_some_and(|time| (time.as_millis() / self.turn.as_millis().max(1)).is_multiple_of(2))
+        since_loss
+            .is_some_and(|time| (time.as_millis() / self.silence_period.as_millis().max(1)).is_multiple_of(2))
     }
 
     /// Returns whether this node neither requests nor grants pre-votes, because it has just resumed from a stall.
-    pub(crate) fn holds_elections(&self) -> bool {
-        self.stalls.holds_elections()
+    pub(crate) fn defers_elections(&self) -> bool {
+        self.stalls.defers_elections()
     }
 
     /// Returns the quorum age `age`. If there has been no quorum, returns the time since the leader of `term` sent its
     /// first message without one.
-    fn age_without(&self, age: Option<Duration>, term: u64) -> Duration {
-        let mut without = self.without.lock().unwrap_or_else(PoisonError::into_inner);
+    fn time_without_quorum(&self, age: Option<Duration>, term: u64) -> Duration {
+        let mut without = self.no_quorum_since.lock().unwrap_or_else(PoisonError::into_inner);
         let since = without.take().filter(|(recorded_term, _)| *recorded_term == term);
         match age {
             Some(age) => age,
@@ -149,21 +153,26 @@ impl<R: AsyncRuntime> Quorum<R> {
     }
 
     /// Records a message that arrived from `leader` at `at` and reported the quorum age `age`.
-    pub(crate) fn hear(&self, leader: NodeId, at: InstantOf<Types<R>>, age: Option<Duration>) {
+    pub(crate) fn record_leader_contact(
+        &self,
+        leader: NodeId,
+        at: InstantOf<Types<R>>,
+        age: Option<Duration>,
+    ) {
         let quorum_at = age.map(|age| at - age);
-        let mut heard = self.heard.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut heard = self.leader_contact.lock().unwrap_or_else(PoisonError::into_inner);
         // Messages can be reordered, so keep the latest of each timestamp.
         *heard = Some(match heard.take() {
             Some(before) if before.leader == leader => {
-                Heard { leader, at: before.at.max(at), quorum_at: before.quorum_at.max(quorum_at) }
+                LeaderContact { leader, at: before.at.max(at), quorum_at: before.quorum_at.max(quorum_at) }
             }
-            _ => Heard { leader, at, quorum_at },
+            _ => LeaderContact { leader, at, quorum_at },
         });
     }
 
     /// Returns, on a follower of `leader`, the time since the leader's last message and the age of its quorum.
     pub(crate) fn ages_as_follower(&self, leader: Option<NodeId>) -> (Option<Duration>, Option<Duration>) {
-        let heard = self.heard.lock().unwrap_or_else(PoisonError::into_inner);
+        let heard = self.leader_contact.lock().unwrap_or_else(PoisonError::into_inner);
         match heard.as_ref().filter(|heard| Some(heard.leader) == leader) {
             Some(heard) => (Some(heard.at.elapsed()), heard.quorum_at.map(|at| at.elapsed())),
             None => (None, None),
@@ -171,7 +180,7 @@ impl<R: AsyncRuntime> Quorum<R> {
     }
 }
 
-fn age_of<R: AsyncRuntime>(metrics: &RaftMetrics<Types<R>>) -> Option<Duration> {
+fn leader_quorum_age<R: AsyncRuntime>(metrics: &RaftMetrics<Types<R>>) -> Option<Duration> {
     if metrics.state != ServerState::Leader {
         return None;
     }

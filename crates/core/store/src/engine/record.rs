@@ -5,18 +5,18 @@
 //! verified on every read. A corrupt record is reported by name and never used.
 
 use blake3::Hasher;
-use model::stored::{UnreadableDocument, Versioned};
+use model::stored::{DocumentError, Versioned};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::fmt;
 
 /// The length of the checksum, in bytes. 128 bits of BLAKE3 rule out an accidental match, and add little to even the
 /// smallest record.
-const SUM_LEN: usize = 16;
+const CHECKSUM_LEN: usize = 16;
 
 /// Identifies a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Name {
+pub(crate) enum RecordName {
     /// The owner and the format version of the file.
     Marker,
     /// This node's latest vote.
@@ -33,7 +33,7 @@ pub(crate) enum Name {
     Entry(u64),
 }
 
-impl Name {
+impl RecordName {
     /// Returns the key in the table of singleton records. For log entries, which have their own table, it is used only
     /// in the checksum.
     pub(crate) fn key(self) -> &'static str {
@@ -49,7 +49,7 @@ impl Name {
     }
 }
 
-impl fmt::Display for Name {
+impl fmt::Display for RecordName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Entry(index) => write!(f, "log entry {index}"),
@@ -61,8 +61,8 @@ impl fmt::Display for Name {
 /// An error that makes a record unusable.
 #[derive(Debug, thiserror::Error)]
 #[error("{name} {why}")]
-pub(crate) struct BadRecord {
-    pub(crate) name: Name,
+pub(crate) struct RecordError {
+    pub(crate) name: RecordName,
     pub(crate) why: RecordFault,
 }
 
@@ -74,42 +74,43 @@ pub(crate) enum RecordFault {
     #[error("does not match its checksum")]
     Checksum,
     #[error("is {0}")]
-    Unreadable(#[from] UnreadableDocument),
+    Unreadable(#[from] DocumentError),
     #[error("{0}")]
     Contradiction(String),
 }
 
-impl Name {
-    pub(crate) fn bad(self, why: impl Into<RecordFault>) -> BadRecord {
-        BadRecord { name: self, why: why.into() }
+impl RecordName {
+    pub(crate) fn error(self, why: impl Into<RecordFault>) -> RecordError {
+        RecordError { name: self, why: why.into() }
     }
 }
 
 /// Encodes `body` as the record `name`, with its checksum.
-pub(crate) fn seal<T: Serialize>(name: Name, body: &T) -> Vec<u8> {
+pub(crate) fn encode<T: Serialize>(name: RecordName, body: &T) -> Vec<u8> {
     let document = Versioned::encode(body);
-    let mut bytes = Vec::with_capacity(SUM_LEN + document.len());
-    bytes.extend(sum(name, &document));
+    let mut bytes = Vec::with_capacity(CHECKSUM_LEN + document.len());
+    bytes.extend(checksum(name, &document));
     bytes.extend(document);
     bytes
 }
 
 /// Verifies the checksum of the record `name` and decodes its body.
-pub(crate) fn unseal<T: DeserializeOwned>(name: Name, bytes: &[u8]) -> Result<T, BadRecord> {
-    let (found, document) = bytes.split_at_checked(SUM_LEN).ok_or_else(|| name.bad(RecordFault::Checksum))?;
-    if found != sum(name, document) {
-        return Err(name.bad(RecordFault::Checksum));
+pub(crate) fn decode<T: DeserializeOwned>(name: RecordName, bytes: &[u8]) -> Result<T, RecordError> {
+    let (found, document) =
+        bytes.split_at_checked(CHECKSUM_LEN).ok_or_else(|| name.error(RecordFault::Checksum))?;
+    if found != checksum(name, document) {
+        return Err(name.error(RecordFault::Checksum));
     }
-    Versioned::decode(document).map_err(|error| name.bad(error))
+    Versioned::decode(document).map_err(|error| name.error(error))
 }
 
-fn sum(name: Name, document: &[u8]) -> [u8; SUM_LEN] {
-    let index = if let Name::Entry(index) = name { index } else { 0 };
+fn checksum(name: RecordName, document: &[u8]) -> [u8; CHECKSUM_LEN] {
+    let index = if let RecordName::Entry(index) = name { index } else { 0 };
     let mut hasher = Hasher::new();
     // The length prefix and the fixed-width index ensure that distinct (name, document) pairs yield distinct inputs.
     hasher.update(&[name.key().len() as u8]).update(name.key().as_bytes());
     hasher.update(&index.to_be_bytes()).update(document);
-    let mut out = [0; SUM_LEN];
+    let mut out = [0; CHECKSUM_LEN];
     hasher.finalize_xof().fill(&mut out);
     out
 }
@@ -119,20 +120,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_flipped_bit_is_refused_and_so_is_a_record_under_another_name() {
-        let bytes = seal(Name::Entry(7), &"hello");
-        assert_eq!(unseal::<String>(Name::Entry(7), &bytes).unwrap(), "hello");
+    fn corrupt_truncated_or_misnamed_record_is_rejected() {
+        let bytes = encode(RecordName::Entry(7), &"hello");
+        assert_eq!(decode::<String>(RecordName::Entry(7), &bytes).unwrap(), "hello");
         for bit in 0..bytes.len() * 8 {
             let mut flipped = bytes.clone();
             flipped[bit / 8] ^= 1 << (bit % 8);
-            assert!(unseal::<String>(Name::Entry(7), &flipped).is_err(), "bit {bit}");
+            assert!(decode::<String>(RecordName::Entry(7), &flipped).is_err(), "bit {bit}");
         }
         for cut in 0..bytes.len() {
-            assert!(unseal::<String>(Name::Entry(7), &bytes[..cut]).is_err(), "cut at {cut}");
+            assert!(decode::<String>(RecordName::Entry(7), &bytes[..cut]).is_err(), "cut at {cut}");
         }
-        assert!(unseal::<String>(Name::Entry(8), &bytes).is_err());
-        assert!(unseal::<String>(Name::Vote, &bytes).is_err());
-        let error = unseal::<String>(Name::Entry(8), &bytes).unwrap_err().to_string();
+        assert!(decode::<String>(RecordName::Entry(8), &bytes).is_err());
+        assert!(decode::<String>(RecordName::Vote, &bytes).is_err());
+        let error = decode::<String>(RecordName::Entry(8), &bytes).unwrap_err().to_string();
         assert_eq!(error, "log entry 8 does not match its checksum");
     }
 }

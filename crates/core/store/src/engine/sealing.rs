@@ -21,7 +21,7 @@ use serde::de::DeserializeOwned;
 use std::sync::{Arc, OnceLock};
 
 /// The first protocol version that supports witnesses.
-const SINCE_VERSION: u32 = 2;
+const WITNESS_PROTOCOL_MIN: u32 = 2;
 
 /// An error that prevented sealing or unsealing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -36,7 +36,7 @@ pub enum SealingError {
 
 struct Keys {
     cipher: LessSafeKey,
-    nonces: [u8; 32],
+    nonce_key: [u8; 32],
 }
 
 /// The sealing keys, shared by all clones. They are set once and never change.
@@ -46,29 +46,32 @@ pub(crate) struct Sealing(Arc<OnceLock<Keys>>);
 impl Sealing {
     /// Derives the keys from the private key of the cluster CA, unless they are already set. The context strings are
     /// inputs to the derivation and must never change.
-    fn learn(&self, ca_key: &str) {
+    fn derive_keys(&self, ca_key: &str) {
         self.0.get_or_init(|| {
             let derive = |purpose| blake3::derive_key(purpose, ca_key.as_bytes());
             let cipher = derive("steadfast: changes and states in the files of witnesses");
             let cipher =
                 UnboundKey::new(&CHACHA20_POLY1305, &cipher).expect("the key length matches the cipher");
-            Keys { cipher: LessSafeKey::new(cipher), nonces: derive("steadfast: nonces of what is sealed") }
+            Keys {
+                cipher: LessSafeKey::new(cipher),
+                nonce_key: derive("steadfast: nonces of what is sealed"),
+            }
         });
     }
 
     /// Derives the keys if `entry` is the command that forms the cluster.
-    pub(crate) fn learn_from_entry(&self, entry: &Entry) {
+    pub(crate) fn derive_keys_from_entry(&self, entry: &Entry) {
         if let Payload::Normal(proposal) = &entry.payload
             && let Command::Form { cluster, .. } = &proposal.command
         {
-            self.learn(cluster.ca_key.expose_secret());
+            self.derive_keys(cluster.ca_key.expose_secret());
         }
     }
 
     /// Derives the keys if `state` contains the key of the cluster CA.
-    pub(crate) fn learn_from_state(&self, state: &ClusterState) {
+    pub(crate) fn derive_keys_from_state(&self, state: &ClusterState) {
         if let Some(cluster) = &state.cluster {
-            self.learn(cluster.ca_key.expose_secret());
+            self.derive_keys(cluster.ca_key.expose_secret());
         }
     }
 
@@ -135,8 +138,8 @@ fn commands(entries: &mut [Entry]) -> impl Iterator<Item = (LogId, &mut Command)
 impl Keys {
     fn seal<T: Serialize>(&self, log_id: Option<LogId>, value: &T) -> String {
         let mut bytes = serde_json::to_vec(value).expect("stored types serialize to JSON");
-        let log_id = place_bytes(log_id);
-        let mut hash = blake3::Hasher::new_keyed(&self.nonces);
+        let log_id = associated_data(log_id);
+        let mut hash = blake3::Hasher::new_keyed(&self.nonce_key);
         let mut nonce = [0; ring::aead::NONCE_LEN];
         hash.update(&log_id).update(&bytes).finalize_xof().fill(&mut nonce);
         self.cipher
@@ -154,12 +157,12 @@ impl Keys {
         let (nonce, text) = sealed.split_at_checked(ring::aead::NONCE_LEN).ok_or(unreadable)?;
         let nonce = Nonce::try_assume_unique_for_key(nonce).map_err(|_| unreadable)?;
         let mut text = text.to_vec();
-        let opened = self.cipher.open_in_place(nonce, Aad::from(place_bytes(log_id)), &mut text);
+        let opened = self.cipher.open_in_place(nonce, Aad::from(associated_data(log_id)), &mut text);
         serde_json::from_slice(opened.map_err(|_| unreadable)?).map_err(|_| unreadable)
     }
 }
 
-fn place_bytes(log_id: Option<LogId>) -> [u8; 17] {
+fn associated_data(log_id: Option<LogId>) -> [u8; 17] {
     let mut bytes = [0; 17];
     if let Some(log_id) = log_id {
         bytes[0] = 1;
@@ -170,22 +173,24 @@ fn place_bytes(log_id: Option<LogId>) -> [u8; 17] {
 }
 
 /// Determines which peers receive sealed data.
-pub(crate) struct Audience<R: AsyncRuntime> {
+pub(crate) struct SealingPolicy<R: AsyncRuntime> {
     pub(crate) sealing: Sealing,
     /// Whether this node is itself a witness, which forwards its data unchanged.
     pub(crate) is_witness: bool,
     pub(crate) states: WatchReceiverOf<Types<R>, AppliedState>,
 }
 
-impl<R: AsyncRuntime> Audience<R> {
+impl<R: AsyncRuntime> SealingPolicy<R> {
     /// Returns whether data for `target` must be sealed. This includes an unknown target, because it may be a witness.
-    pub(crate) fn is_sealed_for(&self, target: NodeId) -> bool {
+    pub(crate) fn must_seal_for(&self, target: NodeId) -> bool {
         let applied = self.states.borrow_watched();
-        !self.is_witness && applied.state.speaks(SINCE_VERSION) && !applied.state.nodes.contains_key(&target)
+        !self.is_witness
+            && applied.state.supports_protocol(WITNESS_PROTOCOL_MIN)
+            && !applied.state.nodes.contains_key(&target)
     }
 }
 
-impl<R: AsyncRuntime> Clone for Audience<R> {
+impl<R: AsyncRuntime> Clone for SealingPolicy<R> {
     fn clone(&self) -> Self {
         Self { sealing: self.sealing.clone(), is_witness: self.is_witness, states: self.states.clone() }
     }

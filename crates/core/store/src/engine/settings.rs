@@ -32,12 +32,12 @@ impl EngineSettings {
     /// Returns how long a leader that has lost its quorum stays silent; it then sends for the same time. The silence
     /// lets followers that still receive its messages (in an asymmetric partition or a minority) time out and elect
     /// another leader. Two leader leases would just suffice for one uncontested election. Three allow for a second.
-    pub(crate) fn quorum_loss_turn(&self) -> Duration {
+    pub(crate) fn silence_period(&self) -> Duration {
         self.election_max * 3
     }
 
     /// Builds openraft's configuration. If `elects` is `false`, the node does not campaign until elections are enabled.
-    pub(crate) fn config(&self, elects: bool) -> Result<Config, ConfigError> {
+    pub(crate) fn to_raft_config(&self, elects: bool) -> Result<Config, ConfigError> {
         let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         let heartbeat = ms(self.heartbeat);
         let lease = ms(self.election_max);
@@ -88,15 +88,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_profiles_of_the_design_are_accepted_and_nonsense_is_not() {
+    fn profile_timers_are_accepted_and_inconsistent_timers_are_rejected() {
         let ms = Duration::from_millis;
         for (heartbeat, min, max) in [(100, 200, 300), (20, 60, 120), (1000, 3000, 5000)] {
             let settings = EngineSettings::with_timers(ms(heartbeat), ms(min), ms(max));
-            settings.config(true).unwrap();
+            settings.to_raft_config(true).unwrap();
         }
         for (heartbeat, min, max) in [(100, 100, 300), (100, 300, 300), (100, 50, 80)] {
             let settings = EngineSettings::with_timers(ms(heartbeat), ms(min), ms(max));
-            assert!(settings.config(true).is_err(), "{settings:?}");
+            assert!(settings.to_raft_config(true).is_err(), "{settings:?}");
         }
     }
 }

@@ -25,46 +25,46 @@ use std::time::Duration;
 
 /// The number of heartbeat intervals for which elections are deferred. The leader resumes at the same time as this
 /// node, so one of its next two heartbeats arrives within this time.
-const HELD_BEATS: u32 = 2;
+const ELECTION_DEFERRAL_HEARTBEATS: u32 = 2;
 
 /// The number of heartbeat intervals for which ticks must have been punctual before a stall defers elections. A
 /// candidate whose request was deferred retries after one election timeout (at most six intervals, in the fast
 /// profile), which is before the next deferral can start. A node that is often late therefore still takes part in
 /// elections, and one that is always late never defers them.
-const PUNCTUAL_BEATS: u32 = 10;
+const PUNCTUAL_HEARTBEATS_MIN: u32 = 10;
 
 /// Detects stalls of this node.
-pub(crate) struct Stalls<R: AsyncRuntime> {
+pub(crate) struct StallDetector<R: AsyncRuntime> {
     base: InstantOf<Types<R>>,
     heartbeat: Duration,
-    beats: Mutex<Beats>,
+    ticks: Mutex<TickHistory>,
 }
 
-impl<R: AsyncRuntime> Stalls<R> {
+impl<R: AsyncRuntime> StallDetector<R> {
     /// Starts the detection, which runs until the last reference is dropped.
-    pub(crate) fn watch(settings: &EngineSettings) -> Arc<Self> {
+    pub(crate) fn start(settings: &EngineSettings) -> Arc<Self> {
         let base = <InstantOf<Types<R>> as Instant>::now();
         let heartbeat = settings.heartbeat;
-        let stalls = Arc::new(Self { base, heartbeat, beats: Mutex::new(Beats::new(heartbeat)) });
-        let _ticker = R::spawn(beat(Arc::downgrade(&stalls), heartbeat / 2));
+        let stalls = Arc::new(Self { base, heartbeat, ticks: Mutex::new(TickHistory::new(heartbeat)) });
+        let _ticker = R::spawn(run_ticker(Arc::downgrade(&stalls), heartbeat / 2));
         stalls
     }
 
     /// Returns the time since this node resumed from its last stall, or `None` if it has never stalled.
-    pub(crate) fn woke_ago(&self) -> Option<Duration> {
+    pub(crate) fn time_since_stall(&self) -> Option<Duration> {
         let now = self.base.elapsed();
-        self.beats.lock().unwrap_or_else(PoisonError::into_inner).woke_ago(now)
+        self.ticks.lock().unwrap_or_else(PoisonError::into_inner).record_tick(now)
     }
 
     /// Returns whether elections are currently deferred.
-    pub(crate) fn holds_elections(&self) -> bool {
-        self.woke_ago().is_some_and(|ago| ago < self.heartbeat * HELD_BEATS)
+    pub(crate) fn defers_elections(&self) -> bool {
+        self.time_since_stall().is_some_and(|ago| ago < self.heartbeat * ELECTION_DEFERRAL_HEARTBEATS)
     }
 }
 
-async fn beat<R: AsyncRuntime>(stalls: Weak<Stalls<R>>, every: Duration) {
+async fn run_ticker<R: AsyncRuntime>(stalls: Weak<StallDetector<R>>, every: Duration) {
     while let Some(stalls) = stalls.upgrade() {
-        stalls.woke_ago();
+        stalls.time_since_stall();
         drop(stalls);
         // `sleep_until` is the only wait that the daemon's runtime aligns to its shared ticks (`beat.rs`), so this
         // causes no extra wake-up. The second shared tick from now is one heartbeat interval away.
@@ -74,29 +74,29 @@ async fn beat<R: AsyncRuntime>(stalls: Weak<Stalls<R>>, every: Duration) {
 
 /// The timing of past ticks. All times are relative to the first tick.
 #[derive(Debug)]
-struct Beats {
+struct TickHistory {
     heartbeat: Duration,
     last: Duration,
     punctual_since: Duration,
-    woke: Option<Duration>,
+    resumed_at: Option<Duration>,
 }
 
-impl Beats {
+impl TickHistory {
     fn new(heartbeat: Duration) -> Self {
-        Self { heartbeat, last: Duration::ZERO, punctual_since: Duration::ZERO, woke: None }
+        Self { heartbeat, last: Duration::ZERO, punctual_since: Duration::ZERO, resumed_at: None }
     }
 
     /// Records a tick at `now`, and returns the time since the node resumed from its last stall.
-    fn woke_ago(&mut self, now: Duration) -> Option<Duration> {
+    fn record_tick(&mut self, now: Duration) -> Option<Duration> {
         // A tick is due at least once per heartbeat interval. This one is more than a further interval late.
         if now.saturating_sub(self.last) > self.heartbeat * 2 {
-            if self.last.saturating_sub(self.punctual_since) >= self.heartbeat * PUNCTUAL_BEATS {
-                self.woke = Some(now);
+            if self.last.saturating_sub(self.punctual_since) >= self.heartbeat * PUNCTUAL_HEARTBEATS_MIN {
+                self.resumed_at = Some(now);
             }
             self.punctual_since = now;
         }
         self.last = self.last.max(now);
-        self.woke.map(|woke| now.saturating_sub(woke))
+        self.resumed_at.map(|woke| now.saturating_sub(woke))
     }
 }
 
@@ -111,44 +111,44 @@ mod tests {
     }
 
     /// Records a tick every 100 ms from `from` up to and including `until`.
-    fn punctual(from: u64, until: u64, ticks: &mut Beats) {
+    fn tick_punctually(from: u64, until: u64, ticks: &mut TickHistory) {
         for at in (from..=until).step_by(100) {
-            ticks.woke_ago(ms(at));
+            ticks.record_tick(ms(at));
         }
     }
 
     #[test]
-    fn a_stall_is_noticed_by_whoever_asks_first_and_remembered() {
-        let mut ticks = Beats::new(HEARTBEAT);
-        punctual(0, 2_000, &mut ticks);
-        assert_eq!(ticks.woke_ago(ms(2_200)), None, "a delay of one heartbeat interval is not a stall");
-        punctual(2_300, 4_000, &mut ticks);
-        assert_eq!(ticks.woke_ago(ms(4_900)), Some(ms(0)));
-        assert_eq!(ticks.woke_ago(ms(4_950)), Some(ms(50)));
-        assert_eq!(ticks.woke_ago(ms(5_100)), Some(ms(200)));
+    fn stall_is_detected_by_first_query_and_remembered() {
+        let mut ticks = TickHistory::new(HEARTBEAT);
+        tick_punctually(0, 2_000, &mut ticks);
+        assert_eq!(ticks.record_tick(ms(2_200)), None, "a delay of one heartbeat interval is not a stall");
+        tick_punctually(2_300, 4_000, &mut ticks);
+        assert_eq!(ticks.record_tick(ms(4_900)), Some(ms(0)));
+        assert_eq!(ticks.record_tick(ms(4_950)), Some(ms(50)));
+        assert_eq!(ticks.record_tick(ms(5_100)), Some(ms(200)));
     }
 
     #[test]
-    fn a_node_that_is_always_late_or_often_holds_nothing_for_long() {
-        let mut ticks = Beats::new(HEARTBEAT);
+    fn frequently_late_node_does_not_defer_elections() {
+        let mut ticks = TickHistory::new(HEARTBEAT);
         for at in (0..60_000).step_by(250) {
-            assert_eq!(ticks.woke_ago(ms(at)), None, "always late");
+            assert_eq!(ticks.record_tick(ms(at)), None, "always late");
         }
         // Late once per second, and punctual in between.
         let mut woke = 0;
-        let (mut ticks, mut at) = (Beats::new(HEARTBEAT), 0);
+        let (mut ticks, mut at) = (TickHistory::new(HEARTBEAT), 0);
         while at < 60_000 {
-            punctual(at, at + 700, &mut ticks);
+            tick_punctually(at, at + 700, &mut ticks);
             at += 1_000;
-            woke += u32::from(ticks.woke_ago(ms(at)) == Some(Duration::ZERO));
+            woke += u32::from(ticks.record_tick(ms(at)) == Some(Duration::ZERO));
         }
         assert_eq!(woke, 0, "often late");
         // Each occasional stall is detected.
-        let (mut ticks, mut at) = (Beats::new(HEARTBEAT), 0);
+        let (mut ticks, mut at) = (TickHistory::new(HEARTBEAT), 0);
         while at < 60_000 {
-            punctual(at, at + 1_500, &mut ticks);
+            tick_punctually(at, at + 1_500, &mut ticks);
             at += 2_400;
-            woke += u32::from(ticks.woke_ago(ms(at)) == Some(Duration::ZERO));
+            woke += u32::from(ticks.record_tick(ms(at)) == Some(Duration::ZERO));
         }
         assert_eq!(woke, 25);
     }

@@ -7,7 +7,7 @@
 
 use super::handle::Engine;
 use super::message::{Answer, PeerReply, PeerRequest, RefusedMessage, decode, encode};
-use super::standing::Role;
+use super::raft_status::Role;
 use super::types::Snapshot;
 use super::verify::StoredSnapshot;
 use model::NodeId;
@@ -18,20 +18,23 @@ use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 /// The time that a data node has to send a snapshot.
-const SNAPSHOT_LIMIT: Duration = Duration::from_secs(30);
+const SNAPSHOT_FETCH_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A witness campaigns after this multiple of the maximum election timeout without a leader. By then a data node has
 /// been elected, unless only the witness has the latest entries.
-const LAST_RESORT: u32 = 4;
+const WITNESS_ELECTION_TIMEOUT_FACTOR: u32 = 4;
 
 impl<R: AsyncRuntime> Engine<R> {
     /// Runs a witness's election logic; call it periodically. The witness campaigns if it has had no leader for a long
     /// time. Once elected, it transfers leadership to the first data node that has caught up.
-    pub async fn elect_a_node(&self) {
-        let status = self.standing();
+    pub async fn run_witness_election(&self) {
+        let status = self.raft_status();
         // If no leader has been heard from yet, measure from the start of the engine.
         let silence = status.leader_age.unwrap_or_else(|| self.0.base.elapsed());
-        self.0.raft.runtime_config().elect(silence > self.0.settings.election_max * LAST_RESORT);
+        self.0
+            .raft
+            .runtime_config()
+            .elect(silence > self.0.settings.election_max * WITNESS_ELECTION_TIMEOUT_FACTOR);
         if status.role != Role::Leader {
             return;
         }
@@ -44,10 +47,11 @@ impl<R: AsyncRuntime> Engine<R> {
 
     /// Compacts the log of a witness, if it has grown long, by fetching a snapshot from one of `nodes`. Returns whether
     /// a usable snapshot was found; otherwise the log is unchanged.
-    pub async fn shorten_log(&self, nodes: &[NodeId]) -> bool {
+    pub async fn compact_witness_log(&self, nodes: &[NodeId]) -> bool {
         let Some(fetched) = &self.0.fetched else { return false };
         let index = |id: Option<super::types::LogId>| id.map_or(0, |id| id.index);
-        let (applied, covered) = self.with_metrics(|metrics| (index(metrics.last_applied), index(metrics.snapshot)));
+        let (applied, covered) =
+            self.with_metrics(|metrics| (index(metrics.last_applied), index(metrics.snapshot)));
         if applied.saturating_sub(covered) < self.0.settings.snapshot_every {
             return false;
         }
@@ -65,20 +69,22 @@ impl<R: AsyncRuntime> Engine<R> {
 
     pub(super) async fn fetch_snapshot(&self, from: NodeId) -> Option<StoredSnapshot<ClusterState>> {
         let request = encode(&PeerRequest::<R>::State { from: self.0.node }).ok()?;
-        let answer = self.0.peers.transport.send(from, request, SNAPSHOT_LIMIT).await.ok()?;
+        let answer = self.0.peers.transport.send(from, request, SNAPSHOT_FETCH_TIMEOUT).await.ok()?;
         let Answer { reply: PeerReply::<R>::State(text), .. } = decode(&answer).ok()? else { return None };
         // A plaintext snapshot would be a bug in the data node, and must not be stored on a witness.
-        serde_json::from_str(&text).ok().filter(|snapshot: &StoredSnapshot<ClusterState>| snapshot.state.sealed.is_some())
+        serde_json::from_str(&text)
+            .ok()
+            .filter(|snapshot: &StoredSnapshot<ClusterState>| snapshot.state.sealed.is_some())
     }
 
     /// Returns the response to a snapshot request: the latest snapshot, sealed unless `from` is a data node.
-    pub(super) async fn newest_snapshot_for(&self, from: NodeId) -> PeerReply<R> {
+    pub(super) async fn handle_snapshot_request(&self, from: NodeId) -> PeerReply<R> {
         let refuse = |reason: &str| PeerReply::Stopped(reason.to_owned());
         let Ok(Some(Snapshot { meta, snapshot: mut state })) = self.0.raft.get_snapshot().await else {
             return refuse("no snapshot exists yet");
         };
         let audience = &self.0.peers.audience;
-        if audience.is_sealed_for(from) {
+        if audience.must_seal_for(from) {
             match audience.sealing.seal_state(meta.last_log_id, &state) {
                 Ok(sealed) => state = sealed,
                 Err(error) => return refuse(&error.to_string()),
@@ -89,7 +95,10 @@ impl<R: AsyncRuntime> Engine<R> {
     }
 
     /// Converts a request to the form that this node stores: unsealed on a data node, and unchanged on a witness.
-    pub(super) fn readable(&self, mut request: PeerRequest<R>) -> Result<PeerRequest<R>, RefusedMessage> {
+    pub(super) fn unseal_request(
+        &self,
+        mut request: PeerRequest<R>,
+    ) -> Result<PeerRequest<R>, RefusedMessage> {
         let audience = &self.0.peers.audience;
         if audience.is_witness {
             return Ok(request);

@@ -4,15 +4,15 @@
 //! Before the confirmation, another request with the same token or the same name replaces the incomplete admission.
 //! The certificate that was issued for the replaced admission is rejected from then on, like that of an evicted member.
 
-use super::members::{address_is_free, common_protocol, retire};
-use super::{Accepted, Asked, Verdict};
+use super::members::{check_addresses_free, check_protocol_compatible, retire};
+use super::{Accepted, CommandContext, CommandResult};
 use events::{NodeAdmitted, NodeJoined};
 use model::stored::{ClusterState, NewNode, NodeIntent, NodeMeans, NodeRecord, ReadinessRecord, Rejection};
 use model::{NodeId, TokenId};
 
 /// The kind of a new member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Part {
+pub(super) enum MemberKind {
     /// A data node, which runs groups and can be a voter.
     Node,
     /// A witness, which only votes.
@@ -21,14 +21,14 @@ pub(super) enum Part {
 
 pub(super) fn admit(
     state: &mut ClusterState,
-    ctx: &Asked,
+    ctx: &CommandContext,
     token: TokenId,
     secret_hash: &str,
     node: &NewNode,
-    part: Part,
-) -> Verdict {
-    good_token(state, ctx, token, secret_hash, node, part)?;
-    has_room(state, node, part)?;
+    part: MemberKind,
+) -> CommandResult {
+    validate_token(state, ctx, token, secret_hash, node, part)?;
+    check_no_conflict(state, node, part)?;
 
     let replaced = |member: &NodeRecord| member.token == Some(token) || member.name == node.name;
     let unfinished: Vec<NodeId> = state
@@ -60,8 +60,8 @@ pub(super) fn admit(
         place: None,
     };
     match part {
-        Part::Node => state.nodes.insert(id, record),
-        Part::Witness => state.witnesses.insert(id, record),
+        MemberKind::Node => state.nodes.insert(id, record),
+        MemberKind::Witness => state.witnesses.insert(id, record),
     };
     let admitted =
         NodeAdmitted { node: node.name.clone(), node_id: id, endpoints: node.endpoints.clone(), token };
@@ -70,30 +70,30 @@ pub(super) fn admit(
 
 /// Verifies that the name, addresses and certificate are not in use, that a new witness would be the only one, and that
 /// the protocol versions are compatible.
-fn has_room(state: &ClusterState, node: &NewNode, part: Part) -> Result<(), Rejection> {
+fn check_no_conflict(state: &ClusterState, node: &NewNode, part: MemberKind) -> Result<(), Rejection> {
     if let Some((_, member)) = state.member_named(&node.name)
         && member.confirmed
     {
         return Err(Rejection::NameTaken { name: node.name.clone() });
     }
-    if part == Part::Witness
+    if part == MemberKind::Witness
         && let Some(other) = state.witnesses.values().find(|other| other.confirmed)
     {
         return Err(Rejection::WitnessExists { name: other.name.clone() });
     }
-    address_is_free(state, None, &node.endpoints)?;
-    new_certificate(state, node)?;
-    common_protocol(state, None, &node.name, node.protocol)
+    check_addresses_free(state, None, &node.endpoints)?;
+    check_certificate_unused(state, node)?;
+    check_protocol_compatible(state, None, &node.name, node.protocol)
 }
 
 /// Validates a join token. The secret is checked first, so that an unauthenticated client learns no token details.
-fn good_token(
+fn validate_token(
     state: &ClusterState,
-    ctx: &Asked,
+    ctx: &CommandContext,
     token: TokenId,
     secret_hash: &str,
     node: &NewNode,
-    part: Part,
+    part: MemberKind,
 ) -> Result<(), Rejection> {
     let token = state.tokens.get(&token).ok_or(Rejection::UnknownToken)?;
     if token.secret_hash != secret_hash {
@@ -105,7 +105,7 @@ fn good_token(
     if ctx.at >= token.expires {
         return Err(Rejection::TokenExpired { at: token.expires });
     }
-    if token.witness && part != Part::Witness {
+    if token.witness && part != MemberKind::Witness {
         return Err(Rejection::TokenForWitness);
     }
     match &token.node {
@@ -117,7 +117,7 @@ fn good_token(
 }
 
 /// Verifies that the certificate has never belonged to a member. The certificate of an evicted member is never reused.
-fn new_certificate(state: &ClusterState, node: &NewNode) -> Result<(), Rejection> {
+fn check_certificate_unused(state: &ClusterState, node: &NewNode) -> Result<(), Rejection> {
     let evicted = state.evicted.values().map(|evicted| (&evicted.certificate, &evicted.name));
     let members = state.members().map(|(_, member)| (&member.certificate, &member.name));
     match evicted.chain(members).find(|(certificate, _)| **certificate == node.certificate) {
@@ -126,15 +126,15 @@ fn new_certificate(state: &ClusterState, node: &NewNode) -> Result<(), Rejection
     }
 }
 
-pub(super) fn confirm(state: &mut ClusterState, ctx: &Asked, node: NodeId) -> Verdict {
+pub(super) fn confirm(state: &mut ClusterState, ctx: &CommandContext, node: NodeId) -> CommandResult {
     let unknown = || Rejection::UnknownNode { name: format!("number {node}") };
     let (_, member) = state.members().find(|(id, _)| *id == node).ok_or_else(unknown)?;
     if member.confirmed {
-        return Ok(Accepted::as_it_is());
+        return Ok(Accepted::unchanged());
     }
     // Since the admission, another member with the same address may have been confirmed.
-    address_is_free(state, Some(node), &member.endpoints)?;
-    common_protocol(state, Some(node), &member.name, member.protocol)?;
+    check_addresses_free(state, Some(node), &member.endpoints)?;
+    check_protocol_compatible(state, Some(node), &member.name, member.protocol)?;
     let member = state.member_mut(node).ok_or_else(unknown)?;
     member.confirmed = true;
     let (name, token) = (member.name.clone(), member.token.take());

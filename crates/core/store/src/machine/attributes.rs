@@ -3,7 +3,7 @@
 //! Only the agents interpret them. They have no effect on the state machine and are not part of the cluster
 //! configuration.
 
-use super::{Accepted, Verdict};
+use super::{Accepted, CommandResult};
 use model::NodeId;
 use model::stored::{ClusterState, Rejection};
 
@@ -19,7 +19,7 @@ pub(super) fn set(
     node: Option<NodeId>,
     name: &str,
     value: Option<&String>,
-) -> Verdict {
+) -> CommandResult {
     let attributes = match node {
         None => &mut state.attributes,
         Some(node) => {
@@ -35,5 +35,5 @@ pub(super) fn set(
         Some(_) if exceeds_limit => false,
         Some(value) => attributes.insert(name.to_owned(), value.clone()).as_ref() != Some(value),
     };
-    Ok(if changed { Accepted::quietly() } else { Accepted::as_it_is() })
+    Ok(if changed { Accepted::without_event() } else { Accepted::unchanged() })
 }

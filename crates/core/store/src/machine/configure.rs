@@ -1,6 +1,6 @@
 //! Replaces the cluster configuration.
 
-use super::{Accepted, Asked, Verdict, needs, ownership};
+use super::{Accepted, CommandContext, CommandResult, needs, ownership};
 use events::{ConfigurationApplied, GateUnsafeForStorage};
 use model::desired::{ClusterSpec, Exclusive, Profile};
 use model::stored::{ClusterState, FormerResource, Rejection};
@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 /// A proposed cluster configuration.
 pub(super) struct NewConfiguration<'a> {
-    pub(super) given: &'a ClusterName,
+    pub(super) cluster: &'a ClusterName,
     pub(super) spec: &'a ClusterSpec,
     pub(super) text: &'a str,
     pub(super) if_revision: &'a Option<Revision>,
@@ -18,12 +18,12 @@ pub(super) struct NewConfiguration<'a> {
 
 pub(super) fn configure(
     state: &mut ClusterState,
-    ctx: &Asked,
+    ctx: &CommandContext,
     cluster_name: &ClusterName,
     new: &NewConfiguration,
-) -> Verdict {
-    if new.given != cluster_name {
-        return Err(Rejection::OtherCluster { given: new.given.clone(), here: cluster_name.clone() });
+) -> CommandResult {
+    if new.cluster != cluster_name {
+        return Err(Rejection::OtherCluster { given: new.cluster.clone(), here: cluster_name.clone() });
     }
     if let Some(expected) = *new.if_revision
         && !state.unchanged_since(expected)
@@ -31,18 +31,18 @@ pub(super) fn configure(
         return Err(Rejection::RevisionMoved { expected, current: state.revision });
     }
     if *state.declaration == *new.text && *state.spec == *new.spec {
-        return Ok(Accepted::as_it_is());
+        return Ok(Accepted::unchanged());
     }
-    let summary = summary(&state.spec, new.spec);
-    longest_profile(state, new.spec.profile);
+    let summary = summarize_changes(&state.spec, new.spec);
+    track_longest_profile(state, new.spec.profile);
     let before = std::mem::replace(&mut state.spec, Arc::new(new.spec.clone()));
-    if state.speaks(2) {
-        note_former_resources(state, &before);
+    if state.supports_protocol(2) {
+        record_former_resources(state, &before);
     }
     needs::widen(state);
-    ownership::sweep(state);
+    ownership::prune_groups(state);
     state.declaration = new.text.into();
-    let mut accepted = Accepted::changed(ConfigurationApplied { by: ctx.by(), summary });
+    let mut accepted = Accepted::changed(ConfigurationApplied { by: ctx.actor_name(), summary });
     accepted.notices.extend(state.spec.unsafe_gates().map(|(group, resource, problem)| {
         let (group, resource) = (group.name.clone(), resource.name.clone());
         GateUnsafeForStorage { group, resource, problem: problem.to_string() }.into()
@@ -52,7 +52,7 @@ pub(super) fn configure(
 
 /// Records the exclusive resources that were removed or redefined but may still be running. A group that acquires one
 /// of their disks or addresses, including the same resource under another name, must wait until they have stopped.
-fn note_former_resources(state: &mut ClusterState, before: &ClusterSpec) {
+fn record_former_resources(state: &mut ClusterState, before: &ClusterSpec) {
     let as_of = state.revision.next();
     let after = Arc::clone(&state.spec);
     let owned = state.groups.iter_mut().filter(|(_, record)| !record.copies.is_empty());
@@ -60,16 +60,21 @@ fn note_former_resources(state: &mut ClusterState, before: &ClusterSpec) {
         let Some(old) = before.group(name) else { continue };
         let new = after.group(name);
         for resource in old.resources.iter().filter(|resource| resource.exclusive != Exclusive::None) {
-            let current = new.and_then(|new| new.resources.iter().find(|current| current.name == resource.name));
-            if !current.is_some_and(|current| current.is_same_thing(resource)) {
-                record.former.push(FormerResource { spec: resource.clone(), as_of, stopped_on: BTreeSet::new() });
+            let current =
+                new.and_then(|new| new.resources.iter().find(|current| current.name == resource.name));
+            if !current.is_some_and(|current| current.is_duplicate_of(resource)) {
+                record.former.push(FormerResource {
+                    spec: resource.clone(),
+                    as_of,
+                    stopped_on: BTreeSet::new(),
+                });
             }
         }
     }
 }
 
 /// Records the slowest profile whose leases may still be valid. Takeovers use its delays until those leases expire.
-fn longest_profile(state: &mut ClusterState, next: Profile) {
+fn track_longest_profile(state: &mut ClusterState, next: Profile) {
     let length = |profile: &Profile| match profile {
         Profile::Fast => 0,
         Profile::Default => 1,
@@ -80,17 +85,17 @@ fn longest_profile(state: &mut ClusterState, next: Profile) {
 }
 
 /// Clears the recorded slowest profile, once all leases granted under the profiles before `profile` have expired.
-pub(super) fn settle(state: &mut ClusterState, profile: Profile) -> Accepted {
+pub(super) fn settle_profile(state: &mut ClusterState, profile: Profile) -> Accepted {
     if state.spec.profile != profile || state.longest_profile.take().is_none() {
-        return Accepted::as_it_is();
+        return Accepted::unchanged();
     }
-    Accepted::quietly()
+    Accepted::without_event()
 }
 
 /// Summarizes the differences between two configurations in one line.
-fn summary(before: &ClusterSpec, after: &ClusterSpec) -> String {
+fn summarize_changes(before: &ClusterSpec, after: &ClusterSpec) -> String {
     let mut parts = Vec::new();
-    groups(before, after, &mut parts);
+    summarize_group_changes(before, after, &mut parts);
     if before.nodes != after.nodes {
         parts.push("node settings changed".to_owned());
     }
@@ -116,14 +121,15 @@ fn summary(before: &ClusterSpec, after: &ClusterSpec) -> String {
     if parts.is_empty() { "only the text changed".to_owned() } else { parts.join(", ") }
 }
 
-fn groups(before: &ClusterSpec, after: &ClusterSpec, parts: &mut Vec<String>) {
+fn summarize_group_changes(before: &ClusterSpec, after: &ClusterSpec, parts: &mut Vec<String>) {
     let by_name = |spec: &ClusterSpec| -> BTreeMap<_, _> {
         spec.groups.iter().map(|group| (group.name.clone(), group.clone())).collect()
     };
     let (old, new) = (by_name(before), by_name(after));
     let added = new.keys().filter(|name| !old.contains_key(name)).count();
     let removed = old.keys().filter(|name| !new.contains_key(name)).count();
-    let changed = new.iter().filter(|(name, group)| old.get(name).is_some_and(|previous| previous != *group)).count();
+    let changed =
+        new.iter().filter(|(name, group)| old.get(name).is_some_and(|previous| previous != *group)).count();
     for (count, verb) in [(added, "added"), (changed, "changed"), (removed, "removed")] {
         match count {
             0 => {}

@@ -1,25 +1,29 @@
 //! The state of fence devices: their checks, and whether a node really rebooted after a fence.
 
-use super::{Accepted, Verdict};
+use super::{Accepted, CommandResult};
 use events::{Draft, FenceDeviceDistrusted, FenceVerified, PowerOnFailed};
 use model::stored::{BootRecord, ClusterState, FenceDeviceRecord, FencingChange, FencingRecord, Rejection};
 use model::{AbsolutePath, NodeId, NodeName};
 
-pub(super) fn update(state: &mut ClusterState, node: NodeId, change: &FencingChange) -> Verdict {
+pub(super) fn update(state: &mut ClusterState, node: NodeId, change: &FencingChange) -> CommandResult {
     let ClusterState { nodes, fencing, spec, .. } = state;
     let member = nodes.get(&node).ok_or_else(|| Rejection::UnknownNode { name: format!("number {node}") })?;
     let before = fencing.clone();
     let record = fencing.entry(node).or_default();
     let notices = apply_fencing_change(record, &member.name, change);
     // Distrust outlasts the removal of a device from the configuration, in case it is added again.
-    record
-        .devices
-        .retain(|path, device| spec.fence(&member.name).contains(path) || device.distrusted.is_some());
+    record.devices.retain(|path, device| {
+        spec.fence_devices(&member.name).contains(path) || device.distrusted.is_some()
+    });
     for device in record.devices.values_mut() {
         device.checks.retain(|by, _| nodes.contains_key(by));
     }
     fencing.retain(|id, _| nodes.contains_key(id));
-    Ok(if *fencing == before { Accepted::as_it_is() } else { Accepted { notices, ..Accepted::quietly() } })
+    Ok(if *fencing == before {
+        Accepted::unchanged()
+    } else {
+        Accepted { notices, ..Accepted::without_event() }
+    })
 }
 
 /// Applies a change to the record of `node`, and returns the events to log. Below protocol 3 each daemon keeps such
@@ -34,7 +38,10 @@ pub fn apply_fencing_change(
         FencingChange::Running { boot } => {
             record.boot = Some(boot.clone());
             notices.extend(
-                record.devices.iter_mut().filter_map(|(path, device)| verify(device, node, path, boot)),
+                record
+                    .devices
+                    .iter_mut()
+                    .filter_map(|(path, device)| verify_reboot(device, node, path, boot)),
             );
         }
         FencingChange::Unfencing { in_progress } => record.unfencing = *in_progress,
@@ -64,7 +71,7 @@ pub fn apply_fencing_change(
 }
 
 /// Verifies a reported power-off by comparing the boot that the device claims to have ended with the current one.
-fn verify(
+fn verify_reboot(
     device: &mut FenceDeviceRecord,
     node: &NodeName,
     path: &AbsolutePath,
@@ -124,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn a_device_is_distrusted_unless_its_node_returns_in_another_boot() {
+    fn device_is_distrusted_unless_node_returns_in_another_boot() {
         let check = |back| is_distrusted_after(&mut FencingRecord::default(), back);
         assert!(check(boot(1, None)), "the same daemon");
         assert!(check(boot(2, Some("a"))), "only the daemon was restarted");
@@ -132,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_verified_fence_restores_trust() {
+    fn only_verified_fence_restores_trust() {
         let mut record = FencingRecord::default();
         apply(&mut record, &FencingChange::StillRunning { device: path() });
         let rebooted = apply(&mut record, &FencingChange::Running { boot: boot(1, Some("a")) });
@@ -142,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_power_on_is_recorded_until_the_node_is_back() {
+    fn failed_power_on_is_recorded_until_node_returns() {
         let mut record = FencingRecord::default();
         let failed = FencingChange::PowerOnFailed { device: path(), problem: "no route".to_owned() };
         assert!(apply(&mut record, &failed).power_on_problem.is_some());

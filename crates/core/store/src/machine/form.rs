@@ -1,6 +1,6 @@
 //! Forms the cluster. This is the first command in every cluster's log.
 
-use super::{Accepted, Asked, Verdict};
+use super::{Accepted, CommandContext, CommandResult};
 use events::ClusterFormed;
 use model::stored::{
     ClusterRecord, ClusterState, NewNode, NodeIntent, NodeMeans, NodeRecord, ReadinessRecord, Rejection,
@@ -8,27 +8,27 @@ use model::stored::{
 
 pub(super) fn form(
     state: &mut ClusterState,
-    ctx: &Asked,
+    ctx: &CommandContext,
     cluster: &ClusterRecord,
     node: &NewNode,
-) -> Verdict {
+) -> CommandResult {
     if state.cluster.is_some() {
         return Err(Rejection::AlreadyFormed);
     }
     let id = state.last_node.next();
     state.last_node = id;
-    state.nodes.insert(id, member(node, ctx));
+    state.nodes.insert(id, founding_node_record(node, ctx));
     state.cluster = Some(cluster.clone());
     let formed = ClusterFormed {
         cluster: cluster.name.clone(),
         cluster_id: cluster.id,
         node: node.name.clone(),
-        by: ctx.by(),
+        by: ctx.actor_name(),
     };
     Ok(Accepted::changed(formed).with_node(id))
 }
 
-fn member(node: &NewNode, ctx: &Asked) -> NodeRecord {
+fn founding_node_record(node: &NewNode, ctx: &CommandContext) -> NodeRecord {
     NodeRecord {
         name: node.name.clone(),
         endpoints: node.endpoints.clone(),

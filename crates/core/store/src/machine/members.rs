@@ -1,6 +1,6 @@
 //! Updates and evicts members.
 
-use super::{Accepted, Asked, Verdict};
+use super::{Accepted, CommandContext, CommandResult};
 use events::{ClusterUpgraded, NodeConfigurationChanged, NodeEvicted, ThirdVoteCleared};
 use model::stored::{
     ClusterState, CopyStage, EvictedRecord, NodeMeans, ProtocolRange, Rejection, SoftwareVersion, TypeProblem,
@@ -9,48 +9,55 @@ use model::{Endpoint, Incarnation, NodeId, NodeName, TypeName};
 use std::collections::BTreeMap;
 
 /// The data that a member reports about itself.
-pub(super) struct Present<'a> {
+pub(super) struct MemberReport<'a> {
     pub(super) endpoints: &'a [Endpoint],
     pub(super) protocol: ProtocolRange,
     pub(super) software: &'a SoftwareVersion,
     pub(super) incarnation: Incarnation,
 }
 
-pub(super) fn update(state: &mut ClusterState, ctx: &Asked, node: NodeId, report: &Present) -> Verdict {
+pub(super) fn update(
+    state: &mut ClusterState,
+    ctx: &CommandContext,
+    node: NodeId,
+    report: &MemberReport,
+) -> CommandResult {
     let before = state.version();
     let Some((_, member)) = state.members().find(|(id, _)| *id == node) else {
-        let name =
-            state.evicted.get(&node).map_or_else(|| format!("number {node}"), |evicted| evicted.name.to_string());
+        let name = state
+            .evicted
+            .get(&node)
+            .map_or_else(|| format!("number {node}"), |evicted| evicted.name.to_string());
         return Err(Rejection::UnknownNode { name });
     };
     let name = member.name.clone();
-    address_is_free(state, Some(node), report.endpoints)?;
-    common_protocol(state, Some(node), &name, report.protocol)?;
+    check_addresses_free(state, Some(node), report.endpoints)?;
+    check_protocol_compatible(state, Some(node), &name, report.protocol)?;
     let Some(member) = state.member_mut(node) else {
         return Err(Rejection::UnknownNode { name: name.to_string() });
     };
     let needs_event = member.endpoints != report.endpoints || member.software != *report.software;
     if !needs_event && member.protocol == report.protocol && member.incarnation == Some(report.incarnation) {
-        return Ok(Accepted::as_it_is());
+        return Ok(Accepted::unchanged());
     }
     member.endpoints = report.endpoints.to_vec();
     member.protocol = report.protocol;
     member.software = report.software.clone();
     member.incarnation = Some(report.incarnation);
-    let mut accepted = Accepted::quietly();
+    let mut accepted = Accepted::without_event();
     if needs_event {
         let (endpoints, software) = (report.endpoints.to_vec(), report.software.clone());
         accepted.notices.push(NodeConfigurationChanged { node: name, endpoints, software }.into());
     }
     if state.version() > before {
-        accepted.notices.push(ClusterUpgraded { version: state.version(), by: ctx.by() }.into());
+        accepted.notices.push(ClusterUpgraded { version: state.version(), by: ctx.actor_name() }.into());
     }
     Ok(accepted)
 }
 
 /// Ensures that the active protocol version never decreases after an eviction or a delayed report. If it would, the
 /// minimum version of every node that supports `version` is raised to `version`.
-pub(super) fn keep_version(state: &mut ClusterState, version: u32) {
+pub(super) fn preserve_protocol_version(state: &mut ClusterState, version: u32) {
     if state.version() < version {
         for member in state.nodes.values_mut().filter(|member| member.protocol.max >= version) {
             member.protocol.min = member.protocol.min.max(version);
@@ -63,30 +70,34 @@ pub(super) fn report_types(
     state: &mut ClusterState,
     node: NodeId,
     types: &BTreeMap<TypeName, Option<TypeProblem>>,
-) -> Verdict {
+) -> CommandResult {
     let unknown = || Rejection::UnknownNode { name: format!("number {node}") };
     let member = state.nodes.get_mut(&node).ok_or_else(unknown)?;
     if member.types == *types {
-        return Ok(Accepted::as_it_is());
+        return Ok(Accepted::unchanged());
     }
     member.types.clone_from(types);
-    Ok(Accepted::quietly())
+    Ok(Accepted::without_event())
 }
 
 /// Stores the fencing capabilities that a node reports.
-pub(super) fn report_means(state: &mut ClusterState, node: NodeId, means: &NodeMeans) -> Verdict {
+pub(super) fn report_capabilities(
+    state: &mut ClusterState,
+    node: NodeId,
+    means: &NodeMeans,
+) -> CommandResult {
     let unknown = || Rejection::UnknownNode { name: format!("number {node}") };
     let member = state.nodes.get_mut(&node).ok_or_else(unknown)?;
     if member.means == *means {
-        return Ok(Accepted::as_it_is());
+        return Ok(Accepted::unchanged());
     }
     let before = std::mem::replace(&mut member.means, means.clone());
     // A node that relies on sharing no storage with this one must see the change before it obtains its next lease.
-    let accepted = Accepted::quietly();
-    Ok(if before.storage == means.storage { accepted } else { accepted.owned() })
+    let accepted = Accepted::without_event();
+    Ok(if before.storage == means.storage { accepted } else { accepted.affects_ownership() })
 }
 
-pub(super) fn evict(state: &mut ClusterState, ctx: &Asked, name: &NodeName) -> Verdict {
+pub(super) fn evict(state: &mut ClusterState, ctx: &CommandContext, name: &NodeName) -> CommandResult {
     let Some((id, member)) = state.member_named(name) else {
         return Err(Rejection::UnknownNode { name: name.to_string() });
     };
@@ -98,7 +109,7 @@ pub(super) fn evict(state: &mut ClusterState, ctx: &Asked, name: &NodeName) -> V
     }
     if let Some(place) = member.place.clone() {
         retire(state, ctx, id);
-        return Ok(Accepted::changed(ThirdVoteCleared { place: place.at, by: ctx.by() }));
+        return Ok(Accepted::changed(ThirdVoteCleared { place: place.at, by: ctx.actor_name() }));
     }
     retire(state, ctx, id);
     // Revoke the node's ownerships instead of removing them: its lease may still be valid, and a takeover must wait.
@@ -112,20 +123,20 @@ pub(super) fn evict(state: &mut ClusterState, ctx: &Asked, name: &NodeName) -> V
             copy.stage = CopyStage::Revoked;
         }
     }
-    let accepted = Accepted::changed(NodeEvicted { node: name.clone(), by: ctx.by() });
-    Ok(if owned { accepted.owned() } else { accepted })
+    let accepted = Accepted::changed(NodeEvicted { node: name.clone(), by: ctx.actor_name() });
+    Ok(if owned { accepted.affects_ownership() } else { accepted })
 }
 
 /// Moves a member to the list of evicted members, whose certificates are rejected permanently. If its join was not
 /// complete, its token remains valid.
-pub(super) fn retire(state: &mut ClusterState, ctx: &Asked, id: NodeId) {
-    super::rollouts::without(state, ctx, id);
+pub(super) fn retire(state: &mut ClusterState, ctx: &CommandContext, id: NodeId) {
+    super::rollouts::remove_node(state, ctx, id);
     if let Some(member) = state.nodes.remove(&id).or_else(|| state.witnesses.remove(&id)) {
         let record = EvictedRecord {
             name: member.name,
             certificate: member.certificate,
             at: ctx.at,
-            by: ctx.by(),
+            by: ctx.actor_name(),
             means: member.means,
         };
         state.evicted.insert(id, record);
@@ -134,7 +145,7 @@ pub(super) fn retire(state: &mut ClusterState, ctx: &Asked, id: NodeId) {
 
 /// Verifies that no confirmed member other than `except` uses one of `endpoints`. Loopback addresses are compared like
 /// any others, because the nodes of a single-machine cluster use them.
-pub(super) fn address_is_free(
+pub(super) fn check_addresses_free(
     state: &ClusterState,
     except: Option<NodeId>,
     endpoints: &[Endpoint],
@@ -149,7 +160,7 @@ pub(super) fn address_is_free(
 }
 
 /// Verifies that `theirs` reaches the active protocol version and overlaps the range of every other confirmed node.
-pub(super) fn common_protocol(
+pub(super) fn check_protocol_compatible(
     state: &ClusterState,
     except: Option<NodeId>,
     name: &NodeName,
@@ -162,7 +173,7 @@ pub(super) fn common_protocol(
     }
     let others = state.nodes.iter().filter(|(id, member)| member.confirmed && Some(**id) != except);
     for (_, member) in others {
-        if member.protocol.common(theirs).is_none() {
+        if member.protocol.newest_common(theirs).is_none() {
             return Err(Rejection::Incompatible { node: name.clone(), theirs, ours: member.protocol });
         }
     }

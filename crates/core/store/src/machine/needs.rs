@@ -3,13 +3,13 @@
 //! A configuration change can only widen the needs, because the owner may still run the previous configuration. They
 //! narrow when the owner confirms that it runs exactly the current one.
 
-use super::{Accepted, Verdict};
+use super::{Accepted, CommandResult};
 use model::desired::{Exclusive, GroupSpec};
 use model::stored::{ClusterState, CopyRecord, CopyStage, GroupRecord, NeedRecord, Rejection};
 use model::{Generation, GroupName, NodeId, Revision};
 
 /// Returns the needs of an instance that runs exactly this configuration.
-pub(super) fn configured(group: &GroupSpec) -> Vec<NeedRecord> {
+pub(super) fn configured_needs(group: &GroupSpec) -> Vec<NeedRecord> {
     let resources = group.resources.iter();
     resources.map(|spec| NeedRecord { resource: spec.name.clone(), exclusive: spec.exclusive }).collect()
 }
@@ -20,13 +20,13 @@ pub(super) fn widen(state: &mut ClusterState) {
     for (name, record) in groups {
         let Some(group) = spec.group(name) else { continue };
         for copy in record.copies.values_mut() {
-            widen_copy(copy, group);
+            widen_instance(copy, group);
         }
     }
 }
 
-fn widen_copy(copy: &mut CopyRecord, group: &GroupSpec) {
-    for new in configured(group) {
+fn widen_instance(copy: &mut CopyRecord, group: &GroupSpec) {
+    for new in configured_needs(group) {
         match copy.needs.iter_mut().find(|need| need.resource == new.resource) {
             Some(need) if strictness(new.exclusive) > strictness(need.exclusive) => *need = new,
             Some(_) => {}
@@ -52,7 +52,7 @@ pub(super) fn confirm(
     node: NodeId,
     copies: &[(GroupName, Generation)],
     as_of: Revision,
-) -> Verdict {
+) -> CommandResult {
     if !state.unchanged_since(as_of) {
         return Err(Rejection::RevisionMoved { expected: as_of, current: state.revision });
     }
@@ -64,7 +64,7 @@ pub(super) fn confirm(
     }
     // This counts as an ownership change, so it is a precondition of later leases and orders. A restarted daemon whose
     // database is behind therefore cannot start a resource of the previous configuration.
-    Ok(if changed { Accepted::quietly().owned() } else { Accepted::as_it_is() })
+    Ok(if changed { Accepted::without_event().affects_ownership() } else { Accepted::unchanged() })
 }
 
 /// Narrows the needs of the instance on `node`, and returns whether the record changed.
@@ -72,7 +72,7 @@ fn narrow(record: &mut GroupRecord, group: &GroupSpec, node: NodeId, generation:
     let is_confirmed =
         |copy: &&mut CopyRecord| copy.generation == generation && copy.stage == CopyStage::Held;
     let Some(copy) = record.copies.get_mut(&node).filter(is_confirmed) else { return false };
-    let needs = configured(group);
+    let needs = configured_needs(group);
     let mut changed = copy.needs != needs;
     copy.needs = needs;
     for former in &mut record.former {

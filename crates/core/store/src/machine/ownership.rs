@@ -4,7 +4,7 @@
 //! takeover must wait before it is proposed. The leader measures that time (crate `lease`), because the state machine
 //! has no clock.
 
-use super::{Accepted, Asked, Verdict, needs, restart_grace};
+use super::{Accepted, CommandContext, CommandResult, needs, restart_grace};
 use events::{GroupOwned, NodeConfirmedDown, OwnershipRevoked};
 use model::stored::{ClusterState, CopyRecord, CopyStage, GroupRecord, NewOwner, Rejection};
 use model::{Generation, GroupName, Incarnation, NodeId, NodeName, Timestamp};
@@ -14,7 +14,11 @@ use std::collections::BTreeSet;
 const FAILOVERS_MAX: usize = 64;
 
 /// Assigns all of these groups to their new owners atomically: if one assignment is rejected, none is made.
-pub(super) fn own_all(state: &mut ClusterState, ctx: &Asked, owners: &[NewOwner]) -> Verdict {
+pub(super) fn assign_all(
+    state: &mut ClusterState,
+    ctx: &CommandContext,
+    owners: &[NewOwner],
+) -> CommandResult {
     let mut groups = BTreeSet::new();
     for owner in owners {
         check_owner(state, owner)?;
@@ -24,10 +28,10 @@ pub(super) fn own_all(state: &mut ClusterState, ctx: &Asked, owners: &[NewOwner]
         }
     }
     if owners.is_empty() {
-        return Ok(Accepted::as_it_is());
+        return Ok(Accepted::unchanged());
     }
-    let notices = owners.iter().filter_map(|owner| own(state, ctx, owner)).map(Into::into).collect();
-    Ok(Accepted { notices, ..Accepted::quietly().owned() })
+    let notices = owners.iter().filter_map(|owner| assign(state, ctx, owner)).map(Into::into).collect();
+    Ok(Accepted { notices, ..Accepted::without_event().affects_ownership() })
 }
 
 /// Verifies that the new owner is a confirmed node, the generation is current, and no held ownership conflicts.
@@ -54,13 +58,13 @@ fn check_owner(state: &ClusterState, new: &NewOwner) -> Result<(), Rejection> {
 }
 
 /// Assigns a group to its new owner under a new generation. `check_owner` must have accepted the assignment.
-fn own(state: &mut ClusterState, ctx: &Asked, new: &NewOwner) -> Option<GroupOwned> {
+fn assign(state: &mut ClusterState, ctx: &CommandContext, new: &NewOwner) -> Option<GroupOwned> {
     let NewOwner { group, node, if_generation, failover } = new;
     let (spec, name) = (state.spec.group(group)?, state.nodes.get(node)?.name.clone());
     let is_clone = spec.policy.clones.is_some();
-    let follows = state.groups.get(group).is_some_and(|record| follows(record, ctx.at));
-    let needs = needs::configured(spec);
-    let keeps_data = spec.local_database().is_some() && state.speaks(2);
+    let follows = state.groups.get(group).is_some_and(|record| follows_clean_ownership(record, ctx.at));
+    let needs = needs::configured_needs(spec);
+    let keeps_data = spec.local_database().is_some() && state.supports_protocol(2);
     let generation = state.last_generation.max(*if_generation).next();
     state.last_generation = generation;
     let record = state.groups.entry(group.clone()).or_default();
@@ -87,14 +91,14 @@ fn own(state: &mut ClusterState, ctx: &Asked, new: &NewOwner) -> Option<GroupOwn
 
 /// The time after an ownership during which the group's network identity is still considered the cluster's, in
 /// milliseconds. Neighbor caches last longer than this, and an address that was seen to respond is not taken as free.
-const FOLLOWS_MS: u64 = 30_000;
+const SUCCESSION_WINDOW_MS: u64 = 30_000;
 
 /// Returns whether an ownership that starts at `now` closely follows one during which no resource failed.
-fn follows(record: &GroupRecord, now: Timestamp) -> bool {
+fn follows_clean_ownership(record: &GroupRecord, now: Timestamp) -> bool {
     let lost = record.copies.values().map(|copy| (copy.since, now));
     record.last.into_iter().chain(lost).any(|(since, until)| {
         let failed = record.failures.iter().any(|failure| failure.at >= since);
-        !failed && since < until && now.unix_ms().saturating_sub(until.unix_ms()) <= FOLLOWS_MS
+        !failed && since < until && now.unix_ms().saturating_sub(until.unix_ms()) <= SUCCESSION_WINDOW_MS
     })
 }
 
@@ -103,7 +107,7 @@ pub(super) fn release(
     at: Timestamp,
     node: NodeId,
     copies: &[(GroupName, Generation)],
-) -> Verdict {
+) -> CommandResult {
     let mut changed = false;
     for (group, generation) in copies {
         let Some(record) = state.groups.get_mut(group) else { continue };
@@ -115,10 +119,10 @@ pub(super) fn release(
         changed = true;
     }
     if !changed {
-        return Ok(Accepted::as_it_is());
+        return Ok(Accepted::unchanged());
     }
-    sweep(state);
-    Ok(Accepted::quietly().owned())
+    prune_groups(state);
+    Ok(Accepted::without_event().affects_ownership())
 }
 
 pub(super) fn revoke(
@@ -126,7 +130,7 @@ pub(super) fn revoke(
     at: Timestamp,
     node: NodeId,
     copies: &[(GroupName, Generation)],
-) -> Verdict {
+) -> CommandResult {
     let (mut revoked, mut deferred) = (Vec::new(), None);
     for (group, generation) in copies {
         let record = state.groups.get(group);
@@ -144,13 +148,15 @@ pub(super) fn revoke(
     if revoked.is_empty() {
         // If a grace period deferred the revocation, reject the command, so that the leader backs off before retrying.
         let why = format!("the daemon of node number {node} is restarting");
-        return deferred.map_or(Ok(Accepted::as_it_is()), |group| Err(Rejection::NotOwnable { group, why }));
+        return deferred.map_or(Ok(Accepted::unchanged()), |group| Err(Rejection::NotOwnable { group, why }));
     }
     let member = state.nodes.get(&node).map(|member| member.name.clone());
     let former = || state.evicted.get(&node).map(|evicted| evicted.name.clone());
     Ok(match member.or_else(former) {
-        Some(name) => Accepted::changed(OwnershipRevoked { node: name, groups: revoked.join(", ") }).owned(),
-        None => Accepted::quietly().owned(),
+        Some(name) => {
+            Accepted::changed(OwnershipRevoked { node: name, groups: revoked.join(", ") }).affects_ownership()
+        }
+        None => Accepted::without_event().affects_ownership(),
     })
 }
 
@@ -160,10 +166,10 @@ pub(super) fn set_primary(
     node: NodeId,
     generation: Generation,
     primary: bool,
-) -> Verdict {
+) -> CommandResult {
     let refused = |why: String| Rejection::NotPrimary { group: group.clone(), why };
     let clones = state.spec.group(group).and_then(|spec| spec.policy.clones);
-    let clears_move = primary && state.speaks(2);
+    let clears_move = primary && state.supports_protocol(2);
     let limit = clones.map_or(0, |clones| clones.primaries as usize);
     let unknown = || Rejection::UnknownGroup { name: group.clone() };
     let record = state.groups.get_mut(group).ok_or_else(unknown)?;
@@ -172,7 +178,7 @@ pub(super) fn set_primary(
         return Err(refused(format!("node number {node} does not own the group in generation {generation}")));
     };
     if copy.primary == primary {
-        return Ok(Accepted::as_it_is());
+        return Ok(Accepted::unchanged());
     }
     if primary && copy.stage != CopyStage::Held {
         return Err(refused(format!("the ownership of node number {node} has been revoked")));
@@ -183,23 +189,23 @@ pub(super) fn set_primary(
     // Clear a pending move to another node. Otherwise that node would take the primary role back when it returns.
     record.asked.take_if(|target| clears_move && limit == 1 && *target != node);
     copy.primary = primary;
-    Ok(Accepted::quietly().owned())
+    Ok(Accepted::without_event().affects_ownership())
 }
 
 /// Records that an administrator or a fence has confirmed that a node runs nothing, and releases its groups as if the
 /// node had released them itself. Has no effect if `ended` is not the node's current incarnation.
 pub(super) fn confirm_down(
     state: &mut ClusterState,
-    ctx: &Asked,
+    ctx: &CommandContext,
     name: &NodeName,
     ended: Option<Incarnation>,
-) -> Verdict {
+) -> CommandResult {
     let unknown = || Rejection::UnknownNode { name: name.to_string() };
     let former = state.evicted.iter().find(|(_, evicted)| evicted.name == *name).map(|(id, _)| *id);
     let id = state.node_named(name).map(|(id, _)| id).or(former).ok_or_else(unknown)?;
     let current = state.nodes.get(&id).and_then(|member| member.incarnation);
     if ended.is_some() && current.is_some() && ended != current {
-        return Ok(Accepted::as_it_is());
+        return Ok(Accepted::unchanged());
     }
     let mut freed = Vec::new();
     for (group, record) in &mut state.groups {
@@ -208,14 +214,14 @@ pub(super) fn confirm_down(
         }
     }
     let groups = if freed.is_empty() { "none".to_owned() } else { freed.join(", ") };
-    let event = NodeConfirmedDown { node: name.clone(), groups, by: ctx.by() };
-    sweep(state);
-    Ok(if freed.is_empty() { Accepted::changed(event) } else { Accepted::changed(event).owned() })
+    let event = NodeConfirmedDown { node: name.clone(), groups, by: ctx.actor_name() };
+    prune_groups(state);
+    Ok(if freed.is_empty() { Accepted::changed(event) } else { Accepted::changed(event).affects_ownership() })
 }
 
 /// Removes the records of groups that are neither configured nor owned, and stale grace periods. A generation cannot be
 /// reused afterwards, because new generations are above the cluster-wide `last_generation`.
-pub(super) fn sweep(state: &mut ClusterState) {
+pub(super) fn prune_groups(state: &mut ClusterState) {
     let ClusterState { spec, groups, .. } = state;
     groups.retain(|name, record: &mut GroupRecord| !record.copies.is_empty() || spec.group(name).is_some());
     groups.values_mut().for_each(restart_grace::remove_stale);

@@ -16,28 +16,28 @@ pub(super) fn begin(
 ) -> Accepted {
     // A delayed request from a previous incarnation must not replace the grace period of the current one.
     if state.nodes.get(&node).is_none_or(|member| member.incarnation != Some(incarnation)) {
-        return Accepted::as_it_is();
+        return Accepted::unchanged();
     }
-    let mut accepted = Accepted::as_it_is();
+    let mut accepted = Accepted::unchanged();
     for (group, generation) in copies {
         let Some(record) = state.groups.get_mut(group) else { continue };
         let copy = record.copies.get(&node);
         if copy.is_some_and(|copy| copy.generation == *generation && copy.stage == CopyStage::Held) {
             record.restart_grace.insert(node, RestartGrace { generation: *generation, incarnation, since });
-            accepted = Accepted::quietly();
+            accepted = Accepted::without_event();
         }
     }
     accepted
 }
 
 pub(super) fn end(state: &mut ClusterState, node: NodeId, groups: &[(GroupName, Incarnation)]) -> Accepted {
-    let mut accepted = Accepted::as_it_is();
+    let mut accepted = Accepted::unchanged();
     for (group, incarnation) in groups {
         let Some(record) = state.groups.get_mut(group) else { continue };
         if record.restart_grace.get(&node).is_some_and(|grace| grace.incarnation == *incarnation) {
             record.restart_grace.remove(&node);
             // Later leases require this revision, so no daemon can renew a gate under a grace period that has ended.
-            accepted = Accepted::quietly().owned();
+            accepted = Accepted::without_event().affects_ownership();
         }
     }
     accepted

@@ -4,7 +4,7 @@
 //! decides whether a node may start (no other node is unavailable or installing packages). This module enforces that
 //! no second node starts.
 
-use super::{Accepted, Asked, Verdict, components};
+use super::{Accepted, CommandContext, CommandResult, components};
 use events::{
     RolloutBegun, RolloutControlled, RolloutEnded, RolloutNodeBegins, RolloutNodeDone, RolloutNodeFailed,
 };
@@ -17,7 +17,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The maximum length of a failure reason or remark, in characters.
-const REASON_MAX: usize = 1_000;
+const REASON_CHARS_MAX: usize = 1_000;
 
 /// The maximum number of remarks per rollout.
 const REMARKS_MAX: usize = 64;
@@ -30,17 +30,17 @@ pub(super) struct NewRollout<'a> {
     pub(super) soak_s: u64,
 }
 
-pub(super) fn start(state: &mut ClusterState, ctx: &Asked, new: &NewRollout<'_>) -> Verdict {
+pub(super) fn start(state: &mut ClusterState, ctx: &CommandContext, new: &NewRollout<'_>) -> CommandResult {
     let NewRollout { purpose, target, order, soak_s } = *new;
-    refuse_second(state)?;
+    ensure_none_active(state)?;
     if let Some(target) = target {
-        components::follows(state, target)?;
+        components::validate_successor(state, target)?;
     } else if state.baselines.is_empty() {
-        return Err(none("no baseline has been captured, so the rollout has no target"));
+        return Err(rejection("no baseline has been captured, so the rollout has no target"));
     }
     let distinct: BTreeSet<NodeId> = order.iter().copied().collect();
     if distinct.len() != order.len() || order.is_empty() {
-        return Err(none("a rollout requires at least one node, and each node can be listed only once"));
+        return Err(rejection("a rollout requires at least one node, and each node can be listed only once"));
     }
     if let Some(unknown) = order.iter().find(|id| !state.nodes.contains_key(id)) {
         return Err(Rejection::UnknownNode { name: format!("number {unknown}") });
@@ -48,14 +48,18 @@ pub(super) fn start(state: &mut ClusterState, ctx: &Asked, new: &NewRollout<'_>)
     let before = state.rollout.as_ref().map_or(0, |rollout| rollout.id.0);
     let id = RolloutId(before.saturating_add(1));
     let nodes: Vec<&str> = order.iter().filter_map(|id| Some(state.nodes.get(id)?.name.as_str())).collect();
-    let event =
-        RolloutBegun { rollout: id.0, purpose: purpose.to_string(), nodes: nodes.join(", "), by: ctx.by() };
+    let event = RolloutBegun {
+        rollout: id.0,
+        purpose: purpose.to_string(),
+        nodes: nodes.join(", "),
+        by: ctx.actor_name(),
+    };
     state.rollout = Some(RolloutRecord {
         id,
         purpose: purpose.clone(),
         target: target.cloned(),
         started: ctx.at,
-        by: ctx.by(),
+        by: ctx.actor_name(),
         order: order.to_vec(),
         soak_s,
         done: BTreeSet::new(),
@@ -67,9 +71,9 @@ pub(super) fn start(state: &mut ClusterState, ctx: &Asked, new: &NewRollout<'_>)
 }
 
 /// Fails while a rollout is active, because no other command may change the target baseline of the nodes.
-pub(super) fn refuse_second(state: &ClusterState) -> Result<(), Rejection> {
+pub(super) fn ensure_none_active(state: &ClusterState) -> Result<(), Rejection> {
     match &state.rollout {
-        Some(rollout) if !rollout.is_over() => Err(Rejection::RolloutUnderWay {
+        Some(rollout) if !rollout.has_ended() => Err(Rejection::RolloutUnderWay {
             id: rollout.id,
             purpose: rollout.purpose.to_string(),
             by: rollout.by.clone(),
@@ -78,65 +82,68 @@ pub(super) fn refuse_second(state: &ClusterState) -> Result<(), Rejection> {
     }
 }
 
-fn none(why: &str) -> Rejection {
+fn rejection(why: &str) -> Rejection {
     Rejection::NoSuchRollout { why: why.to_owned() }
 }
 
-fn name(state: &ClusterState, node: NodeId) -> String {
+fn node_label(state: &ClusterState, node: NodeId) -> String {
     state.nodes.get(&node).map_or_else(|| format!("node number {node}"), |record| record.name.to_string())
 }
 
 pub(super) fn advance(
     state: &mut ClusterState,
-    ctx: &Asked,
+    ctx: &CommandContext,
     id: RolloutId,
     change: &RolloutChange,
-) -> Verdict {
+) -> CommandResult {
     let display_name = match change {
         RolloutChange::Begin { node }
         | RolloutChange::Skip { node }
         | RolloutChange::Pass { node, .. }
-        | RolloutChange::Fail { node, .. } => name(state, *node),
+        | RolloutChange::Fail { node, .. } => node_label(state, *node),
         RolloutChange::Finish => String::new(),
     };
     let members: BTreeSet<NodeId> = state.nodes.keys().copied().collect();
-    let rollout = state.rollout.as_mut().filter(|rollout| rollout.id == id && !rollout.is_over());
-    let rollout = rollout.ok_or_else(|| none(&format!("rollout {id} has already ended")))?;
+    let rollout = state.rollout.as_mut().filter(|rollout| rollout.id == id && !rollout.has_ended());
+    let rollout = rollout.ok_or_else(|| rejection(&format!("rollout {id} has already ended")))?;
     match change {
-        RolloutChange::Begin { node } => begin(rollout, ctx, *node, display_name, &members),
+        RolloutChange::Begin { node } => begin_turn(rollout, ctx, *node, display_name, &members),
         RolloutChange::Skip { node } => {
-            turn(rollout, *node, RolloutStage::Preparing)?;
+            expect_turn(rollout, *node, RolloutStage::Preparing)?;
             rollout.turn = None;
             rollout.done.insert(*node);
             Ok(Accepted::changed(RolloutNodeDone { rollout: id.0, node: display_name }))
         }
         RolloutChange::Pass { node, stage, tries, remarks } => {
             let capacity = REMARKS_MAX.saturating_sub(rollout.remarks.len());
-            let truncate = |remark: &String| remark.chars().take(REASON_MAX).collect::<String>();
-            let accepted = pass(rollout, ctx, *node, *stage, display_name)?;
+            let truncate = |remark: &String| remark.chars().take(REASON_CHARS_MAX).collect::<String>();
+            let accepted = pass_stage(rollout, ctx, *node, *stage, display_name)?;
             if let Some(turn) = &mut rollout.turn {
                 turn.tries.extend(tries.iter().cloned());
             }
             rollout.remarks.extend(remarks.iter().take(capacity).map(truncate));
             Ok(accepted)
         }
-        RolloutChange::Fail { node, failure } => fail(rollout, ctx, *node, failure, display_name),
+        RolloutChange::Fail { node, failure } => fail_stage(rollout, ctx, *node, failure, display_name),
         RolloutChange::Finish => finish(state, ctx),
     }
 }
 
-fn begin(
+fn begin_turn(
     rollout: &mut RolloutRecord,
-    ctx: &Asked,
+    ctx: &CommandContext,
     node: NodeId,
     name: String,
     members: &BTreeSet<NodeId>,
-) -> Verdict {
+) -> CommandResult {
     if rollout.state != RolloutState::Running || rollout.turn.is_some() {
-        return Err(none(&format!("rollout {} cannot start on another node now", rollout.id)));
+        return Err(rejection(&format!("rollout {} cannot start on another node now", rollout.id)));
     }
     if !rollout.order.contains(&node) || rollout.done.contains(&node) || !members.contains(&node) {
-        return Err(none(&format!("rollout {} does not include {name} or has completed it", rollout.id)));
+        return Err(rejection(&format!(
+            "rollout {} does not include {name} or has completed it",
+            rollout.id
+        )));
     }
     let (tries, failed) = (BTreeSet::new(), None);
     rollout.turn = Some(RolloutTurn { node, stage: RolloutStage::Preparing, since: ctx.at, tries, failed });
@@ -144,24 +151,24 @@ fn begin(
 }
 
 /// Returns the current turn if it belongs to `node` and is at `stage`.
-fn turn(
+fn expect_turn(
     rollout: &mut RolloutRecord,
     node: NodeId,
     stage: RolloutStage,
 ) -> Result<&mut RolloutTurn, Rejection> {
     let id = rollout.id;
     let turn = rollout.turn.as_mut().filter(|turn| turn.node == node && turn.stage == stage);
-    turn.ok_or_else(|| none(&format!("rollout {id} is not at the given stage on the given node")))
+    turn.ok_or_else(|| rejection(&format!("rollout {id} is not at the given stage on the given node")))
 }
 
-fn pass(
+fn pass_stage(
     rollout: &mut RolloutRecord,
-    ctx: &Asked,
+    ctx: &CommandContext,
     node: NodeId,
     stage: RolloutStage,
     name: String,
-) -> Verdict {
-    let turn = turn(rollout, node, stage)?;
+) -> CommandResult {
+    let turn = expect_turn(rollout, node, stage)?;
     let next = match stage {
         RolloutStage::Preparing => RolloutStage::Draining,
         RolloutStage::Draining => RolloutStage::Applying,
@@ -176,44 +183,44 @@ fn pass(
         RolloutStage::RollingBack => {
             let failure = turn.failed.take();
             rollout.turn = None;
-            return Ok(went_back(rollout, ctx, node, failure));
+            return Ok(finish_rollback(rollout, ctx, node, failure));
         }
     };
     (turn.stage, turn.since) = (next, ctx.at);
-    Ok(Accepted::quietly())
+    Ok(Accepted::without_event())
 }
 
-fn went_back(
+fn finish_rollback(
     rollout: &mut RolloutRecord,
-    ctx: &Asked,
+    ctx: &CommandContext,
     node: NodeId,
     failure: Option<RolloutFailure>,
 ) -> Accepted {
     match (&rollout.state, failure) {
         (RolloutState::Aborting { by }, _) => {
             let by = by.clone();
-            aborted(rollout, ctx, by)
+            mark_aborted(rollout, ctx, by)
         }
         (_, Some(failure)) => {
             rollout.state = RolloutState::Failed { node, failure, at: ctx.at };
-            Accepted::quietly()
+            Accepted::without_event()
         }
         // Not expected: a rollback always has a recorded failure.
-        (_, None) => Accepted::quietly(),
+        (_, None) => Accepted::without_event(),
     }
 }
 
-fn fail(
+fn fail_stage(
     rollout: &mut RolloutRecord,
-    ctx: &Asked,
+    ctx: &CommandContext,
     node: NodeId,
     failure: &RolloutFailure,
     name: String,
-) -> Verdict {
+) -> CommandResult {
     let (id, has_target) = (rollout.id.0, rollout.target.is_some());
     let stage = failure.stage;
-    let turn = turn(rollout, node, stage)?;
-    let failure = RolloutFailure { stage, reason: failure.reason.chars().take(REASON_MAX).collect() };
+    let turn = expect_turn(rollout, node, stage)?;
+    let failure = RolloutFailure { stage, reason: failure.reason.chars().take(REASON_CHARS_MAX).collect() };
     let event = RolloutNodeFailed {
         rollout: id,
         node: name,
@@ -227,8 +234,8 @@ fn fail(
             rollout.state = RolloutState::Failed { node, failure, at: ctx.at };
         }
         // No rollback is needed: either nothing has changed, or the changes match the current baseline.
-        RolloutStage::Preparing | RolloutStage::Draining => ended(rollout, ctx, node, failure),
-        _ if !has_target => ended(rollout, ctx, node, failure),
+        RolloutStage::Preparing | RolloutStage::Draining => end_failed_turn(rollout, ctx, node, failure),
+        _ if !has_target => end_failed_turn(rollout, ctx, node, failure),
         _ => {
             (turn.stage, turn.since, turn.failed) = (RolloutStage::RollingBack, ctx.at, Some(failure));
         }
@@ -236,7 +243,7 @@ fn fail(
     Ok(Accepted::changed(event))
 }
 
-fn ended(rollout: &mut RolloutRecord, ctx: &Asked, node: NodeId, failure: RolloutFailure) {
+fn end_failed_turn(rollout: &mut RolloutRecord, ctx: &CommandContext, node: NodeId, failure: RolloutFailure) {
     rollout.turn = None;
     rollout.state = match &rollout.state {
         RolloutState::Aborting { by } => RolloutState::Aborted { by: by.clone(), at: ctx.at },
@@ -244,20 +251,20 @@ fn ended(rollout: &mut RolloutRecord, ctx: &Asked, node: NodeId, failure: Rollou
     };
 }
 
-fn finish(state: &mut ClusterState, ctx: &Asked) -> Verdict {
+fn finish(state: &mut ClusterState, ctx: &CommandContext) -> CommandResult {
     let members: BTreeSet<NodeId> = state.nodes.keys().copied().collect();
-    let Some(rollout) = &state.rollout else { return Err(none("no rollout exists")) };
+    let Some(rollout) = &state.rollout else { return Err(rejection("no rollout exists")) };
     let is_pending = |node: &&NodeId| members.contains(node) && !rollout.done.contains(node);
     if rollout.state != RolloutState::Running
         || rollout.turn.is_some()
         || rollout.order.iter().find(is_pending).is_some()
     {
-        return Err(none(&format!("rollout {} has not completed on all nodes", rollout.id)));
+        return Err(rejection(&format!("rollout {} has not completed on all nodes", rollout.id)));
     }
     let (id, purpose, target) = (rollout.id.0, rollout.purpose.to_string(), rollout.target.clone());
     let mut accepted = match target {
-        Some(target) => components::put(state, ctx, &target)?,
-        None => Accepted::quietly(),
+        Some(target) => components::make_current(state, ctx, &target)?,
+        None => Accepted::without_event(),
     };
     if let Some(rollout) = &mut state.rollout {
         rollout.state = RolloutState::Finished { at: ctx.at };
@@ -268,14 +275,18 @@ fn finish(state: &mut ClusterState, ctx: &Asked) -> Verdict {
     Ok(accepted)
 }
 
-pub(super) fn control(state: &mut ClusterState, ctx: &Asked, control: RolloutControl) -> Verdict {
-    let rollout = state.rollout.as_mut().filter(|rollout| !rollout.is_over());
-    let rollout = rollout.ok_or_else(|| none("no rollout is under way"))?;
-    let by = ctx.by();
+pub(super) fn control(
+    state: &mut ClusterState,
+    ctx: &CommandContext,
+    control: RolloutControl,
+) -> CommandResult {
+    let rollout = state.rollout.as_mut().filter(|rollout| !rollout.has_ended());
+    let rollout = rollout.ok_or_else(|| rejection("no rollout is under way"))?;
+    let by = ctx.actor_name();
     let control_event =
         |what: &str, by: String| RolloutControlled { rollout: rollout.id.0, what: what.to_owned(), by };
     match (control, &rollout.state) {
-        (_, RolloutState::Aborting { .. }) => Err(none("the rollout is already being aborted")),
+        (_, RolloutState::Aborting { .. }) => Err(rejection("the rollout is already being aborted")),
         (RolloutControl::Pause, RolloutState::Running) => {
             let event = control_event("paused", by.clone());
             rollout.state = RolloutState::Paused { by };
@@ -286,7 +297,7 @@ pub(super) fn control(state: &mut ClusterState, ctx: &Asked, control: RolloutCon
             rollout.state = RolloutState::Running;
             Ok(Accepted::changed(event))
         }
-        (RolloutControl::Pause | RolloutControl::Resume, _) => Ok(Accepted::as_it_is()),
+        (RolloutControl::Pause | RolloutControl::Resume, _) => Ok(Accepted::unchanged()),
         (RolloutControl::Abort, _) => {
             let event = control_event("aborted", by.clone());
             let has_target = rollout.target.is_some();
@@ -304,7 +315,7 @@ pub(super) fn control(state: &mut ClusterState, ctx: &Asked, control: RolloutCon
                 }
                 _ => {
                     rollout.turn = None;
-                    let mut accepted = aborted(rollout, ctx, by);
+                    let mut accepted = mark_aborted(rollout, ctx, by);
                     accepted.notices.insert(0, event.into());
                     Ok(accepted)
                 }
@@ -313,16 +324,16 @@ pub(super) fn control(state: &mut ClusterState, ctx: &Asked, control: RolloutCon
     }
 }
 
-fn aborted(rollout: &mut RolloutRecord, ctx: &Asked, by: String) -> Accepted {
+fn mark_aborted(rollout: &mut RolloutRecord, ctx: &CommandContext, by: String) -> Accepted {
     rollout.state = RolloutState::Aborted { by, at: ctx.at };
     let (id, purpose) = (rollout.id.0, rollout.purpose.to_string());
     Accepted::changed(RolloutEnded { rollout: id, purpose, outcome: "aborted".to_owned() })
 }
 
 /// Removes an evicted node from the active rollout. If an abort was waiting for that node's rollback, it completes.
-pub(super) fn without(state: &mut ClusterState, ctx: &Asked, node: NodeId) {
+pub(super) fn remove_node(state: &mut ClusterState, ctx: &CommandContext, node: NodeId) {
     // A rollout that has ended is a historical record, and keeps its original list of nodes.
-    let Some(rollout) = state.rollout.as_mut().filter(|rollout| !rollout.is_over()) else { return };
+    let Some(rollout) = state.rollout.as_mut().filter(|rollout| !rollout.has_ended()) else { return };
     rollout.order.retain(|id| *id != node);
     rollout.done.remove(&node);
     if rollout.turn.as_ref().is_some_and(|turn| turn.node == node) {

@@ -1,6 +1,6 @@
 //! Join tokens.
 
-use super::{Accepted, Asked, Verdict};
+use super::{Accepted, CommandContext, CommandResult};
 use events::TokenCreated;
 use model::stored::{ClusterState, Rejection, TokenRecord};
 use model::{NodeName, Timestamp, TokenId};
@@ -10,7 +10,7 @@ use model::{NodeName, Timestamp, TokenId};
 pub(super) const TOKENS_MAX: usize = 1_000;
 
 /// How long a token is retained after it expires, in milliseconds, so that its rejection can be explained.
-pub(super) const EXPLAINED_MS: u64 = 7 * 86_400_000;
+pub(super) const EXPIRED_TOKEN_RETENTION_MS: u64 = 7 * 86_400_000;
 
 /// The parameters of a new token.
 pub(super) struct NewToken<'a> {
@@ -21,10 +21,11 @@ pub(super) struct NewToken<'a> {
     pub(super) witness: bool,
 }
 
-pub(super) fn create(state: &mut ClusterState, ctx: &Asked, new: &NewToken) -> Verdict {
+pub(super) fn create(state: &mut ClusterState, ctx: &CommandContext, new: &NewToken) -> CommandResult {
     let NewToken { id: token, secret_hash, node, expires, witness } = *new;
-    let is_obsolete =
-        |token: &TokenRecord| token.expires.unix_ms().saturating_add(EXPLAINED_MS) < ctx.at.unix_ms();
+    let is_obsolete = |token: &TokenRecord| {
+        token.expires.unix_ms().saturating_add(EXPIRED_TOKEN_RETENTION_MS) < ctx.at.unix_ms()
+    };
     let kept = state.tokens.values().filter(|token| !is_obsolete(token)).count();
     if kept >= TOKENS_MAX {
         return Err(Rejection::TooMany { what: "join tokens".to_owned(), most: TOKENS_MAX as u64 });
@@ -37,11 +38,11 @@ pub(super) fn create(state: &mut ClusterState, ctx: &Asked, new: &NewToken) -> V
         secret_hash: secret_hash.to_owned(),
         node: node.cloned(),
         created: ctx.at,
-        by: ctx.by(),
+        by: ctx.actor_name(),
         expires,
         used: None,
         witness,
     };
     state.tokens.insert(token, record);
-    Ok(Accepted::changed(TokenCreated { token, node: node.cloned(), expires, by: ctx.by() }))
+    Ok(Accepted::changed(TokenCreated { token, node: node.cloned(), expires, by: ctx.actor_name() }))
 }

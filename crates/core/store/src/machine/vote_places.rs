@@ -1,6 +1,6 @@
 //! Commands for passive tiebreakers, whose vote is a record in shared storage.
 
-use super::{Accepted, Asked, Verdict};
+use super::{Accepted, CommandContext, CommandResult};
 use events::ThirdVoteSet;
 use model::stored::{
     ClusterState, NodeIntent, NodeMeans, NodeRecord, ProtocolRange, ReadinessRecord, Rejection,
@@ -10,23 +10,23 @@ use model::{NodeId, NodeName};
 use std::collections::BTreeMap;
 
 /// The member name under which a passive tiebreaker is listed among the voters.
-const NAME: &str = "third-vote";
+const TIEBREAKER_NAME: &str = "third-vote";
 
 /// The protocol range that is stored for a passive tiebreaker, which runs no software. It must not depend on the
 /// version of this software, because every release must produce the same state from the command.
 const PLACE_PROTOCOL: ProtocolRange = ProtocolRange { min: 2, max: 2 };
 
 /// Adds a passive tiebreaker as a member with a new node ID, and evicts the previous one.
-pub(super) fn set(state: &mut ClusterState, ctx: &Asked, place: &VotePlace) -> Verdict {
+pub(super) fn set(state: &mut ClusterState, ctx: &CommandContext, place: &VotePlace) -> CommandResult {
     if state.vote_place().is_some_and(|(_, known)| known.record == place.record) {
-        return Ok(Accepted::as_it_is());
+        return Ok(Accepted::unchanged());
     }
     let witness = state.witnesses.values().find(|witness| witness.confirmed && witness.place.is_none());
     if let Some(witness) = witness {
         return Err(Rejection::WitnessExists { name: witness.name.clone() });
     }
-    let unusable = |_| Rejection::UnknownNode { name: NAME.to_owned() };
-    let name: NodeName = NAME.parse().map_err(unusable)?;
+    let unusable = |_| Rejection::UnknownNode { name: TIEBREAKER_NAME.to_owned() };
+    let name: NodeName = TIEBREAKER_NAME.parse().map_err(unusable)?;
     if state.node_named(&name).is_some() {
         return Err(Rejection::NameTaken { name });
     }
@@ -55,16 +55,16 @@ pub(super) fn set(state: &mut ClusterState, ctx: &Asked, place: &VotePlace) -> V
         place: Some(place.clone()),
     };
     state.witnesses.insert(id, record);
-    Ok(Accepted::changed(ThirdVoteSet { place: place.at.clone(), by: ctx.by() }).with_node(id))
+    Ok(Accepted::changed(ThirdVoteSet { place: place.at.clone(), by: ctx.actor_name() }).with_node(id))
 }
 
 /// Raises the sequence number that the tiebreaker's vote record must have. The number never decreases.
-pub(super) fn number(state: &mut ClusterState, node: NodeId, number: u64) -> Verdict {
+pub(super) fn raise_number(state: &mut ClusterState, node: NodeId, number: u64) -> CommandResult {
     let place = state.witnesses.get_mut(&node).and_then(|record| record.place.as_mut());
     let place = place.ok_or_else(|| Rejection::UnknownNode { name: format!("number {node}") })?;
     if place.number >= number {
-        return Ok(Accepted::as_it_is());
+        return Ok(Accepted::unchanged());
     }
     place.number = number;
-    Ok(Accepted::quietly())
+    Ok(Accepted::without_event())
 }

@@ -3,12 +3,12 @@
 use super::Format;
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::failure::Failure;
+use crate::failure::CliError;
 use crate::files;
-use crate::render::apply::{diff, interruptions, places, warnings};
+use crate::render::apply::{diff, interruptions, render_errors, warnings};
 use crate::render::protection;
 use api::client::ClientError;
-use api::{ApplyAnswer, ApplyRequest};
+use api::{ApplyRequest, ApplyResponse};
 use std::path::PathBuf;
 
 /// Apply a cluster configuration file
@@ -28,15 +28,15 @@ pub(crate) struct Args {
     format: Format,
 }
 
-pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, Failure> {
-    let (text, name) = files::read_declaration(&args.file)?;
+pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, CliError> {
+    let (text, name) = files::read_cluster_config(&args.file)?;
     let request = ApplyRequest { text, dry_run: args.dry_run, if_revision: context.if_revision() };
     let response = match context.client()?.if_revision(None).apply(&request).await {
         Ok(response) => response,
-        Err(error) => return Err(refused(error, &name)),
+        Err(error) => return Err(rejection_error(error, &name)),
     };
     let out = &mut *context.out;
-    out.say_block(&warnings(&name, &response.warnings));
+    out.message_block(&warnings(&name, &response.warnings));
     if args.format.json {
         out.json(&response)?;
     } else {
@@ -47,31 +47,31 @@ pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, F
             let groups = response.protection.iter().map(|(name, protection)| (name.as_str(), protection));
             let forecast = protection::summary(groups, width);
             if !forecast.is_empty() {
-                out.say_block(&format!("Forecast, once the groups have started:\n{forecast}"));
+                out.message_block(&format!("Forecast, once the groups have started:\n{forecast}"));
             }
         }
-        out.say_block(&summary(&args, &response));
+        out.message_block(&summary(&args, &response));
     }
     Ok(if args.dry_run && response.changed { Exit::WouldChange } else { Exit::Done })
 }
 
 /// Converts a client error. Diagnostics replace the server's message, which would only repeat them.
-fn refused(error: ClientError, name: &str) -> Failure {
+fn rejection_error(error: ClientError, name: &str) -> CliError {
     match error {
         ClientError::Problem(problem) if !problem.diagnostics.is_empty() => {
             let errors = match problem.diagnostics.len() {
                 1 => "1 error".to_owned(),
                 several => format!("{several} errors"),
             };
-            let failure = Failure::new(format!("{name} has {errors}; nothing was changed"));
-            let failure = failure.places(places(name, &problem.diagnostics));
-            problem.next.into_iter().fold(failure, Failure::next)
+            let failure = CliError::new(format!("{name} has {errors}; nothing was changed"));
+            let failure = failure.with_diagnostics(render_errors(name, &problem.diagnostics));
+            problem.next.into_iter().fold(failure, CliError::next)
         }
         error => error.into(),
     }
 }
 
-fn summary(args: &Args, response: &ApplyAnswer) -> String {
+fn summary(args: &Args, response: &ApplyResponse) -> String {
     let revision = response.revision;
     match (response.changed, args.dry_run) {
         (true, true) => format!("nothing was changed: the cluster is at revision {revision}\n"),

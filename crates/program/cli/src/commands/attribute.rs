@@ -3,8 +3,8 @@
 use super::Format;
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::failure::Failure;
-use crate::paint::clean;
+use crate::failure::CliError;
+use crate::paint::sanitize;
 use crate::table::table;
 use api::Attribute;
 
@@ -34,21 +34,23 @@ pub(crate) struct Target {
     node: Option<String>,
 }
 
-pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<Exit, Failure> {
+pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<Exit, CliError> {
     let (Target { name, node }, value) = match command {
         Command::List(format) => return list(format, context).await,
         Command::Set { target, value } => (target, Some(value)),
         Command::Unset(target) => (target, None),
     };
     let done = context.client()?.set_attribute(&Attribute { name, value, node }).await?;
-    context.out.say(&format!("{} (revision {})", clean(&done.text), done.revision));
+    context.out.message(&format!("{} (revision {})", sanitize(&done.text), done.revision));
     Ok(Exit::Done)
 }
 
-async fn list(format: Format, context: &mut Context<'_>) -> Result<Exit, Failure> {
+async fn list(format: Format, context: &mut Context<'_>) -> Result<Exit, CliError> {
     let (all, width) = (context.client()?.attributes().await?, context.out.width());
     let row = |attr: &Attribute| {
-        [&attr.name, attr.node.as_deref().unwrap_or("all"), attr.value.as_deref().unwrap_or("")].map(clean).to_vec()
+        [&attr.name, attr.node.as_deref().unwrap_or("all"), attr.value.as_deref().unwrap_or("")]
+            .map(sanitize)
+            .to_vec()
     };
     match format.json {
         true => context.out.json(&all)?,

@@ -3,12 +3,12 @@
 mod keys;
 mod make;
 
-pub(crate) use keys::Key;
+pub(crate) use keys::SignerKey;
 
 use super::Format;
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::failure::Failure;
+use crate::failure::CliError;
 use crate::render::baseline;
 use api::{BaselineDiffQuery, BaselineQuery};
 
@@ -49,7 +49,7 @@ pub(crate) enum Command {
     Signer(keys::Command),
 }
 
-pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<Exit, Failure> {
+pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<Exit, CliError> {
     let width = context.out.width();
     match command {
         Command::Capture(args) => return make::capture(args, context).await,

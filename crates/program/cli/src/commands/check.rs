@@ -3,8 +3,8 @@
 use super::Format;
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::failure::Failure;
-use crate::offline::{Given, Question};
+use crate::failure::CliError;
+use crate::offline::{Scenario, ScenarioOptions};
 use crate::render::check::check;
 use planner::resilience::{CheckResult, check_failures};
 
@@ -17,7 +17,7 @@ use planner::resilience::{CheckResult, check_failures};
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
     #[command(flatten)]
-    pub(crate) given: Given,
+    pub(crate) given: ScenarioOptions,
     /// Also simulate pairs of failures (up to 150,000, node and network failures first), and report the outages
     /// that neither failure causes alone
     #[arg(long)]
@@ -29,11 +29,11 @@ pub(crate) struct Args {
     format: Format,
 }
 
-pub(crate) async fn run(args: &Args, context: &mut Context<'_>) -> Result<Exit, Failure> {
-    let scenario = Question::ask(&args.given, context).await?.settled();
-    context.out.say_block(&scenario.remarks);
-    let show_progress = context.out.talks_to_terminal();
-    let result = find(&scenario, args.pairs, &mut |tried, total| {
+pub(crate) async fn run(args: &Args, context: &mut Context<'_>) -> Result<Exit, CliError> {
+    let scenario = Scenario::load(&args.given, context).await?.into_settled();
+    context.out.message_block(&scenario.remarks);
+    let show_progress = context.out.stderr_is_terminal();
+    let result = simulate_failures(&scenario, args.pairs, &mut |tried, total| {
         if show_progress {
             context.out.progress(&format!("{tried} of {total} pairs checked"));
         }
@@ -54,6 +54,10 @@ pub(crate) async fn run(args: &Args, context: &mut Context<'_>) -> Result<Exit, 
 }
 
 /// Simulates all failures. `on_progress` receives the number of pairs checked so far and the total.
-pub(crate) fn find(scenario: &Question, with_pairs: bool, on_progress: &mut dyn FnMut(usize, usize)) -> CheckResult {
+pub(crate) fn simulate_failures(
+    scenario: &Scenario,
+    with_pairs: bool,
+    on_progress: &mut dyn FnMut(usize, usize),
+) -> CheckResult {
     check_failures(&scenario.spec, &scenario.view, with_pairs, on_progress)
 }

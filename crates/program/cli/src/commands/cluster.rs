@@ -3,18 +3,18 @@
 use super::Format;
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::failure::Failure;
-use crate::paint::clean;
+use crate::failure::CliError;
+use crate::paint::sanitize;
 use api::client::{Client, ClientError};
 use api::{NodeProgram, ProblemKind, RestartRequest};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 /// The time allowed for the cluster to settle, and again for a node to stop its groups and restart.
-const PATIENCE: Duration = Duration::from_secs(300);
+const RESTART_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// The interval between status requests.
-const LOOK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The `cluster` subcommands.
 #[derive(Debug, clap::Subcommand)]
@@ -37,97 +37,98 @@ pub(crate) enum Command {
     },
 }
 
-pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<Exit, Failure> {
+pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<Exit, CliError> {
     let Command::Upgrade { keep_protocol, interrupt, format } = command;
     let client = context.client()?;
     let programs = match client.node_programs().await {
         Err(ClientError::Problem(problem)) if problem.kind == ProblemKind::NotFound => {
-            let what = "the connected daemon cannot restart itself: it is a witness or runs the first release";
+            let what =
+                "the connected daemon cannot restart itself: it is a witness or runs the first release";
             let next = "run `systemctl restart steadfast` on one node at a time, then `steadfast cluster upgrade` \
                         on any node";
-            return Err(Failure::new(what).next(next));
+            return Err(CliError::new(what).next(next));
         }
         response => response?,
     };
     for program in programs.iter().filter(|program| program.replaced) {
-        restart(&client, &program.node, interrupt, context).await?;
+        request_restart(&client, &program.node, interrupt, context).await?;
         wait_for_return(&client, &program.node).await?;
-        context.out.say(&format!("{} is running the installed version", clean(&program.node)));
+        context.out.message(&format!("{} is running the installed version", sanitize(&program.node)));
     }
-    name_silent_nodes(&client, &programs, context).await?;
+    report_unchecked_nodes(&client, &programs, context).await?;
     if keep_protocol {
-        context.out.say("the protocol version is unchanged; to finish, run `steadfast cluster upgrade`");
+        context.out.message("the protocol version is unchanged; to finish, run `steadfast cluster upgrade`");
         return Ok(Exit::Done);
     }
     let upgraded = client.upgrade().await?;
     if format.json {
         context.out.json(&upgraded)?;
     } else {
-        context.out.say(&format!("{} (revision {})", upgraded.text, upgraded.revision));
+        context.out.message(&format!("{} (revision {})", upgraded.text, upgraded.revision));
     }
     Ok(Exit::Done)
 }
 
 /// Reports the nodes that were not checked. Otherwise "nothing to upgrade" would seem to cover all nodes.
-async fn name_silent_nodes(
+async fn report_unchecked_nodes(
     client: &Client,
     programs: &[NodeProgram],
     context: &mut Context<'_>,
-) -> Result<(), Failure> {
+) -> Result<(), CliError> {
     for node in client.status().await?.nodes {
         if programs.iter().all(|program| program.node != node.name) {
-            let name = clean(&node.name);
+            let name = sanitize(&node.name);
             context
                 .out
-                .say(&format!("{name} was not checked: it is not responding or runs the first release"));
+                .message(&format!("{name} was not checked: it is not responding or runs the first release"));
         }
     }
     Ok(())
 }
 
 /// Requests the restart of `node`, retrying while the cluster has not settled.
-async fn restart(
+async fn request_restart(
     client: &Client,
     node: &str,
     interrupt: bool,
     context: &mut Context<'_>,
-) -> Result<(), Failure> {
-    let (deadline, mut last_message) = (Instant::now() + PATIENCE, String::new());
+) -> Result<(), CliError> {
+    let (deadline, mut last_message) = (Instant::now() + RESTART_TIMEOUT, String::new());
     loop {
         match client.restart_node(node, &RestartRequest { interrupt }).await {
             Err(ClientError::Problem(problem))
                 if problem.kind == ProblemKind::Unavailable && Instant::now() < deadline =>
             {
                 if std::mem::replace(&mut last_message, problem.message.clone()) != problem.message {
-                    context.out.say(&format!("waiting: {}", clean(&last_message)));
+                    context.out.message(&format!("waiting: {}", sanitize(&last_message)));
                 }
             }
             response => {
-                context.out.say(&clean(&response?.text));
+                context.out.message(&sanitize(&response?.text));
                 return Ok(());
             }
         }
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Waits for `node` to run the new version. Errors are retried, because the connected node may be the one restarting.
-async fn wait_for_return(client: &Client, node: &str) -> Result<(), Failure> {
-    let deadline = Instant::now() + PATIENCE;
+async fn wait_for_return(client: &Client, node: &str) -> Result<(), CliError> {
+    let deadline = Instant::now() + RESTART_TIMEOUT;
     while !client
         .node_programs()
         .await
         .is_ok_and(|all| all.iter().any(|program| program.node == node && program.ready && !program.replaced))
     {
         if Instant::now() > deadline {
-            return Err(Failure::new(format!(
+            return Err(CliError::new(format!(
                 "{node} did not return within 5 minutes; no further nodes will be restarted"
             ))
             .next(format!(
                 "run `journalctl -u steadfast` on {node}; the previous version can still be reinstalled there"
             )));
         }
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
     Ok(())
 }

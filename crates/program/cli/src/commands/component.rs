@@ -3,7 +3,7 @@
 use super::Format;
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::failure::Failure;
+use crate::failure::CliError;
 use crate::render::components;
 use api::{Components, NodeComponents};
 use model::{AbsolutePath, NodeName};
@@ -17,9 +17,9 @@ pub(crate) enum Command {
     /// A component is a file that a resource needs on a node: its agent or plug-in, the programs that it calls, and
     /// the libraries that those programs load. Components are discovered by static analysis; nothing is executed.
     /// The daemon monitors them continuously, so a manual scan is needed only to confirm its results.
-    Scan(Which),
+    Scan(NodeFilter),
     /// List the components that the daemon has found on each node
-    List(Which),
+    List(NodeFilter),
     /// Show the state of a component on each node and the resources that depend on it
     Show {
         /// Absolute path of the component
@@ -45,7 +45,7 @@ pub(crate) enum Command {
 
 /// The node filter and the output format.
 #[derive(Debug, clap::Args)]
-pub(crate) struct Which {
+pub(crate) struct NodeFilter {
     /// Show only this node
     #[arg(long, value_name = "NODE")]
     node: Option<NodeName>,
@@ -53,7 +53,7 @@ pub(crate) struct Which {
     format: Format,
 }
 
-pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<Exit, Failure> {
+pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<Exit, CliError> {
     let width = context.out.width();
     let fresh = matches!(command, Command::Scan(_));
     let mut found = context.client()?.components(fresh).await?;
@@ -61,7 +61,7 @@ pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<E
     let mut exit = Exit::Done;
     match command {
         Command::Scan(filter) | Command::List(filter) => {
-            only(&mut found, filter.node.as_ref(), &silent)?;
+            retain_node(&mut found, filter.node.as_ref(), &silent)?;
             if filter.format.json {
                 context.out.json(&found)?;
             } else if fresh {
@@ -75,10 +75,10 @@ pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<E
             let is_known = |node: &NodeComponents| node.components.iter().any(|file| file.path == path);
             if !found.nodes.iter().any(is_known) {
                 let what = format!("no resource in this cluster depends on {path}");
-                return Err(Failure::new(what).next("steadfast component list"));
+                return Err(CliError::new(what).next("steadfast component list"));
             }
             if format.json {
-                context.out.json(&components::of_path(&found, &path))?;
+                context.out.json(&components::collect_component(&found, &path))?;
             } else {
                 context.out.data(&components::show(&found, &path, width))?;
             }
@@ -91,28 +91,32 @@ pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<E
         }
     }
     for silent in &silent {
-        context.out.say(&format!("{} did not respond: {}", silent.node, silent.reason));
+        context.out.message(&format!("{} did not respond: {}", silent.node, silent.reason));
     }
     Ok(exit)
 }
 
 /// Removes all nodes except `node` from `found`, if a node is given.
-fn only(found: &mut Components, node: Option<&NodeName>, silent: &[api::Silent]) -> Result<(), Failure> {
+fn retain_node(
+    found: &mut Components,
+    node: Option<&NodeName>,
+    silent: &[api::UnresponsiveNode],
+) -> Result<(), CliError> {
     let Some(node) = node else { return Ok(()) };
-    named(found, node, silent)?;
+    find_node(found, node, silent)?;
     found.nodes.retain(|entry| entry.node == node.as_str());
     Ok(())
 }
 
-fn named<'f>(
+fn find_node<'f>(
     found: &'f Components,
     node: &NodeName,
-    silent: &[api::Silent],
-) -> Result<&'f NodeComponents, Failure> {
+    silent: &[api::UnresponsiveNode],
+) -> Result<&'f NodeComponents, CliError> {
     found.nodes.iter().find(|entry| entry.node == node.as_str()).ok_or_else(|| {
         match silent.iter().find(|entry| entry.node == node.as_str()) {
-            Some(silent) => Failure::new(format!("{node} did not respond")).because(&silent.reason),
-            None => Failure::new(format!("there is no node {node}")).next("steadfast node list"),
+            Some(silent) => CliError::new(format!("{node} did not respond")).because(&silent.reason),
+            None => CliError::new(format!("there is no node {node}")).next("steadfast node list"),
         }
     })
 }
@@ -121,14 +125,14 @@ fn diff(
     found: &mut Components,
     one: Option<&NodeName>,
     other: Option<&NodeName>,
-    silent: &[api::Silent],
+    silent: &[api::UnresponsiveNode],
     format: Format,
     context: &mut Context<'_>,
-) -> Result<bool, Failure> {
+) -> Result<bool, CliError> {
     let width = context.out.width();
     if let (Some(one), Some(other)) = (one, other) {
-        let (one, other) = (named(found, one, silent)?, named(found, other, silent)?);
-        let differences = components::between(one, other);
+        let (one, other) = (find_node(found, one, silent)?, find_node(found, other, silent)?);
+        let differences = components::compare_nodes(one, other);
         if format.json {
             context.out.json(&differences)?;
         } else {
@@ -136,15 +140,16 @@ fn diff(
         }
         return Ok(!differences.is_empty());
     }
-    only(found, one, silent)?;
+    retain_node(found, one, silent)?;
     if found.baseline.is_none() {
         let what = "there is no baseline to compare with";
-        return Err(Failure::new(what)
+        return Err(CliError::new(what)
             .because("no baseline has been captured yet")
             .next("steadfast baseline capture"));
     }
     if format.json {
-        let shown: Vec<_> = found.nodes.iter().map(|entry| (entry.node.clone(), entry.findings.clone())).collect();
+        let shown: Vec<_> =
+            found.nodes.iter().map(|entry| (entry.node.clone(), entry.findings.clone())).collect();
         context.out.json(&shown.into_iter().collect::<std::collections::BTreeMap<_, _>>())?;
     } else {
         context.out.data(&components::findings(found, width))?;

@@ -2,19 +2,19 @@
 
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::failure::Failure;
+use crate::failure::CliError;
 
 /// Prints the link and the certificate fingerprint.
-pub(crate) async fn run(context: &mut Context<'_>) -> Result<Exit, Failure> {
+pub(crate) async fn run(context: &mut Context<'_>) -> Result<Exit, CliError> {
     let link = context.client()?.console_link().await?;
     context.out.data(&format!("{}\n", link.links.join("\n")))?;
-    context.out.say("the link is valid once, for two minutes; the certificate's SHA-256 fingerprint is");
-    context.out.say(&format!("  {}", in_pairs(&link.fingerprint)));
+    context.out.message("the link is valid once, for two minutes; the certificate's SHA-256 fingerprint is");
+    context.out.message(&format!("  {}", format_fingerprint(&link.fingerprint)));
     Ok(Exit::Done)
 }
 
 /// Formats a hex fingerprint as browsers display it: `AB:CD:…`.
-fn in_pairs(hex: &str) -> String {
+fn format_fingerprint(hex: &str) -> String {
     let pairs = hex.as_bytes().chunks(2).map(|pair| String::from_utf8_lossy(pair).to_uppercase());
     pairs.collect::<Vec<_>>().join(":")
 }
@@ -24,7 +24,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fingerprints_look_as_in_a_browser() {
-        assert_eq!(in_pairs("0aff10"), "0A:FF:10");
+    fn fingerprint_uses_browser_format() {
+        assert_eq!(format_fingerprint("0aff10"), "0A:FF:10");
     }
 }

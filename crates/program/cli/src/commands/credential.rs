@@ -3,12 +3,12 @@
 use super::{Format, duration};
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::failure::Failure;
+use crate::failure::CliError;
 use crate::files::NewFiles;
-use crate::paint::clean;
+use crate::paint::sanitize;
 use crate::table::table;
 use api::client::{Client, ClientError};
-use api::{CredentialForm, CredentialMade, CredentialRequest, CredentialShown};
+use api::{CredentialForm, CredentialInfo, CredentialRequest, CredentialResponse};
 use model::CredentialName;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -54,7 +54,7 @@ pub(crate) struct Create {
     ttl: Option<Duration>,
 }
 
-pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<Exit, Failure> {
+pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<Exit, CliError> {
     match command {
         Command::Create(args) => return create(args, context).await,
         Command::List(Format { json: true }) => {
@@ -64,17 +64,17 @@ pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<E
         Command::List(_) => {
             let credentials = context.client()?.credential_list().await?;
             let width = context.out.width();
-            context.out.data(&listed(&credentials, width))?;
+            context.out.data(&render_credentials(&credentials, width))?;
         }
         Command::Revoke { name } => {
             let done = context.client()?.credential_revoke(&name).await?;
-            context.out.say(&format!("{} (revision {})", clean(&done.text), done.revision));
+            context.out.message(&format!("{} (revision {})", sanitize(&done.text), done.revision));
         }
     }
     Ok(Exit::Done)
 }
 
-async fn create(args: Create, context: &mut Context<'_>) -> Result<Exit, Failure> {
+async fn create(args: Create, context: &mut Context<'_>) -> Result<Exit, CliError> {
     let client = context.client()?;
     let form = if args.certificate { CredentialForm::Certificate } else { CredentialForm::Token };
     let names = file_names(&args.name, form);
@@ -86,31 +86,34 @@ async fn create(args: Create, context: &mut Context<'_>) -> Result<Exit, Failure
         require_roles(&client).await?;
     }
     let created = client.credential_create(&CredentialRequest { role: args.role, name, form, ttl_s }).await?;
-    let contents = contents(&created, form)?;
+    let contents = file_contents(&created, form)?;
     let out = &mut *context.out;
     match files {
         Some(files) => {
             for path in files.fill(&contents)? {
-                out.say(&format!("wrote {}", path.display()));
+                out.message(&format!("wrote {}", path.display()));
             }
         }
         None => {
             out.data(&format!("{}\n", contents[1]))?;
-            out.say("this token is shown only once; clients also need the cluster CA certificate (--ca):");
-            out.say(contents[0].trim_end());
+            out.message(
+                "this token is shown only once; clients also need the cluster CA certificate (--ca):",
+            );
+            out.message(contents[0].trim_end());
         }
     }
-    let expires = created.expires.map_or_else(|| "until it is revoked".to_owned(), |at| format!("until {at}"));
-    out.say(&format!("{} is valid {expires}", args.name));
+    let expires =
+        created.expires.map_or_else(|| "until it is revoked".to_owned(), |at| format!("until {at}"));
+    out.message(&format!("{} is valid {expires}", args.name));
     Ok(Exit::Done)
 }
 
 /// Fails if the node runs the first release, which would ignore the role and create an administrator.
 /// That release is detected by its lack of the sessions endpoint.
-async fn require_roles(client: &Client) -> Result<(), Failure> {
+async fn require_roles(client: &Client) -> Result<(), CliError> {
     match client.sessions().await {
         Err(ClientError::Problem(problem)) if problem.kind == api::ProblemKind::NotFound => {
-            Err(Failure::new("the node's version does not support roles").next("steadfast cluster upgrade"))
+            Err(CliError::new("the node's version does not support roles").next("steadfast cluster upgrade"))
         }
         response => Ok(response.map(drop)?),
     }
@@ -125,30 +128,33 @@ fn file_names(name: &CredentialName, form: CredentialForm) -> Vec<String> {
 }
 
 /// Returns the file contents in the same order as `file_names`.
-fn contents(created: &CredentialMade, form: CredentialForm) -> Result<Vec<&str>, Failure> {
+fn file_contents(created: &CredentialResponse, form: CredentialForm) -> Result<Vec<&str>, CliError> {
     let ca = created.ca_certificate.as_str();
     let contents = match (form, &created.token, &created.certificate, &created.key) {
         (CredentialForm::Token, Some(token), ..) => vec![ca, token],
         (CredentialForm::Certificate, _, Some(certificate), Some(key)) => vec![ca, certificate, key],
         _ => {
-            return Err(Failure::new(format!("the node created `{}` but did not return its secret", created.name))
-                .next(format!("steadfast credential revoke {}", created.name)));
+            return Err(CliError::new(format!(
+                "the node created `{}` but did not return its secret",
+                created.name
+            ))
+            .next(format!("steadfast credential revoke {}", created.name)));
         }
     };
     Ok(contents)
 }
 
-fn listed(credentials: &[CredentialShown], width: Option<u16>) -> String {
+fn render_credentials(credentials: &[CredentialInfo], width: Option<u16>) -> String {
     if credentials.is_empty() {
         return "no credentials\n".to_owned();
     }
-    let row = |credential: &CredentialShown| {
+    let row = |credential: &CredentialInfo| {
         let form = match credential.form {
             CredentialForm::Token => "token",
             CredentialForm::Certificate => "certificate",
         };
         let expires = credential.expires.as_deref().unwrap_or("never");
-        [&credential.name, form, &credential.role, expires, &credential.by].map(clean).to_vec()
+        [&credential.name, form, &credential.role, expires, &credential.by].map(sanitize).to_vec()
     };
     table(&["NAME", "KIND", "ROLE", "EXPIRES", "CREATED BY"], credentials.iter().map(row).collect(), width)
 }

@@ -5,11 +5,11 @@ mod fix;
 use super::Format;
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::failure::Failure;
+use crate::failure::CliError;
 use crate::render::doctor as render;
 use ::articles::{Article, Diagnosis, Facts, diagnose};
-use ::doctor::facts::{self, Answers};
-use ::doctor::report::{self, Ran, Report};
+use ::doctor::facts::{self, Responses};
+use ::doctor::report::{self, ExecutedCommand, Report};
 use api::client::{Client, ClientError};
 use api::{EventQuery, PlanInputsQuery, Status};
 
@@ -21,7 +21,7 @@ use api::{EventQuery, PlanInputsQuery, Status};
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
     /// Check only this article, given by its ID (such as SF-0001) or its Microsoft ID (such as Q218922)
-    #[arg(value_name = "ARTICLE", value_parser = article)]
+    #[arg(value_name = "ARTICLE", value_parser = parse_article)]
     only: Option<&'static Article>,
     /// Run the safe resolutions one at a time; those that need an administrator's decision are only shown
     #[arg(long)]
@@ -43,49 +43,54 @@ struct Examination {
     /// The status of the connected node, or `None` if no node responded.
     status: Option<Status>,
     /// One message for each piece of information that could not be retrieved.
-    unseen: Vec<String>,
+    unavailable: Vec<String>,
     /// The connection error, if no node responded.
-    silence: Option<ClientError>,
+    connection_error: Option<ClientError>,
 }
 
-pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, Failure> {
+pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, CliError> {
     if args.list {
         return list(args.format, context);
     }
-    let found = look(args.only, context).await?;
+    let found = examine(args.only, context).await?;
     if args.fix && !args.dry_run && found.status.is_some() {
         return fix::run(&args, found, context).await;
     }
     show(&found, &[], args.format, context)?;
-    if let Some(silence) = found.silence {
+    if let Some(silence) = found.connection_error {
         return Err(silence.into());
     }
     if found.matches.is_empty() {
-        context.out.say("no article matches");
+        context.out.message("no article matches");
         return Ok(Exit::Done);
     }
-    context.out.say(&render::advice(&found.matches, args.dry_run));
+    context.out.message(&render::advice(&found.matches, args.dry_run));
     Ok(Exit::WouldChange)
 }
 
 /// Collects all facts that articles refer to. A failed request after the status request only leaves its facts out.
-async fn look(only: Option<&'static Article>, context: &Context<'_>) -> Result<Examination, Failure> {
+async fn examine(only: Option<&'static Article>, context: &Context<'_>) -> Result<Examination, CliError> {
     let client = context.client()?;
     let status = match client.status().await {
         Ok(status) => status,
         Err(ClientError::Problem(problem)) => return Err(ClientError::Problem(problem).into()),
         Err(silence) => {
-            let matches = matching(&facts::silence(&silence), only);
-            return Ok(Examination { matches, status: None, unseen: Vec::new(), silence: Some(silence) });
+            let matches = matching_articles(&facts::unreachable_facts(&silence), only);
+            return Ok(Examination {
+                matches,
+                status: None,
+                unavailable: Vec::new(),
+                connection_error: Some(silence),
+            });
         }
     };
     let mut unseen = Vec::new();
-    let answers = ask(&client, &status, &mut unseen).await;
-    let matches = matching(&facts::facts(&status, &answers), only);
-    Ok(Examination { matches, status: Some(status), unseen, silence: None })
+    let answers = collect_responses(&client, &status, &mut unseen).await;
+    let matches = matching_articles(&facts::collect_facts(&status, &answers), only);
+    Ok(Examination { matches, status: Some(status), unavailable: unseen, connection_error: None })
 }
 
-async fn ask(client: &Client, status: &Status, unseen: &mut Vec<String>) -> Answers {
+async fn collect_responses(client: &Client, status: &Status, unseen: &mut Vec<String>) -> Responses {
     let mut missing = |what: &str, why: String| unseen.push(format!("could not retrieve {what}: {why}"));
     let query =
         EventQuery { since: Some("1d".to_owned()), limit: Some(facts::EVENTS_MAX), ..EventQuery::default() };
@@ -94,7 +99,7 @@ async fn ask(client: &Client, status: &Status, unseen: &mut Vec<String>) -> Answ
         missing(&format!("the events of {}", silent.node), silent.reason.clone());
     }
     if status.cluster.is_none() {
-        return Answers { events, ..Answers::default() };
+        return Responses { events, ..Responses::default() };
     }
     let components =
         client.components(false).await.map_err(|error| missing("components", error.to_string())).ok();
@@ -103,33 +108,38 @@ async fn ask(client: &Client, status: &Status, unseen: &mut Vec<String>) -> Answ
     }
     let inputs = client.plan_inputs(&PlanInputsQuery::default()).await;
     let inputs = inputs.map_err(|error| missing("the desired state", error.to_string())).ok();
-    Answers { events, events_begin: None, components, inputs }
+    Responses { events, events_begin: None, components, inputs }
 }
 
-fn matching(facts: &Facts, only: Option<&'static Article>) -> Vec<Diagnosis> {
+fn matching_articles(facts: &Facts, only: Option<&'static Article>) -> Vec<Diagnosis> {
     let mut matches = diagnose(facts);
     matches.retain(|found| only.is_none_or(|only| only.id == found.article.id));
     matches
 }
 
 /// Prints the matching articles and, in JSON, the commands that were run.
-fn show(found: &Examination, ran: &[Ran], format: Format, context: &mut Context<'_>) -> Result<(), Failure> {
+fn show(
+    found: &Examination,
+    ran: &[ExecutedCommand],
+    format: Format,
+    context: &mut Context<'_>,
+) -> Result<(), CliError> {
     if format.json {
-        context.out.json(&Report::new(found.status.as_ref(), &found.matches, &found.unseen, ran))?;
+        context.out.json(&Report::new(found.status.as_ref(), &found.matches, &found.unavailable, ran))?;
     } else {
         let width = context.out.width();
         context.out.data(&render::matches(&found.matches, width))?;
     }
-    for unseen in &found.unseen {
-        context.out.say(&crate::paint::clean(unseen));
+    for unseen in &found.unavailable {
+        context.out.message(&crate::paint::sanitize(unseen));
     }
     Ok(())
 }
 
-fn list(format: Format, context: &mut Context<'_>) -> Result<Exit, Failure> {
+fn list(format: Format, context: &mut Context<'_>) -> Result<Exit, CliError> {
     let all = ::articles::all();
     if format.json {
-        context.out.json(&all.iter().map(report::Listed::new).collect::<Vec<_>>())?;
+        context.out.json(&all.iter().map(report::ArticleSummary::new).collect::<Vec<_>>())?;
     } else {
         let width = context.out.width();
         context.out.data(&render::list(all, width))?;
@@ -137,7 +147,7 @@ fn list(format: Format, context: &mut Context<'_>) -> Result<Exit, Failure> {
     Ok(Exit::Done)
 }
 
-fn article(text: &str) -> Result<&'static Article, String> {
+fn parse_article(text: &str) -> Result<&'static Article, String> {
     ::articles::find(text)
         .ok_or_else(|| "unknown article; run `steadfast doctor --list` to list all articles".to_owned())
 }

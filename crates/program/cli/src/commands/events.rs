@@ -3,9 +3,9 @@
 use super::{Format, follow};
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::failure::Failure;
+use crate::failure::CliError;
 use crate::out::Out;
-use crate::paint::{Tone, clean, tone};
+use crate::paint::{Tone, sanitize, tone};
 use crate::render::events::line;
 use api::{EventQuery, Events};
 use model::{NodeName, Timestamp};
@@ -17,10 +17,10 @@ pub(crate) struct Args {
     #[arg(short, long)]
     follow: bool,
     /// Show events since this time: an RFC 3339 timestamp, or a duration before now such as 15m
-    #[arg(long, value_name = "TIME", value_parser = since)]
+    #[arg(long, value_name = "TIME", value_parser = parse_since)]
     since: Option<String>,
     /// Show only events with this numeric ID or symbolic name
-    #[arg(long, value_name = "ID", value_parser = event_id)]
+    #[arg(long, value_name = "ID", value_parser = parse_event_id)]
     id: Option<u32>,
     /// Show only events from this node
     #[arg(long, value_name = "NODE")]
@@ -40,7 +40,7 @@ pub(crate) struct Args {
 
 const LEVELS: [&str; 4] = ["information", "warning", "error", "critical"];
 
-pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, Failure> {
+pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, CliError> {
     let client = context.client()?;
     let query = EventQuery {
         since: args.since,
@@ -62,28 +62,31 @@ pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, F
         let lines: String = found.events.iter().map(line).collect();
         context.out.data(&lines)?;
     }
-    name_silent(&found, context.out);
+    warn_unresponsive(&found, context.out);
     Ok(Exit::Done)
 }
 
 /// Prints a warning for each node whose events are missing.
-pub(super) fn name_silent(found: &Events, out: &mut Out) {
+pub(super) fn warn_unresponsive(found: &Events, out: &mut Out) {
     for silent in &found.silent {
-        let prefix = tone("warning:", Tone::Doubt);
-        let text = format!("the events of {} are missing because it did not respond: {}", silent.node, silent.reason);
-        out.say(&format!("{prefix} {}", clean(&text)));
+        let prefix = tone("warning:", Tone::Warning);
+        let text = format!(
+            "the events of {} are missing because it did not respond: {}",
+            silent.node, silent.reason
+        );
+        out.message(&format!("{prefix} {}", sanitize(&text)));
     }
 }
 
 /// Validates `--since` so that a typo is a usage error. The daemon interprets the value using its own clock.
-fn since(text: &str) -> Result<String, String> {
+fn parse_since(text: &str) -> Result<String, String> {
     if super::duration(text).is_ok() || text.parse::<Timestamp>().is_ok() {
         return Ok(text.to_owned());
     }
     Err("expected a duration such as 15m, or a time such as 2026-11-22T18:30:00Z".to_owned())
 }
 
-fn event_id(text: &str) -> Result<u32, String> {
+fn parse_event_id(text: &str) -> Result<u32, String> {
     // A numeric ID need not be in the catalogue: a newer node may log events that this version does not know.
     text.parse().or_else(|_| ::events::find(text).map(|entry| entry.id).map_err(|error| error.to_string()))
 }
@@ -93,18 +96,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_levels_are_those_of_the_catalogue() {
+    fn levels_cover_event_catalogue() {
         for entry in ::events::entries() {
             assert!(LEVELS.contains(&entry.level.as_str()), "{}", entry.level);
         }
     }
 
     #[test]
-    fn filters_are_checked_before_anybody_is_asked() {
-        assert!(since("15m").is_ok() && since("2026-11-22T18:30:00+01:00").is_ok());
-        assert!(since("yesterday").is_err() && since("0s").is_err());
-        assert_eq!(event_id("node_evicted").unwrap(), 1011);
-        assert_eq!(event_id("39999").unwrap(), 39999);
-        assert!(event_id("node_evictde").unwrap_err().contains("NODE_EVICTED"));
+    fn filters_are_validated_locally() {
+        assert!(parse_since("15m").is_ok() && parse_since("2026-11-22T18:30:00+01:00").is_ok());
+        assert!(parse_since("yesterday").is_err() && parse_since("0s").is_err());
+        assert_eq!(parse_event_id("node_evicted").unwrap(), 1011);
+        assert_eq!(parse_event_id("39999").unwrap(), 39999);
+        assert!(parse_event_id("node_evictde").unwrap_err().contains("NODE_EVICTED"));
     }
 }

@@ -7,8 +7,8 @@ mod group;
 use super::Format;
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::failure::Failure;
-use crate::offline::Given;
+use crate::failure::CliError;
+use crate::offline::ScenarioOptions;
 use model::GroupName;
 
 /// Explain the placement of a group, the cause and remedy of an event, or an article
@@ -21,21 +21,21 @@ pub(crate) struct Args {
     #[arg(value_name = "GROUP|EVENT|ARTICLE")]
     what: String,
     #[command(flatten)]
-    pub(crate) given: Given,
+    pub(crate) given: ScenarioOptions,
     #[command(flatten)]
     format: Format,
 }
 
-pub(crate) async fn run(args: &Args, context: &mut Context<'_>) -> Result<Exit, Failure> {
-    if !args.given.is_anything() && article::is_meant(&args.what) {
+pub(crate) async fn run(args: &Args, context: &mut Context<'_>) -> Result<Exit, CliError> {
+    if !args.given.is_any_set() && article::is_article_id(&args.what) {
         return article::run(&args.what, args.format, context);
     }
-    if !args.given.is_anything() && is_event(&args.what) {
+    if !args.given.is_any_set() && is_event(&args.what) {
         return event::run(&args.what, args.format, context);
     }
     match group::run(&args.what, &args.given, args.format, context).await {
         // Without a daemon the group cannot be looked up, but the name is known not to be an event. Report that.
-        Err(failure) if failure.exit() == Exit::NoAnswer && !args.given.is_anything() => {
+        Err(failure) if failure.exit() == Exit::NoResponse && !args.given.is_any_set() => {
             event::run(&args.what, args.format, context)
         }
         done => done,

@@ -1,12 +1,12 @@
 //! `steadfast group`: groups of resources, which move as a unit.
 
-use super::waiting::{WaitOptions, dry_run, named, wait};
+use super::waiting::{WaitOptions, dry_run, find_group, wait};
 use super::{Format, not_found};
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::failure::Failure;
+use crate::failure::CliError;
 use crate::render::groups;
-use api::{Changed, GroupShown, MoveRequest};
+use api::{Changed, GroupStatus, MoveRequest};
 use model::{GroupName, NodeName};
 
 /// The `group` subcommands.
@@ -58,43 +58,45 @@ pub(crate) enum Command {
     },
 }
 
-pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<Exit, Failure> {
+pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<Exit, CliError> {
     match command {
         Command::Move { name, cancel: true, .. } => {
             let request = MoveRequest { cancel: true, ..MoveRequest::default() };
             let done = context.client()?.group_move(&name, &request).await?;
-            context.out.say(&format!("{} (revision {})", done.text, done.revision));
+            context.out.message(&format!("{} (revision {})", done.text, done.revision));
             Ok(Exit::Done)
         }
-        Command::Move { name, to, options, .. } => relocate(&name, to, options, context).await,
-        Command::Online { name, options } => want(&name, true, options, context).await,
-        Command::Offline { name, options } => want(&name, false, options, context).await,
+        Command::Move { name, to, options, .. } => move_group(&name, to, options, context).await,
+        Command::Online { name, options } => set_desired_state(&name, true, options, context).await,
+        Command::Offline { name, options } => set_desired_state(&name, false, options, context).await,
         Command::List(format) => list(format, context).await,
         Command::Show { name, format } => show(&name, format, context).await,
     }
 }
 
-async fn relocate(
+async fn move_group(
     name: &GroupName,
     to: Option<NodeName>,
     options: WaitOptions,
     context: &mut Context<'_>,
-) -> Result<Exit, Failure> {
+) -> Result<Exit, CliError> {
     let client = context.client()?;
     let request = MoveRequest { to, dry_run: options.dry_run, ..MoveRequest::default() };
     let changed = client.group_move(name, &request).await?;
-    let to: NodeName = changed.text.parse().map_err(|_| Failure::new("the response has no valid target node"))?;
+    let to: NodeName =
+        changed.text.parse().map_err(|_| CliError::new("the response has no valid target node"))?;
     if options.dry_run {
-        let request_move = |view: &mut planner::View| view.groups.entry(name.clone()).or_default().asked = Some(to);
+        let request_move =
+            |view: &mut planner::View| view.groups.entry(name.clone()).or_default().asked = Some(to);
         return dry_run(context, request_move).await;
     }
     let changed = Changed { text: format!("group {name} will move to {to}"), ..changed };
-    context.out.say(&format!("{} (revision {})", changed.text, changed.revision));
+    context.out.message(&format!("{} (revision {})", changed.text, changed.revision));
     if options.no_wait {
         return Ok(Exit::Done);
     }
-    let has_moved = |groups: &[GroupShown]| {
-        named(groups, name).is_some_and(|group| {
+    let has_moved = |groups: &[GroupStatus]| {
+        find_group(groups, name).is_some_and(|group| {
             let is_primary =
                 group.primaries.as_ref().is_none_or(|all| all.iter().any(|node| node == to.as_str()));
             let mut owners = group.owner.iter().flat_map(|owners| owners.split(", "));
@@ -105,33 +107,34 @@ async fn relocate(
     wait(context, &changed, |group| group.name == name.as_str(), has_moved, &undo).await
 }
 
-async fn want(
+async fn set_desired_state(
     name: &GroupName,
     online: bool,
     options: WaitOptions,
     context: &mut Context<'_>,
-) -> Result<Exit, Failure> {
+) -> Result<Exit, CliError> {
     if options.dry_run {
         let wanted = |view: &mut planner::View| {
             view.groups.entry(name.clone()).or_default().wanted_offline = !online;
         };
         return dry_run(context, wanted).await;
     }
-    let changed = context.client()?.group_want(name, online).await?;
-    context.out.say(&format!("{} (revision {})", changed.text, changed.revision));
+    let changed = context.client()?.set_group_online(name, online).await?;
+    context.out.message(&format!("{} (revision {})", changed.text, changed.revision));
     if options.no_wait {
         return Ok(Exit::Done);
     }
     let wanted = if online { "online" } else { "offline" };
-    let has_wanted_state = |groups: &[GroupShown]| {
-        named(groups, name).is_some_and(|group| group.state == wanted && (online || group.owner.is_none()))
+    let has_wanted_state = |groups: &[GroupStatus]| {
+        find_group(groups, name)
+            .is_some_and(|group| group.state == wanted && (online || group.owner.is_none()))
     };
     let other = if online { "offline" } else { "online" };
     let undo = format!("steadfast group {other} {name}");
     wait(context, &changed, |group| group.name == name.as_str(), has_wanted_state, &undo).await
 }
 
-async fn list(format: Format, context: &mut Context<'_>) -> Result<Exit, Failure> {
+async fn list(format: Format, context: &mut Context<'_>) -> Result<Exit, CliError> {
     let groups = context.groups().await?;
     let width = context.out.width();
     match format.json {
@@ -141,11 +144,11 @@ async fn list(format: Format, context: &mut Context<'_>) -> Result<Exit, Failure
     Ok(Exit::Done)
 }
 
-async fn show(name: &GroupName, format: Format, context: &mut Context<'_>) -> Result<Exit, Failure> {
+async fn show(name: &GroupName, format: Format, context: &mut Context<'_>) -> Result<Exit, CliError> {
     let groups = context.groups().await?;
     let width = context.out.width();
     let names = groups.iter().map(|group| group.name.as_str());
-    let group = named(&groups, name)
+    let group = find_group(&groups, name)
         .ok_or_else(|| not_found("group", name.as_str(), names, "steadfast group list"))?;
     match format.json {
         true => context.out.json(group)?,

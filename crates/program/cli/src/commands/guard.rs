@@ -8,12 +8,12 @@ pub(crate) use hook::run as hook;
 use super::{Format, duration};
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::failure::Failure;
+use crate::failure::CliError;
 use model::Timestamp;
 use model::stored::{GuardDeed, GuardNote, Permit};
 use package_guard::Change;
-use package_guard::answer;
-use package_guard::folder::{Folder, PolicyError};
+use package_guard::decision;
+use package_guard::guard_dir::{GuardDir, PolicyError};
 use serde::Serialize;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -74,15 +74,15 @@ pub(crate) enum Command {
     },
 }
 
-pub(crate) fn run(command: Command, context: &mut Context<'_>) -> Result<Exit, Failure> {
-    let dir = Folder::in_data_dir(&context.data_dir()?);
+pub(crate) fn run(command: Command, context: &mut Context<'_>) -> Result<Exit, CliError> {
+    let dir = GuardDir::in_data_dir(&context.data_dir()?);
     match command {
         Command::Status(format) => status(&dir, format, context),
         Command::Check { files } => check(&dir, &files, context),
         Command::Allow { package, reason, how_long } => allow(&dir, &package, reason, how_long, context),
         Command::Pins { quiet } => system::pins(&dir, quiet, context),
         Command::Shield { install, out } => system::shield(&dir, install, out.as_deref(), context),
-        Command::Hook { .. } => Err(Failure::usage("this hook can be called only by a package manager")),
+        Command::Hook { .. } => Err(CliError::usage("this hook can be called only by a package manager")),
     }
 }
 
@@ -93,9 +93,9 @@ fn now() -> Timestamp {
 }
 
 /// Loads the guard policy of this node.
-fn policy(dir: &Folder) -> Result<package_guard::folder::Policy, Failure> {
+fn load_policy(dir: &GuardDir) -> Result<package_guard::guard_dir::Policy, CliError> {
     dir.policy().map_err(|error| {
-        let failure = Failure::new("cannot load the guard policy of this node").because(&error);
+        let failure = CliError::new("cannot load the guard policy of this node").because(&error);
         match error {
             PolicyError::None => failure.next("steadfast baseline capture, on any node of the cluster"),
             PolicyError::Unreadable { source, .. } if source.kind() == io::ErrorKind::PermissionDenied => {
@@ -108,7 +108,7 @@ fn policy(dir: &Folder) -> Result<package_guard::folder::Policy, Failure> {
 
 /// The output of `guard status`.
 #[derive(Serialize)]
-struct Standing {
+struct GuardStatus {
     cluster: String,
     baseline: u64,
     hooks: system::Hooks,
@@ -116,13 +116,13 @@ struct Standing {
     permits: Vec<Permit>,
 }
 
-fn status(dir: &Folder, format: Format, context: &mut Context<'_>) -> Result<Exit, Failure> {
-    let policy = policy(dir)?;
+fn status(dir: &GuardDir, format: Format, context: &mut Context<'_>) -> Result<Exit, CliError> {
+    let policy = load_policy(dir)?;
     let now = now();
-    let status = Standing {
+    let status = GuardStatus {
         cluster: policy.cluster.to_string(),
         baseline: policy.baseline.generation.0,
-        hooks: system::Hooks::look(Path::new("/")),
+        hooks: system::Hooks::detect(Path::new("/")),
         shield: system::installed_shield(Path::new("/")),
         permits: dir.permits().into_iter().filter(|permit| now < permit.until).collect(),
     };
@@ -156,42 +156,42 @@ fn status(dir: &Folder, format: Format, context: &mut Context<'_>) -> Result<Exi
     Ok(Exit::Done)
 }
 
-fn check(dir: &Folder, files: &[PathBuf], context: &mut Context<'_>) -> Result<Exit, Failure> {
-    policy(dir)?;
+fn check(dir: &GuardDir, files: &[PathBuf], context: &mut Context<'_>) -> Result<Exit, CliError> {
+    load_policy(dir)?;
     for file in files {
         if !file.is_file() {
-            return Err(Failure::new(format!("{} is not a file", file.display())));
+            return Err(CliError::new(format!("{} is not a file", file.display())));
         }
     }
     let change =
         |file: &PathBuf| Change { name: None, installed: None, version: None, file: Some(file.clone()) };
     let changes: Vec<Change> = files.iter().map(change).collect();
-    let decision = answer::decide(dir, &changes, Path::new("/"), now());
-    context.out.say_block(&decision.text());
+    let decision = decision::decide(dir, &changes, Path::new("/"), now());
+    context.out.message_block(&decision.text());
     if decision.refused.is_empty() {
-        context.out.say("No package would be blocked.");
+        context.out.message("No package would be blocked.");
         return Ok(Exit::Done);
     }
     Ok(Exit::Failed)
 }
 
 fn allow(
-    dir: &Folder,
+    dir: &GuardDir,
     package: &str,
     reason: String,
     how_long: Duration,
     context: &mut Context<'_>,
-) -> Result<Exit, Failure> {
-    let policy = policy(dir)?;
+) -> Result<Exit, CliError> {
+    let policy = load_policy(dir)?;
     if reason.trim().is_empty() {
-        return Err(Failure::usage("--reason must not be empty: it is recorded in the event log"));
+        return Err(CliError::usage("--reason must not be empty: it is recorded in the event log"));
     }
     let (name, version) = match package.split_once('=') {
         Some((name, version)) => (name, Some(version.to_owned())),
         None => (package, None),
     };
     if name.is_empty() || version.as_ref().is_some_and(String::is_empty) {
-        return Err(Failure::usage(format!("invalid package `{package}`: expected NAME or NAME=VERSION")));
+        return Err(CliError::usage(format!("invalid package `{package}`: expected NAME or NAME=VERSION")));
     }
     let now = now();
     let permit = Permit {
@@ -202,16 +202,17 @@ fn allow(
         by: format!("root on {}", policy.node),
     };
     let failed = |error: io::Error| {
-        Failure::new("cannot save the override")
-            .because(format!("{}: {error}", dir.path().display()))
+        CliError::new("cannot save the override").because(format!("{}: {error}", dir.path().display()))
     };
     dir.change_permits(now, |permits| permits.push(permit.clone())).map_err(failed)?;
     let note =
         GuardNote { at: now, installer: "steadfast".to_owned(), what: GuardDeed::Allowed(permit.clone()) };
-    dir.note(&note).map_err(failed)?;
-    context.out.say(&format!("{package} may be installed on this node until {}.", permit.until));
+    dir.write_note(&note).map_err(failed)?;
+    context.out.message(&format!("{package} may be installed on this node until {}.", permit.until));
     if system::installed_shield(Path::new("/")).is_some() {
-        context.out.say("The shield still blocks the package. Rebuild it: steadfast guard shield --install");
+        context
+            .out
+            .message("The shield still blocks the package. Rebuild it: steadfast guard shield --install");
     }
     Ok(Exit::Done)
 }

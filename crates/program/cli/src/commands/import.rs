@@ -5,15 +5,15 @@ mod compare;
 use super::Format;
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::failure::Failure;
+use crate::failure::CliError;
 use crate::files::read_bounded;
-use crate::paint::clean;
+use crate::paint::sanitize;
 use crate::render::wrap;
 use importer::{Finding, Verdict};
 use std::path::PathBuf;
 
 /// The maximum input size, enough for a CIB with the history of thousands of resources.
-const BYTES_MAX: u64 = 128 << 20;
+const INPUT_BYTES_MAX: u64 = 128 << 20;
 
 /// Convert a Pacemaker or keepalived configuration to a cluster configuration
 ///
@@ -32,18 +32,18 @@ pub(crate) struct Args {
     format: Format,
 }
 
-pub(crate) fn run(args: &Args, context: &mut Context<'_>) -> Result<Exit, Failure> {
+pub(crate) fn run(args: &Args, context: &mut Context<'_>) -> Result<Exit, CliError> {
     let failure = || {
-        Failure::new(format!("cannot import {}", args.file.display()))
+        CliError::new(format!("cannot import {}", args.file.display()))
             .next("cibadmin -Q > cib.xml; steadfast import cib.xml")
     };
     let bytes = match args.file.as_os_str() == "-" {
-        true => read_bounded(std::io::stdin(), BYTES_MAX),
-        false => std::fs::File::open(&args.file).and_then(|file| read_bounded(file, BYTES_MAX)),
+        true => read_bounded(std::io::stdin(), INPUT_BYTES_MAX),
+        false => std::fs::File::open(&args.file).and_then(|file| read_bounded(file, INPUT_BYTES_MAX)),
     };
     let bytes = bytes.map_err(|error| failure().because(error))?;
-    if bytes.len() as u64 > BYTES_MAX {
-        return Err(failure().because(format!("the input is larger than {} MiB", BYTES_MAX >> 20)));
+    if bytes.len() as u64 > INPUT_BYTES_MAX {
+        return Err(failure().because(format!("the input is larger than {} MiB", INPUT_BYTES_MAX >> 20)));
     }
     let text = importer::decode(&bytes);
     let import = importer::import(&text)
@@ -57,14 +57,15 @@ pub(crate) fn run(args: &Args, context: &mut Context<'_>) -> Result<Exit, Failur
         context.out.data(&import.file)?;
         // Standard output is usually redirected to a file here, so it has no width.
         let width = context.out.width().or(Some(80));
-        context.out.say_block(&report(&import.findings, width));
+        context.out.message_block(&render_report(&import.findings, width));
     }
-    let unusable =
-        || Failure::new("the generated configuration is not valid").next("see `the whole file` in the report");
+    let unusable = || {
+        CliError::new("the generated configuration is not valid").next("see `the whole file` in the report")
+    };
     import.spec.map(|_| Exit::Done).ok_or_else(unusable)
 }
 
-fn report(findings: &[Finding], width: Option<u16>) -> String {
+fn render_report(findings: &[Finding], width: Option<u16>) -> String {
     let mut text = String::new();
     for (verdict, heading) in
         [(Verdict::Same, "The same"), (Verdict::Differs, "Differs"), (Verdict::NoEquivalent, "No equivalent")]
@@ -72,7 +73,12 @@ fn report(findings: &[Finding], width: Option<u16>) -> String {
         let all = || findings.iter().filter(|finding| finding.verdict == verdict);
         let lines = match verdict {
             Verdict::Same => {
-                vec![all().map(|item| format!("{} ({})", item.subject, item.line)).collect::<Vec<_>>().join(", ")]
+                vec![
+                    all()
+                        .map(|item| format!("{} ({})", item.subject, item.line))
+                        .collect::<Vec<_>>()
+                        .join(", "),
+                ]
             }
             _ => all().map(|item| format!("line {}, {}: {}", item.line, item.subject, item.text)).collect(),
         };
@@ -81,7 +87,7 @@ fn report(findings: &[Finding], width: Option<u16>) -> String {
             lines
                 .iter()
                 .filter(|item| !item.is_empty())
-                .map(|line| wrap(&format!("* {}", clean(line)), width, 2) + "\n"),
+                .map(|line| wrap(&format!("* {}", sanitize(line)), width, 2) + "\n"),
         );
     }
     text

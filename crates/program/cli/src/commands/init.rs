@@ -2,7 +2,7 @@
 
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::failure::Failure;
+use crate::failure::CliError;
 use api::InitRequest;
 use model::ClusterName;
 
@@ -17,14 +17,17 @@ pub(crate) struct Args {
     name: ClusterName,
 }
 
-pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, Failure> {
+pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, CliError> {
     let done = context.client()?.init(&InitRequest { name: args.name.into() }).await?;
     let out = &mut *context.out;
-    out.say(&format!("created cluster {} with {} as its first node", done.cluster, done.node));
-    out.say(
+    out.message(&format!("created cluster {} with {} as its first node", done.cluster, done.node));
+    out.message(
         "`join --token -` reads the token from standard input, which keeps it out of the process list",
     );
-    out.say(&format!("start the daemon on the next node and run this there before {}:", done.token_expires));
+    out.message(&format!(
+        "start the daemon on the next node and run this there before {}:",
+        done.token_expires
+    ));
     out.data(&format!("steadfast join {} --token {}\n", done.address, done.token))?;
     Ok(Exit::Done)
 }

@@ -2,12 +2,12 @@
 
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::failure::Failure;
+use crate::failure::CliError;
 use crate::files;
-use crate::paint::{Tone, clean, tone};
+use crate::paint::{Tone, sanitize, tone};
 use crate::settings;
 use api::client::{Client, ClientError};
-use api::{JoinCommand, JoinDone};
+use api::{JoinCommand, JoinResponse};
 use model::Endpoint;
 use std::io::IsTerminal;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use std::time::Duration;
 const TOKEN_BYTES_MAX: u64 = 4096;
 
 /// The interval between progress updates on a terminal.
-const PROGRESS: Duration = Duration::from_secs(1);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Join this node to an existing cluster
 ///
@@ -25,59 +25,59 @@ const PROGRESS: Duration = Duration::from_secs(1);
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
     /// Address of a cluster member; the default port is 7400
-    #[arg(value_name = "ADDRESS", value_parser = settings::address)]
+    #[arg(value_name = "ADDRESS", value_parser = settings::parse_address)]
     address: Endpoint,
     /// Join token, or `-` to read it from standard input, which keeps it out of the process list
     #[arg(long, value_name = "TOKEN", allow_hyphen_values = true)]
     token: String,
 }
 
-pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, Failure> {
+pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, CliError> {
     let client = context.client()?;
-    let token = token(args.token, context)?;
+    let token = resolve_token(args.token, context)?;
     let command = JoinCommand { address: args.address.to_string(), token };
-    let done = wait(&client, &command, context).await?;
+    let done = wait_for_join(&client, &command, context).await?;
     let out = &mut *context.out;
     let votes = if done.voter { "votes" } else { "does not vote; `steadfast status` shows the voters" };
-    out.say(&format!("{} is a member of {} and {votes}", done.node, done.cluster));
+    out.message(&format!("{} is a member of {} and {votes}", done.node, done.cluster));
     for warning in &done.warnings {
-        out.say(&format!("{} {}", tone("warning:", Tone::Doubt), clean(warning)));
+        out.message(&format!("{} {}", tone("warning:", Tone::Warning), sanitize(warning)));
     }
     Ok(Exit::Done)
 }
 
-fn token(given: String, context: &mut Context<'_>) -> Result<String, Failure> {
+fn resolve_token(given: String, context: &mut Context<'_>) -> Result<String, CliError> {
     if given != "-" {
         return Ok(given);
     }
     if std::io::stdin().is_terminal() {
-        context.out.say("paste the join token:");
+        context.out.message("paste the join token:");
     }
     let token = files::read_stdin_line("the join token", TOKEN_BYTES_MAX)?;
     let token = token.trim();
     if token.is_empty() {
-        return Err(Failure::usage("no join token was found on standard input")
+        return Err(CliError::usage("no join token was found on standard input")
             .next("run `steadfast token create` on a cluster member to get a token"));
     }
     Ok(token.to_owned())
 }
 
 /// Waits for the join to finish. On a terminal, also prints the progress that the daemon reports.
-async fn wait(
+async fn wait_for_join(
     client: &Client,
     command: &JoinCommand,
     context: &mut Context<'_>,
-) -> Result<JoinDone, ClientError> {
+) -> Result<JoinResponse, ClientError> {
     let mut join = std::pin::pin!(client.join(command));
-    if !context.out.talks_to_terminal() {
+    if !context.out.stderr_is_terminal() {
         return join.await;
     }
-    context.out.say(&format!("joining through {}", command.address));
+    context.out.message(&format!("joining through {}", command.address));
     let mut last_progress = String::new();
     loop {
         tokio::select! {
             done = &mut join => return done,
-            () = tokio::time::sleep(PROGRESS) => {}
+            () = tokio::time::sleep(PROGRESS_INTERVAL) => {}
         }
         let response = tokio::select! {
             done = &mut join => return done,
@@ -87,7 +87,7 @@ async fn wait(
             && status.standing.text != last_progress
         {
             last_progress = status.standing.text;
-            context.out.say(&tone(&clean(&last_progress), Tone::Faint));
+            context.out.message(&tone(&sanitize(&last_progress), Tone::Faint));
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::failure::Failure;
+use crate::failure::CliError;
 use clap::ValueEnum;
 use model::GroupName;
 
@@ -29,9 +29,9 @@ pub(crate) enum Switch {
     Off,
 }
 
-pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, Failure> {
+pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, CliError> {
     let on = matches!(args.switch, Switch::On);
-    let done = context.client()?.maintenance(args.group.as_ref(), on).await?;
-    context.out.say(&format!("{} (revision {})", done.text, done.revision));
+    let done = context.client()?.set_maintenance(args.group.as_ref(), on).await?;
+    context.out.message(&format!("{} (revision {})", done.text, done.revision));
     Ok(Exit::Done)
 }

@@ -3,7 +3,7 @@
 use crate::args::Cli;
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::failure::Failure;
+use crate::failure::CliError;
 use clap::CommandFactory;
 use std::path::PathBuf;
 
@@ -15,12 +15,12 @@ pub(crate) struct Args {
     dir: PathBuf,
 }
 
-pub(crate) fn run(args: &Args, context: &mut Context<'_>) -> Result<Exit, Failure> {
+pub(crate) fn run(args: &Args, context: &mut Context<'_>) -> Result<Exit, CliError> {
     std::fs::create_dir_all(&args.dir)
         .and_then(|()| clap_mangen::generate_to(Cli::command(), &args.dir))
         .map_err(|error| {
-            Failure::new(format!("cannot write the manual pages to {}", args.dir.display())).because(error)
+            CliError::new(format!("cannot write the manual pages to {}", args.dir.display())).because(error)
         })?;
-    context.out.say(&format!("wrote the manual pages to {}", args.dir.display()));
+    context.out.message(&format!("wrote the manual pages to {}", args.dir.display()));
     Ok(Exit::Done)
 }

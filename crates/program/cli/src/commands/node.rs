@@ -4,9 +4,9 @@ use super::Format;
 use super::waiting::{WaitOptions, dry_run, wait};
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::failure::Failure;
+use crate::failure::CliError;
 use crate::render::nodes;
-use api::GroupShown;
+use api::GroupStatus;
 use model::NodeName;
 
 /// The `node` subcommands.
@@ -84,7 +84,7 @@ pub(crate) enum Command {
     },
 }
 
-pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<Exit, Failure> {
+pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<Exit, CliError> {
     let client = context.client()?;
     let width = context.out.width();
     match command {
@@ -98,40 +98,46 @@ pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<E
                 context.out.data(&nodes::show(&node, width))?;
             }
         }
-        Command::Drain { name, options } => return intend(&name, "drain", options, context).await,
-        Command::Pause { name, options } => return intend(&name, "pause", options, context).await,
-        Command::Resume { name, options } => return intend(&name, "resume", options, context).await,
+        Command::Drain { name, options } => {
+            return change_availability(&name, "drain", options, context).await;
+        }
+        Command::Pause { name, options } => {
+            return change_availability(&name, "pause", options, context).await;
+        }
+        Command::Resume { name, options } => {
+            return change_availability(&name, "resume", options, context).await;
+        }
         Command::ConfirmDown { name } => {
-            let done = client.node_act(&name, "confirm-down").await?;
-            context.out.say(&format!("{} (revision {})", done.text, done.revision));
+            let done = client.node_action(&name, "confirm-down").await?;
+            context.out.message(&format!("{} (revision {})", done.text, done.revision));
         }
         Command::Fence { name, device, timeout } => {
             let (device, timeout_s) = (device.map(|path| path.to_string()), Some(timeout.as_secs()));
             context
                 .out
-                .say(&format!("checking, draining and fencing {name}; this takes as long as its reboot"));
+                .message(&format!("checking, draining and fencing {name}; this takes as long as its reboot"));
             let done = client.fence_node(&name, &api::FenceRequest { device, timeout_s }).await?;
-            context.out.say(&format!("{} (revision {})", done.text, done.revision));
+            context.out.message(&format!("{} (revision {})", done.text, done.revision));
         }
         Command::Evict { name } => {
             let done = client.evict(&name).await?;
-            context.out.say(&format!("{} (revision {})", done.text, done.revision));
+            context.out.message(&format!("{} (revision {})", done.text, done.revision));
         }
     }
     Ok(Exit::Done)
 }
 
-async fn intend(
+async fn change_availability(
     name: &NodeName,
     verb: &str,
     options: WaitOptions,
     context: &mut Context<'_>,
-) -> Result<Exit, Failure> {
+) -> Result<Exit, CliError> {
     if options.dry_run {
         let standing = match verb {
-            "drain" => planner::Standing::Draining,
-            "pause" => planner::Standing::Paused,
-            _ => planner::Standing::Up,
+            "drain" => planner::NodeAvailability::Draining,
+            "pause" => planner::NodeAvailability::Paused,
+            _ => planner::NodeAvailability::Up,
         };
         let change = |view: &mut planner::View| {
             if let Some(node) = view.nodes.iter_mut().find(|node| node.name == *name) {
@@ -140,16 +146,17 @@ async fn intend(
         };
         return dry_run(context, change).await;
     }
-    let changed = context.client()?.node_act(name, verb).await?;
-    context.out.say(&format!("{} (revision {})", changed.text, changed.revision));
+    let changed = context.client()?.node_action(name, verb).await?;
+    context.out.message(&format!("{} (revision {})", changed.text, changed.revision));
     if options.no_wait || verb != "drain" {
         return Ok(Exit::Done);
     }
-    let is_on_node = |group: &GroupShown| {
+    let is_on_node = |group: &GroupStatus| {
         group.owner.as_deref().is_some_and(|owners| owners.split(", ").any(|owner| owner == name.as_str()))
     };
     // Groups that left the node must also have finished starting elsewhere.
-    let is_drained = |groups: &[GroupShown]| !groups.iter().any(|group| is_on_node(group) || group.state == "pending");
+    let is_drained =
+        |groups: &[GroupStatus]| !groups.iter().any(|group| is_on_node(group) || group.state == "pending");
     wait(
         context,
         &changed,

@@ -2,8 +2,8 @@
 
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::failure::Failure;
-use crate::paint::clean;
+use crate::failure::CliError;
+use crate::paint::sanitize;
 
 /// The `notify` subcommands.
 #[derive(Debug, clap::Subcommand)]
@@ -15,8 +15,11 @@ pub(crate) enum Command {
     },
 }
 
-pub(crate) async fn run(Command::Test { name }: Command, context: &mut Context<'_>) -> Result<Exit, Failure> {
+pub(crate) async fn run(
+    Command::Test { name }: Command,
+    context: &mut Context<'_>,
+) -> Result<Exit, CliError> {
     let sent = context.client()?.test_notification(&name).await?;
-    context.out.say(&clean(&sent.text));
+    context.out.message(&sanitize(&sent.text));
     Ok(Exit::Done)
 }

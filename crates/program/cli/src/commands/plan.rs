@@ -5,11 +5,11 @@ mod history;
 use super::Format;
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::failure::Failure;
-use crate::offline::{Given, Question, Start};
+use crate::failure::CliError;
+use crate::offline::{InitialState, Scenario, ScenarioOptions};
 use crate::render::plan::plans as render;
 use planner::Plan;
-use planner::answer::Answer;
+use planner::answer::PlanOutput;
 
 /// The maximum number of successive plans shown for a cold start. Each further plan results from a group that
 /// waits for another group's primary; longer chains can be inspected only on a running cluster.
@@ -24,7 +24,7 @@ const PLANS_MAX: usize = 8;
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
     #[command(flatten)]
-    pub(crate) given: Given,
+    pub(crate) given: ScenarioOptions,
     /// List earlier plans with their numbers and the change that triggered each
     #[arg(long, conflicts_with_all = ["file", "suppose", "at_time", "at"])]
     history: bool,
@@ -36,16 +36,16 @@ pub(crate) struct Args {
     format: Format,
 }
 
-pub(crate) async fn run(args: &Args, context: &mut Context<'_>) -> Result<Exit, Failure> {
+pub(crate) async fn run(args: &Args, context: &mut Context<'_>) -> Result<Exit, CliError> {
     if args.history {
         return history::run(args.limit, args.format, context).await;
     }
-    let scenario = Question::ask(&args.given, context).await?;
-    let plans = plans(&scenario);
+    let scenario = Scenario::load(&args.given, context).await?;
+    let plans = compute_plans(&scenario);
     let out = &mut *context.out;
-    out.say_block(&scenario.remarks);
+    out.message_block(&scenario.remarks);
     if args.format.json {
-        out.json(&Answer::new(&scenario.spec, &plans))?;
+        out.json(&PlanOutput::new(&scenario.spec, &plans))?;
     } else {
         let width = out.width();
         out.data(&render(&scenario, &plans, width))?;
@@ -56,11 +56,11 @@ pub(crate) async fn run(args: &Args, context: &mut Context<'_>) -> Result<Exit, 
 
 /// Computes the plan and, for a cold start, the plans that follow it. An instance must be running before it can
 /// be promoted, and groups that depend on the primary start only after that.
-pub(crate) fn plans(scenario: &Question) -> Vec<Plan> {
+pub(crate) fn compute_plans(scenario: &Scenario) -> Vec<Plan> {
     let spec = &scenario.spec;
     let mut plans = vec![planner::plan(spec, &scenario.view)];
     let mut view = scenario.view.clone();
-    while scenario.start == Start::Nothing && plans.len() < PLANS_MAX {
+    while scenario.start == InitialState::Nothing && plans.len() < PLANS_MAX {
         view = planner::foresight::settled_with_scores(spec, &view);
         let next = planner::plan(spec, &view);
         if next.steps.is_empty() {

@@ -3,11 +3,11 @@
 use super::Format;
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::failure::Failure;
-use crate::paint::clean;
+use crate::failure::CliError;
+use crate::paint::sanitize;
 use crate::render::wrap;
 use api::verb::{VERBS, Verb};
-use api::{Intent, word};
+use api::{Intent, json_name};
 
 /// Preview the effect of an operation, and print the command that performs it
 ///
@@ -28,11 +28,11 @@ pub(crate) struct Args {
 
 fn parse_verb(text: &str) -> Result<Verb, String> {
     let verbs = || VERBS.iter().map(|entry| entry.verb);
-    let all = || verbs().map(word).collect::<Vec<_>>().join(", ");
-    verbs().find(|verb| word(verb) == text).ok_or_else(|| format!("expected one of {}", all()))
+    let all = || verbs().map(json_name).collect::<Vec<_>>().join(", ");
+    verbs().find(|verb| json_name(verb) == text).ok_or_else(|| format!("expected one of {}", all()))
 }
 
-pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, Failure> {
+pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, CliError> {
     let (subject, to) = (args.subject.unwrap_or_default(), args.to.unwrap_or_default());
     let intent = Intent { verb: args.verb, subject, to, reason: String::new(), credentials: String::new() };
     let preview = context.client()?.preview(&intent).await?;
@@ -41,15 +41,21 @@ pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, F
         return Ok(Exit::Done);
     }
     if let Some(refusal) = &preview.refusal {
-        return Err(Failure::new(format!("the operation would be rejected: {refusal}")).next("steadfast status"));
+        return Err(
+            CliError::new(format!("the operation would be rejected: {refusal}")).next("steadfast status")
+        );
     }
     let mut lines = vec![format!("{}. {}", preview.title, preview.meaning)];
-    lines.extend(preview.groups.iter().map(|effect| format!("* {} {}", effect.group, effect.predicate())));
+    lines.extend(preview.groups.iter().map(|effect| format!("* {} {}", effect.group, effect.describe())));
     lines.extend(preview.groups.is_empty().then(|| "* no group moves or stops now".to_owned()));
     lines.extend(preview.notes.iter().map(|note| format!("* {note}")));
     let width = context.out.width();
-    let text: String = lines.iter().map(|line| wrap(&clean(line), width, 2) + "\n").collect();
-    context.out.data(&format!("{text}\n{} --if-revision {}\n", clean(&preview.command), preview.revision))?;
+    let text: String = lines.iter().map(|line| wrap(&sanitize(line), width, 2) + "\n").collect();
+    context.out.data(&format!(
+        "{text}\n{} --if-revision {}\n",
+        sanitize(&preview.command),
+        preview.revision
+    ))?;
     Ok(Exit::Done)
 }
 
@@ -59,7 +65,7 @@ mod tests {
     use clap::Parser as _;
 
     #[test]
-    fn the_command_of_every_verb_is_one_of_this_program() {
+    fn command_of_every_verb_parses() {
         for entry in &VERBS {
             let subject = if entry.verb == Verb::Waive { "/usr/lib/libweb.so" } else { "web" };
             let reason = if entry.verb.needs_reason() { "--reason why" } else { "" };

@@ -3,8 +3,8 @@
 use super::Format;
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::failure::Failure;
-use api::{QuorumForce, ThirdVoteRequest};
+use crate::failure::CliError;
+use api::{QuorumForce, TiebreakerRequest};
 use model::NodeName;
 
 /// The `quorum` subcommands.
@@ -50,7 +50,7 @@ pub(crate) enum Command {
     },
 }
 
-pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<Exit, Failure> {
+pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<Exit, CliError> {
     let done = match command {
         Command::Force { lost, will_be_wiped, fence } => {
             let names = |nodes: Vec<NodeName>| nodes.into_iter().map(Into::into).collect();
@@ -58,23 +58,25 @@ pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<E
             context.client()?.quorum_force(&request).await?
         }
         Command::Set { place, credentials } => {
-            context.client()?.third_vote_set(&ThirdVoteRequest { place, credentials }).await?
+            context.client()?.set_tiebreaker(&TiebreakerRequest { place, credentials }).await?
         }
-        Command::Clear => context.client()?.third_vote_clear().await?,
+        Command::Clear => context.client()?.clear_tiebreaker().await?,
         Command::Show(format) => return show(context, format).await,
     };
-    context.out.say(&format!("{} (revision {})", done.text, done.revision));
+    context.out.message(&format!("{} (revision {})", done.text, done.revision));
     Ok(Exit::Done)
 }
 
-async fn show(context: &mut Context<'_>, Format { json }: Format) -> Result<Exit, Failure> {
-    let response = context.client()?.third_vote().await?;
+async fn show(context: &mut Context<'_>, Format { json }: Format) -> Result<Exit, CliError> {
+    let response = context.client()?.tiebreaker().await?;
     if json {
         context.out.json(&response)?;
         return Ok(Exit::Done);
     }
     let Some(tiebreaker) = response else {
-        context.out.say("no tiebreaker is configured; `steadfast status` shows the witness process, if any");
+        context
+            .out
+            .message("no tiebreaker is configured; `steadfast status` shows the witness process, if any");
         return Ok(Exit::Done);
     };
     let vote = if tiebreaker.votes { "votes when needed" } else { "idle (its vote is not currently needed)" };
@@ -82,6 +84,6 @@ async fn show(context: &mut Context<'_>, Format { json }: Format) -> Result<Exit
         (Some(ms), _) => format!("responded in {ms} ms"),
         (None, problem) => format!("unreliable: {}", problem.unwrap_or_default()),
     };
-    context.out.say(&format!("{}: {vote}; {health}", tiebreaker.place));
+    context.out.message(&format!("{}: {vote}; {health}", tiebreaker.place));
     Ok(Exit::Done)
 }

@@ -3,8 +3,8 @@
 use super::rollout::{self, RolloutOptions};
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::failure::Failure;
-use crate::paint::clean;
+use crate::failure::CliError;
+use crate::paint::sanitize;
 use crate::render::rollout as render;
 use api::RolloutRequest;
 use model::NodeName;
@@ -24,25 +24,25 @@ pub(crate) struct Args {
     options: RolloutOptions,
 }
 
-pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, Failure> {
+pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, CliError> {
     let request = RolloutRequest {
         target: None,
         nodes: args.nodes.iter().map(ToString::to_string).collect(),
         soak_s: args.options.soak.as_secs(),
         dry_run: args.options.dry_run,
     };
-    begin(&request, &args.options, context).await
+    start_rollout(&request, &args.options, context).await
 }
 
 /// Starts a rollout and follows it, unless `--no-wait` or `--dry-run` is given.
-pub(crate) async fn begin(
+pub(crate) async fn start_rollout(
     request: &RolloutRequest,
     options: &RolloutOptions,
     context: &mut Context<'_>,
-) -> Result<Exit, Failure> {
+) -> Result<Exit, CliError> {
     let started = context.client()?.rollout_start(request).await?;
     let width = context.out.width();
-    context.out.say(&clean(&started.text));
+    context.out.message(&sanitize(&started.text));
     if options.dry_run {
         context.out.data(&render::nodes(&started.nodes, width))?;
         return Ok(if started.nodes.is_empty() { Exit::Done } else { Exit::WouldChange });

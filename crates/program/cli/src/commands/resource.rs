@@ -3,9 +3,9 @@
 use super::{Format, not_found};
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::failure::Failure;
+use crate::failure::CliError;
 use crate::render::groups;
-use api::{GroupShown, ResourceShown, ResourceVerb};
+use api::{GroupStatus, ResourceStatus, ResourceVerb};
 use serde::Serialize;
 
 /// The `resource` subcommands.
@@ -43,28 +43,34 @@ pub(crate) enum Command {
 
 /// A resource with its group and owner.
 #[derive(Debug, Clone, Copy, Serialize)]
-pub(crate) struct Placed<'a> {
+pub(crate) struct ResourceEntry<'a> {
     /// The name of the group.
     pub(crate) group: &'a str,
     /// The node that owns the group, or a comma-separated list for a clone.
     pub(crate) owner: Option<&'a str>,
     /// The resource.
     #[serde(flatten)]
-    pub(crate) resource: &'a ResourceShown,
+    pub(crate) resource: &'a ResourceStatus,
 }
 
-pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<Exit, Failure> {
+pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<Exit, CliError> {
     let groups = context.groups().await?;
-    let all = placed(&groups);
+    let all = list_resources(&groups);
     let width = context.out.width();
     match command {
         Command::List(Format { json: true }) => context.out.json(&all)?,
         Command::List(_) => context.out.data(&groups::resources(&all, width))?,
-        Command::Fail { name } => act(find(&all, &name)?, ResourceVerb::Fail, context).await?,
-        Command::Clear { name } => act(find(&all, &name)?, ResourceVerb::Clear, context).await?,
-        Command::Restart { name } => act(find(&all, &name)?, ResourceVerb::Restart, context).await?,
+        Command::Fail { name } => {
+            send_action(find_resource(&all, &name)?, ResourceVerb::Fail, context).await?
+        }
+        Command::Clear { name } => {
+            send_action(find_resource(&all, &name)?, ResourceVerb::Clear, context).await?
+        }
+        Command::Restart { name } => {
+            send_action(find_resource(&all, &name)?, ResourceVerb::Restart, context).await?
+        }
         Command::Show { name, format } => {
-            let found = find(&all, &name)?;
+            let found = find_resource(&all, &name)?;
             if format.json {
                 context.out.json(found)?;
             } else {
@@ -75,22 +81,26 @@ pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<E
     Ok(Exit::Done)
 }
 
-async fn act(found: &Placed<'_>, verb: ResourceVerb, context: &mut Context<'_>) -> Result<(), Failure> {
-    let done = context.client()?.resource_act(found.group, &found.resource.name, verb).await?;
-    context.out.say(&done.text);
+async fn send_action(
+    found: &ResourceEntry<'_>,
+    verb: ResourceVerb,
+    context: &mut Context<'_>,
+) -> Result<(), CliError> {
+    let done = context.client()?.resource_action(found.group, &found.resource.name, verb).await?;
+    context.out.message(&done.text);
     Ok(())
 }
 
-fn placed<'a>(groups: &'a [GroupShown]) -> Vec<Placed<'a>> {
-    let entries_of = |group: &'a GroupShown| {
-        let GroupShown { name, owner, resources, .. } = group;
-        resources.iter().map(|resource| Placed { group: name, owner: owner.as_deref(), resource })
+fn list_resources<'a>(groups: &'a [GroupStatus]) -> Vec<ResourceEntry<'a>> {
+    let entries_of = |group: &'a GroupStatus| {
+        let GroupStatus { name, owner, resources, .. } = group;
+        resources.iter().map(|resource| ResourceEntry { group: name, owner: owner.as_deref(), resource })
     };
     groups.iter().flat_map(entries_of).collect()
 }
 
-fn find<'a>(all: &'a [Placed<'a>], given: &str) -> Result<&'a Placed<'a>, Failure> {
-    let matches = |entry: &&Placed<'_>| match given.split_once('/') {
+fn find_resource<'a>(all: &'a [ResourceEntry<'a>], given: &str) -> Result<&'a ResourceEntry<'a>, CliError> {
+    let matches = |entry: &&ResourceEntry<'_>| match given.split_once('/') {
         Some((group, name)) => entry.group == group && entry.resource.name == name,
         None => entry.resource.name == given,
     };
@@ -103,7 +113,7 @@ fn find<'a>(all: &'a [Placed<'a>], given: &str) -> Result<&'a Placed<'a>, Failur
         }
         [first, ..] => {
             let groups: Vec<_> = found.iter().map(|entry| entry.group).collect();
-            Err(Failure::new(format!(
+            Err(CliError::new(format!(
                 "several groups have a resource named `{given}`: {}",
                 groups.join(", ")
             ))
@@ -118,15 +128,15 @@ mod tests {
     use crate::render::samples;
 
     #[test]
-    fn a_resource_is_found_by_its_name_and_by_its_group_where_that_is_not_enough() {
+    fn ambiguous_resource_name_requires_group() {
         let mut groups = samples::three_nodes().groups;
         let single = groups.clone();
-        assert_eq!(find(&placed(&single), "ip").unwrap().group, "web");
-        groups.push(GroupShown { name: "mail".to_owned(), ..groups[0].clone() });
-        let several = find(&placed(&groups), "ip").unwrap_err().render();
+        assert_eq!(find_resource(&list_resources(&single), "ip").unwrap().group, "web");
+        groups.push(GroupStatus { name: "mail".to_owned(), ..groups[0].clone() });
+        let several = find_resource(&list_resources(&groups), "ip").unwrap_err().render();
         assert!(several.contains("web, mail") && several.contains("web/ip"), "{several}");
-        assert_eq!(find(&placed(&groups), "mail/ip").unwrap().group, "mail");
-        let missing = find(&placed(&single), "sit").unwrap_err().render();
+        assert_eq!(find_resource(&list_resources(&groups), "mail/ip").unwrap().group, "mail");
+        let missing = find_resource(&list_resources(&single), "sit").unwrap_err().render();
         assert!(missing.contains("did you mean `site`?"), "{missing}");
     }
 }

@@ -4,18 +4,18 @@ use super::bundle::install;
 use super::{Format, duration};
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::failure::Failure;
-use crate::paint::clean;
+use crate::failure::CliError;
+use crate::paint::sanitize;
 use crate::render::rollout as render;
-use api::RolloutShown;
+use api::RolloutStatus;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 /// The interval between status requests.
-const LOOK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The time for which failed requests are retried. The connected node may be the one that is being updated.
-const SILENT_MAX: Duration = Duration::from_secs(120);
+const NO_RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The `rollout` subcommands.
 #[derive(Debug, clap::Subcommand)]
@@ -56,7 +56,7 @@ pub(crate) struct RolloutOptions {
     pub(crate) dry_run: bool,
 }
 
-pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<Exit, Failure> {
+pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<Exit, CliError> {
     let width = context.out.width();
     match command {
         Command::Start(args) => return install::run(args, context).await,
@@ -66,13 +66,13 @@ pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<E
             match (format.json, rollout) {
                 (true, rollout) => context.out.json(&rollout)?,
                 (false, Some(rollout)) => context.out.data(&render::show(&rollout, width))?,
-                (false, None) => context.out.say("no rollout has been started yet"),
+                (false, None) => context.out.message("no rollout has been started yet"),
             }
         }
-        Command::Pause => control("pause", context).await?,
-        Command::Abort => control("abort", context).await?,
+        Command::Pause => send_control("pause", context).await?,
+        Command::Abort => send_control("abort", context).await?,
         Command::Resume { no_wait } => {
-            control("resume", context).await?;
+            send_control("resume", context).await?;
             if !no_wait {
                 return follow(context).await;
             }
@@ -81,57 +81,60 @@ pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<E
     Ok(Exit::Done)
 }
 
-async fn control(verb: &str, context: &mut Context<'_>) -> Result<(), Failure> {
+async fn send_control(verb: &str, context: &mut Context<'_>) -> Result<(), CliError> {
     let changed = context.client()?.rollout_control(verb).await?;
-    context.out.say(&clean(&changed.text));
+    context.out.message(&sanitize(&changed.text));
     Ok(())
 }
 
 /// Prints progress until the rollout ends.
-pub(crate) async fn follow(context: &mut Context<'_>) -> Result<Exit, Failure> {
+pub(crate) async fn follow(context: &mut Context<'_>) -> Result<Exit, CliError> {
     let client = context.client()?;
     let (mut last_line, mut last_response) = (String::new(), Instant::now());
     loop {
         let response = tokio::select! {
             rollout = client.rollout() => rollout,
             _ = tokio::signal::ctrl_c() => {
-                context.out.say("interrupted; the rollout continues. To abort: `steadfast rollout abort`");
+                context.out.message("interrupted; the rollout continues. To abort: `steadfast rollout abort`");
                 return Ok(Exit::Failed);
             }
         };
         match response {
             Ok(Some(rollout)) => {
                 last_response = Instant::now();
-                let line = render::line(&rollout);
+                let line = render::progress_line(&rollout);
                 if line != last_line {
-                    context.out.say(&line);
+                    context.out.message(&line);
                     last_line = line;
                 }
-                if let Some(end) = end(&rollout) {
+                if let Some(end) = final_result(&rollout) {
                     for remark in &rollout.remarks {
-                        context.out.say(&format!("action required: {}", clean(remark)));
+                        context.out.message(&format!("action required: {}", sanitize(remark)));
                     }
                     return end;
                 }
             }
             Ok(None) => return Ok(Exit::Done),
-            Err(error) if last_response.elapsed() > SILENT_MAX => return Err(error.into()),
+            Err(error) if last_response.elapsed() > NO_RESPONSE_TIMEOUT => return Err(error.into()),
             Err(_) => {}
         }
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
-fn end(rollout: &RolloutShown) -> Option<Result<Exit, Failure>> {
-    let reason = || clean(rollout.reason.as_deref().unwrap_or("no reason was recorded"));
+fn final_result(rollout: &RolloutStatus) -> Option<Result<Exit, CliError>> {
+    let reason = || sanitize(rollout.reason.as_deref().unwrap_or("no reason was recorded"));
     match rollout.state.as_str() {
         "finished" => Some(Ok(Exit::Done)),
-        "aborted" => Some(Err(Failure::new(format!("rollout {} was aborted", rollout.id)).because(reason()))),
-        "failed" => {
-            Some(Err(Failure::new(format!("rollout {} stopped; no further nodes will be changed", rollout.id))
-                .because(reason())
-                .next("steadfast rollout resume")))
+        "aborted" => {
+            Some(Err(CliError::new(format!("rollout {} was aborted", rollout.id)).because(reason())))
         }
+        "failed" => Some(Err(CliError::new(format!(
+            "rollout {} stopped; no further nodes will be changed",
+            rollout.id
+        ))
+        .because(reason())
+        .next("steadfast rollout resume"))),
         _ => None,
     }
 }

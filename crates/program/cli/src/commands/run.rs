@@ -12,6 +12,6 @@ pub struct RunArgs {
 }
 
 /// Resolves the daemon's arguments from the global options and the environment.
-pub(crate) fn hand_over(global: &Global) -> RunArgs {
-    RunArgs { config: config_path(global, &settings::from_process) }
+pub(crate) fn daemon_args(global: &Global) -> RunArgs {
+    RunArgs { config: config_path(global, &settings::process_env) }
 }

@@ -3,8 +3,8 @@
 use super::Format;
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::failure::Failure;
-use crate::paint::clean;
+use crate::failure::CliError;
+use crate::paint::sanitize;
 use crate::table::table;
 
 /// The `session` subcommands.
@@ -16,20 +16,22 @@ pub(crate) enum Command {
     EndAll,
 }
 
-pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<Exit, Failure> {
+pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<Exit, CliError> {
     let (client, width) = (context.client()?, context.out.width());
     match command {
         Command::List(Format { json: true }) => context.out.json(&client.sessions().await?)?,
         Command::List(_) => {
             let sessions = client.sessions().await?;
-            let rows = sessions
-                .iter()
-                .map(|session| [&session.user, &session.from, &session.node, &session.began].map(|text| clean(text)).to_vec());
+            let rows = sessions.iter().map(|session| {
+                [&session.user, &session.from, &session.node, &session.began]
+                    .map(|text| sanitize(text))
+                    .to_vec()
+            });
             context.out.data(&table(&["USER", "FROM", "NODE", "SINCE"], rows.collect(), width))?;
         }
         Command::EndAll => {
             let done = client.end_sessions().await?;
-            context.out.say(&format!("{} (revision {})", clean(&done.text), done.revision));
+            context.out.message(&format!("{} (revision {})", sanitize(&done.text), done.revision));
         }
     }
     Ok(Exit::Done)

@@ -3,7 +3,7 @@
 use super::{Format, watch};
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::failure::Failure;
+use crate::failure::CliError;
 use crate::render::status::status;
 
 /// Show the cluster status as this node sees it; works without quorum
@@ -16,7 +16,7 @@ pub(crate) struct Args {
     watch: bool,
 }
 
-pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, Failure> {
+pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, CliError> {
     let client = context.client()?;
     if args.watch {
         return watch::run(&client, args.format, context.out).await;

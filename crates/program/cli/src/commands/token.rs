@@ -3,10 +3,10 @@
 use super::{Format, duration};
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::failure::Failure;
-use crate::paint::clean;
+use crate::failure::CliError;
+use crate::paint::sanitize;
 use crate::table::table;
-use api::{TokenRequest, TokenShown};
+use api::{TokenInfo, TokenRequest};
 use model::NodeName;
 use std::time::Duration;
 
@@ -31,7 +31,7 @@ pub(crate) enum Command {
     List(Format),
 }
 
-pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<Exit, Failure> {
+pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<Exit, CliError> {
     let client = context.client()?;
     match command {
         Command::Create { node, ttl, witness } => {
@@ -43,31 +43,31 @@ pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<E
             let node = node.map_or_else(|| any_holder.to_owned(), |node| node.to_string());
             let process = if witness { "`steadfast witness run`" } else { "the daemon" };
             let until = &created.expires;
-            context.out.say(&format!("valid for {node} until {until}; start {process} there, then run:"));
-            context.out.say(&format!("  steadfast join {} --token -", created.address));
+            context.out.message(&format!("valid for {node} until {until}; start {process} there, then run:"));
+            context.out.message(&format!("  steadfast join {} --token -", created.address));
         }
         Command::List(Format { json: true }) => context.out.json(&client.token_list().await?)?,
         Command::List(_) => {
             let tokens = client.token_list().await?;
             let width = context.out.width();
-            context.out.data(&listed(&tokens, width))?;
+            context.out.data(&render_tokens(&tokens, width))?;
         }
     }
     Ok(Exit::Done)
 }
 
-fn listed(tokens: &[TokenShown], width: Option<u16>) -> String {
+fn render_tokens(tokens: &[TokenInfo], width: Option<u16>) -> String {
     if tokens.is_empty() {
         return "no join tokens\n".to_owned();
     }
-    let row = |token: &TokenShown| {
+    let row = |token: &TokenInfo| {
         let state = match &token.used_by {
             Some(node) => format!("used by {node}"),
             None => token.state.clone(),
         };
         let any = if token.witness { "any witness" } else { "any" };
         let node = token.node.clone().unwrap_or_else(|| any.to_owned());
-        [&token.id, &node, &state, &token.expires, &token.by].map(|text| clean(text)).to_vec()
+        [&token.id, &node, &state, &token.expires, &token.by].map(|text| sanitize(text)).to_vec()
     };
     table(&["TOKEN", "NODE", "STATE", "EXPIRES", "CREATED BY"], tokens.iter().map(row).collect(), width)
 }

@@ -5,12 +5,12 @@ mod test;
 use super::{Format, not_found};
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::failure::Failure;
+use crate::failure::CliError;
 use crate::out::Out;
-use crate::paint::{Tone, clean, tone};
+use crate::paint::{Tone, sanitize, tone};
 use crate::render::types;
 use api::client::{Client, ClientError};
-use api::{ProblemKind, Silent};
+use api::{ProblemKind, UnresponsiveNode};
 use model::TypeName;
 
 /// The `type` subcommands.
@@ -31,7 +31,7 @@ pub(crate) enum Command {
     Test(test::Args),
 }
 
-pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<Exit, Failure> {
+pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<Exit, CliError> {
     let width = context.out.width();
     match command {
         Command::Test(args) => return test::run(args, context).await,
@@ -42,13 +42,13 @@ pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<E
             } else {
                 context.out.data(&types::list(&found.types, width))?;
             }
-            name_silent(&found.silent, context.out);
+            warn_unresponsive(&found.silent, context.out);
         }
         Command::Show { name, format } => {
             let client = context.client()?;
             let info = match client.resource_type(&name).await {
                 Ok(info) => info,
-                Err(error) => return Err(with_nearest(&client, &name, error).await),
+                Err(error) => return Err(type_lookup_error(&client, &name, error).await),
             };
             if format.json {
                 context.out.json(&info)?;
@@ -61,15 +61,15 @@ pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<E
 }
 
 /// Prints a warning for each node whose resource types are unknown.
-fn name_silent(silent: &[Silent], out: &mut Out) {
-    for Silent { node, reason } in silent {
+fn warn_unresponsive(silent: &[UnresponsiveNode], out: &mut Out) {
+    for UnresponsiveNode { node, reason } in silent {
         let text = format!("the resource types of {node} are unknown because it did not respond: {reason}");
-        out.say(&format!("{} {}", tone("warning:", Tone::Doubt), clean(&text)));
+        out.message(&format!("{} {}", tone("warning:", Tone::Warning), sanitize(&text)));
     }
 }
 
 /// Converts `error`, and suggests a similar name if no node knows the type.
-async fn with_nearest(client: &Client, name: &TypeName, error: ClientError) -> Failure {
+async fn type_lookup_error(client: &Client, name: &TypeName, error: ClientError) -> CliError {
     let is_unknown = matches!(&error, ClientError::Problem(why) if why.kind == ProblemKind::NotFound);
     match client.types(false).await {
         Ok(known) if is_unknown && known.silent.is_empty() => {

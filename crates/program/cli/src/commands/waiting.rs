@@ -7,12 +7,12 @@
 use super::plan;
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::failure::Failure;
-use crate::offline::{Question, Start};
+use crate::failure::CliError;
+use crate::offline::{InitialState, Scenario};
 use crate::render::groups::owners_with_roles;
 use crate::render::plan::plans as render;
 use api::client::Client;
-use api::{Changed, EventQuery, GroupShown, PlanInputsQuery};
+use api::{Changed, EventQuery, GroupStatus, PlanInputsQuery};
 use model::desired::GroupSpec;
 use model::stored::EventRecord;
 use model::{GroupName, NodeName};
@@ -22,13 +22,13 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 /// The interval between status requests.
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// An incomplete operation is reported as failed after this long without progress.
-const STILL: Duration = Duration::from_secs(3);
+const STALL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The time allowed for the requested primary to get a promotion score, which agents set in an early health check.
-const SCORE_WITHIN: Duration = Duration::from_secs(60);
+const PROMOTION_SCORE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The options shared by the commands that change placement.
 #[derive(Debug, Clone, Copy, clap::Args)]
@@ -45,14 +45,14 @@ pub(crate) struct WaitOptions {
 pub(crate) async fn dry_run(
     context: &mut Context<'_>,
     change: impl FnOnce(&mut View),
-) -> Result<Exit, Failure> {
+) -> Result<Exit, CliError> {
     let inputs = context.client()?.plan_inputs(&PlanInputsQuery::default()).await?;
     let mut view = inputs.view;
     change(&mut view);
     let description = format!("the cluster at revision {} with this request applied", inputs.revision);
-    let (start, suppose) = (Start::Known(description), Vec::new());
-    let scenario = Question { spec: inputs.spec, view, start, suppose, remarks: String::new() };
-    let plans = plan::plans(&scenario);
+    let (start, suppose) = (InitialState::FromNode(description), Vec::new());
+    let scenario = Scenario { spec: inputs.spec, view, start, hypotheses: suppose, remarks: String::new() };
+    let plans = plan::compute_plans(&scenario);
     let width = context.out.width();
     context.out.data(&render(&scenario, &plans, width))?;
     let changes = plans.iter().any(|plan| !plan.steps.is_empty());
@@ -64,10 +64,10 @@ pub(crate) async fn dry_run(
 pub(crate) async fn wait(
     context: &mut Context<'_>,
     changed: &Changed,
-    watched: impl Fn(&GroupShown) -> bool,
-    done: impl Fn(&[GroupShown]) -> bool,
+    watched: impl Fn(&GroupStatus) -> bool,
+    done: impl Fn(&[GroupStatus]) -> bool,
     undo: &str,
-) -> Result<Exit, Failure> {
+) -> Result<Exit, CliError> {
     let client = context.client()?;
     let mut known: BTreeMap<String, String> = BTreeMap::new();
     let began = Instant::now();
@@ -78,13 +78,13 @@ pub(crate) async fn wait(
             _ = tokio::signal::ctrl_c() => None,
         };
         let Some(groups) = response else {
-            context.out.say(&format!("interrupted; the operation continues. To undo: `{undo}`"));
+            context.out.message(&format!("interrupted; the operation continues. To undo: `{undo}`"));
             return Ok(Exit::Failed);
         };
         // Errors are tolerated for a while, because a leader election finishes quickly.
         if let Ok(groups) = groups {
             for group in groups.iter().filter(|group| watched(group)) {
-                let now = line(group);
+                let now = progress_line(group);
                 if known.get(&group.name) != Some(&now) {
                     show_progress(context, &now);
                     known.insert(group.name.clone(), now);
@@ -96,31 +96,31 @@ pub(crate) async fn wait(
                 return Ok(Exit::Done);
             }
             let idle = changed_at.elapsed();
-            let is_idle = !pending && idle > STILL && !roles_change(&client, &known, idle).await;
+            let is_idle = !pending && idle > STALL_TIMEOUT && !roles_pending(&client, &known, idle).await;
             // A promotion may finish between the two requests, so the groups are read once more before giving up.
             if std::mem::replace(&mut was_idle, is_idle) && is_idle {
-                let failed = failed(&client, began.elapsed()).await;
-                return Err(stuck(&groups, &watched, changed, &failed)
+                let failed = recent_failures(&client, began.elapsed()).await;
+                return Err(stall_error(&groups, &watched, changed, &failed)
                     .because(format!("the request may still apply; to undo it: `{undo}`")));
             }
-        } else if changed_at.elapsed() > STILL * 10 {
-            return Err(Failure::new(format!("{}, but no node confirmed completion", changed.text))
+        } else if changed_at.elapsed() > STALL_TIMEOUT * 10 {
+            return Err(CliError::new(format!("{}, but no node confirmed completion", changed.text))
                 .next("steadfast status"));
         }
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
 fn show_progress(context: &mut Context<'_>, line: &str) {
-    match context.out.talks_to_terminal() {
+    match context.out.stderr_is_terminal() {
         true => context.out.progress(line),
-        false => context.out.say(line),
+        false => context.out.message(line),
     }
 }
 
 /// Returns whether an instance is being promoted or demoted, or one in a watched group soon may be. A role change
 /// can take minutes without any visible change in the group's status.
-async fn roles_change(client: &Client, watched: &BTreeMap<String, String>, idle_for: Duration) -> bool {
+async fn roles_pending(client: &Client, watched: &BTreeMap<String, String>, idle_for: Duration) -> bool {
     let Ok(inputs) = client.plan_inputs(&PlanInputsQuery::default()).await else { return false };
     let awaits_score = |(name, group): (&GroupName, &GroupView)| {
         let asked = group.copies.iter().find(|copy| group.asked.as_ref() == Some(&copy.node));
@@ -128,7 +128,7 @@ async fn roles_change(client: &Client, watched: &BTreeMap<String, String>, idle_
             && inputs.spec.group(name).is_some_and(GroupSpec::has_primaries)
             && asked.is_some_and(|copy| !copy.primary && copy.promotion < Some(0))
     };
-    if idle_for < SCORE_WITHIN && inputs.view.groups.iter().any(awaits_score) {
+    if idle_for < PROMOTION_SCORE_TIMEOUT && inputs.view.groups.iter().any(awaits_score) {
         return true;
     }
     let plan = planner::plan(&inputs.spec, &inputs.view);
@@ -136,7 +136,7 @@ async fn roles_change(client: &Client, watched: &BTreeMap<String, String>, idle_
 }
 
 /// Formats the current state of a group as one line.
-fn line(group: &GroupShown) -> String {
+fn progress_line(group: &GroupStatus) -> String {
     let owner = owners_with_roles(group).map_or_else(String::new, |owner| format!(" on {owner}"));
     let parts: Vec<String> =
         group.resources.iter().map(|resource| format!("{} {}", resource.name, resource.state)).collect();
@@ -145,7 +145,7 @@ fn line(group: &GroupShown) -> String {
 
 /// Returns the latest resource failure (full resource name, problem) on each node during the last `elapsed`.
 /// If the events cannot be retrieved, the request is not retried.
-async fn failed(client: &Client, elapsed: Duration) -> BTreeMap<NodeName, (String, String)> {
+async fn recent_failures(client: &Client, elapsed: Duration) -> BTreeMap<NodeName, (String, String)> {
     let since = Some(format!("{}s", elapsed.as_secs() + 1));
     let query = EventQuery { since, id: Some(events::ResourceFailed::ENTRY.id), ..EventQuery::default() };
     let failures = client.events(&query).await.unwrap_or_default().events;
@@ -156,13 +156,13 @@ async fn failed(client: &Client, elapsed: Duration) -> BTreeMap<NodeName, (Strin
     failures.into_iter().filter_map(failure).collect()
 }
 
-fn stuck(
-    groups: &[GroupShown],
-    watched: &impl Fn(&GroupShown) -> bool,
+fn stall_error(
+    groups: &[GroupStatus],
+    watched: &impl Fn(&GroupStatus) -> bool,
     changed: &Changed,
     failed: &BTreeMap<NodeName, (String, String)>,
-) -> Failure {
-    let failure = Failure::new(format!("{}, but the operation has stalled", changed.text));
+) -> CliError {
+    let failure = CliError::new(format!("{}, but the operation has stalled", changed.text));
     let mut first = None;
     let failure = groups.iter().filter(|group| watched(group)).fold(failure, |failure, group| {
         first.get_or_insert_with(|| group.name.clone());
@@ -180,6 +180,6 @@ fn stuck(
 }
 
 /// Finds a group by name.
-pub(crate) fn named<'g>(groups: &'g [GroupShown], name: &GroupName) -> Option<&'g GroupShown> {
+pub(crate) fn find_group<'g>(groups: &'g [GroupStatus], name: &GroupName) -> Option<&'g GroupStatus> {
     groups.iter().find(|group| group.name == name.as_str())
 }

@@ -2,7 +2,7 @@
 
 use super::Format;
 use crate::exit::Exit;
-use crate::failure::Failure;
+use crate::failure::CliError;
 use crate::out::Out;
 use crate::render::status::status;
 use api::Status;
@@ -11,49 +11,51 @@ use std::time::Duration;
 
 /// The interval between status requests. A change is visible within a second, and a node easily serves a
 /// thousand watchers at this rate.
-const PERIOD: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Moves a terminal's cursor home and clears everything below (ECMA-48, CUP and ED).
-const CLEAR: &str = "\u{1b}[H\u{1b}[J";
+const CLEAR_SCREEN: &str = "\u{1b}[H\u{1b}[J";
 
 /// Shows the status whenever it changes, until interrupted. A failure of the first request is an error; later
 /// connection errors are displayed and retried.
-pub(crate) async fn run(client: &Client, format: Format, out: &mut Out) -> Result<Exit, Failure> {
+pub(crate) async fn run(client: &Client, format: Format, out: &mut Out) -> Result<Exit, CliError> {
     let mut shown = None;
     loop {
         match client.status().await {
             Ok(status) => {
-                let key = Some(essence(&status));
+                let key = Some(change_key(&status));
                 if out.is_terminal() || shown != key {
                     show(&status, format, out)?;
                     shown = key;
                 }
             }
             Err(error) if shown.is_none() => return Err(error.into()),
-            Err(error @ (ClientError::Problem(_) | ClientError::Foreign { .. })) => return Err(error.into()),
+            Err(error @ (ClientError::Problem(_) | ClientError::InvalidResponse { .. })) => {
+                return Err(error.into());
+            }
             Err(error) => {
                 let key = Some(error.to_string());
                 if shown != key {
-                    out.fail(&error.into());
+                    out.report_error(&error.into());
                     shown = key;
                 }
             }
         }
-        tokio::time::sleep(PERIOD).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-fn show(status_now: &Status, format: Format, out: &mut Out) -> Result<(), Failure> {
+fn show(status_now: &Status, format: Format, out: &mut Out) -> Result<(), CliError> {
     if format.json {
         return out.json_line(status_now);
     }
     let text = status(status_now, out.width());
-    let text = if out.is_terminal() { format!("{CLEAR}{text}") } else { format!("{text}\n") };
+    let text = if out.is_terminal() { format!("{CLEAR_SCREEN}{text}") } else { format!("{text}\n") };
     out.data(&text)
 }
 
 /// Serializes the status without the fields that change with time alone, for change detection.
-fn essence(status: &Status) -> String {
+fn change_key(status: &Status) -> String {
     let mut status = status.clone();
     status.as_of.clear();
     status.database.free_bytes = None;
@@ -73,14 +75,14 @@ mod tests {
     use api::NodeState;
 
     #[test]
-    fn what_changes_by_itself_is_no_change() {
+    fn time_dependent_fields_do_not_count_as_change() {
         let before = samples::three_nodes();
         let mut after = before.clone();
         after.as_of = "2026-11-22T18:30:01.000Z".to_owned();
         after.nodes[1].last_seen_ms = Some(1);
         after.standing.text.push('!');
-        assert_eq!(essence(&before), essence(&after));
+        assert_eq!(change_key(&before), change_key(&after));
         after.nodes[1].state = NodeState::Down;
-        assert_ne!(essence(&before), essence(&after));
+        assert_ne!(change_key(&before), change_key(&after));
     }
 }

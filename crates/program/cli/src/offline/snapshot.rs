@@ -4,10 +4,10 @@
 //! file may come from an older or newer version, or may have had secrets removed. Values that cannot be interpreted
 //! are reported in notes rather than guessed.
 
-use crate::failure::Failure;
+use crate::failure::CliError;
 use model::desired::{ClusterSpec, GroupSpec};
 use model::{GroupName, NodeName, ResourceName};
-use planner::{CopyView, Degree, GroupView, NodeView, NotReady, Standing, State, Takeover, View};
+use planner::{Degree, GroupView, InstanceView, NodeAvailability, NodeView, NotReady, State, Takeover, View};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 use std::collections::{BTreeMap, BTreeSet};
@@ -48,23 +48,23 @@ struct Node {
     #[serde(default)]
     voter: bool,
     #[serde(default)]
-    not_ready: Vec<Unready>,
+    not_ready: Vec<NotReadyEntry>,
     #[serde(default)]
-    lowered: Vec<Unready>,
+    lowered: Vec<NotReadyEntry>,
     #[serde(default)]
     attributes: BTreeMap<String, String>,
     #[serde(default)]
-    networks: Vec<OnNetwork>,
+    networks: Vec<NodeAddress>,
 }
 
 /// A node's address on a network. Networks have no names, and are matched between nodes by position.
 #[derive(Debug, Deserialize)]
-struct OnNetwork {
+struct NodeAddress {
     address: String,
 }
 
 #[derive(Debug, Deserialize)]
-struct Unready {
+struct NotReadyEntry {
     #[serde(rename = "type")]
     kind: String,
     #[serde(default)]
@@ -72,7 +72,7 @@ struct Unready {
     #[serde(default)]
     group: Option<String>,
     #[serde(default)]
-    degree: api::Degree,
+    degree: api::ReadinessLevel,
     #[serde(default)]
     reason: String,
 }
@@ -106,9 +106,9 @@ fn owners<'de, D: Deserializer<'de>>(given: D) -> Result<Vec<NodeName>, D::Error
 }
 
 /// Parses a status. `name` is the file name for use in messages.
-pub(super) fn read(text: &str, name: &str) -> Result<Snapshot, Failure> {
+pub(super) fn parse(text: &str, name: &str) -> Result<Snapshot, CliError> {
     let invalid = || {
-        Failure::new(format!("{name} is not valid output of `steadfast status --json`"))
+        CliError::new(format!("{name} is not valid output of `steadfast status --json`"))
             .next("steadfast status --json > state.json, on a node")
     };
     let snapshot: Snapshot = serde_json::from_slice(text.as_bytes()).map_err(|error| {
@@ -141,7 +141,7 @@ fn resource_states(
 ) -> BTreeMap<ResourceName, State> {
     let configured = spec.group(name).map(|group| &*group.resources).unwrap_or_default();
     let Some(shown) = &group.resources else {
-        let of_group = state(group.state.as_deref(), &group.name, notes);
+        let of_group = parse_resource_state(group.state.as_deref(), &group.name, notes);
         return configured.iter().map(|resource| (resource.name.clone(), of_group)).collect();
     };
     let mut states = BTreeMap::new();
@@ -149,7 +149,10 @@ fn resource_states(
         let path = format!("{name}/{}", resource.name);
         match configured.iter().find(|known| known.name.as_str() == resource.name) {
             Some(known) => {
-                states.insert(known.name.clone(), state(resource.state.as_deref(), &path, notes));
+                states.insert(
+                    known.name.clone(),
+                    parse_resource_state(resource.state.as_deref(), &path, notes),
+                );
             }
             None => notes.push(format!("resource `{path}` is not in the file and is ignored")),
         }
@@ -159,19 +162,19 @@ fn resource_states(
 
 impl Snapshot {
     /// Builds the view at time `as_of_ms`, with a note for each value that could not be interpreted.
-    pub(super) fn view(&self, spec: &ClusterSpec, as_of_ms: u64) -> (View, Vec<String>) {
+    pub(super) fn to_view(&self, spec: &ClusterSpec, as_of_ms: u64) -> (View, Vec<String>) {
         let mut notes = Vec::new();
         let nodes = self.nodes.iter().map(|node| NodeView {
-            standing: standing(node, &mut notes),
+            standing: parse_node_state(node, &mut notes),
             not_ready: node
                 .not_ready
                 .iter()
                 .chain(&node.lowered)
-                .flat_map(|entry| not_ready(entry, spec))
+                .flat_map(|entry| to_planner_not_ready(entry, spec))
                 .collect(),
             attributes: node.attributes.clone(),
-            networks: networks(node),
-            ..NodeView::new(node.name.clone(), Standing::Up)
+            networks: node_addresses(node),
+            ..NodeView::new(node.name.clone(), NodeAvailability::Up)
         });
         let nodes = nodes.collect();
         let mut groups = BTreeMap::new();
@@ -182,21 +185,21 @@ impl Snapshot {
                 notes.push(what);
                 continue;
             };
-            groups.insert(name.clone(), self.group(group, &name, spec, as_of_ms, &mut notes));
+            groups.insert(name.clone(), self.group_view(group, &name, spec, as_of_ms, &mut notes));
         }
         let only_voter =
             self.nodes.iter().find(|node| node.voter && self.quorum.votes == 1).map(|node| node.name.clone());
-        (View { nodes, groups, only_voter, witness: self.witness(), ..View::default() }, notes)
+        (View { nodes, groups, only_voter, witness: self.witness_addresses(), ..View::default() }, notes)
     }
 
     /// Returns the witness's address by network, or an empty map unless the witness is up.
-    fn witness(&self) -> BTreeMap<String, IpAddr> {
+    fn witness_addresses(&self) -> BTreeMap<String, IpAddr> {
         let shown = self.quorum.witness.as_deref().filter(|shown| shown.contains(": up"));
         let endpoint = shown.and_then(|shown| shown.split_once(" at ")?.1.split_once(": ")?.0.parse().ok());
         endpoint.into_iter().map(|endpoint: SocketAddr| ("1".to_owned(), endpoint.ip())).collect()
     }
 
-    fn group(
+    fn group_view(
         &self,
         group: &Group,
         name: &GroupName,
@@ -210,11 +213,11 @@ impl Snapshot {
         let resources = resource_states(group, name, spec, notes);
         // A status of the first release names no roles: there the first owner is the primary.
         let has_primary = spec.group(name).is_some_and(GroupSpec::has_primaries)
-            && resources.values().all(|state| state.serves());
+            && resources.values().all(|state| state.is_serving());
         let copies = group.owner.iter().enumerate().map(|(index, owner)| {
             let primary =
                 has_primary && group.primaries.as_ref().map_or(index == 0, |all| all.contains(owner));
-            CopyView {
+            InstanceView {
                 node: owner.clone(),
                 owned: true,
                 takeover: self.takeover(owner, as_of_ms),
@@ -237,24 +240,24 @@ impl Snapshot {
     }
 }
 
-fn standing(node: &Node, notes: &mut Vec<String>) -> Standing {
+fn parse_node_state(node: &Node, notes: &mut Vec<String>) -> NodeAvailability {
     match node.state.as_deref() {
-        None | Some("up") => Standing::Up,
-        Some("down") => Standing::Down,
-        Some("joining") => Standing::Joining,
-        Some("paused") => Standing::Paused,
-        Some("draining") => Standing::Draining,
-        Some("maintenance") => Standing::Maintenance,
-        Some("isolated") => Standing::Isolated,
+        None | Some("up") => NodeAvailability::Up,
+        Some("down") => NodeAvailability::Down,
+        Some("joining") => NodeAvailability::Joining,
+        Some("paused") => NodeAvailability::Paused,
+        Some("draining") => NodeAvailability::Draining,
+        Some("maintenance") => NodeAvailability::Maintenance,
+        Some("isolated") => NodeAvailability::Isolated,
         Some(other) => {
             notes.push(format!("node {} has unknown state `{other}`; treating it as down", node.name));
-            Standing::Down
+            NodeAvailability::Down
         }
     }
 }
 
 /// Returns the node's addresses by network number. An address that cannot be parsed is skipped.
-fn networks(node: &Node) -> BTreeMap<String, IpAddr> {
+fn node_addresses(node: &Node) -> BTreeMap<String, IpAddr> {
     let address = |text: &str| {
         let endpoint = text.parse::<SocketAddr>().map(|endpoint| endpoint.ip());
         endpoint.ok().or_else(|| text.parse().ok())
@@ -266,7 +269,7 @@ fn networks(node: &Node) -> BTreeMap<String, IpAddr> {
 }
 
 /// Parses a resource state, including states that `status` may report in a future version.
-fn state(word: Option<&str>, what: &str, notes: &mut Vec<String>) -> State {
+fn parse_resource_state(word: Option<&str>, what: &str, notes: &mut Vec<String>) -> State {
     match word {
         None | Some("offline") => State::Offline,
         Some("online") => State::Online,
@@ -283,19 +286,20 @@ fn state(word: Option<&str>, what: &str, notes: &mut Vec<String>) -> State {
     }
 }
 
-fn degree(shown: api::Degree) -> Degree {
+fn to_planner_degree(shown: api::ReadinessLevel) -> Degree {
     match shown {
-        api::Degree::Lowered => Degree::Lowered,
-        api::Degree::NotReady => Degree::NotReady,
-        api::Degree::Unable => Degree::Unable,
+        api::ReadinessLevel::Lowered => Degree::Lowered,
+        api::ReadinessLevel::NotReady => Degree::NotReady,
+        api::ReadinessLevel::Unable => Degree::Unable,
     }
 }
 
 /// Converts a not-ready entry. The planner always needs `GROUP/RESOURCE`, but a status may omit the group.
-fn not_ready(entry: &Unready, spec: &ClusterSpec) -> Vec<NotReady> {
+fn to_planner_not_ready(entry: &NotReadyEntry, spec: &ClusterSpec) -> Vec<NotReady> {
     let Ok(kind) = entry.kind.parse::<model::TypeName>() else { return Vec::new() };
-    let degree = degree(entry.degree);
-    let not_ready_for = |resource| NotReady { kind: kind.clone(), resource, reason: entry.reason.clone(), degree };
+    let degree = to_planner_degree(entry.degree);
+    let not_ready_for =
+        |resource| NotReady { kind: kind.clone(), resource, reason: entry.reason.clone(), degree };
     let Some(name) = &entry.resource else { return vec![not_ready_for(None)] };
     if let Some(group) = &entry.group {
         return vec![not_ready_for(Some(format!("{group}/{name}")))];
@@ -304,6 +308,7 @@ fn not_ready(entry: &Unready, spec: &ClusterSpec) -> Vec<NotReady> {
         let path = |resource: &model::desired::ResourceSpec| format!("{}/{}", group.name, resource.name);
         group.resources.iter().map(move |resource| (resource, path(resource)))
     });
-    let matching = named.filter(|(resource, path)| resource.kind == kind && (resource.name.as_str() == name || path == name));
+    let matching = named
+        .filter(|(resource, path)| resource.kind == kind && (resource.name.as_str() == name || path == name));
     matching.map(|(_, path)| not_ready_for(Some(path))).collect()
 }

@@ -1,16 +1,16 @@
 //! Tests of planning from files, as text and as JSON. The golden files `tests/golden/plan_*` are 80 columns wide.
 
-use super::{Given, Question};
+use super::{Scenario, ScenarioOptions};
 use crate::args::{Cli, Command};
-use crate::commands::check::find;
-use crate::commands::plan::plans;
+use crate::commands::check::simulate_failures;
+use crate::commands::plan::compute_plans;
 use crate::exit::Exit;
-use crate::failure::Failure;
+use crate::failure::CliError;
 use crate::golden::check_screen;
 use crate::paint::paint;
 use crate::render;
 use clap::{CommandFactory, FromArgMatches};
-use planner::answer::{Answer, Explained};
+use planner::answer::{GroupExplanation, PlanOutput};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 
@@ -39,11 +39,11 @@ impl Fixture {
     }
 
     /// Loads the scenario for a command line, given without the leading `steadfast`.
-    fn ask(&self, line: &str) -> Result<Question, Failure> {
-        Question::read(&self.given(line).unwrap())
+    fn load(&self, line: &str) -> Result<Scenario, CliError> {
+        Scenario::from_files(&self.parse_options(line).unwrap())
     }
 
-    fn given(&self, line: &str) -> Result<Given, clap::Error> {
+    fn parse_options(&self, line: &str) -> Result<ScenarioOptions, clap::Error> {
         let here = |word: &str| match word.contains(".toml") || word.contains(".json") {
             true => self.dir.path().join(word).display().to_string(),
             false => word.to_owned(),
@@ -59,49 +59,51 @@ impl Fixture {
     }
 
     /// Returns the exit code and the message for a command line that is rejected.
-    fn refused(&self, line: &str) -> (Exit, String) {
-        let failure = self.ask(line).unwrap_err();
+    fn rejection(&self, line: &str) -> (Exit, String) {
+        let failure = self.load(line).unwrap_err();
         let prefix = format!("{}/", self.dir.path().display());
         (failure.exit(), paint(&failure.render(), false).replace(&prefix, ""))
     }
 }
 
-fn check_plan(name: &str, scenario: &Question) {
-    check_screen(name, &render::plan::plans(scenario, &plans(scenario), Some(80)));
+fn check_plan(name: &str, scenario: &Scenario) {
+    check_screen(name, &render::plan::plans(scenario, &compute_plans(scenario), Some(80)));
 }
 
 #[test]
-fn a_file_is_tried_before_there_is_a_cluster() {
+fn configuration_is_planned_without_cluster() {
     let fixture = Fixture::new();
-    check_plan("plan_first.txt", &fixture.ask("plan --file shop.toml --at-time 2026-11-22T14:00").unwrap());
+    check_plan("plan_first.txt", &fixture.load("plan --file shop.toml --at-time 2026-11-22T14:00").unwrap());
     let scenario = fixture
-        .ask("plan --file shop.toml --nodes n1,n2,n3,n4 --if node:n1=down --if type:dummy@n3=broken")
+        .load("plan --file shop.toml --nodes n1,n2,n3,n4 --if node:n1=down --if type:dummy@n3=broken")
         .unwrap();
-    assert_eq!(scenario.suppose.len(), 2);
-    let scenario = fixture.ask("plan --file shop.toml --if node:n1=down --at-time 2026-11-22T14:00").unwrap();
+    assert_eq!(scenario.hypotheses.len(), 2);
+    let scenario =
+        fixture.load("plan --file shop.toml --if node:n1=down --at-time 2026-11-22T14:00").unwrap();
     check_plan("plan_if.txt", &scenario);
 }
 
 #[test]
-fn a_case_is_replayed_from_what_status_printed() {
+fn saved_status_is_replayed() {
     let fixture = Fixture::new();
-    let scenario = fixture.ask("plan --file shop.toml --state status.json").unwrap();
+    let scenario = fixture.load("plan --file shop.toml --state status.json").unwrap();
     assert_eq!(scenario.view.now.unix_ms, 1_795_372_200_000, "as of the status");
     // The displayed hour is local time, so pass a local time to get the same output in every time zone.
     let line = "plan --file shop.toml --state status.json --at-time 2026-11-22T18:30";
-    check_plan("plan_state.txt", &fixture.ask(line).unwrap());
+    check_plan("plan_state.txt", &fixture.load(line).unwrap());
 }
 
 #[test]
-fn a_group_is_explained_with_every_node() {
+fn group_explanation_covers_every_node() {
     let fixture = Fixture::new();
     let scenario =
-        fixture.ask("explain web --file shop.toml --state status.json --at-time 2026-11-22T18:30").unwrap();
+        fixture.load("explain web --file shop.toml --state status.json --at-time 2026-11-22T18:30").unwrap();
     let plan = planner::plan(&scenario.spec, &scenario.view);
     let name = scenario.group("web").unwrap().name.clone();
     let report = planner::explain(&scenario.spec, &scenario.view, &name).unwrap();
-    check_screen("plan_explain.txt", &render::plan::explained(&scenario, &report, &plan, Some(80)));
-    let output = serde_json::to_value(Explained::new(scenario.group("web").unwrap(), &report, &plan)).unwrap();
+    check_screen("plan_explain.txt", &render::plan::group_explanation(&scenario, &report, &plan, Some(80)));
+    let output =
+        serde_json::to_value(GroupExplanation::new(scenario.group("web").unwrap(), &report, &plan)).unwrap();
     assert_eq!(output["group"], "web");
     assert_eq!(output["considered"].as_array().unwrap().len(), 3, "{output:#}");
     assert!(output["steps"].as_array().unwrap().iter().all(|step| step["group"] == "web"), "{output:#}");
@@ -113,18 +115,18 @@ fn a_group_is_explained_with_every_node() {
 }
 
 #[test]
-fn check_tells_every_failure_that_leaves_a_group_down() {
+fn check_reports_every_failure_that_leaves_group_down() {
     let fixture = Fixture::new();
-    let scenario = fixture.ask("check --file shop.toml --at-time 2026-11-22T14:00").unwrap().settled();
-    let found = find(&scenario, false, &mut |_, _| {});
+    let scenario = fixture.load("check --file shop.toml --at-time 2026-11-22T14:00").unwrap().into_settled();
+    let found = simulate_failures(&scenario, false, &mut |_, _| {});
     check_screen("check.txt", &render::check::check(&scenario, &found, Some(80)));
-    let found = find(&scenario, true, &mut |_, _| {});
+    let found = simulate_failures(&scenario, true, &mut |_, _| {});
     assert_eq!(found.pairs_tried, found.tried * (found.tried - 1) / 2);
     check_screen("check_pairs.txt", &render::check::check(&scenario, &found, Some(80)));
 }
 
 #[test]
-fn networks_of_a_status_are_let_fail_too() {
+fn check_simulates_network_failures_from_status() {
     let fixture = Fixture::new();
     let node = |name: &str, own: u8| {
         let on = |network: u8| json!({ "address": format!("10.{network}.0.{own}:7400"), "state": "up" });
@@ -137,23 +139,23 @@ fn networks_of_a_status_are_let_fail_too() {
     });
     fixture.write("networks.json", &status.to_string());
     let line = "check --file shop.toml --state networks.json --at-time 2026-11-22T14:00";
-    let scenario = fixture.ask(line).unwrap().settled();
-    let mut found = find(&scenario, false, &mut |_, _| {});
+    let scenario = fixture.load(line).unwrap().into_settled();
+    let mut found = simulate_failures(&scenario, false, &mut |_, _| {});
     found.losses.retain(|loss| loss.leaves.is_some());
     check_screen("check_networks.txt", &render::check::check(&scenario, &found, Some(80)));
-    let refused = fixture.refused("plan --file shop.toml --state networks.json --if network:3=down");
+    let refused = fixture.rejection("plan --file shop.toml --state networks.json --if network:3=down");
     assert!(refused.1.contains("there is no network `3`; there are: 1, 2"), "{}", refused.1);
     let scenario =
-        fixture.ask("plan --file shop.toml --state networks.json --if network:10.1.0.2=down").unwrap();
+        fixture.load("plan --file shop.toml --state networks.json --if network:10.1.0.2=down").unwrap();
     assert!(scenario.view.nodes.iter().all(|node| !node.networks.contains_key("2")));
 }
 
 #[test]
-fn the_json_of_a_plan_is_what_scripts_rely_on() {
+fn plan_json_has_stable_fields() {
     let fixture = Fixture::new();
-    let scenario = fixture.ask("plan --file shop.toml --nodes n1,n2,n3").unwrap();
-    let plans = plans(&scenario);
-    let output = serde_json::to_value(Answer::new(&scenario.spec, &plans).unwrap()).unwrap();
+    let scenario = fixture.load("plan --file shop.toml --nodes n1,n2,n3").unwrap();
+    let plans = compute_plans(&scenario);
+    let output = serde_json::to_value(PlanOutput::new(&scenario.spec, &plans).unwrap()).unwrap();
     let text = |value: &Value| value.is_string();
     for group in ["db", "web", "batch"] {
         let placed = &output["placement"][group];
@@ -192,28 +194,28 @@ type = "dummy"
 "#;
 
 #[test]
-fn a_primary_is_promoted_by_the_plan_after_the_first() {
+fn primary_is_promoted_in_second_plan() {
     let fixture = Fixture::new();
     fixture.write("pg.toml", REPLICATED);
-    let scenario = fixture.ask("plan --file pg.toml --nodes n1,n2,n3").unwrap();
+    let scenario = fixture.load("plan --file pg.toml --nodes n1,n2,n3").unwrap();
     check_plan("plan_primary.txt", &scenario);
-    let plans = plans(&scenario);
-    let output = serde_json::to_value(Answer::new(&scenario.spec, &plans).unwrap()).unwrap();
+    let plans = compute_plans(&scenario);
+    let output = serde_json::to_value(PlanOutput::new(&scenario.spec, &plans).unwrap()).unwrap();
     assert_eq!(output["placement"]["pg"]["role"], "replica");
     let last = output["then"].as_array().unwrap().last().unwrap();
     let roles = last["placement"]["pg"]["places"].as_array().unwrap().iter().map(|place| &place["role"]);
     assert_eq!(roles.collect::<Vec<_>>(), ["primary", "replica", "replica"], "{last:#}");
     assert_eq!(last["resources"]["app/d"]["node"], "n1");
-    let scenario = fixture.ask("plan --file pg.toml --nodes n1,n2,n3 --if node:n1=down").unwrap();
+    let scenario = fixture.load("plan --file pg.toml --nodes n1,n2,n3 --if node:n1=down").unwrap();
     check_plan("plan_primary_lost.txt", &scenario);
 }
 
 #[test]
-fn nowhere_is_null() {
+fn unplaced_group_has_null_node() {
     let fixture = Fixture::new();
-    let scenario = fixture.ask("plan --file shop.toml --nodes n1 --if node:n1=down").unwrap();
-    let plans = plans(&scenario);
-    let output = serde_json::to_value(Answer::new(&scenario.spec, &plans).unwrap()).unwrap();
+    let scenario = fixture.load("plan --file shop.toml --nodes n1 --if node:n1=down").unwrap();
+    let plans = compute_plans(&scenario);
+    let output = serde_json::to_value(PlanOutput::new(&scenario.spec, &plans).unwrap()).unwrap();
     let placed = &output["placement"]["web"];
     assert!(placed["node"].is_null() && placed["role"].is_null(), "{placed:#}");
     assert_eq!(placed["nodes"], json!([]));
@@ -221,19 +223,19 @@ fn nowhere_is_null() {
 }
 
 #[test]
-fn after_the_plan_nothing_would_change() {
+fn settled_cluster_has_empty_plan() {
     let fixture = Fixture::new();
-    let scenario = fixture.ask("plan --file shop.toml --at-time 2026-11-22T14:00").unwrap().settled();
-    let plans = plans(&scenario);
+    let scenario = fixture.load("plan --file shop.toml --at-time 2026-11-22T14:00").unwrap().into_settled();
+    let plans = compute_plans(&scenario);
     assert_eq!(plans[0].steps, []);
     let text = paint(&render::plan::plans(&scenario, &plans, Some(80)), false);
     assert!(text.ends_with("\nnothing would change: 3 groups stay\n"), "{text}");
 }
 
 #[test]
-fn what_does_not_exist_is_told_with_the_nearest_name() {
+fn unknown_names_get_suggestion() {
     let fixture = Fixture::new();
-    let rejection = |what: &str| fixture.refused(&format!("plan --file shop.toml --if {what}"));
+    let rejection = |what: &str| fixture.rejection(&format!("plan --file shop.toml --if {what}"));
     for (what, why) in [
         ("node:n9=down", "there is no node `n9`\n  did you mean `n1`?\n  nodes: n1, n2, n3\n"),
         ("resource:wbe/ip=failed", "no group `wbe`\n  did you mean `web`?\n  groups: db, web, batch\n"),
@@ -248,43 +250,46 @@ fn what_does_not_exist_is_told_with_the_nearest_name() {
 }
 
 #[test]
-fn contradictions_are_refused_before_anything_is_planned() {
+fn contradictory_options_are_rejected() {
     let fixture = Fixture::new();
     for (line, why) in [
         ("plan --file shop.toml --nodes n1,n2,n1", "`--nodes` names `n1` twice"),
         ("plan --file - --state -", "cannot both read standard input"),
         ("plan --file shop.toml --if node:n1=down --if node:n1=up", "conflicts with"),
     ] {
-        let (exit, text) = fixture.refused(line);
+        let (exit, text) = fixture.rejection(line);
         assert!(exit == Exit::Usage && text.contains(why), "{line}: {text}");
     }
     for line in ["plan --nodes n1", "check --state status.json"] {
-        let error = fixture.given(line).unwrap_err();
+        let error = fixture.parse_options(line).unwrap_err();
         assert!(error.exit_code() == 2 && error.to_string().contains("--file"), "{line}: {error}");
     }
     for line in ["--if node:n1=gone", "--at-time noon", "--nodes n1,", "--nodes n_1!"] {
-        let error = fixture.given(&format!("plan --file shop.toml {line}")).unwrap_err();
+        let error = fixture.parse_options(&format!("plan --file shop.toml {line}")).unwrap_err();
         assert_eq!(error.exit_code(), 2, "{line}: {error}");
     }
 }
 
 #[test]
-fn a_wrong_file_is_refused_with_its_places() {
+fn invalid_configuration_is_rejected_with_diagnostics() {
     let fixture = Fixture::new();
-    let (exit, text) = fixture.refused("plan --file none.toml");
-    assert!(exit == Exit::Failed && text.contains("cannot read the cluster configuration none.toml"), "{text}");
+    let (exit, text) = fixture.rejection("plan --file none.toml");
+    assert!(
+        exit == Exit::Failed && text.contains("cannot read the cluster configuration none.toml"),
+        "{text}"
+    );
     assert!(text.contains("next: steadfast export > FILE"), "{text}");
     fixture.write("bad.toml", &SHOP.replace("type = \"web-site\"", "type = \"web-sit\""));
-    let (exit, text) = fixture.refused("plan --file bad.toml");
+    let (exit, text) = fixture.rejection("plan --file bad.toml");
     assert_eq!(exit, Exit::Failed);
     assert!(text.contains("error: bad.toml:") && text.contains("nothing was planned"), "{text}");
     fixture.write("nodeless.toml", "[cluster]\nname = \"c\"\n[[group]]\nname = \"g\"\n");
-    let (exit, text) = fixture.refused("plan --file nodeless.toml");
+    let (exit, text) = fixture.rejection("plan --file nodeless.toml");
     assert!(exit == Exit::Usage && text.contains("--nodes n1,n2"), "{text}");
 }
 
 #[test]
-fn a_status_of_something_else_is_refused_and_an_incomplete_one_is_read() {
+fn invalid_status_is_rejected_and_partial_status_is_accepted() {
     let fixture = Fixture::new();
     for (text, why) in [
         ("", "wrong.json:1:0: EOF"),
@@ -296,24 +301,24 @@ fn a_status_of_something_else_is_refused_and_an_incomplete_one_is_read() {
         ("{\"nodes\":[]}", "the status has no nodes"),
     ] {
         fixture.write("wrong.json", text);
-        let (exit, message) = fixture.refused("plan --file shop.toml --state wrong.json");
+        let (exit, message) = fixture.rejection("plan --file shop.toml --state wrong.json");
         assert!(exit == Exit::Failed && message.contains(why), "{text}: {message}");
     }
     fixture.write("wrong.json", "{\"cluster\":\"other\",\"nodes\":[{\"name\":\"n1\"}]}");
-    let (exit, message) = fixture.refused("plan --file shop.toml --state wrong.json");
+    let (exit, message) = fixture.rejection("plan --file shop.toml --state wrong.json");
     assert!(exit == Exit::Failed && message.contains("this is cluster `other`"), "{message}");
     fixture.write(
         "bare.json",
         "{\"nodes\":[{\"name\":\"n1\",\"novelty\":[1]}],\"groups\":[{\"name\":\"old\"}]}",
     );
-    let scenario = fixture.ask("plan --file shop.toml --state bare.json --nodes n1,n2").unwrap();
+    let scenario = fixture.load("plan --file shop.toml --state bare.json --nodes n1,n2").unwrap();
     assert_eq!(scenario.view.nodes.len(), 2, "one node from the status and one from --nodes");
     assert!(scenario.remarks.contains("group `old` is not in the file"), "{}", scenario.remarks);
     assert!(scenario.remarks.contains("no node named `n3`"), "{}", scenario.remarks);
 }
 
 #[test]
-fn a_status_with_clones_and_a_witness_is_read() {
+fn status_with_clones_and_witness_is_parsed() {
     let fixture = Fixture::new();
     fixture.write("pg.toml", REPLICATED);
     let node = |name: &str| format!("{{\"name\":\"{name}\",\"networks\":[{{\"address\":\"10.0.0.1\"}}]}}");
@@ -324,34 +329,34 @@ fn a_status_with_clones_and_a_witness_is_read() {
         node("n2"),
     );
     fixture.write("clones.json", &status);
-    let scenario = fixture.ask("plan --file pg.toml --state clones.json").unwrap();
+    let scenario = fixture.load("plan --file pg.toml --state clones.json").unwrap();
     let copies = &scenario.view.groups.values().next().unwrap().copies;
     let roles: Vec<_> = copies.iter().map(|copy| (copy.node.as_str(), copy.primary)).collect();
     assert_eq!(roles, [("n2", true), ("n1", false)]);
     assert_eq!(scenario.view.witness["1"].to_string(), "10.0.0.9");
 
     fixture.write("clones.json", &status.replace("\"owner\"", "\"primaries\":[],\"owner\""));
-    let scenario = fixture.ask("plan --file pg.toml --state clones.json").unwrap();
+    let scenario = fixture.load("plan --file pg.toml --state clones.json").unwrap();
     assert!(scenario.view.groups.values().flat_map(|group| &group.copies).all(|copy| !copy.primary));
 }
 
 #[test]
-fn what_a_status_says_of_nodes_and_resources_is_what_is_planned_with() {
+fn node_and_resource_states_come_from_status() {
     let fixture = Fixture::new();
-    let scenario = fixture.ask("plan --file shop.toml --state status.json").unwrap();
+    let scenario = fixture.load("plan --file shop.toml --state status.json").unwrap();
     let node = |name: &str| scenario.view.nodes.iter().find(|node| node.name.as_str() == name).unwrap();
-    assert_eq!(node("n2").standing, planner::Standing::Down);
+    assert_eq!(node("n2").standing, planner::NodeAvailability::Down);
     assert_eq!(node("n3").not_ready[0].resource.as_deref(), Some("web/site"));
     let web = scenario.view.groups.iter().find(|(name, _)| name.as_str() == "web").unwrap().1;
     assert_eq!(web.copies[0].takeover, planner::Takeover::At(1_795_372_200_000 + 1_453));
     let unknown = STATUS.replacen("\"state\": \"up\"", "\"state\": \"resting\"", 1);
     fixture.write("newer.json", &unknown);
-    let scenario = fixture.ask("plan --file shop.toml --state newer.json").unwrap();
+    let scenario = fixture.load("plan --file shop.toml --state newer.json").unwrap();
     assert!(scenario.remarks.contains("unknown state `resting`; treating it as down"));
 }
 
 #[test]
-fn the_examples_of_the_documents_are_what_the_program_prints() {
+fn documented_examples_match_output() {
     let page =
         std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/planning.md"))
             .unwrap();

@@ -1,38 +1,45 @@
 //! Renders baselines.
 
-use super::{facts, wrap};
-use crate::paint::{Tone, clean, tone};
+use super::{labelled_lines, wrap};
+use crate::paint::{Tone, sanitize, tone};
 use crate::table::table;
-use api::{BaselineDiff, BaselineDraft, BaselineShown, BaselineSummary, ComponentChange};
+use api::{BaselineDiff, BaselineDraft, BaselineInfo, BaselineSummary, ComponentChange};
 
 /// The maximum number of changes listed. `--json` lists all of them.
 const CHANGES_MAX: usize = 40;
 
 /// Renders a baseline, with the number of files of each subject.
-pub(crate) fn show(baseline: &BaselineShown, width: Option<u16>) -> String {
+pub(crate) fn show(baseline: &BaselineInfo, width: Option<u16>) -> String {
     let summary = &baseline.summary;
     let mut lines = vec![
         ("baseline", summary.generation.to_string()),
-        ("created", clean(&format!("{} by {}", summary.made, summary.by))),
-        ("origin", clean(&summary.origin)),
-        ("signed by", clean(&summary.signers.join(", "))),
+        ("created", sanitize(&format!("{} by {}", summary.made, summary.by))),
+        ("origin", sanitize(&summary.origin)),
+        ("signed by", sanitize(&summary.signers.join(", "))),
         ("files", summary.files.to_string()),
     ];
-    lines.extend(summary.problem.iter().map(|problem| ("not used", tone(&clean(problem), Tone::Bad))));
-    lines.extend(summary.reason.iter().map(|reason| ("reason", clean(reason))));
-    lines.extend(summary.expires.iter().map(|at| ("downgrade until", clean(at))));
-    lines.extend(baseline.floors.iter().map(|rule| ("floor", clean(&format!("{} {}", rule.package, rule.version)))));
-    lines.extend(baseline.order.iter().map(|rule| ("order", clean(&format!("{} before {}", rule.first, rule.then)))));
+    lines.extend(summary.problem.iter().map(|problem| ("not used", tone(&sanitize(problem), Tone::Bad))));
+    lines.extend(summary.reason.iter().map(|reason| ("reason", sanitize(reason))));
+    lines.extend(summary.expires.iter().map(|at| ("downgrade until", sanitize(at))));
+    lines.extend(
+        baseline.floors.iter().map(|rule| ("floor", sanitize(&format!("{} {}", rule.package, rule.version)))),
+    );
+    lines.extend(
+        baseline
+            .order
+            .iter()
+            .map(|rule| ("order", sanitize(&format!("{} before {}", rule.first, rule.then)))),
+    );
     for waiver in &baseline.waivers {
         let on = waiver.node.as_ref().map(|node| format!(" on {node}")).unwrap_or_default();
         lines.push((
             "waived",
-            clean(&format!("{}{on} until {}: {}", waiver.path, waiver.until, waiver.reason)),
+            sanitize(&format!("{}{on} until {}: {}", waiver.path, waiver.until, waiver.reason)),
         ));
     }
-    let row = |subject: &api::SubjectShown| vec![clean(&subject.name), subject.files.len().to_string()];
+    let row = |subject: &api::SubjectInfo| vec![sanitize(&subject.name), subject.files.len().to_string()];
     let subjects = table(&["SUBJECT", "FILES"], baseline.subjects.iter().map(row).collect(), width);
-    format!("{}\n{subjects}", facts(&lines, width))
+    format!("{}\n{subjects}", labelled_lines(&lines, width))
 }
 
 /// Renders the retained baselines.
@@ -41,16 +48,26 @@ pub(crate) fn history(history: &[BaselineSummary], width: Option<u16>) -> String
         return "no baseline has been captured yet\n".to_owned();
     }
     let row = |summary: &BaselineSummary| {
-        let number = if summary.present { format!("{} *", summary.generation) } else { summary.generation.to_string() };
+        let number = if summary.present {
+            format!("{} *", summary.generation)
+        } else {
+            summary.generation.to_string()
+        };
         // Truncate to seconds; `--json` has the full timestamp.
         let made = summary.made.split('.').next().unwrap_or_default().replace('T', " ");
         // Origin, signers and reason share the last column, the only one with room for long text.
         let signed = match &summary.problem {
             Some(_) => tone("not signed by an authorized signer", Tone::Bad),
-            None => clean(&format!("signed by {}", summary.signers.join(", "))),
+            None => sanitize(&format!("signed by {}", summary.signers.join(", "))),
         };
-        let reason = summary.reason.as_ref().map(|reason| clean(&format!(": {reason}"))).unwrap_or_default();
-        vec![number, clean(&made), summary.files.to_string(), format!("{}, {signed}{reason}", clean(&summary.origin))]
+        let reason =
+            summary.reason.as_ref().map(|reason| sanitize(&format!(": {reason}"))).unwrap_or_default();
+        vec![
+            number,
+            sanitize(&made),
+            summary.files.to_string(),
+            format!("{}, {signed}{reason}", sanitize(&summary.origin)),
+        ]
     };
     table(&["BASELINE", "CREATED (UTC)", "FILES", "DETAILS"], history.iter().map(row).collect(), width)
 }
@@ -72,8 +89,8 @@ pub(crate) fn draft(draft: &BaselineDraft, width: Option<u16>) -> String {
         (_, false) => changes(&draft.changes, width),
     };
     if !draft.lowered.is_empty() {
-        let line = format!("downgrades: {}", clean(&draft.lowered.join(", ")));
-        text.push_str(&format!("{}\n", wrap(&tone(&line, Tone::Doubt), width, 2)));
+        let line = format!("downgrades: {}", sanitize(&draft.lowered.join(", ")));
+        text.push_str(&format!("{}\n", wrap(&tone(&line, Tone::Warning), width, 2)));
     }
     text
 }
@@ -82,11 +99,16 @@ pub(crate) fn draft(draft: &BaselineDraft, width: Option<u16>) -> String {
 fn changes(changes: &[ComponentChange], width: Option<u16>) -> String {
     let line = |change: &ComponentChange| {
         let direction = match change.direction.as_str() {
-            "newer" | "added" => clean(&change.direction),
-            _ => tone(&clean(&change.direction), Tone::Doubt),
+            "newer" | "added" => sanitize(&change.direction),
+            _ => tone(&sanitize(&change.direction), Tone::Warning),
         };
         let arrow = if change.from.is_empty() || change.to.is_empty() { "" } else { " -> " };
-        let line = format!("{} {direction}: {}{arrow}{}", clean(&change.path), clean(&change.from), clean(&change.to));
+        let line = format!(
+            "{} {direction}: {}{arrow}{}",
+            sanitize(&change.path),
+            sanitize(&change.from),
+            sanitize(&change.to)
+        );
         format!("{}\n", wrap(&line, width, 2))
     };
     let mut text: String = changes.iter().take(CHANGES_MAX).map(line).collect();

@@ -1,7 +1,7 @@
 //! Renders bundles.
 
-use super::facts;
-use crate::paint::clean;
+use super::labelled_lines;
+use crate::paint::sanitize;
 use crate::table::table;
 use model::stored::{Bundle, Content};
 
@@ -9,8 +9,8 @@ use model::stored::{Bundle, Content};
 pub(crate) fn show(bundle: &Bundle, signers: &[String], width: Option<u16>) -> String {
     let cluster = bundle.cluster.map_or_else(|| "any".to_owned(), |id| id.to_string());
     let mut lines = vec![
-        ("bundle", format!("{} {}", clean(&bundle.name), clean(&bundle.version))),
-        ("reason", clean(&bundle.reason)),
+        ("bundle", format!("{} {}", sanitize(&bundle.name), sanitize(&bundle.version))),
+        ("reason", sanitize(&bundle.reason)),
         ("created", bundle.made.to_string()),
         ("cluster", cluster),
         ("signed by", format!("{} (not verified)", signers.join(", "))),
@@ -19,33 +19,37 @@ pub(crate) fn show(bundle: &Bundle, signers: &[String], width: Option<u16>) -> S
         lines.push(("requires", format!("baseline {} or later", bundle.requires)));
     }
     let floor = |(package, floor): (&String, &model::stored::Floor)| {
-        ("floor", format!("{} {}", clean(package), clean(&floor.version)))
+        ("floor", format!("{} {}", sanitize(package), sanitize(&floor.version)))
     };
     lines.extend(bundle.floors.iter().map(floor));
     lines.extend(
         bundle
             .order
             .iter()
-            .map(|rule| ("order", format!("{} before {}", clean(&rule.first), clean(&rule.then)))),
+            .map(|rule| ("order", format!("{} before {}", sanitize(&rule.first), sanitize(&rule.then)))),
     );
-    lines.extend(bundle.lowers.iter().map(|what| ("downgrades", clean(what))));
+    lines.extend(bundle.lowers.iter().map(|what| ("downgrades", sanitize(what))));
     let packages = bundle.packages.iter().map(|entry| {
         let package = &entry.package;
-        vec![format!("package {}", clean(&package.name)), clean(&package.version), entry.size.to_string()]
+        vec![
+            format!("package {}", sanitize(&package.name)),
+            sanitize(&package.version),
+            entry.size.to_string(),
+        ]
     });
     let files = bundle.files.iter().map(|(path, file)| match &file.content {
         Content::Link(target) => {
-            vec![clean(&path.to_string()), format!("link to {}", clean(target)), "-".to_owned()]
+            vec![sanitize(&path.to_string()), format!("link to {}", sanitize(target)), "-".to_owned()]
         }
         Content::Blake3(hash) => {
             let hash = hash.to_string();
             vec![
-                clean(&path.to_string()),
+                sanitize(&path.to_string()),
                 format!("{:04o} {}", file.mode, &hash[..12]),
                 file.size.to_string(),
             ]
         }
     });
     let rows = packages.chain(files).collect();
-    format!("{}\n{}", facts(&lines, width), table(&["CONTENT", "DETAILS", "BYTES"], rows, width))
+    format!("{}\n{}", labelled_lines(&lines, width), table(&["CONTENT", "DETAILS", "BYTES"], rows, width))
 }

@@ -1,53 +1,55 @@
 //! The output of `check`: the groups that would be down, and after which failure.
 
-use super::{facts, plan::premises, wrap};
-use crate::offline::Question;
-use crate::paint::{Tone, clean, tone};
-use planner::foresight::{Loss, Lost};
+use super::{labelled_lines, plan::input_summary, wrap};
+use crate::offline::Scenario;
+use crate::paint::{Tone, sanitize, tone};
+use planner::foresight::{AffectedGroup, FailureLoss};
 use planner::hypothesis::Hypothesis;
 use planner::resilience::CheckResult;
 
 /// Renders the result of a check.
-pub(crate) fn check(scenario: &Question, found: &CheckResult, width: Option<u16>) -> String {
-    let mut blocks = vec![facts(&premises(scenario), width)];
+pub(crate) fn check(scenario: &Scenario, found: &CheckResult, width: Option<u16>) -> String {
+    let mut blocks = vec![labelled_lines(&input_summary(scenario), width)];
     if !found.down_already.is_empty() {
         let head = tone("without any failure:", Tone::Strong);
-        blocks.push(format!("{head}\n{}", lost(&found.down_already, "is down", width)));
+        blocks.push(format!("{head}\n{}", render_lost_groups(&found.down_already, "is down", width)));
     }
-    blocks.extend(found.losses.iter().map(|loss| one(loss, width)));
-    blocks.extend(found.domain_losses.iter().map(|loss| one(loss, width)));
+    blocks.extend(found.losses.iter().map(|loss| render_loss(loss, width)));
+    blocks.extend(found.domain_losses.iter().map(|loss| render_loss(loss, width)));
     blocks.push(format!("{}\n{}", wrap(&summary(found), width, 0), domain_summary(found)));
     blocks.join("\n")
 }
 
 /// Renders one failure, with the groups that would be down or unreachable after it.
-fn one(loss: &Loss, width: Option<u16>) -> String {
-    let failures = loss.failures.iter().map(|failure| in_words(failure)).collect::<Vec<_>>();
+fn render_loss(loss: &FailureLoss, width: Option<u16>) -> String {
+    let failures = loss.failures.iter().map(|failure| describe_failure(failure)).collect::<Vec<_>>();
     let head = tone(&format!("if {}:", failures.join(", and ")), Tone::Strong);
-    let leaves = loss.leaves.iter().map(|leaves| format!("  {}\n", wrap(&clean(leaves), width, 2)));
-    let down = lost(&loss.down, "would be down", width);
-    let unreachable = lost(&loss.unreachable, "would be unreachable", width);
+    let leaves = loss.leaves.iter().map(|leaves| format!("  {}\n", wrap(&sanitize(leaves), width, 2)));
+    let down = render_lost_groups(&loss.down, "would be down", width);
+    let unreachable = render_lost_groups(&loss.unreachable, "would be unreachable", width);
     format!("{}\n{}{down}{unreachable}", wrap(&head, width, 0), leaves.collect::<String>())
 }
 
-fn lost(groups: &[Lost], predicate: &str, width: Option<u16>) -> String {
-    let line = |lost: &Lost| {
-        let group = tone(&format!("{} {predicate}:", clean(lost.group.as_str())), Tone::Bad);
-        format!("  {}\n", wrap(&format!("{group} {}", clean(&lost.reason)), width, 4))
+fn render_lost_groups(groups: &[AffectedGroup], predicate: &str, width: Option<u16>) -> String {
+    let line = |lost: &AffectedGroup| {
+        let group = tone(&format!("{} {predicate}:", sanitize(lost.group.as_str())), Tone::Bad);
+        format!("  {}\n", wrap(&format!("{group} {}", sanitize(&lost.reason)), width, 4))
     };
     groups.iter().map(line).collect()
 }
 
-fn in_words(failure: &str) -> String {
+fn describe_failure(failure: &str) -> String {
     let text = match failure.parse() {
         Ok(Hypothesis::Node(node, _)) => format!("{node} is lost"),
-        Ok(Hypothesis::Resource(Some(group), name)) => format!("{group}/{name} fails permanently on its node"),
+        Ok(Hypothesis::Resource(Some(group), name)) => {
+            format!("{group}/{name} fails permanently on its node")
+        }
         Ok(Hypothesis::Type(kind, node)) => format!("{node} cannot run {kind} resources"),
         Ok(Hypothesis::Network(name)) => format!("network {name} is lost"),
         Ok(Hypothesis::Domain(name)) => format!("failure domain {name} is lost"),
         Ok(Hypothesis::Resource(None, _)) | Err(_) => failure.to_owned(),
     };
-    clean(&text)
+    sanitize(&text)
 }
 
 fn domain_summary(found: &CheckResult) -> String {
@@ -55,12 +57,15 @@ fn domain_summary(found: &CheckResult) -> String {
     match (found.domains_tried, found.domain_losses.len()) {
         (0, _) => String::new(),
         (tried, 0) => format!("{tried} failure domain{plural} checked: none would leave a group down\n"),
-        (tried, fatal) => format!("{tried} failure domain{plural} checked: {fatal} would leave a group down\n"),
+        (tried, fatal) => {
+            format!("{tried} failure domain{plural} checked: {fatal} would leave a group down\n")
+        }
     }
 }
 
 fn summary(found: &CheckResult) -> String {
-    let losses_with = |failure_count: usize| found.losses.iter().filter(move |loss| loss.failures.len() == failure_count);
+    let losses_with =
+        |failure_count: usize| found.losses.iter().filter(move |loss| loss.failures.len() == failure_count);
     let losses = |failure_count| losses_with(failure_count).filter(|loss| !loss.down.is_empty()).count();
     let describe = |tried: usize, lost: usize, what: &str| {
         let s = if tried == 1 { "" } else { "s" };

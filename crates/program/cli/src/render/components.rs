@@ -1,9 +1,9 @@
 //! Renders components.
 
-use super::{facts, wrap};
-use crate::paint::{Tone, clean, tone};
+use super::{labelled_lines, wrap};
+use crate::paint::{Tone, sanitize, tone};
 use crate::table::table;
-use api::{ComponentShown, Components, NodeComponents};
+use api::{ComponentInfo, Components, NodeComponents};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,31 +12,35 @@ pub(crate) fn scan(found: &Components, width: Option<u16>) -> String {
     let mut rows = Vec::new();
     let mut problems = String::new();
     for node in &found.nodes {
-        let state: BTreeMap<&str, &ComponentShown> =
+        let state: BTreeMap<&str, &ComponentInfo> =
             node.components.iter().map(|component| (component.path.as_str(), component)).collect();
         for subject in &node.subjects {
-            let components: Vec<&&ComponentShown> =
+            let components: Vec<&&ComponentInfo> =
                 subject.files.iter().filter_map(|file| state.get(file.path.as_str())).collect();
-            let packages: BTreeSet<&String> = components.iter().filter_map(|component| component.package.as_ref()).collect();
-            let differ =
-                components.iter().filter(|component| !matches!(component.state.as_str(), "validated" | "unvalidated")).count();
+            let packages: BTreeSet<&String> =
+                components.iter().filter_map(|component| component.package.as_ref()).collect();
+            let differ = components
+                .iter()
+                .filter(|component| !matches!(component.state.as_str(), "validated" | "unvalidated"))
+                .count();
             rows.push(vec![
-                clean(&node.node),
-                clean(&subject.name),
+                sanitize(&node.node),
+                sanitize(&subject.name),
                 subject.resources.len().to_string(),
                 subject.files.len().to_string(),
                 packages.len().to_string(),
                 if differ == 0 { "-".to_owned() } else { tone(&differ.to_string(), Tone::Bad) },
             ]);
             for problem in &subject.problems {
-                let line = format!("{} {}: {}", clean(&node.node), clean(&subject.name), clean(problem));
+                let line =
+                    format!("{} {}: {}", sanitize(&node.node), sanitize(&subject.name), sanitize(problem));
                 problems.push_str(&format!("{}\n", wrap(&line, width, 2)));
             }
         }
         for error in &node.troubles {
             problems.push_str(&format!(
                 "{}\n",
-                wrap(&format!("{}: {}", clean(&node.node), clean(error)), width, 2)
+                wrap(&format!("{}: {}", sanitize(&node.node), sanitize(error)), width, 2)
             ));
         }
     }
@@ -50,43 +54,53 @@ pub(crate) fn scan(found: &Components, width: Option<u16>) -> String {
 
 /// Renders all components, one per row.
 pub(crate) fn list(found: &Components, width: Option<u16>) -> String {
-    let row = |node: &NodeComponents, component: &ComponentShown| {
+    let row = |node: &NodeComponents, component: &ComponentInfo| {
         let package = match (&component.package, &component.version) {
-            (Some(package), Some(version)) => clean(&format!("{package} {version}")),
+            (Some(package), Some(version)) => sanitize(&format!("{package} {version}")),
             _ => "-".to_owned(),
         };
-        vec![clean(&node.node), clean(&component.path), state(&component.state), package]
+        vec![
+            sanitize(&node.node),
+            sanitize(&component.path),
+            colour_component_state(&component.state),
+            package,
+        ]
     };
-    let rows: Vec<Vec<String>> =
-        found.nodes.iter().flat_map(|node| node.components.iter().map(move |component| row(node, component))).collect();
+    let rows: Vec<Vec<String>> = found
+        .nodes
+        .iter()
+        .flat_map(|node| node.components.iter().map(move |component| row(node, component)))
+        .collect();
     if rows.is_empty() {
         return "no resource depends on any file\n".to_owned();
     }
     table(&["NODE", "PATH", "STATE", "PACKAGE"], rows, width)
 }
 
-fn state(state: &str) -> String {
+fn colour_component_state(state: &str) -> String {
     match state {
         "validated" => tone(state, Tone::Good),
         "unvalidated" => tone(state, Tone::Faint),
-        "newer" | "installing" | "permission-changed" | "out-of-order" => tone(&clean(state), Tone::Doubt),
-        _ => tone(&clean(state), Tone::Bad),
+        "newer" | "installing" | "permission-changed" | "out-of-order" => {
+            tone(&sanitize(state), Tone::Warning)
+        }
+        _ => tone(&sanitize(state), Tone::Bad),
     }
 }
 
 /// The state of one component on one node.
 #[derive(Debug, Serialize)]
-pub(crate) struct OnNode {
+pub(crate) struct ComponentOnNode {
     node: String,
     #[serde(flatten)]
-    component: ComponentShown,
+    component: ComponentInfo,
     finding: Option<String>,
     resources: BTreeSet<String>,
     why: BTreeSet<String>,
 }
 
 /// Collects the state of the component at `path` on each node.
-pub(crate) fn of_path(found: &Components, path: &str) -> Vec<OnNode> {
+pub(crate) fn collect_component(found: &Components, path: &str) -> Vec<ComponentOnNode> {
     let on_node = |node: &NodeComponents| {
         let component = node.components.iter().find(|component| component.path == path)?.clone();
         let subjects = node
@@ -98,34 +112,39 @@ pub(crate) fn of_path(found: &Components, path: &str) -> Vec<OnNode> {
             resources.extend(subject.resources.iter().cloned());
             why.insert(format!("{}: {}", subject.name, file.why));
         }
-        let finding = node.findings.iter().find(|finding| finding.what == path).map(|finding| finding.text.clone());
-        Some(OnNode { node: node.node.clone(), component, finding, resources, why })
+        let finding =
+            node.findings.iter().find(|finding| finding.what == path).map(|finding| finding.text.clone());
+        Some(ComponentOnNode { node: node.node.clone(), component, finding, resources, why })
     };
     found.nodes.iter().filter_map(on_node).collect()
 }
 
 /// Renders the state of the component at `path` on each node.
 pub(crate) fn show(found: &Components, path: &str, width: Option<u16>) -> String {
-    let blocks = of_path(found, path).into_iter().map(|entry| {
+    let blocks = collect_component(found, path).into_iter().map(|entry| {
         let component = &entry.component;
-        let mut lines = vec![("node", clean(&entry.node)), ("state", state(&component.state))];
+        let mut lines =
+            vec![("node", sanitize(&entry.node)), ("state", colour_component_state(&component.state))];
         if let (Some(package), Some(version)) = (&component.package, &component.version) {
-            lines.push(("package", clean(&format!("{package} {version}"))));
+            lines.push(("package", sanitize(&format!("{package} {version}"))));
         }
         if component.content.is_empty() {
             lines.push(("content", "missing".to_owned()));
         } else {
-            lines.push(("content", clean(&component.content)));
-            lines.push(("access", format!("mode {}, owner {}:{}", clean(&component.mode), component.uid, component.gid)));
+            lines.push(("content", sanitize(&component.content)));
+            lines.push((
+                "access",
+                format!("mode {}, owner {}:{}", sanitize(&component.mode), component.uid, component.gid),
+            ));
         }
-        lines.extend(entry.finding.iter().map(|text| ("difference", tone(&clean(text), Tone::Bad))));
-        let resources: Vec<String> = entry.resources.iter().map(|component| clean(component)).collect();
+        lines.extend(entry.finding.iter().map(|text| ("difference", tone(&sanitize(text), Tone::Bad))));
+        let resources: Vec<String> = entry.resources.iter().map(|component| sanitize(component)).collect();
         let resources = if resources.is_empty() { "none".to_owned() } else { resources.join(", ") };
         lines.push(("resources", resources));
-        lines.extend(entry.why.iter().map(|why| ("needed for", clean(why))));
-        facts(&lines, width)
+        lines.extend(entry.why.iter().map(|why| ("needed for", sanitize(why))));
+        labelled_lines(&lines, width)
     });
-    format!("{}\n{}", tone(&clean(path), Tone::Strong), blocks.collect::<Vec<_>>().join("\n"))
+    format!("{}\n{}", tone(&sanitize(path), Tone::Strong), blocks.collect::<Vec<_>>().join("\n"))
 }
 
 /// Renders each node's differences from the baseline.
@@ -134,18 +153,21 @@ pub(crate) fn findings(found: &Components, width: Option<u16>) -> String {
     let mut text = String::new();
     for node in &found.nodes {
         if node.differ == 0 {
-            text.push_str(&format!("{}: matches baseline {generation}\n", clean(&node.node)));
+            text.push_str(&format!("{}: matches baseline {generation}\n", sanitize(&node.node)));
             continue;
         }
         let waits = if node.maintenance { "; the node runs no groups until it matches" } else { "" };
-        let differ =
-            if node.differ == 1 { "1 file differs".to_owned() } else { format!("{} files differ", node.differ) };
-        let head = format!("{}: {differ} from baseline {generation}{waits}", clean(&node.node));
+        let differ = if node.differ == 1 {
+            "1 file differs".to_owned()
+        } else {
+            format!("{} files differ", node.differ)
+        };
+        let head = format!("{}: {differ} from baseline {generation}{waits}", sanitize(&node.node));
         text.push_str(&format!("{}\n", tone(&head, Tone::Bad)));
         for finding in &node.findings {
             text.push_str(&format!(
                 "  {}\n",
-                wrap(&clean(&finding.text), width.map(|width| width.saturating_sub(2)), 4)
+                wrap(&sanitize(&finding.text), width.map(|width| width.saturating_sub(2)), 4)
             ));
         }
         let more = node.differ.saturating_sub(node.findings.len() as u64);
@@ -160,19 +182,21 @@ pub(crate) fn findings(found: &Components, width: Option<u16>) -> String {
 #[derive(Debug, Serialize)]
 pub(crate) struct Difference {
     path: String,
-    one: Option<ComponentShown>,
-    other: Option<ComponentShown>,
+    one: Option<ComponentInfo>,
+    other: Option<ComponentInfo>,
 }
 
 /// Compares the content, mode and ownership of the components of two nodes.
-pub(crate) fn between(one: &NodeComponents, other: &NodeComponents) -> Vec<Difference> {
-    let all = |node: &NodeComponents| -> BTreeMap<String, ComponentShown> {
+pub(crate) fn compare_nodes(one: &NodeComponents, other: &NodeComponents) -> Vec<Difference> {
+    let all = |node: &NodeComponents| -> BTreeMap<String, ComponentInfo> {
         let there = node.components.iter().filter(|component| !component.content.is_empty());
         there.map(|component| (component.path.clone(), component.clone())).collect()
     };
     let (mut one, mut other) = (all(one), all(other));
     let paths: BTreeSet<String> = one.keys().chain(other.keys()).cloned().collect();
-    let key = |component: &ComponentShown| (component.content.clone(), component.mode.clone(), component.uid, component.gid);
+    let key = |component: &ComponentInfo| {
+        (component.content.clone(), component.mode.clone(), component.uid, component.gid)
+    };
     let differ = |path: String| {
         let (one, other) = (one.remove(&path), other.remove(&path));
         let same = one.as_ref().map(key) == other.as_ref().map(key);
@@ -188,24 +212,28 @@ pub(crate) fn differences(
     differences: &[Difference],
     width: Option<u16>,
 ) -> String {
-    let (one, other) = (clean(&one.node), clean(&other.node));
+    let (one, other) = (sanitize(&one.node), sanitize(&other.node));
     if differences.is_empty() {
         return format!("{one} and {other} have the same components\n");
     }
-    let describe = |component: &Option<ComponentShown>| match component {
+    let describe = |component: &Option<ComponentInfo>| match component {
         None => "no such file".to_owned(),
         Some(component) => {
-            let content: String =
-                component.content.chars().take(if component.content.starts_with("->") { 60 } else { 12 }).collect();
+            let content: String = component
+                .content
+                .chars()
+                .take(if component.content.starts_with("->") { 60 } else { 12 })
+                .collect();
             match &component.version {
-                Some(version) => clean(&format!("{version} ({content}, {})", component.mode)),
-                None => clean(&format!("{content}, {}", component.mode)),
+                Some(version) => sanitize(&format!("{version} ({content}, {})", component.mode)),
+                None => sanitize(&format!("{content}, {}", component.mode)),
             }
         }
     };
     let line = |difference: &Difference| {
-        let has = format!("{one} has {}, {other} has {}", describe(&difference.one), describe(&difference.other));
-        format!("{}\n", wrap(&format!("{}: {has}", clean(&difference.path)), width, 2))
+        let has =
+            format!("{one} has {}, {other} has {}", describe(&difference.one), describe(&difference.other));
+        format!("{}\n", wrap(&format!("{}: {has}", sanitize(&difference.path)), width, 2))
     };
     differences.iter().map(line).collect()
 }

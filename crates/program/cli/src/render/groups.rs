@@ -1,57 +1,57 @@
 //! Renders groups and resources.
 
-use super::{facts, lapse, or_dash, protection, state, wrap};
-use crate::commands::resource::Placed;
-use crate::paint::{Tone, clean, tone};
+use super::{colour_state, format_duration, labelled_lines, or_dash, protection, wrap};
+use crate::commands::resource::ResourceEntry;
+use crate::paint::{Tone, sanitize, tone};
 use crate::table::table;
-use api::{GroupShown, ResourceShown};
+use api::{GroupStatus, ResourceStatus};
 
 /// Renders the groups, one per row.
-pub(crate) fn list(groups: &[GroupShown], width: Option<u16>) -> String {
+pub(crate) fn list(groups: &[GroupStatus], width: Option<u16>) -> String {
     if groups.is_empty() {
         return "no groups\n".to_owned();
     }
-    let row = |group: &GroupShown| {
+    let row = |group: &GroupStatus| {
         let resources = group.resources.len().to_string();
         let owner = or_dash(owners_with_roles(group).as_deref());
         let reason = group.degraded.as_ref().unwrap_or(&group.reason);
-        vec![clean(&group.name), group_state(group), owner, resources, clean(reason)]
+        vec![sanitize(&group.name), group_state(group), owner, resources, sanitize(reason)]
     };
     table(&["GROUP", "STATE", "OWNER", "RESOURCES", "REASON"], groups.iter().map(row).collect(), width)
 }
 
-fn group_state(group: &GroupShown) -> String {
+fn group_state(group: &GroupStatus) -> String {
     match group.degraded {
-        Some(_) if group.state == "online" => tone("degraded", Tone::Doubt),
-        _ => state(&group.state),
+        Some(_) if group.state == "online" => tone("degraded", Tone::Warning),
+        _ => colour_state(&group.state),
     }
 }
 
 /// Renders the details of one group.
-pub(crate) fn show(group: &GroupShown, width: Option<u16>) -> String {
+pub(crate) fn show(group: &GroupStatus, width: Option<u16>) -> String {
     let mut lines = vec![
-        ("group", clean(&group.name)),
-        ("state", state(&group.state)),
+        ("group", sanitize(&group.name)),
+        ("state", colour_state(&group.state)),
         ("owner", or_dash(owners_with_roles(group).as_deref())),
         ("generation", group.generation.to_string()),
-        ("reason", clean(&group.reason)),
+        ("reason", sanitize(&group.reason)),
     ];
     if let Some(reason) = &group.degraded {
-        lines.push(("degraded", tone(&clean(reason), Tone::Doubt)));
+        lines.push(("degraded", tone(&sanitize(reason), Tone::Warning)));
     }
     if let Some(guard) = &group.protected_by {
-        lines.push(("protected by", clean(guard)));
+        lines.push(("protected by", sanitize(guard)));
     }
     if let Some(ms) = group.takeover_bound_ms {
-        lines.push(("takeover", format!("within {}", lapse(ms))));
+        lines.push(("takeover", format!("within {}", format_duration(ms))));
     }
-    let mut text = facts(&lines, width);
+    let mut text = labelled_lines(&lines, width);
     text.push_str(&takeover(group, width));
     text.push_str(&forecast(group, width));
     if !group.resources.is_empty() {
-        let row = |resource: &ResourceShown| {
+        let row = |resource: &ResourceStatus| {
             let reason = or_dash(resource.reason.as_deref());
-            vec![clean(&resource.name), clean(&resource.kind), state(&resource.state), reason]
+            vec![sanitize(&resource.name), sanitize(&resource.kind), colour_state(&resource.state), reason]
         };
         let rows = group.resources.iter().map(row).collect();
         text.push('\n');
@@ -61,50 +61,50 @@ pub(crate) fn show(group: &GroupShown, width: Option<u16>) -> String {
 }
 
 /// Renders the group's forecast as a paragraph; empty if the group is not running.
-pub(crate) fn forecast(group: &GroupShown, width: Option<u16>) -> String {
+pub(crate) fn forecast(group: &GroupStatus, width: Option<u16>) -> String {
     let details = group.protection.as_ref().map(|forecast| protection::details(&group.name, forecast, width));
     details.filter(|text| !text.is_empty()).map(|text| format!("\n{text}")).unwrap_or_default()
 }
 
 /// Renders the breakdown of the takeover delay, preserving its indentation.
-pub(crate) fn takeover(group: &GroupShown, width: Option<u16>) -> String {
+pub(crate) fn takeover(group: &GroupStatus, width: Option<u16>) -> String {
     let lines = group.takeover.iter().flat_map(|text| text.lines());
     lines.fold(String::new(), |mut text, line| {
         let depth = line.len() - line.trim_start().len();
         text.push_str(&" ".repeat(depth));
-        text.push_str(&wrap(&clean(line.trim_start()), width, depth + 2));
+        text.push_str(&wrap(&sanitize(line.trim_start()), width, depth + 2));
         text.push('\n');
         text
     })
 }
 
 /// Renders the resources of all groups, one per row.
-pub(crate) fn resources(all: &[Placed<'_>], width: Option<u16>) -> String {
+pub(crate) fn resources(all: &[ResourceEntry<'_>], width: Option<u16>) -> String {
     if all.is_empty() {
         return "no resources\n".to_owned();
     }
-    let row = |entry: &Placed<'_>| {
-        let ResourceShown { name, kind, state: word, .. } = entry.resource;
-        vec![clean(entry.group), clean(name), clean(kind), state(word), or_dash(entry.owner)]
+    let row = |entry: &ResourceEntry<'_>| {
+        let ResourceStatus { name, kind, state: word, .. } = entry.resource;
+        vec![sanitize(entry.group), sanitize(name), sanitize(kind), colour_state(word), or_dash(entry.owner)]
     };
     table(&["GROUP", "RESOURCE", "TYPE", "STATE", "OWNER"], all.iter().map(row).collect(), width)
 }
 
 /// Renders the details of one resource.
-pub(crate) fn resource(entry: &Placed<'_>, width: Option<u16>) -> String {
+pub(crate) fn resource(entry: &ResourceEntry<'_>, width: Option<u16>) -> String {
     let lines = [
-        ("resource", clean(&entry.resource.name)),
-        ("type", clean(&entry.resource.kind)),
-        ("state", state(&entry.resource.state)),
-        ("group", clean(entry.group)),
+        ("resource", sanitize(&entry.resource.name)),
+        ("type", sanitize(&entry.resource.kind)),
+        ("state", colour_state(&entry.resource.state)),
+        ("group", sanitize(entry.group)),
         ("owner", or_dash(entry.owner)),
         ("reason", or_dash(entry.resource.reason.as_deref())),
     ];
-    facts(&lines, width)
+    labelled_lines(&lines, width)
 }
 
 /// Formats the owners: `n1`, or `n2 (primary), n1` for a clone with roles.
-pub(crate) fn owners_with_roles(group: &GroupShown) -> Option<String> {
+pub(crate) fn owners_with_roles(group: &GroupStatus) -> Option<String> {
     let with_role = |node: &str| match group.primaries.iter().flatten().any(|primary| primary == node) {
         true => format!("{node} (primary)"),
         false => node.to_owned(),
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn how_long_a_takeover_waits_keeps_its_steps_on_a_narrow_terminal() {
+    fn takeover_breakdown_keeps_indentation_when_wrapped() {
         let mut group = samples::three_nodes().groups.remove(0);
         group.takeover =
             Some("after 1.4s\n  ip: the kernel closes its gate\n    shorter with a fence".to_owned());

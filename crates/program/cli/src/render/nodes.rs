@@ -1,22 +1,23 @@
 //! Renders nodes.
 
-use super::{ago, facts, lapse, or_dash, state, word};
-use crate::paint::clean;
+use super::{colour_state, format_age, format_duration, json_name, labelled_lines, or_dash};
+use crate::paint::sanitize;
 use crate::table::table;
-use api::{NetworkShown, NodeShown};
+use api::{NetworkStatus, NodeStatus};
 
 /// Renders the nodes, one per row. `here` is the connected node, which only `status` knows. Without it
 /// (`node list`), a version column is added.
-pub(crate) fn list(nodes: &[NodeShown], here: Option<&str>, width: Option<u16>) -> String {
-    let row = |node: &NodeShown| {
+pub(crate) fn list(nodes: &[NodeStatus], here: Option<&str>, width: Option<u16>) -> String {
+    let row = |node: &NodeStatus| {
         let seen = match node.last_seen_ms {
-            Some(ms) => ago(ms),
+            Some(ms) => format_age(ms),
             None if here == Some(node.name.as_str()) => "here".to_owned(),
             None => "-".to_owned(),
         };
-        let mut row = vec![clean(&node.name), state(&word(node.state)), votes(node).to_owned(), seen];
+        let mut row =
+            vec![sanitize(&node.name), colour_state(&json_name(node.state)), votes(node).to_owned(), seen];
         if here.is_none() {
-            row.push(clean(&node.version));
+            row.push(sanitize(&node.version));
         }
         row.push(networks(&node.networks));
         row
@@ -29,60 +30,60 @@ pub(crate) fn list(nodes: &[NodeShown], here: Option<&str>, width: Option<u16>) 
 }
 
 /// Renders the details of one node.
-pub(crate) fn show(node: &NodeShown, width: Option<u16>) -> String {
+pub(crate) fn show(node: &NodeStatus, width: Option<u16>) -> String {
     let mut lines = vec![
-        ("node", clean(&node.name)),
+        ("node", sanitize(&node.name)),
         ("number", node.id.to_string()),
-        ("state", state(&word(node.state))),
+        ("state", colour_state(&json_name(node.state))),
         ("votes", votes(node).to_owned()),
-        ("seen", node.last_seen_ms.map_or_else(|| "-".to_owned(), ago)),
+        ("seen", node.last_seen_ms.map_or_else(|| "-".to_owned(), format_age)),
     ];
     for network in &node.networks {
-        lines.push(("network", one_network(network)));
+        lines.push(("network", format_network(network)));
     }
     if let Some(ms) = node.lease_remaining_ms {
-        lines.push(("lease", format!("{} left", lapse(ms))));
+        lines.push(("lease", format!("{} left", format_duration(ms))));
     }
     for line in not_ready(node) {
         lines.push(("not ready", line));
     }
-    for line in lowered(node) {
+    for line in deprioritized(node) {
         lines.push(("deprioritized", line));
     }
     lines.push(("failure domain", or_dash(node.failure_domain.as_deref())));
-    lines.push(("version", clean(&node.version)));
-    lines.push(("joined", clean(&node.joined)));
-    facts(&lines, width)
+    lines.push(("version", sanitize(&node.version)));
+    lines.push(("joined", sanitize(&node.joined)));
+    labelled_lines(&lines, width)
 }
 
 /// Lists the resource types and resources that the node cannot run, one per line.
-pub(crate) fn not_ready(node: &NodeShown) -> Vec<String> {
-    node.not_ready.iter().map(unready).collect()
+pub(crate) fn not_ready(node: &NodeStatus) -> Vec<String> {
+    node.not_ready.iter().map(format_not_ready).collect()
 }
 
 /// Lists the resource types and resources for which other nodes are preferred, one per line.
-pub(crate) fn lowered(node: &NodeShown) -> Vec<String> {
-    node.lowered.iter().map(unready).collect()
+pub(crate) fn deprioritized(node: &NodeStatus) -> Vec<String> {
+    node.lowered.iter().map(format_not_ready).collect()
 }
 
-fn unready(entry: &api::NotReady) -> String {
+fn format_not_ready(entry: &api::NotReady) -> String {
     let subject = match (&entry.group, &entry.resource) {
         (Some(group), Some(resource)) => format!("{} ({group}/{resource})", entry.kind),
         (None, Some(resource)) => format!("{} ({resource})", entry.kind),
         _ => entry.kind.clone(),
     };
-    clean(&format!("{subject}: {}", entry.reason))
+    sanitize(&format!("{subject}: {}", entry.reason))
 }
 
-fn votes(node: &NodeShown) -> &'static str {
+fn votes(node: &NodeStatus) -> &'static str {
     if node.voter { "yes" } else { "no" }
 }
 
-fn networks(networks: &[NetworkShown]) -> String {
-    let all: Vec<String> = networks.iter().map(one_network).collect();
+fn networks(networks: &[NetworkStatus]) -> String {
+    let all: Vec<String> = networks.iter().map(format_network).collect();
     if all.is_empty() { "-".to_owned() } else { all.join(", ") }
 }
 
-fn one_network(network: &NetworkShown) -> String {
-    format!("{} {}", clean(&network.address), state(&word(network.state)))
+fn format_network(network: &NetworkStatus) -> String {
+    format!("{} {}", sanitize(&network.address), colour_state(&json_name(network.state)))
 }

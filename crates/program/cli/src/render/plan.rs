@@ -1,29 +1,36 @@
 //! Renders plans: the placement, the steps and a summary.
 
-use super::{facts, lapse, wrap};
-use crate::offline::{Question, Start};
-use crate::paint::{Tone, clean, tone};
+use super::{format_duration, labelled_lines, wrap};
+use crate::offline::{InitialState, Scenario};
+use crate::paint::{Tone, sanitize, tone};
 use crate::table::table;
-use api::PlanMade;
-use model::desired::{Failback, When};
-use planner::{Considered, GroupReport, Outcome, Plan, Step};
+use api::PlanSummary;
+use model::desired::{Failback, TimeWindow};
+use planner::{GroupReport, NodeEvaluation, Outcome, Plan, Step};
 use std::collections::BTreeSet;
 
 /// The maximum number of nodes named in the heading.
 const NODES_MAX: usize = 12;
 
 /// Renders successive plans: the first in full, and only the changes of the others.
-pub(crate) fn plans(scenario: &Question, plans: &[Plan], width: Option<u16>) -> String {
-    let mut blocks = vec![facts(&premises(scenario), width)];
+pub(crate) fn plans(scenario: &Scenario, plans: &[Plan], width: Option<u16>) -> String {
+    let mut blocks = vec![labelled_lines(&input_summary(scenario), width)];
     for (index, plan) in plans.iter().enumerate() {
         if index > 0 {
-            let text =
-                tone("after these steps, assuming that all instances are equally fit for promotion:", Tone::Strong);
+            let text = tone(
+                "after these steps, assuming that all instances are equally fit for promotion:",
+                Tone::Strong,
+            );
             blocks.push(format!("{}\n", wrap(&text, width, 0)));
         }
         let shown = plan.report.groups.iter().filter(|group| index == 0 || group.outcome != Outcome::Stays);
         let row = |group: &GroupReport| {
-            vec![clean(group.group.as_str()), outcome(group.outcome), places(group), clean(&group.reason)]
+            vec![
+                sanitize(group.group.as_str()),
+                outcome(group.outcome),
+                format_placement(group),
+                sanitize(&group.reason),
+            ]
         };
         let rows: Vec<_> = shown.map(row).collect();
         if !rows.is_empty() {
@@ -38,32 +45,34 @@ pub(crate) fn plans(scenario: &Question, plans: &[Plan], width: Option<u16>) -> 
 }
 
 /// Renders the explanation of one group: the verdict for each node, and the group's steps.
-pub(crate) fn explained(
-    scenario: &Question,
+pub(crate) fn group_explanation(
+    scenario: &Scenario,
     report: &GroupReport,
     plan: &Plan,
     width: Option<u16>,
 ) -> String {
-    let mut lines = vec![("group", clean(report.group.as_str()))];
+    let mut lines = vec![("group", sanitize(report.group.as_str()))];
     if let Some(text) = scenario.spec.group(&report.group).and_then(|group| group.description.as_deref()) {
-        lines.push(("description", clean(text)));
+        lines.push(("description", sanitize(text)));
     }
     lines.extend([
         ("outcome", outcome(report.outcome)),
-        ("placement", places(report)),
-        ("reason", clean(&report.reason)),
+        ("placement", format_placement(report)),
+        ("reason", sanitize(&report.reason)),
     ]);
-    lines.extend(premises(scenario));
+    lines.extend(input_summary(scenario));
     if let Some(next_ms) = plan.report.next_ms {
         let ms = next_ms.saturating_sub(scenario.view.now.unix_ms);
         lines.push((
             "may change",
-            format!("in {}, when a lease or a failure expires or the hour changes", lapse(ms)),
+            format!("in {}, when a lease or a failure expires or the hour changes", format_duration(ms)),
         ));
     }
-    let mut blocks = vec![facts(&lines, width)];
+    let mut blocks = vec![labelled_lines(&lines, width)];
     if !report.considered.is_empty() {
-        let row = |node: &Considered| vec![clean(node.node.as_str()), verdict(&node.code), clean(&node.reason)];
+        let row = |node: &NodeEvaluation| {
+            vec![sanitize(node.node.as_str()), verdict(&node.code), sanitize(&node.reason)]
+        };
         let rows = report.considered.iter().map(row).collect();
         blocks.push(table(&["NODE", "VERDICT", "REASON"], rows, width));
     }
@@ -79,11 +88,11 @@ pub(crate) fn explained(
 }
 
 /// Renders the plan history, one plan per row.
-pub(crate) fn history(plans: &[PlanMade], width: Option<u16>) -> String {
+pub(crate) fn history(plans: &[PlanSummary], width: Option<u16>) -> String {
     if plans.is_empty() {
         return "no plans yet; the leader creates a plan when the cluster changes\n".to_owned();
     }
-    let row = |made: &PlanMade| {
+    let row = |made: &PlanSummary| {
         let step_summary = match (made.steps, made.groups.as_slice()) {
             (0, _) => "none".to_owned(),
             (1, groups) => format!("1 step: {}", groups.join(", ")),
@@ -91,27 +100,28 @@ pub(crate) fn history(plans: &[PlanMade], width: Option<u16>) -> String {
         };
         let time = made.time.split_once('.').map_or(made.time.as_str(), |(seconds, _)| seconds);
         vec![
-            clean(&format!("{}:{}", made.node, made.seq)),
-            clean(&time.replace('T', " ")),
-            clean(&step_summary),
-            clean(&made.cause),
+            sanitize(&format!("{}:{}", made.node, made.seq)),
+            sanitize(&time.replace('T', " ")),
+            sanitize(&step_summary),
+            sanitize(&made.cause),
         ]
     };
     table(&["PLAN", "TIME", "STEPS", "TRIGGER"], plans.iter().map(row).collect(), width)
 }
 
 /// Returns the heading lines that describe the plan's input.
-pub(super) fn premises(scenario: &Question) -> Vec<(&'static str, String)> {
-    let hypotheses = scenario.suppose.iter().map(|hypothesis| clean(&hypothesis.to_string())).collect::<Vec<_>>();
+pub(super) fn input_summary(scenario: &Scenario) -> Vec<(&'static str, String)> {
+    let hypotheses =
+        scenario.hypotheses.iter().map(|hypothesis| sanitize(&hypothesis.to_string())).collect::<Vec<_>>();
     let then = match hypotheses.as_slice() {
         [] => String::new(),
         all => format!(", then {}", tone(&all.join(" and "), Tone::Strong)),
     };
     let start = match &scenario.start {
-        Start::Nothing => "nothing is running yet".to_owned(),
-        Start::Settled => "everything is running as configured".to_owned(),
-        Start::Status => "the cluster state in the saved status".to_owned(),
-        Start::Known(description) => clean(description),
+        InitialState::Nothing => "nothing is running yet".to_owned(),
+        InitialState::Settled => "everything is running as configured".to_owned(),
+        InitialState::Status => "the cluster state in the saved status".to_owned(),
+        InitialState::FromNode(description) => sanitize(description),
     };
     let mut lines = vec![("given", format!("{start}{then}")), ("nodes", nodes(scenario))];
     if depends_on_calendar(scenario) {
@@ -122,11 +132,13 @@ pub(super) fn premises(scenario: &Question) -> Vec<(&'static str, String)> {
     lines
 }
 
-fn nodes(scenario: &Question) -> String {
+fn nodes(scenario: &Scenario) -> String {
     let all = &scenario.view.nodes;
     let name = |node: &planner::NodeView| match node.standing {
-        planner::Standing::Up => clean(node.name.as_str()),
-        other => format!("{} ({})", clean(node.name.as_str()), super::state(&super::word(other))),
+        planner::NodeAvailability::Up => sanitize(node.name.as_str()),
+        other => {
+            format!("{} ({})", sanitize(node.name.as_str()), super::colour_state(&super::json_name(other)))
+        }
     };
     let shown: Vec<_> = all.iter().take(NODES_MAX).map(name).collect();
     let more = all.len().saturating_sub(NODES_MAX);
@@ -135,17 +147,17 @@ fn nodes(scenario: &Question) -> String {
 }
 
 /// Returns whether any failback window or rule in the configuration depends on the time.
-fn depends_on_calendar(scenario: &Question) -> bool {
+fn depends_on_calendar(scenario: &Scenario) -> bool {
     scenario.spec.groups.iter().any(|group| {
         matches!(group.failback, Failback::Window { .. })
-            || group.policy.rules.iter().any(|rule| rule.when != When::default())
+            || group.policy.rules.iter().any(|rule| rule.when != TimeWindow::default())
     })
 }
 
 fn outcome(outcome: Outcome) -> String {
     let emphasis = match outcome {
         Outcome::Stays => Tone::Good,
-        Outcome::Starts | Outcome::Moves | Outcome::Recovers | Outcome::Frozen => Tone::Doubt,
+        Outcome::Starts | Outcome::Moves | Outcome::Recovers | Outcome::Frozen => Tone::Warning,
         Outcome::Stops | Outcome::Down => Tone::Bad,
     };
     tone(outcome.as_str(), emphasis)
@@ -159,18 +171,18 @@ fn verdict(code: &str) -> String {
     }
 }
 
-fn places(report: &GroupReport) -> String {
+fn format_placement(report: &GroupReport) -> String {
     if report.places.is_empty() {
         return tone("nowhere", Tone::Bad);
     }
     let place = |at: &planner::PlaceReport| {
         let primary = if at.primary { " (primary)" } else { "" };
-        format!("{}{primary}", clean(at.node.as_str()))
+        format!("{}{primary}", sanitize(at.node.as_str()))
     };
     report.places.iter().map(place).collect::<Vec<_>>().join(", ")
 }
 
-fn steps<'s>(scenario: &Question, steps: impl Iterator<Item = &'s Step>, width: Option<u16>) -> String {
+fn steps<'s>(scenario: &Scenario, steps: impl Iterator<Item = &'s Step>, width: Option<u16>) -> String {
     let row = |step: &Step| {
         let object = match &step.resource {
             Some(resource) => format!("{}/{resource}", step.group),
@@ -180,15 +192,15 @@ fn steps<'s>(scenario: &Question, steps: impl Iterator<Item = &'s Step>, width: 
         let mut after: Vec<String> = step.after.iter().map(usize::to_string).collect();
         if let Some(at_ms) = step.not_before_ms {
             let ms = at_ms.saturating_sub(scenario.view.now.unix_ms);
-            after.push(format!("a lease ({})", lapse(ms)));
+            after.push(format!("a lease ({})", format_duration(ms)));
         }
         let after = if after.is_empty() { "-".to_owned() } else { after.join(", ") };
         vec![
             step.id.to_string(),
-            clean(&format!("{} {object}", step.action)),
-            clean(&format!("{}{to}", step.node)),
+            sanitize(&format!("{} {object}", step.action)),
+            sanitize(&format!("{}{to}", step.node)),
             after,
-            clean(&step.reason),
+            sanitize(&step.reason),
         ]
     };
     table(&["STEP", "ACTION", "NODE", "AFTER", "REASON"], steps.map(row).collect(), width)

@@ -1,7 +1,7 @@
 //! Renders the forecast: which groups survive the loss of a node.
 
-use super::{lapse, wrap};
-use crate::paint::{Tone, clean, tone};
+use super::{format_duration, wrap};
+use crate::paint::{Tone, sanitize, tone};
 use api::{Protection, ProtectionState};
 use std::collections::BTreeMap;
 
@@ -25,30 +25,37 @@ pub(crate) fn summary<'a>(
     for (state, lines) in by_state {
         let mut lines: Vec<_> = lines.into_values().collect();
         lines.sort_by(|a, b| a.1.cmp(&b.1));
-        let hidden =
-            lines.split_off(if lines.len() > LINES_PER_STATE_MAX { hidden_from(state) } else { lines.len() });
+        let hidden = lines.split_off(if lines.len() > LINES_PER_STATE_MAX {
+            truncation_index(state)
+        } else {
+            lines.len()
+        });
         for (protection, groups) in lines {
-            let line = format!("{} {}: {}", subject(&groups), verdict(state), clean(&protection.reason));
+            let line = format!("{} {}: {}", subject(&groups), verdict(state), sanitize(&protection.reason));
             text += &format!("{}\n{}", wrap(&line, width, 2), advice(protection, width));
         }
         if !hidden.is_empty() {
-            text += &format!("{}\n", wrap(&remainder(state, &hidden), width, 2));
+            text += &format!("{}\n", wrap(&summarize_hidden(state, &hidden), width, 2));
         }
     }
     text
 }
 
 /// Returns the index at which a long list is truncated. Protected groups need no attention, so all are only counted.
-fn hidden_from(state: ProtectionState) -> usize {
+fn truncation_index(state: ProtectionState) -> usize {
     if state == ProtectionState::Protected { 0 } else { LINES_PER_STATE_MAX }
 }
 
-fn remainder(state: ProtectionState, lines: &[(&Protection, Vec<&str>)]) -> String {
+fn summarize_hidden(state: ProtectionState, lines: &[(&Protection, Vec<&str>)]) -> String {
     let count: usize = lines.iter().map(|(_, groups)| groups.len()).sum();
     let longest_ms = lines.iter().filter_map(|(protection, _)| protection.after_ms).max();
     match longest_ms.filter(|_| state == ProtectionState::Protected) {
         Some(ms) => {
-            format!("{count} groups are {}; the longest wait for a lease is {}", verdict(state), lapse(ms))
+            format!(
+                "{count} groups are {}; the longest wait for a lease is {}",
+                verdict(state),
+                format_duration(ms)
+            )
         }
         None => format!("{count} groups are {}; `steadfast explain GROUP` shows the details", verdict(state)),
     }
@@ -59,14 +66,15 @@ pub(crate) fn details(group: &str, protection: &Protection, width: Option<u16>) 
     if protection.state == ProtectionState::Inactive {
         return String::new();
     }
-    let losses = protection.losses.iter().map(|loss| format!("  {}\n", wrap(&clean(&loss.reason), width, 4)));
+    let losses =
+        protection.losses.iter().map(|loss| format!("  {}\n", wrap(&sanitize(&loss.reason), width, 4)));
     let head = format!("{} {}:", subject(&[group]), verdict(protection.state));
     format!("{head}\n{}{}", losses.collect::<String>(), advice(protection, width))
 }
 
 fn advice(protection: &Protection, width: Option<u16>) -> String {
-    let next = protection.next.iter().map(|command| format!("after that loss, run `{}`", clean(command)));
-    let remedy = protection.remedy.iter().map(|remedy| format!("remedy: {}", clean(remedy)));
+    let next = protection.next.iter().map(|command| format!("after that loss, run `{}`", sanitize(command)));
+    let remedy = protection.remedy.iter().map(|remedy| format!("remedy: {}", sanitize(remedy)));
     next.chain(remedy).map(|line| format!("  {}\n", wrap(&line, width, 4))).collect()
 }
 
@@ -74,7 +82,7 @@ fn verdict(state: ProtectionState) -> String {
     match state {
         ProtectionState::Protected => tone("protected", Tone::Good),
         ProtectionState::Unprotected => tone("unprotected", Tone::Bad),
-        ProtectionState::ByDesign => tone("unprotected by design", Tone::Doubt),
+        ProtectionState::ByDesign => tone("unprotected by design", Tone::Warning),
         ProtectionState::Inactive => "not running".to_owned(),
     }
 }
@@ -82,9 +90,9 @@ fn verdict(state: ProtectionState) -> String {
 fn subject(groups: &[&str]) -> String {
     match groups {
         [] => String::new(),
-        [group] => format!("{} is", clean(group)),
+        [group] => format!("{} is", sanitize(group)),
         _ if groups.len() > GROUPS_NAMED_MAX => format!("{} groups are", groups.len()),
-        [most @ .., last] => format!("{} and {} are", clean(&most.join(", ")), clean(last)),
+        [most @ .., last] => format!("{} and {} are", sanitize(&most.join(", ")), sanitize(last)),
     }
 }
 
@@ -107,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_with_the_same_forecast_share_a_line_and_the_others_get_advice() {
+    fn equal_forecasts_share_line_and_unprotected_groups_get_advice() {
         let takeover = protection(ProtectionState::Protected, "if n1 is lost, n2 takes over after 1.4 s");
         let manual = Protection {
             next: Some("steadfast node confirm-down n1".to_owned()),

@@ -1,21 +1,21 @@
 //! Renders rollouts.
 
-use super::{facts, state};
-use crate::paint::clean;
+use super::{colour_state, labelled_lines};
+use crate::paint::sanitize;
 use crate::table::table;
-use api::{RolloutNode, RolloutShown};
+use api::{RolloutNode, RolloutStatus};
 
 /// Renders the details of a rollout.
-pub(crate) fn show(rollout: &RolloutShown, width: Option<u16>) -> String {
+pub(crate) fn show(rollout: &RolloutStatus, width: Option<u16>) -> String {
     let mut lines = vec![
-        ("rollout", format!("{} ({})", rollout.id, clean(&rollout.purpose))),
-        ("started", format!("{} by {}", clean(&rollout.started), clean(&rollout.by))),
-        ("state", state(&rollout.state)),
+        ("rollout", format!("{} ({})", rollout.id, sanitize(&rollout.purpose))),
+        ("started", format!("{} by {}", sanitize(&rollout.started), sanitize(&rollout.by))),
+        ("state", colour_state(&rollout.state)),
     ];
-    let reason = rollout.reason.iter().map(|reason| ("reason", clean(reason)));
-    lines.extend(reason.chain(rollout.at.iter().map(|at| ("activity", clean(at)))));
-    lines.extend(rollout.remarks.iter().map(|remark| ("action required", clean(remark))));
-    format!("{}\n{}", facts(&lines, width), nodes(&rollout.nodes, width))
+    let reason = rollout.reason.iter().map(|reason| ("reason", sanitize(reason)));
+    lines.extend(reason.chain(rollout.at.iter().map(|at| ("activity", sanitize(at)))));
+    lines.extend(rollout.remarks.iter().map(|remark| ("action required", sanitize(remark))));
+    format!("{}\n{}", labelled_lines(&lines, width), nodes(&rollout.nodes, width))
 }
 
 /// Renders the nodes of a rollout in rollout order.
@@ -25,19 +25,22 @@ pub(crate) fn nodes(nodes: &[RolloutNode], width: Option<u16>) -> String {
     }
     let row = |node: &RolloutNode| {
         let differ = node.differ.map_or_else(|| "-".to_owned(), |count| count.to_string());
-        vec![clean(&node.name), state(&node.state), differ]
+        vec![sanitize(&node.name), colour_state(&node.state), differ]
     };
     table(&["NODE", "STATE", "DIFFERENCES"], nodes.iter().map(row).collect(), width)
 }
 
 /// Formats the current progress as one line.
-pub(crate) fn line(rollout: &RolloutShown) -> String {
+pub(crate) fn progress_line(rollout: &RolloutStatus) -> String {
     let is_active = |node: &&RolloutNode| !matches!(node.state.as_str(), "done" | "waiting" | "failed");
     let done = rollout.nodes.iter().filter(|node| node.state == "done").count();
-    let activity = rollout.at.as_ref().map_or_else(String::new, |activity| format!(": {}", clean(activity)));
+    let activity =
+        rollout.at.as_ref().map_or_else(String::new, |activity| format!(": {}", sanitize(activity)));
     match rollout.nodes.iter().find(is_active) {
-        Some(node) => format!("{}: {}{activity}", clean(&node.name), clean(&node.state)),
-        None => format!("{} of {} nodes done, {}{activity}", done, rollout.nodes.len(), clean(&rollout.state)),
+        Some(node) => format!("{}: {}{activity}", sanitize(&node.name), sanitize(&node.state)),
+        None => {
+            format!("{} of {} nodes done, {}{activity}", done, rollout.nodes.len(), sanitize(&rollout.state))
+        }
     }
 }
 
@@ -46,13 +49,13 @@ mod tests {
     use super::*;
     use crate::golden::check_screen;
 
-    fn rollout(state: &str, at: Option<&str>, nodes: [(&str, Option<u64>); 3]) -> RolloutShown {
+    fn rollout(state: &str, at: Option<&str>, nodes: [(&str, Option<u64>); 3]) -> RolloutStatus {
         let node = |(index, (state, differ)): (usize, (&str, Option<u64>))| RolloutNode {
             name: format!("n{}", index + 1),
             state: state.to_owned(),
             differ,
         };
-        RolloutShown {
+        RolloutStatus {
             id: 4,
             purpose: "bundle helped 4.0.17".to_owned(),
             by: "root on n1".to_owned(),
@@ -66,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rollout_says_what_it_is_at() {
+    fn rollout_shows_current_activity() {
         let waits = ("waiting", Some(2));
         let second = |stage, at| rollout("running", Some(at), [("done", None), (stage, Some(2)), waits]);
         let mut all = vec![
@@ -82,7 +85,7 @@ mod tests {
             rollout("failed", None, [("done", None), ("failed", Some(2)), waits]),
             rollout("finished", None, [("done", None); 3]),
         ];
-        let lines: Vec<String> = all.iter().map(|sample| format!("{}\n", line(sample))).collect();
+        let lines: Vec<String> = all.iter().map(|sample| format!("{}\n", progress_line(sample))).collect();
         let failed = &mut all[9];
         failed.reason = Some(
             "n2, probing: reports/data does not start: /opt/reports/libtape.so cannot be loaded".to_owned(),

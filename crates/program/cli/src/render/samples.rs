@@ -1,8 +1,8 @@
 //! Sample API responses for the rendering tests.
 
 use api::{
-    Alarm, Baseline, Database, GroupShown, NetworkShown, NodeShown, NodeState, NotReady, Phase, Quorum,
-    ResourceShown, Standing, Status, UpDown,
+    Alarm, Baseline, Database, GroupStatus, MembershipStatus, NetworkStatus, NodeState, NodeStatus, NotReady,
+    Phase, Quorum, ResourceStatus, Status, UpDown,
 };
 use model::Revision;
 use model::stored::EventRecord;
@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 /// A node before `init` or `join`.
 pub(crate) fn no_cluster() -> Status {
-    let standing = Standing {
+    let standing = MembershipStatus {
         phase: Phase::NoCluster,
         text: "belongs to no cluster".to_owned(),
         next: Some("steadfast init --name NAME, or steadfast join ADDRESS --token -".to_owned()),
@@ -40,13 +40,13 @@ pub(crate) fn no_cluster() -> Status {
 
 /// Three healthy nodes and one group.
 pub(crate) fn three_nodes() -> Status {
-    let resource = |name: &str, kind: &str| ResourceShown {
+    let resource = |name: &str, kind: &str| ResourceStatus {
         name: name.to_owned(),
         kind: kind.to_owned(),
         reason: None,
         state: "offline".to_owned(),
     };
-    let group = GroupShown {
+    let group = GroupStatus {
         primaries: None,
         name: "web".to_owned(),
         state: "offline".to_owned(),
@@ -65,7 +65,7 @@ pub(crate) fn three_nodes() -> Status {
         cluster: Some("shop".to_owned()),
         revision: 42,
         leader: Some("n1".to_owned()),
-        standing: Standing {
+        standing: MembershipStatus {
             phase: Phase::Member,
             text: "a member, and the cluster has quorum".to_owned(),
             next: None,
@@ -82,7 +82,7 @@ pub(crate) fn three_nodes() -> Status {
 pub(crate) fn no_quorum() -> Status {
     let mut status = three_nodes();
     status.leader = None;
-    status.standing = Standing {
+    status.standing = MembershipStatus {
         phase: Phase::NoQuorum,
         text: "no quorum: 1 of 3, needs 2; last seen n2 12 s ago".to_owned(),
         next: Some("systemctl status steadfast, on n2 and n3".to_owned()),
@@ -92,7 +92,7 @@ pub(crate) fn no_quorum() -> Status {
     status.quorum.missing = vec!["n2".to_owned(), "n3".to_owned()];
     status.nodes[0].state = NodeState::Isolated;
     for (at, seen) in [(1, 12_345), (2, 86_400_000)] {
-        down(&mut status.nodes[at], seen);
+        mark_down(&mut status.nodes[at], seen);
     }
     status
 }
@@ -100,12 +100,12 @@ pub(crate) fn no_quorum() -> Status {
 /// One node is down, another is not ready for a resource, and the cluster database has stopped.
 pub(crate) fn alarms() -> Status {
     let mut status = three_nodes();
-    down(&mut status.nodes[2], 754_000);
+    mark_down(&mut status.nodes[2], 754_000);
     status.nodes[1].not_ready.push(NotReady {
         kind: "physical-disk".to_owned(),
         resource: Some("data".to_owned()),
         group: Some("files".to_owned()),
-        degree: api::Degree::NotReady,
+        degree: api::ReadinessLevel::NotReady,
         reason: "libhelper.so.4 is older than the baseline".to_owned(),
     });
     status.database.state = "stopped".to_owned();
@@ -149,9 +149,9 @@ pub(crate) fn event(node: &str, seq: u64, revision: Option<u64>) -> EventRecord 
     }
 }
 
-fn node(id: u64, last_seen_ms: Option<u64>) -> NodeShown {
+fn node(id: u64, last_seen_ms: Option<u64>) -> NodeStatus {
     let address = |network_number| format!("10.99.{network_number}.{id}");
-    NodeShown {
+    NodeStatus {
         name: format!("n{id}"),
         id,
         state: NodeState::Up,
@@ -168,11 +168,11 @@ fn node(id: u64, last_seen_ms: Option<u64>) -> NodeShown {
     }
 }
 
-fn network(address: &str, state: UpDown) -> NetworkShown {
-    NetworkShown { address: address.to_owned(), state }
+fn network(address: &str, state: UpDown) -> NetworkStatus {
+    NetworkStatus { address: address.to_owned(), state }
 }
 
-fn down(node: &mut NodeShown, last_seen_ms: u64) {
+fn mark_down(node: &mut NodeStatus, last_seen_ms: u64) {
     node.state = NodeState::Down;
     node.last_seen_ms = Some(last_seen_ms);
     for network in &mut node.networks {

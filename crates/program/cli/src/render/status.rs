@@ -1,13 +1,13 @@
 //! Renders the status: the connected node, quorum, nodes, groups and alarms.
 
-use super::{facts, groups, nodes, protection, wrap};
-use crate::paint::{Tone, clean, tone};
+use super::{groups, labelled_lines, nodes, protection, wrap};
+use crate::paint::{Tone, sanitize, tone};
 use crate::table::table;
 use api::{Alarm, Phase, Quorum, Status};
 
 /// Renders the status.
 pub(crate) fn status(status: &Status, width: Option<u16>) -> String {
-    let mut blocks = vec![facts(&head(status), width)];
+    let mut blocks = vec![labelled_lines(&heading_lines(status), width)];
     if !status.nodes.is_empty() {
         blocks.push(nodes::list(&status.nodes, Some(&status.node), width));
     }
@@ -20,20 +20,20 @@ pub(crate) fn status(status: &Status, width: Option<u16>) -> String {
         blocks.push(format!("{list}{}", forecast(status, width)));
         blocks.push(alarms(&status.alarms, width));
     }
-    if let Some(next) = next(status) {
+    if let Some(next) = next_hint(status) {
         blocks.push(format!("{} {}\n", tone("next:", Tone::Strong), wrap(&next, width, 6)));
     }
     blocks.join("\n")
 }
 
-fn head(status: &Status) -> Vec<(&'static str, String)> {
+fn heading_lines(status: &Status) -> Vec<(&'static str, String)> {
     let cluster = match &status.cluster {
         Some(name) => format!("{name}, revision {}, profile {}", status.revision, status.profile),
         None => "none".to_owned(),
     };
-    let standing = tone(&clean(&status.standing.text), tone_of(status.standing.phase));
+    let standing = tone(&sanitize(&status.standing.text), phase_tone(status.standing.phase));
     let mut lines =
-        vec![("cluster", clean(&cluster)), ("node", format!("{}: {standing}", clean(&status.node)))];
+        vec![("cluster", sanitize(&cluster)), ("node", format!("{}: {standing}", sanitize(&status.node)))];
     if status.standing.phase == Phase::Witness {
         // A witness's status text already lists its clusters.
         lines.remove(0);
@@ -43,25 +43,25 @@ fn head(status: &Status) -> Vec<(&'static str, String)> {
         lines.push(("leader", super::or_dash(status.leader.as_deref())));
     }
     if let Some(witness) = &status.quorum.witness {
-        lines.push(("witness", clean(witness)));
+        lines.push(("witness", sanitize(witness)));
     }
     // `none` means that the node has no cluster, which the node line already states.
     if let Some(reason) = status.database.reason.as_ref().filter(|_| status.database.state != "none") {
-        let state = tone(&clean(&status.database.state), Tone::Bad);
-        lines.push(("database", format!("{state}: {}", clean(reason))));
+        let state = tone(&sanitize(&status.database.state), Tone::Bad);
+        lines.push(("database", format!("{state}: {}", sanitize(reason))));
     }
     if let Some(generation) = status.baseline.generation {
         let rollout = status.baseline.rollout.as_ref().map_or_else(String::new, |r| format!(", rollout {r}"));
-        lines.push(("baseline", clean(&format!("generation {generation}{rollout}"))));
+        lines.push(("baseline", sanitize(&format!("generation {generation}{rollout}"))));
     }
-    lines.push(("as of", format!("{}, version {}", clean(&status.as_of), clean(&status.version))));
+    lines.push(("as of", format!("{}, version {}", sanitize(&status.as_of), sanitize(&status.version))));
     lines
 }
 
-fn tone_of(phase: Phase) -> Tone {
+fn phase_tone(phase: Phase) -> Tone {
     match phase {
         Phase::Member | Phase::Witness => Tone::Good,
-        Phase::NoCluster | Phase::Joining => Tone::Doubt,
+        Phase::NoCluster | Phase::Joining => Tone::Warning,
         Phase::NoQuorum
         | Phase::Evicted
         | Phase::Duplicate
@@ -74,7 +74,7 @@ fn quorum(quorum: &Quorum) -> String {
     let word = if quorum.has { tone("yes", Tone::Good) } else { tone("no", Tone::Bad) };
     let missing = match quorum.missing.as_slice() {
         [] => String::new(),
-        missing => clean(&format!("; missing: {}", missing.join(", "))),
+        missing => sanitize(&format!("; missing: {}", missing.join(", "))),
     };
     format!("{word}: {} of {} votes present, {} needed{missing}", quorum.present, quorum.votes, quorum.needed)
 }
@@ -98,22 +98,22 @@ fn quorum_warning(status: &Status, width: Option<u16>) -> String {
                 if voter.voter && !other.voter && other.state != api::NodeState::Down =>
             {
                 let advice = more.replace("; a", " A");
-                format!("If {} is lost, {} stops too.{advice}", clean(&voter.name), clean(&other.name))
+                format!("If {} is lost, {} stops too.{advice}", sanitize(&voter.name), sanitize(&other.name))
             }
             _ => format!("if one more voter is lost, the cluster stops{more}"),
         };
-        return format!("{}\n", tone(&wrap(&line, width, 2), Tone::Doubt));
+        return format!("{}\n", tone(&wrap(&line, width, 2), Tone::Warning));
     }
     String::new()
 }
 
 fn not_ready(status: &Status, width: Option<u16>) -> String {
-    let lines_of = |node: &api::NodeShown| {
-        let name = clean(&node.name);
+    let lines_of = |node: &api::NodeStatus| {
+        let name = sanitize(&node.name);
         let cannot = tone(&format!("{name} is not ready for"), Tone::Bad);
-        let lowered = tone(&format!("other nodes are preferred to {name} for"), Tone::Doubt);
+        let lowered = tone(&format!("other nodes are preferred to {name} for"), Tone::Warning);
         let not_ready = nodes::not_ready(node).into_iter().map(move |what| format!("{cannot} {what}"));
-        let lowered = nodes::lowered(node).into_iter().map(move |what| format!("{lowered} {what}"));
+        let lowered = nodes::deprioritized(node).into_iter().map(move |what| format!("{lowered} {what}"));
         not_ready.chain(lowered).map(|line| format!("{}\n", wrap(&line, width, 2)))
     };
     status.nodes.iter().flat_map(lines_of).collect()
@@ -124,18 +124,18 @@ fn alarms(alarms: &[Alarm], width: Option<u16>) -> String {
         return "no alarms\n".to_owned();
     }
     let row = |alarm: &Alarm| {
-        vec![tone(&alarm.event.to_string(), Tone::Bad), clean(&alarm.node), clean(&alarm.text)]
+        vec![tone(&alarm.event.to_string(), Tone::Bad), sanitize(&alarm.node), sanitize(&alarm.text)]
     };
     table(&["ALARM", "NODE", "MESSAGE"], alarms.iter().map(row).collect(), width)
 }
 
 /// Returns the node's own hint, or else the `explain` command for the first alarm. `doctor` is also suggested if
 /// an article covers any of the alarms.
-fn next(status: &Status) -> Option<String> {
-    let is_known = status.alarms.iter().any(|alarm| ::articles::of_event(alarm.event).next().is_some());
+fn next_hint(status: &Status) -> Option<String> {
+    let is_known = status.alarms.iter().any(|alarm| ::articles::for_event(alarm.event).next().is_some());
     let doctor = if is_known { "steadfast doctor, or " } else { "" };
     let alarm = status.alarms.first().map(|alarm| format!("{doctor}steadfast explain {}", alarm.event));
-    status.standing.next.as_deref().map(clean).or(alarm)
+    status.standing.next.as_deref().map(sanitize).or(alarm)
 }
 
 #[cfg(test)]
@@ -150,32 +150,32 @@ mod tests {
     }
 
     #[test]
-    fn a_node_without_a_cluster_says_how_to_get_one() {
+    fn node_without_cluster_suggests_init_or_join() {
         check_status("no_cluster", &samples::no_cluster());
     }
 
     #[test]
-    fn three_nodes_and_a_group() {
+    fn healthy_cluster_is_rendered() {
         check_status("three_nodes", &samples::three_nodes());
     }
 
     #[test]
-    fn without_quorum_the_missing_are_named() {
+    fn lost_quorum_lists_missing_voters() {
         check_status("no_quorum", &samples::no_quorum());
     }
 
     #[test]
-    fn alarms_wrap_and_lead_to_their_explanation() {
+    fn alarms_wrap_and_suggest_explain() {
         check_status("alarms", &samples::alarms());
     }
 
     #[test]
-    fn the_longest_names_and_addresses_stay_readable() {
+    fn long_names_and_addresses_fit() {
         check_status("long_names", &samples::long_names());
     }
 
     #[test]
-    fn without_a_terminal_every_row_is_a_line() {
+    fn rows_do_not_wrap_without_terminal() {
         let sample = samples::alarms();
         let text = paint(&status(&sample, None), false);
         assert!(text.lines().any(|line| line.contains(&sample.alarms[0].text)), "{text}");

@@ -3,11 +3,11 @@
 use super::inventories::cluster_inventories;
 use super::verified::verified_baseline;
 use crate::{Node, RequestError};
-use api::{BaselineKind, BaselineWish, ComponentChange, Silent};
+use api::{BaselineDraftRequest, BaselineKind, ComponentChange, UnresponsiveNode};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use baselines::capture::{self, Maker};
-use baselines::change::{self, Needed};
+use baselines::capture::{self, Provenance};
+use baselines::change::{self, RequiredApproval};
 use model::stored::{
     Actor, Baseline, BaselineSignature, ClusterState, Command, Component, Floor, OrderRule, PackageScheme,
     SignedBaseline, SignerRecord, Versioned, Waiver,
@@ -19,10 +19,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// How long a lowered baseline or a waiver is valid, unless the request specifies a duration.
-const HOLD: Duration = Duration::from_secs(30 * 24 * 60 * 60);
+const DEFAULT_EXCEPTION_DURATION: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 
 /// The signer name of the cluster's own key.
-const CLUSTER: &str = "cluster";
+const CLUSTER_SIGNER: &str = "cluster";
 
 /// A requested baseline that has not been signed yet.
 #[derive(Debug)]
@@ -32,12 +32,12 @@ pub struct Draft {
     /// The current baseline, if one exists.
     pub before: Option<Baseline>,
     /// Whether the current baseline is equivalent to the draft and is in effect.
-    pub needless: bool,
+    pub is_redundant: bool,
     /// The signatures and the reason that the change requires.
-    pub needed: Needed,
+    pub needed: RequiredApproval,
 }
 
-fn refused(text: impl Into<String>) -> RequestError {
+fn conflict(text: impl Into<String>) -> RequestError {
     RequestError::conflict(text)
 }
 
@@ -45,49 +45,56 @@ fn refused(text: impl Into<String>) -> RequestError {
 ///
 /// # Errors
 /// Nodes differ or do not respond; a file, package or baseline does not exist; or a required reason is missing.
-pub async fn draft(node: &Node, actor: &Actor, request: &BaselineWish) -> Result<Draft, RequestError> {
+pub async fn draft(
+    node: &Node,
+    actor: &Actor,
+    request: &BaselineDraftRequest,
+) -> Result<Draft, RequestError> {
     let state = node.state();
     let Some(cluster) = state.cluster.as_ref().map(|cluster| cluster.id) else {
         return Err(RequestError::NoCluster(node.why_no_cluster()));
     };
     let made = clock::wall();
     let before = match state.baselines.last() {
-        Some(signed) => Some(signed.baseline().map_err(|error| refused(error.to_string()))?),
+        Some(signed) => Some(signed.baseline().map_err(|error| conflict(error.to_string()))?),
         None => None,
     };
-    let maker = Maker { cluster, made, by: actor.to_string(), reason: request.reason.clone(), expires: None };
+    let maker =
+        Provenance { cluster, made, by: actor.to_string(), reason: request.reason.clone(), expires: None };
     let mut baseline = match (request.kind, &before) {
         (BaselineKind::Capture | BaselineKind::Raise, _) => {
-            captured(node, request, before.as_ref(), maker).await?
+            capture_baseline(node, request, before.as_ref(), maker).await?
         }
-        (_, None) => return Err(refused("no baseline has been captured").next("steadfast baseline capture")),
+        (_, None) => return Err(conflict("no baseline has been captured").next("steadfast baseline capture")),
         (BaselineKind::Rollback, Some(before)) => {
-            capture::rollback(before, &target(&state, before, request)?, maker)
+            capture::rollback(before, &rollback_target(&state, before, request)?, maker)
         }
-        (BaselineKind::Rules, Some(before)) => capture::rules(before, maker),
+        (BaselineKind::Rules, Some(before)) => capture::for_rule_change(before, maker),
     };
-    let until = made.plus(request.hold_s.map_or(HOLD, Duration::from_secs));
+    let until = made.plus(request.hold_s.map_or(DEFAULT_EXCEPTION_DURATION, Duration::from_secs));
     change_rules(&mut baseline, request, until)?;
-    let needed = change::needed(before.as_ref(), &baseline, valid_signers(&state, made).len(), made);
+    let needed =
+        change::required_approval(before.as_ref(), &baseline, valid_signers(&state, made).len(), made);
     if request.kind == BaselineKind::Raise && !needed.lowered.is_empty() {
-        let what = some(&needed.lowered);
+        let what = abbreviate_list(&needed.lowered);
         let text =
             format!("the change would lower the baseline ({what}); if intended, capture it with a reason");
-        return Err(refused(text).next("steadfast baseline capture --reason WHY"));
+        return Err(conflict(text).next("steadfast baseline capture --reason WHY"));
     }
     if needed.reason {
         if baseline.reason.as_ref().is_none_or(|reason| reason.trim().is_empty()) {
-            let text = format!("a reason is required to lower the baseline: {}", some(&needed.lowered));
-            return Err(refused(text).next("repeat the command with `--reason WHY`"));
+            let text =
+                format!("a reason is required to lower the baseline: {}", abbreviate_list(&needed.lowered));
+            return Err(conflict(text).next("repeat the command with `--reason WHY`"));
         }
         baseline.expires = Some(until);
     }
     let is_used = state.baselines.last().is_some_and(|last| verified_baseline(&state, last).is_ok());
-    let needless = is_used && before.as_ref().is_some_and(|before| capture::is_needless(before, &baseline));
-    Ok(Draft { baseline, before, needless, needed })
+    let needless = is_used && before.as_ref().is_some_and(|before| capture::is_redundant(before, &baseline));
+    Ok(Draft { baseline, before, is_redundant: needless, needed })
 }
 
-fn some(all: &[String]) -> String {
+fn abbreviate_list(all: &[String]) -> String {
     let shown = all.iter().take(5).cloned().collect::<Vec<_>>().join(", ");
     match all.len().saturating_sub(5) {
         0 => shown,
@@ -103,20 +110,21 @@ pub fn valid_signers(state: &ClusterState, now: Timestamp) -> BTreeMap<String, S
     valid.map(|(name, record)| (name.clone(), record.clone())).collect()
 }
 
-async fn captured(
+async fn capture_baseline(
     node: &Node,
-    request: &BaselineWish,
+    request: &BaselineDraftRequest,
     before: Option<&Baseline>,
-    maker: Maker,
+    maker: Provenance,
 ) -> Result<Baseline, RequestError> {
     let (mut nodes, silent) = cluster_inventories(node, true).await;
     let members = node.state();
     let is_in_maintenance =
         |name: &NodeName| members.node_named(name).is_some_and(|(_, record)| record.readiness.maintenance);
     if request.nodes.is_empty() {
-        if let Some(Silent { node, reason }) = silent.first() {
-            let text = format!("{node} did not report its components ({reason}); a baseline covers all nodes");
-            return Err(refused(text).next("steadfast baseline capture --node N1 --node N2"));
+        if let Some(UnresponsiveNode { node, reason }) = silent.first() {
+            let text =
+                format!("{node} did not report its components ({reason}); a baseline covers all nodes");
+            return Err(conflict(text).next("steadfast baseline capture --node N1 --node N2"));
         }
         nodes.retain(|name, _| !is_in_maintenance(name));
     } else {
@@ -124,7 +132,7 @@ async fn captured(
             if !nodes.keys().any(|other| other.as_str() == name) {
                 let why =
                     silent.iter().find(|s| s.node == *name).map_or("no such node", |s| s.reason.as_str());
-                return Err(refused(format!("cannot query node {name}: {why}")).next("steadfast node list"));
+                return Err(conflict(format!("cannot query node {name}: {why}")).next("steadfast node list"));
             }
         }
         nodes.retain(|name, _| request.nodes.iter().any(|wanted| wanted == name.as_str()));
@@ -132,53 +140,59 @@ async fn captured(
     let reference_node = match &request.right {
         Some(name) => match nodes.keys().find(|node| node.as_str() == name) {
             Some(node) => Some(node.clone()),
-            None => return Err(refused(format!("{name} is not one of the captured nodes"))),
+            None => return Err(conflict(format!("{name} is not one of the captured nodes"))),
         },
         None => None,
     };
     if nodes.values().all(|node| node.subjects.is_empty()) {
         let text = "there is nothing to capture because no resource depends on any file";
-        return Err(refused(text).next("steadfast apply -f FILE"));
+        return Err(conflict(text).next("steadfast apply -f FILE"));
     }
     let errors: Vec<String> = nodes.values().flat_map(|node| node.troubles.iter().cloned()).collect();
     if let Some(error) = errors.first() {
-        return Err(refused(format!(
+        return Err(conflict(format!(
             "cannot capture package versions because a package database is unreadable: {error}"
         )));
     }
     capture::capture(before, &nodes, reference_node.as_ref(), maker).map_err(|error| {
-        refused(format!("{error}; repair the incorrect nodes, or specify the node to capture from"))
+        conflict(format!("{error}; repair the incorrect nodes, or specify the node to capture from"))
             .next("steadfast baseline capture --from NODE")
     })
 }
 
 /// Returns the baseline that a rollback restores.
-fn target(state: &ClusterState, before: &Baseline, request: &BaselineWish) -> Result<Baseline, RequestError> {
+fn rollback_target(
+    state: &ClusterState,
+    before: &Baseline,
+    request: &BaselineDraftRequest,
+) -> Result<Baseline, RequestError> {
     let kept = state.baselines.iter().filter_map(|signed| signed.baseline().ok());
     let kept: Vec<Baseline> = kept.filter(|baseline| baseline.generation < before.generation).collect();
     let present = before.generation;
     let found = match request.to {
-        None => capture::former(&kept, before).ok_or_else(|| {
-            format!(
-                "cannot roll back: no retained baseline before {present} has different files"
-            )
+        None => capture::default_rollback_target(&kept, before).ok_or_else(|| {
+            format!("cannot roll back: no retained baseline before {present} has different files")
         }),
-        Some(to) if to == present.0 => {
-            Err(format!("baseline {to} is the current baseline; run `steadfast repair` to restore nodes to it"))
-        }
+        Some(to) if to == present.0 => Err(format!(
+            "baseline {to} is the current baseline; run `steadfast repair` to restore nodes to it"
+        )),
         Some(to) => kept.iter().find(|old| old.generation.0 == to).ok_or_else(|| {
             let generations: Vec<String> = kept.iter().map(|old| old.generation.to_string()).collect();
             let retained = if generations.is_empty() { "none".to_owned() } else { generations.join(", ") };
             format!("cannot roll back to baseline {to}; retained baselines before {present}: {retained}")
         }),
     };
-    found.cloned().map_err(|why| refused(why).next("steadfast baseline history"))
+    found.cloned().map_err(|why| conflict(why).next("steadfast baseline history"))
 }
 
-fn change_rules(baseline: &mut Baseline, request: &BaselineWish, until: Timestamp) -> Result<(), RequestError> {
+fn change_rules(
+    baseline: &mut Baseline,
+    request: &BaselineDraftRequest,
+    until: Timestamp,
+) -> Result<(), RequestError> {
     for package in &request.drop_floors {
         if baseline.floors.remove(package).is_none() {
-            return Err(refused(format!("there is no floor for {package}")).next("steadfast baseline show"));
+            return Err(conflict(format!("there is no floor for {package}")).next("steadfast baseline show"));
         }
     }
     let reason = request.reason.clone().unwrap_or_default();
@@ -186,12 +200,13 @@ fn change_rules(baseline: &mut Baseline, request: &BaselineWish, until: Timestam
         let mut packages = baseline.components.values().filter_map(|file| file.package.as_ref());
         let scheme = packages.find(|package| package.name == floor.package).map(|package| package.scheme);
         let scheme = scheme.unwrap_or(PackageScheme::Dpkg);
-        let parsed = baselines::version::Version::parse(baselines::compare::scheme(scheme), &floor.version);
+        let parsed =
+            baselines::version::Version::parse(baselines::compare::version_scheme(scheme), &floor.version);
         parsed.map_err(|error| RequestError::Invalid(error.to_string()))?;
         let new = Floor { version: floor.version.clone(), scheme, reason: reason.clone() };
         baseline.floors.insert(floor.package.clone(), new);
     }
-    let rule = |order: &api::OrderShown| OrderRule { first: order.first.clone(), then: order.then.clone() };
+    let rule = |order: &api::OrderInfo| OrderRule { first: order.first.clone(), then: order.then.clone() };
     let dropped: Vec<OrderRule> = request.drop_order.iter().map(rule).collect();
     baseline.order.retain(|rule| !dropped.contains(rule));
     for rule in request.order.iter().map(rule) {
@@ -201,19 +216,19 @@ fn change_rules(baseline: &mut Baseline, request: &BaselineWish, until: Timestam
                 "`{}` cannot be ordered before `{}`: that contradicts an ordering rule",
                 rule.first, rule.then
             );
-            return Err(refused(text));
+            return Err(conflict(text));
         }
         if !baseline.order.contains(&rule) {
             baseline.order.push(rule);
         }
     }
     let node = match &request.waive_on {
-        Some(name) => Some(name.parse::<NodeName>().map_err(|error| refused(error.to_string()))?),
+        Some(name) => Some(name.parse::<NodeName>().map_err(|error| conflict(error.to_string()))?),
         None => None,
     };
     for path in &request.waive {
         let path =
-            path.parse().map_err(|error: model::address::InvalidAddress| refused(error.to_string()))?;
+            path.parse().map_err(|error: model::address::ParseAddressError| conflict(error.to_string()))?;
         baseline.waivers.push(Waiver {
             path,
             content: None,
@@ -271,56 +286,56 @@ pub(crate) async fn check_signed_with(
     extra_signers: &BTreeSet<String>,
 ) -> Result<(SignedBaseline, Baseline), RequestError> {
     let read = |signed: &SignedBaseline| {
-        signed.baseline().map_err(|error| refused(format!("invalid baseline: {error}")))
+        signed.baseline().map_err(|error| conflict(format!("invalid baseline: {error}")))
     };
     let baseline = read(&signed)?;
     let state = node.state();
     let here = state.cluster.as_ref().map(|cluster| cluster.id);
     if here != Some(baseline.cluster) {
         let text = "this baseline belongs to another cluster and does not apply to these nodes";
-        return Err(refused(text).next("steadfast baseline capture"));
+        return Err(conflict(text).next("steadfast baseline capture"));
     }
     if cluster_signs {
         let seed = cluster_key(node, actor).await?;
-        signed.signatures.retain(|signature| signature.signer != CLUSTER);
-        let own = baselines::signature::sign(CLUSTER, seed.expose_secret(), &signed.text);
-        signed.signatures.push(own.map_err(|error| refused(format!("invalid cluster key: {error}")))?);
+        signed.signatures.retain(|signature| signature.signer != CLUSTER_SIGNER);
+        let own = baselines::signature::sign(CLUSTER_SIGNER, seed.expose_secret(), &signed.text);
+        signed.signatures.push(own.map_err(|error| conflict(format!("invalid cluster key: {error}")))?);
     }
     let state = node.state();
     let now = clock::wall();
     let signers = valid_signers(&state, now);
-    let bad = baselines::signature::refused(&signed, &state.signers, CLUSTER);
+    let bad = baselines::signature::invalid_signatures(&signed, &state.signers, CLUSTER_SIGNER);
     if !bad.is_empty() {
         let text = format!("invalid signature: {}", bad.join("; "));
-        return Err(refused(text).next("steadfast baseline signer list"));
+        return Err(conflict(text).next("steadfast baseline signer list"));
     }
     let (baseline, mut good) =
-        baselines::signature::verify(&signed, &signers).map_err(|error| refused(error.to_string()))?;
+        baselines::signature::verify(&signed, &signers).map_err(|error| conflict(error.to_string()))?;
     good.extend(extra_signers.iter().filter(|name| signers.contains_key(*name)).cloned());
     let before = state.baselines.last().and_then(|signed| signed.baseline().ok());
-    let needed = change::needed(before.as_ref(), &baseline, signers.len(), now);
+    let needed = change::required_approval(before.as_ref(), &baseline, signers.len(), now);
     if good.len() < needed.signers {
         let names: Vec<&str> = signers.keys().map(String::as_str).collect();
         let text = format!(
             "this change lowers the baseline ({}) and requires {} of the signers ({}); signed by: {}",
-            some(&needed.lowered),
+            abbreviate_list(&needed.lowered),
             needed.signers,
             names.join(", "),
             good.iter().next().map_or("none", String::as_str),
         );
-        return Err(refused(text).next("repeat the command with `--key FILE` of another signer"));
+        return Err(conflict(text).next("repeat the command with `--key FILE` of another signer"));
     }
     if needed.reason && baseline.reason.as_ref().is_none_or(|reason| reason.trim().is_empty()) {
-        return Err(refused("this change lowers the baseline but has no reason"));
+        return Err(conflict("this change lowers the baseline but has no reason"));
     }
     Ok((signed, baseline))
 }
 
 /// Returns the cluster's signing key, and generates it on first use.
 async fn cluster_key(node: &Node, actor: &Actor) -> Result<Secret, RequestError> {
-    if let Some(record) = node.state().signers.get(CLUSTER) {
+    if let Some(record) = node.state().signers.get(CLUSTER_SIGNER) {
         let none = || {
-            refused("the cluster has no signing key: the signer `cluster` belongs to a user")
+            conflict("the cluster has no signing key: the signer `cluster` belongs to a user")
                 .next("steadfast baseline signer list")
         };
         return record.private_key.clone().ok_or_else(none);
@@ -328,12 +343,12 @@ async fn cluster_key(node: &Node, actor: &Actor) -> Result<Secret, RequestError>
     // Before the first baseline, the key has not been generated yet, even if other signers are enrolled.
     if !node.state().signers.is_empty() && !node.state().baselines.is_empty() {
         let text = "the cluster can no longer sign baselines because its key was removed";
-        return Err(refused(text).next("repeat the command with `--key FILE` and `--without-cluster`"));
+        return Err(conflict(text).next("repeat the command with `--key FILE` and `--without-cluster`"));
     }
     let seed = STANDARD.encode(clock::random::<32>());
-    let public_key = baselines::signature::public_key(&seed).map_err(|error| refused(error.to_string()))?;
+    let public_key = baselines::signature::public_key(&seed).map_err(|error| conflict(error.to_string()))?;
     let command = Command::AddSigner {
-        name: CLUSTER.to_owned(),
+        name: CLUSTER_SIGNER.to_owned(),
         public_key,
         private_key: Some(Secret::new(seed.clone())),
         expires: None,
@@ -346,7 +361,8 @@ async fn cluster_key(node: &Node, actor: &Actor) -> Result<Secret, RequestError>
         }
         // A concurrent request may have added the key first.
         Err(problem) => {
-            let there = node.state().signers.get(CLUSTER).and_then(|record| record.private_key.clone());
+            let there =
+                node.state().signers.get(CLUSTER_SIGNER).and_then(|record| record.private_key.clone());
             there.ok_or_else(|| problem.into())
         }
     }
@@ -355,7 +371,7 @@ async fn cluster_key(node: &Node, actor: &Actor) -> Result<Secret, RequestError>
 /// Converts a signed baseline from its API representation.
 #[must_use]
 pub fn signed_baseline(text: &api::SignedText) -> SignedBaseline {
-    let convert = |entry: &api::SignatureShown| BaselineSignature {
+    let convert = |entry: &api::SignatureInfo| BaselineSignature {
         signer: entry.signer.clone(),
         signature: entry.signature.clone(),
     };

@@ -1,8 +1,8 @@
 //! File metadata beyond the contents: the owning package, and the symbols that a library defines. Also detects whether
 //! a package manager is running.
 
-use baselines::inventory::{PathContent, Seen};
-use inventory::Raw;
+use baselines::inventory::{FoundFile, PathContent};
+use inventory::ScannedState;
 use model::stored::{Component, Content, PackageVersion};
 use model::{AbsolutePath, Timestamp};
 use packages::{FileOwner, Packages};
@@ -11,28 +11,29 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 /// A process that holds one of these locks is modifying the corresponding package database (dpkg(1), rpm(8)).
-const LOCKS: [&str; 3] = ["/var/lib/dpkg/lock", "/var/lib/rpm/.rpm.lock", "/usr/lib/sysimage/rpm/.rpm.lock"];
+const PACKAGE_LOCK_PATHS: [&str; 3] =
+    ["/var/lib/dpkg/lock", "/var/lib/rpm/.rpm.lock", "/usr/lib/sysimage/rpm/.rpm.lock"];
 
 /// The delay before an unreadable package database is read again.
-const AGAIN: Duration = Duration::from_secs(10);
+const READ_RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// How long a running installation excuses the changes that it makes. The limit covers an installer that waits
 /// indefinitely at a prompt.
-const INSTALLATION_MAX: Duration = Duration::from_secs(300);
+const INSTALLATION_GRACE_PERIOD: Duration = Duration::from_secs(300);
 
 /// A cache of the package databases, reloaded when they change.
-pub(super) struct Facts {
+pub(super) struct PackageCache {
     packages: Packages,
     owners: BTreeMap<PathBuf, Option<FileOwner>>,
     /// Files that have changed since they were last verified against their packages.
     changed: BTreeSet<PathBuf>,
     installing_since: Option<Instant>,
-    read: Instant,
+    read_at: Instant,
     /// Error messages for databases that cannot be read.
-    pub(super) troubles: Vec<String>,
+    pub(super) errors: Vec<String>,
 }
 
-impl Facts {
+impl PackageCache {
     pub(super) fn read() -> Self {
         let (packages, problems) = Packages::read(Path::new("/"));
         let troubles = problems.iter().map(ToString::to_string).collect();
@@ -41,15 +42,15 @@ impl Facts {
             owners: BTreeMap::new(),
             changed: BTreeSet::new(),
             installing_since: None,
-            read: Instant::now(),
-            troubles,
+            read_at: Instant::now(),
+            errors: troubles,
         }
     }
 
     /// Reloads the databases if they have changed or a retry is due. Returns whether they were reloaded.
     pub(super) fn refresh(&mut self, installing: bool) -> bool {
         // An unreadable database can be repaired without changing the stamp, so it is retried periodically.
-        let is_due = !self.troubles.is_empty() && !installing && self.read.elapsed() > AGAIN;
+        let is_due = !self.errors.is_empty() && !installing && self.read_at.elapsed() > READ_RETRY_DELAY;
         if !self.has_changed() && !is_due {
             return false;
         }
@@ -59,25 +60,25 @@ impl Facts {
 
     /// Whether the databases have changed since they were read.
     pub(super) fn has_changed(&self) -> bool {
-        self.packages.stamp() != self.packages.stamp_now()
+        self.packages.stamp() != self.packages.current_stamp()
     }
 
     /// Whether a package manager is running, and has been for less than `INSTALLATION_GRACE_PERIOD`.
     pub(super) fn is_installing(&mut self) -> bool {
-        if !LOCKS.iter().any(|path| packages::lock::is_locked(Path::new(path))) {
+        if !PACKAGE_LOCK_PATHS.iter().any(|path| packages::lock::is_locked(Path::new(path))) {
             self.installing_since = None;
             return false;
         }
-        self.installing_since.get_or_insert_with(Instant::now).elapsed() < INSTALLATION_MAX
+        self.installing_since.get_or_insert_with(Instant::now).elapsed() < INSTALLATION_GRACE_PERIOD
     }
 
     /// Looks up the owning packages of these files in one batch, because each query scans a whole database.
-    pub(super) fn learn<'p>(&mut self, paths: impl IntoIterator<Item = &'p Path>) {
+    pub(super) fn look_up_owners<'p>(&mut self, paths: impl IntoIterator<Item = &'p Path>) {
         let (known, new): (Vec<&Path>, Vec<&Path>) =
             paths.into_iter().partition(|path| self.owners.contains_key(*path));
         for path in known.into_iter().filter(|path| self.changed.remove(*path)) {
             if let Some(Some(known)) = self.owners.get_mut(path) {
-                known.as_packaged = self.packages.as_packaged(path, &known.package);
+                known.as_packaged = self.packages.matches_checksum(path, &known.package);
             }
         }
         let new: BTreeSet<PathBuf> = new.into_iter().map(Path::to_owned).collect();
@@ -93,8 +94,8 @@ impl Facts {
             }
             Err(error) => {
                 let error = error.to_string();
-                if !self.troubles.contains(&error) {
-                    self.troubles.push(error);
+                if !self.errors.contains(&error) {
+                    self.errors.push(error);
                 }
             }
         }
@@ -102,40 +103,45 @@ impl Facts {
 
     /// Marks a file as changed, so that it is verified against its package again. Its owning package changes only
     /// when the databases do.
-    pub(super) fn has_changed_file(&mut self, path: &Path) {
+    pub(super) fn mark_changed(&mut self, path: &Path) {
         self.changed.insert(path.to_owned());
     }
 
     /// Returns a file with its package and symbols. If the content matches `validated`, both are copied from there.
-    pub(super) fn found(&self, path: &AbsolutePath, raw: &Raw, validated: Option<&Component>) -> PathContent {
+    pub(super) fn describe_file(
+        &self,
+        path: &AbsolutePath,
+        raw: &ScannedState,
+        validated: Option<&Component>,
+    ) -> PathContent {
         let (content, mode, uid, gid) = match raw {
-            Raw::Missing => return PathContent::Missing,
-            Raw::Unreadable(why) => return PathContent::Unreadable(why.clone()),
-            Raw::There { content, mode, uid, gid } => (content.clone(), *mode, *uid, *gid),
+            ScannedState::Missing => return PathContent::Missing,
+            ScannedState::Unreadable(why) => return PathContent::Unreadable(why.clone()),
+            ScannedState::Present { content, mode, uid, gid } => (content.clone(), *mode, *uid, *gid),
         };
         if let Some(validated) = validated.filter(|validated| validated.content == content) {
             let component = Component { mode, uid, gid, ..validated.clone() };
-            return PathContent::There(Box::new(Seen { component, as_packaged: None }));
+            return PathContent::Present(Box::new(FoundFile { component, as_packaged: None }));
         }
         let known = self.owners.get(path.as_path()).cloned().flatten();
         let as_packaged = known.as_ref().and_then(|known| known.as_packaged);
         let package = known.map(|known| known.package);
         let (defines, symbols) = match &content {
-            Content::Blake3(_) => symbols(path.as_path()),
+            Content::Blake3(_) => library_symbols(path.as_path()),
             Content::Link(_) => (Vec::new(), None),
         };
         let component = Component { content, mode, uid, gid, package, defines, symbols };
-        PathContent::There(Box::new(Seen { component, as_packaged }))
+        PathContent::Present(Box::new(FoundFile { component, as_packaged }))
     }
 
     /// Returns the installed versions of these packages.
-    pub(super) fn installed(&self, names: &BTreeSet<&str>) -> BTreeMap<String, PackageVersion> {
+    pub(super) fn installed_versions(&self, names: &BTreeSet<&str>) -> BTreeMap<String, PackageVersion> {
         self.packages.installed(names)
     }
 
     /// Returns the time at which each of these packages was last unpacked.
-    pub(super) fn unpacked(&self, names: &BTreeSet<&str>) -> BTreeMap<String, Timestamp> {
-        let changed = self.packages.changed(names).into_iter();
+    pub(super) fn unpack_times(&self, names: &BTreeSet<&str>) -> BTreeMap<String, Timestamp> {
+        let changed = self.packages.change_times(names).into_iter();
         let at = |time: std::time::SystemTime| {
             let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
             Timestamp::from_unix_ms(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
@@ -145,7 +151,7 @@ impl Facts {
 }
 
 /// Returns the symbols that a library defines; empty for other files.
-fn symbols(path: &Path) -> (Vec<String>, Option<model::stored::SymbolSet>) {
+fn library_symbols(path: &Path) -> (Vec<String>, Option<model::stored::SymbolSet>) {
     elf::Image::read(path).map(|image| baselines::symbols::defined_symbols(&image)).unwrap_or_default()
 }
 
@@ -154,9 +160,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_program_is_no_library_whatever_it_defines() {
-        assert_eq!(symbols(Path::new("/proc/self/exe")), (Vec::new(), None));
+    fn executable_has_no_library_symbols() {
+        assert_eq!(library_symbols(Path::new("/proc/self/exe")), (Vec::new(), None));
         let libc = elf::Search::of_this_machine().first("libc.so.6").unwrap();
-        assert!(symbols(&libc).1.is_some(), "a library can also be executable");
+        assert!(library_symbols(&libc).1.is_some(), "a library can also be executable");
     }
 }

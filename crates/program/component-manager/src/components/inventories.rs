@@ -1,7 +1,7 @@
 //! Collects the component inventories of all nodes. Each node reports its own.
 
 use crate::{CallError, Node, peer_requests};
-use api::Silent;
+use api::UnresponsiveNode;
 use model::stored::NodeInventory;
 use model::{NodeName, Revision};
 use serde::{Deserialize, Serialize};
@@ -9,10 +9,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The time that a node has to rescan its components, which can be several hundred megabytes on a cold disk.
-const READ_MAX: Duration = Duration::from_secs(60);
+const RESCAN_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The time that a node has to resolve the file dependencies of a newly applied cluster configuration.
-const SETTLE_MAX: Duration = Duration::from_secs(10);
+const REVISION_WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A request for the components of a node.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
@@ -25,7 +25,7 @@ pub struct InventoryRequest {
 
 /// The components of this node.
 pub async fn own_inventory(node: &Node, request: InventoryRequest) -> NodeInventory {
-    node.components.wait_for_revision(request.revision, SETTLE_MAX).await;
+    node.components.wait_for_revision(request.revision, REVISION_WAIT_TIMEOUT).await;
     let seen = if request.fresh { node.components.rescan().await } else { node.components.observation() };
     let mut inventory = seen.map(|seen| seen.node_inventory()).unwrap_or_default();
     let state = node.state();
@@ -39,12 +39,12 @@ pub async fn own_inventory(node: &Node, request: InventoryRequest) -> NodeInvent
 pub async fn cluster_inventories(
     node: &Node,
     fresh: bool,
-) -> (BTreeMap<NodeName, NodeInventory>, Vec<Silent>) {
+) -> (BTreeMap<NodeName, NodeInventory>, Vec<UnresponsiveNode>) {
     let others = node.others();
     let request = InventoryRequest { fresh, revision: node.state().revision };
     let requests = others.iter().map(|other| async move {
         let response = match node.is_up(other.id) {
-            true => node.call_json(other.id, peer_requests::COMPONENTS, &request, READ_MAX).await,
+            true => node.call_json(other.id, peer_requests::COMPONENTS, &request, RESCAN_TIMEOUT).await,
             false => Err(CallError("the node is down".to_owned())),
         };
         (other.name.clone(), response)
@@ -54,7 +54,9 @@ pub async fn cluster_inventories(
     for (name, response) in responses {
         match response {
             Ok(inventory) => drop(nodes.insert(name, inventory)),
-            Err(error) => unresponsive.push(Silent { node: name.to_string(), reason: error.to_string() }),
+            Err(error) => {
+                unresponsive.push(UnresponsiveNode { node: name.to_string(), reason: error.to_string() })
+            }
         }
     }
     (nodes, unresponsive)

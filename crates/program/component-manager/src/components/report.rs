@@ -4,9 +4,9 @@ use super::observer::{self, Channels};
 use super::verified::BaselineReader;
 use super::{ComponentState, Observation, spare, subjects, uses};
 use crate::Node;
-use baselines::judge::{Class, Finding};
+use baselines::evaluation::{Finding, FindingClass};
 use events::Draft;
-use inventory::Stale;
+use inventory::StaleMapping;
 use model::stored::{
     Actor, ClusterState, Command, NodeRecord, ReadinessDegree, ReadinessRecord, ReadinessVerdict,
 };
@@ -19,16 +19,16 @@ use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
 /// The interval between checks for changes to the cluster database.
-const FOLLOW: Duration = Duration::from_millis(200);
+const STATE_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The minimum delay between writes. One cause often changes several files in quick succession.
-const COALESCE: Duration = Duration::from_millis(10);
+const COALESCE_DELAY: Duration = Duration::from_millis(10);
 
 /// The delay after a rejected write.
-const REFUSED: Duration = Duration::from_secs(5);
+const WRITE_RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// If the observer has not scanned for this long, it is assumed to be blocked on a failed disk.
-const UNSEEN_MAX: Duration = Duration::from_secs(60);
+const OBSERVER_STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The maximum number of findings that are stored, or raised as events at once. The total count is always stored.
 const FINDINGS_MAX: usize = 32;
@@ -39,7 +39,7 @@ const REASON_CHARS_MAX: usize = 500;
 /// Derives the observer's job from the cluster database, and keeps the observer running. Never returns.
 pub async fn follow_state(node: Node) {
     let stop = Arc::new(AtomicBool::new(false));
-    let _stops = StopsWith(stop.clone());
+    let _stops = StopOnDrop(stop.clone());
     let reader = BaselineReader::default();
     let (mut thread, mut refused) = (None, None);
     let mut followed: Option<Arc<ClusterState>> = None;
@@ -48,11 +48,11 @@ pub async fn follow_state(node: Node) {
         let is_alive =
             thread.as_ref().is_none_or(|thread: &std::thread::JoinHandle<()>| !thread.is_finished());
         if is_alive && followed.as_ref().is_some_and(|followed| Arc::ptr_eq(followed, &state)) {
-            sleep(FOLLOW).await;
+            sleep(STATE_POLL_INTERVAL).await;
             continue;
         }
         followed = Some(state.clone());
-        let (present, problem) = reader.applicable(&state, node.id());
+        let (present, problem) = reader.applicable_baseline(&state, node.id());
         if problem != refused {
             if let Some(problem) = &problem {
                 let generation = state.baselines.last().and_then(|signed| signed.baseline().ok());
@@ -63,7 +63,7 @@ pub async fn follow_state(node: Node) {
         }
         let mut subjects = subjects::subjects_of_node(&state.spec, node.name(), &node.plugin_host());
         uses::add_recorded_files(&mut subjects.roots, &state);
-        let cgroups = cgroups(&node, subjects.resources.keys());
+        let cgroups = resource_cgroups(&node, subjects.resources.keys());
         let job = node.components.set_job(|job| {
             job.node = Some(node.name().clone());
             job.baseline = present;
@@ -74,30 +74,30 @@ pub async fn follow_state(node: Node) {
         let is_needed = !job.subjects.is_empty() || job.scans > 0;
         if thread.as_ref().is_none_or(std::thread::JoinHandle::is_finished) && is_needed {
             // The thread exits only because of a bug, and is then restarted.
-            thread = start(&node, stop.clone());
+            thread = spawn_observer(&node, stop.clone());
         }
-        node.components.followed.send_replace(state.revision);
-        sleep(FOLLOW).await;
+        node.components.job_revision.send_replace(state.revision);
+        sleep(STATE_POLL_INTERVAL).await;
     }
 }
 
 /// Stops the observer thread when its task ends. After a panic, the task is restarted and starts a new thread.
-struct StopsWith(Arc<AtomicBool>);
+struct StopOnDrop(Arc<AtomicBool>);
 
-impl Drop for StopsWith {
+impl Drop for StopOnDrop {
     fn drop(&mut self) {
         self.0.store(true, Ordering::Relaxed);
     }
 }
 
-fn start(node: &Node, stop: Arc<AtomicBool>) -> Option<std::thread::JoinHandle<()>> {
+fn spawn_observer(node: &Node, stop: Arc<AtomicBool>) -> Option<std::thread::JoinHandle<()>> {
     let (jobs, observed) = (node.components.clone(), node.components.clone());
-    let ComponentState { wake, looked, .. } = &*node.components;
+    let ComponentState { wake, last_scan: looked, .. } = &*node.components;
     let channels = Channels {
         job: Box::new(move || jobs.job()),
         wake: wake.clone(),
         publish: Box::new(move |seen| drop(observed.observation.send_replace(Some(Arc::new(seen))))),
-        looked: looked.clone(),
+        last_scan: looked.clone(),
     };
     let built = std::thread::Builder::new().name("components".to_owned());
     let started = built.spawn(move || observer::run(&channels, &stop));
@@ -105,7 +105,10 @@ fn start(node: &Node, stop: Arc<AtomicBool>) -> Option<std::thread::JoinHandle<(
 }
 
 /// Returns the cgroup of each resource; empty if cgroups are unavailable.
-fn cgroups<'r>(node: &Node, resources: impl Iterator<Item = &'r String>) -> BTreeMap<String, PathBuf> {
+fn resource_cgroups<'r>(
+    node: &Node,
+    resources: impl Iterator<Item = &'r String>,
+) -> BTreeMap<String, PathBuf> {
     let Some(dir) = node.resources_cgroup() else { return BTreeMap::new() };
     resources.map(|path| (path.clone(), dir.join(path.replacen('/', "+", 1)))).collect()
 }
@@ -116,25 +119,25 @@ pub async fn report_changes(node: Node) {
     let mut reported = Reported::default();
     loop {
         tokio::select! {
-            () = clock::beat(Duration::from_millis(500)) => {}
+            () = clock::next_tick(Duration::from_millis(500)) => {}
             // The sender lives as long as the node.
             _ = changes.changed() => {}
         }
         let state = node.state();
         let Some((id, record)) = node.id().and_then(|id| Some((id, state.nodes.get(&id)?))) else { continue };
-        spare::report(&node, &state, &mut reported.without_spare);
+        spare::report_new(&node, &state, &mut reported.without_spare);
         let Some(observation) = node.components.observation() else { continue };
         reported.raise_differences(&node, record, &observation);
         reported.raise_expired(&node, &observation);
         if !node.can_write() {
             continue;
         }
-        let readiness = readiness(&node, record, &observation);
+        let readiness = readiness_record(&node, record, &observation);
         if record.readiness == readiness {
             // Used files are recorded only when readiness is up to date, because readiness is more urgent.
             if let Err(problem) = uses::record_observed(&node, &observation).await {
                 tracing::warn!(%problem, "could not record the files that resources use");
-                sleep(REFUSED).await;
+                sleep(WRITE_RETRY_DELAY).await;
             }
             continue;
         }
@@ -146,11 +149,11 @@ pub async fn report_changes(node: Node) {
                     let generation = observation.generation();
                     node.log.raise(events::NodeMatchesBaseline { node: node.name().clone(), generation });
                 }
-                sleep(COALESCE).await;
+                sleep(COALESCE_DELAY).await;
             }
             Err(problem) => {
                 tracing::warn!(%problem, "could not record the readiness of this node");
-                sleep(REFUSED).await;
+                sleep(WRITE_RETRY_DELAY).await;
             }
         }
     }
@@ -163,16 +166,16 @@ impl Observation {
 }
 
 /// The readiness of this node, as it is stored in the database.
-fn readiness(node: &Node, record: &NodeRecord, observation: &Observation) -> ReadinessRecord {
+fn readiness_record(node: &Node, record: &NodeRecord, observation: &Observation) -> ReadinessRecord {
     let Some(judgement) = &observation.judgement else {
         // Without a baseline there are no findings. A newly joined node stays in maintenance until it has compared.
         return ReadinessRecord { maintenance: record.readiness.maintenance, ..ReadinessRecord::default() };
     };
     let generation = observation.generation();
-    let findings = judgement.findings.iter().take(FINDINGS_MAX).map(|finding| finding.record(generation));
+    let findings = judgement.findings.iter().take(FINDINGS_MAX).map(|finding| finding.to_record(generation));
     let mut resources = judgement.resources.clone();
-    let since_scan = node.components.looked.lock().map_or(Duration::ZERO, |looked| looked.elapsed());
-    if since_scan > UNSEEN_MAX {
+    let since_scan = node.components.last_scan.lock().map_or(Duration::ZERO, |looked| looked.elapsed());
+    if since_scan > OBSERVER_STALL_TIMEOUT {
         // Whole minutes, so that the record is not rewritten every second.
         let minutes = since_scan.as_secs() / 60;
         let reason =
@@ -202,38 +205,45 @@ fn readiness(node: &Node, record: &NodeRecord, observation: &Observation) -> Rea
 struct Reported {
     /// The reported findings, by file and class of difference.
     findings: Option<BTreeSet<(String, String)>>,
-    stale: BTreeSet<(String, Stale)>,
-    troubles: BTreeSet<String>,
+    stale: BTreeSet<(String, StaleMapping)>,
+    package_errors: BTreeSet<String>,
     unwatched: bool,
     maintenance: bool,
     expired: BTreeSet<String>,
     without_spare: BTreeSet<String>,
-    looked: Option<Instant>,
+    last_expiry_check: Option<Instant>,
 }
 
 impl Reported {
     /// Raises events for new differences. Those reported by an earlier incarnation are read from the cluster database.
     fn raise_differences(&mut self, node: &Node, record: &NodeRecord, observation: &Observation) {
-        if let Some(problem) = observation.unwatched.clone().filter(|_| !self.unwatched) {
+        if let Some(problem) = observation.watch_error.clone().filter(|_| !self.unwatched) {
             self.unwatched = true;
             node.log.raise(events::ComponentsUnwatched { problem });
         }
-        for problem in observation.troubles.iter().filter(|error| !self.troubles.contains(*error)) {
+        for problem in observation.package_errors.iter().filter(|error| !self.package_errors.contains(*error))
+        {
             node.log.raise(events::PackagesUnreadable { problem: problem.clone() });
         }
-        self.troubles = observation.troubles.iter().cloned().collect();
+        self.package_errors = observation.package_errors.iter().cloned().collect();
         self.raise_stale(node, observation);
         let Some(judgement) = &observation.judgement else { return };
         let generation = observation.generation();
         let before = self.findings.take().unwrap_or_else(|| {
-            record.readiness.findings.iter().map(|stored| (stored.what.clone(), stored.class.clone())).collect()
+            record
+                .readiness
+                .findings
+                .iter()
+                .map(|stored| (stored.what.clone(), stored.class.clone()))
+                .collect()
         });
         let key = |finding: &Finding| (finding.what.clone(), finding.class.to_string());
         let now: BTreeSet<(String, String)> = judgement.findings.iter().map(key).collect();
-        let new: Vec<&Finding> = judgement.findings.iter().filter(|finding| !before.contains(&key(finding))).collect();
+        let new: Vec<&Finding> =
+            judgement.findings.iter().filter(|finding| !before.contains(&key(finding))).collect();
         for finding in new.iter().take(FINDINGS_MAX) {
-            let changer = observation.changers.get(&finding.what).cloned();
-            node.log.raise(event(finding, generation, changer));
+            let changer = observation.changed_by.get(&finding.what).cloned();
+            node.log.raise(finding_event(finding, generation, changer));
         }
         let gone: BTreeSet<&String> = before.iter().map(|(what, _)| what).collect();
         let differs = |what: &str| now.iter().any(|(other, _)| other == what);
@@ -249,10 +259,10 @@ impl Reported {
     }
 
     fn raise_stale(&mut self, node: &Node, observation: &Observation) {
-        let each = |(resource, all): (&String, &BTreeSet<Stale>)| {
+        let each = |(resource, all): (&String, &BTreeSet<StaleMapping>)| {
             all.iter().map(|stale| (resource.clone(), stale.clone())).collect::<Vec<_>>()
         };
-        let now: BTreeSet<(String, Stale)> = observation.stale.iter().flat_map(each).collect();
+        let now: BTreeSet<(String, StaleMapping)> = observation.stale.iter().flat_map(each).collect();
         let mut new: BTreeMap<String, (BTreeSet<String>, BTreeSet<String>)> = BTreeMap::new();
         for (resource, stale) in now.difference(&self.stale) {
             let entry = new.entry(stale.path.display().to_string()).or_default();
@@ -260,7 +270,7 @@ impl Reported {
             entry.1.insert(resource.clone());
         }
         for (path, (processes, resources)) in new.into_iter().take(FINDINGS_MAX) {
-            let (processes, resources) = (joined(&processes), joined(&resources));
+            let (processes, resources) = (join_with_commas(&processes), join_with_commas(&resources));
             node.log.raise(events::ProcessStale { path, processes, resources });
         }
         self.stale = now;
@@ -268,10 +278,10 @@ impl Reported {
 
     /// Raises an event for each exception that has expired.
     fn raise_expired(&mut self, node: &Node, observation: &Observation) {
-        if self.looked.is_some_and(|looked| looked.elapsed() < Duration::from_secs(1)) {
+        if self.last_expiry_check.is_some_and(|looked| looked.elapsed() < Duration::from_secs(1)) {
             return;
         }
-        self.looked = Some(Instant::now());
+        self.last_expiry_check = Some(Instant::now());
         let Some(present) = &observation.job.baseline else { return };
         for what in expired_exceptions(&present.baseline, clock::wall()) {
             if self.expired.insert(what.clone()) {
@@ -293,16 +303,16 @@ pub(super) fn expired_exceptions(baseline: &model::stored::Baseline, now: model:
     expired
 }
 
-fn joined(all: &BTreeSet<String>) -> String {
+fn join_with_commas(all: &BTreeSet<String>) -> String {
     all.iter().map(String::as_str).collect::<Vec<_>>().join(", ")
 }
 
-fn event(finding: &Finding, generation: u64, process: Option<String>) -> Draft {
+fn finding_event(finding: &Finding, generation: u64, process: Option<String>) -> Draft {
     let (path, class) = (finding.what.clone(), finding.class.to_string());
     let (expected, found) = (finding.expected.clone(), finding.found.clone());
-    let resources = joined(&finding.resources);
+    let resources = join_with_commas(&finding.resources);
     match finding.class {
-        Class::Broken => events::ResolutionBroken { subject: path, problem: found, resources }.into(),
+        FindingClass::Broken => events::ResolutionBroken { subject: path, problem: found, resources }.into(),
         class_of if class_of.excludes() => {
             events::ComponentBroken { path, class, expected, found, process, resources, generation }.into()
         }

@@ -23,10 +23,10 @@ pub struct GroupWithoutSpare {
 /// All groups without a spare node.
 #[must_use]
 pub fn groups_without_spare(state: &ClusterState) -> Vec<GroupWithoutSpare> {
-    state.spec.groups.iter().filter_map(|group| without_spare(state, group)).collect()
+    state.spec.groups.iter().filter_map(|group| check_group(state, group)).collect()
 }
 
-fn without_spare(state: &ClusterState, group: &GroupSpec) -> Option<GroupWithoutSpare> {
+fn check_group(state: &ClusterState, group: &GroupSpec) -> Option<GroupWithoutSpare> {
     let record = state.groups.get(&group.name);
     if record.is_some_and(|record| record.wanted_offline) {
         return None;
@@ -37,8 +37,8 @@ fn without_spare(state: &ClusterState, group: &GroupSpec) -> Option<GroupWithout
     let (owners, others): (Vec<_>, Vec<_>) =
         state.nodes.iter().filter(|(_, node)| may_own(node)).partition(|(id, _)| holds(*id));
     // Missing plug-in files have their own events. This event concerns only the baseline.
-    let differs = others.iter().any(|(_, node)| lacks(group, node));
-    let ready = |node: &NodeRecord| !lacks(group, node) && !cannot(group, node);
+    let differs = others.iter().any(|(_, node)| differs_from_baseline(group, node));
+    let ready = |node: &NodeRecord| !differs_from_baseline(group, node) && !has_unusable_type(group, node);
     if !differs || others.iter().any(|(_, node)| ready(node)) {
         return None;
     }
@@ -57,7 +57,7 @@ fn without_spare(state: &ClusterState, group: &GroupSpec) -> Option<GroupWithout
 }
 
 /// Whether the node is in maintenance, or a component of the group differs enough to make the node not ready.
-fn lacks(group: &GroupSpec, node: &NodeRecord) -> bool {
+fn differs_from_baseline(group: &GroupSpec, node: &NodeRecord) -> bool {
     let verdict = |path: String| node.readiness.resources.get(&path);
     let mut paths = group.resources.iter().map(|resource| format!("{}/{}", group.name, resource.name));
     node.readiness.maintenance
@@ -65,14 +65,14 @@ fn lacks(group: &GroupSpec, node: &NodeRecord) -> bool {
 }
 
 /// Whether a resource type of the group is unusable on the node.
-fn cannot(group: &GroupSpec, node: &NodeRecord) -> bool {
+fn has_unusable_type(group: &GroupSpec, node: &NodeRecord) -> bool {
     group.resources.iter().any(|resource| matches!(node.types.get(&resource.kind), Some(Some(_))))
 }
 
 /// Raises an event for each group that has newly lost its spare. Only the leader reports. A new leader reports again,
 /// because it cannot know whether its predecessor did.
-pub(super) fn report(node: &Node, state: &ClusterState, reported: &mut BTreeSet<String>) {
-    if !node.leads() {
+pub(super) fn report_new(node: &Node, state: &ClusterState, reported: &mut BTreeSet<String>) {
+    if !node.is_leader() {
         reported.clear();
         return;
     }

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 /// An agent parameter is assumed to name a program if its name contains one of these strings.
-const PROGRAMS: [&str; 5] = ["bin", "exec", "command", "program", "cmd"];
+const PROGRAM_PARAMETER_HINTS: [&str; 5] = ["bin", "exec", "command", "program", "cmd"];
 
 /// The subject of each resource that can run on a node, and the roots of each subject's dependency search.
 pub(super) struct Subjects {
@@ -26,7 +26,7 @@ pub(super) fn subjects_of_node(spec: &ClusterSpec, node: &NodeName, plugin_host:
     };
     for group in spec.groups.iter().filter(may_own) {
         for resource in &group.resources {
-            let Some((name, roots)) = subject(spec, resource, plugin_host) else { continue };
+            let Some((name, roots)) = resource_subject(spec, resource, plugin_host) else { continue };
             subjects.resources.insert(format!("{}/{}", group.name, resource.name), name.clone());
             subjects.roots.entry(name).or_insert(roots);
         }
@@ -35,7 +35,11 @@ pub(super) fn subjects_of_node(spec: &ClusterSpec, node: &NodeName, plugin_host:
 }
 
 /// Returns the subject of a resource and its roots; `None` if the resource depends only on the daemon.
-fn subject(spec: &ClusterSpec, resource: &ResourceSpec, plugin_host: &Path) -> Option<(String, Vec<Root>)> {
+fn resource_subject(
+    spec: &ClusterSpec,
+    resource: &ResourceSpec,
+    plugin_host: &Path,
+) -> Option<(String, Vec<Root>)> {
     let kind: &TypeName = &resource.kind;
     if let Some(library) = spec.library(kind) {
         let root = Root::Library { path: library.to_path_buf(), host: Some(plugin_host.to_owned()) };
@@ -57,7 +61,7 @@ fn subject(spec: &ClusterSpec, resource: &ResourceSpec, plugin_host: &Path) -> O
     };
     let mut parts = kind.as_str().split(':');
     match (parts.next()?, parts.next(), parts.next()) {
-        ("ocf", Some(provider), Some(name)) => Some(agent(kind, provider, name, resource)),
+        ("ocf", Some(provider), Some(name)) => Some(agent_subject(kind, provider, name, resource)),
         ("systemd", Some(unit), None) => Some((kind.to_string(), vec![Root::Unit(unit.to_owned())])),
         ("process", ..) => program("command"),
         ("health-check", ..) => program("command"),
@@ -71,10 +75,16 @@ fn subject(spec: &ClusterSpec, resource: &ResourceSpec, plugin_host: &Path) -> O
     }
 }
 
-fn agent(kind: &TypeName, provider: &str, name: &str, resource: &ResourceSpec) -> (String, Vec<Root>) {
+fn agent_subject(
+    kind: &TypeName,
+    provider: &str,
+    name: &str,
+    resource: &ResourceSpec,
+) -> (String, Vec<Root>) {
     let names_program = |(key, value): (&String, &Value)| {
         let Value::Text(text) = value else { return None };
-        let is_program = PROGRAMS.iter().any(|part| key.contains(part)) && text.starts_with('/');
+        let is_program =
+            PROGRAM_PARAMETER_HINTS.iter().any(|part| key.contains(part)) && text.starts_with('/');
         is_program.then(|| (key.clone(), text.clone()))
     };
     let parameters: BTreeMap<String, String> = resource.parameters.iter().filter_map(names_program).collect();
@@ -112,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn resources_of_a_type_share_what_they_stand_on_and_those_that_name_a_program_do_not() {
+    fn resources_of_one_type_share_subject_unless_they_name_program() {
         let found = subjects_of_node(&spec(), &"n1".parse().unwrap(), Path::new("/opt/host"));
         let actual: Vec<String> =
             found.resources.iter().map(|(name, subject)| format!("{name}: {subject}")).collect();
@@ -129,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_node_may_not_own_is_not_its_business() {
+    fn groups_that_node_cannot_own_have_no_subjects() {
         assert!(
             subjects_of_node(&spec(), &"n2".parse().unwrap(), Path::new("/opt/host")).resources.is_empty()
         );

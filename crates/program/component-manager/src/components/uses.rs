@@ -34,7 +34,7 @@ fn subject_name(
     });
     let group = serde_json::json!({ "groups": [{ "name": "used", "resources": [resource] }] });
     let spec = serde_json::from_value(group).map_err(|error| error.to_string())?;
-    let node = "any".parse().map_err(|error: model::names::InvalidName| error.to_string())?;
+    let node = "any".parse().map_err(|error: model::names::ParseNameError| error.to_string())?;
     let found = super::subjects::subjects_of_node(&spec, &node, std::path::Path::new("/"));
     found.resources.into_values().next().ok_or_else(|| format!("type {kind} has no file dependencies"))
 }
@@ -45,7 +45,7 @@ fn subject_name(
 /// The cluster database cannot be written.
 pub(super) async fn record_observed(node: &Node, seen: &Observation) -> Result<(), WriteError> {
     for (subject, files) in &seen.used {
-        record(node, Actor::Node(node.name().clone()), subject, files.clone()).await?;
+        record_files(node, Actor::Node(node.name().clone()), subject, files.clone()).await?;
     }
     Ok(())
 }
@@ -77,7 +77,7 @@ pub async fn add_used_files(
     };
     let new: BTreeSet<AbsolutePath> = files.into_iter().filter(is_new).collect();
     let count = new.len();
-    record(node, actor, &subject, new).await?;
+    record_files(node, actor, &subject, new).await?;
     Ok((subject, count))
 }
 
@@ -85,7 +85,7 @@ pub async fn add_used_files(
 ///
 /// # Errors
 /// The cluster database cannot be written.
-async fn record(
+async fn record_files(
     node: &Node,
     actor: Actor,
     subject: &str,
@@ -108,7 +108,7 @@ async fn record(
 }
 
 /// Removes the recorded files that a new baseline does not have.
-pub async fn forget_missing(node: &Node, actor: &Actor, baseline: &Baseline) {
+pub async fn remove_obsolete_uses(node: &Node, actor: &Actor, baseline: &Baseline) {
     for (subject, files) in node.state().uses.clone() {
         let is_in_baseline = |path: &&AbsolutePath| baseline.components.contains_key(*path);
         let left: BTreeSet<AbsolutePath> = files.iter().filter(is_in_baseline).cloned().collect();

@@ -42,7 +42,7 @@ pub(super) struct BaselineReader(Mutex<Cached>);
 impl BaselineReader {
     /// Returns the baseline that applies to this node. If that baseline fails verification, returns the latest valid
     /// one instead, together with the reason.
-    pub(super) fn applicable(
+    pub(super) fn applicable_baseline(
         &self,
         state: &ClusterState,
         node: Option<NodeId>,

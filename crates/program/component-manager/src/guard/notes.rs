@@ -2,21 +2,21 @@
 
 use model::stored::{GuardDeed, GuardNote, PackageVersion};
 use node_data::EventLog;
-use package_guard::folder::Folder;
+use package_guard::guard_dir::GuardDir;
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::path::PathBuf;
 
 /// Forwards the guard notes of one node.
-pub(super) struct Notes {
-    folder: Folder,
+pub(super) struct NoteForwarder {
+    dir: GuardDir,
     /// Notes whose event has been raised, but is not durable yet or whose file could not be removed.
     raised: BTreeSet<PathBuf>,
 }
 
-impl Notes {
-    pub(super) fn new(dir: Folder) -> Self {
-        Self { folder: dir, raised: BTreeSet::new() }
+impl NoteForwarder {
+    pub(super) fn new(dir: GuardDir) -> Self {
+        Self { dir, raised: BTreeSet::new() }
     }
 
     /// Raises an event for each new note. A note is removed only after its event is on disk. If the daemon crashes in
@@ -24,12 +24,12 @@ impl Notes {
     ///
     /// `written` is polled after the events have been raised, and returns whether they are on disk. The function
     /// returns whether all notes have been removed.
-    pub(super) async fn pass_on(&mut self, log: &EventLog, written: impl Future<Output = bool>) -> bool {
-        let dir = self.folder.clone();
-        let notes = scheduling::run_ordinary(move || dir.notes()).await.unwrap_or_default();
+    pub(super) async fn forward(&mut self, log: &EventLog, written: impl Future<Output = bool>) -> bool {
+        let dir = self.dir.clone();
+        let notes = scheduling::run_at_normal_priority(move || dir.notes()).await.unwrap_or_default();
         for (path, note) in notes {
             if self.raised.insert(path) {
-                raise(log, &note);
+                raise_event(log, &note);
             }
         }
         if self.raised.is_empty() {
@@ -49,7 +49,7 @@ impl Notes {
     }
 }
 
-fn raise(log: &EventLog, note: &GuardNote) {
+fn raise_event(log: &EventLog, note: &GuardNote) {
     let installer = note.installer.clone();
     match &note.what {
         GuardDeed::Refused { packages, reasons } => {
@@ -82,23 +82,23 @@ mod tests {
     use model::{NodeName, Timestamp};
 
     #[tokio::test]
-    async fn a_note_stays_until_its_event_is_on_disk_and_is_raised_once() {
+    async fn note_is_kept_until_event_is_durable_and_raised_once() {
         let dir = tempfile::tempdir().unwrap();
         let log = EventLog::open(&dir.path().join("events.redb"), NodeName::new("n1").unwrap()).unwrap();
-        let guard_dir = Folder::in_data_dir(dir.path());
+        let guard_dir = GuardDir::in_data_dir(dir.path());
         guard_dir
-            .note(&GuardNote {
+            .write_note(&GuardNote {
                 at: Timestamp::from_unix_ms(5),
                 installer: "dpkg".to_owned(),
                 what: GuardDeed::Refused { packages: Vec::new(), reasons: vec!["older".to_owned()] },
             })
             .unwrap();
-        let mut notes = Notes::new(guard_dir.clone());
+        let mut notes = NoteForwarder::new(guard_dir.clone());
 
-        assert!(!notes.pass_on(&log, async { false }).await, "the disk cannot be written");
+        assert!(!notes.forward(&log, async { false }).await, "the disk cannot be written");
         assert_eq!(guard_dir.notes().len(), 1, "its event may still be lost");
 
-        assert!(notes.pass_on(&log, log.flush()).await);
+        assert!(notes.forward(&log, log.flush()).await);
         assert_eq!(guard_dir.notes().len(), 0);
         let logged = log.query(0, 100, |event| event.name == "INSTALLATION_REFUSED").unwrap();
         assert_eq!(logged.len(), 1);

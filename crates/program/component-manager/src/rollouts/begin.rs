@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The time that a node has to report its activity.
-const ACTIVITY_MAX: Duration = Duration::from_secs(1);
+const ACTIVITY_REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Starts a rollout to `target`, or to the current baseline if it is `None`.
 ///
@@ -31,11 +31,11 @@ pub async fn begin(
         return Err(RequestError::conflict(text).next("steadfast baseline capture"));
     }
     let (chosen, down) = choose_nodes(node, &state, &request.nodes, target.is_some())?;
-    let order = baselines::rollout::order(&chosen, node.leader());
+    let order = baselines::rollout::order_nodes(&chosen, node.leader());
     let planned = |id: &NodeId| {
         let record = state.nodes.get(id)?;
         let (name, state) = (record.name.to_string(), "waiting".to_owned());
-        Some(RolloutNode { name, state, differ: differ(record) })
+        Some(RolloutNode { name, state, differ: difference_count(record) })
     };
     let nodes: Vec<RolloutNode> = order.iter().filter_map(planned).collect();
     let skipped = match down.is_empty() {
@@ -80,7 +80,7 @@ fn choose_nodes(
     }
     let mut down = Vec::new();
     if chosen.is_empty() {
-        let candidates = state.nodes.iter().filter(|(_, record)| is_for_all || is_wrong(record));
+        let candidates = state.nodes.iter().filter(|(_, record)| is_for_all || needs_repair(record));
         for (id, record) in candidates {
             // A rollout waits for each of its nodes. A node that is down gets the missing files when it returns.
             match node.is_up(*id) || is_for_all {
@@ -97,14 +97,15 @@ fn choose_nodes(
 }
 
 /// Returns the number of components that differ from the baseline on a node; `None` if none do.
-fn differ(record: &NodeRecord) -> Option<u64> {
+fn difference_count(record: &NodeRecord) -> Option<u64> {
     record.readiness.generation.map(|_| record.readiness.count).filter(|count| *count > 0)
 }
 
 /// Whether a component difference prevents a resource from running on the node.
-fn is_wrong(record: &NodeRecord) -> bool {
+fn needs_repair(record: &NodeRecord) -> bool {
     let verdicts = record.readiness.resources.values();
-    record.readiness.maintenance || verdicts.into_iter().any(|verdict| verdict.degree > ReadinessDegree::Lowered)
+    record.readiness.maintenance
+        || verdicts.into_iter().any(|verdict| verdict.degree > ReadinessDegree::Lowered)
 }
 
 /// Returns the current activity of a rollout, as reported by the node whose turn it is or, while that node soaks, by
@@ -116,6 +117,8 @@ pub async fn node_progress(node: &Node, rollout: &RolloutRecord) -> Option<Strin
     let id = works.or_else(|| node.leader())?;
     match Some(id) == node.id() {
         true => node.rollouts.activity(),
-        false => node.call_json(id, peer_requests::ROLLOUT, &(), ACTIVITY_MAX).await.ok().flatten(),
+        false => {
+            node.call_json(id, peer_requests::ROLLOUT, &(), ACTIVITY_REQUEST_TIMEOUT).await.ok().flatten()
+        }
     }
 }

@@ -6,27 +6,27 @@
 
 use super::{journal, package_files};
 use crate::Node;
-use baselines::judge::Mend;
+use baselines::evaluation::FileRepair;
 use model::AbsolutePath;
 use model::stored::{Baseline, PackageScheme, PackageVersion, Permit, RolloutJournal};
 use node_data::clock;
-use package_guard::folder::Folder;
+use package_guard::guard_dir::GuardDir;
 use packages::Packages;
-use packages::lock::Held;
+use packages::lock::DpkgLock;
 use packages::{install, reown, repack};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
 /// The timeout of dpkg. It is long because maintainer scripts restart services.
-const INSTALL_MAX: Duration = Duration::from_secs(300);
+const INSTALL_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// How long the guard permits the installation of a package that is being restored.
-const PERMIT: Duration = Duration::from_secs(600);
+const PERMIT_DURATION: Duration = Duration::from_secs(600);
 
 /// Repacks the packages of these baselines into files, if they are installed in that version and are intact.
 pub(super) fn repack_installed(node: &Node, baselines: &[Baseline]) {
-    let dir = package_files::folder(node.dir.path());
+    let dir = package_files::package_dir(node.dir.path());
     if !Path::new("/var/lib/dpkg/status").exists() || std::fs::create_dir_all(&dir).is_err() {
         return;
     }
@@ -50,9 +50,9 @@ pub(super) fn repack_installed(node: &Node, baselines: &[Baseline]) {
 /// Installs the validated versions with dpkg. Returns a message for each failure.
 pub(super) fn install_validated(
     node: &Node,
-    held: &mut Held,
+    held: &mut DpkgLock,
     journal: &mut RolloutJournal,
-    repairs: &BTreeMap<AbsolutePath, Mend>,
+    repairs: &BTreeMap<AbsolutePath, FileRepair>,
 ) -> BTreeSet<String> {
     let files = package_files::packages_to_repair(repairs, PackageScheme::Dpkg);
     let names: BTreeSet<&str> = files.iter().map(|(_, package)| package.name.as_str()).collect();
@@ -71,7 +71,8 @@ pub(super) fn install_validated(
     for package in &wanted {
         // Retain the installed version before it is replaced, because a rollback needs it.
         if installed.contains_key(&package.name) {
-            let _ = repack::repack(Path::new("/"), &package.name, &package_files::folder(node.dir.path()));
+            let _ =
+                repack::repack(Path::new("/"), &package.name, &package_files::package_dir(node.dir.path()));
         }
         let before = installed.get(&package.name).cloned();
         journal.packages.entry(package.name.clone()).or_insert(before);
@@ -80,37 +81,41 @@ pub(super) fn install_validated(
         remarks.insert(problem);
         return remarks;
     }
-    remarks.extend(install_kept(node, held, wanted));
+    remarks.extend(install_retained(node, held, wanted));
     remarks
 }
 
 /// Reinstalls the versions from before the rollout with dpkg.
-pub(super) fn install_former(node: &Node, held: &mut Held, journal: &RolloutJournal) -> BTreeSet<String> {
+pub(super) fn install_previous(
+    node: &Node,
+    held: &mut DpkgLock,
+    journal: &RolloutJournal,
+) -> BTreeSet<String> {
     let before = journal.packages.values().flatten();
-    install_kept(node, held, before.filter(|package| package.scheme == PackageScheme::Dpkg).collect())
+    install_retained(node, held, before.filter(|package| package.scheme == PackageScheme::Dpkg).collect())
 }
 
-fn install_kept(node: &Node, held: &mut Held, wanted: Vec<&PackageVersion>) -> BTreeSet<String> {
-    let kept = package_files::all(node.dir.path());
+fn install_retained(node: &Node, held: &mut DpkgLock, wanted: Vec<&PackageVersion>) -> BTreeSet<String> {
+    let kept = package_files::retained_packages(node.dir.path());
     let (mut files, mut remarks) = (Vec::new(), BTreeSet::new());
     for package in wanted {
         match kept.get(package) {
             Some(path) => {
-                permit(node, package);
+                add_permit(node, package);
                 files.push(path.clone());
             }
-            None => drop(remarks.insert(by_hand(node, package, "no node has the package file"))),
+            None => drop(remarks.insert(manual_fix_remark(node, package, "no node has the package file"))),
         }
     }
     if !files.is_empty()
-        && let Err(error) = install::install(held, &files, INSTALL_MAX)
+        && let Err(error) = install::install(held, &files, INSTALL_TIMEOUT)
     {
         remarks.insert(format!("dpkg on {} could not install the validated versions: {error}", node.name()));
     }
     remarks
 }
 
-fn by_hand(node: &Node, package: &PackageVersion, why: &str) -> String {
+fn manual_fix_remark(node: &Node, package: &PackageVersion, why: &str) -> String {
     let PackageVersion { name, version, .. } = package;
     format!(
         "dpkg on {} lists a version of {name} other than {version} ({why}), but the files are correct; run \
@@ -120,16 +125,16 @@ fn by_hand(node: &Node, package: &PackageVersion, why: &str) -> String {
 }
 
 /// Permits the installation of a package, which the guard might otherwise block.
-fn permit(node: &Node, package: &PackageVersion) {
+fn add_permit(node: &Node, package: &PackageVersion) {
     let now = clock::wall();
     let permit = Permit {
         package: package.name.clone(),
         version: Some(package.version.clone()),
-        until: now.plus(PERMIT),
+        until: now.plus(PERMIT_DURATION),
         reason: "cluster rollout".to_owned(),
         by: format!("node {}", node.name()),
     };
-    let dir = Folder::in_data_dir(node.dir.path());
+    let dir = GuardDir::in_data_dir(node.dir.path());
     if let Err(error) = dir.change_permits(now, |permits| permits.push(permit)) {
         tracing::warn!(%error, "could not add a guard permit for the rollout");
     }

@@ -1,6 +1,6 @@
 //! Fetches missing files from the file store of another node, in chunks, and verifies their hashes locally.
 
-use super::{retention, store};
+use super::{open_store, retention};
 use crate::{Node, peer_requests};
 use bytes::Bytes;
 use file_store::Store;
@@ -12,14 +12,14 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 
 /// The chunk size in bytes. A heartbeat queued behind one chunk is delayed by a few milliseconds.
-const PIECE: usize = 1 << 20;
+const CHUNK_BYTES: usize = 1 << 20;
 
 /// The timeout for one chunk.
-const PIECE_MAX: Duration = Duration::from_secs(10);
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A request for one chunk of a file in a node's file store.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct PieceRequest {
+pub struct ChunkRequest {
     /// The content hash of the file.
     pub content: ContentHash,
     /// The offset of the chunk, in bytes.
@@ -30,8 +30,8 @@ pub struct PieceRequest {
 ///
 /// # Errors
 /// No node can provide the file.
-pub(super) async fn fetch(node: &Node, content: ContentHash) -> Result<(), String> {
-    let here = store(node).map_err(|error| error.to_string())?;
+pub(super) async fn fetch_content(node: &Node, content: ContentHash) -> Result<(), String> {
+    let here = open_store(node).map_err(|error| error.to_string())?;
     if here.has(&content) {
         return Ok(());
     }
@@ -41,16 +41,16 @@ pub(super) async fn fetch(node: &Node, content: ContentHash) -> Result<(), Strin
             errors.push(format!("{} is down", other.name));
             continue;
         }
-        let mut remote = Remote {
+        let mut remote = RemoteReader {
             node: node.clone(),
             from: other.id,
             content,
             offset: 0,
-            piece: Bytes::new(),
+            chunk: Bytes::new(),
             runtime: Handle::current(),
         };
         let into: Store = here.clone();
-        let done = scheduling::run_ordinary(move || into.put(&content, &mut remote)).await;
+        let done = scheduling::run_at_normal_priority(move || into.put(&content, &mut remote)).await;
         match done {
             Ok(Ok(_)) => return Ok(()),
             Ok(Err(error)) => errors.push(format!("{}: {error}", other.name)),
@@ -64,26 +64,26 @@ pub(super) async fn fetch(node: &Node, content: ContentHash) -> Result<(), Strin
 }
 
 /// A blocking reader for a file in another node's store.
-struct Remote {
+struct RemoteReader {
     node: Node,
     from: NodeId,
     content: ContentHash,
     offset: u64,
-    piece: Bytes,
+    chunk: Bytes,
     runtime: Handle,
 }
 
-impl Read for Remote {
+impl Read for RemoteReader {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        if self.piece.is_empty() {
-            let wanted = PieceRequest { content: self.content, offset: self.offset };
+        if self.chunk.is_empty() {
+            let wanted = ChunkRequest { content: self.content, offset: self.offset };
             let body = serde_json::to_vec(&wanted)?;
-            let call = self.node.call(self.from, peer_requests::CONTENT, body.into(), PIECE_MAX);
-            self.piece = self.runtime.block_on(call).map_err(io::Error::other)?;
-            self.offset += self.piece.len() as u64;
+            let call = self.node.call(self.from, peer_requests::CONTENT, body.into(), CHUNK_TIMEOUT);
+            self.chunk = self.runtime.block_on(call).map_err(io::Error::other)?;
+            self.offset += self.chunk.len() as u64;
         }
-        let length = self.piece.len().min(into.len());
-        into[..length].copy_from_slice(&self.piece.split_to(length));
+        let length = self.chunk.len().min(into.len());
+        into[..length].copy_from_slice(&self.chunk.split_to(length));
         Ok(length)
     }
 }
@@ -92,12 +92,12 @@ impl Read for Remote {
 ///
 /// # Errors
 /// This node does not have the file.
-pub fn read_piece(node: &Node, wanted: &PieceRequest) -> Result<Vec<u8>, String> {
-    let store = store(node).map_err(|error| error.to_string())?;
+pub fn read_chunk(node: &Node, wanted: &ChunkRequest) -> Result<Vec<u8>, String> {
+    let store = open_store(node).map_err(|error| error.to_string())?;
     retention::copy_now(node, &store, &wanted.content);
     let file = store.open_file(&wanted.content).map_err(|error| error.to_string())?;
-    let (mut chunk, mut length) = (vec![0; PIECE], 0);
-    while length < PIECE {
+    let (mut chunk, mut length) = (vec![0; CHUNK_BYTES], 0);
+    while length < CHUNK_BYTES {
         match file.read_at(&mut chunk[length..], wanted.offset + length as u64) {
             Ok(0) => break,
             Ok(read) => length += read,

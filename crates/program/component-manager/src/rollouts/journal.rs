@@ -5,7 +5,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use file_store::{Access, Holds, Piece, Store};
+use file_store::{Access, EntryContent, PathState, Store};
 use model::stored::{Content, FileBefore, RolloutJournal, Versioned};
 use model::{AbsolutePath, ContentHash, RolloutId};
 use std::collections::BTreeMap;
@@ -13,12 +13,12 @@ use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
-fn path(data_dir: &Path) -> PathBuf {
+fn journal_path(data_dir: &Path) -> PathBuf {
     data_dir.join("rollout.json")
 }
 
 fn read(data_dir: &Path) -> Option<RolloutJournal> {
-    Versioned::decode(&std::fs::read(path(data_dir)).ok()?).ok()
+    Versioned::decode(&std::fs::read(journal_path(data_dir)).ok()?).ok()
 }
 
 /// Loads the journal of `rollout`; empty if the rollout has not replaced any files here yet.
@@ -28,12 +28,12 @@ pub(super) fn load(data_dir: &Path, rollout: RolloutId) -> RolloutJournal {
 }
 
 /// Returns the content hashes of the files that the last rollout replaced here.
-pub(super) fn contents(data_dir: &Path) -> Vec<ContentHash> {
-    read(data_dir).into_iter().flat_map(contents_of).collect()
+pub(super) fn retained_hashes(data_dir: &Path) -> Vec<ContentHash> {
+    read(data_dir).into_iter().flat_map(content_hashes).collect()
 }
 
 /// Returns the content hashes of the files in a journal.
-pub(super) fn contents_of(journal: RolloutJournal) -> impl Iterator<Item = ContentHash> {
+pub(super) fn content_hashes(journal: RolloutJournal) -> impl Iterator<Item = ContentHash> {
     journal.files.into_values().filter_map(|before: FileBefore| match before.content {
         Some(Content::Blake3(hash)) => Some(hash),
         _ => None,
@@ -45,7 +45,7 @@ pub(super) fn contents_of(journal: RolloutJournal) -> impl Iterator<Item = Conte
 ///
 /// # Errors
 /// A file cannot be recorded. No file may be replaced in that case.
-pub(super) fn note<'p>(
+pub(super) fn record_files<'p>(
     data_dir: &Path,
     journal: &mut RolloutJournal,
     store: &Store,
@@ -56,53 +56,58 @@ pub(super) fn note<'p>(
             continue;
         }
         let failed = |error: &dyn std::fmt::Display| format!("could not back up {path}: {error}");
-        let piece = match file_store::look(path.as_path()) {
+        let piece = match file_store::read_path_state(path.as_path()) {
             Ok(piece) => piece,
             // A directory, or a file on a damaged part of the disk: there is nothing to restore.
-            Err(error) if is_lost(&error) => Piece { holds: Holds::Nothing, access: Access::default() },
+            Err(error) if is_unrecoverable(&error) => {
+                PathState { content: EntryContent::Absent, access: Access::default() }
+            }
             Err(error) => return Err(failed(&error)),
         };
-        if let Holds::File(hash) = &piece.holds
+        if let EntryContent::File(hash) = &piece.content
             && !store.has(hash)
         {
             let mut file = File::open(path.as_path()).map_err(|error| failed(&error))?;
             store.put(hash, &mut file).map_err(|error| failed(&error))?;
         }
-        journal.files.insert(path.clone(), before(piece));
+        journal.files.insert(path.clone(), to_entry(piece));
     }
     write(data_dir, journal)
 }
 
-fn is_lost(error: &io::Error) -> bool {
+fn is_unrecoverable(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::Other | io::ErrorKind::InvalidData)
         || error.raw_os_error() == Some(5)
 }
 
 pub(super) fn write(data_dir: &Path, journal: &RolloutJournal) -> Result<(), String> {
-    let path = path(data_dir);
-    file_store::write_whole(&path, &Versioned::encode(journal))
+    let path = journal_path(data_dir);
+    file_store::write_atomic(&path, &Versioned::encode(journal))
         .map_err(|error| format!("{}: {error}", path.display()))
 }
 
-fn before(piece: Piece) -> FileBefore {
+fn to_entry(piece: PathState) -> FileBefore {
     let Access { mode, uid, gid, attributes } = piece.access;
-    let content = match piece.holds {
-        Holds::Nothing => None,
-        Holds::File(hash) => Some(Content::Blake3(hash)),
-        Holds::Link(target) => Some(Content::Link(target)),
+    let content = match piece.content {
+        EntryContent::Absent => None,
+        EntryContent::File(hash) => Some(Content::Blake3(hash)),
+        EntryContent::Link(target) => Some(Content::Link(target)),
     };
     let attributes = attributes.into_iter().map(|(name, value)| (name, STANDARD.encode(value))).collect();
     FileBefore { content, mode, uid, gid, attributes }
 }
 
 /// Converts a journal entry to the file state to restore.
-pub(super) fn piece(before: &FileBefore) -> Piece {
+pub(super) fn to_file_state(before: &FileBefore) -> PathState {
     let value = |(name, value): (&String, &String)| Some((name.clone(), STANDARD.decode(value).ok()?));
     let attributes = before.attributes.iter().filter_map(value).collect();
     let holds = match &before.content {
-        None => Holds::Nothing,
-        Some(Content::Blake3(hash)) => Holds::File(*hash),
-        Some(Content::Link(target)) => Holds::Link(target.clone()),
+        None => EntryContent::Absent,
+        Some(Content::Blake3(hash)) => EntryContent::File(*hash),
+        Some(Content::Link(target)) => EntryContent::Link(target.clone()),
     };
-    Piece { holds, access: Access { mode: before.mode, uid: before.uid, gid: before.gid, attributes } }
+    PathState {
+        content: holds,
+        access: Access { mode: before.mode, uid: before.uid, gid: before.gid, attributes },
+    }
 }

@@ -4,7 +4,7 @@
 //! It keeps no state, so a new leader reaches the same decision.
 
 use crate::Node;
-use baselines::rollout::{self, Member, Next};
+use baselines::rollout::{self, RolloutDecision, RolloutMember};
 use model::stored::{
     Actor, ClusterState, Command, GroupChange, GroupRecord, NodeIntent, NodeRecord, ReadinessDegree,
     RolloutChange, RolloutRecord, RolloutStage, RolloutTurn,
@@ -15,37 +15,38 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// The interval between checks of the rollout record.
-const LOOK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Advances rollouts while this node is the leader. Never returns.
 pub async fn lead(node: Node) {
     loop {
-        clock::beat(LOOK).await;
+        clock::next_tick(POLL_INTERVAL).await;
         let state = node.state();
-        let Some(rollout) = state.rollout.clone().filter(|record| !record.is_over() && node.leads()) else {
+        let Some(rollout) = state.rollout.clone().filter(|record| !record.has_ended() && node.is_leader())
+        else {
             node.rollouts.set_lead(None);
             continue;
         };
-        let members = members(&node, &state, &rollout);
-        let change = match rollout::next(&rollout, &members, clock::wall()) {
-            Next::Works => {
+        let members = member_states(&node, &state, &rollout);
+        let change = match rollout::decide_next(&rollout, &members, clock::wall()) {
+            RolloutDecision::NodeWorking => {
                 node.rollouts.set_lead(None);
                 continue;
             }
-            Next::Wait(why) => {
+            RolloutDecision::Wait(why) => {
                 node.rollouts.set_lead(Some(why));
                 move_trial_group(&node, &state, &rollout).await;
                 continue;
             }
-            Next::Begin(node) => RolloutChange::Begin { node },
-            Next::Proven(node) => RolloutChange::Pass {
+            RolloutDecision::Begin(node) => RolloutChange::Begin { node },
+            RolloutDecision::Passed(node) => RolloutChange::Pass {
                 node,
                 stage: RolloutStage::Soaking,
                 tries: BTreeSet::new(),
                 remarks: BTreeSet::new(),
             },
-            Next::Failed(node, failure) => RolloutChange::Fail { node, failure },
-            Next::Finish => RolloutChange::Finish,
+            RolloutDecision::Failed(node, failure) => RolloutChange::Fail { node, failure },
+            RolloutDecision::Finish => RolloutChange::Finish,
         };
         let command = Command::AdvanceRollout { rollout: rollout.id, change };
         let done = node.write(Actor::Node(node.name().clone()), command).await;
@@ -54,8 +55,12 @@ pub async fn lead(node: Node) {
     }
 }
 
-fn members(node: &Node, state: &ClusterState, rollout: &RolloutRecord) -> BTreeMap<NodeId, Member> {
-    let trial = trial(node, state, rollout);
+fn member_states(
+    node: &Node,
+    state: &ClusterState,
+    rollout: &RolloutRecord,
+) -> BTreeMap<NodeId, RolloutMember> {
+    let trial = select_trial(node, state, rollout);
     let generation = rollout.target.as_ref().or(state.baselines.last());
     let generation = generation.and_then(|signed| signed.baseline().ok()).map(|baseline| baseline.generation);
     let waiting: Vec<NodeId> = match rollout.turn {
@@ -64,37 +69,41 @@ fn members(node: &Node, state: &ClusterState, rollout: &RolloutRecord) -> BTreeM
     };
     let mut irreplaceable = node.irreplaceable(state, &waiting);
     let member = |(id, record): (&NodeId, &NodeRecord)| {
-        let mut member = Member {
+        let mut member = RolloutMember {
             name: record.name.to_string(),
             up: node.is_up(*id),
             drained: record.intent != NodeIntent::Active || node.is_leaving(*id),
             maintenance: record.readiness.maintenance,
-            not_ready: not_ready(record),
-            says: record.readiness.generation == generation,
-            keeps: irreplaceable.remove(id).unwrap_or_default(),
-            ..Member::default()
+            not_ready: not_ready_reasons(record),
+            reports_target: record.readiness.generation == generation,
+            irreplaceable_groups: irreplaceable.remove(id).unwrap_or_default(),
+            ..RolloutMember::default()
         };
         if let Some(turn) = &rollout.turn
             && turn.node == *id
             && turn.stage == RolloutStage::Soaking
         {
-            member.failed = failures_since(state, turn);
-            member.trying = trial.as_ref().map(|trial| trial.group.to_string());
+            member.failures = failures_since(state, turn);
+            member.trial_group = trial.as_ref().map(|trial| trial.group.to_string());
         }
         (*id, member)
     };
     state.nodes.iter().map(member).collect()
 }
 
-fn not_ready(record: &NodeRecord) -> Vec<String> {
+fn not_ready_reasons(record: &NodeRecord) -> Vec<String> {
     let verdicts = record.readiness.resources.values();
-    verdicts.filter(|verdict| verdict.degree > ReadinessDegree::Lowered).map(|verdict| verdict.reason.clone()).collect()
+    verdicts
+        .filter(|verdict| verdict.degree > ReadinessDegree::Lowered)
+        .map(|verdict| verdict.reason.clone())
+        .collect()
 }
 
 /// Describes the resource failures on a node since it returned to service.
 fn failures_since(state: &ClusterState, turn: &RolloutTurn) -> Vec<String> {
     let of_group = |(name, record): (&GroupName, &GroupRecord)| {
-        let recent = record.failures.iter().filter(|failure| failure.node == turn.node && failure.at >= turn.since);
+        let recent =
+            record.failures.iter().filter(|failure| failure.node == turn.node && failure.at >= turn.since);
         recent
             .map(|failure| format!("{name}/{} failed on the node: {}", failure.resource, failure.reason))
             .collect::<Vec<_>>()
@@ -106,7 +115,7 @@ fn failures_since(state: &ClusterState, turn: &RolloutTurn) -> Vec<String> {
 struct Trial {
     group: GroupName,
     /// Whether the group is on another node whose turn comes later, and must leave that node anyway.
-    moves: bool,
+    needs_move: bool,
 }
 
 /// Selects the group that verifies the node whose turn it is: the first group that can run there and has a resource
@@ -114,12 +123,18 @@ struct Trial {
 ///
 /// A running group is eligible only if it must leave its node anyway, because that node's turn is still to come. No
 /// group is moved solely for verification.
-fn trial(node: &Node, state: &ClusterState, rollout: &RolloutRecord) -> Option<Trial> {
+fn select_trial(node: &Node, state: &ClusterState, rollout: &RolloutRecord) -> Option<Trial> {
     let turn = rollout.turn.as_ref().filter(|turn| turn.stage == RolloutStage::Soaking)?;
     let here = &state.nodes.get(&turn.node)?.name;
     let serving = node.serving_groups(state, turn.node);
     let kinds = |group: &GroupName| -> BTreeSet<&TypeName> {
-        state.spec.group(group).into_iter().flat_map(|spec| &spec.resources).map(|resource| &resource.kind).collect()
+        state
+            .spec
+            .group(group)
+            .into_iter()
+            .flat_map(|spec| &spec.resources)
+            .map(|resource| &resource.kind)
+            .collect()
     };
     let proven: BTreeSet<&TypeName> =
         turn.tries.iter().filter(|group| serving.contains(*group)).flat_map(kinds).collect();
@@ -144,15 +159,16 @@ fn trial(node: &Node, state: &ClusterState, rollout: &RolloutRecord) -> Option<T
         turn.tries.iter().filter(proves_something).filter(|group| moves(group).is_some()).collect();
     let group = node.first_movable(state, &candidates, here)?;
     let moves = moves(&group)?;
-    Some(Trial { group, moves })
+    Some(Trial { group, needs_move: moves })
 }
 
 /// Requests a move of the trial group to the node whose turn it is, unless the group is there or already has that move.
 async fn move_trial_group(node: &Node, state: &ClusterState, rollout: &RolloutRecord) {
     let Some(turn) = rollout.turn.as_ref().filter(|turn| turn.stage == RolloutStage::Soaking) else { return };
-    let Some(trial) = trial(node, state, rollout).filter(|trial| trial.moves) else { return };
+    let Some(trial) = select_trial(node, state, rollout).filter(|trial| trial.needs_move) else { return };
     let is_requested = state.groups.get(&trial.group).is_some_and(|record| record.asked == Some(turn.node));
-    let Some(to) = state.nodes.get(&turn.node).map(|record| record.name.clone()).filter(|_| !is_requested) else {
+    let Some(to) = state.nodes.get(&turn.node).map(|record| record.name.clone()).filter(|_| !is_requested)
+    else {
         return;
     };
     let command = Command::SetGroup { group: trial.group, change: GroupChange::Move(Some(to)) };

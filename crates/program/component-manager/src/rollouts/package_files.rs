@@ -2,27 +2,27 @@
 //! `rpm` install them.
 
 use crate::Node;
-use baselines::judge::Mend;
+use baselines::evaluation::FileRepair;
 use model::AbsolutePath;
 use model::stored::{Baseline, PackageScheme, PackageVersion};
 use packages::Packages;
-use packages::archive::of_file_name;
+use packages::archive::parse_file_name;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-pub(super) fn folder(data_dir: &Path) -> PathBuf {
+pub(super) fn package_dir(data_dir: &Path) -> PathBuf {
     data_dir.join("packages")
 }
 
 /// Returns the retained packages with the paths of their files.
-pub(super) fn all(data_dir: &Path) -> BTreeMap<PackageVersion, PathBuf> {
-    let entries = std::fs::read_dir(folder(data_dir)).into_iter().flatten().flatten();
-    entries.filter_map(|entry| Some((of_file_name(entry.file_name().to_str()?)?, entry.path()))).collect()
+pub(super) fn retained_packages(data_dir: &Path) -> BTreeMap<PackageVersion, PathBuf> {
+    let entries = std::fs::read_dir(package_dir(data_dir)).into_iter().flatten().flatten();
+    entries.filter_map(|entry| Some((parse_file_name(entry.file_name().to_str()?)?, entry.path()))).collect()
 }
 
 /// Returns the file of a package, if it is retained.
 pub(super) fn file_of(data_dir: &Path, package: &PackageVersion) -> Option<PathBuf> {
-    all(data_dir).remove(package)
+    retained_packages(data_dir).remove(package)
 }
 
 /// The packages of a baseline's files.
@@ -33,31 +33,38 @@ pub(super) fn packages_of_baseline(baseline: &Baseline) -> BTreeSet<PackageVersi
 /// Removes the packages that belong to none of these baselines.
 pub(super) fn remove_others(data_dir: &Path, baselines: &[Baseline]) {
     let wanted: BTreeSet<PackageVersion> = baselines.iter().flat_map(packages_of_baseline).collect();
-    for (_, path) in all(data_dir).into_iter().filter(|(package, _)| !wanted.contains(package)) {
+    for (_, path) in retained_packages(data_dir).into_iter().filter(|(package, _)| !wanted.contains(package))
+    {
         let _ = std::fs::remove_file(path);
     }
 }
 
 /// The files to be repaired that belong to packages of one package manager, with their packages.
 pub(super) fn packages_to_repair(
-    repairs: &BTreeMap<AbsolutePath, Mend>,
+    repairs: &BTreeMap<AbsolutePath, FileRepair>,
     scheme: PackageScheme,
 ) -> Vec<(&AbsolutePath, PackageVersion)> {
-    let files = repairs.iter().filter_map(|(path, repair)| Some((path, repair.put.as_ref()?.package.clone()?)));
+    let files = repairs
+        .iter()
+        .filter_map(|(path, repair)| Some((path, repair.replacement.as_ref()?.package.clone()?)));
     files.filter(|(_, package)| package.scheme == scheme).collect()
 }
 
 /// Returns the packages that these repairs must reinstall and whose files are not retained.
-pub(super) fn lacking(node: &Node, repairs: &BTreeMap<AbsolutePath, Mend>) -> Vec<PackageVersion> {
+pub(super) fn missing_packages(
+    node: &Node,
+    repairs: &BTreeMap<AbsolutePath, FileRepair>,
+) -> Vec<PackageVersion> {
     let wanted: BTreeSet<PackageVersion> =
-        repairs.values().filter_map(|repair| repair.put.as_ref()?.package.clone()).collect();
+        repairs.values().filter_map(|repair| repair.replacement.as_ref()?.package.clone()).collect();
     let names: BTreeSet<&str> = wanted.iter().map(|package| package.name.as_str()).collect();
     let installed = match names.is_empty() {
         true => return Vec::new(),
         false => Packages::read(Path::new("/")).0.installed(&names),
     };
-    let kept = all(node.dir.path());
-    let is_lacking =
-        |package: &PackageVersion| installed.get(&package.name) != Some(package) && !kept.contains_key(package);
+    let kept = retained_packages(node.dir.path());
+    let is_lacking = |package: &PackageVersion| {
+        installed.get(&package.name) != Some(package) && !kept.contains_key(package)
+    };
     wanted.into_iter().filter(is_lacking).collect()
 }

@@ -4,9 +4,9 @@
 //! `rpm`). This module adds a bundle's packages to those files. dpkg or rpm installs them non-interactively, and the
 //! previous versions are retained.
 
-use super::{fetch, package_files, store};
+use super::{fetch, open_store, package_files};
 use crate::{Node, peer_requests};
-use file_store::Holds;
+use file_store::EntryContent;
 use model::stored::{BundledPackage, PackageScheme, PackageVersion, RolloutPurpose};
 use model::{ContentHash, RolloutId};
 use node_data::clock;
@@ -20,10 +20,10 @@ use std::path::Path;
 use std::time::Duration;
 
 /// The interval between checks for a bundle rollout.
-const LOOK: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The time that another node has to read one of its package files, which can be hundreds of MiB.
-const ASK_MAX: Duration = Duration::from_secs(30);
+const PACKAGE_REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The files and packages that a node must fetch.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -63,13 +63,13 @@ pub async fn provide(node: &Node, wanted: &Provision) -> Result<(), String> {
         wanted.schemes.iter().copied().chain(wanted.packages.iter().map(|package| package.scheme)),
     )?;
     for content in &wanted.contents {
-        fetch::fetch(node, *content).await?;
+        fetch::fetch_content(node, *content).await?;
     }
     for package in &wanted.packages {
         let lacking = |why| format!("could not fetch package {} {}: {why}", package.name, package.version);
-        fetch::fetch(node, package.blake3).await.map_err(lacking)?;
+        fetch::fetch_content(node, package.blake3).await.map_err(lacking)?;
         let (here, bundled) = (node.clone(), package.clone());
-        let kept = scheduling::run_ordinary(move || save_bundled_package(&here, &bundled)).await;
+        let kept = scheduling::run_at_normal_priority(move || save_bundled_package(&here, &bundled)).await;
         kept.map_err(|error| error.to_string())?.map_err(lacking)?;
     }
     Ok(())
@@ -79,13 +79,15 @@ pub async fn provide(node: &Node, wanted: &Provision) -> Result<(), String> {
 ///
 /// # Errors
 /// This node does not have the package file.
-pub fn kept_package(node: &Node, wanted: &PackageVersion) -> Result<ContentHash, String> {
+pub fn share_package(node: &Node, wanted: &PackageVersion) -> Result<ContentHash, String> {
     let path = package_files::file_of(node.dir.path(), wanted).ok_or("the package file is not stored")?;
     let with_path = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
-    let Holds::File(hash) = file_store::look(&path).map_err(|error| with_path(&error))?.holds else {
+    let EntryContent::File(hash) =
+        file_store::read_path_state(&path).map_err(|error| with_path(&error))?.content
+    else {
         return Err(with_path(&"not a regular file"));
     };
-    let store = store(node).map_err(|error| error.to_string())?;
+    let store = open_store(node).map_err(|error| error.to_string())?;
     if !store.has(&hash) {
         let mut file = File::open(&path).map_err(|error| with_path(&error))?;
         store.put(&hash, &mut file).map_err(|error| with_path(&error))?;
@@ -100,7 +102,7 @@ pub fn kept_package(node: &Node, wanted: &PackageVersion) -> Result<ContentHash,
 pub(super) async fn fetch_package(node: &Node, package: &PackageVersion) -> Result<(), String> {
     let mut errors = vec!["the package file is not stored on this node".to_owned()];
     for other in node.others().into_iter().filter(|other| node.is_up(other.id)) {
-        match node.call_json(other.id, peer_requests::PACKAGE, package, ASK_MAX).await {
+        match node.call_json(other.id, peer_requests::PACKAGE, package, PACKAGE_REQUEST_TIMEOUT).await {
             Ok(blake3) => {
                 let PackageVersion { name, version, scheme } = package.clone();
                 let packages = vec![BundledPackage { name, version, scheme, blake3 }];
@@ -113,10 +115,10 @@ pub(super) async fn fetch_package(node: &Node, package: &PackageVersion) -> Resu
 }
 
 fn save_bundled_package(node: &Node, package: &BundledPackage) -> Result<(), String> {
-    let store = store(node).map_err(|error| error.to_string())?;
+    let store = open_store(node).map_err(|error| error.to_string())?;
     let mut file = store.open_file(&package.blake3).map_err(|error| error.to_string())?;
     let archive = Archive::read(&mut file).map_err(|error| error.to_string())?;
-    let dir = package_files::folder(node.dir.path());
+    let dir = package_files::package_dir(node.dir.path());
     let path = dir.join(file_name(&archive.package(), archive.architecture()));
     if path.exists() {
         return Ok(());
@@ -128,7 +130,7 @@ fn save_bundled_package(node: &Node, package: &BundledPackage) -> Result<(), Str
     store.read(&package.blake3, &mut to).map_err(|error| error.to_string())?;
     to.sync_all().map_err(|error| with_path(&partial, error))?;
     std::fs::rename(&partial, &path).map_err(|error| with_path(&path, error))?;
-    file_store::sync_folder(&dir).map_err(|error| with_path(&dir, error))
+    file_store::sync_dir(&dir).map_err(|error| with_path(&dir, error))
 }
 
 /// Fetches the packages of each bundle that is being rolled out, because this node may have been down when the rollout
@@ -136,9 +138,9 @@ fn save_bundled_package(node: &Node, package: &BundledPackage) -> Result<(), Str
 pub async fn fetch_bundles(node: Node) {
     let mut provided: Option<RolloutId> = None;
     loop {
-        clock::beat(LOOK).await;
+        clock::next_tick(POLL_INTERVAL).await;
         let state = node.state();
-        let Some(rollout) = state.rollout.as_ref().filter(|rollout| !rollout.is_over()) else { continue };
+        let Some(rollout) = state.rollout.as_ref().filter(|rollout| !rollout.has_ended()) else { continue };
         let RolloutPurpose::Bundle { packages, .. } = &rollout.purpose else { continue };
         if provided == Some(rollout.id) {
             continue;
@@ -148,7 +150,7 @@ pub async fn fetch_bundles(node: Node) {
             Ok(()) => provided = Some(rollout.id),
             Err(why) => {
                 tracing::warn!(%why, "could not fetch the packages of a bundle; retrying");
-                tokio::time::sleep(LOOK * 10).await;
+                tokio::time::sleep(POLL_INTERVAL * 10).await;
             }
         }
     }

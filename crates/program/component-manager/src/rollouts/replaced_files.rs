@@ -11,13 +11,13 @@ use packages::archive::file_name;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-fn path(data_dir: &Path, package: &PackageVersion) -> PathBuf {
-    package_files::folder(data_dir).join(file_name(package, "files")).with_extension("json")
+fn journal_path(data_dir: &Path, package: &PackageVersion) -> PathBuf {
+    package_files::package_dir(data_dir).join(file_name(package, "files")).with_extension("json")
 }
 
 /// Returns all package journals with their paths.
-fn all(data_dir: &Path) -> impl Iterator<Item = (PathBuf, RolloutJournal)> {
-    let entries = std::fs::read_dir(package_files::folder(data_dir)).into_iter().flatten().flatten();
+fn load_all(data_dir: &Path) -> impl Iterator<Item = (PathBuf, RolloutJournal)> {
+    let entries = std::fs::read_dir(package_files::package_dir(data_dir)).into_iter().flatten().flatten();
     let paths =
         entries.map(|entry| entry.path()).filter(|path| path.extension().is_some_and(|ext| ext == "json"));
     paths.filter_map(|path| Some((path.clone(), Versioned::decode(&std::fs::read(path).ok()?).ok()?)))
@@ -32,32 +32,34 @@ pub(super) fn save_package_files(
     package: &PackageVersion,
     recorded: RolloutJournal,
 ) -> Result<(), String> {
-    let path = path(data_dir, package);
+    let path = journal_path(data_dir, package);
     let packages = BTreeMap::from([(package.name.clone(), Some(package.clone()))]);
     let text = Versioned::encode(RolloutJournal { packages, ..recorded });
-    file_store::write_whole(&path, &text).map_err(|error| format!("{}: {error}", path.display()))
+    file_store::write_atomic(&path, &text).map_err(|error| format!("{}: {error}", path.display()))
 }
 
 /// Loads the journal of a package, if it exists.
-pub(super) fn of_package(data_dir: &Path, package: &PackageVersion) -> Option<RolloutJournal> {
-    Versioned::decode(&std::fs::read(path(data_dir, package)).ok()?).ok()
+pub(super) fn load_package(data_dir: &Path, package: &PackageVersion) -> Option<RolloutJournal> {
+    Versioned::decode(&std::fs::read(journal_path(data_dir, package)).ok()?).ok()
 }
 
 /// Loads the journals of all versions of a package.
 pub(super) fn all_versions(data_dir: &Path, name: &str) -> impl Iterator<Item = RolloutJournal> {
-    all(data_dir).map(|(_, recorded)| recorded).filter(move |recorded| recorded.packages.contains_key(name))
+    load_all(data_dir)
+        .map(|(_, recorded)| recorded)
+        .filter(move |recorded| recorded.packages.contains_key(name))
 }
 
 /// Returns the content hashes that the file store must retain for the package journals.
-pub(super) fn contents(data_dir: &Path) -> Vec<ContentHash> {
-    all(data_dir).flat_map(|(_, recorded)| journal::contents_of(recorded)).collect()
+pub(super) fn retained_hashes(data_dir: &Path) -> Vec<ContentHash> {
+    load_all(data_dir).flat_map(|(_, recorded)| journal::content_hashes(recorded)).collect()
 }
 
 /// Removes the journals of packages that belong to none of these baselines.
 pub(super) fn remove_others(data_dir: &Path, baselines: &[Baseline]) {
     let wanted: BTreeSet<PackageVersion> =
         baselines.iter().flat_map(package_files::packages_of_baseline).collect();
-    for (path, recorded) in all(data_dir) {
+    for (path, recorded) in load_all(data_dir) {
         if !recorded.packages.values().flatten().any(|package| wanted.contains(package)) {
             let _ = std::fs::remove_file(path);
         }

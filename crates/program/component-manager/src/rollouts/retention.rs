@@ -4,7 +4,7 @@
 //! soon as a baseline is installed, while they still match it. The request that installs a baseline returns after the
 //! node that received it has stored them.
 
-use super::{dpkg, fetch, package_files, replaced_files, store};
+use super::{dpkg, fetch, open_store, package_files, replaced_files};
 use crate::Node;
 use file_store::Store;
 use model::stored::{Baseline, ClusterState, Content, SignedBaseline};
@@ -17,38 +17,38 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The interval between checks for changes to the retained baselines.
-const LOOK: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The delay after a failure. A peer may have the file later, or disk space may become available.
-const AGAIN: Duration = Duration::from_secs(30);
+const RETRY_DELAY: Duration = Duration::from_secs(30);
 
 /// The maximum time that the request to install a baseline waits for retention.
-const NOW_MAX: Duration = Duration::from_secs(15);
+const RETAIN_NOW_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Files that no baseline refers to are removed at this age. It limits how long a bundle can wait for its rollout.
-const UNWANTED: Duration = Duration::from_secs(3_600);
+const UNREFERENCED_AGE_MAX: Duration = Duration::from_secs(3_600);
 
 /// The disk space that retention leaves free, in bytes.
-const LEFT_FREE: u64 = 4 * disk_space::NEARLY_FULL;
+const RESERVED_FREE_BYTES: u64 = 4 * disk_space::NEARLY_FULL_BYTES;
 
 /// The content hashes of baselines, each with the paths at which the content may be found.
-type Contents = BTreeMap<ContentHash, BTreeSet<AbsolutePath>>;
+type PathsByHash = BTreeMap<ContentHash, BTreeSet<AbsolutePath>>;
 
 /// Retains the files and packages of the latest baselines. Never returns.
 pub async fn retain_files(node: Node) {
     let mut kept: Option<Vec<Arc<SignedBaseline>>> = None;
     let mut has_failed = false;
     loop {
-        clock::beat(LOOK).await;
-        let sets = sets(&node.state());
+        clock::next_tick(POLL_INTERVAL).await;
+        let sets = retained_baselines(&node.state());
         let is_same = |kept: &Vec<Arc<SignedBaseline>>| {
             kept.len() == sets.len() && kept.iter().zip(&sets).all(|(old, new)| Arc::ptr_eq(old, new))
         };
         if sets.is_empty() || kept.as_ref().is_some_and(is_same) {
             continue;
         }
-        let wanted = contents(&sets);
-        let filled = fill(&node, &wanted).await;
+        let wanted = retained_contents(&sets);
+        let filled = fill_store(&node, &wanted).await;
         let (here, baselines) =
             (node.clone(), sets.iter().filter_map(|signed| signed.baseline().ok()).collect::<Vec<_>>());
         // A repair needs only the files. The packages are used to correct the package databases.
@@ -57,19 +57,19 @@ pub async fn retain_files(node: Node) {
             package_files::remove_others(here.dir.path(), &baselines);
             replaced_files::remove_others(here.dir.path(), &baselines);
         };
-        let _ = scheduling::run_ordinary(packages).await;
+        let _ = scheduling::run_at_normal_priority(packages).await;
         match filled {
             Ok(()) => {
                 (kept, has_failed) = (Some(sets), false);
-                if node.state().rollout.as_ref().is_none_or(model::stored::RolloutRecord::is_over) {
-                    forget(&node, wanted).await;
+                if node.state().rollout.as_ref().is_none_or(model::stored::RolloutRecord::has_ended) {
+                    remove_unreferenced(&node, wanted).await;
                 }
             }
             Err(problem) => {
                 if !std::mem::replace(&mut has_failed, true) {
                     node.log.raise(events::ComponentsNotKept { problem });
                 }
-                tokio::time::sleep(AGAIN).await;
+                tokio::time::sleep(RETRY_DELAY).await;
             }
         }
     }
@@ -80,15 +80,15 @@ pub async fn retain_files(node: Node) {
 pub async fn retain_now(node: &Node, baseline: &Baseline) {
     let (here, baselines) = (node.clone(), [baseline.clone()]);
     let kept = async {
-        let _ = fill(node, &with_places(&baselines)).await;
-        let _ = scheduling::run_ordinary(move || dpkg::repack_installed(&here, &baselines)).await;
+        let _ = fill_store(node, &paths_by_hash(&baselines)).await;
+        let _ = scheduling::run_at_normal_priority(move || dpkg::repack_installed(&here, &baselines)).await;
     };
-    let _ = tokio::time::timeout(NOW_MAX, kept).await;
+    let _ = tokio::time::timeout(RETAIN_NOW_TIMEOUT, kept).await;
 }
 
 /// Returns the baselines whose files are retained.
-fn sets(state: &ClusterState) -> Vec<Arc<SignedBaseline>> {
-    let target = state.rollout.as_ref().filter(|rollout| !rollout.is_over());
+fn retained_baselines(state: &ClusterState) -> Vec<Arc<SignedBaseline>> {
+    let target = state.rollout.as_ref().filter(|rollout| !rollout.has_ended());
     let target = target.and_then(|rollout| rollout.target.clone());
     state.baselines.iter().rev().take(2).cloned().chain(target).collect()
 }
@@ -101,13 +101,13 @@ pub(super) fn contents_of(baseline: &Baseline) -> impl Iterator<Item = (ContentH
     })
 }
 
-fn contents(sets: &[Arc<SignedBaseline>]) -> Contents {
+fn retained_contents(sets: &[Arc<SignedBaseline>]) -> PathsByHash {
     let baselines: Vec<Baseline> = sets.iter().filter_map(|signed| signed.baseline().ok()).collect();
-    with_places(&baselines)
+    paths_by_hash(&baselines)
 }
 
-fn with_places(baselines: &[Baseline]) -> Contents {
-    let mut wanted = Contents::new();
+fn paths_by_hash(baselines: &[Baseline]) -> PathsByHash {
+    let mut wanted = PathsByHash::new();
     for baseline in baselines {
         for (hash, path) in contents_of(baseline) {
             wanted.entry(hash).or_default().insert(path.clone());
@@ -117,14 +117,14 @@ fn with_places(baselines: &[Baseline]) -> Contents {
 }
 
 /// Copies locally available contents into the store, and fetches the rest from other nodes.
-async fn fill(node: &Node, wanted: &Contents) -> Result<(), String> {
+async fn fill_store(node: &Node, wanted: &PathsByHash) -> Result<(), String> {
     let (here, all) = (node.clone(), wanted.clone());
-    let missing = scheduling::run_ordinary(move || copy(&here, &all)).await;
+    let missing = scheduling::run_at_normal_priority(move || copy_local_files(&here, &all)).await;
     let missing = missing.map_err(|error| error.to_string())??;
     let count = missing.len();
     let mut first = None;
     for (hash, path) in missing {
-        if let Err(why) = fetch::fetch(node, hash).await {
+        if let Err(why) = fetch::fetch_content(node, hash).await {
             first.get_or_insert(format!("{path}: {why}"));
         }
     }
@@ -136,14 +136,14 @@ async fn fill(node: &Node, wanted: &Contents) -> Result<(), String> {
 }
 
 /// Copies locally available contents into the store, and returns the missing ones.
-fn copy(node: &Node, wanted: &Contents) -> Result<Vec<(ContentHash, AbsolutePath)>, String> {
-    let store = store(node).map_err(|error| error.to_string())?;
+fn copy_local_files(node: &Node, wanted: &PathsByHash) -> Result<Vec<(ContentHash, AbsolutePath)>, String> {
+    let store = open_store(node).map_err(|error| error.to_string())?;
     let mut missing = Vec::new();
     for (hash, paths) in wanted.iter().filter(|(hash, _)| !store.has(hash)) {
-        if disk_space::free_bytes(node.dir.path()).is_some_and(|free| free < LEFT_FREE) {
+        if disk_space::free_bytes(node.dir.path()).is_some_and(|free| free < RESERVED_FREE_BYTES) {
             return Err(format!(
                 "less than {} MiB of disk space is free in {}",
-                LEFT_FREE >> 20,
+                RESERVED_FREE_BYTES >> 20,
                 node.dir.path().display()
             ));
         }
@@ -167,19 +167,19 @@ fn copy_from(store: &Store, hash: &ContentHash, paths: &BTreeSet<AbsolutePath>) 
 /// new baseline at the same time.
 pub(super) fn copy_now(node: &Node, store: &Store, hash: &ContentHash) {
     if !store.has(hash)
-        && let Some(paths) = contents(&sets(&node.state())).get(hash)
+        && let Some(paths) = retained_contents(&retained_baselines(&node.state())).get(hash)
     {
         copy_from(store, hash, paths);
     }
 }
 
-async fn forget(node: &Node, wanted: Contents) {
+async fn remove_unreferenced(node: &Node, wanted: PathsByHash) {
     let node = node.clone();
-    let done = scheduling::run_ordinary(move || {
+    let done = scheduling::run_at_normal_priority(move || {
         let mut wanted: BTreeSet<ContentHash> = wanted.into_keys().collect();
-        wanted.extend(super::journal::contents(node.dir.path()));
-        wanted.extend(replaced_files::contents(node.dir.path()));
-        store(&node)?.retain_only(&wanted, UNWANTED)
+        wanted.extend(super::journal::retained_hashes(node.dir.path()));
+        wanted.extend(replaced_files::retained_hashes(node.dir.path()));
+        open_store(&node)?.retain_only(&wanted, UNREFERENCED_AGE_MAX)
     });
     if let Ok(Err(error)) = done.await {
         tracing::warn!(%error, "could not remove unreferenced components from the file store");

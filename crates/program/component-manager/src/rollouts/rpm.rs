@@ -12,8 +12,8 @@
 
 use super::{journal, package_files, repair, replaced_files};
 use crate::Node;
-use baselines::judge::Mend;
-use file_store::{Access, Holds, Piece, Store};
+use baselines::evaluation::FileRepair;
+use file_store::{Access, EntryContent, PathState, Store};
 use model::AbsolutePath;
 use model::stored::{FileBefore, PackageScheme, PackageVersion, RolloutJournal};
 use packages::archive::Archive;
@@ -26,7 +26,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// The timeout of rpm, including the wait for another rpm process. It is long because package scripts restart services.
-const INSTALL_MAX: Duration = Duration::from_secs(300);
+const INSTALL_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// A required package version, the version that rpm lists, and the retained package file, if there is one.
 struct WantedPackage {
@@ -46,10 +46,11 @@ pub(super) fn install_validated(
     node: &Node,
     store: &Store,
     journal: &mut RolloutJournal,
-    repairs: &BTreeMap<AbsolutePath, Mend>,
+    repairs: &BTreeMap<AbsolutePath, FileRepair>,
 ) -> BTreeSet<String> {
-    let packages =
-        package_files::packages_to_repair(repairs, PackageScheme::Rpm).into_iter().map(|(_, package)| package);
+    let packages = package_files::packages_to_repair(repairs, PackageScheme::Rpm)
+        .into_iter()
+        .map(|(_, package)| package);
     let packages: BTreeSet<PackageVersion> = packages.collect();
     if packages.is_empty() {
         return BTreeSet::new();
@@ -60,41 +61,46 @@ pub(super) fn install_validated(
             node.name()
         )]);
     };
-    let mut wanted = wanted(node, &rpm, packages);
+    let mut wanted = resolve_packages(node, &rpm, packages);
     wanted.retain(|entry| !entry.is_installed() || entry.file.is_some());
-    match wanted.iter().try_for_each(|entry| prepare(node.dir.path(), &rpm, store, journal, entry)) {
-        Ok(()) => install(node, &rpm, &wanted),
+    match wanted.iter().try_for_each(|entry| prepare_package(node.dir.path(), &rpm, store, journal, entry)) {
+        Ok(()) => install_retained(node, &rpm, &wanted),
         Err(why) => BTreeSet::from([format!("rpm was not run on {}: {why}", node.name())]),
     }
 }
 
 /// Reinstalls the versions from before the rollout with rpm, if their package files are retained.
-pub(super) fn install_former(node: &Node, journal: &RolloutJournal) -> BTreeSet<String> {
+pub(super) fn install_previous(node: &Node, journal: &RolloutJournal) -> BTreeSet<String> {
     let before = journal.packages.values().flatten().filter(|package| package.scheme == PackageScheme::Rpm);
     let before: BTreeSet<PackageVersion> = before.cloned().collect();
     let Some(rpm) = Rpm::find(Path::new("/")).filter(|_| !before.is_empty()) else { return BTreeSet::new() };
-    let mut wanted = wanted(node, &rpm, before);
+    let mut wanted = resolve_packages(node, &rpm, before);
     wanted.retain(|entry| !entry.is_installed());
-    install(node, &rpm, &wanted)
+    install_retained(node, &rpm, &wanted)
 }
 
-fn wanted(node: &Node, rpm: &Rpm, packages: BTreeSet<PackageVersion>) -> Vec<WantedPackage> {
+fn resolve_packages(node: &Node, rpm: &Rpm, packages: BTreeSet<PackageVersion>) -> Vec<WantedPackage> {
     let all = rpm.installed_versions(&packages.iter().map(|package| package.name.as_str()).collect());
-    let mut kept = package_files::all(node.dir.path());
+    let mut kept = package_files::retained_packages(node.dir.path());
     let resolve = |package: PackageVersion| {
         let file = kept.remove(&package);
-        let versions: Vec<&PackageVersion> = all.iter().filter(|version| version.name == package.name).collect();
+        let versions: Vec<&PackageVersion> =
+            all.iter().filter(|version| version.name == package.name).collect();
         // Kernels are installed side by side and do not replace each other.
         let is_kernel = versions.len() > 1 || file.as_ref().is_some_and(|file| rpm.is_side_by_side(file));
         let replaced = versions.last().filter(|_| !is_kernel);
-        let installed = versions.iter().find(|version| ***version == package).or(replaced).map(|version| (**version).clone());
+        let installed = versions
+            .iter()
+            .find(|version| ***version == package)
+            .or(replaced)
+            .map(|version| (**version).clone());
         WantedPackage { package, installed, file }
     };
     packages.into_iter().map(resolve).collect()
 }
 
 /// Journals the files that will be replaced. Directly restores the files that no retained package file provides.
-fn prepare(
+fn prepare_package(
     data_dir: &Path,
     rpm: &Rpm,
     store: &Store,
@@ -106,13 +112,13 @@ fn prepare(
     // A package that was not installed before remains installed after a rollback.
     let Some(installed) = installed else { return journal::write(data_dir, journal) };
     if let Some(file) = file {
-        let replaced = replaced(rpm, &package.name, file)?;
-        journal::note(data_dir, journal, store, &replaced)?;
+        let replaced = affected_files(rpm, &package.name, file)?;
+        journal::record_files(data_dir, journal, store, &replaced)?;
         if wanted.is_installed() {
-            let left = left(replaced_files::all_versions(data_dir, &package.name), &replaced)?;
-            journal::note(data_dir, journal, store, &left)?;
-            let nothing = || Piece { holds: Holds::Nothing, access: Access::default() };
-            return repair::put(store, left.iter().map(|path| (path, nothing())));
+            let left = leftover_files(replaced_files::all_versions(data_dir, &package.name), &replaced)?;
+            journal::record_files(data_dir, journal, store, &left)?;
+            let nothing = || PathState { content: EntryContent::Absent, access: Access::default() };
+            return repair::place_files(store, left.iter().map(|path| (path, nothing())));
         }
         if package_files::file_of(data_dir, installed).is_none() {
             let mut noted = journal.clone();
@@ -121,18 +127,21 @@ fn prepare(
         }
         return Ok(());
     }
-    let Some(mut former) = replaced_files::of_package(data_dir, package) else {
+    let Some(mut former) = replaced_files::load_package(data_dir, package) else {
         return journal::write(data_dir, journal);
     };
     // Configuration files may have been edited since then.
     let configuration = rpm.configuration(&package.name).map_err(|error| error.to_string())?;
     former.files.retain(|path, _| !configuration.contains(path.as_path()));
-    journal::note(data_dir, journal, store, former.files.keys())?;
-    repair::put(store, former.files.iter().map(|(path, before)| (path, journal::piece(before))))
+    journal::record_files(data_dir, journal, store, former.files.keys())?;
+    repair::place_files(
+        store,
+        former.files.iter().map(|(path, before)| (path, journal::to_file_state(before))),
+    )
 }
 
 /// Returns the files of an installed package, and those of the package file `next`.
-fn replaced(rpm: &Rpm, name: &str, next: &Path) -> Result<BTreeSet<AbsolutePath>, String> {
+fn affected_files(rpm: &Rpm, name: &str, next: &Path) -> Result<BTreeSet<AbsolutePath>, String> {
     let with_path = |error: &dyn std::fmt::Display| format!("{}: {error}", next.display());
     let mut paths = rpm.files(name).map_err(|error| error.to_string())?;
     let mut file = File::open(next).map_err(|error| with_path(&error))?;
@@ -141,19 +150,21 @@ fn replaced(rpm: &Rpm, name: &str, next: &Path) -> Result<BTreeSet<AbsolutePath>
     }
     let links = RootLinks::read(Path::new("/"));
     let is_dir = |path: &PathBuf| path.symlink_metadata().is_ok_and(|found| found.is_dir());
-    let files = paths.into_iter().filter(|path| !is_dir(path)).map(|path| links.resolved(&path));
+    let files = paths.into_iter().filter(|path| !is_dir(path)).map(|path| links.resolve(&path));
     Ok(files.filter_map(|path| path.to_str()?.parse().ok()).collect())
 }
 
 /// Returns the files that were restored without rpm and that the new package does not replace. rpm does not know them
 /// and would leave them behind. Only files that are unchanged and belong to no package are included.
-fn left(
+fn leftover_files(
     former: impl Iterator<Item = RolloutJournal>,
     replaced: &BTreeSet<AbsolutePath>,
 ) -> Result<BTreeSet<AbsolutePath>, String> {
     let is_left = |(path, before): &(AbsolutePath, FileBefore)| {
-        let is_there = |now: Piece| now.holds != Holds::Nothing && now.holds == journal::piece(before).holds;
-        !replaced.contains(path) && file_store::look(path.as_path()).is_ok_and(is_there)
+        let is_there = |now: PathState| {
+            now.content != EntryContent::Absent && now.content == journal::to_file_state(before).content
+        };
+        !replaced.contains(path) && file_store::read_path_state(path.as_path()).is_ok_and(is_there)
     };
     let files = former.flat_map(|former| former.files).filter(is_left);
     let mut left: BTreeSet<AbsolutePath> = files.map(|(path, _)| path).collect();
@@ -164,22 +175,24 @@ fn left(
 }
 
 /// Installs the retained packages. Returns remarks about the others.
-fn install(node: &Node, rpm: &Rpm, wanted: &[WantedPackage]) -> BTreeSet<String> {
-    let manual = wanted.iter().filter(|entry| entry.file.is_none()).map(|entry| by_hand(node, entry));
+fn install_retained(node: &Node, rpm: &Rpm, wanted: &[WantedPackage]) -> BTreeSet<String> {
+    let manual =
+        wanted.iter().filter(|entry| entry.file.is_none()).map(|entry| manual_fix_remark(node, entry));
     let mut remarks: BTreeSet<String> = manual.collect();
     let files: Vec<PathBuf> = wanted.iter().filter_map(|entry| entry.file.clone()).collect();
     if !files.is_empty()
-        && let Err(error) = rpm.install(&files, INSTALL_MAX)
+        && let Err(error) = rpm.install(&files, INSTALL_TIMEOUT)
     {
         remarks.insert(format!("rpm on {} could not install the validated versions: {error}", node.name()));
     }
     remarks
 }
 
-fn by_hand(node: &Node, wanted: &WantedPackage) -> String {
+fn manual_fix_remark(node: &Node, wanted: &WantedPackage) -> String {
     let PackageVersion { name, version, .. } = &wanted.package;
-    let is_newer =
-        |installed: &PackageVersion| baselines::compare::packages(&wanted.package, installed) == Some(Ordering::Greater);
+    let is_newer = |installed: &PackageVersion| {
+        baselines::compare::compare_packages(&wanted.package, installed) == Some(Ordering::Greater)
+    };
     let command = if wanted.installed.as_ref().is_some_and(is_newer) { "downgrade" } else { "install" };
     format!(
         "rpm on {} lists a version of {name} other than {version} (no node has the package file), but the validated \

@@ -11,11 +11,11 @@
 //!
 //! The leader then decides whether the node is verified, because it sees the results of the groups it starts there.
 
-use super::{fetch, journal, package_files, packages, repair, stale_processes, store};
+use super::{fetch, journal, open_store, package_files, packages, repair, stale_processes};
 use crate::Node;
 use crate::components::{Observation, VerifiedBaseline, verified_baseline};
-use ::packages::lock::{self, Held};
-use baselines::judge::Mend;
+use ::packages::lock::{self, DpkgLock};
+use baselines::evaluation::FileRepair;
 use model::stored::{
     Actor, ClusterState, Command, Content, GroupRecord, RolloutChange, RolloutFailure, RolloutRecord,
     RolloutStage, RolloutTurn,
@@ -29,28 +29,28 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 /// The interval between checks of whether it is this node's turn.
-const LOOK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The time that a newly started daemon has to determine which files its resources depend on.
-const LEARNS_WITHIN: Duration = Duration::from_secs(10);
+const OBSERVER_STARTUP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The time that groups have to leave this node. Some databases need minutes to stop.
-const DRAIN_MAX: Duration = Duration::from_secs(900);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(900);
 
 /// One repair can reveal another difference, such as the dependencies of a shadowed library or a replaced script.
-const ROUNDS: usize = 4;
+const REPAIR_ROUNDS_MAX: usize = 4;
 
 /// The time that unusable resource types have to become usable.
-const USABLE_MAX: Duration = Duration::from_secs(60);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The result of a stage.
 enum StageResult {
     /// The stage is complete.
     Passed { tries: BTreeSet<GroupName>, remarks: BTreeSet<String> },
     /// This node needs no changes.
-    Nothing,
+    Skipped,
     /// The stage must be retried later, for this reason.
-    Waits(String),
+    Waiting(String),
     /// The stage failed for this reason.
     Failed(String),
 }
@@ -75,7 +75,7 @@ struct Turn {
 pub async fn take_turns(node: Node) {
     let mut begun: Option<(RolloutTurn, Instant)> = None;
     loop {
-        clock::beat(LOOK).await;
+        clock::next_tick(POLL_INTERVAL).await;
         let state = node.state();
         let Some((id, rollout, turn)) = own_turn(&node, &state) else {
             begun = None;
@@ -92,14 +92,14 @@ pub async fn take_turns(node: Node) {
         };
         let turn = Turn { node: node.clone(), state, id, rollout, stage: turn.stage, since };
         let result = turn.run().await;
-        turn.record(result).await;
+        turn.record_result(result).await;
     }
 }
 
 /// Returns the current turn if it belongs to this node and the node has work to do in it.
 fn own_turn(node: &Node, state: &ClusterState) -> Option<(NodeId, RolloutRecord, RolloutTurn)> {
     let id = node.id()?;
-    let rollout = state.rollout.as_ref().filter(|rollout| !rollout.is_over())?;
+    let rollout = state.rollout.as_ref().filter(|rollout| !rollout.has_ended())?;
     let turn = rollout.turn.as_ref().filter(|turn| turn.node == id && turn.stage != RolloutStage::Soaking)?;
     // A failed rollback is retried only when an administrator resumes the rollout.
     let is_stuck = matches!(rollout.state, model::stored::RolloutState::Failed { .. });
@@ -114,18 +114,18 @@ impl Turn {
             RolloutStage::Applying => self.apply().await,
             RolloutStage::Restarting => Ok(self.restart().await),
             RolloutStage::Probing => self.probe().await,
-            RolloutStage::RollingBack => self.go_back().await,
+            RolloutStage::RollingBack => self.roll_back().await,
             RolloutStage::Soaking => Ok(StageResult::passed()),
         };
         done.unwrap_or_else(StageResult::Failed)
     }
 
-    async fn record(&self, result: StageResult) {
+    async fn record_result(&self, result: StageResult) {
         let (node, stage) = (self.id, self.stage);
         let change = match result {
-            StageResult::Waits(why) => return self.node.rollouts.set_turn(Some(why)),
+            StageResult::Waiting(why) => return self.node.rollouts.set_turn(Some(why)),
             StageResult::Passed { tries, remarks } => RolloutChange::Pass { node, stage, tries, remarks },
-            StageResult::Nothing => RolloutChange::Skip { node },
+            StageResult::Skipped => RolloutChange::Skip { node },
             StageResult::Failed(reason) => {
                 RolloutChange::Fail { node, failure: RolloutFailure { stage, reason } }
             }
@@ -136,7 +136,7 @@ impl Turn {
         if let Err(problem) = self.node.write(Actor::Node(self.node.name().clone()), command).await {
             // Either the stage runs again, or the rollout has been changed in the meantime.
             tracing::warn!(%problem, %stage, "could not record the result of a rollout stage");
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -145,63 +145,67 @@ impl Turn {
     }
 
     /// Returns the target baseline of the rollout.
-    fn target(&self) -> Result<Arc<VerifiedBaseline>, String> {
+    fn target_baseline(&self) -> Result<Arc<VerifiedBaseline>, String> {
         let signed = self.rollout.target.as_ref().or(self.state.baselines.last());
         verified_baseline(&self.state, signed.ok_or("no baseline has been captured")?)
     }
 
     /// Rescans the components, and returns the repairs that are still needed.
-    async fn mends(&self, target: &VerifiedBaseline) -> Result<BTreeMap<AbsolutePath, Mend>, String> {
+    async fn pending_repairs(
+        &self,
+        target: &VerifiedBaseline,
+    ) -> Result<BTreeMap<AbsolutePath, FileRepair>, String> {
         // From the applying stage on, the node is compared with the target. Wait until the observer has switched to
         // it, so that files that occur only in the target are scanned too.
         let generation = Some(target.baseline.generation.0);
         while self.stage > RolloutStage::Draining && self.node.components.baseline_generation() != generation
         {
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
-        let seen = self.everything_read().await.ok_or("components are not monitored on this node")?;
+        let seen = self.rescan_components().await.ok_or("components are not monitored on this node")?;
         // A node in maintenance must match the baseline in every file.
         let record = self.state.nodes.get(&self.id);
         let everything = record.is_some_and(|record| record.readiness.maintenance);
-        Ok(seen.mends(&target.baseline, self.node.name(), everything))
+        Ok(seen.plan_repairs(&target.baseline, self.node.name(), everything))
     }
 
     /// Rescans all components. Retries while a newly started daemon is still determining which files to monitor.
-    async fn everything_read(&self) -> Option<Arc<Observation>> {
-        for _ in 0..LEARNS_WITHIN.as_millis() / LOOK.as_millis() {
+    async fn rescan_components(&self) -> Option<Arc<Observation>> {
+        for _ in 0..OBSERVER_STARTUP_TIMEOUT.as_millis() / POLL_INTERVAL.as_millis() {
             if let Some(seen) = self.node.components.rescan().await {
                 return Some(seen);
             }
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
         None
     }
 
     async fn prepare(&self) -> Result<StageResult, String> {
-        if let Some(holder) = blocking(|| lock::holder(Path::new("/"))).await? {
-            return Ok(StageResult::Waits(format!("waiting for {holder} to finish installing")));
+        if let Some(holder) = run_blocking(|| lock::find_holder(Path::new("/"))).await? {
+            return Ok(StageResult::Waiting(format!("waiting for {holder} to finish installing")));
         }
-        let unfinished = blocking(|| lock::interrupted(Path::new("/"))).await?;
+        let unfinished = run_blocking(|| lock::unfinished_packages(Path::new("/"))).await?;
         if let Some(package) = unfinished.map_err(|error| error.to_string())?.first() {
             return Err(format!(
                 "the installation of {package} was interrupted; run `dpkg --configure -a` on {}",
                 self.node.name()
             ));
         }
-        let target = self.target()?;
-        let repairs = self.mends(&target).await?;
+        let target = self.target_baseline()?;
+        let repairs = self.pending_repairs(&target).await?;
         if repairs.is_empty() {
-            return Ok(StageResult::Nothing);
+            return Ok(StageResult::Skipped);
         }
-        let store = store(&self.node).map_err(|error| error.to_string())?;
-        let wanted = repairs.iter().filter_map(|(path, change)| match &change.put.as_ref()?.content {
-            Content::Blake3(hash) => Some((path, *hash)),
-            Content::Link(_) => None,
-        });
+        let store = open_store(&self.node).map_err(|error| error.to_string())?;
+        let wanted =
+            repairs.iter().filter_map(|(path, change)| match &change.replacement.as_ref()?.content {
+                Content::Blake3(hash) => Some((path, *hash)),
+                Content::Link(_) => None,
+            });
         let lacking: Vec<_> = wanted.filter(|(_, hash)| !store.has(hash)).collect();
         for (index, (path, hash)) in lacking.iter().enumerate() {
             self.set_activity(format!("fetching file {} of {}: {path}", index + 1, lacking.len()));
-            fetch::fetch(&self.node, *hash).await.map_err(|why| {
+            fetch::fetch_content(&self.node, *hash).await.map_err(|why| {
                 format!(
                     "could not fetch {path}: {why}; install its package on one node, then run \
                      `steadfast rollout resume`"
@@ -209,7 +213,7 @@ impl Turn {
             })?;
         }
         let node = self.node.clone();
-        for package in blocking(move || package_files::lacking(&node, &repairs)).await? {
+        for package in run_blocking(move || package_files::missing_packages(&node, &repairs)).await? {
             self.set_activity(format!("fetching package {} {}", package.name, package.version));
             // Not fatal: the files are available. A wrong version in the package database is reported at the end.
             if let Err(why) = packages::fetch_package(&self.node, &package).await {
@@ -227,46 +231,47 @@ impl Turn {
             group.copies.contains_key(&self.id).then(|| name.clone())
         };
         let Some(group) = self.state.groups.iter().find_map(owned_here) else {
-            return StageResult::Waits("waiting for resources to leave the node".to_owned());
+            return StageResult::Waiting("waiting for resources to leave the node".to_owned());
         };
-        if self.since.elapsed() > DRAIN_MAX {
-            let minutes = DRAIN_MAX.as_secs() / 60;
+        if self.since.elapsed() > DRAIN_TIMEOUT {
+            let minutes = DRAIN_TIMEOUT.as_secs() / 60;
             return StageResult::Failed(format!(
                 "group {group} did not leave the node within {minutes} minutes; run `steadfast explain {group}`"
             ));
         }
-        StageResult::Waits(format!("waiting for group {group} to leave the node"))
+        StageResult::Waiting(format!("waiting for group {group} to leave the node"))
     }
 
     /// Takes the dpkg lock, which excludes package managers. The inner `Err` means that one is running.
-    async fn lock(&self) -> Result<Result<Option<Held>, StageResult>, String> {
-        if let Some(holder) = blocking(|| lock::holder_of_rpm(Path::new("/"))).await? {
-            return Ok(Err(StageResult::Waits(format!("waiting for {holder} to finish installing"))));
+    async fn lock_package_managers(&self) -> Result<Result<Option<DpkgLock>, StageResult>, String> {
+        if let Some(holder) = run_blocking(|| lock::find_rpm_holder(Path::new("/"))).await? {
+            return Ok(Err(StageResult::Waiting(format!("waiting for {holder} to finish installing"))));
         }
         if !Path::new("/var/lib/dpkg").exists() {
             return Ok(Ok(None));
         }
-        let taken = blocking(|| lock::try_take(Path::new("/"))).await?.map_err(|error| error.to_string())?;
+        let taken =
+            run_blocking(|| lock::try_lock(Path::new("/"))).await?.map_err(|error| error.to_string())?;
         if let Some(held) = taken {
             return Ok(Ok(Some(held)));
         }
-        let holder = blocking(|| lock::holder(Path::new("/"))).await?;
+        let holder = run_blocking(|| lock::find_holder(Path::new("/"))).await?;
         let holder = holder.map_or_else(|| "a package manager".to_owned(), |holder| holder.to_string());
-        Ok(Err(StageResult::Waits(format!("waiting for {holder} to finish installing"))))
+        Ok(Err(StageResult::Waiting(format!("waiting for {holder} to finish installing"))))
     }
 
     async fn apply(&self) -> Result<StageResult, String> {
-        let target = self.target()?;
-        let mut held = match self.lock().await? {
+        let target = self.target_baseline()?;
+        let mut held = match self.lock_package_managers().await? {
             Ok(held) => held,
             Err(waits) => return Ok(waits),
         };
         let (mut tries, mut remarks) = (BTreeSet::new(), BTreeSet::new());
-        for _ in 0..ROUNDS {
+        for _ in 0..REPAIR_ROUNDS_MAX {
             self.set_activity("scanning components");
-            let repairs = self.mends(&target).await?;
+            let repairs = self.pending_repairs(&target).await?;
             if repairs.is_empty() {
-                tries.extend(self.touched(&target));
+                tries.extend(self.affected_groups(&target));
                 return Ok(StageResult::Passed { tries, remarks });
             }
             self.set_activity(match repairs.len() {
@@ -276,21 +281,21 @@ impl Turn {
             let resources = repairs.values().flat_map(|change| &change.resources);
             tries.extend(resources.filter_map(|path| path.split_once('/')?.0.parse::<GroupName>().ok()));
             let (node, rollout) = (self.node.clone(), self.rollout.id);
-            let (lock, done) = blocking(move || {
-                let done = repair::repair(&node, held.as_mut(), rollout, &repairs);
+            let (lock, done) = run_blocking(move || {
+                let done = repair::repair_files(&node, held.as_mut(), rollout, &repairs);
                 (held, done)
             })
             .await?;
             held = lock;
             remarks.extend(done?);
         }
-        let repairs = self.mends(&target).await?;
+        let repairs = self.pending_repairs(&target).await?;
         let path = repairs.keys().next().map_or_else(String::new, ToString::to_string);
         Err(format!("{path} still differs from the baseline after repair; another process is changing it"))
     }
 
     /// Returns the groups that depend on files replaced here by this rollout, including by earlier incarnations.
-    fn touched(&self, target: &VerifiedBaseline) -> BTreeSet<GroupName> {
+    fn affected_groups(&self, target: &VerifiedBaseline) -> BTreeSet<GroupName> {
         let journal = journal::load(self.node.dir.path(), self.rollout.id);
         let Some(known) = self.node.components.observation() else { return BTreeSet::new() };
         let is_affected = |(_, subject): &(&String, &String)| {
@@ -305,11 +310,11 @@ impl Turn {
         let replaced: BTreeSet<AbsolutePath> =
             journal::load(self.node.dir.path(), self.rollout.id).files.into_keys().collect();
         let paths = replaced.clone();
-        let Ok(found) = blocking(move || stale_processes::find(&paths)).await else {
+        let Ok(found) = run_blocking(move || stale_processes::find(&paths)).await else {
             return StageResult::passed();
         };
         let own = self.node.replace_monitors(found.iter().map(|stale| stale.process).collect()).await;
-        let others: Vec<inventory::Stale> =
+        let others: Vec<inventory::StaleMapping> =
             found.into_iter().filter(|stale| !own.contains(&stale.process)).collect();
         StageResult::Passed { tries: BTreeSet::new(), remarks: stale_processes::remarks(&self.node, &others) }
     }
@@ -321,25 +326,25 @@ impl Turn {
         let kinds: BTreeSet<TypeName> =
             groups.flat_map(|group| &group.resources).map(|resource| resource.kind.clone()).collect();
         let Some(why) = self.node.unusable_type(kinds).await else { return Ok(StageResult::passed()) };
-        if self.since.elapsed() > USABLE_MAX {
+        if self.since.elapsed() > PROBE_TIMEOUT {
             return Err(why);
         }
-        Ok(StageResult::Waits(why))
+        Ok(StageResult::Waiting(why))
     }
 
-    async fn go_back(&self) -> Result<StageResult, String> {
-        let mut held = match self.lock().await? {
+    async fn roll_back(&self) -> Result<StageResult, String> {
+        let mut held = match self.lock_package_managers().await? {
             Ok(held) => held,
             Err(waits) => return Ok(waits),
         };
         self.set_activity("restoring the previous files");
         let (node, rollout) = (self.node.clone(), self.rollout.id);
-        let remarks = blocking(move || repair::put_back(&node, held.as_mut(), rollout)).await??;
+        let remarks = run_blocking(move || repair::restore_files(&node, held.as_mut(), rollout)).await??;
         Ok(StageResult::Passed { tries: BTreeSet::new(), remarks })
     }
 }
 
 /// Runs work that can block on disk I/O on a separate thread.
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, String> {
-    scheduling::run_ordinary(work).await.map_err(|error| format!("internal error: {error}"))
+async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, String> {
+    scheduling::run_at_normal_priority(work).await.map_err(|error| format!("internal error: {error}"))
 }

@@ -1,6 +1,6 @@
 //! The form fields: the configuration keys that each form edits, with their help texts.
 
-use api::ParameterShown;
+use api::ParameterInfo;
 use declaration::Kind;
 use declaration::edit::{Section, Shape};
 use serde::Deserialize;
@@ -70,12 +70,12 @@ pub struct Field {
 }
 
 /// The key, the value's shape, the space-separated choices, and the help text.
-type Row = (&'static str, Shape, &'static str, &'static str);
+type FieldSpec = (&'static str, Shape, &'static str, &'static str);
 
-const NAME: Row = ("name", Shape::Text, "", "Letters, digits and hyphens.");
+const NAME_FIELD: FieldSpec = ("name", Shape::Text, "", "Letters, digits and hyphens.");
 
 /// Keys of `[cluster]`.
-const CLUSTER: [Row; 3] = [
+const CLUSTER_FIELDS: [FieldSpec; 3] = [
     (
         "profile",
         Shape::Text,
@@ -92,13 +92,13 @@ const CLUSTER: [Row; 3] = [
 ];
 
 /// Keys of `[[node]]`.
-const NODE: [Row; 2] = [
+const NODE_FIELDS: [FieldSpec; 2] = [
     ("fence", Shape::Lines, "", "The files of the node's fence devices, created by root on the other nodes."),
     ("failure_domain", Shape::Text, "", "The rack, room or hypervisor whose failure takes this node down."),
 ];
 
 /// Keys of `[[group]]`.
-const GROUP: [Row; 9] = [
+const GROUP_FIELDS: [FieldSpec; 9] = [
     ("description", Shape::Text, "", "A one-line description of the group."),
     ("preferred_owners", Shape::Names, "", "The preferred nodes, most preferred first."),
     ("possible_owners", Shape::Names, "", "The only nodes that may run the group. Default: all."),
@@ -116,7 +116,7 @@ const GROUP: [Row; 9] = [
 ];
 
 /// Keys of every `[[group.resource]]`.
-const RESOURCE: [Row; 5] = [
+const RESOURCE_FIELDS: [FieldSpec; 5] = [
     (
         "depends_on",
         Shape::Names,
@@ -129,7 +129,7 @@ const RESOURCE: [Row; 5] = [
     ("offline_within", Shape::Text, "", "The stop timeout. Default: `1m`."),
 ];
 
-fn field(&(key, shape, choices, help): &Row) -> Field {
+fn field_from_spec(&(key, shape, choices, help): &FieldSpec) -> Field {
     let choices = choices.split_whitespace().collect();
     Field {
         key: key.to_owned(),
@@ -137,13 +137,15 @@ fn field(&(key, shape, choices, help): &Row) -> Field {
         value: String::new(),
         help: help.to_owned(),
         choices,
-        is_required: key == NAME.0,
+        is_required: key == NAME_FIELD.0,
     }
 }
 
 fn help_with_default(help: &str, default: Option<&str>) -> String {
-    let default =
-        default.filter(|value| !value.is_empty()).map(|value| format!(" Default: `{value}`.")).unwrap_or_default();
+    let default = default
+        .filter(|value| !value.is_empty())
+        .map(|value| format!(" Default: `{value}`."))
+        .unwrap_or_default();
     format!("{}.{default}", help.trim_end_matches('.'))
 }
 
@@ -166,26 +168,27 @@ fn built_in_field(parameter: &declaration::Parameter) -> Field {
     }
 }
 
-fn agent_field(parameter: &ParameterShown) -> Field {
+fn agent_field(parameter: &ParameterInfo) -> Field {
     let help = help_with_default(&parameter.summary, parameter.default.as_deref());
     let is_required = parameter.required && parameter.default.is_none();
-    Field { key: format!("parameters.{}", parameter.name), help, is_required, ..field(&NAME) }
+    Field { key: format!("parameters.{}", parameter.name), help, is_required, ..field_from_spec(&NAME_FIELD) }
 }
 
 /// Returns the fields of a form, without values. `described` lists the parameters of an agent or a plug-in.
 #[must_use]
-pub fn fields(target: &Target, described: &[ParameterShown]) -> Vec<Field> {
-    let mut fields: Vec<Field> = target.is_new().then(|| field(&NAME)).into_iter().collect();
+pub fn fields(target: &Target, described: &[ParameterInfo]) -> Vec<Field> {
+    let mut fields: Vec<Field> = target.is_new().then(|| field_from_spec(&NAME_FIELD)).into_iter().collect();
     match declaration::resource_type(&target.kind) {
         Some(built_in) => fields.extend(built_in.parameters.iter().map(built_in_field)),
-        None => fields.extend(described.iter().filter(|parameter| parameter.replaced_by.is_none()).map(agent_field)),
+        None => fields
+            .extend(described.iter().filter(|parameter| parameter.replaced_by.is_none()).map(agent_field)),
     }
-    let rows: &[Row] = match target.section {
-        SectionKind::Cluster => &CLUSTER,
-        SectionKind::Node => &NODE,
-        SectionKind::Group => &GROUP,
-        SectionKind::Resource => &RESOURCE,
+    let rows: &[FieldSpec] = match target.section {
+        SectionKind::Cluster => &CLUSTER_FIELDS,
+        SectionKind::Node => &NODE_FIELDS,
+        SectionKind::Group => &GROUP_FIELDS,
+        SectionKind::Resource => &RESOURCE_FIELDS,
     };
-    fields.extend(rows.iter().map(field));
+    fields.extend(rows.iter().map(field_from_spec));
     fields
 }

@@ -1,24 +1,24 @@
 //! The forms that edit one section of the cluster configuration, or its full text. Each form posts to its own URL.
 
 use super::fields::{Field, SectionKind, Target};
-use crate::frame::{Frame, Section, card, notice, refusal, table};
+use crate::frame::{Frame, Section, card, notice, refusal_notice, table};
 use crate::marks::Mark;
-use crate::words::{address, prose};
+use crate::words::{build_url, render_inline_code};
 use api::{Diagnostic, Problem};
 use declaration::edit::Shape;
 use maud::{Markup, html};
 
 /// The number of fields that are always visible. Further fields are collapsed unless they are required or set.
-const OPEN_FIELDS: usize = 4;
+const ALWAYS_VISIBLE_FIELDS: usize = 4;
 
 /// Renders the first step of adding a resource: choosing its type. `installed` lists the types on the nodes.
 #[must_use]
-pub fn type_choice(frame: &Frame, group: &str, installed: &[String]) -> Markup {
+pub fn type_choice_page(frame: &Frame, group: &str, installed: &[String]) -> Markup {
     let built_in = declaration::types().iter().map(|kind| {
         let query = [("section", "resource"), ("group", group), ("type", kind.name)];
         vec![
-            html! { a href=(address("/console/configuration/edit", &query)) { (kind.name) } },
-            prose(kind.summary),
+            html! { a href=(build_url("/console/configuration/edit", &query)) { (kind.name) } },
+            render_inline_code(kind.summary),
         ]
     });
     let main = html! {
@@ -35,7 +35,7 @@ pub fn type_choice(frame: &Frame, group: &str, installed: &[String]) -> Markup {
             p .quiet { "For example " code { "ocf:heartbeat:pgsql" } " or " code { "systemd:nginx" } "." }
         }))
     };
-    frame.still_page(Some(Section::Configuration), "Add a resource", &main)
+    frame.static_page(Some(Section::Configuration), "Add a resource", &main)
 }
 
 /// Renders the form for a section. `problem` is the error of the previous submission, if it was rejected.
@@ -57,13 +57,13 @@ pub fn section_form(
         (SectionKind::Resource, false) => format!("Edit {group}/{name}"),
     };
     let is_open = |(index, field): &(usize, &Field)| {
-        *index < OPEN_FIELDS || field.is_required || !field.value.is_empty()
+        *index < ALWAYS_VISIBLE_FIELDS || field.is_required || !field.value.is_empty()
     };
     let (open, folded): (Vec<_>, Vec<_>) = fields.iter().enumerate().partition(is_open);
     let main = html! {
         h1 { (title) }
         p .lead { "Leave a field empty to use its default." }
-        (mistakes(problem))
+        (submission_errors(problem))
         form method="post" {
             input type="hidden" name=".revision" value=(revision);
             div .card {
@@ -79,7 +79,7 @@ pub fn section_form(
             }
         }
     };
-    frame.still_page(Some(Section::Configuration), &title, &main)
+    frame.static_page(Some(Section::Configuration), &title, &main)
 }
 
 fn input(index: usize, field: &Field) -> Markup {
@@ -99,7 +99,7 @@ fn input(index: usize, field: &Field) -> Markup {
                 input id=(id) name=(key) value=(value) required[*is_required] aria-describedby=(help) autocomplete="off";
             }
             span .quiet id=(help) {
-                (prose(&field.help))
+                (render_inline_code(&field.help))
                 @match field.shape { Shape::Lines => " One per line.", Shape::Names => " Comma-separated.", _ => {} }
             }
         }
@@ -112,7 +112,7 @@ pub fn text_form(frame: &Frame, text: &str, revision: u64, problem: Option<&Prob
     let main = html! {
         h1 { label for="text" { "Cluster configuration" } }
         p .lead { "This is the text that " code { "steadfast export" } " prints." }
-        (mistakes(problem))
+        (submission_errors(problem))
         form method="post" action="/console/configuration/text" {
             input type="hidden" name="revision" value=(revision);
             // Browsers drop the first line break of a text area.
@@ -123,12 +123,12 @@ pub fn text_form(frame: &Frame, text: &str, revision: u64, problem: Option<&Prob
             }
         }
     };
-    frame.still_page(Some(Section::Configuration), "Cluster configuration", &main)
+    frame.static_page(Some(Section::Configuration), "Cluster configuration", &main)
 }
 
-fn mistakes(problem: Option<&Problem>) -> Markup {
+fn submission_errors(problem: Option<&Problem>) -> Markup {
     html! { @match problem {
-        Some(problem) if problem.diagnostics.is_empty() => (refusal(problem)),
+        Some(problem) if problem.diagnostics.is_empty() => (refusal_notice(problem)),
         Some(problem) => div role="alert" { (diagnostics(Mark::Bad, &problem.diagnostics)) },
         None => {}
     } }

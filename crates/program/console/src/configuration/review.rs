@@ -3,7 +3,7 @@
 use super::form::diagnostics;
 use crate::frame::{Frame, Section, card};
 use crate::marks::Mark;
-use api::{ApplyAnswer, GroupEffect};
+use api::{ApplyResponse, GroupEffect};
 use maud::{Markup, html};
 use similar::{ChangeTag, TextDiff};
 use std::time::Duration;
@@ -18,7 +18,7 @@ pub struct Review {
     /// The new text, encoded so that it survives a form submission byte for byte.
     pub encoded: String,
     /// The result of a dry run.
-    pub answer: ApplyAnswer,
+    pub answer: ApplyResponse,
     /// The planned effect on each group.
     pub effects: Vec<GroupEffect>,
 }
@@ -30,15 +30,17 @@ pub fn page(frame: &Frame, review: &Review) -> Markup {
     let is_touched = |group: &String| review.effects.iter().any(|effect| effect.group == *group);
     let is_at_risk =
         |state| matches!(state, api::ProtectionState::Unprotected | api::ProtectionState::ByDesign);
-    let at_risk = answer.protection.iter().filter(|(group, forecast)| is_at_risk(forecast.state) && is_touched(group));
-    let at_risk = at_risk.map(|(group, forecast)| format!("{group} would be unprotected: {}", forecast.reason));
+    let at_risk =
+        answer.protection.iter().filter(|(group, forecast)| is_at_risk(forecast.state) && is_touched(group));
+    let at_risk =
+        at_risk.map(|(group, forecast)| format!("{group} would be unprotected: {}", forecast.reason));
     let notes: Vec<String> = answer.interrupts.iter().cloned().chain(at_risk).collect();
     let main = html! {
         @if answer.changed {
             h1 { "Apply this change?" }
             (diagnostics(Mark::Warning, &answer.warnings))
-            (card("Changes", &difference(&review.before, &review.after)))
-            (crate::verb::effects(&review.effects, &notes))
+            (card("Changes", &render_diff(&review.before, &review.after)))
+            (crate::verb::effects_card(&review.effects, &notes))
             form .confirm method="post" action="/console/configuration/apply" {
                 input type="hidden" name="revision" value=(answer.revision);
                 input type="hidden" name="text" value=(review.encoded);
@@ -52,10 +54,10 @@ pub fn page(frame: &Frame, review: &Review) -> Markup {
             p { a href="/console/configuration" { "Back to the configuration" } }
         }
     };
-    frame.still_page(Some(Section::Configuration), "Review", &main)
+    frame.static_page(Some(Section::Configuration), "Review", &main)
 }
 
-fn difference(before: &str, after: &str) -> Markup {
+fn render_diff(before: &str, after: &str) -> Markup {
     let diff = TextDiff::configure().timeout(Duration::from_secs(1)).diff_lines(before, after);
     html! { @for hunk in diff.grouped_ops(3) {
         pre .diff { @for change in hunk.iter().flat_map(|operation| diff.iter_changes(operation)) {

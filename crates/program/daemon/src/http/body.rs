@@ -1,6 +1,6 @@
 //! Request extractors that enforce the size limit and reject invalid input with a descriptive [`Problem`].
 
-use super::problem::Failed;
+use super::problem::ApiError;
 use api::{Problem, ProblemKind};
 use axum::body::Bytes;
 use axum::extract::{FromRequest, FromRequestParts, Request};
@@ -12,8 +12,8 @@ use serde::de::DeserializeOwned;
 pub struct Body<T>(pub T);
 
 impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for Body<T> {
-    type Rejection = Failed;
-    async fn from_request(request: Request, state: &S) -> Result<Self, Failed> {
+    type Rejection = ApiError;
+    async fn from_request(request: Request, state: &S) -> Result<Self, ApiError> {
         let bytes = Bytes::from_request(request, state).await.map_err(|error| {
             Problem::new(
                 ProblemKind::BadRequest,
@@ -21,10 +21,7 @@ impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for Body<T> {
             )
         })?;
         let value = serde_json::from_slice(&bytes).map_err(|error| {
-            Problem::new(
-                ProblemKind::BadRequest,
-                format!("invalid request body: {error}"),
-            )
+            Problem::new(ProblemKind::BadRequest, format!("invalid request body: {error}"))
         })?;
         Ok(Self(value))
     }
@@ -35,13 +32,10 @@ impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for Body<T> {
 pub struct Query<T>(pub T);
 
 impl<S: Send + Sync, T: DeserializeOwned> FromRequestParts<S> for Query<T> {
-    type Rejection = Failed;
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Failed> {
+    type Rejection = ApiError;
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
         let query = axum::extract::Query::<T>::from_request_parts(parts, state).await.map_err(|error| {
-            Problem::new(
-                ProblemKind::BadRequest,
-                format!("invalid query string: {}", error.body_text()),
-            )
+            Problem::new(ProblemKind::BadRequest, format!("invalid query string: {}", error.body_text()))
         })?;
         Ok(Self(query.0))
     }

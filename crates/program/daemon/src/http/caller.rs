@@ -3,7 +3,7 @@
 //! Nodes and administrators are different kinds of callers. A node certificate grants access to the peer routes only.
 //! A local user or a credential grants access to the administrative routes only.
 
-use super::problem::Failed;
+use super::problem::ApiError;
 use api::{Problem, ProblemKind};
 use axum::extract::FromRequestParts;
 use axum::http::header::AUTHORIZATION;
@@ -12,7 +12,7 @@ use model::stored::{Actor, ClusterState, CredentialKind, Role};
 use model::{CredentialName, Incarnation, NodeId, NodeName, Timestamp};
 use node_data::clock;
 use node_runtime::Node;
-use peer_network::book::Holder;
+use peer_network::member_directory::CertificateOwner;
 use peer_network::paths::{INCARNATION, OPEN_TO_WITNESSES};
 use peer_network::tls::secret_hash;
 use std::net::SocketAddr;
@@ -86,22 +86,24 @@ pub struct Peer {
 
 /// A cluster member, whose incarnation has not been checked.
 #[derive(Debug, Clone)]
-pub struct AnyLife(pub Peer);
+pub struct AnyIncarnation(pub Peer);
 
-fn connection(parts: &Parts) -> Result<Connection, Failed> {
+fn connection_of(parts: &Parts) -> Result<Connection, ApiError> {
     // Every listener attaches this extension. Without it, the caller cannot be authenticated.
     let unidentified = || Problem::new(ProblemKind::Internal, "the listener did not identify the client");
     Ok(parts.extensions.get::<Connection>().cloned().ok_or_else(unidentified)?)
 }
 
-fn authorized(node: &Node, parts: &Parts, needed: Role) -> Result<Actor, Failed> {
-    let actor = match connection(parts)? {
-        Connection::Local { uid } => local(node, uid, parts)?,
-        Connection::Tls { certificate, from } => remote(node, certificate.as_deref(), from, parts)?,
+fn authorize(node: &Node, parts: &Parts, needed: Role) -> Result<Actor, ApiError> {
+    let actor = match connection_of(parts)? {
+        Connection::Local { uid } => authenticate_local(node, uid, parts)?,
+        Connection::Tls { certificate, from } => {
+            authenticate_remote(node, certificate.as_deref(), from, parts)?
+        }
     };
     require_role(node, &actor, needed, &format!("{} {}", parts.method, parts.uri.path()))?;
-    if let Some(slot) = parts.extensions.get::<Arc<super::doors::Place>>() {
-        slot.move_to_users();
+    if let Some(slot) = parts.extensions.get::<Arc<super::connection_limit::ConnectionSlot>>() {
+        slot.mark_authenticated_user();
     }
     // Checked after authorization, so that the revision is not disclosed to unauthorized callers.
     node_runtime::expected_revision::check(&node.state())?;
@@ -111,9 +113,9 @@ fn authorized(node: &Node, parts: &Parts, needed: Role) -> Result<Actor, Failed>
 macro_rules! extract_by_role {
     ($($role:ident),*) => { $(
         impl FromRequestParts<Arc<Node>> for $role {
-            type Rejection = Failed;
-            async fn from_request_parts(parts: &mut Parts, node: &Arc<Node>) -> Result<Self, Failed> {
-                authorized(node, parts, Role::$role).map(Self)
+            type Rejection = ApiError;
+            async fn from_request_parts(parts: &mut Parts, node: &Arc<Node>) -> Result<Self, ApiError> {
+                authorize(node, parts, Role::$role).map(Self)
             }
         }
     )* };
@@ -121,7 +123,7 @@ macro_rules! extract_by_role {
 
 extract_by_role!(Viewer, Operator, Administrator);
 
-fn local(node: &Node, uid: u32, parts: &Parts) -> Result<Actor, Failed> {
+fn authenticate_local(node: &Node, uid: u32, parts: &Parts) -> Result<Actor, ApiError> {
     if uid == 0 || uid == rustix::process::geteuid().as_raw() {
         return Ok(Actor::Local { node: node.name().clone(), uid });
     }
@@ -129,11 +131,17 @@ fn local(node: &Node, uid: u32, parts: &Parts) -> Result<Actor, Failed> {
         caller: format!("uid {uid} on the local socket"),
         request: format!("{} {}", parts.method, parts.uri.path()),
     });
-    let text = format!("permission denied for uid {uid}: only root and the daemon's user may administer this node");
+    let text =
+        format!("permission denied for uid {uid}: only root and the daemon's user may administer this node");
     Err(Problem::new(ProblemKind::Forbidden, text).next("sudo steadfast …").into())
 }
 
-fn remote(node: &Node, certificate: Option<&str>, from: SocketAddr, parts: &Parts) -> Result<Actor, Failed> {
+fn authenticate_remote(
+    node: &Node,
+    certificate: Option<&str>,
+    from: SocketAddr,
+    parts: &Parts,
+) -> Result<Actor, ApiError> {
     let state = node.state();
     let now = clock::wall();
     let bearer = parts.headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok());
@@ -149,8 +157,11 @@ fn remote(node: &Node, certificate: Option<&str>, from: SocketAddr, parts: &Part
         Some((name, credential)) if credential.expires.is_none_or(|expires| now < expires) => {
             Ok(Actor::Credential(CredentialName::clone(name)))
         }
-        Some((name, _)) => Err(unauthenticated(node, from, &format!("credential {name} has expired"))),
-        None if certificate.is_some_and(|fingerprint| matches!(node.book.holder(fingerprint), Holder::Member(..))) => {
+        Some((name, _)) => Err(reject_unauthenticated(node, from, &format!("credential {name} has expired"))),
+        None if certificate.is_some_and(|fingerprint| {
+            matches!(node.members.certificate_owner(fingerprint), CertificateOwner::Member(..))
+        }) =>
+        {
             node.log.raise(events::CallerNotAuthorized {
                 caller: format!("a node certificate from {}", from.ip()),
                 request: format!("{} {}", parts.method, parts.uri.path()),
@@ -158,14 +169,16 @@ fn remote(node: &Node, certificate: Option<&str>, from: SocketAddr, parts: &Part
             let text = "a node certificate cannot be used to administer the cluster";
             Err(Problem::new(ProblemKind::Forbidden, text).next("steadfast credential create NAME").into())
         }
-        None if token_hash.is_some() => Err(unauthenticated(node, from, "unknown API token")),
-        None if certificate.is_some() => Err(unauthenticated(node, from, "unknown client certificate")),
-        None => Err(unauthenticated(node, from, "no API token or client certificate was presented")),
+        None if token_hash.is_some() => Err(reject_unauthenticated(node, from, "unknown API token")),
+        None if certificate.is_some() => {
+            Err(reject_unauthenticated(node, from, "unknown client certificate"))
+        }
+        None => Err(reject_unauthenticated(node, from, "no API token or client certificate was presented")),
     }
 }
 
-pub(super) fn unauthenticated(node: &Node, from: SocketAddr, reason: &str) -> Failed {
-    static TOLD: std::sync::LazyLock<node_runtime::rate::PerSource> =
+pub(super) fn reject_unauthenticated(node: &Node, from: SocketAddr, reason: &str) -> ApiError {
+    static TOLD: std::sync::LazyLock<node_runtime::rate_limit::SourceRateLimiter> =
         std::sync::LazyLock::new(Default::default);
     if let Some(count) = TOLD.count(from.ip()) {
         node.log.raise(events::CallerNotAuthenticated {
@@ -180,29 +193,28 @@ pub(super) fn unauthenticated(node: &Node, from: SocketAddr, reason: &str) -> Fa
 }
 
 /// Rejects a request from a witness. A witness only votes; it may neither read nor change cluster data.
-fn refuse_witness(node: &Node, name: &NodeName, parts: &Parts) -> Failed {
+fn reject_witness(node: &Node, name: &NodeName, parts: &Parts) -> ApiError {
     let request = format!("{} {}", parts.method, parts.uri.path());
     node.log.raise(events::CallerNotAuthorized { caller: format!("witness {name}"), request });
-    Problem::new(ProblemKind::Forbidden, format!("{name} is a witness and is only permitted to vote"))
-        .into()
+    Problem::new(ProblemKind::Forbidden, format!("{name} is a witness and is only permitted to vote")).into()
 }
 
-impl FromRequestParts<Arc<Node>> for AnyLife {
-    type Rejection = Failed;
-    async fn from_request_parts(parts: &mut Parts, node: &Arc<Node>) -> Result<Self, Failed> {
-        let Connection::Tls { certificate: Some(certificate), from } = connection(parts)? else {
+impl FromRequestParts<Arc<Node>> for AnyIncarnation {
+    type Rejection = ApiError;
+    async fn from_request_parts(parts: &mut Parts, node: &Arc<Node>) -> Result<Self, ApiError> {
+        let Connection::Tls { certificate: Some(certificate), from } = connection_of(parts)? else {
             let text = "this endpoint requires the certificate of a cluster member";
             return Err(Problem::new(ProblemKind::Unauthenticated, text).into());
         };
-        match node.book.holder(&certificate) {
-            Holder::Member(id, name) => {
-                if node.book.is_witness(id) && !OPEN_TO_WITNESSES.contains(&parts.uri.path()) {
-                    return Err(refuse_witness(node, &name, parts));
+        match node.members.certificate_owner(&certificate) {
+            CertificateOwner::Member(id, name) => {
+                if node.members.is_witness(id) && !OPEN_TO_WITNESSES.contains(&parts.uri.path()) {
+                    return Err(reject_witness(node, &name, parts));
                 }
                 Ok(Self(Peer { id, name, from }))
             }
-            Holder::Evicted(name) => {
-                static TOLD: std::sync::LazyLock<node_runtime::rate::PerSource> =
+            CertificateOwner::Evicted(name) => {
+                static TOLD: std::sync::LazyLock<node_runtime::rate_limit::SourceRateLimiter> =
                     std::sync::LazyLock::new(Default::default);
                 if TOLD.count(from.ip()).is_some() {
                     node.log.raise(events::EvictedCertificateRefused {
@@ -215,8 +227,8 @@ impl FromRequestParts<Arc<Node>> for AnyLife {
                     .next("on a member: steadfast token create; then on this node: steadfast join ADDRESS --token -")
                     .into())
             }
-            Holder::Unknown => {
-                node_runtime::hello::introduce(node, &certificate, from.ip());
+            CertificateOwner::Unknown => {
+                node_runtime::hello::look_up_certificate(node, &certificate, from.ip());
                 let text = format!(
                     "{} does not know this certificate yet and is querying the other members",
                     node.name()
@@ -228,18 +240,21 @@ impl FromRequestParts<Arc<Node>> for AnyLife {
 }
 
 impl FromRequestParts<Arc<Node>> for Peer {
-    type Rejection = Failed;
-    async fn from_request_parts(parts: &mut Parts, node: &Arc<Node>) -> Result<Self, Failed> {
-        let AnyLife(peer) = AnyLife::from_request_parts(parts, node).await?;
+    type Rejection = ApiError;
+    async fn from_request_parts(parts: &mut Parts, node: &Arc<Node>) -> Result<Self, ApiError> {
+        let AnyIncarnation(peer) = AnyIncarnation::from_request_parts(parts, node).await?;
         let incarnation = parts.headers.get(INCARNATION).and_then(|value| value.to_str().ok());
         let incarnation: Option<Incarnation> = incarnation.and_then(|text| text.parse().ok());
         let now = clock::moment();
-        let is_accepted = incarnation.is_some_and(|incarnation| node.incarnations(|incarnations| incarnations.heard(now, peer.id, incarnation)));
+        let is_accepted = incarnation.is_some_and(|incarnation| {
+            node.incarnations(|incarnations| incarnations.record_message(now, peer.id, incarnation))
+        });
         if is_accepted {
-            node.third_vote.note_contact();
+            node.tiebreaker.record_peer_contact();
             return Ok(peer);
         }
-        let text = format!("a different incarnation of {} is registered; send a hello request first", peer.name);
+        let text =
+            format!("a different incarnation of {} is registered; send a hello request first", peer.name);
         Err(Problem::new(ProblemKind::Conflict, text).into())
     }
 }

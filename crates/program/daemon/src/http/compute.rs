@@ -7,27 +7,27 @@ use node_runtime::problems::internal;
 use tokio::sync::Semaphore;
 
 /// Runs work that takes milliseconds, such as rendering a page.
-pub(crate) async fn brief<T: Send + 'static>(
+pub(crate) async fn run_short<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Problem> {
-    static TURNS: Semaphore = Semaphore::const_new(2);
-    in_turn(&TURNS, work).await
+    static PERMITS: Semaphore = Semaphore::const_new(2);
+    run_with_permit(&PERMITS, work).await
 }
 
 /// Runs work that may take seconds, such as computing a plan for each group or resource.
-pub(crate) async fn lengthy<T: Send + 'static>(
+pub(crate) async fn run_long<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Problem> {
-    static TURNS: Semaphore = Semaphore::const_new(1);
-    in_turn(&TURNS, work).await
+    static PERMITS: Semaphore = Semaphore::const_new(1);
+    run_with_permit(&PERMITS, work).await
 }
 
-async fn in_turn<T: Send + 'static>(
+async fn run_with_permit<T: Send + 'static>(
     permits: &'static Semaphore,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Problem> {
     let permit = permits.acquire().await;
-    let done = scheduling::run_ordinary(move || {
+    let done = scheduling::run_at_normal_priority(move || {
         // The closure holds the permit, because the work continues if the client disconnects.
         let _permit = permit;
         work()

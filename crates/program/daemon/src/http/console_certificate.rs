@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// The time after which a replaced certificate file takes effect.
-const RELOAD: Duration = Duration::from_secs(10);
+const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The age at which an issued certificate is renewed, one month before it expires.
 const RENEW_AFTER_MS: u64 = 334 * 86_400_000;
@@ -29,12 +29,12 @@ pub(crate) async fn current(node: &Arc<Node>) -> Result<ConsoleCertificate, Stri
     static LOADED: tokio::sync::Mutex<Option<(Instant, ConsoleCertificate)>> =
         tokio::sync::Mutex::const_new(None);
     let mut loaded = LOADED.lock().await;
-    if let Some((_, certificate)) = loaded.as_ref().filter(|(at, _)| at.elapsed() < RELOAD) {
+    if let Some((_, certificate)) = loaded.as_ref().filter(|(at, _)| at.elapsed() < RELOAD_INTERVAL) {
         return Ok(certificate.clone());
     }
     let node = node.clone();
     let certificate =
-        super::compute::brief(move || load(&node)).await.map_err(|problem| problem.message)??;
+        super::compute::run_short(move || load(&node)).await.map_err(|problem| problem.message)??;
     *loaded = Some((Instant::now(), certificate.clone()));
     Ok(certificate)
 }
@@ -42,8 +42,11 @@ pub(crate) async fn current(node: &Arc<Node>) -> Result<ConsoleCertificate, Stri
 fn load(node: &Node) -> Result<ConsoleCertificate, String> {
     let cluster = node.state().cluster.clone().ok_or("this node is not a member of a cluster")?;
     let parse = |pem: &str| -> Result<_, tls::TlsError> {
-        let fingerprint = tls::fingerprint(&tls::certificate(pem)?);
-        Ok(ConsoleCertificate { listener: tls::serve::console(pem, &cluster.ca_certificate)?, fingerprint })
+        let fingerprint = tls::fingerprint(&tls::parse_certificate(pem)?);
+        Ok(ConsoleCertificate {
+            listener: tls::serve::console_config(pem, &cluster.ca_certificate)?,
+            fingerprint,
+        })
     };
     if let Some(path) = &node.config.console_certificate {
         let failed = |error: &dyn std::fmt::Display| {
@@ -61,7 +64,10 @@ fn load(node: &Node) -> Result<ConsoleCertificate, String> {
     if let Some(certificate) = stored.and_then(|text| parse(&text).ok()) {
         return Ok(certificate);
     }
-    let issuer = authority::Pair { certificate: cluster.ca_certificate.clone(), key: cluster.ca_key.clone() };
+    let issuer = authority::CertificateAndKey {
+        certificate: cluster.ca_certificate.clone(),
+        key: cluster.ca_key.clone(),
+    };
     let pair =
         authority::issue_console(&issuer, node.name(), names, now).map_err(|error| error.to_string())?;
     let text = format!("{heading}{}\n{}{}", now.unix_ms(), pair.certificate, pair.key.expose_secret());
@@ -83,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_certificate_is_renewed_when_it_is_old_from_the_future_or_for_other_names() {
+    fn certificate_is_renewed_if_old_postdated_or_for_other_names() {
         let stored = "n1, made at 1000\nPEM";
         assert!(is_current(stored, "n1, made at ", 999 + RENEW_AFTER_MS));
         assert!(!is_current(stored, "n1, made at ", 1000 + RENEW_AFTER_MS));

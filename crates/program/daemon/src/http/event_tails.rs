@@ -11,16 +11,16 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 /// The minimum interval between two fetches from a node, regardless of the number of readers.
-const FRESH: Duration = Duration::from_millis(90);
+const REFRESH_INTERVAL: Duration = Duration::from_millis(90);
 
 /// The timeout of a request to another node.
-const LIMIT: Duration = Duration::from_secs(2);
+const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long a reader waits for responses. Later responses are cached for the next reader.
-const PATIENCE: Duration = Duration::from_millis(40);
+const READER_WAIT_MAX: Duration = Duration::from_millis(40);
 
 /// The number of events that are cached for each node.
-pub(crate) const TAIL: u32 = 1_000;
+pub(crate) const TAIL_LEN: u32 = 1_000;
 
 #[derive(Default)]
 struct Tail {
@@ -28,7 +28,7 @@ struct Tail {
     events: Arc<Vec<Arc<EventRecord>>>,
     /// The incarnation that the events were fetched from. A new incarnation may have a new event log.
     incarnation: Option<Incarnation>,
-    asked: Option<Instant>,
+    fetched_at: Option<Instant>,
     is_pending: bool,
 }
 
@@ -48,27 +48,29 @@ impl EventTails {
         for (id, record) in state.nodes.iter().filter(|(id, _)| node.is_up(**id)) {
             let mut tails = self.lock();
             let tail = tails.entry(*id).or_default();
-            if tail.is_pending || tail.asked.is_some_and(|fetched_at| fetched_at.elapsed() < FRESH) {
+            if tail.is_pending
+                || tail.fetched_at.is_some_and(|fetched_at| fetched_at.elapsed() < REFRESH_INTERVAL)
+            {
                 continue;
             }
             if tail.incarnation != record.incarnation {
                 *tail = Tail { incarnation: record.incarnation, ..Tail::default() };
             }
-            (tail.is_pending, tail.asked) = (true, Some(Instant::now()));
+            (tail.is_pending, tail.fetched_at) = (true, Some(Instant::now()));
             let after = tail.events.last().map_or(0, |event| event.seq);
             fetches.push(tokio::spawn(self.clone().fetch(node.clone(), *id, after)));
         }
-        let _ = tokio::time::timeout(PATIENCE, futures::future::join_all(fetches)).await;
+        let _ = tokio::time::timeout(READER_WAIT_MAX, futures::future::join_all(fetches)).await;
         let mut tails = self.lock();
         tails.retain(|id, _| state.nodes.contains_key(id));
         tails.iter().map(|(id, tail)| (*id, tail.events.clone())).collect()
     }
 
     async fn fetch(self, node: Arc<Node>, id: NodeId, after: u64) {
-        let query = EventQuery { after: Some(after), limit: Some(TAIL), ..EventQuery::default() };
+        let query = EventQuery { after: Some(after), limit: Some(TAIL_LEN), ..EventQuery::default() };
         let fresh: Vec<EventRecord> = match node.id() == Some(id) {
             true => own_events(&node, query).unwrap_or_default(),
-            false => node.call_json(id, paths::EVENTS, &query, LIMIT).await.unwrap_or_default(),
+            false => node.call_json(id, paths::EVENTS, &query, PEER_TIMEOUT).await.unwrap_or_default(),
         };
         let mut tails = self.lock();
         let tail = tails.entry(id).or_default();
@@ -76,7 +78,7 @@ impl EventTails {
         if !fresh.is_empty() {
             let events = Arc::make_mut(&mut tail.events);
             events.extend(fresh.into_iter().map(Arc::new));
-            events.drain(..events.len().saturating_sub(TAIL as usize));
+            events.drain(..events.len().saturating_sub(TAIL_LEN as usize));
         }
     }
 }

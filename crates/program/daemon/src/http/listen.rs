@@ -4,15 +4,15 @@
 //! while the other addresses are served. A node must start with whichever networks it has.
 
 use super::caller::Connection;
-use super::doors::{Doors, Place};
+use super::connection_limit::{ConnectionLimiter, ConnectionSlot};
 use axum::Router;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use model::Endpoint;
 use node_runtime::Node;
 use node_runtime::heartbeat;
-use node_runtime::rate::PerSource;
-use peer_network::book::Holder;
+use node_runtime::rate_limit::SourceRateLimiter;
+use peer_network::member_directory::CertificateOwner;
 use peer_network::tls;
 use std::io;
 use std::net::SocketAddr;
@@ -23,16 +23,16 @@ use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::server::TlsStream;
 
 /// The time allowed for a client's TLS handshake.
-const HANDSHAKE: Duration = Duration::from_secs(3);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The time allowed for a client to send the request headers.
-const HEAD: Duration = Duration::from_secs(10);
+const HEADER_READ_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The delay between attempts to bind an address.
-const AGAIN: Duration = Duration::from_secs(1);
+const BIND_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Serves the node's endpoint at `index`. Never returns.
-pub async fn run(node: Arc<Node>, router: Router, limiter: Doors, index: usize) {
+pub async fn run(node: Arc<Node>, router: Router, limiter: ConnectionLimiter, index: usize) {
     let endpoint = node.config.endpoints[index];
     let mut last_reported: Option<String> = None;
     loop {
@@ -44,7 +44,7 @@ pub async fn run(node: Arc<Node>, router: Router, limiter: Doors, index: usize) 
                 let udp = Arc::new(udp);
                 *node.sockets[index].lock().unwrap_or_else(PoisonError::into_inner) = Some(udp.clone());
                 let problem = tokio::select! {
-                    problem = accept(&node, &router, &limiter, &tcp) => problem,
+                    problem = accept_connections(&node, &router, &limiter, &tcp) => problem,
                     problem = heartbeat::listen(node.clone(), udp) => problem,
                 };
                 *node.sockets[index].lock().unwrap_or_else(PoisonError::into_inner) = None;
@@ -56,7 +56,7 @@ pub async fn run(node: Arc<Node>, router: Router, limiter: Doors, index: usize) 
             node.log.raise(events::InterfaceFailed { address: endpoint, problem: problem.clone() });
             last_reported = Some(problem);
         }
-        tokio::time::sleep(AGAIN).await;
+        tokio::time::sleep(BIND_RETRY_DELAY).await;
     }
 }
 
@@ -64,8 +64,13 @@ async fn bind(endpoint: Endpoint) -> io::Result<(TcpListener, UdpSocket)> {
     Ok((TcpListener::bind(endpoint.0).await?, UdpSocket::bind(endpoint.0).await?))
 }
 
-async fn accept(node: &Arc<Node>, router: &Router, limiter: &Doors, listener: &TcpListener) -> io::Error {
-    let evictions = PerSource::default();
+async fn accept_connections(
+    node: &Arc<Node>,
+    router: &Router,
+    limiter: &ConnectionLimiter,
+    listener: &TcpListener,
+) -> io::Error {
+    let evictions = SourceRateLimiter::default();
     loop {
         let (stream, from) = match listener.accept().await {
             Ok(accepted) => accepted,
@@ -78,17 +83,16 @@ async fn accept(node: &Arc<Node>, router: &Router, limiter: &Doors, listener: &T
             Err(error) => return error,
         };
         let from_member =
-            node.book.members().iter().any(|m| m.endpoints.iter().any(|e| e.0.ip() == from.ip()));
-        let slot = limiter.place(from_member);
+            node.members.members().iter().any(|m| m.endpoints.iter().any(|e| e.0.ip() == from.ip()));
+        let slot = limiter.allocate_slot(from_member);
         let number = slot.number();
         let (node2, router) = (node.clone(), router.clone());
         let task =
-            tokio::spawn(async move { connection(node2, router, stream, from, Arc::new(slot)).await });
-        if limiter.seat(number, task.abort_handle())
+            tokio::spawn(async move { serve_connection(node2, router, stream, from, Arc::new(slot)).await });
+        if limiter.register_task(number, task.abort_handle())
             && let Some(count) = evictions.count(from.ip())
         {
-            let problem =
-                "too many unauthenticated connections; the oldest was closed".to_owned();
+            let problem = "too many unauthenticated connections; the oldest was closed".to_owned();
             node.log.raise(events::ConnectionsRefused { count, from: from.ip().to_string(), problem });
         }
     }
@@ -104,23 +108,30 @@ async fn handshake(node: &Arc<Node>, stream: TcpStream) -> io::Result<TlsStream<
     start.into_stream(listener).await
 }
 
-async fn connection(node: Arc<Node>, router: Router, stream: TcpStream, from: SocketAddr, slot: Arc<Place>) {
+async fn serve_connection(
+    node: Arc<Node>,
+    router: Router,
+    stream: TcpStream,
+    from: SocketAddr,
+    slot: Arc<ConnectionSlot>,
+) {
     let _ = stream.set_nodelay(true);
-    notice_the_dead(&stream);
-    let Ok(Ok(stream)) = tokio::time::timeout(HANDSHAKE, handshake(&node, stream)).await else {
+    enable_keepalive(&stream);
+    let Ok(Ok(stream)) = tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake(&node, stream)).await else {
         return;
     };
     let certificate =
         stream.get_ref().1.peer_certificates().and_then(|chain| chain.first()).map(tls::fingerprint);
-    let is_member =
-        certificate.as_ref().is_some_and(|fingerprint| matches!(node.book.holder(fingerprint), Holder::Member(..)));
+    let is_member = certificate.as_ref().is_some_and(|fingerprint| {
+        matches!(node.members.certificate_owner(fingerprint), CertificateOwner::Member(..))
+    });
     if is_member {
-        slot.is_a_member_s();
+        slot.exempt_from_eviction();
     }
     let service = super::service(router, Connection::Tls { certificate, from }, Some(slot));
     let mut server = auto::Builder::new(TokioExecutor::new());
     // A member's connections stay open between requests. All other clients must send a request within the timeout.
-    let header_timeout = (!is_member).then_some(HEAD);
+    let header_timeout = (!is_member).then_some(HEADER_READ_TIMEOUT);
     server.http1().timer(TokioTimer::new()).header_read_timeout(header_timeout);
     server
         .http2()
@@ -136,11 +147,11 @@ async fn connection(node: Arc<Node>, router: Router, stream: TcpStream, from: So
 
 /// Enables TCP keepalive. A peer that loses power does not close its connections, so idle ones would stay open forever.
 /// The kernel starts probing after 10 s of silence, and gives up after two unanswered probes.
-fn notice_the_dead(stream: &TcpStream) {
+fn enable_keepalive(stream: &TcpStream) {
     use rustix::net::sockopt;
-    const SILENCE: Duration = Duration::from_secs(10);
-    let _ = sockopt::set_tcp_keepidle(stream, SILENCE);
-    let _ = sockopt::set_tcp_keepintvl(stream, SILENCE);
+    const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
+    let _ = sockopt::set_tcp_keepidle(stream, KEEPALIVE_INTERVAL);
+    let _ = sockopt::set_tcp_keepintvl(stream, KEEPALIVE_INTERVAL);
     let _ = sockopt::set_tcp_keepcnt(stream, 2);
     let _ = sockopt::set_socket_keepalive(stream, true);
 }

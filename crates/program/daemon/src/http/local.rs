@@ -13,10 +13,10 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::Semaphore;
 
 /// The maximum number of concurrent connections from root and the daemon's own user.
-const MOST: usize = 256;
+const AUTHORIZED_CONNECTIONS_MAX: usize = 256;
 
 /// The maximum for all other users, whose requests are always rejected. Additional connections are closed.
-const MOST_OTHERS: usize = 32;
+const OTHER_CONNECTIONS_MAX: usize = 32;
 
 /// Binds the socket, replacing a stale socket file. The lock on the data directory guarantees that no other daemon is
 /// running with the same data directory.
@@ -45,7 +45,8 @@ pub fn bind(path: &Path) -> io::Result<UnixListener> {
 /// cannot delay them.
 pub async fn run(listener: UnixListener, router: Router) {
     let own_uid = rustix::process::geteuid().as_raw();
-    let [authorized_slots, other_slots] = [MOST, MOST_OTHERS].map(|capacity| Arc::new(Semaphore::new(capacity)));
+    let [authorized_slots, other_slots] = [AUTHORIZED_CONNECTIONS_MAX, OTHER_CONNECTIONS_MAX]
+        .map(|capacity| Arc::new(Semaphore::new(capacity)));
     loop {
         let Ok((stream, _)) = listener.accept().await else {
             tokio::time::sleep(Duration::from_millis(50)).await;
@@ -62,12 +63,12 @@ pub async fn run(listener: UnixListener, router: Router) {
         let router = router.clone();
         tokio::spawn(async move {
             let _slot = slot;
-            connection(stream, uid, router).await;
+            serve_connection(stream, uid, router).await;
         });
     }
 }
 
-async fn connection(stream: UnixStream, uid: u32, router: Router) {
+async fn serve_connection(stream: UnixStream, uid: u32, router: Router) {
     let service = super::service(router, Connection::Local { uid }, None);
     let mut server = auto::Builder::new(TokioExecutor::new());
     server.http1().timer(TokioTimer::new()).header_read_timeout(Duration::from_secs(10));

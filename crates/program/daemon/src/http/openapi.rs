@@ -88,7 +88,7 @@ use utoipa::openapi::path::{ParameterBuilder, ParameterIn};
 struct Api;
 
 /// Builds the document from the route annotations, and adds `if_revision` to every modifying operation.
-fn document() -> utoipa::openapi::OpenApi {
+fn build_document() -> utoipa::openapi::OpenApi {
     let condition = ParameterBuilder::new()
         .name("if_revision")
         .parameter_in(ParameterIn::Query)
@@ -106,9 +106,9 @@ fn document() -> utoipa::openapi::OpenApi {
 
 /// `UPDATE_GOLDEN=1` regenerates the committed document.
 #[test]
-fn the_committed_document_is_what_the_routes_say() {
+fn committed_document_matches_routes() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../core/api/openapi.json");
-    let generated = document().to_pretty_json().unwrap() + "\n";
+    let generated = build_document().to_pretty_json().unwrap() + "\n";
     if std::env::var_os("UPDATE_GOLDEN").is_some() {
         std::fs::write(path, &generated).unwrap();
     }

@@ -4,7 +4,7 @@
 //! by `ssh -L`. Other clients send neither `Origin` nor `Sec-Fetch-Site`, so the browser checks do not affect them.
 
 use super::caller::Connection;
-use super::problem::Failed;
+use super::problem::ApiError;
 use api::{Problem, ProblemKind};
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, HeaderName, Method, header};
@@ -18,13 +18,13 @@ use std::sync::Arc;
 const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 
 /// Middleware that rejects cross-site changes and requests for a foreign host name.
-pub(super) async fn check(State(node): State<Arc<Node>>, request: Request, next: Next) -> Response {
+pub(super) async fn check_origin(State(node): State<Arc<Node>>, request: Request, next: Next) -> Response {
     let headers = request.headers();
     let host = request.uri().authority().map(axum::http::uri::Authority::as_str);
-    let host = host.or_else(|| text(headers, &header::HOST)).unwrap_or_default();
+    let host = host.or_else(|| header_text(headers, &header::HOST)).unwrap_or_default();
     let is_local = matches!(request.extensions().get(), Some(Connection::Local { .. }));
     let is_browser = headers.contains_key(&FETCH_SITE) || headers.contains_key(header::ORIGIN);
-    let problem = match is_foreign(request.method(), headers, host) {
+    let problem = match is_cross_site_write(request.method(), headers, host) {
         true => Some("cross-site requests may not change the cluster".to_owned()),
         false if is_local && !is_local_name(host) => {
             Some(format!("host name `{host}` is not accepted on the local socket; use http://localhost"))
@@ -36,27 +36,27 @@ pub(super) async fn check(State(node): State<Arc<Node>>, request: Request, next:
         false => None,
     };
     match problem {
-        Some(text) => Failed(Problem::new(ProblemKind::Forbidden, text)).into_response(),
+        Some(text) => ApiError(Problem::new(ProblemKind::Forbidden, text)).into_response(),
         None => next.run(request).await,
     }
 }
 
-fn text<'h>(headers: &'h HeaderMap, name: &HeaderName) -> Option<&'h str> {
+fn header_text<'h>(headers: &'h HeaderMap, name: &HeaderName) -> Option<&'h str> {
     headers.get(name).and_then(|value| value.to_str().ok())
 }
 
 /// Returns whether the request is a modifying request from a page of another site.
-fn is_foreign(method: &Method, headers: &HeaderMap, host: &str) -> bool {
+fn is_cross_site_write(method: &Method, headers: &HeaderMap, host: &str) -> bool {
     if method.is_safe() {
         return false;
     }
     if headers.contains_key(&FETCH_SITE) {
-        return !matches!(text(headers, &FETCH_SITE), Some("same-origin" | "none"));
+        return !matches!(header_text(headers, &FETCH_SITE), Some("same-origin" | "none"));
     }
     // Older browsers and pages served over plain HTTP do not send `Sec-Fetch-Site`.
     let own =
         |origin: &str| origin.split_once("://").is_some_and(|(_, site)| site.eq_ignore_ascii_case(host));
-    headers.contains_key(header::ORIGIN) && !text(headers, &header::ORIGIN).is_some_and(own)
+    headers.contains_key(header::ORIGIN) && !header_text(headers, &header::ORIGIN).is_some_and(own)
 }
 
 /// Returns whether `host` is acceptable on the local socket. An attacker can register a name that contains a dot and
@@ -94,9 +94,9 @@ mod tests {
     }
 
     #[test]
-    fn changes_come_from_pages_of_this_node_or_from_programs() {
+    fn only_same_origin_pages_and_non_browsers_may_write() {
         let host = "10.0.0.1:7400";
-        let foreign = |pairs: &[_]| is_foreign(&Method::POST, &headers(pairs), host);
+        let foreign = |pairs: &[_]| is_cross_site_write(&Method::POST, &headers(pairs), host);
         assert!(!foreign(&[]));
         assert!(!foreign(&[(FETCH_SITE, "same-origin"), (header::ORIGIN, "https://10.0.0.1:7400")]));
         assert!(!foreign(&[(FETCH_SITE, "none")]));
@@ -107,11 +107,14 @@ mod tests {
         assert!(foreign(&[(header::ORIGIN, "https://evil.example")]));
         assert!(foreign(&[(header::ORIGIN, "null")]));
         let read = headers(&[(FETCH_SITE, "cross-site")]);
-        assert!(!is_foreign(&Method::GET, &read, host), "the browser hides the response from that page");
+        assert!(
+            !is_cross_site_write(&Method::GET, &read, host),
+            "the browser hides the response from that page"
+        );
     }
 
     #[test]
-    fn the_local_socket_has_no_name_that_somebody_can_register() {
+    fn local_socket_rejects_registrable_host_names() {
         for host in [
             "",
             "localhost",

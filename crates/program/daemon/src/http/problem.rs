@@ -8,18 +8,18 @@ use component_manager::RequestError;
 
 /// A [`Problem`] that is sent as an HTTP response.
 #[derive(Debug)]
-pub struct Failed(pub Problem);
+pub struct ApiError(pub Problem);
 
 /// The result of a route.
-pub type Answer<T> = Result<Json<T>, Failed>;
+pub type ApiResult<T> = Result<Json<T>, ApiError>;
 
-impl From<Problem> for Failed {
+impl From<Problem> for ApiError {
     fn from(problem: Problem) -> Self {
         Self(problem)
     }
 }
 
-impl From<RequestError> for Failed {
+impl From<RequestError> for ApiError {
     fn from(error: RequestError) -> Self {
         let text = error.to_string();
         let problem = match error {
@@ -36,7 +36,7 @@ impl From<RequestError> for Failed {
     }
 }
 
-impl IntoResponse for Failed {
+impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
         let status =
             StatusCode::from_u16(self.0.kind.http_status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
@@ -46,9 +46,9 @@ impl IntoResponse for Failed {
 }
 
 /// The fallback handler for unknown paths.
-pub async fn no_such_path(uri: Uri) -> Failed {
+pub async fn no_such_path(uri: Uri) -> ApiError {
     let path: String = uri.path().chars().take(200).collect();
-    Failed(
+    ApiError(
         Problem::new(ProblemKind::NotFound, format!("`{path}` does not exist in this version of the API"))
             .next(format!("GET {} lists the available endpoints", api::paths::OPENAPI)),
     )

@@ -36,41 +36,41 @@ use peer_network::paths as peer_paths;
 use std::sync::Arc;
 
 /// The size limit of an administrative request. The largest is a cluster configuration, encoded in JSON.
-const LARGEST_REQUEST: usize = 4 << 20;
+const REQUEST_BYTES_MAX: usize = 4 << 20;
 
 /// The size limit of a console form.
-const LARGEST_FORM: usize = 16 << 10;
+const FORM_BYTES_MAX: usize = 16 << 10;
 
 /// The size limit of an unauthenticated request: a join request with its certificate signing request.
-const LARGEST_JOIN: usize = 64 << 10;
+const JOIN_REQUEST_BYTES_MAX: usize = 64 << 10;
 
 /// The size limit of a peer message: the Raft engine's limit plus a margin. The body is read after authentication.
-const LARGEST_PEER_MESSAGE: usize = store::engine::MAX_MESSAGE_BYTES + (1 << 20);
+const PEER_MESSAGE_BYTES_MAX: usize = store::engine::MAX_MESSAGE_BYTES + (1 << 20);
 
 /// Builds all routes, each with its body size limit.
-pub(super) fn all(node: &Arc<Node>) -> Router<Arc<Node>> {
-    let api = administrators()
-        .merge(assessments())
-        .merge(upkeep())
+pub(super) fn all_routes(node: &Arc<Node>) -> Router<Arc<Node>> {
+    let api = administration_routes()
+        .merge(assessment_routes())
+        .merge(operations_routes())
         .layer(axum::middleware::from_fn(super::if_revision::serve_with_condition));
     Router::new()
-        .merge(api.layer(DefaultBodyLimit::max(LARGEST_REQUEST)))
-        .merge(console::routes(node).layer(DefaultBodyLimit::max(LARGEST_FORM)))
-        .merge(members().layer(DefaultBodyLimit::max(LARGEST_PEER_MESSAGE)))
+        .merge(api.layer(DefaultBodyLimit::max(REQUEST_BYTES_MAX)))
+        .merge(console::routes(node).layer(DefaultBodyLimit::max(FORM_BYTES_MAX)))
+        .merge(peer_routes().layer(DefaultBodyLimit::max(PEER_MESSAGE_BYTES_MAX)))
         .merge(
             Router::new()
                 .route(peer_paths::JOIN_REQUEST, post(peers::join_request))
-                .layer(DefaultBodyLimit::max(LARGEST_JOIN)),
+                .layer(DefaultBodyLimit::max(JOIN_REQUEST_BYTES_MAX)),
         )
 }
 
-fn administrators() -> Router<Arc<Node>> {
+fn administration_routes() -> Router<Arc<Node>> {
     Router::new()
         .route(paths::SESSIONS, get(sessions::list_sessions).delete(sessions::end_sessions))
         .route(paths::INIT, post(admin::init))
         .route(paths::JOIN, post(admin::join))
         .route(paths::QUORUM_FORCE, post(admin::force_quorum))
-        .route(paths::THIRD_VOTE, get(third_vote::show).post(third_vote::set).delete(third_vote::clear))
+        .route(paths::TIEBREAKER, get(third_vote::show).post(third_vote::set).delete(third_vote::clear))
         .route(paths::CONSOLE, post(admin::console_link))
         .route(paths::TOKENS, post(admin::create_token).get(admin::list_tokens))
         .route(paths::APPLY, post(apply::apply))
@@ -112,7 +112,7 @@ fn administrators() -> Router<Arc<Node>> {
         .route("/v1/credentials/{name}", delete(credentials::revoke))
 }
 
-fn upkeep() -> Router<Arc<Node>> {
+fn operations_routes() -> Router<Arc<Node>> {
     Router::new()
         .route(paths::UPGRADE, get(restarts::programs).post(admin::upgrade))
         .route("/v1/nodes/{name}/restart", post(restarts::restart))
@@ -121,7 +121,7 @@ fn upkeep() -> Router<Arc<Node>> {
         .route("/v1/notify/{name}/test", post(notifications::test_notification))
 }
 
-fn assessments() -> Router<Arc<Node>> {
+fn assessment_routes() -> Router<Arc<Node>> {
     Router::new()
         .route(paths::PREVIEW, get(preview::preview))
         .route(paths::VERDICTS, get(assessment::verdicts))
@@ -133,40 +133,40 @@ fn assessments() -> Router<Arc<Node>> {
         .route(paths::OPENAPI, get(status::openapi))
 }
 
-fn members() -> Router<Arc<Node>> {
+fn peer_routes() -> Router<Arc<Node>> {
     Router::new()
-        .route(peer_paths::RAFT, post(peers::raft))
-        .route(peer_paths::LEASE, post(execution::lease))
-        .route(peer_paths::REPORT, post(execution::report))
-        .route(peer_paths::LINKS, post(execution::links))
-        .route(peer_paths::GROUPS, post(execution::groups))
+        .route(peer_paths::RAFT, post(peers::handle_raft_message))
+        .route(peer_paths::LEASE, post(execution::handle_lease_request))
+        .route(peer_paths::REPORT, post(execution::handle_report))
+        .route(peer_paths::LINKS, post(execution::handle_link_probe))
+        .route(peer_paths::GROUPS, post(execution::list_groups))
         .route(peer_paths::FAILOVER_PROBE, post(execution::failover_probe))
-        .route(peer_paths::RESOURCE, post(resources::on_this_node))
-        .route(peer_paths::NOTE, post(execution::note))
-        .route(peer_paths::NOTES, post(execution::notes))
-        .route(peer_paths::NOTIFY, post(execution::happens))
-        .route(peer_paths::ORDER, post(execution::order))
-        .route(peer_paths::ORDERS, post(execution::orders))
+        .route(peer_paths::RESOURCE, post(resources::handle_forwarded))
+        .route(peer_paths::NOTE, post(execution::handle_note))
+        .route(peer_paths::NOTES, post(execution::exchange_notes))
+        .route(peer_paths::NOTIFY, post(execution::handle_notification))
+        .route(peer_paths::ORDER, post(execution::handle_order))
+        .route(peer_paths::ORDERS, post(execution::handle_orders))
         .route(peer_paths::PROPOSE, post(peers::propose))
         .route(peer_paths::PROGRAM, post(restarts::program_of_this_node))
         .route(peer_paths::RESTART, post(restarts::restart_this_node))
         .route(peer_paths::PREPARE_FENCE, post(fencing::prepare_this_node))
         .route(peer_paths::TEST_NOTIFICATION, post(notifications::test_from_this_node))
-        .route(peer_paths::HELLO, post(peers::hello))
-        .route(peer_paths::MEMBERS, post(peers::members))
-        .route(peer_paths::WITNESS, post(peers::witness))
+        .route(peer_paths::HELLO, post(peers::handle_hello))
+        .route(peer_paths::MEMBERS, post(peers::list_members))
+        .route(peer_paths::WITNESS, post(peers::witness_briefing))
         .route(peer_paths::LOG_SUMMARY, post(peers::log_summary))
         .route(peer_paths::FREE_SPACE, post(peers::free_space))
-        .route(peer_paths::TRY_VOTE_PLACE, post(third_vote::try_place))
-        .route(peer_paths::EVENTS, post(peers::events))
+        .route(peer_paths::TRY_VOTE_PLACE, post(third_vote::test_location))
+        .route(peer_paths::EVENTS, post(peers::list_events))
         .route(peer_paths::PLAN_INPUTS, post(peers::plan_inputs))
-        .route(peer_paths::PLANS, post(peers::plans))
-        .route(peer_paths::TYPES, post(peers::types))
-        .route(peer_requests::COMPONENTS, post(peers::components))
-        .route(peer_requests::CONTENT, post(peers::content))
-        .route(peer_requests::PACKAGE, post(peers::package))
-        .route(peer_requests::PROVIDE, post(peers::provide))
-        .route(peer_requests::ROLLOUT, post(peers::rollout))
+        .route(peer_paths::PLANS, post(peers::list_plans))
+        .route(peer_paths::TYPES, post(peers::list_types))
+        .route(peer_requests::COMPONENTS, post(peers::component_inventory))
+        .route(peer_requests::CONTENT, post(peers::read_content))
+        .route(peer_requests::PACKAGE, post(peers::package_hash))
+        .route(peer_requests::PROVIDE, post(peers::prefetch_bundle))
+        .route(peer_requests::ROLLOUT, post(peers::rollout_activity))
         .route(peer_paths::TYPE, post(peers::describe_type))
         .route(peer_paths::LIBRARY_TYPE, post(peers::describe_library_type))
 }

@@ -19,16 +19,16 @@ use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 /// The lifetime of a session.
-pub(super) const LIFE_MS: u64 = 12 * 3600 * 1000;
+pub(super) const SESSION_LIFETIME_MS: u64 = 12 * 3600 * 1000;
 
 /// The lifetime of the code in a sign-in link.
-const CODE_LIFE: Duration = Duration::from_secs(120);
+const CODE_LIFETIME: Duration = Duration::from_secs(120);
 
 /// The maximum number of unused sign-in codes.
 const CODES_MAX: usize = 64;
 
 /// The lifetime of the hand-off code in a link to another node. Open pages renew their codes every minute.
-const HAND_OFF_MS: u64 = 30 * 60 * 1000;
+const HAND_OFF_LIFETIME_MS: u64 = 30 * 60 * 1000;
 
 /// The payload of a session cookie or a hand-off code.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -45,12 +45,12 @@ pub(crate) struct Session {
     hand_off_until_ms: Option<u64>,
 }
 
-fn key(state: &ClusterState) -> Option<[u8; 32]> {
+fn signing_key(state: &ClusterState) -> Option<[u8; 32]> {
     let ca_key = state.cluster.as_ref()?.ca_key.expose_secret();
     Some(blake3::derive_key("steadfast: sessions of browsers", ca_key.as_bytes()))
 }
 
-fn credential_made(state: &ClusterState, actor: &Actor) -> Option<Timestamp> {
+fn credential_created_at(state: &ClusterState, actor: &Actor) -> Option<Timestamp> {
     let Actor::Credential(name) = actor else { return None };
     state.credentials.get(name).map(|credential| credential.created)
 }
@@ -59,10 +59,10 @@ impl Session {
     /// Creates the session of a user who has just signed in.
     pub(super) fn begin(state: &ClusterState, now: Timestamp, actor: Actor, connection: &Connection) -> Self {
         Self {
-            credential_made: credential_made(state, &actor),
+            credential_made: credential_created_at(state, &actor),
             actor,
-            expires_ms: now.unix_ms() + LIFE_MS,
-            from: address(connection),
+            expires_ms: now.unix_ms() + SESSION_LIFETIME_MS,
+            from: client_address(connection),
             epoch: state.session_epoch,
             hand_off_until_ms: None,
         }
@@ -76,8 +76,9 @@ impl Session {
         connection: &Connection,
     ) -> Option<Self> {
         let cookies = headers.get_all(COOKIE).iter().filter_map(|value| value.to_str().ok());
-        let mut cookies = cookies.flat_map(|all| all.split(';')).filter_map(|cookie| cookie.trim().split_once('='));
-        let (_, value) = cookies.find(|(key, _)| *key == name(connection))?;
+        let mut cookies =
+            cookies.flat_map(|all| all.split(';')).filter_map(|cookie| cookie.trim().split_once('='));
+        let (_, value) = cookies.find(|(key, _)| *key == cookie_name(connection))?;
         Self::unseal(state, now, value, connection).filter(|session| session.hand_off_until_ms.is_none())
     }
 
@@ -96,45 +97,47 @@ impl Session {
     pub(super) fn role(&self, state: &ClusterState, now: Timestamp) -> Option<Role> {
         let is_open = now.unix_ms() < self.expires_ms
             && self.epoch == state.session_epoch
-            && self.credential_made == credential_made(state, &self.actor);
+            && self.credential_made == credential_created_at(state, &self.actor);
         role_of(state, now, &self.actor).filter(|_| is_open)
     }
 
     pub(super) fn cookie(&self, state: &ClusterState, connection: &Connection) -> Option<HeaderValue> {
         HeaderValue::from_str(&format!(
             "{}={}; {}",
-            name(connection),
+            cookie_name(connection),
             self.seal(state)?,
-            attributes(connection)
+            cookie_attributes(connection)
         ))
         .ok()
     }
 
     /// Creates a code that continues this session on another node, to which the browser does not send this cookie.
     pub(super) fn hand_off_code(&self, state: &ClusterState, now: Timestamp) -> Option<String> {
-        let code = Self { hand_off_until_ms: Some(now.unix_ms() + HAND_OFF_MS), ..self.clone() }.seal(state);
+        let code = Self { hand_off_until_ms: Some(now.unix_ms() + HAND_OFF_LIFETIME_MS), ..self.clone() }
+            .seal(state);
         code.filter(|_| self.from != LOCAL)
     }
 
     fn seal(&self, state: &ClusterState) -> Option<String> {
         let contents = URL_SAFE_NO_PAD.encode(serde_json::to_vec(self).ok()?);
-        Some(format!("{contents}.{}", blake3::keyed_hash(&key(state)?, contents.as_bytes())))
+        Some(format!("{contents}.{}", blake3::keyed_hash(&signing_key(state)?, contents.as_bytes())))
     }
 
     fn unseal(state: &ClusterState, now: Timestamp, text: &str, connection: &Connection) -> Option<Self> {
         let (contents, seal) = text.rsplit_once('.')?;
         // Hashes are compared in constant time.
-        if blake3::Hash::from_hex(seal).ok()? != blake3::keyed_hash(&key(state)?, contents.as_bytes()) {
+        if blake3::Hash::from_hex(seal).ok()? != blake3::keyed_hash(&signing_key(state)?, contents.as_bytes())
+        {
             return None;
         }
         let session: Self = serde_json::from_slice(&URL_SAFE_NO_PAD.decode(contents).ok()?).ok()?;
-        (session.from == address(connection) && session.role(state, now).is_some()).then_some(session)
+        (session.from == client_address(connection) && session.role(state, now).is_some()).then_some(session)
     }
 }
 
 /// Returns the cookie name. The local socket is reached as `http://localhost` through `ssh -L`, where some browsers
 /// drop HTTPS-only cookies.
-fn name(connection: &Connection) -> &'static str {
+fn cookie_name(connection: &Connection) -> &'static str {
     match connection {
         Connection::Local { .. } => "steadfast",
         Connection::Tls { .. } => "__Host-steadfast",
@@ -144,14 +147,14 @@ fn name(connection: &Connection) -> &'static str {
 /// The placeholder for the address of a browser that uses the local socket.
 const LOCAL: &str = "local";
 
-pub(super) fn address(connection: &Connection) -> String {
+pub(super) fn client_address(connection: &Connection) -> String {
     match connection {
         Connection::Local { .. } => LOCAL.to_owned(),
         Connection::Tls { from, .. } => from.ip().to_string(),
     }
 }
 
-fn attributes(connection: &Connection) -> &'static str {
+fn cookie_attributes(connection: &Connection) -> &'static str {
     match connection {
         Connection::Local { .. } => "Path=/; HttpOnly; SameSite=Strict",
         Connection::Tls { .. } => "Path=/; HttpOnly; SameSite=Strict; Secure",
@@ -159,21 +162,21 @@ fn attributes(connection: &Connection) -> &'static str {
 }
 
 /// Returns the `Set-Cookie` value that deletes the session cookie.
-pub(super) fn end(connection: &Connection) -> HeaderValue {
-    let cookie = format!("{}=; Max-Age=0; {}", name(connection), attributes(connection));
+pub(super) fn removal_cookie(connection: &Connection) -> HeaderValue {
+    let cookie = format!("{}=; Max-Age=0; {}", cookie_name(connection), cookie_attributes(connection));
     HeaderValue::from_str(&cookie).unwrap_or(HeaderValue::from_static(""))
 }
 
 /// The single-use codes of the sign-in links that `steadfast console` has printed.
 #[derive(Debug, Default)]
-pub struct Codes(Mutex<BTreeMap<String, (Actor, Instant)>>);
+pub struct SignInCodes(Mutex<BTreeMap<String, (Actor, Instant)>>);
 
-impl Codes {
+impl SignInCodes {
     /// Creates a code for `actor`.
-    pub(super) fn make(&self, actor: Actor) -> String {
+    pub(super) fn create(&self, actor: Actor) -> String {
         let code = URL_SAFE_NO_PAD.encode(node_data::clock::random::<24>());
         let mut codes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        codes.retain(|_, (_, created)| created.elapsed() < CODE_LIFE);
+        codes.retain(|_, (_, created)| created.elapsed() < CODE_LIFETIME);
         if codes.len() >= CODES_MAX {
             codes.pop_first();
         }
@@ -182,10 +185,10 @@ impl Codes {
     }
 
     /// Consumes a code. Returns its actor, or `None` if the code is unknown or has expired.
-    pub(super) fn take(&self, code: &str) -> Option<Actor> {
+    pub(super) fn redeem(&self, code: &str) -> Option<Actor> {
         let mut codes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let (actor, created) = codes.remove(&peer_network::tls::secret_hash(code.as_bytes()))?;
-        (created.elapsed() < CODE_LIFE).then_some(actor)
+        (created.elapsed() < CODE_LIFETIME).then_some(actor)
     }
 }
 
@@ -215,7 +218,7 @@ mod tests {
         ClusterState { cluster: Some(cluster), credentials: credentials.into(), ..ClusterState::default() }
     }
 
-    fn from(address: &str) -> Connection {
+    fn connection_from(address: &str) -> Connection {
         Connection::Tls { certificate: None, from: address.parse().unwrap() }
     }
 
@@ -243,51 +246,62 @@ mod tests {
     }
 
     #[test]
-    fn a_hand_off_is_short_lived_bound_to_its_browser_and_no_cookie() {
-        let (state, now, browser) = (state(), Timestamp::from_unix_ms(1_000), from("10.0.0.9:4000"));
+    fn hand_off_code_expires_is_bound_to_address_and_is_not_a_cookie() {
+        let (state, now, browser) =
+            (state(), Timestamp::from_unix_ms(1_000), connection_from("10.0.0.9:4000"));
         let session = Session::begin(&state, now, Actor::Credential("alice".parse().unwrap()), &browser);
         let code = session.hand_off_code(&state, now).unwrap();
         assert_eq!(
             Session::from_hand_off(&state, now, &code, &browser).unwrap().expires_ms,
             session.expires_ms
         );
-        assert!(Session::from_hand_off(&state, now, &code, &from("10.0.0.8:4000")).is_none());
+        assert!(Session::from_hand_off(&state, now, &code, &connection_from("10.0.0.8:4000")).is_none());
         assert!(
-            Session::from_hand_off(&state, Timestamp::from_unix_ms(1_000 + HAND_OFF_MS), &code, &browser)
-                .is_none()
+            Session::from_hand_off(
+                &state,
+                Timestamp::from_unix_ms(1_000 + HAND_OFF_LIFETIME_MS),
+                &code,
+                &browser
+            )
+            .is_none()
         );
         let as_cookie = HeaderValue::from_str(&format!("__Host-steadfast={code}")).unwrap();
         assert_eq!(user(&state, now, &headers(&as_cookie), &browser), None);
     }
 
     #[test]
-    fn a_new_credential_of_the_same_name_revives_no_session() {
+    fn recreated_credential_does_not_revive_session() {
         let (mut state, now) = (state(), Timestamp::from_unix_ms(1_000));
-        let session =
-            Session::begin(&state, now, Actor::Credential("alice".parse().unwrap()), &from("10.0.0.9:4000"));
+        let session = Session::begin(
+            &state,
+            now,
+            Actor::Credential("alice".parse().unwrap()),
+            &connection_from("10.0.0.9:4000"),
+        );
         state.credentials.values_mut().for_each(|credential| credential.created = now);
         assert_eq!(session.role(&state, now), None);
     }
 
     #[test]
-    fn a_session_is_good_at_its_address_until_its_credential_ends() {
+    fn session_is_bound_to_address_lifetime_and_credential() {
         let (mut state, now) = (state(), Timestamp::from_unix_ms(1_000));
         let alice = Actor::Credential("alice".parse().unwrap());
-        let browser = from("10.0.0.9:4000");
+        let browser = connection_from("10.0.0.9:4000");
         let cookie = begin(&state, now, alice.clone(), &browser).unwrap();
         assert!(cookie.to_str().unwrap().ends_with("HttpOnly; SameSite=Strict; Secure"));
         let sent = headers(&cookie);
-        assert_eq!(user(&state, now, &sent, &from("10.0.0.9:4001")), Some(alice));
-        assert_eq!(user(&state, now, &sent, &from("10.0.0.8:4000")), None);
-        assert_eq!(user(&state, Timestamp::from_unix_ms(1_000 + LIFE_MS), &sent, &browser), None);
+        assert_eq!(user(&state, now, &sent, &connection_from("10.0.0.9:4001")), Some(alice));
+        assert_eq!(user(&state, now, &sent, &connection_from("10.0.0.8:4000")), None);
+        assert_eq!(user(&state, Timestamp::from_unix_ms(1_000 + SESSION_LIFETIME_MS), &sent, &browser), None);
         assert_eq!(user(&state, now, &sent, &Connection::Local { uid: 0 }), None);
         state.credentials.clear();
         assert_eq!(user(&state, now, &sent, &browser), None);
     }
 
     #[test]
-    fn a_cookie_that_was_changed_or_made_elsewhere_is_nobodys() {
-        let (mut state, now, browser) = (state(), Timestamp::from_unix_ms(1_000), from("10.0.0.9:4000"));
+    fn modified_or_foreign_cookie_is_rejected() {
+        let (mut state, now, browser) =
+            (state(), Timestamp::from_unix_ms(1_000), connection_from("10.0.0.9:4000"));
         let root = Actor::Local { node: "n1".parse().unwrap(), uid: 0 };
         let cookie = begin(&state, now, root, &browser).unwrap().to_str().unwrap().to_owned();
         let changed = HeaderValue::from_str(&cookie.replacen("ey", "eY", 1)).unwrap();
@@ -297,10 +311,10 @@ mod tests {
     }
 
     #[test]
-    fn a_code_is_good_once() {
-        let (codes, root) = (Codes::default(), Actor::Local { node: "n1".parse().unwrap(), uid: 0 });
-        let code = codes.make(root.clone());
-        assert_eq!(codes.take("wrong"), None);
-        assert_eq!((codes.take(&code), codes.take(&code)), (Some(root), None));
+    fn sign_in_code_is_single_use() {
+        let (codes, root) = (SignInCodes::default(), Actor::Local { node: "n1".parse().unwrap(), uid: 0 });
+        let code = codes.create(root.clone());
+        assert_eq!(codes.redeem("wrong"), None);
+        assert_eq!((codes.redeem(&code), codes.redeem(&code)), (Some(root), None));
     }
 }

@@ -12,7 +12,7 @@ use axum::response::sse::{Event, Sse};
 use console::Snapshot;
 use futures::Stream;
 use node_runtime::Node;
-use node_runtime::status::groups::{cluster_groups, groups_here};
+use node_runtime::status::groups::{cluster_groups, local_groups};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,10 +20,10 @@ use tokio::sync::{Mutex, watch};
 use tokio::time::Instant;
 
 /// The minimum interval between two polls of the cluster.
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The maximum interval between two messages to a subscriber, and between two polls.
-const HERE: Duration = Duration::from_secs(1);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The maximum age of a cached snapshot. It applies even if nothing has changed, because pages show a timestamp.
 const SNAPSHOT_AGE_MAX: Duration = Duration::from_secs(2);
@@ -36,7 +36,7 @@ pub struct Watcher {
     /// The time at which the latest change was detected.
     changed: watch::Sender<Instant>,
     /// Held by the polling task.
-    looking: Mutex<()>,
+    poll_lock: Mutex<()>,
     /// The latest snapshot, and the time at which its collection started.
     latest: Mutex<Option<(Instant, Arc<Snapshot>)>>,
 }
@@ -44,7 +44,7 @@ pub struct Watcher {
 impl Watcher {
     pub(crate) fn new(node: Arc<Node>, components: component_manager::Node) -> Self {
         let (tails, changed) = (EventTails::default(), watch::Sender::new(Instant::now()));
-        Self { node, components, tails, changed, looking: Mutex::default(), latest: Mutex::default() }
+        Self { node, components, tails, changed, poll_lock: Mutex::default(), latest: Mutex::default() }
     }
 
     /// Returns a snapshot that is not older than the latest change.
@@ -61,7 +61,7 @@ impl Watcher {
             return Ok(snapshot.clone());
         }
         let started_at = Instant::now();
-        let snapshot = Arc::new(snapshot::take(self).await?);
+        let snapshot = Arc::new(snapshot::collect(self).await?);
         *latest = Some((started_at, snapshot.clone()));
         Ok(snapshot)
     }
@@ -75,12 +75,12 @@ impl Watcher {
         let mut changes = self.changed.subscribe();
         // The cluster may have changed between rendering the page and opening its stream.
         changes.mark_changed();
-        if self.changed.receiver_count() == 1 || self.looking.try_lock().is_ok() {
-            tokio::spawn(self.look_for_changes());
+        if self.changed.receiver_count() == 1 || self.poll_lock.try_lock().is_ok() {
+            tokio::spawn(self.poll_for_changes());
         }
         Sse::new(futures::stream::unfold(Some((changes, is_allowed)), |open| async move {
             let (mut changes, is_allowed) = open?;
-            let has_changed = tokio::time::timeout(HERE, changes.changed()).await.is_ok();
+            let has_changed = tokio::time::timeout(KEEPALIVE_INTERVAL, changes.changed()).await.is_ok();
             let (word, open) = match is_allowed() {
                 true => (if has_changed { "changed" } else { "here" }, Some((changes, is_allowed))),
                 false => ("refused", None),
@@ -89,27 +89,30 @@ impl Watcher {
         }))
     }
 
-    async fn look_for_changes(self: Arc<Self>) {
-        let _guard = self.looking.lock().await;
+    async fn poll_for_changes(self: Arc<Self>) {
+        let _guard = self.poll_lock.lock().await;
         let mut before = None;
         while self.changed.receiver_count() > 0 {
             let started_at = Instant::now();
             let (status, tails) = tokio::join!(self.status(), self.tails.current(&self.node));
             let newest: Vec<_> = tails.values().map(|tail| tail.last().map(|event| event.seq)).collect();
-            let now = Some((without_clocks(status), newest));
+            let now = Some((without_volatile_fields(status), newest));
             if now != before {
                 before = now;
                 self.changed.send_replace(Instant::now());
             }
             // In a large cluster, back off so that polling takes at most a quarter of the time.
-            tokio::time::sleep_until(started_at + (started_at.elapsed() * 4).clamp(LOOK, HERE)).await;
+            tokio::time::sleep_until(
+                started_at + (started_at.elapsed() * 4).clamp(POLL_INTERVAL, KEEPALIVE_INTERVAL),
+            )
+            .await;
         }
     }
 
     async fn status(&self) -> Status {
         let groups = match unless_leader_is_silent(&self.node, cluster_groups(&self.node)).await {
             Some(groups) => groups,
-            None => groups_here(&self.node).await,
+            None => local_groups(&self.node).await,
         };
         with_baseline(node_runtime::status::status_with_groups(&self.node, groups), &self.components)
     }
@@ -120,7 +123,11 @@ impl Watcher {
 async fn unless_leader_is_silent<T>(node: &Node, request: impl Future<Output = T>) -> Option<T> {
     let timers = node.timers();
     let silence = async {
-        while node.standing().and_then(|status| status.leader_age).is_none_or(|age| age < timers.election_max) {
+        while node
+            .raft_status()
+            .and_then(|status| status.leader_age)
+            .is_none_or(|age| age < timers.election_max)
+        {
             tokio::time::sleep(timers.heartbeat / 4).await;
         }
     };
@@ -128,7 +135,7 @@ async fn unless_leader_is_silent<T>(node: &Node, request: impl Future<Output = T
 }
 
 /// Removes the fields that change with time alone, so that two statuses can be compared.
-fn without_clocks(mut status: Status) -> Status {
+fn without_volatile_fields(mut status: Status) -> Status {
     let counts_down = status.nodes.iter().any(|node| node.state == NodeState::Down)
         && status.groups.iter().any(|group| group.state == "pending");
     // The countdown to a takeover must be refreshed every second, so keep the timestamp to the second.

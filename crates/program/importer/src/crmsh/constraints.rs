@@ -7,12 +7,12 @@ fn is_score(text: &str) -> bool {
     text.parse::<u64>().is_ok() || ["inf", "infinity"].contains(&text.as_str())
 }
 
-pub(super) fn location(mut element: Element, words: &[&str]) -> Option<Element> {
+pub(super) fn parse_location(mut element: Element, words: &[&str]) -> Option<Element> {
     let mut parts = words.chunk_by(|_, next| *next != "rule");
     let mut rest = match parts.next()? {
         ["{", rest @ ..] => {
             let end = rest.iter().position(|word| *word == "}")?;
-            element.children = resource_sets(&rest[..end], "role", element.line)?;
+            element.children = parse_resource_sets(&rest[..end], "role", element.line)?;
             &rest[end + 1..]
         }
         [resource, rest @ ..] => {
@@ -35,12 +35,12 @@ pub(super) fn location(mut element: Element, words: &[&str]) -> Option<Element> 
         }
     }
     for part in parts {
-        element.children.push(rule(&part[1..], element.line)?);
+        element.children.push(parse_rule(&part[1..], element.line)?);
     }
     Some(element)
 }
 
-fn rule(mut words: &[&str], line: u32) -> Option<Element> {
+fn parse_rule(mut words: &[&str], line: u32) -> Option<Element> {
     let mut rule = Element::new("rule", line, &[]);
     while let Some((key, value)) = words.first().and_then(|word| word.trim_start_matches('$').split_once('='))
     {
@@ -61,12 +61,12 @@ fn rule(mut words: &[&str], line: u32) -> Option<Element> {
     }
     rule.children = words
         .split(|word| ["and", "or"].contains(word))
-        .map(|operands| expression(operands, line))
+        .map(|operands| parse_expression(operands, line))
         .collect::<Option<_>>()?;
     Some(rule)
 }
 
-fn expression(words: &[&str], line: u32) -> Option<Element> {
+fn parse_expression(words: &[&str], line: u32) -> Option<Element> {
     let with_pairs = |name, pairs: &[&str]| {
         Some(Element::new(
             name,
@@ -105,7 +105,7 @@ fn expression(words: &[&str], line: u32) -> Option<Element> {
 }
 
 /// Parses a colocation or order constraint.
-pub(super) fn relation(mut element: Element, words: &[&str]) -> Option<Element> {
+pub(super) fn parse_relation(mut element: Element, words: &[&str]) -> Option<Element> {
     let spaced =
         words.join(" ").replace('(', " ( ").replace(')', " ) ").replace('[', " [ ").replace(']', " ] ");
     let mut words: Vec<&str> = spaced.split_whitespace().collect();
@@ -131,13 +131,13 @@ pub(super) fn relation(mut element: Element, words: &[&str]) -> Option<Element> 
                 value.into_iter().for_each(|value| element.set(&format!("{end}-{qualifier}"), value));
             }
         }
-        _ => element.children = resource_sets(&words, qualifier, element.line)?,
+        _ => element.children = parse_resource_sets(&words, qualifier, element.line)?,
     }
     Some(element)
 }
 
 /// A new set begins at each bracket, and wherever the role or action changes.
-fn resource_sets(words: &[&str], qualifier: &str, line: u32) -> Option<Vec<Element>> {
+fn parse_resource_sets(words: &[&str], qualifier: &str, line: u32) -> Option<Vec<Element>> {
     let (mut sets, mut bracket, mut is_open) = (Vec::<Element>::new(), "", false);
     for word in words {
         if let Some((key, value)) = word.split_once('=') {

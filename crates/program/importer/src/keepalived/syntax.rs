@@ -1,7 +1,7 @@
 //! The blocks and lines of a `keepalived.conf`.
 
-use crate::report::{Origin, Unreadable};
-use crate::words::split;
+use crate::report::{Origin, ParseError};
+use crate::words::split_words;
 
 const DEPTH_MAX: usize = 16;
 
@@ -42,22 +42,23 @@ impl Statement {
 }
 
 /// Parses the whole file into the block of a statement that has no words.
-pub(super) fn parse(text: &str) -> Result<Statement, Unreadable> {
+pub(super) fn parse(text: &str) -> Result<Statement, ParseError> {
     let (mut current, mut outer) = (Statement::default(), Vec::new());
     for (line, text) in (1..).zip(text.lines()) {
         let mut begins = true;
-        for word in split(text, "#!").ok_or(Unreadable::new(line, "unterminated quote on this line"))? {
+        for word in split_words(text, "#!").ok_or(ParseError::new(line, "unterminated quote on this line"))? {
             let is_brace = word == "{" || word == "}";
             if word == "{" {
                 let opened = current.block.pop().filter(|_| outer.len() < DEPTH_MAX);
                 outer.push(std::mem::replace(
                     &mut current,
-                    opened.ok_or(Unreadable::new(line, "this block has no keyword or is nested too deeply"))?,
+                    opened
+                        .ok_or(ParseError::new(line, "this block has no keyword or is nested too deeply"))?,
                 ));
             } else if word == "}" {
                 let closed = std::mem::replace(
                     &mut current,
-                    outer.pop().ok_or(Unreadable::new(line, "unmatched closing brace"))?,
+                    outer.pop().ok_or(ParseError::new(line, "unmatched closing brace"))?,
                 );
                 current.block.push(closed);
             } else if let Some(statement) = current.block.last_mut().filter(|_| !begins) {
@@ -71,6 +72,6 @@ pub(super) fn parse(text: &str) -> Result<Statement, Unreadable> {
     if outer.is_empty() {
         Ok(current)
     } else {
-        Err(Unreadable::new(current.line, "the file ends inside this block"))
+        Err(ParseError::new(current.line, "the file ends inside this block"))
     }
 }

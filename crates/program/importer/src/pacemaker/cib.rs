@@ -104,10 +104,10 @@ impl<'c> Cib<'c> {
         let mut pairs = Pairs::default();
         for parent in parents {
             let mut sets: Vec<_> =
-                parent.all(kind).filter_map(|set| self.resolve_or_report(set, report)).collect();
+                parent.children_named(kind).filter_map(|set| self.resolve_or_report(set, report)).collect();
             sets.sort_by_key(|set| -parse_score(set.text("score")).unwrap_or(0));
             for set in sets {
-                if set.all("rule").next().is_some() {
+                if set.children_named("rule").next().is_some() {
                     report.no_equivalent(
                         &set.origin(),
                         "settings cannot depend on a rule; write the values into each resource",
@@ -115,7 +115,7 @@ impl<'c> Cib<'c> {
                     continue;
                 }
                 // Heartbeat wrapped them in <attributes>, and wrote options with underscores.
-                for written in set.all("nvpair").chain(set.below("attributes")) {
+                for written in set.children_named("nvpair").chain(set.grandchildren("attributes")) {
                     let Some(pair) = self.resolve_or_report(written, report) else { continue };
                     let name = written.get("name").unwrap_or(pair.text("name"));
                     let is_option = ["meta_attributes", "cluster_property_set"].contains(&kind);

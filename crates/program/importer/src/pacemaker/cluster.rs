@@ -2,13 +2,13 @@
 
 use super::{Node, Translation};
 use crate::draft::{Section, quoted};
-use crate::secrets::printable;
+use crate::secrets::redact_secret;
 use crate::words::dns_label;
 use crate::xml::Element;
 use std::collections::BTreeMap;
 
 /// Properties that Pacemaker writes itself.
-const RECORDS: [&str; 5] =
+const GENERATED_PROPERTIES: [&str; 5] =
     ["dc-version", "cluster-infrastructure", "last-lrm-refresh", "have-watchdog", "expected-quorum-votes"];
 
 impl<'c> Translation<'c> {
@@ -18,7 +18,9 @@ impl<'c> Translation<'c> {
         if self.properties.flag("maintenance-mode") == Some(true) {
             self.cluster.set("maintenance", true);
         }
-        for (name, pair) in self.properties.0.iter().filter(|(name, _)| !RECORDS.contains(&name.as_str())) {
+        for (name, pair) in
+            self.properties.0.iter().filter(|(name, _)| !GENERATED_PROPERTIES.contains(&name.as_str()))
+        {
             let origin = pair.origin();
             match (name.as_str(), pair.text("value")) {
                 ("cluster-name" | "maintenance-mode" | "symmetric-cluster" | "stop-all-resources", _)
@@ -41,7 +43,7 @@ impl<'c> Translation<'c> {
                 _ => self.report.no_equivalent(&origin, "unsupported property; `profile` sets all timers"),
             }
         }
-        self.report_meta(&self.resource_defaults.clone());
+        self.report_unsupported_meta(&self.resource_defaults.clone());
         for (_, pair) in self
             .operation_defaults
             .0
@@ -63,8 +65,10 @@ impl<'c> Translation<'c> {
     pub(super) fn add_nodes(&mut self, configuration: &'c Element) {
         let short_name = |node: &Element| dns_label(node.text("uname").split('.').next().unwrap_or_default());
         let mut short_names: BTreeMap<String, usize> = BTreeMap::new();
-        configuration.below("nodes").for_each(|node| *short_names.entry(short_name(node)).or_default() += 1);
-        for node in configuration.below("nodes") {
+        configuration
+            .grandchildren("nodes")
+            .for_each(|node| *short_names.entry(short_name(node)).or_default() += 1);
+        for node in configuration.grandchildren("nodes") {
             let (short, origin) = (short_name(node), node.origin());
             let name = if short_names[&short] == 1 { short } else { dns_label(node.text("uname")) };
             if ["remote", "ping"].contains(&node.text("type")) {
@@ -85,7 +89,8 @@ impl<'c> Translation<'c> {
         let mut section = Section::named("[[node]]", &name, &origin);
         self.report.same(&origin);
         if name != old_name {
-            self.report.differs(&origin, format!("renamed to {name} because a node name must be one DNS label"));
+            self.report
+                .differs(&origin, format!("renamed to {name} because a node name must be one DNS label"));
         }
         let built_in = [("#uname", old_name.as_str()), ("#id", node.text("id")), ("#kind", "cluster")];
         let mut attributes = BTreeMap::from(built_in.map(|(key, value)| (key.to_owned(), value.to_owned())));
@@ -97,7 +102,8 @@ impl<'c> Translation<'c> {
                     .report
                     .differs(&origin, format!("the node is in standby; run `steadfast node drain {name}`")),
                 ("maintenance", Some(true)) => {
-                    let advice = format!("run `steadfast node pause {name}`, and `maintenance on` for its groups");
+                    let advice =
+                        format!("run `steadfast node pause {name}`, and `maintenance on` for its groups");
                     self.report.differs(&origin, format!("the node is in maintenance mode; {advice}"));
                 }
                 ("standby" | "maintenance", _) => {}
@@ -105,7 +111,7 @@ impl<'c> Translation<'c> {
                 _ => section.insert(
                     "attributes",
                     key,
-                    quoted(printable(key, pair.text("value"), &origin, self.report)),
+                    quoted(redact_secret(key, pair.text("value"), &origin, self.report)),
                     &pair.origin(),
                 ),
             }
@@ -132,8 +138,9 @@ impl<'c> Translation<'c> {
     }
 
     pub(super) fn add_other_sections(&mut self, configuration: &'c Element) {
-        for tag in configuration.below("tags") {
-            let groups = tag.children.iter().flat_map(|child| self.groups_of(child.text("id"), &tag.origin()));
+        for tag in configuration.grandchildren("tags") {
+            let groups =
+                tag.children.iter().flat_map(|child| self.groups_of(child.text("id"), &tag.origin()));
             let mut seen = std::collections::BTreeSet::new();
             let groups = groups.filter(|group| seen.insert(*group)).collect();
             self.by_id.insert(tag.text("id").to_owned(), groups);

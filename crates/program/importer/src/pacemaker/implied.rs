@@ -10,7 +10,7 @@ const CHAIN_MAX: usize = 16;
 
 /// Pacemaker propagates a resource's preferences along a chain of colocations. The planner considers only direct
 /// dependents, so a group with preferences lists the whole chain in `runs_with`.
-pub(super) fn name_whole_chains(groups: &mut [Group]) {
+pub(super) fn expand_colocation_chains(groups: &mut [Group]) {
     for index in 0..groups.len() {
         if groups[index].scores.is_empty() && groups[index].rules.is_empty() {
             continue;
@@ -56,10 +56,14 @@ pub(super) fn forbid_unrunnable_groups(
     for index in (0..groups.len()).filter(|_| !nodes.is_empty()) {
         let group = &groups[index];
         let has_capacity = |node: &&Node| {
-            group.uses.iter().all(|(key, amount)| node.capacity.get(key).is_none_or(|capacity| amount <= capacity))
+            group
+                .uses
+                .iter()
+                .all(|(key, amount)| node.capacity.get(key).is_none_or(|capacity| amount <= capacity))
         };
-        let lacks_instances =
-            |other: &usize| groups[*other].copies_min > groups[*other].possible_nodes(nodes, is_opt_in).len();
+        let lacks_instances = |other: &usize| {
+            groups[*other].instances_min > groups[*other].possible_nodes(nodes, is_opt_in).len()
+        };
         let mut possible = group.possible_nodes(nodes, is_opt_in);
         for (followed, ..) in group.follows.iter().filter(|_| !group.uses.is_empty()) {
             let theirs = groups[*followed].possible_nodes(nodes, is_opt_in);
@@ -72,10 +76,8 @@ pub(super) fn forbid_unrunnable_groups(
         } else {
             continue;
         };
-        report.differs(
-            &group.section.origin(),
-            format!("{why}, so a generated rule bans it from every node"),
-        );
+        report
+            .differs(&group.section.origin(), format!("{why}, so a generated rule bans it from every node"));
         groups[index].forbid(false, why);
     }
 }

@@ -2,7 +2,7 @@
 
 use super::Translation;
 use super::cib::{INFINITY, add_scores, is_promoted, is_unpromoted, parse_score};
-use super::rules::{Alternative, UNAME, alternatives};
+use super::rules::{Alternative, UNAME, expand_rule};
 use crate::draft::{Section, quoted};
 use crate::report::Origin;
 use crate::xml::Element;
@@ -30,16 +30,18 @@ impl<'c> Translation<'c> {
             let score = parse_score(constraint.text("score")).ok_or("the score is not a number")?;
             all.push((None, Preference { any_of: vec![Alternative::of_attribute("#uname", node)], score }));
         }
-        for rule in constraint.all("rule") {
+        for rule in constraint.children_named("rule") {
             let rule = self.cib.resolve(rule)?;
-            all.extend(self.preferences(rule, &origin)?.into_iter().map(|preference| (rule.get("role"), preference)));
+            all.extend(
+                self.preferences(rule, &origin)?.into_iter().map(|preference| (rule.get("role"), preference)),
+            );
         }
         if all.is_empty() || groups.is_empty() && constraint.get("rsc").is_none() {
             return Err("the constraint matches no node or no resource".to_owned());
         }
         for (group, role) in groups {
             for (of_rule, preference) in &all {
-                self.prefer(group, of_rule.unwrap_or(role), preference, &origin);
+                self.apply_preference(group, of_rule.unwrap_or(role), preference, &origin);
             }
         }
         Ok(())
@@ -49,7 +51,7 @@ impl<'c> Translation<'c> {
     fn located_groups(&mut self, constraint: &'c Element) -> Result<BTreeSet<(usize, &'c str)>, String> {
         let (origin, role) = (constraint.origin(), constraint.text("role"));
         let mut ids: Vec<_> = constraint.get("rsc").map(|id| (id, role)).into_iter().collect();
-        for set in constraint.all("resource_set") {
+        for set in constraint.children_named("resource_set") {
             let set = self.cib.resolve(set)?;
             ids.extend(set.children.iter().map(|child| (child.text("id"), set.get("role").unwrap_or(role))));
         }
@@ -76,7 +78,7 @@ impl<'c> Translation<'c> {
 
     fn preferences(&mut self, rule: &'c Element, origin: &Origin) -> Result<Vec<Preference>, String> {
         let mut remarks = Vec::new();
-        let mut any_of = alternatives(self, rule, &mut remarks)?;
+        let mut any_of = expand_rule(self, rule, &mut remarks)?;
         remarks.into_iter().for_each(|remark| self.report.differs(origin, remark));
         let Some(attribute) = rule.get("score-attribute") else {
             return Ok(vec![Preference {
@@ -101,7 +103,7 @@ impl<'c> Translation<'c> {
         Ok(vec![Preference { any_of, score: ATTRIBUTE_SCORE }])
     }
 
-    fn prefer(
+    fn apply_preference(
         &mut self,
         index: usize,
         role: &str,

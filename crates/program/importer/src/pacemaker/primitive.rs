@@ -3,12 +3,12 @@
 use super::Translation;
 use super::cib::{INFINITY, Pairs, parse_flag};
 use crate::draft::Section;
-use crate::secrets::printable;
-use crate::words::{duration, milliseconds, valid_name};
+use crate::secrets::redact_secret;
+use crate::words::{format_duration, parse_duration_ms, valid_name};
 use crate::xml::Element;
 
 /// The failure counting window for a resource whose failures never expired in Pacemaker.
-const FAILURE_SPAN_MS: u64 = 86_400_000;
+const FAILURE_WINDOW_MS: u64 = 86_400_000;
 
 pub(super) struct Primitive<'c> {
     pub(super) id: &'c str,
@@ -20,7 +20,7 @@ pub(super) struct Primitive<'c> {
 
 impl<'c> Translation<'c> {
     /// Translates a primitive. Returns `None`, and adds a finding, if it does not become a resource.
-    pub(super) fn primitive(
+    pub(super) fn translate_primitive(
         &mut self,
         element: &'c Element,
         template: Option<&'c Element>,
@@ -43,7 +43,8 @@ impl<'c> Translation<'c> {
             ("ocf", provider, _) => Ok(format!("ocf:{provider}:{name}")),
             ("systemd" | "service", ..) => Ok(format!("systemd:{name}")),
             ("lsb" | "upstart", ..) => {
-                let text = format!("runs as the systemd unit `{name}`; check that the unit exists on every node");
+                let text =
+                    format!("runs as the systemd unit `{name}`; check that the unit exists on every node");
                 self.report.differs(&origin, text);
                 Ok(format!("systemd:{name}"))
             }
@@ -54,8 +55,10 @@ impl<'c> Translation<'c> {
                      file in the node's `fence`"
                 ))
             }
-            _ => Err("unknown class or template; wrap the service in a systemd unit, or use the type `process`"
-                .to_owned()),
+            _ => Err(
+                "unknown class or template; wrap the service in a systemd unit, or use the type `process`"
+                    .to_owned(),
+            ),
         };
         let kind = kind.map_err(|why| self.report.no_equivalent(&origin, why)).ok()?;
         Some(Primitive { id, kind, meta, sources: [element].into_iter().chain(template).collect() })
@@ -65,7 +68,7 @@ impl<'c> Translation<'c> {
         let origin = primitive.sources[0].origin();
         let mut section = Section::named("[[group.resource]]", &valid_name(primitive.id), &origin);
         section.set_text("type", &primitive.kind);
-        let span_ms = primitive.meta.get("failure-timeout").and_then(milliseconds).filter(|ms| *ms > 0);
+        let span_ms = primitive.meta.get("failure-timeout").and_then(parse_duration_ms).filter(|ms| *ms > 0);
         self.failure_timeouts_ms.extend(span_ms.map(|ms| (primitive.id.to_owned(), ms)));
         self.contained.extend(primitive.meta.0.get("container").map(|pair| (primitive.id, *pair)));
         match primitive.meta.score("migration-threshold") {
@@ -73,7 +76,7 @@ impl<'c> Translation<'c> {
             Some(count @ 2..INFINITY) => {
                 section.set_text(
                     "restarts",
-                    &format!("{} in {}", count - 1, duration(span_ms.unwrap_or(FAILURE_SPAN_MS))),
+                    &format!("{} in {}", count - 1, format_duration(span_ms.unwrap_or(FAILURE_WINDOW_MS))),
                 );
                 if span_ms.is_none() {
                     self.report.differs(&origin, "failures of the resource now expire after one day");
@@ -85,7 +88,7 @@ impl<'c> Translation<'c> {
         let pairs = self.cib.pairs(primitive.sources.iter().copied(), "instance_attributes", self.report);
         let mut parameters = Section::new("[group.resource.parameters]", &origin);
         for (name, pair) in &pairs.0 {
-            parameters.set_text(name, printable(name, pair.text("value"), &origin, self.report));
+            parameters.set_text(name, redact_secret(name, pair.text("value"), &origin, self.report));
         }
         section.children.extend((!pairs.0.is_empty()).then_some(parameters));
         section
@@ -107,7 +110,7 @@ impl<'c> Translation<'c> {
     }
 
     fn add_operations(&mut self, primitive: &Primitive<'c>, section: &mut Section) {
-        let sets = primitive.sources.iter().flat_map(|source| source.all("operations"));
+        let sets = primitive.sources.iter().flat_map(|source| source.children_named("operations"));
         let all =
             sets.filter_map(|set| self.cib.resolve_or_report(set, self.report)).flat_map(|set| &set.children);
         let all: Vec<_> =
@@ -119,21 +122,24 @@ impl<'c> Translation<'c> {
         for (key, [plain, of_role]) in
             [("online_within", ["start", "promote"]), ("offline_within", ["stop", "demote"])]
         {
-            let limit_ms = values(plain, "timeout").chain(defaults.get("timeout")).find_map(milliseconds);
-            if let Some(ms) = limit_ms.max(values(of_role, "timeout").find_map(milliseconds)) {
-                section.set_text(key, &duration(ms));
+            let limit_ms =
+                values(plain, "timeout").chain(defaults.get("timeout")).find_map(parse_duration_ms);
+            if let Some(ms) = limit_ms.max(values(of_role, "timeout").find_map(parse_duration_ms)) {
+                section.set_text(key, &format_duration(ms));
             }
         }
-        match values("monitor", "interval").filter_map(milliseconds).filter(|ms| *ms > 0).min() {
+        match values("monitor", "interval").filter_map(parse_duration_ms).filter(|ms| *ms > 0).min() {
             Some(ms) => {
-                section.set_text("looks_alive", &duration(ms));
+                section.set_text("looks_alive", &format_duration(ms));
                 if ms > 60_000 {
-                    section.set_text("is_alive", &duration(ms));
+                    section.set_text("is_alive", &format_duration(ms));
                 }
             }
-            None => self.report.differs(&origin, "the resource was not monitored; it is now checked every 5 s"),
+            None => {
+                self.report.differs(&origin, "the resource was not monitored; it is now checked every 5 s")
+            }
         }
-        if values("monitor", "timeout").filter_map(milliseconds).any(|ms| ms > 40_000) {
+        if values("monitor", "timeout").filter_map(parse_duration_ms).any(|ms| ms > 40_000) {
             self.report.differs(
                 &origin,
                 "a health check fails after two attempts of 20 s, which is sooner than the original timeout",

@@ -37,11 +37,13 @@ impl<'c> Translation<'c> {
         qualifier: &str,
     ) -> Result<Vec<Set<'c>>, String> {
         let (origin, mut sets) = (constraint.origin(), Vec::new());
-        for set in constraint.all("resource_set") {
+        for set in constraint.children_named("resource_set") {
             let set = self.cib.resolve(set)?;
             self.report_unknown(set, "sequential require-all role action score resource_ref", &origin);
-            let members =
-                set.children.iter().flat_map(|child| self.members(child.text("id"), set.text(qualifier), &origin));
+            let members = set
+                .children
+                .iter()
+                .flat_map(|child| self.members(child.text("id"), set.text(qualifier), &origin));
             let [is_sequential, requires_all] =
                 ["sequential", "require-all"].map(|key| parse_flag(set.text(key)) != Some(false));
             sets.push(Set {
@@ -65,7 +67,7 @@ impl<'c> Translation<'c> {
         Ok(sets)
     }
 
-    fn target(&self, member: Member<'_>, is_primary: bool) -> String {
+    fn target_name(&self, member: Member<'_>, is_primary: bool) -> String {
         let group = &self.groups[member.group];
         if is_primary && group.has_primaries { format!("{}:primary", group.name) } else { group.name.clone() }
     }
@@ -79,8 +81,7 @@ impl<'c> Translation<'c> {
         );
         if !["", "#uname"].contains(&constraint.text("node-attribute")) {
             return Err(
-                "colocation is by node, not an attribute; see `apart_by` and `possible_owners`"
-                    .to_owned(),
+                "colocation is by node, not an attribute; see `apart_by` and `possible_owners`".to_owned()
             );
         }
         let ends = [("rsc", "rsc-role"), ("with-rsc", "with-rsc-role")]
@@ -130,9 +131,10 @@ impl<'c> Translation<'c> {
             return self.colocate_primary(member, with, score, origin);
         }
         if is_promoted(with.qualifier) && !has_role(with, is_promoted) {
-            return self
-                .report
-                .no_equivalent(origin, format!("the constraint had no effect: `{}` is never promoted", with.id));
+            return self.report.no_equivalent(
+                origin,
+                format!("the constraint had no effect: `{}` is never promoted", with.id),
+            );
         }
         if has_role(with, is_unpromoted) {
             if score == -INFINITY {
@@ -140,10 +142,10 @@ impl<'c> Translation<'c> {
             }
             // A replica is an instance that is not the primary.
             let score = score.max(1 - INFINITY);
-            self.relate(member.group, Member { qualifier: "", ..with }, score, origin);
-            return self.relate(member.group, Member { qualifier: "Promoted", ..with }, -score, origin);
+            self.add_relation(member.group, Member { qualifier: "", ..with }, score, origin);
+            return self.add_relation(member.group, Member { qualifier: "Promoted", ..with }, -score, origin);
         }
-        self.relate(member.group, with, score, origin);
+        self.add_relation(member.group, with, score, origin);
     }
 
     fn colocate_primary(&mut self, member: Member<'c>, with: Member<'c>, score: i64, origin: &Origin) {
@@ -156,7 +158,8 @@ impl<'c> Translation<'c> {
                 "a primary cannot follow another clone; put both resources into one group",
             );
         }
-        let text = format!("the constraint is reversed: `{}` follows the primary of `{}`", with.id, member.id);
+        let text =
+            format!("the constraint is reversed: `{}` follows the primary of `{}`", with.id, member.id);
         self.report.differs(origin, text);
         self.colocate(with, member, score, origin);
     }
@@ -186,8 +189,8 @@ impl<'c> Translation<'c> {
         }
     }
 
-    fn relate(&mut self, dependent: usize, with: Member<'c>, score: i64, origin: &Origin) {
-        let target = self.target(with, is_promoted(with.qualifier));
+    fn add_relation(&mut self, dependent: usize, with: Member<'c>, score: i64, origin: &Origin) {
+        let target = self.target_name(with, is_promoted(with.qualifier));
         if score == INFINITY {
             self.forbid_if_stopped(dependent, with, origin);
         }
@@ -222,8 +225,11 @@ impl<'c> Translation<'c> {
         let sets = self.sets(constraint, ends, "action")?;
         let key = match constraint.text("kind").to_lowercase().as_str() {
             "serialize" => {
-                let names: Vec<_> =
-                    sets.iter().flat_map(|set| &set.members).map(|member| self.target(*member, false)).collect();
+                let names: Vec<_> = sets
+                    .iter()
+                    .flat_map(|set| &set.members)
+                    .map(|member| self.target_name(*member, false))
+                    .collect();
                 self.cluster.push("one_at_a_time", quoted_list(&names), &origin);
                 return Ok(());
             }
@@ -256,8 +262,11 @@ impl<'c> Translation<'c> {
                     self.order(*first, *then, key, origin);
                 }
             } else {
-                let choice: Vec<_> =
-                    earlier.members.iter().map(|member| self.target(*member, member.qualifier == "promote")).collect();
+                let choice: Vec<_> = earlier
+                    .members
+                    .iter()
+                    .map(|member| self.target_name(*member, member.qualifier == "promote"))
+                    .collect();
                 self.groups[then.group].section.push(key, quoted_list(&choice), origin);
             }
         }
@@ -279,9 +288,10 @@ impl<'c> Translation<'c> {
             }
         };
         if first.group == then.group {
-            return self
-                .report
-                .differs(origin, "both resources are in one group, where `depends_on` sets the order; check it");
+            return self.report.differs(
+                origin,
+                "both resources are in one group, where `depends_on` sets the order; check it",
+            );
         }
         if is_of_primary(then) {
             key = "prefer_after";
@@ -296,7 +306,7 @@ impl<'c> Translation<'c> {
             self.report
                 .differs(origin, "`interleave` of the earlier clone applies, not that of the later clone");
         }
-        let target = self.target(first, is_of_primary(first) && key == "start_after");
+        let target = self.target_name(first, is_of_primary(first) && key == "start_after");
         if key == "start_after" {
             self.forbid_if_stopped(then.group, first, origin);
             self.groups[then.group].waits_for.push(first.group);

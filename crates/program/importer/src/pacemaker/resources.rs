@@ -4,7 +4,7 @@ use super::cib::{INFINITY, Pairs, add_scores, is_unpromoted};
 use super::primitive::Primitive;
 use super::{Group, Translation};
 use crate::draft::{Section, quoted_list};
-use crate::secrets::printable;
+use crate::secrets::redact_secret;
 use crate::words::valid_name;
 use crate::xml::Element;
 use std::collections::BTreeMap;
@@ -15,7 +15,7 @@ const KNOWN_META: &str = "resource-stickiness priority target-role is-managed ma
     ordered container notify description comment";
 
 impl<'c> Translation<'c> {
-    pub(super) fn report_meta(&mut self, meta: &Pairs<'c>) {
+    pub(super) fn report_unsupported_meta(&mut self, meta: &Pairs<'c>) {
         for (name, pair) in
             meta.0.iter().filter(|(name, _)| !KNOWN_META.split_whitespace().any(|known| known == *name))
         {
@@ -30,7 +30,8 @@ impl<'c> Translation<'c> {
                     );
                 }
                 ("allow-migrate", _) => {
-                    self.report.differs(&origin, "live migration is not supported; a move is a stop and a start");
+                    self.report
+                        .differs(&origin, "live migration is not supported; a move is a stop and a start");
                 }
                 ("collocated", _) => {
                     self.report.differs(&origin, "the resources of a group always run on the same node");
@@ -44,7 +45,7 @@ impl<'c> Translation<'c> {
     }
 
     /// Collects the primitives below an element with their inherited meta attributes. Appends all visited IDs to `ids`.
-    fn collect(
+    fn collect_primitives(
         &mut self,
         element: &'c Element,
         inherited: &Pairs<'c>,
@@ -55,7 +56,7 @@ impl<'c> Translation<'c> {
         let own = self.cib.pairs([element].into_iter().chain(template), "meta_attributes", self.report);
         let meta = own.clone().inheriting(inherited);
         let primitives: Vec<_> = match element.name.as_str() {
-            "primitive" => self.primitive(element, template, meta).into_iter().collect(),
+            "primitive" => self.translate_primitive(element, template, meta).into_iter().collect(),
             "group" | "clone" | "master" | "master_slave" => {
                 let is_part = |child: &&Element| {
                     !["meta_attributes", "instance_attributes", "utilization"].contains(&child.name.as_str())
@@ -64,7 +65,7 @@ impl<'c> Translation<'c> {
                     .children
                     .iter()
                     .filter(is_part)
-                    .flat_map(|child| self.collect(child, &meta, ids))
+                    .flat_map(|child| self.collect_primitives(child, &meta, ids))
                     .collect();
                 all.iter_mut().for_each(|primitive| primitive.sources.push(element));
                 all
@@ -83,19 +84,20 @@ impl<'c> Translation<'c> {
             }
         };
         if !primitives.is_empty() {
-            self.report_meta(&own);
+            self.report_unsupported_meta(&own);
             self.report.same(&origin);
             ids.extend([id].into_iter().chain(element.get("template")));
         } else if element.children.iter().any(|child| self.fences.contains(child.text("id"))) {
             self.fences.insert(id.to_owned());
         }
-        self.primitives.insert(id.to_owned(), primitives.iter().map(|primitive| primitive.id.to_owned()).collect());
+        self.primitives
+            .insert(id.to_owned(), primitives.iter().map(|primitive| primitive.id.to_owned()).collect());
         primitives
     }
 
     pub(super) fn add_resource(&mut self, top: &'c Element) {
         let (mut ids, defaults) = (Vec::new(), self.resource_defaults.clone());
-        let primitives = self.collect(top, &defaults, &mut ids);
+        let primitives = self.collect_primitives(top, &defaults, &mut ids);
         let Some(first) = primitives.first() else { return };
         let (origin, name) = (top.origin(), valid_name(top.text("id")));
         if name != top.text("id") {
@@ -108,7 +110,7 @@ impl<'c> Translation<'c> {
             name,
             members: primitives.iter().map(|primitive| primitive.id.to_owned()).collect(),
             clones: None,
-            copies_max: None,
+            instances_max: None,
             has_primaries: false,
             is_interleaved: false,
             failures_max: thresholds.min().unwrap_or(INFINITY),
@@ -120,16 +122,16 @@ impl<'c> Translation<'c> {
             yields_to: Vec::new(),
             is_forbidden: false,
             stopped_members: Vec::new(),
-            copies_min: 0,
+            instances_min: 0,
             waits_for: Vec::new(),
             uses: BTreeMap::new(),
         };
         if let Some(description) = top.get("description") {
             group
                 .section
-                .set_text("description", printable("description", description, &origin, self.report));
+                .set_text("description", redact_secret("description", description, &origin, self.report));
         }
-        self.add_copies(&mut group, top, &primitives);
+        self.add_instances(&mut group, top, &primitives);
         self.add_policies(&mut group, &primitives, &first.meta);
         self.add_members(&mut group, &primitives);
         ids.dedup();
@@ -137,7 +139,7 @@ impl<'c> Translation<'c> {
         self.groups.push(group);
     }
 
-    fn add_copies(&mut self, group: &mut Group, top: &'c Element, primitives: &[Primitive<'c>]) {
+    fn add_instances(&mut self, group: &mut Group, top: &'c Element, primitives: &[Primitive<'c>]) {
         if ["primitive", "group"].contains(&top.name.as_str()) {
             return;
         }
@@ -169,9 +171,10 @@ impl<'c> Translation<'c> {
             Some("block") => group.section.set_text("found_twice", "block"),
             Some("stop_unexpected") => group.section.set_text("found_twice", "keep_owner"),
             Some("stop_start") => group.section.set_text("found_twice", "stop_all"),
-            Some(_) => self
-                .report
-                .differs(&origin, "if the group is found on two nodes, one keeps running it; see `found_twice`"),
+            Some(_) => self.report.differs(
+                &origin,
+                "if the group is found on two nodes, one keeps running it; see `found_twice`",
+            ),
             None => {}
         }
         for (key, amount) in primitives.iter().flat_map(|primitive| self.utilization(&primitive.sources)) {
@@ -188,7 +191,7 @@ impl<'c> Translation<'c> {
             primitive.meta.get("target-role").is_some_and(|role| role.eq_ignore_ascii_case("stopped"))
         };
         let stops_all = self.properties.flag("stop-all-resources") == Some(true)
-            || group.copies_max.take_if(|max| *max == 0).is_some();
+            || group.instances_max.take_if(|max| *max == 0).is_some();
         let first_stopped = if stops_all { Some(0) } else { primitives.iter().position(is_stopped) };
         if first_stopped == Some(0) {
             group.forbid(false, "the group was stopped; remove this rule to start it");
@@ -198,7 +201,8 @@ impl<'c> Translation<'c> {
             );
         }
         let is_unmanaged = |primitive: &Primitive<'_>| {
-            primitive.meta.flag("is-managed") == Some(false) || primitive.meta.flag("maintenance") == Some(true)
+            primitive.meta.flag("is-managed") == Some(false)
+                || primitive.meta.flag("maintenance") == Some(true)
         };
         let are_all_unmanaged = primitives.iter().all(is_unmanaged);
         if are_all_unmanaged {
@@ -208,7 +212,8 @@ impl<'c> Translation<'c> {
             let mut section = self.resource_section(primitive);
             // On a clone, `ordered` applies to the instances.
             let is_ordered = group.clones.is_some() || primitive.meta.flag("ordered") != Some(false);
-            let before = primitives[..index].last().filter(|_| is_ordered).map(|previous| valid_name(previous.id));
+            let before =
+                primitives[..index].last().filter(|_| is_ordered).map(|previous| valid_name(previous.id));
             if primitives.len() > 1 {
                 section.set("depends_on", quoted_list(before.as_slice()));
             }
@@ -233,7 +238,7 @@ impl<'c> Translation<'c> {
 
 fn add_clones(group: &mut Group, meta: &Pairs<'_>, is_master: bool) {
     let mut clones = Section::new("[group.clones]", &group.section.origin());
-    group.copies_max = meta.get("clone-max").and_then(|max| max.parse().ok());
+    group.instances_max = meta.get("clone-max").and_then(|max| max.parse().ok());
     let primaries = meta.score("promoted-max").unwrap_or(1);
     group.has_primaries = (is_master || meta.flag("promotable") == Some(true)) && primaries > 0;
     if group.has_primaries {
@@ -241,7 +246,7 @@ fn add_clones(group: &mut Group, meta: &Pairs<'_>, is_master: bool) {
     }
     if let Some(min) = meta.score("clone-min").filter(|min| *min > 1) {
         clones.set("min", min);
-        group.copies_min = usize::try_from(min).unwrap_or_default();
+        group.instances_min = usize::try_from(min).unwrap_or_default();
     }
     for (old, key) in [("interleave", "interleave"), ("ordered", "one_by_one")] {
         if meta.flag(old) == Some(true) {

@@ -43,21 +43,21 @@ impl Alternative {
             condition
                 .to_lowercase()
                 .parse::<Condition>()
-                .is_ok_and(|condition| condition.holds(value.as_deref()))
+                .is_ok_and(|condition| condition.matches(value.as_deref()))
         })
     }
 }
 
 /// Expands a rule into its alternatives. Appends a remark to `remarks` wherever the translation is not exact.
-pub(super) fn alternatives<'c>(
+pub(super) fn expand_rule<'c>(
     translation: &Translation<'c>,
     rule: &'c Element,
     remarks: &mut Vec<&'static str>,
 ) -> Result<Vec<Alternative>, String> {
-    expand(translation, rule, &mut (0..PARTS_MAX), remarks)
+    expand_part(translation, rule, &mut (0..PARTS_MAX), remarks)
 }
 
-fn expand<'c>(
+fn expand_part<'c>(
     translation: &Translation<'c>,
     part: &'c Element,
     budget: &mut std::ops::Range<usize>,
@@ -67,9 +67,12 @@ fn expand<'c>(
     budget.next().ok_or(TOO_LARGE)?;
     let part = translation.cib.resolve(part)?;
     match part.name.as_str() {
-        "expression" => return expression(part, &translation.nodes, remarks),
+        "expression" => return translate_expression(part, &translation.nodes, remarks),
         "date_expression" => {
-            return Ok(vec![Alternative { node: Vec::new(), time: date_expression(part, remarks)? }]);
+            return Ok(vec![Alternative {
+                node: Vec::new(),
+                time: translate_date_expression(part, remarks)?,
+            }]);
         }
         "rule" => {}
         other => return Err(format!("<{other}> is not supported in a rule")),
@@ -77,7 +80,7 @@ fn expand<'c>(
     let is_or = part.get("boolean-op").or(part.get("boolean_op")) == Some("or");
     let mut all = if is_or { Vec::new() } else { vec![Alternative::default()] };
     for child in &part.children {
-        let further = expand(translation, child, budget, remarks)?;
+        let further = expand_part(translation, child, budget, remarks)?;
         let both = |a: &Alternative, b: &Alternative| Alternative {
             node: [&a.node[..], &b.node].concat(),
             time: [&a.time[..], &b.time].concat(),
@@ -94,7 +97,7 @@ fn expand<'c>(
     Ok(all)
 }
 
-fn expression(
+fn translate_expression(
     part: &Element,
     nodes: &[Node],
     remarks: &mut Vec<&'static str>,
@@ -121,8 +124,9 @@ fn expression(
             if values.is_empty() {
                 return Err(format!("`{attribute}` can be compared by order only with an integer"));
             }
-            let passing =
-                values.into_iter().filter(|value| passes_comparison(part, value) && !is_secret(attribute, value));
+            let passing = values
+                .into_iter()
+                .filter(|value| passes_comparison(part, value) && !is_secret(attribute, value));
             return Ok(passing.map(|value| Alternative::of_attribute(attribute, value)).collect());
         }
         "lt" => format!("< {value}"),
@@ -154,20 +158,20 @@ fn passes_comparison(expression: &Element, value: &str) -> bool {
     }
 }
 
-fn date_expression(
+fn translate_date_expression(
     part: &Element,
     remarks: &mut Vec<&'static str>,
 ) -> Result<Vec<(&'static str, String)>, String> {
-    if let Some(spec) = part.all("date_spec").next() {
+    if let Some(spec) = part.children_named("date_spec").next() {
         return spec
             .attributes
             .iter()
             .filter(|(name, _)| name != "id")
-            .map(|(name, value)| date_spec(name, value))
+            .map(|(name, value)| translate_date_spec(name, value))
             .collect();
     }
     let ends: &[_] = match part.text("operation") {
-        _ if part.all("duration").next().is_some() => {
+        _ if part.children_named("duration").next().is_some() => {
             return Err("durations are not supported in rules; write the last day as `until`".to_owned());
         }
         "gt" => &[("start", "from")],
@@ -184,7 +188,7 @@ fn date_expression(
     if time.is_empty() { Err("the date range has no start and no end".to_owned()) } else { Ok(time) }
 }
 
-fn date_spec(name: &str, value: &str) -> Result<(&'static str, String), String> {
+fn translate_date_spec(name: &str, value: &str) -> Result<(&'static str, String), String> {
     const DAYS: [&str; 7] = ["mon", "tue", "wed", "thu", "fri", "sat", "sun"];
     let (first, last) = value.split_once('-').unwrap_or((value, value));
     match (name, first.parse::<usize>(), last.parse::<usize>()) {

@@ -4,13 +4,13 @@ use super::cib::{parse_flag, parse_score};
 use super::{Node, Translation};
 use crate::compare::{OldGroup, OldNode, OldState};
 use crate::xml::Element;
-use planner::{Standing, State};
+use planner::{NodeAvailability, State};
 use std::collections::BTreeMap;
 
 impl<'c> Translation<'c> {
     /// Reads the state of the old cluster; `None` if the CIB has no status.
     pub(super) fn old_state(&self, root: &'c Element) -> Option<OldState> {
-        root.below("status").next()?;
+        root.grandchildren("status").next()?;
         let has_quorum = parse_flag(root.text("have-quorum")) == Some(true);
         let without_quorum = self.properties.get("no-quorum-policy").unwrap_or("stop");
         let unix_ms =
@@ -20,11 +20,14 @@ impl<'c> Translation<'c> {
                 entry.get("id") == node.attributes.get("#id").map(String::as_str)
                     || entry.text("uname") == node.old_name
             };
-            let mut old = old_node(node, root.below("status").find(matches_node).unwrap_or(&Element::default()));
-            self.forget_expired_failures(&mut old, unix_ms);
+            let mut old = old_node(
+                node,
+                root.grandchildren("status").find(matches_node).unwrap_or(&Element::default()),
+            );
+            self.clear_expired_failures(&mut old, unix_ms);
             // With `ignore`, assume that the advice in the report was followed and a tiebreaker exists.
-            if !has_quorum && without_quorum != "ignore" && old.standing != Standing::Down {
-                old.standing = Standing::Isolated;
+            if !has_quorum && without_quorum != "ignore" && old.standing != NodeAvailability::Down {
+                old.standing = NodeAvailability::Isolated;
             }
             old
         };
@@ -45,7 +48,7 @@ impl<'c> Translation<'c> {
     }
 
     /// Clears failures older than their `failure-timeout`. Without an execution date, every timeout has expired.
-    fn forget_expired_failures(&self, node: &mut OldNode, now_ms: Option<u64>) {
+    fn clear_expired_failures(&self, node: &mut OldNode, now_ms: Option<u64>) {
         let mut last_failures_ms: BTreeMap<&str, u64> = BTreeMap::new();
         for (name, seconds) in &node.attributes {
             let id = name.strip_prefix("last-failure-").and_then(|rest| rest.split(['#', ':']).next());
@@ -64,7 +67,7 @@ impl<'c> Translation<'c> {
 }
 
 fn old_node(node: &Node, state: &Element) -> OldNode {
-    let transient = state.below("transient_attributes").flat_map(|set| &set.children);
+    let transient = state.grandchildren("transient_attributes").flat_map(|set| &set.children);
     let mut attributes = node.attributes.clone();
     attributes.extend(transient.map(|pair| (pair.text("name").to_owned(), pair.text("value").to_owned())));
     // Newer Pacemaker versions write a timestamp instead of a boolean.
@@ -73,15 +76,15 @@ fn old_node(node: &Node, state: &Element) -> OldNode {
     let has = |name: &str| attributes.get(name).is_some_and(|value| is_set(value));
     let standing = match () {
         // Resources keep running on a node in maintenance mode, even if Pacemaker has stopped there.
-        () if has("maintenance") => Standing::Paused,
+        () if has("maintenance") => NodeAvailability::Paused,
         () if !is_set(state.text("in_ccm"))
             || !is_set(state.text("crmd"))
             || state.text("join") != "member" =>
         {
-            Standing::Down
+            NodeAvailability::Down
         }
-        () if has("standby") || has("shutdown") => Standing::Draining,
-        () => Standing::Up,
+        () if has("standby") || has("shutdown") => NodeAvailability::Draining,
+        () => NodeAvailability::Up,
     };
     let mut old = OldNode {
         old_name: node.old_name.clone(),
@@ -96,7 +99,11 @@ fn old_node(node: &Node, state: &Element) -> OldNode {
             *old.failures.entry(id.to_owned()).or_default() += parse_score(value).unwrap_or(0);
         }
     }
-    for resource in state.below("lrm").flat_map(|all| &all.children).filter(|_| standing != Standing::Down) {
+    for resource in state
+        .grandchildren("lrm")
+        .flat_map(|all| &all.children)
+        .filter(|_| standing != NodeAvailability::Down)
+    {
         replay_history(&mut old, resource);
     }
     old

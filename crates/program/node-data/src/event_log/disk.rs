@@ -1,6 +1,6 @@
 //! The database file of the event log.
 
-use crate::auxiliary_database::{self, SetAside};
+use crate::auxiliary_database::{self, DamagedFile};
 use events::Draft;
 use model::stored::EventRecord;
 use model::{NodeName, Timestamp};
@@ -9,14 +9,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 const EVENTS: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("events");
-const TOLD: TableDefinition<'_, &str, u64> = TableDefinition::new("told");
-const TOLD_REVISION: &str = "revision";
+const LAST_RECORDED: TableDefinition<'_, &str, u64> = TableDefinition::new("told");
+const REVISION_KEY: &str = "revision";
 
 /// The size of the page cache. Events are written once and rarely read.
 const CACHE_BYTES: usize = 256 << 10;
 
 /// An event that has not been written yet.
-pub(super) struct Waiting {
+pub(super) struct PendingEvent {
     pub(super) draft: Draft,
     pub(super) time: Timestamp,
 }
@@ -29,18 +29,19 @@ pub(super) struct Disk {
 fn open_file(path: &Path) -> Result<Database, redb::Error> {
     auxiliary_database::open(path, CACHE_BYTES, |transaction| {
         transaction.open_table(EVENTS)?.last()?;
-        transaction.open_table(TOLD)?;
+        transaction.open_table(LAST_RECORDED)?;
         Ok(())
     })
 }
 
 /// Opens the log. Also returns events that report a damaged file or an unclean shutdown.
 pub(super) fn open(path: &Path) -> Result<(Disk, Vec<Draft>), redb::Error> {
-    let (database, damage) = auxiliary_database::open_or_begin(path, open_file)?;
-    let event = |SetAside { path, aside, problem }| events::EventLogDamaged { path, aside, problem }.into();
+    let (database, damage) = auxiliary_database::open_or_recreate(path, open_file)?;
+    let event =
+        |DamagedFile { path, aside, problem }| events::EventLogDamaged { path, aside, problem }.into();
     let mut opening_events: Vec<Draft> = damage.into_iter().map(event).collect();
     let database = Arc::new(database);
-    if let Some(last) = last(&database)?
+    if let Some(last) = last_event(&database)?
         && last.name != events::DaemonStopped::ENTRY.name
     {
         opening_events.push(events::UncleanStop { last_seq: last.seq }.into());
@@ -48,7 +49,7 @@ pub(super) fn open(path: &Path) -> Result<(Disk, Vec<Draft>), redb::Error> {
     Ok((Disk { path: path.to_owned(), database: Some(database) }, opening_events))
 }
 
-fn last(database: &Database) -> Result<Option<EventRecord>, redb::Error> {
+fn last_event(database: &Database) -> Result<Option<EventRecord>, redb::Error> {
     let events = database.begin_read()?.open_table(EVENTS)?;
     Ok(events.last()?.and_then(|(_, bytes)| serde_json::from_slice(bytes.value()).ok()))
 }
@@ -75,7 +76,7 @@ impl Disk {
     pub(super) fn append(
         &mut self,
         node: &NodeName,
-        waiting: &[Waiting],
+        waiting: &[PendingEvent],
     ) -> Result<Vec<EventRecord>, redb::Error> {
         let Some(database) = &self.database else {
             return Err(redb::Error::PreviousIo);
@@ -85,8 +86,8 @@ impl Disk {
         transaction.set_durability(Durability::Immediate)?;
         {
             let mut events = transaction.open_table(EVENTS)?;
-            let mut last_recorded = transaction.open_table(TOLD)?;
-            let mut revision = last_recorded.get(TOLD_REVISION)?.map_or(0, |value| value.value());
+            let mut last_recorded = transaction.open_table(LAST_RECORDED)?;
+            let mut revision = last_recorded.get(REVISION_KEY)?.map_or(0, |value| value.value());
             let before = revision;
             let mut seq = events.last()?.map_or(0, |(seq, _)| seq.value());
             for event in waiting {
@@ -102,8 +103,8 @@ impl Disk {
                 events.insert(seq, bytes.as_slice())?;
                 records.push(record);
             }
-            last_recorded.insert(TOLD_REVISION, revision)?;
-            let keep_from = seq.saturating_sub(super::MOST_KEPT) + 1;
+            last_recorded.insert(REVISION_KEY, revision)?;
+            let keep_from = seq.saturating_sub(super::RETAINED_EVENTS_MAX) + 1;
             let surplus: Vec<u64> = events
                 .range(..keep_from)?
                 .map(|entry| entry.map(|(seq, _)| seq.value()))

@@ -15,7 +15,7 @@ const SOCKET: &str = "/run/systemd/journal/socket";
 pub(super) fn send(event: &EventRecord) {
     let sent = UnixDatagram::unbound().and_then(|socket| {
         socket.set_nonblocking(true)?;
-        socket.send_to(&datagram(event), SOCKET)
+        socket.send_to(&encode_datagram(event), SOCKET)
     });
     if sent.is_err() {
         tracing::info!(target: "event", "{} {} {}", event.id, event.level, event.text);
@@ -31,7 +31,7 @@ fn priority(level: &str) -> u8 {
     }
 }
 
-fn datagram(event: &EventRecord) -> Vec<u8> {
+fn encode_datagram(event: &EventRecord) -> Vec<u8> {
     let mut out = Vec::new();
     let mut put = |name: &str, value: &str| {
         // A value that contains a line feed is length-prefixed. Only malicious field values contain one.
@@ -72,21 +72,21 @@ mod tests {
     use model::{NodeName, Timestamp};
 
     #[test]
-    fn the_journal_gets_the_message_and_every_field() {
+    fn datagram_contains_message_and_all_fields() {
         let draft: events::Draft = events::UncleanStop { last_seq: 7 }.into();
         let record = draft.into_record(8, NodeName::new("n1").unwrap(), Timestamp::from_unix_ms(1));
-        let text = String::from_utf8(datagram(&record)).unwrap();
+        let text = String::from_utf8(encode_datagram(&record)).unwrap();
         for line in ["PRIORITY=4", "STEADFAST_EVENT=20002", "STEADFAST_SEQ=8", "STEADFAST_FIELD_LAST_SEQ=7"] {
             assert!(text.lines().any(|l| l == line), "{line} in {text}");
         }
     }
 
     #[test]
-    fn a_line_feed_in_a_value_cannot_forge_a_field() {
+    fn line_feed_in_value_cannot_forge_field() {
         let draft: events::Draft = events::UncleanStop { last_seq: 7 }.into();
         let mut record = draft.into_record(8, NodeName::new("n1").unwrap(), Timestamp::from_unix_ms(1));
         record.fields.insert("x".to_owned(), Value::String("a\nPRIORITY=0".to_owned()));
-        let bytes = datagram(&record);
+        let bytes = encode_datagram(&record);
         let length = 12_u64.to_le_bytes();
         assert!(bytes.windows(8).any(|window| window == length), "sent with its length");
     }

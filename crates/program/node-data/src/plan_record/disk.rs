@@ -9,9 +9,9 @@
 //! | `kept` | `bytes` | the total size of the values, in bytes |
 
 use super::{Bounds, MadePlan};
-use crate::auxiliary_database::{self, SetAside};
+use crate::auxiliary_database::{self, DamagedFile};
 use crate::spec_without_live_migration;
-use api::{PlanInputs, PlanMade};
+use api::{PlanInputs, PlanSummary};
 use model::NodeName;
 use model::desired::ClusterSpec;
 use planner::View;
@@ -22,12 +22,12 @@ use serde::{Deserialize, Serialize};
 use std::path::Path;
 use std::sync::Arc;
 
-const MADE: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("made");
+const SUMMARIES: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("made");
 const INPUTS: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("inputs");
-const ASKED: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("asked");
-const ASKED_LAST: TableDefinition<'_, &str, u64> = TableDefinition::new("asked_last");
-const KEPT: TableDefinition<'_, &str, u64> = TableDefinition::new("kept");
-const KEPT_BYTES: &str = "bytes";
+const SPECS: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("asked");
+const SPEC_LAST_USE: TableDefinition<'_, &str, u64> = TableDefinition::new("asked_last");
+const USAGE: TableDefinition<'_, &str, u64> = TableDefinition::new("kept");
+const USAGE_BYTES_KEY: &str = "bytes";
 
 /// The size of the page cache. Plans are written once and rarely read.
 const CACHE_BYTES: usize = 256 << 10;
@@ -38,9 +38,9 @@ const UNPACKED_BYTES_MAX: usize = 256 << 20;
 
 /// A value of the table `made`.
 #[derive(Debug, Serialize, Deserialize)]
-struct Line {
+struct IndexEntry {
     #[serde(flatten)]
-    made: PlanMade,
+    made: PlanSummary,
     asked: String,
 }
 
@@ -53,21 +53,21 @@ struct Inputs {
 
 /// A serialized and compressed plan.
 pub(super) struct Packed {
-    made: PlanMade,
+    made: PlanSummary,
     inputs: Vec<u8>,
     hash: String,
-    asked: Vec<u8>,
+    spec: Vec<u8>,
 }
 
 /// Serializes and compresses a plan for storage.
 pub(super) fn pack(node: &NodeName, made: &MadePlan) -> Result<Packed, serde_json::Error> {
     let inputs = Inputs {
         view: made.view.clone(),
-        steps: made.plan.steps.iter().map(planner::Step::in_short).collect(),
+        steps: made.plan.steps.iter().map(planner::Step::summary).collect(),
     };
     let asked = serde_json::to_vec(spec_without_live_migration(&made.state.spec).as_ref())?;
     Ok(Packed {
-        made: PlanMade {
+        made: PlanSummary {
             seq: 0,
             node: node.to_string(),
             time: made.time.to_string(),
@@ -75,19 +75,19 @@ pub(super) fn pack(node: &NodeName, made: &MadePlan) -> Result<Packed, serde_jso
             revision: made.revision.0,
             version: made.version.to_string(),
             steps: made.plan.steps.len() as u64,
-            groups: made.groups(),
+            groups: made.affected_groups(),
         },
-        inputs: squeeze(&serde_json::to_vec(&inputs)?),
+        inputs: compress(&serde_json::to_vec(&inputs)?),
         hash: blake3::hash(&asked).to_hex().to_string(),
-        asked: squeeze(&asked),
+        spec: compress(&asked),
     })
 }
 
-fn squeeze(bytes: &[u8]) -> Vec<u8> {
+fn compress(bytes: &[u8]) -> Vec<u8> {
     lz4_flex::block::compress_prepend_size(bytes)
 }
 
-fn unsqueeze<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> Result<T, redb::Error> {
+fn decompress_json<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> Result<T, redb::Error> {
     let damaged = |why: String| redb::Error::Corrupted(why);
     let (length, packed) =
         lz4_flex::block::uncompressed_size(bytes).map_err(|error| damaged(error.to_string()))?;
@@ -108,18 +108,18 @@ pub(super) struct Reader(Arc<Database>);
 
 fn open_file(path: &Path) -> Result<Database, redb::Error> {
     auxiliary_database::open(path, CACHE_BYTES, |transaction| {
-        transaction.open_table(MADE)?.last()?;
+        transaction.open_table(SUMMARIES)?.last()?;
         transaction.open_table(INPUTS)?;
-        transaction.open_table(ASKED)?;
-        transaction.open_table(ASKED_LAST)?;
-        transaction.open_table(KEPT)?;
+        transaction.open_table(SPECS)?;
+        transaction.open_table(SPEC_LAST_USE)?;
+        transaction.open_table(USAGE)?;
         Ok(())
     })
 }
 
 /// Opens the record. A damaged file is renamed and replaced.
-pub(super) fn open(path: &Path, bounds: Bounds) -> Result<(Disk, Option<SetAside>), redb::Error> {
-    let (database, damage) = auxiliary_database::open_or_begin(path, open_file)?;
+pub(super) fn open(path: &Path, bounds: Bounds) -> Result<(Disk, Option<DamagedFile>), redb::Error> {
+    let (database, damage) = auxiliary_database::open_or_recreate(path, open_file)?;
     Ok((Disk { database: Arc::new(database), bounds }, damage))
 }
 
@@ -138,7 +138,7 @@ impl Disk {
         for packed in plans {
             insert(&transaction, packed.map_err(|error| redb::Error::Corrupted(error.to_string()))?)?;
         }
-        while is_over(&transaction, self.bounds)? {
+        while exceeds_bounds(&transaction, self.bounds)? {
             remove_oldest(&transaction)?;
         }
         transaction.commit()?;
@@ -147,64 +147,64 @@ impl Disk {
 }
 
 fn insert(transaction: &WriteTransaction, packed: Packed) -> Result<(), redb::Error> {
-    let Packed { mut made, inputs, hash, asked } = packed;
-    let mut lines = transaction.open_table(MADE)?;
+    let Packed { mut made, inputs, hash, spec: asked } = packed;
+    let mut lines = transaction.open_table(SUMMARIES)?;
     let seq = lines.last()?.map_or(0, |(seq, _)| seq.value()) + 1;
     made.seq = seq;
-    let line = Line { made, asked: hash.clone() };
+    let line = IndexEntry { made, asked: hash.clone() };
     let line = serde_json::to_vec(&line).map_err(|error| redb::Error::Corrupted(error.to_string()))?;
     let mut added = line.len() + inputs.len();
     lines.insert(seq, line.as_slice())?;
     transaction.open_table(INPUTS)?.insert(seq, inputs.as_slice())?;
-    if transaction.open_table(ASKED_LAST)?.insert(hash.as_str(), seq)?.is_none() {
+    if transaction.open_table(SPEC_LAST_USE)?.insert(hash.as_str(), seq)?.is_none() {
         added += asked.len();
-        transaction.open_table(ASKED)?.insert(hash.as_str(), asked.as_slice())?;
+        transaction.open_table(SPECS)?.insert(hash.as_str(), asked.as_slice())?;
     }
-    count(transaction, |bytes| bytes.saturating_add(added as u64))
+    update_usage(transaction, |bytes| bytes.saturating_add(added as u64))
 }
 
-fn count(transaction: &WriteTransaction, change: impl Fn(u64) -> u64) -> Result<(), redb::Error> {
-    let mut kept = transaction.open_table(KEPT)?;
-    let bytes = kept.get(KEPT_BYTES)?.map_or(0, |value| value.value());
-    kept.insert(KEPT_BYTES, change(bytes))?;
+fn update_usage(transaction: &WriteTransaction, change: impl Fn(u64) -> u64) -> Result<(), redb::Error> {
+    let mut kept = transaction.open_table(USAGE)?;
+    let bytes = kept.get(USAGE_BYTES_KEY)?.map_or(0, |value| value.value());
+    kept.insert(USAGE_BYTES_KEY, change(bytes))?;
     Ok(())
 }
 
 /// Whether the record exceeds its limits. The latest plan is always retained.
-fn is_over(transaction: &WriteTransaction, bounds: Bounds) -> Result<bool, redb::Error> {
-    let lines = transaction.open_table(MADE)?;
+fn exceeds_bounds(transaction: &WriteTransaction, bounds: Bounds) -> Result<bool, redb::Error> {
+    let lines = transaction.open_table(SUMMARIES)?;
     let first = lines.first()?.map_or(0, |(seq, _)| seq.value());
     let last = lines.last()?.map_or(0, |(seq, _)| seq.value());
-    let bytes = transaction.open_table(KEPT)?.get(KEPT_BYTES)?.map_or(0, |value| value.value());
+    let bytes = transaction.open_table(USAGE)?.get(USAGE_BYTES_KEY)?.map_or(0, |value| value.value());
     Ok(first < last && (last - first >= bounds.plans || bytes > bounds.bytes))
 }
 
 fn remove_oldest(transaction: &WriteTransaction) -> Result<(), redb::Error> {
-    let mut lines = transaction.open_table(MADE)?;
+    let mut lines = transaction.open_table(SUMMARIES)?;
     let Some((seq, line)) = lines.pop_first()?.map(|(seq, line)| (seq.value(), line.value().to_vec())) else {
         return Ok(());
     };
     let mut removed = line.len();
     removed += transaction.open_table(INPUTS)?.remove(seq)?.map_or(0, |inputs| inputs.value().len());
-    if let Ok(Line { asked, .. }) = serde_json::from_slice::<Line>(&line) {
-        let mut last = transaction.open_table(ASKED_LAST)?;
+    if let Ok(IndexEntry { asked, .. }) = serde_json::from_slice::<IndexEntry>(&line) {
+        let mut last = transaction.open_table(SPEC_LAST_USE)?;
         let is_last = last.get(asked.as_str())?.is_some_and(|last| last.value() == seq);
         if is_last {
             last.remove(asked.as_str())?;
-            let mut all = transaction.open_table(ASKED)?;
+            let mut all = transaction.open_table(SPECS)?;
             removed += all.remove(asked.as_str())?.map_or(0, |asked| asked.value().len());
         }
     }
-    count(transaction, |bytes| bytes.saturating_sub(removed as u64))
+    update_usage(transaction, |bytes| bytes.saturating_sub(removed as u64))
 }
 
 impl Reader {
     /// The latest plans, oldest first.
-    pub(super) fn latest(&self, limit: usize) -> Result<Vec<PlanMade>, redb::Error> {
-        let lines = self.0.begin_read()?.open_table(MADE)?;
+    pub(super) fn latest(&self, limit: usize) -> Result<Vec<PlanSummary>, redb::Error> {
+        let lines = self.0.begin_read()?.open_table(SUMMARIES)?;
         let mut found = Vec::new();
         for entry in lines.iter()?.rev().take(limit) {
-            if let Ok(line) = serde_json::from_slice::<Line>(entry?.1.value()) {
+            if let Ok(line) = serde_json::from_slice::<IndexEntry>(entry?.1.value()) {
                 found.push(line.made);
             }
         }
@@ -215,14 +215,15 @@ impl Reader {
     /// Returns the inputs of the plan with this sequence number.
     pub(super) fn inputs(&self, seq: u64) -> Result<Option<PlanInputs>, redb::Error> {
         let transaction = self.0.begin_read()?;
-        let Some(line) = transaction.open_table(MADE)?.get(seq)? else { return Ok(None) };
-        let line: Line = serde_json::from_slice(line.value())
+        let Some(line) = transaction.open_table(SUMMARIES)?.get(seq)? else { return Ok(None) };
+        let line: IndexEntry = serde_json::from_slice(line.value())
             .map_err(|error| redb::Error::Corrupted(format!("plan {seq}: {error}")))?;
         let missing = || redb::Error::Corrupted(format!("a part of plan {seq} is missing"));
         let inputs = transaction.open_table(INPUTS)?;
-        let Inputs { view, steps } = unsqueeze(inputs.get(seq)?.ok_or_else(missing)?.value())?;
-        let asked = transaction.open_table(ASKED)?;
-        let spec: ClusterSpec = unsqueeze(asked.get(line.asked.as_str())?.ok_or_else(missing)?.value())?;
+        let Inputs { view, steps } = decompress_json(inputs.get(seq)?.ok_or_else(missing)?.value())?;
+        let asked = transaction.open_table(SPECS)?;
+        let spec: ClusterSpec =
+            decompress_json(asked.get(line.asked.as_str())?.ok_or_else(missing)?.value())?;
         let (node, revision) = (line.made.node.clone(), line.made.revision);
         Ok(Some(PlanInputs {
             made: Some(line.made),

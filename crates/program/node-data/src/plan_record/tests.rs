@@ -12,10 +12,10 @@ fn group(name: &str) -> GroupSpec {
 }
 
 /// A plan of a cluster with these groups.
-fn made(cause: &str, groups: &[&str]) -> MadePlan {
+fn sample_plan(cause: &str, groups: &[&str]) -> MadePlan {
     let spec =
         ClusterSpec { groups: groups.iter().map(|name| group(name)).collect(), ..ClusterSpec::default() };
-    let n1 = planner::NodeView::new(NodeName::new("n1").unwrap(), planner::Standing::Up);
+    let n1 = planner::NodeView::new(NodeName::new("n1").unwrap(), planner::NodeAvailability::Up);
     let view = View { nodes: vec![n1], ..View::default() };
     let plan = planner::plan(&spec, &view);
     MadePlan {
@@ -29,12 +29,12 @@ fn made(cause: &str, groups: &[&str]) -> MadePlan {
     }
 }
 
-struct Room {
+struct Fixture {
     dir: tempfile::TempDir,
     log: EventLog,
 }
 
-impl Room {
+impl Fixture {
     fn new() -> Self {
         let dir = tempfile::tempdir().unwrap();
         let log = EventLog::open(&dir.path().join("events.redb"), NodeName::new("n1").unwrap()).unwrap();
@@ -48,10 +48,10 @@ impl Room {
 }
 
 #[tokio::test]
-async fn a_recorded_plan_is_made_again_from_what_it_was_made_of() {
-    let fixture = Room::new();
+async fn recorded_plan_is_reproducible_from_inputs() {
+    let fixture = Fixture::new();
     let record = fixture.open(Bounds::default());
-    let entry = made("n2 is down", &["web", "db"]);
+    let entry = sample_plan("n2 is down", &["web", "db"]);
     let (plan, view, spec) = (entry.plan.clone(), entry.view.clone(), entry.state.spec.clone());
     record.add(entry);
     record.flush();
@@ -59,7 +59,7 @@ async fn a_recorded_plan_is_made_again_from_what_it_was_made_of() {
     assert_eq!((&kept.view, &kept.spec), (&view, &*spec));
     let again = planner::plan(&kept.spec, &kept.view);
     assert_eq!(again, plan);
-    assert_eq!(again.steps.iter().map(planner::Step::in_short).collect::<Vec<_>>(), kept.steps);
+    assert_eq!(again.steps.iter().map(planner::Step::summary).collect::<Vec<_>>(), kept.steps);
     let line = kept.made.unwrap();
     assert_eq!((line.seq, line.cause.as_str(), line.revision), (1, "n2 is down", 7));
     assert_eq!(line.groups, ["db", "web"]);
@@ -67,10 +67,10 @@ async fn a_recorded_plan_is_made_again_from_what_it_was_made_of() {
 }
 
 #[tokio::test]
-async fn a_recorded_plan_is_made_of_what_this_version_carries_out() {
-    let fixture = Room::new();
+async fn recorded_spec_omits_live_migration() {
+    let fixture = Fixture::new();
     let record = fixture.open(Bounds::default());
-    let mut entry = made("n2 is down", &["vm"]);
+    let mut entry = sample_plan("n2 is down", &["vm"]);
     let mut state = ClusterState::clone(&entry.state);
     let guest = r#"{"name": "guest", "type": "dummy", "exclusive": "none"}"#;
     std::sync::Arc::make_mut(&mut state.spec).groups[0].resources.push(serde_json::from_str(guest).unwrap());
@@ -83,11 +83,11 @@ async fn a_recorded_plan_is_made_of_what_this_version_carries_out() {
 }
 
 #[tokio::test]
-async fn the_oldest_go_first_and_what_was_asked_for_stays_as_long_as_a_plan_needs_it() {
-    let fixture = Room::new();
+async fn oldest_plans_are_removed_and_referenced_specs_retained() {
+    let fixture = Fixture::new();
     let record = fixture.open(SMALL);
     for (round, groups) in [["a"], ["b"], ["a"], ["b"], ["b"], ["b"]].iter().enumerate() {
-        record.add(made(&format!("round {round}"), groups));
+        record.add(sample_plan(&format!("round {round}"), groups));
         record.flush();
     }
     let seqs: Vec<u64> = record.latest(100).unwrap().iter().map(|line| line.seq).collect();
@@ -95,17 +95,17 @@ async fn the_oldest_go_first_and_what_was_asked_for_stays_as_long_as_a_plan_need
     assert_eq!(record.latest(1).unwrap()[0].seq, 6);
     assert_eq!(record.inputs(1).unwrap(), None);
     assert_eq!(record.inputs(4).unwrap().unwrap().spec.groups[0].name.as_str(), "b");
-    record.add(made("again", &["a"]));
+    record.add(sample_plan("again", &["a"]));
     record.flush();
     assert_eq!(record.inputs(7).unwrap().unwrap().spec.groups[0].name.as_str(), "a");
 }
 
 #[tokio::test]
-async fn bytes_are_bounded_too_but_the_last_plan_is_kept() {
-    let fixture = Room::new();
+async fn size_limit_retains_latest_plan() {
+    let fixture = Fixture::new();
     let record = fixture.open(Bounds { plans: 100, bytes: 1 });
     for _ in 0..3 {
-        record.add(made("c", &["a", "b"]));
+        record.add(sample_plan("c", &["a", "b"]));
         record.flush();
     }
     let seqs: Vec<u64> = record.latest(100).unwrap().iter().map(|line| line.seq).collect();
@@ -113,32 +113,32 @@ async fn bytes_are_bounded_too_but_the_last_plan_is_kept() {
 }
 
 #[tokio::test]
-async fn numbers_go_on_after_a_restart() {
-    let fixture = Room::new();
+async fn sequence_numbers_continue_after_restart() {
+    let fixture = Fixture::new();
     let record = fixture.open(SMALL);
-    record.add(made("c", &["a"]));
+    record.add(sample_plan("c", &["a"]));
     record.flush();
     *record.disk.lock().unwrap() = Err("closed".to_owned());
     assert!(record.latest(1).unwrap_err().contains("closed"));
     drop(record);
     let record = fixture.open(SMALL);
-    record.add(made("c", &["a"]));
+    record.add(sample_plan("c", &["a"]));
     record.flush();
     assert_eq!(record.latest(1).unwrap()[0].seq, 2);
 }
 
 #[tokio::test]
-async fn a_damaged_record_is_set_aside_and_what_cannot_be_written_is_told_once() {
-    let fixture = Room::new();
+async fn damaged_record_is_renamed_and_write_failure_reported_once() {
+    let fixture = Fixture::new();
     let path = fixture.dir.path().join("plans.redb");
     std::fs::write(&path, vec![7; 10_000]).unwrap();
     let record = fixture.open(SMALL);
-    record.add(made("c", &["a"]));
+    record.add(sample_plan("c", &["a"]));
     record.flush();
     assert_eq!(record.latest(9).unwrap().len(), 1);
     *record.disk.lock().unwrap() = Err("the disk is gone".to_owned());
     for _ in 0..3 {
-        record.add(made("c", &["a"]));
+        record.add(sample_plan("c", &["a"]));
         record.flush();
     }
     fixture.log.flush().await;

@@ -6,7 +6,7 @@
 
 use crate::node::Node;
 use crate::problems::internal;
-use crate::rate::PerSource;
+use crate::rate_limit::SourceRateLimiter;
 use api::{Problem, ProblemKind};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -16,9 +16,9 @@ use model::stored::{
 };
 use model::{Endpoint, RequestId, Timestamp};
 use node_data::clock;
-use peer_network::book::members_of;
-use peer_network::links::same_network;
-use peer_network::tls::authority::{Pair, Request};
+use peer_network::links::source_address_for;
+use peer_network::member_directory::members_of;
+use peer_network::tls::authority::{CertificateAndKey, SigningRequest};
 use peer_network::tls::verify::{self, Pin};
 use peer_network::tls::{self, authority, connect, secret_hash};
 use std::net::{IpAddr, SocketAddr};
@@ -26,13 +26,13 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 /// The timeout for connecting back to one address of the joining node.
-const REACH: Duration = Duration::from_secs(2);
+const CALLBACK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long to wait for an unknown token, which may just have been created on another member.
-const LAG: Duration = Duration::from_secs(1);
+const TOKEN_REPLICATION_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The maximum number of addresses in a request; the node configuration has the same limit.
-const MOST_ENDPOINTS: usize = 8;
+const ENDPOINTS_MAX: usize = 8;
 
 /// Admits a node or a witness to the cluster.
 ///
@@ -40,27 +40,27 @@ const MOST_ENDPOINTS: usize = 8;
 /// Fails if the request is rejected. Invalid tokens, requests and addresses are also logged as events.
 pub async fn admit(node: &Arc<Node>, from: SocketAddr, request: JoinRequest) -> Result<JoinAnswer, Problem> {
     let hash = secret_hash(&URL_SAFE_NO_PAD.decode(request.secret.expose_secret()).unwrap_or_default());
-    known_token(node, from, &request, &hash).await?;
-    let csr = Request::parse(&request.certificate_request)
-        .map_err(|error| malformed(node, from, &error.to_string()))?;
-    if request.endpoints.is_empty() || request.endpoints.len() > MOST_ENDPOINTS {
-        return Err(malformed(node, from, "the address list is empty or too long"));
+    require_valid_token(node, from, &request, &hash).await?;
+    let csr = SigningRequest::parse(&request.certificate_request)
+        .map_err(|error| reject_malformed(node, from, &error.to_string()))?;
+    if request.endpoints.is_empty() || request.endpoints.len() > ENDPOINTS_MAX {
+        return Err(reject_malformed(node, from, "the address list is empty or too long"));
     }
-    let warnings = reach(node, from, &request, &csr).await?;
+    let warnings = check_reachability(node, from, &request, &csr).await?;
     let state = node.state();
     let Some(cluster) = &state.cluster else {
-        return Err(Problem::new(ProblemKind::NoCluster, crate::status::why_not(node).0));
+        return Err(Problem::new(ProblemKind::NoCluster, crate::status::unavailable_reason(node).0));
     };
-    if request.witness && !state.speaks(2) {
+    if request.witness && !state.supports_protocol(2) {
         let text = "a witness cannot join until all nodes of the cluster are upgraded";
         return Err(Problem::new(ProblemKind::Conflict, text).next("on a member: steadfast cluster upgrade"));
     }
-    let ca = Pair { certificate: cluster.ca_certificate.clone(), key: cluster.ca_key.clone() };
+    let ca = CertificateAndKey { certificate: cluster.ca_certificate.clone(), key: cluster.ca_key.clone() };
     let tls_error = |error: tls::TlsError| internal("cannot issue a certificate", &error);
     let certificate = authority::issue_node(&ca, &request.node, &csr, request.witness.then_some(cluster.id))
         .map_err(tls_error)?;
-    let fingerprint = tls::fingerprint(&tls::certificate(&certificate).map_err(tls_error)?);
-    let command = admission(&request, hash, fingerprint);
+    let fingerprint = tls::fingerprint(&tls::parse_certificate(&certificate).map_err(tls_error)?);
+    let command = admit_command(&request, hash, fingerprint);
     let proposal = Proposal {
         request: RequestId(clock::random()),
         at: clock::wall(),
@@ -78,13 +78,13 @@ pub async fn admit(node: &Arc<Node>, from: SocketAddr, request: JoinRequest) -> 
             members: members_of(&state),
             warnings,
         }),
-        Outcome::Refused(rejection) => Err(refused(node, from, &request, &rejection)),
+        Outcome::Refused(rejection) => Err(reject_join(node, from, &request, &rejection)),
         other => Err(internal("the admission had an unexpected outcome", &other)),
     }
 }
 
 /// The command that admits a node or a witness.
-fn admission(request: &JoinRequest, secret_hash: String, certificate: String) -> Command {
+fn admit_command(request: &JoinRequest, secret_hash: String, certificate: String) -> Command {
     let new = NewNode {
         name: request.node.clone(),
         endpoints: request.endpoints.clone(),
@@ -100,20 +100,20 @@ fn admission(request: &JoinRequest, secret_hash: String, certificate: String) ->
 }
 
 /// Validates the token. Must run before any other work is done for the unauthenticated client.
-async fn known_token(
+async fn require_valid_token(
     node: &Node,
     from: SocketAddr,
     request: &JoinRequest,
     hash: &str,
 ) -> Result<(), Problem> {
-    let deadline = tokio::time::Instant::now() + LAG;
+    let deadline = tokio::time::Instant::now() + TOKEN_REPLICATION_TIMEOUT;
     loop {
         match check_token(&node.state(), request, hash, clock::wall()) {
             Ok(()) => return Ok(()),
             Err(Rejection::UnknownToken) if tokio::time::Instant::now() < deadline => {
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
-            Err(rejection) => return Err(refused(node, from, request, &rejection)),
+            Err(rejection) => return Err(reject_join(node, from, request, &rejection)),
         }
     }
 }
@@ -138,11 +138,11 @@ fn check_token(
 
 /// Connects back to each address of the joining node, which must prove that it has the key of its certificate request.
 /// At least one address must respond; the others are returned as warnings.
-async fn reach(
+async fn check_reachability(
     node: &Node,
     from: SocketAddr,
     request: &JoinRequest,
-    csr: &Request,
+    csr: &SigningRequest,
 ) -> Result<Vec<String>, Problem> {
     let own: Vec<IpAddr> = node.config.endpoints.iter().map(|endpoint| endpoint.0.ip()).collect();
     let attempts = request.endpoints.iter().map(|endpoint| call_back(&own, *endpoint, csr.public_key()));
@@ -153,27 +153,36 @@ async fn reach(
         return Ok(failures.iter().map(warn).collect());
     }
     let tried = failures.join("; ");
-    raise(node, from, events::JoinUnreachable { node: request.node.clone(), tried: tried.clone() });
+    raise_rate_limited(
+        node,
+        from,
+        events::JoinUnreachable { node: request.node.clone(), tried: tried.clone() },
+    );
     let text = format!("the cluster cannot reach {} at {tried}", request.node);
-    Err(Problem::new(ProblemKind::Conflict, text)
-        .next("check `listen` and `networks` in this node's steadfast.toml, and open the port for TCP and UDP"))
+    Err(Problem::new(ProblemKind::Conflict, text).next(
+        "check `listen` and `networks` in this node's steadfast.toml, and open the port for TCP and UDP",
+    ))
 }
 
 async fn call_back(own: &[IpAddr], endpoint: Endpoint, public_key: Vec<u8>) -> Result<(), String> {
-    let client = connect::pinned(Pin::PublicKey(public_key)).map_err(|error| error.to_string())?;
-    let from = same_network(own, endpoint.0.ip());
-    connect::open(client, endpoint, tls::SERVER_NAME, from, REACH)
+    let client = connect::pinned_config(Pin::PublicKey(public_key)).map_err(|error| error.to_string())?;
+    let from = source_address_for(own, endpoint.0.ip());
+    connect::open(client, endpoint, tls::SERVER_NAME, from, CALLBACK_TIMEOUT)
         .await
         .map(drop)
-        .map_err(|error| format!("{endpoint} ({})", verify::in_words(&error)))
+        .map_err(|error| format!("{endpoint} ({})", verify::describe_error(&error)))
 }
 
-fn malformed(node: &Node, from: SocketAddr, problem: &str) -> Problem {
-    raise(node, from, events::JoinMalformed { from: from.to_string(), problem: problem.to_owned() });
+fn reject_malformed(node: &Node, from: SocketAddr, problem: &str) -> Problem {
+    raise_rate_limited(
+        node,
+        from,
+        events::JoinMalformed { from: from.to_string(), problem: problem.to_owned() },
+    );
     Problem::new(ProblemKind::BadRequest, format!("invalid join request: {problem}"))
 }
 
-fn refused(node: &Node, from: SocketAddr, request: &JoinRequest, rejection: &Rejection) -> Problem {
+fn reject_join(node: &Node, from: SocketAddr, request: &JoinRequest, rejection: &Rejection) -> Problem {
     let (name, token) = (request.node.clone(), request.token);
     let event: Option<Draft> = match rejection.clone() {
         Rejection::UnknownToken => Some(events::JoinTokenUnknown { node: name, token }.into()),
@@ -192,24 +201,24 @@ fn refused(node: &Node, from: SocketAddr, request: &JoinRequest, rejection: &Rej
                 node: name,
                 software: request.software.clone(),
                 theirs: theirs.to_string(),
-                ours: node.state().spoken().to_string(),
+                ours: node.state().advertised_protocol().to_string(),
             }
             .into(),
         ),
         _ => None,
     };
     if let Some(event) = event {
-        raise(node, from, event);
+        raise_rate_limited(node, from, event);
     }
     crate::problems::rejected(rejection)
 }
 
 /// Logs an event at most once a minute per source and event ID, because unauthenticated clients can cause a flood.
-fn raise(node: &Node, from: SocketAddr, event: impl Into<Draft>) {
-    static TOLD: LazyLock<std::sync::Mutex<std::collections::BTreeMap<u32, PerSource>>> =
+fn raise_rate_limited(node: &Node, from: SocketAddr, event: impl Into<Draft>) {
+    static LIMITERS: LazyLock<std::sync::Mutex<std::collections::BTreeMap<u32, SourceRateLimiter>>> =
         LazyLock::new(std::sync::Mutex::default);
     let event = event.into();
-    let mut limiters = TOLD.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+    let mut limiters = LIMITERS.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
     if limiters.entry(event.entry.id).or_default().count(from.ip()).is_some() {
         drop(limiters);
         node.log.raise(event);

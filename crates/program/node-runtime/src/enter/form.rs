@@ -1,9 +1,9 @@
 //! Forming a cluster of one node.
 
-use super::{COMPLETE, enter, may_enter, tokens, wait_until};
+use super::{COMPLETION_TIMEOUT, install_identity, require_no_membership, tokens, wait_until};
 use crate::node::Node;
 use crate::problems::internal;
-use api::{InitAnswer, Problem, ProblemKind};
+use api::{InitResponse, Problem, ProblemKind};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use model::stored::{
@@ -18,26 +18,26 @@ use std::sync::Arc;
 ///
 /// # Errors
 /// Fails if this node is already a member, if its identity cannot be created, or if forming times out.
-pub async fn form(node: &Arc<Node>, actor: Actor, name: ClusterName) -> Result<InitAnswer, Problem> {
-    let _one_at_a_time = node.entering.lock().await;
-    may_enter(node)?;
-    let identity = identity(node, actor.clone(), &name).map_err(|error| {
+pub async fn form(node: &Arc<Node>, actor: Actor, name: ClusterName) -> Result<InitResponse, Problem> {
+    let _one_at_a_time = node.bootstrap_lock.lock().await;
+    require_no_membership(node)?;
+    let identity = create_first_identity(node, actor.clone(), &name).map_err(|error| {
         let problem = error.to_string();
         node.log.raise(events::FormFailed { cluster: name.clone(), problem });
         internal("cannot create the cluster's certificates", &error)
     })?;
-    enter(node, identity).await.inspect_err(|problem| {
+    install_identity(node, identity).await.inspect_err(|problem| {
         node.log.raise(events::FormFailed { cluster: name.clone(), problem: problem.message.clone() });
     })?;
-    let formed = wait_until(|| node.state().cluster.is_some() && node.quorum().has, COMPLETE).await;
+    let formed = wait_until(|| node.state().cluster.is_some() && node.quorum().has, COMPLETION_TIMEOUT).await;
     if !formed {
-        let (text, _) = crate::status::why_not(node);
+        let (text, _) = crate::status::unavailable_reason(node);
         let problem =
             Problem::new(ProblemKind::Unavailable, format!("the cluster is not formed yet: {text}"));
         return Err(problem.next("steadfast status"));
     }
-    let created = tokens::create(node, actor, tokens::Wanted::default()).await?;
-    Ok(InitAnswer {
+    let created = tokens::create(node, actor, tokens::TokenOptions::default()).await?;
+    Ok(InitResponse {
         cluster: name.to_string(),
         node: node.name().to_string(),
         address: created.address,
@@ -46,12 +46,12 @@ pub async fn form(node: &Arc<Node>, actor: Actor, name: ClusterName) -> Result<I
     })
 }
 
-fn identity(node: &Node, actor: Actor, name: &ClusterName) -> Result<Identity, tls::TlsError> {
-    let authority = authority::found(name)?;
-    let key = node.stranger.key.clone();
-    let request = authority::Request::parse(&authority::request(&key, node.name())?)?;
+fn create_first_identity(node: &Node, actor: Actor, name: &ClusterName) -> Result<Identity, tls::TlsError> {
+    let authority = authority::create_ca(name)?;
+    let key = node.join_key.key.clone();
+    let request = authority::SigningRequest::parse(&authority::create_signing_request(&key, node.name())?)?;
     let certificate = authority::issue_node(&authority, node.name(), &request, None)?;
-    let fingerprint = tls::fingerprint(&tls::certificate(&certificate)?);
+    let fingerprint = tls::fingerprint(&tls::parse_certificate(&certificate)?);
     let heartbeat_key = Secret::new(STANDARD.encode(clock::random::<32>()));
     let id = ClusterId(clock::random());
     let first = NodeId(1);

@@ -2,7 +2,7 @@
 
 use crate::node::Node;
 use crate::problems::internal;
-use api::{Problem, ProblemKind, TokenMade, TokenShown};
+use api::{Problem, ProblemKind, TokenInfo, TokenResponse};
 use model::stored::{Actor, Command, JoinToken};
 use model::{NodeName, TokenId};
 use node_data::clock;
@@ -10,25 +10,25 @@ use peer_network::tls::{self, secret_hash};
 use std::time::Duration;
 
 /// The default lifetime of a token, which is long enough to install a node.
-pub const USUAL_LIFE: Duration = Duration::from_secs(3_600);
+pub const DEFAULT_TOKEN_TTL: Duration = Duration::from_secs(3_600);
 
 /// The maximum lifetime, so that a token in a forgotten file eventually expires.
-const LONGEST_LIFE: Duration = Duration::from_secs(7 * 86_400);
+const TOKEN_TTL_MAX: Duration = Duration::from_secs(7 * 86_400);
 
 /// The options of a new token.
 #[derive(Debug, Clone)]
-pub struct Wanted {
+pub struct TokenOptions {
     /// The only node that may use the token. If `None`, the token is bound to the first node that uses it.
     pub node: Option<NodeName>,
     /// The lifetime of the token.
-    pub life: Duration,
+    pub ttl: Duration,
     /// The token admits only a witness.
     pub witness: bool,
 }
 
-impl Default for Wanted {
+impl Default for TokenOptions {
     fn default() -> Self {
-        Self { node: None, life: USUAL_LIFE, witness: false }
+        Self { node: None, ttl: DEFAULT_TOKEN_TTL, witness: false }
     }
 }
 
@@ -36,19 +36,19 @@ impl Default for Wanted {
 ///
 /// # Errors
 /// Fails if the lifetime is out of range, there is no cluster, or the write fails.
-pub async fn create(node: &Node, actor: Actor, options: Wanted) -> Result<TokenMade, Problem> {
-    let Wanted { node: for_node, life: ttl, witness } = options;
-    if ttl < Duration::from_secs(1) || ttl > LONGEST_LIFE {
+pub async fn create(node: &Node, actor: Actor, options: TokenOptions) -> Result<TokenResponse, Problem> {
+    let TokenOptions { node: for_node, ttl, witness } = options;
+    if ttl < Duration::from_secs(1) || ttl > TOKEN_TTL_MAX {
         let text = "the token lifetime must be between 1 second and 7 days";
         return Err(Problem::new(ProblemKind::BadRequest, text).next("steadfast token create --ttl 1h"));
     }
     let state = node.state();
     let Some(cluster) = &state.cluster else {
-        let (text, next) = crate::status::why_not(node);
+        let (text, next) = crate::status::unavailable_reason(node);
         let problem = Problem::new(ProblemKind::NoCluster, text);
         return Err(next.map_or_else(|| problem.clone(), |next| problem.clone().next(next)));
     };
-    let authority = tls::certificate(&cluster.ca_certificate)
+    let authority = tls::parse_certificate(&cluster.ca_certificate)
         .map_err(|error| internal("cannot read the certificate of the cluster CA", &error))?;
     let token = JoinToken {
         id: TokenId(clock::random()),
@@ -65,15 +65,15 @@ pub async fn create(node: &Node, actor: Actor, options: Wanted) -> Result<TokenM
     };
     node.write(actor, command).await?;
     let address = node.config.endpoints.first().map(ToString::to_string).unwrap_or_default();
-    Ok(TokenMade { token: token.to_string(), expires: expires.to_string(), address })
+    Ok(TokenResponse { token: token.to_string(), expires: expires.to_string(), address })
 }
 
 /// Lists the tokens in the cluster database.
 #[must_use]
-pub fn list(node: &Node) -> Vec<TokenShown> {
+pub fn list(node: &Node) -> Vec<TokenInfo> {
     let now = clock::wall();
     let state = node.state();
-    let to_api = |(id, token): (&TokenId, &model::stored::TokenRecord)| TokenShown {
+    let to_api = |(id, token): (&TokenId, &model::stored::TokenRecord)| TokenInfo {
         id: id.to_string(),
         node: token.node.as_ref().map(ToString::to_string),
         state: match &token.used {

@@ -4,7 +4,7 @@
 
 use crate::node::Node;
 use api::{Problem, ProblemKind};
-use membership::force::{self, Refusal, Survivor};
+use membership::force::{self, ForceQuorumError, Survivor};
 use model::{NodeId, NodeName};
 use peer_network::paths;
 use std::time::Duration;
@@ -25,27 +25,28 @@ fn conflict(text: impl Into<String>) -> Problem {
 }
 
 /// The names, separated by commas as in the option `--lost`.
-pub(super) fn names(nodes: &[(NodeId, NodeName)]) -> String {
+pub(super) fn comma_separated(nodes: &[(NodeId, NodeName)]) -> String {
     nodes.iter().map(|(_, name)| name.as_str()).collect::<Vec<_>>().join(",")
 }
 
 impl OtherNodes {
     /// Partitions the other nodes into lost nodes and survivors. `named` must be exactly those that are not up.
-    pub(super) fn divide(
+    pub(super) fn partition(
         others: Vec<(NodeId, NodeName)>,
         is_up: impl Fn(NodeId) -> bool,
         named: &[String],
     ) -> Result<Self, Problem> {
         let (survivors, lost): (Vec<_>, Vec<_>) = others.into_iter().partition(|(id, _)| is_up(*id));
-        let is_among =
-            |nodes: &[(NodeId, NodeName)], name: &str| nodes.iter().any(|(_, member)| member.as_str() == name);
+        let is_among = |nodes: &[(NodeId, NodeName)], name: &str| {
+            nodes.iter().any(|(_, member)| member.as_str() == name)
+        };
         if let Some(up) = named.iter().find(|name| is_among(&survivors, name)) {
             return Err(conflict(format!("node {up} is not lost: it is up")).next("steadfast status"));
         }
         if lost.is_empty() && !survivors.is_empty() {
             return Err(conflict("no node is lost: all nodes are up").next("steadfast status"));
         }
-        let command = format!("steadfast quorum force --lost {}", names(&lost));
+        let command = format!("steadfast quorum force --lost {}", comma_separated(&lost));
         if let Some(unknown) = named.iter().find(|name| !is_among(&lost, name)) {
             let text = format!("`{unknown}` is not another node of this cluster; do not list witnesses");
             return Err(conflict(text).next(command.trim_end_matches(" --lost ")));
@@ -54,7 +55,7 @@ impl OtherNodes {
             let text = format!(
                 "forcing quorum evicts the unreachable nodes ({}) and discards changes that only they have. Start \
                  those that survive, and list each node that is permanently lost and powered off in --lost",
-                names(&lost)
+                comma_separated(&lost)
             );
             return Err(conflict(text).next(command));
         }
@@ -78,13 +79,13 @@ impl OtherNodes {
         }
         let own = survivor(node.member_id()?, own_summary(node)?);
         force::check(&own, &others, witness).map_err(|refusal| match refusal {
-            Refusal::NewerLog(id) => {
-                let name = node.book.name(id);
+            ForceQuorumError::NewerLog(id) => {
+                let name = node.members.name(id);
                 conflict(format!("quorum was not forced: {name} has changes that this node lacks"))
                     .next(format!("run the same command on {name}"))
             }
-            Refusal::CouldBeElected(id) => {
-                let name = node.book.name(id);
+            ForceQuorumError::CouldBeElected(id) => {
+                let name = node.members.name(id);
                 conflict(format!("quorum was not forced: {name} could be elected without this node (split brain)"))
                     .next(format!(
                         "start the witness if there is one, and wait for the election. If there is still no quorum, \
@@ -100,7 +101,7 @@ fn survivor(id: NodeId, LogSummary { last_entry, voters }: LogSummary) -> Surviv
 }
 
 fn own_summary(node: &Node) -> Result<LogSummary, Problem> {
-    let no_engine = || Problem::new(ProblemKind::Unavailable, crate::status::why_not(node).0);
+    let no_engine = || Problem::new(ProblemKind::Unavailable, crate::status::unavailable_reason(node).0);
     Ok(node.engine().ok_or_else(no_engine)?.log_summary())
 }
 
@@ -110,14 +111,14 @@ fn own_summary(node: &Node) -> Result<LogSummary, Problem> {
 /// Fails if this node is being forced itself, has quorum, receives heartbeats from one of `lost`, or has no database.
 pub fn log_summary(node: &Node, lost: &[NodeId]) -> Result<LogSummary, Problem> {
     let name = node.name();
-    let Ok(_not_being_forced) = node.entering.try_lock() else {
+    let Ok(_not_being_forced) = node.bootstrap_lock.try_lock() else {
         return Err(conflict(format!("`steadfast quorum force` or `steadfast join` is running on {name}")));
     };
     if node.quorum().has {
         return Err(conflict(format!("{name} has quorum")));
     }
     if let Some(up) = lost.iter().find(|id| node.is_up(**id)) {
-        return Err(conflict(format!("{} is not lost: {name} sees it as up", node.book.name(*up))));
+        return Err(conflict(format!("{} is not lost: {name} sees it as up", node.members.name(*up))));
     }
     own_summary(node)
 }
@@ -130,13 +131,16 @@ mod tests {
     fn divide(up: &[u64], named: &[&str]) -> Result<OtherNodes, Problem> {
         let others = (2..=4).map(|id| (NodeId(id), format!("n{id}").parse().unwrap())).collect();
         let named: Vec<String> = named.iter().map(ToString::to_string).collect();
-        OtherNodes::divide(others, |id| up.contains(&id.0), &named)
+        OtherNodes::partition(others, |id| up.contains(&id.0), &named)
     }
 
     #[test]
-    fn nodes_that_are_up_survive_and_all_others_are_named() {
+    fn nodes_are_partitioned_into_survivors_and_lost() {
         let divided = divide(&[2], &["n4", "n3", "n4"]).unwrap();
-        assert_eq!((names(&divided.survivors), names(&divided.lost)), ("n2".to_owned(), "n3,n4".to_owned()));
+        assert_eq!(
+            (comma_separated(&divided.survivors), comma_separated(&divided.lost)),
+            ("n2".to_owned(), "n3,n4".to_owned())
+        );
     }
 
     #[test]

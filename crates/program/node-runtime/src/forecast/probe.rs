@@ -5,7 +5,7 @@
 
 use crate::node::Node;
 use crate::planning;
-use crate::status::alarms::slow_witness;
+use crate::status::alarms::slow_witness_alarm;
 use crate::third_vote::fence_vote::is_fence;
 use execution::forecast::VoterFindings;
 use execution::forecast::alarms::ProtectionHistory;
@@ -24,9 +24,11 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(4);
 /// Probes the voters while this node leads. Never returns.
 pub(crate) async fn run(node: Arc<Node>) {
     loop {
-        clock::beat(PROBE_INTERVAL).await;
+        clock::next_tick(PROBE_INTERVAL).await;
         let state = node.state();
-        let Some(standing) = node.standing().filter(|_| planning::leads(&node) && state.speaks(3)) else {
+        let Some(standing) =
+            node.raft_status().filter(|_| planning::is_leader(&node) && state.supports_protocol(3))
+        else {
             node.forecaster.shared().findings.clear();
             continue;
         };
@@ -50,12 +52,15 @@ pub fn respond(node: &Node, history: ProtectionHistory) -> VoterFindings {
 pub(super) fn own_findings(node: &Node) -> VoterFindings {
     let state = node.state();
     let is_unusable = |id: &NodeId| {
-        Some(*id) != node.id() && state.has_fence(*id) && !node.leading.fences.is_usable(&state, *id)
+        Some(*id) != node.id() && state.has_fence_device(*id) && !node.leading.fences.is_usable(&state, *id)
     };
     let unusable_fences: BTreeSet<NodeId> = state.nodes.keys().copied().filter(is_unusable).collect();
     let lacks_vote_place = match state.vote_place() {
         Some((_, place)) if is_fence(place) => !unusable_fences.is_empty(),
-        _ => node.third_vote.problem().is_some() || planning::leads(node) && slow_witness(node).is_some(),
+        _ => {
+            node.tiebreaker.problem().is_some()
+                || planning::is_leader(node) && slow_witness_alarm(node).is_some()
+        }
     };
     VoterFindings { lacks_vote_place, is_disk_full: disk_space::is_full(node.dir.path()), unusable_fences }
 }

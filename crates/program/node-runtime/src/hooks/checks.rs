@@ -10,24 +10,24 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 
 /// The interval at which the cluster configuration is checked for changes.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs the configured checks. Never returns.
 pub(crate) async fn run(node: Arc<Node>) {
     let (mut running, mut tasks) = (Vec::<CheckSpec>::new(), JoinSet::new());
     loop {
-        node_data::clock::beat(LOOK).await;
+        node_data::clock::next_tick(POLL_INTERVAL).await;
         let state = node.state();
         if state.cluster.is_none() || state.spec.checks == running {
             continue;
         }
         tasks.shutdown().await;
         for removed in running.iter().filter(|old| state.spec.checks.iter().all(|new| new.name != old.name)) {
-            publish(&node, removed, None);
+            publish_result(&node, removed, None);
         }
         running.clone_from(&state.spec.checks);
         for check in &running {
-            tasks.spawn(repeat(node.clone(), check.clone()));
+            tasks.spawn(run_check_loop(node.clone(), check.clone()));
         }
     }
 }
@@ -41,7 +41,7 @@ struct Verdict {
 
 impl Verdict {
     /// Records a result. Returns whether the verdict has changed; the first result sets it.
-    fn count(&mut self, is_good: bool, needed: u32) -> bool {
+    fn record(&mut self, is_good: bool, needed: u32) -> bool {
         self.contrary = if self.is_good == Some(is_good) { 0 } else { self.contrary + 1 };
         let changes = self.is_good.is_none() || self.contrary >= needed;
         if changes {
@@ -51,13 +51,13 @@ impl Verdict {
     }
 }
 
-async fn repeat(node: Arc<Node>, check: CheckSpec) {
+async fn run_check_loop(node: Arc<Node>, check: CheckSpec) {
     let (job, mut verdict) = (job(&check.command), Verdict::default());
     loop {
         let result = run_to_success(&job, Duration::from_millis(check.timeout_ms)).await;
         let is_first = verdict.is_good.is_none();
-        if verdict.count(result.is_ok(), if result.is_ok() { check.rise } else { check.fall }) {
-            publish(&node, &check, Some(if result.is_ok() { "ok" } else { "failed" }));
+        if verdict.record(result.is_ok(), if result.is_ok() { check.rise } else { check.fall }) {
+            publish_result(&node, &check, Some(if result.is_ok() { "ok" } else { "failed" }));
             match result {
                 Err(problem) => {
                     node.log.raise(events::NodeCheckFailed { check: check.name.to_string(), problem });
@@ -70,10 +70,10 @@ async fn repeat(node: Arc<Node>, check: CheckSpec) {
     }
 }
 
-fn publish(node: &Arc<Node>, check: &CheckSpec, value: Option<&str>) {
+fn publish_result(node: &Arc<Node>, check: &CheckSpec, value: Option<&str>) {
     let (name, value) = (check.name.to_string(), value.map(str::to_owned));
     let note = Note::Attribute { node: node.name().to_string(), name, value, lasting: false };
-    node.monitors.note(&note);
+    node.monitors.apply_note(&note);
     notes::share(node, &note);
 }
 
@@ -82,10 +82,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_results_in_a_row_change_the_verdict() {
+    fn only_consecutive_results_change_verdict() {
         let mut verdict = Verdict::default();
         let changes =
-            [true, false, true, false, false, false, true, true].map(|result| verdict.count(result, 2));
+            [true, false, true, false, false, false, true, true].map(|result| verdict.record(result, 2));
         assert_eq!(changes, [true, false, false, false, true, false, false, true]);
     }
 }

@@ -9,7 +9,7 @@ use model::stored::{Actor, EventRecord};
 use std::time::Duration;
 
 /// The timeout of one delivery attempt.
-const LIMIT: Duration = Duration::from_secs(20);
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Delivers a test event once.
 ///
@@ -21,7 +21,8 @@ pub async fn deliver_test(node: &Node, channel: &Channel, by: &Actor) -> Result<
 }
 
 pub(super) async fn deliver(node: &Node, channel: &Channel, event: &EventRecord) -> Result<(), String> {
-    let cluster = node.identity.borrow().as_ref().map(|identity| identity.cluster_name.to_string()).unwrap_or_default();
+    let cluster =
+        node.identity.borrow().as_ref().map(|identity| identity.cluster_name.to_string()).unwrap_or_default();
     let about = event.fields.get("node").and_then(|name| name.as_str()).unwrap_or(event.node.as_str());
     let payload = serde_json::json!({
         "cluster": cluster, "event": event.id, "name": event.name, "level": event.level, "time": event.time.to_string(),
@@ -30,9 +31,10 @@ pub(super) async fn deliver(node: &Node, channel: &Channel, event: &EventRecord)
     let words = |line: &str| line.split(' ').map(str::to_owned).collect::<Vec<_>>();
     let (mut job, input) = match channel {
         Channel::Command(command) => (job(command), format!("{payload}\n")),
-        Channel::Mail(to) => {
-            (job(&[words("/usr/sbin/sendmail -i --"), to.clone()].concat()), mail(&cluster, to, about, event))
-        }
+        Channel::Mail(to) => (
+            job(&[words("/usr/sbin/sendmail -i --"), to.clone()].concat()),
+            format_email(&cluster, to, about, event),
+        ),
         // The URL is passed on standard input, where other users cannot read it.
         Channel::Webhook(url) => {
             let body = payload.to_string().replace('\\', "\\\\").replace('"', "\\\"");
@@ -52,11 +54,11 @@ pub(super) async fn deliver(node: &Node, channel: &Channel, event: &EventRecord)
         job = job.env(format!("STEADFAST_{}", name.to_uppercase()), value);
     }
     job.input = Some(input.into_bytes());
-    run_to_success(&job, LIMIT).await
+    run_to_success(&job, DELIVERY_TIMEOUT).await
 }
 
 /// Formats an email. The headers contain only names, so event text cannot inject a header.
-fn mail(cluster: &str, to: &[String], about: &str, event: &EventRecord) -> String {
+fn format_email(cluster: &str, to: &[String], about: &str, event: &EventRecord) -> String {
     let EventRecord { id, name, level, time, node, text, .. } = event;
     let subject = format!(
         "[{cluster}] {level}: {name} {}{about}",

@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 const QUEUE_MAX: usize = 1_000;
 
 /// The delay before each attempt, in seconds.
-const PAUSES_S: [u64; 6] = [0, 1, 5, 30, 120, 600];
+const ATTEMPT_DELAYS_S: [u64; 6] = [0, 1, 5, 30, 120, 600];
 
 /// A recipient's queue, with the task that delivers its events in order. Dropping the queue aborts the task.
 struct Queue {
@@ -57,10 +57,12 @@ pub(crate) async fn run(node: Arc<Node>) {
         queues.retain(|_, queue: &mut Queue| spec.notify.contains(&queue.spec));
         // A node that is catching up logs old changes, which must not be sent.
         let is_old = event.revision.is_some() && event.time < started;
-        let recipients: Vec<_> = spec.notify.iter().filter(|to| !is_old && wants(to, &event)).collect();
+        let recipients: Vec<_> =
+            spec.notify.iter().filter(|to| !is_old && matches_filter(to, &event)).collect();
         let is_shared = event.revision.is_some()
             || [events::NodeDown::ENTRY.id, events::NodeUp::ENTRY.id].contains(&event.id);
-        if !is_shared || !node.others().iter().any(|other| Some(other.id) < node.id() && node.is_up(other.id))
+        if !is_shared
+            || !node.other_nodes().iter().any(|other| Some(other.id) < node.id() && node.is_up(other.id))
         {
             recipients.into_iter().for_each(|recipient| enqueue(&node, &mut queues, recipient, &event));
         } else if !was_held && !recipients.is_empty() {
@@ -69,13 +71,13 @@ pub(crate) async fn run(node: Arc<Node>) {
     }
 }
 
-fn wants(recipient: &NotifySpec, event: &EventRecord) -> bool {
+fn matches_filter(recipient: &NotifySpec, event: &EventRecord) -> bool {
     let rank =
         |level: &str| ["information", "warning", "error", "critical"].iter().position(|name| *name == level);
     let is_chosen = recipient.events.contains(&event.id)
         || recipient.level.as_ref().is_some_and(|minimum| rank(&event.level) >= rank(minimum));
-    let matches_group =
-        recipient.groups.is_empty() || recipient.groups.iter().any(|group| event.group() == Some(group.as_str()));
+    let matches_group = recipient.groups.is_empty()
+        || recipient.groups.iter().any(|group| event.group() == Some(group.as_str()));
     // Two failing recipients would otherwise notify each other endlessly.
     is_chosen && matches_group && event.id != events::NotificationFailed::ENTRY.id
 }
@@ -103,14 +105,14 @@ fn enqueue(
 
 async fn deliver_in_order(node: Arc<Node>, recipient: NotifySpec, mut waiting: mpsc::Receiver<EventRecord>) {
     while let Some(event) = waiting.recv().await {
-        for (attempt, delay_s) in (1..).zip(PAUSES_S) {
+        for (attempt, delay_s) in (1..).zip(ATTEMPT_DELAYS_S) {
             sleep(Duration::from_secs(delay_s)).await;
             match deliver(&node, &recipient.channel, &event).await {
                 Ok(()) => break,
                 Err(problem) if attempt == 1 => {
                     report_failure(&node, &recipient, format!("{problem}; retrying"));
                 }
-                Err(problem) if attempt == PAUSES_S.len() => {
+                Err(problem) if attempt == ATTEMPT_DELAYS_S.len() => {
                     report_failure(
                         &node,
                         &recipient,

@@ -10,15 +10,15 @@ use std::collections::BTreeSet;
 
 /// The conditions that have been logged and still hold.
 #[derive(Debug, Default)]
-pub(super) struct Reported(BTreeSet<Concern>);
+pub(super) struct ReportedConcerns(BTreeSet<Concern>);
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum Concern {
     Failed(GroupName),
-    NotSafe(GroupName, NodeId),
+    UnsafeTakeover(GroupName, NodeId),
 }
 
-impl Reported {
+impl ReportedConcerns {
     /// Re-evaluates all groups, and logs an event for each new condition.
     pub(super) fn report_new(&mut self, node: &Node, state: &ClusterState) {
         let mut current = BTreeSet::new();
@@ -31,10 +31,10 @@ impl Reported {
                 current.insert(concern);
             }
         }
-        for (group, owner, reason) in not_safe(node, state) {
-            let concern = Concern::NotSafe(group.clone(), owner);
+        for (group, owner, reason) in unsafe_takeovers(node, state) {
+            let concern = Concern::UnsafeTakeover(group.clone(), owner);
             if !self.0.contains(&concern)
-                && let Some(name) = execution::overview::name(state, owner)
+                && let Some(name) = execution::overview::node_name(state, owner)
             {
                 node.log.raise(events::TakeoverNotSafe { group, node: name, reason });
             }
@@ -45,7 +45,7 @@ impl Reported {
 }
 
 /// The groups of lost nodes that cannot be taken over automatically, each with its owner and the reason.
-pub fn not_safe(node: &Node, state: &ClusterState) -> Vec<(GroupName, NodeId, String)> {
+pub fn unsafe_takeovers(node: &Node, state: &ClusterState) -> Vec<(GroupName, NodeId, String)> {
     let copies =
         state.groups.iter().flat_map(|(group, record)| record.copies.keys().map(move |id| (group, *id)));
     let observed = crate::planning::view::observations(node, state);

@@ -33,11 +33,15 @@ pub(crate) const STORAGE_ONLY: &str =
 
 /// Fences while this node leads. Never returns.
 pub async fn run(node: Arc<Node>) {
-    let mut driver =
-        Driver { node, fencer: Fencer::default(), operations: JoinSet::new(), powered_off: BTreeMap::new() };
+    let mut driver = FencingDriver {
+        node,
+        fencer: Fencer::default(),
+        operations: JoinSet::new(),
+        powered_off: BTreeMap::new(),
+    };
     loop {
         tokio::select! {
-            () = clock::beat(POLL_INTERVAL) => {}
+            () = clock::next_tick(POLL_INTERVAL) => {}
             Some(finished) = driver.operations.join_next() => match finished {
                 Ok((id, outcome, powered_off)) => {
                     driver.powered_off.extend(powered_off.map(|powered_off| (id, powered_off)));
@@ -52,7 +56,7 @@ pub async fn run(node: Arc<Node>) {
     }
 }
 
-struct Driver {
+struct FencingDriver {
     node: Arc<Node>,
     fencer: Fencer,
     operations: JoinSet<(NodeId, Outcome, Option<PoweredOff>)>,
@@ -60,19 +64,19 @@ struct Driver {
     powered_off: BTreeMap<NodeId, PoweredOff>,
 }
 
-impl Driver {
+impl FencingDriver {
     fn poll(&mut self) {
         let Some(me) = self.node.id() else { return };
         let state = self.node.state();
-        for (id, effect) in self.fencer.poll(clock::moment(), me, &targets(&self.node, &state)) {
-            self.carry_out(id, effect);
+        for (id, effect) in self.fencer.poll(clock::moment(), me, &fence_targets(&self.node, &state)) {
+            self.apply_effect(id, effect);
         }
         if self.node.leading.fences.set_obstacles(self.fencer.obstacles()) {
-            self.node.leading.plan_again();
+            self.node.leading.request_replan();
         }
     }
 
-    fn carry_out(&mut self, id: NodeId, effect: Effect) {
+    fn apply_effect(&mut self, id: NodeId, effect: Effect) {
         let node = self.node.clone();
         match effect {
             Effect::Run(operation) => {
@@ -87,14 +91,14 @@ impl Driver {
                 tokio::spawn(async move { node.hand_over(&cause.to_string()).await });
             }
             Effect::Deferred(cause) => {
-                if let Some(name) = execution::overview::name(&node.state(), id) {
+                if let Some(name) = execution::overview::node_name(&node.state(), id) {
                     node.log.raise(events::FenceDeferred { node: name, reason: cause.to_string() });
                 }
             }
             Effect::Fenced(cause) => {
                 if let Some(powered_off) = self.powered_off.get(&id) {
-                    powered_off.log(&node, &cause.to_string());
-                    if let Some(change) = powered_off.change() {
+                    powered_off.log_fenced(&node, &cause.to_string());
+                    if let Some(change) = powered_off.to_change() {
                         records::record_eventually(&node, id, change);
                     }
                 }
@@ -106,14 +110,15 @@ impl Driver {
     }
 }
 
-fn targets(node: &Node, state: &ClusterState) -> BTreeMap<NodeId, Target> {
-    let with_devices: Vec<_> = state.nodes.iter().filter(|(id, _)| state.has_fence(**id)).collect();
-    let leads = !with_devices.is_empty() && planning::leads(node) && node.leading.leases.is_known(node);
+fn fence_targets(node: &Node, state: &ClusterState) -> BTreeMap<NodeId, Target> {
+    let with_devices: Vec<_> = state.nodes.iter().filter(|(id, _)| state.has_fence_device(**id)).collect();
+    let leads =
+        !with_devices.is_empty() && planning::is_leader(node) && node.leading.leases.knows_all_owners(node);
     let known = leads.then(|| (view::observations(node, state), node.leading.reports().0));
     let target = |id: NodeId, record: &NodeRecord| Target {
-        devices: state.spec.fence(&record.name).to_vec(),
+        devices: state.spec.fence_devices(&record.name).to_vec(),
         recorded: record.incarnation,
-        heard: heard_incarnation(node, id),
+        heard: live_incarnation(node, id),
         was_seen: node.is_up(id) || node.last_seen(id).is_some(),
         cause: known.as_ref().and_then(|(observed, reports)| match observed.is_available(id) {
             false => {
@@ -127,7 +132,7 @@ fn targets(node: &Node, state: &ClusterState) -> BTreeMap<NodeId, Target> {
 }
 
 /// The current incarnation of a node, if the node is up.
-fn heard_incarnation(node: &Node, id: NodeId) -> Option<Incarnation> {
+fn live_incarnation(node: &Node, id: NodeId) -> Option<Incarnation> {
     if Some(id) == node.id() {
         return Some(node.incarnation());
     }
@@ -140,11 +145,13 @@ async fn run_operation(
     operation: Operation,
     powered_off: Option<PoweredOff>,
 ) -> (Outcome, Option<PoweredOff>) {
-    let Some(name) = execution::overview::name(&node.state(), id) else { return (Outcome::Failed, None) };
+    let Some(name) = execution::overview::node_name(&node.state(), id) else {
+        return (Outcome::Failed, None);
+    };
     let succeeded = match operation {
         Operation::CheckPurpose(cause) => check_purpose(node.clone(), id, cause).await,
         Operation::Fence(path) => {
-            return fence(node, id, &name, &path).await.unwrap_or_else(|problem| {
+            return fence_with_device(node, id, &name, &path).await.unwrap_or_else(|problem| {
                 node.log.raise(events::FenceFailed { node: name, problem });
                 (Outcome::Failed, None)
             });
@@ -160,14 +167,14 @@ async fn run_operation(
 
 /// Whether fencing the node would help. Plans on another thread, so that a large cluster does not delay heartbeats.
 async fn check_purpose(node: Arc<Node>, id: NodeId, cause: Cause) -> bool {
-    let checked = scheduling::run_below_real_time(move || {
+    let checked = scheduling::run_at_low_real_time(move || {
         let (reports, _) = node.leading.reports();
         has_purpose(&node.state(), id, &cause, |state| view::view(&node, state, &reports))
     });
     checked.await.unwrap_or(false)
 }
 
-async fn fence(
+async fn fence_with_device(
     node: &Node,
     id: NodeId,
     name: &NodeName,
@@ -175,11 +182,13 @@ async fn fence(
 ) -> Result<(Outcome, Option<PoweredOff>), String> {
     let device = Device::read(path.as_path()).await.map_err(|error| error.to_string())?;
     if device.needs_unfencing().await {
-        storage::cut_off(node, id, name, &device).await.map_err(|problem| format!("{path}: {problem}"))?;
+        storage::fence_storage(node, id, name, &device)
+            .await
+            .map_err(|problem| format!("{path}: {problem}"))?;
         return Ok((Outcome::StorageFenced, None));
     }
     power::require_trust(node, id, path)?;
-    Ok((Outcome::Succeeded, Some(power::switch_off(node, id, path, device, AfterFence::Boot).await?)))
+    Ok((Outcome::Succeeded, Some(power::power_off(node, id, path, device, AfterFence::Boot).await?)))
 }
 
 /// Releases the groups of a powered-off node, unless it has started a new incarnation in the meantime.

@@ -1,6 +1,6 @@
 //! Drives `execution::leader::reachability`: sends its probes, and turns its verdicts into events and alarms.
 
-use crate::node::{Node, TheEngine};
+use crate::node::{Node, NodeEngine};
 use api::Alarm;
 use execution::leader::reachability::{Action, BrokenLinks, Fault, LinkFault, Reach, Tick, contact_timeout};
 use model::NodeId;
@@ -13,37 +13,37 @@ use store::engine::Role;
 /// Updates the verdicts with every heartbeat while this node leads.
 pub async fn run(node: Arc<Node>) {
     loop {
-        clock::beat(node.timers().heartbeat).await;
-        let Some(engine) = node.engine().filter(|engine| engine.leading().is_some()) else {
+        clock::next_tick(node.timers().heartbeat).await;
+        let Some(engine) = node.engine().filter(|engine| engine.leading_term().is_some()) else {
             node.leading.reachability().step_down();
             continue;
         };
         for action in tick(&node, &engine) {
-            execute(&node, &engine, action);
+            execute_action(&node, &engine, action);
         }
     }
 }
 
-fn tick(node: &Node, engine: &TheEngine) -> Vec<Action> {
-    let (standing, state, timers) = (engine.standing(), engine.state(), node.timers());
-    let heard = node.peers(|peers| peers.up().collect());
+fn tick(node: &Node, engine: &NodeEngine) -> Vec<Action> {
+    let (standing, state, timers) = (engine.raft_status(), engine.state(), node.timers());
+    let heard = node.peers(|peers| peers.up_nodes().collect());
     let answer_ages =
-        standing.peers.iter().filter_map(|(id, peer)| Some((*id, peer.answered_age?))).collect();
+        standing.peers.iter().filter_map(|(id, peer)| Some((*id, peer.response_age?))).collect();
     node.leading.reachability().tick(&Tick {
         now: clock::moment(),
         me: standing.node,
         term: standing.term,
-        has_raft_quorum: standing.role == Role::Leader && standing.quorum_within(timers.election_max * 2),
+        has_raft_quorum: standing.role == Role::Leader && standing.has_quorum_within(timers.election_max * 2),
         timers: &timers,
         state: &state,
         voters: &standing.voters,
         heard: &heard,
-        answer_ages: &answer_ages,
+        response_ages: &answer_ages,
     })
 }
 
-fn execute(node: &Arc<Node>, engine: &TheEngine, action: Action) {
-    let name = |id: NodeId| node.book.member(id).map(|member| member.name);
+fn execute_action(node: &Arc<Node>, engine: &NodeEngine, action: Action) {
+    let name = |id: NodeId| node.members.member(id).map(|member| member.name);
     match action {
         Action::Probe(id) => drop(tokio::spawn(probe(node.clone(), id))),
         Action::HandOver(id) => drop(tokio::spawn(hand_over(node.clone(), engine.clone(), id))),
@@ -70,7 +70,7 @@ fn execute(node: &Arc<Node>, engine: &TheEngine, action: Action) {
 
 async fn probe(node: Arc<Node>, id: NodeId) {
     let timeout = contact_timeout(&node.timers());
-    let response = if node.state().speaks(3) {
+    let response = if node.state().supports_protocol(3) {
         node.call_json::<BrokenLinks>(id, paths::LINKS, &(), timeout).await
     } else {
         // Every protocol version supports this request.
@@ -79,7 +79,7 @@ async fn probe(node: Arc<Node>, id: NodeId) {
             .map(|_| BrokenLinks::default())
     };
     match response {
-        Ok(links) => node.leading.reachability().probe_answered(id, &links),
+        Ok(links) => node.leading.reachability().record_probe_response(id, &links),
         Err(error) => tracing::debug!(%error, node = %id, "reachability probe failed"),
     }
 }
@@ -90,13 +90,13 @@ pub fn broken_links(node: &Node) -> BrokenLinks {
     let members = node.other_members().into_iter().map(|member| member.id);
     BrokenLinks {
         no_heartbeats: members.filter(|id| !node.is_up(*id)).collect(),
-        no_answers: node.unanswered_greetings.borrow().clone(),
+        no_answers: node.unanswered_hellos.borrow().clone(),
     }
 }
 
-async fn hand_over(node: Arc<Node>, engine: TheEngine, successor: NodeId) {
-    let _membership_guard = node.changing_members.lock().await;
-    match (engine.transfer_leadership(successor).await, node.book.member(successor)) {
+async fn hand_over(node: Arc<Node>, engine: NodeEngine, successor: NodeId) {
+    let _membership_guard = node.membership_lock.lock().await;
+    match (engine.transfer_leadership(successor).await, node.members.member(successor)) {
         (Ok(()), Some(to)) => {
             let reason = "it receives no heartbeats or no requests from most voters".to_owned();
             node.log.raise(events::LeadershipTransferred { from: node.name().clone(), to: to.name, reason });
@@ -107,17 +107,17 @@ async fn hand_over(node: Arc<Node>, engine: TheEngine, successor: NodeId) {
 }
 
 fn describe_fault(node: &Node, id: NodeId, fault: Fault) -> String {
-    fault.describe(node.name().as_str(), &node.book.name(id))
+    fault.describe(node.name().as_str(), &node.members.name(id))
 }
 
 fn describe_link(node: &Node, id: NodeId, fault: LinkFault) -> String {
-    let name = node.book.name(id);
+    let name = node.members.name(id);
     match fault {
         LinkFault::NoHeartbeatsFrom(other) => {
-            format!("heartbeats (UDP) from {} to {name} are lost", node.book.name(other))
+            format!("heartbeats (UDP) from {} to {name} are lost", node.members.name(other))
         }
-        LinkFault::NoAnswersFrom(other) => {
-            format!("TCP connections from {name} to {} fail", node.book.name(other))
+        LinkFault::NoResponsesFrom(other) => {
+            format!("TCP connections from {name} to {} fail", node.members.name(other))
         }
     }
 }
@@ -128,7 +128,7 @@ pub fn alarms(node: &Node) -> Vec<Alarm> {
         let reachability = node.leading.reachability();
         (reachability.verdicts(), reachability.link_faults())
     };
-    let alarm = |event: u32, id: NodeId, text: String| Alarm { event, node: node.book.name(id), text };
+    let alarm = |event: u32, id: NodeId, text: String| Alarm { event, node: node.members.name(id), text };
     let faults = verdicts.into_iter().filter_map(|(id, reach)| {
         let effect = match reach {
             Reach::Impaired(_) => "The node keeps its groups while its lease is valid, but gets no new ones",
@@ -143,7 +143,7 @@ pub fn alarms(node: &Node) -> Vec<Alarm> {
         alarm(events::PeerLinkBroken::ENTRY.id, id, text)
     });
     // For followers that still receive these heartbeats. Older versions would show this alarm in addition to their own.
-    let is_forwarded = crate::planning::leads(node) && node.state().speaks(3);
+    let is_forwarded = crate::planning::is_leader(node) && node.state().supports_protocol(3);
     let silent = node.other_members().into_iter().filter(|other| is_forwarded && !node.is_up(other.id));
     let silent = silent.map(|other| {
         let text = format!("heartbeats from {} to the leader {} are lost", other.name, node.name());

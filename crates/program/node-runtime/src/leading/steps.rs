@@ -1,10 +1,10 @@
 //! Executes the steps of a plan, as writes to the database and orders to the nodes.
 
-use super::answered;
+use super::queue_step_results;
 use crate::node::Node;
 use execution::executor::Request;
 use execution::leader::{ORDER_TIMEOUT, StepResult};
-use execution::{Dispatch, Key, Order};
+use execution::{Dispatch, Order, RequestKey};
 use model::stored::{Actor, Command, NewOwner, Outcome, Proposal};
 use model::{GroupName, Incarnation, NodeId, RequestId};
 use node_data::clock;
@@ -15,22 +15,22 @@ use std::sync::atomic::Ordering;
 use tokio::runtime::Handle;
 
 /// Runs steps on the daemon's runtime, concurrently with the planning thread.
-pub(super) struct Steps {
+pub(super) struct StepDispatcher {
     pub(super) node: Arc<Node>,
     pub(super) runtime: Handle,
 }
 
 /// The maximum number of group assignments in one command. A thousand at once would delay heartbeats.
-const OWNERS_IN_A_COMMAND: usize = 250;
+const OWNER_BATCH_MAX: usize = 250;
 
 /// The maximum number of orders in one request.
-const ORDERS_IN_A_MESSAGE: usize = 100;
+const ORDER_BATCH_MAX: usize = 100;
 
-impl Steps {
+impl StepDispatcher {
     /// Dispatches steps, and queues their results for the executor. `batching`: all members support batched requests.
-    pub(super) fn take(&self, steps: Vec<(Key, Dispatch)>, batching: bool) {
+    pub(super) fn dispatch(&self, steps: Vec<(RequestKey, Dispatch)>, batching: bool) {
         let mut owners = Vec::new();
-        let mut orders: BTreeMap<NodeId, Vec<(Key, Order)>> = BTreeMap::new();
+        let mut orders: BTreeMap<NodeId, Vec<(RequestKey, Order)>> = BTreeMap::new();
         for (key, dispatch) in steps {
             tracing::debug!(?key, "step dispatched");
             match Request::from(dispatch) {
@@ -43,22 +43,22 @@ impl Steps {
                 },
             }
         }
-        for batch in owners.chunks(if batching { OWNERS_IN_A_COMMAND } else { 1 }) {
-            self.runtime.spawn(give_groups(self.node.clone(), batch.to_vec()));
+        for batch in owners.chunks(if batching { OWNER_BATCH_MAX } else { 1 }) {
+            self.runtime.spawn(assign_groups(self.node.clone(), batch.to_vec()));
         }
         for (target, orders) in orders {
-            self.node.leading.reachability().order_sent(target);
-            for batch in orders.chunks(if batching { ORDERS_IN_A_MESSAGE } else { 1 }) {
-                self.runtime.spawn(give_orders(self.node.clone(), target, batch.to_vec()));
+            self.node.leading.reachability().record_order_sent(target);
+            for batch in orders.chunks(if batching { ORDER_BATCH_MAX } else { 1 }) {
+                self.runtime.spawn(dispatch_orders(self.node.clone(), target, batch.to_vec()));
             }
         }
     }
 
-    fn write(&self, key: Key, command: Command) {
+    fn write(&self, key: RequestKey, command: Command) {
         let node = self.node.clone();
         self.runtime.spawn(async move {
             let result = write(&node, command).await;
-            answered(&node, vec![(key, result)]);
+            queue_step_results(&node, vec![(key, result)]);
         });
     }
 
@@ -73,12 +73,12 @@ impl Steps {
 }
 
 /// Assigns groups to nodes. If a batch is rejected, each assignment is retried individually.
-async fn give_groups(node: Arc<Node>, owners: Vec<(Key, NewOwner)>) {
+async fn assign_groups(node: Arc<Node>, owners: Vec<(RequestKey, NewOwner)>) {
     if owners.len() > 1 {
         let all = owners.iter().map(|(_, owner)| owner.clone()).collect();
         let result = write(&node, Command::OwnAll { owners: all }).await;
         if !matches!(result, StepResult::Refused) {
-            return answered(&node, owners.into_iter().map(|(key, _)| (key, result)).collect());
+            return queue_step_results(&node, owners.into_iter().map(|(key, _)| (key, result)).collect());
         }
     }
     let each = owners.into_iter().map(|(key, owner)| {
@@ -87,38 +87,39 @@ async fn give_groups(node: Arc<Node>, owners: Vec<(Key, NewOwner)>) {
         async { (key, write(&node, command).await) }
     });
     let results = futures::future::join_all(each).await;
-    answered(&node, results);
+    queue_step_results(&node, results);
 }
 
-async fn give_orders(node: Arc<Node>, whom: NodeId, orders: Vec<(Key, Order)>) {
-    let responses = ordered(&node, whom, &orders).await;
+async fn dispatch_orders(node: Arc<Node>, whom: NodeId, orders: Vec<(RequestKey, Order)>) {
+    let responses = send_orders(&node, whom, &orders).await;
     let results = orders.into_iter().zip(responses).map(|((key, order), response)| match response {
         Ok((incarnation, number)) => (key, StepResult::Ordered(incarnation, number)),
         Err(why) => {
-            let whom = node.book.name(whom);
+            let whom = node.members.name(whom);
             tracing::info!(%whom, action = %order.action, group = %order.group, why, "order rejected");
             (key, StepResult::Refused)
         }
     });
     let results = results.collect();
-    answered(&node, results);
+    queue_step_results(&node, results);
 }
 
 /// Sends orders to a node, and returns its response to each.
-async fn ordered(
+async fn send_orders(
     node: &Arc<Node>,
     target: NodeId,
-    orders: &[(Key, Order)],
+    orders: &[(RequestKey, Order)],
 ) -> Vec<Result<(Incarnation, u64), String>> {
-    let permits = node.leading.turns(target);
+    let permits = node.leading.order_semaphore(target);
     let _permit = permits.acquire().await;
     let all: Vec<&Order> = orders.iter().map(|(_, order)| order).collect();
     if Some(target) == node.id() {
-        return crate::running::orders(node, &all).await;
+        return crate::running::execute_orders(node, &all).await;
     }
     let responses = match orders {
         [(_, order)] => {
-            let response = node.call_json::<(Incarnation, u64)>(target, paths::ORDER, order, ORDER_TIMEOUT).await;
+            let response =
+                node.call_json::<(Incarnation, u64)>(target, paths::ORDER, order, ORDER_TIMEOUT).await;
             response.map(|response| vec![Ok(response)])
         }
         _ => node.call_json::<Vec<_>>(target, paths::ORDERS, &all, ORDER_TIMEOUT).await,
@@ -126,7 +127,9 @@ async fn ordered(
     let fail_all = |why: String| vec![Err(why); orders.len()];
     match responses {
         Ok(responses) if responses.len() == orders.len() => responses,
-        Ok(responses) => fail_all(format!("received {} responses to {} orders", responses.len(), orders.len())),
+        Ok(responses) => {
+            fail_all(format!("received {} responses to {} orders", responses.len(), orders.len()))
+        }
         Err(error) => fail_all(error.to_string()),
     }
 }
@@ -137,15 +140,15 @@ async fn write(node: &Arc<Node>, command: Command) -> StepResult {
     let (request, actor) = (RequestId(clock::random()), Actor::Node(node.name().clone()));
     let what = command.verb();
     let proposal = Proposal { request, at: clock::wall(), actor, command };
-    let writes = &node.leading.writes;
+    let writes = &node.leading.writes_in_flight;
     writes.fetch_add(1, Ordering::Relaxed);
-    let outcome = node.propose_here(&engine, proposal).await;
+    let outcome = node.propose_locally(&engine, proposal).await;
     let is_last = writes.fetch_sub(1, Ordering::Relaxed) == 1;
     match outcome {
         Ok(Outcome::Done { revision, .. }) => {
             // Announce the commit now instead of with the next heartbeat, unless another pending write will do so.
             if is_last {
-                engine.beat_now().await;
+                engine.send_heartbeat_now().await;
             }
             StepResult::Done(revision)
         }

@@ -3,9 +3,9 @@
 pub use execution::takeover_wait::settings_of;
 
 use crate::node::Node;
-use crate::running::{now, with};
+use crate::running::{now, with_runner};
 use execution::member;
-use lease::{Granted, Settings};
+use lease::{GrantOutcome, Settings};
 use model::stored::{LeaseGrant, LeaseRequest};
 use peer_network::paths;
 use std::sync::Arc;
@@ -14,26 +14,26 @@ use std::sync::Arc;
 pub fn settings(node: &Node) -> Settings {
     let state = node.state();
     // `assume_pause_below` applies only to virtual machines; on physical machines, no clock pause is expected.
-    let pause_ms = state.spec.assume_pause_below_ms.filter(|_| node.running.means().guest);
+    let pause_ms = state.spec.assume_pause_below_ms.filter(|_| node.running.capabilities().guest);
     settings_of(&node.timers(), state.spec.stall_policy, pause_ms)
 }
 
 /// Runs the runner's periodic work, and requests the lease if that is due.
-pub fn beat(node: &Arc<Node>) {
+pub fn on_heartbeat(node: &Arc<Node>) {
     let lease = node.timers().lease;
-    let request = with(node, |runner| member::on_heartbeat(runner, now(), lease));
+    let request = with_runner(node, |runner| member::on_heartbeat(runner, now(), lease));
     let Some(request) = request.flatten() else { return };
     let Some(leader) = node.leader() else { return };
     let node = node.clone();
     tokio::spawn(async move {
         let grant = if Some(leader) == node.id() {
-            super::answer_request(&node, request).await
+            super::handle_lease_request(&node, request).await
         } else {
             send_request(&node, leader, &request).await
         };
         if let Some(grant) = grant {
-            let granted = with(&node, |runner| runner.granted(now(), &grant));
-            if let Some(Granted::Paused(pause)) = granted {
+            let granted = with_runner(&node, |runner| runner.on_lease_granted(now(), &grant));
+            if let Some(GrantOutcome::Paused(pause)) = granted {
                 tracing::warn!(
                     pause = %model::HumanDuration(pause),
                     "this machine's clock was paused; restarting all groups on this node"

@@ -56,7 +56,7 @@ pub enum Obstacle {
 impl Obstacle {
     /// Whether the engine must not run.
     #[must_use]
-    pub fn bars_engine(&self) -> bool {
+    pub fn blocks_engine(&self) -> bool {
         !matches!(self, Self::None | Self::Stopped { .. })
     }
 }

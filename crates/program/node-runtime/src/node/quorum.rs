@@ -23,7 +23,7 @@ pub struct Quorum {
 impl Quorum {
     /// Whether enough voters are up to elect a leader.
     #[must_use]
-    pub fn in_reach(&self) -> bool {
+    pub fn is_reachable(&self) -> bool {
         self.votes > 0 && self.present >= self.needed
     }
 
@@ -36,7 +36,7 @@ impl Quorum {
     /// A sentence that explains why there is no quorum although enough voters are up.
     #[must_use]
     pub fn obstacle(&self) -> Option<&'static str> {
-        (!self.has && self.in_reach()).then_some(
+        (!self.has && self.is_reachable()).then_some(
             "No leader has been elected yet. If this lasts more than a few seconds, a disk or CPU is overloaded, or \
              this node cannot reach the leader.",
         )
@@ -49,7 +49,7 @@ impl Node {
     pub fn quorum(&self) -> Quorum {
         let no_quorum =
             Quorum { has: false, votes: 0, needed: 0, present: 0, missing: Vec::new(), leader: None };
-        let (Some(standing), Some(own)) = (self.standing(), self.id()) else { return no_quorum };
+        let (Some(standing), Some(own)) = (self.raft_status(), self.id()) else { return no_quorum };
         let is_present = |id: NodeId| if id == own { standing.stopped.is_none() } else { self.is_up(id) };
         let votes = standing.voters.len();
         let missing: Vec<NodeId> = standing.voters.iter().copied().filter(|id| !is_present(*id)).collect();
@@ -57,7 +57,7 @@ impl Node {
         let present = votes - missing.len();
         // An isolated leader still considers itself the leader, so check how long ago a majority responded to it, or
         // how long ago this node heard from it.
-        let seen = standing.quorum_within(self.timers().election_max * 2);
+        let seen = standing.has_quorum_within(self.timers().election_max * 2);
         let leader = standing.leader.filter(|_| seen);
         let has = leader.is_some() && present >= needed;
         Quorum { has, votes, needed, present, missing, leader: leader.filter(|_| has) }

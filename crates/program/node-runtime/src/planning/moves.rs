@@ -2,10 +2,10 @@
 
 use model::desired::{ClusterSpec, WhenNoneReady};
 use model::{GroupName, NodeName};
-use planner::{GroupView, Standing, View};
+use planner::{GroupView, NodeAvailability, View};
 
 /// The reason why a request to move the group to `to` would fail; `None` if it would succeed.
-pub fn refusal(spec: &ClusterSpec, view: &View, group: &GroupName, to: &NodeName) -> Option<String> {
+pub fn move_obstacle(spec: &ClusterSpec, view: &View, group: &GroupName, to: &NodeName) -> Option<String> {
     let mut requested = view.clone();
     requested.groups.entry(group.clone()).or_default().asked = Some(to.clone());
     let report = planner::explain(spec, &requested, group)?;
@@ -16,7 +16,11 @@ pub fn refusal(spec: &ClusterSpec, view: &View, group: &GroupName, to: &NodeName
                    promotion score, or a rule forbids it";
         return (has_roles && has_instance && !place.primary).then(|| reason.to_owned());
     }
-    let reason = report.considered.iter().find(|candidate| candidate.node == *to).map(|candidate| candidate.reason.clone());
+    let reason = report
+        .considered
+        .iter()
+        .find(|candidate| candidate.node == *to)
+        .map(|candidate| candidate.reason.clone());
     Some(reason.unwrap_or(report.reason))
 }
 
@@ -28,7 +32,7 @@ pub fn only_ready_nodes(spec: &ClusterSpec) -> ClusterSpec {
 }
 
 /// The groups that run on a node and could not run anywhere if it were drained.
-pub fn irreplaceable(spec: &ClusterSpec, view: &View, node: &NodeName) -> Vec<String> {
+pub fn groups_stranded_by_drain(spec: &ClusterSpec, view: &View, node: &NodeName) -> Vec<String> {
     let is_there = |(_, group): &(&GroupName, &GroupView)| {
         group.copies.iter().any(|copy| copy.owned && copy.node == *node)
     };
@@ -38,10 +42,11 @@ pub fn irreplaceable(spec: &ClusterSpec, view: &View, node: &NodeName) -> Vec<St
     }
     let mut drained = view.clone();
     if let Some(node) = drained.nodes.iter_mut().find(|other| other.name == *node) {
-        node.standing = Standing::Draining;
+        node.standing = NodeAvailability::Draining;
     }
     let plan = planner::plan(spec, &drained);
-    let has_place =
-        |name: &GroupName| plan.report.groups.iter().any(|report| report.group == *name && !report.places.is_empty());
+    let has_place = |name: &GroupName| {
+        plan.report.groups.iter().any(|report| report.group == *name && !report.places.is_empty())
+    };
     there.into_iter().filter(|name| !has_place(name)).map(ToString::to_string).collect()
 }

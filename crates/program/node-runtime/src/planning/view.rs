@@ -7,7 +7,7 @@ use lease::Wait;
 use model::desired::ClusterSpec;
 use model::stored::{ClusterState, NodeRecord};
 use model::{GroupName, NodeId};
-use planner::{Now, Standing, Takeover, View};
+use planner::{NodeAvailability, Now, Takeover, View};
 use resource_api::Note;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -25,7 +25,7 @@ pub fn observations(node: &Node, state: &ClusterState) -> Observations {
         (id, (0..record.endpoints.len()).filter(|network| node.is_network_up(id, *network)).collect())
     });
     let reach = node.leading.reachability().verdicts();
-    let voters = node.standing().map(|standing| standing.voters).unwrap_or_default();
+    let voters = node.raft_status().map(|standing| standing.voters).unwrap_or_default();
     Observations { me, has_quorum: node.quorum().has, voters, heard: heard.collect(), reach }
 }
 
@@ -67,22 +67,22 @@ pub fn attributes(node: &Node) -> BTreeMap<String, BTreeMap<String, String>> {
 }
 
 /// The nodes in the order of joining, each with its availability.
-pub fn standings<'s>(
+pub fn node_availabilities<'s>(
     node: &Node,
     state: &'s ClusterState,
-) -> impl Iterator<Item = (NodeId, &'s NodeRecord, Standing)> {
+) -> impl Iterator<Item = (NodeId, &'s NodeRecord, NodeAvailability)> {
     let (observed, (reports, _)) = (observations(node, state), node.leading.reports());
     state.nodes.iter().map(move |(id, record)| (*id, record, observed.standing(state, &reports, *id, record)))
 }
 
 /// The availability of one node.
-pub fn standing(
+pub fn node_availability(
     node: &Node,
     state: &ClusterState,
     has_quorum: bool,
     id: NodeId,
     record: &NodeRecord,
-) -> Standing {
+) -> NodeAvailability {
     let observed = Observations { has_quorum, ..observations(node, state) };
     observed.standing(state, &node.leading.reports().0, id, record)
 }

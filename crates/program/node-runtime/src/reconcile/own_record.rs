@@ -9,35 +9,35 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The interval at which the record is checked.
-const LOOK: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The delay after a failed write, whose cause is unlikely to change soon.
-const REFUSED: Duration = Duration::from_secs(10);
+const WRITE_RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// Reconciles this node's record. Never returns.
-pub(crate) async fn keep_own_record(node: Arc<Node>) {
+pub(crate) async fn reconcile_own_record(node: Arc<Node>) {
     loop {
-        clock::beat(LOOK).await;
+        clock::next_tick(POLL_INTERVAL).await;
         let Some(id) = node.id() else { continue };
         let state = node.state();
         let Some(record) = state.nodes.get(&id) else { continue };
         let same = record.endpoints == node.config.endpoints
-            && record.protocol == state.spoken()
+            && record.protocol == state.advertised_protocol()
             && record.software == SoftwareVersion::current()
             && record.incarnation == Some(node.incarnation());
         if same || *node.obstacle.borrow() != Obstacle::None || !node.quorum().has {
             continue;
         }
-        let command = own_record(&node, id, state.spoken());
+        let command = update_node_command(&node, id, state.advertised_protocol());
         if let Err(problem) = node.write(Actor::Node(node.name().clone()), command).await {
             tracing::warn!(%problem, "could not update this node's record");
-            tokio::time::sleep(REFUSED).await;
+            tokio::time::sleep(WRITE_RETRY_DELAY).await;
         }
     }
 }
 
 /// The command that updates this node's record, with `protocol` as its supported versions.
-pub(crate) fn own_record(node: &Node, id: NodeId, protocol: ProtocolRange) -> Command {
+pub(crate) fn update_node_command(node: &Node, id: NodeId, protocol: ProtocolRange) -> Command {
     Command::UpdateNode {
         node: id,
         endpoints: node.config.endpoints.clone(),

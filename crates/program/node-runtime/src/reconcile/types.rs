@@ -10,7 +10,7 @@ use crate::node::obstacle::Obstacle;
 use model::TypeName;
 use model::desired::ClusterSpec;
 use model::stored::{Actor, Command, TypeProblem};
-use monitor_supervisor::Standings;
+use monitor_supervisor::TypeAvailabilityMap;
 use node_data::clock;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,16 +18,16 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 /// The poll interval in the absence of change notifications.
-const LOOK: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The interval at which the configured agents are checked, which requires reading their directories.
-const LOOK_AT_AGENTS: Duration = Duration::from_secs(10);
+const AGENT_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The delay after a write. The failure of one plug-in is often followed by others, which are then written together.
-const COALESCE: Duration = Duration::from_millis(200);
+const COALESCE_DELAY: Duration = Duration::from_millis(200);
 
 /// The delay after a failed write, whose cause is unlikely to change soon.
-const REFUSED: Duration = Duration::from_secs(10);
+const WRITE_RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// Reasons are truncated for display in `status`; the event has the full text.
 const REASON_CHARS_MAX: usize = 500;
@@ -36,12 +36,12 @@ const REASON_CHARS_MAX: usize = 500;
 const TYPES_MAX: usize = 1_000;
 
 /// Reconciles the plug-in monitors and this node's record of resource types. Never returns.
-pub(crate) async fn keep_types(node: Arc<Node>) {
-    let mut changes = node.monitors.changes();
+pub(crate) async fn reconcile_types(node: Arc<Node>) {
+    let mut changes = node.monitors.subscribe_availability();
     let mut cache = TypeCache::default();
     loop {
         tokio::select! {
-            () = clock::beat(LOOK) => {}
+            () = clock::next_tick(POLL_INTERVAL) => {}
             // The sender lives as long as the node.
             _ = changes.changed() => {}
         }
@@ -64,10 +64,10 @@ pub(crate) async fn keep_types(node: Arc<Node>) {
         }
         let command = Command::ReportTypes { node: id, types };
         match node.write(Actor::Node(node.name().clone()), command).await {
-            Ok(_) => sleep(COALESCE).await,
+            Ok(_) => sleep(COALESCE_DELAY).await,
             Err(problem) => {
                 tracing::warn!(%problem, "could not record the status of the resource types");
-                sleep(REFUSED).await;
+                sleep(WRITE_RETRY_DELAY).await;
             }
         }
     }
@@ -77,8 +77,8 @@ pub(crate) async fn keep_types(node: Arc<Node>) {
 #[derive(Default)]
 struct TypeCache {
     used: BTreeSet<TypeName>,
-    asked: Option<Instant>,
-    others: Standings,
+    checked_at: Option<Instant>,
+    others: TypeAvailabilityMap,
 }
 
 impl TypeCache {
@@ -86,12 +86,12 @@ impl TypeCache {
     async fn types(&mut self, node: &Node, spec: &ClusterSpec) -> BTreeMap<TypeName, Option<TypeProblem>> {
         let all = spec.groups.iter().flat_map(|group| &group.resources).map(|resource| &resource.kind);
         let used: BTreeSet<TypeName> = all.filter(|kind| spec.library(kind).is_none()).cloned().collect();
-        let fresh = self.asked.is_some_and(|checked_at| checked_at.elapsed() < LOOK_AT_AGENTS);
+        let fresh = self.checked_at.is_some_and(|checked_at| checked_at.elapsed() < AGENT_CHECK_INTERVAL);
         if !fresh || used != self.used {
-            self.others = node.monitors.unusable(&used).await;
-            (self.used, self.asked) = (used, Some(Instant::now()));
+            self.others = node.monitors.unusable_types(&used).await;
+            (self.used, self.checked_at) = (used, Some(Instant::now()));
         }
-        let all = self.others.clone().into_iter().chain(node.monitors.standings());
+        let all = self.others.clone().into_iter().chain(node.monitors.type_availability());
         let problem = |problem: monitor_supervisor::TypeProblem| TypeProblem {
             reason: problem.reason.chars().take(REASON_CHARS_MAX).collect(),
             event: problem.event,

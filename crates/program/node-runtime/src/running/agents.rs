@@ -7,7 +7,7 @@ use crate::node::Node;
 use model::GroupName;
 use model::desired::GroupSpec;
 use model::stored::ClusterState;
-use resource_api::cluster::{AttributeKeeper, ClusterInstance, ClusterNode, Copies};
+use resource_api::cluster::{AttributeStorage, CloneLimits, ClusterInstance, ClusterNode};
 use resource_api::{Cluster, ResourceId, Role};
 use std::collections::BTreeMap;
 
@@ -25,10 +25,12 @@ pub fn update_monitors(node: &Node) {
         .collect();
     nodes.sort_by(|left, right| left.name.cmp(&right.name));
     let (instances, clones) = (instances(node, &state), clones(&state));
-    let attributes = if state.speaks(2) { AttributeKeeper::Database } else { AttributeKeeper::Nobody };
-    let reserves_disks = state.cluster.as_ref().map(|cluster| cluster.id).filter(|_| state.speaks(2));
+    let attributes =
+        if state.supports_protocol(2) { AttributeStorage::Database } else { AttributeStorage::Nobody };
+    let reserves_disks =
+        state.cluster.as_ref().map(|cluster| cluster.id).filter(|_| state.supports_protocol(2));
     let quorate = node.quorum().has;
-    node.monitors.cluster(Cluster { nodes, quorate, instances, clones, attributes, reserves_disks });
+    node.monitors.set_cluster(Cluster { nodes, quorate, instances, clones, attributes, reserves_disks });
 }
 
 /// Whether a group has OCF agents. Only agents query the view, and there may be a thousand groups without any.
@@ -37,14 +39,14 @@ fn has_agents(spec: &&GroupSpec) -> bool {
 }
 
 /// The instance limits of the clones that have agents.
-fn clones(state: &ClusterState) -> BTreeMap<GroupName, Copies> {
+fn clones(state: &ClusterState) -> BTreeMap<GroupName, CloneLimits> {
     let all = state.spec.groups.iter().filter(has_agents).filter_map(|spec| {
         let clones = spec.policy.clones?;
         let possible = |name| spec.possible_owners.is_empty() || spec.possible_owners.contains(name);
         let node_count = state.nodes.values().filter(|member| possible(&member.name)).count();
         let node_count = u32::try_from(node_count).unwrap_or(u32::MAX);
         let at_most = clones.max.map_or(node_count, |max| max.min(node_count));
-        Some((spec.name.clone(), Copies { at_most, primaries: clones.primaries }))
+        Some((spec.name.clone(), CloneLimits { at_most, primaries: clones.primaries }))
     });
     all.collect()
 }
@@ -55,7 +57,7 @@ fn instances(node: &Node, state: &ClusterState) -> Vec<ClusterInstance> {
     for spec in state.spec.groups.iter().filter(has_agents) {
         let copies = state.groups.get(&spec.name).into_iter().flat_map(|record| &record.copies);
         for (id, copy) in copies.filter(|(id, _)| node.is_up(**id)) {
-            let Some(name) = execution::overview::name(state, *id) else { continue };
+            let Some(name) = execution::overview::node_name(state, *id) else { continue };
             let role = match (spec.has_primaries(), copy.primary) {
                 (false, _) => Role::Started,
                 (true, false) => Role::Replica,

@@ -9,7 +9,7 @@ use model::stored::ClusterState;
 pub fn unsafe_gates(state: &ClusterState, here: &str) -> Vec<Alarm> {
     let alarms = state.spec.unsafe_gates().map(|(group, resource, problem)| {
         let owner = state.groups.get(&group.name).and_then(|record| record.copies.keys().next());
-        let owner = owner.and_then(|owner| execution::overview::name(state, *owner));
+        let owner = owner.and_then(|owner| execution::overview::node_name(state, *owner));
         Alarm {
             event: events::GateUnsafeForStorage::ENTRY.id,
             node: owner.map_or_else(|| here.to_owned(), |name| name.to_string()),
@@ -24,7 +24,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_stored_configuration_with_a_gate_on_storage_raises_an_alarm_until_it_is_corrected() {
+    fn gate_on_storage_resource_raises_alarm_until_corrected() {
         let alarms = |exclusive: &str| {
             let resource =
                 serde_json::json!({"name": "vg", "type": "ocf:heartbeat:LVM", "exclusive": exclusive});

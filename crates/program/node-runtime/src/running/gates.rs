@@ -3,13 +3,13 @@
 //! Without a gate, all gate operations are no-ops, and the groups fall back to the takeover bound of their processes.
 //! The database records this ([`Gates::capabilities`]), and a successor derives its takeover delay from that record.
 
-use super::keeper::Kept;
+use super::keeper::KeeperState;
 use super::lifetimes::Lifetimes;
-use super::storage::{Storage, with_lost_disks};
+use super::storage::{StorageScanner, with_lost_disks};
 use super::units::Units;
 use crate::node::Node;
 use execution::Target;
-use lease_gate::{Choice, Gate, GateError, Kind, Look, Looker};
+use lease_gate::{BackendChoice, BackendKind, Gate, GateError, InterfaceScan, InterfaceScanner};
 use model::stored::{Actor, ClusterState, Command, GateKind, NodeMeans, StorageReach};
 use model::{Moment, NodeId};
 use node_data::clock;
@@ -26,7 +26,7 @@ pub struct Gates {
     /// The reason why there is no gate, or the interfaces that it does not cover.
     uncovered: Vec<String>,
     /// The process that holds the gate while there is no daemon.
-    kept: Kept,
+    keeper: KeeperState,
     /// The directory of the resources' cgroups.
     cgroups: Option<PathBuf>,
     /// The systemd services, if they can be gated.
@@ -45,7 +45,7 @@ impl Gates {
             node: node.to_owned(),
             gate: None,
             uncovered: Vec::new(),
-            kept: Kept::beside(socket),
+            keeper: KeeperState::next_to(socket),
             cgroups: None,
             units: None,
             guest: lease_gate::is_guest(),
@@ -60,19 +60,19 @@ impl Gates {
     }
 
     /// Sets the directory of the resources' cgroups, if cgroups are available.
-    pub fn put_cgroups(&mut self, dir: Option<PathBuf>, run_dir: &Path) {
+    pub fn set_cgroup_dir(&mut self, dir: Option<PathBuf>, run_dir: &Path) {
         self.units = dir.as_deref().and_then(|cgroup| Units::find(cgroup, run_dir));
         self.cgroups = dir;
     }
 
     /// Installs the gate, or adopts the one that a previous daemon left.
-    pub fn open(&mut self) {
-        let held = self.kept.find();
-        match Gate::open_or_adopt(&self.node, Choice::Best, held) {
+    pub fn install(&mut self) {
+        let held = self.keeper.adopt_existing();
+        match Gate::open_or_adopt(&self.node, BackendChoice::Best, held) {
             Ok((gate, coverage)) => {
                 let uncovered = coverage.uncovered.into_iter();
-                self.uncovered = uncovered.map(|gap| format!("{}: {}", gap.interface, gap.why)).collect();
-                self.kept.is_for(&gate);
+                self.uncovered = uncovered.map(|gap| format!("{}: {}", gap.interface, gap.reason)).collect();
+                self.keeper.set_gate(&gate);
                 self.gate = Some(gate);
             }
             Err(error) => {
@@ -84,45 +84,47 @@ impl Gates {
 
     /// The reasons why other nodes must not rely on the gate.
     fn problems(&self) -> Vec<String> {
-        self.uncovered.iter().cloned().chain(self.kept.problem()).collect()
+        self.uncovered.iter().cloned().chain(self.keeper.problem()).collect()
     }
 
     /// A handle that finds interfaces without the gate, if there is a gate.
-    fn looker(&self) -> Option<Looker> {
-        let scanner = self.gate.as_ref()?.looker();
+    fn scanner(&self) -> Option<InterfaceScanner> {
+        let scanner = self.gate.as_ref()?.interface_scanner();
         scanner.inspect_err(|error| tracing::warn!(%error, "cannot scan for ungated interfaces")).ok()
     }
 
     /// Attaches the gate where a scan found it missing. Returns the remaining problems.
-    fn covered(&mut self, scan: Result<Look, GateError>) -> Vec<String> {
+    fn apply_scan(&mut self, scan: Result<InterfaceScan, GateError>) -> Vec<String> {
         let Some(gate) = &mut self.gate else { return self.problems() };
-        self.uncovered = match scan.and_then(|scan| gate.covered(scan)) {
-            Ok(coverage) => {
-                coverage.uncovered.into_iter().map(|gap| format!("{}: {}", gap.interface, gap.why)).collect()
-            }
+        self.uncovered = match scan.and_then(|scan| gate.apply_scan(scan)) {
+            Ok(coverage) => coverage
+                .uncovered
+                .into_iter()
+                .map(|gap| format!("{}: {}", gap.interface, gap.reason))
+                .collect(),
             Err(error) => vec![error.to_string()],
         };
         self.problems()
     }
 
     /// The gate and the state of its keeper process.
-    pub(super) fn keeping(&mut self) -> (Option<&Gate>, &mut Kept) {
-        (self.gate.as_ref(), &mut self.kept)
+    pub(super) fn gate_and_keeper(&mut self) -> (Option<&Gate>, &mut KeeperState) {
+        (self.gate.as_ref(), &mut self.keeper)
     }
 
     /// The gates on which a successor may rely.
-    pub fn means(&self) -> NodeMeans {
+    pub fn capabilities(&self) -> NodeMeans {
         let covered = self.gate.as_ref().filter(|_| self.problems().is_empty());
         let kind = covered.map(Gate::kind);
-        let units = self.units.as_ref().filter(|_| kind == Some(Kind::Bpf));
+        let units = self.units.as_ref().filter(|_| kind == Some(BackendKind::Bpf));
         NodeMeans {
             sbd: false,
             gate: kind.map(|kind| match kind {
-                Kind::Bpf => GateKind::Bpf,
-                Kind::Nftables => GateKind::Nftables,
+                BackendKind::Bpf => GateKind::Bpf,
+                BackendKind::Nftables => GateKind::Nftables,
             }),
             guest: self.guest,
-            cgroup_gate: kind == Some(Kind::Bpf) && self.cgroups.is_some(),
+            cgroup_gate: kind == Some(BackendKind::Bpf) && self.cgroups.is_some(),
             watchdog: None, // filled in by the caller from the `watchdog` module
             storage: self.storage.clone(),
             units: units.map(|units| units.covered.clone()),
@@ -132,13 +134,13 @@ impl Gates {
 
     /// Opens the gates of `targets` until the deadline, after resetting the connections of earlier generations. If the
     /// group was `found` running, addresses whose gates are still open keep their connections.
-    pub fn open_for(&mut self, targets: &[Target], until: Moment, found: bool) -> Result<(), String> {
+    pub fn open_targets(&mut self, targets: &[Target], until: Moment, found: bool) -> Result<(), String> {
         let still_open = if found { self.open_addresses() } else { Vec::new() };
         for target in targets {
             if let Target::Address(address) = target
                 && !still_open.contains(address)
             {
-                self.shut(target, *address).map_err(|error| error.to_string())?;
+                self.close_and_reset(target, *address).map_err(|error| error.to_string())?;
             }
         }
         for target in targets {
@@ -146,14 +148,14 @@ impl Gates {
                 // A previous daemon may have gated an adopted cgroup, and that gate is about to close.
                 units.read_note(id);
             }
-            self.set(target, deadline(until)).map_err(|error| error.to_string())?;
+            self.set_deadline(target, to_boot_ns(until)).map_err(|error| error.to_string())?;
         }
         Ok(())
     }
 
     /// Closes the gate of an address, and destroys its sockets.
-    fn shut(&mut self, target: &Target, address: IpAddr) -> Result<(), GateError> {
-        self.set(target, 0)?;
+    fn close_and_reset(&mut self, target: &Target, address: IpAddr) -> Result<(), GateError> {
+        self.set_deadline(target, 0)?;
         if let Err(error) = lease_gate::destroy_sockets(address) {
             tracing::warn!(%error, %address, "could not close the connections of a previous owner");
         }
@@ -163,7 +165,7 @@ impl Gates {
     /// The addresses whose gates are open now.
     fn open_addresses(&mut self) -> Vec<IpAddr> {
         let now = lease_gate::boot_now_ns();
-        let entries = self.gate.as_mut().and_then(|gate| gate.standing().ok()).unwrap_or_default();
+        let entries = self.gate.as_mut().and_then(|gate| gate.entries().ok()).unwrap_or_default();
         let open = entries.into_iter().filter(|entry| entry.deadline_boot_ns > now);
         open.map(|entry| entry.address).collect()
     }
@@ -180,12 +182,12 @@ impl Gates {
     }
 
     fn renew_one(&mut self, target: &Target, until: Moment) -> Result<(), GateError> {
-        match self.set(target, deadline(until)) {
+        match self.set_deadline(target, to_boot_ns(until)) {
             // The gate expired just before (its timeout is rounded down). The lease is still valid, so no other node
             // has had the address. With an expired lease, the deadline is in the past and opens nothing.
             Err(GateError::Expired { address }) => {
-                self.shut(target, address)?;
-                self.set(target, deadline(until))
+                self.close_and_reset(target, address)?;
+                self.set_deadline(target, to_boot_ns(until))
             }
             other => other,
         }
@@ -194,7 +196,7 @@ impl Gates {
     /// Closes gates immediately.
     pub fn close(&mut self, targets: &[Target]) {
         for target in targets {
-            if let Err(error) = self.set(target, 0) {
+            if let Err(error) = self.set_deadline(target, 0) {
                 tracing::warn!(%error, ?target, "could not close a gate; it closes at its deadline");
             }
         }
@@ -203,7 +205,7 @@ impl Gates {
     /// Removes gates whose addresses or processes no longer exist on this node.
     pub fn remove(&mut self, targets: &[Target]) {
         for target in targets {
-            let path = self.path(target);
+            let path = self.cgroup_path(target);
             let Some(gate) = &mut self.gate else { return };
             if let (Target::Unit(id), Some(units)) = (target, &mut self.units)
                 && let Some(adopted) = units.forget(id).filter(|adopted| adopted.is_gated)
@@ -211,7 +213,7 @@ impl Gates {
             {
                 tracing::warn!(%error, ?target, "cannot remove the gate of an adopted service");
             }
-            let removed = match (target, path.filter(|_| gate.kind() == Kind::Bpf)) {
+            let removed = match (target, path.filter(|_| gate.kind() == BackendKind::Bpf)) {
                 (Target::Address(address), _) => gate.remove(*address),
                 (Target::Processes(_) | Target::Unit(_), Some(path)) => gate.remove_cgroup(&path),
                 (Target::Processes(_) | Target::Unit(_), None) => Ok(()),
@@ -222,7 +224,7 @@ impl Gates {
         }
     }
 
-    fn path(&self, target: &Target) -> Option<PathBuf> {
+    fn cgroup_path(&self, target: &Target) -> Option<PathBuf> {
         match target {
             Target::Address(_) => None,
             Target::Processes(id) => Some(self.cgroups.as_ref()?.join(id.file_name())),
@@ -230,22 +232,22 @@ impl Gates {
         }
     }
 
-    fn set(&mut self, target: &Target, deadline_ns: u64) -> Result<(), GateError> {
-        let path = self.path(target);
+    fn set_deadline(&mut self, target: &Target, deadline_ns: u64) -> Result<(), GateError> {
+        let path = self.cgroup_path(target);
         let Some(gate) = &mut self.gate else { return Ok(()) };
         if let (Target::Unit(id), Some(units)) = (target, &mut self.units)
             && let Some(adopted) = units.adopted(id)
         {
             // If this fails, the service keeps running, and the database shows that it is not covered.
-            adopted.is_gated = gate.set_cgroup(&adopted.cgroup, deadline_ns).is_ok();
+            adopted.is_gated = gate.set_cgroup_deadline(&adopted.cgroup, deadline_ns).is_ok();
         }
         // The nftables gate covers only addresses.
-        match (target, path.filter(|_| gate.kind() == Kind::Bpf)) {
-            (Target::Address(address), _) => gate.set(*address, deadline_ns),
+        match (target, path.filter(|_| gate.kind() == BackendKind::Bpf)) {
+            (Target::Address(address), _) => gate.set_deadline(*address, deadline_ns),
             (Target::Processes(_) | Target::Unit(_), Some(path)) => {
                 // The cgroup must exist and be gated before processes are started in it.
                 let _ = std::fs::create_dir_all(&path);
-                gate.set_cgroup(&path, deadline_ns)
+                gate.set_cgroup_deadline(&path, deadline_ns)
             }
             (Target::Processes(_) | Target::Unit(_), None) => Ok(()),
         }
@@ -253,53 +255,53 @@ impl Gates {
 }
 
 /// The interval at which the gate's coverage is checked.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The interval while the database has outdated capabilities for this node, which can keep groups from starting.
-const LOOK_AGAIN: Duration = Duration::from_millis(100);
+const REPORT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Attaches the gate to new interfaces, and keeps this node's capabilities current in the database. Never returns.
 pub async fn maintain(node: Arc<Node>) {
     let mut reported = Vec::new();
     let mut scanner = None;
     let mut storage = StorageWatch::default();
-    if node.running.means().guest {
+    if node.running.capabilities().guest {
         let limit = node.timers().in_flight;
         let limit_ms = u64::try_from(limit.as_millis()).unwrap_or(u64::MAX);
         let limit_ms = node.state().spec.assume_pause_below_ms.unwrap_or(limit_ms);
         node.log.raise(events::GuestPausesNotCovered { limit_ms });
     }
     loop {
-        super::keeper::see_to_it(&node).await;
-        let problems = cover(&node, &mut scanner).await;
+        super::keeper::ensure_running(&node).await;
+        let problems = cover_interfaces(&node, &mut scanner).await;
         if problems != reported {
             for problem in &problems {
                 tracing::warn!(problem, "the lease gate's coverage is incomplete");
             }
             reported = problems;
         }
-        storage.look(&node).await;
-        let services = super::with(&node, |runner| runner.services_online());
+        storage.rescan(&node).await;
+        let services = super::with_runner(&node, |runner| runner.services_online());
         if let Some(units) = &mut node.running.lock().gates.units {
             units.scan(services.unwrap_or_default());
         }
-        let interval = if report(&node).await { LOOK } else { LOOK_AGAIN };
+        let interval = if report_capabilities(&node).await { POLL_INTERVAL } else { REPORT_RETRY_DELAY };
         tokio::select! {
-            () = clock::beat(interval) => {}
-            () = super::keeper::ended(&node) => {}
+            () = clock::next_tick(interval) => {}
+            () = super::keeper::wait_for_exit(&node) => {}
         }
     }
 }
 
 /// Attaches the gate to the interfaces that lack it. Returns the remaining problems.
-async fn cover(node: &Node, cached: &mut Option<Looker>) -> Vec<String> {
-    let scanner = cached.take().or_else(|| node.running.lock().gates.looker());
+async fn cover_interfaces(node: &Node, cached: &mut Option<InterfaceScanner>) -> Vec<String> {
+    let scanner = cached.take().or_else(|| node.running.lock().gates.scanner());
     if let Some(mut scanner) = scanner
         // The scan blocks on a kernel lock.
-        && let Ok((scan, scanner)) = tokio::task::spawn_blocking(move || (scanner.look(), scanner)).await
+        && let Ok((scan, scanner)) = tokio::task::spawn_blocking(move || (scanner.scan(), scanner)).await
     {
         *cached = Some(scanner);
-        return node.running.lock().gates.covered(scan);
+        return node.running.lock().gates.apply_scan(scan);
     }
     node.running.lock().gates.problems()
 }
@@ -307,19 +309,19 @@ async fn cover(node: &Node, cached: &mut Option<Looker>) -> Vec<String> {
 /// The storage of this node, as last scanned and reported.
 #[derive(Default)]
 struct StorageWatch {
-    storage: Storage,
+    storage: StorageScanner,
     /// The disks that this daemon has seen.
     disks: BTreeSet<String>,
     /// The shared storage that was last reported in an event.
-    told: Option<String>,
+    reported: Option<String>,
 }
 
 impl StorageWatch {
     /// Rescans the storage, and logs an event if storage shared with other machines is newly detected.
-    async fn look(&mut self, node: &Node) {
+    async fn rescan(&mut self, node: &Node) {
         let mut storage = std::mem::take(&mut self.storage);
-        let scan = scheduling::run_ordinary(move || {
-            storage.look();
+        let scan = scheduling::run_at_normal_priority(move || {
+            storage.scan();
             storage
         });
         let Ok(storage) = scan.await else { return };
@@ -333,38 +335,40 @@ impl StorageWatch {
         let reach = reach.map(|reach| with_lost_disks(reach, &mut self.disks, is_elsewhere));
         node.running.lock().gates.storage = reach;
         self.storage = storage;
-        let reported = node.running.means().storage;
+        let reported = node.running.capabilities().storage;
         let member = node.id().and_then(|id| Some((id, state.nodes.get(&id)?)));
         let Some((id, _)) = member.filter(|(_, member)| member.means.storage == reported) else { return };
         let has_all = state.nodes.values().all(|member| member.means.storage.is_some());
         let shared = state.shared_storage(id).filter(|_| has_all);
-        if let Some(storage) = shared.clone().filter(|_| shared != self.told) {
+        if let Some(storage) = shared.clone().filter(|_| shared != self.reported) {
             node.log.raise(events::StorageShared { storage });
         }
-        self.told = shared;
+        self.reported = shared;
     }
 }
 
 /// Stops the keeper during a graceful shutdown, unless gates remain that must be held for the next daemon.
-pub fn dismiss_keeper(node: &Node) {
+pub fn stop_keeper_if_unused(node: &Node) {
     let gates = &mut node.running.lock().gates;
-    let is_unused = gates.gate.as_mut().is_none_or(|gate| gate.standing().is_ok_and(|all| all.is_empty()));
+    let is_unused = gates.gate.as_mut().is_none_or(|gate| gate.entries().is_ok_and(|all| all.is_empty()));
     if is_unused {
-        gates.kept.dismiss_for_good();
+        gates.keeper.stop_permanently();
     }
 }
 
 /// Writes this node's capabilities to the database if they differ. Returns whether the database already matched.
-pub(super) async fn report(node: &Arc<Node>) -> bool {
-    let (Some(id), state, mut means) = (node.id(), node.state(), node.running.means()) else { return false };
-    if !state.speaks(2) {
+pub(super) async fn report_capabilities(node: &Arc<Node>) -> bool {
+    let (Some(id), state, mut means) = (node.id(), node.state(), node.running.capabilities()) else {
+        return false;
+    };
+    if !state.supports_protocol(2) {
         (means.storage, means.units) = (None, None);
     }
-    if !state.speaks(3) {
+    if !state.supports_protocol(3) {
         means.socket_units.clear();
     }
     let Some(member) = state.nodes.get(&id) else { return false };
-    super::with(node, |runner| runner.keeps_its_word(!member.means.promise_more_than(&means)));
+    super::with_runner(node, |runner| runner.set_protection_matches_record(!member.means.overstates(&means)));
     if member.means == means {
         return true;
     }
@@ -375,11 +379,11 @@ pub(super) async fn report(node: &Arc<Node>) -> bool {
 }
 
 /// Whether this node has at least the protection that the database records for it.
-pub(super) fn keeps_its_word(node: &Node, id: NodeId, state: &ClusterState) -> bool {
-    let means = node.running.means();
-    state.nodes.get(&id).is_none_or(|member| !member.means.promise_more_than(&means))
+pub(super) fn protection_matches_record(node: &Node, id: NodeId, state: &ClusterState) -> bool {
+    let means = node.running.capabilities();
+    state.nodes.get(&id).is_none_or(|member| !member.means.overstates(&means))
 }
 
-fn deadline(until: Moment) -> u64 {
+fn to_boot_ns(until: Moment) -> u64 {
     u64::try_from(until.0.as_nanos()).unwrap_or(u64::MAX)
 }

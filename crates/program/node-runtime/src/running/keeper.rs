@@ -24,38 +24,38 @@ use std::process::Command;
 use std::sync::Arc;
 
 /// The state of the keeper process.
-pub(super) struct Kept {
+pub(super) struct KeeperState {
     /// The socket on which a keeper passes the gate's file descriptor to a new daemon.
     path: PathBuf,
     keeper: Option<Keeper>,
     /// The reason why the gate does not count, if it is related to the keeper.
     problem: Option<String>,
     /// The daemon is shutting down, and no keeper is needed any more.
-    over: bool,
+    is_shut_down: bool,
 }
 
-impl Kept {
+impl KeeperState {
     /// Puts the keeper's socket next to the local socket, whose path is unique even with several nodes on one machine.
-    pub(super) fn beside(socket: &Path) -> Self {
-        Self { path: socket.with_extension("gate"), keeper: None, problem: None, over: false }
+    pub(super) fn next_to(socket: &Path) -> Self {
+        Self { path: socket.with_extension("gate"), keeper: None, problem: None, is_shut_down: false }
     }
 
     /// Adopts the keeper of a previous daemon, if there is one, and returns the file descriptor that it holds.
-    pub(super) fn find(&mut self) -> Option<OwnedFd> {
-        let (keeper, held) = Keeper::find(&self.path)?;
+    pub(super) fn adopt_existing(&mut self) -> Option<OwnedFd> {
+        let (keeper, held) = Keeper::connect(&self.path)?;
         self.keeper = Some(keeper);
         Some(held)
     }
 
     /// Sets the gate that is to be held, and stops a keeper that is of no use for that gate.
-    pub(super) fn is_for(&mut self, gate: &Gate) {
-        self.problem = match gate.held() {
+    pub(super) fn set_gate(&mut self, gate: &Gate) {
+        self.problem = match gate.clone_owner_socket() {
             Ok(None) => {
-                self.dismiss();
+                self.stop();
                 None
             }
             Ok(Some(_)) if gate.is_flushable() => {
-                self.dismiss();
+                self.stop();
                 Some("`nft flush ruleset` can open the gate on this kernel; use Linux 6.9+".to_owned())
             }
             Ok(Some(_)) if self.keeper.is_some() => None,
@@ -68,26 +68,30 @@ impl Kept {
         self.problem.clone()
     }
 
-    fn dismiss(&mut self) {
+    fn stop(&mut self) {
         if let Some(keeper) = self.keeper.take() {
-            keeper.dismiss();
+            keeper.request_exit();
         }
     }
 
     /// Stops the keeper, and prevents this daemon from starting another.
-    pub(super) fn dismiss_for_good(&mut self) {
-        self.over = true;
-        self.dismiss();
+    pub(super) fn stop_permanently(&mut self) {
+        self.is_shut_down = true;
+        self.stop();
     }
 
     /// The file descriptor for a new keeper, if a keeper is needed and none is running.
-    fn wanted(&self, gate: &Gate) -> Result<Option<OwnedFd>, GateError> {
-        let is_running = self.keeper.as_ref().is_some_and(|keeper| !keeper.has_ended());
-        if is_running || self.over || gate.is_flushable() { Ok(None) } else { gate.held() }
+    fn fd_for_new_keeper(&self, gate: &Gate) -> Result<Option<OwnedFd>, GateError> {
+        let is_running = self.keeper.as_ref().is_some_and(|keeper| !keeper.has_exited());
+        if is_running || self.is_shut_down || gate.is_flushable() {
+            Ok(None)
+        } else {
+            gate.clone_owner_socket()
+        }
     }
 
     /// Records the result of starting a keeper.
-    fn put(&mut self, started: io::Result<Keeper>) {
+    fn record_start(&mut self, started: io::Result<Keeper>) {
         self.problem = None;
         self.keeper = started
             .inspect_err(|error| {
@@ -98,30 +102,30 @@ impl Kept {
 }
 
 /// Starts a keeper if one is needed and none is running.
-pub(super) async fn see_to_it(node: &Arc<Node>) {
+pub(super) async fn ensure_running(node: &Arc<Node>) {
     let (path, needed_fd) = {
         let mut running = node.running.lock();
-        let (gate, state) = running.gates.keeping();
+        let (gate, state) = running.gates.gate_and_keeper();
         let Some(gate) = gate else { return };
-        (state.path.clone(), state.wanted(gate))
+        (state.path.clone(), state.fd_for_new_keeper(gate))
     };
     let started = match needed_fd {
         Ok(None) => return,
-        Ok(Some(socket)) => tokio::task::spawn_blocking(move || start(&path, socket))
+        Ok(Some(socket)) => tokio::task::spawn_blocking(move || spawn_keeper(&path, socket))
             .await
             .unwrap_or_else(|error| Err(io::Error::other(error))),
         Err(error) => Err(io::Error::other(error)),
     };
     let mut running = node.running.lock();
-    let (_, state) = running.gates.keeping();
-    state.put(started);
-    if state.over {
-        state.dismiss();
+    let (_, state) = running.gates.gate_and_keeper();
+    state.record_start(started);
+    if state.is_shut_down {
+        state.stop();
     }
 }
 
 /// Starts a keeper from `/proc/self/exe`, which is the running binary even if its file has been replaced.
-fn start(path: &Path, socket: OwnedFd) -> io::Result<Keeper> {
+fn spawn_keeper(path: &Path, socket: OwnedFd) -> io::Result<Keeper> {
     let mut program = Command::new("/proc/self/exe");
     program.arg0("steadfast").arg("gate-keeper").arg(path).process_group(0).current_dir("/");
     // The service manager's variables are meant only for the daemon.
@@ -132,11 +136,11 @@ fn start(path: &Path, socket: OwnedFd) -> io::Result<Keeper> {
 }
 
 /// Waits until the keeper exits. Never returns if there is no keeper.
-pub(super) async fn ended(node: &Arc<Node>) {
+pub(super) async fn wait_for_exit(node: &Arc<Node>) {
     let notice = {
         let mut running = node.running.lock();
-        let (_, state) = running.gates.keeping();
-        state.keeper.as_ref().and_then(|keeper| keeper.end_notice().and_then(waited_for).ok())
+        let (_, state) = running.gates.gate_and_keeper();
+        state.keeper.as_ref().and_then(|keeper| keeper.exit_notifier().and_then(into_async_stream).ok())
     };
     match notice {
         // The keeper never writes to this socket, so it becomes readable only at EOF.
@@ -147,7 +151,7 @@ pub(super) async fn ended(node: &Arc<Node>) {
     }
 }
 
-fn waited_for(notice: UnixStream) -> io::Result<tokio::net::UnixStream> {
+fn into_async_stream(notice: UnixStream) -> io::Result<tokio::net::UnixStream> {
     notice.set_nonblocking(true)?;
     tokio::net::UnixStream::from_std(notice)
 }

@@ -19,14 +19,14 @@ pub struct Lifetimes(Arc<Shared>);
 #[derive(Debug, Default)]
 struct Shared {
     state: Mutex<State>,
-    more: Notify,
+    wakeup: Notify,
     /// The number of completed update passes.
     passes: watch::Sender<u64>,
 }
 
 #[derive(Debug, Default)]
 struct State {
-    wanted: BTreeMap<IpAddr, Moment>,
+    pending: BTreeMap<IpAddr, Moment>,
     /// A pass is writing lifetimes to the kernel.
     busy: bool,
 }
@@ -39,8 +39,8 @@ impl Lifetimes {
     /// Queues an extension of the addresses' lifetimes to `until`.
     pub(super) fn extend(&self, addresses: &[IpAddr], until: Moment) {
         if !addresses.is_empty() {
-            self.lock().wanted.extend(addresses.iter().map(|address| (*address, until)));
-            self.0.more.notify_one();
+            self.lock().pending.extend(addresses.iter().map(|address| (*address, until)));
+            self.0.wakeup.notify_one();
         }
     }
 
@@ -49,7 +49,7 @@ impl Lifetimes {
     /// released it. The remaining addresses are extended by the next renewal.
     pub(super) fn cancel_extensions(&self) -> impl Future<Output = ()> + Send + 'static {
         let mut state = self.lock();
-        state.wanted.clear();
+        state.pending.clear();
         let pass = state.busy.then(|| self.0.passes.subscribe());
         drop(state);
         async move {
@@ -64,23 +64,23 @@ impl Lifetimes {
         let mut passes = self.0.passes.subscribe();
         let pending = {
             let state = self.lock();
-            u64::from(state.busy) + u64::from(!state.wanted.is_empty())
+            u64::from(state.busy) + u64::from(!state.pending.is_empty())
         };
         let last = *passes.borrow_and_update() + pending;
         let is_idle = || {
             let state = self.lock();
-            !state.busy && state.wanted.is_empty()
+            !state.busy && state.pending.is_empty()
         };
         while *passes.borrow_and_update() < last && !is_idle() && passes.changed().await.is_ok() {}
     }
 
-    fn take(&self) -> BTreeMap<IpAddr, Moment> {
+    fn begin_pass(&self) -> BTreeMap<IpAddr, Moment> {
         let mut state = self.lock();
-        state.busy = !state.wanted.is_empty();
-        std::mem::take(&mut state.wanted)
+        state.busy = !state.pending.is_empty();
+        std::mem::take(&mut state.pending)
     }
 
-    fn taken(&self) {
+    fn finish_pass(&self) {
         let mut state = self.lock();
         state.busy = false;
         self.0.passes.send_modify(|passes| *passes += 1);
@@ -88,18 +88,18 @@ impl Lifetimes {
 }
 
 /// Writes queued extensions to the kernel. Never returns.
-pub async fn keep_up(node: Arc<Node>) {
+pub async fn apply_extensions(node: Arc<Node>) {
     let lifetimes = node.running.lifetimes();
     drop(node);
     loop {
-        lifetimes.0.more.notified().await;
+        lifetimes.0.wakeup.notified().await;
         let pass = lifetimes.clone();
         let result = tokio::task::spawn_blocking(move || {
-            set_lifetimes(&pass.take());
-            pass.taken();
+            set_lifetimes(&pass.begin_pass());
+            pass.finish_pass();
         });
         if result.await.is_err() {
-            lifetimes.taken();
+            lifetimes.finish_pass();
         }
     }
 }
@@ -127,26 +127,26 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_let_go_is_wanted_no_more_and_the_latest_deadline_counts() {
+    async fn latest_deadline_wins_and_cancel_discards_pending() {
         let lifetimes = Lifetimes::default();
         lifetimes.extend(&[ADDRESS], until(1));
         lifetimes.extend(&[ADDRESS], until(2));
-        assert_eq!(lifetimes.take(), [(ADDRESS, until(2))].into());
-        lifetimes.taken();
+        assert_eq!(lifetimes.begin_pass(), [(ADDRESS, until(2))].into());
+        lifetimes.finish_pass();
         lifetimes.extend(&[ADDRESS], until(3));
         lifetimes.cancel_extensions().await;
-        assert!(lifetimes.take().is_empty());
+        assert!(lifetimes.begin_pass().is_empty());
     }
 
     #[tokio::test]
-    async fn letting_go_waits_for_lifetimes_that_are_being_set() {
+    async fn cancel_waits_for_pass_in_progress() {
         let lifetimes = Lifetimes::default();
         lifetimes.extend(&[ADDRESS], until(1));
-        lifetimes.take();
+        lifetimes.begin_pass();
         let mut waits = Box::pin(lifetimes.cancel_extensions());
         let pending = std::future::poll_fn(|cx| std::task::Poll::Ready(waits.as_mut().poll(cx).is_pending()));
         assert!(pending.await);
-        lifetimes.taken();
+        lifetimes.finish_pass();
         waits.await;
     }
 }

@@ -13,7 +13,7 @@
 //! A ban (`crm_resource --ban`, used by database agents when a node's data must not be started) is recorded as a failed
 //! start on that node. All rules for failures apply to it, and an administrator removes it with `resource clear`.
 
-use super::{with, write_down};
+use super::{with_runner, write_with_retry};
 use crate::node::Node;
 use model::stored::{Actor, ClusterState, Command};
 use model::{NodeId, NodeName};
@@ -28,17 +28,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The timeout for sending notes to another node.
-const LIMIT: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The timeout for writing a cluster attribute; the agent waits slightly longer. A later write could name a primary
 /// that has been abandoned in the meantime.
-const WRITE: Duration = Duration::from_secs(6);
+const ATTRIBUTE_WRITE_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// The failure reason that is recorded for a ban.
-const BANNED: &str = "the resource agent banned the resource from this node";
+const BAN_REASON: &str = "the resource agent banned the resource from this node";
 
 /// The number of attempts to send a note. A node that returns later receives all notes in an exchange.
-const TRIES: u32 = 3;
+const SEND_ATTEMPTS: u32 = 3;
 
 /// The notes about one node, as reported by that node.
 #[derive(Debug, Serialize, Deserialize)]
@@ -50,49 +50,51 @@ pub struct OwnNotes {
 }
 
 /// The database attributes as last sent to the local monitors, by node (`None` for the cluster) and name.
-pub(super) type KeptAttributes = BTreeMap<(Option<NodeName>, String), String>;
+pub(super) type StoredAttributes = BTreeMap<(Option<NodeName>, String), String>;
 
 /// Handles a note from a local agent, and sends it to all other nodes.
 pub(crate) fn share(node: &Arc<Node>, note: &Note) {
     match note {
-        Note::ClusterAttribute { name, value } => return write_for_cluster(node, name, value),
-        Note::Attribute { node: target, name, value, lasting: true } => keep(node, target, name, value),
-        Note::Ban { id, node: target, on } => banned(node, id, target, *on),
+        Note::ClusterAttribute { name, value } => return write_cluster_attribute(node, name, value),
+        Note::Attribute { node: target, name, value, lasting: true } => {
+            write_node_attribute(node, target, name, value)
+        }
+        Note::Ban { id, node: target, on } => record_ban(node, id, target, *on),
         Note::Score { .. } | Note::Attribute { .. } => {}
     }
-    follow(node, note);
-    for other in node.others() {
-        send(node, other.id, note.clone());
+    apply_note(node, note);
+    for other in node.other_nodes() {
+        send_note(node, other.id, note.clone());
     }
 }
 
 /// Handles a note from an agent on another node.
-pub fn take(node: &Arc<Node>, note: &Note) {
-    node.monitors.note(note);
-    follow(node, note);
+pub fn receive_note(node: &Arc<Node>, note: &Note) {
+    node.monitors.apply_note(note);
+    apply_note(node, note);
 }
 
 /// Applies the local effects of a note.
-fn follow(node: &Arc<Node>, note: &Note) {
+fn apply_note(node: &Arc<Node>, note: &Note) {
     if note.node() == Some(node.name().as_str()) {
         if let Note::Score { id, score, .. } = note {
-            with(node, |runner| runner.scored(id, *score));
+            with_runner(node, |runner| runner.set_promotion_score(id, *score));
         }
         save(node);
     }
     // Placement rules can depend on attributes.
     if matches!(note, Note::Attribute { .. }) {
-        node.leading.plan_again();
+        node.leading.request_replan();
     }
 }
 
 /// Writes a cluster attribute. The write is abandoned after a timeout.
-fn write_for_cluster(node: &Arc<Node>, name: &str, value: &Option<String>) {
+fn write_cluster_attribute(node: &Arc<Node>, name: &str, value: &Option<String>) {
     let command = Command::SetAttribute { node: None, name: name.to_owned(), value: value.clone() };
     let (node, name) = (node.clone(), name.to_owned());
     tokio::spawn(async move {
         let written = node.write(Actor::Node(node.name().clone()), command);
-        match tokio::time::timeout(WRITE, written).await {
+        match tokio::time::timeout(ATTRIBUTE_WRITE_TIMEOUT, written).await {
             Ok(Ok(written)) => node.catch_up(written.revision).await,
             Ok(Err(why)) => {
                 tracing::warn!(name, why = why.message, "could not write a cluster attribute");
@@ -103,12 +105,12 @@ fn write_for_cluster(node: &Arc<Node>, name: &str, value: &Option<String>) {
 }
 
 /// Writes a permanent node attribute, retrying until there is quorum.
-fn keep(node: &Arc<Node>, target: &str, name: &str, value: &Option<String>) {
+fn write_node_attribute(node: &Arc<Node>, target: &str, name: &str, value: &Option<String>) {
     let state = node.state();
     let member = state.nodes.iter().find(|(_, member)| member.name.as_str() == target);
-    if let Some((id, _)) = member.filter(|_| state.speaks(2)) {
+    if let Some((id, _)) = member.filter(|_| state.supports_protocol(2)) {
         let command = Command::SetAttribute { node: Some(*id), name: name.to_owned(), value: value.clone() };
-        write_down(node, clock::wall(), command, |_| {});
+        write_with_retry(node, clock::wall(), command, |_| {});
     }
 }
 
@@ -119,7 +121,7 @@ pub(super) fn follow_database(node: &Node, state: &ClusterState) {
         let all = member.attributes.iter();
         all.map(|(name, value)| ((Some(member.name.clone()), name.clone()), value.clone()))
     });
-    let now: KeptAttributes = of_cluster.chain(of_nodes).collect();
+    let now: StoredAttributes = of_cluster.chain(of_nodes).collect();
     let mut inner = node.running.lock();
     if inner.attributes == now {
         return;
@@ -128,7 +130,7 @@ pub(super) fn follow_database(node: &Node, state: &ClusterState) {
     let changed = now.iter().filter(|(key, value)| inner.attributes.get(key) != Some(value));
     for ((target, name), value) in gone.chain(changed.map(|(key, value)| (key, Some(value.clone())))) {
         let name = name.clone();
-        node.monitors.note(&match target {
+        node.monitors.apply_note(&match target {
             None => Note::ClusterAttribute { name, value },
             Some(target) => Note::Attribute { node: target.to_string(), name, value, lasting: true },
         });
@@ -137,24 +139,28 @@ pub(super) fn follow_database(node: &Node, state: &ClusterState) {
 }
 
 /// Records or clears a ban of a resource on a node.
-fn banned(node: &Arc<Node>, id: &ResourceId, target: &str, on: bool) {
+fn record_ban(node: &Arc<Node>, id: &ResourceId, target: &str, on: bool) {
     let state = node.state();
     let Some(target) = state.nodes.iter().find(|(_, member)| member.name.as_str() == target) else { return };
     let (group, resource, target) = (id.group.clone(), id.resource.clone(), *target.0);
     let command = match on {
-        true => {
-            Command::RecordFailure { group, resource, node: target, at_start: true, reason: BANNED.to_owned() }
-        }
+        true => Command::RecordFailure {
+            group,
+            resource,
+            node: target,
+            at_start: true,
+            reason: BAN_REASON.to_owned(),
+        },
         false => Command::ClearFailures { group, resource: Some(resource), node: Some(target) },
     };
-    write_down(node, clock::wall(), command, |_| {});
+    write_with_retry(node, clock::wall(), command, |_| {});
 }
 
 /// The notes about this node, except those that are replicated through the database.
 #[must_use]
-pub fn own(node: &Node) -> OwnNotes {
+pub fn own_notes(node: &Node) -> OwnNotes {
     let here = node.name();
-    let in_database = node.state().speaks(2);
+    let in_database = node.state().supports_protocol(2);
     let is_shared = |note: &Note| {
         let is_stored = in_database && matches!(note, Note::Attribute { lasting: true, .. });
         note.node() == Some(here.as_str()) && !is_stored
@@ -163,14 +169,14 @@ pub fn own(node: &Node) -> OwnNotes {
 }
 
 /// Replaces the notes about another node with those that it has reported.
-pub fn take_own(node: &Arc<Node>, id: NodeId, reported: &OwnNotes) {
-    let subjects: Vec<_> = reported.notes.iter().map(Note::about).collect();
+pub fn replace_peer_notes(node: &Arc<Node>, id: NodeId, reported: &OwnNotes) {
+    let subjects: Vec<_> = reported.notes.iter().map(Note::key).collect();
     let outdated = node.monitors.notes().into_iter().filter(|note| {
-        note.is_passing() && note.node() == Some(reported.node.as_str()) && !subjects.contains(&note.about())
+        note.is_transient() && note.node() == Some(reported.node.as_str()) && !subjects.contains(&note.key())
     });
-    outdated.for_each(|note| take(node, &note.removed()));
-    reported.notes.iter().for_each(|note| take(node, note));
-    node.running.lock().heard.insert(id);
+    outdated.for_each(|note| receive_note(node, &note.into_deletion()));
+    reported.notes.iter().for_each(|note| receive_note(node, note));
+    node.running.lock().notes_received.insert(id);
 }
 
 /// Exchanges notes in the background with a node that has come up.
@@ -180,50 +186,52 @@ pub fn exchange(node: &Arc<Node>, peer: NodeId) {
 }
 
 /// Marks the notes of a node that went down as outdated, because it may restart before it returns.
-pub fn gone(node: &Node, peer: NodeId) {
-    node.running.lock().heard.remove(&peer);
+pub fn on_node_down(node: &Node, peer: NodeId) {
+    node.running.lock().notes_received.remove(&peer);
 }
 
 async fn exchange_now(node: &Arc<Node>, peer: NodeId) {
-    for _ in 0..TRIES {
-        if let Ok(reported) = node.call_json::<OwnNotes>(peer, paths::NOTES, &own(node), LIMIT).await {
-            return take_own(node, peer, &reported);
+    for _ in 0..SEND_ATTEMPTS {
+        if let Ok(reported) =
+            node.call_json::<OwnNotes>(peer, paths::NOTES, &own_notes(node), REQUEST_TIMEOUT).await
+        {
+            return replace_peer_notes(node, peer, &reported);
         }
     }
     // A node of the first release accepts only single notes, and sends its own unprompted.
-    own(node).notes.into_iter().for_each(|note| send(node, peer, note));
+    own_notes(node).notes.into_iter().for_each(|note| send_note(node, peer, note));
 }
 
 /// Exchanges notes with all nodes that are up and whose notes have not been received yet.
-pub(super) async fn hear_all(node: &Arc<Node>) {
-    let heard = node.running.lock().heard.clone();
+pub(super) async fn fetch_missing_notes(node: &Arc<Node>) {
+    let heard = node.running.lock().notes_received.clone();
     let missing =
-        node.others().into_iter().filter(|other| node.is_up(other.id) && !heard.contains(&other.id));
+        node.other_nodes().into_iter().filter(|other| node.is_up(other.id) && !heard.contains(&other.id));
     futures::future::join_all(missing.map(|other| exchange_now(node, other.id))).await;
 }
 
-fn send(node: &Arc<Node>, peer: NodeId, note: Note) {
+fn send_note(node: &Arc<Node>, peer: NodeId, note: Note) {
     let node = node.clone();
     tokio::spawn(async move {
-        for _ in 0..TRIES {
-            if node.call_json::<()>(peer, paths::NOTE, &note, LIMIT).await.is_ok() {
+        for _ in 0..SEND_ATTEMPTS {
+            if node.call_json::<()>(peer, paths::NOTE, &note, REQUEST_TIMEOUT).await.is_ok() {
                 return;
             }
         }
     });
 }
 
-fn file(node: &Node) -> std::path::PathBuf {
+fn notes_path(node: &Node) -> std::path::PathBuf {
     node.monitors.run_dir().join("notes.json")
 }
 
 /// Saves the transient notes about this node for the next incarnation of the daemon.
 fn save(node: &Node) {
-    let notes: Vec<Note> = own(node).notes.into_iter().filter(Note::is_passing).collect();
+    let notes: Vec<Note> = own_notes(node).notes.into_iter().filter(Note::is_transient).collect();
     let written = || -> io::Result<()> {
-        let new = file(node).with_extension("new");
+        let new = notes_path(node).with_extension("new");
         fs::write(&new, serde_json::to_vec(&notes)?)?;
-        fs::rename(&new, file(node))
+        fs::rename(&new, notes_path(node))
     };
     if let Err(error) = written() {
         tracing::warn!(%error, "could not save the scores and attributes of agents");
@@ -232,16 +240,16 @@ fn save(node: &Node) {
 
 /// Restores the notes that earlier incarnations have saved since the machine booted.
 pub(super) fn restore(node: &Node) {
-    let Ok(content) = fs::read(file(node)) else { return };
+    let Ok(content) = fs::read(notes_path(node)) else { return };
     match serde_json::from_slice::<Vec<Note>>(&content) {
-        Ok(notes) => notes.iter().for_each(|note| node.monitors.note(note)),
+        Ok(notes) => notes.iter().for_each(|note| node.monitors.apply_note(note)),
         Err(error) => tracing::warn!(%error, "could not parse the saved scores and attributes of agents"),
     }
 }
 
 /// The promotion score of a resource on this node, which may have been restored from an earlier incarnation.
 pub(super) fn score(node: &Node, id: &ResourceId) -> Option<i64> {
-    own(node).notes.into_iter().find_map(|note| match note {
+    own_notes(node).notes.into_iter().find_map(|note| match note {
         Note::Score { id: of, score, .. } if of == *id => score,
         _ => None,
     })

@@ -28,17 +28,17 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// The maximum wait for any instance. A promotion that waits for a hung instance prolongs an outage.
-pub const PATIENCE: Duration = Duration::from_secs(20);
+pub const NOTIFY_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The maximum time that a promotion waits for a starting instance. After the loss of a primary, it is downtime.
-const START: Duration = Duration::from_secs(5);
+const STARTING_INSTANCE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The interval at which an awaited node or a starting instance is checked.
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A notification about an action on one instance.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Happens {
+pub struct CloneNotification {
     /// The resource.
     pub id: ResourceId,
     /// The node of the instance.
@@ -53,7 +53,7 @@ pub struct Happens {
 }
 
 /// Calls a monitor. For the agent of a clone, also notifies the instances before and after the action.
-pub(super) async fn call(
+pub(super) async fn call_with_notifications(
     node: &Arc<Node>,
     id: &ResourceId,
     verb: Verb,
@@ -63,45 +63,50 @@ pub(super) async fn call(
     let began = Instant::now();
     let notice = |done| {
         let revision = node.state().revision;
-        Happens { id: id.clone(), node: node.name().clone(), verb, done, revision }
+        CloneNotification { id: id.clone(), node: node.name().clone(), verb, done, revision }
     };
     let state = node.state();
-    if kind(&state, id).is_none() || action(verb).is_none() {
+    if clone_agent_type(&state, id).is_none() || ocf_action(verb).is_none() {
         return node.monitors.call(id, verb, within, arguments).await;
     }
     if verb == Verb::Online {
-        notes::hear_all(node).await;
+        notes::fetch_missing_notes(node).await;
     }
-    arguments.extend(lists(node, &state, &notice(false)));
+    arguments.extend(notify_arguments(node, &state, &notice(false)));
     drop(state);
     if matches!(verb, Verb::Promote | Verb::Demote) {
-        notify_all(node, notice(false), within.min(PATIENCE)).await;
+        notify_all(node, notice(false), within.min(NOTIFY_TIMEOUT)).await;
     }
     let left = within.saturating_sub(began.elapsed());
     let outcome = node.monitors.call(id, verb, left, arguments).await;
-    if outcome.is_good() {
+    if outcome.is_success() {
         let (node, notice) = (node.clone(), notice(true));
-        tokio::spawn(async move { notify_all(&node, notice, PATIENCE).await });
+        tokio::spawn(async move { notify_all(&node, notice, NOTIFY_TIMEOUT).await });
     }
     outcome
 }
 
 /// Notifies the instances on all nodes that are up, including this one, and waits for all responses.
-async fn notify_all(node: &Arc<Node>, notice: Happens, timeout: Duration) {
-    let Some(kind) = kind(&node.state(), &notice.id) else { return };
-    if !node.monitors.describe(&kind).await.is_ok_and(|description| description.verbs.contains_key(&Verb::Notify)) {
+async fn notify_all(node: &Arc<Node>, notice: CloneNotification, timeout: Duration) {
+    let Some(kind) = clone_agent_type(&node.state(), &notice.id) else { return };
+    if !node
+        .monitors
+        .describe(&kind)
+        .await
+        .is_ok_and(|description| description.verbs.contains_key(&Verb::Notify))
+    {
         return;
     }
-    let up = node.others().into_iter().filter(|other| node.is_up(other.id));
+    let up = node.other_nodes().into_iter().filter(|other| node.is_up(other.id));
     let others = futures::future::join_all(up.map(|other| notify_node(node, other.id, &notice, timeout)));
     tokio::join!(others, notify_here(node, notice.clone(), timeout));
 }
 
 /// Notifies the instance on another node. Stops waiting if that node goes down.
-async fn notify_node(node: &Node, peer: NodeId, notice: &Happens, timeout: Duration) {
+async fn notify_node(node: &Node, peer: NodeId, notice: &CloneNotification, timeout: Duration) {
     let is_gone = async {
         while node.is_up(peer) {
-            clock::beat(LOOK).await;
+            clock::next_tick(POLL_INTERVAL).await;
         }
     };
     tokio::select! {
@@ -115,23 +120,23 @@ async fn notify_node(node: &Node, peer: NodeId, notice: &Happens, timeout: Durat
 }
 
 /// Notifies the instance on this node, if it is running.
-pub async fn notify_here(node: &Arc<Node>, notice: Happens, timeout: Duration) {
+pub async fn notify_here(node: &Arc<Node>, notice: CloneNotification, timeout: Duration) {
     let id = &notice.id;
     let state = node.state();
-    let Some(kind) = kind(&state, id) else { return };
+    let Some(kind) = clone_agent_type(&state, id) else { return };
     // A starting instance is notified of a promotion once it runs, because agents wait for all instances' attributes.
-    let deadline = Instant::now() + timeout.min(START);
+    let deadline = Instant::now() + timeout.min(STARTING_INSTANCE_TIMEOUT);
     let is_awaited = notice.verb == Verb::Promote && !notice.done;
     while is_awaited && state_here(node, id) == Some(State::Starting) && Instant::now() < deadline {
-        clock::beat(LOOK).await;
+        clock::next_tick(POLL_INTERVAL).await;
     }
-    if !state_here(node, id).is_some_and(State::serves) {
+    if !state_here(node, id).is_some_and(State::is_serving) {
         return;
     }
     let Ok(description) = node.monitors.describe(&kind).await else { return };
     let Some(agent_timeout) = description.verbs.get(&Verb::Notify) else { return };
     let within = agent_timeout.map_or(timeout, |ms| Duration::from_millis(ms).min(timeout));
-    let arguments = lists(node, &state, &notice);
+    let arguments = notify_arguments(node, &state, &notice);
     let outcome = node.monitors.call(id, Verb::Notify, within, arguments).await;
     tracing::debug!(?notice, %outcome, "notification delivered");
 }
@@ -143,14 +148,14 @@ fn state_here(node: &Node, id: &ResourceId) -> Option<State> {
 }
 
 /// The type of a resource, if it is an OCF agent in a clone. Only those receive notifications.
-fn kind(state: &ClusterState, id: &ResourceId) -> Option<TypeName> {
+fn clone_agent_type(state: &ClusterState, id: &ResourceId) -> Option<TypeName> {
     let group = state.spec.group(&id.group).filter(|group| group.policy.clones.is_some())?;
     let resource = group.resources.iter().find(|resource| resource.name == id.resource)?;
     resource.kind.as_str().starts_with("ocf:").then(|| resource.kind.clone())
 }
 
 /// The OCF action for a verb; `None` if the verb causes no notification.
-fn action(verb: Verb) -> Option<&'static str> {
+fn ocf_action(verb: Verb) -> Option<&'static str> {
     match verb {
         Verb::Online => Some("start"),
         Verb::Offline => Some("stop"),
@@ -161,18 +166,22 @@ fn action(verb: Verb) -> Option<&'static str> {
 }
 
 /// The `notify_*` variables that describe all instances to an agent.
-fn lists(node: &Node, state: &ClusterState, notice: &Happens) -> BTreeMap<String, String> {
+fn notify_arguments(
+    node: &Node,
+    state: &ClusterState,
+    notice: &CloneNotification,
+) -> BTreeMap<String, String> {
     let Some(group) = state.spec.group(&notice.id.group) else { return BTreeMap::new() };
-    let (primaries, replicas) = copies(node, state, group, notice);
-    variables(notice, &primaries, &replicas)
+    let (primaries, replicas) = nodes_by_role(node, state, group, notice);
+    notify_variables(notice, &primaries, &replicas)
 }
 
 /// The nodes with a primary and the nodes with a replica, before the action.
-fn copies(
+fn nodes_by_role(
     node: &Node,
     state: &ClusterState,
     group: &GroupSpec,
-    notice: &Happens,
+    notice: &CloneNotification,
 ) -> (Vec<String>, Vec<String>) {
     let mut lists = (Vec::new(), Vec::new());
     let record = state.groups.get(&group.name);
@@ -194,7 +203,11 @@ fn copies(
     lists
 }
 
-fn variables(notice: &Happens, primaries: &[String], replicas: &[String]) -> BTreeMap<String, String> {
+fn notify_variables(
+    notice: &CloneNotification,
+    primaries: &[String],
+    replicas: &[String],
+) -> BTreeMap<String, String> {
     let mut all = BTreeMap::new();
     let mut put = |name: &str, value: String| {
         let value = if value.is_empty() { " ".to_owned() } else { value };
@@ -214,13 +227,13 @@ fn variables(notice: &Happens, primaries: &[String], replicas: &[String]) -> BTr
         put(&format!("{list}_resource"), vec![name.as_str(); nodes.len()].join(" "));
     }
     for verb in [Verb::Online, Verb::Offline, Verb::Promote, Verb::Demote] {
-        let Some(word) = action(verb) else { continue };
+        let Some(word) = ocf_action(verb) else { continue };
         let is_subject = verb == notice.verb;
         put(&format!("{word}_uname"), if is_subject { notice.node.to_string() } else { String::new() });
         put(&format!("{word}_resource"), if is_subject { name.clone() } else { String::new() });
     }
     put("type", if notice.done { "post" } else { "pre" }.to_owned());
-    put("operation", action(notice.verb).unwrap_or_default().to_owned());
+    put("operation", ocf_action(notice.verb).unwrap_or_default().to_owned());
     all
 }
 
@@ -229,16 +242,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_agent_finds_pacemakers_lists_with_a_space_for_what_is_empty() {
+    fn notify_variables_match_pacemaker_with_space_for_empty_list() {
         let id = ResourceId { group: "db".parse().unwrap(), resource: "data".parse().unwrap() };
-        let notice = Happens {
+        let notice = CloneNotification {
             id,
             node: "n2".parse().unwrap(),
             verb: Verb::Promote,
             done: false,
             revision: Revision(0),
         };
-        let all = variables(&notice, &[], &["n1".to_owned(), "n2".to_owned()]);
+        let all = notify_variables(&notice, &[], &["n1".to_owned(), "n2".to_owned()]);
         let is = |name: &str, value: &str| assert_eq!(all[&format!("notify_{name}")], value, "{name}");
         is("type", "pre");
         is("operation", "promote");

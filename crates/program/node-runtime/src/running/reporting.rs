@@ -2,7 +2,7 @@
 
 use crate::node::Node;
 use execution::member::{OutgoingReport, REPORT_TIMEOUT, Reporter};
-use execution::{Report, Sequel};
+use execution::{Report, ReportAck};
 use model::NodeId;
 use node_data::clock;
 use peer_network::paths;
@@ -20,7 +20,7 @@ pub async fn run(node: Arc<Node>) {
                     response = send_report(&node, leader, report) => response,
                     () = leader_changed(&node, Some(leader)) => None,
                 };
-                reporter.finished(clock::moment(), attempt, response);
+                reporter.record_response(clock::moment(), attempt, response);
             }
             None => tokio::select! {
                 _ = changes.changed() => {}
@@ -33,11 +33,11 @@ pub async fn run(node: Arc<Node>) {
 
 async fn leader_changed(node: &Node, leader: Option<NodeId>) {
     while node.leader() == leader {
-        clock::beat(node.timers().heartbeat).await;
+        clock::next_tick(node.timers().heartbeat).await;
     }
 }
 
-async fn send_report(node: &Node, leader: NodeId, report: Report) -> Option<Sequel> {
+async fn send_report(node: &Node, leader: NodeId, report: Report) -> Option<ReportAck> {
     if Some(leader) == node.id() {
         return Some(node.leading.receive_report(report));
     }

@@ -20,16 +20,16 @@ struct StartNote {
 }
 
 /// The suffix of a file that is still being written. No resource name ends with it.
-const UNFINISHED: char = '~';
+const TEMP_SUFFIX: char = '~';
 
-fn folder(node: &Node) -> PathBuf {
+fn notes_dir(node: &Node) -> PathBuf {
     node.monitors.run_dir().join("started")
 }
 
 /// The resources that earlier incarnations have started and not stopped since the machine booted.
 pub(super) fn read(node: &Node) -> BTreeMap<ResourceId, ResourceSpec> {
-    let files = fs::read_dir(folder(node)).into_iter().flatten().flatten();
-    let finished = files.filter(|file| !file.file_name().to_string_lossy().ends_with(UNFINISHED));
+    let files = fs::read_dir(notes_dir(node)).into_iter().flatten().flatten();
+    let finished = files.filter(|file| !file.file_name().to_string_lossy().ends_with(TEMP_SUFFIX));
     let notes = finished.filter_map(|file| {
         let content = fs::read(file.path()).ok()?;
         let note = serde_json::from_slice::<StartNote>(&content);
@@ -42,10 +42,10 @@ pub(super) fn read(node: &Node) -> BTreeMap<ResourceId, ResourceSpec> {
 
 /// Saves the parameters of a resource. Called before the resource is started.
 pub(super) fn write(node: &Node, id: &ResourceId, spec: ResourceSpec) {
-    let path = folder(node).join(id.file_name());
+    let path = notes_dir(node).join(id.file_name());
     let written = || -> io::Result<()> {
-        fs::create_dir_all(folder(node))?;
-        let new = folder(node).join(format!("{}{UNFINISHED}", id.file_name()));
+        fs::create_dir_all(notes_dir(node))?;
+        let new = notes_dir(node).join(format!("{}{TEMP_SUFFIX}", id.file_name()));
         fs::write(&new, serde_json::to_vec(&StartNote { id: id.clone(), started_as: spec })?)?;
         fs::rename(&new, &path)
     };
@@ -57,5 +57,5 @@ pub(super) fn write(node: &Node, id: &ResourceId, spec: ResourceSpec) {
 /// Removes the file of a resource that is known to be stopped.
 pub(super) fn remove(node: &Node, id: &ResourceId) {
     // The file may not exist.
-    let _ = fs::remove_file(folder(node).join(id.file_name()));
+    let _ = fs::remove_file(notes_dir(node).join(id.file_name()));
 }

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 /// File system types that other machines cannot access.
-const LOCAL: [&str; 36] = [
+const LOCAL_FILE_SYSTEMS: [&str; 36] = [
     "aufs",
     "bcachefs",
     "binfmt_misc",
@@ -53,52 +53,51 @@ const LOCAL: [&str; 36] = [
 ];
 
 /// Cluster file systems, which several machines mount at the same time.
-const CLUSTERED: [&str; 4] = ["gfs", "gfs2", "ocfs2", "vmfs"];
+const CLUSTER_FILE_SYSTEMS: [&str; 4] = ["gfs", "gfs2", "ocfs2", "vmfs"];
 
 /// The operating system's own automounts.
-const OWN_AUTOMOUNTS: [&str; 4] = ["/proc/sys/fs/binfmt_misc", "/boot", "/boot/efi", "/efi"];
+const SYSTEM_AUTOMOUNTS: [&str; 4] = ["/proc/sys/fs/binfmt_misc", "/boot", "/boot/efi", "/efi"];
 
 /// Block devices that hold no shared data of their own, such as RAM disks and loop devices.
-const VIRTUAL: [&str; 6] = ["loop", "ram", "zram", "sr", "fd", "mtdblock"];
+const VIRTUAL_DEVICES: [&str; 6] = ["loop", "ram", "zram", "sr", "fd", "mtdblock"];
 
 /// Block devices that are backed by another machine.
-const REMOTE: [&str; 3] = ["drbd", "nbd", "rbd"];
+const REMOTE_DEVICES: [&str; 3] = ["drbd", "nbd", "rbd"];
 
 /// The maximum number of shared storage entries to list. One entry is enough to treat the storage as shared.
-const LISTED: usize = 16;
+const SHARED_ENTRIES_MAX: usize = 16;
 
 /// The interval at which disks are scanned even if the mount table and the list of disks are unchanged.
-const LOOK: Duration = Duration::from_secs(60);
+const RESCAN_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The accessible storage, cached until something changes.
 #[derive(Debug, Default)]
-pub(super) struct Storage {
+pub(super) struct StorageScanner {
     seen: Option<(String, BTreeSet<String>, Instant)>,
     reach: Option<StorageReach>,
 }
 
-impl Storage {
+impl StorageScanner {
     /// The result of the latest scan; `None` before the first.
     pub(super) fn reach(&self) -> Option<&StorageReach> {
         self.reach.as_ref()
     }
 
     /// Updates the result if the mounts or disks have changed, or the cache has expired.
-    pub(super) fn look(&mut self) {
-        self.look_below(Path::new("/"));
+    pub(super) fn scan(&mut self) {
+        self.scan_root(Path::new("/"));
     }
 
-    fn look_below(&mut self, root: &Path) {
+    fn scan_root(&mut self, root: &Path) {
         let Ok(mounts) = fs::read_to_string(root.join("proc/self/mountinfo")) else {
             // Without the mount table the storage is unknown, and other nodes must not assume that it is local.
             self.reach = None;
             return;
         };
-        let disks = names(&root.join("sys/block"));
-        let is_known = self
-            .seen
-            .as_ref()
-            .is_some_and(|(seen, known, at)| *seen == mounts && *known == disks && at.elapsed() < LOOK);
+        let disks = entry_names(&root.join("sys/block"));
+        let is_known = self.seen.as_ref().is_some_and(|(seen, known, at)| {
+            *seen == mounts && *known == disks && at.elapsed() < RESCAN_INTERVAL
+        });
         if !is_known {
             let swaps = fs::read_to_string(root.join("proc/swaps")).unwrap_or_default();
             self.reach = Some(reach(root, &mounts, &swaps, &disks));
@@ -120,7 +119,7 @@ pub(super) fn with_lost_disks(
     reach
 }
 
-fn names(dir: &Path) -> BTreeSet<String> {
+fn entry_names(dir: &Path) -> BTreeSet<String> {
     let entries = fs::read_dir(dir).into_iter().flatten().flatten();
     entries.filter_map(|entry| entry.file_name().into_string().ok()).collect()
 }
@@ -151,10 +150,10 @@ impl<'m> Mount<'m> {
 
     /// Whether other machines may be able to write to this file system.
     fn is_shared(&self) -> bool {
-        let is_on_disk = self.source.starts_with("/dev/") && !CLUSTERED.contains(&self.kind);
+        let is_on_disk = self.source.starts_with("/dev/") && !CLUSTER_FILE_SYSTEMS.contains(&self.kind);
         match self.kind {
-            "autofs" => !OWN_AUTOMOUNTS.contains(&self.point),
-            kind => !self.is_read_only && !is_on_disk && !LOCAL.contains(&kind),
+            "autofs" => !SYSTEM_AUTOMOUNTS.contains(&self.point),
+            kind => !self.is_read_only && !is_on_disk && !LOCAL_FILE_SYSTEMS.contains(&kind),
         }
     }
 }
@@ -178,21 +177,21 @@ fn reach(root: &Path, mounts: &str, swaps: &str, disks: &BTreeSet<String>) -> St
     // In a container or on a network-booted system, the mount table does not show all mounts of the machine.
     let is_on_disk = mounts.iter().any(|mount| mount.point == "/" && mount.source.starts_with("/dev/"));
     if !is_on_disk {
-        let devices = names(&root.join("sys/class/block")).into_iter();
+        let devices = entry_names(&root.join("sys/class/block")).into_iter();
         let claimed = devices.filter(|name| is_claimed(root, name));
         claimed.for_each(|name| collect_disks(&root.join("sys/class/block").join(name), &mut in_use));
     }
     for name in disks.iter().filter(|name| can_be_opened(root, name)) {
-        sort_disk(&root.join("sys/block").join(name), name, in_use.contains(name), &mut reach);
+        classify_disk(&root.join("sys/block").join(name), name, in_use.contains(name), &mut reach);
     }
-    reach.shared = reach.shared.into_iter().take(LISTED).collect();
+    reach.shared = reach.shared.into_iter().take(SHARED_ENTRIES_MAX).collect();
     reach
 }
 
 /// Adds the disks that back a block device: the parent disk of a partition, or the underlying disks of a volume.
 fn collect_disks(device: &Path, found: &mut BTreeSet<String>) {
     let Ok(device) = fs::canonicalize(device) else { return };
-    let parts = names(&device.join("slaves"));
+    let parts = entry_names(&device.join("slaves"));
     let disk: Option<PathBuf> = match device.join("partition").exists() {
         true => device.parent().map(Path::to_owned),
         false => Some(device.clone()),
@@ -205,7 +204,7 @@ fn collect_disks(device: &Path, found: &mut BTreeSet<String>) {
     }
 }
 
-fn open(root: &Path, name: &str, flags: OFlags) -> Result<(), Errno> {
+fn try_open_device(root: &Path, name: &str, flags: OFlags) -> Result<(), Errno> {
     // Some drivers use subdirectories of `/dev`, which sysfs encodes as `!`.
     let path = root.join("dev").join(name.replace('!', "/"));
     let flags = flags | OFlags::RDONLY | OFlags::NONBLOCK | OFlags::CLOEXEC;
@@ -214,32 +213,32 @@ fn open(root: &Path, name: &str, flags: OFlags) -> Result<(), Errno> {
 
 /// Whether programs on this node can open a device. In a container they usually cannot.
 fn can_be_opened(root: &Path, name: &str) -> bool {
-    !matches!(open(root, name, OFlags::empty()), Err(Errno::PERM | Errno::ACCESS | Errno::NOENT))
+    !matches!(try_open_device(root, name, OFlags::empty()), Err(Errno::PERM | Errno::ACCESS | Errno::NOENT))
 }
 
 /// Whether a device is mounted or used as swap, as opposed to being only part of a volume.
 fn is_claimed(root: &Path, name: &str) -> bool {
     let dir = root.join("sys/class/block").join(name);
-    let has_partitions = || names(&dir).iter().any(|part| dir.join(part).join("partition").exists());
-    names(&dir.join("holders")).is_empty()
+    let has_partitions = || entry_names(&dir).iter().any(|part| dir.join(part).join("partition").exists());
+    entry_names(&dir.join("holders")).is_empty()
         && !has_partitions()
-        && open(root, name, OFlags::EXCL) == Err(Errno::BUSY)
+        && try_open_device(root, name, OFlags::EXCL) == Err(Errno::BUSY)
 }
 
 /// Classifies a disk as used, unused or shared. The text of a shared entry is stored and compared across versions.
-fn sort_disk(dir: &Path, name: &str, is_used: bool, reach: &mut StorageReach) {
+fn classify_disk(dir: &Path, name: &str, is_used: bool, reach: &mut StorageReach) {
     let text = |file: &str| fs::read_to_string(dir.join(file)).unwrap_or_default().trim().to_owned();
     let is_kind = |kinds: &[&str]| {
         kinds.iter().any(|kind| {
             name.strip_prefix(kind).is_some_and(|rest| rest.starts_with(|c: char| c.is_ascii_digit()))
         })
     };
-    let is_volume = !names(&dir.join("slaves")).is_empty();
+    let is_volume = !entry_names(&dir.join("slaves")).is_empty();
     let is_empty = text("size").parse::<u64>().unwrap_or(0) == 0;
-    if is_kind(&VIRTUAL) || is_volume || is_empty || text("ro") == "1" {
+    if is_kind(&VIRTUAL_DEVICES) || is_volume || is_empty || text("ro") == "1" {
         return;
     }
-    if is_kind(&REMOTE) {
+    if is_kind(&REMOTE_DEVICES) {
         reach.shared.insert(format!("/dev/{name} (a disk of another machine)"));
         return;
     }
@@ -289,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_whose_path_is_lost_stays_shared_while_another_node_has_it() {
+    fn disk_with_lost_path_stays_shared_while_another_node_has_it() {
         let set = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect::<BTreeSet<_>>();
         let reach = |used, unused| StorageReach { used: set(used), unused: set(unused), shared: set(&[]) };
         let (mut seen, is_elsewhere) = (BTreeSet::new(), |disk: &str| disk == "lun");
@@ -300,14 +299,14 @@ mod tests {
     }
 
     #[test]
-    fn mounts_of_other_machines_are_shared_and_those_of_the_system_are_not() {
+    fn network_mounts_are_shared_and_system_mounts_are_not() {
         let mounts = MOUNTS.lines().map(|line| Mount::parse(line).unwrap());
         let shared: Vec<&str> = mounts.filter(Mount::is_shared).map(|mount| mount.point).collect();
         assert_eq!(shared, ["/mnt/manual", "/srv", "/common", "/host"]);
     }
 
     #[test]
-    fn disks_are_known_by_their_identity_and_by_what_lies_on_them() {
+    fn disks_are_classified_by_identity_and_use() {
         let gigabyte = "2097152";
         let disks = [
             ("vda", "system", gigabyte),
@@ -330,9 +329,9 @@ mod tests {
         fs::create_dir_all(sys.join("dev/block")).unwrap();
         symlink("../../block/vda/vda1", sys.join("dev/block/254:1")).unwrap();
         symlink("../../block/dm-0", sys.join("dev/block/253:0")).unwrap();
-        let mut storage = Storage::default();
+        let mut storage = StorageScanner::default();
         assert_eq!(storage.reach(), None);
-        storage.look_below(root.path());
+        storage.scan_root(root.path());
         let set = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect();
         let reach = storage.reach().unwrap();
         assert_eq!((&reach.used, &reach.unused), (&set(&["system", "volume"]), &set(&["spare"])));
@@ -341,7 +340,7 @@ mod tests {
         assert_eq!(disks, set(&["/dev/drbd0 (a disk of another machine)", "/dev/vdd (no serial number)"]));
         // A change of the mount table is detected by the next scan.
         write(root.path().join("proc/self/mountinfo"), "22 1 254:1 / / rw - ext4 /dev/vda1 rw\n");
-        storage.look_below(root.path());
+        storage.scan_root(root.path());
         assert!(!storage.reach().unwrap().shared.iter().any(|entry| entry.starts_with("/srv")));
     }
 }

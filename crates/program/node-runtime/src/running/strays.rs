@@ -4,9 +4,9 @@
 //! running, the resource is probed and the result is reported, so that the leader orders the address removed. The
 //! owner keeps announcing the address.
 
-use super::with;
+use super::with_runner;
 use crate::node::Node;
-use lease_gate::Watch;
+use lease_gate::NetlinkWatch;
 use resource_api::ResourceId;
 use rustix::io::Errno;
 use std::io;
@@ -16,38 +16,39 @@ use std::time::Duration;
 use tokio::net::unix::pipe::Receiver;
 
 /// The delay after a change, so that several address changes are handled together.
-const TOGETHER: Duration = Duration::from_millis(100);
+const DEBOUNCE_DELAY: Duration = Duration::from_millis(100);
 
 /// The delay before subscribing again after an error in watching address changes.
-const AGAIN: Duration = Duration::from_secs(60);
+const RETRY_DELAY: Duration = Duration::from_secs(60);
 
 /// Checks for stray addresses whenever an address changes. Never returns.
 pub async fn watch_addresses(node: Arc<Node>) {
     loop {
-        if let Err(error) = follow(&node).await {
+        if let Err(error) = follow_address_changes(&node).await {
             tracing::warn!(%error, "cannot detect virtual IPs that are added to this node manually");
         }
-        tokio::time::sleep(AGAIN).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
 }
 
-async fn follow(node: &Arc<Node>) -> io::Result<()> {
-    let changes = Receiver::from_owned_fd_unchecked(Watch::open_for_addresses()?.into())?;
+async fn follow_address_changes(node: &Arc<Node>) -> io::Result<()> {
+    let changes = Receiver::from_owned_fd_unchecked(NetlinkWatch::open_for_addresses()?.into())?;
     loop {
-        let here =
-            scheduling::run_below_real_time(lease_gate::addresses).await.map_err(io::Error::other)??;
+        let here = scheduling::run_at_low_real_time(lease_gate::list_addresses)
+            .await
+            .map_err(io::Error::other)??;
         // In protocol 1, a group that is found on two nodes would be stopped on both.
-        if node.state().speaks(2) {
-            with(node, |runner| runner.look_for_stray_addresses(&here));
+        if node.state().supports_protocol(2) {
+            with_runner(node, |runner| runner.probe_stray_addresses(&here));
         }
         changes.readable().await?;
-        tokio::time::sleep(TOGETHER).await;
-        take_notices(&changes)?;
+        tokio::time::sleep(DEBOUNCE_DELAY).await;
+        drain_notifications(&changes)?;
     }
 }
 
 /// Drains the netlink socket. The caller rereads all addresses, so lost messages do not matter.
-fn take_notices(changes: &Receiver) -> io::Result<()> {
+fn drain_notifications(changes: &Receiver) -> io::Result<()> {
     loop {
         match changes.try_read(&mut [0; 1]) {
             Ok(_) => {}
@@ -59,7 +60,7 @@ fn take_notices(changes: &Receiver) -> io::Result<()> {
 }
 
 /// Logs the event for a stray address.
-pub(super) fn raise(node: &Node, id: ResourceId, address: IpAddr) {
+pub(super) fn report_stray_address(node: &Node, id: ResourceId, address: IpAddr) {
     node.log.raise(events::StrayAddress {
         node: node.name().clone(),
         address: address.to_string(),

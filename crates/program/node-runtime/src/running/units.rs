@@ -63,7 +63,7 @@ impl Units {
     }
 
     pub(super) fn slice(&self, id: &ResourceId) -> PathBuf {
-        self.slices.join(id.slice_folder())
+        self.slices.join(id.slice_dir())
     }
 
     pub(super) fn adopted(&mut self, id: &ResourceId) -> Option<&mut Adopted> {
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn a_service_is_covered_in_its_slice_or_in_a_gated_cgroup_of_its_own() {
+    fn service_is_covered_in_its_slice_or_in_gated_adopted_cgroup() {
         let (adopted, outside) = ("/system.slice/haproxy.service", "system.slice/haproxy.service");
         assert_eq!(scanned(adopted, outside), (1, 0));
         assert_eq!(scanned(adopted, "steadfast.slice/steadfast-web:proxy.slice/haproxy.service"), (1, 0));

@@ -1,7 +1,7 @@
 //! The watchdog of this node, if one is configured.
 //!
 //! A thread in the crate `lease-gate` feeds the watchdog until the deadline that the runner sets
-//! ([`execution::Feeding`]). The deadline is updated under the runner's lock, before any effect is applied. A daemon
+//! ([`execution::WatchdogDeadline`]). The deadline is updated under the runner's lock, before any effect is applied. A daemon
 //! that is frozen, killed or hung therefore feeds the watchdog no longer than its lease lasts. If the monitor is
 //! frozen, feeding stops at the deadline of the resources that it should have stopped. See docs/design/watchdog.md for
 //! the safety argument.
@@ -15,10 +15,10 @@
 //! including those of plug-ins, has stopped, and a daemon that is absent for longer than the timeout is exactly the
 //! case that the watchdog is for.
 
-use super::{gates, lease, with};
+use super::{gates, lease, with_runner};
 use crate::config;
 use crate::node::Node;
-use execution::Feeding;
+use execution::WatchdogDeadline;
 use membership::timers::Timers;
 use model::stored::WatchdogRecord;
 use node_data::clock;
@@ -32,19 +32,19 @@ const GRANULARITY: Duration = Duration::from_secs(1);
 /// The amount by which the default timeout exceeds the lease. When the lease expires, the monitor gives resources half
 /// a second to stop gracefully, and needs more time to confirm that they have stopped. Any larger margin would only
 /// delay takeovers, by three times the difference.
-const BEYOND_LEASE: Duration = Duration::from_secs(3);
+const TIMEOUT_MARGIN: Duration = Duration::from_secs(3);
 
 /// The interval at which the watchdog's state is checked.
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The delay before another attempt to arm the watchdog.
-const AGAIN: Duration = Duration::from_secs(5);
+const ARM_RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// The retry delay if the device is auto-detected. A running machine rarely gains a watchdog.
-const SEARCH_AGAIN: Duration = Duration::from_secs(60);
+const DETECT_RETRY_DELAY: Duration = Duration::from_secs(60);
 
 /// The time after startup at which the reason for a still unarmed watchdog is reported.
-const PATIENCE: Duration = Duration::from_secs(10);
+const UNARMED_REPORT_DELAY: Duration = Duration::from_secs(10);
 
 /// If the database still promises the watchdog after this time, the daemon exits and leaves it armed.
 const WITHDRAWAL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -64,15 +64,15 @@ struct State {
     /// The watchdog is about to be disarmed, and other nodes must no longer rely on it.
     withdrawn: bool,
     /// The daemon is shutting down, so the watchdog must not be armed again.
-    ended: bool,
-    feeding: Feeding,
+    is_shut_down: bool,
+    feeding: WatchdogDeadline,
     problem: Option<String>,
     /// The event about the stopped feeding has been logged.
-    told_unfed: bool,
+    unfed_reported: bool,
 }
 
 struct Armed {
-    dog: lease_gate::Watchdog,
+    device: lease_gate::Watchdog,
     /// The timeout that the device is set to.
     record: WatchdogRecord,
     /// The device resets the machine at its second expiry, if at all.
@@ -110,10 +110,10 @@ impl Watchdog {
         let state = State {
             armed: None,
             withdrawn: false,
-            ended: false,
-            feeding: Feeding::NOT_YET,
+            is_shut_down: false,
+            feeding: WatchdogDeadline::UNKNOWN,
             problem: None,
-            told_unfed: false,
+            unfed_reported: false,
         };
         Self {
             is_configured: config.is_some(),
@@ -124,7 +124,7 @@ impl Watchdog {
     }
 
     /// Sets the feeding deadline. Must be called before the effects that depend on it are applied.
-    pub(super) fn follow(&self, feeding: impl FnOnce() -> Feeding) {
+    pub(super) fn update_deadline(&self, feeding: impl FnOnce() -> WatchdogDeadline) {
         if !self.is_configured {
             return;
         }
@@ -136,7 +136,8 @@ impl Watchdog {
     /// The timeout on which other nodes may rely.
     pub(super) fn promised(&self) -> Option<WatchdogRecord> {
         let state = self.state();
-        let armed = state.armed.as_ref().filter(|armed| !state.withdrawn && armed.dog.trouble().is_none());
+        let armed =
+            state.armed.as_ref().filter(|armed| !state.withdrawn && armed.device.last_feed_error().is_none());
         armed.map(|armed| if armed.is_emulated_tco { with_two_expiries(armed.record) } else { armed.record })
     }
 
@@ -156,18 +157,18 @@ impl Watchdog {
 }
 
 /// The configured or default timeout, validated against the lease settings.
-fn wanted(node: &Node, config: &config::Watchdog) -> Result<WatchdogRecord, String> {
-    let timeout = config.timeout.unwrap_or_else(|| usual(&node.timers()));
+fn desired_record(node: &Node, config: &config::Watchdog) -> Result<WatchdogRecord, String> {
+    let timeout = config.timeout.unwrap_or_else(|| default_timeout(&node.timers()));
     let ms = |span: Duration| u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
-    match lease::settings(node).watchdog(timeout, GRANULARITY) {
+    match lease::settings(node).validate_watchdog(timeout, GRANULARITY) {
         Ok(_) => Ok(WatchdogRecord { timeout_ms: ms(timeout), granularity_ms: ms(GRANULARITY) }),
         Err(contradiction) => Err(format!("{contradiction}; set `watchdog_timeout` in steadfast.toml")),
     }
 }
 
 /// The default timeout, rounded up to whole seconds.
-fn usual(timers: &Timers) -> Duration {
-    let span = timers.lease + BEYOND_LEASE;
+fn default_timeout(timers: &Timers) -> Duration {
+    let span = timers.lease + TIMEOUT_MARGIN;
     Duration::from_secs(span.as_secs() + u64::from(span.subsec_nanos() > 0))
 }
 
@@ -178,39 +179,39 @@ pub async fn maintain(node: Arc<Node>) {
     let started = clock::moment();
     loop {
         let armed = node.running.watchdog.state().armed.as_ref().map(|armed| armed.record);
-        let wanted = wanted(&node, &config);
+        let wanted = desired_record(&node, &config);
         let delay = match (armed, wanted) {
             // Other nodes rely on the recorded timeout, so wait until a different recorded timeout has been withdrawn.
-            (None, Ok(record)) if !matches_promise(record, promised(&node)) => LOOK,
+            (None, Ok(record)) if !matches_promise(record, promised(&node)) => POLL_INTERVAL,
             (None, Ok(record)) if node.running.watchdog.may_be_fed() => arm(&node, &config, record).await,
             (None, Ok(_)) => {
-                if clock::moment().since(started) > PATIENCE {
-                    report_problem(&node, &config, what_may_be_left(&node));
+                if clock::moment().since(started) > UNARMED_REPORT_DELAY {
+                    report_problem(&node, &config, leftover_group_reason(&node));
                 }
-                LOOK
+                POLL_INTERVAL
             }
             (None, Err(reason)) => {
                 report_problem(&node, &config, Some(reason));
-                AGAIN
+                ARM_RETRY_DELAY
             }
             (Some(record), Ok(wanted)) if record == wanted => {
-                watch(&node, &config);
-                LOOK
+                check_feeding(&node, &config);
+                POLL_INTERVAL
             }
             (Some(_), _) => {
                 withdraw(&node, &config).await;
-                LOOK
+                POLL_INTERVAL
             }
         };
-        clock::beat(delay).await;
+        clock::next_tick(delay).await;
     }
 }
 
 /// Tries to arm the watchdog. Returns the delay until the next check.
 async fn arm(node: &Arc<Node>, config: &config::Watchdog, record: WatchdogRecord) -> Duration {
     let watchdog = &node.running.watchdog;
-    if watchdog.state().ended {
-        return AGAIN;
+    if watchdog.state().is_shut_down {
+        return ARM_RETRY_DELAY;
     }
     let timeout = Duration::from_millis(record.timeout_ms);
     let feed_interval = node.timers().heartbeat.max(timeout / 10);
@@ -227,27 +228,27 @@ async fn arm(node: &Arc<Node>, config: &config::Watchdog, record: WatchdogRecord
     let problem = match armed {
         Ok(Ok((device, armed))) => {
             let (identity, is_emulated_tco) = (armed.identity().to_owned(), armed.is_emulated_tco());
-            watchdog.state().armed = Some(Armed { dog: armed, record, is_emulated_tco });
+            watchdog.state().armed = Some(Armed { device: armed, record, is_emulated_tco });
             report_problem(node, config, None);
             let (device, timeout_s) = (device.display().to_string(), timeout.as_secs());
             node.log.raise(events::WatchdogArmed { device: device.clone(), identity, timeout_s });
             if is_emulated_tco {
                 node.log.raise(events::WatchdogUnreliable { device });
             }
-            if watchdog.state().ended {
+            if watchdog.state().is_shut_down {
                 release_device(node, config).await;
             }
-            return LOOK;
+            return POLL_INTERVAL;
         }
         Ok(Err(error)) => error.to_string(),
         Err(error) => error.to_string(),
     };
     report_problem(node, config, Some(problem));
-    if config.device.is_some() { AGAIN } else { SEARCH_AGAIN }
+    if config.device.is_some() { ARM_RETRY_DELAY } else { DETECT_RETRY_DELAY }
 }
 
 /// The reason why the watchdog is still not armed after startup, if a group is the cause.
-fn what_may_be_left(node: &Node) -> Option<String> {
+fn leftover_group_reason(node: &Node) -> Option<String> {
     let group = node.running.watchdog.state().feeding.group.clone();
     let group = group.filter(|_| node.quorum().has)?;
     Some(format!(
@@ -257,15 +258,15 @@ fn what_may_be_left(node: &Node) -> Option<String> {
 }
 
 /// Reports feeding errors of an armed watchdog, and logs an event when feeding has stopped.
-fn watch(node: &Node, config: &config::Watchdog) {
+fn check_feeding(node: &Node, config: &config::Watchdog) {
     let (feed_error, unfed) = {
         let mut state = node.running.watchdog.state();
         let Some(armed) = &state.armed else { return };
-        let (feed_error, record) = (armed.dog.trouble(), armed.record);
+        let (feed_error, record) = (armed.device.last_feed_error(), armed.record);
         let overdue = clock::moment().since(state.feeding.until);
         // A graceful stop at lease expiry always overruns the deadline briefly.
         let is_unfed = overdue > Duration::from_millis(record.timeout_ms / 2);
-        let was_reported = std::mem::replace(&mut state.told_unfed, is_unfed);
+        let was_reported = std::mem::replace(&mut state.unfed_reported, is_unfed);
         let group = state.feeding.group.clone().filter(|_| is_unfed && !was_reported);
         (feed_error, group.map(|group| (group, record)))
     };
@@ -279,7 +280,7 @@ fn watch(node: &Node, config: &config::Watchdog) {
 /// Withdraws a watchdog whose timeout is outdated, and disarms it once the database no longer records it, so that it
 /// can be re-armed.
 async fn withdraw(node: &Arc<Node>, config: &config::Watchdog) {
-    withhold(node);
+    stop_advertising(node);
     if promised(node).is_none() {
         disarm(node, config).await;
         node.running.watchdog.state().withdrawn = false;
@@ -292,17 +293,17 @@ fn promised(node: &Node) -> Option<WatchdogRecord> {
 }
 
 /// Stops advertising the watchdog. No group is opened on this node while the database still records it.
-fn withhold(node: &Arc<Node>) {
+fn stop_advertising(node: &Arc<Node>) {
     node.running.watchdog.state().withdrawn = true;
     if let Some(id) = node.id() {
-        let matches_record = gates::keeps_its_word(node, id, &node.state());
-        with(node, |runner| runner.keeps_its_word(matches_record));
+        let matches_record = gates::protection_matches_record(node, id, &node.state());
+        with_runner(node, |runner| runner.set_protection_matches_record(matches_record));
     }
 }
 
 async fn disarm(node: &Arc<Node>, config: &config::Watchdog) {
     let Some(armed) = node.running.watchdog.state().armed.take() else { return };
-    let disarmed = tokio::task::spawn_blocking(move || armed.dog.disarm()).await;
+    let disarmed = tokio::task::spawn_blocking(move || armed.device.disarm()).await;
     if let Ok(Err(error)) = disarmed {
         report_problem(node, config, Some(error.to_string()));
     }
@@ -316,17 +317,17 @@ fn report_problem(node: &Node, config: &config::Watchdog, problem: Option<String
         // `apply` warns about the groups that need a watchdog.
         tracing::info!(problem, "no watchdog is armed");
     } else {
-        let device = config.shown_device().display().to_string();
+        let device = config.device_label().display().to_string();
         node.log.raise(events::WatchdogNotArmed { device, problem });
     }
 }
 
 /// Called at shutdown, after the groups were stopped. Disarms the watchdog if no group depends on it any more.
 /// Otherwise the watchdog stays armed and resets the machine.
-pub async fn end(node: &Arc<Node>) {
+pub async fn shut_down(node: &Arc<Node>) {
     let Some(config) = &node.config.watchdog else { return };
-    node.running.watchdog.state().ended = true;
-    withhold(node);
+    node.running.watchdog.state().is_shut_down = true;
+    stop_advertising(node);
     release_device(node, config).await;
 }
 
@@ -336,17 +337,17 @@ pub(super) async fn withdraw_for_restart(node: &Arc<Node>) {
     let Some(config) = &node.config.watchdog else { return };
     let is_needed = {
         let mut state = node.running.watchdog.state();
-        state.ended = true;
-        state.armed.is_some() && state.feeding != Feeding::FOR_EVER
+        state.is_shut_down = true;
+        state.armed.is_some() && state.feeding != WatchdogDeadline::UNLIMITED
     };
     if !is_needed {
         return;
     }
-    withhold(node);
+    stop_advertising(node);
     // The first report writes the withdrawal, and a later one finds it in the database.
     let withdrawn = async {
-        while !gates::report(node).await {
-            clock::beat(LOOK).await;
+        while !gates::report_capabilities(node).await {
+            clock::next_tick(POLL_INTERVAL).await;
         }
     };
     if tokio::time::timeout(WITHDRAWAL_TIMEOUT, withdrawn).await.is_ok() {
@@ -359,7 +360,7 @@ async fn release_device(node: &Arc<Node>, config: &config::Watchdog) {
         let state = node.running.watchdog.state();
         (state.feeding.clone(), state.armed.is_some())
     };
-    if feeding == Feeding::FOR_EVER {
+    if feeding == WatchdogDeadline::UNLIMITED {
         disarm(node, config).await;
     } else if is_armed {
         let group = feeding.group.map_or_else(|| "a group".to_owned(), |group| group.to_string());
@@ -375,7 +376,7 @@ mod tests {
     use model::desired::{Profile, StallPolicy};
 
     #[test]
-    fn an_emulated_tco_watchdog_is_promised_with_twice_its_timeout_and_rearmed_after_a_restart() {
+    fn emulated_tco_watchdog_records_double_timeout_and_rearms_after_restart() {
         let record = |timeout_ms| WatchdogRecord { timeout_ms, granularity_ms: 1_000 };
         assert_eq!(with_two_expiries(record(5_000)), record(10_000));
         for promised in [None, Some(record(5_000)), Some(record(10_000))] {
@@ -388,15 +389,15 @@ mod tests {
     }
 
     #[test]
-    fn the_usual_time_out_agrees_with_the_timers_of_every_profile() {
+    fn default_timeout_is_valid_for_every_profile() {
         for profile in Profile::ALL {
             let timers = Timers::for_profile(profile);
             let (timeout, settings) =
-                (usual(&timers), lease::settings_of(&timers, StallPolicy::Strict, None));
-            assert!(settings.watchdog(timeout, GRANULARITY).is_ok(), "{profile}: {timeout:?}");
+                (default_timeout(&timers), lease::settings_of(&timers, StallPolicy::Strict, None));
+            assert!(settings.validate_watchdog(timeout, GRANULARITY).is_ok(), "{profile}: {timeout:?}");
             // A daemon that restarts within its lease must not cause a reset.
             assert!(timeout > timers.lease && timeout.subsec_nanos() == 0, "{profile}: {timeout:?}");
         }
-        assert_eq!(usual(&Timers::for_profile(Profile::Default)), Duration::from_secs(5));
+        assert_eq!(default_timeout(&Timers::for_profile(Profile::Default)), Duration::from_secs(5));
     }
 }

@@ -9,10 +9,10 @@ use model::stored::{ClusterState, NodeRecord, RolloutState};
 use model::{GroupName, NodeId};
 use node_data::disk_space;
 use std::collections::BTreeMap;
-use store::engine::Stopped;
+use store::engine::EngineStopReason;
 
 /// The alarm text while this node lacks changes that it had acknowledged.
-const LOST: &str = "the database on this node lacks changes that the node had acknowledged: it was restored from a \
+const LOST_CHANGES_TEXT: &str = "the database on this node lacks changes that the node had acknowledged: it was restored from a \
                     backup, or the disk lost writes. Until a leader has sent these changes, this node votes only for \
                     members that have them";
 
@@ -42,16 +42,17 @@ pub(super) fn alarms(
             alarm(events::DatabaseUnreadable::ENTRY.id, here.clone(), problem.clone());
         }
         Obstacle::Diverged { .. } => {
-            alarm(events::DatabaseUnreadable::ENTRY.id, here.clone(), Stopped::Diverged.to_string());
+            alarm(events::DatabaseUnreadable::ENTRY.id, here.clone(), EngineStopReason::Diverged.to_string());
         }
         Obstacle::Stopped { problem } => {
             alarm(events::DatabaseStopped::ENTRY.id, here.clone(), problem.clone());
         }
     }
-    if node.standing().is_some_and(|standing| standing.lost.is_some()) {
-        alarm(events::AcknowledgedChangesLost::ENTRY.id, here.clone(), LOST.to_owned());
+    if node.raft_status().is_some_and(|standing| standing.lost.is_some()) {
+        alarm(events::AcknowledgedChangesLost::ENTRY.id, here.clone(), LOST_CHANGES_TEXT.to_owned());
     }
-    if let Some(free) = disk_space::free_bytes(node.dir.path()).filter(|free| *free < disk_space::NEARLY_FULL)
+    if let Some(free) =
+        disk_space::free_bytes(node.dir.path()).filter(|free| *free < disk_space::NEARLY_FULL_BYTES)
     {
         let text = format!("only {} MiB of disk space is free for {}", free >> 20, node.dir.path().display());
         alarm(events::DiskNearlyFull::ENTRY.id, here.clone(), text);
@@ -66,7 +67,7 @@ pub(super) fn alarms(
             quorum.obstacle().map_or_else(|| counts.clone(), |obstacle| format!("{counts}. {obstacle}"));
         alarm(events::QuorumLost::ENTRY.id, here, text);
     }
-    if let Some(problem) = node.third_vote.problem() {
+    if let Some(problem) = node.tiebreaker.problem() {
         let text = format!("the tiebreaker is unreliable: {problem}");
         alarm(events::ThirdVoteUnusable::ENTRY.id, node.name().to_string(), text);
     }
@@ -108,17 +109,17 @@ pub(super) fn alarms(
         alarms.push(Alarm { event: events::GroupFailed::ENTRY.id, node: about, text });
     }
     for record in state.nodes.values() {
-        alarms.extend(lost_types(record));
-        alarms.extend(components(record));
+        alarms.extend(unusable_type_alarms(record));
+        alarms.extend(component_alarm(record));
     }
-    alarms.extend(rollout(state));
+    alarms.extend(rollout_alarm(state));
     alarms.extend(crate::leading::fencing::records::alarms(node, state));
     alarms.extend(crate::running::alarms::unsafe_gates(state, node.name().as_str()));
     alarms
 }
 
 /// The alarm for a failed rollout, which waits for an administrator.
-fn rollout(state: &ClusterState) -> Option<Alarm> {
+fn rollout_alarm(state: &ClusterState) -> Option<Alarm> {
     let rollout = state.rollout.as_ref()?;
     let RolloutState::Failed { node, failure, .. } = &rollout.state else { return None };
     let node = state.nodes.get(node)?.name.to_string();
@@ -130,7 +131,7 @@ fn rollout(state: &ClusterState) -> Option<Alarm> {
 }
 
 /// One alarm for all components of a node that differ from the baseline, because one installation changes many files.
-fn components(record: &NodeRecord) -> Option<Alarm> {
+fn component_alarm(record: &NodeRecord) -> Option<Alarm> {
     let (readiness, node) = (&record.readiness, record.name.to_string());
     let generation = readiness.generation.map_or(0, |generation| generation.0);
     if readiness.maintenance {
@@ -141,34 +142,38 @@ fn components(record: &NodeRecord) -> Option<Alarm> {
         );
         return Some(Alarm { event: events::NodeInMaintenance::ENTRY.id, node, text });
     }
-    let excludes = readiness.resources.values().any(|verdict| verdict.degree > model::stored::ReadinessDegree::Lowered);
+    let excludes =
+        readiness.resources.values().any(|verdict| verdict.degree > model::stored::ReadinessDegree::Lowered);
     let first = readiness.findings.first().filter(|_| excludes)?;
     let more = match readiness.count {
         0 | 1 => String::new(),
         count => format!(" (and {} more; see `steadfast component diff {node}`)", count - 1),
     };
-    let is_broken = first.class == baselines::judge::Class::Broken.to_string();
+    let is_broken = first.class == baselines::evaluation::FindingClass::Broken.to_string();
     let event =
         if is_broken { events::ResolutionBroken::ENTRY.id } else { events::ComponentBroken::ENTRY.id };
     Some(Alarm { event, node, text: format!("{}{more}", first.text) })
 }
 
 /// The alarms for groups of lost nodes that wait for `confirm-down`. Only the leader knows them.
-pub(super) fn not_safe(node: &Node) -> Vec<Alarm> {
+pub(super) fn unsafe_takeover_alarms(node: &Node) -> Vec<Alarm> {
     let alarm = |(group, owner, reason): (GroupName, NodeId, String)| Alarm {
         event: events::TakeoverNotSafe::ENTRY.id,
-        node: execution::overview::name(&node.state(), owner)
-            .map_or_else(|| node.book.name(owner), Into::into),
-        text: format!("group {group} stays down until an administrator confirms that this node is down: {reason}"),
+        node: execution::overview::node_name(&node.state(), owner)
+            .map_or_else(|| node.members.name(owner), Into::into),
+        text: format!(
+            "group {group} stays down until an administrator confirms that this node is down: {reason}"
+        ),
     };
-    concerns::not_safe(node, &node.state()).into_iter().map(alarm).collect()
+    concerns::unsafe_takeovers(node, &node.state()).into_iter().map(alarm).collect()
 }
 
 /// The alarm for a witness whose heartbeats arrive but whose Raft responses are too late. Only the leader knows it.
-pub(crate) fn slow_witness(node: &Node) -> Option<Alarm> {
+pub(crate) fn slow_witness_alarm(node: &Node) -> Option<Alarm> {
     let (state, timers) = (node.state(), node.timers());
-    let (id, record) = state.witnesses.iter().find(|(id, witness)| witness.place.is_none() && node.is_up(**id))?;
-    let age = node.standing()?.peers.get(id)?.answered_age?;
+    let (id, record) =
+        state.witnesses.iter().find(|(id, witness)| witness.place.is_none() && node.is_up(**id))?;
+    let age = node.raft_status()?.peers.get(id)?.response_age?;
     (age > timers.silence * 2).then(|| Alarm {
         event: events::ThirdVoteUnusable::ENTRY.id,
         node: record.name.to_string(),
@@ -181,10 +186,11 @@ pub(crate) fn slow_witness(node: &Node) -> Option<Alarm> {
 }
 
 /// The alarms for resource types that cannot be loaded on a node. Types with the same reason share one alarm.
-fn lost_types(record: &NodeRecord) -> Vec<Alarm> {
+fn unusable_type_alarms(record: &NodeRecord) -> Vec<Alarm> {
     let mut kinds_of: BTreeMap<(u32, &str), Vec<&str>> = BTreeMap::new();
     for (kind, problem) in &record.types {
-        let Some((event, reason)) = problem.as_ref().and_then(|problem| Some((problem.event?, problem.reason.as_str())))
+        let Some((event, reason)) =
+            problem.as_ref().and_then(|problem| Some((problem.event?, problem.reason.as_str())))
         else {
             continue;
         };

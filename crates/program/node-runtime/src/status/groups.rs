@@ -7,7 +7,7 @@ use crate::forecast::{self, to_api};
 use crate::leading::concerns;
 use crate::node::Node;
 use crate::planning::view;
-use api::{Alarm, GroupShown, ResourceShown};
+use api::{Alarm, GroupStatus, ResourceStatus};
 use execution::forecast::{Forecast, GroupForecast};
 use execution::{CopyReport, Report, Reports, ResourceReport, protection, takeover_wait};
 use lease::bound::Protection;
@@ -15,23 +15,23 @@ use model::desired::GroupSpec;
 use model::stored::{ClusterState, CopyRecord, GroupRecord};
 use model::{GroupName, NodeId};
 use peer_network::paths;
-use planner::{Action, GroupReport, Plan, Standing, State, Step};
+use planner::{Action, GroupReport, NodeAvailability, Plan, State, Step};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 /// The timeout for querying the leader. `status` responds even if it expires.
-const LIMIT: Duration = Duration::from_millis(500);
+const LEADER_QUERY_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Shown instead of the planner's reason if no plan is available.
-const NO_PLAN: &str = "no leader with a plan is reachable; showing only this node's local state";
+const NO_PLAN_REASON: &str = "no leader with a plan is reachable; showing only this node's local state";
 
 /// The groups as one node knows them, in the form that is sent to other nodes.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct ClusterGroups {
     /// All configured groups.
-    pub groups: Vec<GroupShown>,
+    pub groups: Vec<GroupStatus>,
     /// The alarms that only the leader can determine; empty on a follower.
     pub alarms: Vec<Alarm>,
 }
@@ -40,24 +40,24 @@ pub struct ClusterGroups {
 pub async fn cluster_groups(node: &Arc<Node>) -> ClusterGroups {
     let leader = node.quorum().leader.filter(|leader| Some(*leader) != node.id());
     if let Some(leader) = leader
-        && let Ok(known) = node.call_json(leader, paths::GROUPS, &(), LIMIT).await
+        && let Ok(known) = node.call_json(leader, paths::GROUPS, &(), LEADER_QUERY_TIMEOUT).await
     {
         return known;
     }
-    groups_here(node).await
+    local_groups(node).await
 }
 
 /// The groups and alarms as this node knows them. Computed on another thread, because a thousand groups would delay
 /// heartbeats too long.
-pub async fn groups_here(node: &Arc<Node>) -> ClusterGroups {
+pub async fn local_groups(node: &Arc<Node>) -> ClusterGroups {
     let here = node.clone();
-    let shown = scheduling::run_below_real_time(move || {
-        let leads = crate::planning::leads(&here);
-        let mut alarms = if leads { super::alarms::not_safe(&here) } else { Vec::new() };
-        alarms.extend(super::alarms::slow_witness(&here));
+    let shown = scheduling::run_at_low_real_time(move || {
+        let leads = crate::planning::is_leader(&here);
+        let mut alarms = if leads { super::alarms::unsafe_takeover_alarms(&here) } else { Vec::new() };
+        alarms.extend(super::alarms::slow_witness_alarm(&here));
         alarms.extend(crate::leading::reachability::alarms(&here));
         let forecast = forecast::current(&here).unwrap_or_default();
-        let groups = shown_groups(&here, &forecast);
+        let groups = group_statuses(&here, &forecast);
         alarms.extend(forecast_alarms(&here, &forecast, &groups));
         ClusterGroups { groups, alarms }
     });
@@ -70,7 +70,7 @@ pub async fn groups_here(node: &Arc<Node>) -> ClusterGroups {
 }
 
 /// The inputs for the status of groups, indexed because a cluster may have a thousand groups.
-struct Known<'k> {
+struct GroupInputs<'k> {
     node: &'k Node,
     state: &'k ClusterState,
     plan: Option<&'k Plan>,
@@ -82,16 +82,17 @@ struct Known<'k> {
 }
 
 /// Calls `show` for each configured group, and collects the results.
-fn show_each<R>(node: &Node, show: impl Fn(&Known<'_>, &GroupSpec, &GroupRecord) -> R) -> Vec<R> {
+fn map_groups<R>(node: &Node, show: impl Fn(&GroupInputs<'_>, &GroupSpec, &GroupRecord) -> R) -> Vec<R> {
     let (mut reports, _) = node.leading.reports();
     if let Some(report) = node.running.report(0) {
-        reports.take(report);
+        reports.merge(report);
     }
     let (state, plan) = (node.state(), node.leading.plan());
-    let down = view::standings(node, &state).filter(|(.., standing)| *standing == Standing::Down);
+    let down =
+        view::node_availabilities(node, &state).filter(|(.., standing)| *standing == NodeAvailability::Down);
     let down: BTreeSet<NodeId> = down.map(|(id, ..)| id).collect();
     let steps = plan.iter().flat_map(|plan| &plan.steps);
-    let known = Known {
+    let known = GroupInputs {
         node,
         state: &state,
         plan: plan.as_deref(),
@@ -111,13 +112,13 @@ fn show_each<R>(node: &Node, show: impl Fn(&Known<'_>, &GroupSpec, &GroupRecord)
     state.spec.groups.iter().map(|spec| show(&known, spec, record(spec))).collect()
 }
 
-fn shown_groups(node: &Node, forecast: &Forecast) -> Vec<GroupShown> {
-    show_each(node, |known, spec, record| known.group(spec, record, forecast.get(&spec.name)))
+fn group_statuses(node: &Node, forecast: &Forecast) -> Vec<GroupStatus> {
+    map_groups(node, |known, spec, record| known.group(spec, record, forecast.get(&spec.name)))
 }
 
 /// The alarms from the forecast. A group that has failed, or waits for a confirmation, has a more specific one already.
-fn forecast_alarms(node: &Node, forecast: &Forecast, groups: &[GroupShown]) -> Vec<Alarm> {
-    let waiting = concerns::not_safe(node, &node.state());
+fn forecast_alarms(node: &Node, forecast: &Forecast, groups: &[GroupStatus]) -> Vec<Alarm> {
+    let waiting = concerns::unsafe_takeovers(node, &node.state());
     let failed = groups.iter().filter(|group| matches!(group.state.as_str(), "failed" | "partial"));
     let with_alarm: BTreeSet<&str> =
         failed.map(|group| group.name.as_str()).chain(waiting.iter().map(|entry| entry.0.as_str())).collect();
@@ -126,17 +127,17 @@ fn forecast_alarms(node: &Node, forecast: &Forecast, groups: &[GroupShown]) -> V
 
 /// The state of each group, and the planner's reason for its placement.
 pub fn group_states(node: &Node) -> Vec<(GroupName, &'static str, String)> {
-    show_each(node, |known, spec, record| {
+    map_groups(node, |known, spec, record| {
         let resources = known.resources(spec);
         (spec.name.clone(), known.group_state(spec, record, &resources), known.reason(spec))
     })
 }
 
-impl Known<'_> {
+impl GroupInputs<'_> {
     fn reason(&self, spec: &GroupSpec) -> String {
         match self.plan {
             Some(_) => self.planned.get(&spec.name).map_or_else(String::new, |report| report.reason.clone()),
-            None => NO_PLAN.to_owned(),
+            None => NO_PLAN_REASON.to_owned(),
         }
     }
 
@@ -144,21 +145,21 @@ impl Known<'_> {
         &self,
         spec: &GroupSpec,
         record: &GroupRecord,
-        resources: &[ResourceShown],
+        resources: &[ResourceStatus],
     ) -> &'static str {
         // Without a plan, further steps cannot be ruled out.
         let is_moving = self.plan.map_or(!record.wanted_offline, |_| self.moving.contains(&spec.name));
         group_state(spec, record, resources, is_moving)
     }
 
-    fn resources(&self, spec: &GroupSpec) -> Vec<ResourceShown> {
+    fn resources(&self, spec: &GroupSpec) -> Vec<ResourceStatus> {
         let copies: Vec<&CopyReport> =
             self.reports.iter().filter_map(|report| report.groups.get(&spec.name)).collect();
         let shown = spec.resources.iter().map(|resource| {
             let reported = copies.iter().filter_map(|copy| copy.resources.get(&resource.name));
-            let reported = reported.max_by_key(|report| rank(shown_state(report)));
-            let state = reported.map_or("offline", shown_state);
-            ResourceShown {
+            let reported = reported.max_by_key(|report| severity(resource_state_name(report)));
+            let state = reported.map_or("offline", resource_state_name);
+            ResourceStatus {
                 name: resource.name.to_string(),
                 kind: resource.kind.to_string(),
                 state: state.to_owned(),
@@ -168,18 +169,18 @@ impl Known<'_> {
         shown.collect()
     }
 
-    fn group(&self, spec: &GroupSpec, record: &GroupRecord, forecast: Option<&GroupForecast>) -> GroupShown {
+    fn group(&self, spec: &GroupSpec, record: &GroupRecord, forecast: Option<&GroupForecast>) -> GroupStatus {
         let (node, state) = (self.node, self.state);
         let resources = self.resources(spec);
         let owner = record.copies.iter().next();
         let bound =
             owner.map(|(id, copy)| takeover_wait::bound(state, state.spec.profile, &spec.name, *id, copy));
-        let home = execution::overview::home(state, spec, record);
+        let home = execution::overview::data_node(state, spec, record);
         let wait = owner.filter(|_| home.is_none());
         let wait = wait
             .and_then(|(id, copy)| protection::wait_ms(takeover_wait::wait(state, &spec.name, *id, copy)));
         let generation = record.copies.values().map(|copy| copy.generation.0).max();
-        GroupShown {
+        GroupStatus {
             name: spec.name.to_string(),
             state: self.group_state(spec, record, &resources).to_owned(),
             owner: owners(state, spec, record),
@@ -189,7 +190,7 @@ impl Known<'_> {
             takeover_bound_ms: wait,
             takeover: bound.map(|bound| {
                 if let Some(home) = home {
-                    return stays_with_its_data(spec, &home);
+                    return local_data_explanation(spec, &home);
                 }
                 let guest =
                     owner.and_then(|(id, _)| state.nodes.get(id)).is_some_and(|member| member.means.guest);
@@ -216,12 +217,12 @@ impl Known<'_> {
             .reports
             .iter()
             .filter(|report| report.groups.get(&spec.name).is_some_and(|copy| copy.primary));
-        Some(promoted.map(|report| self.node.book.name(report.node)).collect())
+        Some(promoted.map(|report| self.node.members.name(report.node)).collect())
     }
 }
 
 /// Explains why a group is not taken over when only one node has its data.
-fn stays_with_its_data(spec: &GroupSpec, home: &model::NodeName) -> String {
+fn local_data_explanation(spec: &GroupSpec, home: &model::NodeName) -> String {
     format!(
         "no automatic takeover: the data is on a local disk of {home}\n  `steadfast group move {} --to NODE` starts \
          the group with the data on that node\n  automatic takeover is possible with {}",
@@ -234,7 +235,7 @@ fn stays_with_its_data(spec: &GroupSpec, home: &model::NodeName) -> String {
 fn owners(state: &ClusterState, spec: &GroupSpec, record: &GroupRecord) -> Option<String> {
     let mut owners: Vec<(&NodeId, &CopyRecord)> = record.copies.iter().collect();
     owners.sort_by_key(|(id, copy)| (!copy.primary, **id));
-    let names = owners.iter().filter_map(|(id, _)| execution::overview::name(state, **id));
+    let names = owners.iter().filter_map(|(id, _)| execution::overview::node_name(state, **id));
     let names: Vec<String> = names.map(|name| name.to_string()).collect();
     match spec.policy.clones {
         None => names.into_iter().next(),
@@ -245,13 +246,14 @@ fn owners(state: &ClusterState, spec: &GroupSpec, record: &GroupRecord) -> Optio
 /// Whether a step starts a resource that has failed to start and is waiting for its retry delay.
 fn waits_to_start(reports: &Reports, step: &Step) -> bool {
     let copies = reports.iter().filter_map(|report| report.groups.get(&step.group));
-    let of_step = |copy: &CopyReport| step.resource.as_ref().and_then(|name| copy.resources.get(name)).cloned();
-    step.action == Action::Start && copies.filter_map(of_step).any(|resource| resource.waits_to_start())
+    let of_step =
+        |copy: &CopyReport| step.resource.as_ref().and_then(|name| copy.resources.get(name)).cloned();
+    step.action == Action::Start && copies.filter_map(of_step).any(|resource| resource.awaits_start_retry())
 }
 
-fn shown_state(report: &ResourceReport) -> &'static str {
+fn resource_state_name(report: &ResourceReport) -> &'static str {
     match report.state {
-        State::Starting if report.waits_to_start() => "failed",
+        State::Starting if report.awaits_start_retry() => "failed",
         State::Offline => "offline",
         State::Online | State::Changed => "online",
         State::Starting | State::Stopping | State::Unknown => "pending",
@@ -260,7 +262,7 @@ fn shown_state(report: &ResourceReport) -> &'static str {
 }
 
 /// The severity of a resource state. For a clone, the most severe state of any instance is shown.
-fn rank(state: &str) -> u8 {
+fn severity(state: &str) -> u8 {
     match state {
         "failed" => 3,
         "pending" => 2,
@@ -272,12 +274,14 @@ fn rank(state: &str) -> u8 {
 fn group_state(
     spec: &GroupSpec,
     record: &GroupRecord,
-    resources: &[ResourceShown],
+    resources: &[ResourceStatus],
     is_moving: bool,
 ) -> &'static str {
     let count = |state: &str| resources.iter().filter(|resource| resource.state == state).count();
-    let optional = |resource: &ResourceShown| {
-        spec.resources.iter().any(|declared| declared.name.as_str() == resource.name && declared.policy.optional)
+    let optional = |resource: &ResourceStatus| {
+        spec.resources
+            .iter()
+            .any(|declared| declared.name.as_str() == resource.name && declared.policy.optional)
     };
     let needed = resources.iter().filter(|resource| !optional(resource));
     let all_online = needed.clone().all(|resource| resource.state == "online") && count("online") > 0;
@@ -295,6 +299,6 @@ fn group_state(
 
 /// The name of the protection that determines the takeover delay.
 fn protected_by(bound: &lease::Bound) -> String {
-    let decisive = bound.decisive().map(|resource| resource.protection);
-    decisive.unwrap_or(Protection::Tolerance).as_str().to_owned()
+    let decisive = bound.decisive_resource().map(|resource| resource.protection);
+    decisive.unwrap_or(Protection::NotNeeded).as_str().to_owned()
 }

@@ -1,6 +1,6 @@
 //! The resources for which nodes are not ready, as `status` shows them.
 
-use api::{Degree, NotReady};
+use api::{NotReady, ReadinessLevel};
 use model::stored::{ClusterState, NodeRecord, ReadinessDegree, ReadinessVerdict};
 
 /// The entries that a node is not ready for: each resource whose type is unusable on it, unusable types without
@@ -16,27 +16,27 @@ pub(super) fn not_ready(state: &ClusterState, record: &NodeRecord) -> Vec<NotRea
                     kind: kind.to_string(),
                     resource: Some(resource.name.to_string()),
                     group: Some(group.name.to_string()),
-                    degree: Degree::Unable,
+                    degree: ReadinessLevel::Unable,
                     reason: problem.reason.clone(),
                 });
             }
         }
         if all.len() == before {
-            let (resource, group, degree) = (None, None, Degree::Unable);
+            let (resource, group, degree) = (None, None, ReadinessLevel::Unable);
             let (kind, reason) = (kind.to_string(), problem.reason.clone());
             all.push(NotReady { kind, resource, group, degree, reason });
         }
     }
-    all.extend(of_components(state, record, |degree| degree > ReadinessDegree::Lowered));
+    all.extend(component_entries(state, record, |degree| degree > ReadinessDegree::Lowered));
     all
 }
 
 /// The resources for which other nodes are preferred to this one.
 pub(super) fn lowered(state: &ClusterState, record: &NodeRecord) -> Vec<NotReady> {
-    of_components(state, record, |degree| degree == ReadinessDegree::Lowered).collect()
+    component_entries(state, record, |degree| degree == ReadinessDegree::Lowered).collect()
 }
 
-fn of_components(
+fn component_entries(
     state: &ClusterState,
     record: &NodeRecord,
     include: impl Fn(ReadinessDegree) -> bool,
@@ -47,9 +47,9 @@ fn of_components(
         let resource = group.resources.iter().find(|resource| resource.name.as_str() == name)?;
         let degree = match verdict.degree {
             degree if !include(degree) => return None,
-            ReadinessDegree::Lowered => Degree::Lowered,
-            ReadinessDegree::NotReady => Degree::NotReady,
-            ReadinessDegree::Unable => Degree::Unable,
+            ReadinessDegree::Lowered => ReadinessLevel::Lowered,
+            ReadinessDegree::NotReady => ReadinessLevel::NotReady,
+            ReadinessDegree::Unable => ReadinessLevel::Unable,
         };
         Some(NotReady {
             kind: resource.kind.to_string(),

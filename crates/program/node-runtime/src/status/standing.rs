@@ -2,21 +2,21 @@
 
 use crate::node::obstacle::Obstacle;
 use crate::node::{Node, quorum::Quorum};
-use api::{Phase, Standing};
+use api::{MembershipStatus, Phase};
 use model::ClusterName;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use store::engine::Stopped;
+use store::engine::EngineStopReason;
 
 /// The membership status for the API.
-pub(super) fn standing(node: &Node, quorum: &Quorum) -> Standing {
+pub(super) fn membership_status(node: &Node, quorum: &Quorum) -> MembershipStatus {
     let (phase, text, next) = describe(node, quorum);
-    Standing { phase, text, next }
+    MembershipStatus { phase, text, next }
 }
 
 /// The reason why this node cannot serve a request, and the next command.
 #[must_use]
-pub fn why_not(node: &Node) -> (String, Option<String>) {
+pub fn unavailable_reason(node: &Node) -> (String, Option<String>) {
     let (_, text, next) = describe(node, &node.quorum());
     (text, next)
 }
@@ -57,12 +57,14 @@ fn describe(node: &Node, quorum: &Quorum) -> (Phase, String, Option<String>) {
             return (Phase::DatabaseUnusable, problem.clone(), Some(next.clone()));
         }
         Obstacle::Diverged { next } => {
-            let text = format!("the cluster database on this node is unusable: {}", Stopped::Diverged);
+            let text =
+                format!("the cluster database on this node is unusable: {}", EngineStopReason::Diverged);
             return (Phase::DatabaseUnusable, text, Some(next.clone()));
         }
         Obstacle::Stopped { problem } => {
-            let text =
-                format!("the cluster database has stopped: {problem}; it restarts automatically when possible");
+            let text = format!(
+                "the cluster database has stopped: {problem}; it restarts automatically when possible"
+            );
             return (Phase::DatabaseUnusable, text, command("free space on the disk of `data_dir`"));
         }
         Obstacle::None => {}
@@ -72,7 +74,9 @@ fn describe(node: &Node, quorum: &Quorum) -> (Phase, String, Option<String>) {
     if quorum.has && confirmed {
         let leader = quorum.leader.filter(|leader| *leader != identity.node);
         let text = match leader {
-            Some(leader) => format!("member of cluster {cluster}; the leader is {}", node.book.name(leader)),
+            Some(leader) => {
+                format!("member of cluster {cluster}; the leader is {}", node.members.name(leader))
+            }
             None => format!("member of cluster {cluster}; this node is the leader"),
         };
         return (Phase::Member, text, None);
@@ -84,7 +88,7 @@ fn describe(node: &Node, quorum: &Quorum) -> (Phase, String, Option<String>) {
 fn describe_waiting(node: &Node, quorum: &Quorum, cluster: &ClusterName) -> (Phase, String, Option<String>) {
     if node.confirmation.is_awaited.load(Ordering::Relaxed) && node.engine().is_some() {
         let others: Vec<String> = node.other_members().iter().map(|other| other.name.to_string()).collect();
-        let lost: Vec<String> = node.others().iter().map(|other| other.name.to_string()).collect();
+        let lost: Vec<String> = node.other_nodes().iter().map(|other| other.name.to_string()).collect();
         let text = format!(
             "this node was the only voter before it rebooted; it runs no groups until {} confirms that it was not \
              replaced",
@@ -97,16 +101,16 @@ fn describe_waiting(node: &Node, quorum: &Quorum, cluster: &ClusterName) -> (Pha
         return (Phase::NoQuorum, text, Some(next));
     }
     if quorum.votes == 0 || quorum.has || node.state().cluster.is_none() {
-        let text = format!("joining cluster {cluster}: waiting for its database{}", silent_members(node));
+        let text = format!("joining cluster {cluster}: waiting for its database{}", last_seen_suffix(node));
         return (Phase::Joining, text, None);
     }
-    if let [other] = node.others().as_slice()
+    if let [other] = node.other_nodes().as_slice()
         && !node.is_up(other.id)
-        && (quorum.votes == 1 || quorum.in_reach())
+        && (quorum.votes == 1 || quorum.is_reachable())
     {
         let name = &other.name;
         let why = if quorum.votes == 1 { "is the only voter" } else { "may have newer changes" };
-        let text = format!("no quorum: waiting for {name}, which {why}{}", silent_members(node));
+        let text = format!("no quorum: waiting for {name}, which {why}{}", last_seen_suffix(node));
         let next = format!("start {name}; if it is permanently lost: steadfast quorum force --lost {name}");
         return (Phase::NoQuorum, text, Some(next));
     }
@@ -115,7 +119,11 @@ fn describe_waiting(node: &Node, quorum: &Quorum, cluster: &ClusterName) -> (Pha
         quorum.present,
         quorum.votes,
         quorum.needed,
-        if quorum.in_reach() { "; an election is in progress".to_owned() } else { silent_members(node) }
+        if quorum.is_reachable() {
+            "; an election is in progress".to_owned()
+        } else {
+            last_seen_suffix(node)
+        }
     );
     let next = "start the missing nodes, or repair the network; if they are permanently lost: \
                 steadfast quorum force --help";
@@ -123,20 +131,20 @@ fn describe_waiting(node: &Node, quorum: &Quorum, cluster: &ClusterName) -> (Pha
 }
 
 /// Lists the members that are down, such as `; last seen n2 12 s ago, n3 not since this daemon started`.
-fn silent_members(node: &Node) -> String {
+fn last_seen_suffix(node: &Node) -> String {
     let silent: Vec<String> = node
         .other_members()
         .iter()
         .filter(|other| !node.is_up(other.id))
         .map(|other| match node.last_seen(other.id) {
-            Some(ago) => format!("{} {} ago", other.name, short(ago)),
+            Some(ago) => format!("{} {} ago", other.name, format_age(ago)),
             None => format!("{} not since this daemon started", other.name),
         })
         .collect();
     if silent.is_empty() { String::new() } else { format!("; last seen {}", silent.join(", ")) }
 }
 
-fn short(ago: Duration) -> String {
+fn format_age(ago: Duration) -> String {
     match ago.as_secs() {
         s @ 0..120 => format!("{s} s"),
         s @ 120..7_200 => format!("{} min", s / 60),

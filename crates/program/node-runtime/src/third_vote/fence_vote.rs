@@ -7,16 +7,16 @@ use crate::leading::fencing::{confirm_down, devices, records};
 use crate::node::Node;
 use api::{Problem, ProblemKind};
 use fencing::Device;
-use membership::fence_vote::{FenceVote, Patience, Seen, Step};
+use membership::fence_vote::{FenceDelays, FenceVote, FenceVoteAction, FenceVoteView};
 use model::stored::{ClusterState, NodeRecord, VotePlace};
 use model::{NodeId, NodeName};
 use node_data::clock;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use store::engine::{Role, Standing, first_vote_record};
+use store::engine::{RaftStatus, Role, first_vote_record};
 
 /// The tiebreaker location that selects the fence devices.
-pub(crate) const PLACE: &str = "fence";
+pub(crate) const FENCE_LOCATION: &str = "fence";
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -25,7 +25,7 @@ const QUORUM_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Whether the fence devices are the tiebreaker.
 pub(crate) fn is_fence(place: &VotePlace) -> bool {
-    place.at == PLACE
+    place.at == FENCE_LOCATION
 }
 
 /// The vote, shared with the engine.
@@ -44,20 +44,20 @@ impl SharedVote {
 
     async fn until_held(&self) {
         while !self.is_held() {
-            clock::beat(POLL_INTERVAL).await;
+            clock::next_tick(POLL_INTERVAL).await;
         }
     }
 
     pub(super) fn read(&self) -> Result<Option<Vec<u8>>, String> {
-        self.lock().record().map(|record| Some(record.to_vec())).ok_or_else(not_off)
+        self.lock().record().map(|record| Some(record.to_vec())).ok_or_else(not_powered_off_error)
     }
 
     pub(super) fn replace(&self, record: Vec<u8>) -> Result<bool, String> {
-        if self.lock().replace(record) { Ok(true) } else { Err(not_off()) }
+        if self.lock().replace_record(record) { Ok(true) } else { Err(not_powered_off_error()) }
     }
 }
 
-fn not_off() -> String {
+fn not_powered_off_error() -> String {
     "the other node is not powered off".to_owned()
 }
 
@@ -68,29 +68,39 @@ fn other_node<'s>(node: &Node, state: &'s ClusterState) -> Option<(NodeId, &'s N
     others.next().is_none().then_some((*id, record))
 }
 
-fn seen(node: &Node, state: &ClusterState, standing: &Standing, voter: NodeId, other: NodeId) -> Seen {
+fn gather_observations(
+    node: &Node,
+    state: &ClusterState,
+    standing: &RaftStatus,
+    voter: NodeId,
+    other: NodeId,
+) -> FenceVoteView {
     let own = state.nodes.get(&standing.node);
     let is_first = standing.leader == Some(other) || standing.node < other;
-    Seen {
+    FenceVoteView {
         now: clock::moment(),
-        other_is_up: node.is_up(other),
+        peer_is_up: node.is_up(other),
         votes_alone: standing.voters.len() == 1 && !standing.changing,
         is_voter: standing.voters.contains(&voter),
         turn: if standing.role == Role::Leader { 0 } else { 2 - u32::from(is_first) },
-        is_known: own.is_some_and(|own| own.incarnation == Some(node.incarnation())),
+        is_incarnation_known: own.is_some_and(|own| own.incarnation == Some(node.incarnation())),
     }
 }
 
 /// The delays of node `id`, which depend on the devices with which the other node would fence it.
-fn patience(node: &Node, state: &ClusterState, id: NodeId) -> Patience {
-    Patience::for_devices(node.leading.fences.total_timeout(state, id))
+fn fence_delays(node: &Node, state: &ClusterState, id: NodeId) -> FenceDelays {
+    FenceDelays::for_devices(node.leading.fences.total_timeout(state, id))
 }
 
 /// The reason why the fence devices could not act as the tiebreaker if a node were lost.
 pub(super) fn problem(node: &Node, state: &ClusterState) -> Option<String> {
     let (id, record) =
         state.nodes.iter().find(|(id, _)| node.leading.fences.first_usable(state, **id).is_none())?;
-    Some(format!("{} has no {}fence device", record.name, if state.has_fence(*id) { "usable " } else { "" }))
+    Some(format!(
+        "{} has no {}fence device",
+        record.name,
+        if state.has_fence_device(*id) { "usable " } else { "" }
+    ))
 }
 
 /// The effect of losing one of two nodes on the groups of the other.
@@ -112,12 +122,13 @@ pub enum Interruption {
 #[must_use]
 pub fn interruption(node: &Node, state: &ClusterState, lost: NodeId) -> Option<Interruption> {
     let (voter, _) = state.vote_place().filter(|(_, place)| is_fence(place) && state.nodes.len() == 2)?;
-    let standing = node.standing().filter(|raft| raft.voters.contains(&voter) && raft.voters.contains(&lost))?;
+    let standing =
+        node.raft_status().filter(|raft| raft.voters.contains(&voter) && raft.voters.contains(&lost))?;
     let survivor = *state.nodes.keys().find(|id| **id != lost)?;
     let Some(device) = node.leading.fences.first_usable(state, lost) else {
         return Some(Interruption::UntilConfirmed);
     };
-    let (patience, survivor_leads) = (patience(node, state, survivor), standing.leader == Some(survivor));
+    let (patience, survivor_leads) = (fence_delays(node, state, survivor), standing.leader == Some(survivor));
     let with = |device_time| patience.interruption(&node.timers(), survivor_leads, device_time);
     Some(Interruption::UntilFenced {
         expected: device.last_duration_ms.map(Duration::from_millis).map(with),
@@ -127,10 +138,10 @@ pub fn interruption(node: &Node, state: &ClusterState, lost: NodeId) -> Option<I
 
 /// Powers the other node off when the vote is needed, and on again once this node is the only voter. Never returns.
 pub async fn run(node: Arc<Node>) {
-    let vote = &node.third_vote.places.fence;
+    let vote = &node.tiebreaker.locations.fence;
     let mut powered_off: Option<PoweredOff> = None;
     loop {
-        clock::beat(POLL_INTERVAL).await;
+        clock::next_tick(POLL_INTERVAL).await;
         let Some(engine) = node.engine() else { continue };
         let state = engine.state();
         let place = state.vote_place().filter(|(_, place)| is_fence(place));
@@ -139,23 +150,25 @@ pub async fn run(node: Arc<Node>) {
             continue;
         };
         // `is_up` locks the vote, so it must be called before the vote is locked here.
-        let standing = engine.standing();
-        let (seen, patience) =
-            (seen(&node, &state, &standing, voter, other), patience(&node, &state, standing.node));
-        vote.lock().set_patience(patience);
+        let standing = engine.raft_status();
+        let (seen, patience) = (
+            gather_observations(&node, &state, &standing, voter, other),
+            fence_delays(&node, &state, standing.node),
+        );
+        vote.lock().set_delays(patience);
         let step = vote.lock().step(&seen);
         match step {
-            Step::Wait => {}
-            Step::SwitchOff(attempt) => {
+            FenceVoteAction::Wait => {}
+            FenceVoteAction::PowerOff(attempt) => {
                 powered_off = tokio::select! {
-                    powered_off = fence(&node, &state, other, AfterFence::Boot) => powered_off,
+                    powered_off = fence_with_any_device(&node, &state, other, AfterFence::Boot) => powered_off,
                     // An administrator has confirmed the node as down. The agent must not fence it after it returns.
                     () = vote.until_held() => None,
                 };
                 let first = powered_off.as_ref().map(|_| first_vote_record(place));
-                vote.lock().finish(clock::moment(), attempt, first);
+                vote.lock().finish_attempt(clock::moment(), attempt, first);
             }
-            Step::SwitchOn => {
+            FenceVoteAction::PowerOn => {
                 if confirm_down(&node, record.name.clone(), record.incarnation).await {
                     vote.lock().end();
                 }
@@ -170,8 +183,8 @@ pub async fn run(node: Arc<Node>) {
 
 async fn restore_power(node: Arc<Node>, id: NodeId, powered_off: PoweredOff) {
     // A heartbeat sent just before the power-off must not be taken as evidence that the node survived the fence.
-    devices::is_still_heard(&node, id).await;
-    if let Some(change) = powered_off.change() {
+    devices::confirm_still_up(&node, id).await;
+    if let Some(change) = powered_off.to_change() {
         records::record_eventually(&node, id, change);
     }
     // A failure has raised an alarm.
@@ -179,21 +192,30 @@ async fn restore_power(node: Arc<Node>, id: NodeId, powered_off: PoweredOff) {
 }
 
 /// Powers a node off with the first of its devices that succeeds, and leaves it off.
-pub(crate) async fn switch_off(node: &Node, state: &ClusterState, name: &NodeName) -> Option<PoweredOff> {
-    fence(node, state, state.node_named(name)?.0, AfterFence::Off).await
+pub(crate) async fn power_off_permanently(
+    node: &Node,
+    state: &ClusterState,
+    name: &NodeName,
+) -> Option<PoweredOff> {
+    fence_with_any_device(node, state, state.node_named(name)?.0, AfterFence::Off).await
 }
 
-async fn fence(node: &Node, state: &ClusterState, id: NodeId, after: AfterFence) -> Option<PoweredOff> {
+async fn fence_with_any_device(
+    node: &Node,
+    state: &ClusterState,
+    id: NodeId,
+    after: AfterFence,
+) -> Option<PoweredOff> {
     let name = &state.nodes.get(&id)?.name;
-    for path in state.spec.fence(name) {
+    for path in state.spec.fence_devices(name) {
         let attempt = async {
             power::require_trust(node, id, path)?;
             let device = Device::read(path.as_path()).await.map_err(|error| error.to_string())?;
-            power::switch_off(node, id, path, device, after).await
+            power::power_off(node, id, path, device, after).await
         };
         match attempt.await {
             Ok(powered_off) => {
-                powered_off.log(node, "the node was lost");
+                powered_off.log_fenced(node, "the node was lost");
                 return Some(powered_off);
             }
             Err(problem) => node.log.raise(events::FenceFailed { node: name.clone(), problem }),
@@ -210,14 +232,13 @@ pub async fn confirm_off(node: &Node, name: &NodeName) -> Result<(), Problem> {
     let state = node.state();
     let place = state.vote_place().filter(|(_, place)| is_fence(place) && !node.quorum().has);
     let other = other_node(node, &state).filter(|(_, record)| record.name == *name);
-    let (Some((voter, place)), Some((other, _)), Some(standing)) = (place, other, node.standing()) else {
+    let (Some((voter, place)), Some((other, _)), Some(standing)) = (place, other, node.raft_status()) else {
         return Ok(());
     };
-    let seen = seen(node, &state, &standing, voter, other);
-    if !node.third_vote.places.fence.lock().confirm_off(&seen, first_vote_record(place)) {
+    let seen = gather_observations(node, &state, &standing, voter, other);
+    if !node.tiebreaker.locations.fence.lock().confirm_off(&seen, first_vote_record(place)) {
         let text = format!("{} cannot continue alone: it may lack changes that only {name} has", node.name());
-        let next =
-            format!("start {name}; if it is permanently lost: steadfast quorum force --lost {name}");
+        let next = format!("start {name}; if it is permanently lost: steadfast quorum force --lost {name}");
         return Err(Problem::new(ProblemKind::NoQuorum, text).next(next));
     }
     // The caller's write reports a majority that is still missing.

@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn the_limits_are_those_of_the_manual() {
+    fn latency_limits_match_documentation() {
         for (profile, warm, cold) in
             [(Profile::Fast, 18, 120), (Profile::Default, 90, 300), (Profile::Patient, 450, 1500)]
         {
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_write_is_a_problem_until_a_write_succeeds() {
+    fn failed_write_is_problem_until_write_succeeds() {
         let mut health = Health::default();
         record(&mut health, Err("it is full"));
         assert!(health.problem().unwrap().contains("a write failed: it is full"));
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn one_slow_probe_is_checked_again_and_three_are_a_problem_that_clears() {
+    fn one_slow_probe_triggers_recheck_and_three_raise_problem_that_clears() {
         let (fast, slow_when_cold) = (latency(5, 5), latency(5, 400));
         let mut health = Health::default();
         // The probe; whether there is a problem after it; whether the next check comes early.

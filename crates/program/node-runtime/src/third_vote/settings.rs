@@ -2,10 +2,10 @@
 
 use super::fence_vote::{self, is_fence};
 use super::health::exceeded_limit;
-use super::{LIMIT, problem_of};
+use super::{ACCESS_TIMEOUT, check_readable};
 use crate::leading::fencing::{STORAGE_ONLY, devices};
 use crate::node::Node;
-use api::{Problem, ProblemKind, ThirdVoteRequest, ThirdVoteShown};
+use api::{Problem, ProblemKind, TiebreakerRequest, TiebreakerStatus};
 use model::stored::{Actor, ClusterState, Command, VotePlace};
 use model::{NodeName, Revision};
 use node_data::clock;
@@ -14,14 +14,14 @@ use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use store::engine::{VotePlaces, first_vote_record, vote_record_name};
 use tokio::time::Instant;
-use vote_storage::{Latency, Place};
+use vote_storage::{Latency, VoteLocation};
 
 /// The time that a node may take to test a location.
-const TRIAL: Duration = Duration::from_secs(20);
+const TRIAL_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The latency of a location, as measured on one node.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-pub struct Tried {
+pub struct MeasuredLatency {
     /// The median time of a read and a write, in milliseconds.
     pub median_ms: u64,
     /// The median time of a read on a new connection, in milliseconds. Daemons of protocol 2 omit and ignore it.
@@ -40,34 +40,44 @@ fn conflict(text: impl Into<String>) -> Problem {
 pub async fn set(
     node: &Node,
     actor: Actor,
-    request: &ThirdVoteRequest,
+    request: &TiebreakerRequest,
 ) -> Result<(Revision, String), Problem> {
     let state = node.state();
-    let place = new_place(node, &state, request)?;
+    let place = new_location(node, &state, request)?;
     if is_fence(&place) {
         return set_fence(node, actor, &state, place).await;
     }
     if let Some((_, known)) = state.vote_place().filter(|(id, known)| {
-        known.at == place.at && known.credentials == place.credentials && node.third_vote.is_up(*id)
+        known.at == place.at && known.credentials == place.credentials && node.tiebreaker.is_up(*id)
     }) {
-        let problem = node.third_vote.problem().map(|problem| format!(", but {problem}")).unwrap_or_default();
+        let problem = node.tiebreaker.problem().map(|problem| format!(", but {problem}")).unwrap_or_default();
         return Ok((state.revision, format!("{} is already the tiebreaker{problem}", known.at)));
     }
-    let mut slowest = (measured(&place).await?, node.name().clone());
-    must_be_quick(node, &state, &place, slowest.0, node.name())?;
+    let mut slowest = (measure_latency(&place).await?, node.name().clone());
+    require_low_latency(node, &state, &place, slowest.0, node.name())?;
     write_first_record(node, &state, &place).await?;
     let mut absent = Vec::new();
-    for other in node.others() {
+    for other in node.other_nodes() {
         if !node.is_up(other.id) {
             absent.push(other.name.to_string());
             continue;
         }
-        let tried = node.call_json::<Tried>(other.id, paths::TRY_VOTE_PLACE, &place, TRIAL + LIMIT).await;
+        let tried = node
+            .call_json::<MeasuredLatency>(
+                other.id,
+                paths::TRY_VOTE_PLACE,
+                &place,
+                TRIAL_TIMEOUT + ACCESS_TIMEOUT,
+            )
+            .await;
         let tried = tried.map_err(|error| {
-            conflict(format!("{} cannot be the tiebreaker; the test on {} failed: {error}", place.at, other.name))
-                .next("when all nodes can reach it: steadfast quorum set PLACE")
+            conflict(format!(
+                "{} cannot be the tiebreaker; the test on {} failed: {error}",
+                place.at, other.name
+            ))
+            .next("when all nodes can reach it: steadfast quorum set PLACE")
         })?;
-        must_be_quick(node, &state, &place, tried, &other.name)?;
+        require_low_latency(node, &state, &place, tried, &other.name)?;
         if tried.median_ms > slowest.0.median_ms {
             slowest = (tried, other.name);
         }
@@ -90,14 +100,19 @@ async fn set_fence(
     state: &ClusterState,
     place: VotePlace,
 ) -> Result<(Revision, String), Problem> {
-    if let Some((_, record)) = state.nodes.iter().find(|(id, _)| !state.has_fence(**id)) {
+    if let Some((_, record)) = state.nodes.iter().find(|(id, _)| !state.has_fence_device(**id)) {
         let text = format!("{} has no fence device, and both nodes need one", record.name);
         return Err(conflict(text)
             .next("add one to the cluster configuration: fence = [\"/etc/steadfast/fence-NODE\"]"));
     }
-    for other in node.others() {
-        for path in state.spec.fence(&other.name) {
-            if devices::ask(node, &other.name, path).await.map_err(conflict)?.needs_unfencing().await {
+    for other in node.other_nodes() {
+        for path in state.spec.fence_devices(&other.name) {
+            if devices::load_and_check(node, &other.name, path)
+                .await
+                .map_err(conflict)?
+                .needs_unfencing()
+                .await
+            {
                 return Err(
                     conflict(format!("{path}: {STORAGE_ONLY}")).next("steadfast quorum set disk:DEVICE")
                 );
@@ -111,12 +126,16 @@ async fn set_fence(
     Ok((written.revision, "the fence devices are now the tiebreaker".to_owned()))
 }
 
-fn new_place(node: &Node, state: &ClusterState, request: &ThirdVoteRequest) -> Result<VotePlace, Problem> {
+fn new_location(
+    node: &Node,
+    state: &ClusterState,
+    request: &TiebreakerRequest,
+) -> Result<VotePlace, Problem> {
     let invalid = |error: &dyn std::fmt::Display| Problem::new(ProblemKind::BadRequest, error.to_string());
-    if request.place != fence_vote::PLACE {
-        let place = Place::parse(&request.place)
+    if request.place != fence_vote::FENCE_LOCATION {
+        let place = VoteLocation::parse(&request.place)
             .map_err(|error| invalid(&error).next("steadfast quorum set --help"))?;
-        if place.needs_protocol_3() && !state.speaks(3) {
+        if place.needs_protocol_3() && !state.supports_protocol(3) {
             let text = "the options `style` and `proxy` need protocol 3 on all nodes";
             return Err(conflict(text).next("upgrade all nodes, then: steadfast cluster upgrade"));
         }
@@ -129,7 +148,8 @@ fn new_place(node: &Node, state: &ClusterState, request: &ThirdVoteRequest) -> R
     };
     let witness = state.witnesses.values().find(|witness| witness.place.is_none());
     if let Some(witness) = witness {
-        let text = format!("the cluster already has witness {}; only one tiebreaker is allowed", witness.name);
+        let text =
+            format!("the cluster already has witness {}; only one tiebreaker is allowed", witness.name);
         return Err(conflict(text).next(format!("steadfast node evict {}", witness.name)));
     }
     let nonce = clock::random::<16>().iter().map(|byte| format!("{byte:02x}")).collect::<String>();
@@ -141,22 +161,22 @@ fn new_place(node: &Node, state: &ClusterState, request: &ThirdVoteRequest) -> R
 ///
 /// # Errors
 /// Fails if the location is invalid, unreachable or unsuitable.
-async fn measured(place: &VotePlace) -> Result<Tried, Problem> {
+async fn measure_latency(place: &VotePlace) -> Result<MeasuredLatency, Problem> {
     let refused = |error: &dyn std::fmt::Display| conflict(error.to_string());
-    let parsed = Place::parse(&place.at).map_err(|error| refused(&error))?;
+    let parsed = VoteLocation::parse(&place.at).map_err(|error| refused(&error))?;
     let credentials = place.credentials.as_ref().map(model::AbsolutePath::as_path);
     let storage = parsed.open(credentials).map_err(|error| refused(&error))?;
-    let trial = storage.try_out(Instant::now() + TRIAL).await.map_err(|error| refused(&error))?;
-    Ok(Tried { median_ms: trial.median_ms, cold_ms: trial.cold_ms })
+    let trial = storage.run_trial(Instant::now() + TRIAL_TIMEOUT).await.map_err(|error| refused(&error))?;
+    Ok(MeasuredLatency { median_ms: trial.median_ms, cold_ms: trial.cold_ms })
 }
 
 /// Tests a location at the request of another node, and verifies that both nodes see the same storage.
 ///
 /// # Errors
 /// Fails if the location is unsuitable, or lacks the record that the other node wrote.
-pub async fn try_here(node: &Node, place: &VotePlace) -> Result<Tried, Problem> {
-    let tried = measured(place).await?;
-    let record = node.third_vote.places.read(place, LIMIT).await.map_err(conflict)?;
+pub async fn test_location(node: &Node, place: &VotePlace) -> Result<MeasuredLatency, Problem> {
+    let tried = measure_latency(place).await?;
+    let record = node.tiebreaker.locations.read(place, ACCESS_TIMEOUT).await.map_err(conflict)?;
     if record.and_then(|record| vote_record_name(&record)).as_ref() == Some(&place.record) {
         return Ok(tried);
     }
@@ -165,8 +185,8 @@ pub async fn try_here(node: &Node, place: &VotePlace) -> Result<Tried, Problem> 
 
 /// Writes the initial record, unless the location holds the vote of another cluster.
 async fn write_first_record(node: &Node, state: &ClusterState, place: &VotePlace) -> Result<(), Problem> {
-    let places = &node.third_vote.places;
-    let found = places.read(place, LIMIT).await.map_err(conflict)?;
+    let places = &node.tiebreaker.locations;
+    let found = places.read(place, ACCESS_TIMEOUT).await.map_err(conflict)?;
     let own = state.cluster.as_ref().map(|cluster| cluster.id.to_string()).unwrap_or_default();
     let of_other = found.and_then(|record| vote_record_name(&record)).filter(|name| !name.starts_with(&own));
     if of_other.is_some() {
@@ -175,7 +195,7 @@ async fn write_first_record(node: &Node, state: &ClusterState, place: &VotePlace
     }
     // The probe finds the form of conditional write that an object store expects.
     places.probe(place).await.map_err(conflict)?;
-    match places.replace(place, first_vote_record(place), LIMIT).await.map_err(conflict)? {
+    match places.replace(place, first_vote_record(place), ACCESS_TIMEOUT).await.map_err(conflict)? {
         true => Ok(()),
         false => Err(conflict(format!("{} was modified concurrently", place.at)).next("retry the command")),
     }
@@ -183,15 +203,17 @@ async fn write_first_record(node: &Node, state: &ClusterState, place: &VotePlace
 
 /// Rejects a slow location. While a node is absent, each lease renewal waits for the tiebreaker, and the leader cancels
 /// requests that take longer than a heartbeat interval.
-fn must_be_quick(
+fn require_low_latency(
     node: &Node,
     state: &ClusterState,
     place: &VotePlace,
-    measured: Tried,
+    measured: MeasuredLatency,
     on: &NodeName,
 ) -> Result<(), Problem> {
-    let latency =
-        Latency { warm: Duration::from_millis(measured.median_ms), cold: Duration::from_millis(measured.cold_ms) };
+    let latency = Latency {
+        warm: Duration::from_millis(measured.median_ms),
+        cold: Duration::from_millis(measured.cold_ms),
+    };
     let Some(exceeded) = exceeded_limit(latency, &node.timers()) else { return Ok(()) };
     let text =
         format!("{} is too slow for the profile `{}`: on {on}, {exceeded}", place.at, state.spec.profile);
@@ -199,22 +221,22 @@ fn must_be_quick(
 }
 
 /// Checks the tiebreaker now, and returns its status; `None` if there is none, or if it is a witness process.
-pub async fn show(node: &Node) -> Option<ThirdVoteShown> {
+pub async fn show(node: &Node) -> Option<TiebreakerStatus> {
     let state = node.state();
     let (id, place) = state.vote_place()?;
     let started = Instant::now();
     let problem = match node.engine() {
-        Some(engine) => problem_of(node, &engine, place).await,
+        Some(engine) => check_readable(node, &engine, place).await,
         None => Some("this node's database is not open".to_owned()),
     };
     // Writes are evaluated by the periodic checks, because one sample says little about latency.
     let problem = problem.or_else(|| {
-        node.third_vote.checked().as_ref().filter(|last| last.voter == id)?.health.write_problem()
+        node.tiebreaker.checked().as_ref().filter(|last| last.voter == id)?.health.write_problem()
     });
-    Some(ThirdVoteShown {
+    Some(TiebreakerStatus {
         place: place.at.clone(),
         credentials: place.credentials.as_ref().map(ToString::to_string),
-        votes: node.standing().is_some_and(|standing| standing.voters.contains(&id)),
+        votes: node.raft_status().is_some_and(|standing| standing.voters.contains(&id)),
         answered_in_ms: problem.is_none().then(|| started.elapsed().as_millis() as u64),
         problem,
     })

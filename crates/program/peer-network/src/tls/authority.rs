@@ -10,7 +10,7 @@ use std::time::Duration;
 
 /// A certificate and its private key, in PEM format.
 #[derive(Debug, Clone)]
-pub struct Pair {
+pub struct CertificateAndKey {
     /// The certificate.
     pub certificate: String,
     /// The key.
@@ -21,7 +21,7 @@ pub struct Pair {
 const UNIT_NODE: &str = "node";
 const UNIT_CLIENT: &str = "client";
 
-fn named(common: &str, unit: &str) -> DistinguishedName {
+fn subject_name(common: &str, unit: &str) -> DistinguishedName {
     let mut name = DistinguishedName::new();
     name.push(DnType::CommonName, common);
     name.push(DnType::OrganizationalUnitName, unit);
@@ -33,21 +33,21 @@ fn named(common: &str, unit: &str) -> DistinguishedName {
 ///
 /// # Errors
 /// [`TlsError::Certificate`].
-pub fn found(cluster: &ClusterName) -> Result<Pair, TlsError> {
+pub fn create_ca(cluster: &ClusterName) -> Result<CertificateAndKey, TlsError> {
     let key = KeyPair::generate()?;
     let mut params = CertificateParams::new(Vec::new())?;
-    params.distinguished_name = named(cluster.as_str(), "cluster authority");
+    params.distinguished_name = subject_name(cluster.as_str(), "cluster authority");
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     let certificate = params.self_signed(&key)?;
-    Ok(Pair { certificate: certificate.pem(), key: Secret::new(key.serialize_pem()) })
+    Ok(CertificateAndKey { certificate: certificate.pem(), key: Secret::new(key.serialize_pem()) })
 }
 
 /// Generates a private key.
 ///
 /// # Errors
 /// [`TlsError::Certificate`].
-pub fn new_key() -> Result<Secret, TlsError> {
+pub fn generate_key() -> Result<Secret, TlsError> {
     Ok(Secret::new(KeyPair::generate()?.serialize_pem()))
 }
 
@@ -58,7 +58,7 @@ pub fn new_key() -> Result<Secret, TlsError> {
 pub fn self_signed(key: &Secret, node: &NodeName) -> Result<String, TlsError> {
     let key = KeyPair::from_pem(key.expose_secret())?;
     let mut params = CertificateParams::new(vec![SERVER_NAME.to_owned()])?;
-    params.distinguished_name = named(node.as_str(), "not a member");
+    params.distinguished_name = subject_name(node.as_str(), "not a member");
     Ok(params.self_signed(&key)?.pem())
 }
 
@@ -66,27 +66,27 @@ pub fn self_signed(key: &Secret, node: &NodeName) -> Result<String, TlsError> {
 ///
 /// # Errors
 /// [`TlsError::Certificate`].
-pub fn stranger(node: &NodeName) -> Result<Pair, TlsError> {
-    let key = new_key()?;
-    Ok(Pair { certificate: self_signed(&key, node)?, key })
+pub fn generate_self_signed(node: &NodeName) -> Result<CertificateAndKey, TlsError> {
+    let key = generate_key()?;
+    Ok(CertificateAndKey { certificate: self_signed(&key, node)?, key })
 }
 
 /// Creates a certificate signing request in PEM format.
 ///
 /// # Errors
 /// [`TlsError::Certificate`].
-pub fn request(key: &Secret, node: &NodeName) -> Result<String, TlsError> {
+pub fn create_signing_request(key: &Secret, node: &NodeName) -> Result<String, TlsError> {
     let key = KeyPair::from_pem(key.expose_secret())?;
     let mut params = CertificateParams::new(Vec::new())?;
-    params.distinguished_name = named(node.as_str(), UNIT_NODE);
+    params.distinguished_name = subject_name(node.as_str(), UNIT_NODE);
     Ok(params.serialize_request(&key)?.pem()?)
 }
 
 /// A certificate signing request whose signature has been verified. Only its public key is used: the CA chooses the
 /// names and key usages of the certificate.
-pub struct Request(CertificateSigningRequestParams);
+pub struct SigningRequest(CertificateSigningRequestParams);
 
-impl Request {
+impl SigningRequest {
     /// Parses a request and verifies its signature.
     ///
     /// # Errors
@@ -107,15 +107,15 @@ impl Request {
 /// # Errors
 /// [`TlsError::Certificate`].
 pub fn issue_node(
-    ca: &Pair,
+    ca: &CertificateAndKey,
     node: &NodeName,
-    request: &Request,
+    request: &SigningRequest,
     witness_of: Option<ClusterId>,
 ) -> Result<String, TlsError> {
     let names = [SERVER_NAME.to_owned(), node.to_string()].into_iter();
     let mut params =
         CertificateParams::new(names.chain(witness_of.map(super::witness_name)).collect::<Vec<_>>())?;
-    params.distinguished_name = named(node.as_str(), UNIT_NODE);
+    params.distinguished_name = subject_name(node.as_str(), UNIT_NODE);
     params.extended_key_usages =
         vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
     sign(ca, params, &request.0.public_key)
@@ -125,12 +125,12 @@ pub fn issue_node(
 ///
 /// # Errors
 /// [`TlsError::Certificate`].
-pub fn issue_client(ca: &Pair, name: &CredentialName) -> Result<Pair, TlsError> {
+pub fn issue_client(ca: &CertificateAndKey, name: &CredentialName) -> Result<CertificateAndKey, TlsError> {
     let key = KeyPair::generate()?;
     let mut params = CertificateParams::new(Vec::new())?;
-    params.distinguished_name = named(name.as_str(), UNIT_CLIENT);
+    params.distinguished_name = subject_name(name.as_str(), UNIT_CLIENT);
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
-    Ok(Pair { certificate: sign(ca, params, &key)?, key: Secret::new(key.serialize_pem()) })
+    Ok(CertificateAndKey { certificate: sign(ca, params, &key)?, key: Secret::new(key.serialize_pem()) })
 }
 
 /// Issues a console certificate for these DNS names and addresses, valid for 365 days from one day before `now`.
@@ -138,23 +138,23 @@ pub fn issue_client(ca: &Pair, name: &CredentialName) -> Result<Pair, TlsError> 
 /// # Errors
 /// [`TlsError::Certificate`].
 pub fn issue_console(
-    ca: &Pair,
+    ca: &CertificateAndKey,
     node: &NodeName,
     names: Vec<String>,
     now: model::Timestamp,
-) -> Result<Pair, TlsError> {
+) -> Result<CertificateAndKey, TlsError> {
     const DAY: Duration = Duration::from_secs(86_400);
     let key = KeyPair::generate()?;
     let mut params = CertificateParams::new(names)?;
-    params.distinguished_name = named(node.as_str(), "web console");
+    params.distinguished_name = subject_name(node.as_str(), "web console");
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
     params.not_before = rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(now.unix_ms() / 1000) - DAY;
     params.not_after = params.not_before + DAY * 365;
-    Ok(Pair { certificate: sign(ca, params, &key)?, key: Secret::new(key.serialize_pem()) })
+    Ok(CertificateAndKey { certificate: sign(ca, params, &key)?, key: Secret::new(key.serialize_pem()) })
 }
 
 fn sign(
-    ca: &Pair,
+    ca: &CertificateAndKey,
     mut params: CertificateParams,
     public_key: &impl PublicKeyData,
 ) -> Result<String, TlsError> {

@@ -1,7 +1,7 @@
 //! The client side of TLS.
 
 use super::verify::{Pin, PinVerifier};
-use super::{TlsError, certificate, private_key, provider};
+use super::{TlsError, crypto_provider, parse_certificate, parse_private_key};
 use model::{Endpoint, Secret};
 use rustls::client::Resumption;
 use rustls::pki_types::{CertificateDer, ServerName};
@@ -18,31 +18,38 @@ use tokio_rustls::client::TlsStream;
 ///
 /// # Errors
 /// Fails if the certificate, key or CA certificate is invalid.
-pub fn member(certificate_pem: &str, key: &Secret, ca_pem: &str) -> Result<Arc<ClientConfig>, TlsError> {
-    let ca_certificate = certificate(ca_pem)?;
+pub fn member_config(
+    certificate_pem: &str,
+    key: &Secret,
+    ca_pem: &str,
+) -> Result<Arc<ClientConfig>, TlsError> {
+    let ca_certificate = parse_certificate(ca_pem)?;
     let mut roots = RootCertStore::empty();
     roots.add(ca_certificate.clone())?;
-    let config = ClientConfig::builder_with_provider(provider())
+    let config = ClientConfig::builder_with_provider(crypto_provider())
         .with_protocol_versions(&[&TLS13])?
         .with_root_certificates(roots)
-        .with_client_auth_cert(vec![certificate(certificate_pem)?], private_key(key.expose_secret())?)?;
-    Ok(finish(config))
+        .with_client_auth_cert(
+            vec![parse_certificate(certificate_pem)?],
+            parse_private_key(key.expose_secret())?,
+        )?;
+    Ok(apply_common_settings(config))
 }
 
 /// Creates the client configuration for a server that can only be authenticated by a pin.
 ///
 /// # Errors
 /// Fails if rustls rejects the configuration.
-pub fn pinned(pin: Pin) -> Result<Arc<ClientConfig>, TlsError> {
-    let config = ClientConfig::builder_with_provider(provider())
+pub fn pinned_config(pin: Pin) -> Result<Arc<ClientConfig>, TlsError> {
+    let config = ClientConfig::builder_with_provider(crypto_provider())
         .with_protocol_versions(&[&TLS13])?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(PinVerifier::new(pin)))
         .with_no_client_auth();
-    Ok(finish(config))
+    Ok(apply_common_settings(config))
 }
 
-fn finish(mut config: ClientConfig) -> Arc<ClientConfig> {
+fn apply_common_settings(mut config: ClientConfig) -> Arc<ClientConfig> {
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
     config.resumption = Resumption::disabled();
     Arc::new(config)
@@ -80,6 +87,6 @@ pub async fn open(
 
 /// Returns the certificate that the server presented.
 #[must_use]
-pub fn shown(stream: &TlsStream<TcpStream>) -> Option<CertificateDer<'static>> {
+pub fn server_certificate(stream: &TlsStream<TcpStream>) -> Option<CertificateDer<'static>> {
     stream.get_ref().1.peer_certificates()?.first().map(|certificate| certificate.clone().into_owned())
 }

@@ -1,6 +1,6 @@
 //! The server side of TLS.
 
-use super::{TlsError, certificate, private_key, provider};
+use super::{TlsError, crypto_provider, parse_certificate, parse_private_key};
 use model::Secret;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
@@ -15,15 +15,23 @@ use std::sync::Arc;
 ///
 /// # Errors
 /// Fails if the certificate, key or CA certificate is invalid, or if the key does not match the certificate.
-pub fn member(certificate_pem: &str, key: &Secret, ca_pem: &str) -> Result<Arc<ServerConfig>, TlsError> {
-    with_chain(vec![certificate(certificate_pem)?, certificate(ca_pem)?], key.expose_secret(), ca_pem)
+pub fn member_config(
+    certificate_pem: &str,
+    key: &Secret,
+    ca_pem: &str,
+) -> Result<Arc<ServerConfig>, TlsError> {
+    with_chain(
+        vec![parse_certificate(certificate_pem)?, parse_certificate(ca_pem)?],
+        key.expose_secret(),
+        ca_pem,
+    )
 }
 
 /// Creates a member's server configuration for browsers, with the certificate chain and the key in `pem`.
 ///
 /// # Errors
 /// Fails if the chain, key or CA certificate is invalid, or if the key does not match the certificate.
-pub fn console(pem: &str, ca_pem: &str) -> Result<Arc<ServerConfig>, TlsError> {
+pub fn console_config(pem: &str, ca_pem: &str) -> Result<Arc<ServerConfig>, TlsError> {
     with_chain(CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<_, _>>()?, pem, ca_pem)
 }
 
@@ -33,30 +41,33 @@ fn with_chain(
     ca_pem: &str,
 ) -> Result<Arc<ServerConfig>, TlsError> {
     let mut roots = RootCertStore::empty();
-    roots.add(certificate(ca_pem)?)?;
-    let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider())
+    roots.add(parse_certificate(ca_pem)?)?;
+    let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), crypto_provider())
         .allow_unauthenticated()
         .build()?;
-    let config = ServerConfig::builder_with_provider(provider())
+    let config = ServerConfig::builder_with_provider(crypto_provider())
         .with_protocol_versions(&[&TLS13])?
         .with_client_cert_verifier(verifier)
-        .with_single_cert(chain, private_key(key_pem)?)?;
-    Ok(finish(config))
+        .with_single_cert(chain, parse_private_key(key_pem)?)?;
+    Ok(apply_common_settings(config))
 }
 
 /// Creates the server configuration of a node that is not a member. It only proves possession of the key.
 ///
 /// # Errors
 /// Fails if the certificate or key is invalid, or if they do not match.
-pub fn stranger(certificate_pem: &str, key: &Secret) -> Result<Arc<ServerConfig>, TlsError> {
-    let config = ServerConfig::builder_with_provider(provider())
+pub fn non_member_config(certificate_pem: &str, key: &Secret) -> Result<Arc<ServerConfig>, TlsError> {
+    let config = ServerConfig::builder_with_provider(crypto_provider())
         .with_protocol_versions(&[&TLS13])?
         .with_no_client_auth()
-        .with_single_cert(vec![certificate(certificate_pem)?], private_key(key.expose_secret())?)?;
-    Ok(finish(config))
+        .with_single_cert(
+            vec![parse_certificate(certificate_pem)?],
+            parse_private_key(key.expose_secret())?,
+        )?;
+    Ok(apply_common_settings(config))
 }
 
-fn finish(mut config: ServerConfig) -> Arc<ServerConfig> {
+fn apply_common_settings(mut config: ServerConfig) -> Arc<ServerConfig> {
     config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
     // Session resumption is disabled: it would save one round trip on connections that last for months, and a resumed
     // session would outlive the certificate with which it was established.

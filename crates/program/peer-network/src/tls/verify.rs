@@ -1,6 +1,6 @@
 //! Authenticates a server by a pin, when the cluster CA is not known yet or the server is not a member yet.
 
-use super::{SERVER_NAME, provider, sha256};
+use super::{SERVER_NAME, crypto_provider, sha256};
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
@@ -21,15 +21,15 @@ pub enum Pin {
 /// The server belongs to another cluster, or is not a Steadfast node.
 #[derive(Debug, thiserror::Error)]
 #[error("the server does not belong to the cluster that issued this token")]
-pub struct ForeignCluster;
+pub struct ForeignClusterError;
 
 /// The server's key does not match the pinned public key.
 #[derive(Debug, thiserror::Error)]
 #[error("the server at that address does not hold the key of the joining node")]
-pub struct ForeignKey;
+pub struct ForeignKeyError;
 
 /// Extracts the pin verification error from a handshake error. rustls keeps the error, but displays only its type name.
-fn own_reason(error: &std::io::Error) -> Option<&(dyn std::error::Error + Send + Sync + 'static)> {
+fn pin_error(error: &std::io::Error) -> Option<&(dyn std::error::Error + Send + Sync + 'static)> {
     match error.get_ref()?.downcast_ref::<Error>()? {
         Error::InvalidCertificate(CertificateError::Other(OtherError(reason))) => Some(&**reason),
         _ => None,
@@ -39,13 +39,13 @@ fn own_reason(error: &std::io::Error) -> Option<&(dyn std::error::Error + Send +
 /// Returns whether a server was rejected because it belongs to another cluster.
 #[must_use]
 pub fn is_foreign_cluster(error: &std::io::Error) -> bool {
-    own_reason(error).is_some_and(|reason| reason.is::<ForeignCluster>())
+    pin_error(error).is_some_and(|reason| reason.is::<ForeignClusterError>())
 }
 
 /// Formats a connection error for display.
 #[must_use]
-pub fn in_words(error: &std::io::Error) -> String {
-    own_reason(error).map_or_else(|| error.to_string(), ToString::to_string)
+pub fn describe_error(error: &std::io::Error) -> String {
+    pin_error(error).map_or_else(|| error.to_string(), ToString::to_string)
 }
 
 /// Verifies a server by a [`Pin`].
@@ -59,11 +59,11 @@ impl PinVerifier {
     /// Creates a verifier for `pin`.
     #[must_use]
     pub fn new(pin: Pin) -> Self {
-        Self { pin, provider: provider() }
+        Self { pin, provider: crypto_provider() }
     }
 }
 
-fn refused(why: impl std::error::Error + Send + Sync + 'static) -> Error {
+fn to_rustls_error(why: impl std::error::Error + Send + Sync + 'static) -> Error {
     Error::InvalidCertificate(CertificateError::Other(OtherError(Arc::new(why))))
 }
 
@@ -80,19 +80,20 @@ impl ServerCertVerifier for PinVerifier {
             Pin::PublicKey(expected) => {
                 let presented = ParsedCertificate::try_from(end_entity)?;
                 if presented.subject_public_key_info().as_ref() != expected.as_slice() {
-                    return Err(refused(ForeignKey));
+                    return Err(to_rustls_error(ForeignKeyError));
                 }
                 Ok(ServerCertVerified::assertion())
             }
             Pin::Authority(pin) => {
                 let pinned = intermediates.iter().find(|certificate| sha256(certificate) == *pin);
-                let ca_certificate = pinned.ok_or_else(|| refused(ForeignCluster))?;
+                let ca_certificate = pinned.ok_or_else(|| to_rustls_error(ForeignClusterError))?;
                 let mut roots = RootCertStore::empty();
                 roots.add(ca_certificate.clone().into_owned())?;
-                let name = ServerName::try_from(SERVER_NAME).map_err(|_| refused(ForeignCluster))?;
+                let name =
+                    ServerName::try_from(SERVER_NAME).map_err(|_| to_rustls_error(ForeignClusterError))?;
                 WebPkiServerVerifier::builder_with_provider(Arc::new(roots), self.provider.clone())
                     .build()
-                    .map_err(refused)?
+                    .map_err(to_rustls_error)?
                     .verify_server_cert(end_entity, &[], &name, ocsp_response, now)
             }
         }

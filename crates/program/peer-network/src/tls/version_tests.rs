@@ -1,23 +1,24 @@
 //! The program contains TLS 1.2 for object stores. The cluster's own connections must not negotiate it.
 
 use super::verify::{Pin, PinVerifier};
-use super::{authority, certificate, connect, private_key, provider, serve, sha256};
+use super::{authority, connect, crypto_provider, parse_certificate, parse_private_key, serve, sha256};
 use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, ServerConfig, SupportedProtocolVersion};
 use std::sync::Arc;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 /// A node's certificate and key, and the certificate of the cluster CA.
-fn node_and_ca() -> (authority::Pair, String) {
-    let (ca, name) = (authority::found(&"shop".parse().unwrap()).unwrap(), "n1".parse().unwrap());
-    let key = authority::new_key().unwrap();
-    let request = authority::Request::parse(&authority::request(&key, &name).unwrap()).unwrap();
+fn node_and_ca() -> (authority::CertificateAndKey, String) {
+    let (ca, name) = (authority::create_ca(&"shop".parse().unwrap()).unwrap(), "n1".parse().unwrap());
+    let key = authority::generate_key().unwrap();
+    let request =
+        authority::SigningRequest::parse(&authority::create_signing_request(&key, &name).unwrap()).unwrap();
     let certificate = authority::issue_node(&ca, &name, &request, None).unwrap();
-    (authority::Pair { certificate, key }, ca.certificate)
+    (authority::CertificateAndKey { certificate, key }, ca.certificate)
 }
 
 fn pin(ca: &str) -> Pin {
-    Pin::Authority(sha256(&certificate(ca).unwrap()))
+    Pin::Authority(sha256(&parse_certificate(ca).unwrap()))
 }
 
 /// Runs a handshake in memory, and returns the server's error if it fails.
@@ -29,34 +30,39 @@ async fn handshake(client: Arc<ClientConfig>, server: Arc<ServerConfig>) -> Resu
 }
 
 #[tokio::test]
-async fn no_server_of_the_cluster_accepts_tls_1_2() {
+async fn cluster_servers_reject_tls_1_2() {
     let (node, ca) = node_and_ca();
     let client = |version: &'static SupportedProtocolVersion| {
-        let builder =
-            ClientConfig::builder_with_provider(provider()).with_protocol_versions(&[version]).unwrap();
+        let builder = ClientConfig::builder_with_provider(crypto_provider())
+            .with_protocol_versions(&[version])
+            .unwrap();
         let verifier = Arc::new(PinVerifier::new(pin(&ca)));
         Arc::new(builder.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth())
     };
     let console = format!("{}{ca}{}", node.certificate, node.key.expose_secret());
-    let (member, console) = (serve::member(&node.certificate, &node.key, &ca), serve::console(&console, &ca));
+    let (member, console) =
+        (serve::member_config(&node.certificate, &node.key, &ca), serve::console_config(&console, &ca));
     assert_eq!(handshake(client(&TLS13), member.as_ref().unwrap().clone()).await, Ok(()));
-    for server in [member, console, serve::stranger(&node.certificate, &node.key)] {
+    for server in [member, console, serve::non_member_config(&node.certificate, &node.key)] {
         let error = handshake(client(&TLS12), server.unwrap()).await.unwrap_err();
         assert!(error.contains("peer is incompatible"), "{error}");
     }
 }
 
 #[tokio::test]
-async fn no_client_of_the_cluster_offers_tls_1_2() {
+async fn cluster_clients_do_not_offer_tls_1_2() {
     let (node, ca) = node_and_ca();
     let server = |version: &'static SupportedProtocolVersion| {
-        let builder =
-            ServerConfig::builder_with_provider(provider()).with_protocol_versions(&[version]).unwrap();
-        let chain = vec![certificate(&node.certificate).unwrap(), certificate(&ca).unwrap()];
-        let key = private_key(node.key.expose_secret()).unwrap();
+        let builder = ServerConfig::builder_with_provider(crypto_provider())
+            .with_protocol_versions(&[version])
+            .unwrap();
+        let chain = vec![parse_certificate(&node.certificate).unwrap(), parse_certificate(&ca).unwrap()];
+        let key = parse_private_key(node.key.expose_secret()).unwrap();
         Arc::new(builder.with_no_client_auth().with_single_cert(chain, key).unwrap())
     };
-    for client in [connect::member(&node.certificate, &node.key, &ca), connect::pinned(pin(&ca))] {
+    for client in
+        [connect::member_config(&node.certificate, &node.key, &ca), connect::pinned_config(pin(&ca))]
+    {
         let client = client.unwrap();
         assert_eq!(handshake(client.clone(), server(&TLS13)).await, Ok(()));
         let error = handshake(client, server(&TLS12)).await.unwrap_err();

@@ -13,7 +13,7 @@ use super::failover::{all_up, host, online_of};
 use super::machines::{COUNT, name};
 use super::stage::Stage;
 use super::vendor::{self, HELPER, PLUGIN, quietly};
-use api::{NodeShown, Status};
+use api::{NodeStatus, Status};
 use std::time::Instant;
 
 /// What the cluster shall run.
@@ -197,7 +197,7 @@ fn generation(status: &Status) -> Option<u64> {
     status.groups.iter().find(|group| group.name == GROUP).map(|group| group.generation)
 }
 
-fn shown(status: &Status, node: u8) -> Option<&NodeShown> {
+fn shown(status: &Status, node: u8) -> Option<&NodeStatus> {
     status.nodes.iter().find(|shown| shown.name == name(node))
 }
 

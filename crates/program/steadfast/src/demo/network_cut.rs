@@ -81,7 +81,7 @@ fn heal(stage: &mut Stage, all: &[u8], what: &str) -> Result<(), Failed> {
     lab(stage)?.heal()?;
     for node in all {
         stage.until(*node, "all nodes are up on all networks", |status| {
-            let up = |node: &api::NodeShown| {
+            let up = |node: &api::NodeStatus| {
                 let networks = node.networks.iter().all(|network| network.state == UpDown::Up);
                 networks && node.state == NodeState::Up
             };

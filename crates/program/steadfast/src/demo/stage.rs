@@ -4,7 +4,7 @@
 use super::interrupt::Interrupt;
 use super::machines::{COUNT, Machines, name};
 use super::{Failed, Teller};
-use api::{GroupShown, Status};
+use api::{GroupStatus, Status};
 use std::io::{BufRead as _, BufReader};
 use std::process::Child;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
@@ -161,7 +161,7 @@ impl Stage {
         found.map_err(|failed| match (failed, self.status(node)) {
             (Failed::Expectation(text), Ok(Some(status))) => {
                 let shown =
-                    |group: &GroupShown| format!("{} is {}: {}", group.name, group.state, group.reason);
+                    |group: &GroupStatus| format!("{} is {}: {}", group.name, group.state, group.reason);
                 let groups: Vec<String> = status.groups.iter().map(shown).collect();
                 Failed::Expectation(format!("{text}; {}", groups.join("; ")))
             }

@@ -7,7 +7,7 @@ pub(crate) mod shelf;
 
 use crate::e2e::cluster::{Cluster, eventually};
 use crate::e2e::failover::{is_online_on, online_on};
-use api::Degree;
+use api::ReadinessLevel;
 use shelf::{FILE, FOLDER, LIBRARY, PROGRAM, Shelf, differs, lowered, not_ready, sh, validated};
 
 #[test]
@@ -36,7 +36,7 @@ fn an_older_library_over_a_newer_one_keeps_the_group_from_that_node_and_from_no_
     eventually("n1 to know it", || !not_ready(n1, "n2").is_empty());
     let [known] = not_ready(n3, "n2").try_into().expect("exactly what stands on it");
     assert_eq!((known.kind.as_str(), known.resource.as_deref()), ("process", Some("data")));
-    assert_eq!(known.degree, Degree::NotReady);
+    assert_eq!(known.degree, ReadinessLevel::NotReady);
     let said = [LIBRARY, "older", "baseline 1", "helped 4.0-1"];
     assert!(said.iter().all(|part| known.reason.contains(part)), "{}", known.reason);
     assert!(not_ready(n1, "n1").is_empty() && not_ready(n1, "n3").is_empty(), "only that node");

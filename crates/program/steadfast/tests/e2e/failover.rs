@@ -1,7 +1,7 @@
 //! Groups run on exactly one node, move when they are told to, and are taken over when their node is lost.
 
 use crate::e2e::cluster::{Cluster, Node, eventually, wait_for};
-use api::{GroupShown, NodeState};
+use api::{GroupStatus, NodeState};
 use lab::{Network, Referee, Verdict};
 use std::net::Ipv4Addr;
 
@@ -32,7 +32,7 @@ name = "job"
 type = "dummy"
 "#;
 
-fn group(node: Node<'_>, name: &str) -> GroupShown {
+fn group(node: Node<'_>, name: &str) -> GroupStatus {
     node.status().groups.into_iter().find(|group| group.name == name).unwrap()
 }
 

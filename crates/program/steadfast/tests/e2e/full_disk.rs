@@ -33,7 +33,7 @@ fn write_until_refused(node: Node<'_>, prefix: &str) -> (BTreeSet<String>, Strin
 }
 
 fn there(node: Node<'_>) -> BTreeSet<String> {
-    let shown: Vec<api::CredentialShown> = serde_json::from_str(&node.ok("credential list --json")).unwrap();
+    let shown: Vec<api::CredentialInfo> = serde_json::from_str(&node.ok("credential list --json")).unwrap();
     shown.into_iter().map(|shown| shown.name).collect()
 }
 

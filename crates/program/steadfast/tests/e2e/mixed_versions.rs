@@ -7,7 +7,7 @@ use crate::e2e::cluster::{Cluster, NAME, Node, eventually, wait_for};
 use crate::e2e::failover::{FILE, online_on, serving};
 use crate::e2e::witness;
 use crate::released::state;
-use api::{CredentialShown, Phase, TokenShown};
+use api::{CredentialInfo, Phase, TokenInfo};
 use lab::Referee;
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -93,7 +93,7 @@ struct Written {
 }
 
 fn unused_tokens(node: Node<'_>) -> usize {
-    let tokens: Vec<TokenShown> = serde_json::from_str(&node.ok("token list --json")).unwrap();
+    let tokens: Vec<TokenInfo> = serde_json::from_str(&node.ok("token list --json")).unwrap();
     tokens.iter().filter(|token| token.used_by.is_none()).count()
 }
 
@@ -127,7 +127,7 @@ impl Written {
     }
 
     fn is_on(&self, node: Node<'_>) {
-        let shown: Vec<CredentialShown> = serde_json::from_str(&node.ok("credential list --json")).unwrap();
+        let shown: Vec<CredentialInfo> = serde_json::from_str(&node.ok("credential list --json")).unwrap();
         let there: BTreeSet<_> = shown.into_iter().map(|shown| shown.name).collect();
         assert_eq!(there, self.credentials, "{}", node.name());
         assert_eq!(unused_tokens(node), self.tokens, "{}", node.name());
@@ -248,7 +248,7 @@ fn each_node_is_upgraded_taken_back_and_upgraded_again_under_load() {
     cluster.settled(&members);
     assert!(!acknowledged.is_empty());
     for node in members {
-        let shown: Vec<CredentialShown> = serde_json::from_str(&node.ok("credential list --json")).unwrap();
+        let shown: Vec<CredentialInfo> = serde_json::from_str(&node.ok("credential list --json")).unwrap();
         assert!(acknowledged.is_subset(&shown.into_iter().map(|it| it.name).collect()), "{}", node.name());
     }
     assert_eq!(referee.end().several(), [], "several answered for one address");

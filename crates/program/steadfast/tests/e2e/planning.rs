@@ -34,7 +34,7 @@ fn place(plan: &Value, group: &str) -> Option<String> {
     plan["placement"][group]["node"].as_str().map(str::to_owned)
 }
 
-fn history(node: Node<'_>) -> Vec<api::PlanMade> {
+fn history(node: Node<'_>) -> Vec<api::PlanSummary> {
     serde_json::from_str(&node.ok("plan --history --json")).unwrap()
 }
 

@@ -1,7 +1,7 @@
 //! Native plug-ins in a cluster: registered in the declarative file, lost on one node, known on all.
 
 use crate::e2e::cluster::{Node, eventually};
-use api::TypeShown;
+use api::ResourceTypeInfo;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -73,7 +73,7 @@ pub(crate) fn file(parameters: &str) -> String {
 }
 
 fn standing(asked: Node<'_>, of: &str) -> (Option<bool>, String) {
-    let all: Vec<TypeShown> = serde_json::from_str(&asked.ok("type list --json")).unwrap();
+    let all: Vec<ResourceTypeInfo> = serde_json::from_str(&asked.ok("type list --json")).unwrap();
     let shown = all.into_iter().find(|shown| shown.name == "vendor-disk");
     let on = shown.and_then(|mut shown| shown.nodes.remove(of));
     on.map_or((None, "not listed".to_owned()), |on| (on.loadable, on.reason.unwrap_or_default()))

@@ -2,12 +2,12 @@
 
 use crate::e2e::cluster::{Cluster, Node, eventually, wait_for};
 use crate::e2e::failover::{FILE, is_online_on, online_on};
-use api::GroupShown;
+use api::GroupStatus;
 use lab::Network;
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 
-fn web(node: Node<'_>) -> Option<GroupShown> {
+fn web(node: Node<'_>) -> Option<GroupStatus> {
     node.try_status()?.groups.into_iter().find(|group| group.name == "web")
 }
 

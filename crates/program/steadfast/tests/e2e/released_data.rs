@@ -5,7 +5,7 @@
 use crate::e2e::cluster::{Cluster, Node, wait_for};
 use crate::e2e::failover::is_online_on;
 use crate::released::{NODES, PROTOCOL_1, PROTOCOL_2, PROTOCOL_2_WITH_WITNESS, read, unpacked};
-use api::{CredentialShown, NodeState, Status, TokenShown, Upgraded};
+use api::{CredentialInfo, NodeState, Status, TokenInfo, Upgraded};
 use events::ClusterUpgraded;
 use model::stored::{EventRecord, PROTOCOL};
 use serde_json::{Value, json};
@@ -74,10 +74,10 @@ fn assert_finds_everything(cluster: &Cluster, archive: &[u8], credential_names: 
             assert_eq!(reason(&now, group), reason(&before, group));
         }
         assert_eq!(node.ok("export"), export);
-        let tokens: Vec<TokenShown> = serde_json::from_str(&node.ok("token list --json")).unwrap();
+        let tokens: Vec<TokenInfo> = serde_json::from_str(&node.ok("token list --json")).unwrap();
         assert_eq!(tokens.iter().filter(|token| token.used_by.is_some()).count(), 2);
         assert!(tokens.iter().any(|token| token.node.as_deref() == Some("h9")), "{tokens:?}");
-        let credentials: Vec<CredentialShown> =
+        let credentials: Vec<CredentialInfo> =
             serde_json::from_str(&node.ok("credential list --json")).unwrap();
         assert_eq!(credentials.into_iter().map(|shown| shown.name).collect::<Vec<_>>(), credential_names);
         let events = node.events("--limit 10000");

@@ -1,7 +1,7 @@
 //! Nodes die at any moment and come back with everything that was acknowledged.
 
 use crate::e2e::cluster::{Cluster, NAME, Node, eventually, wait_for};
-use api::{CredentialShown, NodeState, Phase};
+use api::{CredentialInfo, NodeState, Phase};
 use events::{NeitherJoinNorForm, NodeConfigurationChanged, QuorumRegained, UncleanStop};
 use std::collections::BTreeSet;
 use std::sync::Mutex;
@@ -26,7 +26,7 @@ fn nothing_acknowledged_is_lost(cluster: &Cluster, fault: impl FnOnce(&Acknowled
     cluster.settled(&nodes);
     let acknowledged = acknowledged.0.into_inner().unwrap();
     for node in nodes {
-        let shown: Vec<CredentialShown> = serde_json::from_str(&node.ok("credential list --json")).unwrap();
+        let shown: Vec<CredentialInfo> = serde_json::from_str(&node.ok("credential list --json")).unwrap();
         let there: BTreeSet<String> = shown.into_iter().map(|shown| shown.name).collect();
         let lost: Vec<_> = acknowledged.difference(&there).collect();
         assert!(

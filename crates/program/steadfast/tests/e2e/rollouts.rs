@@ -5,7 +5,7 @@ use crate::e2e::components::shelf::{
     FILE, FOLDER, LIBRARY, Shelf, differs, is_running, not_ready, sh, validated,
 };
 use crate::e2e::failover::{is_online_on, online_on};
-use api::RolloutShown;
+use api::RolloutStatus;
 use std::io::Read as _;
 use std::process::{Child, Stdio};
 
@@ -58,7 +58,7 @@ fn raised(cluster: &Cluster) {
     eventually("n3 to go by it", || n3.status().baseline.generation == Some(2));
 }
 
-pub(crate) fn rollout(asked: Node<'_>) -> Option<RolloutShown> {
+pub(crate) fn rollout(asked: Node<'_>) -> Option<RolloutStatus> {
     serde_json::from_str(&asked.run("rollout status --json").stdout).ok()?
 }
 

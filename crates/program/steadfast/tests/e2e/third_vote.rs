@@ -2,7 +2,7 @@
 
 use super::witness::{FILE, boot, online_on};
 use crate::e2e::cluster::{Cluster, Node, eventually};
-use api::{Phase, Status, ThirdVoteShown};
+use api::{Phase, Status, TiebreakerStatus};
 use lab::Traffic;
 
 /// Every host of a lab sees the same folder here.
@@ -117,7 +117,7 @@ fn a_place_that_is_lost_or_restored_has_no_vote_until_it_is_set_anew() {
     shell(n1, "rm -rf /srv/shared/*");
     let lost = n2.until("the record is missed", has_alarm);
     assert!(lost.quorum.has, "both nodes are there");
-    let shown: Option<ThirdVoteShown> = serde_json::from_str(&n2.ok("quorum show --json")).unwrap();
+    let shown: Option<TiebreakerStatus> = serde_json::from_str(&n2.ok("quorum show --json")).unwrap();
     assert!(shown.unwrap().problem.unwrap().contains("its record is gone"));
     n2.run(&format!("quorum set {PLACE}")).exited(0);
     n2.until("three votes again", three_votes);

@@ -2,7 +2,7 @@
 //! reason, is an event of its own, and leaves the token as good as it was.
 
 use crate::e2e::cluster::{Node, wait_for};
-use api::TokenShown;
+use api::TokenInfo;
 use events::{
     JoinAddressTaken, JoinFailed, JoinNameTaken, JoinTokenAltered, JoinTokenBound, JoinTokenDamaged,
     JoinTokenExpired, JoinTokenForeign, JoinTokenUnknown, JoinTokenUsed, JoinUnreachable,
@@ -11,7 +11,7 @@ use model::TokenId;
 use model::stored::JoinToken;
 
 fn states(node: Node<'_>) -> Vec<String> {
-    let shown: Vec<TokenShown> = serde_json::from_str(&node.ok("token list --json")).unwrap();
+    let shown: Vec<TokenInfo> = serde_json::from_str(&node.ok("token list --json")).unwrap();
     shown.into_iter().map(|token| token.state).collect()
 }
 

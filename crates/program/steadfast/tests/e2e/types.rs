@@ -2,10 +2,10 @@
 //! killed, hangs, or comes with wrong words.
 
 use crate::e2e::cluster::{Node, eventually, wait_for};
-use api::TypeShown;
+use api::ResourceTypeInfo;
 use std::fs;
 
-fn types(node: Node<'_>) -> Vec<TypeShown> {
+fn types(node: Node<'_>) -> Vec<ResourceTypeInfo> {
     serde_json::from_str(&node.ok("type list --json")).unwrap()
 }
 

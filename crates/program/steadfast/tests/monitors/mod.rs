@@ -113,7 +113,7 @@ fn state_file(folder: &Path, name: &str) -> std::path::PathBuf {
 #[test]
 fn after_the_end_of_a_monitor_everything_is_opened_probed_and_watched_as_before() {
     with(STEADFAST, async |under| {
-        let mut news = under.monitors.news();
+        let mut news = under.monitors.subscribe();
         for name in ["runs", "rests"] {
             under.open(name);
         }
@@ -212,7 +212,7 @@ fn what_an_agent_noted_is_known_to_the_next_monitor() {
         return lab::skip("what_an_agent_noted_is_known_to_the_next_monitor", why);
     }
     with(STEADFAST, async |under| {
-        let mut news = under.monitors.news();
+        let mut news = under.monitors.subscribe();
         let mut score = async || match hear(&mut news, |change| matches!(change, Change::Noted(_))).await {
             Change::Noted(Note::Score { score, .. }) => score,
             other => panic!("{other:?}"),

@@ -60,7 +60,7 @@ struct Silent;
 impl NoticeSink for Silent {
     fn deliver(&self, _: Revision, _: Timestamp, _: Vec<Draft>) {}
 
-    fn settled(&self) -> BoxFuture<()> {
+    fn wait_until_durable(&self) -> BoxFuture<()> {
         Box::pin(async {})
     }
 }

@@ -19,13 +19,13 @@ pub(crate) struct Assembler {
 
 impl Assembler {
     /// Creates an unbound label.
-    pub(crate) fn label(&mut self) -> Label {
+    pub(crate) fn new_label(&mut self) -> Label {
         self.labels.push(None);
         Label(self.labels.len() - 1)
     }
 
     /// Binds `label` to the next instruction.
-    pub(crate) fn place(&mut self, label: Label) {
+    pub(crate) fn bind_label(&mut self, label: Label) {
         self.labels[label.0] = Some(self.slots);
     }
 
@@ -35,11 +35,11 @@ impl Assembler {
         self.instructions.push(instruction);
     }
 
-    pub(crate) fn set(&mut self, to: Register, value: i32) {
+    pub(crate) fn mov_imm(&mut self, to: Register, value: i32) {
         self.push(Instruction::Set { to, value });
     }
 
-    pub(crate) fn copy(&mut self, to: Register, from: Register) {
+    pub(crate) fn mov_reg(&mut self, to: Register, from: Register) {
         self.push(Instruction::Move { to, from });
     }
 

@@ -29,7 +29,7 @@ pub(crate) const R8: Register = Register(8);
 /// Callee-saved.
 pub(crate) const R9: Register = Register(9);
 /// The frame pointer, R10. Stack variables have negative offsets from it.
-pub(crate) const STACK: Register = Register(10);
+pub(crate) const FRAME_POINTER: Register = Register(10);
 
 /// The size of a memory access, in bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -44,11 +44,11 @@ pub(crate) enum Width {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Helper {
     /// `bpf_map_lookup_elem(map, key)`: returns a pointer to the value, or null.
-    MapLookup,
+    MapLookupElem,
     /// `bpf_skb_load_bytes(skb, offset, to, len)`: returns 0, or an error if the range exceeds the packet.
-    LoadBytes,
+    SkbLoadBytes,
     /// `bpf_ktime_get_boot_ns()`: returns `CLOCK_BOOTTIME` in nanoseconds.
-    BootTime,
+    KtimeGetBootNs,
 }
 
 /// The condition of a jump (`BPF_JEQ`, `BPF_JNE`, `BPF_JGE`). Comparisons are unsigned.
@@ -56,7 +56,7 @@ pub(crate) enum Helper {
 pub(crate) enum Condition {
     Equal,
     NotEqual,
-    AtLeast,
+    GreaterOrEqual,
 }
 
 /// One instruction. Jump offsets are relative to the next instruction, in 8-byte slots.
@@ -102,11 +102,11 @@ impl Width {
 }
 
 impl Helper {
-    fn number(self) -> i32 {
+    fn id(self) -> i32 {
         match self {
-            Self::MapLookup => 1,
-            Self::LoadBytes => 26,
-            Self::BootTime => 125,
+            Self::MapLookupElem => 1,
+            Self::SkbLoadBytes => 26,
+            Self::KtimeGetBootNs => 125,
         }
     }
 }
@@ -115,14 +115,14 @@ impl Condition {
     fn code(self) -> u8 {
         match self {
             Self::Equal => 0x10,
-            Self::AtLeast => 0x30,
+            Self::GreaterOrEqual => 0x30,
             Self::NotEqual => 0x50,
         }
     }
 }
 
 /// Encodes a `struct bpf_insn` (opcode, registers, offset, immediate) in native byte order.
-fn slot(opcode: u8, to: u8, from: u8, offset: i16, value: i32) -> [u8; 8] {
+fn encode_slot(opcode: u8, to: u8, from: u8, offset: i16, value: i32) -> [u8; 8] {
     let registers = if cfg!(target_endian = "little") { to | (from << 4) } else { (to << 4) | from };
     let ([o1, o2], [v1, v2, v3, v4]) = (offset.to_ne_bytes(), value.to_ne_bytes());
     [opcode, registers, o1, o2, v1, v2, v3, v4]
@@ -137,23 +137,25 @@ impl Instruction {
     /// Appends the encoded instruction to `into`.
     pub(crate) fn encode(self, into: &mut Vec<u8>) {
         into.extend(match self {
-            I::Move { to, from } => slot(0xbf, to.0, from.0, 0, 0),
-            I::Set { to, value } => slot(0xb7, to.0, 0, 0, value),
-            I::Add { to, value } => slot(0x07, to.0, 0, 0, value),
-            I::FromNetwork16 { to } => slot(0xdc, to.0, 0, 0, 16),
-            I::Load { width, to, base, offset } => slot(0x61 | width.code(), to.0, base.0, offset, 0),
-            I::Store { width, base, offset, value } => slot(0x62 | width.code(), base.0, 0, offset, value),
+            I::Move { to, from } => encode_slot(0xbf, to.0, from.0, 0, 0),
+            I::Set { to, value } => encode_slot(0xb7, to.0, 0, 0, value),
+            I::Add { to, value } => encode_slot(0x07, to.0, 0, 0, value),
+            I::FromNetwork16 { to } => encode_slot(0xdc, to.0, 0, 0, 16),
+            I::Load { width, to, base, offset } => encode_slot(0x61 | width.code(), to.0, base.0, offset, 0),
+            I::Store { width, base, offset, value } => {
+                encode_slot(0x62 | width.code(), base.0, 0, offset, value)
+            }
             // Source register 1 is BPF_PSEUDO_MAP_FD: the immediate is a map file descriptor.
-            I::Map { to, descriptor } => slot(0x18, to.0, 1, 0, descriptor),
-            I::Call(helper) => slot(0x85, 0, 0, 0, helper.number()),
-            I::Jump { by } => slot(0x05, 0, 0, by, 0),
+            I::Map { to, descriptor } => encode_slot(0x18, to.0, 1, 0, descriptor),
+            I::Call(helper) => encode_slot(0x85, 0, 0, 0, helper.id()),
+            I::Jump { by } => encode_slot(0x05, 0, 0, by, 0),
             I::JumpIf { condition, register, value, by } => {
-                slot(0x05 | condition.code(), register.0, 0, by, value)
+                encode_slot(0x05 | condition.code(), register.0, 0, by, value)
             }
             I::JumpIfRegister { condition, register, other, by } => {
-                slot(0x0d | condition.code(), register.0, other.0, by, 0)
+                encode_slot(0x0d | condition.code(), register.0, other.0, by, 0)
             }
-            I::Exit => slot(0x95, 0, 0, 0, 0),
+            I::Exit => encode_slot(0x95, 0, 0, 0, 0),
         });
         if let I::Map { .. } = self {
             into.extend([0; 8]);
@@ -172,7 +174,7 @@ impl fmt::Display for Condition {
         f.write_str(match self {
             Self::Equal => "==",
             Self::NotEqual => "!=",
-            Self::AtLeast => ">=",
+            Self::GreaterOrEqual => ">=",
         })
     }
 }
@@ -200,9 +202,9 @@ impl fmt::Display for Instruction {
                 write!(f, "*({width} *)({base} {offset:+}) = {value}")
             }
             I::Map { to, .. } => write!(f, "{to} = map"),
-            I::Call(Helper::MapLookup) => f.write_str("call map_lookup_elem"),
-            I::Call(Helper::LoadBytes) => f.write_str("call skb_load_bytes"),
-            I::Call(Helper::BootTime) => f.write_str("call ktime_get_boot_ns"),
+            I::Call(Helper::MapLookupElem) => f.write_str("call map_lookup_elem"),
+            I::Call(Helper::SkbLoadBytes) => f.write_str("call skb_load_bytes"),
+            I::Call(Helper::KtimeGetBootNs) => f.write_str("call ktime_get_boot_ns"),
             I::Jump { by } => write!(f, "goto {by:+}"),
             I::JumpIf { condition, register, value, by } => {
                 write!(f, "if {register} {condition} {value} goto {by:+}")
@@ -222,7 +224,7 @@ mod tests {
 
     /// The expected bytes are those that clang emits and the kernel documentation specifies.
     #[test]
-    fn every_instruction_has_the_bytes_that_the_kernel_documents() {
+    fn encoding_matches_kernel_documentation() {
         let known: [(Instruction, [u8; 8]); 11] = [
             (I::Move { to: R6, from: R1 }, [0xbf, 0x16, 0, 0, 0, 0, 0, 0]),
             (I::Set { to: R0, value: -1 }, [0xb7, 0, 0, 0, 0xff, 0xff, 0xff, 0xff]),
@@ -230,17 +232,17 @@ mod tests {
             (I::FromNetwork16 { to: R7 }, [0xdc, 7, 0, 0, 16, 0, 0, 0]),
             (I::Load { width: Width::Eight, to: R9, base: R0, offset: 0 }, [0x79, 0x09, 0, 0, 0, 0, 0, 0]),
             (
-                I::Store { width: Width::Four, base: STACK, offset: -4, value: 0 },
+                I::Store { width: Width::Four, base: FRAME_POINTER, offset: -4, value: 0 },
                 [0x62, 10, 0xfc, 0xff, 0, 0, 0, 0],
             ),
-            (I::Call(Helper::BootTime), [0x85, 0, 0, 0, 125, 0, 0, 0]),
+            (I::Call(Helper::KtimeGetBootNs), [0x85, 0, 0, 0, 125, 0, 0, 0]),
             (I::Jump { by: -2 }, [0x05, 0, 0xfe, 0xff, 0, 0, 0, 0]),
             (
                 I::JumpIf { condition: Condition::Equal, register: R0, value: 0, by: 4 },
                 [0x15, 0, 4, 0, 0, 0, 0, 0],
             ),
             (
-                I::JumpIfRegister { condition: Condition::AtLeast, register: R0, other: R9, by: 2 },
+                I::JumpIfRegister { condition: Condition::GreaterOrEqual, register: R0, other: R9, by: 2 },
                 [0x3d, 0x90, 2, 0, 0, 0, 0, 0],
             ),
             (I::Exit, [0x95, 0, 0, 0, 0, 0, 0, 0]),

@@ -24,19 +24,19 @@
 
 use super::assembler::{Assembler, Label};
 use super::instruction::{
-    Condition, Helper, Instruction, R0, R1, R2, R3, R4, R6, R7, R8, R9, Register, STACK, Width,
+    Condition, FRAME_POINTER, Helper, Instruction, R0, R1, R2, R3, R4, R6, R7, R8, R9, Register, Width,
 };
 
 /// The direction of a packet, relative to this host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Direction {
-    In,
-    Out,
+    Ingress,
+    Egress,
 }
 
 impl Direction {
     /// Both directions.
-    pub(crate) const BOTH: [Self; 2] = [Self::In, Self::Out];
+    pub(crate) const BOTH: [Self; 2] = [Self::Ingress, Self::Egress];
 }
 
 /// The first header in the packets of an interface.
@@ -45,35 +45,35 @@ pub(crate) enum Framing {
     /// An Ethernet header.
     Ethernet,
     /// The IP header, without a link-layer header, as on tunnels.
-    Bare,
+    RawIp,
 }
 
 /// Verdict: continue with the next program or filter (`TCX_NEXT` has the same value).
-const NEXT: i32 = -1;
+const TC_ACT_UNSPEC: i32 = -1;
 /// Verdict: drop the packet (`TCX_DROP` has the same value).
-const DROP: i32 = 2;
+const TC_ACT_SHOT: i32 = 2;
 
-const IPV4: i32 = 0x0800;
-const ARP: i32 = 0x0806;
-const IPV6: i32 = 0x86dd;
-const TAG: i32 = 0x8100;
-const SERVICE_TAG: i32 = 0x88a8;
+const ETH_P_IP: i32 = 0x0800;
+const ETH_P_ARP: i32 = 0x0806;
+const ETH_P_IPV6: i32 = 0x86dd;
+const ETH_P_8021Q: i32 = 0x8100;
+const ETH_P_8021AD: i32 = 0x88a8;
 
-const ICMPV6: i32 = 58;
-const SOLICITATION: i32 = 135;
-const ADVERTISEMENT: i32 = 136;
+const IPPROTO_ICMPV6: i32 = 58;
+const NDISC_NEIGHBOUR_SOLICITATION: i32 = 135;
+const NDISC_NEIGHBOUR_ADVERTISEMENT: i32 = 136;
 
 /// Stack offset of the map key, a 16-byte IPv6 address.
-const KEY: i16 = -16;
+const STACK_KEY: i16 = -16;
 /// Stack offset of the last 4 bytes of the key. The IPv4 address a.b.c.d has the key `::ffff:a.b.c.d`.
-const KEY_IPV4: i16 = -4;
+const STACK_KEY_IPV4: i16 = -4;
 /// Stack offset of a scratch buffer for header fields.
-const SCRATCH: i16 = -24;
+const STACK_SCRATCH: i16 = -24;
 /// `offsetof(struct __sk_buff, protocol)`.
-const PROTOCOL: i16 = 16;
+const SKB_PROTOCOL_OFFSET: i16 = 16;
 
 /// Bytes 8 to 11 of an IPv4-mapped IPv6 address.
-const MAPPED: i32 = i32::from_ne_bytes([0, 0, 0xff, 0xff]);
+const IPV4_MAPPED_MARKER: i32 = i32::from_ne_bytes([0, 0, 0xff, 0xff]);
 
 /// Generates the address program for one direction and framing. `map` is the file descriptor of the deadline map.
 ///
@@ -100,43 +100,43 @@ const MAPPED: i32 = i32::from_ne_bytes([0, 0, 0xff, 0xff]);
 /// ```
 pub(crate) fn address_gate(direction: Direction, framing: Framing, map: i32) -> Vec<Instruction> {
     let mut asm = Assembler::default();
-    let exits = Ends { next: asm.label(), drop: asm.label() };
-    let (ipv4, ipv6, arp) = (asm.label(), asm.label(), asm.label());
+    let exits = ExitLabels { next: asm.new_label(), drop: asm.new_label() };
+    let (ipv4, ipv6, arp) = (asm.new_label(), asm.new_label(), asm.new_label());
 
-    asm.copy(R6, R1);
-    protocol(&mut asm, framing, exits);
-    asm.jump_if(R7, Condition::Equal, IPV4, ipv4);
-    asm.jump_if(R7, Condition::Equal, IPV6, ipv6);
-    if direction == Direction::Out {
-        asm.jump_if(R7, Condition::Equal, ARP, arp);
+    asm.mov_reg(R6, R1);
+    emit_parse_link_header(&mut asm, framing, exits);
+    asm.jump_if(R7, Condition::Equal, ETH_P_IP, ipv4);
+    asm.jump_if(R7, Condition::Equal, ETH_P_IPV6, ipv6);
+    if direction == Direction::Egress {
+        asm.jump_if(R7, Condition::Equal, ETH_P_ARP, arp);
     }
     asm.jump(exits.next);
 
-    asm.place(ipv4);
-    mapped_prefix(&mut asm);
-    let address_offset = if direction == Direction::Out { 12 } else { 16 };
-    load(&mut asm, address_offset, KEY_IPV4, 4, exits.next);
-    check(&mut asm, map, exits);
+    asm.bind_label(ipv4);
+    emit_ipv4_mapped_prefix(&mut asm);
+    let address_offset = if direction == Direction::Egress { 12 } else { 16 };
+    emit_load_bytes(&mut asm, address_offset, STACK_KEY_IPV4, 4, exits.next);
+    emit_deadline_check(&mut asm, map, exits);
     asm.jump(exits.next);
 
-    asm.place(ipv6);
-    let address_offset = if direction == Direction::Out { 8 } else { 24 };
-    load(&mut asm, address_offset, KEY, 16, exits.next);
-    check(&mut asm, map, exits);
-    if direction == Direction::Out {
-        neighbour_discovery(&mut asm, map, exits);
+    asm.bind_label(ipv6);
+    let address_offset = if direction == Direction::Egress { 8 } else { 24 };
+    emit_load_bytes(&mut asm, address_offset, STACK_KEY, 16, exits.next);
+    emit_deadline_check(&mut asm, map, exits);
+    if direction == Direction::Egress {
+        emit_ndp_check(&mut asm, map, exits);
         asm.jump(exits.next);
-        asm.place(arp);
-        address_resolution(&mut asm, map, exits);
+        asm.bind_label(arp);
+        emit_arp_check(&mut asm, map, exits);
     } else {
-        asm.place(arp);
+        asm.bind_label(arp);
     }
 
-    asm.place(exits.next);
-    asm.set(R0, NEXT);
+    asm.bind_label(exits.next);
+    asm.mov_imm(R0, TC_ACT_UNSPEC);
     asm.push(Instruction::Exit);
-    asm.place(exits.drop);
-    asm.set(R0, DROP);
+    asm.bind_label(exits.drop);
+    asm.mov_imm(R0, TC_ACT_SHOT);
     asm.push(Instruction::Exit);
     asm.finish()
 }
@@ -154,25 +154,25 @@ pub(crate) fn address_gate(direction: Direction, framing: Framing, map: i32) -> 
 /// ```
 pub(crate) fn cgroup_gate(map: i32) -> Vec<Instruction> {
     let mut asm = Assembler::default();
-    let (drop, end) = (asm.label(), asm.label());
-    asm.push(Instruction::Store { width: Width::Four, base: STACK, offset: KEY, value: 0 });
-    look_up(&mut asm, map);
+    let (drop, end) = (asm.new_label(), asm.new_label());
+    asm.push(Instruction::Store { width: Width::Four, base: FRAME_POINTER, offset: STACK_KEY, value: 0 });
+    emit_map_lookup(&mut asm, map);
     asm.jump_if(R0, Condition::Equal, 0, drop);
     asm.push(Instruction::Load { width: Width::Eight, to: R9, base: R0, offset: 0 });
-    asm.call(Helper::BootTime);
-    asm.jump_if_register(R0, Condition::AtLeast, R9, drop);
-    asm.set(R0, 1);
+    asm.call(Helper::KtimeGetBootNs);
+    asm.jump_if_register(R0, Condition::GreaterOrEqual, R9, drop);
+    asm.mov_imm(R0, 1);
     asm.jump(end);
-    asm.place(drop);
-    asm.set(R0, 0);
-    asm.place(end);
+    asm.bind_label(drop);
+    asm.mov_imm(R0, 0);
+    asm.bind_label(end);
     asm.push(Instruction::Exit);
     asm.finish()
 }
 
 /// The two exits of the address program: `next` returns `TC_ACT_UNSPEC`, and `drop` returns `TC_ACT_SHOT`.
 #[derive(Clone, Copy)]
-struct Ends {
+struct ExitLabels {
     next: Label,
     drop: Label,
 }
@@ -194,81 +194,86 @@ struct Ends {
 ///     l3 += 2;
 /// }
 /// ```
-fn protocol(asm: &mut Assembler, framing: Framing, exits: Ends) {
+fn emit_parse_link_header(asm: &mut Assembler, framing: Framing, exits: ExitLabels) {
     match framing {
-        Framing::Bare => {
-            asm.push(Instruction::Load { width: Width::Four, to: R7, base: R6, offset: PROTOCOL });
+        Framing::RawIp => {
+            asm.push(Instruction::Load { width: Width::Four, to: R7, base: R6, offset: SKB_PROTOCOL_OFFSET });
             asm.push(Instruction::FromNetwork16 { to: R7 });
-            asm.set(R8, 0);
+            asm.mov_imm(R8, 0);
         }
         // Read the EtherType from the frame: the sender on a raw socket can choose any `skb->protocol`.
         Framing::Ethernet => {
-            let done = asm.label();
-            asm.set(R8, 12);
+            let done = asm.new_label();
+            asm.mov_imm(R8, 12);
             for _ in 0..2 {
-                let tag = asm.label();
-                ethernet_type(asm, exits.next);
-                asm.jump_if(R7, Condition::Equal, TAG, tag);
-                asm.jump_if(R7, Condition::NotEqual, SERVICE_TAG, done);
-                asm.place(tag);
+                let tag = asm.new_label();
+                emit_load_ethertype(asm, exits.next);
+                asm.jump_if(R7, Condition::Equal, ETH_P_8021Q, tag);
+                asm.jump_if(R7, Condition::NotEqual, ETH_P_8021AD, done);
+                asm.bind_label(tag);
                 asm.push(Instruction::Add { to: R8, value: 4 });
             }
-            ethernet_type(asm, exits.next);
-            asm.place(done);
+            emit_load_ethertype(asm, exits.next);
+            asm.bind_label(done);
             asm.push(Instruction::Add { to: R8, value: 2 });
         }
     }
 }
 
 /// Loads the big-endian EtherType at packet offset R8 into R7.
-fn ethernet_type(asm: &mut Assembler, truncated: Label) {
-    load(asm, 0, SCRATCH, 2, truncated);
-    asm.push(Instruction::Load { width: Width::Two, to: R7, base: STACK, offset: SCRATCH });
+fn emit_load_ethertype(asm: &mut Assembler, truncated: Label) {
+    emit_load_bytes(asm, 0, STACK_SCRATCH, 2, truncated);
+    asm.push(Instruction::Load { width: Width::Two, to: R7, base: FRAME_POINTER, offset: STACK_SCRATCH });
     asm.push(Instruction::FromNetwork16 { to: R7 });
 }
 
 /// `LOAD`: copies `length` bytes from packet offset R8 + `offset` to stack offset `to`. Jumps to `truncated` if the
 /// packet is too short to contain them.
-fn load(asm: &mut Assembler, offset: i32, to: i16, length: i32, truncated: Label) {
-    asm.copy(R1, R6);
-    asm.copy(R2, R8);
+fn emit_load_bytes(asm: &mut Assembler, offset: i32, to: i16, length: i32, truncated: Label) {
+    asm.mov_reg(R1, R6);
+    asm.mov_reg(R2, R8);
     if offset != 0 {
         asm.push(Instruction::Add { to: R2, value: offset });
     }
-    stack_address(asm, R3, to);
-    asm.set(R4, length);
-    asm.call(Helper::LoadBytes);
+    emit_stack_address(asm, R3, to);
+    asm.mov_imm(R4, length);
+    asm.call(Helper::SkbLoadBytes);
     asm.jump_if(R0, Condition::NotEqual, 0, truncated);
 }
 
 /// `CHECK`: drops the packet if the address at [`STACK_KEY`] has an expired deadline. Falls through if the address is
 /// not gated or its deadline is in the future.
-fn check(asm: &mut Assembler, map: i32, exits: Ends) {
-    let passes = asm.label();
-    look_up(asm, map);
+fn emit_deadline_check(asm: &mut Assembler, map: i32, exits: ExitLabels) {
+    let passes = asm.new_label();
+    emit_map_lookup(asm, map);
     asm.jump_if(R0, Condition::Equal, 0, passes);
     asm.push(Instruction::Load { width: Width::Eight, to: R9, base: R0, offset: 0 });
-    asm.call(Helper::BootTime);
-    asm.jump_if_register(R0, Condition::AtLeast, R9, exits.drop);
-    asm.place(passes);
+    asm.call(Helper::KtimeGetBootNs);
+    asm.jump_if_register(R0, Condition::GreaterOrEqual, R9, exits.drop);
+    asm.bind_label(passes);
 }
 
 /// Sets R0 to a pointer to the map value for the key at [`STACK_KEY`], or to null.
-fn look_up(asm: &mut Assembler, map: i32) {
+fn emit_map_lookup(asm: &mut Assembler, map: i32) {
     asm.push(Instruction::Map { to: R1, descriptor: map });
-    stack_address(asm, R2, KEY);
-    asm.call(Helper::MapLookup);
+    emit_stack_address(asm, R2, STACK_KEY);
+    asm.call(Helper::MapLookupElem);
 }
 
-fn stack_address(asm: &mut Assembler, to: Register, offset: i16) {
-    asm.copy(to, STACK);
+fn emit_stack_address(asm: &mut Assembler, to: Register, offset: i16) {
+    asm.mov_reg(to, FRAME_POINTER);
     asm.push(Instruction::Add { to, value: i32::from(offset) });
 }
 
 /// Writes the IPv4-mapped prefix `::ffff:0:0/96` to the first 12 bytes of the key.
-fn mapped_prefix(asm: &mut Assembler) {
-    asm.push(Instruction::Store { width: Width::Eight, base: STACK, offset: KEY, value: 0 });
-    asm.push(Instruction::Store { width: Width::Four, base: STACK, offset: KEY + 8, value: MAPPED });
+fn emit_ipv4_mapped_prefix(asm: &mut Assembler) {
+    asm.push(Instruction::Store { width: Width::Eight, base: FRAME_POINTER, offset: STACK_KEY, value: 0 });
+    asm.push(Instruction::Store {
+        width: Width::Four,
+        base: FRAME_POINTER,
+        offset: STACK_KEY + 8,
+        value: IPV4_MAPPED_MARKER,
+    });
 }
 
 /// Checks the target address of Neighbor Advertisements and of duplicate address detection. On entry, [`STACK_KEY`]
@@ -284,22 +289,22 @@ fn mapped_prefix(asm: &mut Assembler) {
 ///     CHECK(key);
 /// }
 /// ```
-fn neighbour_discovery(asm: &mut Assembler, map: i32, exits: Ends) {
-    let target = asm.label();
-    load(asm, 6, SCRATCH, 1, exits.next);
-    asm.push(Instruction::Load { width: Width::One, to: R7, base: STACK, offset: SCRATCH });
-    asm.jump_if(R7, Condition::NotEqual, ICMPV6, exits.next);
-    load(asm, 40, SCRATCH, 1, exits.next);
-    asm.push(Instruction::Load { width: Width::One, to: R7, base: STACK, offset: SCRATCH });
-    asm.jump_if(R7, Condition::Equal, ADVERTISEMENT, target);
-    asm.jump_if(R7, Condition::NotEqual, SOLICITATION, exits.next);
-    for half in [KEY, KEY + 8] {
-        asm.push(Instruction::Load { width: Width::Eight, to: R7, base: STACK, offset: half });
+fn emit_ndp_check(asm: &mut Assembler, map: i32, exits: ExitLabels) {
+    let target = asm.new_label();
+    emit_load_bytes(asm, 6, STACK_SCRATCH, 1, exits.next);
+    asm.push(Instruction::Load { width: Width::One, to: R7, base: FRAME_POINTER, offset: STACK_SCRATCH });
+    asm.jump_if(R7, Condition::NotEqual, IPPROTO_ICMPV6, exits.next);
+    emit_load_bytes(asm, 40, STACK_SCRATCH, 1, exits.next);
+    asm.push(Instruction::Load { width: Width::One, to: R7, base: FRAME_POINTER, offset: STACK_SCRATCH });
+    asm.jump_if(R7, Condition::Equal, NDISC_NEIGHBOUR_ADVERTISEMENT, target);
+    asm.jump_if(R7, Condition::NotEqual, NDISC_NEIGHBOUR_SOLICITATION, exits.next);
+    for half in [STACK_KEY, STACK_KEY + 8] {
+        asm.push(Instruction::Load { width: Width::Eight, to: R7, base: FRAME_POINTER, offset: half });
         asm.jump_if(R7, Condition::NotEqual, 0, exits.next);
     }
-    asm.place(target);
-    load(asm, 48, KEY, 16, exits.next);
-    check(asm, map, exits);
+    asm.bind_label(target);
+    emit_load_bytes(asm, 48, STACK_KEY, 16, exits.next);
+    emit_deadline_check(asm, map, exits);
 }
 
 /// Checks the sender IP of an ARP packet, or the target IP if the packet is a probe.
@@ -310,15 +315,15 @@ fn neighbour_discovery(asm: &mut Assembler, map: i32, exits: Ends) {
 ///     LOAD(24, key + 12, 4);                              // target IP
 /// CHECK(key);
 /// ```
-fn address_resolution(asm: &mut Assembler, map: i32, exits: Ends) {
-    let has_sender = asm.label();
-    mapped_prefix(asm);
-    load(asm, 14, KEY_IPV4, 4, exits.next);
-    asm.push(Instruction::Load { width: Width::Four, to: R7, base: STACK, offset: KEY_IPV4 });
+fn emit_arp_check(asm: &mut Assembler, map: i32, exits: ExitLabels) {
+    let has_sender = asm.new_label();
+    emit_ipv4_mapped_prefix(asm);
+    emit_load_bytes(asm, 14, STACK_KEY_IPV4, 4, exits.next);
+    asm.push(Instruction::Load { width: Width::Four, to: R7, base: FRAME_POINTER, offset: STACK_KEY_IPV4 });
     asm.jump_if(R7, Condition::NotEqual, 0, has_sender);
-    load(asm, 24, KEY_IPV4, 4, exits.next);
-    asm.place(has_sender);
-    check(asm, map, exits);
+    emit_load_bytes(asm, 24, STACK_KEY_IPV4, 4, exits.next);
+    asm.bind_label(has_sender);
+    emit_deadline_check(asm, map, exits);
 }
 
 #[cfg(test)]

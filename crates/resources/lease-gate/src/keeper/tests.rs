@@ -5,70 +5,70 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 use std::thread::JoinHandle;
 
-const LONG: Duration = Duration::from_secs(600);
+const LONG_TIMEOUT: Duration = Duration::from_secs(600);
 
-struct Site {
-    folder: PathBuf,
+struct Fixture {
+    dir: PathBuf,
     keeper: JoinHandle<io::Result<()>>,
     /// The peer of the held socket. It stays connected while any duplicate of the held socket is open.
     other_end: UnixStream,
 }
 
-impl Site {
+impl Fixture {
     fn new(test: &str, idle_timeout: Duration) -> Self {
         let dir = std::env::temp_dir().join(format!("keeper-{test}-{}", std::process::id()));
         std::fs::create_dir_all(&dir).unwrap();
         let (held, other_end) = UnixStream::pair().unwrap();
         let listener = listen(&dir.join("gate")).unwrap();
         let keeper = std::thread::spawn(move || serve(&listener, held.as_fd(), idle_timeout));
-        Self { folder: dir, keeper, other_end }
+        Self { dir, keeper, other_end }
     }
 
     fn path(&self) -> PathBuf {
-        self.folder.join("gate")
+        self.dir.join("gate")
     }
 
     /// Asserts that the keeper exits and that every duplicate of the socket is closed.
-    fn has_ended(self) {
+    fn assert_exited(self) {
         self.keeper.join().unwrap().unwrap();
         assert_eq!((&self.other_end).read(&mut [0]).unwrap(), 0);
-        std::fs::remove_dir_all(self.folder).unwrap();
+        std::fs::remove_dir_all(self.dir).unwrap();
     }
 }
 
 #[test]
-fn the_socket_outlives_the_daemons_and_each_gets_a_copy_of_it() {
-    let fixture = Site::new("copies", LONG);
+fn socket_outlives_daemons_and_each_receives_duplicate() {
+    let fixture = Fixture::new("copies", LONG_TIMEOUT);
     for round in 0..3 {
-        let (keeper, held) = Keeper::find(&fixture.path()).expect("the keeper responds");
-        assert!(!keeper.has_ended());
+        let (keeper, held) = Keeper::connect(&fixture.path()).expect("the keeper responds");
+        assert!(!keeper.has_exited());
         UnixStream::from(held).write_all(&[round]).unwrap();
         let mut received = [9];
         (&fixture.other_end).read_exact(&mut received).unwrap();
         assert_eq!(received, [round], "the duplicate refers to the same socket");
     }
-    let (keeper, _) = Keeper::find(&fixture.path()).expect("the keeper responds");
-    let mut notifier = keeper.end_notice().unwrap();
-    notifier.set_read_timeout(Some(LONG)).unwrap();
-    keeper.dismiss();
+    let (keeper, _) = Keeper::connect(&fixture.path()).expect("the keeper responds");
+    let mut notifier = keeper.exit_notifier().unwrap();
+    notifier.set_read_timeout(Some(LONG_TIMEOUT)).unwrap();
+    keeper.request_exit();
     assert_eq!(notifier.read(&mut [0]).unwrap(), 0, "the exit is detected");
-    fixture.has_ended();
+    fixture.assert_exited();
 }
 
 #[test]
-fn a_keeper_without_a_daemon_ends_by_itself() {
-    let fixture = Site::new("alone", Duration::from_millis(10));
-    fixture.has_ended();
+fn keeper_exits_after_idle_timeout() {
+    let fixture = Fixture::new("alone", Duration::from_millis(10));
+    fixture.assert_exited();
 }
 
 #[test]
-fn where_no_keeper_is_none_is_found_and_what_is_left_of_one_is_replaced() {
+fn stale_socket_file_is_ignored_and_replaced() {
     let dir = std::env::temp_dir().join(format!("keeper-none-{}", std::process::id()));
     std::fs::create_dir_all(&dir).unwrap();
     let path = dir.join("gate");
-    assert!(Keeper::find(&path).is_none());
+    assert!(Keeper::connect(&path).is_none());
     drop(listen(&path).unwrap());
-    assert!(path.exists() && Keeper::find(&path).is_none());
+    assert!(path.exists() && Keeper::connect(&path).is_none());
     let listener = listen(&path).unwrap();
     assert_eq!(path.metadata().unwrap().mode() & 0o777, 0o600);
     drop(listener);
@@ -76,7 +76,7 @@ fn where_no_keeper_is_none_is_found_and_what_is_left_of_one_is_replaced() {
 }
 
 #[test]
-fn a_program_that_is_no_keeper_is_told() {
+fn early_exit_of_keeper_is_reported() {
     let dir = std::env::temp_dir().join(format!("keeper-wrong-{}", std::process::id()));
     std::fs::create_dir_all(&dir).unwrap();
     let (held, _other_end) = UnixStream::pair().unwrap();

@@ -4,12 +4,12 @@ use super::*;
 use crate::interfaces;
 
 fn cover(gate: &mut NftGate) -> Coverage {
-    let interfaces = interfaces::all(&mut Netlink::open(None).unwrap()).unwrap();
-    gate.cover(interfaces).unwrap()
+    let interfaces = interfaces::list(&mut Netlink::open(None).unwrap()).unwrap();
+    gate.attach_missing(interfaces).unwrap()
 }
 
 /// Runs `work` on a dedicated lab host. Skips the test if nftables is not permitted.
-fn on_a_host(test: &str, work: fn()) {
+fn run_on_lab_host(test: &str, work: fn()) {
     let Some(lab) = lab::or_skip(test, 1) else { return };
     let n1 = &lab.hosts()[0];
     if let Err(refusal) = n1.within(crate::probe).expect("n1 is up").nftables {
@@ -19,43 +19,46 @@ fn on_a_host(test: &str, work: fn()) {
 }
 
 #[test]
-fn a_table_that_is_gone_is_put_back_with_everything_closed() {
-    on_a_host("a_table_that_is_gone_is_put_back_with_everything_closed", || {
+fn deleted_table_is_restored_with_all_addresses_closed() {
+    run_on_lab_host("deleted_table_is_restored_with_all_addresses_closed", || {
         let mut gate = NftGate::open_or_adopt("n1", None).unwrap();
         assert_eq!(cover(&mut gate).uncovered, []);
         let addresses = ["10.99.0.100", "fd99::100"].map(|text| text.parse::<IpAddr>().unwrap());
-        gate.set(addresses[0], u64::MAX / 2).unwrap();
-        gate.set(addresses[1], 0).unwrap();
+        gate.set_deadline(addresses[0], u64::MAX / 2).unwrap();
+        gate.set_deadline(addresses[1], 0).unwrap();
         gate.transact(vec![gate.table.delete()]).unwrap();
 
         let added: BTreeSet<_> = cover(&mut gate).added.into_iter().collect();
         assert!(added.is_superset(&["eth0", "eth1", "lo"].map(str::to_owned).into()), "{added:?}");
-        let closed = addresses.map(|address| Standing { address, deadline_boot_ns: 0 });
-        assert_eq!(gate.standing().unwrap(), closed);
+        let closed = addresses.map(|address| GateEntry { address, deadline_boot_ns: 0 });
+        assert_eq!(gate.entries().unwrap(), closed);
         assert_eq!(cover(&mut gate), Coverage::default(), "nothing is missing");
-        gate.set(addresses[0], u64::MAX / 2).unwrap();
-        assert!(gate.standing().unwrap()[0].deadline_boot_ns > 0, "the address can be opened again");
+        gate.set_deadline(addresses[0], u64::MAX / 2).unwrap();
+        assert!(gate.entries().unwrap()[0].deadline_boot_ns > 0, "the address can be opened again");
     });
 }
 
 #[test]
-fn a_chain_that_is_not_at_the_interface_of_its_name_is_made_anew() {
-    on_a_host("a_chain_that_is_not_at_the_interface_of_its_name_is_made_anew", || {
+fn chain_on_wrong_interface_is_recreated() {
+    run_on_lab_host("chain_on_wrong_interface_is_recreated", || {
         let mut gate = NftGate::open_or_adopt("n1", None).unwrap();
         assert_eq!(cover(&mut gate).uncovered, []);
-        let expected = gate.chains().unwrap();
+        let expected = gate.list_chains().unwrap();
         // Reproduce the state that Linux 6.12 leaves when an interface is removed and another one takes its name.
-        let [chain, _] = gate.table.chains_at("eth1");
-        let hook = crate::netlink::List::default().with_number(1, 0).with_number(2, 0).with_text(3, "eth0");
+        let [chain, _] = gate.table.base_chain_names("eth1");
+        let hook =
+            crate::netlink::AttributeList::default().with_be32(1, 0).with_be32(2, 0).with_string(3, "eth0");
         let of_table = |verb| {
-            words::message(verb, crate::netlink::CREATE).with_text(1, gate.table.name()).with_text(3, &chain)
+            encoding::message(verb, crate::netlink::NLM_F_CREATE)
+                .with_string(1, gate.table.name())
+                .with_string(3, &chain)
         };
-        let moved = of_table(words::Verb::NewChain).with_list(4, &hook).with_text(7, "filter");
-        let messages = vec![of_table(words::Verb::DeleteChain), moved];
+        let moved = of_table(encoding::MessageType::NewChain).with_nested(4, &hook).with_string(7, "filter");
+        let messages = vec![of_table(encoding::MessageType::DeleteChain), moved];
         gate.transact(messages).unwrap();
-        assert_ne!(gate.chains().unwrap(), expected);
+        assert_ne!(gate.list_chains().unwrap(), expected);
         assert_eq!(cover(&mut gate).added, ["eth1"]);
-        assert_eq!(gate.chains().unwrap(), expected);
+        assert_eq!(gate.list_chains().unwrap(), expected);
         assert_eq!(cover(&mut gate), Coverage::default(), "nothing is missing");
     });
 }
@@ -66,8 +69,8 @@ const LEASE_MS: u64 = 100;
 const LONG_MS: u64 = 600_000;
 
 #[test]
-fn a_table_whose_owner_is_just_ending_is_waited_for_and_one_that_is_owned_is_refused() {
-    on_a_host("a_table_whose_owner_is_just_ending_is_waited_for_and_one_that_is_owned_is_refused", || {
+fn adoption_waits_for_exiting_owner_and_rejects_live_owner() {
+    run_on_lab_host("adoption_waits_for_exiting_owner_and_rejects_live_owner", || {
         let first = NftGate::open_or_adopt("n1", None).unwrap();
         if !first.is_owned() {
             // Before Linux 6.9, the table has no owner.
@@ -85,13 +88,13 @@ fn a_table_whose_owner_is_just_ending_is_waited_for_and_one_that_is_owned_is_ref
 }
 
 #[test]
-fn an_opening_that_stands_still_after_its_announcement_opens_nothing() {
-    on_a_host("an_opening_that_stands_still_after_its_announcement_opens_nothing", || {
+fn stall_after_announcement_does_not_open_gate() {
+    run_on_lab_host("stall_after_announcement_does_not_open_gate", || {
         let mut gate = NftGate::open_or_adopt("n1", None).unwrap();
         for address in ["10.99.0.100", "fd99::100"].map(|text| text.parse::<IpAddr>().unwrap()) {
-            gate.set(address, 0).unwrap();
+            gate.set_deadline(address, 0).unwrap();
             let is_open = |gate: &mut NftGate| {
-                let entries = gate.standing().unwrap();
+                let entries = gate.entries().unwrap();
                 entries.iter().any(|entry| entry.address == address && entry.deadline_boot_ns > 0)
             };
             let refused = |result| matches!(result, Err(GateError::Expired { .. }));
@@ -110,9 +113,9 @@ fn an_opening_that_stands_still_after_its_announcement_opens_nothing() {
             gate.open_announced(address, LONG_MS).unwrap();
             assert!(is_open(&mut gate));
             assert!(refused(gate.open_announced(address, LONG_MS)), "an announcement can be used only once");
-            gate.set(address, 0).unwrap();
+            gate.set_deadline(address, 0).unwrap();
             assert!(!is_open(&mut gate));
-            gate.set(address, u64::MAX / 2).unwrap();
+            gate.set_deadline(address, u64::MAX / 2).unwrap();
             assert!(is_open(&mut gate), "the address is opened again");
         }
     });

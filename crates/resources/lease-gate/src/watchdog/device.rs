@@ -17,26 +17,26 @@ use std::time::Duration;
 /// `struct watchdog_info`.
 #[repr(C)]
 #[derive(Clone, Copy)]
-struct Info {
+struct WatchdogInfo {
     options: u32,
     firmware_version: u32,
     identity: [u8; 32],
 }
 
 /// Request numbers from linux/watchdog.h.
-const SUPPORT: Opcode = opcode::read::<Info>(b'W', 0);
-const SET_TIMEOUT: Opcode = opcode::read_write::<c_int>(b'W', 6);
-const GET_TIMEOUT: Opcode = opcode::read::<c_int>(b'W', 7);
+const WDIOC_GETSUPPORT: Opcode = opcode::read::<WatchdogInfo>(b'W', 0);
+const WDIOC_SETTIMEOUT: Opcode = opcode::read_write::<c_int>(b'W', 6);
+const WDIOC_GETTIMEOUT: Opcode = opcode::read::<c_int>(b'W', 7);
 
 /// The driver supports magic close.
-const MAGIC_CLOSE: u32 = 0x0100;
+const WDIOF_MAGICCLOSE: u32 = 0x0100;
 
 /// Writing any byte other than the magic character `V` feeds the watchdog.
-const FOOD: &[u8] = b"\0";
-const MAGIC: &[u8] = b"V";
+const KEEPALIVE_BYTE: &[u8] = b"\0";
+const MAGIC_CLOSE_BYTE: &[u8] = b"V";
 
 /// Major and minor number of `/dev/watchdog`, the legacy alias of `/dev/watchdog0`.
-const FIRST: (u32, u32) = (10, 130);
+const LEGACY_DEVICE_NUMBER: (u32, u32) = (10, 130);
 
 /// An armed watchdog device. Dropping it does not disarm it.
 #[derive(Debug)]
@@ -48,23 +48,24 @@ pub(super) struct Device {
 
 impl Device {
     pub(super) fn arm(path: &Path, timeout: Duration) -> Result<Self, WatchdogError> {
-        if has_no_way_out(path, Path::new("/sys")) {
+        if is_nowayout(path, Path::new("/sys")) {
             return Err(WatchdogError::NoWayOut { path: path.to_owned() });
         }
         let file = File::options().write(true).open(path).map_err(|source| match source.kind() {
             io::ErrorKind::NotFound => WatchdogError::Missing { path: path.to_owned() },
             io::ErrorKind::ResourceBusy => WatchdogError::Busy { path: path.to_owned() },
-            _ => system(format!("open the watchdog {}", path.display()), source),
+            _ => system_error(format!("open the watchdog {}", path.display()), source),
         })?;
         // SAFETY: `WDIOC_GETSUPPORT` writes one `struct watchdog_info`, for which every bit pattern is valid.
-        let info: Info = unsafe { ioctl(&file, Getter::<SUPPORT, Info>::new()) }.map_err(|source| {
-            // Do not disarm here: nothing must be written to a device that is not a watchdog.
-            system(format!("identify {} (is it a watchdog?)", path.display()), source.into())
-        })?;
+        let info: WatchdogInfo = unsafe { ioctl(&file, Getter::<WDIOC_GETSUPPORT, WatchdogInfo>::new()) }
+            .map_err(|source| {
+                // Do not disarm here: nothing must be written to a device that is not a watchdog.
+                system_error(format!("identify {} (is it a watchdog?)", path.display()), source.into())
+            })?;
         let name = info.identity.split(|byte| *byte == 0).next().unwrap_or_default();
         let identity = String::from_utf8_lossy(name).into_owned();
         let device = Self { file, path: path.to_owned(), identity };
-        match device.set_up(info.options, timeout) {
+        match device.configure(info.options, timeout) {
             Ok(()) => Ok(device),
             Err(error) => {
                 // Opening the device has armed it. Report the original error, not a failure to disarm.
@@ -74,18 +75,18 @@ impl Device {
         }
     }
 
-    fn set_up(&self, options: u32, timeout: Duration) -> Result<(), WatchdogError> {
+    fn configure(&self, options: u32, timeout: Duration) -> Result<(), WatchdogError> {
         let (path, identity) = (self.path.clone(), self.identity.clone());
-        if options & MAGIC_CLOSE == 0 {
+        if options & WDIOF_MAGICCLOSE == 0 {
             return Err(WatchdogError::NoMagicClose { path, identity });
         }
         let mut seconds = c_int::try_from(timeout.as_secs()).unwrap_or(c_int::MAX);
         // Some drivers reject the request but already have the right timeout, and others choose a different value.
         // The result is therefore ignored, and the effective timeout is read back below.
         // SAFETY: `WDIOC_SETTIMEOUT` reads and writes one `int`.
-        let _ = unsafe { ioctl(&self.file, Updater::<SET_TIMEOUT, c_int>::new(&mut seconds)) };
+        let _ = unsafe { ioctl(&self.file, Updater::<WDIOC_SETTIMEOUT, c_int>::new(&mut seconds)) };
         // SAFETY: `WDIOC_GETTIMEOUT` writes one `int`.
-        let actual = unsafe { ioctl(&self.file, Getter::<GET_TIMEOUT, c_int>::new()) };
+        let actual = unsafe { ioctl(&self.file, Getter::<WDIOC_GETTIMEOUT, c_int>::new()) };
         let instead = actual.ok().and_then(|actual| u64::try_from(actual).ok()).map(Duration::from_secs);
         match instead {
             Some(actual) if actual == timeout => Ok(()),
@@ -98,40 +99,40 @@ impl Device {
     }
 
     /// Duplicates the descriptor for the holder process, which keeps the device open after this process exits.
-    pub(super) fn copy(&self) -> io::Result<File> {
+    pub(super) fn clone_file(&self) -> io::Result<File> {
         self.file.try_clone()
     }
 
     pub(super) fn feed(&self) -> Result<(), WatchdogError> {
         (&self.file)
-            .write_all(FOOD)
-            .map_err(|source| system(format!("feed the watchdog {}", self.path.display()), source))
+            .write_all(KEEPALIVE_BYTE)
+            .map_err(|source| system_error(format!("feed the watchdog {}", self.path.display()), source))
     }
 
     pub(super) fn disarm(self) -> Result<(), WatchdogError> {
         (&self.file)
-            .write_all(MAGIC)
-            .map_err(|source| system(format!("disarm the watchdog {}", self.path.display()), source))
+            .write_all(MAGIC_CLOSE_BYTE)
+            .map_err(|source| system_error(format!("disarm the watchdog {}", self.path.display()), source))
     }
 }
 
-fn system(what: String, source: io::Error) -> WatchdogError {
+fn system_error(what: String, source: io::Error) -> WatchdogError {
     WatchdogError::System { what, source }
 }
 
 /// Whether sysfs reports that the device cannot be disarmed. Such a device is never opened, because opening arms it.
-fn has_no_way_out(path: &Path, sys: &Path) -> bool {
+fn is_nowayout(path: &Path, sys: &Path) -> bool {
     let Ok(device) = std::fs::metadata(path) else { return false };
     if !device.file_type().is_char_device() {
         return false;
     }
     let number = (major(device.rdev()), minor(device.rdev()));
-    says_no_way_out(number, sys)
+    read_nowayout(number, sys)
 }
 
-fn says_no_way_out(number: (u32, u32), sys: &Path) -> bool {
+fn read_nowayout(number: (u32, u32), sys: &Path) -> bool {
     let dir = match number {
-        FIRST => sys.join("class/watchdog/watchdog0"),
+        LEGACY_DEVICE_NUMBER => sys.join("class/watchdog/watchdog0"),
         (major, minor) => sys.join(format!("dev/char/{major}:{minor}")),
     };
     std::fs::read_to_string(dir.join("nowayout")).is_ok_and(|value| value.trim() == "1")
@@ -142,20 +143,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_that_cannot_be_disarmed_is_known_before_it_is_opened() {
+    fn nowayout_is_detected_from_sysfs() {
         let sys = std::env::temp_dir().join(format!("steadfast-watchdog-{}", std::process::id()));
         for (dir, value) in [("class/watchdog/watchdog0", "1\n"), ("dev/char/248:1", "0\n")] {
             std::fs::create_dir_all(sys.join(dir)).unwrap();
             std::fs::write(sys.join(dir).join("nowayout"), value).unwrap();
         }
-        assert!(says_no_way_out((10, 130), &sys), "/dev/watchdog is an alias of watchdog0");
-        assert!(!says_no_way_out((248, 1), &sys));
-        assert!(!says_no_way_out((248, 2), &sys), "older kernels have no such attribute");
+        assert!(read_nowayout((10, 130), &sys), "/dev/watchdog is an alias of watchdog0");
+        assert!(!read_nowayout((248, 1), &sys));
+        assert!(!read_nowayout((248, 2), &sys), "older kernels have no such attribute");
         std::fs::remove_dir_all(&sys).unwrap();
     }
 
     #[test]
-    fn what_is_no_watchdog_is_refused_by_name() {
+    fn missing_or_non_watchdog_device_is_rejected() {
         let missing = Device::arm(Path::new("/nowhere/watchdog"), Duration::from_secs(5)).unwrap_err();
         assert!(missing.to_string().contains("modprobe softdog"), "{missing}");
         let other = Device::arm(Path::new("/dev/null"), Duration::from_secs(5)).unwrap_err().to_string();

@@ -22,43 +22,43 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 /// The `argv[0]` that makes this executable act as the holder.
-const NAME: &str = "@steadfast-watchdog";
+const HOLDER_PROCESS_NAME: &str = "@steadfast-watchdog";
 
 /// Whether `main` calls [`run_holder_if_requested`], so that this executable can act as the holder.
-static KNOWS_ITS_TASK: AtomicBool = AtomicBool::new(false);
+static CAN_ACT_AS_HOLDER: AtomicBool = AtomicBool::new(false);
 
 /// Time to wait for a killed holder to exit.
-const ENDS: Duration = Duration::from_secs(2);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Call this at the start of `main` with `argv[0]`. If this process was started as the holder, it never returns.
-pub fn hold_if_asked(name: &OsStr) {
-    if name == NAME {
+pub fn run_holder_if_requested(name: &OsStr) {
+    if name == HOLDER_PROCESS_NAME {
         loop {
             std::thread::park();
         }
     }
-    KNOWS_ITS_TASK.store(true, Ordering::Relaxed);
+    CAN_ACT_AS_HOLDER.store(true, Ordering::Relaxed);
 }
 
 /// The daemon's handle to the holder process. The process outlives this value.
 #[derive(Debug)]
-pub(super) struct Holder(Option<Child>);
+pub(super) struct HolderProcess(Option<Child>);
 
-impl Holder {
+impl HolderProcess {
     pub(super) fn start(device: File) -> io::Result<Self> {
-        if !KNOWS_ITS_TASK.load(Ordering::Relaxed) {
+        if !CAN_ACT_AS_HOLDER.load(Ordering::Relaxed) {
             return Ok(Self(None));
         }
         // A package upgrade may have replaced the executable.
         let program = std::env::current_exe().ok().filter(|path| path.exists());
         let mut command = Command::new(program.unwrap_or_else(|| "/proc/self/exe".into()));
-        command.arg0(NAME).env_clear().process_group(0).current_dir("/");
+        command.arg0(HOLDER_PROCESS_NAME).env_clear().process_group(0).current_dir("/");
         command.stdin(Stdio::from(device)).stdout(Stdio::null()).stderr(Stdio::null());
         command.spawn().map(Some).map(Self)
     }
 
     /// Kills the holder after the watchdog has been disarmed, so that the device is closed.
-    pub(super) fn end(self) {
+    pub(super) fn kill(self) {
         if let Some(mut child) = self.0 {
             // Errors mean that the process has already exited, which is the desired result.
             let _ = child.kill();
@@ -68,7 +68,7 @@ impl Holder {
 }
 
 /// Kills the holder that a previous daemon left on this device. Returns whether there was one.
-pub(super) fn end(device: &Path) -> bool {
+pub(super) fn kill_stale_holder(device: &Path) -> bool {
     let Ok(device) = fs::metadata(device) else { return false };
     let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
     let found = processes.map(|process| process.path()).find(|process| {
@@ -77,12 +77,12 @@ pub(super) fn end(device: &Path) -> bool {
             let input = fs::metadata(process.join("fd/0"));
             input.is_ok_and(|input| (input.dev(), input.ino()) == (device.dev(), device.ino()))
         };
-        name.split(|byte| *byte == 0).next() == Some(NAME.as_bytes()) && holds_device()
+        name.split(|byte| *byte == 0).next() == Some(HOLDER_PROCESS_NAME.as_bytes()) && holds_device()
     });
     let Some(process) = found else { return false };
     let number = process.file_name().and_then(|name| name.to_str()?.parse().ok());
     let Some(pid) = number.and_then(rustix::process::Pid::from_raw) else { return false };
-    let deadline = Instant::now() + ENDS;
+    let deadline = Instant::now() + EXIT_TIMEOUT;
     let _ = rustix::process::kill_process(pid, rustix::process::Signal::KILL);
     // The process's files are closed by the time that its `fd/0` link can no longer be read.
     while fs::read_link(process.join("fd/0")).is_ok() && Instant::now() < deadline {

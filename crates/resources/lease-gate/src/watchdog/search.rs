@@ -10,10 +10,10 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 /// The identity of the kernel's `softdog` driver.
-const SOFTDOG: &str = "Software Watchdog";
+const SOFTDOG_IDENTITY: &str = "Software Watchdog";
 
 /// The path shown in the error if no watchdog is found.
-const FIRST: &str = "/dev/watchdog0";
+const DEFAULT_DEVICE_PATH: &str = "/dev/watchdog0";
 
 impl Watchdog {
     /// Arms the first usable watchdog, as [`Watchdog::arm`] does, and returns it with its path. If there is none, loads
@@ -30,14 +30,14 @@ impl Watchdog {
         let skipped = if crate::is_guest() { tco_devices(sys) } else { Vec::new() };
         let mut last_error = match skipped.first() {
             Some(path) => WatchdogError::EmulatedTco { path: path.clone() },
-            None => WatchdogError::Missing { path: FIRST.into() },
+            None => WatchdogError::Missing { path: DEFAULT_DEVICE_PATH.into() },
         };
         let mut tried = Vec::new();
         for load in [false, true] {
             if load {
                 load_softdog();
             }
-            for path in candidates(sys, &skipped) {
+            for path in list_candidates(sys, &skipped) {
                 if tried.contains(&path) {
                     continue;
                 }
@@ -58,7 +58,7 @@ impl Watchdog {
 /// Disarms a skipped device that a daemon of an earlier release left armed: nothing feeds it, so it would reset the
 /// machine. Call this only after another watchdog has been armed in its place.
 fn disarm_if_left_armed(path: &Path, timeout: Duration) {
-    if holder::end(path) {
+    if holder::kill_stale_holder(path) {
         // On failure the device stays armed and resets the machine, which is safe.
         let _ = Device::arm(path, timeout).and_then(Device::disarm);
     }
@@ -79,7 +79,7 @@ fn tco_devices(sys: &Path) -> Vec<PathBuf> {
 
 /// The watchdog devices of this machine, hardware first. If a crash kernel is loaded, only `softdog` qualifies: it does
 /// not run while the crash kernel writes its dump, whereas a hardware watchdog would interrupt the dump.
-fn candidates(sys: &Path, skipped: &[PathBuf]) -> Vec<PathBuf> {
+fn list_candidates(sys: &Path, skipped: &[PathBuf]) -> Vec<PathBuf> {
     let read = |path: PathBuf| fs::read_to_string(path).unwrap_or_default().trim().to_owned();
     let has_crash_kernel = read(sys.join("kernel/kexec_crash_loaded")) == "1";
     let entries = fs::read_dir(sys.join("class/watchdog")).into_iter().flatten().flatten();
@@ -87,7 +87,7 @@ fn candidates(sys: &Path, skipped: &[PathBuf]) -> Vec<PathBuf> {
         .filter_map(|entry| {
             let name = entry.file_name().into_string().ok()?;
             let number = name.strip_prefix("watchdog")?.parse().ok()?;
-            Some((read(entry.path().join("identity")) == SOFTDOG, number, name))
+            Some((read(entry.path().join("identity")) == SOFTDOG_IDENTITY, number, name))
         })
         .filter(|(is_softdog, ..)| *is_softdog || !has_crash_kernel)
         .collect();
@@ -110,9 +110,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hardware_is_tried_before_softdog_and_not_beside_a_crash_kernel() {
+    fn hardware_precedes_softdog_unless_crash_kernel_is_loaded() {
         let sys = std::env::temp_dir().join(format!("steadfast-watchdogs-{}", std::process::id()));
-        let devices = [("watchdog0", SOFTDOG), ("watchdog1", "iTCO_wdt"), ("watchdog10", "hpwdt")];
+        let devices = [("watchdog0", SOFTDOG_IDENTITY), ("watchdog1", "iTCO_wdt"), ("watchdog10", "hpwdt")];
         for (name, identity) in devices {
             let dir = sys.join("class/watchdog").join(name);
             fs::create_dir_all(&dir).unwrap();
@@ -121,20 +121,20 @@ mod tests {
         let paths = |names: &[&str]| -> Vec<PathBuf> {
             names.iter().map(|name| Path::new("/dev").join(name)).collect()
         };
-        assert_eq!(candidates(&sys, &[]), paths(&["watchdog1", "watchdog10", "watchdog0"]));
+        assert_eq!(list_candidates(&sys, &[]), paths(&["watchdog1", "watchdog10", "watchdog0"]));
         fs::create_dir_all(sys.join("kernel")).unwrap();
         fs::write(sys.join("kernel/kexec_crash_loaded"), "1\n").unwrap();
-        assert_eq!(candidates(&sys, &[]), paths(&["watchdog0"]));
+        assert_eq!(list_candidates(&sys, &[]), paths(&["watchdog0"]));
         fs::remove_dir_all(&sys).unwrap();
-        assert_eq!(candidates(&sys, &[]), paths(&[]));
+        assert_eq!(list_candidates(&sys, &[]), paths(&[]));
     }
 
     #[test]
-    fn a_tco_watchdog_is_recognized_by_identity_or_driver_and_skipped() {
+    fn tco_watchdog_is_recognized_by_identity_or_driver_and_skipped() {
         let sys = tempfile::tempdir().unwrap();
         let class = sys.path().join("class/watchdog");
         for (name, identity) in
-            [("watchdog0", "iTCO_wdt"), ("watchdog2", SOFTDOG), ("watchdog3", "i6300ESB timer")]
+            [("watchdog0", "iTCO_wdt"), ("watchdog2", SOFTDOG_IDENTITY), ("watchdog3", "i6300ESB timer")]
         {
             fs::create_dir_all(class.join(name)).unwrap();
             fs::write(class.join(name).join("identity"), format!("{identity}\n")).unwrap();
@@ -145,7 +145,7 @@ mod tests {
             class.join("watchdog1/device/driver"),
         )
         .unwrap();
-        let usable = candidates(sys.path(), &tco_devices(sys.path()));
+        let usable = list_candidates(sys.path(), &tco_devices(sys.path()));
         assert_eq!(usable, [Path::new("/dev/watchdog3"), Path::new("/dev/watchdog2")]);
     }
 }

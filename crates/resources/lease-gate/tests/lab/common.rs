@@ -1,13 +1,13 @@
 //! The fixture of most tests: two hosts, with virtual IPs, echo servers and the gate on the first.
 
 use lab::{Host, Lab, Network};
-use lease_gate::{Choice, Coverage, Gate, boot_now_ns};
+use lease_gate::{BackendChoice, Coverage, Gate, boot_now_ns};
 use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
 /// Timeout of a wait, with allowance for a heavily loaded machine.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
+pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Long enough to observe an open address, and short enough to wait for its expiry.
 pub(crate) const LEASE: Duration = Duration::from_secs(2);
@@ -16,16 +16,17 @@ pub(crate) const LEASE: Duration = Duration::from_secs(2);
 pub(crate) const EPSILON: Duration = Duration::from_secs(1);
 
 /// Longer than any test.
-pub(crate) const LONG: Duration = Duration::from_secs(600);
+pub(crate) const LONG_LEASE: Duration = Duration::from_secs(600);
 
 /// Receive timeout for one datagram. Delivery takes microseconds; a late datagram only causes a retry.
-const FLIGHT: Duration = Duration::from_millis(50);
+const DATAGRAM_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// The virtual IPs.
 pub(crate) const ADDRESSES: [&str; 2] = ["10.99.0.100", "fd99::100"];
 
 /// Every backend.
-pub(crate) const CHOICES: [Choice; 3] = [Choice::Best, Choice::BpfByTrafficControl, Choice::Nftables];
+pub(crate) const CHOICES: [BackendChoice; 3] =
+    [BackendChoice::Best, BackendChoice::BpfClsact, BackendChoice::Nftables];
 
 /// Whether this kernel supports tcx (Linux 6.6 and later), which `BackendChoice::Best` prefers.
 pub(crate) fn has_tcx() -> bool {
@@ -39,36 +40,36 @@ pub(crate) fn address(text: &str) -> IpAddr {
 }
 
 /// The deadline that lies `time` in the future, on `CLOCK_BOOTTIME`.
-pub(crate) fn after(time: Duration) -> u64 {
+pub(crate) fn deadline_after(time: Duration) -> u64 {
     boot_now_ns() + u64::try_from(time.as_nanos()).expect("the duration fits in a u64")
 }
 
 /// Creates a lab with two hosts. Skips the test and returns `None` if the lab or the backend is unavailable.
-pub(crate) fn site(test: &str, choice: Choice) -> Option<Lab> {
+pub(crate) fn two_host_lab(test: &str, choice: BackendChoice) -> Option<Lab> {
     let lab = lab::or_skip(test, 2)?;
     let permits = lab.hosts()[0].within(lease_gate::probe).expect("n1 is up");
-    let permit = if choice == Choice::Nftables { permits.nftables } else { permits.addresses };
+    let permit = if choice == BackendChoice::Nftables { permits.nftables } else { permits.addresses };
     if let Err(refusal) = permit {
         lab::skip(test, &refusal.to_string());
         return None;
     }
     for address in ADDRESSES {
-        give(&lab.hosts()[0], address, "eth0");
+        add_address(&lab.hosts()[0], address, "eth0");
     }
     Some(lab)
 }
 
 /// Adds a virtual IP to an interface of a host.
-pub(crate) fn give(host: &Host, address: &str, interface: &str) {
+pub(crate) fn add_address(host: &Host, address: &str, interface: &str) {
     if address.contains(':') {
-        run(host, &format!("ip addr add {address}/64 dev {interface} nodad"));
+        run_shell(host, &format!("ip addr add {address}/64 dev {interface} nodad"));
     } else {
-        run(host, &format!("ip addr add {address}/24 dev {interface}"));
+        run_shell(host, &format!("ip addr add {address}/24 dev {interface}"));
     }
 }
 
 /// Opens the gate of `n1`, and asserts that it covers every interface.
-pub(crate) fn open(host: &Host, choice: Choice) -> Gate {
+pub(crate) fn open_gate(host: &Host, choice: BackendChoice) -> Gate {
     let opened = host.within(|| Gate::open_or_adopt("n1", choice, None)).expect("n1 is up");
     let (gate, coverage) = opened.expect("the backend is permitted");
     assert_eq!(coverage.uncovered, [], "{choice:?}");
@@ -76,32 +77,34 @@ pub(crate) fn open(host: &Host, choice: Choice) -> Gate {
 }
 
 /// Attaches the gate to all current interfaces.
-pub(crate) fn cover(host: &Host, gate: &mut Gate) -> Coverage {
-    host.within(|| gate.cover()).expect("the host is up").expect("the scan succeeds")
+pub(crate) fn ensure_coverage(host: &Host, gate: &mut Gate) -> Coverage {
+    host.within(|| gate.ensure_coverage()).expect("the host is up").expect("the scan succeeds")
 }
 
 /// Runs a shell command, asserts that it succeeds, and returns its standard output.
-pub(crate) fn run(host: &Host, line: &str) -> String {
+pub(crate) fn run_shell(host: &Host, line: &str) -> String {
     let output = host.command("sh").args(["-c", line]).output().expect("the command starts");
     assert!(output.status.success(), "{line} on {}: {output:?}", host.name());
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
 /// A UDP echo server. It runs on a thread of this process, with a socket of a lab host, until it is dropped.
-pub(crate) struct Echo {
-    pub(crate) at: SocketAddr,
+pub(crate) struct EchoServer {
+    pub(crate) address: SocketAddr,
     socket: UdpSocket,
     thread: Option<std::thread::JoinHandle<()>>,
-    ended: std::sync::Arc<std::sync::atomic::AtomicBool>,
+    stop: std::sync::Arc<std::sync::atomic::AtomicBool>,
 }
 
-impl Echo {
-    pub(crate) fn on(host: &Host, address: IpAddr) -> Self {
-        Self::with(host.within(|| UdpSocket::bind((address, 0))).expect("the host is up").expect("bound"))
+impl EchoServer {
+    pub(crate) fn start(host: &Host, address: IpAddr) -> Self {
+        Self::with_socket(
+            host.within(|| UdpSocket::bind((address, 0))).expect("the host is up").expect("bound"),
+        )
     }
 
-    pub(crate) fn with(socket: UdpSocket) -> Self {
-        socket.set_read_timeout(Some(FLIGHT)).expect("the timeout is not zero");
+    pub(crate) fn with_socket(socket: UdpSocket) -> Self {
+        socket.set_read_timeout(Some(DATAGRAM_TIMEOUT)).expect("the timeout is not zero");
         let stop = std::sync::Arc::new(std::sync::atomic::AtomicBool::new(false));
         let (own, should_stop) = (socket.try_clone().expect("duplicated"), stop.clone());
         let serve = move || {
@@ -114,32 +117,34 @@ impl Echo {
             }
         };
         let server = socket.local_addr().expect("the socket is bound");
-        Self { at: server, socket, thread: Some(std::thread::spawn(serve)), ended: stop }
+        Self { address: server, socket, thread: Some(std::thread::spawn(serve)), stop }
     }
 
     /// Whether the server responds to `client`.
-    pub(crate) fn answers(&self, client: &Host) -> bool {
-        asks(client, self.at)
+    pub(crate) fn responds_to(&self, client: &Host) -> bool {
+        udp_responds(client, self.address)
     }
 
     /// Waits until the server responds.
     #[track_caller]
-    pub(crate) fn is_heard(&self, client: &Host, when: &str) {
-        lab::eventually(&format!("a response from {} {when}", self.at), PATIENCE, || self.answers(client));
+    pub(crate) fn assert_reachable(&self, client: &Host, when: &str) {
+        lab::eventually(&format!("a response from {} {when}", self.address), WAIT_TIMEOUT, || {
+            self.responds_to(client)
+        });
     }
 
     /// Asserts that the server responds to none of several requests.
     #[track_caller]
-    pub(crate) fn is_silent(&self, client: &Host, when: &str) {
+    pub(crate) fn assert_unreachable(&self, client: &Host, when: &str) {
         for _ in 0..4 {
-            assert!(!self.answers(client), "{} responded {when}", self.at);
+            assert!(!self.responds_to(client), "{} responded {when}", self.address);
         }
     }
 }
 
-impl Drop for Echo {
+impl Drop for EchoServer {
     fn drop(&mut self) {
-        self.ended.store(true, std::sync::atomic::Ordering::Relaxed);
+        self.stop.store(true, std::sync::atomic::Ordering::Relaxed);
         // A receive that is already blocked ends with the socket's timeout.
         let _ = self.socket.set_nonblocking(true);
         if let Some(thread) = self.thread.take() {
@@ -149,10 +154,10 @@ impl Drop for Echo {
 }
 
 /// Sends a datagram from `client`, and returns whether the server responds.
-pub(crate) fn asks(client: &Host, server: SocketAddr) -> bool {
+pub(crate) fn udp_responds(client: &Host, server: SocketAddr) -> bool {
     let any: IpAddr = if server.is_ipv4() { [0; 4].into() } else { [0; 16].into() };
     let socket = client.within(|| UdpSocket::bind((any, 0))).expect("the host is up").expect("any port");
-    socket.set_read_timeout(Some(FLIGHT)).expect("the timeout is not zero");
+    socket.set_read_timeout(Some(DATAGRAM_TIMEOUT)).expect("the timeout is not zero");
     if socket.send_to(b"hello", server).is_err() {
         // An earlier address resolution got no reply.
         return false;
@@ -167,24 +172,28 @@ pub(crate) fn asks(client: &Host, server: SocketAddr) -> bool {
 /// Polls both servers until `EPSILON` after the deadline, then asserts that both are unreachable. Returns the number of
 /// responses from each.
 #[track_caller]
-pub(crate) fn asks_past(client: &Host, echoes: &[Echo; 2], deadline_boot_ns: u64) -> [usize; 2] {
+pub(crate) fn poll_past_deadline(
+    client: &Host,
+    echoes: &[EchoServer; 2],
+    deadline_boot_ns: u64,
+) -> [usize; 2] {
     let last_allowed = deadline_boot_ns + u64::try_from(EPSILON.as_nanos()).expect("fits in a u64");
     let mut responses = [0; 2];
     while boot_now_ns() < last_allowed {
         for (echo, responses) in echoes.iter().zip(&mut responses) {
-            *responses += usize::from(echo.answers(client));
+            *responses += usize::from(echo.responds_to(client));
         }
     }
-    echoes.iter().for_each(|echo| echo.is_silent(client, "after its deadline"));
+    echoes.iter().for_each(|echo| echo.assert_unreachable(client, "after its deadline"));
     responses
 }
 
 /// Waits until the deadline has passed.
 pub(crate) fn wait_past(deadline_boot_ns: u64) {
-    lab::eventually("a deadline", PATIENCE, || boot_now_ns() > deadline_boot_ns);
+    lab::eventually("a deadline", WAIT_TIMEOUT, || boot_now_ns() > deadline_boot_ns);
 }
 
 /// The host's own IPv4 and IPv6 addresses, which are not gated.
-pub(crate) fn plain(host: &Host) -> [IpAddr; 2] {
+pub(crate) fn host_addresses(host: &Host) -> [IpAddr; 2] {
     [host.ipv4(Network::First).into(), host.ipv6(Network::First).into()]
 }

@@ -2,142 +2,147 @@
 
 use crate::common::*;
 use crate::roles::{Helper, Step};
-use lease_gate::{Choice, GateError};
+use lease_gate::{BackendChoice, GateError};
 
 #[test]
-fn packets_pass_until_the_deadline_and_none_after_it() {
+fn packets_pass_only_until_deadline() {
     // The cases run in parallel on separate hosts, because they mostly wait.
     std::thread::scope(|scope| {
         for choice in CHOICES {
-            scope.spawn(move || passes_until(choice));
+            scope.spawn(move || check_deadline(choice));
         }
     });
 }
 
-fn passes_until(choice: Choice) {
-    let Some(lab) = site("packets_pass_until_the_deadline_and_none_after_it", choice) else { return };
+fn check_deadline(choice: BackendChoice) {
+    let Some(lab) = two_host_lab("packets_pass_only_until_deadline", choice) else { return };
     let [n1, n2] = lab.hosts() else { unreachable!("the lab has two hosts") };
-    let mut gate = open(n1, choice);
-    let ungated = plain(n1).map(|own| Echo::on(n1, own));
-    let gated = ADDRESSES.map(|own| Echo::on(n1, address(own)));
+    let mut gate = open_gate(n1, choice);
+    let ungated = host_addresses(n1).map(|own| EchoServer::start(n1, own));
+    let gated = ADDRESSES.map(|own| EchoServer::start(n1, address(own)));
     for echo in &gated {
-        echo.is_heard(n2, "before it is gated");
-        gate.close(echo.at.ip()).expect("closed");
-        echo.is_silent(n2, "while closed");
+        echo.assert_reachable(n2, "before it is gated");
+        gate.close(echo.address.ip()).expect("closed");
+        echo.assert_unreachable(n2, "while closed");
     }
     for round in ["first", "second"] {
-        let deadline = after(LEASE);
+        let deadline = deadline_after(LEASE);
         for echo in &gated {
-            gate.close(echo.at.ip()).expect("closed");
-            gate.set(echo.at.ip(), deadline).expect("set");
+            gate.close(echo.address.ip()).expect("closed");
+            gate.set_deadline(echo.address.ip(), deadline).expect("set");
         }
-        for (echo, responses) in gated.iter().zip(asks_past(n2, &gated, deadline)) {
-            assert!(responses > 0, "{choice:?}: {} was never open ({round} time)", echo.at);
+        for (echo, responses) in gated.iter().zip(poll_past_deadline(n2, &gated, deadline)) {
+            assert!(responses > 0, "{choice:?}: {} was never open ({round} time)", echo.address);
         }
-        ungated.iter().for_each(|ungated| ungated.is_heard(n2, "which is not gated"));
+        ungated.iter().for_each(|ungated| ungated.assert_reachable(n2, "which is not gated"));
     }
     for echo in &gated {
-        gate.remove(echo.at.ip()).expect("removed");
-        echo.is_heard(n2, "after its gate was removed");
+        gate.remove(echo.address.ip()).expect("removed");
+        echo.assert_reachable(n2, "after its gate was removed");
     }
 }
 
 #[test]
-fn an_address_that_is_renewed_stays_open() {
+fn renewed_address_stays_open() {
     for choice in CHOICES {
-        let Some(lab) = site("an_address_that_is_renewed_stays_open", choice) else { return };
+        let Some(lab) = two_host_lab("renewed_address_stays_open", choice) else { return };
         let [n1, n2] = lab.hosts() else { unreachable!("the lab has two hosts") };
-        let mut gate = open(n1, choice);
-        let gated = ADDRESSES.map(|own| Echo::on(n1, address(own)));
-        let first = after(LEASE);
+        let mut gate = open_gate(n1, choice);
+        let gated = ADDRESSES.map(|own| EchoServer::start(n1, address(own)));
+        let first = deadline_after(LEASE);
         while lease_gate::boot_now_ns() < first {
-            let next = after(LEASE);
+            let next = deadline_after(LEASE);
             for echo in &gated {
-                gate.set(echo.at.ip(), next).expect("renewed");
-                echo.is_heard(n2, "while it is renewed");
+                gate.set_deadline(echo.address.ip(), next).expect("renewed");
+                echo.assert_reachable(n2, "while it is renewed");
             }
         }
         for echo in &gated {
-            gate.set(echo.at.ip(), after(LONG)).expect("renewed");
-            echo.is_heard(n2, "when its first deadline has passed");
+            gate.set_deadline(echo.address.ip(), deadline_after(LONG_LEASE)).expect("renewed");
+            echo.assert_reachable(n2, "when its first deadline has passed");
         }
     }
 }
 
 #[test]
-fn a_late_write_opens_nothing() {
+fn late_write_does_not_open_gate() {
     for choice in CHOICES {
-        let Some(lab) = site("a_late_write_opens_nothing", choice) else { return };
+        let Some(lab) = two_host_lab("late_write_does_not_open_gate", choice) else { return };
         let [n1, n2] = lab.hosts() else { unreachable!("the lab has two hosts") };
-        let mut gate = open(n1, choice);
+        let mut gate = open_gate(n1, choice);
         for own in ADDRESSES {
-            let echo = Echo::on(n1, address(own));
-            let deadline = after(std::time::Duration::from_millis(1));
+            let echo = EchoServer::start(n1, address(own));
+            let deadline = deadline_after(std::time::Duration::from_millis(1));
             wait_past(deadline);
-            gate.set(echo.at.ip(), deadline).expect("written");
-            echo.is_silent(n2, "after a late write");
+            gate.set_deadline(echo.address.ip(), deadline).expect("written");
+            echo.assert_unreachable(n2, "after a late write");
         }
     }
 }
 
 #[test]
-fn a_renewal_by_nftables_that_comes_late_is_refused_and_opens_nothing() {
-    let name = "a_renewal_by_nftables_that_comes_late_is_refused_and_opens_nothing";
-    let Some(lab) = site(name, Choice::Nftables) else { return };
+fn late_nftables_renewal_is_rejected() {
+    let name = "late_nftables_renewal_is_rejected";
+    let Some(lab) = two_host_lab(name, BackendChoice::Nftables) else { return };
     let [n1, n2] = lab.hosts() else { unreachable!("the lab has two hosts") };
-    let mut gate = open(n1, Choice::Nftables);
+    let mut gate = open_gate(n1, BackendChoice::Nftables);
     for own in ADDRESSES {
-        let echo = Echo::on(n1, address(own));
-        let deadline = after(LEASE);
-        gate.set(echo.at.ip(), deadline).expect("opened");
-        echo.is_heard(n2, "while open");
+        let echo = EchoServer::start(n1, address(own));
+        let deadline = deadline_after(LEASE);
+        gate.set_deadline(echo.address.ip(), deadline).expect("opened");
+        echo.assert_reachable(n2, "while open");
         wait_past(deadline + 200_000_000);
-        let error = gate.set(echo.at.ip(), after(LONG)).expect_err("the element has expired");
+        let error = gate
+            .set_deadline(echo.address.ip(), deadline_after(LONG_LEASE))
+            .expect_err("the element has expired");
         assert!(matches!(error, GateError::Expired { .. }), "{error}");
-        echo.is_silent(n2, "after a refused renewal");
-        gate.close(echo.at.ip()).expect("closed");
-        gate.set(echo.at.ip(), after(LONG)).expect("reopened");
-        echo.is_heard(n2, "after it was reopened");
+        echo.assert_unreachable(n2, "after a refused renewal");
+        gate.close(echo.address.ip()).expect("closed");
+        gate.set_deadline(echo.address.ip(), deadline_after(LONG_LEASE)).expect("reopened");
+        echo.assert_reachable(n2, "after it was reopened");
     }
 }
 
 #[test]
-fn a_writer_that_stands_still_at_any_step_and_goes_on_after_the_deadline_opens_nothing() {
-    let name = "a_writer_that_stands_still_at_any_step_and_goes_on_after_the_deadline_opens_nothing";
+fn writer_stalled_past_deadline_does_not_open_gate() {
+    let name = "writer_stalled_past_deadline_does_not_open_gate";
     for choice in CHOICES {
         // The cases run in parallel on separate hosts, because they mostly wait.
         std::thread::scope(|scope| {
             for step in Step::ALL {
-                scope.spawn(move || stands_still(name, choice, step));
+                scope.spawn(move || check_stalled_writer(name, choice, step));
             }
         });
     }
 }
 
-fn stands_still(name: &str, choice: Choice, step: Step) {
-    let Some(lab) = site(name, choice) else { return };
+fn check_stalled_writer(name: &str, choice: BackendChoice, step: Step) {
+    let Some(lab) = two_host_lab(name, choice) else { return };
     let [n1, n2] = lab.hosts() else { unreachable!("the lab has two hosts") };
     // Close the addresses first, so that those which the writer does not reach are gated too.
-    let mut gate = open(n1, choice);
-    let echoes = ADDRESSES.map(|own| Echo::on(n1, address(own)));
+    let mut gate = open_gate(n1, choice);
+    let echoes = ADDRESSES.map(|own| EchoServer::start(n1, address(own)));
     for echo in &echoes {
-        gate.close(echo.at.ip()).expect("closed");
+        gate.close(echo.address.ip()).expect("closed");
     }
     drop(gate);
 
-    let mut writer = Helper::writer(n1, choice, step);
-    let deadline = writer.stands_still();
+    let mut writer = Helper::start_writer(n1, choice, step);
+    let deadline = writer.stop_at_step();
     if step.is_open() {
         for echo in &echoes {
-            echo.is_heard(n2, &format!("while the writer is stalled at {step:?} ({choice:?})"));
+            echo.assert_reachable(n2, &format!("while the writer is stalled at {step:?} ({choice:?})"));
         }
     }
     wait_past(deadline + u64::try_from(EPSILON.as_nanos()).expect("fits in a u64"));
     for echo in &echoes {
-        echo.is_silent(n2, &format!("past its deadline, the writer stopped at {step:?} ({choice:?})"));
+        echo.assert_unreachable(
+            n2,
+            &format!("past its deadline, the writer stopped at {step:?} ({choice:?})"),
+        );
     }
-    writer.goes_on();
+    writer.resume_and_wait();
     for echo in &echoes {
-        echo.is_silent(n2, &format!("after the writer resumed from {step:?} ({choice:?})"));
+        echo.assert_unreachable(n2, &format!("after the writer resumed from {step:?} ({choice:?})"));
     }
 }

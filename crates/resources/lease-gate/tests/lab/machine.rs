@@ -2,39 +2,41 @@
 
 use crate::common::*;
 use crate::roles::Helper;
-use lease_gate::{Choice, Gate, Kind};
+use lease_gate::{BackendChoice, BackendKind, Gate};
 
 #[test]
-fn what_is_permitted_is_what_is_opened() {
-    let Some(lab) = lab::or_skip("what_is_permitted_is_what_is_opened", 1) else { return };
+fn opened_backend_matches_probe() {
+    let Some(lab) = lab::or_skip("opened_backend_matches_probe", 1) else { return };
     let n1 = &lab.hosts()[0];
     let permits = n1.within(lease_gate::probe).expect("n1 is up");
-    let opened = n1.within(|| Gate::open_or_adopt("n1", Choice::Best, None)).expect("n1 is up");
+    let opened = n1.within(|| Gate::open_or_adopt("n1", BackendChoice::Best, None)).expect("n1 is up");
     let expected = match (&permits.addresses, &permits.nftables) {
-        (Ok(()), _) => Some(Kind::Bpf),
-        (Err(_), Ok(())) => Some(Kind::Nftables),
+        (Ok(()), _) => Some(BackendKind::Bpf),
+        (Err(_), Ok(())) => Some(BackendKind::Nftables),
         (Err(_), Err(_)) => None,
     };
     match opened {
         Ok((gate, _)) => {
             assert_eq!(Some(gate.kind()), expected);
-            assert!(!gate.holes().is_empty(), "every backend reports its limitations");
+            assert!(!gate.limitations().is_empty(), "every backend reports its limitations");
         }
         Err(error) => assert_eq!((expected, error.to_string().contains("not permitted")), (None, true)),
     }
-    let tables = run(n1, "nft list tables");
+    let tables = run_shell(n1, "nft list tables");
     assert!(!tables.contains("probe"), "the probe left a table behind: {tables}");
 }
 
 #[test]
-fn an_unprivileged_container_may_use_nftables_and_is_told_why_not_more() {
-    let name = "an_unprivileged_container_may_use_nftables_and_is_told_why_not_more";
+fn unprivileged_container_gets_nftables_and_reason_for_no_bpf() {
+    let name = "unprivileged_container_gets_nftables_and_reason_for_no_bpf";
     let Some(lab) = lab::or_skip(name, 1) else { return };
     let n1 = &lab.hosts()[0];
     if !n1.command("unshare").args(["-Urn", "true"]).status().is_ok_and(|status| status.success()) {
         return lab::kernel_lacks(name, "user namespaces");
     }
-    let probed = |before: &str| Helper::start_by(n1, before, "probes", Choice::Best).says("PROBED");
+    let probed = |before: &str| {
+        Helper::start_with_prefix(n1, before, "probes", BackendChoice::Best).wait_for_line("PROBED")
+    };
     let as_root = probed("exec");
     if as_root.matches("Ok(())").count() < 3 {
         return lab::skip(name, &as_root);

@@ -11,7 +11,7 @@ use std::os::fd::{AsRawFd as _, OwnedFd};
 const OWN_MAC: [u8; 6] = [2, 0x99, 0, 0, 0, 1];
 
 /// Opens a packet socket on a host's `eth0` that receives frames of the given protocol.
-fn raw(host: &Host, protocol: Option<Protocol>) -> OwnedFd {
+fn open_packet_socket(host: &Host, protocol: Option<Protocol>) -> OwnedFd {
     let open = || {
         let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
         let socket = rustix::net::socket_with(AddressFamily::PACKET, SocketType::RAW, flags, protocol);
@@ -48,7 +48,7 @@ fn advertisement(own: Ipv6Addr) -> Vec<u8> {
 }
 
 /// Whether a frame sent on one host's packet socket arrives at another host's.
-fn arrives(sender: &OwnedFd, receiver: &OwnedFd, frame: &[u8]) -> bool {
+fn frame_arrives(sender: &OwnedFd, receiver: &OwnedFd, frame: &[u8]) -> bool {
     let mut buffer = [0; 256];
     let mut receive = || match rustix::net::recv(receiver, &mut buffer[..], RecvFlags::empty()) {
         Ok((count, _)) => Some(buffer[..count].starts_with(frame)),
@@ -73,13 +73,13 @@ fn arrives(sender: &OwnedFd, receiver: &OwnedFd, frame: &[u8]) -> bool {
 }
 
 #[test]
-fn raw_sockets_announce_an_address_only_while_it_is_open() {
+fn raw_socket_announces_address_only_while_open() {
     for choice in CHOICES {
-        let Some(lab) = site("raw_sockets_announce_an_address_only_while_it_is_open", choice) else { return };
+        let Some(lab) = two_host_lab("raw_socket_announces_address_only_while_open", choice) else { return };
         let [n1, n2] = lab.hosts() else { unreachable!("the lab has two hosts") };
-        let mut gate = open(n1, choice);
-        let sender = raw(n1, None);
-        let receivers = [raw(n2, Some(eth::ARP)), raw(n2, Some(eth::IPV6))];
+        let mut gate = open_gate(n1, choice);
+        let sender = open_packet_socket(n1, None);
+        let receivers = [open_packet_socket(n2, Some(eth::ARP)), open_packet_socket(n2, Some(eth::IPV6))];
         let (own4, own6) = (ADDRESSES[0].parse().expect("IPv4"), ADDRESSES[1].parse().expect("IPv6"));
         let [arp1, arp2] = gratuitous_arp(own4);
         for (own, receiver, frame) in [
@@ -88,54 +88,57 @@ fn raw_sockets_announce_an_address_only_while_it_is_open() {
             (ADDRESSES[1], &receivers[1], advertisement(own6)),
         ] {
             let assert_arrives = |when: &str| {
-                lab::eventually(&format!("the announcement arrives {when}"), PATIENCE, || {
-                    arrives(&sender, receiver, &frame)
+                lab::eventually(&format!("the announcement arrives {when}"), WAIT_TIMEOUT, || {
+                    frame_arrives(&sender, receiver, &frame)
                 });
             };
             gate.remove(address(own)).expect("removed");
             assert_arrives("without a gate");
             gate.close(address(own)).expect("closed");
             for _ in 0..3 {
-                assert!(!arrives(&sender, receiver, &frame), "{choice:?}: {own} was announced though closed");
+                assert!(
+                    !frame_arrives(&sender, receiver, &frame),
+                    "{choice:?}: {own} was announced though closed"
+                );
             }
-            gate.set(address(own), after(LONG)).expect("opened");
+            gate.set_deadline(address(own), deadline_after(LONG_LEASE)).expect("opened");
             assert_arrives("while open");
         }
     }
 }
 
 #[test]
-fn nobody_learns_where_a_closed_address_is() {
+fn closed_address_cannot_be_resolved() {
     for choice in CHOICES {
-        let Some(lab) = site("nobody_learns_where_a_closed_address_is", choice) else { return };
+        let Some(lab) = two_host_lab("closed_address_cannot_be_resolved", choice) else { return };
         let [n1, n2] = lab.hosts() else { unreachable!("the lab has two hosts") };
-        let mut gate = open(n1, choice);
+        let mut gate = open_gate(n1, choice);
         for own in ADDRESSES {
-            let echo = Echo::on(n1, address(own));
-            gate.close(echo.at.ip()).expect("closed");
-            echo.is_silent(n2, "closed");
-            let neighbour_entry = run(n2, &format!("ip neigh show to {own} dev eth0"));
+            let echo = EchoServer::start(n1, address(own));
+            gate.close(echo.address.ip()).expect("closed");
+            echo.assert_unreachable(n2, "closed");
+            let neighbour_entry = run_shell(n2, &format!("ip neigh show to {own} dev eth0"));
             assert!(!neighbour_entry.contains("lladdr"), "{choice:?}: {neighbour_entry}");
-            gate.set(echo.at.ip(), after(LONG)).expect("opened");
-            echo.is_heard(n2, "open");
-            assert!(run(n2, &format!("ip neigh show to {own} dev eth0")).contains("lladdr"));
+            gate.set_deadline(echo.address.ip(), deadline_after(LONG_LEASE)).expect("opened");
+            echo.assert_reachable(n2, "open");
+            assert!(run_shell(n2, &format!("ip neigh show to {own} dev eth0")).contains("lladdr"));
         }
     }
 }
 
 #[test]
-fn a_node_whose_gate_is_closed_is_a_client_of_the_owner_like_any_other() {
-    let name = "a_node_whose_gate_is_closed_is_a_client_of_the_owner_like_any_other";
+fn node_with_closed_gate_reaches_new_owner() {
+    let name = "node_with_closed_gate_reaches_new_owner";
     for choice in CHOICES {
-        let Some(lab) = site(name, choice) else { return };
+        let Some(lab) = two_host_lab(name, choice) else { return };
         let [n1, n2] = lab.hosts() else { unreachable!("the lab has two hosts") };
-        let mut gate = open(n1, choice);
+        let mut gate = open_gate(n1, choice);
         for own in ADDRESSES {
             gate.close(address(own)).expect("closed");
-            run(n1, &format!("ip addr flush dev eth0 to {own}"));
-            give(n2, own, "eth0");
-            let echo = Echo::on(n2, address(own));
-            echo.is_heard(n1, "on its new owner");
+            run_shell(n1, &format!("ip addr flush dev eth0 to {own}"));
+            add_address(n2, own, "eth0");
+            let echo = EchoServer::start(n2, address(own));
+            echo.assert_reachable(n1, "on its new owner");
         }
     }
 }

@@ -1,33 +1,33 @@
 //! nftables: the effect of `nft flush ruleset`, and the ownership of the table.
 
 use crate::common::*;
-use lease_gate::{Choice, Gate, GateError};
+use lease_gate::{BackendChoice, Gate, GateError};
 
 #[test]
-fn flushing_all_rules_of_nftables_opens_nothing() {
+fn nft_flush_ruleset_does_not_open_gate() {
     for choice in CHOICES {
-        let Some(lab) = site("flushing_all_rules_of_nftables_opens_nothing", choice) else { return };
+        let Some(lab) = two_host_lab("nft_flush_ruleset_does_not_open_gate", choice) else { return };
         let [n1, n2] = lab.hosts() else { unreachable!("the lab has two hosts") };
-        let mut gate = open(n1, choice);
-        if gate.holes().iter().any(|limitation| limitation.contains("kernel 6.9")) {
-            lab::kernel_lacks("flushing_all_rules_of_nftables_opens_nothing", "owned tables that persist");
+        let mut gate = open_gate(n1, choice);
+        if gate.limitations().iter().any(|limitation| limitation.contains("kernel 6.9")) {
+            lab::kernel_lacks("nft_flush_ruleset_does_not_open_gate", "owned tables that persist");
             continue;
         }
-        let echoes = ADDRESSES.map(|own| Echo::on(n1, address(own)));
+        let echoes = ADDRESSES.map(|own| EchoServer::start(n1, address(own)));
         for echo in &echoes {
-            gate.close(echo.at.ip()).expect("closed");
-            run(n1, "nft flush ruleset");
-            echo.is_silent(n2, "after a flush");
-            gate.set(echo.at.ip(), after(LONG)).expect("opened");
-            run(n1, "nft flush ruleset");
-            echo.is_heard(n2, "after a flush, open");
-            gate.close(echo.at.ip()).expect("closed");
+            gate.close(echo.address.ip()).expect("closed");
+            run_shell(n1, "nft flush ruleset");
+            echo.assert_unreachable(n2, "after a flush");
+            gate.set_deadline(echo.address.ip(), deadline_after(LONG_LEASE)).expect("opened");
+            run_shell(n1, "nft flush ruleset");
+            echo.assert_reachable(n2, "after a flush, open");
+            gate.close(echo.address.ip()).expect("closed");
         }
         // The daemon has exited, and a keeper holds the socket for its successor.
-        let owner_socket = gate.held().expect("duplicated");
+        let owner_socket = gate.clone_owner_socket().expect("duplicated");
         drop(gate);
-        run(n1, "nft flush ruleset");
-        echoes.iter().for_each(|echo| echo.is_silent(n2, "after a flush without a daemon"));
+        run_shell(n1, "nft flush ruleset");
+        echoes.iter().for_each(|echo| echo.assert_unreachable(n2, "after a flush without a daemon"));
         if let Some(owner_socket) = owner_socket {
             let without_socket = n1.within(|| Gate::open_or_adopt("n1", choice, None)).expect("n1 is up");
             let error = without_socket.expect_err("the table has an owner").to_string();
@@ -36,40 +36,40 @@ fn flushing_all_rules_of_nftables_opens_nothing() {
                 .within(|| Gate::open_or_adopt("n1", choice, Some(owner_socket)))
                 .expect("n1 is up")
                 .expect("adopted");
-            gate.set(echoes[0].at.ip(), after(LONG)).expect("opened");
-            echoes[0].is_heard(n2, "after the successor opened it");
+            gate.set_deadline(echoes[0].address.ip(), deadline_after(LONG_LEASE)).expect("opened");
+            echoes[0].assert_reachable(n2, "after the successor opened it");
         }
     }
 }
 
 #[test]
-fn a_table_that_nobody_held_and_somebody_removed_is_put_back_closed() {
-    let name = "a_table_that_nobody_held_and_somebody_removed_is_put_back_closed";
-    let Some(lab) = site(name, Choice::Nftables) else { return };
+fn flushed_unowned_table_is_recreated_empty() {
+    let name = "flushed_unowned_table_is_recreated_empty";
+    let Some(lab) = two_host_lab(name, BackendChoice::Nftables) else { return };
     let [n1, n2] = lab.hosts() else { unreachable!("the lab has two hosts") };
-    let mut gate = open(n1, Choice::Nftables);
-    let echo = Echo::on(n1, address(ADDRESSES[0]));
-    gate.set(echo.at.ip(), after(LONG)).expect("opened");
+    let mut gate = open_gate(n1, BackendChoice::Nftables);
+    let echo = EchoServer::start(n1, address(ADDRESSES[0]));
+    gate.set_deadline(echo.address.ip(), deadline_after(LONG_LEASE)).expect("opened");
     drop(gate);
-    run(n1, "nft flush ruleset");
-    echo.is_heard(n2, "after the table was flushed");
-    let mut gate = open(n1, Choice::Nftables);
-    assert_eq!(gate.standing().expect("entries are readable"), [], "the successor sees that nothing is gated");
-    gate.close(echo.at.ip()).expect("closed");
-    echo.is_silent(n2, "when it is gated again");
-    let error = GateError::Expired { address: echo.at.ip() };
+    run_shell(n1, "nft flush ruleset");
+    echo.assert_reachable(n2, "after the table was flushed");
+    let mut gate = open_gate(n1, BackendChoice::Nftables);
+    assert_eq!(gate.entries().expect("entries are readable"), [], "the successor sees that nothing is gated");
+    gate.close(echo.address.ip()).expect("closed");
+    echo.assert_unreachable(n2, "when it is gated again");
+    let error = GateError::Expired { address: echo.address.ip() };
     assert!(error.to_string().contains("must be opened with a new grant"));
 }
 
 #[test]
-fn the_table_is_one_that_nft_shows_and_the_names_say_whose_it_is() {
-    let name = "the_table_is_one_that_nft_shows_and_the_names_say_whose_it_is";
-    let Some(lab) = site(name, Choice::Nftables) else { return };
+fn nft_lists_table_under_node_name() {
+    let name = "nft_lists_table_under_node_name";
+    let Some(lab) = two_host_lab(name, BackendChoice::Nftables) else { return };
     let n1 = &lab.hosts()[0];
-    let mut gate = open(n1, Choice::Nftables);
-    gate.set(address(ADDRESSES[0]), after(LONG)).expect("opened");
+    let mut gate = open_gate(n1, BackendChoice::Nftables);
+    gate.set_deadline(address(ADDRESSES[0]), deadline_after(LONG_LEASE)).expect("opened");
     gate.close(address(ADDRESSES[1])).expect("closed");
-    let listing = run(n1, "nft list table netdev steadfast_n1");
+    let listing = run_shell(n1, "nft list table netdev steadfast_n1");
     for part in [
         "hook ingress device \"eth0\"",
         "hook egress device \"lo\"",

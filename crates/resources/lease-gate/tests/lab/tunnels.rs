@@ -11,7 +11,7 @@ use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 
 /// Creates `tun0` on the host, and returns its user-space end.
-fn tunnel(host: &Host) -> Option<File> {
+fn create_tunnel(host: &Host) -> Option<File> {
     let open = || {
         let options =
             File::options().read(true).write(true).custom_flags(libc::O_NONBLOCK).open("/dev/net/tun");
@@ -25,7 +25,7 @@ fn tunnel(host: &Host) -> Option<File> {
         (done == 0).then_some(file)
     };
     let file = host.within(open).expect("the host is up")?;
-    run(
+    run_shell(
         host,
         "ip link set tun0 up && ip addr add 10.88.0.1/24 dev tun0 && ip addr add fd88::1/64 dev tun0 nodad",
     );
@@ -48,7 +48,7 @@ fn octets(address: IpAddr) -> Vec<u8> {
 }
 
 /// Builds a UDP packet from the remote end of the tunnel.
-fn datagram(to: SocketAddr) -> Vec<u8> {
+fn build_datagram(to: SocketAddr) -> Vec<u8> {
     let from = octets(address(if to.is_ipv4() { "10.88.0.9" } else { "fd88::9" }));
     let own = octets(to.ip());
     let mut udp = [&[0x30, 0x39][..], &to.port().to_be_bytes(), &[0, 12, 0, 0], b"ping"].concat();
@@ -67,9 +67,9 @@ fn datagram(to: SocketAddr) -> Vec<u8> {
 }
 
 /// Whether the host responds through the tunnel.
-fn answers(tunnel: &mut File, server: SocketAddr) -> bool {
+fn responds_through(tunnel: &mut File, server: SocketAddr) -> bool {
     let mut buffer = [0; 256];
-    tunnel.write_all(&datagram(server)).expect("the tunnel is writable");
+    tunnel.write_all(&build_datagram(server)).expect("the tunnel is writable");
     let deadline = std::time::Instant::now() + std::time::Duration::from_millis(50);
     while std::time::Instant::now() < deadline {
         match tunnel.read(&mut buffer) {
@@ -89,29 +89,32 @@ fn answers(tunnel: &mut File, server: SocketAddr) -> bool {
 }
 
 #[track_caller]
-fn is_heard(tunnel: &mut File, server: SocketAddr, when: &str) {
+fn assert_reachable(tunnel: &mut File, server: SocketAddr, when: &str) {
     let what = format!("a response from {server} through the tunnel {when}");
-    lab::eventually(&what, PATIENCE, || answers(tunnel, server));
+    lab::eventually(&what, WAIT_TIMEOUT, || responds_through(tunnel, server));
 }
 
 #[test]
-fn a_tunnel_is_gated_like_any_interface() {
+fn tunnel_interface_is_gated() {
     for choice in CHOICES {
-        let Some(lab) = site("a_tunnel_is_gated_like_any_interface", choice) else { return };
+        let Some(lab) = two_host_lab("tunnel_interface_is_gated", choice) else { return };
         let n1 = &lab.hosts()[0];
-        let Some(mut tunnel) = tunnel(n1) else {
-            return lab::kernel_lacks("a_tunnel_is_gated_like_any_interface", "tun");
+        let Some(mut tunnel) = create_tunnel(n1) else {
+            return lab::kernel_lacks("tunnel_interface_is_gated", "tun");
         };
-        let mut gate = open(n1, choice);
+        let mut gate = open_gate(n1, choice);
         for own in ADDRESSES {
-            let echo = Echo::on(n1, address(own));
-            is_heard(&mut tunnel, echo.at, "without a gate");
-            gate.close(echo.at.ip()).expect("closed");
+            let echo = EchoServer::start(n1, address(own));
+            assert_reachable(&mut tunnel, echo.address, "without a gate");
+            gate.close(echo.address.ip()).expect("closed");
             for _ in 0..4 {
-                assert!(!answers(&mut tunnel, echo.at), "{choice:?}: {own} responded through a closed gate");
+                assert!(
+                    !responds_through(&mut tunnel, echo.address),
+                    "{choice:?}: {own} responded through a closed gate"
+                );
             }
-            gate.set(echo.at.ip(), after(LONG)).expect("opened");
-            is_heard(&mut tunnel, echo.at, "when open");
+            gate.set_deadline(echo.address.ip(), deadline_after(LONG_LEASE)).expect("opened");
+            assert_reachable(&mut tunnel, echo.address, "when open");
         }
     }
 }

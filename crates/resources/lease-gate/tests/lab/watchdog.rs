@@ -10,10 +10,10 @@ use std::time::Duration;
 
 const PATH: &str = "/run/watchdog";
 const TIMEOUT: Duration = Duration::from_secs(1);
-const EVERY: Duration = Duration::from_millis(50);
+const FEED_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Creates a lab with one host that has a watchdog.
-fn site(test: &str, config: Breed) -> Option<(Lab, lab::Watchdog)> {
+fn watchdog_lab(test: &str, config: Breed) -> Option<(Lab, lab::Watchdog)> {
     let lab = lab::or_skip(test, 1)?;
     match lab.hosts()[0].watchdog(PATH, config) {
         Ok(device) => Some((lab, device)),
@@ -26,58 +26,58 @@ fn site(test: &str, config: Breed) -> Option<(Lab, lab::Watchdog)> {
 
 fn arm(lab: &Lab, timeout: Duration, deadline: &Arc<AtomicU64>) -> Result<Watchdog, WatchdogError> {
     let path = Path::new(PATH);
-    lab.hosts()[0].within(|| Watchdog::arm(path, timeout, EVERY, deadline.clone())).expect("n1 is up")
+    lab.hosts()[0].within(|| Watchdog::arm(path, timeout, FEED_INTERVAL, deadline.clone())).expect("n1 is up")
 }
 
 #[test]
-fn a_host_is_restarted_once_the_deadline_of_its_watchdog_has_passed_and_not_before() {
-    let test = "a_host_is_restarted_once_the_deadline_of_its_watchdog_has_passed_and_not_before";
-    let Some((lab, device)) = site(test, Breed::default()) else { return };
-    let deadline = Arc::new(AtomicU64::new(after(LONG)));
+fn host_is_reset_only_after_watchdog_deadline() {
+    let test = "host_is_reset_only_after_watchdog_deadline";
+    let Some((lab, device)) = watchdog_lab(test, Breed::default()) else { return };
+    let deadline = Arc::new(AtomicU64::new(deadline_after(LONG_LEASE)));
     let armed = arm(&lab, TIMEOUT, &deadline).expect("armed");
     assert_eq!(armed.identity(), "lab watchdog");
     let fed = device.feedings();
     // Sixty feeds take longer than the watchdog timeout.
-    eventually("the watchdog is fed repeatedly", PATIENCE, || device.feedings() > fed + 60);
-    assert!(device.is_armed() && !device.has_bitten() && armed.trouble().is_none());
-    deadline.store(after(Duration::ZERO), Ordering::SeqCst);
-    eventually("the host is reset", PATIENCE, || device.has_bitten());
-    eventually("the host is down", PATIENCE, || lab.hosts()[0].command("true").status().is_err());
+    eventually("the watchdog is fed repeatedly", WAIT_TIMEOUT, || device.feedings() > fed + 60);
+    assert!(device.is_armed() && !device.has_bitten() && armed.last_feed_error().is_none());
+    deadline.store(deadline_after(Duration::ZERO), Ordering::SeqCst);
+    eventually("the host is reset", WAIT_TIMEOUT, || device.has_bitten());
+    eventually("the host is down", WAIT_TIMEOUT, || lab.hosts()[0].command("true").status().is_err());
 }
 
 #[test]
-fn a_watchdog_is_disarmed_by_a_word_alone_and_taken_over_by_whoever_comes_next() {
-    let test = "a_watchdog_is_disarmed_by_a_word_alone_and_taken_over_by_whoever_comes_next";
-    let Some((lab, device)) = site(test, Breed::default()) else { return };
-    let deadline = Arc::new(AtomicU64::new(after(LONG)));
+fn watchdog_stays_armed_for_successor_until_magic_close() {
+    let test = "watchdog_stays_armed_for_successor_until_magic_close";
+    let Some((lab, device)) = watchdog_lab(test, Breed::default()) else { return };
+    let deadline = Arc::new(AtomicU64::new(deadline_after(LONG_LEASE)));
     let first = arm(&lab, TIMEOUT, &deadline).expect("armed");
     let second = arm(&lab, TIMEOUT, &deadline).expect_err("the device is busy");
     assert!(matches!(second, WatchdogError::Busy { .. }), "{second}");
     drop(first);
     // Closed without the magic character, the watchdog keeps counting until a successor feeds it.
     let mut next = None;
-    eventually("the device can be opened again", PATIENCE, || {
+    eventually("the device can be opened again", WAIT_TIMEOUT, || {
         next = arm(&lab, Duration::from_secs(20), &deadline).ok();
         next.is_some()
     });
     assert!(device.is_armed());
     next.expect("armed").disarm().expect("disarmed");
-    eventually("the watchdog is disarmed", PATIENCE, || !device.is_armed());
+    eventually("the watchdog is disarmed", WAIT_TIMEOUT, || !device.is_armed());
     assert!(!device.has_bitten());
 }
 
 #[test]
-fn a_watchdog_that_would_not_keep_its_word_is_refused_and_left_disarmed() {
-    let test = "a_watchdog_that_would_not_keep_its_word_is_refused_and_left_disarmed";
-    let deadline = Arc::new(AtomicU64::new(after(LONG)));
+fn unsuitable_watchdog_is_rejected_and_disarmed() {
+    let test = "unsuitable_watchdog_is_rejected_and_disarmed";
+    let deadline = Arc::new(AtomicU64::new(deadline_after(LONG_LEASE)));
     let cases = [
         (Breed { timeout_max_s: 3, ..Breed::default() }, "does not support a timeout of 5 s, only 3 s"),
         (Breed { magic_close: false, ..Breed::default() }, "does not support magic close"),
     ];
     for (config, expected) in cases {
-        let Some((lab, device)) = site(test, config) else { return };
+        let Some((lab, device)) = watchdog_lab(test, config) else { return };
         let message = arm(&lab, Duration::from_secs(5), &deadline).expect_err("refused").to_string();
         assert!(message.contains(expected) && message.contains("lab watchdog"), "{message}");
-        eventually("the watchdog is disarmed", PATIENCE, || !device.is_armed());
+        eventually("the watchdog is disarmed", WAIT_TIMEOUT, || !device.is_armed());
     }
 }

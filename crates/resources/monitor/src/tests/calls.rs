@@ -7,7 +7,7 @@ use resource_api::{Checks, Failure, FromMonitor, Outcome, ToMonitor, Verb, Verdi
 use std::sync::Arc;
 use std::time::Duration;
 
-const LONG: Duration = Duration::from_secs(60);
+const LONG_TIMEOUT: Duration = Duration::from_secs(60);
 
 fn failure(outcome: &Outcome) -> Option<Failure> {
     match outcome.verdict {
@@ -17,13 +17,13 @@ fn failure(outcome: &Outcome) -> Option<Failure> {
 }
 
 #[test]
-fn a_dummy_lives_its_life_and_is_found_again_by_probing() {
-    with_monitor(Registry::of_this_machine(), async |mut daemon| {
+fn dummy_completes_lifecycle_and_is_found_by_probe() {
+    with_monitor(Registry::for_this_machine(), async |mut daemon| {
         daemon.open("a", "dummy", Checks::default()).await;
         assert_eq!(daemon.call("a", Verb::Probe).await, Outcome::not_running());
         assert_eq!(daemon.call("a", Verb::Online).await, Outcome::done());
         assert_eq!(daemon.call("a", Verb::IsAlive).await, Outcome::running());
-        daemon.say(&ToMonitor::Close { id: id("a") }).await;
+        daemon.send(&ToMonitor::Close { id: id("a") }).await;
         daemon.open("a", "dummy", Checks::default()).await;
         assert_eq!(daemon.call("a", Verb::Probe).await, Outcome::running());
         assert_eq!(daemon.call("a", Verb::Offline).await, Outcome::done());
@@ -34,8 +34,8 @@ fn a_dummy_lives_its_life_and_is_found_again_by_probing() {
 }
 
 #[test]
-fn what_was_not_opened_or_has_no_type_is_answered_too() {
-    with_monitor(Registry::of_this_machine(), async |mut daemon| {
+fn call_fails_for_unopened_resource_or_unknown_type() {
+    with_monitor(Registry::for_this_machine(), async |mut daemon| {
         let outcome = daemon.call("nobody", Verb::Online).await;
         assert!(outcome.to_string().contains("g/nobody was not opened"), "{outcome}");
         daemon.open("b", "no-such-type", Checks::default()).await;
@@ -46,76 +46,76 @@ fn what_was_not_opened_or_has_no_type_is_answered_too() {
 }
 
 #[test]
-fn a_call_that_hangs_is_ended_at_its_deadline_and_the_next_one_runs() {
+fn hung_call_times_out_and_next_call_runs() {
     let script = Arc::new(Script::default());
     script.hang.lock().unwrap().push(Verb::Online);
     with_monitor(registry(&script), async |mut daemon| {
         daemon.open("a", "scripted", Checks::default()).await;
         daemon.open("b", "scripted", Checks::default()).await;
-        let hangs = daemon.ask("a", Verb::Online, Duration::from_millis(50)).await;
-        let after = daemon.ask("a", Verb::Offline, LONG).await;
+        let hangs = daemon.start_call("a", Verb::Online, Duration::from_millis(50)).await;
+        let after = daemon.start_call("a", Verb::Offline, LONG_TIMEOUT).await;
         assert_eq!(daemon.call("b", Verb::Offline).await, Outcome::done(), "other resources are not blocked");
-        assert_eq!(failure(&daemon.answer(hangs).await), Some(Failure::TimedOut));
-        assert_eq!(daemon.answer(after).await, Outcome::done());
+        assert_eq!(failure(&daemon.wait_for_outcome(hangs).await), Some(Failure::TimedOut));
+        assert_eq!(daemon.wait_for_outcome(after).await, Outcome::done());
         assert!(script.log().contains("-online"), "{}", script.log());
     });
 }
 
 #[test]
-fn who_wants_an_end_does_not_wait_for_a_look() {
+fn offline_cancels_running_check() {
     let script = Arc::new(Script::default());
     script.hang.lock().unwrap().push(Verb::IsAlive);
     with_monitor(registry(&script), async |mut daemon| {
         daemon.open("a", "scripted", Checks::default()).await;
-        let check = daemon.ask("a", Verb::IsAlive, LONG).await;
-        script.began(Verb::IsAlive).await;
+        let check = daemon.start_call("a", Verb::IsAlive, LONG_TIMEOUT).await;
+        script.wait_for_start(Verb::IsAlive).await;
         assert_eq!(daemon.call("a", Verb::Offline).await, Outcome::done());
-        assert_eq!(failure(&daemon.answer(check).await), Some(Failure::Cancelled));
+        assert_eq!(failure(&daemon.wait_for_outcome(check).await), Some(Failure::Cancelled));
         assert_eq!(script.log(), "+is-alive -is-alive +offline -offline");
     });
 }
 
 #[test]
-fn terminate_waits_for_nobody_and_forgets_what_waits() {
+fn terminate_cancels_running_and_queued_calls() {
     let script = Arc::new(Script::default());
     script.hang.lock().unwrap().push(Verb::Offline);
     with_monitor(registry(&script), async |mut daemon| {
         daemon.open("a", "scripted", Checks::default()).await;
-        let stop = daemon.ask("a", Verb::Offline, LONG).await;
-        script.began(Verb::Offline).await;
-        let start = daemon.ask("a", Verb::Online, LONG).await;
+        let stop = daemon.start_call("a", Verb::Offline, LONG_TIMEOUT).await;
+        script.wait_for_start(Verb::Offline).await;
+        let start = daemon.start_call("a", Verb::Online, LONG_TIMEOUT).await;
         assert_eq!(daemon.call("a", Verb::Terminate).await, Outcome::done());
         for superseded in [stop, start] {
-            assert_eq!(failure(&daemon.answer(superseded).await), Some(Failure::Cancelled));
+            assert_eq!(failure(&daemon.wait_for_outcome(superseded).await), Some(Failure::Cancelled));
         }
         assert_eq!(script.log(), "+offline -offline +terminate -terminate");
     });
 }
 
 #[test]
-fn a_cancelled_call_is_answered_whether_it_runs_or_waits() {
+fn cancelled_call_gets_response_whether_running_or_queued() {
     let script = Arc::new(Script::default());
     script.hang.lock().unwrap().push(Verb::Online);
     with_monitor(registry(&script), async |mut daemon| {
         daemon.open("a", "scripted", Checks::default()).await;
-        let runs = daemon.ask("a", Verb::Online, LONG).await;
-        let waits = daemon.ask("a", Verb::Reload, LONG).await;
+        let runs = daemon.start_call("a", Verb::Online, LONG_TIMEOUT).await;
+        let waits = daemon.start_call("a", Verb::Reload, LONG_TIMEOUT).await;
         for call in [waits, runs] {
-            daemon.say(&ToMonitor::Cancel { call }).await;
-            assert_eq!(failure(&daemon.answer(call).await), Some(Failure::Cancelled));
+            daemon.send(&ToMonitor::Cancel { call }).await;
+            assert_eq!(failure(&daemon.wait_for_outcome(call).await), Some(Failure::Cancelled));
         }
         assert_eq!(daemon.call("a", Verb::Offline).await, Outcome::done());
     });
 }
 
 #[test]
-fn a_monitor_answers_a_ping_whatever_hangs() {
+fn monitor_responds_to_ping_while_call_hangs() {
     let script = Arc::new(Script::default());
     script.hang.lock().unwrap().push(Verb::Online);
     with_monitor(registry(&script), async |mut daemon| {
         daemon.open("a", "scripted", Checks::default()).await;
-        daemon.ask("a", Verb::Online, LONG).await;
-        daemon.say(&ToMonitor::Ping { nonce: 7 }).await;
-        daemon.hear(|message| (*message == FromMonitor::Pong { nonce: 7 }).then_some(())).await;
+        daemon.start_call("a", Verb::Online, LONG_TIMEOUT).await;
+        daemon.send(&ToMonitor::Ping { nonce: 7 }).await;
+        daemon.recv_matching(|message| (*message == FromMonitor::Pong { nonce: 7 }).then_some(())).await;
     });
 }

@@ -3,7 +3,7 @@
 use crate::types::Registry;
 use model::desired::Value;
 use resource_api::frame::{Decoder, encode};
-use resource_api::message::{Hello, Place};
+use resource_api::message::{Hello, MonitorEnvironment};
 use resource_api::{Checks, FromMonitor, Instance, Outcome, ResourceId, ToMonitor, Verb};
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -12,26 +12,26 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
 
 /// Generous, so that only a condition that never becomes true times out.
-pub(super) const PATIENCE: Duration = Duration::from_secs(20);
+pub(super) const TEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A connection to a monitor.
 pub(super) struct Client {
     socket: UnixStream,
     decoder: Decoder,
-    heard: Vec<FromMonitor>,
+    received: Vec<FromMonitor>,
     next_call: u64,
 }
 
 /// Runs a test against a monitor with these types.
 pub(super) fn with_monitor<F: Future<Output = ()>>(types: Registry, test: impl FnOnce(Client) -> F) {
     let dir = tempfile::tempdir().unwrap();
-    let place = Place { node: "n1".to_owned(), run_dir: dir.path().to_owned(), cgroup: None };
+    let place = MonitorEnvironment { node: "n1".to_owned(), run_dir: dir.path().to_owned(), cgroup: None };
     with_monitor_at(place, types, test);
 }
 
 /// Like [`with_monitor`], with a runtime directory that outlives the monitor, so that a successor can use it.
 pub(super) fn with_monitor_at<F: Future<Output = ()>>(
-    place: Place,
+    place: MonitorEnvironment,
     types: Registry,
     test: impl FnOnce(Client) -> F,
 ) {
@@ -39,27 +39,31 @@ pub(super) fn with_monitor_at<F: Future<Output = ()>>(
     runtime.block_on(async {
         let (ours, theirs) = UnixStream::pair().unwrap();
         tokio::spawn(async move { crate::serve(theirs, types).await });
-        talk(ours, place, test).await;
+        handshake_and_run(ours, place, test).await;
     });
 }
 
 /// Runs a test against a separate monitor process at the other end of this socket.
 pub(super) fn with_process<F: Future<Output = ()>>(
-    place: Place,
+    place: MonitorEnvironment,
     socket: std::os::unix::net::UnixStream,
     test: impl FnOnce(Client) -> F,
 ) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(async {
         socket.set_nonblocking(true).unwrap();
-        talk(UnixStream::from_std(socket).unwrap(), place, test).await;
+        handshake_and_run(UnixStream::from_std(socket).unwrap(), place, test).await;
     });
 }
 
-async fn talk<F: Future<Output = ()>>(socket: UnixStream, place: Place, test: impl FnOnce(Client) -> F) {
-    let mut client = Client { socket, decoder: Decoder::default(), heard: vec![], next_call: 0 };
-    client.say(&ToMonitor::Hello { hello: Hello::ours("test"), place }).await;
-    client.hear(|received| matches!(received, FromMonitor::Hello { .. }).then_some(())).await;
+async fn handshake_and_run<F: Future<Output = ()>>(
+    socket: UnixStream,
+    place: MonitorEnvironment,
+    test: impl FnOnce(Client) -> F,
+) {
+    let mut client = Client { socket, decoder: Decoder::default(), received: vec![], next_call: 0 };
+    client.send(&ToMonitor::Hello { hello: Hello::current("test"), place }).await;
+    client.recv_matching(|received| matches!(received, FromMonitor::Hello { .. }).then_some(())).await;
     test(client).await;
 }
 
@@ -69,23 +73,23 @@ pub(super) fn id(name: &str) -> ResourceId {
 }
 
 impl Client {
-    pub(super) async fn say(&mut self, message: &ToMonitor) {
+    pub(super) async fn send(&mut self, message: &ToMonitor) {
         self.socket.write_all(&encode(message).unwrap()).await.unwrap();
     }
 
     /// Waits for the first matching message, which may already have arrived. Other messages stay buffered.
-    pub(super) async fn hear<T>(&mut self, select: impl Fn(&FromMonitor) -> Option<T>) -> T {
-        tokio::time::timeout(PATIENCE, async {
+    pub(super) async fn recv_matching<T>(&mut self, select: impl Fn(&FromMonitor) -> Option<T>) -> T {
+        tokio::time::timeout(TEST_TIMEOUT, async {
             loop {
-                if let Some(at) = self.heard.iter().position(|received| select(received).is_some()) {
-                    return select(&self.heard.remove(at)).unwrap();
+                if let Some(at) = self.received.iter().position(|received| select(received).is_some()) {
+                    return select(&self.received.remove(at)).unwrap();
                 }
                 let mut buffer = [0; 4096];
                 let count = self.socket.read(&mut buffer).await.unwrap();
                 assert_ne!(count, 0, "the monitor has exited");
                 self.decoder.feed(&buffer[..count]);
-                while let Some(message) = self.decoder.take().unwrap() {
-                    self.heard.push(message);
+                while let Some(message) = self.decoder.next_message().unwrap() {
+                    self.received.push(message);
                 }
             }
         })
@@ -107,20 +111,20 @@ impl Client {
         let parameters = parameters.map(|(name, value)| (name.to_owned(), value)).into();
         let instance =
             Instance { id: id(name), kind: kind.parse().unwrap(), parameters, checks, reserved: false };
-        self.say(&ToMonitor::Open { instance }).await;
+        self.send(&ToMonitor::Open { instance }).await;
     }
 
     /// Sends a call without waiting for the response, and returns its ID.
-    pub(super) async fn ask(&mut self, name: &str, verb: Verb, deadline: Duration) -> u64 {
+    pub(super) async fn start_call(&mut self, name: &str, verb: Verb, deadline: Duration) -> u64 {
         self.next_call += 1;
         let (call, id) = (self.next_call, id(name));
         let deadline_ms = u64::try_from(deadline.as_millis()).unwrap();
-        self.say(&ToMonitor::Call { call, id, verb, deadline_ms, arguments: BTreeMap::new() }).await;
+        self.send(&ToMonitor::Call { call, id, verb, deadline_ms, arguments: BTreeMap::new() }).await;
         call
     }
 
-    pub(super) async fn answer(&mut self, wanted: u64) -> Outcome {
-        self.hear(|received| match received {
+    pub(super) async fn wait_for_outcome(&mut self, wanted: u64) -> Outcome {
+        self.recv_matching(|received| match received {
             FromMonitor::Answer { call, outcome, .. } if *call == wanted => Some(outcome.clone()),
             _ => None,
         })
@@ -128,13 +132,13 @@ impl Client {
     }
 
     pub(super) async fn call(&mut self, name: &str, verb: Verb) -> Outcome {
-        let call = self.ask(name, verb, PATIENCE).await;
-        self.answer(call).await
+        let call = self.start_call(name, verb, TEST_TIMEOUT).await;
+        self.wait_for_outcome(call).await
     }
 
-    pub(super) async fn change(&mut self, name: &str) -> Outcome {
+    pub(super) async fn wait_for_change(&mut self, name: &str) -> Outcome {
         let wanted = id(name);
-        self.hear(|received| match received {
+        self.recv_matching(|received| match received {
             FromMonitor::Changed { id, outcome, .. } if *id == wanted => Some(outcome.clone()),
             _ => None,
         })

@@ -8,7 +8,7 @@
 use super::client::{Client, id, with_monitor_at};
 use crate::types::Registry;
 use model::desired::Value;
-use resource_api::message::Place;
+use resource_api::message::MonitorEnvironment;
 use resource_api::{Checks, Failure, Outcome, ToMonitor, Verb, Verdict};
 use std::collections::BTreeMap;
 use std::fs;
@@ -22,7 +22,7 @@ const SMB: [&str; 3] = ["/usr/sbin/smbd", "/usr/bin/smbpasswd", "/usr/bin/smbcli
 
 /// A directory to share, with one file in it, and a port.
 struct Fixture {
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
     path: PathBuf,
     listen: SocketAddr,
     protocol: &'static str,
@@ -50,13 +50,14 @@ impl Fixture {
         }
         let listen = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         let name = format!("{test}-{}", std::process::id());
-        Some(Self { folder: dir, path, listen, protocol, name })
+        Some(Self { dir, path, listen, protocol, name })
     }
 
     /// Runs a test against a monitor of the named node.
-    fn monitor<F: Future<Output = ()>>(&self, node: &str, test: impl FnOnce(Client) -> F) {
-        let place = Place { node: node.to_owned(), run_dir: self.folder.path().join(node), cgroup: None };
-        with_monitor_at(place, Registry::of_this_machine(), test);
+    fn with_monitor<F: Future<Output = ()>>(&self, node: &str, test: impl FnOnce(Client) -> F) {
+        let place =
+            MonitorEnvironment { node: node.to_owned(), run_dir: self.dir.path().join(node), cgroup: None };
+        with_monitor_at(place, Registry::for_this_machine(), test);
     }
 
     async fn open(&self, daemon: &mut Client, changed: &[(&str, Value)]) {
@@ -76,20 +77,20 @@ impl Fixture {
         let checks = Checks { looks_alive_ms: 0, is_alive_ms: 0, ..Checks::default() };
         let (id, kind) = (id(&self.name), "file-share".parse().unwrap());
         let instance = resource_api::Instance { id, kind, parameters, checks, reserved: false };
-        daemon.say(&ToMonitor::Open { instance }).await;
+        daemon.send(&ToMonitor::Open { instance }).await;
     }
 
-    fn state(&self) -> PathBuf {
-        self.folder.path().join(".steadfast-shares").join(format!("{}-projects", self.protocol))
+    fn state_dir(&self) -> PathBuf {
+        self.dir.path().join(".steadfast-shares").join(format!("{}-projects", self.protocol))
     }
 
     fn pid(&self, node: &str) -> i32 {
-        let file = self.folder.path().join(node).join("file-share").join(id(&self.name).file_name());
+        let file = self.dir.path().join(node).join("file-share").join(id(&self.name).file_name());
         fs::read_to_string(file).unwrap().split(' ').next().unwrap().parse().unwrap()
     }
 
     /// Runs an NFS client program on this file and returns its output; `None` if it fails.
-    fn nfs(&self, program: &str, before: &[&str], file: &str) -> Option<String> {
+    fn run_nfs_client(&self, program: &str, before: &[&str], file: &str) -> Option<String> {
         let port = self.listen.port();
         let file = if file.is_empty() { String::new() } else { format!("/{file}") };
         let url = format!("nfs://127.0.0.1/projects{file}?version=4&nfsport={port}");
@@ -98,16 +99,16 @@ impl Fixture {
     }
 
     /// Runs commands in `smbclient` and returns its output.
-    fn smb(&self, user: &str, commands: &str) -> String {
+    fn run_smbclient(&self, user: &str, commands: &str) -> String {
         let port = self.listen.port().to_string();
         let mut client = Command::new("/usr/bin/smbclient");
         client.args(["-s", "/dev/null", "-p", &port, "-U", user, "//127.0.0.1/projects", "-c", commands]);
-        let output = client.current_dir(self.folder.path()).stdin(Stdio::null()).output().unwrap();
+        let output = client.current_dir(self.dir.path()).stdin(Stdio::null()).output().unwrap();
         String::from_utf8(output.stdout).unwrap() + &String::from_utf8(output.stderr).unwrap()
     }
 
-    fn give_password(&self) {
-        let config = self.state().join("smb.conf");
+    fn set_password(&self) {
+        let config = self.state_dir().join("smb.conf");
         let give = "printf 'secret\\nsecret\\n' | smbpasswd -c \"$0\" -s -a nobody";
         let done = Command::new("/bin/sh").arg("-c").arg(give).arg(config).output().unwrap();
         assert!(done.status.success(), "{done:?}");
@@ -118,12 +119,12 @@ impl Drop for Fixture {
     /// Kills any server left by a failed test. A server that was stopped has no PID file.
     fn drop(&mut self) {
         for node in ["n1", "n2"] {
-            let file = self.folder.path().join(node).join("file-share").join(id(&self.name).file_name());
+            let file = self.dir.path().join(node).join("file-share").join(id(&self.name).file_name());
             let output = fs::read_to_string(file).unwrap_or_default();
             let mut fields = output.split(' ').map(str::parse::<u64>);
             let (Some(Ok(pid)), Some(Ok(started))) = (fields.next(), fields.next()) else { continue };
-            let server = i32::try_from(pid).ok().and_then(::process::Identity::from_pid);
-            if let Some(server) = server.filter(|server| server.started == started) {
+            let server = i32::try_from(pid).ok().and_then(::process::ProcessIdentity::from_pid);
+            if let Some(server) = server.filter(|server| server.start_ticks == started) {
                 let group = rustix::process::Pid::from_raw(server.pid).unwrap();
                 let _ = rustix::process::kill_process_group(group, rustix::process::Signal::KILL);
             }
@@ -139,13 +140,13 @@ fn kill(pid: i32) {
     assert!(Command::new("/bin/kill").args(["-KILL", &pid.to_string()]).status().unwrap().success());
 }
 
-fn check_life(fixture: &Fixture) {
+fn check_lifecycle(fixture: &Fixture) {
     let name = fixture.name.as_str();
-    fixture.monitor("n1", async |mut daemon| {
+    fixture.with_monitor("n1", async |mut daemon| {
         fixture.open(&mut daemon, &[]).await;
         assert_eq!(daemon.call(name, Verb::Validate).await, Outcome::done());
         assert_eq!(daemon.call(name, Verb::Probe).await, Outcome::not_running());
-        assert!(!fixture.state().exists(), "a probe has no side effects");
+        assert!(!fixture.state_dir().exists(), "a probe has no side effects");
         assert_eq!(daemon.call(name, Verb::Offline).await, Outcome::done());
         for _ in 0..2 {
             assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done());
@@ -154,29 +155,29 @@ fn check_life(fixture: &Fixture) {
         assert_eq!(daemon.call(name, Verb::IsAlive).await, Outcome::running());
     });
     let pid = fixture.pid("n1");
-    fixture.monitor("n1", async |mut daemon| {
+    fixture.with_monitor("n1", async |mut daemon| {
         fixture.open(&mut daemon, &[]).await;
         assert_eq!(daemon.call(name, Verb::Probe).await, Outcome::running());
         assert_eq!(fixture.pid("n1"), pid);
-        daemon.say(&ToMonitor::Watch { id: id(name), on: true }).await;
+        daemon.send(&ToMonitor::Watch { id: id(name), on: true }).await;
         kill(pid);
-        assert!(!daemon.change(name).await.is_good());
+        assert!(!daemon.wait_for_change(name).await.is_success());
         assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done());
     });
-    let mode = fs::metadata(fixture.state()).unwrap().permissions().mode() & 0o777;
+    let mode = fs::metadata(fixture.state_dir()).unwrap().permissions().mode() & 0o777;
     assert_eq!(mode, 0o700, "{mode:o}");
 }
 
 /// Takes the share offline on one node and brings it online on another, using the same disk.
 fn check_move(fixture: &Fixture) {
     let name = fixture.name.as_str();
-    fixture.monitor("n1", async |mut daemon| {
+    fixture.with_monitor("n1", async |mut daemon| {
         fixture.open(&mut daemon, &[]).await;
         assert_eq!(daemon.call(name, Verb::Offline).await, Outcome::done());
         assert_eq!(daemon.call(name, Verb::Probe).await, Outcome::not_running());
         TcpListener::bind(fixture.listen).expect("the port is free again");
     });
-    fixture.monitor("n2", async |mut daemon| {
+    fixture.with_monitor("n2", async |mut daemon| {
         fixture.open(&mut daemon, &[]).await;
         assert_eq!(daemon.call(name, Verb::Probe).await, Outcome::not_running());
         assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done());
@@ -184,35 +185,37 @@ fn check_move(fixture: &Fixture) {
 }
 
 #[test]
-fn a_folder_is_exported_over_nfs_for_its_whole_life() {
+fn nfs_share_completes_lifecycle() {
     let Some(fixture) = Fixture::new("nfs", "nfs") else { return };
-    check_life(&fixture);
-    assert!(fixture.nfs("/usr/bin/nfs-ls", &[], "").is_some_and(|list| list.contains("greeting")));
-    assert_eq!(fixture.nfs("/usr/bin/nfs-cat", &[], "greeting").as_deref(), Some("hello\n"));
+    check_lifecycle(&fixture);
+    assert!(fixture.run_nfs_client("/usr/bin/nfs-ls", &[], "").is_some_and(|list| list.contains("greeting")));
+    assert_eq!(fixture.run_nfs_client("/usr/bin/nfs-cat", &[], "greeting").as_deref(), Some("hello\n"));
     let local = fixture.path.join("greeting");
-    fixture.nfs("/usr/bin/nfs-cp", &[local.to_str().unwrap()], "copy").expect("the write succeeds");
+    fixture
+        .run_nfs_client("/usr/bin/nfs-cp", &[local.to_str().unwrap()], "copy")
+        .expect("the write succeeds");
     let written = fs::metadata(fixture.path.join("copy")).unwrap();
     assert_eq!((written.len(), std::os::unix::fs::MetadataExt::uid(&written)), (6, 65_534), "root is nobody");
     check_move(&fixture);
-    assert!(fixture.state().join("v4recov").is_dir(), "client recovery state is stored with the data");
+    assert!(fixture.state_dir().join("v4recov").is_dir(), "client recovery state is stored with the data");
     // During the grace period clients may reclaim their state, and nobody else can open a file. These clients do not
     // retry, so they can only list the directory.
-    assert!(fixture.nfs("/usr/bin/nfs-ls", &[], "").is_some_and(|list| list.contains("copy")));
-    assert!(fixture.nfs("/usr/bin/nfs-cat", &[], "copy").is_none(), "the grace period is on");
-    fixture.monitor("n2", async |mut daemon| {
+    assert!(fixture.run_nfs_client("/usr/bin/nfs-ls", &[], "").is_some_and(|list| list.contains("copy")));
+    assert!(fixture.run_nfs_client("/usr/bin/nfs-cat", &[], "copy").is_none(), "the grace period is on");
+    fixture.with_monitor("n2", async |mut daemon| {
         let name = fixture.name.as_str();
         for (changed, value) in [("read_only", Value::Flag(true)), ("clients", list(&["192.0.2.0/24"]))] {
             fixture.open(&mut daemon, &[]).await;
             assert_eq!(daemon.call(name, Verb::Offline).await, Outcome::done());
-            let state = fixture.folder.path().join(changed);
+            let state = fixture.dir.path().join(changed);
             fixture
                 .open(&mut daemon, &[(changed, value), ("state_directory", text(state.to_str().unwrap()))])
                 .await;
             assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done());
-            let read = fixture.nfs("/usr/bin/nfs-cat", &[], "greeting");
+            let read = fixture.run_nfs_client("/usr/bin/nfs-cat", &[], "greeting");
             assert_eq!(read.is_some(), changed == "read_only");
             assert!(
-                fixture.nfs("/usr/bin/nfs-cp", &[local.to_str().unwrap()], "denied").is_none(),
+                fixture.run_nfs_client("/usr/bin/nfs-cp", &[local.to_str().unwrap()], "denied").is_none(),
                 "{changed}"
             );
         }
@@ -226,22 +229,22 @@ fn list(texts: &[&str]) -> Value {
 }
 
 #[test]
-fn a_folder_is_exported_over_smb_for_its_whole_life_to_those_with_a_password() {
+fn smb_share_completes_lifecycle_and_requires_password() {
     let Some(fixture) = Fixture::new("smb", "smb") else { return };
-    check_life(&fixture);
+    check_lifecycle(&fixture);
     for credentials in ["nobody%secret", "%", "root%"] {
-        let output = fixture.smb(credentials, "ls");
+        let output = fixture.run_smbclient(credentials, "ls");
         assert!(output.contains("NT_STATUS_"), "{credentials}: {output}");
     }
-    fixture.give_password();
-    let output = fixture.smb("nobody%secret", "put \"my projects/greeting\" copy; ls");
+    fixture.set_password();
+    let output = fixture.run_smbclient("nobody%secret", "put \"my projects/greeting\" copy; ls");
     assert!(output.contains("greeting") && output.contains("copy"), "{output}");
     assert_eq!(fs::read_to_string(fixture.path.join("copy")).unwrap(), "hello\n");
     check_move(&fixture);
     // The password moved with the share.
-    assert!(fixture.smb("nobody%secret", "ls").contains("greeting"));
-    assert!(fixture.smb("nobody%wrong", "ls").contains("NT_STATUS_LOGON_FAILURE"));
-    fixture.monitor("n2", async |mut daemon| {
+    assert!(fixture.run_smbclient("nobody%secret", "ls").contains("greeting"));
+    assert!(fixture.run_smbclient("nobody%wrong", "ls").contains("NT_STATUS_LOGON_FAILURE"));
+    fixture.with_monitor("n2", async |mut daemon| {
         let name = fixture.name.as_str();
         for (changed, value) in [("read_only", Value::Flag(true)), ("clients", list(&["192.0.2.0/24"]))] {
             fixture.open(&mut daemon, &[]).await;
@@ -249,7 +252,7 @@ fn a_folder_is_exported_over_smb_for_its_whole_life_to_those_with_a_password() {
             fixture.open(&mut daemon, &[(changed, value)]).await;
             assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done());
             assert_eq!(daemon.call(name, Verb::IsAlive).await, Outcome::running());
-            let output = fixture.smb("nobody%secret", "del copy");
+            let output = fixture.run_smbclient("nobody%secret", "del copy");
             assert_eq!(output.contains("NT_STATUS_"), changed == "read_only", "{output}");
         }
         assert_eq!(daemon.call(name, Verb::Terminate).await, Outcome::done());
@@ -257,7 +260,7 @@ fn a_folder_is_exported_over_smb_for_its_whole_life_to_those_with_a_password() {
 }
 
 #[test]
-fn what_cannot_be_exported_is_said_with_the_next_step() {
+fn invalid_share_is_rejected_with_remedy() {
     for protocol in ["nfs", "smb"] {
         let Some(fixture) = Fixture::new("refused", protocol) else { return };
         let taken = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -287,12 +290,12 @@ fn what_cannot_be_exported_is_said_with_the_next_step() {
             (("share", text("projects")), Failure::Generic, ".steadfast-shares"),
         ];
         let name = fixture.name.as_str();
-        fixture.monitor("n1", async |mut daemon| {
+        fixture.with_monitor("n1", async |mut daemon| {
             for (wrong, failure, expected_text) in cases {
                 if wrong.0 == "share" && wrong.1 == text("projects") {
                     let open = fs::Permissions::from_mode(0o755);
-                    fs::create_dir_all(fixture.state()).unwrap();
-                    fs::set_permissions(fixture.state(), open).unwrap();
+                    fs::create_dir_all(fixture.state_dir()).unwrap();
+                    fs::set_permissions(fixture.state_dir(), open).unwrap();
                 }
                 fixture.open(&mut daemon, std::slice::from_ref(&wrong)).await;
                 let outcome = daemon.call(name, Verb::Online).await;
@@ -307,21 +310,21 @@ fn what_cannot_be_exported_is_said_with_the_next_step() {
 }
 
 #[test]
-fn a_state_directory_of_its_own_is_used() {
+fn custom_state_directory_is_used() {
     for protocol in ["nfs", "smb"] {
         let Some(fixture) = Fixture::new("state", protocol) else { return };
-        let state = fixture.folder.path().join("state of it");
+        let state = fixture.dir.path().join("state of it");
         let at = [("state_directory", text(state.to_str().unwrap()))];
         let name = fixture.name.as_str();
-        fixture.monitor("n1", async |mut daemon| {
+        fixture.with_monitor("n1", async |mut daemon| {
             fixture.open(&mut daemon, &at).await;
             assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done());
-            assert!(fs::read_dir(&state).unwrap().count() > 1 && !fixture.state().exists());
+            assert!(fs::read_dir(&state).unwrap().count() > 1 && !fixture.state_dir().exists());
             assert_eq!(daemon.call(name, Verb::Offline).await, Outcome::done());
-            let deep = fixture.folder.path().join("x".repeat(90));
+            let deep = fixture.dir.path().join("x".repeat(90));
             fixture.open(&mut daemon, &[("state_directory", text(deep.to_str().unwrap()))]).await;
             let outcome = daemon.call(name, Verb::Validate).await;
-            assert_eq!(outcome.is_good(), protocol == "nfs", "sockets need short paths: {outcome}");
+            assert_eq!(outcome.is_success(), protocol == "nfs", "sockets need short paths: {outcome}");
         });
     }
 }

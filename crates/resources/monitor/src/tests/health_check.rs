@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
 
-const NEVER: Checks = Checks {
+const NO_CHECKS: Checks = Checks {
     looks_alive_ms: 0,
     looks_alive_deadline_ms: 10_000,
     is_alive_ms: 0,
@@ -25,16 +25,16 @@ fn command(argv: &[&str]) -> (&'static str, Value) {
 }
 
 async fn online(daemon: &mut Client, deadline: Duration) -> Outcome {
-    let call = daemon.ask("a", Verb::Online, deadline).await;
-    daemon.answer(call).await
+    let call = daemon.start_call("a", Verb::Online, deadline).await;
+    daemon.wait_for_outcome(call).await
 }
 
 /// Starts a server that sends this response on every connection, or hangs if the response is empty.
-async fn server(answer: &'static [u8]) -> String {
-    server_at("127.0.0.1:0", answer).await
+async fn start_server(answer: &'static [u8]) -> String {
+    start_server_at("127.0.0.1:0", answer).await
 }
 
-async fn server_at(address: &str, answer: &'static [u8]) -> String {
+async fn start_server_at(address: &str, answer: &'static [u8]) -> String {
     let listener = TcpListener::bind(address).await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     tokio::spawn(async move {
@@ -52,15 +52,15 @@ async fn server_at(address: &str, answer: &'static [u8]) -> String {
 }
 
 #[test]
-fn what_answers_is_online_and_is_remembered() {
-    with_monitor(Registry::of_this_machine(), async |mut daemon| {
-        let good = server(b"HTTP/1.1 302 Found\r\n\r\n").await;
+fn responding_target_comes_online() {
+    with_monitor(Registry::for_this_machine(), async |mut daemon| {
+        let good = start_server(b"HTTP/1.1 302 Found\r\n\r\n").await;
         for target in [
             ("url", text(format!("http://{good}/x?y"))),
             ("tcp", text(good)),
             command(&["/bin/sh", "-c", "exit 0"]),
         ] {
-            daemon.open_with("a", "health-check", [target], NEVER).await;
+            daemon.open_with("a", "health-check", [target], NO_CHECKS).await;
             assert_eq!(daemon.call("a", Verb::Probe).await, Outcome::not_running());
             assert_eq!(daemon.call("a", Verb::Online).await, Outcome::done());
             for verb in [Verb::Probe, Verb::LooksAlive, Verb::IsAlive] {
@@ -72,20 +72,20 @@ fn what_answers_is_online_and_is_remembered() {
 }
 
 #[test]
-fn addresses_of_ipv6_and_names_are_checked_as_well() {
-    with_monitor(Registry::of_this_machine(), async |mut daemon| {
+fn ipv6_addresses_and_host_names_are_supported() {
+    with_monitor(Registry::for_this_machine(), async |mut daemon| {
         if TcpListener::bind("[::1]:0").await.is_err() {
-            eprintln!("SKIPPED addresses_of_ipv6_and_names_are_checked_as_well: no IPv6 here");
+            eprintln!("SKIPPED ipv6_addresses_and_host_names_are_supported: no IPv6 here");
             return;
         }
-        let good = server_at("[::1]:0", b"HTTP/1.1 200 OK\r\n\r\n").await;
-        let local = server(b"HTTP/1.1 200 OK\r\n\r\n").await.replace("127.0.0.1", "localhost");
+        let good = start_server_at("[::1]:0", b"HTTP/1.1 200 OK\r\n\r\n").await;
+        let local = start_server(b"HTTP/1.1 200 OK\r\n\r\n").await.replace("127.0.0.1", "localhost");
         for target in [
             ("url", text(format!("http://{good}/"))),
             ("tcp", text(good)),
             ("url", text(format!("http://{local}/"))),
         ] {
-            daemon.open_with("a", "health-check", [target], NEVER).await;
+            daemon.open_with("a", "health-check", [target], NO_CHECKS).await;
             assert_eq!(daemon.call("a", Verb::Online).await, Outcome::done());
             assert_eq!(daemon.call("a", Verb::IsAlive).await, Outcome::running());
             assert_eq!(daemon.call("a", Verb::Offline).await, Outcome::done());
@@ -94,10 +94,11 @@ fn addresses_of_ipv6_and_names_are_checked_as_well() {
 }
 
 #[test]
-fn what_does_not_answer_as_it_should_is_no_online_and_says_why() {
-    with_monitor(Registry::of_this_machine(), async |mut daemon| {
-        let (error, nonsense) = (server(b"HTTP/1.1 503 No\r\n\r\n").await, server(b"SSH-2.0-x\r\n").await);
-        let (endless, hangs) = (server(&[b'x'; 4096]).await, server(b"").await);
+fn failing_target_stays_offline_with_reason() {
+    with_monitor(Registry::for_this_machine(), async |mut daemon| {
+        let (error, nonsense) =
+            (start_server(b"HTTP/1.1 503 No\r\n\r\n").await, start_server(b"SSH-2.0-x\r\n").await);
+        let (endless, hangs) = (start_server(&[b'x'; 4096]).await, start_server(b"").await);
         for (target, expected) in [
             (("url", text(format!("http://{error}"))), "returned status 503"),
             (("url", text(format!("http://{nonsense}"))), "is not HTTP"),
@@ -110,7 +111,7 @@ fn what_does_not_answer_as_it_should_is_no_online_and_says_why() {
             (command(&["/no/such"]), "cannot run /no/such"),
         ] {
             let quick = ("timeout", text("100ms"));
-            daemon.open_with("a", "health-check", [target, quick], NEVER).await;
+            daemon.open_with("a", "health-check", [target, quick], NO_CHECKS).await;
             let outcome = online(&mut daemon, Duration::from_millis(600)).await;
             assert!(outcome.text.contains(expected), "{expected}: {outcome}");
             assert_eq!(daemon.call("a", Verb::Probe).await, Outcome::not_running());
@@ -119,19 +120,19 @@ fn what_does_not_answer_as_it_should_is_no_online_and_says_why() {
 }
 
 #[test]
-fn what_is_not_exactly_one_question_is_not_configured() {
-    with_monitor(Registry::of_this_machine(), async |mut daemon| {
+fn invalid_parameters_are_rejected() {
+    with_monitor(Registry::for_this_machine(), async |mut daemon| {
         let both = [("url", text("http://a")), ("tcp", text("10.0.0.1:80"))];
-        daemon.open_with("a", "health-check", both, NEVER).await;
+        daemon.open_with("a", "health-check", both, NO_CHECKS).await;
         let outcome = daemon.call("a", Verb::Online).await;
         assert_eq!(outcome.verdict, Verdict::Failed { failure: Failure::NotConfigured });
         let none = [("tcp", text("10.0.0.1:80")), ("failures", Value::Number(0))];
-        daemon.open_with("a", "health-check", none, NEVER).await;
+        daemon.open_with("a", "health-check", none, NO_CHECKS).await;
         assert!(daemon.call("a", Verb::Validate).await.text.contains("`failures` must be at least 1"));
         for wrong in
             [("url", text("https://a")), ("url", text("a")), ("tcp", text("a:80")), command(&["true"])]
         {
-            daemon.open_with("a", "health-check", [wrong], NEVER).await;
+            daemon.open_with("a", "health-check", [wrong], NO_CHECKS).await;
             let outcome = daemon.call("a", Verb::Validate).await;
             assert_eq!(outcome.verdict, Verdict::Failed { failure: Failure::NotConfigured }, "{outcome}");
         }
@@ -139,8 +140,8 @@ fn what_is_not_exactly_one_question_is_not_configured() {
 }
 
 #[test]
-fn so_many_failures_in_a_row_are_told_and_that_it_works_again_too() {
-    with_monitor(Registry::of_this_machine(), async |mut daemon| {
+fn consecutive_failures_and_recovery_are_reported() {
+    with_monitor(Registry::for_this_machine(), async |mut daemon| {
         let dir = tempfile::tempdir().unwrap();
         let (flag, count) = (dir.path().join("good"), dir.path().join("count"));
         std::fs::write(&flag, "").unwrap();
@@ -150,14 +151,14 @@ fn so_many_failures_in_a_row_are_told_and_that_it_works_again_too() {
             ("interval", text("50ms")),
             ("failures", Value::Number(3)),
         ];
-        let checks = Checks { looks_alive_ms: 50, ..NEVER };
+        let checks = Checks { looks_alive_ms: 50, ..NO_CHECKS };
         daemon.open_with("a", "health-check", target, checks).await;
         assert_eq!(daemon.call("a", Verb::Online).await, Outcome::done());
-        daemon.say(&ToMonitor::Watch { id: id("a"), on: true }).await;
+        daemon.send(&ToMonitor::Watch { id: id("a"), on: true }).await;
         std::fs::remove_file(&flag).unwrap();
         std::fs::write(&count, "").unwrap();
         let change = daemon
-            .hear(|message| match message {
+            .recv_matching(|message| match message {
                 FromMonitor::Changed { outcome, noticed_by, .. } => Some((outcome.clone(), *noticed_by)),
                 _ => None,
             })
@@ -166,6 +167,6 @@ fn so_many_failures_in_a_row_are_told_and_that_it_works_again_too() {
         assert!(matches!(change.1, NoticedBy::Event | NoticedBy::LooksAlive));
         assert!(std::fs::read_to_string(&count).unwrap().lines().count() >= 3);
         std::fs::write(&flag, "").unwrap();
-        assert_eq!(daemon.change("a").await, Outcome::running());
+        assert_eq!(daemon.wait_for_change("a").await, Outcome::running());
     });
 }

@@ -2,10 +2,10 @@
 
 // needs-packages: bind9, bind9-dnsutils
 
-use super::client::{Client, PATIENCE, id, with_monitor_at, with_process};
+use super::client::{Client, TEST_TIMEOUT, id, with_monitor_at, with_process};
 use crate::types::Registry;
 use model::desired::Value;
-use resource_api::message::Place;
+use resource_api::message::MonitorEnvironment;
 use resource_api::{Checks, Failure, Outcome, ToMonitor, Verb, Verdict};
 use std::fs;
 use std::net::{SocketAddr, TcpListener, UdpSocket};
@@ -20,7 +20,7 @@ const NAME: &str = "name";
 
 /// A private DNS server with one zone and the keys `ha` (may update three names) and `weak` (may update none).
 struct Bind {
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
     address: SocketAddr,
     named: Child,
 }
@@ -33,7 +33,7 @@ impl Drop for Bind {
 }
 
 /// The path of libfaketime, which Debian installs in the multiarch directory.
-fn faketime() -> Option<PathBuf> {
+fn faketime_library() -> Option<PathBuf> {
     let dirs = fs::read_dir("/usr/lib").ok()?.flatten().map(|entry| entry.path());
     dirs.map(|dir| dir.join("faketime/libfaketimeMT.so.1")).find(|file| file.exists())
 }
@@ -81,8 +81,8 @@ impl Bind {
         let mut command = Command::new("/usr/sbin/named");
         command.arg("-g").arg("-c").arg(at("named.conf")).stdin(Stdio::null());
         command.stdout(Stdio::null()).stderr(fs::File::create(at("log")).unwrap());
-        let bind = Self { named: command.spawn().unwrap(), folder: dir, address };
-        let until = Instant::now() + PATIENCE;
+        let bind = Self { named: command.spawn().unwrap(), dir, address };
+        let until = Instant::now() + TEST_TIMEOUT;
         while bind.dig("ns.example.test", "A").is_empty() {
             assert!(Instant::now() < until, "{}", fs::read_to_string(bind.path("log")).unwrap());
             std::thread::sleep(Duration::from_millis(20));
@@ -91,7 +91,7 @@ impl Bind {
     }
 
     fn path(&self, name: &str) -> PathBuf {
-        self.folder.path().join(name)
+        self.dir.path().join(name)
     }
 
     /// Queries the server as an independent client.
@@ -106,7 +106,7 @@ impl Bind {
     }
 
     /// Applies a manual update, as an administrator would.
-    fn change(&self, update: &str) {
+    fn nsupdate(&self, update: &str) {
         let file = self.path("update");
         let server = format!("server 127.0.0.1 {}\n{update}\nsend\n", self.address.port());
         fs::write(&file, server).unwrap();
@@ -116,9 +116,9 @@ impl Bind {
     }
 
     /// Runs a test against a monitor of the named node.
-    fn monitor<F: Future<Output = ()>>(&self, node: &str, test: impl FnOnce(Client) -> F) {
-        let place = Place { node: node.to_owned(), run_dir: self.path(node), cgroup: None };
-        with_monitor_at(place, Registry::of_this_machine(), test);
+    fn with_monitor<F: Future<Output = ()>>(&self, node: &str, test: impl FnOnce(Client) -> F) {
+        let place = MonitorEnvironment { node: node.to_owned(), run_dir: self.path(node), cgroup: None };
+        with_monitor_at(place, Registry::for_this_machine(), test);
     }
 
     async fn open(&self, daemon: &mut Client, changed: &[(&str, &str)]) {
@@ -141,7 +141,7 @@ impl Bind {
             checks,
             reserved: false,
         };
-        daemon.say(&ToMonitor::Open { instance }).await;
+        daemon.send(&ToMonitor::Open { instance }).await;
     }
 }
 
@@ -152,11 +152,11 @@ fn check_failed(outcome: &Outcome, failure: Failure, expected: &[&str]) {
 }
 
 #[test]
-fn a_name_is_published_found_again_and_kept_when_it_goes_offline() {
+fn name_is_published_and_record_stays_after_offline() {
     let Some(bind) = Bind::start("network_name::a_name_is_published") else { return };
     for (address, rtype) in [("127.0.0.1", "A"), ("::1", "AAAA")] {
         let with = [("address", address), ("ttl", "7s")];
-        bind.monitor("n1", async |mut daemon| {
+        bind.with_monitor("n1", async |mut daemon| {
             bind.open(&mut daemon, &with).await;
             assert_eq!(daemon.call(NAME, Verb::Validate).await, Outcome::done());
             assert_eq!(daemon.call(NAME, Verb::Probe).await, Outcome::not_running());
@@ -168,7 +168,7 @@ fn a_name_is_published_found_again_and_kept_when_it_goes_offline() {
         assert_eq!(bind.dig("db.example.test", rtype), address);
         // A restarted monitor finds the name. Another node does not treat the DNS record as its own.
         for (node, found) in [("n1", Outcome::running()), ("n2", Outcome::not_running())] {
-            bind.monitor(node, async |mut daemon| {
+            bind.with_monitor(node, async |mut daemon| {
                 bind.open(&mut daemon, &with).await;
                 for verb in [Verb::Probe, Verb::LooksAlive, Verb::IsAlive] {
                     assert_eq!(daemon.call(NAME, verb).await, found, "{node} {verb}");
@@ -182,9 +182,9 @@ fn a_name_is_published_found_again_and_kept_when_it_goes_offline() {
 }
 
 #[test]
-fn all_addresses_of_its_kind_are_replaced_and_a_change_by_hand_is_a_failure() {
+fn update_replaces_address_family_and_manual_change_fails_check() {
     let Some(bind) = Bind::start("network_name::all_addresses_are_replaced") else { return };
-    bind.monitor("n1", async |mut daemon| {
+    bind.with_monitor("n1", async |mut daemon| {
         bind.open(&mut daemon, &[("host_name", "old.example.test"), ("zone", "example.test")]).await;
         assert_eq!(daemon.call(NAME, Verb::Online).await, Outcome::done());
         assert_eq!(bind.dig("old.example.test", "A"), "127.0.0.1");
@@ -197,7 +197,7 @@ fn all_addresses_of_its_kind_are_replaced_and_a_change_by_hand_is_a_failure() {
             ("update add old.example.test 60 A 192.0.2.9", "points to 127.0.0.1, 192.0.2.9"),
             ("update delete old.example.test A", "has no address"),
         ] {
-            bind.change(change);
+            bind.nsupdate(change);
             assert_eq!(daemon.call(NAME, Verb::LooksAlive).await, Outcome::running());
             check_failed(
                 &daemon.call(NAME, Verb::IsAlive).await,
@@ -211,15 +211,15 @@ fn all_addresses_of_its_kind_are_replaced_and_a_change_by_hand_is_a_failure() {
 }
 
 #[test]
-fn a_server_that_is_silent_fails_an_update_and_no_look() {
+fn unresponsive_server_fails_update_but_not_check() {
     let Some(mut bind) = Bind::start("network_name::a_server_that_is_silent") else { return };
     bind.named.kill().unwrap();
     bind.named.wait().unwrap();
     let online = async |daemon: &mut Client| {
-        let call = daemon.ask(NAME, Verb::Online, Duration::from_secs(3)).await;
-        daemon.answer(call).await
+        let call = daemon.start_call(NAME, Verb::Online, Duration::from_secs(3)).await;
+        daemon.wait_for_outcome(call).await
     };
-    bind.monitor("n1", async |mut daemon| {
+    bind.with_monitor("n1", async |mut daemon| {
         bind.open(&mut daemon, &[]).await;
         check_failed(&online(&mut daemon).await, Failure::Generic, &["did not respond", "dig @127.0.0.1 -p"]);
         assert_eq!(daemon.call(NAME, Verb::Probe).await, Outcome::not_running());
@@ -228,7 +228,7 @@ fn a_server_that_is_silent_fails_an_update_and_no_look() {
         fs::create_dir_all(file.parent().unwrap()).unwrap();
         fs::write(file, "").unwrap();
         let outcome = daemon.call(NAME, Verb::IsAlive).await;
-        assert!(outcome.is_good() && outcome.text.contains("cannot verify the DNS record"), "{outcome}");
+        assert!(outcome.is_success() && outcome.text.contains("cannot verify the DNS record"), "{outcome}");
         bind.open(&mut daemon, &[("address", "192.0.2.7")]).await;
         let outcome = daemon.call(NAME, Verb::Probe).await;
         assert_eq!(outcome.verdict, Verdict::NotRunning, "{outcome}");
@@ -240,7 +240,7 @@ fn a_server_that_is_silent_fails_an_update_and_no_look() {
 }
 
 #[test]
-fn each_refusal_is_told_with_the_next_step() {
+fn each_rejection_is_reported_with_remedy() {
     let Some(bind) = Bind::start("network_name::each_refusal_is_told") else { return };
     let key = |name: &str| bind.path(name).display().to_string();
     let (weak, stranger, other, open) = (key("weak"), key("stranger"), key("other"), key("open"));
@@ -264,7 +264,7 @@ fn each_refusal_is_told_with_the_next_step() {
         (&[("host_name", "alias.example.test")], Failure::Generic, &["CNAME"]),
         (&[("address", "192.0.2.7")], Failure::Generic, &["not on this node", "`ip-address`"]),
     ];
-    bind.monitor("n1", async |mut daemon| {
+    bind.with_monitor("n1", async |mut daemon| {
         for (changed, failure, expected) in cases {
             bind.open(&mut daemon, changed).await;
             check_failed(&daemon.call(NAME, Verb::Online).await, failure, expected);
@@ -280,10 +280,10 @@ fn each_refusal_is_told_with_the_next_step() {
 }
 
 #[test]
-fn what_nobody_has_signed_is_not_believed() {
+fn unsigned_response_is_rejected() {
     let Some(bind) = Bind::start("network_name::what_nobody_has_signed") else { return };
     let forger = UdpSocket::bind("127.0.0.1:0").unwrap();
-    forger.set_read_timeout(Some(PATIENCE)).unwrap();
+    forger.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
     let address = forger.local_addr().unwrap().to_string();
     let forger_thread = std::thread::spawn(move || {
         let mut buffer = [0; 4096];
@@ -293,7 +293,7 @@ fn what_nobody_has_signed_is_not_believed() {
         buffer[2] |= 0x80;
         forger.send_to(&buffer[..count], from).unwrap();
     });
-    bind.monitor("n1", async |mut daemon| {
+    bind.with_monitor("n1", async |mut daemon| {
         bind.open(&mut daemon, &[("server", &address)]).await;
         let outcome = daemon.call(NAME, Verb::Online).await;
         check_failed(&outcome, Failure::Generic, &["cannot authenticate the response", "(NOERROR)"]);
@@ -309,8 +309,8 @@ fn as_monitor() {
 }
 
 #[test]
-fn clocks_that_are_apart_are_told_as_that() {
-    let Some(library) = faketime() else {
+fn clock_skew_is_reported() {
+    let Some(library) = faketime_library() else {
         eprintln!("SKIPPED network_name::clocks_that_are_apart: no libfaketime");
         return;
     };
@@ -325,7 +325,7 @@ fn clocks_that_are_apart_are_told_as_that() {
         .stdout(Stdio::null())
         .spawn()
         .unwrap();
-    let place = Place { node: "n1".to_owned(), run_dir: bind.path("n1"), cgroup: None };
+    let place = MonitorEnvironment { node: "n1".to_owned(), run_dir: bind.path("n1"), cgroup: None };
     with_process(place, socket, async |mut daemon| {
         bind.open(&mut daemon, &[]).await;
         let outcome = daemon.call(NAME, Verb::Online).await;

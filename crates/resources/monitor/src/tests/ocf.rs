@@ -5,7 +5,7 @@ mod real;
 mod scripts;
 mod services;
 
-use super::client::{Client, PATIENCE, id};
+use super::client::{Client, TEST_TIMEOUT, id};
 use crate::types::Registry;
 use crate::types::ocf::Ocf;
 use model::desired::Value;
@@ -18,12 +18,12 @@ use std::sync::Arc;
 
 /// A registry with only the agents below this root.
 fn registry(ocf_root: &Path, state: &Path) -> Registry {
-    let ocf = Ocf::at(ocf_root.to_owned(), state.to_owned(), tools());
-    Registry::with_types([]).with("ocf", Arc::new(ocf))
+    let ocf = Ocf::with_paths(ocf_root.to_owned(), state.to_owned(), tools_executable());
+    Registry::with_types([]).with_family("ocf", Arc::new(ocf))
 }
 
 /// The executable that emulates the Pacemaker tools: this crate's example, built next to the tests.
-fn tools() -> PathBuf {
+fn tools_executable() -> PathBuf {
     let tests = std::env::current_exe().unwrap();
     tests.parent().and_then(Path::parent).unwrap().join("examples/monitor")
 }
@@ -40,23 +40,23 @@ async fn open(daemon: &mut Client, name: &str, kind: &str, parameters: &[(&str, 
         checks: Checks::default(),
         reserved: false,
     };
-    daemon.say(&ToMonitor::Open { instance }).await;
+    daemon.send(&ToMonitor::Open { instance }).await;
 }
 
 /// A call with arguments.
 async fn call_with(daemon: &mut Client, name: &str, verb: Verb, arguments: &[(&str, &str)]) -> Outcome {
     let arguments = arguments.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
     // An ID that cannot collide with those that the client assigns.
-    let (call, deadline_ms) = (u64::MAX, u64::try_from(PATIENCE.as_millis()).unwrap());
-    daemon.say(&ToMonitor::Call { call, id: id(name), verb, deadline_ms, arguments }).await;
-    daemon.answer(call).await
+    let (call, deadline_ms) = (u64::MAX, u64::try_from(TEST_TIMEOUT.as_millis()).unwrap());
+    daemon.send(&ToMonitor::Call { call, id: id(name), verb, deadline_ms, arguments }).await;
+    daemon.wait_for_outcome(call).await
 }
 
 async fn describe(daemon: &mut Client, kind: &str) -> Result<TypeDescription, String> {
     let wanted: model::TypeName = kind.parse().unwrap();
-    daemon.say(&ToMonitor::Describe { kind: wanted.clone() }).await;
+    daemon.send(&ToMonitor::Describe { kind: wanted.clone() }).await;
     daemon
-        .hear(|message| match message {
+        .recv_matching(|message| match message {
             FromMonitor::Described { kind, description, reason } if *kind == wanted => {
                 Some(description.clone().ok_or_else(|| reason.clone()))
             }
@@ -66,10 +66,10 @@ async fn describe(daemon: &mut Client, kind: &str) -> Result<TypeDescription, St
 }
 
 /// Waits for the next promotion score that this resource sets.
-async fn score(daemon: &mut Client, name: &str) -> Option<i64> {
+async fn wait_for_score(daemon: &mut Client, name: &str) -> Option<i64> {
     let wanted = id(name);
     daemon
-        .hear(|message| match message {
+        .recv_matching(|message| match message {
             FromMonitor::Note { note: Note::Score { id, score, .. } } if *id == wanted => Some(*score),
             _ => None,
         })

@@ -2,17 +2,17 @@
 
 // needs-packages: python3
 
-use super::client::{Client, PATIENCE, id, with_monitor_at};
+use super::client::{Client, TEST_TIMEOUT, id, with_monitor_at};
 use crate::types::Registry;
-use ::process::{Cgroup, Identity, Mark};
+use ::process::{Cgroup, EnvironmentMarker, ProcessIdentity};
 use model::desired::Value;
-use resource_api::message::{NoticedBy, Place};
+use resource_api::message::{MonitorEnvironment, NoticedBy};
 use resource_api::{Checks, Failure, FromMonitor, Outcome, ToMonitor, Verb, Verdict};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// No periodic checks, so every detected change comes from a kernel notification.
-const NEVER: Checks = Checks {
+const NO_CHECKS: Checks = Checks {
     looks_alive_ms: 0,
     looks_alive_deadline_ms: 10_000,
     is_alive_ms: 0,
@@ -22,7 +22,7 @@ const NEVER: Checks = Checks {
 /// A runtime directory for monitors, and a resource name that is unique to the test, because process marks are visible
 /// to all tests on the machine.
 struct Fixture {
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
     cgroup: Option<PathBuf>,
     name: String,
 }
@@ -30,11 +30,11 @@ struct Fixture {
 impl Fixture {
     fn new(name: &str) -> Self {
         let name = format!("{name}-{}", std::process::id());
-        Self { folder: tempfile::tempdir().unwrap(), cgroup: None, name }
+        Self { dir: tempfile::tempdir().unwrap(), cgroup: None, name }
     }
 
     /// One fixture that tracks processes by marks, and one that uses cgroups if they are available.
-    fn each(name: &str) -> Vec<Self> {
+    fn variants(name: &str) -> Vec<Self> {
         let mut fixtures = vec![Self::new(name)];
         match Cgroup::writable_base() {
             Some(base) => {
@@ -47,18 +47,18 @@ impl Fixture {
         fixtures
     }
 
-    fn monitor<F: Future<Output = ()>>(&self, test: impl FnOnce(Client) -> F) {
-        let run_dir = self.folder.path().to_owned();
-        let place = Place { node: "n1".to_owned(), run_dir, cgroup: self.cgroup.clone() };
-        with_monitor_at(place, Registry::of_this_machine(), test);
+    fn with_monitor<F: Future<Output = ()>>(&self, test: impl FnOnce(Client) -> F) {
+        let run_dir = self.dir.path().to_owned();
+        let place = MonitorEnvironment { node: "n1".to_owned(), run_dir, cgroup: self.cgroup.clone() };
+        with_monitor_at(place, Registry::for_this_machine(), test);
     }
 
-    fn log(&self) -> PathBuf {
-        self.folder.path().join("log").join(id(&self.name).file_name())
+    fn log_path(&self) -> PathBuf {
+        self.dir.path().join("log").join(id(&self.name).file_name())
     }
 
     fn pid(&self) -> i32 {
-        let file = self.folder.path().join("process").join(id(&self.name).file_name());
+        let file = self.dir.path().join("process").join(id(&self.name).file_name());
         std::fs::read_to_string(file).unwrap().split(' ').next().unwrap().parse().unwrap()
     }
 }
@@ -66,7 +66,7 @@ impl Fixture {
 impl Drop for Fixture {
     /// Kills any process left by a failed test.
     fn drop(&mut self) {
-        let mark = Mark::new([("STEADFAST_RUN_DIR".into(), self.folder.path().into())]);
+        let mark = EnvironmentMarker::new([("STEADFAST_RUN_DIR".into(), self.dir.path().into())]);
         mark.signal(rustix::process::Signal::KILL);
     }
 }
@@ -86,13 +86,15 @@ fn failure(outcome: &Outcome) -> Option<Failure> {
     }
 }
 
-async fn until(what: &str, mut condition: impl FnMut() -> bool) {
+async fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
     let waited = async {
         while !condition() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, waited).await.unwrap_or_else(|_| panic!("timed out waiting until {what}"));
+    tokio::time::timeout(TEST_TIMEOUT, waited)
+        .await
+        .unwrap_or_else(|_| panic!("timed out waiting until {what}"));
 }
 
 fn kill(pid: i32, signal: &str) {
@@ -101,18 +103,18 @@ fn kill(pid: i32, signal: &str) {
 }
 
 /// The PIDs that a script wrote to a file, one per line.
-fn pids(file: &Path) -> Vec<i32> {
+fn read_pids(file: &Path) -> Vec<i32> {
     let text = std::fs::read_to_string(file).unwrap_or_default();
     text.lines().filter_map(|line| line.parse().ok()).collect()
 }
 
 #[test]
-fn a_program_lives_its_life() {
-    for fixture in Fixture::each("life") {
-        fixture.monitor(async |mut daemon| {
+fn process_completes_lifecycle() {
+    for fixture in Fixture::variants("life") {
+        fixture.with_monitor(async |mut daemon| {
             let name = fixture.name.as_str();
             let settings = [script("echo hello; exec sleep 1000")];
-            daemon.open_with(name, "process", settings, NEVER).await;
+            daemon.open_with(name, "process", settings, NO_CHECKS).await;
             assert_eq!(daemon.call(name, Verb::Validate).await, Outcome::done());
             assert_eq!(daemon.call(name, Verb::Probe).await, Outcome::not_running());
             assert_eq!(daemon.call(name, Verb::Offline).await, Outcome::done(), "it does not run");
@@ -123,9 +125,9 @@ fn a_program_lives_its_life() {
             for verb in [Verb::Probe, Verb::LooksAlive, Verb::IsAlive] {
                 assert_eq!(daemon.call(name, verb).await, Outcome::running());
             }
-            assert_eq!(std::fs::read_to_string(fixture.log()).unwrap(), "hello\n");
+            assert_eq!(std::fs::read_to_string(fixture.log_path()).unwrap(), "hello\n");
             assert_eq!(daemon.call(name, Verb::Offline).await, Outcome::done());
-            assert_eq!(Identity::from_pid(pid), None);
+            assert_eq!(ProcessIdentity::from_pid(pid), None);
             assert_eq!(daemon.call(name, Verb::Probe).await, Outcome::not_running());
             assert_eq!(failure(&daemon.call(name, Verb::Promote).await), Some(Failure::Unimplemented));
         });
@@ -133,10 +135,10 @@ fn a_program_lives_its_life() {
 }
 
 #[test]
-fn its_arguments_variables_folder_and_user_are_what_was_given_whatever_they_hold() {
+fn arguments_environment_directory_and_user_are_passed_verbatim() {
     let fixture = Fixture::new("given");
     let odd = "a b;$(id)\n`id`\\'\"*";
-    fixture.monitor(async |mut daemon| {
+    fixture.with_monitor(async |mut daemon| {
         let name = fixture.name.as_str();
         let text = "printf '%s|' \"$@\" \"$ODD\" \"$PWD\" \"$(id -un)\" \"$HOME\" \"${CARGO_HOME-none}\"; exec sleep 1000";
         let settings = [
@@ -150,18 +152,18 @@ fn its_arguments_variables_folder_and_user_are_what_was_given_whatever_they_hold
             eprintln!("SKIPPED its_arguments_variables_folder_and_user: not root");
             return;
         }
-        daemon.open_with(name, "process", settings, NEVER).await;
+        daemon.open_with(name, "process", settings, NO_CHECKS).await;
         assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done());
         let expected = format!("{odd}||--|{odd}|/usr|nobody|/elsewhere|none|");
-        until("it prints", || std::fs::read_to_string(fixture.log()).unwrap() == expected).await;
+        wait_until("it prints", || std::fs::read_to_string(fixture.log_path()).unwrap() == expected).await;
         assert_eq!(daemon.call(name, Verb::Terminate).await, Outcome::done());
     });
 }
 
 #[test]
-fn what_cannot_run_is_said_with_its_reason() {
+fn unrunnable_command_is_rejected_with_reason() {
     let fixture = Fixture::new("cannot");
-    let dir = fixture.folder.path().to_owned();
+    let dir = fixture.dir.path().to_owned();
     let write = |name: &str, text: &str, mode: u32| {
         use std::os::unix::fs::PermissionsExt as _;
         let path = dir.join(name);
@@ -187,7 +189,7 @@ fn what_cannot_run_is_said_with_its_reason() {
         ),
         (vec![command(&["/bin/true"]), ("stop_timeout", text("soon"))], Failure::NotConfigured, "duration"),
     ];
-    fixture.monitor(async |mut daemon| {
+    fixture.with_monitor(async |mut daemon| {
         for (settings, expected, reason) in cases {
             let settings: std::collections::BTreeMap<_, _> =
                 settings.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
@@ -195,10 +197,10 @@ fn what_cannot_run_is_said_with_its_reason() {
                 id: id(&fixture.name),
                 kind: "process".parse().unwrap(),
                 parameters: settings,
-                checks: NEVER,
+                checks: NO_CHECKS,
                 reserved: false,
             };
-            daemon.say(&ToMonitor::Open { instance }).await;
+            daemon.send(&ToMonitor::Open { instance }).await;
             let outcome = daemon.call(&fixture.name, Verb::Online).await;
             assert_eq!(failure(&outcome), Some(expected), "{outcome}");
             assert!(outcome.text.contains(reason), "{outcome}");
@@ -207,14 +209,14 @@ fn what_cannot_run_is_said_with_its_reason() {
 }
 
 #[test]
-fn what_its_user_may_not_use_is_named() {
+fn permission_error_names_user_and_path() {
     use std::os::unix::fs::PermissionsExt as _;
     if !rustix::process::geteuid().is_root() || !Path::new("/usr/bin/setpriv").exists() {
-        eprintln!("SKIPPED what_its_user_may_not_use_is_named: not root, or no setpriv");
+        eprintln!("SKIPPED permission_error_names_user_and_path: not root, or no setpriv");
         return;
     }
     let fixture = Fixture::new("denied");
-    let (name, dir) = (fixture.name.as_str(), fixture.folder.path());
+    let (name, dir) = (fixture.name.as_str(), fixture.dir.path());
     let mode = |path: &Path, mode| {
         std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode)).unwrap();
     };
@@ -229,11 +231,11 @@ fn what_its_user_may_not_use_is_named() {
         (command(&["/bin/true"]), inside, format!("cannot enter {}, a parent directory", locked.display())),
         (command(&[program.to_str().unwrap()]), "/".to_owned(), "cannot execute".to_owned()),
     ];
-    fixture.monitor(async |mut daemon| {
+    fixture.with_monitor(async |mut daemon| {
         for (command, dir, reason) in cases {
             let user = ("user", Value::Text("nobody".to_owned()));
             let settings = [command, user, ("working_directory", Value::Text(dir))];
-            daemon.open_with(name, "process", settings, NEVER).await;
+            daemon.open_with(name, "process", settings, NO_CHECKS).await;
             for verb in [Verb::Validate, Verb::Online] {
                 let outcome = daemon.call(name, verb).await;
                 assert_eq!(failure(&outcome), Some(Failure::Permission), "{verb}: {outcome}");
@@ -244,11 +246,11 @@ fn what_its_user_may_not_use_is_named() {
 }
 
 #[test]
-fn one_that_ends_at_once_is_a_failed_start_with_its_last_words() {
+fn immediate_exit_fails_start_with_output() {
     let fixture = Fixture::new("at-once");
-    fixture.monitor(async |mut daemon| {
+    fixture.with_monitor(async |mut daemon| {
         let name = fixture.name.as_str();
-        daemon.open_with(name, "process", [script("echo no configuration >&2; exit 3")], NEVER).await;
+        daemon.open_with(name, "process", [script("echo no configuration >&2; exit 3")], NO_CHECKS).await;
         let outcome = daemon.call(name, Verb::Online).await;
         assert!(outcome.text.contains("exited with code 3"), "{outcome}");
         assert_eq!(
@@ -260,80 +262,80 @@ fn one_that_ends_at_once_is_a_failed_start_with_its_last_words() {
 }
 
 #[test]
-fn one_that_forks_and_forgets_is_told_to_stay_and_its_children_are_ended() {
-    for fixture in Fixture::each("forget") {
-        let file = fixture.folder.path().join("child");
-        fixture.monitor(async |mut daemon| {
+fn daemonizing_program_fails_start_and_children_are_killed() {
+    for fixture in Fixture::variants("forget") {
+        let file = fixture.dir.path().join("child");
+        fixture.with_monitor(async |mut daemon| {
             let name = fixture.name.as_str();
             let text = format!(
                 "setsid sh -c 'echo $$ > {0}; exec sleep 1000' & while [ ! -s {0} ]; do :; done",
                 file.display()
             );
-            daemon.open_with(name, "process", [script(&text)], NEVER).await;
+            daemon.open_with(name, "process", [script(&text)], NO_CHECKS).await;
             let outcome = daemon.call(name, Verb::Online).await;
             assert!(outcome.text.contains("stay in the foreground"), "{outcome}");
-            let child = pids(&file)[0];
-            until("its child is gone", || Identity::from_pid(child).is_none()).await;
+            let child = read_pids(&file)[0];
+            wait_until("its child is gone", || ProcessIdentity::from_pid(child).is_none()).await;
             assert_eq!(daemon.call(name, Verb::Probe).await, Outcome::not_running());
         });
     }
 }
 
 #[test]
-fn what_left_its_process_group_and_ignores_term_is_ended_too() {
-    for fixture in Fixture::each("stubborn") {
-        let file = fixture.folder.path().join("pids");
-        fixture.monitor(async |mut daemon| {
+fn child_outside_process_group_that_ignores_sigterm_is_killed() {
+    for fixture in Fixture::variants("stubborn") {
+        let file = fixture.dir.path().join("pids");
+        fixture.with_monitor(async |mut daemon| {
             let name = fixture.name.as_str();
             let text = format!(
                 "trap '' TERM; echo $$ >> {0}; setsid sh -c 'echo $$ >> {0}; while :; do sleep 1000; done' & while :; do sleep 1000; done",
                 file.display()
             );
             let settings = [script(&text), ("stop_timeout", Value::Text("300ms".to_owned()))];
-            daemon.open_with(name, "process", settings, NEVER).await;
+            daemon.open_with(name, "process", settings, NO_CHECKS).await;
             assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done());
-            until("both run", || pids(&file).len() == 2).await;
+            wait_until("both run", || read_pids(&file).len() == 2).await;
             assert_eq!(daemon.call(name, Verb::Offline).await, Outcome::done());
-            for pid in pids(&file) {
-                assert_eq!(Identity::from_pid(pid), None, "{pid} is still running");
+            for pid in read_pids(&file) {
+                assert_eq!(ProcessIdentity::from_pid(pid), None, "{pid} is still running");
             }
         });
     }
 }
 
 #[test]
-fn what_a_killed_program_leaves_behind_is_no_clean_end_until_offline_has_been() {
-    for fixture in Fixture::each("behind") {
-        let file = fixture.folder.path().join("child");
-        fixture.monitor(async |mut daemon| {
+fn leftover_children_fail_probe_until_offline() {
+    for fixture in Fixture::variants("behind") {
+        let file = fixture.dir.path().join("child");
+        fixture.with_monitor(async |mut daemon| {
             let name = fixture.name.as_str();
             let text = format!("setsid sh -c 'echo $$ > {}; exec sleep 1000' & wait", file.display());
-            daemon.open_with(name, "process", [script(&text)], NEVER).await;
+            daemon.open_with(name, "process", [script(&text)], NO_CHECKS).await;
             assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done());
-            until("its child runs", || pids(&file).len() == 1).await;
+            wait_until("its child runs", || read_pids(&file).len() == 1).await;
             kill(fixture.pid(), "-KILL");
-            until("it is gone", || Identity::from_pid(fixture.pid()).is_none()).await;
+            wait_until("it is gone", || ProcessIdentity::from_pid(fixture.pid()).is_none()).await;
             let outcome = daemon.call(name, Verb::Probe).await;
             assert_eq!(failure(&outcome), Some(Failure::Generic));
-            assert!(outcome.text.contains(&pids(&file)[0].to_string()), "{outcome}");
+            assert!(outcome.text.contains(&read_pids(&file)[0].to_string()), "{outcome}");
             assert_eq!(daemon.call(name, Verb::Offline).await, Outcome::done());
-            assert_eq!(Identity::from_pid(pids(&file)[0]), None);
+            assert_eq!(ProcessIdentity::from_pid(read_pids(&file)[0]), None);
             assert_eq!(daemon.call(name, Verb::Probe).await, Outcome::not_running());
         });
     }
 }
 
 #[test]
-fn its_end_is_noticed_by_the_kernel_s_word_and_told_with_how_and_its_last_words() {
+fn exit_is_detected_immediately_with_signal_and_output() {
     let fixture = Fixture::new("noticed");
-    fixture.monitor(async |mut daemon| {
+    fixture.with_monitor(async |mut daemon| {
         let name = fixture.name.as_str();
-        daemon.open_with(name, "process", [script("echo last; exec sleep 1000")], NEVER).await;
+        daemon.open_with(name, "process", [script("echo last; exec sleep 1000")], NO_CHECKS).await;
         assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done());
-        daemon.say(&ToMonitor::Watch { id: id(name), on: true }).await;
+        daemon.send(&ToMonitor::Watch { id: id(name), on: true }).await;
         kill(fixture.pid(), "-KILL");
         let (outcome, noticed_by) = daemon
-            .hear(|message| match message {
+            .recv_matching(|message| match message {
                 FromMonitor::Changed { outcome, noticed_by, .. } => Some((outcome.clone(), *noticed_by)),
                 _ => None,
             })
@@ -342,37 +344,38 @@ fn its_end_is_noticed_by_the_kernel_s_word_and_told_with_how_and_its_last_words(
         assert!(outcome.text.contains("was killed by signal 9 (SIGKILL)"), "{outcome}");
         assert_eq!(outcome.output, "last\n");
         assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done(), "and it can be started again");
-        daemon.say(&ToMonitor::Watch { id: id(name), on: true }).await;
+        daemon.send(&ToMonitor::Watch { id: id(name), on: true }).await;
         kill(fixture.pid(), "-SEGV");
-        assert!(daemon.change(name).await.text.contains("SIGSEGV"));
+        assert!(daemon.wait_for_change(name).await.text.contains("SIGSEGV"));
     });
 }
 
 #[test]
-fn a_monitor_that_comes_later_finds_watches_and_ends_what_an_earlier_one_started() {
-    for fixture in Fixture::each("again") {
+fn restarted_monitor_adopts_watches_and_stops_process() {
+    for fixture in Fixture::variants("again") {
         let name = fixture.name.as_str();
         let settings = || [script("while :; do echo tick; sleep 0.01; done")];
-        fixture.monitor(async |mut daemon| {
-            daemon.open_with(name, "process", settings(), NEVER).await;
+        fixture.with_monitor(async |mut daemon| {
+            daemon.open_with(name, "process", settings(), NO_CHECKS).await;
             assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done());
         });
         let pid = fixture.pid();
-        fixture.monitor(async |mut daemon| {
-            daemon.open_with(name, "process", settings(), NEVER).await;
+        fixture.with_monitor(async |mut daemon| {
+            daemon.open_with(name, "process", settings(), NO_CHECKS).await;
             assert_eq!(daemon.call(name, Verb::Probe).await, Outcome::running());
             assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done());
             assert_eq!(fixture.pid(), pid, "it is the same process");
-            let before = std::fs::metadata(fixture.log()).unwrap().len();
-            until("it still prints", || std::fs::metadata(fixture.log()).unwrap().len() > before).await;
-            daemon.say(&ToMonitor::Watch { id: id(name), on: true }).await;
+            let before = std::fs::metadata(fixture.log_path()).unwrap().len();
+            wait_until("it still prints", || std::fs::metadata(fixture.log_path()).unwrap().len() > before)
+                .await;
+            daemon.send(&ToMonitor::Watch { id: id(name), on: true }).await;
             kill(pid, "-KILL");
-            let outcome = daemon.change(name).await;
+            let outcome = daemon.wait_for_change(name).await;
             assert!(outcome.text.contains("the exit status is unknown"), "{outcome}");
             assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done());
         });
-        fixture.monitor(async |mut daemon| {
-            daemon.open_with(name, "process", settings(), NEVER).await;
+        fixture.with_monitor(async |mut daemon| {
+            daemon.open_with(name, "process", settings(), NO_CHECKS).await;
             assert_eq!(daemon.call(name, Verb::Offline).await, Outcome::done());
             assert_eq!(daemon.call(name, Verb::Probe).await, Outcome::not_running());
         });
@@ -380,23 +383,24 @@ fn a_monitor_that_comes_later_finds_watches_and_ends_what_an_earlier_one_started
 }
 
 #[test]
-fn a_flood_is_cut_while_it_runs() {
+fn large_log_is_rotated_while_process_runs() {
     let fixture = Fixture::new("flood");
-    fixture.monitor(async |mut daemon| {
+    fixture.with_monitor(async |mut daemon| {
         let name = fixture.name.as_str();
         daemon
             .open_with(
                 name,
                 "process",
                 [script("head -c 20000000 /dev/zero; echo end; exec sleep 1000")],
-                NEVER,
+                NO_CHECKS,
             )
             .await;
         assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done());
-        daemon.say(&ToMonitor::Watch { id: id(name), on: true }).await;
+        daemon.send(&ToMonitor::Watch { id: id(name), on: true }).await;
         let length = |path: &Path| std::fs::metadata(path).map_or(0, |found| found.len());
-        let earlier = fixture.log().with_added_extension("1");
-        until("the log is rotated", || length(&earlier) > 0 && length(&fixture.log()) < 2 << 20).await;
+        let earlier = fixture.log_path().with_added_extension("1");
+        wait_until("the log is rotated", || length(&earlier) > 0 && length(&fixture.log_path()) < 2 << 20)
+            .await;
         assert!(length(&earlier) < 1 << 20);
         assert_eq!(daemon.call(name, Verb::IsAlive).await, Outcome::running(), "the process keeps running");
         assert_eq!(daemon.call(name, Verb::Terminate).await, Outcome::done());
@@ -404,19 +408,19 @@ fn a_flood_is_cut_while_it_runs() {
 }
 
 #[test]
-fn a_stop_is_done_only_when_a_slowly_dying_child_has_closed_its_files() {
-    for fixture in Fixture::each("dying") {
-        let [lock, ready] = ["lock", "ready"].map(|name| fixture.folder.path().join(name));
+fn stop_waits_until_exiting_child_has_closed_its_files() {
+    for fixture in Fixture::variants("dying") {
+        let [lock, ready] = ["lock", "ready"].map(|name| fixture.dir.path().join(name));
         // The first thread exits immediately. The last one frees the memory, and only then closes the files.
         let child = "import sys, threading, time; memory = b'x' * (256 << 20); \
             [threading.Thread(target=time.sleep, args=[1000]).start() for _ in range(16)]; open(sys.argv[1], 'w')";
         let text =
             format!("(flock 9; exec python3 -c \"{child}\" {}) 9>{} & wait", ready.display(), lock.display());
-        fixture.monitor(async |mut daemon| {
+        fixture.with_monitor(async |mut daemon| {
             let name = fixture.name.as_str();
-            daemon.open_with(name, "process", [script(&text)], NEVER).await;
+            daemon.open_with(name, "process", [script(&text)], NO_CHECKS).await;
             assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done());
-            until("the child has its memory", || ready.exists()).await;
+            wait_until("the child has its memory", || ready.exists()).await;
             assert_eq!(daemon.call(name, Verb::Offline).await, Outcome::done());
             assert!(std::fs::File::open(&lock).unwrap().try_lock().is_ok(), "{name}: it is still open");
         });

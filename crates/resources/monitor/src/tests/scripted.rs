@@ -25,57 +25,57 @@ impl Script {
     }
 
     /// Waits until a call of this verb has started.
-    pub(super) async fn began(&self, verb: Verb) {
+    pub(super) async fn wait_for_start(&self, verb: Verb) {
         let began = async {
             while !self.log().contains(&format!("+{verb}")) {
                 tokio::time::sleep(std::time::Duration::from_millis(1)).await;
             }
         };
-        tokio::time::timeout(super::client::PATIENCE, began).await.expect("the call starts");
+        tokio::time::timeout(super::client::TEST_TIMEOUT, began).await.expect("the call starts");
     }
 
-    fn note(&self, sign: char, verb: Verb) {
+    fn record(&self, sign: char, verb: Verb) {
         self.log.lock().unwrap().push(format!("{sign}{verb}"));
     }
 }
 
-pub(super) struct Scripted(pub(super) Arc<Script>);
+pub(super) struct ScriptedType(pub(super) Arc<Script>);
 
 pub(super) fn registry(script: &Arc<Script>) -> Registry {
-    Registry::with_types([("scripted", Arc::new(Scripted(script.clone())) as Arc<dyn ResourceType>)])
+    Registry::with_types([("scripted", Arc::new(ScriptedType(script.clone())) as Arc<dyn ResourceType>)])
 }
 
-impl ResourceType for Scripted {
+impl ResourceType for ScriptedType {
     fn describe(&self) -> Future<Result<TypeDescription, String>> {
         Box::pin(async { Err("the mock type has no description".to_owned()) })
     }
 
     fn open(&self, _: &Instance, _: &Arc<MonitorContext>) -> Result<Arc<dyn Resource>, Outcome> {
-        Ok(Arc::new(Actor(self.0.clone())))
+        Ok(Arc::new(ScriptedResource(self.0.clone())))
     }
 }
 
-struct Actor(Arc<Script>);
+struct ScriptedResource(Arc<Script>);
 
 /// Logs the end of a call, even if the call is dropped.
-struct Ends(Arc<Script>, Verb);
+struct CallEndGuard(Arc<Script>, Verb);
 
-impl Drop for Ends {
+impl Drop for CallEndGuard {
     fn drop(&mut self) {
-        self.0.note('-', self.1);
+        self.0.record('-', self.1);
     }
 }
 
-impl Resource for Actor {
+impl Resource for ScriptedResource {
     fn call(self: Arc<Self>, request: Request) -> Future<Outcome> {
         let script = self.0.clone();
         Box::pin(async move {
-            script.note('+', request.verb);
-            let _guard = Ends(script.clone(), request.verb);
+            script.record('+', request.verb);
+            let _guard = CallEndGuard(script.clone(), request.verb);
             if script.hang.lock().unwrap().contains(&request.verb) {
                 std::future::pending::<()>().await;
             }
-            match request.verb.only_looks() {
+            match request.verb.is_read_only() {
                 false => Outcome::done(),
                 true if *script.broken.lock().unwrap() => Outcome::not_running(),
                 true => Outcome::running(),

@@ -3,9 +3,9 @@
 use crate::types::Registry;
 
 #[test]
-fn built_in_types_describe_themselves_as_the_tables_do() {
+fn built_in_type_descriptions_match_configuration_tables() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let registry = Registry::of_this_machine();
+    let registry = Registry::for_this_machine();
     for table in declaration::types() {
         let Some(kind) = registry.find(&table.name.parse().unwrap()) else { continue };
         let described = runtime.block_on(kind.describe()).unwrap();
@@ -13,7 +13,14 @@ fn built_in_types_describe_themselves_as_the_tables_do() {
         let described: Vec<_> = described
             .parameters
             .iter()
-            .map(|parameter| (parameter.name.as_str(), parameter.required, parameter.default.as_deref(), parameter.summary.as_str()))
+            .map(|parameter| {
+                (
+                    parameter.name.as_str(),
+                    parameter.required,
+                    parameter.default.as_deref(),
+                    parameter.summary.as_str(),
+                )
+            })
             .collect();
         let table: Vec<_> = table
             .parameters

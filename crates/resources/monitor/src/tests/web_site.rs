@@ -2,16 +2,16 @@
 
 // needs-packages: nginx-light
 
-use super::client::{Client, PATIENCE, id, with_monitor_at};
+use super::client::{Client, TEST_TIMEOUT, id, with_monitor_at};
 use crate::types::Registry;
 use model::desired::Value;
-use resource_api::message::Place;
+use resource_api::message::MonitorEnvironment;
 use resource_api::{Checks, Failure, Outcome, ToMonitor, Verb, Verdict};
 use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-const NEVER: Checks = Checks {
+const NO_CHECKS: Checks = Checks {
     looks_alive_ms: 0,
     looks_alive_deadline_ms: 10_000,
     is_alive_ms: 0,
@@ -20,7 +20,7 @@ const NEVER: Checks = Checks {
 
 /// A directory for the monitor, a page, and a free port.
 struct Fixture {
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
     root: PathBuf,
     listen: SocketAddr,
     name: String,
@@ -35,19 +35,19 @@ impl Fixture {
             return None;
         }
         let dir = tempfile::tempdir().unwrap();
-        open_to_all(dir.path());
+        make_world_readable(dir.path());
         let root = dir.path().join("my site;{}'\"\\#");
         std::fs::create_dir(&root).unwrap();
         std::fs::write(root.join("index.html"), "hello\n").unwrap();
         // The kernel does not normally reuse a port that was just released; it assigns the next one.
         let listen = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-        Some(Self { folder: dir, root, listen, name: format!("{name}-{}", std::process::id()), cgroup: None })
+        Some(Self { dir, root, listen, name: format!("{name}-{}", std::process::id()), cgroup: None })
     }
 
-    fn monitor<F: Future<Output = ()>>(&self, test: impl FnOnce(Client) -> F) {
-        let run_dir = self.folder.path().join("run");
-        let place = Place { node: "n1".to_owned(), run_dir, cgroup: self.cgroup.clone() };
-        with_monitor_at(place, Registry::of_this_machine(), test);
+    fn with_monitor<F: Future<Output = ()>>(&self, test: impl FnOnce(Client) -> F) {
+        let run_dir = self.dir.path().join("run");
+        let place = MonitorEnvironment { node: "n1".to_owned(), run_dir, cgroup: self.cgroup.clone() };
+        with_monitor_at(place, Registry::for_this_machine(), test);
     }
 
     async fn open<const N: usize>(&self, daemon: &mut Client, more: [(&str, &str); N]) {
@@ -74,15 +74,15 @@ impl Fixture {
             id: id(&self.name),
             kind: "web-site".parse().unwrap(),
             parameters,
-            checks: NEVER,
+            checks: NO_CHECKS,
             reserved: false,
         };
-        daemon.say(&ToMonitor::Open { instance }).await;
+        daemon.send(&ToMonitor::Open { instance }).await;
     }
 
     /// Creates another document root with its own page.
-    fn another(&self, page: &str) -> String {
-        let root = self.folder.path().join(page);
+    fn create_root(&self, page: &str) -> String {
+        let root = self.dir.path().join(page);
         std::fs::create_dir(&root).unwrap();
         std::fs::write(root.join("index.html"), page).unwrap();
         root.to_str().unwrap().to_owned()
@@ -96,13 +96,13 @@ impl Fixture {
     }
 
     fn pid(&self) -> i32 {
-        let file = self.folder.path().join("run/web-site").join(id(&self.name).file_name());
+        let file = self.dir.path().join("run/web-site").join(id(&self.name).file_name());
         std::fs::read_to_string(file).unwrap().split(' ').next().unwrap().parse().unwrap()
     }
 }
 
 /// Makes the directory readable for the workers, which run as another user.
-fn open_to_all(dir: &Path) {
+fn make_world_readable(dir: &Path) {
     use std::os::unix::fs::PermissionsExt as _;
     std::fs::set_permissions(dir, std::fs::Permissions::from_mode(0o755)).unwrap();
 }
@@ -117,12 +117,12 @@ fn failure(outcome: &Outcome) -> Option<Failure> {
 impl Drop for Fixture {
     /// Kills any server left by a failed test. A server that was stopped has no PID file.
     fn drop(&mut self) {
-        let file = self.folder.path().join("run/web-site").join(id(&self.name).file_name());
+        let file = self.dir.path().join("run/web-site").join(id(&self.name).file_name());
         let text = std::fs::read_to_string(file).unwrap_or_default();
         let mut words = text.split(' ').map(str::parse::<u64>);
         let (Some(Ok(pid)), Some(Ok(started))) = (words.next(), words.next()) else { return };
-        let master = i32::try_from(pid).ok().and_then(::process::Identity::from_pid);
-        if let Some(master) = master.filter(|master| master.started == started) {
+        let master = i32::try_from(pid).ok().and_then(::process::ProcessIdentity::from_pid);
+        if let Some(master) = master.filter(|master| master.start_ticks == started) {
             let group = rustix::process::Pid::from_raw(master.pid).unwrap();
             let _ = rustix::process::kill_process_group(group, rustix::process::Signal::KILL);
         }
@@ -134,10 +134,10 @@ fn kill(pid: i32) {
 }
 
 #[test]
-fn a_site_is_served_found_again_and_ended_and_its_end_is_noticed() {
+fn site_completes_lifecycle_and_exit_is_detected() {
     let Some(fixture) = Fixture::new("served") else { return };
     let name = fixture.name.as_str();
-    fixture.monitor(async |mut daemon| {
+    fixture.with_monitor(async |mut daemon| {
         fixture.open(&mut daemon, [("server_name", "shop.example.org")]).await;
         assert_eq!(daemon.call(name, Verb::Validate).await, Outcome::done());
         assert_eq!(daemon.call(name, Verb::Probe).await, Outcome::not_running());
@@ -147,13 +147,13 @@ fn a_site_is_served_found_again_and_ended_and_its_end_is_noticed() {
         assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done());
     });
     let pid = fixture.pid();
-    fixture.monitor(async |mut daemon| {
+    fixture.with_monitor(async |mut daemon| {
         fixture.open(&mut daemon, [("server_name", "shop.example.org")]).await;
         assert_eq!(daemon.call(name, Verb::Probe).await, Outcome::running());
         assert_eq!(fixture.pid(), pid);
-        daemon.say(&ToMonitor::Watch { id: id(name), on: true }).await;
+        daemon.send(&ToMonitor::Watch { id: id(name), on: true }).await;
         kill(pid);
-        assert!(!daemon.change(name).await.is_good());
+        assert!(!daemon.wait_for_change(name).await.is_success());
         // The workers may still hold the port; `online` kills them first.
         assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done());
         assert_eq!(daemon.call(name, Verb::Offline).await, Outcome::done());
@@ -163,13 +163,13 @@ fn a_site_is_served_found_again_and_ended_and_its_end_is_noticed() {
 }
 
 #[test]
-fn a_site_that_serves_an_error_does_not_come_online_and_leaves_nothing() {
+fn site_with_error_status_fails_start_and_is_cleaned_up() {
     let Some(fixture) = Fixture::new("error") else { return };
     let name = fixture.name.as_str();
-    fixture.monitor(async |mut daemon| {
+    fixture.with_monitor(async |mut daemon| {
         fixture.open(&mut daemon, [("health_path", "/no/such?page")]).await;
-        let call = daemon.ask(name, Verb::Online, std::time::Duration::from_secs(2)).await;
-        let outcome = daemon.answer(call).await;
+        let call = daemon.start_call(name, Verb::Online, std::time::Duration::from_secs(2)).await;
+        let outcome = daemon.wait_for_outcome(call).await;
         assert!(outcome.text.contains("/no/such?page returned status 404"), "{outcome}");
         assert_eq!(daemon.call(name, Verb::Probe).await, Outcome::not_running());
         fixture.open(&mut daemon, []).await;
@@ -183,12 +183,16 @@ fn a_site_that_serves_an_error_does_not_come_online_and_leaves_nothing() {
 }
 
 #[test]
-fn what_cannot_be_served_is_said_with_the_next_step() {
+fn invalid_site_is_rejected_with_remedy() {
     let Some(fixture) = Fixture::new("cannot") else { return };
     let name = fixture.name.as_str();
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let taken = (taken.local_addr().unwrap().to_string(), taken);
-    let holder = format!("(process {}) is already listening on {}; find it with `ss -ltnp", std::process::id(), taken.0);
+    let holder = format!(
+        "(process {}) is already listening on {}; find it with `ss -ltnp",
+        std::process::id(),
+        taken.0
+    );
     let cases = [
         (("root", "/no/such/folder"), Failure::Arguments, "is not a directory on this node"),
         (("root", "/srv/$host"), Failure::NotConfigured, "nginx does not allow `$`"),
@@ -199,7 +203,7 @@ fn what_cannot_be_served_is_said_with_the_next_step() {
         (("health_path", "/a\r\nX: y"), Failure::NotConfigured, "`health_path`"),
         (("server_name", "a b;"), Failure::NotConfigured, "`server_name` must be a host name"),
     ];
-    fixture.monitor(async |mut daemon| {
+    fixture.with_monitor(async |mut daemon| {
         for (wrong, expected, reason) in cases {
             fixture.open(&mut daemon, [wrong]).await;
             let outcome = daemon.call(name, Verb::Online).await;
@@ -210,37 +214,37 @@ fn what_cannot_be_served_is_said_with_the_next_step() {
 }
 
 #[test]
-fn a_start_that_nobody_waits_for_any_more_leaves_nothing() {
+fn cancelled_start_is_cleaned_up() {
     let Some(fixture) = Fixture::new("late") else { return };
     let name = fixture.name.as_str();
-    fixture.monitor(async |mut daemon| {
+    fixture.with_monitor(async |mut daemon| {
         for superseded in [false, true] {
             fixture.open(&mut daemon, [("health_path", "/no")]).await;
-            let call = daemon.ask(name, Verb::Online, std::time::Duration::from_secs(60)).await;
-            within_patience(async || tokio::net::TcpStream::connect(fixture.listen).await.is_ok()).await;
+            let call = daemon.start_call(name, Verb::Online, std::time::Duration::from_secs(60)).await;
+            wait_until(async || tokio::net::TcpStream::connect(fixture.listen).await.is_ok()).await;
             match superseded {
                 true => assert_eq!(daemon.call(name, Verb::Terminate).await, Outcome::done()),
-                false => daemon.say(&ToMonitor::Cancel { call }).await,
+                false => daemon.send(&ToMonitor::Cancel { call }).await,
             }
-            assert_eq!(failure(&daemon.answer(call).await), Some(Failure::Cancelled));
-            within_patience(async || tokio::net::TcpStream::connect(fixture.listen).await.is_err()).await;
+            assert_eq!(failure(&daemon.wait_for_outcome(call).await), Some(Failure::Cancelled));
+            wait_until(async || tokio::net::TcpStream::connect(fixture.listen).await.is_err()).await;
             let outcome = daemon.call(name, Verb::Probe).await;
             assert_eq!(outcome.verdict, Verdict::NotRunning, "{outcome}");
         }
     });
 }
 
-async fn within_patience(condition: impl AsyncFn() -> bool) {
+async fn wait_until(condition: impl AsyncFn() -> bool) {
     let waited = async {
         while !condition().await {
             tokio::time::sleep(std::time::Duration::from_millis(5)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, waited).await.expect("the condition becomes true");
+    tokio::time::timeout(TEST_TIMEOUT, waited).await.expect("the condition becomes true");
 }
 
 /// Fetches the page served at this address.
-async fn page(at: SocketAddr) -> String {
+async fn fetch_page(at: SocketAddr) -> String {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     let mut stream = tokio::net::TcpStream::connect(at).await.unwrap();
     stream.write_all(b"GET / HTTP/1.0\r\n\r\n").await.unwrap();
@@ -250,48 +254,47 @@ async fn page(at: SocketAddr) -> String {
 }
 
 #[test]
-fn changed_parameters_are_taken_up_while_it_serves() {
+fn reload_applies_new_parameters_without_restart() {
     let Some(fixture) = Fixture::new("reload") else { return };
     let name = fixture.name.as_str();
-    let new = fixture.another("new");
+    let new = fixture.create_root("new");
     let free = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-    fixture.monitor(async |mut daemon| {
+    fixture.with_monitor(async |mut daemon| {
         fixture.open(&mut daemon, []).await;
         assert!(daemon.call(name, Verb::Reload).await.text.contains("is not running"));
         assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done());
         let (master, workers) = (fixture.pid(), fixture.workers());
         fixture.open(&mut daemon, [("root", &new), ("health_text", "new")]).await;
         assert_eq!(daemon.call(name, Verb::Reload).await, Outcome::done());
-        assert_eq!((fixture.pid(), page(fixture.listen).await.as_str()), (master, "new"));
-        within_patience(async || fixture.workers().iter().all(|pid| !workers.contains(pid))).await;
+        assert_eq!((fixture.pid(), fetch_page(fixture.listen).await.as_str()), (master, "new"));
+        wait_until(async || fixture.workers().iter().all(|pid| !workers.contains(pid))).await;
         // Move to another port; the old one is released.
         fixture.open_at(&mut daemon, free, [("root", &new)]).await;
         assert_eq!(daemon.call(name, Verb::Reload).await, Outcome::done());
-        assert_eq!((fixture.pid(), page(free).await.as_str()), (master, "new"));
-        within_patience(async || tokio::net::TcpStream::connect(fixture.listen).await.is_err()).await;
+        assert_eq!((fixture.pid(), fetch_page(free).await.as_str()), (master, "new"));
+        wait_until(async || tokio::net::TcpStream::connect(fixture.listen).await.is_err()).await;
         assert_eq!(daemon.call(name, Verb::IsAlive).await, Outcome::running());
         assert_eq!(daemon.call(name, Verb::Offline).await, Outcome::done());
     });
 }
 
 #[test]
-fn parameters_that_cannot_be_taken_up_leave_the_site_as_it_is_and_say_why() {
+fn failed_reload_keeps_site_and_reports_reason() {
     let Some(fixture) = Fixture::new("refused") else { return };
     let name = fixture.name.as_str();
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let taken = (taken.local_addr().unwrap(), taken);
     // The same port on the wildcard address passes the configuration test, but cannot be bound while the site runs.
     let wildcard: SocketAddr = format!("0.0.0.0:{}", fixture.listen.port()).parse().unwrap();
-    let new = fixture.another("new");
-    fixture.monitor(async |mut daemon| {
+    let new = fixture.create_root("new");
+    fixture.with_monitor(async |mut daemon| {
         fixture.open(&mut daemon, []).await;
         assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done());
         let check = async |daemon: &mut Client, reason: &str| {
             let outcome = daemon.call(name, Verb::Reload).await;
             assert!(failure(&outcome).is_some() && outcome.text.contains(reason), "{reason}: {outcome}");
-            assert_eq!(page(fixture.listen).await, "hello\n", "{reason}");
-            let config =
-                fixture.folder.path().join("run/nginx").join(id(name).file_name()).join("nginx.conf");
+            assert_eq!(fetch_page(fixture.listen).await, "hello\n", "{reason}");
+            let config = fixture.dir.path().join("run/nginx").join(id(name).file_name()).join("nginx.conf");
             let config = std::fs::read_to_string(config).unwrap();
             assert!(config.contains("my site") && config.contains(&fixture.listen.to_string()), "{reason}");
         };
@@ -310,10 +313,10 @@ fn parameters_that_cannot_be_taken_up_leave_the_site_as_it_is_and_say_why() {
 }
 
 #[test]
-fn a_good_answer_has_the_status_and_the_text_that_are_expected() {
+fn health_check_requires_expected_status_and_text() {
     let Some(fixture) = Fixture::new("expected") else { return };
     let name = fixture.name.as_str();
-    fixture.monitor(async |mut daemon| {
+    fixture.with_monitor(async |mut daemon| {
         fixture.open(&mut daemon, [("health_status", "200"), ("health_text", "ell")]).await;
         assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done());
         assert_eq!(daemon.call(name, Verb::IsAlive).await, Outcome::running());
@@ -336,17 +339,17 @@ fn a_good_answer_has_the_status_and_the_text_that_are_expected() {
 }
 
 #[test]
-fn it_is_served_at_any_kind_of_address() {
+fn site_listens_on_ipv6_and_wildcard_addresses() {
     let Some(fixture) = Fixture::new("addresses") else { return };
     let name = fixture.name.as_str();
     for (at, from) in [("[::1]:0", "::1"), ("[::]:0", "::1"), ("0.0.0.0:0", "127.0.0.1")] {
         let Ok(listener) = TcpListener::bind(at) else {
-            eprintln!("SKIPPED it_is_served_at_any_kind_of_address, {at}: not on this machine");
+            eprintln!("SKIPPED site_listens_on_ipv6_and_wildcard_addresses, {at}: not on this machine");
             continue;
         };
         let listen = listener.local_addr().unwrap();
         drop(listener);
-        fixture.monitor(async |mut daemon| {
+        fixture.with_monitor(async |mut daemon| {
             fixture.open_at(&mut daemon, listen, [("server_name", "shop")]).await;
             assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done());
             assert_eq!(daemon.call(name, Verb::LooksAlive).await, Outcome::running());
@@ -358,15 +361,15 @@ fn it_is_served_at_any_kind_of_address() {
 }
 
 #[test]
-fn a_worker_that_is_killed_is_replaced_by_its_master_and_no_failure() {
+fn killed_worker_is_not_a_failure() {
     let Some(fixture) = Fixture::new("worker") else { return };
     let name = fixture.name.as_str();
-    fixture.monitor(async |mut daemon| {
+    fixture.with_monitor(async |mut daemon| {
         fixture.open(&mut daemon, []).await;
         assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done());
         let (master, workers) = (fixture.pid(), fixture.workers());
         kill(workers[0]);
-        within_patience(async || fixture.workers().first().is_some_and(|pid| *pid != workers[0])).await;
+        wait_until(async || fixture.workers().first().is_some_and(|pid| *pid != workers[0])).await;
         assert_eq!(daemon.call(name, Verb::IsAlive).await, Outcome::running());
         assert_eq!(fixture.pid(), master);
         assert_eq!(daemon.call(name, Verb::Terminate).await, Outcome::done());
@@ -374,16 +377,18 @@ fn a_worker_that_is_killed_is_replaced_by_its_master_and_no_failure() {
 }
 
 #[test]
-fn all_of_it_is_in_its_cgroup_and_ends_with_it() {
+fn nginx_processes_run_in_cgroup_and_are_killed_with_it() {
     let Some(mut fixture) = Fixture::new("held") else { return };
     let Some(base) = ::process::Cgroup::writable_base() else {
-        eprintln!("SKIPPED all_of_it_is_in_its_cgroup_and_ends_with_it: no cgroup of version 2 is writable");
+        eprintln!(
+            "SKIPPED nginx_processes_run_in_cgroup_and_are_killed_with_it: no cgroup of version 2 is writable"
+        );
         return;
     };
     let name = fixture.name.clone();
     let cgroup = base.join(id(&name).file_name());
     fixture.cgroup = Some(base);
-    fixture.monitor(async |mut daemon| {
+    fixture.with_monitor(async |mut daemon| {
         fixture.open(&mut daemon, []).await;
         assert_eq!(daemon.call(&name, Verb::Online).await, Outcome::done());
         let mut all = fixture.workers();
@@ -392,20 +397,20 @@ fn all_of_it_is_in_its_cgroup_and_ends_with_it() {
         let inside: Vec<i32> = inside.lines().map(|pid| pid.parse().unwrap()).collect();
         assert!(all.len() > 1 && all.iter().all(|pid| inside.contains(pid)), "{all:?} in {inside:?}");
         assert_eq!(daemon.call(&name, Verb::Terminate).await, Outcome::done());
-        assert!(all.iter().all(|pid| ::process::Identity::from_pid(*pid).is_none()));
+        assert!(all.iter().all(|pid| ::process::ProcessIdentity::from_pid(*pid).is_none()));
         assert!(!cgroup.exists());
     });
 }
 
 #[test]
-fn a_folder_that_its_workers_may_not_enter_is_named_with_the_user() {
+fn inaccessible_root_is_reported_with_worker_user() {
     let Some(fixture) = Fixture::new("locked") else { return };
     if !rustix::process::geteuid().is_root() || !Path::new("/usr/bin/setpriv").exists() {
         eprintln!("SKIPPED a_folder_that_its_workers_may_not_enter: not root, or no setpriv");
         return;
     }
     let name = fixture.name.as_str();
-    let locked = fixture.folder.path().join("locked");
+    let locked = fixture.dir.path().join("locked");
     let root = locked.join("pages");
     std::fs::create_dir_all(&root).unwrap();
     std::fs::write(root.join("index.html"), "").unwrap();
@@ -413,13 +418,14 @@ fn a_folder_that_its_workers_may_not_enter_is_named_with_the_user() {
         use std::os::unix::fs::PermissionsExt as _;
         std::fs::set_permissions(&locked, std::fs::Permissions::from_mode(mode)).unwrap();
     };
-    fixture.monitor(async |mut daemon| {
+    fixture.with_monitor(async |mut daemon| {
         fixture.open(&mut daemon, [("root", root.to_str().unwrap())]).await;
         mode(0o700);
         for verb in [Verb::Validate, Verb::Online] {
             let outcome = daemon.call(name, verb).await;
             assert_eq!(failure(&outcome), Some(Failure::Arguments), "{outcome}");
-            let reason = format!("who cannot enter {0}; allow all users with `chmod o+x {0}`", locked.display());
+            let reason =
+                format!("who cannot enter {0}; allow all users with `chmod o+x {0}`", locked.display());
             assert!(outcome.text.contains("`www-data`") && outcome.text.contains(&reason), "{outcome}");
         }
         mode(0o711);

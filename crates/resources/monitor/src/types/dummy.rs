@@ -3,7 +3,7 @@
 //! The state is a file, so a probe finds it after a restart of the monitor, and an administrator can simulate a
 //! failure by removing the file.
 
-use super::given;
+use super::params;
 use crate::kind::{Future, MonitorContext, Request, Resource, ResourceType, unimplemented};
 use resource_api::{Failure, Instance, Outcome, TypeDescription, Verb};
 use std::fs;
@@ -16,22 +16,22 @@ pub(super) struct Dummy;
 impl ResourceType for Dummy {
     fn describe(&self) -> Future<Result<TypeDescription, String>> {
         let summary = "A resource that does nothing, for testing groups and policies.";
-        let description = given::described("dummy", summary, Vec::new());
+        let description = params::type_description("dummy", summary, Vec::new());
         Box::pin(async move { Ok(description) })
     }
 
     fn open(&self, instance: &Instance, context: &Arc<MonitorContext>) -> Result<Arc<dyn Resource>, Outcome> {
         let file = context.place.run_dir.join("dummy").join(instance.id.file_name());
-        Ok(Arc::new(Remembered { file }))
+        Ok(Arc::new(DummyResource { file }))
     }
 }
 
-struct Remembered {
+struct DummyResource {
     file: PathBuf,
 }
 
-impl Remembered {
-    fn do_it(&self, verb: Verb) -> Outcome {
+impl DummyResource {
+    fn handle_verb(&self, verb: Verb) -> Outcome {
         let failed = |action: &str, error| {
             Outcome::failed(Failure::Generic, format!("cannot {action} {}: {error}", self.file.display()))
         };
@@ -58,8 +58,8 @@ impl Remembered {
     }
 }
 
-impl Resource for Remembered {
+impl Resource for DummyResource {
     fn call(self: Arc<Self>, request: Request) -> Future<Outcome> {
-        Box::pin(async move { self.do_it(request.verb) })
+        Box::pin(async move { self.handle_verb(request.verb) })
     }
 }

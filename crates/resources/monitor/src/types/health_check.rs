@@ -4,10 +4,10 @@
 //! fails only after `failures` consecutive failed checks. Between checks, `looks-alive` returns the cached result, so
 //! that the monitor's interval and this type's own do not add up.
 
-use super::given;
-use super::http::{Expected, Url};
+use super::http::{ExpectedResponse, Url};
+use super::params;
 use crate::kind::{Future, MonitorContext, Request, Resource, ResourceType, unimplemented};
-use process::{Job, RunEnd, run};
+use process::{Job, Termination, run};
 use resource_api::{Failure, Instance, Kind, Outcome, TypeDescription, Verb};
 use std::fs;
 use std::future::pending;
@@ -18,46 +18,53 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 
-const INTERVAL: Duration = Duration::from_secs(10);
-const TIMEOUT: Duration = Duration::from_secs(5);
-const FAILURES: u32 = 3;
+const DEFAULT_INTERVAL: Duration = Duration::from_secs(10);
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
+const DEFAULT_FAILURE_THRESHOLD: u32 = 3;
 
 /// Upper limit on the check interval during `online`, because a failover waits for the first success.
 const ONLINE_INTERVAL_MAX: Duration = Duration::from_millis(500);
 
 /// Part of the `online` deadline that is reserved for reporting the failure.
-const RESERVE: Duration = Duration::from_millis(200);
+const DEADLINE_MARGIN: Duration = Duration::from_millis(200);
 
 /// The `health-check` resource type.
 pub(super) struct HealthCheck;
 
 impl ResourceType for HealthCheck {
     fn describe(&self) -> Future<Result<TypeDescription, String>> {
-        use given::{or, parameter};
+        use params::{parameter, with_default};
         let parameters = vec![
             parameter("url", Kind::Text, "The URL to fetch; a status below 400 is a success."),
             parameter("tcp", Kind::Text, "The address and port to connect to."),
             parameter("command", Kind::Text, "The command to run; exit code 0 is a success."),
-            or("10s", parameter("interval", Kind::Duration, "The interval between checks.")),
-            or("5s", parameter("timeout", Kind::Duration, "The timeout of each check.")),
-            or("3", parameter("failures", Kind::Number, "Consecutive failed checks after which the resource fails.")),
+            with_default("10s", parameter("interval", Kind::Duration, "The interval between checks.")),
+            with_default("5s", parameter("timeout", Kind::Duration, "The timeout of each check.")),
+            with_default(
+                "3",
+                parameter(
+                    "failures",
+                    Kind::Number,
+                    "Consecutive failed checks after which the resource fails.",
+                ),
+            ),
         ];
         let summary = "Fails when a URL, TCP port or command stops responding.";
-        let description = given::described("health-check", summary, parameters);
+        let description = params::type_description("health-check", summary, parameters);
         Box::pin(async move { Ok(description) })
     }
 
     fn open(&self, instance: &Instance, context: &Arc<MonitorContext>) -> Result<Arc<dyn Resource>, Outcome> {
-        Ok(Arc::new(Checked {
-            what: Target::from_instance(instance)?,
-            interval: given::duration(instance, "interval", INTERVAL)?,
-            timeout: given::duration(instance, "timeout", TIMEOUT)?,
-            failures: match given::number(instance, "failures", FAILURES)? {
-                0 => return Err(given::wrong("failures", "must be at least 1")),
+        Ok(Arc::new(HealthCheckResource {
+            target: Target::from_instance(instance)?,
+            interval: params::duration(instance, "interval", DEFAULT_INTERVAL)?,
+            timeout: params::duration(instance, "timeout", DEFAULT_TIMEOUT)?,
+            failures: match params::number(instance, "failures", DEFAULT_FAILURE_THRESHOLD)? {
+                0 => return Err(params::invalid_parameter("failures", "must be at least 1")),
                 failures => failures,
             },
-            online: context.place.run_dir.join("health-check").join(instance.id.file_name()),
-            found: Mutex::default(),
+            online_marker: context.place.run_dir.join("health-check").join(instance.id.file_name()),
+            history: Mutex::default(),
         }))
     }
 }
@@ -71,16 +78,19 @@ enum Target {
 
 impl Target {
     fn from_instance(instance: &Instance) -> Result<Self, Outcome> {
-        let (url, tcp) = (given::text(instance, "url")?, given::text(instance, "tcp")?);
-        match (url, tcp, given::list(instance, "command")?) {
-            (Some(url), None, []) => Url::parse(url).map(Self::Url).map_err(|why| given::wrong("url", why)),
+        let (url, tcp) =
+            (params::optional_string(instance, "url")?, params::optional_string(instance, "tcp")?);
+        match (url, tcp, params::string_list(instance, "command")?) {
+            (Some(url), None, []) => {
+                Url::parse(url).map(Self::Url).map_err(|why| params::invalid_parameter("url", why))
+            }
             (None, Some(tcp), []) => {
                 let why = "must be an address and port, such as \"10.0.0.1:80\"";
-                tcp.parse().map(Self::Tcp).map_err(|_| given::wrong("tcp", why))
+                tcp.parse().map(Self::Tcp).map_err(|_| params::invalid_parameter("tcp", why))
             }
             (None, None, [program, args @ ..]) => {
                 if !program.starts_with('/') {
-                    return Err(given::wrong("command", "must start with an absolute path"));
+                    return Err(params::invalid_parameter("command", "must start with an absolute path"));
                 }
                 let job = Job::new(program).env("PATH", super::process::SEARCH_PATH);
                 Ok(Self::Command(args.iter().fold(job, Job::arg)))
@@ -97,7 +107,7 @@ impl Target {
         let failed = |why: String| Outcome::failed(Failure::Generic, why);
         let timed_out = || format!("no response within {}", model::HumanDuration(time_limit));
         match self {
-            Self::Url(url) => match timeout(time_limit, url.check(&Expected::default())).await {
+            Self::Url(url) => match timeout(time_limit, url.check(&ExpectedResponse::default())).await {
                 Ok(result) => result.map_err(failed),
                 Err(_) => Err(failed(timed_out())),
             },
@@ -112,13 +122,13 @@ impl Target {
                     true => failed(error.to_string()),
                     false => Outcome::failed(Failure::NotInstalled, error.to_string()),
                 })?;
-                match ended.how {
-                    RunEnd::Exited(0) => Ok(()),
-                    RunEnd::Exited(code) => Err(failed(format!("{program} exited with code {code}"))),
-                    RunEnd::Signalled(signal) => {
+                match ended.termination {
+                    Termination::Exited(0) => Ok(()),
+                    Termination::Exited(code) => Err(failed(format!("{program} exited with code {code}"))),
+                    Termination::Signalled(signal) => {
                         Err(failed(format!("{program} was killed by signal {signal}")))
                     }
-                    RunEnd::TimedOut => Err(failed(format!("{program}: {}", timed_out()))),
+                    Termination::TimedOut => Err(failed(format!("{program}: {}", timed_out()))),
                 }
                 .map_err(|why| why.with_output(&ended.output))
             }
@@ -129,30 +139,30 @@ impl Target {
 /// The results of the checks so far.
 #[derive(Default)]
 struct CheckHistory {
-    in_a_row: u32,
+    consecutive_failures: u32,
     /// The failure of the last check, if it failed.
-    why: Option<Outcome>,
-    last: Option<Instant>,
+    last_failure: Option<Outcome>,
+    last_checked: Option<Instant>,
 }
 
-struct Checked {
-    what: Target,
+struct HealthCheckResource {
+    target: Target,
     interval: Duration,
     timeout: Duration,
     failures: u32,
     /// Marker file that exists while the resource is online, so that the state survives a monitor restart.
-    online: PathBuf,
-    found: Mutex<CheckHistory>,
+    online_marker: PathBuf,
+    history: Mutex<CheckHistory>,
 }
 
-impl Checked {
-    async fn do_it(&self, request: Request) -> Outcome {
+impl HealthCheckResource {
+    async fn handle_request(&self, request: Request) -> Outcome {
         let file = |what: &str, error| {
-            let text = format!("cannot {what} {}: {error}", self.online.display());
+            let text = format!("cannot {what} {}: {error}", self.online_marker.display());
             Outcome::failed(Failure::Generic, text)
         };
         match request.verb {
-            Verb::Validate => match &self.what {
+            Verb::Validate => match &self.target {
                 Target::Command(job) if !job.program.exists() => {
                     let text = format!("`{}` is not installed on this node", job.program.display());
                     Outcome::failed(Failure::NotInstalled, text)
@@ -161,23 +171,23 @@ impl Checked {
             },
             Verb::Probe if self.is_online() => Outcome::running(),
             Verb::LooksAlive | Verb::IsAlive if self.is_online() => {
-                if request.verb == Verb::IsAlive || self.due_in().is_zero() {
+                if request.verb == Verb::IsAlive || self.time_until_next_check().is_zero() {
                     self.check_once().await;
                 }
                 self.verdict()
             }
             Verb::Probe | Verb::LooksAlive | Verb::IsAlive => Outcome::not_running(),
-            Verb::Online => match self.succeeded_within(request.deadline).await {
+            Verb::Online => match self.wait_for_success(request.deadline).await {
                 Err(why) => why,
                 Ok(()) => {
-                    let created = self.online.parent().map_or(Ok(()), fs::create_dir_all);
-                    match created.and_then(|()| fs::write(&self.online, "")) {
+                    let created = self.online_marker.parent().map_or(Ok(()), fs::create_dir_all);
+                    match created.and_then(|()| fs::write(&self.online_marker, "")) {
                         Ok(()) => Outcome::done(),
                         Err(error) => file("write", error),
                     }
                 }
             },
-            Verb::Offline | Verb::Terminate => match fs::remove_file(&self.online) {
+            Verb::Offline | Verb::Terminate => match fs::remove_file(&self.online_marker) {
                 Err(error) if error.kind() != std::io::ErrorKind::NotFound => file("remove", error),
                 _ => Outcome::done(),
             },
@@ -186,16 +196,16 @@ impl Checked {
     }
 
     fn is_online(&self) -> bool {
-        self.online.exists()
+        self.online_marker.exists()
     }
 
     /// Repeats the check until it succeeds. Returns the last failure early enough to report it before the deadline.
-    async fn succeeded_within(&self, deadline: Duration) -> Result<(), Outcome> {
-        let until = Instant::now() + deadline.saturating_sub(RESERVE.min(deadline / 2));
+    async fn wait_for_success(&self, deadline: Duration) -> Result<(), Outcome> {
+        let until = Instant::now() + deadline.saturating_sub(DEADLINE_MARGIN.min(deadline / 2));
         loop {
             let left = until.saturating_duration_since(Instant::now());
-            let checked = self.what.check(self.timeout.min(left)).await;
-            self.note(checked.clone());
+            let checked = self.target.check(self.timeout.min(left)).await;
+            self.record_result(checked.clone());
             let Err(why) = checked else { return Ok(()) };
             let pause = self.interval.min(ONLINE_INTERVAL_MAX);
             if Instant::now() + pause >= until {
@@ -206,38 +216,40 @@ impl Checked {
     }
 
     async fn check_once(&self) {
-        let checked = self.what.check(self.timeout).await;
-        self.note(checked);
+        let checked = self.target.check(self.timeout).await;
+        self.record_result(checked);
     }
 
-    fn note(&self, checked: Result<(), Outcome>) {
-        let mut history = self.found.lock().unwrap_or_else(PoisonError::into_inner);
-        history.last = Some(Instant::now());
-        history.in_a_row = if checked.is_ok() { 0 } else { history.in_a_row.saturating_add(1) };
-        history.why = checked.err();
+    fn record_result(&self, checked: Result<(), Outcome>) {
+        let mut history = self.history.lock().unwrap_or_else(PoisonError::into_inner);
+        history.last_checked = Some(Instant::now());
+        history.consecutive_failures =
+            if checked.is_ok() { 0 } else { history.consecutive_failures.saturating_add(1) };
+        history.last_failure = checked.err();
     }
 
     /// Derives the state of the resource from the checks so far.
     fn verdict(&self) -> Outcome {
-        let history = self.found.lock().unwrap_or_else(PoisonError::into_inner);
-        match &history.why {
-            Some(why) if history.in_a_row >= self.failures => {
-                Outcome { text: format!("{} ({} times in a row)", why.text, history.in_a_row), ..why.clone() }
-            }
+        let history = self.history.lock().unwrap_or_else(PoisonError::into_inner);
+        match &history.last_failure {
+            Some(why) if history.consecutive_failures >= self.failures => Outcome {
+                text: format!("{} ({} times in a row)", why.text, history.consecutive_failures),
+                ..why.clone()
+            },
             _ => Outcome::running(),
         }
     }
 
     /// Returns the time until the next check is due.
-    fn due_in(&self) -> Duration {
-        let history = self.found.lock().unwrap_or_else(PoisonError::into_inner);
-        history.last.map_or(Duration::ZERO, |last| self.interval.saturating_sub(last.elapsed()))
+    fn time_until_next_check(&self) -> Duration {
+        let history = self.history.lock().unwrap_or_else(PoisonError::into_inner);
+        history.last_checked.map_or(Duration::ZERO, |last| self.interval.saturating_sub(last.elapsed()))
     }
 }
 
-impl Resource for Checked {
+impl Resource for HealthCheckResource {
     fn call(self: Arc<Self>, request: Request) -> Future<Outcome> {
-        Box::pin(async move { self.do_it(request).await })
+        Box::pin(async move { self.handle_request(request).await })
     }
 
     /// Checks at the configured interval and returns when the failure threshold is reached. After that, the monitor's
@@ -248,12 +260,12 @@ impl Resource for Checked {
                 return pending().await;
             }
             loop {
-                sleep(self.due_in()).await;
-                if self.due_in().is_zero() {
+                sleep(self.time_until_next_check()).await;
+                if self.time_until_next_check().is_zero() {
                     self.check_once().await;
                 }
                 let verdict = self.verdict();
-                if !verdict.is_good() {
+                if !verdict.is_success() {
                     return verdict;
                 }
             }

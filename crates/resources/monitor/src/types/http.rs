@@ -28,7 +28,7 @@ const BODY_MAX: u64 = 1 << 20;
 
 /// The criteria for a successful response.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(super) struct Expected {
+pub(super) struct ExpectedResponse {
     /// The required status code; `None` accepts any code below 400.
     pub(super) status: Option<u16>,
     /// Text that must occur in the first MiB of the body.
@@ -64,7 +64,11 @@ impl Url {
         }
         let path = if path.starts_with('/') { path.to_owned() } else { format!("/{path}") };
         let url = Self { host: host.to_owned(), port, authority: authority.to_owned(), path };
-        if url.is_clean() { Ok(url) } else { Err("must not contain spaces or control characters") }
+        if url.has_valid_characters() {
+            Ok(url)
+        } else {
+            Err("must not contain spaces or control characters")
+        }
     }
 
     /// Builds the URL of `path` on the server at `address`, with `name` as the `Host` header if given.
@@ -76,7 +80,7 @@ impl Url {
         let authority = name.map_or_else(|| address.to_string(), str::to_owned);
         let url =
             Self { host: address.ip().to_string(), port: address.port(), authority, path: path.to_owned() };
-        match path.starts_with('/') && url.is_clean() {
+        match path.starts_with('/') && url.has_valid_characters() {
             true => Ok(url),
             false => Err("must start with a slash and must not contain spaces or control characters"),
         }
@@ -101,12 +105,13 @@ impl Url {
                 break;
             }
         }
-        let status = status(&response).ok_or_else(|| format!("the response from {} is not HTTP", self.authority))?;
+        let status = parse_status(&response)
+            .ok_or_else(|| format!("the response from {} is not HTTP", self.authority))?;
         Ok((status, response))
     }
 
     /// Fetches the URL and compares the response with `expected`.
-    pub(super) async fn check(&self, expected: &Expected) -> Result<(), String> {
+    pub(super) async fn check(&self, expected: &ExpectedResponse) -> Result<(), String> {
         let (status, response) = self.get(expected.text.is_some()).await?;
         let summary = || format!("http://{}{} returned status {status}", self.authority, self.path);
         match expected.status {
@@ -115,7 +120,7 @@ impl Url {
             _ => {}
         }
         match &expected.text {
-            Some(text) if !holds(&response, text) => {
+            Some(text) if !body_contains(&response, text) => {
                 Err(format!("{}, but the body does not contain {text:?}", summary()))
             }
             _ => Ok(()),
@@ -130,21 +135,21 @@ impl Url {
         }
     }
 
-    fn is_clean(&self) -> bool {
+    fn has_valid_characters(&self) -> bool {
         let clean = |text: &str| !text.chars().any(|c| c.is_whitespace() || c.is_control());
         clean(&self.authority) && clean(&self.path)
     }
 }
 
 /// Whether the body of the response contains `text`.
-fn holds(response: &[u8], text: &str) -> bool {
+fn body_contains(response: &[u8], text: &str) -> bool {
     let end_of_head = response.windows(4).position(|four| four == b"\r\n\r\n");
     let body = end_of_head.map_or(&[][..], |at| &response[at + 4..]);
     body.windows(text.len().max(1)).any(|part| part == text.as_bytes())
 }
 
 /// Parses the status code from the first line of a response.
-fn status(response: &[u8]) -> Option<u16> {
+fn parse_status(response: &[u8]) -> Option<u16> {
     let line = std::str::from_utf8(response.split(|byte| *byte == b'\n').next()?).ok()?;
     let mut words = line.strip_prefix("HTTP/1.")?.split_ascii_whitespace();
     words.next()?;
@@ -156,7 +161,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_are_read_with_all_their_parts() {
+    fn parses_all_url_components() {
         let read = |text: &str| Url::parse(text).map(|url| (url.host, url.port, url.authority, url.path));
         let is = |host: &str, port, authority: &str, path: &str| {
             Ok((host.to_owned(), port, authority.to_owned(), path.to_owned()))
@@ -187,18 +192,22 @@ mod tests {
     }
 
     #[test]
-    fn a_text_is_looked_for_in_the_body_alone() {
+    fn text_is_searched_only_in_body() {
         let response = b"HTTP/1.1 200 OK\r\nX: shop\r\n\r\nall \xff well\n";
-        assert!(holds(response, "well") && holds(response, "all "));
-        assert!(!holds(response, "shop") && !holds(response, "ill") && !holds(b"HTTP/1.1 200 OK\r\n", "OK"));
+        assert!(body_contains(response, "well") && body_contains(response, "all "));
+        assert!(
+            !body_contains(response, "shop")
+                && !body_contains(response, "ill")
+                && !body_contains(b"HTTP/1.1 200 OK\r\n", "OK")
+        );
     }
 
     #[test]
-    fn only_a_status_line_has_a_status() {
-        assert_eq!(status(b"HTTP/1.1 204 No Content\r\n"), Some(204));
-        assert_eq!(status(b"HTTP/1.0 404\n"), Some(404));
+    fn status_requires_valid_status_line() {
+        assert_eq!(parse_status(b"HTTP/1.1 204 No Content\r\n"), Some(204));
+        assert_eq!(parse_status(b"HTTP/1.0 404\n"), Some(404));
         for odd in [&b""[..], b"SSH-2.0-OpenSSH", b"HTTP/1.1", b"HTTP/1.1 x", b"HTTP/1.1 99", b"\xff\xfe"] {
-            assert_eq!(status(odd), None, "{odd:?}");
+            assert_eq!(parse_status(odd), None, "{odd:?}");
         }
     }
 }

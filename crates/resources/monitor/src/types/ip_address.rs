@@ -15,29 +15,29 @@
 //! The lease gate and the renewal of the address lifetime are deliberately not handled here: both belong to the lease.
 
 mod announce;
+mod conflict;
 mod frames;
 mod interfaces;
 mod message;
 mod netlink;
 mod probe;
 mod restore;
-mod rival;
 mod wire;
 
-use super::given::{self, or, parameter, required};
+use super::params::{self, parameter, required, with_default};
 use crate::kind::{Future, MonitorContext, Request, Resource, ResourceType, unimplemented};
-use announce::{Announcing, announce};
+use announce::{AnnounceTask, start_announcing};
 use frames::Mac;
-use interfaces::{choose, has_own_address, show, works};
-use message::{Held, Link, Message};
+use interfaces::{check_operational, format_cidr, has_own_address, select_interface};
+use message::{InterfaceAddress, Link, Message};
 use model::address::Network;
-use netlink::{Netlink, Notices};
-use probe::Holder;
+use netlink::{Netlink, Notifications};
+use probe::ConflictingHost;
 use resource_api::message::DuplicateAddress;
 use resource_api::{
     Failure, FromMonitor, Instance, Kind, Outcome, Parameter, ResourceId, TypeDescription, Verb,
 };
-use restore::Restore;
+use restore::RestoreTracker;
 use rustix::io::Errno;
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -46,77 +46,82 @@ pub(super) struct IpAddress;
 
 impl ResourceType for IpAddress {
     fn describe(&self) -> Future<Result<TypeDescription, String>> {
-        let address =
-            parameter("address", Kind::Text, "The IP address with its prefix length.");
+        let address = parameter("address", Kind::Text, "The IP address with its prefix length.");
         let interface = parameter("interface", Kind::Text, "The network interface for the address.");
         let parameters = vec![
             Parameter { unique: true, ..required(address) },
-            or("the interface with an address in the same network", interface),
+            with_default("the interface with an address in the same network", interface),
         ];
         let summary = "A virtual IP on the node that owns the group.";
-        let described = given::described("ip-address", summary, parameters);
+        let described = params::type_description("ip-address", summary, parameters);
         Box::pin(async move { Ok(described) })
     }
 
     fn open(&self, instance: &Instance, context: &Arc<MonitorContext>) -> Result<Arc<dyn Resource>, Outcome> {
-        let network = given::needed(instance, "address")?.parse();
-        let network = network.map_err(|error| given::wrong("address", &format!("is invalid: {error}")))?;
-        let interface = given::text(instance, "interface")?.map(str::to_owned);
+        let network = params::required_string(instance, "address")?.parse();
+        let network =
+            network.map_err(|error| params::invalid_parameter("address", &format!("is invalid: {error}")))?;
+        let interface = params::optional_string(instance, "interface")?.map(str::to_owned);
         let (id, context) = (instance.id.clone(), context.clone());
-        Ok(Arc::new(Address { id, context, network, interface, announcing: Mutex::new(None) }))
+        Ok(Arc::new(AddressResource { id, context, network, interface, announcing: Mutex::new(None) }))
     }
 }
 
-struct Address {
+struct AddressResource {
     id: ResourceId,
     context: Arc<MonitorContext>,
     network: Network,
     interface: Option<String>,
-    announcing: Mutex<Option<Announcing>>,
+    announcing: Mutex<Option<AnnounceTask>>,
 }
 
 /// A snapshot of the kernel's interfaces and addresses.
-struct Sight {
+struct NetworkSnapshot {
     netlink: Netlink,
     links: Vec<Link>,
-    addresses: Vec<Held>,
+    addresses: Vec<InterfaceAddress>,
 }
 
-impl Address {
-    fn look(&self) -> Result<Sight, Outcome> {
-        let query = || -> io::Result<Sight> {
+impl AddressResource {
+    fn take_snapshot(&self) -> Result<NetworkSnapshot, Outcome> {
+        let query = || -> io::Result<NetworkSnapshot> {
             let mut netlink = Netlink::open()?;
             let (links, addresses) = (netlink.links()?, netlink.addresses(self.network.address)?);
-            Ok(Sight { netlink, links, addresses })
+            Ok(NetworkSnapshot { netlink, links, addresses })
         };
         query().map_err(|error| failed("list the interfaces and addresses", &error))
     }
 
     /// Returns the assignments of the virtual IP, restricted to `interface` if that is set.
-    fn copies<'s>(&'s self, snapshot: &'s Sight) -> impl Iterator<Item = (&'s Held, &'s Link)> {
+    fn find_assignments<'s>(
+        &'s self,
+        snapshot: &'s NetworkSnapshot,
+    ) -> impl Iterator<Item = (&'s InterfaceAddress, &'s Link)> {
         let with_links = snapshot.addresses.iter().filter_map(|assigned| {
             let link = snapshot.links.iter().find(|link| link.index == assigned.index)?;
             Some((assigned, link))
         });
         with_links.filter(|(assigned, link)| {
             assigned.network.address == self.network.address
-                && self.interface.as_ref().is_none_or(|wanted| link.is_called(wanted))
+                && self.interface.as_ref().is_none_or(|wanted| link.has_name(wanted))
         })
     }
 
     /// Checks that the address is assigned and that its interface is operational.
-    fn state(&self) -> Outcome {
-        let snapshot = match self.look() {
+    fn check_state(&self) -> Outcome {
+        let snapshot = match self.take_snapshot() {
             Ok(snapshot) => snapshot,
             Err(outcome) => return outcome,
         };
-        let Some((assigned, link)) = self.copies(&snapshot).next() else { return Outcome::not_running() };
-        let found = format!("{} is on {}", show(&assigned.network), link.name);
+        let Some((assigned, link)) = self.find_assignments(&snapshot).next() else {
+            return Outcome::not_running();
+        };
+        let found = format!("{} is on {}", format_cidr(&assigned.network), link.name);
         if assigned.network.prefix_bits != self.network.prefix_bits {
-            let why = format!("{found}, but the configured address is {}", show(&self.network));
+            let why = format!("{found}, but the configured address is {}", format_cidr(&self.network));
             return Outcome::failed(Failure::Generic, why);
         }
-        match works(link) {
+        match check_operational(link) {
             Ok(()) => Outcome::running(),
             Err(why) => Outcome::failed(Failure::Generic, format!("{found}, but {why}")),
         }
@@ -124,60 +129,67 @@ impl Address {
 
     /// Checks that the address could be brought online on this node.
     fn validate(&self) -> Outcome {
-        let possible = self.look().and_then(|snapshot| {
-            let link = self.choose(&snapshot)?;
-            works(link).map_err(|why| Outcome::failed(Failure::Generic, why))
+        let possible = self.take_snapshot().and_then(|snapshot| {
+            let link = self.choose_interface(&snapshot)?;
+            check_operational(link).map_err(|why| Outcome::failed(Failure::Generic, why))
         });
         possible.err().unwrap_or_else(Outcome::done)
     }
 
-    fn choose<'s>(&self, snapshot: &'s Sight) -> Result<&'s Link, Outcome> {
-        choose(&self.network, self.interface.as_deref(), &snapshot.links, &snapshot.addresses)
+    fn choose_interface<'s>(&self, snapshot: &'s NetworkSnapshot) -> Result<&'s Link, Outcome> {
+        select_interface(&self.network, self.interface.as_deref(), &snapshot.links, &snapshot.addresses)
             .map_err(|why| Outcome::failed(Failure::Arguments, why))
     }
 
     async fn online(&self, request: &Request) -> Result<Outcome, Outcome> {
-        let mut snapshot = self.look()?;
-        let chosen = self.choose(&snapshot);
-        if let Some((assigned, link)) = self.copies(&snapshot).next() {
+        let mut snapshot = self.take_snapshot()?;
+        let chosen = self.choose_interface(&snapshot);
+        if let Some((assigned, link)) = self.find_assignments(&snapshot).next() {
             // Keep an existing assignment, unless its prefix length or interface is wrong.
-            let fits = assigned.network == self.network && !chosen.is_ok_and(|chosen| chosen.index != link.index);
+            let fits =
+                assigned.network == self.network && !chosen.is_ok_and(|chosen| chosen.index != link.index);
             if !fits {
-                let (there, name) = (show(&assigned.network), &link.name);
-                let why =
-                    format!("{there} is already on {name}; remove it with `ip address del {there} dev {name}`");
+                let (there, name) = (format_cidr(&assigned.network), &link.name);
+                let why = format!(
+                    "{there} is already on {name}; remove it with `ip address del {there} dev {name}`"
+                );
                 return Err(Outcome::failed(Failure::Arguments, why));
             }
-            works(link).map_err(|why| Outcome::failed(Failure::Generic, why))?;
+            check_operational(link).map_err(|why| Outcome::failed(Failure::Generic, why))?;
             self.announce_address(link, &snapshot.links)?;
             return Ok(Outcome::done());
         }
         let link = chosen?.clone();
-        works(&link).map_err(|why| Outcome::failed(Failure::Generic, why))?;
+        check_operational(&link).map_err(|why| Outcome::failed(Failure::Generic, why))?;
         if request.arguments.get("skip-probe").is_none_or(|skip| skip != "true") {
-            self.nobody_else(&link, request).await?;
+            self.check_no_duplicate(&link, request).await?;
         }
-        keep_the_others(&link);
-        let assigned = Held { index: link.index, network: self.network, is_deprecated: false, valid_secs: None };
+        enable_promote_secondaries(&link);
+        let assigned = InterfaceAddress {
+            index: link.index,
+            network: self.network,
+            is_deprecated: false,
+            valid_secs: None,
+        };
         let has_route = has_own_address(&assigned, &snapshot.addresses);
-        let what = || format!("add {} to {}", show(&self.network), link.name);
+        let what = || format!("add {} to {}", format_cidr(&self.network), link.name);
         snapshot.netlink.add(&assigned, has_route).map_err(|error| failed(&what(), &error))?;
         self.announce_address(&link, &snapshot.links)?;
         Ok(Outcome::done())
     }
 
     /// Runs duplicate address detection, and fails if another host uses the address.
-    async fn nobody_else(&self, link: &Link, request: &Request) -> Result<(), Outcome> {
+    async fn check_no_duplicate(&self, link: &Link, request: &Request) -> Result<(), Outcome> {
         let address = self.network.address;
         let members = request.arguments.get("members").map(String::as_str).unwrap_or_default();
-        let members: Vec<Mac> = members.split(',').filter_map(Mac::read).collect();
+        let members: Vec<Mac> = members.split(',').filter_map(Mac::parse).collect();
         let what = || format!("run duplicate address detection for {address} on {}", link.name);
-        match probe::holder(link, address, &members, probe::QUESTIONS)
+        match probe::find_duplicate(link, address, &members, probe::PROBE_COUNT)
             .await
             .map_err(|error| failed(&what(), &error))?
         {
             None => Ok(()),
-            Some(Holder(mac)) => {
+            Some(ConflictingHost(mac)) => {
                 let who = mac.map_or_else(|| "another host".to_owned(), |mac| mac.to_string());
                 let why = format!(
                     "{address} is a duplicate address, in use by {who} on the network of {}; remove it from \
@@ -200,64 +212,68 @@ impl Address {
             let found = DuplicateAddress { id, address, interface, host };
             context.send(FromMonitor::DuplicateAddress { found });
         });
-        let announcing = announce(link, address, own, report).map_err(|error| failed(&what(), &error))?;
+        let announcing =
+            start_announcing(link, address, own, report).map_err(|error| failed(&what(), &error))?;
         *self.announcing.lock().unwrap_or_else(PoisonError::into_inner) = announcing;
         Ok(())
     }
 
     fn offline(&self) -> Result<Outcome, Outcome> {
         self.announcing.lock().unwrap_or_else(PoisonError::into_inner).take();
-        let mut snapshot = self.look()?;
-        let assignments: Vec<Held> = self.copies(&snapshot).map(|(assigned, _)| assigned.clone()).collect();
+        let mut snapshot = self.take_snapshot()?;
+        let assignments: Vec<InterfaceAddress> =
+            self.find_assignments(&snapshot).map(|(assigned, _)| assigned.clone()).collect();
         for assigned in assignments {
-            let what = || format!("remove {}", show(&assigned.network));
+            let what = || format!("remove {}", format_cidr(&assigned.network));
             snapshot.netlink.remove(&assigned).map_err(|error| failed(&what(), &error))?;
         }
         Ok(Outcome::done())
     }
 
     /// Waits until the address is removed or becomes unusable.
-    async fn lost(&self) -> io::Result<Outcome> {
+    async fn wait_for_failure(&self) -> io::Result<Outcome> {
         // Subscribe before reading the state, so that no change is missed.
-        let notifications = Notices::open()?;
-        let mut restore = Restore::new();
-        if let Ok(snapshot) = self.look() {
-            self.copies(&snapshot).for_each(|(assigned, _)| restore.listed(assigned));
+        let notifications = Notifications::open()?;
+        let mut restore = RestoreTracker::new();
+        if let Ok(snapshot) = self.take_snapshot() {
+            self.find_assignments(&snapshot).for_each(|(assigned, _)| restore.on_listed(assigned));
         }
-        let mut state = self.state();
-        while state.is_good() {
+        let mut state = self.check_state();
+        while state.is_success() {
             let Some(all) = notifications.next().await? else {
-                state = self.state();
+                state = self.check_state();
                 continue;
             };
             let mut of_interest = false;
             for message in all {
                 match message {
-                    Message::Address(assigned) if assigned.network == self.network => restore.renewed(&assigned),
-                    Message::AddressGone(assigned) if assigned.network.address == self.network.address => {
+                    Message::Address(assigned) if assigned.network == self.network => {
+                        restore.on_renewed(&assigned)
+                    }
+                    Message::AddressRemoved(assigned) if assigned.network.address == self.network.address => {
                         of_interest = true;
-                        if let Some(assigned) = restore.gone(&assigned) {
-                            self.put_back(&assigned);
+                        if let Some(assigned) = restore.on_removed(&assigned) {
+                            self.restore_address(&assigned);
                         }
                     }
-                    Message::Link(_) | Message::LinkGone(_) => of_interest = true,
+                    Message::Link(_) | Message::LinkRemoved(_) => of_interest = true,
                     _ => {}
                 }
             }
             if of_interest {
-                state = self.state();
+                state = self.check_state();
             }
         }
         Ok(state)
     }
 
     /// Adds the address again after another program removed it. The next state check verifies the result.
-    fn put_back(&self, assigned: &Held) {
+    fn restore_address(&self, assigned: &InterfaceAddress) {
         let address = self.network.address;
-        let Ok(mut snapshot) = self.look() else { return };
+        let Ok(mut snapshot) = self.take_snapshot() else { return };
         let Some(link) = snapshot.links.iter().find(|link| link.index == assigned.index) else { return };
         // The kernel itself removes IPv6 addresses when their interface goes down.
-        if works(link).is_err() || self.copies(&snapshot).next().is_some() {
+        if check_operational(link).is_err() || self.find_assignments(&snapshot).next().is_some() {
             return;
         }
         let has_route = has_own_address(assigned, &snapshot.addresses);
@@ -274,7 +290,7 @@ impl Address {
 /// Enables `promote_secondaries`. Without it, removing the primary address of a subnet also removes the secondary
 /// ones, and taking a virtual IP offline must not remove other addresses. Errors are ignored: the setting matters only
 /// if the virtual IP is the primary address.
-fn keep_the_others(link: &Link) {
+fn enable_promote_secondaries(link: &Link) {
     let _ = std::fs::write(format!("/proc/sys/net/ipv4/conf/{}/promote_secondaries", link.name), "1");
 }
 
@@ -286,13 +302,13 @@ fn failed(what: &str, error: &io::Error) -> Outcome {
     Outcome::failed(failure, format!("cannot {what}: {error}"))
 }
 
-impl Resource for Address {
+impl Resource for AddressResource {
     fn call(self: Arc<Self>, request: Request) -> Future<Outcome> {
         Box::pin(async move {
             match request.verb {
                 Verb::Validate => self.validate(),
                 // The full check is cheap enough for all three verbs.
-                Verb::Probe | Verb::LooksAlive | Verb::IsAlive => self.state(),
+                Verb::Probe | Verb::LooksAlive | Verb::IsAlive => self.check_state(),
                 Verb::Online => self.online(&request).await.unwrap_or_else(|outcome| outcome),
                 Verb::Offline | Verb::Terminate => self.offline().unwrap_or_else(|outcome| outcome),
                 other => unimplemented(other),
@@ -302,7 +318,7 @@ impl Resource for Address {
 
     fn changed(self: Arc<Self>) -> Future<Outcome> {
         Box::pin(async move {
-            match self.lost().await {
+            match self.wait_for_failure().await {
                 Ok(outcome) => outcome,
                 Err(error) => {
                     tracing::warn!(address = %self.network.address, %error, "cannot receive netlink notifications");

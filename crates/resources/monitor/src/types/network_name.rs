@@ -21,12 +21,12 @@ mod exchange;
 mod key;
 mod message;
 
-use super::given;
+use super::params;
 use crate::kind::{Future, MonitorContext, Request, Resource, ResourceType, unimplemented};
 use domain::base::Ttl;
 use domain::base::iana::{Rcode, Rtype};
-use exchange::{Server, Unanswered};
-use message::{DnsName, Replacement};
+use exchange::{ExchangeError, Server};
+use message::{AddressUpdate, DnsName};
 use resource_api::{Failure, Instance, Kind, Outcome, TypeDescription, Verb};
 use std::fs;
 use std::io;
@@ -38,22 +38,22 @@ use tokio::time::{Instant, sleep};
 
 /// The address moves with the group, so the record is rarely wrong. One minute limits how long clients use the old
 /// address after a configuration change, and costs at most one query per minute from each resolver.
-const TTL: Duration = Duration::from_secs(60);
+const DEFAULT_TTL: Duration = Duration::from_secs(60);
 
 /// Part of the deadline that is reserved for reporting the outcome.
-const RESERVE: Duration = Duration::from_secs(1);
+const DEADLINE_MARGIN: Duration = Duration::from_secs(1);
 
 /// Short, because a health check without a response does not fail the resource anyway.
-const LOOK: Duration = Duration::from_secs(2);
+const HEALTH_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Interval between queries that verify an update. Most servers return the new record immediately.
-const SHOWN_INTERVAL: Duration = Duration::from_millis(100);
+const VERIFY_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) struct NetworkName;
 
 impl ResourceType for NetworkName {
     fn describe(&self) -> Future<Result<TypeDescription, String>> {
-        use given::{or, parameter, required};
+        use params::{parameter, required, with_default};
         let parameters = vec![
             required(parameter("host_name", Kind::Text, "The fully qualified domain name.")),
             required(parameter("address", Kind::Text, "The address to publish: a virtual IP of the group.")),
@@ -63,38 +63,45 @@ impl ResourceType for NetworkName {
                 "The zone's primary DNS server, which accepts updates.",
             )),
             required(parameter("key_file", Kind::Text, "The TSIG key file, in tsig-keygen format.")),
-            or("from the server", parameter("zone", Kind::Text, "The zone that contains the name.")),
-            or("60s", parameter("ttl", Kind::Duration, "How long resolvers may cache the record.")),
+            with_default(
+                "from the server",
+                parameter("zone", Kind::Text, "The zone that contains the name."),
+            ),
+            with_default("60s", parameter("ttl", Kind::Duration, "How long resolvers may cache the record.")),
         ];
         let summary = "A DNS name that points to the group's virtual IP.";
-        let description = given::described("network-name", summary, parameters);
+        let description = params::type_description("network-name", summary, parameters);
         Box::pin(async move { Ok(description) })
     }
 
     fn open(&self, instance: &Instance, context: &Arc<MonitorContext>) -> Result<Arc<dyn Resource>, Outcome> {
         let name = |parameter: &str, text: &str| -> Result<DnsName, Outcome> {
-            text.parse().map_err(|_| given::wrong(parameter, "is not a valid DNS name"))
+            text.parse().map_err(|_| params::invalid_parameter(parameter, "is not a valid DNS name"))
         };
-        let host_name = given::needed(instance, "host_name")?;
-        let address = given::needed(instance, "address")?.parse();
-        let server = given::needed(instance, "server")?.parse();
-        let ttl = given::duration(instance, "ttl", TTL)?.as_secs();
-        Ok(Arc::new(Published {
+        let host_name = params::required_string(instance, "host_name")?;
+        let address = params::required_string(instance, "address")?.parse();
+        let server = params::required_string(instance, "server")?.parse();
+        let ttl = params::duration(instance, "ttl", DEFAULT_TTL)?.as_secs();
+        Ok(Arc::new(NameResource {
             host_name: host_name.to_owned(),
             name: name("host_name", host_name)?,
-            address: address
-                .map_err(|_| given::wrong("address", "must be an IP address, such as \"10.0.0.100\""))?,
-            server: server
-                .map_err(|_| given::wrong("server", "must be an address and port, such as \"10.0.0.53:53\""))?,
-            key_file: given::needed(instance, "key_file")?.into(),
-            zone: given::text(instance, "zone")?.map(|text| name("zone", text)).transpose()?,
-            ttl: Ttl::from_secs(u32::try_from(ttl).map_err(|_| given::wrong("ttl", "is too long"))?),
-            file: context.place.run_dir.join("network-name").join(instance.id.file_name()),
+            address: address.map_err(|_| {
+                params::invalid_parameter("address", "must be an IP address, such as \"10.0.0.100\"")
+            })?,
+            server: server.map_err(|_| {
+                params::invalid_parameter("server", "must be an address and port, such as \"10.0.0.53:53\"")
+            })?,
+            key_file: params::required_string(instance, "key_file")?.into(),
+            zone: params::optional_string(instance, "zone")?.map(|text| name("zone", text)).transpose()?,
+            ttl: Ttl::from_secs(
+                u32::try_from(ttl).map_err(|_| params::invalid_parameter("ttl", "is too long"))?,
+            ),
+            online_marker: context.place.run_dir.join("network-name").join(instance.id.file_name()),
         }))
     }
 }
 
-struct Published {
+struct NameResource {
     host_name: String,
     name: DnsName,
     address: IpAddr,
@@ -103,23 +110,26 @@ struct Published {
     zone: Option<DnsName>,
     ttl: Ttl,
     /// Marker file that exists while the resource is online on this node.
-    file: PathBuf,
+    online_marker: PathBuf,
 }
 
-impl Published {
-    async fn do_it(&self, request: &Request) -> Result<Outcome, Outcome> {
-        let until = Instant::now() + request.deadline.saturating_sub(RESERVE.min(request.deadline / 2));
+impl NameResource {
+    async fn handle_request(&self, request: &Request) -> Result<Outcome, Outcome> {
+        let until =
+            Instant::now() + request.deadline.saturating_sub(DEADLINE_MARGIN.min(request.deadline / 2));
         match request.verb {
-            Verb::Validate => self.server().map(|_| Outcome::done()),
-            Verb::LooksAlive => self.is_here(),
-            Verb::Probe | Verb::IsAlive => match self.is_here()? {
-                here if here.is_good() => self.is_shown(until.min(Instant::now() + LOOK)).await,
+            Verb::Validate => self.load_server().map(|_| Outcome::done()),
+            Verb::LooksAlive => self.check_local_state(),
+            Verb::Probe | Verb::IsAlive => match self.check_local_state()? {
+                here if here.is_success() => {
+                    self.check_record(until.min(Instant::now() + HEALTH_CHECK_TIMEOUT)).await
+                }
                 other => Ok(other),
             },
             Verb::Online => self.online(until).await,
-            Verb::Offline | Verb::Terminate => match fs::remove_file(&self.file) {
+            Verb::Offline | Verb::Terminate => match fs::remove_file(&self.online_marker) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                    Err(failed(format!("cannot remove {}: {error}", self.file.display())))
+                    Err(failed(format!("cannot remove {}: {error}", self.online_marker.display())))
                 }
                 _ => Ok(Outcome::done()),
             },
@@ -128,8 +138,8 @@ impl Published {
     }
 
     /// Checks the marker file and the local addresses, without querying DNS.
-    fn is_here(&self) -> Result<Outcome, Outcome> {
-        if !self.file.exists() {
+    fn check_local_state(&self) -> Result<Outcome, Outcome> {
+        if !self.online_marker.exists() {
             return Ok(Outcome::not_running());
         }
         match self.has_address()? {
@@ -150,20 +160,22 @@ impl Published {
         }))
     }
 
-    fn server(&self) -> Result<Server, Outcome> {
+    fn load_server(&self) -> Result<Server, Outcome> {
         let key = key::read(&self.key_file);
         let key = key.map_err(|error| Outcome::failed(Failure::Arguments, format!("`key_file`: {error}")))?;
         Ok(Server { address: self.server, key })
     }
 
     /// Checks the DNS record. Without an authenticated response, the resource counts as running.
-    async fn is_shown(&self, until: Instant) -> Result<Outcome, Outcome> {
+    async fn check_record(&self, until: Instant) -> Result<Outcome, Outcome> {
         let query = async {
-            self.shown(&self.server().map_err(|why| why.text)?, until).await.map_err(|why| why.to_string())
+            self.query_addresses(&self.load_server().map_err(|why| why.text)?, until)
+                .await
+                .map_err(|why| why.to_string())
         };
         match query.await {
-            Ok(found) if self.is_right(&found) => Ok(Outcome::running()),
-            Ok(found) => Err(failed(self.points_elsewhere(&found))),
+            Ok(found) if self.is_expected_record(&found) => Ok(Outcome::running()),
+            Ok(found) => Err(failed(self.describe_mismatch(&found))),
             Err(why) => {
                 tracing::warn!(name = %self.host_name, %why, "cannot verify the DNS record");
                 Ok(Outcome { text: format!("cannot verify the DNS record: {why}"), ..Outcome::running() })
@@ -179,28 +191,35 @@ impl Published {
             );
             return Err(failed(text));
         }
-        let server = self.server()?;
+        let server = self.load_server()?;
         let zone = self.find_zone(&server, until).await?;
-        let replacement = Replacement { zone: &zone, name: &self.name, address: self.address, ttl: self.ttl };
-        let response = server.ask(|id| replacement.message(id), until).await.map_err(|why| unanswered(&why))?;
+        let replacement =
+            AddressUpdate { zone: &zone, name: &self.name, address: self.address, ttl: self.ttl };
+        let response = server
+            .request(|id| replacement.build_message(id), until)
+            .await
+            .map_err(|why| exchange_failure(&why))?;
         let code = response.header().rcode();
         if code != Rcode::NOERROR {
-            return Err(failed(self.refused(code, &zone, &server)));
+            return Err(failed(self.describe_rejection(code, &zone, &server)));
         }
         loop {
-            let found = self.shown(&server, until).await.map_err(|why| unanswered(&why))?;
-            if self.is_right(&found) {
+            let found = self.query_addresses(&server, until).await.map_err(|why| exchange_failure(&why))?;
+            if self.is_expected_record(&found) {
                 break;
             }
-            if Instant::now() + SHOWN_INTERVAL >= until {
-                let what = self.points_elsewhere(&found);
-                return Err(failed(format!("{what}, although the server accepted the update of zone {zone}")));
+            if Instant::now() + VERIFY_INTERVAL >= until {
+                let what = self.describe_mismatch(&found);
+                return Err(failed(format!(
+                    "{what}, although the server accepted the update of zone {zone}"
+                )));
             }
-            sleep(SHOWN_INTERVAL).await;
+            sleep(VERIFY_INTERVAL).await;
         }
-        let created = self.file.parent().map_or(Ok(()), fs::create_dir_all);
-        created.and_then(|()| fs::write(&self.file, format!("{} {}\n", self.host_name, self.address)))
-            .map_err(|error| failed(format!("cannot write {}: {error}", self.file.display())))?;
+        let created = self.online_marker.parent().map_or(Ok(()), fs::create_dir_all);
+        created
+            .and_then(|()| fs::write(&self.online_marker, format!("{} {}\n", self.host_name, self.address)))
+            .map_err(|error| failed(format!("cannot write {}: {error}", self.online_marker.display())))?;
         Ok(Outcome::done())
     }
 
@@ -208,9 +227,9 @@ impl Published {
         if let Some(zone) = &self.zone {
             return Ok(zone.clone());
         }
-        let response = server.ask(|id| message::question(id, &self.name, Rtype::SOA), until);
-        let response = response.await.map_err(|why| unanswered(&why))?;
-        message::zone(&response).ok_or_else(|| {
+        let response = server.request(|id| message::build_query(id, &self.name, Rtype::SOA), until);
+        let response = response.await.map_err(|why| exchange_failure(&why))?;
+        message::parse_zone(&response).ok_or_else(|| {
             let code = response.header().rcode();
             failed(format!(
                 "{} did not return the zone of {} ({code}); set `zone`, or set `server` to the zone's primary",
@@ -220,25 +239,25 @@ impl Published {
     }
 
     /// Queries the addresses of the name. The inner error is the target of a CNAME record.
-    async fn shown(
+    async fn query_addresses(
         &self,
         server: &Server,
         until: Instant,
-    ) -> Result<Result<Vec<IpAddr>, String>, Unanswered> {
-        let rtype = message::rtype(self.address);
-        let response = server.ask(|id| message::question(id, &self.name, rtype), until).await?;
+    ) -> Result<Result<Vec<IpAddr>, String>, ExchangeError> {
+        let rtype = message::record_type(self.address);
+        let response = server.request(|id| message::build_query(id, &self.name, rtype), until).await?;
         match response.header().rcode() {
-            Rcode::NOERROR | Rcode::NXDOMAIN => Ok(message::addresses(&response)),
+            Rcode::NOERROR | Rcode::NXDOMAIN => Ok(message::parse_addresses(&response)),
             // The query is valid, so the error concerns the server and says nothing about the name.
-            code => Err(Unanswered::Refused { server: self.server, code: code.to_string() }),
+            code => Err(ExchangeError::Refused { server: self.server, code: code.to_string() }),
         }
     }
 
-    fn is_right(&self, found: &Result<Vec<IpAddr>, String>) -> bool {
+    fn is_expected_record(&self, found: &Result<Vec<IpAddr>, String>) -> bool {
         found.as_ref().is_ok_and(|found| *found == [self.address])
     }
 
-    fn points_elsewhere(&self, found: &Result<Vec<IpAddr>, String>) -> String {
+    fn describe_mismatch(&self, found: &Result<Vec<IpAddr>, String>) -> String {
         let there = match found {
             Ok(none) if none.is_empty() => "has no address".to_owned(),
             Ok(others) => {
@@ -251,9 +270,9 @@ impl Published {
     }
 
     /// Explains the response code of a rejected update, and how to fix the cause.
-    fn refused(&self, code: Rcode, zone: &DnsName, server: &Server) -> String {
+    fn describe_rejection(&self, code: Rcode, zone: &DnsName, server: &Server) -> String {
         let (at, name, key) = (self.server, &self.host_name, server.key.name());
-        let rtype = message::rtype(self.address);
+        let rtype = message::record_type(self.address);
         match code {
             Rcode::REFUSED => format!(
                 "{at} rejected the update (REFUSED) because key `{key}` is not allowed to change {name}; add \
@@ -276,15 +295,17 @@ impl Published {
                 "{at} could not apply the update (SERVFAIL), usually because the directory of zone {zone} is \
                  not writable; check the server log with `journalctl -u named`"
             ),
-            Rcode::NOTIMP => format!("{at} does not support updates (NOTIMP); `server` must be the zone's primary"),
+            Rcode::NOTIMP => {
+                format!("{at} does not support updates (NOTIMP); `server` must be the zone's primary")
+            }
             other => format!("{at} responded to the update of {name} with {other}; check the server log"),
         }
     }
 }
 
-impl Resource for Published {
+impl Resource for NameResource {
     fn call(self: Arc<Self>, request: Request) -> Future<Outcome> {
-        Box::pin(async move { self.do_it(&request).await.unwrap_or_else(|why| why) })
+        Box::pin(async move { self.handle_request(&request).await.unwrap_or_else(|why| why) })
     }
 }
 
@@ -292,6 +313,6 @@ fn failed(text: String) -> Outcome {
     Outcome::failed(Failure::Generic, text)
 }
 
-fn unanswered(why: &Unanswered) -> Outcome {
+fn exchange_failure(why: &ExchangeError) -> Outcome {
     failed(why.to_string())
 }

@@ -24,49 +24,50 @@ mod questions;
 pub(crate) mod tools;
 mod xml;
 
-use crate::kind::{Family, ResourceType};
-use agent::{Agent, Shared};
+use crate::kind::{ResourceType, TypeFamily};
+use agent::{Agent, SharedState};
 use catalogue::Catalogue;
-use environment::Surroundings;
+use environment::AgentPaths;
 use model::TypeName;
 use resource_api::TypeDescription;
-use resource_api::message::TypeStanding;
+use resource_api::message::TypeAvailability;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
 /// The family of OCF agents that are installed on a machine.
-pub(crate) struct Ocf(Arc<Shared>);
+pub(crate) struct Ocf(Arc<SharedState>);
 
 impl Ocf {
     /// Uses the standard OCF directories.
-    pub(crate) fn of_this_machine() -> Self {
+    pub(crate) fn for_this_machine() -> Self {
         // Not the link in /proc, which agents cannot follow when they run as their service's user.
         let tools = ::process::installed_program();
-        Self::at("/usr/lib/ocf".into(), "/run/resource-agents".into(), tools)
+        Self::with_paths("/usr/lib/ocf".into(), "/run/resource-agents".into(), tools)
     }
 
     /// Uses the agents below `ocf_root`, with the state directory `state`. The program `tools` emulates Pacemaker's.
-    pub(crate) fn at(ocf_root: PathBuf, state: PathBuf, tools: PathBuf) -> Self {
-        let catalogue = Catalogue::new(Surroundings { ocf_root, state, tools });
-        Self(Arc::new(Shared { catalogue, tools: OnceLock::new() }))
+    pub(crate) fn with_paths(ocf_root: PathBuf, state: PathBuf, tools: PathBuf) -> Self {
+        let catalogue = Catalogue::new(AgentPaths { ocf_root, state, tools });
+        Self(Arc::new(SharedState { catalogue, tools: OnceLock::new() }))
     }
 }
 
 /// Parses the metadata `text` of the agent `name` into a type description.
-pub(crate) fn described(name: &str, text: &str) -> Result<TypeDescription, String> {
-    metadata::Metadata::read(name, text).map(|metadata| metadata.description)
+pub(crate) fn parse_description(name: &str, text: &str) -> Result<TypeDescription, String> {
+    metadata::Metadata::parse(name, text).map(|metadata| metadata.description)
 }
 
-impl Family for Ocf {
+impl TypeFamily for Ocf {
     fn find(&self, kind: &TypeName) -> Option<Arc<dyn ResourceType>> {
         let agent_file = self.0.catalogue.find(kind)?;
         Some(Arc::new(Agent { named: agent_file, shared: self.0.clone() }))
     }
 
-    fn why_not(&self, kind: &TypeName) -> String {
+    fn explain_missing(&self, kind: &TypeName) -> String {
         let file = kind.as_str().strip_prefix("ocf:").unwrap_or_default().replace(':', "/");
-        let path = self.0.catalogue.folder().join(file);
-        let distance = |known: &catalogue::Named| strsim::osa_distance(known.kind.as_str(), kind.as_str());
+        let path = self.0.catalogue.agents_dir().join(file);
+        let distance =
+            |known: &catalogue::InstalledAgent| strsim::osa_distance(known.kind.as_str(), kind.as_str());
         let known = self.0.catalogue.list();
         let similar = known.iter().min_by_key(|known| distance(known)).filter(|known| distance(known) <= 3);
         let hint = match similar {
@@ -76,8 +77,8 @@ impl Family for Ocf {
         format!("there is no agent `{kind}` on this node ({} is not an executable); {hint}", path.display())
     }
 
-    fn list(&self) -> Vec<TypeStanding> {
+    fn list(&self) -> Vec<TypeAvailability> {
         let all = self.0.catalogue.list().into_iter();
-        all.map(|named| TypeStanding { name: named.kind, problem: None }).collect()
+        all.map(|named| TypeAvailability { name: named.kind, problem: None }).collect()
     }
 }

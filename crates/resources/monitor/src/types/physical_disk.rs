@@ -24,19 +24,19 @@ mod device;
 mod filesystem;
 mod holder;
 mod mounts;
-mod notices;
+mod notifications;
 mod offline;
 mod online;
 mod options;
 mod reservation;
 mod users;
 
-use super::given::{self, or, parameter, required};
+use super::params::{self, parameter, required, with_default};
 use crate::kind::{Future, MonitorContext, Request, Resource, ResourceType, unimplemented};
 use device::Device;
-use holder::Holder;
+use holder::DiskHolder;
 use model::desired::Value;
-use mounts::{Mount, Use};
+use mounts::{Mount, MountAccess};
 use reservation::Reservation;
 use resource_api::{Failure, Instance, Kind, Outcome, Parameter, TypeDescription, Verb};
 use rustix::fs::{Mode, OFlags};
@@ -49,11 +49,13 @@ use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::time::timeout;
 
 /// Describes any remaining use of a disk on this node, for a disk that appears to be unmounted.
-pub(super) fn holder_of(device: &Path) -> Option<String> {
-    let device = Device::find(device).ok()?;
+pub(super) fn describe_remaining_use(device: &Path) -> Option<String> {
+    let device = Device::resolve(device).ok()?;
     match holder::find(&device) {
         Ok(holder) => holder.map(|holder| holder.why),
-        Err(error) => Some(format!("cannot determine whether {} is in use: {error}", device.path().display())),
+        Err(error) => {
+            Some(format!("cannot determine whether {} is in use: {error}", device.path().display()))
+        }
     }
 }
 
@@ -68,35 +70,40 @@ impl ResourceType for PhysicalDisk {
         let parameters = vec![
             Parameter { unique: true, ..required(device) },
             Parameter { unique: true, ..required(mount_point) },
-            or("detected automatically", text("filesystem", "The file system type.")),
-            or("[]", text("options", "The mount options.")),
-            or("true", parameter("check", Kind::Flag, check)),
-            or("auto", text("reservation", "Whether to reserve the disk for its owner, if supported.")),
+            with_default("detected automatically", text("filesystem", "The file system type.")),
+            with_default("[]", text("options", "The mount options.")),
+            with_default("true", parameter("check", Kind::Flag, check)),
+            with_default(
+                "auto",
+                text("reservation", "Whether to reserve the disk for its owner, if supported."),
+            ),
         ];
         let summary = "A disk that is checked and mounted on the node that owns the group.";
-        let described = given::described("physical-disk", summary, parameters);
+        let described = params::type_description("physical-disk", summary, parameters);
         Box::pin(async move { Ok(described) })
     }
 
     fn open(&self, instance: &Instance, context: &Arc<MonitorContext>) -> Result<Arc<dyn Resource>, Outcome> {
-        let path = |name| match given::needed(instance, name) {
-            Ok(path) if !path.starts_with('/') => Err(given::wrong(name, "must be an absolute path")),
+        let path = |name| match params::required_string(instance, name) {
+            Ok(path) if !path.starts_with('/') => {
+                Err(params::invalid_parameter(name, "must be an absolute path"))
+            }
             other => other.map(PathBuf::from),
         };
         let check = match instance.parameters.get("check") {
             None => true,
             Some(Value::Flag(check)) => *check,
-            Some(_) => return Err(given::wrong("check", "must be true or false")),
+            Some(_) => return Err(params::invalid_parameter("check", "must be true or false")),
         };
         let disk = Disk {
             device: path("device")?,
             mount_point: path("mount_point")?,
-            filesystem: given::text(instance, "filesystem")?.map(str::to_owned),
-            options: given::list(instance, "options")?.to_vec(),
+            filesystem: params::optional_string(instance, "filesystem")?.map(str::to_owned),
+            options: params::string_list(instance, "options")?.to_vec(),
             check,
             reservation: Reservation::new(instance, context)?,
         };
-        Ok(Arc::new(Looked { disk: Arc::new(disk), at_work: Arc::default() }))
+        Ok(Arc::new(DiskResource { disk: Arc::new(disk), operation_lock: Arc::default() }))
     }
 }
 
@@ -111,8 +118,8 @@ struct Disk {
 }
 
 /// The state of the mount point.
-enum Sight {
-    Nothing,
+enum MountState {
+    Unmounted,
     /// Another device is mounted.
     Foreign(Mount),
     Ours(Mount, Device),
@@ -122,50 +129,51 @@ enum Sight {
 
 impl Disk {
     /// Returns the canonical mount point, as it appears in the mount table.
-    fn place(&self) -> PathBuf {
+    fn canonical_mount_point(&self) -> PathBuf {
         std::fs::canonicalize(&self.mount_point).unwrap_or_else(|_| self.mount_point.clone())
     }
 
-    fn look(&self) -> Result<Sight, Outcome> {
-        let mount = mounts::at(&self.place()).map_err(|error| failed("read the mount table", error))?;
-        Ok(match (mount, Device::find(&self.device)) {
-            (None, _) => Sight::Nothing,
-            (Some(mount), Ok(device)) if device.is_of(&mount) => Sight::Ours(mount, device),
-            (Some(mount), Ok(_)) => Sight::Foreign(mount),
-            (Some(mount), Err(why)) => Sight::Orphan(mount, why),
+    fn mount_state(&self) -> Result<MountState, Outcome> {
+        let mount = mounts::find_mount_at(&self.canonical_mount_point())
+            .map_err(|error| failed("read the mount table", error))?;
+        Ok(match (mount, Device::resolve(&self.device)) {
+            (None, _) => MountState::Unmounted,
+            (Some(mount), Ok(device)) if device.is_source_of(&mount) => MountState::Ours(mount, device),
+            (Some(mount), Ok(_)) => MountState::Foreign(mount),
+            (Some(mount), Err(why)) => MountState::Orphan(mount, why),
         })
     }
 
     /// Checks that the disk is mounted and usable. With `thorough`, also reads from the disk.
-    fn state(&self, thorough: bool) -> Outcome {
-        match self.look() {
+    fn check_state(&self, thorough: bool) -> Outcome {
+        match self.mount_state() {
             Err(outcome) => outcome,
-            Ok(Sight::Nothing) => self.unmounted(String::new()),
-            Ok(Sight::Foreign(mount)) => self.unmounted(occupied(&mount)),
-            Ok(Sight::Orphan(mount, why)) => {
-                let why = format!("{why}; {} is still mounted", mount.at.display());
+            Ok(MountState::Unmounted) => self.check_unmounted(String::new()),
+            Ok(MountState::Foreign(mount)) => self.check_unmounted(describe_foreign_mount(&mount)),
+            Ok(MountState::Orphan(mount, why)) => {
+                let why = format!("{why}; {} is still mounted", mount.mount_point.display());
                 Outcome::failed(Failure::Generic, why)
             }
-            Ok(Sight::Ours(mount, device)) => self.mounted(&mount, &device, thorough),
+            Ok(MountState::Ours(mount, device)) => self.check_mounted(&mount, &device, thorough),
         }
     }
 
     /// Checks that a mounted disk is still reserved for this node and usable.
-    fn mounted(&self, mount: &Mount, device: &Device, thorough: bool) -> Outcome {
+    fn check_mounted(&self, mount: &Mount, device: &Device, thorough: bool) -> Outcome {
         // Check the reservation first: if another node has taken it, that is the cause of any write errors.
-        let reservation_state = match self.reservation.standing(device) {
+        let reservation_state = match self.reservation.check_state(device) {
             Ok(reservation_state) => reservation_state,
             Err(why) => return Outcome::failed(Failure::Generic, why),
         };
-        match self.of_use(mount, thorough) {
-            Ok(()) => Outcome { text: reservation_state.text(), ..Outcome::running() },
-            Err(why) => Outcome::failed(Failure::Generic, format!("{} {why}", mount.at.display())),
+        match self.check_usable(mount, thorough) {
+            Ok(()) => Outcome { text: reservation_state.status_text(), ..Outcome::running() },
+            Err(why) => Outcome::failed(Failure::Generic, format!("{} {why}", mount.mount_point.display())),
         }
     }
 
     /// Checks that a disk that is not at its mount point is not in use in any other way.
-    fn unmounted(&self, text: String) -> Outcome {
-        match self.holder() {
+    fn check_unmounted(&self, text: String) -> Outcome {
+        match self.find_holder() {
             Ok(None) => Outcome { text, ..Outcome::not_running() },
             Ok(Some(holder)) => Outcome::failed(Failure::Generic, holder.why),
             Err(outcome) => outcome,
@@ -173,31 +181,35 @@ impl Disk {
     }
 
     /// Finds any use of the device other than a mount at the mount point.
-    fn holder(&self) -> Result<Option<Holder>, Outcome> {
+    fn find_holder(&self) -> Result<Option<DiskHolder>, Outcome> {
         // A missing device cannot be written to.
-        let Ok(device) = Device::find(&self.device) else { return Ok(None) };
-        holder::find(&device)
-            .map_err(|error| failed(format!("determine whether {} is in use", device.path().display()), error))
+        let Ok(device) = Device::resolve(&self.device) else { return Ok(None) };
+        holder::find(&device).map_err(|error| {
+            failed(format!("determine whether {} is in use", device.path().display()), error)
+        })
     }
 
     /// Checks that the mount is usable as configured. The error is a phrase that follows the mount point.
-    fn of_use(&self, mount: &Mount, thorough: bool) -> Result<(), String> {
-        match mount.use_is {
-            Use::Stopped => {
+    fn check_usable(&self, mount: &Mount, thorough: bool) -> Result<(), String> {
+        match mount.access {
+            MountAccess::ShutDown => {
                 let why = "had a file system error, and the kernel has disabled writes";
-                return Err(format!("{why}; see `dmesg` for the error, and restart the resource to check the disk"));
+                return Err(format!(
+                    "{why}; see `dmesg` for the error, and restart the resource to check the disk"
+                ));
             }
-            Use::Reading if !options::is_read_only(&self.options) => {
+            MountAccess::ReadOnly if !options::is_read_only(&self.options) => {
                 let why = "is read-only, because of a manual remount or a disk error";
                 return Err(format!("{why}; see the kernel log (`dmesg`)"));
             }
-            Use::Reading | Use::Writing => {}
+            MountAccess::ReadOnly | MountAccess::ReadWrite => {}
         }
         if thorough {
-            std::fs::metadata(&mount.at).map_err(|error| format!("cannot be accessed: {error}"))?;
+            std::fs::metadata(&mount.mount_point).map_err(|error| format!("cannot be accessed: {error}"))?;
             if mount.source.starts_with("/dev") {
                 let disk = mount.source.display();
-                answers(&mount.source).map_err(|error| format!("is mounted, but reading {disk} failed: {error}"))?;
+                read_first_block(&mount.source)
+                    .map_err(|error| format!("is mounted, but reading {disk} failed: {error}"))?;
             }
         }
         Ok(())
@@ -205,7 +217,7 @@ impl Disk {
 
     /// Checks that the disk could be brought online on this node.
     fn validate(&self) -> Outcome {
-        match Device::find(&self.device) {
+        match Device::resolve(&self.device) {
             Ok(_) => Outcome::done(),
             Err(why) => Outcome::failed(Failure::Arguments, why),
         }
@@ -213,7 +225,7 @@ impl Disk {
 }
 
 /// Reads the first block with direct I/O, because a cached read would succeed even on a failed disk.
-fn answers(disk: &Path) -> rustix::io::Result<()> {
+fn read_first_block(disk: &Path) -> rustix::io::Result<()> {
     // Satisfies the size and alignment that direct I/O requires on all current disks.
     const BLOCK: usize = 4096;
     let flags = OFlags::RDONLY | OFlags::DIRECT | OFlags::CLOEXEC;
@@ -226,8 +238,8 @@ fn answers(disk: &Path) -> rustix::io::Result<()> {
     }
 }
 
-fn occupied(mount: &Mount) -> String {
-    format!("another device, {}, is mounted at {}", mount.source.display(), mount.at.display())
+fn describe_foreign_mount(mount: &Mount) -> String {
+    format!("another device, {}, is mounted at {}", mount.source.display(), mount.mount_point.display())
 }
 
 fn failed(what: impl fmt::Display, error: impl fmt::Display) -> Outcome {
@@ -236,35 +248,35 @@ fn failed(what: impl fmt::Display, error: impl fmt::Display) -> Outcome {
 
 /// A check of a healthy disk takes milliseconds. A check that a kernel notification triggers may overlap with another,
 /// and both must succeed; but an operation that holds the lock for longer than this is blocked on a failed disk.
-const PATIENCE: Duration = Duration::from_secs(1);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A disk resource, with a lock that serializes operations on the disk.
-struct Looked {
+struct DiskResource {
     disk: Arc<Disk>,
-    at_work: Arc<Mutex<()>>,
+    operation_lock: Arc<Mutex<()>>,
 }
 
-impl Looked {
+impl DiskResource {
     /// Runs an operation that may block indefinitely on the blocking pool. The lock is held until the operation
     /// returns, even if the caller has been cancelled.
-    async fn beside<T: Send + 'static>(
+    async fn run_blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Disk) -> Result<T, Outcome> + Send + 'static,
     ) -> Result<T, Outcome> {
-        self.alone(self.at_work.clone().lock_owned().await, work).await
+        self.run_with_lock(self.operation_lock.clone().lock_owned().await, work).await
     }
 
     /// Like [`Self::run_blocking`], but for a health check, which waits only briefly for the lock.
-    async fn look(&self, work: impl FnOnce(&Disk) -> Outcome + Send + 'static) -> Outcome {
-        let Ok(guard) = timeout(PATIENCE, self.at_work.clone().lock_owned()).await else {
+    async fn run_check(&self, work: impl FnOnce(&Disk) -> Outcome + Send + 'static) -> Outcome {
+        let Ok(guard) = timeout(LOCK_TIMEOUT, self.operation_lock.clone().lock_owned()).await else {
             let device = self.disk.device.display();
             let why = format!("{device} is not responding: an earlier operation has not completed");
             return Outcome::failed(Failure::Generic, why);
         };
-        self.alone(guard, |disk| Ok(work(disk))).await.unwrap_or_else(|outcome| outcome)
+        self.run_with_lock(guard, |disk| Ok(work(disk))).await.unwrap_or_else(|outcome| outcome)
     }
 
-    async fn alone<T: Send + 'static>(
+    async fn run_with_lock<T: Send + 'static>(
         &self,
         guard: OwnedMutexGuard<()>,
         work: impl FnOnce(&Disk) -> Result<T, Outcome> + Send + 'static,
@@ -279,13 +291,15 @@ impl Looked {
     }
 }
 
-impl Resource for Looked {
+impl Resource for DiskResource {
     fn call(self: Arc<Self>, request: Request) -> Future<Outcome> {
         Box::pin(async move {
             let done = match request.verb {
-                Verb::Validate => return self.look(Disk::validate).await,
-                Verb::Probe | Verb::LooksAlive => return self.look(|disk| disk.state(false)).await,
-                Verb::IsAlive => return self.look(|disk| disk.state(true)).await,
+                Verb::Validate => return self.run_check(Disk::validate).await,
+                Verb::Probe | Verb::LooksAlive => {
+                    return self.run_check(|disk| disk.check_state(false)).await;
+                }
+                Verb::IsAlive => return self.run_check(|disk| disk.check_state(true)).await,
                 Verb::Online => online::online(&self, request.deadline).await,
                 Verb::Offline => offline::offline(&self, request.deadline, false).await,
                 Verb::Terminate => offline::offline(&self, request.deadline, true).await,
@@ -297,7 +311,7 @@ impl Resource for Looked {
 
     fn changed(self: Arc<Self>) -> Future<Outcome> {
         Box::pin(async move {
-            match notices::lost(&self).await {
+            match notifications::wait_for_failure(&self).await {
                 Ok(outcome) => outcome,
                 Err(error) => {
                     let device = self.disk.device.display();

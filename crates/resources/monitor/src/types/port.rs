@@ -8,12 +8,12 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 
 /// Checks that `address` can be bound, or is bound by one of `own_pids`. Servers would retry for seconds and then
 /// report the conflict among much other output.
-pub(super) fn is_free(address: SocketAddr, own_pids: &[i32]) -> Result<(), Outcome> {
+pub(super) fn check_available(address: SocketAddr, own_pids: &[i32]) -> Result<(), Outcome> {
     let port = address.port();
     let text = match TcpListener::bind(address).map_err(|error| (error.kind(), error)) {
         Ok(_) => return Ok(()),
         Err((io::ErrorKind::AddrInUse, _)) => {
-            let holders = holders(address);
+            let holders = find_listeners(address);
             if holders.iter().any(|(pid, _)| own_pids.contains(pid)) {
                 return Ok(());
             }
@@ -33,11 +33,11 @@ pub(super) fn is_free(address: SocketAddr, own_pids: &[i32]) -> Result<(), Outco
 }
 
 /// Returns the PIDs and names of the visible processes whose listening sockets conflict with `address`.
-fn holders(address: SocketAddr) -> Vec<(i32, String)> {
+fn find_listeners(address: SocketAddr) -> Vec<(i32, String)> {
     let sockets: BTreeSet<String> = ["/proc/net/tcp", "/proc/net/tcp6"]
         .iter()
-        .flat_map(|list| listening(&fs::read_to_string(list).unwrap_or_default()))
-        .filter(|(at, _)| is_in_the_way(*at, address))
+        .flat_map(|list| parse_listening_sockets(&fs::read_to_string(list).unwrap_or_default()))
+        .filter(|(at, _)| addresses_conflict(*at, address))
         .map(|(_, inode)| format!("socket:[{inode}]"))
         .collect();
     let pids = fs::read_dir("/proc").into_iter().flatten().flatten();
@@ -55,28 +55,32 @@ fn holders(address: SocketAddr) -> Vec<(i32, String)> {
 }
 
 /// Whether a listener on `existing` prevents binding `wanted`.
-fn is_in_the_way(existing: SocketAddr, wanted: SocketAddr) -> bool {
+fn addresses_conflict(existing: SocketAddr, wanted: SocketAddr) -> bool {
     let has_wildcard = existing.ip().is_unspecified() || wanted.ip().is_unspecified();
     // The IPv6 wildcard address may also cover IPv4; the kernel's table does not show whether it does.
-    let same_family = existing.is_ipv4() == wanted.is_ipv4() || existing.is_ipv6() && existing.ip().is_unspecified();
+    let same_family =
+        existing.is_ipv4() == wanted.is_ipv4() || existing.is_ipv6() && existing.ip().is_unspecified();
     existing.port() == wanted.port() && (existing.ip() == wanted.ip() || has_wildcard && same_family)
 }
 
 /// Parses `/proc/net/tcp` or `tcp6`, and returns the listening sockets with their inodes.
-fn listening(list: &str) -> Vec<(SocketAddr, u64)> {
+fn parse_listening_sockets(list: &str) -> Vec<(SocketAddr, u64)> {
     let line = |line: &str| {
         let fields: Vec<&str> = line.split_whitespace().collect();
         let (address, port) = fields.get(1)?.split_once(':')?;
         let port = u16::from_str_radix(port, 16).ok()?;
         (*fields.get(3)? == "0A").then_some(())?;
         // An IPv6 socket may be bound to an IPv4-mapped address.
-        Some((SocketAddr::new(ip(address)?.to_canonical(), port), fields.get(9)?.parse().ok()?))
+        Some((
+            SocketAddr::new(parse_hex_address(address)?.to_canonical(), port),
+            fields.get(9)?.parse().ok()?,
+        ))
     };
     list.lines().filter_map(line).collect()
 }
 
 /// Parses an address that is written as hexadecimal 32-bit words in native byte order.
-fn ip(hex: &str) -> Option<IpAddr> {
+fn parse_hex_address(hex: &str) -> Option<IpAddr> {
     let word = |at: usize| Some(u32::from_str_radix(hex.get(at..at + 8)?, 16).ok()?.to_ne_bytes());
     match hex.len() {
         8 => Some(Ipv4Addr::from(word(0)?).into()),
@@ -96,25 +100,29 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_listens_is_named_in_both_families() {
+    fn listener_is_identified_for_ipv4_and_ipv6() {
         let own = i32::try_from(std::process::id()).unwrap();
         for address in ["127.0.0.1:0", "[::1]:0", "0.0.0.0:0", "[::]:0"] {
             let Ok(listener) = TcpListener::bind(address) else { continue };
             let address = listener.local_addr().unwrap();
-            assert!(holders(address).iter().any(|(pid, _)| *pid == own), "{address}");
-            assert!(is_free(address, &[own]).is_ok(), "the resource's own listener is not a conflict");
-            let why = is_free(address, &[]).unwrap_err().text;
+            assert!(find_listeners(address).iter().any(|(pid, _)| *pid == own), "{address}");
+            assert!(
+                check_available(address, &[own]).is_ok(),
+                "the resource's own listener is not a conflict"
+            );
+            let why = check_available(address, &[]).unwrap_err().text;
             assert!(why.contains(&format!("(process {own}) is already listening on {address}")), "{why}");
             drop(listener);
             // Another process may have bound the port by now.
-            assert!(!holders(address).iter().any(|(pid, _)| *pid == own), "{address}");
+            assert!(!find_listeners(address).iter().any(|(pid, _)| *pid == own), "{address}");
         }
     }
 
     #[test]
-    fn every_address_is_in_the_way_of_each() {
-        let check =
-            |existing: &str, wanted: &str| is_in_the_way(existing.parse().unwrap(), wanted.parse().unwrap());
+    fn wildcard_address_conflicts_with_specific_addresses() {
+        let check = |existing: &str, wanted: &str| {
+            addresses_conflict(existing.parse().unwrap(), wanted.parse().unwrap())
+        };
         assert!(check("10.0.0.1:80", "10.0.0.1:80") && check("0.0.0.0:80", "10.0.0.1:80"));
         assert!(check("10.0.0.1:80", "0.0.0.0:80") && check("[::]:80", "10.0.0.1:80"));
         assert!(!check("10.0.0.1:80", "10.0.0.1:81") && !check("10.0.0.1:80", "10.0.0.2:80"));

@@ -6,18 +6,18 @@
 //! not exit immediately. Use a `health-check` resource to verify that it serves clients.
 
 pub(super) mod access;
-mod hold;
 mod identity;
 mod log;
+mod process_set;
 mod program;
 mod user;
 
 pub(super) use program::{Children, Program};
 pub(super) use user::local as local_account;
 
-use super::given;
+use super::params;
 use crate::kind::{Future, MonitorContext, Request, Resource, ResourceType, unimplemented};
-use access::{Asking, closed, may};
+use access::{AccessUser, find_inaccessible_dir, test_path};
 use process::Job;
 use resource_api::{Failure, Instance, Kind, Outcome, TypeDescription, Verb, Verdict};
 use std::path::{Path, PathBuf};
@@ -27,7 +27,7 @@ use std::time::Duration;
 /// The default `PATH`, which is Debian's for root.
 pub(super) const SEARCH_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
-const STOP_TIMEOUT: Duration = Duration::from_secs(30);
+const DEFAULT_STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The `process` resource type.
 #[derive(Default)]
@@ -37,80 +37,97 @@ pub(super) struct Process {
 
 impl ResourceType for Process {
     fn describe(&self) -> Future<Result<TypeDescription, String>> {
-        use given::{or, parameter, required};
+        use params::{parameter, required, with_default};
         let parameters = vec![
             required(parameter("command", Kind::Text, "The program and its arguments, run without a shell.")),
-            or("root", parameter("user", Kind::Text, "The user that the program runs as.")),
-            or("/", parameter("working_directory", Kind::Text, "The working directory of the program.")),
-            or("[]", parameter("environment", Kind::Text, "Environment variables, each as NAME=value.")),
-            or("30s", parameter("stop_timeout", Kind::Duration, "The time between SIGTERM and SIGKILL.")),
+            with_default("root", parameter("user", Kind::Text, "The user that the program runs as.")),
+            with_default(
+                "/",
+                parameter("working_directory", Kind::Text, "The working directory of the program."),
+            ),
+            with_default(
+                "[]",
+                parameter("environment", Kind::Text, "Environment variables, each as NAME=value."),
+            ),
+            with_default(
+                "30s",
+                parameter("stop_timeout", Kind::Duration, "The time between SIGTERM and SIGKILL."),
+            ),
         ];
         let summary = "A program that runs in the foreground, in its own cgroup.";
-        let description = given::described("process", summary, parameters);
+        let description = params::type_description("process", summary, parameters);
         Box::pin(async move { Ok(description) })
     }
 
     fn open(&self, instance: &Instance, context: &Arc<MonitorContext>) -> Result<Arc<dyn Resource>, Outcome> {
-        let spec = Wish::from_instance(instance)?;
-        let stop_timeout = given::duration(instance, "stop_timeout", STOP_TIMEOUT)?;
+        let spec = ProcessSpec::from_instance(instance)?;
+        let stop_timeout = params::duration(instance, "stop_timeout", DEFAULT_STOP_TIMEOUT)?;
         let program = Program::new(&instance.id, "process", context, &self.children, stop_timeout);
-        Ok(Arc::new(Running { wish: spec, program }))
+        Ok(Arc::new(ProcessResource { spec, program }))
     }
 }
 
 /// The command, environment and user of a `process` resource.
-struct Wish {
+struct ProcessSpec {
     program: PathBuf,
     args: Vec<String>,
     environment: Vec<(String, String)>,
     user: Option<String>,
-    folder: PathBuf,
+    working_dir: PathBuf,
 }
 
-impl Wish {
+impl ProcessSpec {
     fn from_instance(instance: &Instance) -> Result<Self, Outcome> {
-        let Some((program, args)) = given::list(instance, "command")?.split_first() else {
-            return Err(given::wrong("command", "is missing"));
+        let Some((program, args)) = params::string_list(instance, "command")?.split_first() else {
+            return Err(params::invalid_parameter("command", "is missing"));
         };
         let absolute = |name: &str, path: &str| match Path::new(path).is_absolute() {
             true => Ok(PathBuf::from(path)),
-            false => Err(given::wrong(name, &format!("requires an absolute path, not `{path}`"))),
+            false => {
+                Err(params::invalid_parameter(name, &format!("requires an absolute path, not `{path}`")))
+            }
         };
         let variable = |text: &String| match text.split_once('=') {
             Some((name, value)) if !name.is_empty() => Ok((name.to_owned(), value.to_owned())),
-            _ => Err(given::wrong("environment", &format!("contains `{text}`, which is not NAME=value"))),
+            _ => Err(params::invalid_parameter(
+                "environment",
+                &format!("contains `{text}`, which is not NAME=value"),
+            )),
         };
         Ok(Self {
             program: absolute("command", program)?,
             args: args.to_vec(),
-            environment: given::list(instance, "environment")?
+            environment: params::string_list(instance, "environment")?
                 .iter()
                 .map(variable)
                 .collect::<Result<_, _>>()?,
-            user: given::text(instance, "user")?.map(str::to_owned),
-            folder: absolute(
+            user: params::optional_string(instance, "user")?.map(str::to_owned),
+            working_dir: absolute(
                 "working_directory",
-                given::text(instance, "working_directory")?.unwrap_or("/"),
+                params::optional_string(instance, "working_directory")?.unwrap_or("/"),
             )?,
         })
     }
 
     /// Checks the paths and the user on this node, and builds the job.
-    async fn job(&self) -> Result<Job, Outcome> {
-        if !may("-e", &self.program, Asking::Root).await? {
+    async fn build_job(&self) -> Result<Job, Outcome> {
+        if !test_path("-e", &self.program, AccessUser::Root).await? {
             let text = format!("`{}` is not installed on this node", self.program.display());
             return Err(Outcome::failed(Failure::NotInstalled, text));
         }
-        if !may("-d", &self.folder, Asking::Root).await? {
-            let text = format!("`working_directory`: {} is not a directory on this node", self.folder.display());
+        if !test_path("-d", &self.working_dir, AccessUser::Root).await? {
+            let text = format!(
+                "`working_directory`: {} is not a directory on this node",
+                self.working_dir.display()
+            );
             return Err(Outcome::failed(Failure::Arguments, text));
         }
-        let mut job = Job { folder: Some(self.folder.clone()), ..Job::new(&self.program) };
+        let mut job = Job { working_dir: Some(self.working_dir.clone()), ..Job::new(&self.program) };
         job.args = self.args.iter().map(Into::into).collect();
         job = job.env("PATH", SEARCH_PATH);
         // Without `user`, the program runs as the monitor's user, which is root except in test setups.
         if let Some(name) = &self.user {
-            let account = user::account(name).await?;
+            let account = user::lookup_account(name).await?;
             let own = rustix::process::geteuid().as_raw();
             job = job.env("HOME", account.home).env("USER", &account.name).env("LOGNAME", &account.name);
             job.user = (account.ids.uid != own).then_some(account.ids);
@@ -122,72 +139,79 @@ impl Wish {
 
 /// Checks that the job's user can enter its working directory and execute its program. Used by `validate`, and to
 /// explain a start that failed with a permission error.
-async fn refused(job: &Job) -> Result<(), Outcome> {
+async fn check_permissions(job: &Job) -> Result<(), Outcome> {
     let (uid, gid) = job.user.as_ref().map_or((0, 0), |user| (user.uid, user.gid));
     let (uid, gid) = (uid.to_string(), gid.to_string());
-    let access_user = if job.user.is_some() { Asking::Alone(&uid, &gid) } else { Asking::Root };
+    let access_user =
+        if job.user.is_some() { AccessUser::WithPrimaryGroup(&uid, &gid) } else { AccessUser::Root };
     let denied = |what: String| Err(Outcome::failed(Failure::Permission, what));
     let name =
         job.environment.iter().find(|(name, _)| name == "USER").map(|(_, name)| name.to_string_lossy());
     let name = name.unwrap_or("root".into());
     let cannot_enter = |at: &Path, to: &Path| match at == to {
         true => format!("user `{name}` cannot enter {}", at.display()),
-        false => format!("user `{name}` cannot enter {}, a parent directory of {}", at.display(), to.display()),
+        false => {
+            format!("user `{name}` cannot enter {}, a parent directory of {}", at.display(), to.display())
+        }
     };
-    if let Some(dir) = job.folder.as_deref()
-        && let Some(at) = closed(dir, access_user).await?
+    if let Some(dir) = job.working_dir.as_deref()
+        && let Some(at) = find_inaccessible_dir(dir, access_user).await?
     {
         return denied(format!("`working_directory`: {}", cannot_enter(at, dir)));
     }
     let program = job.program.display();
-    if !may("-f", &job.program, Asking::Root).await? {
+    if !test_path("-f", &job.program, AccessUser::Root).await? {
         return denied(format!("{program} is not a regular file and cannot be executed"));
     }
-    if may("-x", &job.program, access_user).await? {
+    if test_path("-x", &job.program, access_user).await? {
         return Ok(());
     }
-    match closed(job.program.parent().unwrap_or(Path::new("/")), access_user).await? {
+    match find_inaccessible_dir(job.program.parent().unwrap_or(Path::new("/")), access_user).await? {
         Some(at) => denied(cannot_enter(at, &job.program)),
-        None => denied(format!("user `{name}` cannot execute {program}; allow it with `chmod a+x {program}`")),
+        None => {
+            denied(format!("user `{name}` cannot execute {program}; allow it with `chmod a+x {program}`"))
+        }
     }
 }
 
-struct Running {
-    wish: Wish,
+struct ProcessResource {
+    spec: ProcessSpec,
     program: Program,
 }
 
-impl Running {
+impl ProcessResource {
     async fn start(&self, job: Job) -> Outcome {
         let started = self.program.start(job.clone()).await;
         match started.verdict {
-            Verdict::Failed { failure: Failure::Permission } => refused(&job).await.err().unwrap_or(started),
+            Verdict::Failed { failure: Failure::Permission } => {
+                check_permissions(&job).await.err().unwrap_or(started)
+            }
             _ => started,
         }
     }
 
-    async fn do_it(&self, request: Request) -> Outcome {
+    async fn handle_request(&self, request: Request) -> Outcome {
         match request.verb {
-            Verb::Validate => match self.wish.job().await {
-                Ok(job) => refused(&job).await.map_or_else(|why| why, |()| Outcome::done()),
+            Verb::Validate => match self.spec.build_job().await {
+                Ok(job) => check_permissions(&job).await.map_or_else(|why| why, |()| Outcome::done()),
                 Err(why) => why,
             },
             Verb::Probe => self.program.probe(),
-            Verb::Online => match self.wish.job().await {
+            Verb::Online => match self.spec.build_job().await {
                 Ok(job) => self.start(job).await,
                 Err(why) => why,
             },
             Verb::Offline => self.program.stop(request.deadline).await,
             Verb::Terminate => self.program.kill().await,
-            Verb::LooksAlive | Verb::IsAlive => self.program.look(),
+            Verb::LooksAlive | Verb::IsAlive => self.program.check_running(),
             other => unimplemented(other),
         }
     }
 }
 
-impl Resource for Running {
+impl Resource for ProcessResource {
     fn call(self: Arc<Self>, request: Request) -> Future<Outcome> {
-        Box::pin(async move { self.do_it(request).await })
+        Box::pin(async move { self.handle_request(request).await })
     }
 
     fn changed(self: Arc<Self>) -> Future<Outcome> {

@@ -14,13 +14,13 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 
 /// Part of the `online` deadline that is reserved for killing an unresponsive server and reporting the failure.
-const RESERVE: Duration = Duration::from_secs(1);
+const DEADLINE_MARGIN: Duration = Duration::from_secs(1);
 
 /// Timeout of one health check attempt while the server starts or reloads.
-pub(super) const TRY: Duration = Duration::from_secs(1);
+pub(super) const CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Delay between health check attempts.
-pub(super) const TRY_INTERVAL: Duration = Duration::from_millis(20);
+pub(super) const CHECK_RETRY_DELAY: Duration = Duration::from_millis(20);
 
 /// A program that serves at an address.
 pub(super) struct Server {
@@ -40,51 +40,51 @@ impl Server {
         J: Future<Output = Result<Job, Outcome>>,
         C: Future<Output = Result<(), String>>,
     {
-        let until = Instant::now() + deadline.saturating_sub(RESERVE.min(deadline / 2));
+        let until = Instant::now() + deadline.saturating_sub(DEADLINE_MARGIN.min(deadline / 2));
         let mut kill_guard = None;
-        if !self.program.look().is_good() {
+        if !self.program.check_running().is_success() {
             // Workers from a previous run would hold the port.
             let ended = self.program.kill().await;
-            if !ended.is_good() {
+            if !ended.is_success() {
                 return Err(ended);
             }
             // Check the port before the configuration test, because some servers test it too, with their own message.
-            port::is_free(self.listen, &[])?;
+            port::check_available(self.listen, &[])?;
             let job = job().await?;
-            kill_guard = Some(self.program.killed_if_dropped());
+            kill_guard = Some(self.program.kill_on_drop());
             let started = self.program.start(job).await;
-            if !started.is_good() {
+            if !started.is_success() {
                 return Err(started);
             }
         }
         loop {
-            let why = match timeout(TRY, check()).await {
+            let why = match timeout(CHECK_TIMEOUT, check()).await {
                 Ok(Ok(())) => {
                     if let Some(started) = kill_guard {
-                        started.finished();
+                        started.disarm();
                     }
                     return Ok(());
                 }
                 Ok(Err(why)) => why,
-                Err(_) => format!("no response within {}", model::HumanDuration(TRY)),
+                Err(_) => format!("no response within {}", model::HumanDuration(CHECK_TIMEOUT)),
             };
-            let state = self.program.look();
-            if state.is_good() && Instant::now() < until {
-                sleep(TRY_INTERVAL).await;
+            let state = self.program.check_running();
+            if state.is_success() && Instant::now() < until {
+                sleep(CHECK_RETRY_DELAY).await;
                 continue;
             }
             // A server that does not work must not keep the port.
-            let output = self.program.log_end();
+            let output = self.program.log_tail();
             let ended = self.program.kill().await;
-            let text = if state.is_good() { why } else { state.text };
-            return Err(if ended.is_good() { failed(text).with_output(&output) } else { ended });
+            let text = if state.is_success() { why } else { state.text };
+            return Err(if ended.is_success() { failed(text).with_output(&output) } else { ended });
         }
     }
 
     /// The quick health check: the process is running and the port accepts connections.
     pub(super) async fn looks_alive(&self) -> Outcome {
-        match self.program.look() {
-            running if running.is_good() => match TcpStream::connect(self.reachable()).await {
+        match self.program.check_running() {
+            running if running.is_success() => match TcpStream::connect(self.connect_address()).await {
                 Ok(_) => running,
                 Err(error) => failed(format!("cannot connect to {}: {error}", self.listen)),
             },
@@ -94,20 +94,20 @@ impl Server {
 
     /// The thorough health check: the process is running and `check` succeeds.
     pub(super) async fn is_alive(&self, check: impl Future<Output = Result<(), String>>) -> Outcome {
-        match self.program.look() {
-            running if running.is_good() => check.await.map_or_else(failed, |()| running),
+        match self.program.check_running() {
+            running if running.is_success() => check.await.map_or_else(failed, |()| running),
             other => other,
         }
     }
 
     /// Returns the address at which this node can connect to the server.
-    pub(super) fn reachable(&self) -> SocketAddr {
-        reachable(self.listen)
+    pub(super) fn connect_address(&self) -> SocketAddr {
+        connect_address(self.listen)
     }
 }
 
 /// Returns the address for local connections to a server. A wildcard address is replaced with the loopback address.
-pub(super) fn reachable(listen: SocketAddr) -> SocketAddr {
+pub(super) fn connect_address(listen: SocketAddr) -> SocketAddr {
     let ip = match listen.ip() {
         IpAddr::V4(ip) if ip.is_unspecified() => Ipv4Addr::LOCALHOST.into(),
         IpAddr::V6(ip) if ip.is_unspecified() => Ipv6Addr::LOCALHOST.into(),

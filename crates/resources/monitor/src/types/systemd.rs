@@ -18,12 +18,12 @@ mod permission;
 mod service;
 mod unit;
 
-use super::given;
-use crate::kind::{Family, Future, MonitorContext, Resource, ResourceType};
+use super::params;
+use crate::kind::{Future, MonitorContext, Resource, ResourceType, TypeFamily};
 use bus::Bus;
 use model::TypeName;
-use permission::Permission;
-use resource_api::message::TypeStanding;
+use permission::StartPermission;
+use resource_api::message::TypeAvailability;
 use resource_api::{Failure, Instance, Outcome, TypeDescription};
 use service::Service;
 use std::collections::BTreeSet;
@@ -34,7 +34,7 @@ use std::sync::Arc;
 const LIST_MAX: usize = 2_000;
 
 /// The unit file directories, according to systemd.unit(5).
-const FOLDERS: [&str; 5] = [
+const UNIT_DIRS: [&str; 5] = [
     "/etc/systemd/system",
     "/run/systemd/system",
     "/usr/local/lib/systemd/system",
@@ -50,61 +50,66 @@ pub(super) struct Systemd {
 }
 
 impl Systemd {
-    pub(super) fn of_this_machine() -> Self {
-        Self { bus: Arc::new(Bus::at("/run/systemd/private".into())), booted: "/run/systemd/system".into() }
+    pub(super) fn for_this_machine() -> Self {
+        Self { bus: Arc::new(Bus::new("/run/systemd/private".into())), booted: "/run/systemd/system".into() }
     }
 }
 
-impl Family for Systemd {
+impl TypeFamily for Systemd {
     fn find(&self, kind: &TypeName) -> Option<Arc<dyn ResourceType>> {
-        let named = unit::name(kind.as_str().strip_prefix("systemd:")?).ok()?;
-        self.booted.is_dir().then(|| Arc::new(Unit { named, bus: self.bus.clone() }) as Arc<dyn ResourceType>)
+        let named = unit::full_name(kind.as_str().strip_prefix("systemd:")?).ok()?;
+        self.booted
+            .is_dir()
+            .then(|| Arc::new(Unit { name: named, bus: self.bus.clone() }) as Arc<dyn ResourceType>)
     }
 
-    fn why_not(&self, kind: &TypeName) -> String {
-        match unit::name(kind.as_str().strip_prefix("systemd:").unwrap_or_default()) {
+    fn explain_missing(&self, kind: &TypeName) -> String {
+        match unit::full_name(kind.as_str().strip_prefix("systemd:").unwrap_or_default()) {
             Err(why) => format!("`{kind}`: {why}"),
-            Ok(_) => format!("systemd is not running on this node ({} does not exist)", self.booted.display()),
+            Ok(_) => {
+                format!("systemd is not running on this node ({} does not exist)", self.booted.display())
+            }
         }
     }
 
     /// Lists the services that have a unit file. Templates are omitted, because they need an instance name.
-    fn list(&self) -> Vec<TypeStanding> {
+    fn list(&self) -> Vec<TypeAvailability> {
         if !self.booted.is_dir() {
             return Vec::new();
         }
         let entries = |dir| std::fs::read_dir(Path::new(dir)).into_iter().flatten().flatten();
-        let names = FOLDERS.into_iter().flat_map(entries).filter_map(|entry| {
+        let names = UNIT_DIRS.into_iter().flat_map(entries).filter_map(|entry| {
             let name = entry.file_name().into_string().ok()?;
             let plain = name.ends_with(".service") && !name.contains("@.");
             plain.then(|| format!("systemd:{name}").parse::<TypeName>().ok()).flatten()
         });
         let names: BTreeSet<TypeName> = names.collect();
-        names.into_iter().take(LIST_MAX).map(|name| TypeStanding { name, problem: None }).collect()
+        names.into_iter().take(LIST_MAX).map(|name| TypeAvailability { name, problem: None }).collect()
     }
 }
 
 /// The resource type of one unit.
 struct Unit {
-    named: String,
+    name: String,
     bus: Arc<Bus>,
 }
 
 impl ResourceType for Unit {
     fn describe(&self) -> Future<Result<TypeDescription, String>> {
         let description =
-            given::described(&format!("systemd:{}", self.named), "A systemd unit.", Vec::new());
+            params::type_description(&format!("systemd:{}", self.name), "A systemd unit.", Vec::new());
         Box::pin(async move { Ok(description) })
     }
 
     fn open(&self, instance: &Instance, context: &Arc<MonitorContext>) -> Result<Arc<dyn Resource>, Outcome> {
         if let Some(name) = instance.parameters.keys().next() {
-            let why = format!("`{name}` is not allowed: a unit has no parameters; configure it in its unit file");
+            let why =
+                format!("`{name}` is not allowed: a unit has no parameters; configure it in its unit file");
             return Err(Outcome::failed(Failure::NotConfigured, why));
         }
         let permission =
-            instance.reserved.then(|| Permission::new(&self.named, &instance.id, &context.place.run_dir));
-        Ok(Arc::new(Service::new(self.named.clone(), self.bus.clone(), permission)))
+            instance.reserved.then(|| StartPermission::new(&self.name, &instance.id, &context.place.run_dir));
+        Ok(Arc::new(Service::new(self.name.clone(), self.bus.clone(), permission)))
     }
 }
 
@@ -113,15 +118,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn where_there_is_no_systemd_no_unit_is_there_and_the_reason_is_told() {
+    fn units_are_unavailable_with_reason_without_systemd() {
         let nowhere = PathBuf::from("/nonexistent/systemd");
-        let systemd = Systemd { bus: Arc::new(Bus::at(nowhere.clone())), booted: nowhere };
+        let systemd = Systemd { bus: Arc::new(Bus::new(nowhere.clone())), booted: nowhere };
         let kind = |name: &str| name.parse::<TypeName>().unwrap();
         assert!(systemd.find(&kind("systemd:nginx")).is_none());
-        let why = systemd.why_not(&kind("systemd:nginx"));
+        let why = systemd.explain_missing(&kind("systemd:nginx"));
         assert_eq!(why, "systemd is not running on this node (/nonexistent/systemd does not exist)");
         // An invalid unit name is reported as such.
-        let why = systemd.why_not(&kind("systemd:x.slice"));
+        let why = systemd.explain_missing(&kind("systemd:x.slice"));
         assert!(why.contains("slice units are not supported; use one of service"), "{why}");
         assert_eq!(systemd.list(), []);
     }

@@ -12,16 +12,16 @@
 //! and run nginx as a `process` resource or with its OCF agent.
 
 mod config;
-mod folder;
 mod reload;
+mod root_dir;
 
-use super::given;
-use super::http::{Expected, Url};
+use super::http::{ExpectedResponse, Url};
+use super::params;
 use super::process::{Children, Program, SEARCH_PATH};
-use super::server::{Server, reachable};
+use super::server::{Server, connect_address};
 use crate::kind::{Future, MonitorContext, Request, Resource, ResourceType, unimplemented};
-use config::{Site, TEMPORARY, Unquotable};
-use process::{Job, RunEnd, run};
+use config::{QuoteError, Site, TEMP_FILE_MODULES};
+use process::{Job, Termination, run};
 use resource_api::{Failure, Instance, Kind, Outcome, Parameter, TypeDescription, Verb};
 use std::fs;
 use std::net::SocketAddr;
@@ -33,7 +33,7 @@ use std::time::Duration;
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// nginx tests a small configuration within milliseconds. It contains no host names, whose resolution could be slow.
-const TEST_DEADLINE: Duration = Duration::from_secs(10);
+const CONFIG_TEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The paths at which distributions install nginx.
 const PROGRAMS: [&str; 3] = ["/usr/sbin/nginx", "/usr/bin/nginx", "/usr/local/sbin/nginx"];
@@ -41,7 +41,7 @@ const PROGRAMS: [&str; 3] = ["/usr/sbin/nginx", "/usr/bin/nginx", "/usr/local/sb
 const MIME_TYPES: &str = "/etc/nginx/mime.types";
 
 /// Candidate users for the workers: that of Debian and SUSE, that of Red Hat, and a universal fallback.
-const USERS: [&str; 3] = ["www-data", "nginx", "nobody"];
+const WORKER_USERS: [&str; 3] = ["www-data", "nginx", "nobody"];
 
 /// The `web-site` resource type.
 #[derive(Default)]
@@ -51,48 +51,59 @@ pub(super) struct WebSite {
 
 impl ResourceType for WebSite {
     fn problem(&self) -> Option<String> {
-        nginx().err().map(|why| why.text)
+        find_nginx().err().map(|why| why.text)
     }
 
     fn describe(&self) -> Future<Result<TypeDescription, String>> {
-        use given::{or, parameter, required};
+        use params::{parameter, required, with_default};
         let parameters = vec![
             required(parameter("root", Kind::Text, "The directory to serve.")),
             required(parameter("listen", Kind::Text, "The address and port to listen on.")),
-            or("any name", parameter("server_name", Kind::Text, "The host name of the site.")),
-            or("/", parameter("health_path", Kind::Text, "The path that the health check requests.")),
-            or("below 400", parameter("health_status", Kind::Number, "The expected HTTP status code.")),
+            with_default("any name", parameter("server_name", Kind::Text, "The host name of the site.")),
+            with_default(
+                "/",
+                parameter("health_path", Kind::Text, "The path that the health check requests."),
+            ),
+            with_default(
+                "below 400",
+                parameter("health_status", Kind::Number, "The expected HTTP status code."),
+            ),
             parameter("health_text", Kind::Text, "Text that the response body must contain."),
         ];
         // Every parameter is used either in the nginx configuration, which can be reloaded, or only in health checks.
-        let parameters = parameters.into_iter().map(|entry| Parameter { reloadable: true, ..entry }).collect();
-        let mut description = given::described("web-site", "A directory served over HTTP.", parameters);
+        let parameters =
+            parameters.into_iter().map(|entry| Parameter { reloadable: true, ..entry }).collect();
+        let mut description =
+            params::type_description("web-site", "A directory served over HTTP.", parameters);
         description.verbs.insert(Verb::Reload, None);
         Box::pin(async move { Ok(description) })
     }
 
     fn open(&self, instance: &Instance, context: &Arc<MonitorContext>) -> Result<Arc<dyn Resource>, Outcome> {
-        let listen: SocketAddr = given::needed(instance, "listen")?
-            .parse()
-            .map_err(|_| given::wrong("listen", "must be an address and port, such as \"10.0.0.100:80\""))?;
-        let server_name = given::text(instance, "server_name")?.map(str::to_owned);
+        let listen: SocketAddr = params::required_string(instance, "listen")?.parse().map_err(|_| {
+            params::invalid_parameter("listen", "must be an address and port, such as \"10.0.0.100:80\"")
+        })?;
+        let server_name = params::optional_string(instance, "server_name")?.map(str::to_owned);
         if server_name.as_ref().is_some_and(|name| name.contains(|c: char| c.is_whitespace() || c == '/')) {
-            return Err(given::wrong("server_name", "must be a host name, such as \"shop.example.org\""));
+            return Err(params::invalid_parameter(
+                "server_name",
+                "must be a host name, such as \"shop.example.org\"",
+            ));
         }
-        let path = given::text(instance, "health_path")?.unwrap_or("/");
-        let health = Url::from_parts(reachable(listen), server_name.as_deref(), path)
-            .map_err(|why| given::wrong("health_path", why))?;
-        let expected = expected(instance)?;
-        let root = given::needed(instance, "root")?.to_owned();
+        let path = params::optional_string(instance, "health_path")?.unwrap_or("/");
+        let health = Url::from_parts(connect_address(listen), server_name.as_deref(), path)
+            .map_err(|why| params::invalid_parameter("health_path", why))?;
+        let expected = expected_response(instance)?;
+        let root = params::required_string(instance, "root")?.to_owned();
         for text in [Some(&root), server_name.as_ref()].into_iter().flatten() {
-            config::quoted(text).map_err(|why| not_configured(&why))?;
+            config::quote_value(text).map_err(|why| not_configured(&why))?;
         }
-        Ok(Arc::new(Served {
+        Ok(Arc::new(SiteResource {
             root,
             server_name,
             health,
             expected,
-            folder: context.place.run_dir.join("nginx").join(instance.id.file_name()),
+            run_dir: context.place.run_dir.join("nginx").join(instance.id.file_name()),
             server: Server {
                 program: Program::new(&instance.id, "web-site", context, &self.children, STOP_TIMEOUT),
                 listen,
@@ -101,24 +112,24 @@ impl ResourceType for WebSite {
     }
 }
 
-struct Served {
+struct SiteResource {
     root: String,
     server_name: Option<String>,
     health: Url,
-    expected: Expected,
+    expected: ExpectedResponse,
     /// Directory for the configuration and nginx's runtime files.
-    folder: PathBuf,
+    run_dir: PathBuf,
     server: Server,
 }
 
-impl Served {
-    async fn do_it(&self, request: Request) -> Outcome {
+impl SiteResource {
+    async fn handle_request(&self, request: Request) -> Outcome {
         match request.verb {
-            Verb::Validate => self.fits().await.map_or_else(|why| why, |_| Outcome::done()),
+            Verb::Validate => self.check_prerequisites().await.map_or_else(|why| why, |_| Outcome::done()),
             Verb::Probe => self.server.program.probe(),
             Verb::Online => {
                 let check = || self.health.check(&self.expected);
-                let online = self.server.online(request.deadline, || self.prepare(), check);
+                let online = self.server.online(request.deadline, || self.prepare_job(), check);
                 online.await.map_or_else(|why| why, |()| Outcome::done())
             }
             Verb::Offline => self.server.program.stop(request.deadline).await,
@@ -133,65 +144,67 @@ impl Served {
     }
 
     /// Checks that this node can serve the site. Returns the nginx executable.
-    async fn fits(&self) -> Result<PathBuf, Outcome> {
-        let nginx = nginx()?;
-        let user = workers();
+    async fn check_prerequisites(&self) -> Result<PathBuf, Outcome> {
+        let nginx = find_nginx()?;
+        let user = worker_user();
         let user = user.as_ref().map(|(user, group)| (user.as_str(), group.as_str()));
-        folder::is_readable(Path::new(&self.root), user).await?;
+        root_dir::check_accessible(Path::new(&self.root), user).await?;
         Ok(nginx)
     }
 
     /// Returns the path of the active configuration file.
-    fn config(&self) -> PathBuf {
-        self.folder.join("nginx.conf")
+    fn config_path(&self) -> PathBuf {
+        self.run_dir.join("nginx.conf")
     }
 
     /// Writes and tests the configuration, and returns the job that runs nginx.
-    async fn prepare(&self) -> Result<Job, Outcome> {
-        let nginx = self.fits().await?;
-        let config = self.config();
-        self.configure(&nginx, &config).await?;
-        Ok(job_with_config(&nginx, &about(&nginx).await?, &config))
+    async fn prepare_job(&self) -> Result<Job, Outcome> {
+        let nginx = self.check_prerequisites().await?;
+        let config = self.config_path();
+        self.write_and_test_config(&nginx, &config).await?;
+        Ok(job_with_config(&nginx, &read_build_info(&nginx).await?, &config))
     }
 
     /// Writes the configuration to `file` and tests it with `nginx -t`.
-    async fn configure(&self, nginx: &Path, file: &Path) -> Result<(), Outcome> {
+    async fn write_and_test_config(&self, nginx: &Path, file: &Path) -> Result<(), Outcome> {
         // Modules that are not compiled in must not be configured.
-        let build_info = about(nginx).await?;
-        let parts: Vec<&str> = TEMPORARY
+        let build_info = read_build_info(nginx).await?;
+        let parts: Vec<&str> = TEMP_FILE_MODULES
             .into_iter()
             .filter(|part| !build_info.contains(&format!("--without-http_{part}_module")))
             .collect();
-        let user = workers();
+        let user = worker_user();
         let config = Site {
             root: &self.root,
             listen: self.server.listen,
             server_name: self.server_name.as_deref(),
-            folder: &self.folder,
+            run_dir: &self.run_dir,
             user: user.as_ref().map(|(user, group)| (user.as_str(), group.as_str())),
             mime_types: Path::new(MIME_TYPES).exists().then_some(MIME_TYPES),
-            parts: &parts,
+            temp_file_modules: &parts,
         };
-        let config = config.config().map_err(|why| not_configured(&why))?;
-        fs::create_dir_all(&self.folder)
+        let config = config.render_config().map_err(|why| not_configured(&why))?;
+        fs::create_dir_all(&self.run_dir)
             .and_then(|()| fs::write(file, config))
             .map_err(|error| failed(format!("cannot write {}: {error}", file.display())))?;
         let test = job_with_config(nginx, &build_info, file).arg("-t").arg("-q");
-        let tested = run(&test, TEST_DEADLINE).await.map_err(|error| failed(error.to_string()))?;
-        match tested.how {
-            RunEnd::Exited(0) => Ok(()),
+        let tested = run(&test, CONFIG_TEST_TIMEOUT).await.map_err(|error| failed(error.to_string()))?;
+        match tested.termination {
+            Termination::Exited(0) => Ok(()),
             _ => {
-                let text =
-                    format!("nginx rejected its configuration; run `nginx -t -c {}` for details", file.display());
+                let text = format!(
+                    "nginx rejected its configuration; run `nginx -t -c {}` for details",
+                    file.display()
+                );
                 Err(failed(text).with_output(&tested.output))
             }
         }
     }
 }
 
-impl Resource for Served {
+impl Resource for SiteResource {
     fn call(self: Arc<Self>, request: Request) -> Future<Outcome> {
-        Box::pin(async move { self.do_it(request).await })
+        Box::pin(async move { self.handle_request(request).await })
     }
 
     fn changed(self: Arc<Self>) -> Future<Outcome> {
@@ -200,41 +213,49 @@ impl Resource for Served {
 }
 
 /// Reads the criteria for a successful health check from the parameters.
-fn expected(instance: &Instance) -> Result<Expected, Outcome> {
-    let status = match given::number(instance, "health_status", 0)? {
+fn expected_response(instance: &Instance) -> Result<ExpectedResponse, Outcome> {
+    let status = match params::number(instance, "health_status", 0)? {
         0 => None,
         status @ 100..600 => u16::try_from(status).ok(),
-        _ => return Err(given::wrong("health_status", "must be an HTTP status code from 100 to 599")),
+        _ => {
+            return Err(params::invalid_parameter(
+                "health_status",
+                "must be an HTTP status code from 100 to 599",
+            ));
+        }
     };
-    Ok(Expected { status, text: given::text(instance, "health_text")?.map(str::to_owned) })
+    Ok(ExpectedResponse {
+        status,
+        text: params::optional_string(instance, "health_text")?.map(str::to_owned),
+    })
 }
 
-fn job(nginx: &Path) -> Job {
+fn nginx_job(nginx: &Path) -> Job {
     Job::new(nginx).env("PATH", SEARCH_PATH)
 }
 
 /// Returns the output of `nginx -V`: the version and the build options.
-async fn about(nginx: &Path) -> Result<String, Outcome> {
-    let ended = run(&job(nginx).arg("-V"), TEST_DEADLINE).await;
+async fn read_build_info(nginx: &Path) -> Result<String, Outcome> {
+    let ended = run(&nginx_job(nginx).arg("-V"), CONFIG_TEST_TIMEOUT).await;
     ended.map(|ended| ended.output).map_err(|error| failed(error.to_string()))
 }
 
 /// Builds a job that runs nginx with the configuration `file`. Until it has read the file, nginx logs errors to the
 /// system-wide log, unless `-e` overrides that. Versions before 1.19.5 do not support `-e`.
 fn job_with_config(nginx: &Path, build_info: &str, file: &Path) -> Job {
-    let job = job(nginx).arg("-c").arg(file);
-    if knows_error_log_option(build_info) { job.arg("-e").arg("stderr") } else { job }
+    let job = nginx_job(nginx).arg("-c").arg(file);
+    if supports_error_log_option(build_info) { job.arg("-e").arg("stderr") } else { job }
 }
 
 /// Whether version output such as `nginx version: nginx/1.18.0 (Ubuntu)` shows version 1.19.5 or newer.
-fn knows_error_log_option(build_info: &str) -> bool {
+fn supports_error_log_option(build_info: &str) -> bool {
     let version = build_info.lines().find_map(|line| line.strip_prefix("nginx version: ")?.split_once('/'));
     let numbers = version.map_or("", |(_, version)| version).split(|c: char| !c.is_ascii_digit());
     numbers.map_while(|number| number.parse().ok()).take(3).collect::<Vec<u32>>() >= vec![1, 19, 5]
 }
 
 /// Finds the nginx executable.
-fn nginx() -> Result<PathBuf, Outcome> {
+fn find_nginx() -> Result<PathBuf, Outcome> {
     PROGRAMS.into_iter().map(PathBuf::from).find(|path| path.is_file()).ok_or_else(|| {
         let text = "nginx is not installed on this node; on Debian, run `apt-get install nginx-light`";
         Outcome::failed(Failure::NotInstalled, text)
@@ -242,11 +263,11 @@ fn nginx() -> Result<PathBuf, Outcome> {
 }
 
 /// Returns the first existing candidate user and the name of its group. `None` unless the monitor runs as root.
-fn workers() -> Option<(String, String)> {
+fn worker_user() -> Option<(String, String)> {
     if !rustix::process::geteuid().is_root() {
         return None;
     }
-    let account = USERS.into_iter().find_map(super::process::local_account)?;
+    let account = WORKER_USERS.into_iter().find_map(super::process::local_account)?;
     let groups = fs::read_to_string("/etc/group").ok()?;
     let group = groups.lines().find_map(|line| {
         let mut fields = line.split(':');
@@ -260,18 +281,18 @@ fn failed(text: String) -> Outcome {
     Outcome::failed(Failure::Generic, text)
 }
 
-fn not_configured(why: &Unquotable) -> Outcome {
+fn not_configured(why: &QuoteError) -> Outcome {
     Outcome::failed(Failure::NotConfigured, why.to_string())
 }
 
 #[cfg(test)]
 mod tests {
-    use super::knows_error_log_option;
+    use super::supports_error_log_option;
 
     #[test]
-    fn only_an_nginx_that_knows_the_option_for_its_error_log_gets_it() {
+    fn error_log_option_requires_nginx_1_19_5() {
         let is_new =
-            |version: &str| knows_error_log_option(&format!("nginx version: {version}\nbuilt by gcc\n"));
+            |version: &str| supports_error_log_option(&format!("nginx version: {version}\nbuilt by gcc\n"));
         for old in
             ["nginx/1.14.1", "nginx/1.18.0 (Ubuntu)", "nginx/1.19.4", "openresty/1.17.8.2", "nginx", ""]
         {

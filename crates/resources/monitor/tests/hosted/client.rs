@@ -3,7 +3,7 @@
 use lab::Host;
 use model::desired::Value;
 use resource_api::frame::{Decoder, encode};
-use resource_api::message::{Hello, NoticedBy, Place};
+use resource_api::message::{Hello, MonitorEnvironment, NoticedBy};
 use resource_api::{Checks, Cluster, FromMonitor, Instance, Outcome, ResourceId, ToMonitor, Verb};
 use std::collections::BTreeMap;
 use std::io::{Read as _, Write as _};
@@ -13,7 +13,7 @@ use std::process::Child;
 use std::time::Duration;
 
 /// Generous, so that only a condition that never becomes true times out.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+pub(crate) const TEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Not a test: runs this executable as the monitor of a host, with the daemon on its standard input.
 #[test]
@@ -26,7 +26,7 @@ pub(crate) struct Client {
     child: Child,
     socket: UnixStream,
     decoder: Decoder,
-    heard: Vec<FromMonitor>,
+    received: Vec<FromMonitor>,
     calls: u64,
 }
 
@@ -40,7 +40,7 @@ impl Drop for Client {
 impl Client {
     pub(crate) fn start(host: &Host) -> Self {
         let (socket, theirs) = UnixStream::pair().unwrap();
-        socket.set_read_timeout(Some(PATIENCE)).unwrap();
+        socket.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
         let child = host
             .command(std::env::current_exe().unwrap())
             .args(["--exact", "client::as_monitor", "--ignored", "--nocapture"])
@@ -48,10 +48,14 @@ impl Client {
             .stdout(std::process::Stdio::null())
             .spawn()
             .unwrap();
-        let mut client = Self { child, socket, decoder: Decoder::default(), heard: vec![], calls: 0 };
-        let place = Place { node: host.name().to_owned(), run_dir: "/run/steadfast".into(), cgroup: None };
-        client.say(&ToMonitor::Hello { hello: Hello::ours("test"), place });
-        client.hear(|received| matches!(received, FromMonitor::Hello { .. }).then_some(()));
+        let mut client = Self { child, socket, decoder: Decoder::default(), received: vec![], calls: 0 };
+        let place = MonitorEnvironment {
+            node: host.name().to_owned(),
+            run_dir: "/run/steadfast".into(),
+            cgroup: None,
+        };
+        client.send(&ToMonitor::Hello { hello: Hello::current("test"), place });
+        client.recv_matching(|received| matches!(received, FromMonitor::Hello { .. }).then_some(()));
         client
     }
 
@@ -65,7 +69,7 @@ impl Client {
         let parameters = parameters.iter().map(|(name, value)| ((*name).to_owned(), value.clone()));
         let checks = Checks { looks_alive_ms: 0, is_alive_ms: 0, ..Checks::default() };
         let (kind, parameters) = (kind.parse().unwrap(), parameters.collect());
-        self.say(&ToMonitor::Open {
+        self.send(&ToMonitor::Open {
             instance: Instance { id: id(name), kind, parameters, checks, reserved: false },
         });
     }
@@ -75,20 +79,20 @@ impl Client {
         let (kind, parameters) = (kind.parse().unwrap(), BTreeMap::new());
         let checks = Checks { looks_alive_ms: 0, is_alive_ms: 0, ..Checks::default() };
         let instance = Instance { id: id("r"), kind, parameters, checks, reserved: true };
-        self.say(&ToMonitor::Open { instance });
+        self.send(&ToMonitor::Open { instance });
     }
 
     /// Sends the cluster status to the monitor.
-    pub(crate) fn tell_cluster(&mut self, cluster: Cluster) {
-        self.say(&ToMonitor::Cluster { cluster });
+    pub(crate) fn set_cluster(&mut self, cluster: Cluster) {
+        self.send(&ToMonitor::Cluster { cluster });
     }
 
     pub(crate) fn close(&mut self) {
-        self.say(&ToMonitor::Close { id: id("r") });
+        self.send(&ToMonitor::Close { id: id("r") });
     }
 
     pub(crate) fn watch(&mut self) {
-        self.say(&ToMonitor::Watch { id: id("r"), on: true });
+        self.send(&ToMonitor::Watch { id: id("r"), on: true });
     }
 
     pub(crate) fn call(&mut self, verb: Verb) -> Outcome {
@@ -97,20 +101,20 @@ impl Client {
 
     /// Calls with arguments. Also returns the duration that the monitor reports.
     pub(crate) fn call_with(&mut self, verb: Verb, arguments: &[(&str, &str)]) -> (Outcome, Duration) {
-        self.ask("r", verb, PATIENCE.saturating_sub(Duration::from_secs(5)), arguments)
+        self.send_call("r", verb, TEST_TIMEOUT.saturating_sub(Duration::from_secs(5)), arguments)
     }
 
     /// Calls with this deadline.
     pub(crate) fn call_within(&mut self, verb: Verb, deadline: Duration) -> Outcome {
-        self.ask("r", verb, deadline, &[]).0
+        self.send_call("r", verb, deadline, &[]).0
     }
 
     /// Calls the named resource with this deadline.
-    pub(crate) fn call_of(&mut self, name: &str, verb: Verb, deadline: Duration) -> Outcome {
-        self.ask(name, verb, deadline, &[]).0
+    pub(crate) fn call_resource(&mut self, name: &str, verb: Verb, deadline: Duration) -> Outcome {
+        self.send_call(name, verb, deadline, &[]).0
     }
 
-    fn ask(
+    fn send_call(
         &mut self,
         name: &str,
         verb: Verb,
@@ -122,8 +126,8 @@ impl Client {
         let arguments = arguments.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
         let arguments: BTreeMap<_, _> = arguments.collect();
         let deadline_ms = u64::try_from(deadline.as_millis()).unwrap();
-        self.say(&ToMonitor::Call { call: wanted, id: id(name), verb, deadline_ms, arguments });
-        self.hear(|received| match received {
+        self.send(&ToMonitor::Call { call: wanted, id: id(name), verb, deadline_ms, arguments });
+        self.recv_matching(|received| match received {
             FromMonitor::Answer { call, outcome, took_us } if *call == wanted => {
                 Some((outcome.clone(), Duration::from_micros(*took_us)))
             }
@@ -132,28 +136,28 @@ impl Client {
     }
 
     /// Waits for the next reported change.
-    pub(crate) fn change(&mut self) -> (Outcome, NoticedBy) {
-        self.hear(|received| match received {
+    pub(crate) fn wait_for_change(&mut self) -> (Outcome, NoticedBy) {
+        self.recv_matching(|received| match received {
             FromMonitor::Changed { outcome, noticed_by, .. } => Some((outcome.clone(), *noticed_by)),
             _ => None,
         })
     }
 
-    fn say(&mut self, message: &ToMonitor) {
+    fn send(&mut self, message: &ToMonitor) {
         self.socket.write_all(&encode(message).unwrap()).unwrap();
     }
 
-    fn hear<T>(&mut self, select: impl Fn(&FromMonitor) -> Option<T>) -> T {
+    fn recv_matching<T>(&mut self, select: impl Fn(&FromMonitor) -> Option<T>) -> T {
         loop {
-            if let Some(at) = self.heard.iter().position(|received| select(received).is_some()) {
-                return select(&self.heard.remove(at)).unwrap();
+            if let Some(at) = self.received.iter().position(|received| select(received).is_some()) {
+                return select(&self.received.remove(at)).unwrap();
             }
             let mut buffer = [0; 4096];
             let count = self.socket.read(&mut buffer).expect("the monitor sends the expected message");
             assert_ne!(count, 0, "the monitor has exited");
             self.decoder.feed(&buffer[..count]);
-            while let Some(message) = self.decoder.take().unwrap() {
-                self.heard.push(message);
+            while let Some(message) = self.decoder.next_message().unwrap() {
+                self.received.push(message);
             }
         }
     }
@@ -169,7 +173,7 @@ pub(crate) fn text(text: &str) -> Value {
 
 /// Runs a program on a host, asserts that it succeeds, and returns its trimmed standard output.
 #[track_caller]
-pub(crate) fn says(host: &Host, program: &str, args: &[&str]) -> String {
+pub(crate) fn run_on(host: &Host, program: &str, args: &[&str]) -> String {
     let output = host.command(program).args(args).output().unwrap();
     assert!(output.status.success(), "{program} {args:?}: {output:?}");
     String::from_utf8_lossy(&output.stdout).trim().to_owned()

@@ -1,6 +1,6 @@
 //! `ip-address`, tested on real interfaces.
 
-use crate::client::{Client, PATIENCE, says, text};
+use crate::client::{Client, TEST_TIMEOUT, run_on, text};
 use lab::Host;
 use resource_api::message::NoticedBy;
 use resource_api::{Failure, Outcome, Verb, Verdict};
@@ -9,24 +9,24 @@ const V4: &str = "10.99.0.200/24";
 const V6: &str = "fd99:0::200/64";
 const PLANNED: &[(&str, &str)] = &[("skip-probe", "true")];
 
-fn monitor(host: &Host, address: &str) -> Client {
+fn start_monitor(host: &Host, address: &str) -> Client {
     let mut client = Client::start(host);
     client.open("ip-address", &[("address", text(address))]);
     client
 }
 
-fn plain(address: &str) -> &str {
+fn strip_prefix_length(address: &str) -> &str {
     address.split_once('/').unwrap().0
 }
 
-fn holds(host: &Host, address: &str) -> bool {
+fn has_address(host: &Host, address: &str) -> bool {
     let address = if address == V6 { "fd99::200/64" } else { address };
-    says(host, "ip", &["-o", "address", "show"]).contains(&format!(" {address} "))
+    run_on(host, "ip", &["-o", "address", "show"]).contains(&format!(" {address} "))
 }
 
 /// The host's neighbour table entry for the address.
-fn neighbour(host: &Host, address: &str) -> String {
-    says(host, "ip", &["neigh", "show", plain(address), "dev", "eth0"])
+fn neighbour_entry(host: &Host, address: &str) -> String {
+    run_on(host, "ip", &["neigh", "show", strip_prefix_length(address), "dev", "eth0"])
 }
 
 #[track_caller]
@@ -36,46 +36,46 @@ fn check_failed(outcome: &Outcome, failure: Failure, expected: &[&str]) {
 }
 
 #[test]
-fn an_address_lives_its_whole_life() {
-    let Some(lab) = lab::or_skip("an_address_lives_its_whole_life", 1) else { return };
+fn address_completes_lifecycle() {
+    let Some(lab) = lab::or_skip("address_completes_lifecycle", 1) else { return };
     let n1 = &lab.hosts()[0];
     for address in [V4, V6] {
-        let mut client = monitor(n1, address);
+        let mut client = start_monitor(n1, address);
         assert_eq!(client.call(Verb::Validate), Outcome::done());
         assert_eq!(client.call(Verb::Probe), Outcome::not_running());
         assert_eq!(client.call(Verb::Offline), Outcome::done(), "offline succeeds if already stopped");
         assert_eq!(client.call(Verb::Online), Outcome::done());
-        assert!(holds(n1, address));
+        assert!(has_address(n1, address));
         assert_eq!(client.call(Verb::Online), Outcome::done(), "online is idempotent");
         // A restarted monitor finds the address without any saved state.
         drop(client);
-        let mut client = monitor(n1, address);
+        let mut client = start_monitor(n1, address);
         for verb in [Verb::Probe, Verb::LooksAlive, Verb::IsAlive] {
             assert_eq!(client.call(verb), Outcome::running());
         }
         assert_eq!(client.call(Verb::Offline), Outcome::done());
-        assert!(!holds(n1, address));
+        assert!(!has_address(n1, address));
         assert_eq!(client.call(Verb::Probe), Outcome::not_running());
         assert_eq!(client.call_with(Verb::Online, PLANNED).0, Outcome::done());
         assert_eq!(client.call(Verb::Terminate), Outcome::done());
-        assert!(!holds(n1, address));
+        assert!(!has_address(n1, address));
     }
 }
 
 #[test]
-fn the_nodes_own_connections_keep_their_source_address_and_route() {
-    let name = "the_nodes_own_connections_keep_their_source_address_and_route";
+fn node_connections_keep_source_address_and_route() {
+    let name = "node_connections_keep_source_address_and_route";
     let Some(lab) = lab::or_skip(name, 1) else { return };
     let n1 = &lab.hosts()[0];
     for (address, peer, route) in [(V4, "10.99.0.7", "10.99.0.0/24"), (V6, "fd99::7", "fd99::/64")] {
         let way = || {
             let family = if address == V6 { "-6" } else { "-4" };
             let [way, routes] = [["get", peer], ["show", route]]
-                .map(|args| says(n1, "ip", &[&[family, "route"], &args[..]].concat()));
+                .map(|args| run_on(n1, "ip", &[&[family, "route"], &args[..]].concat()));
             (way, routes)
         };
         let before = way();
-        let mut client = monitor(n1, address);
+        let mut client = start_monitor(n1, address);
         assert_eq!(client.call_with(Verb::Online, PLANNED).0, Outcome::done());
         assert_eq!(way(), before, "with {address}");
         assert_eq!(client.call(Verb::Offline), Outcome::done());
@@ -85,43 +85,43 @@ fn the_nodes_own_connections_keep_their_source_address_and_route() {
     let mut client = Client::start(n1);
     client.open("ip-address", &[("address", text("fd77::200/64")), ("interface", text("eth0"))]);
     assert_eq!(client.call_with(Verb::Online, PLANNED).0, Outcome::done());
-    assert!(says(n1, "ip", &["-6", "route", "show", "fd77::/64"]).contains("dev eth0"));
+    assert!(run_on(n1, "ip", &["-6", "route", "show", "fd77::/64"]).contains("dev eth0"));
     assert_eq!(client.call(Verb::Offline), Outcome::done());
 }
 
 #[test]
-fn an_address_that_another_host_has_is_not_taken() {
-    let Some(lab) = lab::or_skip("an_address_that_another_host_has_is_not_taken", 2) else { return };
+fn duplicate_address_is_rejected() {
+    let Some(lab) = lab::or_skip("duplicate_address_is_rejected", 2) else { return };
     let [n1, n2] = lab.hosts() else { unreachable!("two were asked for") };
-    let holder = says(n2, "cat", &["/sys/class/net/eth0/address"]);
+    let holder = run_on(n2, "cat", &["/sys/class/net/eth0/address"]);
     for address in [V4, V6] {
-        says(n2, "ip", &["address", "add", address, "dev", "eth0", "nodad"]);
-        let mut client = monitor(n1, address);
+        run_on(n2, "ip", &["address", "add", address, "dev", "eth0", "nodad"]);
+        let mut client = start_monitor(n1, address);
         let outcome = client.call(Verb::Online);
         check_failed(&outcome, Failure::Conflict, &[&holder, "duplicate address", "eth0"]);
-        assert!(!holds(n1, address));
+        assert!(!has_address(n1, address));
         // The same host is no conflict if it is a cluster member, which is about to lose the address.
         let members = format!("02:00:00:00:00:01,{holder}");
         assert_eq!(client.call_with(Verb::Online, &[("members", &members)]).0, Outcome::done());
-        assert!(holds(n1, address));
+        assert!(has_address(n1, address));
     }
 }
 
 #[test]
-fn neighbours_learn_at_once_where_an_address_is() {
-    let Some(lab) = lab::or_skip("neighbours_learn_at_once_where_an_address_is", 3) else { return };
+fn announcement_updates_neighbours() {
+    let Some(lab) = lab::or_skip("announcement_updates_neighbours", 3) else { return };
     let [n1, n2, n3] = lab.hosts() else { unreachable!("three were asked for") };
-    let mac = |host| says(host, "cat", &["/sys/class/net/eth0/address"]);
+    let mac = |host| run_on(host, "cat", &["/sys/class/net/eth0/address"]);
     for address in [V4, V6] {
         for owner in [n1, n2, n1] {
-            let mut client = monitor(owner, address);
+            let mut client = start_monitor(owner, address);
             assert_eq!(client.call_with(Verb::Online, PLANNED).0, Outcome::done());
             // The first packet creates the entry. No more are sent, so only announcements can change it.
-            if neighbour(n3, address).is_empty() {
-                says(n3, "bash", &["-c", &format!("echo >/dev/udp/{}/9", plain(address))]);
+            if neighbour_entry(n3, address).is_empty() {
+                run_on(n3, "bash", &["-c", &format!("echo >/dev/udp/{}/9", strip_prefix_length(address))]);
             }
-            lab::eventually("the neighbour's entry", PATIENCE, || {
-                neighbour(n3, address).contains(&mac(owner))
+            lab::eventually("the neighbour's entry", TEST_TIMEOUT, || {
+                neighbour_entry(n3, address).contains(&mac(owner))
             });
             assert_eq!(client.call(Verb::Offline), Outcome::done());
         }
@@ -129,48 +129,48 @@ fn neighbours_learn_at_once_where_an_address_is() {
 }
 
 #[test]
-fn an_address_deleted_by_hand_is_noticed_by_the_kernels_word() {
-    let name = "an_address_deleted_by_hand_is_noticed_by_the_kernels_word";
+fn manual_deletion_is_detected_immediately() {
+    let name = "manual_deletion_is_detected_immediately";
     let Some(lab) = lab::or_skip(name, 1) else { return };
     let n1 = &lab.hosts()[0];
     for address in [V4, V6] {
-        let mut client = monitor(n1, address);
+        let mut client = start_monitor(n1, address);
         assert_eq!(client.call_with(Verb::Online, PLANNED).0, Outcome::done());
         client.watch();
         assert_eq!(client.call(Verb::Probe), Outcome::running());
-        says(n1, "ip", &["address", "del", address, "dev", "eth0"]);
-        assert_eq!(client.change(), (Outcome::not_running(), NoticedBy::Event));
+        run_on(n1, "ip", &["address", "del", address, "dev", "eth0"]);
+        assert_eq!(client.wait_for_change(), (Outcome::not_running(), NoticedBy::Event));
     }
 }
 
 #[test]
-fn an_address_that_another_program_removes_is_put_back_while_there_is_a_lease() {
-    let name = "an_address_that_another_program_removes_is_put_back_while_there_is_a_lease";
+fn removed_address_is_restored_while_lease_is_valid() {
+    let name = "removed_address_is_restored_while_lease_is_valid";
     let Some(lab) = lab::or_skip(name, 1) else { return };
     let n1 = &lab.hosts()[0];
     for address in [V4, V6] {
-        let mut client = monitor(n1, address);
+        let mut client = start_monitor(n1, address);
         assert_eq!(client.call_with(Verb::Online, PLANNED).0, Outcome::done());
         client.watch();
         assert_eq!(client.call(Verb::Probe), Outcome::running());
         // Set the address lifetime, as the daemon does at each lease renewal.
         let set_lifetime = |seconds: &str| {
             let lifetime = ["valid_lft", seconds, "preferred_lft", "0"];
-            says(
+            run_on(
                 n1,
                 "ip",
                 &[&["address", "change", address, "dev", "eth0", "nodad"], &lifetime[..]].concat(),
             );
         };
         set_lifetime("600");
-        says(n1, "ip", &["address", "del", address, "dev", "eth0"]);
-        lab::eventually("the address", PATIENCE, || holds(n1, address));
-        let shown = says(n1, "ip", &["address", "show", "dev", "eth0", "to", plain(address)]);
+        run_on(n1, "ip", &["address", "del", address, "dev", "eth0"]);
+        lab::eventually("the address", TEST_TIMEOUT, || has_address(n1, address));
+        let shown = run_on(n1, "ip", &["address", "show", "dev", "eth0", "to", strip_prefix_length(address)]);
         assert!(shown.contains("valid_lft 59"), "the lifetime is not extended: {shown}");
         // An address that expires with its lease is not restored.
         set_lifetime("1");
-        assert_eq!(client.change(), (Outcome::not_running(), NoticedBy::Event));
-        assert!(!holds(n1, address));
+        assert_eq!(client.wait_for_change(), (Outcome::not_running(), NoticedBy::Event));
+        assert!(!has_address(n1, address));
         // Nor is an address that the cluster removes.
         assert_eq!(client.call_with(Verb::Online, PLANNED).0, Outcome::done());
         set_lifetime("600");
@@ -180,16 +180,16 @@ fn an_address_that_another_program_removes_is_put_back_while_there_is_a_lease() 
 }
 
 #[test]
-fn an_interface_set_down_is_noticed_by_the_kernels_word() {
-    let name = "an_interface_set_down_is_noticed_by_the_kernels_word";
+fn interface_down_is_detected_immediately() {
+    let name = "interface_down_is_detected_immediately";
     let Some(lab) = lab::or_skip(name, 1) else { return };
     let n1 = &lab.hosts()[0];
-    let mut client = monitor(n1, V4);
+    let mut client = start_monitor(n1, V4);
     assert_eq!(client.call_with(Verb::Online, PLANNED).0, Outcome::done());
     client.watch();
     assert_eq!(client.call(Verb::Probe), Outcome::running());
-    says(n1, "ip", &["link", "set", "eth0", "down"]);
-    let (outcome, noticed_by) = client.change();
+    run_on(n1, "ip", &["link", "set", "eth0", "down"]);
+    let (outcome, noticed_by) = client.wait_for_change();
     check_failed(&outcome, Failure::Generic, &["10.99.0.200/24 is on eth0, but eth0 is down"]);
     assert_eq!(noticed_by, NoticedBy::Event);
     // The address cannot come online while the interface is down.
@@ -198,24 +198,24 @@ fn an_interface_set_down_is_noticed_by_the_kernels_word() {
 }
 
 #[test]
-fn a_pulled_cable_is_noticed_by_the_kernels_word() {
-    let name = "a_pulled_cable_is_noticed_by_the_kernels_word";
+fn carrier_loss_is_detected_immediately() {
+    let name = "carrier_loss_is_detected_immediately";
     let Some(lab) = lab::or_skip(name, 1) else { return };
     let n1 = &lab.hosts()[0];
-    let mut client = monitor(n1, V4);
+    let mut client = start_monitor(n1, V4);
     assert_eq!(client.call_with(Verb::Online, PLANNED).0, Outcome::done());
     client.watch();
     assert_eq!(client.call(Verb::Probe), Outcome::running());
     lab.link_down(n1, lab::Network::First).unwrap();
-    check_failed(&client.change().0, Failure::Generic, &["no carrier"]);
+    check_failed(&client.wait_for_change().0, Failure::Generic, &["no carrier"]);
 }
 
 #[test]
-fn an_address_without_an_interface_is_refused_with_what_there_is() {
-    let name = "an_address_without_an_interface_is_refused_with_what_there_is";
+fn missing_interface_error_lists_available_interfaces() {
+    let name = "missing_interface_error_lists_available_interfaces";
     let Some(lab) = lab::or_skip(name, 1) else { return };
     let n1 = &lab.hosts()[0];
-    let mut client = monitor(n1, "192.0.2.9/24");
+    let mut client = start_monitor(n1, "192.0.2.9/24");
     let expected = ["no interface has an address in 192.0.2.0/24", "eth0 10.99.0.1/24", "eth1 10.99.1.1/24"];
     for verb in [Verb::Validate, Verb::Online] {
         check_failed(&client.call(verb), Failure::Arguments, &expected);
@@ -226,15 +226,15 @@ fn an_address_without_an_interface_is_refused_with_what_there_is() {
     // With an explicit interface, no network has to match.
     client.open("ip-address", &on("eth1"));
     assert_eq!(client.call(Verb::Online), Outcome::done());
-    assert!(says(n1, "ip", &["-o", "address", "show", "dev", "eth1"]).contains("192.0.2.9/24"));
+    assert!(run_on(n1, "ip", &["-o", "address", "show", "dev", "eth1"]).contains("192.0.2.9/24"));
     // The address is on another interface than the configured one.
     client.open("ip-address", &on("eth0"));
     assert_eq!(client.call(Verb::Probe), Outcome::not_running());
 }
 
 #[test]
-fn a_wrong_address_is_no_resource() {
-    let Some(lab) = lab::or_skip("a_wrong_address_is_no_resource", 1) else { return };
+fn invalid_address_is_rejected() {
+    let Some(lab) = lab::or_skip("invalid_address_is_rejected", 1) else { return };
     let mut client = Client::start(&lab.hosts()[0]);
     for wrong in ["10.0.0.1", "10.0.0.1/33", "; reboot", "fd00::1/0", "224.0.0.1/24"] {
         client.open("ip-address", &[("address", text(wrong))]);
@@ -243,8 +243,8 @@ fn a_wrong_address_is_no_resource() {
 }
 
 #[test]
-fn taking_one_address_away_leaves_the_others_of_its_network() {
-    let name = "taking_one_address_away_leaves_the_others_of_its_network";
+fn removing_primary_address_keeps_secondaries() {
+    let name = "removing_primary_address_keeps_secondaries";
     let Some(lab) = lab::or_skip(name, 1) else { return };
     let n1 = &lab.hosts()[0];
     let on_eth1 = |address| [("address", text(address)), ("interface", text("eth1"))];
@@ -260,18 +260,18 @@ fn taking_one_address_away_leaves_the_others_of_its_network() {
 }
 
 #[test]
-fn an_interface_may_be_named_by_any_of_its_names() {
-    let name = "an_interface_may_be_named_by_any_of_its_names";
+fn alternative_interface_names_are_accepted() {
+    let name = "alternative_interface_names_are_accepted";
     let Some(lab) = lab::or_skip(name, 1) else { return };
     let n1 = &lab.hosts()[0];
     let long = "a-name-of-more-than-fifteen-letters";
-    says(n1, "ip", &["link", "property", "add", "dev", "eth1", "altname", "service0", "altname", long]);
+    run_on(n1, "ip", &["link", "property", "add", "dev", "eth1", "altname", "service0", "altname", long]);
     for interface in ["service0", long] {
         let mut client = Client::start(n1);
         client.open("ip-address", &[("address", text("192.0.2.9/24")), ("interface", text(interface))]);
         assert_eq!(client.call(Verb::Validate), Outcome::done());
         assert_eq!(client.call_with(Verb::Online, PLANNED).0, Outcome::done());
-        assert!(says(n1, "ip", &["-o", "address", "show", "dev", "eth1"]).contains(" 192.0.2.9/24 "));
+        assert!(run_on(n1, "ip", &["-o", "address", "show", "dev", "eth1"]).contains(" 192.0.2.9/24 "));
         assert_eq!(client.call(Verb::IsAlive), Outcome::running());
         assert_eq!(client.call(Verb::Offline), Outcome::done());
         assert_eq!(client.call(Verb::Probe), Outcome::not_running());

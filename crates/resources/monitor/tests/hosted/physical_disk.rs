@@ -2,7 +2,7 @@
 
 // needs-packages: resource-agents, e2fsprogs, xfsprogs, btrfs-progs, dosfstools
 
-use crate::client::{Client, PATIENCE, says, text};
+use crate::client::{Client, TEST_TIMEOUT, run_on, text};
 use lab::{Host, Lab};
 use model::desired::Value;
 use resource_api::{Failure, Outcome, Verb, Verdict};
@@ -10,7 +10,7 @@ use std::io::{BufRead, BufReader};
 use std::process::{Child, Stdio};
 
 pub(crate) const IMAGE: &str = "/var/lib/disk.img";
-pub(crate) const POINT: &str = "/srv/data";
+pub(crate) const MOUNT_POINT: &str = "/srv/data";
 
 /// Creates a lab, or skips the test if a required program or file system is missing.
 pub(crate) fn lab(test: &str, hosts: usize, programs: &[&str]) -> Option<Lab> {
@@ -30,17 +30,17 @@ pub(crate) fn lab(test: &str, hosts: usize, programs: &[&str]) -> Option<Lab> {
     lab::or_skip(test, hosts)
 }
 
-pub(crate) fn make(host: &Host, megabytes: u32, mkfs: &[&str]) {
-    says(host, "truncate", &["-s", &format!("{megabytes}M"), IMAGE]);
-    says(host, mkfs[0], &[&mkfs[1..], &[IMAGE]].concat());
+pub(crate) fn make_image(host: &Host, megabytes: u32, mkfs: &[&str]) {
+    run_on(host, "truncate", &["-s", &format!("{megabytes}M"), IMAGE]);
+    run_on(host, mkfs[0], &[&mkfs[1..], &[IMAGE]].concat());
 }
 
 pub(crate) fn open(client: &mut Client, device: &str, more: &[(&str, Value)]) {
-    let both = [("device", text(device)), ("mount_point", text(POINT))];
+    let both = [("device", text(device)), ("mount_point", text(MOUNT_POINT))];
     client.open("physical-disk", &[&both, more].concat());
 }
 
-pub(crate) fn monitor(host: &Host) -> Client {
+pub(crate) fn start_monitor(host: &Host) -> Client {
     let mut client = Client::start(host);
     open(&mut client, IMAGE, &[]);
     client
@@ -59,32 +59,32 @@ pub(crate) fn check_failed(outcome: &Outcome, failure: Failure, expected: &[&str
 }
 
 /// A loop device that is detached on drop, because loop devices are global to the machine.
-pub(crate) struct Loop<'h>(&'h Host, pub(crate) String);
+pub(crate) struct LoopDevice<'h>(&'h Host, pub(crate) String);
 
-impl<'h> Loop<'h> {
-    pub(crate) fn over(host: &'h Host, image: &str) -> Self {
-        Self::with(host, &[], image)
+impl<'h> LoopDevice<'h> {
+    pub(crate) fn attach(host: &'h Host, image: &str) -> Self {
+        Self::attach_with(host, &[], image)
     }
 
-    pub(crate) fn with(host: &'h Host, options: &[&str], image: &str) -> Self {
-        Self(host, says(host, "losetup", &[options, &["--find", "--show", image]].concat()))
+    pub(crate) fn attach_with(host: &'h Host, options: &[&str], image: &str) -> Self {
+        Self(host, run_on(host, "losetup", &[options, &["--find", "--show", image]].concat()))
     }
 }
 
-impl Drop for Loop<'_> {
+impl Drop for LoopDevice<'_> {
     fn drop(&mut self) {
         let _ = self.0.command("losetup").args(["--detach", &self.1]).status();
     }
 }
 
 /// Lists the loop devices attached to the image.
-fn loops(host: &Host) -> String {
-    says(host, "losetup", &["--associated", IMAGE])
+fn list_loop_devices(host: &Host) -> String {
+    run_on(host, "losetup", &["--associated", IMAGE])
 }
 
 #[test]
-fn a_disk_lives_its_whole_life() {
-    let name = "a_disk_lives_its_whole_life";
+fn disk_completes_lifecycle() {
+    let name = "disk_completes_lifecycle";
     let all = ["ext4", "xfs", "btrfs", "vfat"].map(|kind| format!("mkfs.{kind}"));
     for program in &all {
         // `mkfs.vfat` is quiet by default and has no `-q` option.
@@ -92,56 +92,59 @@ fn a_disk_lives_its_whole_life() {
         let mkfs = mkfs.as_slice();
         let Some(lab) = lab(name, 1, &[mkfs[0], "losetup"]) else { continue };
         let n1 = &lab.hosts()[0];
-        make(n1, 320, mkfs);
-        let mut client = monitor(n1);
+        make_image(n1, 320, mkfs);
+        let mut client = start_monitor(n1);
         assert_eq!(client.call(Verb::Validate), Outcome::done());
         assert_eq!(client.call(Verb::Probe), Outcome::not_running());
         assert_eq!(client.call(Verb::Offline), Outcome::done());
         let outcome = client.call(Verb::Online);
         check_done(&outcome);
         assert!(outcome.text.contains("another machine"), "the limitation is reported: {outcome:?}");
-        says(n1, "sh", &["-c", "echo kept >/srv/data/file"]);
+        run_on(n1, "sh", &["-c", "echo kept >/srv/data/file"]);
         check_done(&client.call(Verb::Online));
-        assert_eq!(loops(n1).lines().count(), 1, "online is idempotent");
+        assert_eq!(list_loop_devices(n1).lines().count(), 1, "online is idempotent");
         drop(client);
-        let mut client = monitor(n1);
+        let mut client = start_monitor(n1);
         for verb in [Verb::Probe, Verb::LooksAlive, Verb::IsAlive] {
             assert_eq!(client.call(verb), Outcome::running(), "{verb}");
         }
         assert_eq!(client.call(Verb::Offline), Outcome::done());
         assert_eq!(client.call(Verb::Probe), Outcome::not_running());
-        assert_eq!(loops(n1), "", "the loop device is detached");
+        assert_eq!(list_loop_devices(n1), "", "the loop device is detached");
         check_done(&client.call(Verb::Online));
-        assert_eq!(says(n1, "cat", &["/srv/data/file"]), "kept");
+        assert_eq!(run_on(n1, "cat", &["/srv/data/file"]), "kept");
         assert_eq!(client.call(Verb::Terminate), Outcome::done());
     }
 }
 
 #[test]
-fn options_reach_the_kernel_and_the_file_system() {
-    let name = "options_reach_the_kernel_and_the_file_system";
+fn mount_options_are_applied() {
+    let name = "mount_options_are_applied";
     let Some(lab) = lab(name, 1, &["mkfs.ext4", "losetup"]) else { return };
     let n1 = &lab.hosts()[0];
-    make(n1, 16, &["mkfs.ext4", "-q"]);
+    make_image(n1, 16, &["mkfs.ext4", "-q"]);
     let mut client = Client::start(n1);
     let options = Value::List(["ro", "noexec", "errors=panic"].map(str::to_owned).to_vec());
     open(&mut client, IMAGE, &[("options", options), ("filesystem", text("ext4"))]);
     check_done(&client.call(Verb::Online));
-    let mount_options = says(n1, "findmnt", &["-no", "OPTIONS", POINT]);
-    assert!(["ro", "noexec", "errors=panic"].iter().all(|option| mount_options.contains(option)), "{mount_options}");
+    let mount_options = run_on(n1, "findmnt", &["-no", "OPTIONS", MOUNT_POINT]);
+    assert!(
+        ["ro", "noexec", "errors=panic"].iter().all(|option| mount_options.contains(option)),
+        "{mount_options}"
+    );
     assert_eq!(client.call(Verb::IsAlive), Outcome::running(), "read-only is configured");
     check_done(&client.call(Verb::Offline));
     // Read-only although it is configured as writable.
     open(&mut client, IMAGE, &[]);
     check_done(&client.call(Verb::Online));
-    says(n1, "mount", &["-o", "remount,ro", POINT]);
+    run_on(n1, "mount", &["-o", "remount,ro", MOUNT_POINT]);
     check_failed(&client.call(Verb::IsAlive), Failure::Generic, &["is read-only"]);
     check_done(&client.call(Verb::Offline));
 }
 
 #[test]
-fn what_is_no_disk_or_holds_something_else_is_refused() {
-    let name = "what_is_no_disk_or_holds_something_else_is_refused";
+fn invalid_device_file_system_or_mount_point_is_rejected() {
+    let name = "invalid_device_file_system_or_mount_point_is_rejected";
     let Some(lab) = lab(name, 1, &["mkfs.ext4", "losetup"]) else { return };
     let n1 = &lab.hosts()[0];
     let mut client = Client::start(n1);
@@ -151,55 +154,55 @@ fn what_is_no_disk_or_holds_something_else_is_refused() {
             check_failed(&client.call(verb), Failure::Arguments, &[why]);
         }
     }
-    says(n1, "truncate", &["-s", "1M", IMAGE]);
+    run_on(n1, "truncate", &["-s", "1M", IMAGE]);
     open(&mut client, IMAGE, &[]);
     check_failed(&client.call(Verb::Online), Failure::Arguments, &["unknown file system"]);
-    make(n1, 16, &["mkfs.ext4", "-q"]);
+    make_image(n1, 16, &["mkfs.ext4", "-q"]);
     open(&mut client, IMAGE, &[("filesystem", text("xfs"))]);
     check_failed(&client.call(Verb::Online), Failure::Arguments, &["contains ext4, not xfs"]);
     // Something else is mounted there.
     open(&mut client, IMAGE, &[]);
-    says(n1, "mkdir", &["-p", POINT]);
-    says(n1, "mount", &["-t", "tmpfs", "none", POINT]);
+    run_on(n1, "mkdir", &["-p", MOUNT_POINT]);
+    run_on(n1, "mount", &["-t", "tmpfs", "none", MOUNT_POINT]);
     check_failed(&client.call(Verb::Online), Failure::Arguments, &["is mounted at /srv/data"]);
     assert_eq!(client.call(Verb::Probe).verdict, Verdict::NotRunning);
     assert_eq!(client.call(Verb::Offline), Outcome::done(), "a foreign mount is left alone");
-    says(n1, "mountpoint", &["-q", POINT]);
-    assert_eq!(loops(n1), "");
+    run_on(n1, "mountpoint", &["-q", MOUNT_POINT]);
+    assert_eq!(list_loop_devices(n1), "");
 }
 
 #[test]
-fn a_dirty_file_system_is_repaired_and_a_broken_one_refused() {
-    let name = "a_dirty_file_system_is_repaired_and_a_broken_one_refused";
+fn dirty_file_system_is_repaired_and_corrupt_one_rejected() {
+    let name = "dirty_file_system_is_repaired_and_corrupt_one_rejected";
     let Some(lab) = lab(name, 1, &["mkfs.ext4", "debugfs", "losetup"]) else { return };
     let n1 = &lab.hosts()[0];
-    make(n1, 16, &["mkfs.ext4", "-q"]);
+    make_image(n1, 16, &["mkfs.ext4", "-q"]);
     // A wrong free block count and the error flag are repaired automatically.
-    says(n1, "debugfs", &["-w", "-R", "ssv free_blocks_count 1", IMAGE]);
-    says(n1, "debugfs", &["-w", "-R", "ssv state 2", IMAGE]);
-    let mut client = monitor(n1);
+    run_on(n1, "debugfs", &["-w", "-R", "ssv free_blocks_count 1", IMAGE]);
+    run_on(n1, "debugfs", &["-w", "-R", "ssv state 2", IMAGE]);
+    let mut client = start_monitor(n1);
     let outcome = client.call(Verb::Online);
     check_done(&outcome);
     assert!(outcome.text.contains("`e2fsck` repaired"), "the repair is reported: {outcome:?}");
     check_done(&client.call(Verb::Offline));
-    says(n1, "e2fsck", &["-f", "-n", IMAGE]);
+    run_on(n1, "e2fsck", &["-f", "-n", IMAGE]);
     // An inode that two directories claim, or a root that is not a directory, is not.
-    says(n1, "debugfs", &["-w", "-R", "clri <2>", IMAGE]);
-    says(n1, "debugfs", &["-w", "-R", "ssv state 2", IMAGE]);
+    run_on(n1, "debugfs", &["-w", "-R", "clri <2>", IMAGE]);
+    run_on(n1, "debugfs", &["-w", "-R", "ssv state 2", IMAGE]);
     let outcome = client.call(Verb::Online);
     check_failed(&outcome, Failure::Corrupt, &["check of", "exit code", "e2fsck", "UNEXPECTED"]);
     assert_eq!(client.call(Verb::Probe), Outcome::not_running());
 }
 
 #[test]
-fn a_disk_mounted_at_another_place_is_refused() {
-    let name = "a_disk_mounted_at_another_place_is_refused";
+fn disk_mounted_elsewhere_is_rejected() {
+    let name = "disk_mounted_elsewhere_is_rejected";
     let Some(lab) = lab(name, 1, &["mkfs.ext4", "losetup"]) else { return };
     let n1 = &lab.hosts()[0];
-    make(n1, 16, &["mkfs.ext4", "-q"]);
-    let loop_device = Loop::over(n1, IMAGE);
-    says(n1, "mkdir", &["-p", "/mnt/other"]);
-    says(n1, "mount", &[&loop_device.1, "/mnt/other"]);
+    make_image(n1, 16, &["mkfs.ext4", "-q"]);
+    let loop_device = LoopDevice::attach(n1, IMAGE);
+    run_on(n1, "mkdir", &["-p", "/mnt/other"]);
+    run_on(n1, "mount", &[&loop_device.1, "/mnt/other"]);
     let mut client = Client::start(n1);
     // By its image, and by its device.
     for device in [IMAGE, &loop_device.1] {
@@ -207,10 +210,11 @@ fn a_disk_mounted_at_another_place_is_refused() {
         check_failed(&client.call(Verb::Online), Failure::Generic, &["is already mounted at /mnt/other"]);
     }
     // Mounted only in another mount namespace.
-    says(n1, "umount", &["/mnt/other"]);
-    let private = format!("mount --make-rprivate / && mount {} /mnt/other && echo && sleep 1000", loop_device.1);
+    run_on(n1, "umount", &["/mnt/other"]);
+    let private =
+        format!("mount --make-rprivate / && mount {} /mnt/other && echo && sleep 1000", loop_device.1);
     let private = n1.command("unshare").args(["-m", "sh", "-c", &private]).stdout(Stdio::piped());
-    let mut private = Ended(private.spawn().unwrap());
+    let mut private = KillOnDrop(private.spawn().unwrap());
     std::io::Read::read_exact(private.0.stdout.as_mut().unwrap(), &mut [0]).unwrap();
     check_failed(
         &client.call(Verb::Online),
@@ -220,9 +224,9 @@ fn a_disk_mounted_at_another_place_is_refused() {
 }
 
 /// A child process that is killed on drop.
-struct Ended(Child);
+struct KillOnDrop(Child);
 
-impl Drop for Ended {
+impl Drop for KillOnDrop {
     fn drop(&mut self) {
         let _ = self.0.kill();
         let _ = self.0.wait();
@@ -230,23 +234,26 @@ impl Drop for Ended {
 }
 
 #[test]
-fn users_are_ended_and_named() {
-    let Some(lab) = lab("users_are_ended_and_named", 1, &["mkfs.ext4", "losetup"]) else { return };
+fn processes_using_disk_are_killed_and_reported() {
+    let Some(lab) = lab("processes_using_disk_are_killed_and_reported", 1, &["mkfs.ext4", "losetup"]) else {
+        return;
+    };
     let n1 = &lab.hosts()[0];
-    make(n1, 16, &["mkfs.ext4", "-q"]);
-    let mut client = monitor(n1);
+    make_image(n1, 16, &["mkfs.ext4", "-q"]);
+    let mut client = start_monitor(n1);
     check_done(&client.call(Verb::Online));
-    says(n1, "cp", &["/bin/sleep", "/srv/data/runs"]);
+    run_on(n1, "cp", &["/bin/sleep", "/srv/data/runs"]);
     let start = |script: &str| {
         let child = n1.command("sh").args(["-c", script]).stdout(Stdio::null()).spawn();
-        Ended(child.unwrap())
+        KillOnDrop(child.unwrap())
     };
     let _in_dir = start("cd /srv/data && exec sleep 1000");
     let _open = start("exec sleep 1001 3>/srv/data/open");
     let _program = start("exec /srv/data/runs 1002");
     let _stubborn = start("trap '' TERM; exec 3>/srv/data/held; while :; do sleep 0.1; done");
-    lab::eventually("the programs", PATIENCE, || {
-        let files = says(n1, "sh", &["-c", "ls /srv/data; readlink /proc/[0-9]*/exe /proc/[0-9]*/cwd; true"]);
+    lab::eventually("the programs", TEST_TIMEOUT, || {
+        let files =
+            run_on(n1, "sh", &["-c", "ls /srv/data; readlink /proc/[0-9]*/exe /proc/[0-9]*/cwd; true"]);
         ["held", "open", "/srv/data/runs", "/srv/data\n"].iter().all(|part| files.contains(part))
     });
     let outcome = client.call(Verb::Offline);
@@ -256,12 +263,15 @@ fn users_are_ended_and_named() {
 }
 
 /// Starts a script on the host that prints its process ID, and returns when that process has become `sleep`.
-fn started(host: &Host, script: &str) -> Ended {
-    let mut child = Ended(host.command("sh").args(["-c", script]).stdout(Stdio::piped()).spawn().unwrap());
+fn start_sleeper(host: &Host, script: &str) -> KillOnDrop {
+    let mut child =
+        KillOnDrop(host.command("sh").args(["-c", script]).stdout(Stdio::piped()).spawn().unwrap());
     let mut pid = String::new();
     BufReader::new(child.0.stdout.as_mut().unwrap()).read_line(&mut pid).unwrap();
     let comm = format!("/proc/{}/comm", pid.trim());
-    lab::eventually("the script has run exec", PATIENCE, || says(host, "cat", &[&comm]).trim() == "sleep");
+    lab::eventually("the script has run exec", TEST_TIMEOUT, || {
+        run_on(host, "cat", &[&comm]).trim() == "sleep"
+    });
     child
 }
 
@@ -270,14 +280,14 @@ fn a_disk_that_was_detached_while_in_use_is_stopped_only_when_its_users_have_end
     let name = "a_disk_that_was_detached_while_in_use_is_stopped_only_when_its_users_have_ended";
     let Some(lab) = lab(name, 1, &["mkfs.ext4", "losetup"]) else { return };
     let n1 = &lab.hosts()[0];
-    make(n1, 16, &["mkfs.ext4", "-q"]);
+    make_image(n1, 16, &["mkfs.ext4", "-q"]);
     let mut client = Client::start(n1);
     for is_image in [true, false] {
-        let loop_device = (!is_image).then(|| Loop::over(n1, IMAGE));
+        let loop_device = (!is_image).then(|| LoopDevice::attach(n1, IMAGE));
         open(&mut client, loop_device.as_ref().map_or(IMAGE, |loop_device| &loop_device.1), &[]);
         check_done(&client.call(Verb::Online));
-        let _user = started(n1, "exec 3>/srv/data/log; echo $$; exec sleep 1000");
-        says(n1, "umount", &["--lazy", POINT]);
+        let _user = start_sleeper(n1, "exec 3>/srv/data/log; echo $$; exec sleep 1000");
+        run_on(n1, "umount", &["--lazy", MOUNT_POINT]);
         for verb in [Verb::Probe, Verb::LooksAlive] {
             check_failed(&client.call(verb), Failure::Generic, &["is no longer mounted", "(sleep)"]);
         }
@@ -289,18 +299,18 @@ fn a_disk_that_was_detached_while_in_use_is_stopped_only_when_its_users_have_end
 }
 
 #[test]
-fn the_agent_filesystem_is_not_believed_while_a_container_still_has_the_disk_mounted() {
-    let name = "the_agent_filesystem_is_not_believed_while_a_container_still_has_the_disk_mounted";
+fn filesystem_agent_stop_fails_while_container_has_disk_mounted() {
+    let name = "filesystem_agent_stop_fails_while_container_has_disk_mounted";
     let Some(lab) = lab(name, 1, &["mkfs.ext4", "losetup"]) else { return };
     let n1 = &lab.hosts()[0];
-    make(n1, 16, &["mkfs.ext4", "-q"]);
-    let disk = Loop::over(n1, IMAGE);
+    make_image(n1, 16, &["mkfs.ext4", "-q"]);
+    let disk = LoopDevice::attach(n1, IMAGE);
     let mut client = Client::start(n1);
-    let parameters = [("device", text(&disk.1)), ("directory", text(POINT)), ("fstype", text("ext4"))];
+    let parameters = [("device", text(&disk.1)), ("directory", text(MOUNT_POINT)), ("fstype", text("ext4"))];
     client.open("ocf:heartbeat:Filesystem", &parameters);
     check_done(&client.call(Verb::Online));
     let container =
-        started(n1, "exec unshare --mount --propagation private sh -c 'echo $$; exec sleep 1000'");
+        start_sleeper(n1, "exec unshare --mount --propagation private sh -c 'echo $$; exec sleep 1000'");
     for call in [Verb::Offline, Verb::Probe] {
         check_failed(
             &client.call(call),
@@ -318,11 +328,11 @@ fn a_disk_that_a_container_still_has_mounted_is_not_stopped_at_any_try() {
     let name = "a_disk_that_a_container_still_has_mounted_is_not_stopped_at_any_try";
     let Some(lab) = lab(name, 1, &["mkfs.ext4", "losetup"]) else { return };
     let n1 = &lab.hosts()[0];
-    make(n1, 16, &["mkfs.ext4", "-q"]);
-    let mut client = monitor(n1);
+    make_image(n1, 16, &["mkfs.ext4", "-q"]);
+    let mut client = start_monitor(n1);
     check_done(&client.call(Verb::Online));
     let container =
-        started(n1, "exec unshare --mount --propagation private sh -c 'echo $$; exec sleep 1000'");
+        start_sleeper(n1, "exec unshare --mount --propagation private sh -c 'echo $$; exec sleep 1000'");
     for call in [Verb::Offline, Verb::Offline, Verb::Terminate, Verb::Probe] {
         let why = ["still mounted at /srv/data", "(sleep)", "nsenter --mount"];
         check_failed(&client.call(call), Failure::Generic, &why);
@@ -337,13 +347,13 @@ fn a_disk_that_a_program_writes_to_directly_is_not_stopped() {
     let name = "a_disk_that_a_program_writes_to_directly_is_not_stopped";
     let Some(lab) = lab(name, 1, &["mkfs.ext4", "losetup"]) else { return };
     let n1 = &lab.hosts()[0];
-    make(n1, 16, &["mkfs.ext4", "-q"]);
-    let loop_device = Loop::over(n1, IMAGE);
+    make_image(n1, 16, &["mkfs.ext4", "-q"]);
+    let loop_device = LoopDevice::attach(n1, IMAGE);
     let mut client = Client::start(n1);
     open(&mut client, &loop_device.1, &[]);
-    let reader = started(n1, &format!("exec 3<{}; echo $$; exec sleep 1000", loop_device.1));
+    let reader = start_sleeper(n1, &format!("exec 3<{}; echo $$; exec sleep 1000", loop_device.1));
     assert_eq!(client.call(Verb::Probe), Outcome::not_running(), "a reader is harmless");
-    let writer = started(n1, &format!("exec 3<>{}; echo $$; exec sleep 1000", loop_device.1));
+    let writer = start_sleeper(n1, &format!("exec 3<>{}; echo $$; exec sleep 1000", loop_device.1));
     for call in [Verb::Probe, Verb::Offline] {
         check_failed(&client.call(call), Failure::Generic, &["open for writing", "(sleep)"]);
     }
@@ -353,27 +363,27 @@ fn a_disk_that_a_program_writes_to_directly_is_not_stopped() {
 }
 
 #[test]
-fn a_mount_within_the_disk_is_named_and_left_alone() {
-    let name = "a_mount_within_the_disk_is_named_and_left_alone";
+fn nested_mount_is_reported_and_left_mounted() {
+    let name = "nested_mount_is_reported_and_left_mounted";
     let Some(lab) = lab(name, 1, &["mkfs.ext4", "losetup"]) else { return };
     let n1 = &lab.hosts()[0];
-    make(n1, 16, &["mkfs.ext4", "-q"]);
-    let mut client = monitor(n1);
+    make_image(n1, 16, &["mkfs.ext4", "-q"]);
+    let mut client = start_monitor(n1);
     check_done(&client.call(Verb::Online));
-    says(n1, "mkdir", &["/srv/data/inner"]);
-    says(n1, "mount", &["-t", "tmpfs", "none", "/srv/data/inner"]);
+    run_on(n1, "mkdir", &["/srv/data/inner"]);
+    run_on(n1, "mount", &["-t", "tmpfs", "none", "/srv/data/inner"]);
     check_failed(
         &client.call(Verb::Offline),
         Failure::Generic,
         &["/srv/data/inner is mounted below /srv/data"],
     );
-    says(n1, "umount", &["/srv/data/inner"]);
+    run_on(n1, "umount", &["/srv/data/inner"]);
     check_done(&client.call(Verb::Offline));
 }
 
 #[test]
-fn a_file_system_that_another_machine_has_mounted_is_refused_where_it_tells() {
-    let name = "a_file_system_that_another_machine_has_mounted_is_refused_where_it_tells";
+fn mmp_rejects_file_system_mounted_by_another_machine() {
+    let name = "mmp_rejects_file_system_mounted_by_another_machine";
     let Some(lab) = lab(name, 2, &["mkfs.ext4", "losetup"]) else { return };
     let [n1, n2] = lab.hosts() else { unreachable!("two were asked for") };
     let dir = tempfile::tempdir().unwrap();
@@ -383,7 +393,7 @@ fn a_file_system_that_another_machine_has_mounted_is_refused_where_it_tells() {
     let mkfs = ["-q", "-O", "mmp", "-E", "mmp_update_interval=1", image];
     assert!(std::process::Command::new("mkfs.ext4").args(mkfs).status().unwrap().success());
     // One loop device per host, like machines that share a disk: the kernel sees separate file systems.
-    let [one, two, three] = [(); 3].map(|()| Shared::over(image));
+    let [one, two, three] = [(); 3].map(|()| SharedLoopDevice::attach(image));
     let unchecked = [("check", Value::Flag(false))];
     let (mut first, mut second) = (Client::start(n1), Client::start(n2));
     open(&mut first, &one.0, &unchecked);
@@ -408,10 +418,10 @@ fn a_file_system_that_another_machine_has_mounted_is_refused_where_it_tells() {
 }
 
 /// A loop device that stands for one host's path to a shared disk.
-struct Shared(String);
+struct SharedLoopDevice(String);
 
-impl Shared {
-    fn over(image: &str) -> Self {
+impl SharedLoopDevice {
+    fn attach(image: &str) -> Self {
         let output =
             std::process::Command::new("losetup").args(["--find", "--show", image]).output().unwrap();
         assert!(output.status.success(), "{output:?}");
@@ -419,7 +429,7 @@ impl Shared {
     }
 }
 
-impl Drop for Shared {
+impl Drop for SharedLoopDevice {
     fn drop(&mut self) {
         let _ = std::process::Command::new("losetup").args(["--detach", &self.0]).status();
     }

@@ -1,8 +1,8 @@
 //! SCSI reservations of a `physical-disk` that two nodes share. Both are hosts on one machine, each with its own path
 //! to the disk. All scenarios are in one test, because the machine has one SCSI target (`scsi_target.rs`).
 
-use crate::client::{Client, says, text};
-use crate::physical_disk::{IMAGE, Loop, check_done, check_failed, lab, make, open};
+use crate::client::{Client, run_on, text};
+use crate::physical_disk::{IMAGE, LoopDevice, check_done, check_failed, lab, make_image, open};
 use crate::scsi_target::make_shared_disk;
 use ::reservations::{Key, Registrations, SharedDisk};
 use lab::Host;
@@ -17,12 +17,12 @@ const RESERVED: &str = "reserved for this node";
 fn cluster() -> Cluster {
     let nodes = [(1, "n1"), (2, "n2")];
     let nodes = nodes.map(|(number, name)| ClusterNode { name: name.to_owned(), online: true, number });
-    Cluster { nodes: nodes.into(), reserves_disks: Some(ClusterId([0xab; 16])), ..Cluster::alone("n1") }
+    Cluster { nodes: nodes.into(), reserves_disks: Some(ClusterId([0xab; 16])), ..Cluster::single_node("n1") }
 }
 
-fn monitor(host: &Host, device: &str, reservation: &str) -> Client {
+fn start_monitor(host: &Host, device: &str, reservation: &str) -> Client {
     let mut client = Client::start(host);
-    client.tell_cluster(cluster());
+    client.set_cluster(cluster());
     open(&mut client, device, &[("reservation", text(reservation))]);
     client
 }
@@ -42,27 +42,30 @@ fn registrations(device: &str) -> Registrations {
 fn check_reserved(client: &mut Client) {
     for verb in [Verb::Online, Verb::Probe, Verb::LooksAlive, Verb::IsAlive] {
         let outcome = client.call(verb);
-        assert!(outcome.is_good() && outcome.text == RESERVED, "{verb}: {outcome:?}");
+        assert!(outcome.is_success() && outcome.text == RESERVED, "{verb}: {outcome:?}");
     }
 }
 
 #[test]
-fn a_disk_that_cannot_be_reserved_is_mounted_and_says_so() {
-    let name = "a_disk_that_cannot_be_reserved_is_mounted_and_says_so";
+fn unreservable_disk_is_mounted_with_notice() {
+    let name = "unreservable_disk_is_mounted_with_notice";
     let Some(lab) = lab(name, 1, &["mkfs.ext4", "losetup"]) else { return };
     let n1 = &lab.hosts()[0];
-    make(n1, 16, &["mkfs.ext4", "-q"]);
-    for (is_image, why) in [(true, "the device is an image file"), (false, "the device driver does not support SCSI")] {
-        let loop_device = (!is_image).then(|| Loop::over(n1, IMAGE));
-        let mut client = monitor(n1, loop_device.as_ref().map_or(IMAGE, |loop_device| &loop_device.1), "auto");
+    make_image(n1, 16, &["mkfs.ext4", "-q"]);
+    for (is_image, why) in
+        [(true, "the device is an image file"), (false, "the device driver does not support SCSI")]
+    {
+        let loop_device = (!is_image).then(|| LoopDevice::attach(n1, IMAGE));
+        let mut client =
+            start_monitor(n1, loop_device.as_ref().map_or(IMAGE, |loop_device| &loop_device.1), "auto");
         for verb in [Verb::Online, Verb::Probe] {
             let outcome = client.call(verb);
-            assert!(outcome.is_good(), "{outcome:?}");
+            assert!(outcome.is_success(), "{outcome:?}");
             assert!(outcome.text.contains(&format!("not reserved: {why}")), "{outcome:?}");
         }
         check_done(&client.call(Verb::Offline));
     }
-    let mut client = monitor(n1, IMAGE, "always");
+    let mut client = start_monitor(n1, IMAGE, "always");
     check_failed(&client.call(Verb::Online), Failure::NotConfigured, &["must be \"auto\" or \"off\""]);
 }
 
@@ -75,31 +78,31 @@ fn only_the_node_that_has_a_shared_disk_mounted_can_write_to_it() {
     let disk = make_shared_disk(64);
     let [at_n1, at_n2] = disk.each_ref().map(String::as_str);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    runtime.block_on(changes_only_what_was_read([at_n1, at_n2]));
+    runtime.block_on(check_compare_and_swap([at_n1, at_n2]));
     // The file system excludes the last block, so that writing to it is harmless.
-    says(n1, "mkfs.ext4", &["-q", at_n1, "60M"]);
-    let (mut first, mut second) = (monitor(n1, at_n1, "auto"), monitor(n2, at_n2, "auto"));
+    run_on(n1, "mkfs.ext4", &["-q", at_n1, "60M"]);
+    let (mut first, mut second) = (start_monitor(n1, at_n1, "auto"), start_monitor(n2, at_n2, "auto"));
     assert!(can_write(n1, at_n1) && can_write(n2, at_n2));
     check_reserved(&mut first);
     assert!(can_write(n1, at_n1) && !can_write(n2, at_n2));
-    says(n1, "sh", &["-c", "echo kept >/srv/data/file && sync"]);
-    is_taken_over(&mut first, &mut second, n1, at_n1);
+    run_on(n1, "sh", &["-c", "echo kept >/srv/data/file && sync"]);
+    check_takeover(&mut first, &mut second, n1, at_n1);
     assert!(!can_write(n1, at_n1) && can_write(n2, at_n2));
-    assert_eq!(says(n2, "cat", &["/srv/data/file"]), "kept");
+    assert_eq!(run_on(n2, "cat", &["/srv/data/file"]), "kept");
     // The former owner stops, and the new owner keeps the disk.
-    assert!(first.call(Verb::Terminate).is_good());
+    assert!(first.call(Verb::Terminate).is_success());
     check_reserved(&mut second);
     check_done(&second.call(Verb::Offline));
     assert_eq!(registrations(at_n1), Registrations::default());
     assert!(can_write(n1, at_n1) && can_write(n2, at_n2));
-    is_reserved_while_mounted(n1, at_n1);
-    loses_its_reservation(&mut first, at_n1);
-    leaves_a_foreign_reservation(&mut first, at_n1, at_n2);
-    removes_what_is_left_when_switched_off(&mut first, n2, at_n1, at_n2);
+    check_late_reservation(n1, at_n1);
+    check_lost_reservation(&mut first, at_n1);
+    check_foreign_reservation_is_kept(&mut first, at_n1, at_n2);
+    check_stale_reservation_is_removed_when_off(&mut first, n2, at_n1, at_n2);
 }
 
 /// The first node is not notified, as if it were partitioned: it learns of the takeover only from the disk.
-fn is_taken_over(first: &mut Client, second: &mut Client, n1: &Host, at_n1: &str) {
+fn check_takeover(first: &mut Client, second: &mut Client, n1: &Host, at_n1: &str) {
     check_reserved(second);
     for verb in [Verb::LooksAlive, Verb::IsAlive] {
         check_failed(&first.call(verb), Failure::Generic, &[at_n1, "n2 has taken it"]);
@@ -109,19 +112,19 @@ fn is_taken_over(first: &mut Client, second: &mut Client, n1: &Host, at_n1: &str
 }
 
 /// The disk was mounted while a member still ran the first release, which does not use reservations.
-fn is_reserved_while_mounted(n1: &Host, at_n1: &str) {
+fn check_late_reservation(n1: &Host, at_n1: &str) {
     let mut client = Client::start(n1);
     open(&mut client, at_n1, &[]);
     check_done(&client.call(Verb::Online));
     assert_eq!(registrations(at_n1), Registrations::default());
-    client.tell_cluster(cluster());
+    client.set_cluster(cluster());
     assert_eq!(client.call(Verb::LooksAlive).text, RESERVED);
     assert!(registrations(at_n1).holder.is_some());
     check_done(&client.call(Verb::Offline));
 }
 
 /// Another node has taken and released the disk meanwhile, or an administrator has removed the reservation.
-fn loses_its_reservation(first: &mut Client, at_n1: &str) {
+fn check_lost_reservation(first: &mut Client, at_n1: &str) {
     check_reserved(first);
     let own = registrations(at_n1).holder.unwrap().key;
     SharedDisk::open(Path::new(at_n1)).unwrap().release(own).unwrap();
@@ -131,9 +134,9 @@ fn loses_its_reservation(first: &mut Client, at_n1: &str) {
     check_done(&first.call(Verb::Offline));
 }
 
-fn leaves_a_foreign_reservation(first: &mut Client, at_n1: &str, at_n2: &str) {
+fn check_foreign_reservation_is_kept(first: &mut Client, at_n1: &str, at_n2: &str) {
     let (foreign, elsewhere) = (Key(9), SharedDisk::open(Path::new(at_n2)).unwrap());
-    elsewhere.take(foreign, |_| false).unwrap();
+    elsewhere.reserve(foreign, |_| false).unwrap();
     check_failed(
         &first.call(Verb::Online),
         Failure::Generic,
@@ -145,32 +148,33 @@ fn leaves_a_foreign_reservation(first: &mut Client, at_n1: &str, at_n2: &str) {
 }
 
 /// A node that crashed without stopping its resources leaves its reservation behind.
-fn removes_what_is_left_when_switched_off(first: &mut Client, n2: &Host, at_n1: &str, at_n2: &str) {
+fn check_stale_reservation_is_removed_when_off(first: &mut Client, n2: &Host, at_n1: &str, at_n2: &str) {
     check_reserved(first);
     assert!(!can_write(n2, at_n2));
-    let mut second = monitor(n2, at_n2, "off");
+    let mut second = start_monitor(n2, at_n2, "off");
     let outcome = second.call(Verb::Online);
-    assert!(outcome.is_good() && outcome.text.contains("`reservation` is \"off\""), "{outcome:?}");
-    says(n2, "sh", &["-c", "echo written >/srv/data/file && sync /srv/data/file"]);
+    assert!(outcome.is_success() && outcome.text.contains("`reservation` is \"off\""), "{outcome:?}");
+    run_on(n2, "sh", &["-c", "echo written >/srv/data/file && sync /srv/data/file"]);
     assert_eq!(registrations(at_n1), Registrations::default());
     check_done(&second.call(Verb::Offline));
-    assert!(first.call(Verb::Terminate).is_good());
+    assert!(first.call(Verb::Terminate).is_success());
 }
 
 /// Two nodes take turns at updating a record on their shared disk with compare-and-swap.
-async fn changes_only_what_was_read(devices: [&str; 2]) {
+async fn check_compare_and_swap(devices: [&str; 2]) {
     let deadline = || tokio::time::Instant::now() + std::time::Duration::from_secs(30);
-    let open =
-        |device: &str| vote_storage::Place::parse(&format!("disk:{device}")).unwrap().open(None).unwrap();
+    let open = |device: &str| {
+        vote_storage::VoteLocation::parse(&format!("disk:{device}")).unwrap().open(None).unwrap()
+    };
     let [first, second] = devices.map(open);
-    first.try_out(deadline()).await.unwrap();
+    first.run_trial(deadline()).await.unwrap();
     let [at_first, at_second] =
         [first.read(deadline()).await.unwrap(), second.read(deadline()).await.unwrap()];
     assert_eq!((&at_first.record, &at_second.record), (&None, &None));
     let replaced = first.replace(&at_first.version, b"one", deadline()).await.unwrap();
-    assert!(matches!(replaced, vote_storage::Replacement::Replaced(_)));
+    assert!(matches!(replaced, vote_storage::ReplaceOutcome::Replaced(_)));
     let refused = second.replace(&at_second.version, b"two", deadline()).await.unwrap();
-    assert_eq!(refused, vote_storage::Replacement::Changed);
+    assert_eq!(refused, vote_storage::ReplaceOutcome::Conflict);
     assert!(!second.probe(deadline()).await.unwrap().shares_disk);
     assert_eq!(second.read(deadline()).await.unwrap().record.as_deref(), Some(&b"one"[..]));
 }

@@ -10,25 +10,25 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-const CONFIG: &str = "/sys/kernel/config/target";
+const TARGET_CONFIG_DIR: &str = "/sys/kernel/config/target";
 
 /// The directory in which the target persists registrations across a power loss. Registration fails without it.
-const REGISTRATIONS: &str = "/var/target/pr";
+const REGISTRATIONS_DIR: &str = "/var/target/pr";
 
 /// The names of the two initiators. `iscsistart` starts only one session per target, so each initiator has a target of
 /// the same name, and both targets export the same disk.
-const NAMES: [&str; 2] = ["iqn.2026-01.test.steadfast:n1", "iqn.2026-01.test.steadfast:n2"];
+const INITIATOR_NAMES: [&str; 2] = ["iqn.2026-01.test.steadfast:n1", "iqn.2026-01.test.steadfast:n2"];
 
 /// Creates a disk of `size_mib` MiB that two nodes share, and returns its path on each, such as `/dev/sda`.
 pub(crate) fn make_shared_disk(size_mib: u64) -> [String; 2] {
-    fs::create_dir_all(REGISTRATIONS).unwrap();
-    let store = Path::new(CONFIG).join("core/fileio_0/disk");
+    fs::create_dir_all(REGISTRATIONS_DIR).unwrap();
+    let store = Path::new(TARGET_CONFIG_DIR).join("core/fileio_0/disk");
     fs::create_dir_all(&store).unwrap();
     let file = "/var/lib/shared-disk";
     fs::File::create(file).unwrap().set_len(size_mib << 20).unwrap();
     fs::write(store.join("control"), format!("fd_dev_name={file},fd_dev_size={}", size_mib << 20)).unwrap();
     fs::write(store.join("enable"), "1").unwrap();
-    NAMES.map(|name| {
+    INITIATOR_NAMES.map(|name| {
         export(&store, name);
         log_in(name)
     })
@@ -36,7 +36,7 @@ pub(crate) fn make_shared_disk(size_mib: u64) -> [String; 2] {
 
 /// Exports the disk to the named initiator only.
 fn export(store: &Path, name: &str) {
-    let group = Path::new(CONFIG).join("iscsi").join(name).join("tpgt_1");
+    let group = Path::new(TARGET_CONFIG_DIR).join("iscsi").join(name).join("tpgt_1");
     let unit = group.join("lun/lun_0");
     fs::create_dir_all(&unit).unwrap();
     symlink(store, unit.join("store")).unwrap();

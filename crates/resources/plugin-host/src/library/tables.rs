@@ -1,6 +1,6 @@
 //! Copies and validates the tables that the startup function returns.
 
-use super::{Plugin, mismatch};
+use super::{Plugin, describe_abi_mismatch};
 use crate::text;
 use model::TypeName;
 use resource_api::abi::{self, ABI_NEWEST, ABI_OLDEST};
@@ -23,7 +23,7 @@ pub(crate) struct NativeType {
 
 impl NativeType {
     /// The entry point for a verb. The ABI has no `probe`, so `is_alive` is used for it.
-    pub(crate) fn call(&self, verb: Verb) -> Option<abi::Call> {
+    pub(crate) fn entry_point(&self, verb: Verb) -> Option<abi::Call> {
         let verb = if verb == Verb::Probe { Verb::IsAlive } else { verb };
         self.calls.get(&verb).copied()
     }
@@ -34,7 +34,7 @@ impl NativeType {
 /// # Safety
 /// `T` must be plain data for which every bit pattern is valid, and must start with its size as a `u32`. `ptr`
 /// must be null, or readable for four bytes and for as many bytes as that size states.
-unsafe fn structure<T: Copy>(ptr: *const T) -> Result<T, String> {
+unsafe fn read_struct<T: Copy>(ptr: *const T) -> Result<T, String> {
     if ptr.is_null() {
         return Err("is null".to_owned());
     }
@@ -45,7 +45,9 @@ unsafe fn structure<T: Copy>(ptr: *const T) -> Result<T, String> {
     let size = usize::try_from(unsafe { ptr.cast::<u32>().read() }).unwrap_or(usize::MAX);
     if size < size_of::<T>() {
         let size_min = size_of::<T>();
-        return Err(format!("declares a size of {size} bytes, but ABI version {ABI_NEWEST} requires {size_min}"));
+        return Err(format!(
+            "declares a size of {size} bytes, but ABI version {ABI_NEWEST} requires {size_min}"
+        ));
     }
     // SAFETY: the declared size, which the caller guarantees to be readable, is at least that of `T`.
     Ok(unsafe { ptr.read() })
@@ -55,19 +57,19 @@ unsafe fn structure<T: Copy>(ptr: *const T) -> Result<T, String> {
 ///
 /// # Safety
 /// `ptr` must point to a plug-in table as the header describes it, valid for the lifetime of the process.
-pub(super) unsafe fn plugin(ptr: *const abi::Plugin) -> Result<Plugin, Vec<String>> {
+pub(super) unsafe fn read_plugin(ptr: *const abi::Plugin) -> Result<Plugin, Vec<String>> {
     // SAFETY: guaranteed by the caller; `abi::Plugin` is plain data that starts with its size.
-    let table = unsafe { structure(ptr) }.map_err(|reason| vec![format!("the plug-in table {reason}")])?;
+    let table = unsafe { read_struct(ptr) }.map_err(|reason| vec![format!("the plug-in table {reason}")])?;
     if !(ABI_OLDEST..=ABI_NEWEST).contains(&table.abi) {
         let abi_version = table.abi.to_string();
-        return Err(vec![mismatch(&abi_version, table.abi)]);
+        return Err(vec![describe_abi_mismatch(&abi_version, table.abi)]);
     }
     let mut problems = Vec::new();
     // SAFETY: both pointers are strings of the table, or null.
     let (name, version) = unsafe {
         (
-            table_text(&mut problems, "the plug-in name", table.name),
-            table_text(&mut problems, "the plug-in version", table.version),
+            read_string(&mut problems, "the plug-in name", table.name),
+            read_string(&mut problems, "the plug-in version", table.version),
         )
     };
     if table.types_count == 0 || table.types_count > COUNT_MAX || table.types.is_null() {
@@ -79,10 +81,11 @@ pub(super) unsafe fn plugin(ptr: *const abi::Plugin) -> Result<Plugin, Vec<Strin
         // SAFETY: the array has `types_count` pointers. `read_struct` checks each one for null.
         let type_ptr = unsafe { table.types.add(number).read_unaligned() };
         // SAFETY: as above.
-        let kind = unsafe { structure(type_ptr) };
+        let kind = unsafe { read_struct(type_ptr) };
         let read = kind.and_then(|kind| {
             // SAFETY: the pointer is a string of the table, or null.
-            let name = unsafe { text::read(kind.name) }.map_err(|reason| format!("has a name that {reason}"))?;
+            let name =
+                unsafe { text::read(kind.name) }.map_err(|reason| format!("has a name that {reason}"))?;
             let name = name.parse::<TypeName>().map_err(|error| format!("has an invalid name: {error}"))?;
             Ok((name, kind))
         });
@@ -93,7 +96,8 @@ pub(super) unsafe fn plugin(ptr: *const abi::Plugin) -> Result<Plugin, Vec<Strin
             }
             Ok((name, kind)) => {
                 // SAFETY: `kind` is a copy of a type table, whose pointers stay valid as long as the library.
-                let read = unsafe { native(&name, &kind) }.map(Arc::new).map_err(|errors| errors.join("; "));
+                let read =
+                    unsafe { read_type(&name, &kind) }.map(Arc::new).map_err(|errors| errors.join("; "));
                 if types.insert(name.clone(), read).is_some() {
                     problems.push(format!("the plug-in declares type `{name}` twice"));
                 }
@@ -107,7 +111,7 @@ pub(super) unsafe fn plugin(ptr: *const abi::Plugin) -> Result<Plugin, Vec<Strin
 ///
 /// # Safety
 /// Same requirements as `text::read`.
-unsafe fn table_text(problems: &mut Vec<String>, subject: &str, ptr: *const c_char) -> String {
+unsafe fn read_string(problems: &mut Vec<String>, subject: &str, ptr: *const c_char) -> String {
     // SAFETY: guaranteed by the caller.
     unsafe { text::read(ptr) }.unwrap_or_else(|reason| {
         problems.push(format!("{subject} {reason}"));
@@ -119,22 +123,28 @@ unsafe fn table_text(problems: &mut Vec<String>, subject: &str, ptr: *const c_ch
 ///
 /// # Safety
 /// Same requirements as `text::read`.
-unsafe fn perhaps(problems: &mut Vec<String>, subject: &str, ptr: *const c_char) -> Option<String> {
+unsafe fn read_optional_string(
+    problems: &mut Vec<String>,
+    subject: &str,
+    ptr: *const c_char,
+) -> Option<String> {
     // SAFETY: guaranteed by the caller.
-    (!ptr.is_null()).then(|| unsafe { table_text(problems, subject, ptr) })
+    (!ptr.is_null()).then(|| unsafe { read_string(problems, subject, ptr) })
 }
 
 /// Reads and validates one type table. The error lists all of its problems.
 ///
 /// # Safety
 /// Each pointer in `kind` must be null or point to the data that the header specifies.
-unsafe fn native(name: &TypeName, kind: &abi::Type) -> Result<NativeType, Vec<String>> {
+unsafe fn read_type(name: &TypeName, kind: &abi::Type) -> Result<NativeType, Vec<String>> {
     let mut problems = Vec::new();
     // SAFETY: the pointers are strings and an array of the table, or null.
     let (version, summary, parameters) = unsafe {
-        let version = perhaps(&mut problems, "the type's version", kind.version).unwrap_or_default();
-        let summary = perhaps(&mut problems, "the type's summary", kind.summary).unwrap_or_default();
-        (version, summary, parameters(kind, &mut problems))
+        let version =
+            read_optional_string(&mut problems, "the type's version", kind.version).unwrap_or_default();
+        let summary =
+            read_optional_string(&mut problems, "the type's summary", kind.summary).unwrap_or_default();
+        (version, summary, read_parameters(kind, &mut problems))
     };
     let required = [
         (Verb::Online, kind.online),
@@ -178,7 +188,7 @@ unsafe fn native(name: &TypeName, kind: &abi::Type) -> Result<NativeType, Vec<St
 ///
 /// # Safety
 /// Same requirements as `read_type`.
-unsafe fn parameters(kind: &abi::Type, problems: &mut Vec<String>) -> Vec<Parameter> {
+unsafe fn read_parameters(kind: &abi::Type, problems: &mut Vec<String>) -> Vec<Parameter> {
     let count = kind.parameters_count;
     if count > COUNT_MAX || (count > 0 && kind.parameters.is_null()) {
         problems.push(format!("the type declares {count} parameters; expected at most {COUNT_MAX}"));
@@ -188,7 +198,7 @@ unsafe fn parameters(kind: &abi::Type, problems: &mut Vec<String>) -> Vec<Parame
     let mut ptr = kind.parameters;
     for number in 1..=count {
         // SAFETY: the array has `count` structures, each as large as its `size` member states.
-        let parameter = match unsafe { structure(ptr) } {
+        let parameter = match unsafe { read_struct(ptr) } {
             Ok(parameter) => parameter,
             Err(reason) => {
                 problems.push(format!("parameter number {number} {reason}"));
@@ -200,7 +210,7 @@ unsafe fn parameters(kind: &abi::Type, problems: &mut Vec<String>) -> Vec<Parame
         ptr = ptr.cast::<c_void>().wrapping_byte_add(stride).cast();
         let subject = format!("the name of parameter number {number}");
         // SAFETY: the pointer is a string of the structure, or null.
-        let name = unsafe { table_text(problems, &subject, parameter.name) };
+        let name = unsafe { read_string(problems, &subject, parameter.name) };
         if name.is_empty() || name.chars().any(|char| char.is_control() || char.is_whitespace()) {
             problems.push(format!("{subject} is invalid: {name:?}"));
         } else if !names.insert(name.clone()) {
@@ -208,8 +218,12 @@ unsafe fn parameters(kind: &abi::Type, problems: &mut Vec<String>) -> Vec<Parame
         }
         // SAFETY: both pointers are strings of the structure, or null.
         let (summary, default) = unsafe {
-            let summary = perhaps(problems, &format!("the summary of `{name}`"), parameter.summary);
-            (summary, perhaps(problems, &format!("the default of `{name}`"), parameter.default_value))
+            let summary =
+                read_optional_string(problems, &format!("the summary of `{name}`"), parameter.summary);
+            (
+                summary,
+                read_optional_string(problems, &format!("the default of `{name}`"), parameter.default_value),
+            )
         };
         parsed.push(Parameter {
             kind: Kind::Text,

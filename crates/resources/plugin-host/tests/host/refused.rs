@@ -8,18 +8,20 @@ use resource_api::{FromMonitor, ToMonitor};
 use std::os::unix::process::ExitStatusExt as _;
 use std::process::{Command, Stdio};
 
-const STARTUP: Option<i32> = Some(exit::STARTUP as i32);
+const STARTUP_EXIT_CODE: Option<i32> = Some(exit::STARTUP as i32);
 
 #[test]
-fn too_old_and_too_new_are_refused_naming_both_ranges() {
+fn abi_mismatch_is_rejected_with_both_ranges() {
     let libraries = Libraries::new();
     for (abi, expected) in [("0", "too old"), ("7", "too new")] {
-        let library = libraries.unruly(&[&format!("-DABI={abi}")]);
+        let library = libraries.build_unruly(&[&format!("-DABI={abi}")]);
         // The library would crash if its startup function were called.
-        let (stage, reason, code) = Host::start_with(&library, &[("UNRULY", "crash")]).refusal();
-        assert_eq!((stage, code), (LoadStage::Startup, STARTUP), "{reason}");
+        let (stage, reason, code) =
+            Host::start_with(&library, &[("UNRULY", "crash")]).wait_for_load_failure();
+        assert_eq!((stage, code), (LoadStage::Startup, STARTUP_EXIT_CODE), "{reason}");
         assert!(
-            reason.contains(&format!("versions {abi} to {abi},")) && reason.contains("this node supports 1 to 1"),
+            reason.contains(&format!("versions {abi} to {abi},"))
+                && reason.contains("this node supports 1 to 1"),
             "{reason}"
         );
         assert!(reason.contains(expected), "{reason}");
@@ -27,9 +29,9 @@ fn too_old_and_too_new_are_refused_naming_both_ranges() {
 }
 
 #[test]
-fn a_start_up_that_refuses_or_hands_out_nonsense_is_told() {
+fn failed_startup_and_invalid_tables_are_reported() {
     let libraries = Libraries::new();
-    let library = libraries.unruly(&[]);
+    let library = libraries.build_unruly(&[]);
     let cases = [
         ("refuse", "the startup function failed (no licence)"),
         ("refuse-silently", "failed without giving a reason"),
@@ -40,11 +42,11 @@ fn a_start_up_that_refuses_or_hands_out_nonsense_is_told() {
         ("name", "the plug-in name is null"),
     ];
     for (mode, expected) in cases {
-        let (stage, reason, code) = Host::start_with(&library, &[("UNRULY", mode)]).refusal();
-        assert_eq!((stage, code), (LoadStage::Startup, STARTUP), "{mode}: {reason}");
+        let (stage, reason, code) = Host::start_with(&library, &[("UNRULY", mode)]).wait_for_load_failure();
+        assert_eq!((stage, code), (LoadStage::Startup, STARTUP_EXIT_CODE), "{mode}: {reason}");
         assert!(reason.contains(expected), "{mode}: {reason}");
     }
-    let (_, reason, _) = Host::start_with(&library, &[("UNRULY", "bad")]).refusal();
+    let (_, reason, _) = Host::start_with(&library, &[("UNRULY", "bad")]).wait_for_load_failure();
     let parts = [
         "number 1 declares a size of 8 bytes",
         "number 2 has a name that is null",
@@ -58,44 +60,44 @@ fn a_start_up_that_refuses_or_hands_out_nonsense_is_told() {
 }
 
 #[test]
-fn a_start_up_that_crashes_ends_the_process_by_a_signal() {
+fn startup_crash_kills_host_with_signal() {
     let libraries = Libraries::new();
-    let library = libraries.unruly(&[]);
-    let (status, messages) = Host::start_with(&library, &[("UNRULY", "crash")]).end();
+    let library = libraries.build_unruly(&[]);
+    let (status, messages) = Host::start_with(&library, &[("UNRULY", "crash")]).wait_for_exit();
     assert_eq!(status.signal(), Some(11));
     assert!(messages.unwrap().is_empty(), "a crashed host sends no messages");
 }
 
 #[test]
-fn while_a_start_up_hangs_the_daemon_is_answered_and_can_end_it() {
+fn host_handles_ping_and_quit_while_startup_hangs() {
     let libraries = Libraries::new();
-    let library = libraries.unruly(&[]);
+    let library = libraries.build_unruly(&[]);
     let mut host = Host::start_with(&library, &[("UNRULY", "hang")]);
-    host.say(&ToMonitor::List);
-    host.say(&ToMonitor::Ping { nonce: 7 });
-    host.hear(|message| matches!(message, FromMonitor::Pong { nonce: 7 }).then_some(()));
-    host.say(&ToMonitor::Quit);
-    assert_eq!(host.end().0.code(), Some(i32::from(exit::DONE)));
+    host.send(&ToMonitor::List);
+    host.send(&ToMonitor::Ping { nonce: 7 });
+    host.wait_for_message(|message| matches!(message, FromMonitor::Pong { nonce: 7 }).then_some(()));
+    host.send(&ToMonitor::Quit);
+    assert_eq!(host.wait_for_exit().0.code(), Some(i32::from(exit::DONE)));
 }
 
 #[test]
-fn what_is_no_plug_in_is_told() {
+fn file_that_is_not_a_plugin_is_reported() {
     let libraries = Libraries::new();
-    libraries.helper(4);
+    libraries.build_helper(4);
     for (library, expected) in [
         (libraries.path("libvendor.so"), "not a Steadfast plug-in"),
         (libraries.path("nothing.so"), "No such file"),
         ("/etc/hostname".into(), "/etc/hostname"),
     ] {
         let mut host = Host::start(&library);
-        let (stage, reason, code) = host.refusal();
+        let (stage, reason, code) = host.wait_for_load_failure();
         assert_eq!((stage, code), (LoadStage::Load, Some(i32::from(exit::LOAD))), "{reason}");
         assert!(reason.contains(expected), "{reason}");
     }
 }
 
 #[test]
-fn started_by_hand_it_says_what_it_is_for() {
+fn manual_invocation_prints_usage() {
     let run = |arguments: &[&str]| {
         let mut host = Command::new(env!("CARGO_BIN_EXE_steadfast-plugin-host"));
         host.args(arguments).stdin(Stdio::null()).output().unwrap()

@@ -1,14 +1,14 @@
 //! Plug-ins that crash, hang, return invalid results or write garbage affect only their own process.
 
 use crate::built::Libraries;
-use crate::host::client::{Host, PATIENCE, SHORT, failure, id};
+use crate::host::client::{HANG_TIMEOUT, Host, WAIT_TIMEOUT, failure, id};
 use resource_api::abi::exit;
 use resource_api::message::NoticedBy;
 use resource_api::{Checks, Failure, FromMonitor, Outcome, ToMonitor, Verb};
 use std::os::unix::process::ExitStatusExt as _;
 
-const HUNG: Option<i32> = Some(exit::HUNG as i32);
-const NEVER: Checks = Checks {
+const HUNG_EXIT_CODE: Option<i32> = Some(exit::HUNG as i32);
+const NO_PERIODIC_CHECKS: Checks = Checks {
     looks_alive_ms: 0,
     looks_alive_deadline_ms: 60_000,
     is_alive_ms: 0,
@@ -16,9 +16,9 @@ const NEVER: Checks = Checks {
 };
 
 #[test]
-fn one_that_crashes_in_any_entry_point_ends_its_own_process_and_no_other() {
+fn crash_in_any_entry_point_kills_only_its_own_host() {
     let libraries = Libraries::new();
-    let library = libraries.unruly(&[]);
+    let library = libraries.build_unruly(&[]);
     let mut other = Host::start(&library);
     other.open("good", "unruly", &[]);
     let verbs = [
@@ -33,8 +33,8 @@ fn one_that_crashes_in_any_entry_point_ends_its_own_process_and_no_other() {
     for (entry, verb) in verbs {
         let mut host = Host::start(&library);
         host.open("bad", "unruly", &[("crash", entry)]);
-        host.ask("bad", verb, PATIENCE);
-        let (status, messages) = host.end();
+        host.send_call("bad", verb, WAIT_TIMEOUT);
+        let (status, messages) = host.wait_for_exit();
         assert_eq!(status.signal(), Some(11), "{entry}");
         assert!(messages.unwrap().is_empty(), "{entry}: a crashed host sends no messages");
         assert_eq!(other.call("good", Verb::Online), Outcome::done());
@@ -42,104 +42,105 @@ fn one_that_crashes_in_any_entry_point_ends_its_own_process_and_no_other() {
     let mut host = Host::start(&library);
     host.open("bad", "unruly", &[("crash", "close")]);
     assert_eq!(host.call("bad", Verb::Online), Outcome::done());
-    host.say(&ToMonitor::Close { id: id("bad") });
-    assert_eq!(host.end().0.signal(), Some(11));
+    host.send(&ToMonitor::Close { id: id("bad") });
+    assert_eq!(host.wait_for_exit().0.signal(), Some(11));
 }
 
 #[test]
-fn one_that_never_returns_is_told_once_and_costs_the_process_at_its_deadline() {
+fn hung_call_times_out_once_and_host_exits() {
     let libraries = Libraries::new();
-    let library = libraries.unruly(&[]);
+    let library = libraries.build_unruly(&[]);
     for (entry, verb) in [("open", Verb::Probe), ("online", Verb::Online), ("is-alive", Verb::IsAlive)] {
         let mut host = Host::start(&library);
         host.open("bad", "unruly", &[("hang", entry)]);
         host.open("good", "unruly", &[]);
         host.open("worse", "unruly", &[("hang", "online")]);
-        let hung_call = host.ask("bad", verb, SHORT);
-        let queued_call = host.ask("bad", Verb::Offline, PATIENCE);
-        let other = host.ask("worse", Verb::Online, PATIENCE);
+        let hung_call = host.send_call("bad", verb, HANG_TIMEOUT);
+        let queued_call = host.send_call("bad", Verb::Offline, WAIT_TIMEOUT);
+        let other = host.send_call("worse", Verb::Online, WAIT_TIMEOUT);
         assert_eq!(host.call("good", Verb::Online), Outcome::done(), "other resources are not blocked");
-        let timed_out = host.answer(hung_call);
+        let timed_out = host.wait_for_response(hung_call);
         assert_eq!(failure(&timed_out), Some(Failure::TimedOut));
         assert!(timed_out.text.contains(verb.as_str()), "{timed_out}");
         // Calls that can no longer complete also get a response.
         for call in [queued_call, other] {
-            let outcome = host.answer(call);
+            let outcome = host.wait_for_response(call);
             assert_eq!(failure(&outcome), Some(Failure::Crashed));
             assert!(outcome.text.contains("g/bad"), "the message must name the hung resource: {outcome}");
         }
-        let (status, messages) = host.end();
-        assert_eq!((status.code(), messages.unwrap()), (HUNG, vec![]));
+        let (status, messages) = host.wait_for_exit();
+        assert_eq!((status.code(), messages.unwrap()), (HUNG_EXIT_CODE, vec![]));
     }
 }
 
 #[test]
-fn terminate_runs_beside_a_call_that_hangs() {
+fn terminate_runs_concurrently_with_hung_call() {
     let libraries = Libraries::new();
-    let library = libraries.unruly(&[]);
+    let library = libraries.build_unruly(&[]);
     let state = libraries.path("state");
     let mut host = Host::start(&library);
     host.open("bad", "unruly", &[("hang", "online"), ("state", state.to_str().unwrap())]);
-    let hung_call = host.ask("bad", Verb::Online, PATIENCE);
-    let queued_call = host.ask("bad", Verb::IsAlive, PATIENCE);
-    let deadline = std::time::Instant::now() + PATIENCE;
+    let hung_call = host.send_call("bad", Verb::Online, WAIT_TIMEOUT);
+    let queued_call = host.send_call("bad", Verb::IsAlive, WAIT_TIMEOUT);
+    let deadline = std::time::Instant::now() + WAIT_TIMEOUT;
     while !state.exists() {
-        assert!(std::time::Instant::now() < deadline, "{}", host.printed());
+        assert!(std::time::Instant::now() < deadline, "{}", host.stderr_text());
         std::thread::sleep(std::time::Duration::from_millis(5));
     }
     assert_eq!(host.call("bad", Verb::Terminate), Outcome::done());
     assert!(!state.exists());
-    assert_eq!(failure(&host.answer(queued_call)), Some(Failure::Cancelled));
-    host.say(&ToMonitor::Cancel { call: hung_call });
-    assert_eq!(failure(&host.answer(hung_call)), Some(Failure::Cancelled));
+    assert_eq!(failure(&host.wait_for_response(queued_call)), Some(Failure::Cancelled));
+    host.send(&ToMonitor::Cancel { call: hung_call });
+    assert_eq!(failure(&host.wait_for_response(hung_call)), Some(Failure::Cancelled));
 }
 
 #[test]
-fn a_look_that_hangs_is_told_and_costs_the_process_too() {
+fn hung_health_check_is_reported_and_host_exits() {
     let libraries = Libraries::new();
-    let library = libraries.unruly(&[]);
+    let library = libraries.build_unruly(&[]);
     let mut host = Host::start(&library);
-    let checks = Checks { looks_alive_ms: 10, looks_alive_deadline_ms: 100, ..NEVER };
-    host.open_checked("bad", "unruly", &[("hang", "looks-alive")], checks);
-    host.say(&ToMonitor::Watch { id: id("bad"), on: true });
-    let (status, messages) = host.end();
+    let checks = Checks { looks_alive_ms: 10, looks_alive_deadline_ms: 100, ..NO_PERIODIC_CHECKS };
+    host.open_with_checks("bad", "unruly", &[("hang", "looks-alive")], checks);
+    host.send(&ToMonitor::Watch { id: id("bad"), on: true });
+    let (status, messages) = host.wait_for_exit();
     let messages = messages.unwrap();
-    let [FromMonitor::Changed { outcome, noticed_by: NoticedBy::LooksAlive, .. }] = messages.as_slice() else {
+    let [FromMonitor::Changed { outcome, noticed_by: NoticedBy::LooksAlive, .. }] = messages.as_slice()
+    else {
         panic!("{messages:?}")
     };
-    assert_eq!((failure(outcome), status.code()), (Some(Failure::TimedOut), HUNG));
+    assert_eq!((failure(outcome), status.code()), (Some(Failure::TimedOut), HUNG_EXIT_CODE));
 }
 
 #[test]
-fn while_it_is_watched_what_changes_is_told_once_and_what_the_library_says_is_looked_at_now() {
+fn changes_are_reported_once_and_failure_callback_triggers_check() {
     let libraries = Libraries::new();
-    let library = libraries.unruly(&[]);
+    let library = libraries.build_unruly(&[]);
     let state = libraries.path("state");
     let mut host = Host::start(&library);
     let changed = |message: &FromMonitor| match message {
         FromMonitor::Changed { outcome, noticed_by, .. } => Some((outcome.clone(), *noticed_by)),
         _ => None,
     };
-    let checks = Checks { looks_alive_ms: 10, ..NEVER };
-    host.open_checked("a", "unruly", &[("state", state.to_str().unwrap())], checks);
+    let checks = Checks { looks_alive_ms: 10, ..NO_PERIODIC_CHECKS };
+    host.open_with_checks("a", "unruly", &[("state", state.to_str().unwrap())], checks);
     assert_eq!(host.call("a", Verb::Online), Outcome::done());
-    host.say(&ToMonitor::Watch { id: id("a"), on: true });
+    host.send(&ToMonitor::Watch { id: id("a"), on: true });
     std::fs::remove_file(&state).unwrap();
-    assert_eq!(host.hear(changed), (Outcome::not_running(), NoticedBy::LooksAlive));
+    assert_eq!(host.wait_for_message(changed), (Outcome::not_running(), NoticedBy::LooksAlive));
     std::fs::write(&state, "").unwrap();
-    assert_eq!(host.hear(changed), (Outcome::running(), NoticedBy::LooksAlive));
+    assert_eq!(host.wait_for_message(changed), (Outcome::running(), NoticedBy::LooksAlive));
     // With periodic checks disabled, only the `failed` callback, called from another thread, triggers a check.
-    host.open_checked("a", "unruly", &[("state", state.to_str().unwrap())], NEVER);
-    host.say(&ToMonitor::Watch { id: id("a"), on: true });
+    host.open_with_checks("a", "unruly", &[("state", state.to_str().unwrap())], NO_PERIODIC_CHECKS);
+    host.send(&ToMonitor::Watch { id: id("a"), on: true });
     assert_eq!(host.control("a", "fail").text, "received request fail");
-    assert_eq!(host.hear(changed), (Outcome::not_running(), NoticedBy::Event));
-    host.prints("(string is null)");
+    assert_eq!(host.wait_for_message(changed), (Outcome::not_running(), NoticedBy::Event));
+    host.wait_for_output("(string is null)");
 }
 
 #[test]
-fn answers_without_a_meaning_and_texts_that_are_none_are_bounded_and_told() {
+fn undefined_statuses_and_invalid_strings_are_bounded_and_reported() {
     let libraries = Libraries::new();
-    let library = libraries.unruly(&[]);
+    let library = libraries.build_unruly(&[]);
     let mut host = Host::start(&library);
     host.open("a", "unruly", &[("answer", "undefined")]);
     let outcome = host.call("a", Verb::Online);
@@ -150,7 +151,7 @@ fn answers_without_a_meaning_and_texts_that_are_none_are_bounded_and_told() {
     let outcome = host.call("b", Verb::Online);
     assert_eq!(failure(&outcome), Some(Failure::Arguments));
     assert!(outcome.text.len() < 5_000, "{}", outcome.text.len());
-    host.say(&ToMonitor::Close { id: id("b") });
+    host.send(&ToMonitor::Close { id: id("b") });
     host.open("c", "stateless", &[]);
     assert_eq!(host.call("c", Verb::Online), Outcome::done(), "a null handle is passed back unchanged");
     assert_eq!(failure(&host.call("c", Verb::Terminate)), Some(Failure::Unimplemented));
@@ -160,10 +161,10 @@ fn answers_without_a_meaning_and_texts_that_are_none_are_bounded_and_told() {
 }
 
 #[test]
-fn of_several_types_the_good_ones_serve_though_one_is_broken() {
+fn broken_type_does_not_affect_other_types() {
     let libraries = Libraries::new();
-    let mut host = Host::start(&libraries.unruly(&[]));
-    let types = host.types();
+    let mut host = Host::start(&libraries.build_unruly(&[]));
+    let types = host.list_types();
     assert_eq!((types["unruly"].as_deref(), types["stateless"].as_deref()), (None, None));
     let problem = types["without-online"].clone().unwrap();
     for part in ["no function for `online`", "the type's version is not UTF-8", "1073741824 parameters"] {
@@ -176,19 +177,19 @@ fn of_several_types_the_good_ones_serve_though_one_is_broken() {
 }
 
 #[test]
-fn what_it_prints_goes_to_standard_error() {
+fn plugin_output_goes_to_standard_error() {
     let libraries = Libraries::new();
-    let mut host = Host::start(&libraries.unruly(&[]));
+    let mut host = Host::start(&libraries.build_unruly(&[]));
     host.open("a", "unruly", &[]);
     assert_eq!(host.call("a", Verb::Online), Outcome::done());
-    host.prints("printed by online of a\n");
+    host.wait_for_output("printed by online of a\n");
 }
 
 #[test]
-fn garbage_on_every_descriptor_is_no_frame_for_the_daemon() {
+fn garbage_on_socket_is_detected_as_invalid_frame() {
     let libraries = Libraries::new();
-    let mut host = Host::start(&libraries.unruly(&[]));
+    let mut host = Host::start(&libraries.build_unruly(&[]));
     host.open("bad", "unruly", &[("garbage", "online")]);
-    host.ask("bad", Verb::Online, PATIENCE);
-    assert!(host.garbage(), "expected an invalid frame");
+    host.send_call("bad", Verb::Online, WAIT_TIMEOUT);
+    assert!(host.receives_invalid_frame(), "expected an invalid frame");
 }

@@ -3,6 +3,6 @@
 #![allow(clippy::unwrap_used, reason = "a panic here fails the test")]
 
 mod broken;
+mod harness;
 mod registration;
-mod under;
 mod unruly;

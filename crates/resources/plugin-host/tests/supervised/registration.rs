@@ -1,26 +1,26 @@
 //! Types are registered and unregistered with the desired state, which starts and stops their host processes.
 
-use crate::built::{Libraries, example_in_rust};
-use crate::supervised::under::{Under, failure, hear, id, kind, with};
+use crate::built::{Libraries, rust_example_path};
+use crate::supervised::harness::{Harness, failure, id, kind, wait_for_change, with_harness};
 use monitor_supervisor::Change;
 use resource_api::{Failure, Outcome, Verb};
 use tokio::time::{Duration, sleep};
 
 #[test]
-fn a_library_is_a_process_for_as_long_as_a_type_is_registered_to_it() {
-    let library = example_in_rust();
-    with(async |harness| {
+fn host_runs_while_any_of_its_types_is_registered() {
+    let library = rust_example_path();
+    with_harness(async |harness| {
         harness.register(&[("flag-file", &library), ("flag-folder", &library)]);
-        harness.can_be_used("flag-file").await;
-        harness.can_be_used("flag-folder").await;
-        let process = Under::process_of(&library).unwrap();
+        harness.wait_until_available("flag-file").await;
+        harness.wait_until_available("flag-folder").await;
+        let process = Harness::host_pid(&library).unwrap();
         // Unregistering one of the types does not restart the process.
         harness.register(&[("flag-folder", &library)]);
-        harness.can_be_used("flag-folder").await;
-        assert!(!harness.monitors.standings().contains_key(&kind("flag-file")));
-        assert_eq!(Under::process_of(&library), Some(process));
+        harness.wait_until_available("flag-folder").await;
+        assert!(!harness.monitors.type_availability().contains_key(&kind("flag-file")));
+        assert_eq!(Harness::host_pid(&library), Some(process));
         harness.register(&[]);
-        while Under::process_of(&library).is_some() {
+        while Harness::host_pid(&library).is_some() {
             sleep(Duration::from_millis(10)).await;
         }
         assert!(harness.event_texts(events::MonitorDied::ENTRY).is_empty(), "the exit was intended");
@@ -28,33 +28,33 @@ fn a_library_is_a_process_for_as_long_as_a_type_is_registered_to_it() {
 }
 
 #[test]
-fn a_type_that_the_library_does_not_have_is_lost_and_its_others_are_not() {
-    let library = example_in_rust();
-    with(async |harness| {
+fn unknown_type_is_unavailable_without_affecting_others() {
+    let library = rust_example_path();
+    with_harness(async |harness| {
         harness.register(&[("flag-file", &library), ("flag-pole", &library)]);
-        let reason = harness.is_lost("flag-pole").await;
+        let reason = harness.wait_until_unavailable("flag-pole").await;
         assert!(reason.ends_with("has no type `flag-pole`; it has: flag-file, flag-folder"), "{reason}");
-        harness.can_be_used("flag-file").await;
+        harness.wait_until_available("flag-file").await;
         assert!(harness.monitors.describe(&kind("flag-pole")).await.unwrap_err().contains("no type"));
     });
 }
 
 #[test]
-fn a_library_says_what_its_types_are_before_anybody_registers_them() {
+fn types_can_be_described_before_registration() {
     let libraries = Libraries::new();
-    let library = example_in_rust();
-    with(async |harness| {
+    let library = rust_example_path();
+    with_harness(async |harness| {
         let path = library.to_str().unwrap().parse().unwrap();
         let description = harness.monitors.describe_in(&kind("flag-file"), &path).await.unwrap();
         assert_eq!(description.parameters[0].name, "path");
         let reason = harness.monitors.describe_in(&kind("flag-pole"), &path).await.unwrap_err();
         assert!(reason.contains("has no type `flag-pole`"), "{reason}");
-        assert_eq!(Under::process_of(&library), None, "the temporary host has exited");
+        assert_eq!(Harness::host_pid(&library), None, "the temporary host has exited");
         let missing = libraries.path("nothing.so");
         let path = missing.to_str().unwrap().parse().unwrap();
         let reason = harness.monitors.describe_in(&kind("a"), &path).await.unwrap_err();
         assert!(reason.contains("nothing.so"), "{reason}");
-        let too_old = libraries.unruly(&["-DABI=0"]);
+        let too_old = libraries.build_unruly(&["-DABI=0"]);
         let path = too_old.to_str().unwrap().parse().unwrap();
         let reason = harness.monitors.describe_in(&kind("unruly"), &path).await.unwrap_err();
         assert!(reason.contains("too old"), "{reason}");
@@ -62,18 +62,18 @@ fn a_library_says_what_its_types_are_before_anybody_registers_them() {
 }
 
 #[test]
-fn a_resource_whose_type_gets_another_library_is_looked_after_by_that_one() {
+fn resource_is_adopted_when_its_type_changes_library() {
     let libraries = Libraries::new();
-    let (first, second) = (example_in_rust(), libraries.path("moved.so"));
+    let (first, second) = (rust_example_path(), libraries.path("moved.so"));
     std::fs::copy(&first, &second).unwrap();
     let flag = libraries.path("flag");
-    with(async |harness| {
+    with_harness(async |harness| {
         harness.register(&[("flag-file", &first)]);
         harness.open("a", "flag-file", &[("path", flag.to_str().unwrap())]);
         assert_eq!(harness.call("a", Verb::Online).await, Outcome::done());
-        let mut changes = harness.monitors.news();
+        let mut changes = harness.monitors.subscribe();
         harness.register(&[("flag-file", &second)]);
-        let adopted = hear(&mut changes, |change| matches!(change, Change::Adopted { .. })).await;
+        let adopted = wait_for_change(&mut changes, |change| matches!(change, Change::Adopted { .. })).await;
         assert_eq!(adopted, Change::Adopted { id: id("a"), outcome: Outcome::running() });
         assert_eq!(harness.call("a", Verb::Offline).await, Outcome::done());
         // After the type is unregistered, no monitor provides it.

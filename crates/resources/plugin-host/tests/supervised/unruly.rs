@@ -1,96 +1,96 @@
 //! A plug-in that crashes or hangs affects only its own host process, which the supervisor restarts.
 
-use crate::built::{Libraries, example_in_rust};
-use crate::supervised::under::{Under, failure, hear, id, kind, with};
+use crate::built::{Libraries, rust_example_path};
+use crate::supervised::harness::{Harness, failure, id, kind, wait_for_change, with_harness};
 use model::desired::Value;
 use monitor_supervisor::Change;
 use resource_api::{Checks, Failure, Instance, Outcome, Verb};
 use std::time::{Duration, Instant};
 
 #[test]
-fn a_plug_in_that_crashes_is_replaced_and_finds_what_runs_and_no_other_notices() {
+fn crashed_host_is_restarted_and_adopts_resources_without_affecting_others() {
     let libraries = Libraries::new();
-    let (library, other) = (libraries.unruly(&[]), example_in_rust());
+    let (library, other) = (libraries.build_unruly(&[]), rust_example_path());
     let (state, flag) = (libraries.path("state"), libraries.path("flag"));
-    with(async |harness| {
+    with_harness(async |harness| {
         harness.register(&[("unruly", &library), ("flag-file", &other)]);
         harness.open("good", "flag-file", &[("path", flag.to_str().unwrap())]);
         harness.open("runs", "unruly", &[("state", state.to_str().unwrap())]);
         harness.open("bad", "unruly", &[("crash", "online")]);
         assert_eq!(harness.call("good", Verb::Online).await, Outcome::done());
         assert_eq!(harness.call("runs", Verb::Online).await, Outcome::done());
-        let (first, neighbour) = (Under::process_of(&library), Under::process_of(&other));
+        let (first, neighbour) = (Harness::host_pid(&library), Harness::host_pid(&other));
 
-        let mut changes = harness.monitors.news();
+        let mut changes = harness.monitors.subscribe();
         let outcome = harness.call("bad", Verb::Online).await;
         assert_eq!(failure(&outcome), Some(Failure::Crashed), "{outcome}");
-        let event = harness.tells(events::MonitorDied::ENTRY, 1).await;
+        let event = harness.wait_for_event(events::MonitorDied::ENTRY, 1).await;
         assert!(event.contains("was ended by signal 11"), "{event}");
         assert!(event.contains("It looked after: g/bad, g/runs."), "only this host's resources: {event}");
-        let event = harness.tells(events::ResourceFailed::ENTRY, 1).await;
+        let event = harness.wait_for_event(events::ResourceFailed::ENTRY, 1).await;
         assert!(event.contains("g/bad of type unruly failed (online): its code crashed"), "{event}");
 
         let is_adoption = |change: &Change| matches!(change, Change::Adopted { id: resource, .. } if *resource == id("runs"));
-        let adopted = hear(&mut changes, is_adoption).await;
+        let adopted = wait_for_change(&mut changes, is_adoption).await;
         assert_eq!(adopted, Change::Adopted { id: id("runs"), outcome: Outcome::running() });
-        assert_ne!(Under::process_of(&library), first);
-        assert_eq!(Under::process_of(&other), neighbour);
+        assert_ne!(Harness::host_pid(&library), first);
+        assert_eq!(Harness::host_pid(&other), neighbour);
         assert_eq!(harness.call("good", Verb::Probe).await, Outcome::running());
-        harness.can_be_used("unruly").await;
+        harness.wait_until_available("unruly").await;
     });
 }
 
 #[test]
-fn a_call_that_hangs_costs_the_process_and_the_next_one_finds_what_runs() {
+fn hung_call_restarts_host_which_adopts_running_resources() {
     let libraries = Libraries::new();
-    let library = libraries.unruly(&[]);
+    let library = libraries.build_unruly(&[]);
     let state = libraries.path("state");
-    with(async |harness| {
+    with_harness(async |harness| {
         harness.register(&[("unruly", &library)]);
         harness.open("runs", "unruly", &[("state", state.to_str().unwrap())]);
         harness.open("bad", "unruly", &[("hang", "online")]);
         assert_eq!(harness.call("runs", Verb::Online).await, Outcome::done());
-        let mut changes = harness.monitors.news();
+        let mut changes = harness.monitors.subscribe();
         let outcome = harness.call_within("bad", Verb::Online, Duration::from_millis(200)).await;
         assert_eq!(failure(&outcome), Some(Failure::TimedOut), "{outcome}");
-        let event = harness.tells(events::MonitorDied::ENTRY, 1).await;
+        let event = harness.wait_for_event(events::MonitorDied::ENTRY, 1).await;
         assert!(event.contains("ended with exit code 5"), "{event}");
         assert!(event.contains("`online` of g/bad did not return"), "the hung call must be named: {event}");
         let is_adoption = |change: &Change| matches!(change, Change::Adopted { id: resource, .. } if *resource == id("runs"));
-        let adopted = hear(&mut changes, is_adoption).await;
+        let adopted = wait_for_change(&mut changes, is_adoption).await;
         assert_eq!(adopted, Change::Adopted { id: id("runs"), outcome: Outcome::running() });
     });
 }
 
 #[test]
-fn one_that_crashes_again_and_again_is_given_up_for_a_while_and_says_so() {
+fn crash_looping_plugin_is_reported_as_temporarily_unavailable() {
     let libraries = Libraries::new();
-    let library = libraries.unruly(&[]);
-    with(async |harness| {
+    let library = libraries.build_unruly(&[]);
+    with_harness(async |harness| {
         harness.register(&[("unruly", &library)]);
-        harness.can_be_used("unruly").await;
+        harness.wait_until_available("unruly").await;
         // The restarted host probes the resource and crashes too.
         harness.open("bad", "unruly", &[("crash", "open")]);
         harness.call("bad", Verb::Probe).await;
-        let reason = harness.is_lost("unruly").await;
+        let reason = harness.wait_until_unavailable("unruly").await;
         assert!(reason.contains("keeps ending; the last one was ended by signal 11"), "{reason}");
         let outcome = harness.call("bad", Verb::Probe).await;
         assert_eq!(failure(&outcome), Some(Failure::NotLoadable), "the call must not wait: {outcome}");
-        assert!(harness.is_lost("unruly").await.contains("keeps ending"));
+        assert!(harness.wait_until_unavailable("unruly").await.contains("keeps ending"));
         // A changed library file is retried immediately.
         harness.monitors.close(&id("bad"));
-        libraries.unruly(&["-DANOTHER"]);
-        harness.can_be_used("unruly").await;
+        libraries.build_unruly(&["-DANOTHER"]);
+        harness.wait_until_available("unruly").await;
     });
 }
 
 #[test]
-fn one_whose_resource_flaps_endlessly_costs_a_few_events_and_its_last_state_is_heard() {
+fn flapping_resource_raises_few_events_and_delivers_final_state() {
     let libraries = Libraries::new();
-    let library = libraries.unruly(&[]);
+    let library = libraries.build_unruly(&[]);
     let flaps = libraries.path("flaps");
     std::fs::write(&flaps, "").unwrap();
-    with(async |harness| {
+    with_harness(async |harness| {
         harness.register(&[("unruly", &library)]);
         let checks = Checks { looks_alive_ms: 1, is_alive_ms: 0, ..Checks::default() };
         let parameters = [("flaps".to_owned(), Value::Text(flaps.to_str().unwrap().to_owned()))].into();
@@ -102,7 +102,7 @@ fn one_whose_resource_flaps_endlessly_costs_a_few_events_and_its_last_state_is_h
             reserved: false,
         });
         assert_eq!(harness.call("bad", Verb::Online).await, Outcome::done());
-        let (mut changes, started) = (harness.monitors.news(), Instant::now());
+        let (mut changes, started) = (harness.monitors.subscribe(), Instant::now());
         harness.monitors.watch(&id("bad"), true);
         let (mut received, mut left_out) = (0, 0);
         let mut last = Outcome::running();
@@ -113,7 +113,12 @@ fn one_whose_resource_flaps_endlessly_costs_a_few_events_and_its_last_state_is_h
         }
         let failure_events = harness.event_texts(events::ResourceFailed::ENTRY);
         let minutes = started.elapsed().as_secs() / 60;
-        assert!(failure_events.len() as u64 <= 5 + minutes, "{} of {} changes: {failure_events:?}", failure_events.len(), received + left_out);
+        assert!(
+            failure_events.len() as u64 <= 5 + minutes,
+            "{} of {} changes: {failure_events:?}",
+            failure_events.len(),
+            received + left_out
+        );
         // The flapping stops. Regardless of earlier changes, the last one received must be "running".
         std::fs::remove_file(&flaps).unwrap();
         assert_eq!(harness.call("bad", Verb::Probe).await, Outcome::running());

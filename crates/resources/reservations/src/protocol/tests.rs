@@ -6,7 +6,7 @@ const N1: Key = Key(0xabcd_0000_0000_0001);
 const N2: Key = Key(0xabcd_0000_0000_0002);
 const FOREIGN: Key = Key(0x1234);
 
-fn answer(length: u32, body: &[u8]) -> Vec<u8> {
+fn build_response(length: u32, body: &[u8]) -> Vec<u8> {
     [&[0, 0, 0, 9], length.to_be_bytes().as_slice(), body].concat()
 }
 
@@ -15,43 +15,47 @@ fn holder_bytes(key: Key, scope_and_type: u8) -> Vec<u8> {
 }
 
 #[test]
-fn keys_are_read_once_each() {
-    assert_eq!(parse_keys(&answer(0, &[])), Ok(BTreeSet::new()));
+fn duplicate_keys_are_merged() {
+    assert_eq!(parse_keys(&build_response(0, &[])), Ok(BTreeSet::new()));
     let body = [N2, N1, N2].map(|key| key.0.to_be_bytes()).concat();
-    assert_eq!(parse_keys(&answer(24, &body)), Ok(BTreeSet::from([N1, N2])));
+    assert_eq!(parse_keys(&build_response(24, &body)), Ok(BTreeSet::from([N1, N2])));
     // The rest of the buffer is not part of the response.
-    assert_eq!(parse_keys(&answer(8, &body)), Ok(BTreeSet::from([N2])));
+    assert_eq!(parse_keys(&build_response(8, &body)), Ok(BTreeSet::from([N2])));
 }
 
 #[test]
-fn an_answer_that_is_longer_than_its_buffer_says_how_long_it_is() {
-    assert_eq!(parse_keys(&answer(24, &[0; 16])), Err(Unreadable::NeedsBytes(32)));
-    assert_eq!(parse_holder(&answer(16, &[0; 15])), Err(Unreadable::NeedsBytes(24)));
-    let endless = Unreadable::NeedsBytes(8 + u32::MAX as usize);
-    assert_eq!(parse_keys(&answer(u32::MAX, &[])), Err(endless));
+fn truncated_response_reports_required_length() {
+    assert_eq!(parse_keys(&build_response(24, &[0; 16])), Err(ResponseError::NeedsBytes(32)));
+    assert_eq!(parse_holder(&build_response(16, &[0; 15])), Err(ResponseError::NeedsBytes(24)));
+    let endless = ResponseError::NeedsBytes(8 + u32::MAX as usize);
+    assert_eq!(parse_keys(&build_response(u32::MAX, &[])), Err(endless));
 }
 
 #[test]
-fn malformed_answers_are_refused() {
+fn malformed_responses_are_rejected() {
     for length in 0..8 {
-        assert_eq!(parse_keys(&vec![0; length]), Err(Unreadable::Malformed), "{length} bytes");
-        assert_eq!(parse_holder(&vec![0xff; length]), Err(Unreadable::Malformed), "{length} bytes");
+        assert_eq!(parse_keys(&vec![0; length]), Err(ResponseError::Malformed), "{length} bytes");
+        assert_eq!(parse_holder(&vec![0xff; length]), Err(ResponseError::Malformed), "{length} bytes");
     }
-    assert_eq!(parse_keys(&answer(7, &[0; 7])), Err(Unreadable::Malformed));
+    assert_eq!(parse_keys(&build_response(7, &[0; 7])), Err(ResponseError::Malformed));
     for length in [1, 8, 15, 17] {
         let body = vec![0; length as usize];
-        assert_eq!(parse_holder(&answer(length, &body)), Err(Unreadable::Malformed), "{length} bytes");
+        assert_eq!(
+            parse_holder(&build_response(length, &body)),
+            Err(ResponseError::Malformed),
+            "{length} bytes"
+        );
     }
 }
 
 #[test]
-fn the_holder_is_read_with_its_type() {
-    assert_eq!(parse_holder(&answer(0, &[0; 16])), Ok(None));
-    let expected = Holder { key: N1, kind: WRITE_EXCLUSIVE_REGISTRANTS_ONLY };
-    assert_eq!(parse_holder(&answer(16, &holder_bytes(N1, 5))), Ok(Some(expected)));
+fn holder_is_parsed_with_its_type() {
+    assert_eq!(parse_holder(&build_response(0, &[0; 16])), Ok(None));
+    let expected = ReservationHolder { key: N1, kind: WRITE_EXCLUSIVE_REGISTRANTS_ONLY };
+    assert_eq!(parse_holder(&build_response(16, &holder_bytes(N1, 5))), Ok(Some(expected)));
     // The upper half of the byte is the scope.
-    let expected = Holder { key: N2, kind: 1 };
-    assert_eq!(parse_holder(&answer(16, &holder_bytes(N2, 0x21))), Ok(Some(expected)));
+    let expected = ReservationHolder { key: N2, kind: 1 };
+    assert_eq!(parse_holder(&build_response(16, &holder_bytes(N2, 0x21))), Ok(Some(expected)));
 }
 
 #[test]
@@ -75,18 +79,18 @@ impl Target {
         self.0.keys.insert(key);
     }
 
-    fn carry_out(&mut self, own: Key, step: Step) {
+    fn execute(&mut self, own: Key, step: Step) {
         let kind = WRITE_EXCLUSIVE_REGISTRANTS_ONLY;
         let is_registered = self.0.keys.contains(&own);
         match step {
             Step::Preempt(other) if is_registered => {
                 self.0.keys.remove(&other);
                 if self.0.holder.is_some_and(|holder| holder.key == other) {
-                    self.0.holder = Some(Holder { key: own, kind });
+                    self.0.holder = Some(ReservationHolder { key: own, kind });
                 }
             }
             Step::Reserve if is_registered && self.0.holder.is_none() => {
-                self.0.holder = Some(Holder { key: own, kind });
+                self.0.holder = Some(ReservationHolder { key: own, kind });
             }
             Step::Release(holder) if holder.key == own => self.0.holder = None,
             _ => {}
@@ -97,18 +101,18 @@ impl Target {
     fn takeover(&mut self, own: Key) -> Step {
         for _ in 0..10 {
             let step = next_step(&self.0, own, |key| key != FOREIGN);
-            if matches!(step, Step::Finished | Step::Foreign(_) | Step::Overtaken) {
+            if matches!(step, Step::Finished | Step::Foreign(_) | Step::Preempted) {
                 return step;
             }
-            self.carry_out(own, step);
+            self.execute(own, step);
         }
         panic!("the takeover does not terminate: {:?}", self.0);
     }
 }
 
 #[test]
-fn a_takeover_leaves_one_registered_node_that_holds_the_reservation() {
-    let reserved = |key, kind| Some(Holder { key, kind });
+fn takeover_leaves_one_registrant_holding_reservation() {
+    let reserved = |key, kind| Some(ReservationHolder { key, kind });
     for (keys, holder) in [
         (vec![], None),
         (vec![N2], reserved(N2, WRITE_EXCLUSIVE_REGISTRANTS_ONLY)),
@@ -127,19 +131,19 @@ fn a_takeover_leaves_one_registered_node_that_holds_the_reservation() {
 }
 
 #[test]
-fn a_foreign_reservation_is_left_alone_and_a_foreign_registration_ignored() {
+fn foreign_reservation_and_registration_are_preserved() {
     let mut target = Target::default();
     target.register(FOREIGN);
     target.register(N1);
     assert_eq!(target.takeover(N1), Step::Finished);
     assert_eq!(target.0.keys, BTreeSet::from([FOREIGN, N1]));
-    target.0.holder = Some(Holder { key: FOREIGN, kind: 3 });
+    target.0.holder = Some(ReservationHolder { key: FOREIGN, kind: 3 });
     assert_eq!(target.takeover(N1), Step::Foreign(FOREIGN));
     assert_eq!(target.0.holder.map(|holder| holder.key), Some(FOREIGN));
 }
 
 #[test]
-fn of_two_nodes_at_the_same_time_one_has_the_disk_whatever_the_order_of_their_steps() {
+fn concurrent_takeovers_have_one_winner_in_every_interleaving() {
     for order in 0_u32..1 << 12 {
         let mut target = Target::default();
         target.register(N1);
@@ -149,7 +153,7 @@ fn of_two_nodes_at_the_same_time_one_has_the_disk_whatever_the_order_of_their_st
         for turn in 0..12 {
             let node = (order >> turn & 1) as usize;
             let own = [N1, N2][node];
-            target.carry_out(own, next_step(&read[node], own, |_| true));
+            target.execute(own, next_step(&read[node], own, |_| true));
             read[node] = target.0.clone();
         }
         let finished = [N1, N2]
@@ -160,7 +164,7 @@ fn of_two_nodes_at_the_same_time_one_has_the_disk_whatever_the_order_of_their_st
         assert!(finished <= 1, "both nodes finished after the interleaving {order:#b}");
         let last = [N1, N2].map(|own| target.takeover(own));
         assert!(
-            last.contains(&Step::Finished) && last.contains(&Step::Overtaken),
+            last.contains(&Step::Finished) && last.contains(&Step::Preempted),
             "{last:?} after {order:#b}"
         );
     }

@@ -1,29 +1,29 @@
 //! The versions of a record as numbered files: reading the newest, adding the next, and removing the oldest.
 
-use super::FolderProblem;
-use super::files::OpenFolder;
+use super::DirectoryError;
+use super::files::OpenDir;
 use crate::record::{STORED_BYTES_MAX, hex, random_tag};
 use rustix::io::Errno;
 use std::path::PathBuf;
 use std::time::Instant;
 
 /// The number of newest files that are never removed.
-const FILES_KEPT: u64 = 1000;
+const RETAINED_FILES: u64 = 1000;
 
 /// The minimum age of a file before it is removed, in seconds.
-const SECONDS_KEPT: i64 = 24 * 60 * 60;
+const RETENTION_SECONDS: i64 = 24 * 60 * 60;
 
 /// The number of consecutive successful lookups after which the directory is listed to skip ahead.
 const STEPS_BEFORE_LISTING: u32 = 16;
 
 /// The prefix of a temporary file that has no number yet.
-const UNPUBLISHED: &str = "vote-new-";
+const UNPUBLISHED_PREFIX: &str = "vote-new-";
 
 /// The prefix of the vote record's files.
-pub(super) const RECORD: &str = "vote-";
+pub(super) const RECORD_PREFIX: &str = "vote-";
 
 /// The prefix of the files of scratch records.
-pub(super) const TRIAL: &str = "vote-trial-";
+pub(super) const TRIAL_PREFIX: &str = "vote-trial-";
 
 /// The versions of one record in a directory.
 #[derive(Debug)]
@@ -55,19 +55,19 @@ impl NumberedFiles {
         Self { path, prefix: prefix.into(), newest: 0, oldest: None }
     }
 
-    fn name(&self, number: u64) -> String {
+    fn file_name(&self, number: u64) -> String {
         format!("{}{number:020}", self.prefix)
     }
 
-    fn number(&self, name: &str) -> Option<u64> {
+    fn parse_number(&self, name: &str) -> Option<u64> {
         let digits = name.strip_prefix(&self.prefix)?;
         let is_number = digits.len() == 20 && digits.bytes().all(|byte| byte.is_ascii_digit());
         digits.parse().ok().filter(|_| is_number)
     }
 
     /// Reads the newest version. Returns `None` if there is no record.
-    pub(crate) fn read(&mut self) -> Result<Option<(FileVersion, Vec<u8>)>, FolderProblem> {
-        let dir = OpenFolder::open(&self.path)?;
+    pub(crate) fn read(&mut self) -> Result<Option<(FileVersion, Vec<u8>)>, DirectoryError> {
+        let dir = OpenDir::open(&self.path)?;
         // The cached number may no longer exist: after a day without reads, or if the directory was emptied.
         for _ in 0..3 {
             self.find_newest(&dir)?;
@@ -75,22 +75,22 @@ impl NumberedFiles {
                 return Ok(None);
             }
             // Read only after the next number was found free: had that file been removed, this one would be gone too.
-            if let Some(content) = dir.read(&self.name(self.newest), STORED_BYTES_MAX)? {
+            if let Some(content) = dir.read(&self.file_name(self.newest), STORED_BYTES_MAX)? {
                 return Ok(Some((FileVersion::new(self.newest, &content), content)));
             }
             self.newest = 0;
         }
-        Err(FolderProblem::new("read", Errno::AGAIN))
+        Err(DirectoryError::new("read", Errno::AGAIN))
     }
 
     /// Advances `newest` to the highest existing number.
-    fn find_newest(&mut self, dir: &OpenFolder) -> Result<(), FolderProblem> {
+    fn find_newest(&mut self, dir: &OpenDir) -> Result<(), DirectoryError> {
         if self.newest == 0 {
             self.newest = self.highest_listed(dir)?;
         }
         let mut steps = 0;
         while let Some(next) = self.newest.checked_add(1) {
-            if !dir.has(&self.name(next))? {
+            if !dir.file_exists(&self.file_name(next))? {
                 break;
             }
             self.newest = next;
@@ -102,12 +102,12 @@ impl NumberedFiles {
         Ok(())
     }
 
-    fn numbers(&self, dir: &OpenFolder) -> Result<Vec<u64>, FolderProblem> {
-        Ok(dir.names()?.iter().filter_map(|name| self.number(name)).collect())
+    fn list_numbers(&self, dir: &OpenDir) -> Result<Vec<u64>, DirectoryError> {
+        Ok(dir.list_names()?.iter().filter_map(|name| self.parse_number(name)).collect())
     }
 
-    fn highest_listed(&self, dir: &OpenFolder) -> Result<u64, FolderProblem> {
-        Ok(self.numbers(dir)?.into_iter().max().unwrap_or(0))
+    fn highest_listed(&self, dir: &OpenDir) -> Result<u64, DirectoryError> {
+        Ok(self.list_numbers(dir)?.into_iter().max().unwrap_or(0))
     }
 
     /// Writes `content` as the successor of `current` and returns its version, or `None` if `current` is not the newest
@@ -117,13 +117,13 @@ impl NumberedFiles {
         current: Option<FileVersion>,
         content: &[u8],
         deadline: Instant,
-    ) -> Result<Option<FileVersion>, FolderProblem> {
+    ) -> Result<Option<FileVersion>, DirectoryError> {
         let Some(next) = current.map_or(0, |current| current.number).checked_add(1) else { return Ok(None) };
-        let dir = OpenFolder::open(&self.path)?;
+        let dir = OpenDir::open(&self.path)?;
         let unpublished = unpublished_name()?;
         let replaced = dir.write(&unpublished, content).and_then(|()| {
             if Instant::now() >= deadline {
-                return Err(FolderProblem::new("write to", Errno::TIMEDOUT));
+                return Err(DirectoryError::new("write to", Errno::TIMEDOUT));
             }
             self.publish(&dir, &unpublished, next, content)
         });
@@ -133,7 +133,7 @@ impl NumberedFiles {
             return Ok(None);
         }
         if !self.was_newest(&dir, current)? {
-            dir.remove(&self.name(next))?;
+            dir.remove(&self.file_name(next))?;
             return Ok(None);
         }
         self.newest = self.newest.max(next);
@@ -141,15 +141,13 @@ impl NumberedFiles {
     }
 
     /// Reads the newest version, then writes, links and syncs a copy of it under temporary names, as an update does.
-    pub(crate) fn probe(&mut self) -> Result<(), FolderProblem> {
+    pub(crate) fn probe(&mut self) -> Result<(), DirectoryError> {
         // An empty file would fit on a full file system.
         let content = self.read()?.map_or_else(|| vec![0], |(_, content)| content);
-        let dir = OpenFolder::open(&self.path)?;
+        let dir = OpenDir::open(&self.path)?;
         let (file, link) = (unpublished_name()?, unpublished_name()?);
-        let written = dir
-            .write(&file, &content)
-            .and_then(|()| dir.link(&file, &link))
-            .and_then(|()| dir.sync());
+        let written =
+            dir.write(&file, &content).and_then(|()| dir.link(&file, &link)).and_then(|()| dir.sync());
         // A file that is left behind is removed a day later.
         let _ = (dir.remove(&file), dir.remove(&link));
         written
@@ -158,12 +156,12 @@ impl NumberedFiles {
     /// Links a temporary file to its numbered name. Returns `false` if another file already has that name.
     fn publish(
         &self,
-        dir: &OpenFolder,
+        dir: &OpenDir,
         unpublished: &str,
         number: u64,
         content: &[u8],
-    ) -> Result<bool, FolderProblem> {
-        let name = self.name(number);
+    ) -> Result<bool, DirectoryError> {
+        let name = self.file_name(number);
         if let Err(problem) = dir.link(unpublished, &name) {
             // If the client retransmits a request whose response was lost, it gets `EEXIST` for its own link.
             let is_own = dir.read(&name, STORED_BYTES_MAX)?.is_some_and(|found| found == content);
@@ -177,38 +175,43 @@ impl NumberedFiles {
 
     /// Whether `current` was the newest version before the next number was claimed. If that number had been used and
     /// removed earlier, `current` has been removed too, and the result is `false`.
-    fn was_newest(&self, dir: &OpenFolder, current: Option<FileVersion>) -> Result<bool, FolderProblem> {
+    fn was_newest(&self, dir: &OpenDir, current: Option<FileVersion>) -> Result<bool, DirectoryError> {
         if let Some(current) = current {
-            let found = dir.read(&self.name(current.number), STORED_BYTES_MAX)?;
+            let found = dir.read(&self.file_name(current.number), STORED_BYTES_MAX)?;
             return Ok(found.is_some_and(|content| FileVersion::new(current.number, &content) == current));
         }
-        let second = self.numbers(dir)?.into_iter().filter(|number| *number > 1).min();
+        let second = self.list_numbers(dir)?.into_iter().filter(|number| *number > 1).min();
         Ok(second.is_none_or(|number| number == 2))
     }
 
     /// Removes up to 4 expired files, so that the directory shrinks even though each update adds one.
-    pub(crate) fn remove_outdated(&mut self) -> Result<(), FolderProblem> {
-        if self.oldest.is_some_and(|oldest| oldest.saturating_add(FILES_KEPT) > self.newest) {
+    pub(crate) fn remove_outdated(&mut self) -> Result<(), DirectoryError> {
+        if self.oldest.is_some_and(|oldest| oldest.saturating_add(RETAINED_FILES) > self.newest) {
             return Ok(());
         }
-        let dir = OpenFolder::open(&self.path)?;
-        let Some(now) = dir.modified(&self.name(self.newest))? else { return Ok(()) };
-        let is_expired = |modified: Option<i64>| modified.is_none_or(|modified| now - modified > SECONDS_KEPT);
+        let dir = OpenDir::open(&self.path)?;
+        let Some(now) = dir.modified(&self.file_name(self.newest))? else { return Ok(()) };
+        let is_expired =
+            |modified: Option<i64>| modified.is_none_or(|modified| now - modified > RETENTION_SECONDS);
         if self.oldest.is_none() {
-            let names = dir.names()?;
-            for name in names.iter().filter(|name| name.starts_with(UNPUBLISHED) || name.starts_with(TRIAL)) {
+            let names = dir.list_names()?;
+            for name in names
+                .iter()
+                .filter(|name| name.starts_with(UNPUBLISHED_PREFIX) || name.starts_with(TRIAL_PREFIX))
+            {
                 if is_expired(dir.modified(name)?) {
                     dir.remove(name)?;
                 }
             }
-            self.oldest = names.iter().filter_map(|name| self.number(name)).min();
+            self.oldest = names.iter().filter_map(|name| self.parse_number(name)).min();
         }
         for _ in 0..4 {
-            let Some(oldest) = self.oldest.filter(|oldest| oldest.saturating_add(FILES_KEPT) <= self.newest)
+            let Some(oldest) =
+                self.oldest.filter(|oldest| oldest.saturating_add(RETAINED_FILES) <= self.newest)
             else {
                 break;
             };
-            let name = self.name(oldest);
+            let name = self.file_name(oldest);
             if !is_expired(dir.modified(&name)?) {
                 break;
             }
@@ -219,16 +222,17 @@ impl NumberedFiles {
     }
 
     /// Removes all versions. Used for scratch records.
-    pub(crate) fn remove_all(&mut self) -> Result<(), FolderProblem> {
-        let dir = OpenFolder::open(&self.path)?;
-        for name in dir.names()?.iter().filter(|name| self.number(name).is_some()) {
+    pub(crate) fn remove_all(&mut self) -> Result<(), DirectoryError> {
+        let dir = OpenDir::open(&self.path)?;
+        for name in dir.list_names()?.iter().filter(|name| self.parse_number(name).is_some()) {
             dir.remove(name)?;
         }
         Ok(())
     }
 }
 
-fn unpublished_name() -> Result<String, FolderProblem> {
-    let tag = random_tag().map_err(|_| FolderProblem::new("generate a random file name in", Errno::AGAIN))?;
-    Ok(format!("{UNPUBLISHED}{}", hex(&tag)))
+fn unpublished_name() -> Result<String, DirectoryError> {
+    let tag =
+        random_tag().map_err(|_| DirectoryError::new("generate a random file name in", Errno::AGAIN))?;
+    Ok(format!("{UNPUBLISHED_PREFIX}{}", hex(&tag)))
 }

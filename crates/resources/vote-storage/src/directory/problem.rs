@@ -5,15 +5,15 @@ use std::path::Path;
 
 /// A failed file system operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct FolderProblem {
+pub(crate) struct DirectoryError {
     /// The failed operation, as a verb phrase whose object is the directory, such as "write to".
-    pub(crate) doing: &'static str,
+    pub(crate) operation: &'static str,
     pub(crate) errno: Errno,
 }
 
-impl FolderProblem {
+impl DirectoryError {
     pub(crate) fn new(operation: &'static str, errno: Errno) -> Self {
-        Self { doing: operation, errno }
+        Self { operation, errno }
     }
 
     pub(crate) fn from_io(operation: &'static str, error: &std::io::Error) -> Self {
@@ -21,10 +21,12 @@ impl FolderProblem {
     }
 
     /// Returns the problem and the remedy.
-    pub(crate) fn in_words(self, path: &Path) -> (String, String) {
+    pub(crate) fn describe(self, path: &Path) -> (String, String) {
         let path = path.display();
         let (cause, remedy) = match self.errno {
-            Errno::NOENT => ("it does not exist", format!("mount its file system, or run `mkdir -p '{path}'`")),
+            Errno::NOENT => {
+                ("it does not exist", format!("mount its file system, or run `mkdir -p '{path}'`"))
+            }
             Errno::NOTDIR => ("the path is not a directory", format!("check it with `ls -ld '{path}'`")),
             Errno::STALE => (
                 "stale file handle",
@@ -56,12 +58,12 @@ impl FolderProblem {
             ),
             other => {
                 return (
-                    format!("cannot {} the directory ({other})", self.doing),
+                    format!("cannot {} the directory ({other})", self.operation),
                     format!("check it with `ls -ld '{path}'`"),
                 );
             }
         };
-        (format!("cannot {} the directory ({cause})", self.doing), remedy)
+        (format!("cannot {} the directory ({cause})", self.operation), remedy)
     }
 }
 
@@ -70,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_cause_has_its_words_and_its_remedy() {
+    fn each_errno_has_message_and_remedy() {
         for (errno, cause, remedy) in [
             (Errno::STALE, "stale file handle", "findmnt -T '/mnt/a b'"),
             (Errno::DQUOT, "is full", "quota"),
@@ -79,7 +81,7 @@ mod tests {
             (Errno::IO, "is not responding", "check the server"),
             (Errno::LOOP, "cannot write to the directory (", "ls -ld"),
         ] {
-            let (problem, next) = FolderProblem::new("write to", errno).in_words(Path::new("/mnt/a b"));
+            let (problem, next) = DirectoryError::new("write to", errno).describe(Path::new("/mnt/a b"));
             assert!(problem.contains(cause) && next.contains(remedy), "{problem}; {next}");
         }
     }

@@ -4,10 +4,10 @@
 //! a request closes its connection. Each request therefore runs in its own task and completes even if its caller has
 //! given up. The caller's next attempt then finds an open connection.
 
-use super::answer::Answer;
 use super::resolver::Resolver;
+use super::response::StoreResponse;
 use super::tls::client_config;
-use crate::place::ObjectAddress;
+use crate::location::ObjectAddress;
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
 use hyper::header::{ETAG, HeaderName};
@@ -82,26 +82,26 @@ impl StoreClient {
         url: &str,
         headers: &[(HeaderName, &str)],
         body: Bytes,
-    ) -> Result<Answer, (String, String)> {
+    ) -> Result<StoreResponse, (String, String)> {
         let mut request = Request::builder().method(method).uri(url);
         for (name, value) in headers {
             request = request.header(name, *value);
         }
-        let request = request.body(Full::new(body)).map_err(|error| unanswered(&error))?;
+        let request = request.body(Full::new(body)).map_err(|error| describe_connection_error(&error))?;
         let client = self.clone();
         let exchange = async move {
             let response = tokio::time::timeout(REQUEST_TIMEOUT, client.exchange(request)).await;
-            response.unwrap_or_else(|elapsed| Err(unanswered(&elapsed)))
+            response.unwrap_or_else(|elapsed| Err(describe_connection_error(&elapsed)))
         };
         let Ok(permit) = self.detached.clone().try_acquire_owned() else { return exchange.await };
         let task = tokio::spawn(async move {
             let _permit = permit;
             exchange.await
         });
-        task.await.unwrap_or_else(|error| Err(unanswered(&error)))
+        task.await.unwrap_or_else(|error| Err(describe_connection_error(&error)))
     }
 
-    async fn exchange(&self, mut request: Request<Full<Bytes>>) -> Result<Answer, (String, String)> {
+    async fn exchange(&self, mut request: Request<Full<Bytes>>) -> Result<StoreResponse, (String, String)> {
         let retry = (request.method() == Method::GET).then(|| request.clone());
         let mut connection = capture_connection(&mut request);
         let response = match (self.pool.request(request).await, retry) {
@@ -112,7 +112,7 @@ impl StoreClient {
             }
             (response, _) => response,
         };
-        let (head, body) = response.map_err(|error| unanswered(&error))?.into_parts();
+        let (head, body) = response.map_err(|error| describe_connection_error(&error))?.into_parts();
         if !head.status.is_success() {
             // Some servers (MinIO) close the connection after an error response without announcing it.
             if let Some(connection) = connection.connection_metadata().as_ref() {
@@ -124,10 +124,10 @@ impl StoreClient {
                 let problem = format!("the store returned more than {BODY_BYTES_MAX} bytes");
                 return (problem, "specify an object key that is not used for anything else".to_owned());
             }
-            unanswered(&*error)
+            describe_connection_error(&*error)
         })?;
         let header = |name: &str| Some(head.headers.get(name)?.to_str().ok()?.to_owned());
-        Ok(Answer {
+        Ok(StoreResponse {
             status: head.status,
             etag: header(ETAG.as_str()),
             region: header("x-amz-bucket-region"),
@@ -137,7 +137,7 @@ impl StoreClient {
 }
 
 /// Describes a connection error with its chain of causes, which the outer errors do not include in their messages.
-fn unanswered(error: &(dyn Error + 'static)) -> (String, String) {
+fn describe_connection_error(error: &(dyn Error + 'static)) -> (String, String) {
     let mut texts = vec![error.to_string()];
     let mut cause = error.source();
     while let Some(error) = cause {
@@ -149,7 +149,7 @@ fn unanswered(error: &(dyn Error + 'static)) -> (String, String) {
     (format!("no response from the store ({})", texts.join(": ")), remedy.to_owned())
 }
 
-/// Opens a TCP connection to the store, directly or through an HTTP proxy (`CONNECT`).
+/// Opens a TCP connection to the store, directly or through an HTTP proxy (`CONNECT_TIMEOUT`).
 #[derive(Clone)]
 struct TcpConnector {
     http: HttpConnector<Resolver>,

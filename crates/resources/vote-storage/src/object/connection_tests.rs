@@ -1,8 +1,8 @@
 //! Tests of connections to a store: slow and dropped connections, certificates, host names and proxies.
 
 use super::mock::{Fault, MockStore};
-use super::tests::{open, open_mock, read, soon};
-use crate::Replacement;
+use super::tests::{open, open_mock, read, test_deadline};
+use crate::ReplaceOutcome;
 use rcgen::{BasicConstraints, Certificate, CertificateParams, IsCa, Issuer, KeyPair};
 use rustls::SupportedProtocolVersion;
 use rustls::pki_types::PrivateKeyDer;
@@ -20,7 +20,7 @@ use tokio_rustls::TlsAcceptor;
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(90);
 
 #[tokio::test]
-async fn a_vote_succeeds_although_a_connection_takes_longer_than_any_attempt_may() {
+async fn vote_succeeds_when_connecting_exceeds_attempt_timeout() {
     let mock = MockStore::start(None).await;
     mock.put("/bucket/vote", &crate::record::encode(&[1; 16], b"a"));
     mock.set_fault(Fault::ConnectsSlowly(HEARTBEAT_TIMEOUT * 3));
@@ -31,24 +31,24 @@ async fn a_vote_succeeds_although_a_connection_takes_longer_than_any_attempt_may
         storage.replace(&version, b"b", deadline).await
     };
     assert!(vote().await.is_err());
-    let deadline = soon();
-    while !matches!(vote().await, Ok(Replacement::Replaced(_))) {
+    let deadline = test_deadline();
+    while !matches!(vote().await, Ok(ReplaceOutcome::Replaced(_))) {
         assert!(Instant::now() < deadline, "every attempt starts with a new connection");
     }
 }
 
 #[tokio::test]
-async fn probes_and_trials_measure_a_new_connection() {
+async fn probes_and_trials_measure_cold_latency() {
     let mock = MockStore::start(None).await;
     let storage = open_mock(&mock);
-    storage.probe(soon()).await.unwrap();
+    storage.probe(test_deadline()).await.unwrap();
     mock.set_fault(Fault::ConnectsSlowly(Duration::from_millis(30)));
-    assert!(storage.probe(soon()).await.unwrap().latency.cold >= Duration::from_millis(30));
-    assert!(storage.try_out(soon()).await.unwrap().cold_ms >= 30);
+    assert!(storage.probe(test_deadline()).await.unwrap().latency.cold >= Duration::from_millis(30));
+    assert!(storage.run_trial(test_deadline()).await.unwrap().cold_ms >= 30);
 }
 
 #[tokio::test]
-async fn a_read_is_repeated_if_the_server_closes_its_idle_connection() {
+async fn read_is_retried_if_server_closes_idle_connection() {
     let mock = MockStore::start(None).await;
     mock.put("/bucket/vote", &crate::record::encode(&[1; 16], b"a"));
     let storage = open_mock(&mock);
@@ -58,7 +58,7 @@ async fn a_read_is_repeated_if_the_server_closes_its_idle_connection() {
 }
 
 #[tokio::test]
-async fn a_host_name_is_resolved() {
+async fn host_name_is_resolved() {
     let mock = MockStore::start(None).await;
     let storage = open(&format!("s3:http://localhost:{}/bucket/vote", mock.address.port())).unwrap();
     assert_eq!(read(&storage).await.record, None);
@@ -87,7 +87,7 @@ fn acceptor_for(
 }
 
 /// Creates a self-signed CA certificate, as `openssl req -x509` does, and writes it to `file`.
-fn self_signed(file: &Path) -> (CertificateParams, Certificate, KeyPair) {
+fn write_self_signed_ca(file: &Path) -> (CertificateParams, Certificate, KeyPair) {
     let mut params = CertificateParams::new(Vec::new()).unwrap();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let key = KeyPair::generate().unwrap();
@@ -98,7 +98,7 @@ fn self_signed(file: &Path) -> (CertificateParams, Certificate, KeyPair) {
 
 /// A server with a certificate for `name`, issued by a new CA whose certificate is written to `ca_file`.
 fn server_with_ca(ca_file: &Path, name: &str) -> TlsAcceptor {
-    let (ca, _, ca_key) = self_signed(ca_file);
+    let (ca, _, ca_key) = write_self_signed_ca(ca_file);
     let key = KeyPair::generate().unwrap();
     let params = CertificateParams::new(vec![name.to_owned()]).unwrap();
     acceptor(&params.signed_by(&key, &Issuer::new(ca, ca_key)).unwrap(), &key)
@@ -109,11 +109,11 @@ async fn read_trusting(server: TlsAcceptor, ca_file: &Path) -> Result<(), String
     let mock = MockStore::start(Some(server)).await;
     let storage = open(&format!("s3:https://{}/bucket/vote?ca={}", mock.address, ca_file.display()));
     let storage = storage.map_err(|error| error.to_string())?;
-    storage.read(soon()).await.map(drop).map_err(|error| error.to_string())
+    storage.read(test_deadline()).await.map(drop).map_err(|error| error.to_string())
 }
 
 #[tokio::test]
-async fn a_private_ca_is_trusted_if_the_place_names_it() {
+async fn private_ca_is_trusted_with_ca_option() {
     let dir = tempfile::tempdir().unwrap();
     let [ca, other] = ["ca.pem", "other.pem"].map(|name| dir.path().join(name));
     let (server, misnamed) = (server_with_ca(&ca, "127.0.0.1"), server_with_ca(&other, "127.0.0.2"));
@@ -130,11 +130,11 @@ async fn a_private_ca_is_trusted_if_the_place_names_it() {
 }
 
 #[tokio::test]
-async fn a_self_signed_certificate_is_trusted_if_it_is_in_the_file_and_the_server_has_its_key() {
+async fn pinned_certificate_is_trusted_only_with_matching_key() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("server.pem");
-    let (_, certificate, key) = self_signed(&file);
-    let (_, other_certificate, other_key) = self_signed(&dir.path().join("other.pem"));
+    let (_, certificate, key) = write_self_signed_ca(&file);
+    let (_, other_certificate, other_key) = write_self_signed_ca(&dir.path().join("other.pem"));
     assert_eq!(read_trusting(acceptor(&certificate, &key), &file).await, Ok(()));
     for server in [acceptor(&other_certificate, &other_key), acceptor(&certificate, &other_key)] {
         let error = read_trusting(server, &file).await.unwrap_err();
@@ -143,10 +143,10 @@ async fn a_self_signed_certificate_is_trusted_if_it_is_in_the_file_and_the_serve
 }
 
 #[tokio::test]
-async fn a_store_that_offers_only_tls_1_2_is_usable() {
+async fn store_with_only_tls_1_2_is_usable() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("server.pem");
-    let (_, certificate, key) = self_signed(&file);
+    let (_, certificate, key) = write_self_signed_ca(&file);
     let server = |key| acceptor_for(&rustls::version::TLS12, &certificate, key);
     assert_eq!(read_trusting(server(&key), &file).await, Ok(()));
     let error = read_trusting(server(&KeyPair::generate().unwrap()), &file).await.unwrap_err();
@@ -154,13 +154,13 @@ async fn a_store_that_offers_only_tls_1_2_is_usable() {
 }
 
 #[tokio::test]
-async fn a_replaced_certificate_file_is_used_after_a_reconnect() {
+async fn reconnect_reloads_certificate_file() {
     let dir = tempfile::tempdir().unwrap();
     let [file, new] = ["ca.pem", "new.pem"].map(|name| dir.path().join(name));
-    self_signed(&file);
+    write_self_signed_ca(&file);
     let mock = MockStore::start(Some(server_with_ca(&new, "127.0.0.1"))).await;
     let storage = open(&format!("s3:https://{}/bucket/vote?ca={}", mock.address, file.display())).unwrap();
-    assert!(storage.read(soon()).await.is_err());
+    assert!(storage.read(test_deadline()).await.is_err());
     std::fs::rename(new, file).unwrap();
     storage.reconnect().unwrap();
     read(&storage).await;
@@ -185,7 +185,7 @@ async fn start_proxy(store: SocketAddr) -> (SocketAddr, UnboundedReceiver<String
 }
 
 #[tokio::test]
-async fn a_virtual_hosted_bucket_is_reached_through_a_proxy() {
+async fn virtual_hosted_bucket_is_reached_through_proxy() {
     let dir = tempfile::tempdir().unwrap();
     let ca = dir.path().join("ca.pem");
     let mock = MockStore::start(Some(server_with_ca(&ca, "bucket.s3.localhost"))).await;
@@ -193,7 +193,10 @@ async fn a_virtual_hosted_bucket_is_reached_through_a_proxy() {
     let options = format!("style=virtual-hosted&proxy=http://{proxy}&ca={}", ca.display());
     let storage = open(&format!("s3:https://s3.localhost/bucket/vote?{options}")).unwrap();
     let version = read(&storage).await.version;
-    assert!(matches!(storage.replace(&version, b"a", soon()).await.unwrap(), Replacement::Replaced(_)));
+    assert!(matches!(
+        storage.replace(&version, b"a", test_deadline()).await.unwrap(),
+        ReplaceOutcome::Replaced(_)
+    ));
     assert_eq!(requests.recv().await.unwrap(), "CONNECT bucket.s3.localhost:443 HTTP/1.1");
     assert_eq!(mock.keys(), ["/vote"]);
 }

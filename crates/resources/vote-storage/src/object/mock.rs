@@ -24,14 +24,14 @@ pub(super) enum Fault {
     None,
     IgnoresConditions,
     /// Applies an update, then closes the connection without responding.
-    LosesAnswers,
+    DropsResponses,
     /// Neither applies nor responds to any request.
     Hangs,
     /// Serves reads from the version before the latest update.
     ReadsOldRecords,
     HasNoETags,
     /// Rejects every update, as if another writer had changed the object.
-    RefusesChanges,
+    RejectsUpdates,
     /// The key lacks `s3:PutObject`.
     DeniesWrites,
     /// Compares `If-Match` with the `ETag` without its quotation marks, as some versions of Ceph do.
@@ -43,7 +43,7 @@ pub(super) enum Fault {
     /// Closes the connection instead of responding to the next request.
     DropsOneRequest,
     /// Responds to every request with this status and body.
-    Refuses(u16, &'static str),
+    ReturnsError(u16, &'static str),
 }
 
 #[derive(Debug)]
@@ -131,12 +131,15 @@ impl MockStore {
 }
 
 async fn serve(stream: impl AsyncRead + AsyncWrite + Unpin, state: Arc<Mutex<State>>) {
-    let service = service_fn(move |request| answer(request, state.clone()));
+    let service = service_fn(move |request| handle_request(request, state.clone()));
     // This returns an error when a response is dropped on purpose.
     let _ = hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(stream), service).await;
 }
 
-async fn answer(request: Request<Incoming>, state: Arc<Mutex<State>>) -> io::Result<Response<Full<Bytes>>> {
+async fn handle_request(
+    request: Request<Incoming>,
+    state: Arc<Mutex<State>>,
+) -> io::Result<Response<Full<Bytes>>> {
     let (head, body) = request.into_parts();
     let body = body.collect().await.map_err(io::Error::other)?.to_bytes();
     let fault = state.lock().unwrap().fault;
@@ -148,15 +151,15 @@ async fn answer(request: Request<Incoming>, state: Arc<Mutex<State>>) -> io::Res
     if fault == Fault::Hangs {
         std::future::pending::<()>().await;
     }
-    if let Fault::Refuses(status, body) = fault {
+    if let Fault::ReturnsError(status, body) = fault {
         return Ok(response(status, None, body));
     }
     if !is_signed(&head) || (fault == Fault::DeniesWrites && head.method == Method::PUT) {
         return Ok(response(403, None, "<Error><Code>AccessDenied</Code></Error>"));
     }
-    let answer = state.lock().unwrap().carry_out(&head, &body);
+    let answer = state.lock().unwrap().apply_request(&head, &body);
     match fault {
-        Fault::LosesAnswers => Err(io::ErrorKind::ConnectionReset.into()),
+        Fault::DropsResponses => Err(io::ErrorKind::ConnectionReset.into()),
         Fault::HasNoETags => {
             let (mut head, body) = answer.into_parts();
             head.headers.remove(ETAG);
@@ -175,7 +178,7 @@ fn is_signed(head: &Parts) -> bool {
 }
 
 impl State {
-    fn carry_out(&mut self, head: &Parts, body: &Bytes) -> Response<Full<Bytes>> {
+    fn apply_request(&mut self, head: &Parts, body: &Bytes) -> Response<Full<Bytes>> {
         let fault = self.fault;
         let contents = self.objects.entry(head.uri.path().to_owned()).or_default();
         match head.method {
@@ -193,7 +196,7 @@ impl State {
                 };
                 let holds = expected(IF_MATCH).is_none_or(matches)
                     && (expected(IF_NONE_MATCH).is_none() || etag.is_none());
-                if fault == Fault::RefusesChanges || (!holds && fault != Fault::IgnoresConditions) {
+                if fault == Fault::RejectsUpdates || (!holds && fault != Fault::IgnoresConditions) {
                     return response(412, None, "<Error><Code>PreconditionFailed</Code></Error>");
                 }
                 contents.push(body.clone());

@@ -46,7 +46,7 @@ impl ObjectStore {
                 return Ok(begun.elapsed());
             }
         }
-        Err(self.unsuitable("the store rejects conditional writes although their condition is met"))
+        Err(self.unsuitable_error("the store rejects conditional writes although their condition is met"))
     }
 
     /// Adopts the other form of `If-Match` if the store accepts `current` in that form once, and rejects it when stale.
@@ -55,7 +55,8 @@ impl ObjectStore {
         let other = Self { unquotes_etags: Arc::new(AtomicBool::new(unquotes)), ..self.clone() };
         if other.overwrite(Some(current)).await? {
             if other.overwrite(Some(current)).await? {
-                return Err(self.unsuitable("the store rejects If-Match in one form and ignores it in the other"));
+                return Err(self
+                    .unsuitable_error("the store rejects If-Match in one form and ignores it in the other"));
             }
             self.unquotes_etags.store(unquotes, Ordering::Relaxed);
         }
@@ -65,7 +66,10 @@ impl ObjectStore {
     /// Writes unique content, which gets a new `ETag`. Returns whether the condition held.
     async fn overwrite(&self, expected: Option<&str>) -> Result<bool, StorageError> {
         let tag = random_tag().map_err(|error| {
-            self.failed((format!("cannot get random bytes from the kernel ({error})"), "check `dmesg`".to_owned()))
+            self.failure_error((
+                format!("cannot get random bytes from the kernel ({error})"),
+                "check `dmesg`".to_owned(),
+            ))
         })?;
         Ok(self.replace(expected, hex(&tag).into_bytes()).await?.is_some())
     }

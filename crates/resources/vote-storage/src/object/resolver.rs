@@ -8,7 +8,7 @@
 //! loads the system's NSS modules, which can crash the daemon.
 
 use hyper_util::client::legacy::connect::dns::Name;
-use process::{Job, RunEnd};
+use process::{Job, Termination};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
@@ -75,7 +75,7 @@ impl Resolver {
         let job = Job::new(&self.getent).arg("ahosts").arg("--").arg(&host);
         let ended = process::run(&job, LOOKUP_TIMEOUT).await.map_err(io::Error::other)?;
         let addresses = parse_addresses(&ended.output);
-        if ended.how != RunEnd::Exited(0) || addresses.is_empty() {
+        if ended.termination != Termination::Exited(0) || addresses.is_empty() {
             return Err(io::Error::other(format!("`getent ahosts {host}` returned no address")));
         }
         *self.cache() = Some(Resolved { addresses: addresses.clone(), at: Instant::now() });
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn cached_addresses_survive_a_failing_resolver_and_are_refreshed_by_a_working_one() {
+    async fn cache_survives_failed_lookup_and_is_refreshed_by_successful_one() {
         let working = Resolver::new();
         let failing = Resolver { getent: "/bin/false".into(), ..working.clone() };
         let resolve = |resolver: &Resolver| resolver.clone().resolve("localhost".to_owned());

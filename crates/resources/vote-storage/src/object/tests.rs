@@ -1,14 +1,14 @@
 //! Tests against a mock store that is correct, misbehaves or fails.
 
 use super::mock::{Fault, MockStore};
-use crate::{Found, Place, Replacement, StorageError, VoteStorage};
+use crate::{RecordSnapshot, ReplaceOutcome, StorageError, VoteLocation, VoteStorage};
 use std::io::Write as _;
 use std::time::Duration;
 use tokio::time::Instant;
 
 const SECRET: &str = "hunter2/hunter2";
 
-pub(super) fn soon() -> Instant {
+pub(super) fn test_deadline() -> Instant {
     Instant::now() + Duration::from_secs(60)
 }
 
@@ -16,86 +16,96 @@ pub(super) fn open(location: &str) -> Result<VoteStorage, StorageError> {
     // The temporary file is created with mode 0600.
     let mut credentials = tempfile::NamedTempFile::new().unwrap();
     write!(credentials, "access_key = AKIA\nsecret_key = {SECRET}\n").unwrap();
-    Place::parse(location).unwrap().open(Some(credentials.path()))
+    VoteLocation::parse(location).unwrap().open(Some(credentials.path()))
 }
 
 pub(super) fn open_mock(mock: &MockStore) -> VoteStorage {
     open(&format!("s3:http://{}/bucket/vote", mock.address)).unwrap()
 }
 
-pub(super) async fn read(storage: &VoteStorage) -> Found {
-    storage.read(soon()).await.unwrap()
+pub(super) async fn read(storage: &VoteStorage) -> RecordSnapshot {
+    storage.read(test_deadline()).await.unwrap()
 }
 
 #[tokio::test]
-async fn a_record_is_read_and_replaced_by_whoever_knows_the_newest() {
+async fn replace_succeeds_only_with_newest_version() {
     let mock = MockStore::start(None).await;
     let (writer, other) = (open_mock(&mock), open_mock(&mock));
     let empty = read(&writer).await;
     assert_eq!(empty.record, None);
-    let Replacement::Replaced(first) = writer.replace(&empty.version, b"a", soon()).await.unwrap() else {
+    let ReplaceOutcome::Replaced(first) =
+        writer.replace(&empty.version, b"a", test_deadline()).await.unwrap()
+    else {
         panic!("there is no concurrent writer")
     };
-    assert_eq!(other.replace(&empty.version, b"b", soon()).await.unwrap(), Replacement::Changed);
+    assert_eq!(other.replace(&empty.version, b"b", test_deadline()).await.unwrap(), ReplaceOutcome::Conflict);
     let found = read(&other).await;
     assert_eq!((&found.version, found.record.as_deref()), (&first, Some(b"a".as_slice())));
-    assert!(!found.is_latest_change && read(&writer).await.is_latest_change);
+    assert!(!found.is_own_write && read(&writer).await.is_own_write);
     // Equal records have different versions, although the store derives the ETag from the content.
-    let Replacement::Replaced(second) = other.replace(&first, b"a", soon()).await.unwrap() else {
+    let ReplaceOutcome::Replaced(second) = other.replace(&first, b"a", test_deadline()).await.unwrap() else {
         panic!("there is no concurrent writer")
     };
     assert_ne!(first, second);
-    assert_eq!(writer.replace(&first, b"c", soon()).await.unwrap(), Replacement::Changed);
+    assert_eq!(writer.replace(&first, b"c", test_deadline()).await.unwrap(), ReplaceOutcome::Conflict);
 }
 
 #[tokio::test]
-async fn of_racing_writers_exactly_one_wins_each_version() {
+async fn exactly_one_racing_writer_wins_each_version() {
     let mock = MockStore::start(None).await;
     let (writer, other) = (open_mock(&mock), open_mock(&mock));
     for round in 0..100 {
         let version = read(&writer).await.version;
-        let (first, second) =
-            tokio::join!(writer.replace(&version, b"one", soon()), other.replace(&version, b"other", soon()));
+        let (first, second) = tokio::join!(
+            writer.replace(&version, b"one", test_deadline()),
+            other.replace(&version, b"other", test_deadline())
+        );
         let wins =
-            [first.unwrap(), second.unwrap()].iter().filter(|won| **won != Replacement::Changed).count();
+            [first.unwrap(), second.unwrap()].iter().filter(|won| **won != ReplaceOutcome::Conflict).count();
         assert_eq!(wins, 1, "round {round}");
     }
 }
 
 #[tokio::test]
-async fn after_a_lost_answer_the_next_read_tells_whose_the_record_is() {
+async fn read_after_lost_response_identifies_own_write() {
     let mock = MockStore::start(None).await;
     let (writer, other) = (open_mock(&mock), open_mock(&mock));
     let version = read(&writer).await.version;
-    mock.set_fault(Fault::LosesAnswers);
-    let error = writer.replace(&version, b"a", soon()).await.unwrap_err();
+    mock.set_fault(Fault::DropsResponses);
+    let error = writer.replace(&version, b"a", test_deadline()).await.unwrap_err();
     assert!(matches!(error, StorageError::Failed { .. }), "{error}");
     mock.set_fault(Fault::None);
     let found = read(&writer).await;
-    assert_eq!((found.record.as_deref(), found.is_latest_change), (Some(b"a".as_slice()), true));
-    assert!(matches!(other.replace(&found.version, b"b", soon()).await.unwrap(), Replacement::Replaced(_)));
-    assert!(!read(&writer).await.is_latest_change);
+    assert_eq!((found.record.as_deref(), found.is_own_write), (Some(b"a".as_slice()), true));
+    assert!(matches!(
+        other.replace(&found.version, b"b", test_deadline()).await.unwrap(),
+        ReplaceOutcome::Replaced(_)
+    ));
+    assert!(!read(&writer).await.is_own_write);
 }
 
 /// Some stores close the connection after an error response.
 #[tokio::test]
-async fn connections_are_used_again_but_not_after_a_refusal() {
+async fn connections_are_reused_except_after_error_response() {
     let mock = MockStore::start(None).await;
     let storage = open_mock(&mock);
     mock.put("/bucket/vote", &crate::record::encode(&[1; 16], b"a"));
     let old = read(&storage).await.version;
     for _ in 0..3 {
         let version = read(&storage).await.version;
-        assert!(matches!(storage.replace(&version, b"b", soon()).await.unwrap(), Replacement::Replaced(_)));
+        assert!(matches!(
+            storage.replace(&version, b"b", test_deadline()).await.unwrap(),
+            ReplaceOutcome::Replaced(_)
+        ));
     }
     assert_eq!(mock.connections(), 1);
-    assert_eq!(storage.replace(&old, b"late", soon()).await.unwrap(), Replacement::Changed);
+    assert_eq!(storage.replace(&old, b"late", test_deadline()).await.unwrap(), ReplaceOutcome::Conflict);
     read(&storage).await;
     assert_eq!(mock.connections(), 2);
 }
 
 #[tokio::test]
-async fn a_store_that_hangs_holds_nobody_past_the_deadline() {
+async fn requests_to_hung_store_time_out() {
     let mock = MockStore::start(None).await;
     let storage = open_mock(&mock);
     let version = read(&storage).await.version;
@@ -111,7 +121,7 @@ async fn a_store_that_hangs_holds_nobody_past_the_deadline() {
 }
 
 #[tokio::test]
-async fn refusals_say_what_to_do_and_no_secret() {
+async fn errors_give_remedy_and_omit_secret() {
     let mock = MockStore::start(None).await;
     let storage = open_mock(&mock);
     let version = read(&storage).await.version;
@@ -124,10 +134,10 @@ async fn refusals_say_what_to_do_and_no_secret() {
         (501, "<Error><Code>NotImplemented</Code></Error>", "conditional writes"),
         (503, "<html>", "the store's log"),
     ] {
-        mock.set_fault(Fault::Refuses(status, body));
+        mock.set_fault(Fault::ReturnsError(status, body));
         for error in [
-            storage.read(soon()).await.unwrap_err().to_string(),
-            storage.replace(&version, b"a", soon()).await.unwrap_err().to_string(),
+            storage.read(test_deadline()).await.unwrap_err().to_string(),
+            storage.replace(&version, b"a", test_deadline()).await.unwrap_err().to_string(),
         ] {
             assert!(
                 error.contains(text) && error.contains("s3:http://127.0.0.1:"),
@@ -145,28 +155,28 @@ async fn damaged_objects_are_errors() {
     let storage = open_mock(&mock);
     for content in [b"".as_slice(), b"garbage", &vec![b'x'; 60_000]] {
         mock.put("/bucket/vote", content);
-        let error = storage.read(soon()).await.unwrap_err();
+        let error = storage.read(test_deadline()).await.unwrap_err();
         assert!(matches!(error, StorageError::Damaged { .. }), "{error}");
     }
     mock.put("/bucket/vote", &vec![b'x'; 1 << 20]);
-    let error = storage.read(soon()).await.unwrap_err().to_string();
+    let error = storage.read(test_deadline()).await.unwrap_err().to_string();
     assert!(error.contains("more than 65536 bytes") && error.contains("key"), "{error}");
 }
 
 #[tokio::test]
-async fn a_trial_passes_good_stores_and_refuses_others_with_the_reason() {
+async fn trial_accepts_correct_store_and_rejects_faulty_ones() {
     let mock = MockStore::start(None).await;
     let storage = open_mock(&mock);
-    let trial = storage.try_out(soon()).await.unwrap();
+    let trial = storage.run_trial(test_deadline()).await.unwrap();
     assert!(trial.median_ms >= 1 && trial.slowest_ms >= trial.median_ms, "{trial:?}");
     for (fault, reason) in [
         (Fault::IgnoresConditions, "ignores If-Match"),
         (Fault::ReadsOldRecords, "stale record"),
         (Fault::HasNoETags, "without an ETag"),
-        (Fault::RefusesChanges, "update was rejected"),
+        (Fault::RejectsUpdates, "update was rejected"),
     ] {
         mock.set_fault(fault);
-        let error = storage.try_out(soon()).await.unwrap_err();
+        let error = storage.run_trial(test_deadline()).await.unwrap_err();
         assert!(matches!(error, StorageError::Unsuitable { .. }), "{fault:?}: {error}");
         assert!(error.to_string().contains(reason), "{fault:?}: {error}");
     }
@@ -174,68 +184,75 @@ async fn a_trial_passes_good_stores_and_refuses_others_with_the_reason() {
 }
 
 #[tokio::test]
-async fn an_object_store_without_credentials_or_server_is_an_error() {
-    let error = Place::parse("s3:http://127.0.0.1/bucket/vote").unwrap().open(None).unwrap_err().to_string();
+async fn missing_credentials_or_server_is_reported() {
+    let error =
+        VoteLocation::parse("s3:http://127.0.0.1/bucket/vote").unwrap().open(None).unwrap_err().to_string();
     assert!(error.contains("requires credentials"), "{error}");
     let mock = MockStore::start(None).await;
     let storage = open_mock(&mock);
     drop(mock);
-    let error = storage.read(soon()).await.unwrap_err().to_string();
+    let error = storage.read(test_deadline()).await.unwrap_err().to_string();
     assert!(error.contains("no response") && error.contains("check that the store is running"), "{error}");
 }
 
 #[tokio::test]
-async fn a_probe_detects_a_store_that_can_be_read_but_not_written() {
+async fn probe_detects_unwritable_store() {
     let mock = MockStore::start(None).await;
     let storage = open_mock(&mock);
     mock.put("/bucket/vote", &crate::record::encode(&[1; 16], b"a"));
     let before = read(&storage).await;
-    storage.probe(soon()).await.unwrap();
+    storage.probe(test_deadline()).await.unwrap();
     mock.set_fault(Fault::DeniesWrites);
-    let error = storage.probe(soon()).await.unwrap_err().to_string();
+    let error = storage.probe(test_deadline()).await.unwrap_err().to_string();
     assert!(error.contains("s3:PutObject"), "{error}");
-    mock.set_fault(Fault::RefusesChanges);
-    assert!(matches!(storage.probe(soon()).await, Err(StorageError::Unsuitable { .. })));
+    mock.set_fault(Fault::RejectsUpdates);
+    assert!(matches!(storage.probe(test_deadline()).await, Err(StorageError::Unsuitable { .. })));
     mock.set_fault(Fault::None);
-    storage.probe(soon()).await.unwrap();
+    storage.probe(test_deadline()).await.unwrap();
     assert_eq!(read(&storage).await, before);
     assert_eq!(mock.keys(), ["/bucket/vote", "/bucket/vote.trial-probe"]);
 }
 
 #[tokio::test]
-async fn a_store_that_expects_unquoted_etags_can_hold_the_vote() {
+async fn store_that_expects_unquoted_etags_is_usable() {
     let mock = MockStore::start(None).await;
     mock.set_fault(Fault::ExpectsUnquotedETags);
-    open_mock(&mock).try_out(soon()).await.unwrap();
+    open_mock(&mock).run_trial(test_deadline()).await.unwrap();
     // A restarted daemon learns the form from its first probe.
     let storage = open_mock(&mock);
     mock.put("/bucket/vote", &crate::record::encode(&[1; 16], b"a"));
     // The store is upgraded in the second round.
     for fault in [Fault::ExpectsUnquotedETags, Fault::None] {
         mock.set_fault(fault);
-        storage.probe(soon()).await.unwrap();
+        storage.probe(test_deadline()).await.unwrap();
         let version = read(&storage).await.version;
-        assert!(matches!(storage.replace(&version, b"b", soon()).await.unwrap(), Replacement::Replaced(_)));
-        assert_eq!(storage.replace(&version, b"late", soon()).await.unwrap(), Replacement::Changed);
+        assert!(matches!(
+            storage.replace(&version, b"b", test_deadline()).await.unwrap(),
+            ReplaceOutcome::Replaced(_)
+        ));
+        assert_eq!(
+            storage.replace(&version, b"late", test_deadline()).await.unwrap(),
+            ReplaceOutcome::Conflict
+        );
     }
 }
 
 #[tokio::test]
-async fn an_etag_form_that_the_store_ignores_is_never_used_for_the_record() {
+async fn ignored_etag_form_is_never_used_for_record() {
     let mock = MockStore::start(None).await;
     mock.set_fault(Fault::IgnoresUnquotedETags);
     let storage = open_mock(&mock);
     mock.put("/bucket/vote", &crate::record::encode(&[1; 16], b"a"));
     let outdated = read(&storage).await.version;
     mock.put("/bucket/vote", &crate::record::encode(&[2; 16], b"b"));
-    assert!(matches!(storage.try_out(soon()).await, Err(StorageError::Unsuitable { .. })));
-    let error = storage.probe(soon()).await.unwrap_err().to_string();
+    assert!(matches!(storage.run_trial(test_deadline()).await, Err(StorageError::Unsuitable { .. })));
+    let error = storage.probe(test_deadline()).await.unwrap_err().to_string();
     assert!(error.contains("ignores it"), "{error}");
-    assert_eq!(storage.replace(&outdated, b"late", soon()).await.unwrap(), Replacement::Changed);
+    assert_eq!(storage.replace(&outdated, b"late", test_deadline()).await.unwrap(), ReplaceOutcome::Conflict);
 }
 
 #[tokio::test]
-async fn a_rotated_session_token_is_used_after_a_reload() {
+async fn rotated_session_token_is_used_after_reload() {
     let mock = MockStore::start(None).await;
     let file = tempfile::NamedTempFile::new().unwrap();
     let write = |token: &str| {
@@ -243,7 +260,7 @@ async fn a_rotated_session_token_is_used_after_a_reload() {
             .unwrap();
     };
     write("first");
-    let location = Place::parse(&format!("s3:http://{}/bucket/vote", mock.address)).unwrap();
+    let location = VoteLocation::parse(&format!("s3:http://{}/bucket/vote", mock.address)).unwrap();
     let storage = location.open(Some(file.path())).unwrap();
     for (written, is_valid, sent) in
         [("first", true, "first"), ("second", true, "second"), ("", false, "second")]

@@ -3,7 +3,7 @@
 //! By default these are the ones that the system's CAs have issued. With `?ca=FILE` they are the ones issued by a
 //! certificate in the file, and the certificates in the file themselves.
 
-use crate::place::ObjectAddress;
+use crate::location::ObjectAddress;
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::pem::PemObject as _;
@@ -21,7 +21,7 @@ pub(super) fn client_config(address: &ObjectAddress) -> Result<ClientConfig, (St
     let builder = ClientConfig::builder_with_provider(provider.clone())
         .with_safe_default_protocol_versions()
         .map_err(|error| bug(&error))?;
-    let builder = match &address.authority {
+    let builder = match &address.ca_file {
         Some(path) => {
             let (roots, pinned) = read_certificates(path)?;
             let chain = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider).build();
@@ -39,8 +39,7 @@ fn system_roots() -> Result<RootCertStore, (String, String)> {
     // Some systems list certificates that cannot be parsed. If one of them is needed, the handshake reports it.
     roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
     if roots.is_empty() {
-        let remedy =
-            "install them with `apt-get install ca-certificates`, or add `?ca=/path.pem` to the URL";
+        let remedy = "install them with `apt-get install ca-certificates`, or add `?ca=/path.pem` to the URL";
         return Err(("this system has no CA certificates".to_owned(), remedy.to_owned()));
     }
     Ok(roots)

@@ -13,7 +13,7 @@ use model::stored::{
     SignerRecord, Subject, Versioned,
 };
 use model::{AbsolutePath, BaselineGeneration, ClusterId, ContentHash, Timestamp};
-use package_guard::folder::Folder;
+use package_guard::guard_dir::GuardDir;
 use packages::deb::{NewFile, write};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -86,7 +86,7 @@ fn prepare() -> std::io::Result<()> {
         CONFIG,
         "node = \"n1\"\ndata_dir = \"/steadfast/data\"\nsocket = \"/run/steadfast.sock\"\nlisten = \"127.0.0.1:7400\"\n",
     )?;
-    Folder::in_data_dir(Path::new("/steadfast/data")).set_policy(Some(&policy()))?;
+    GuardDir::in_data_dir(Path::new("/steadfast/data")).set_policy(Some(&policy()))?;
     for index in 0..MANY {
         let control = format!(
             "Package: other{index}\nVersion: 1.0\nArchitecture: all\nMaintainer: x <x@x>\nDescription: x\n"
@@ -110,7 +110,7 @@ fn component(index: usize) -> Component {
             scheme: PackageScheme::Dpkg,
         }),
         defines: Vec::new(),
-        symbols: baselines::symbols::set((0..200).map(|_| "symbol")),
+        symbols: baselines::symbols::build_set((0..200).map(|_| "symbol")),
     }
 }
 

@@ -4,7 +4,7 @@ use super::{Target, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use baselines::signature::sign_bundle;
-use bundle::read::{only_look, open};
+use bundle::read::{open, verify_blob};
 use model::stored::{Bundle, BundledFile, Content, SignedBundle, Versioned};
 use model::{BaselineGeneration, ContentHash, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,17 +20,17 @@ pub(super) const BUNDLE: Target = Target {
             Ok(opened) => opened,
             Err(error) => return ensure(!error.to_string().is_empty(), "an error without words"),
         };
-        let known = opened.manifest(&BTreeMap::new(), Timestamp::from_unix_ms(1));
+        let known = opened.verified_manifest(&BTreeMap::new(), Timestamp::from_unix_ms(1));
         ensure(known.is_err(), "a bundle that nobody has signed who may")?;
         // The same bytes by a signer who has made a mistake.
-        let bundle = match opened.claimed() {
+        let bundle = match opened.unverified_manifest() {
             Ok(bundle) => bundle,
             Err(error) => return ensure(!error.to_string().is_empty(), "an error without words"),
         };
         let wanted = bundle.blobs();
         let mut taken = Vec::new();
-        let done = opened.take(&bundle, &mut |hash, from| {
-            let length = only_look(hash, from)?;
+        let done = opened.read_blobs(&bundle, &mut |hash, from| {
+            let length = verify_blob(hash, from)?;
             taken.push((*hash, length));
             Ok(length)
         });

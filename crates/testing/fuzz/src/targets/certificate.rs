@@ -59,7 +59,8 @@ pub(super) const CERTIFICATE: Target = Target {
 };
 
 static MEMBER: LazyLock<Arc<ServerConfig>> = LazyLock::new(|| {
-    daemon::fuzzing::member(NODE, NODE_KEY, AUTHORITY).expect("the fuzz targets' own cluster is good")
+    daemon::fuzzing::member_tls_config(NODE, NODE_KEY, AUTHORITY)
+        .expect("the fuzz targets' own cluster is good")
 });
 
 /// A client that shows this and signs with the client's key, whether or not the two fit.

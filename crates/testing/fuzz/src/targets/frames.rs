@@ -2,7 +2,7 @@
 
 use super::{Target, ensure};
 use resource_api::frame::{Decoder, encode};
-use resource_api::message::{Hello, LoadStage, NoticedBy, TypeStanding};
+use resource_api::message::{Hello, LoadStage, NoticedBy, TypeAvailability};
 use resource_api::{Failure, FromMonitor, Note, Outcome, ResourceId};
 
 /// Frames, as the daemon reads them.
@@ -29,8 +29,8 @@ pub(super) const MONITOR: Target = Target {
         let outcome = Outcome::failed(Failure::TimedOut, "`online` was ended").with_output("out\n");
         let name = "dummy".parse().expect("it is a name");
         let said = [
-            FromMonitor::Hello { hello: Hello::ours("fuzz") },
-            FromMonitor::Types { types: vec![TypeStanding { name, problem: Some("broken".to_owned()) }] },
+            FromMonitor::Hello { hello: Hello::current("fuzz") },
+            FromMonitor::Types { types: vec![TypeAvailability { name, problem: Some("broken".to_owned()) }] },
             FromMonitor::Answer { call: 7, outcome: outcome.clone(), took_us: 8 },
             FromMonitor::Changed { id: id.clone(), outcome, noticed_by: NoticedBy::Event, left_out: 3 },
             FromMonitor::Note {
@@ -69,7 +69,7 @@ pub(super) fn messages(pieces: &[&[u8]]) -> Vec<FromMonitor> {
     for piece in pieces {
         decoder.feed(piece);
         loop {
-            match decoder.take() {
+            match decoder.next_message() {
                 Ok(Some(message)) => out.push(message),
                 Ok(None) => break,
                 Err(_) => return out,

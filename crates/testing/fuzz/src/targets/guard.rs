@@ -18,7 +18,7 @@ pub(super) const DEB: Target = Target {
             Err(error) => return ensure(!error.to_string().is_empty(), "an error without words"),
         };
         let wanted = BTreeSet::from([PathBuf::from("/usr/lib/x.so"), PathBuf::from("/etc/passwd")]);
-        match deb.files(&mut Cursor::new(bytes), &wanted, &RootLinks::default(), MOST) {
+        match deb.extract_files(&mut Cursor::new(bytes), &wanted, &RootLinks::default(), MOST) {
             Ok(files) => ensure(files.keys().all(|path| path.is_absolute()), "a file that was not asked for"),
             Err(error) => ensure(!error.to_string().is_empty(), "an error without words"),
         }

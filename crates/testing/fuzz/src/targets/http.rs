@@ -3,7 +3,7 @@
 use super::talk::{runtime, talk};
 use super::{Target, ensure};
 use crate::{corpus, panics};
-use daemon::fuzzing::{Inside, Routes};
+use daemon::fuzzing::{InProcessNode, Routes};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
@@ -16,7 +16,7 @@ pub(super) const HTTP: Target = Target {
             let before = test_nodes.member.revision();
             // A member has somebody to admit nodes to; one that is none has not.
             for node in [&test_nodes.alone, &test_nodes.member] {
-                let answer = test_nodes.ask(node.routes_of_a_stranger(), bytes)?;
+                let answer = test_nodes.ask(node.unauthenticated_routes(), bytes)?;
                 let says = |status: &[u8]| answer.windows(status.len()).any(|window| window == status);
                 ensure(!says(b"HTTP/1.1 500 "), "a stranger caused an internal error")?;
                 ensure(!says(b"HTTP/1.1 200 OK\r\n"), "a stranger was served")?;
@@ -54,7 +54,7 @@ pub(super) const QUERY: Target = Target {
     run: |bytes| {
         TestNodes::with(|test_nodes| {
             let request = format!("GET /v1/events?{} HTTP/1.1\r\nHost: x\r\n\r\n", in_a_path(bytes));
-            let answer = test_nodes.ask(test_nodes.member.routes_of_root(), request.as_bytes())?;
+            let answer = test_nodes.ask(test_nodes.member.root_routes(), request.as_bytes())?;
             let status = answer.get(9..12).unwrap_or_default();
             // 414: hyper's bound on the length of a path; 431: on that of the whole head.
             let known = [b"200".as_slice(), b"400", b"414", b"431"];
@@ -98,8 +98,8 @@ fn in_a_path(bytes: &[u8]) -> String {
 /// Two nodes, one that is no member of anything and one that is all of its cluster, and a runtime
 /// for them.
 struct TestNodes {
-    alone: Inside,
-    member: Inside,
+    alone: InProcessNode,
+    member: InProcessNode,
     runtime: Runtime,
     _dirs: [TempDir; 2],
 }
@@ -110,8 +110,8 @@ impl TestNodes {
         let runtime = runtime();
         let (alone, member) = runtime.block_on(async {
             let [alone, member] =
-                [0, 1].map(|at| Inside::new(dirs[at].path()).expect("an empty folder takes a node"));
-            member.form().await.unwrap_or_else(|why| panic!("a cluster is formed: {why}"));
+                [0, 1].map(|at| InProcessNode::new(dirs[at].path()).expect("an empty folder takes a node"));
+            member.form_cluster().await.unwrap_or_else(|why| panic!("a cluster is formed: {why}"));
             (alone, member)
         });
         Self { alone, member, runtime, _dirs: dirs }

@@ -55,7 +55,7 @@ pub(super) const REQUEST: Target = Target {
 
 /// Only a request whose signature holds is accepted, and then it has a key.
 fn certificate_request(pem: &str) -> Result<(), String> {
-    match daemon::fuzzing::certificate_request(pem) {
+    match daemon::fuzzing::parse_certificate_request(pem) {
         Ok(key) => ensure(!key.is_empty(), "an accepted certificate request has no key"),
         Err(_) => Ok(()),
     }

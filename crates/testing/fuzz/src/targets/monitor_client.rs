@@ -6,9 +6,9 @@ use super::talk::runtime;
 use super::{Target, ensure};
 use crate::panics;
 use model::TypeName;
-use monitor_client::{End, Lost, News, NotLoaded};
+use monitor_client::{MonitorEvent, MonitorExit, MonitorLostError, PluginLoadFailure};
 use resource_api::frame::encode;
-use resource_api::message::{LoadStage, NoticedBy, TypeStanding};
+use resource_api::message::{LoadStage, NoticedBy, TypeAvailability};
 use resource_api::{
     Checks, Failure, FromMonitor, Instance, Note, Outcome, ResourceId, TypeDescription, Verb, Verdict,
 };
@@ -36,7 +36,7 @@ pub(super) const CLIENT: Target = Target {
     seeds: || {
         let outcome = Outcome::failed(Failure::Generic, "why").with_output("out\n");
         let answer = |call| FromMonitor::Answer { call, outcome: outcome.clone(), took_us: 8 };
-        let types = || FromMonitor::Types { types: vec![TypeStanding { name: kind(), problem: None }] };
+        let types = || FromMonitor::Types { types: vec![TypeAvailability { name: kind(), problem: None }] };
         let described =
             || FromMonitor::Described { kind: kind(), description: None, reason: "why".to_owned() };
         let note = |score| {
@@ -80,17 +80,17 @@ fn kind() -> TypeName {
 /// What those who waited got.
 struct Heard {
     calls: [Outcome; 2],
-    types: Result<Vec<TypeStanding>, Lost>,
-    described: Result<Result<TypeDescription, String>, Lost>,
-    news: Vec<News>,
-    end: Arc<End>,
+    types: Result<Vec<TypeAvailability>, MonitorLostError>,
+    described: Result<Result<TypeDescription, String>, MonitorLostError>,
+    news: Vec<MonitorEvent>,
+    end: Arc<MonitorExit>,
 }
 
 impl Heard {
     /// Two calls and two questions are under way when the monitor says this.
     async fn after_input(says: &[u8]) -> Self {
         let (ours, mut theirs) = UnixStream::pair().expect("the test needs a socket");
-        let (tell, mut told) = monitor_client::news();
+        let (tell, mut told) = monitor_client::event_channel();
         let monitor = monitor_client::fuzzing::monitor(ours, tell);
         let (id, kind) = (id(), kind());
         let checks = Checks::default();
@@ -114,9 +114,9 @@ impl Heard {
             monitor.types(PATIENCE),
             monitor.describe(&kind, PATIENCE),
             speak,
-            monitor.ended(),
+            monitor.wait_for_exit(),
         );
-        let (news, _) = told.now();
+        let (news, _) = told.drain();
         Self { calls: [first, second], types, described, news, end }
     }
 
@@ -145,13 +145,15 @@ impl Heard {
         let news = news(said);
         ensure(news == self.news, "the news are others")?;
         let not_loaded = said.iter().rev().find_map(|one| match one {
-            FromMonitor::LoadFailed { library, stage, problems } => {
-                Some(NotLoaded { library: library.clone(), stage: *stage, problems: problems.clone() })
-            }
+            FromMonitor::LoadFailed { library, stage, problems } => Some(PluginLoadFailure {
+                library: library.clone(),
+                stage: *stage,
+                problems: problems.clone(),
+            }),
             _ => None,
         });
-        ensure(not_loaded == self.end.not_loaded, "why it was not loaded is told otherwise")?;
-        let how = &self.end.how;
+        ensure(not_loaded == self.end.load_failure, "why it was not loaded is told otherwise")?;
+        let how = &self.end.reason;
         ensure(
             how.chars().count() < 300 && !how.chars().any(char::is_control),
             &format!("its end is told as {how:?}"),
@@ -160,26 +162,26 @@ impl Heard {
 }
 
 /// What is left of it for one who listens at the end: the latest of each, in the order of the latest.
-fn news(said: &[FromMonitor]) -> Vec<News> {
-    let mut news: Vec<News> = Vec::new();
+fn news(said: &[FromMonitor]) -> Vec<MonitorEvent> {
+    let mut news: Vec<MonitorEvent> = Vec::new();
     for one in said {
         match one.clone() {
             FromMonitor::Changed { id: of, outcome, noticed_by, left_out } if of == id() => {
-                let before = news.iter().position(|known| matches!(known, News::Changed { .. }));
+                let before = news.iter().position(|known| matches!(known, MonitorEvent::Changed { .. }));
                 let before = match before.map(|at| news.remove(at)) {
-                    Some(News::Changed { left_out, .. }) => left_out.saturating_add(1),
+                    Some(MonitorEvent::Changed { left_out, .. }) => left_out.saturating_add(1),
                     _ => 0,
                 };
                 let left_out = left_out.saturating_add(before);
-                news.push(News::Changed { id: of, outcome, noticed_by, left_out });
+                news.push(MonitorEvent::Changed { id: of, outcome, noticed_by, left_out });
             }
             FromMonitor::Note { note } if !note.is_too_long() => {
-                news.retain(|known| !matches!(known, News::Noted(known) if known.about() == note.about()));
-                news.push(News::Noted(note));
+                news.retain(|known| !matches!(known, MonitorEvent::Note(known) if known.key() == note.key()));
+                news.push(MonitorEvent::Note(note));
             }
             FromMonitor::DuplicateAddress { found } if found.id == id() => {
-                news.retain(|known| !matches!(known, News::DuplicateAddress(_)));
-                news.push(News::DuplicateAddress(found));
+                news.retain(|known| !matches!(known, MonitorEvent::DuplicateAddress(_)));
+                news.push(MonitorEvent::DuplicateAddress(found));
             }
             _ => {}
         }

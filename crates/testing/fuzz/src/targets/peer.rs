@@ -66,7 +66,7 @@ impl Follower {
 
     /// What a message may change.
     fn memory(&self) -> (u64, Option<u64>, Option<u64>, Revision) {
-        let standing = self.engine.standing();
+        let standing = self.engine.raft_status();
         (standing.term, standing.last_log, standing.applied, self.engine.state().revision)
     }
 
@@ -114,7 +114,7 @@ impl Transport for Nobody {
 impl NoticeSink for Nobody {
     fn deliver(&self, _: Revision, _: Timestamp, _: Vec<Draft>) {}
 
-    fn settled(&self) -> BoxFuture<()> {
+    fn wait_until_durable(&self) -> BoxFuture<()> {
         Box::pin(std::future::ready(()))
     }
 }

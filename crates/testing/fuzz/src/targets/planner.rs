@@ -10,7 +10,7 @@ mod view;
 use super::{Target, ensure};
 use draw::Draw;
 use model::desired::ClusterSpec;
-use planner::check::{carry_out, check};
+use planner::check::{check_plan, simulate_plan};
 use planner::{State, Step, View};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
@@ -53,7 +53,7 @@ fn plan_again(spec: &ClusterSpec, view: &View) -> Result<Option<usize>, String> 
         if plan.steps.is_empty() {
             return Ok(Some(round));
         }
-        then = carry_out(spec, &then, &plan);
+        then = simulate_plan(spec, &then, &plan);
     }
     Ok(None)
 }
@@ -68,7 +68,7 @@ fn rounds(spec: &ClusterSpec) -> usize {
 
 fn holds(spec: &ClusterSpec, view: &View) -> Result<(), String> {
     let plan = planner::plan(spec, view);
-    let faults = check(spec, view, &plan);
+    let faults = check_plan(spec, view, &plan);
     ensure(
         faults.is_empty(),
         &format!("the checker objects: {}\n{}", faults.join("\n"), describe_case(spec, view)),
@@ -102,7 +102,7 @@ fn describe_case(spec: &ClusterSpec, view: &View) -> String {
             let Step { id, action, group, node, after, .. } = step;
             out.push_str(&format!("  {id} {action} {group}/{resource} on {node} after {after:?}\n"));
         }
-        then = carry_out(spec, &then, &plan);
+        then = simulate_plan(spec, &then, &plan);
     }
     out
 }

@@ -2,7 +2,7 @@
 
 use super::{Target, ensure};
 use packages::System;
-use packages::archive::{Archive, Entry, file_name, of_file_name};
+use packages::archive::{Archive, Entry, file_name, parse_file_name};
 use std::io::Cursor;
 
 /// A package that is not installed yet.
@@ -16,8 +16,8 @@ pub(super) const RPM: Target = Target {
         let read = Archive::read(file).and_then(|archive| {
             let package = archive.package();
             let name = file_name(&package, archive.architecture());
-            are_inside = !name.contains('/') && of_file_name(&name) == Some(package);
-            archive.each(file, &System::default(), MOST, |path, _, entry| {
+            are_inside = !name.contains('/') && parse_file_name(&name) == Some(package);
+            archive.for_each_entry(file, &System::default(), MOST, |path, _, entry| {
                 let is_plain = path.is_absolute() && !path.components().any(|part| part.as_os_str() == "..");
                 are_inside &= is_plain;
                 if let Entry::File(from) = entry {
@@ -111,7 +111,7 @@ mod tests {
                 paths.push(path);
                 Ok(())
             };
-            archive.each(file, &System::default(), 1 << 20, seen).unwrap();
+            archive.for_each_entry(file, &System::default(), 1 << 20, seen).unwrap();
             assert_eq!(paths.len(), 3);
         }
     }

@@ -61,7 +61,7 @@ pub(super) const DECLARATION: Target = Target {
 pub(super) const CONFIGURATION: Target = Target {
     name: "configuration",
     reads: "a steadfast.toml",
-    run: |bytes| match daemon::fuzzing::configuration(&String::from_utf8_lossy(bytes)) {
+    run: |bytes| match daemon::fuzzing::parse_configuration(&String::from_utf8_lossy(bytes)) {
         Err(why) => ensure(why.starts_with("steadfast.toml:"), "the message does not begin with its place"),
         Ok(()) => Ok(()),
     },

@@ -8,7 +8,7 @@ use tokio::runtime::Runtime;
 use tokio_rustls::TlsAcceptor;
 
 static ACCEPTOR: LazyLock<TlsAcceptor> = LazyLock::new(|| {
-    TlsAcceptor::from(daemon::fuzzing::stranger().expect("a key and a certificate are made"))
+    TlsAcceptor::from(daemon::fuzzing::non_member_tls_config().expect("a key and a certificate are made"))
 });
 
 thread_local! { static RUNTIME: Runtime = runtime(); }

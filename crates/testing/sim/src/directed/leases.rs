@@ -23,14 +23,14 @@ fn exchanges(simulation: &Simulation, which: impl Fn(&&Exchange) -> bool) -> Vec
 fn a_quorum_is_dated_by_when_what_was_answered_was_sent_however_long_the_answer_took() {
     play(|simulation| async move {
         let leads = leader(&simulation).unwrap();
-        let (me, term) = (leads.standing().node, leads.standing().term);
-        let other = *leads.standing().voters.iter().find(|node| **node != me).unwrap();
-        let third = *leads.standing().voters.iter().find(|node| ![me, other].contains(node)).unwrap();
-        leads.remove(third, super::SOON).await.unwrap();
-        until("two vote", || leads.standing().voters == BTreeSet::from([me, other])).await;
+        let (me, term) = (leads.raft_status().node, leads.raft_status().term);
+        let other = *leads.raft_status().voters.iter().find(|node| **node != me).unwrap();
+        let third = *leads.raft_status().voters.iter().find(|node| ![me, other].contains(node)).unwrap();
+        leads.remove_member(third, super::SOON).await.unwrap();
+        until("two vote", || leads.raft_status().voters == BTreeSet::from([me, other])).await;
         // Less than a heartbeat there and back, or nobody would wait for the answer.
         simulation.lock().weather.delay_micros = 20_000;
-        let (mut moves, mut before, mut longest) = (leads.quorum_moves(), mark(&leads, term), 0);
+        let (mut moves, mut before, mut longest) = (leads.watch_quorum(), mark(&leads, term), 0);
         for _ in 0..200 {
             moves.next().await.unwrap();
             let dated = mark(&leads, term);
@@ -55,14 +55,14 @@ fn a_quorum_is_dated_by_when_what_was_answered_was_sent_however_long_the_answer_
 fn a_leader_that_was_replaced_is_not_answered_and_counts_no_quorum_any_more() {
     play(|simulation| async move {
         let old = leader(&simulation).unwrap();
-        let (node, term) = (old.standing().node, old.standing().term);
-        assert!(old.leading().is_some_and(|leading| leading.term == term));
+        let (node, term) = (old.raft_status().node, old.raft_status().term);
+        assert!(old.leading_term().is_some_and(|leading| leading.term == term));
         // It is heard and hears nothing: it does not learn of its successor.
         cut(&simulation, |_, b| b == node);
         until("another leads", || another_leads(&simulation, node)).await;
         let new = leader_except(&simulation, node);
-        let later = new.standing().term;
-        until("its first entry is committed", || new.applied().1 == Some(later)).await;
+        let later = new.raft_status().term;
+        until("its first entry is committed", || new.applied_state_and_term().1 == Some(later)).await;
         let (since, last) = (now(), mark(&old, term).unwrap());
         assert!(new.quorum_mark(later).is_some_and(|mark| mark > 0));
         assert_eq!((new.quorum_mark(term), old.quorum_mark(later)), (None, None), "each speaks for its term");
@@ -82,12 +82,12 @@ fn a_leader_that_was_replaced_is_not_answered_and_counts_no_quorum_any_more() {
             exchanges(&simulation, to_others).iter().all(|one| one.answer.is_none()),
             "nobody accepts that"
         );
-        assert_eq!(old.standing().role, Role::Leader, "it knows no better");
+        assert_eq!(old.raft_status().role, Role::Leader, "it knows no better");
         assert_eq!(mark(&old, term), Some(last), "but its quorum is what it was");
 
         cut(&simulation, |_, _| false);
-        until("it follows", || old.standing().role == Role::Follower).await;
-        assert_eq!((old.quorum_mark(term), old.leading()), (None, None));
+        until("it follows", || old.raft_status().role == Role::Follower).await;
+        assert_eq!((old.quorum_mark(term), old.leading_term()), (None, None));
         assert!(write(&simulation, 10).await);
     });
 }
@@ -96,7 +96,7 @@ fn a_leader_that_was_replaced_is_not_answered_and_counts_no_quorum_any_more() {
 fn a_leader_whose_answers_are_lost_counts_no_quorum_although_its_followers_follow() {
     play(|simulation| async move {
         let leads = leader(&simulation).unwrap();
-        let (me, term) = (leads.standing().node, leads.standing().term);
+        let (me, term) = (leads.raft_status().node, leads.raft_status().term);
         cut(&simulation, |_, b| b == me);
         sleep(Duration::from_millis(100)).await;
         let (last, since) = (mark(&leads, term), now());
@@ -106,6 +106,6 @@ fn a_leader_whose_answers_are_lost_counts_no_quorum_although_its_followers_follo
         assert!(!heard.is_empty(), "it is still answered");
         assert_eq!(mark(&leads, term), last, "and does not know it");
         let follower = heard[0].to;
-        assert_eq!(engine(&simulation, follower).standing().leader, Some::<NodeId>(me));
+        assert_eq!(engine(&simulation, follower).raft_status().leader, Some::<NodeId>(me));
     });
 }

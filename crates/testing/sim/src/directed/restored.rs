@@ -6,7 +6,7 @@ use crate::nemesis::leader;
 use crate::simulation::{Simulation, sleep};
 use model::NodeId;
 use std::time::Duration;
-use store::engine::Stopped;
+use store::engine::EngineStopReason;
 
 /// What is on a node's disk, while nothing is written.
 fn backup(simulation: &Simulation, node: NodeId) -> Vec<u8> {
@@ -24,7 +24,7 @@ fn kill(simulation: &Simulation, nodes: &[NodeId]) {
 /// disk goes back to before the changes. Returns the leader, and how far it was.
 async fn lose_changes(simulation: &Simulation, is_rebooted: bool) -> (NodeId, model::Revision) {
     let leads = leader(simulation).unwrap();
-    let standing = leads.standing();
+    let standing = leads.raft_status();
     let others: Vec<NodeId> = standing.voters.iter().copied().filter(|node| *node != standing.node).collect();
     let [follower, away] = others[..] else { panic!("three nodes vote") };
     kill(simulation, &[away]);
@@ -57,15 +57,14 @@ fn a_restored_node_elects_nobody_who_lacks_what_it_had_acknowledged() {
             assert!(leader(&simulation).is_none(), "it would lack the changes");
         }
         let lost =
-            simulation.processes().iter().filter(|(_, it)| it.engine.standing().lost.is_some()).count();
+            simulation.processes().iter().filter(|(_, it)| it.engine.raft_status().lost.is_some()).count();
         assert_eq!(lost, 1, "the restored one says so");
         simulation.start(has_all).await;
         until("the one that has them leads", || leader(&simulation).is_some_and(|it| has_quorum(&it))).await;
         until("all have them", || {
-            simulation
-                .processes()
-                .iter()
-                .all(|(_, it)| it.engine.state().revision >= revision && it.engine.standing().lost.is_none())
+            simulation.processes().iter().all(|(_, it)| {
+                it.engine.state().revision >= revision && it.engine.raft_status().lost.is_none()
+            })
         })
         .await;
         assert!(write(&simulation, 20).await);
@@ -85,7 +84,7 @@ fn changes_are_lost_if_a_machine_with_a_disk_that_went_back_was_rebooted_and_the
             assert!(write(&simulation, 20).await);
         }
         until("the one that had them notices it", || {
-            matches!(engine(&simulation, had_all).standing().stopped, Some(Stopped::Diverged))
+            matches!(engine(&simulation, had_all).raft_status().stopped, Some(EngineStopReason::Diverged))
         })
         .await;
         assert!(write(&simulation, 20).await);
@@ -96,7 +95,7 @@ fn changes_are_lost_if_a_machine_with_a_disk_that_went_back_was_rebooted_and_the
 fn a_leader_notices_a_follower_whose_disk_went_back_and_sends_it_what_it_lacks() {
     play(|simulation| async move {
         let leads = leader(&simulation).unwrap();
-        let standing = leads.standing();
+        let standing = leads.raft_status();
         let follower = *standing.voters.iter().find(|node| **node != standing.node).unwrap();
         let before = backup(&simulation, follower);
         for _ in 0..4 {
@@ -112,24 +111,24 @@ fn a_leader_notices_a_follower_whose_disk_went_back_and_sends_it_what_it_lacks()
         simulation.start(follower).await;
         assert!(write(&simulation, 20).await);
         until("the follower has them again", || engine(&simulation, follower).state() == leads.state()).await;
-        assert!(leads.standing().peers[&follower].lost.is_some());
+        assert!(leads.raft_status().peers[&follower].lost.is_some());
     });
 }
 
 #[test]
 fn a_vote_that_a_restored_disk_has_forgotten_is_put_back() {
     play(|simulation| async move {
-        let old = leader(&simulation).unwrap().standing();
+        let old = leader(&simulation).unwrap().raft_status();
         let voter = *old.voters.iter().find(|node| **node != old.node).unwrap();
         let before = backup(&simulation, voter);
         let next = *old.voters.iter().find(|node| ![old.node, voter].contains(node)).unwrap();
         engine(&simulation, old.node).transfer_leadership(next).await.unwrap();
-        until("another term", || engine(&simulation, voter).standing().leader == Some(next)).await;
-        let term = engine(&simulation, voter).standing().term;
+        until("another term", || engine(&simulation, voter).raft_status().leader == Some(next)).await;
+        let term = engine(&simulation, voter).raft_status().term;
         assert!(term > old.term);
         kill(&simulation, &[old.node, voter, next]);
         simulation.lock().machines[&voter].disk.replace(before);
         simulation.start(voter).await;
-        until("the term of its vote", || engine(&simulation, voter).standing().term >= term).await;
+        until("the term of its vote", || engine(&simulation, voter).raft_status().term >= term).await;
     });
 }

@@ -37,7 +37,7 @@ async fn freeze(span: Duration) {
 
 /// Who leads what, as every node has it.
 fn beliefs(simulation: &Simulation) -> Vec<(u64, Option<NodeId>)> {
-    let standing = |(_, process): (NodeId, crate::simulation::Process)| process.engine.standing();
+    let standing = |(_, process): (NodeId, crate::simulation::Process)| process.engine.raft_status();
     simulation
         .processes()
         .into_iter()
@@ -47,7 +47,7 @@ fn beliefs(simulation: &Simulation) -> Vec<(u64, Option<NodeId>)> {
 }
 
 fn has_quorum(engine: &SimEngine) -> bool {
-    engine.standing().quorum_within(default().election_max)
+    engine.raft_status().has_quorum_within(default().election_max)
 }
 
 #[test]
@@ -70,7 +70,7 @@ fn nodes_that_stand_still_all_at_once_elect_nobody_when_they_wake() {
 #[test]
 fn a_leader_that_does_not_wake_with_the_others_is_replaced() {
     play_with(default(), 20, |simulation| async move {
-        let node = leader(&simulation).unwrap().standing().node;
+        let node = leader(&simulation).unwrap().raft_status().node;
         let from = Duration::from_nanos(now()) + BEFORE;
         stand_still(from, from + ms(900));
         sleep(BEFORE - ms(1)).await;
@@ -91,7 +91,7 @@ fn a_leader_that_is_lost_is_replaced_in_the_usual_time() {
     play_with(default(), 50, |simulation| {
         let split = &split;
         async move {
-            let old = leader(&simulation).unwrap().standing();
+            let old = leader(&simulation).unwrap().raft_status();
             // They have stood still before, and are held to be awake.
             freeze(ms(900)).await;
             sleep(BEFORE).await;
@@ -115,7 +115,7 @@ fn a_leader_that_is_lost_is_replaced_in_the_usual_time() {
 #[test]
 fn nodes_that_stand_still_again_and_again_elect_all_the_same() {
     play_with(default(), 20, |simulation| async move {
-        let node = leader(&simulation).unwrap().standing().node;
+        let node = leader(&simulation).unwrap().raft_status().node;
         let from = Duration::from_nanos(now()) + BEFORE;
         for stall in 0..20 {
             stand_still(from + ms(800) * stall, from + ms(800) * stall + ms(300));
@@ -133,10 +133,10 @@ fn leadership_is_handed_over_right_after_a_stall() {
         freeze(ms(900)).await;
         let (old, woke) = (leader(&simulation).unwrap(), now());
         until("a quorum again", || has_quorum(&old)).await;
-        let (node, voters) = (old.standing().node, old.standing().voters);
+        let (node, voters) = (old.raft_status().node, old.raft_status().voters);
         let to = *voters.iter().find(|voter| **voter != node).unwrap();
         old.transfer_leadership(to).await.unwrap();
-        until("it leads", || engine(&simulation, to).leading().is_some()).await;
+        until("it leads", || engine(&simulation, to).leading_term().is_some()).await;
         assert!(Duration::from_nanos(now() - woke) < default().heartbeat * 2, "while elections are held");
     });
 }

@@ -20,10 +20,10 @@ fn a_change_that_only_the_witness_has_reaches_the_other_node_through_it() {
         let simulation = Simulation::new(seed, None, false);
         SimRuntime::with_seed(seed).block_on(async {
             form(&simulation, Third::Witness).await;
-            until("a node leads", || leader(&simulation).is_some_and(|it| it.standing().node != WITNESS))
+            until("a node leads", || leader(&simulation).is_some_and(|it| it.raft_status().node != WITNESS))
                 .await;
             let first = leader(&simulation).unwrap();
-            let lost = first.standing().node;
+            let lost = first.raft_status().node;
             let other = if lost == NodeId(1) { NodeId(2) } else { NodeId(1) };
 
             cut(&simulation, |a, b| (a == other) != (b == other));
@@ -34,11 +34,11 @@ fn a_change_that_only_the_witness_has_reaches_the_other_node_through_it() {
             cut(&simulation, |_, _| false);
 
             spawn(witness::choose_voters(simulation.clone()));
-            let leads = || leader(&simulation).map(|it| it.standing().node);
+            let leads = || leader(&simulation).map(|it| it.raft_status().node);
             until("the other node leads", || leads() == Some(other)).await;
             let has_it = || engine(&simulation, other).state().tokens.len() == 2;
             until("it has the change", has_it).await;
-            assert_eq!(engine(&simulation, WITNESS).standing().role, Role::Follower, "seed {seed}");
+            assert_eq!(engine(&simulation, WITNESS).raft_status().role, Role::Follower, "seed {seed}");
             assert!(engine(&simulation, WITNESS).state().tokens.is_empty(), "a witness reads nothing");
         });
         let results = simulation.take_results();

@@ -1,8 +1,8 @@
 //! The items that a resource needs exclusively.
 
 use crate::place::Span;
-use crate::read::PlacedResource;
-use model::desired::{ExclusiveThing, Value, plain_path};
+use crate::read::LocatedResource;
+use model::desired::{ExclusiveClaim, Value, normalize_path};
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
@@ -18,7 +18,7 @@ pub(super) enum Claim {
     /// A listen address and port on a node. The unspecified address covers all addresses of its family.
     Port(SocketAddr),
     /// A port on any address of one family. This is the key that a wildcard listener conflicts with.
-    PortSomewhere {
+    PortOnAnyAddress {
         /// Whether the family is IPv4.
         is_ipv4: bool,
         /// The port.
@@ -30,22 +30,22 @@ pub(super) enum Claim {
 
 impl Claim {
     /// Returns whether the item is unique in the cluster, as opposed to unique per node.
-    pub(super) fn is_of_cluster(&self) -> bool {
+    pub(super) fn is_cluster_wide(&self) -> bool {
         matches!(self, Self::Address(_) | Self::Device(_))
     }
 
     /// Returns the keys under which this claim is recorded.
     pub(super) fn keys(&self) -> Vec<Self> {
         match self {
-            Self::Port(at) => vec![self.clone(), Self::somewhere(*at)],
+            Self::Port(at) => vec![self.clone(), Self::port_on_any_address(*at)],
             _ => vec![self.clone()],
         }
     }
 
     /// Returns the keys of the claims that conflict with this one.
-    pub(super) fn rivals(&self) -> Vec<Self> {
+    pub(super) fn conflicting_keys(&self) -> Vec<Self> {
         match self {
-            Self::Port(at) if at.ip().is_unspecified() => vec![Self::somewhere(*at)],
+            Self::Port(at) if at.ip().is_unspecified() => vec![Self::port_on_any_address(*at)],
             Self::Port(at) => {
                 let every: IpAddr =
                     if at.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
@@ -55,8 +55,8 @@ impl Claim {
         }
     }
 
-    fn somewhere(at: SocketAddr) -> Self {
-        Self::PortSomewhere { is_ipv4: at.is_ipv4(), port: at.port() }
+    fn port_on_any_address(at: SocketAddr) -> Self {
+        Self::PortOnAnyAddress { is_ipv4: at.is_ipv4(), port: at.port() }
     }
 }
 
@@ -67,14 +67,14 @@ impl fmt::Display for Claim {
             Self::Device(path) => write!(f, "disk {path}"),
             Self::MountPoint(path) => write!(f, "mount point {path}"),
             Self::Port(at) => write!(f, "port {at}"),
-            Self::PortSomewhere { port, .. } => write!(f, "port {port}"),
+            Self::PortOnAnyAddress { port, .. } => write!(f, "port {port}"),
             Self::Unit(name) => write!(f, "unit {name}"),
         }
     }
 }
 
 /// Returns all claims of a resource with their spans.
-pub(super) fn claims(resource: &PlacedResource) -> Vec<(Claim, Span)> {
+pub(super) fn resource_claims(resource: &LocatedResource) -> Vec<(Claim, Span)> {
     let Some(spec) = &resource.spec else { return Vec::new() };
     let kind = spec.kind.as_str();
     if let (Some(unit), Some(agent)) = (kind.strip_prefix("systemd:"), &resource.agent) {
@@ -88,31 +88,32 @@ pub(super) fn claims(resource: &PlacedResource) -> Vec<(Claim, Span)> {
     let claim_from = |key: &str, read: fn(&str) -> Option<Claim>| {
         text(key).and_then(|(text, span)| Some((read(text)?, span)))
     };
-    let cluster_claim = spec.exclusive_thing().and_then(|(key, item)| Some((Claim::from(item), text(key)?.1)));
+    let cluster_claim =
+        spec.exclusive_claim().and_then(|(key, item)| Some((Claim::from(item), text(key)?.1)));
     let node_claim = match kind {
-        "physical-disk" => claim_from("mount_point", mount_point),
-        "ocf:heartbeat:Filesystem" => claim_from("directory", mount_point),
-        "web-site" | "file-share" => claim_from("listen", port),
+        "physical-disk" => claim_from("mount_point", mount_point_claim),
+        "ocf:heartbeat:Filesystem" => claim_from("directory", mount_point_claim),
+        "web-site" | "file-share" => claim_from("listen", port_claim),
         _ => None,
     };
     cluster_claim.into_iter().chain(node_claim).collect()
 }
 
-impl From<ExclusiveThing> for Claim {
-    fn from(thing: ExclusiveThing) -> Self {
+impl From<ExclusiveClaim> for Claim {
+    fn from(thing: ExclusiveClaim) -> Self {
         match thing {
-            ExclusiveThing::Address(address) => Self::Address(address),
-            ExclusiveThing::Disk(path) => Self::Device(path),
+            ExclusiveClaim::Address(address) => Self::Address(address),
+            ExclusiveClaim::Disk(path) => Self::Device(path),
         }
     }
 }
 
-fn port(text: &str) -> Option<Claim> {
+fn port_claim(text: &str) -> Option<Claim> {
     text.parse().ok().map(Claim::Port)
 }
 
-fn mount_point(text: &str) -> Option<Claim> {
-    text.starts_with('/').then(|| Claim::MountPoint(plain_path(text)))
+fn mount_point_claim(text: &str) -> Option<Claim> {
+    text.starts_with('/').then(|| Claim::MountPoint(normalize_path(text)))
 }
 
 /// Appends `.service` to a unit name without a suffix, as `systemctl` does.

@@ -1,17 +1,17 @@
 //! Decides whether two resources with the same claim can ever conflict.
 
-use super::Holder;
+use super::Claimant;
 use super::claim::Claim;
-use crate::read::PlacedGroup;
+use crate::read::LocatedGroup;
 use model::NodeName;
-use model::desired::{Day, Effect, When};
+use model::desired::{Day, Effect, TimeWindow};
 use std::collections::BTreeSet;
 
 /// Returns whether both resources can hold the claimed item at the same time.
-pub(super) fn collide(claim: &Claim, first: &Holder<'_>, second: &Holder<'_>) -> bool {
+pub(super) fn can_conflict(claim: &Claim, first: &Claimant<'_>, second: &Claimant<'_>) -> bool {
     let (one, other) = (first.group, second.group);
-    if !claim.is_of_cluster() {
-        return !share_no_node(one, other) && !refuse_each_other(one, other);
+    if !claim.is_cluster_wide() {
+        return !share_no_node(one, other) && !exclude_each_other(one, other);
     }
     if is_guarded(first) && is_guarded(second) {
         return true;
@@ -19,71 +19,71 @@ pub(super) fn collide(claim: &Claim, first: &Holder<'_>, second: &Holder<'_>) ->
     let is_device = matches!(claim, Claim::Device(_));
     // `/dev/sdb` may be a different disk on each node, and one node can mount a disk at several mount points.
     let is_harmless = is_device && (share_no_node(one, other) || always_together(first, second));
-    !is_harmless && !take_turns(one, other)
+    !is_harmless && !have_disjoint_schedules(one, other)
 }
 
 /// Returns whether anti-affinity can separate the groups. It cannot if either is a clone or they are colocated.
-pub(super) fn may_be_kept_apart(first: &Holder<'_>, second: &Holder<'_>) -> bool {
+pub(super) fn may_be_kept_apart(first: &Claimant<'_>, second: &Claimant<'_>) -> bool {
     let (one, other) = (first.group, second.group);
     let is_clone = one.policy.clones.is_some() || other.policy.clones.is_some();
-    first.place != second.place && !is_clone && !runs_with(one, other) && !runs_with(other, one)
+    first.group_index != second.group_index && !is_clone && !runs_with(one, other) && !runs_with(other, one)
 }
 
 /// Returns whether the type starts only if nothing else holds the item, so that a second resource never works.
-fn is_guarded(claimant: &Holder<'_>) -> bool {
+fn is_guarded(claimant: &Claimant<'_>) -> bool {
     let kind = claimant.resource.spec.as_ref().map(|spec| spec.kind.as_str());
     matches!(kind, Some("ip-address" | "physical-disk" | "ocf:heartbeat:IPaddr2"))
 }
 
-fn share_no_node(one: &PlacedGroup, other: &PlacedGroup) -> bool {
-    let owners = |group: &PlacedGroup| -> BTreeSet<NodeName> {
+fn share_no_node(one: &LocatedGroup, other: &LocatedGroup) -> bool {
+    let owners = |group: &LocatedGroup| -> BTreeSet<NodeName> {
         group.possible.iter().map(|node| node.value.clone()).collect()
     };
     let (one, other) = (owners(one), owners(other));
     !one.is_empty() && !other.is_empty() && one.is_disjoint(&other)
 }
 
-fn refuse_each_other(one: &PlacedGroup, other: &PlacedGroup) -> bool {
-    let refuses = |group: &PlacedGroup, excluded: &PlacedGroup| {
+fn exclude_each_other(one: &LocatedGroup, other: &LocatedGroup) -> bool {
+    let refuses = |group: &LocatedGroup, excluded: &LocatedGroup| {
         let name = excluded.name.as_ref().map(|name| &name.value);
         group.policy.never_with.iter().any(|target| Some(&target.value.group) == name)
     };
     refuses(one, other) || refuses(other, one)
 }
 
-fn always_together(first: &Holder<'_>, second: &Holder<'_>) -> bool {
+fn always_together(first: &Claimant<'_>, second: &Claimant<'_>) -> bool {
     let (one, other) = (first.group, second.group);
     let is_clone = one.policy.clones.is_some() || other.policy.clones.is_some();
     let is_mounted_by_agents = !is_guarded(first) && !is_guarded(second);
-    let together = first.place == second.place || runs_with(one, other) || runs_with(other, one);
+    let together = first.group_index == second.group_index || runs_with(one, other) || runs_with(other, one);
     is_mounted_by_agents && !is_clone && together
 }
 
-fn runs_with(one: &PlacedGroup, other: &PlacedGroup) -> bool {
+fn runs_with(one: &LocatedGroup, other: &LocatedGroup) -> bool {
     let name = other.name.as_ref().map(|name| &name.value);
     one.policy.runs_with.iter().any(|target| Some(&target.value.group) == name)
 }
 
 /// Returns whether the groups' rules never allow both to run in the same hour of the week.
-fn take_turns(one: &PlacedGroup, other: &PlacedGroup) -> bool {
+fn have_disjoint_schedules(one: &LocatedGroup, other: &LocatedGroup) -> bool {
     let hours = Day::ALL.into_iter().flat_map(|day| (0..24).map(move |hour| (day, hour)));
     let mut both = hours.filter(|(day, hour)| may_run(one, *day, *hour) && may_run(other, *day, *hour));
     both.next().is_none()
 }
 
 /// Returns whether the group's purely time-based rules allow it to run in this hour.
-fn may_run(group: &PlacedGroup, day: Day, hour: u8) -> bool {
+fn may_run(group: &LocatedGroup, day: Day, hour: u8) -> bool {
     let rules = group.policy.rules.iter().map(|rule| &rule.at.value);
     let mut time_rules = rules
         .filter(|rule| rule.node.is_empty() && !rule.primary && rule.when.from.or(rule.when.until).is_none());
     time_rules.all(|rule| match rule.then {
-        Effect::Only => holds(&rule.when, day, hour),
-        Effect::Never => !holds(&rule.when, day, hour),
+        Effect::Only => matches_time(&rule.when, day, hour),
+        Effect::Never => !matches_time(&rule.when, day, hour),
         Effect::Score(_) => true,
     })
 }
 
-fn holds(when: &When, day: Day, hour: u8) -> bool {
+fn matches_time(when: &TimeWindow, day: Day, hour: u8) -> bool {
     let is_day = when.days.is_empty() || when.days.contains(&day);
     let is_hour = when.hours.is_none_or(|(first, until)| match first < until {
         true => (first..until).contains(&hour),

@@ -1,17 +1,17 @@
 //! The colocation graph: which groups must run on the same node as others.
 
 use crate::check::links::Links;
-use crate::check::order::name;
+use crate::check::order::group_name;
 use crate::findings::Findings;
-use crate::read::PlacedGroup;
+use crate::read::LocatedGroup;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// Vertices `0..groups` are the groups (one instance, for a clone), and the next `groups` vertices are their
 /// primaries. Vertices that are always on the same node are merged into a set, whose root is its smallest index.
-pub(super) struct Graph {
+pub(super) struct ColocationGraph {
     groups: usize,
     /// The union-find parent of each vertex. A root is its own parent.
-    same: Vec<usize>,
+    parent: Vec<usize>,
     /// For each root, the other roots that must be on the same node.
     implies: BTreeMap<usize, Vec<usize>>,
     /// For each root, the members of its set.
@@ -19,12 +19,12 @@ pub(super) struct Graph {
     reached: BTreeSet<usize>,
 }
 
-impl Graph {
-    pub(super) fn new(groups: &[PlacedGroup], links: &Links<'_>) -> Self {
+impl ColocationGraph {
+    pub(super) fn new(groups: &[LocatedGroup], links: &Links<'_>) -> Self {
         let count = groups.len();
         let mut graph = Self {
             groups: count,
-            same: (0..2 * count).collect(),
+            parent: (0..2 * count).collect(),
             implies: BTreeMap::new(),
             members: BTreeMap::new(),
             reached: BTreeSet::new(),
@@ -32,8 +32,8 @@ impl Graph {
         let mut implied = Vec::new();
         for (index, others) in links.runs_with.iter().enumerate() {
             for link in others {
-                let target = graph.thing(link.to, link.primary);
-                if is_single(&groups[link.to], link.primary) {
+                let target = graph.vertex(link.to, link.primary);
+                if runs_on_one_node(&groups[link.to], link.primary) {
                     graph.unite(index, target);
                 } else {
                     implied.push((index, target));
@@ -42,31 +42,31 @@ impl Graph {
         }
         implied.extend((0..count).map(|index| (count + index, index)));
         for (from, to) in implied {
-            let (from, to) = (graph.first(from), graph.first(to));
+            let (from, to) = (graph.find_root(from), graph.find_root(to));
             if from != to {
                 graph.implies.entry(from).or_default().push(to);
             }
         }
         for vertex in 0..2 * count {
-            let root = graph.first(vertex);
+            let root = graph.find_root(vertex);
             graph.members.entry(root).or_default().push(vertex);
         }
         graph
     }
 
     /// Returns the vertex of a group or of its primary.
-    fn thing(&self, group: usize, primary: bool) -> usize {
+    fn vertex(&self, group: usize, primary: bool) -> usize {
         if primary { self.groups + group } else { group }
     }
 
     /// Returns whether no earlier vertex is always on the same node as this one.
-    pub(super) fn is_first(&mut self, vertex: usize) -> bool {
-        self.first(vertex) == vertex
+    pub(super) fn is_root(&mut self, vertex: usize) -> bool {
+        self.find_root(vertex) == vertex
     }
 
     /// Returns the groups that must be on the same node as this vertex, in file order.
-    pub(super) fn reached(&mut self, vertex: usize) -> Vec<usize> {
-        let start = self.first(vertex);
+    pub(super) fn colocated_groups(&mut self, vertex: usize) -> Vec<usize> {
+        let start = self.find_root(vertex);
         self.reached = BTreeSet::from([start]);
         let mut open = vec![start];
         while let Some(current) = open.pop() {
@@ -83,39 +83,39 @@ impl Graph {
     }
 
     /// Returns whether a group, or its primary, was reached by the last call to `colocated_groups`.
-    pub(super) fn is_here(&self, group: usize, primary: bool) -> bool {
-        let mut vertex = self.thing(group, primary);
-        while self.same[vertex] != vertex {
-            vertex = self.same[vertex];
+    pub(super) fn was_reached(&self, group: usize, primary: bool) -> bool {
+        let mut vertex = self.vertex(group, primary);
+        while self.parent[vertex] != vertex {
+            vertex = self.parent[vertex];
         }
         self.reached.contains(&vertex)
     }
 
-    fn first(&mut self, vertex: usize) -> usize {
+    fn find_root(&mut self, vertex: usize) -> usize {
         let mut root = vertex;
-        while self.same[root] != root {
+        while self.parent[root] != root {
             // Path halving speeds up later lookups.
-            self.same[root] = self.same[self.same[root]];
-            root = self.same[root];
+            self.parent[root] = self.parent[self.parent[root]];
+            root = self.parent[root];
         }
         root
     }
 
     fn unite(&mut self, one: usize, other: usize) {
-        let (one, other) = (self.first(one), self.first(other));
-        self.same[one.max(other)] = one.min(other);
+        let (one, other) = (self.find_root(one), self.find_root(other));
+        self.parent[one.max(other)] = one.min(other);
     }
 }
 
 /// Returns whether the group, or its primary, runs on only one node.
-pub(in crate::check) fn is_single(group: &PlacedGroup, primary: bool) -> bool {
+pub(in crate::check) fn runs_on_one_node(group: &LocatedGroup, primary: bool) -> bool {
     group.policy.clones.as_ref().is_none_or(|clones| primary && clones.value.primaries == 1)
 }
 
 /// Describes the chain of links that colocates two groups: "`a` runs with `b` (line 7), …". The result is
 /// empty if the groups are the same or no chain connects them.
-pub(super) fn why(
-    groups: &[PlacedGroup],
+pub(super) fn explain_colocation(
+    groups: &[LocatedGroup],
     links: &Links<'_>,
     colocated: &[usize],
     from: usize,
@@ -127,7 +127,7 @@ pub(super) fn why(
         for link in &links.runs_with[*index] {
             let line = findings.line(link.span);
             let primary = if link.primary { ":primary" } else { "" };
-            let (one, other) = (name(groups, *index), name(groups, link.to));
+            let (one, other) = (group_name(groups, *index), group_name(groups, link.to));
             let step = format!("`{one}` runs with `{other}{primary}` (line {line})");
             neighbours.entry(*index).or_default().push((link.to, step.clone()));
             neighbours.entry(link.to).or_default().push((*index, step));
@@ -150,5 +150,5 @@ pub(super) fn why(
         index = *before;
     }
     steps.reverse();
-    crate::check::circles::abridged(steps, ", ")
+    crate::check::circles::join_truncated(steps, ", ")
 }

@@ -1,24 +1,24 @@
 //! Checks that no group excludes another group that it is colocated with.
 
-use super::graph::{Graph, why};
+use super::graph::{ColocationGraph, explain_colocation};
 use crate::check::links::{Link, Links};
-use crate::check::order::name;
+use crate::check::order::group_name;
 use crate::findings::Findings;
-use crate::read::PlacedGroup;
+use crate::read::LocatedGroup;
 use std::collections::BTreeSet;
 
 /// Tracks the exclusions that were already reported, by their byte offsets.
 #[derive(Default)]
-pub(super) struct Refusals {
-    told: BTreeSet<usize>,
+pub(super) struct ExclusionCheck {
+    reported: BTreeSet<usize>,
 }
 
-impl Refusals {
+impl ExclusionCheck {
     pub(super) fn check(
         &mut self,
-        groups: &[PlacedGroup],
+        groups: &[LocatedGroup],
         links: &Links<'_>,
-        graph: &Graph,
+        graph: &ColocationGraph,
         colocated: &[usize],
         findings: &mut Findings<'_>,
     ) {
@@ -26,8 +26,9 @@ impl Refusals {
             let hard = links.never_with[*index].iter().map(|link| (link, "never runs with"));
             let soft = links.anti_affinity[*index].iter().map(|link| (link, "has anti-affinity with"));
             for (link, relation) in hard.chain(soft) {
-                if graph.is_here(link.to, link.primary) && self.told.insert(link.span.start) {
-                    let message = message(groups, links, colocated, *index, link, relation, findings);
+                if graph.was_reached(link.to, link.primary) && self.reported.insert(link.span.start) {
+                    let message =
+                        conflict_message(groups, links, colocated, *index, link, relation, findings);
                     if relation == "never runs with" {
                         findings.error(link.span, message);
                     } else {
@@ -39,8 +40,8 @@ impl Refusals {
     }
 }
 
-fn message(
-    groups: &[PlacedGroup],
+fn conflict_message(
+    groups: &[LocatedGroup],
     links: &Links<'_>,
     colocated: &[usize],
     index: usize,
@@ -49,7 +50,7 @@ fn message(
     findings: &Findings<'_>,
 ) -> String {
     let primary = if link.primary { ":primary" } else { "" };
-    let chain = why(groups, links, colocated, index, link.to, findings);
-    let (one, other) = (name(groups, index), name(groups, link.to));
+    let chain = explain_colocation(groups, links, colocated, index, link.to, findings);
+    let (one, other) = (group_name(groups, index), group_name(groups, link.to));
     format!("group `{one}` {relation} `{other}{primary}`, but must run on the same node: {chain}")
 }

@@ -15,7 +15,7 @@ fn update(alarms: &mut GroupAlarms, delays: u32, cluster: &Cluster) -> Vec<(Cond
 }
 
 #[test]
-fn a_lasting_condition_is_raised_once_and_clears_by_itself() {
+fn persistent_condition_is_raised_once_and_clears_automatically() {
     let (mut cluster, mut alarms) = (Cluster::new(3, &[address()]), GroupAlarms::default());
     cluster.web().maintenance = true;
     assert_eq!(update(&mut alarms, 0, &cluster), []);
@@ -28,7 +28,7 @@ fn a_lasting_condition_is_raised_once_and_clears_by_itself() {
 }
 
 #[test]
-fn a_brief_outage_and_a_limit_of_the_design_raise_nothing() {
+fn brief_outage_and_design_limit_raise_no_alarm() {
     let (mut cluster, mut alarms) = (Cluster::new(1, &[address()]), GroupAlarms::default());
     let running = std::mem::take(&mut cluster.web().copies);
     assert_eq!(update(&mut alarms, 0, &cluster), []);
@@ -38,7 +38,7 @@ fn a_brief_outage_and_a_limit_of_the_design_raise_nothing() {
 }
 
 #[test]
-fn an_outage_gives_no_all_clear_for_lost_protection() {
+fn outage_does_not_clear_unprotected_alarm() {
     let (mut cluster, mut alarms) = (Cluster::new(3, &[address()]), GroupAlarms::default());
     cluster.web().maintenance = true;
     update(&mut alarms, 0, &cluster);

@@ -30,10 +30,10 @@ pub(super) struct Peer {
     silent_since: Option<Moment>,
     /// The time from which the node counts as [`Reach::Unconfirmed`]; `None` once it has responded.
     confirm_by: Option<Moment>,
-    answered: Moment,
-    probed: Moment,
-    lease_requested: Moment,
-    reported: Moment,
+    responded_at: Moment,
+    probed_at: Moment,
+    lease_requested_at: Moment,
+    reported_at: Moment,
     /// An order was sent after the node's last response.
     has_pending_order: bool,
     /// The node's lag behind any change of the database.
@@ -64,7 +64,7 @@ impl Lag {
         self.awaited.get_or_insert((revision, now));
     }
 
-    fn report_received(&mut self, now: Moment, applied: Revision) {
+    fn record_report(&mut self, now: Moment, applied: Revision) {
         self.awaited.take_if(|(awaited, _)| *awaited <= applied);
         self.duration = self.awaited.map_or(Duration::ZERO, |(_, since)| now.since(since));
     }
@@ -75,10 +75,10 @@ impl Peer {
     pub(super) fn new(now: Moment) -> Self {
         Self {
             confirm_by: Some(now.plus(PROBE_INTERVAL * 3 / 2)),
-            answered: now,
-            probed: now,
-            lease_requested: now,
-            reported: now,
+            responded_at: now,
+            probed_at: now,
+            lease_requested_at: now,
+            reported_at: now,
             ..Self::default()
         }
     }
@@ -92,41 +92,41 @@ impl Peer {
     }
 
     pub(super) fn lease_request_age(&self, now: Moment) -> Duration {
-        now.since(self.lease_requested)
+        now.since(self.lease_requested_at)
     }
 
     pub(super) fn link_faults(&self) -> impl Iterator<Item = LinkFault> + '_ {
         self.links.iter().filter(|(_, link)| link.is_raised).map(|(fault, _)| *fault)
     }
 
-    pub(super) fn lease_requested(&mut self, now: Moment) {
-        self.lease_requested = now;
+    pub(super) fn record_lease_request(&mut self, now: Moment) {
+        self.lease_requested_at = now;
     }
 
     pub(super) fn restart_request_timeouts(&mut self, now: Moment) {
-        (self.lease_requested, self.reported) = (now, now);
+        (self.lease_requested_at, self.reported_at) = (now, now);
     }
 
-    pub(super) fn report_received(&mut self, now: Moment, applied: Revision) {
-        self.reported = now;
-        self.database_lag.report_received(now, applied);
-        self.ownership_lag.report_received(now, applied);
+    pub(super) fn record_report(&mut self, now: Moment, applied: Revision) {
+        self.reported_at = now;
+        self.database_lag.record_report(now, applied);
+        self.ownership_lag.record_report(now, applied);
     }
 
-    pub(super) fn order_sent(&mut self) {
+    pub(super) fn record_order_sent(&mut self) {
         self.has_pending_order = true;
     }
 
-    pub(super) fn probe_answered(&mut self, now: Moment, links: &BrokenLinks) {
-        self.record_answer(now);
+    pub(super) fn record_probe_response(&mut self, now: Moment, links: &BrokenLinks) {
+        self.record_response(now);
         let silent = links.no_heartbeats.iter().copied().map(LinkFault::NoHeartbeatsFrom);
-        let faults = silent.chain(links.no_answers.iter().copied().map(LinkFault::NoAnswersFrom));
+        let faults = silent.chain(links.no_answers.iter().copied().map(LinkFault::NoResponsesFrom));
         let new = LinkState { since: now, is_raised: false };
         self.links = faults.map(|fault| (fault, self.links.get(&fault).copied().unwrap_or(new))).collect();
     }
 
-    fn record_answer(&mut self, at: Moment) {
-        self.answered = self.answered.max(at);
+    fn record_response(&mut self, at: Moment) {
+        self.responded_at = self.responded_at.max(at);
         self.confirm_by = None;
         self.has_pending_order = false;
     }
@@ -141,9 +141,9 @@ impl Peer {
             *self = Self { reach: self.reach, silent_since, confirm_by: Some(now), ..Self::new(now) };
         }
         if let Some(age) =
-            tick.answer_ages.get(&id).filter(|age| **age < PROBE_INTERVAL + tick.timers.heartbeat)
+            tick.response_ages.get(&id).filter(|age| **age < PROBE_INTERVAL + tick.timers.heartbeat)
         {
-            self.record_answer(Moment(now.0.saturating_sub(*age)));
+            self.record_response(Moment(now.0.saturating_sub(*age)));
         }
         self.database_lag.await_revision(now, tick.state.revision);
         self.ownership_lag.await_revision(now, tick.state.owned_as_of);
@@ -164,8 +164,9 @@ impl Peer {
         self.fault = current.map(|fault| (fault, now)).or(self.fault);
         let has_lease =
             self.lease_request_age(now) <= tick.timers.lease && self.ownership_lag.duration <= timeout;
-        let misses_order =
-            self.has_pending_order && now.since(self.answered) > timeout && is_replaceable(tick.state, id);
+        let misses_order = self.has_pending_order
+            && now.since(self.responded_at) > timeout
+            && is_replaceable(tick.state, id);
         let reach = match self.fault {
             Some((fault, _)) if owns_groups && has_lease && !misses_order => Reach::Impaired(fault),
             Some((fault, _)) => Reach::Lost(fault),
@@ -181,11 +182,11 @@ impl Peer {
             (Some(_), None) if self.silent_since.is_none() => actions.push(Action::FaultCleared(id)),
             _ => {}
         }
-        let is_responding = now.since(self.answered) < PROBE_INTERVAL + tick.timers.heartbeat;
+        let is_responding = now.since(self.responded_at) < PROBE_INTERVAL + tick.timers.heartbeat;
         let interval =
             if is_responding && self.confirm_by.is_none() { LINK_PROBE_INTERVAL } else { PROBE_INTERVAL };
-        if now.since(self.probed) >= interval {
-            self.probed = now;
+        if now.since(self.probed_at) >= interval {
+            self.probed_at = now;
             actions.push(Action::Probe(id));
         }
     }
@@ -193,16 +194,16 @@ impl Peer {
     fn current_fault(&self, now: Moment, timeout: Duration, lease: Duration) -> Option<Fault> {
         // Reports are less frequent than lease requests, and one of them may time out.
         let report_timeout = timeout + REPORT_INTERVAL + REPORT_TIMEOUT;
-        let (response_age, request_age) = (now.since(self.answered), self.lease_request_age(now));
+        let (response_age, request_age) = (now.since(self.responded_at), self.lease_request_age(now));
         let lacks_responses = response_age > timeout;
-        let lacks_requests = request_age > timeout || now.since(self.reported) > report_timeout;
+        let lacks_requests = request_age > timeout || now.since(self.reported_at) > report_timeout;
         // The two directions do not time out at the same tick, so the second one counts after one lease.
         if lacks_responses && request_age > lease
             || lacks_requests && response_age > lease.max(PROBE_INTERVAL * 3)
         {
             Some(Fault::NoContact)
         } else if lacks_responses {
-            Some(Fault::NoAnswers)
+            Some(Fault::NoResponses)
         } else if lacks_requests {
             Some(Fault::NoRequests)
         } else {
@@ -219,7 +220,7 @@ impl Peer {
     ) -> Vec<LinkFault> {
         let mut raised = Vec::new();
         self.links.retain(|fault, link| {
-            let (LinkFault::NoHeartbeatsFrom(other) | LinkFault::NoAnswersFrom(other)) = *fault;
+            let (LinkFault::NoHeartbeatsFrom(other) | LinkFault::NoResponsesFrom(other)) = *fault;
             if !is_relevant(other) {
                 return false;
             }

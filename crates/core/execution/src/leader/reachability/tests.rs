@@ -11,17 +11,18 @@ const STANDBY: NodeId = NodeId(3);
 #[derive(Clone, Copy)]
 struct Link {
     heartbeats: bool,
-    raft_answers: bool,
-    probe_answers: bool,
+    raft_responses: bool,
+    probe_responses: bool,
     requests: bool,
     applies: bool,
 }
 
 const HEALTHY: Link =
-    Link { heartbeats: true, raft_answers: true, probe_answers: true, requests: true, applies: true };
-const INBOUND_BLOCKED: Link = Link { raft_answers: false, probe_answers: false, applies: false, ..HEALTHY };
-const DEAF: Link = Link { requests: false, ..INBOUND_BLOCKED };
-const DEAD: Link = Link { heartbeats: false, ..DEAF };
+    Link { heartbeats: true, raft_responses: true, probe_responses: true, requests: true, applies: true };
+const INBOUND_BLOCKED: Link =
+    Link { raft_responses: false, probe_responses: false, applies: false, ..HEALTHY };
+const HEARTBEATS_ONLY: Link = Link { requests: false, ..INBOUND_BLOCKED };
+const DEAD: Link = Link { heartbeats: false, ..HEARTBEATS_ONLY };
 
 struct Cluster {
     reachability: Reachability,
@@ -60,7 +61,7 @@ impl Cluster {
         cluster
     }
 
-    fn with(node: NodeId, link: Link) -> Self {
+    fn with_link(node: NodeId, link: Link) -> Self {
         let mut cluster = Self::new(Profile::Default);
         cluster.links.insert(node, link);
         cluster
@@ -86,18 +87,18 @@ impl Cluster {
             state: &self.state,
             voters: &self.state.nodes.keys().copied().collect(),
             heard: &with(|link| link.heartbeats).collect(),
-            answer_ages: &with(|link| link.raft_answers).map(|id| (id, Duration::ZERO)).collect(),
+            response_ages: &with(|link| link.raft_responses).map(|id| (id, Duration::ZERO)).collect(),
         });
         self.applied.extend(with(|link| link.applies).map(|id| (id, self.state.revision)));
         for id in with(|link| link.requests) {
             self.reachability.admit_lease_request(id);
-            self.reachability.report_received(id, self.applied[&id]);
+            self.reachability.record_report(id, self.applied[&id]);
         }
         for action in actions {
             match action {
-                Action::Probe(id) if self.links[&id].probe_answers => {
+                Action::Probe(id) if self.links[&id].probe_responses => {
                     let links = if id == STANDBY { self.broken.clone() } else { BrokenLinks::default() };
-                    self.reachability.probe_answered(id, &links);
+                    self.reachability.record_probe_response(id, &links);
                 }
                 Action::Probe(_) | Action::Replan => {}
                 action => self.log.push(action),
@@ -111,8 +112,8 @@ impl Cluster {
 }
 
 #[test]
-fn an_owner_that_does_not_hear_the_leader_is_lost_gets_no_lease_and_recovers() {
-    let mut cluster = Cluster::with(OWNER, DEAF);
+fn owner_cut_off_from_leader_is_lost_gets_no_lease_and_recovers() {
+    let mut cluster = Cluster::with_link(OWNER, HEARTBEATS_ONLY);
     cluster.run(3_000);
     assert_eq!(cluster.reach(OWNER), Reach::Reachable);
     cluster.run(100);
@@ -126,11 +127,11 @@ fn an_owner_that_does_not_hear_the_leader_is_lost_gets_no_lease_and_recovers() {
 }
 
 #[test]
-fn each_direction_is_named_within_30_s_in_every_profile() {
+fn fault_direction_is_identified_within_30_s_in_every_profile() {
     let outbound_blocked = Link { requests: false, ..HEALTHY };
     let cases = [
-        (DEAF, Fault::NoContact),
-        (INBOUND_BLOCKED, Fault::NoAnswers),
+        (HEARTBEATS_ONLY, Fault::NoContact),
+        (INBOUND_BLOCKED, Fault::NoResponses),
         (outbound_blocked, Fault::NoRequests),
     ];
     for profile in Profile::ALL {
@@ -145,30 +146,30 @@ fn each_direction_is_named_within_30_s_in_every_profile() {
 }
 
 #[test]
-fn an_owner_with_a_valid_lease_keeps_its_groups_until_it_misses_an_order() {
-    let mut cluster = Cluster::with(OWNER, INBOUND_BLOCKED);
+fn owner_with_valid_lease_keeps_groups_until_it_misses_order() {
+    let mut cluster = Cluster::with_link(OWNER, INBOUND_BLOCKED);
     cluster.run(60_000);
-    assert_eq!(cluster.reach(OWNER), Reach::Impaired(Fault::NoAnswers));
+    assert_eq!(cluster.reach(OWNER), Reach::Impaired(Fault::NoResponses));
     assert!(cluster.reachability.admit_lease_request(OWNER));
-    cluster.reachability.order_sent(OWNER);
+    cluster.reachability.record_order_sent(OWNER);
     cluster.run(100);
-    assert_eq!(cluster.reach(OWNER), Reach::Lost(Fault::NoAnswers));
+    assert_eq!(cluster.reach(OWNER), Reach::Lost(Fault::NoResponses));
 }
 
 #[test]
-fn an_order_does_not_cost_an_owner_groups_that_no_other_node_may_take_over() {
-    let mut cluster = Cluster::with(OWNER, INBOUND_BLOCKED);
+fn missed_order_does_not_revoke_groups_that_cannot_be_taken_over() {
+    let mut cluster = Cluster::with_link(OWNER, INBOUND_BLOCKED);
     for copy in cluster.state.groups.values_mut().flat_map(|record| record.copies.values_mut()) {
         copy.needs.push(NeedRecord { resource: "d".parse().unwrap(), exclusive: Exclusive::Process });
     }
-    cluster.reachability.order_sent(OWNER);
+    cluster.reachability.record_order_sent(OWNER);
     cluster.run(60_000);
-    assert_eq!(cluster.reach(OWNER), Reach::Impaired(Fault::NoAnswers));
+    assert_eq!(cluster.reach(OWNER), Reach::Impaired(Fault::NoResponses));
 }
 
 #[test]
-fn a_lagging_owner_is_lost_only_when_it_lacks_a_change_of_ownership() {
-    let mut cluster = Cluster::with(OWNER, Link { applies: false, ..HEALTHY });
+fn lagging_owner_is_lost_only_when_it_lacks_ownership_change() {
+    let mut cluster = Cluster::with_link(OWNER, Link { applies: false, ..HEALTHY });
     cluster.state.revision = Revision(1);
     cluster.run(7_000);
     assert_eq!(cluster.reach(OWNER), Reach::Impaired(Fault::Lagging));
@@ -178,8 +179,8 @@ fn a_lagging_owner_is_lost_only_when_it_lacks_a_change_of_ownership() {
 }
 
 #[test]
-fn a_node_that_is_too_slow_for_raft_heartbeats_but_answers_probes_is_reachable() {
-    let mut cluster = Cluster::with(STANDBY, Link { raft_answers: false, ..HEALTHY });
+fn slow_node_that_responds_to_probes_is_reachable() {
+    let mut cluster = Cluster::with_link(STANDBY, Link { raft_responses: false, ..HEALTHY });
     cluster.term += 1;
     for _ in 0..300 {
         cluster.run(100);
@@ -188,8 +189,8 @@ fn a_node_that_is_too_slow_for_raft_heartbeats_but_answers_probes_is_reachable()
 }
 
 #[test]
-fn a_stall_of_the_leader_and_a_loss_of_quorum_do_not_count_against_other_nodes() {
-    let mut cluster = Cluster::with(OWNER, DEAF);
+fn leader_stall_and_quorum_loss_do_not_count_against_other_nodes() {
+    let mut cluster = Cluster::with_link(OWNER, HEARTBEATS_ONLY);
     cluster.now = cluster.now.plus(Duration::from_secs(60));
     cluster.run(100);
     cluster.has_raft_quorum = false;
@@ -198,8 +199,8 @@ fn a_stall_of_the_leader_and_a_loss_of_quorum_do_not_count_against_other_nodes()
 }
 
 #[test]
-fn a_node_that_is_down_raises_no_fault_and_must_answer_before_it_is_used_again() {
-    let mut cluster = Cluster::with(STANDBY, DEAD);
+fn down_node_raises_no_fault_and_must_respond_before_reuse() {
+    let mut cluster = Cluster::with_link(STANDBY, DEAD);
     cluster.run(60_000);
     cluster.links.insert(STANDBY, INBOUND_BLOCKED);
     cluster.run(2_000);
@@ -210,8 +211,8 @@ fn a_node_that_is_down_raises_no_fault_and_must_answer_before_it_is_used_again()
 }
 
 #[test]
-fn a_new_leader_excludes_a_blocked_standby_before_the_old_leader_s_lease_has_ended() {
-    let mut cluster = Cluster::with(STANDBY, INBOUND_BLOCKED);
+fn new_leader_excludes_blocked_standby_before_old_lease_expires() {
+    let mut cluster = Cluster::with_link(STANDBY, INBOUND_BLOCKED);
     cluster.term += 1;
     cluster.run(100);
     assert_eq!(cluster.reach(STANDBY), Reach::Reachable);
@@ -220,9 +221,9 @@ fn a_new_leader_excludes_a_blocked_standby_before_the_old_leader_s_lease_has_end
 }
 
 #[test]
-fn a_leader_that_receives_no_requests_or_no_heartbeats_hands_over() {
+fn leader_without_requests_or_heartbeats_hands_over() {
     for link in [Link { requests: false, ..HEALTHY }, Link { heartbeats: false, ..HEALTHY }] {
-        let mut cluster = Cluster::with(OWNER, link);
+        let mut cluster = Cluster::with_link(OWNER, link);
         cluster.links.insert(STANDBY, link);
         cluster.run(4_000);
         assert_eq!(cluster.log, [Action::HandOver(OWNER)]);
@@ -236,14 +237,14 @@ fn a_leader_that_receives_no_requests_or_no_heartbeats_hands_over() {
 }
 
 #[test]
-fn a_broken_link_between_followers_is_raised_only_if_it_lasts_and_both_are_up() {
+fn broken_follower_link_is_raised_only_if_persistent_and_both_are_up() {
     let mut cluster = Cluster::new(Profile::Default);
     cluster.broken.no_answers.insert(OWNER);
     cluster.run(10_000);
     assert_eq!(cluster.log, []);
     cluster.run(6_000);
-    assert_eq!(cluster.log, [Action::LinkFaultRaised(STANDBY, LinkFault::NoAnswersFrom(OWNER))]);
-    assert_eq!(cluster.reachability.link_faults(), [(STANDBY, LinkFault::NoAnswersFrom(OWNER))]);
+    assert_eq!(cluster.log, [Action::LinkFaultRaised(STANDBY, LinkFault::NoResponsesFrom(OWNER))]);
+    assert_eq!(cluster.reachability.link_faults(), [(STANDBY, LinkFault::NoResponsesFrom(OWNER))]);
     cluster.links.insert(OWNER, DEAD);
     cluster.run(30_000);
     assert_eq!((cluster.reachability.link_faults(), cluster.log.len()), (vec![], 1));

@@ -19,7 +19,7 @@ fn in_maintenance(revision: u64, spec: &ClusterSpec, grace_for: Option<Incarnati
 /// The deadline that was written last.
 fn deadline(node: &TestNode) -> Moment {
     let written = node.log.iter().rev().find_map(|effect| match effect {
-        Effect::Renew { until, .. } | Effect::OpenGate { until, .. } => Some(*until),
+        Effect::ExtendDeadline { until, .. } | Effect::OpenGate { until, .. } => Some(*until),
         _ => None,
     });
     written.unwrap()
@@ -28,13 +28,13 @@ fn deadline(node: &TestNode) -> Moment {
 /// A new daemon whose predecessor had started the group.
 fn successor(spec: &ClusterSpec, state: &ClusterState) -> TestNode {
     let mut node = TestNode::restarted();
-    node.runner.started_before(TestNode::running(spec).notes);
-    node.follow(state);
+    node.runner.load_start_notes(TestNode::running(spec).notes);
+    node.apply_database(state);
     node
 }
 
 #[test]
-fn every_kind_of_maintenance_keeps_a_group() {
+fn every_kind_of_maintenance_keeps_group_running() {
     let spec = spec(&[("ip", "ip-address")]);
     let kinds: [fn(&mut ClusterState); 4] = [
         |state| state.maintenance = true,
@@ -44,13 +44,13 @@ fn every_kind_of_maintenance_keeps_a_group() {
     ];
     for turn_on in kinds {
         let (mut node, mut state) = (TestNode::running(&spec), database(3, &spec, &spec));
-        node.follow(&state);
+        node.apply_database(&state);
         assert!(node.runner.open_in_maintenance().is_empty());
         turn_on(&mut state);
-        node.follow(&state);
+        node.apply_database(&state);
         let kept = node.runner.open_in_maintenance();
         node.runner.close_all_except(node.clock, &kept);
-        assert!(node.runner.is_empty_except(&kept) && node.state("ip") == State::Online);
+        assert!(node.runner.is_all_closed_except(&kept) && node.state("ip") == State::Online);
     }
 }
 
@@ -65,22 +65,22 @@ fn deadlines_are_extended_only_by_a_recorded_grace_period_of_this_daemon_under_a
     ] {
         let mut node = TestNode::running(&spec);
         let (requested, lease) = (node.clock.boot, lease(&node));
-        node.follow(&in_maintenance(3, &spec, grace_for));
-        node.later(delay_ms);
+        node.apply_database(&in_maintenance(3, &spec, grace_for));
+        node.advance_ms(delay_ms);
         assert_eq!(node.runner.extend_for_restart(node.clock, requested).len(), usize::from(is_extended));
-        node.carry_out();
+        node.execute_effects();
         assert_eq!(deadline(&node), if is_extended { requested.plus(RestartGrace::PERIOD) } else { lease });
     }
 }
 
 #[test]
-fn the_next_daemon_shortens_the_deadline_before_it_ends_the_grace_period() {
+fn next_daemon_shortens_deadline_before_ending_grace_period() {
     let spec = spec(&[("ip", "ip-address")]);
     let mut node = successor(&spec, &in_maintenance(3, &spec, Some(PREVIOUS_DAEMON)));
-    node.answer(&Outcome::running());
+    node.finish_call(&Outcome::running());
     for _ in 0..20 {
-        node.later(1_000);
-        node.silent_beat();
+        node.advance_ms(1_000);
+        node.heartbeat_without_grant();
     }
     assert!(node.calls.is_empty(), "the daemon waits for a leader until the grace period ends");
     assert_eq!(node.next_proposals(), [], "the gate still had the extended deadline");
@@ -91,35 +91,35 @@ fn the_next_daemon_shortens_the_deadline_before_it_ends_the_grace_period() {
 }
 
 #[test]
-fn without_a_lease_the_next_daemon_stops_the_group_after_the_grace_period() {
+fn next_daemon_without_lease_stops_group_after_grace_period() {
     let spec = spec(&[("ip", "ip-address")]);
     let mut node = successor(&spec, &in_maintenance(3, &spec, Some(PREVIOUS_DAEMON)));
-    node.answer(&Outcome::running());
-    node.later(46_400);
-    node.silent_beat();
-    assert_eq!(node.answer(&Outcome::done()), "offline ip");
+    node.finish_call(&Outcome::running());
+    node.advance_ms(46_400);
+    node.heartbeat_without_grant();
+    assert_eq!(node.finish_call(&Outcome::done()), "offline ip");
 }
 
 #[test]
-fn a_group_that_was_revoked_meanwhile_is_not_left_running_behind_a_closed_gate() {
+fn group_revoked_during_restart_is_stopped() {
     let spec = spec(&[("ip", "ip-address")]);
     let mut state = in_maintenance(3, &spec, Some(PREVIOUS_DAEMON));
     state.groups.get_mut(&group("web")).unwrap().copies.get_mut(&NodeId(1)).unwrap().stage =
         CopyStage::Revoked;
     let mut node = successor(&spec, &state);
-    node.answer(&Outcome::running());
-    node.beat(3);
-    node.beat(3);
-    assert_eq!(node.answer(&Outcome::done()), "offline ip");
-    node.beat(3);
-    assert_eq!(node.done, ["close gate", "closed", "release 1"]);
+    node.finish_call(&Outcome::running());
+    node.heartbeat(3);
+    node.heartbeat(3);
+    assert_eq!(node.finish_call(&Outcome::done()), "offline ip");
+    node.heartbeat(3);
+    assert_eq!(node.actions, ["close gate", "closed", "release 1"]);
     assert_eq!(node.notices(), [Notice::LeaseExpired(group("web"))]);
 }
 
 #[test]
-fn a_resource_that_stopped_while_no_daemon_ran_is_reported() {
+fn resource_that_stopped_while_no_daemon_ran_is_reported() {
     let spec = spec(&[("ip", "ip-address")]);
     let mut node = successor(&spec, &in_maintenance(3, &spec, None));
-    node.answer(&Outcome::not_running());
+    node.finish_call(&Outcome::not_running());
     assert_eq!(node.notices(), [Notice::StoppedWithoutDaemon(id("ip"))]);
 }

@@ -14,47 +14,47 @@ fn id() -> ResourceId {
 }
 
 #[test]
-fn a_restarted_daemon_looks_at_what_runs_with_the_parameters_of_its_start() {
+fn restarted_daemon_probes_with_start_parameters() {
     let before = spec(&[("d", "dummy")]);
     let mut after = before.clone();
     let new = BTreeMap::from([("folder".to_owned(), Value::Text("/urs".to_owned()))]);
     after.groups[0].resources[0].parameters.clone_from(&new);
     let mut node = TestNode::restarted();
     node.notes = notes(&before);
-    node.runner.started_before(node.notes.clone());
-    node.owned(2, &after, Some(1));
-    assert!(node.opened[&id()].parameters.is_empty());
-    node.beat(2);
-    assert_eq!(node.answer(&Outcome::running()), "probe d");
+    node.runner.load_start_notes(node.notes.clone());
+    node.apply_ownership(2, &after, Some(1));
+    assert!(node.registered[&id()].parameters.is_empty());
+    node.heartbeat(2);
+    assert_eq!(node.finish_call(&Outcome::running()), "probe d");
     assert_eq!(node.state("d"), State::Changed, "the resource needs a restart");
     node.order(Action::Stop, Some("d"), 1).unwrap();
-    assert!(node.opened[&id()].parameters.is_empty(), "the stop uses the parameters of the start");
-    node.answer(&Outcome::done());
-    assert_eq!((&node.opened[&id()].parameters, node.notes.len()), (&new, 0));
+    assert!(node.registered[&id()].parameters.is_empty(), "the stop uses the parameters of the start");
+    node.finish_call(&Outcome::done());
+    assert_eq!((&node.registered[&id()].parameters, node.notes.len()), (&new, 0));
 }
 
 #[test]
-fn what_was_started_does_not_count_as_stopped_because_its_type_refuses_to_look() {
+fn rejected_probe_does_not_mark_started_resource_as_stopped() {
     let spec = spec(&[("d", "dummy")]);
     let rejection = Outcome::failed(Failure::Arguments, "/urs is not a directory");
     for (notes, state) in [(notes(&spec), State::Failed), (BTreeMap::new(), State::Offline)] {
         let mut node = TestNode::restarted();
-        node.runner.started_before(notes);
-        node.owned(2, &spec, Some(1));
-        assert_eq!(node.answer(&rejection), "probe d");
+        node.runner.load_start_notes(notes);
+        node.apply_ownership(2, &spec, Some(1));
+        assert_eq!(node.finish_call(&rejection), "probe d");
         assert_eq!(node.state("d"), state);
     }
 }
 
 #[test]
-fn what_the_file_has_no_more_is_found_and_stopped_by_the_next_life() {
+fn removed_resource_is_found_and_stopped_by_next_incarnation() {
     let mut node = TestNode::restarted();
     node.notes = notes(&spec(&[("d", "dummy")]));
-    node.runner.started_before(node.notes.clone());
-    node.owned(2, &ClusterSpec::default(), None);
+    node.runner.load_start_notes(node.notes.clone());
+    node.apply_ownership(2, &ClusterSpec::default(), None);
     assert!(node.calls.is_empty(), "the local database may be out of date");
-    node.beat(2);
-    assert_eq!(node.answer(&Outcome::running()), "probe d");
-    assert_eq!(node.answer(&Outcome::done()), "offline d");
+    node.heartbeat(2);
+    assert_eq!(node.finish_call(&Outcome::running()), "probe d");
+    assert_eq!(node.finish_call(&Outcome::done()), "offline d");
     assert!(node.notes.is_empty());
 }

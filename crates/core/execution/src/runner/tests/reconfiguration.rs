@@ -29,47 +29,49 @@ pub(super) fn database(revision: u64, spec: &ClusterSpec, started_as: &ClusterSp
 }
 
 impl TestNode {
-    pub(super) fn follow(&mut self, state: &ClusterState) {
-        self.runner.follow_records(state);
-        self.runner.applied(
+    pub(super) fn apply_database(&mut self, state: &ClusterState) {
+        self.runner.load_records(state);
+        self.runner.apply_revision(
             self.clock,
             state.revision,
             &state.spec,
-            state.copies_of(NodeId(1)),
+            state.held_instances(NodeId(1)),
             BTreeSet::new(),
         );
-        self.carry_out();
+        self.execute_effects();
     }
 
     /// The effects of the next heartbeat, half a second from now.
-    fn next_beat(&mut self) -> Vec<Effect> {
+    fn next_heartbeat(&mut self) -> Vec<Effect> {
         self.log.clear();
-        self.later(500);
-        self.beat(0);
+        self.advance_ms(500);
+        self.heartbeat(0);
         self.log.clone()
     }
 
     pub(super) fn next_proposals(&mut self) -> Vec<Command> {
-        let effects = self.next_beat().into_iter();
+        let effects = self.next_heartbeat().into_iter();
         effects
             .filter_map(|effect| if let Effect::Propose(command) = effect { Some(command) } else { None })
             .collect()
     }
 
     fn renews(&mut self, gate: &Target) -> bool {
-        self.next_beat()
+        self.next_heartbeat()
             .iter()
-            .any(|effect| matches!(effect, Effect::Renew { targets, .. } if targets.contains(gate)))
+            .any(|effect| matches!(effect, Effect::ExtendDeadline { targets, .. } if targets.contains(gate)))
     }
 
     pub(super) fn notices(&self) -> Vec<Notice> {
         let effects = self.log.iter().cloned();
-        effects.filter_map(|effect| if let Effect::Notify(notice) = effect { Some(notice) } else { None }).collect()
+        effects
+            .filter_map(|effect| if let Effect::Notify(notice) = effect { Some(notice) } else { None })
+            .collect()
     }
 
     fn stop(&mut self, name: &str) {
         self.order(Action::Stop, Some(name), 1).unwrap();
-        assert_eq!(self.answer(&Outcome::done()), format!("offline {name}"));
+        assert_eq!(self.finish_call(&Outcome::done()), format!("offline {name}"));
     }
 }
 
@@ -93,19 +95,19 @@ fn address_gate() -> Target {
 }
 
 #[test]
-fn a_removed_disk_is_confirmed_and_frees_the_watchdog_only_after_it_has_stopped() {
+fn removed_disk_is_confirmed_and_frees_watchdog_only_after_stop() {
     let (before, after) =
         (spec(&[("ip", "ip-address"), ("disk", "physical-disk")]), spec(&[("ip", "ip-address")]));
     let mut node = TestNode::running(&before);
-    node.follow(&database(3, &after, &before));
+    node.apply_database(&database(3, &after, &before));
     node.order(Action::Stop, Some("disk"), 1).unwrap();
     assert_eq!(node.next_proposals(), []);
     assert_eq!(fed_until(&mut node), lease(&node));
-    node.answer(&Outcome::done());
+    node.finish_call(&Outcome::done());
     assert_eq!(node.next_proposals(), [confirmation(3)]);
-    assert_eq!(fed_until(&mut node), Feeding::FOR_EVER.until);
+    assert_eq!(fed_until(&mut node), WatchdogDeadline::UNLIMITED.until);
     assert_eq!(node.next_proposals(), [confirmation(3)], "repeated until the database contains it");
-    node.follow(&database(4, &after, &after));
+    node.apply_database(&database(4, &after, &after));
     assert_eq!(node.next_proposals(), []);
 }
 
@@ -115,64 +117,68 @@ fn nothing_is_confirmed_below_protocol_3() {
     let mut node = TestNode::running(&before);
     let mut state = database(3, &with_exclusive(&before, Exclusive::Gate), &before);
     state.nodes.get_mut(&NodeId(1)).unwrap().protocol.min = 2;
-    node.follow(&state);
+    node.apply_database(&state);
     assert_eq!(node.next_proposals(), []);
 }
 
 #[test]
-fn a_restarted_daemon_confirms_nothing_before_it_has_probed_what_was_removed() {
+fn restarted_daemon_probes_removed_resources_before_confirming() {
     let (before, after) =
         (spec(&[("ip", "ip-address"), ("disk", "physical-disk")]), spec(&[("ip", "ip-address")]));
     let mut node = TestNode::restarted();
-    node.runner.started_before(TestNode::running(&before).notes);
-    node.follow(&database(3, &after, &before));
-    assert_eq!(node.answer(&Outcome::running()), "probe ip");
+    node.runner.load_start_notes(TestNode::running(&before).notes);
+    node.apply_database(&database(3, &after, &before));
+    assert_eq!(node.finish_call(&Outcome::running()), "probe ip");
     for _ in 0..2 {
         assert_eq!(node.next_proposals(), []);
     }
-    assert_eq!(node.answer(&Outcome::not_running()), "probe disk");
+    assert_eq!(node.finish_call(&Outcome::not_running()), "probe disk");
     assert_eq!(node.next_proposals(), [confirmation(3)]);
 }
 
 #[test]
-fn a_gate_declared_for_a_running_resource_is_written_and_confirmed_without_a_restart() {
+fn gate_declared_for_running_resource_is_installed_and_confirmed_without_restart() {
     let after = spec(&[("ip", "ip-address")]);
     let before = with_exclusive(&after, Exclusive::Process);
     let mut node = TestNode::running(&before);
     assert!(!node.renews(&address_gate()));
-    node.follow(&database(3, &after, &before));
-    assert!(node.log.iter().any(|effect| matches!(effect, Effect::Renew { targets, .. } if targets.len() == 1)));
+    node.apply_database(&database(3, &after, &before));
+    assert!(
+        node.log
+            .iter()
+            .any(|effect| matches!(effect, Effect::ExtendDeadline { targets, .. } if targets.len() == 1))
+    );
     assert_eq!((node.next_proposals(), node.state("ip")), (vec![confirmation(3)], State::Online));
 }
 
 #[test]
-fn a_restarted_daemon_renews_a_gate_that_was_declared_or_dropped_after_the_start() {
+fn restarted_daemon_renews_gate_declared_or_dropped_after_start() {
     let gated = spec(&[("ip", "ip-address")]);
     let open = with_exclusive(&gated, Exclusive::None);
     for (started_as, configured) in [(&open, &gated), (&gated, &open)] {
         let mut node = TestNode::restarted();
-        node.runner.started_before(TestNode::running(started_as).notes);
-        node.owned(3, configured, Some(1));
-        node.answer(&Outcome::running());
+        node.runner.load_start_notes(TestNode::running(started_as).notes);
+        node.apply_ownership(3, configured, Some(1));
+        node.finish_call(&Outcome::running());
         assert!(node.renews(&address_gate()));
     }
 }
 
 #[test]
-fn a_gate_that_is_no_longer_configured_stays_open_until_its_resource_stops() {
+fn unconfigured_gate_stays_open_until_resource_stops() {
     let before = spec(&[("ip", "ip-address")]);
     let mut node = TestNode::running(&before);
-    node.owned(3, &with_exclusive(&before, Exclusive::None), Some(1));
-    assert!(node.renews(&address_gate()) && node.kept.len() == 1);
+    node.apply_ownership(3, &with_exclusive(&before, Exclusive::None), Some(1));
+    assert!(node.renews(&address_gate()) && node.addresses_up.len() == 1);
     node.stop("ip");
     assert!(node.log.contains(&Effect::RemoveGates(vec![address_gate()])));
     assert!(!node.renews(&address_gate()));
 }
 
 #[test]
-fn the_gate_of_a_removed_address_is_removed_once_the_address_is_gone() {
+fn gate_of_removed_address_is_removed_after_stop() {
     let mut node = TestNode::running(&spec(&[("d", "dummy"), ("ip", "ip-address")]));
-    node.owned(3, &spec(&[("d", "dummy")]), Some(1));
+    node.apply_ownership(3, &spec(&[("d", "dummy")]), Some(1));
     let removal = Effect::RemoveGates(vec![address_gate()]);
     assert!(!node.log.contains(&removal) && node.renews(&address_gate()));
     node.stop("ip");
@@ -180,28 +186,32 @@ fn the_gate_of_a_removed_address_is_removed_once_the_address_is_gone() {
 }
 
 #[test]
-fn the_monitor_stops_an_added_resource_at_the_deadline_too() {
+fn stop_order_includes_added_resource() {
     let mut node = TestNode::running(&spec(&[("d", "dummy")]));
-    node.owned(3, &spec(&[("d", "dummy"), ("new", "dummy")]), Some(1));
+    node.apply_ownership(3, &spec(&[("d", "dummy"), ("new", "dummy")]), Some(1));
     let stops = vec![vec![resource("new")], vec![resource("d")]];
-    assert!(node.log.contains(&Effect::StopOrder { group: group("web"), until: lease(&node), stops }));
+    assert!(node.log.contains(&Effect::UpdateStopOrder {
+        group: group("web"),
+        until: lease(&node),
+        stop_order: stops
+    }));
 }
 
 #[test]
-fn an_added_disk_that_fails_is_stopped_locally_and_never_reported_as_failed() {
+fn failed_added_disk_is_stopped_locally_and_never_reported_as_failed() {
     let broken = Outcome::failed(Failure::Generic, "there is no /dev/wrong");
     let mut node = TestNode::running(&spec(&[("app", "process")]));
-    node.owned(3, &spec(&[("app", "process"), ("disk", "physical-disk")]), Some(1));
+    node.apply_ownership(3, &spec(&[("app", "process"), ("disk", "physical-disk")]), Some(1));
     for failing_call in ["probe disk", "online disk"] {
-        assert_eq!(node.answer(&broken), failing_call);
+        assert_eq!(node.finish_call(&broken), failing_call);
         assert_eq!(
             node.state("disk"),
             State::Starting,
             "the planner would stop the dependents of a failed disk"
         );
-        node.beat(3);
+        node.heartbeat(3);
         assert_eq!(node.state("disk"), State::Starting);
-        assert_eq!(node.answer(&Outcome::done()), "offline disk");
+        assert_eq!(node.finish_call(&Outcome::done()), "offline disk");
         assert_eq!((node.state("disk"), node.state("app")), (State::Offline, State::Online));
         node.order(Action::Start, Some("disk"), 1).unwrap();
     }
@@ -217,7 +227,7 @@ fn every_restart_is_reported_once_with_its_first_cause() {
         (|_| {}, "it was ordered"),
         (|node| node.runner.restart(&id("d")).unwrap(), "an administrator requested the restart"),
         (
-            |node| node.runner.noticed(node.clock, &id("d"), &Outcome::not_running()),
+            |node| node.runner.on_monitor_event(node.clock, &id("d"), &Outcome::not_running()),
             "a failure was detected (the resource is no longer running)",
         ),
     ];
@@ -226,30 +236,30 @@ fn every_restart_is_reported_once_with_its_first_cause() {
         cause(&mut node);
         node.stop("d");
         node.order(Action::Start, Some("d"), 1).unwrap();
-        node.answer(&Outcome::done());
+        node.finish_call(&Outcome::done());
         assert_eq!(node.notices(), [Notice::Restarting(id("d"), reason.to_owned())]);
     }
     node.log.clear();
     for _ in 0..2 {
-        node.later(1_401);
-        node.silent_beat();
+        node.advance_ms(1_401);
+        node.heartbeat_without_grant();
     }
     assert_eq!(node.notices(), [Notice::LeaseExpired(group("web"))]);
 }
 
 #[test]
-fn a_new_resource_that_exits_right_after_its_start_does_not_count_against_its_group() {
+fn new_resource_exiting_during_probation_does_not_count_against_group() {
     for (beats, is_newcomer) in [(5, true), (6, false)] {
         let mut node = TestNode::running(&spec(&[("d", "dummy")]));
-        node.owned(3, &spec(&[("d", "dummy"), ("new", "process")]), Some(1));
-        node.answer(&Outcome::not_running());
+        node.apply_ownership(3, &spec(&[("d", "dummy"), ("new", "process")]), Some(1));
+        node.finish_call(&Outcome::not_running());
         node.order(Action::Start, Some("new"), 1).unwrap();
-        node.answer(&Outcome::done());
+        node.finish_call(&Outcome::done());
         for _ in 0..beats {
-            node.next_beat();
+            node.next_heartbeat();
         }
-        node.runner.noticed(node.clock, &id("new"), &Outcome::not_running());
+        node.runner.on_monitor_event(node.clock, &id("new"), &Outcome::not_running());
         let failures = &node.runner.report(0).groups[&group("web")].failures;
-        assert_eq!(crate::order::is_of_newcomer(&failures[0].reason), is_newcomer);
+        assert_eq!(crate::order::is_newcomer_failure(&failures[0].reason), is_newcomer);
     }
 }

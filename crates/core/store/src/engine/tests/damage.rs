@@ -1,8 +1,8 @@
 //! A damaged, truncated or foreign file is either rejected and left unchanged, or opened with its original contents.
 
-use super::support::{NODE, RecordedNotices, form, formed, proposal, start, token, write};
+use super::support::{NODE, RecordedNotices, form, form_cluster, proposal, start, token, write};
 use crate::engine::open::{Marker, tables};
-use crate::engine::record::{self, Name};
+use crate::engine::record::{self, RecordName};
 use crate::engine::types::{CommittedLeaderId, LogId, Vote};
 use crate::engine::{IfMissing, OpenError, OpenStore, open_file};
 use model::NodeId;
@@ -15,22 +15,22 @@ use std::sync::Arc;
 use tempfile::TempDir;
 
 /// The number of random bit flips, each in a fresh copy. This is enough to hit every kind of page many times.
-const FLIPS: u64 = 600;
+const BIT_FLIP_COUNT: u64 = 600;
 
-struct Made {
-    folder: TempDir,
+struct Fixture {
+    dir: TempDir,
     /// The file after a graceful shutdown.
     closed: Vec<u8>,
     /// The file as a power failure would leave it.
-    cut: Vec<u8>,
+    crashed: Vec<u8>,
     /// The contents of the file after each of the last writes, oldest first.
     contents: Vec<String>,
 }
 
-async fn make() -> Made {
+async fn build_fixture() -> Fixture {
     let dir = TempDir::new().unwrap();
     let path = dir.path().join("cluster.db");
-    let engine = formed(&path, &Arc::new(RecordedNotices::default())).await;
+    let engine = form_cluster(&path, &Arc::new(RecordedNotices::default())).await;
     let mut contents = Vec::new();
     for number in 1..=130 {
         write(&engine, token(number)).await;
@@ -41,21 +41,21 @@ async fn make() -> Made {
         write(&engine, token(number)).await;
         tokio::time::sleep(std::time::Duration::from_millis(300)).await;
         cut = std::fs::read(&path).unwrap();
-        contents.push(content(&put(&dir, &cut)).unwrap());
+        contents.push(read_contents(&write_test_file(&dir, &cut)).unwrap());
     }
     engine.shutdown().await;
     let closed = std::fs::read(&path).unwrap();
-    Made { folder: dir, closed, cut, contents }
+    Fixture { dir, closed, crashed: cut, contents }
 }
 
-fn put(dir: &TempDir, bytes: &[u8]) -> PathBuf {
+fn write_test_file(dir: &TempDir, bytes: &[u8]) -> PathBuf {
     let path = dir.path().join("damaged.db");
     std::fs::write(&path, bytes).unwrap();
     path
 }
 
 /// Opens the file and formats all the contents that the engine would use.
-fn content(path: &Path) -> Result<String, OpenError> {
+fn read_contents(path: &Path) -> Result<String, OpenError> {
     let OpenStore { disk, log, snapshot, .. } = open_file(path, NODE, IfMissing::Refuse)?;
     let entries = disk.entries(0..u64::MAX).unwrap();
     // The commit pointer is allowed to lag, so it is excluded from the comparison.
@@ -63,9 +63,9 @@ fn content(path: &Path) -> Result<String, OpenError> {
 }
 
 /// Returns whether the file was rejected. A rejected file must be unchanged, and an opened one must match `allowed`.
-fn refused(dir: &TempDir, bytes: &[u8], allowed: &BTreeSet<&str>, what: &str) -> bool {
-    let path = put(dir, bytes);
-    match content(&path) {
+fn is_rejected(dir: &TempDir, bytes: &[u8], allowed: &BTreeSet<&str>, what: &str) -> bool {
+    let path = write_test_file(dir, bytes);
+    match read_contents(&path) {
         Ok(content) => {
             assert!(allowed.contains(content.as_str()), "{what}: opened with different contents");
             false
@@ -80,7 +80,7 @@ fn refused(dir: &TempDir, bytes: &[u8], allowed: &BTreeSet<&str>, what: &str) ->
 }
 
 /// Returns a fixed pseudo-random sequence, so that failures are reproducible.
-fn numbers() -> impl Iterator<Item = u64> {
+fn pseudo_random_numbers() -> impl Iterator<Item = u64> {
     let mut state = 0x5eed_u64;
     std::iter::repeat_with(move || {
         state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
@@ -88,85 +88,85 @@ fn numbers() -> impl Iterator<Item = u64> {
     })
 }
 
-fn flipped(bytes: &[u8], bit: u64) -> Vec<u8> {
+fn flip_bit(bytes: &[u8], bit: u64) -> Vec<u8> {
     let mut flipped = bytes.to_vec();
     flipped[bit as usize / 8] ^= 1 << (bit % 8);
     flipped
 }
 
 #[tokio::test]
-async fn a_flipped_bit_in_a_file_that_was_closed_is_refused_or_was_in_no_use() {
-    let fixture = make().await;
+async fn bit_flip_in_closed_file_is_rejected_or_harmless() {
+    let fixture = build_fixture().await;
     let allowed = BTreeSet::from([fixture.contents.last().unwrap().as_str()]);
-    assert!(!refused(&fixture.folder, &fixture.closed, &allowed, "undamaged"));
+    assert!(!is_rejected(&fixture.dir, &fixture.closed, &allowed, "undamaged"));
     let bits = fixture.closed.len() as u64 * 8;
     // Also flip bits throughout the header, which determines which of two commits is used.
     let header = (0..512 * 8).step_by(5);
     let mut refusals = 0;
-    for bit in header.chain(numbers().take(FLIPS as usize).map(|n| n % bits)) {
+    for bit in header.chain(pseudo_random_numbers().take(BIT_FLIP_COUNT as usize).map(|n| n % bits)) {
         let what = format!("bit {bit} of {bits} flipped");
-        refusals += u64::from(refused(&fixture.folder, &flipped(&fixture.closed, bit), &allowed, &what));
+        refusals += u64::from(is_rejected(&fixture.dir, &flip_bit(&fixture.closed, bit), &allowed, &what));
     }
-    assert!(refusals > FLIPS / 10, "only {refusals} files were rejected; the flips missed the data");
+    assert!(refusals > BIT_FLIP_COUNT / 10, "only {refusals} files were rejected; the flips missed the data");
 }
 
 #[tokio::test]
-async fn a_flipped_bit_in_a_file_that_was_not_closed_falls_back_by_at_most_one_write() {
-    let fixture = make().await;
+async fn bit_flip_in_unclosed_file_loses_at_most_one_write() {
+    let fixture = build_fixture().await;
     let allowed: BTreeSet<&str> = fixture.contents.iter().rev().take(2).map(String::as_str).collect();
-    assert!(!refused(&fixture.folder, &fixture.cut, &allowed, "undamaged"));
-    let bits = fixture.cut.len() as u64 * 8;
+    assert!(!is_rejected(&fixture.dir, &fixture.crashed, &allowed, "undamaged"));
+    let bits = fixture.crashed.len() as u64 * 8;
     let header = (0..512 * 8).step_by(5);
-    for bit in header.chain(numbers().take(FLIPS as usize).map(|n| n % bits)) {
+    for bit in header.chain(pseudo_random_numbers().take(BIT_FLIP_COUNT as usize).map(|n| n % bits)) {
         let what = format!("bit {bit} of {bits} flipped");
-        refused(&fixture.folder, &flipped(&fixture.cut, bit), &allowed, &what);
+        is_rejected(&fixture.dir, &flip_bit(&fixture.crashed, bit), &allowed, &what);
     }
 }
 
 #[tokio::test]
-async fn a_cut_file_is_refused_at_every_length() {
-    let fixture = make().await;
+async fn truncated_file_is_rejected_at_every_length() {
+    let fixture = build_fixture().await;
     let allowed = fixture.contents.iter().rev().take(2).map(String::as_str).collect();
-    for (bytes, how) in [(&fixture.closed, "closed"), (&fixture.cut, "not closed")] {
+    for (bytes, how) in [(&fixture.closed, "closed"), (&fixture.crashed, "not closed")] {
         let len = bytes.len();
         let short = (0..64).chain((0..len).step_by(len / 97)).chain(len - 64..len);
         for at in short {
             let what = format!("{how}, cut at {at} of {len}");
-            let was_refused = refused(&fixture.folder, &bytes[..at], &allowed, &what);
+            let was_refused = is_rejected(&fixture.dir, &bytes[..at], &allowed, &what);
             assert!(was_refused || at > len / 2, "{what}: opened");
         }
     }
 }
 
 #[tokio::test]
-async fn a_zeroed_sector_is_refused_or_was_in_no_use() {
-    let fixture = make().await;
+async fn zeroed_sector_is_rejected_or_harmless() {
+    let fixture = build_fixture().await;
     let allowed = BTreeSet::from([fixture.contents.last().unwrap().as_str()]);
     for at in (0..fixture.closed.len()).step_by(512) {
         let mut zeroed = fixture.closed.clone();
         let end = zeroed.len().min(at + 512);
         zeroed[at..end].fill(0);
-        refused(&fixture.folder, &zeroed, &allowed, &format!("sector at {at} zeroed"));
+        is_rejected(&fixture.dir, &zeroed, &allowed, &format!("sector at {at} zeroed"));
     }
 }
 
 #[test]
-fn a_file_that_is_something_else_is_refused_as_such() {
+fn non_redb_file_is_rejected_as_foreign() {
     let dir = TempDir::new().unwrap();
     let nothing = BTreeSet::new();
     for foreign in [&b"SQLite format 3\0"[..], b"hello", b"r3db", &[0; 8192], b"\x7fELF\x02\x01\x01"] {
-        assert!(refused(&dir, foreign, &nothing, "foreign"));
-        let path = put(&dir, foreign);
-        assert!(matches!(content(&path), Err(OpenError::Foreign { .. })), "{foreign:?}");
+        assert!(is_rejected(&dir, foreign, &nothing, "foreign"));
+        let path = write_test_file(&dir, foreign);
+        assert!(matches!(read_contents(&path), Err(OpenError::Foreign { .. })), "{foreign:?}");
     }
     // An empty file counts as damaged, because a new database is renamed into place only when it is complete.
-    assert!(matches!(content(&put(&dir, b"")), Err(OpenError::Damaged { .. })));
-    let opened = open_file(&put(&dir, b""), NODE, IfMissing::Create);
+    assert!(matches!(read_contents(&write_test_file(&dir, b"")), Err(OpenError::Damaged { .. })));
+    let opened = open_file(&write_test_file(&dir, b""), NODE, IfMissing::Create);
     assert!(matches!(opened, Err(OpenError::Damaged { .. })), "also when creation is allowed");
 }
 
 #[test]
-fn a_redb_file_of_another_application_is_refused_as_such() {
+fn redb_file_of_another_application_is_rejected_as_foreign() {
     let dir = TempDir::new().unwrap();
     let path = dir.path().join("damaged.db");
     let database = Database::create(&path).unwrap();
@@ -175,34 +175,34 @@ fn a_redb_file_of_another_application_is_refused_as_such() {
     transaction.commit().unwrap();
     drop(database);
     let bytes = std::fs::read(&path).unwrap();
-    assert!(matches!(content(&path), Err(OpenError::Foreign { .. })));
+    assert!(matches!(read_contents(&path), Err(OpenError::Foreign { .. })));
     assert!(std::fs::read(&path).unwrap() == bytes);
 }
 
 /// Modifies the records of an intact file through redb, so that its pages stay valid. Returns the open error.
-fn altered(dir: &TempDir, closed: &[u8], alter: impl FnOnce(&redb::WriteTransaction)) -> String {
-    let path = put(dir, closed);
+fn error_after_altering(dir: &TempDir, closed: &[u8], alter: impl FnOnce(&redb::WriteTransaction)) -> String {
+    let path = write_test_file(dir, closed);
     let database = Database::open(&path).unwrap();
     let transaction = database.begin_write().unwrap();
     alter(&transaction);
     transaction.commit().unwrap();
     database.close().unwrap();
     let bytes = std::fs::read(&path).unwrap();
-    let refused = content(&path).unwrap_err();
+    let refused = read_contents(&path).unwrap_err();
     assert!(std::fs::read(&path).unwrap() == bytes, "a rejected file is unchanged");
     refused.to_string()
 }
 
-fn put_record<T: Serialize>(transaction: &redb::WriteTransaction, name: Name, body: &T) {
-    let record = record::seal(name, body);
+fn put_record<T: Serialize>(transaction: &redb::WriteTransaction, name: RecordName, body: &T) {
+    let record = record::encode(name, body);
     transaction.open_table(tables::SINGLE).unwrap().insert(name.key(), record.as_slice()).unwrap();
 }
 
 #[tokio::test]
-async fn records_that_contradict_each_other_are_refused_by_name() {
-    let fixture = make().await;
+async fn inconsistent_records_are_reported_by_name() {
+    let fixture = build_fixture().await;
     let check = |alter: &dyn Fn(&redb::WriteTransaction), expected: &str| {
-        let refused = altered(&fixture.folder, &fixture.closed, alter);
+        let refused = error_after_altering(&fixture.dir, &fixture.closed, alter);
         assert!(refused.contains(expected), "{refused}");
     };
     let log = |transaction: &redb::WriteTransaction| -> Vec<(u64, Vec<u8>)> {
@@ -221,15 +221,21 @@ async fn records_that_contradict_each_other_are_refused_by_name() {
         "the record `marker` is missing",
     );
     check(
-        &|t| put_record(t, Name::Marker, &Marker { format: PROTOCOL.max + 1, node: NODE }),
+        &|t| put_record(t, RecordName::Marker, &Marker { format: PROTOCOL.max + 1, node: NODE }),
         "written by a newer Steadfast",
     );
     check(
-        &|t| put_record(t, Name::Marker, &Marker { format: 1, node: NodeId(7) }),
+        &|t| put_record(t, RecordName::Marker, &Marker { format: 1, node: NodeId(7) }),
         "belongs to node number 7",
     );
-    check(&|t| put_record(t, Name::Committed, &id(9_999)), "`committed` points past the end of the log");
-    check(&|t| put_record(t, Name::Vote, &Vote::new(0, NODE)), "`vote` is older than the newest log entry");
+    check(
+        &|t| put_record(t, RecordName::Committed, &id(9_999)),
+        "`committed` points past the end of the log",
+    );
+    check(
+        &|t| put_record(t, RecordName::Vote, &Vote::new(0, NODE)),
+        "`vote` is older than the newest log entry",
+    );
     check(&|t| drop(t.open_table(tables::SINGLE).unwrap().remove("vote").unwrap()), "`vote` is older");
     check(&|t| drop(t.open_table(tables::SINGLE).unwrap().remove("snapshot").unwrap()), "no snapshot covers");
     check(
@@ -257,10 +263,10 @@ async fn records_that_contradict_each_other_are_refused_by_name() {
 }
 
 #[tokio::test]
-async fn a_founder_that_ended_between_its_first_entry_and_its_first_vote_goes_on() {
+async fn founder_recovers_from_crash_between_first_entry_and_first_vote() {
     let (dir, notices) = (TempDir::new().unwrap(), Arc::new(RecordedNotices::default()));
     let path = dir.path().join("cluster.db");
-    formed(&path, &notices).await.shutdown().await;
+    form_cluster(&path, &notices).await.shutdown().await;
     let database = Database::open(&path).unwrap();
     let transaction = database.begin_write().unwrap();
     transaction.open_table(tables::LOG).unwrap().retain(|index, _| index == 0).unwrap();
@@ -276,11 +282,11 @@ async fn a_founder_that_ended_between_its_first_entry_and_its_first_vote_goes_on
 }
 
 #[tokio::test]
-async fn the_format_marker_follows_the_protocol_in_force_and_is_never_lowered() {
+async fn format_marker_follows_active_protocol_and_never_decreases() {
     let dir = TempDir::new().unwrap();
     let (path, notices) = (dir.path().join("cluster.db"), Arc::default());
     let format = || open_file(&path, NODE, IfMissing::Refuse).unwrap().format;
-    let engine = formed(&path, &notices).await;
+    let engine = form_cluster(&path, &notices).await;
     let own = engine.state().nodes[&NODE].clone();
     let upgrade = Command::UpdateNode {
         node: NODE,
@@ -296,7 +302,7 @@ async fn the_format_marker_follows_the_protocol_in_force_and_is_never_lowered() 
     // The file of a node that crashed after marking it, and before storing the commit index of the upgrade.
     let database = Database::open(&path).unwrap();
     let transaction = database.begin_write().unwrap();
-    put_record(&transaction, Name::Marker, &Marker { format: 3, node: NODE });
+    put_record(&transaction, RecordName::Marker, &Marker { format: 3, node: NODE });
     transaction.commit().unwrap();
     drop(database);
     start(&path, &notices).await.shutdown().await;

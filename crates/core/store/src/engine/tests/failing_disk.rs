@@ -1,8 +1,10 @@
 //! After a disk failure, nothing further is acknowledged. The same process can start a new engine once the disk has
 //! recovered.
 
-use super::support::{NODE, Nowhere, PATIENCE, RecordedNotices, formed, settings, start, token, write};
-use crate::engine::{DedicatedThread, Engine, ProposeError, Role, Stopped, Tokio, open_backend};
+use super::support::{
+    NODE, NoPeers, RecordedNotices, TEST_TIMEOUT, form_cluster, settings, start, token, write,
+};
+use crate::engine::{DedicatedThread, Engine, EngineStopReason, ProposeError, Role, Tokio, open_backend};
 use redb::StorageBackend;
 use redb::backends::FileBackend;
 use std::io;
@@ -20,19 +22,19 @@ struct Faults {
 
 /// A file backend that can simulate a full disk or one failed fsync.
 #[derive(Debug)]
-struct Faulty {
+struct FaultyBackend {
     file: FileBackend,
     faults: Arc<Faults>,
 }
 
-impl Faulty {
-    fn space(&self) -> io::Result<()> {
+impl FaultyBackend {
+    fn check_space(&self) -> io::Result<()> {
         // Fail every write, because even an overwrite can need space on a copy-on-write file system.
         if self.faults.full.load(Ordering::Relaxed) { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
     }
 }
 
-impl StorageBackend for Faulty {
+impl StorageBackend for FaultyBackend {
     fn len(&self) -> io::Result<u64> {
         self.file.len()
     }
@@ -40,7 +42,7 @@ impl StorageBackend for Faulty {
         self.file.read(offset, out)
     }
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.space()?;
+        self.check_space()?;
         self.file.set_len(len)
     }
     fn sync_data(&self) -> io::Result<()> {
@@ -50,7 +52,7 @@ impl StorageBackend for Faulty {
         self.file.sync_data()
     }
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.space()?;
+        self.check_space()?;
         self.file.write(offset, data)
     }
     fn close(&self) -> io::Result<()> {
@@ -58,37 +60,38 @@ impl StorageBackend for Faulty {
     }
 }
 
-async fn on_faulty_disk(path: &Path) -> (Engine<Tokio>, Arc<Faults>) {
+async fn start_on_faulty_disk(path: &Path) -> (Engine<Tokio>, Arc<Faults>) {
     let faults = Arc::new(Faults::default());
     let file = std::fs::File::options().read(true).write(true).open(path).unwrap();
-    let backend = Faulty { file: FileBackend::new(file).unwrap(), faults: Arc::clone(&faults) };
+    let backend = FaultyBackend { file: FileBackend::new(file).unwrap(), faults: Arc::clone(&faults) };
     let store = open_backend(backend, NODE, "cluster.db").unwrap();
     let notices = Arc::new(RecordedNotices::default());
-    let engine =
-        Engine::start(settings(), store, Arc::new(DedicatedThread), Arc::new(Nowhere), notices).await.unwrap();
+    let engine = Engine::start(settings(), store, Arc::new(DedicatedThread), Arc::new(NoPeers), notices)
+        .await
+        .unwrap();
     (engine, faults)
 }
 
-async fn fails_and_recovers(fail: impl FnOnce(&Faults), kind: io::ErrorKind) {
+async fn assert_stops_and_recovers(fail: impl FnOnce(&Faults), kind: io::ErrorKind) {
     let dir = TempDir::new().unwrap();
     let path = dir.path().join("cluster.db");
     let notices = Arc::new(RecordedNotices::default());
-    formed(&path, &notices).await.shutdown().await;
+    form_cluster(&path, &notices).await.shutdown().await;
 
-    let (engine, faults) = on_faulty_disk(&path).await;
+    let (engine, faults) = start_on_faulty_disk(&path).await;
     write(&engine, token(1)).await;
     let acknowledged = engine.state();
     fail(&faults);
-    let error = engine.propose(token(2), PATIENCE).await.unwrap_err();
+    let error = engine.propose(token(2), TEST_TIMEOUT).await.unwrap_err();
     assert!(matches!(error, ProposeError::Stopped(_) | ProposeError::Undecided), "{error}");
     // The engine stays stopped even after the disk has recovered.
     faults.full.store(false, Ordering::Relaxed);
-    let error = engine.propose(token(3), PATIENCE).await.unwrap_err();
+    let error = engine.propose(token(3), TEST_TIMEOUT).await.unwrap_err();
     assert!(matches!(error, ProposeError::Stopped(_)), "{error}");
-    let standing = engine.standing();
+    let standing = engine.raft_status();
     assert_eq!(standing.role, Role::Stopped);
     match standing.stopped.unwrap() {
-        Stopped::Storage(failure) => assert_eq!(failure.kind(), kind, "{failure}"),
+        EngineStopReason::Storage(failure) => assert_eq!(failure.kind(), kind, "{failure}"),
         other => panic!("{other}"),
     }
     engine.shutdown().await;
@@ -105,11 +108,16 @@ async fn fails_and_recovers(fail: impl FnOnce(&Faults), kind: io::ErrorKind) {
 }
 
 #[tokio::test]
-async fn a_full_disk_stops_the_engine_by_name_and_a_new_one_goes_on_when_there_is_space() {
-    fails_and_recovers(|faults| faults.full.store(true, Ordering::Relaxed), io::ErrorKind::StorageFull).await;
+async fn full_disk_stops_engine_and_new_engine_recovers() {
+    assert_stops_and_recovers(
+        |faults| faults.full.store(true, Ordering::Relaxed),
+        io::ErrorKind::StorageFull,
+    )
+    .await;
 }
 
 #[tokio::test]
-async fn after_one_failed_fsync_nothing_is_acknowledged_though_the_next_would_succeed() {
-    fails_and_recovers(|faults| faults.next_sync.store(true, Ordering::Relaxed), io::ErrorKind::Other).await;
+async fn nothing_is_acknowledged_after_one_failed_fsync() {
+    assert_stops_and_recovers(|faults| faults.next_sync.store(true, Ordering::Relaxed), io::ErrorKind::Other)
+        .await;
 }

@@ -1,7 +1,7 @@
 //! Forming, writing to and restarting a single-node cluster.
 
 use super::support::{
-    NODE, Nowhere, PATIENCE, RecordedNotices, formed, proposal, settings, start, token, write,
+    NODE, NoPeers, RecordedNotices, TEST_TIMEOUT, form_cluster, proposal, settings, start, token, write,
 };
 use crate::engine::{
     BoxFuture, DedicatedThread, DiskExecutor, Engine, IfMissing, OpenError, ProposeError, Role, Tokio,
@@ -16,48 +16,48 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use tempfile::TempDir;
 
-struct Place {
-    _folder: TempDir,
+struct Fixture {
+    _dir: TempDir,
     path: PathBuf,
-    told: Arc<RecordedNotices>,
+    notices: Arc<RecordedNotices>,
 }
 
-fn place() -> Place {
+fn new_fixture() -> Fixture {
     let dir = TempDir::new().unwrap();
     let path = dir.path().join("cluster.db");
-    Place { _folder: dir, path, told: Arc::default() }
+    Fixture { _dir: dir, path, notices: Arc::default() }
 }
 
 #[tokio::test]
-async fn what_was_acknowledged_is_there_after_a_restart_before_anything_else() {
-    let fixture = place();
-    let engine = formed(&fixture.path, &fixture.told).await;
+async fn acknowledged_state_is_available_immediately_after_restart() {
+    let fixture = new_fixture();
+    let engine = form_cluster(&fixture.path, &fixture.notices).await;
     for number in 1..=120 {
         write(&engine, token(number)).await;
     }
     let before = engine.state();
     assert_eq!(before.revision, Revision(121));
     engine.shutdown().await;
-    assert_eq!(engine.standing().role, Role::Stopped);
+    assert_eq!(engine.raft_status().role, Role::Stopped);
 
-    let engine = start(&fixture.path, &fixture.told).await;
+    let engine = start(&fixture.path, &fixture.notices).await;
     assert_eq!(engine.state(), before, "the state is restored without an election");
     assert!(!engine.initialize().await.unwrap(), "the cluster is already formed");
     write(&engine, token(200)).await;
-    assert!(engine.standing().quorum_within(PATIENCE));
+    assert!(engine.raft_status().has_quorum_within(TEST_TIMEOUT));
     engine.shutdown().await;
 }
 
 #[tokio::test]
-async fn a_file_copied_in_the_middle_of_it_all_opens_with_everything_acknowledged_before() {
-    let fixture = place();
-    let engine = formed(&fixture.path, &fixture.told).await;
+async fn copy_of_open_file_contains_all_acknowledged_writes() {
+    let fixture = new_fixture();
+    let engine = form_cluster(&fixture.path, &fixture.notices).await;
     for number in 1..=60 {
         let Outcome::Done { revision, .. } = write(&engine, token(number)).await else { panic!() };
         if number % 20 == 0 {
             let copy = fixture.path.with_extension(format!("copy{number}"));
             std::fs::copy(&fixture.path, &copy).unwrap();
-            let restarted = start(&copy, &fixture.told).await;
+            let restarted = start(&copy, &fixture.notices).await;
             write(&restarted, proposal(9_000, Command::Confirm { node: NODE })).await;
             assert!(restarted.state().revision >= revision);
             restarted.shutdown().await;
@@ -67,9 +67,9 @@ async fn a_file_copied_in_the_middle_of_it_all_opens_with_everything_acknowledge
 }
 
 #[tokio::test]
-async fn a_retried_request_is_answered_and_not_done_again() {
-    let fixture = place();
-    let engine = formed(&fixture.path, &fixture.told).await;
+async fn retried_request_returns_original_outcome() {
+    let fixture = new_fixture();
+    let engine = form_cluster(&fixture.path, &fixture.notices).await;
     let first = write(&engine, token(1)).await;
     write(&engine, token(2)).await;
     assert_eq!(write(&engine, token(1)).await, first);
@@ -80,26 +80,26 @@ async fn a_retried_request_is_answered_and_not_done_again() {
 }
 
 #[tokio::test]
-async fn notices_come_in_order_and_again_after_a_restart_with_the_same_revisions() {
-    let fixture = place();
-    let engine = formed(&fixture.path, &fixture.told).await;
+async fn notices_are_ordered_and_replayed_with_same_revisions() {
+    let fixture = new_fixture();
+    let engine = form_cluster(&fixture.path, &fixture.notices).await;
     for number in 1..=5 {
         write(&engine, token(number)).await;
     }
     engine.shutdown().await;
-    let first = std::mem::take(&mut *fixture.told.0.lock().unwrap());
+    let first = std::mem::take(&mut *fixture.notices.0.lock().unwrap());
     let revisions: Vec<u64> = first.iter().map(|(revision, _)| revision.0).collect();
     assert_eq!(revisions, [1, 2, 3, 4, 5, 6]);
     assert_eq!(first[0].1, "CLUSTER_FORMED");
-    let engine = start(&fixture.path, &fixture.told).await;
-    assert_eq!(*fixture.told.0.lock().unwrap(), first);
+    let engine = start(&fixture.path, &fixture.notices).await;
+    assert_eq!(*fixture.notices.0.lock().unwrap(), first);
     engine.shutdown().await;
 }
 
 #[tokio::test]
-async fn whoever_follows_the_state_is_woken_and_whoever_is_answered_reads_his_own_write() {
-    let fixture = place();
-    let engine = formed(&fixture.path, &fixture.told).await;
+async fn watchers_are_notified_and_clients_read_their_own_writes() {
+    let fixture = new_fixture();
+    let engine = form_cluster(&fixture.path, &fixture.notices).await;
     let mut changes = engine.changes();
     let follower = tokio::spawn(async move {
         while let Some(state) = changes.next().await {
@@ -113,14 +113,14 @@ async fn whoever_follows_the_state_is_woken_and_whoever_is_answered_reads_his_ow
         let Outcome::Done { revision, .. } = write(&engine, token(number)).await else { panic!() };
         assert!(engine.state().revision >= revision);
     }
-    assert!(tokio::time::timeout(PATIENCE, follower).await.unwrap().unwrap());
+    assert!(tokio::time::timeout(TEST_TIMEOUT, follower).await.unwrap().unwrap());
     engine.shutdown().await;
 }
 
 /// Counts transactions, and delays each one so that concurrent writes accumulate into a batch.
-struct Slow(AtomicUsize);
+struct SlowExecutor(AtomicUsize);
 
-impl DiskExecutor for Slow {
+impl DiskExecutor for SlowExecutor {
     fn run(&self, committer: BoxFuture<()>) -> std::io::Result<()> {
         DedicatedThread.run(committer)
     }
@@ -133,18 +133,19 @@ impl DiskExecutor for Slow {
 }
 
 #[tokio::test]
-async fn writers_at_the_same_time_share_an_fsync() {
-    let fixture = place();
-    formed(&fixture.path, &fixture.told).await.shutdown().await;
+async fn concurrent_writes_share_an_fsync() {
+    let fixture = new_fixture();
+    form_cluster(&fixture.path, &fixture.notices).await.shutdown().await;
     let store = open_file(&fixture.path, NODE, IfMissing::Refuse).unwrap();
-    let slow = Arc::new(Slow(AtomicUsize::new(0)));
-    let executor: Arc<dyn DiskExecutor> = Arc::<Slow>::clone(&slow);
+    let slow = Arc::new(SlowExecutor(AtomicUsize::new(0)));
+    let executor: Arc<dyn DiskExecutor> = Arc::<SlowExecutor>::clone(&slow);
     let engine: Engine<Tokio> =
-        Engine::start(settings(), store, executor, Arc::new(Nowhere), fixture.told).await.unwrap();
+        Engine::start(settings(), store, executor, Arc::new(NoPeers), fixture.notices).await.unwrap();
     write(&engine, token(1)).await;
     let before = slow.0.load(Ordering::Relaxed);
     const WRITES: u64 = 64;
-    let outcomes = join_all((0..WRITES).map(|number| engine.propose(token(100 + number), PATIENCE))).await;
+    let outcomes =
+        join_all((0..WRITES).map(|number| engine.propose(token(100 + number), TEST_TIMEOUT))).await;
     assert!(outcomes.iter().all(|outcome| matches!(outcome, Ok(Outcome::Done { .. }))));
     let transactions = slow.0.load(Ordering::Relaxed) - before;
     assert!(transactions < WRITES as usize / 4, "{transactions} transactions for {WRITES} writes");
@@ -152,13 +153,13 @@ async fn writers_at_the_same_time_share_an_fsync() {
 }
 
 #[tokio::test]
-async fn a_second_process_another_node_and_a_lost_file_are_refused_by_name() {
-    let fixture = place();
+async fn missing_locked_and_other_node_files_are_rejected() {
+    let fixture = new_fixture();
     let refused = |node, if_missing| open_file(&fixture.path, node, if_missing).err().unwrap();
     assert!(matches!(refused(NODE, IfMissing::Refuse), OpenError::Missing { .. }));
     assert!(!fixture.path.exists(), "a failed open must not create the file");
 
-    let engine = formed(&fixture.path, &fixture.told).await;
+    let engine = form_cluster(&fixture.path, &fixture.notices).await;
     assert_eq!(
         std::fs::metadata(&fixture.path).unwrap().permissions().mode() & 0o777,
         0o600,
@@ -172,28 +173,28 @@ async fn a_second_process_another_node_and_a_lost_file_are_refused_by_name() {
 }
 
 #[tokio::test]
-async fn a_node_of_no_cluster_refuses_writes_at_once_and_a_stopped_one_says_so() {
-    let fixture = place();
-    let engine = start(&fixture.path, &fixture.told).await;
-    let error = engine.propose(token(1), PATIENCE).await.unwrap_err();
+async fn uninitialized_and_stopped_engines_reject_writes() {
+    let fixture = new_fixture();
+    let engine = start(&fixture.path, &fixture.notices).await;
+    let error = engine.propose(token(1), TEST_TIMEOUT).await.unwrap_err();
     assert!(matches!(error, ProposeError::NotLeader { leader: None }), "{error}");
-    assert_eq!(engine.standing().role, Role::Learner);
+    assert_eq!(engine.raft_status().role, Role::Learner);
     engine.shutdown().await;
-    let error = engine.propose(token(1), PATIENCE).await.unwrap_err();
+    let error = engine.propose(token(1), TEST_TIMEOUT).await.unwrap_err();
     assert!(matches!(error, ProposeError::Stopped(_)), "{error}");
 }
 
 #[tokio::test]
-async fn a_proposal_that_is_too_long_is_refused_before_it_is_written() {
-    let fixture = place();
-    let engine = formed(&fixture.path, &fixture.told).await;
+async fn oversized_proposal_is_rejected_before_it_is_written() {
+    let fixture = new_fixture();
+    let engine = form_cluster(&fixture.path, &fixture.notices).await;
     let command = Command::Configure {
         cluster: "c".parse().unwrap(),
         spec: model::desired::ClusterSpec::default(),
         text: "#".repeat(crate::engine::MAX_PROPOSAL_BYTES),
         if_revision: None,
     };
-    let error = engine.propose(proposal(1, command), PATIENCE).await.unwrap_err();
+    let error = engine.propose(proposal(1, command), TEST_TIMEOUT).await.unwrap_err();
     assert!(matches!(error, ProposeError::TooLong(_)), "{error}");
     engine.shutdown().await;
 }

@@ -2,7 +2,7 @@
 
 use super::support::{NODE, RecordedNotices};
 use crate::engine::Tokio;
-use crate::engine::acknowledged::{Acknowledged, Position};
+use crate::engine::acknowledged::{AckTracker, Position};
 use crate::engine::disk::Disk;
 use crate::engine::executor::{DedicatedThread, DiskExecutor};
 use crate::engine::log::{Log, LogStore};
@@ -18,9 +18,9 @@ use redb::backends::FileBackend;
 use std::sync::Arc;
 use tempfile::TempDir;
 
-struct Fresh;
+struct FreshStoreBuilder;
 
-impl StoreBuilder<Types<Tokio>, LogStore, MachineStore<Tokio>, TempDir> for Fresh {
+impl StoreBuilder<Types<Tokio>, LogStore, MachineStore<Tokio>, TempDir> for FreshStoreBuilder {
     async fn build(&self) -> Result<(TempDir, LogStore, MachineStore<Tokio>), StorageError<Types<Tokio>>> {
         let dir = TempDir::new().unwrap();
         let path = dir.path().join("db");
@@ -32,12 +32,12 @@ impl StoreBuilder<Types<Tokio>, LogStore, MachineStore<Tokio>, TempDir> for Fres
         let (readers, _) = <WatchOf<Types<Tokio>> as Watch>::channel(AppliedState::default());
         let machine =
             MachineStore::new(NODE, Arc::clone(&disk), None, readers, Arc::new(RecordedNotices::default()));
-        let acknowledged = Acknowledged::new(None, Position::default());
+        let acknowledged = AckTracker::new(None, Position::default());
         Ok((dir, LogStore::new(disk, Log::default(), acknowledged, Sealing::default()), machine))
     }
 }
 
 #[test]
-fn the_log_and_the_machine_pass_openrafts_own_tests() {
-    Tokio::new(2).block_on(Suite::test_all(Fresh)).unwrap();
+fn storage_passes_openraft_conformance_suite() {
+    Tokio::new(2).block_on(Suite::test_all(FreshStoreBuilder)).unwrap();
 }

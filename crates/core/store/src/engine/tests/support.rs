@@ -14,12 +14,12 @@ use std::time::Duration;
 pub(super) const NODE: NodeId = NodeId(1);
 
 /// A generous timeout: the tests wait for conditions and do not measure time.
-pub(super) const PATIENCE: Duration = Duration::from_secs(30);
+pub(super) const TEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The transport of a single-node cluster. Every peer is unreachable.
-pub(super) struct Nowhere;
+pub(super) struct NoPeers;
 
-impl Transport for Nowhere {
+impl Transport for NoPeers {
     fn send(&self, _: NodeId, _: Vec<u8>, _: Duration) -> BoxFuture<Result<Vec<u8>, TransportError>> {
         Box::pin(async { Err(TransportError::Unreachable("there are no peers".to_owned())) })
     }
@@ -35,7 +35,7 @@ impl NoticeSink for RecordedNotices {
         self.0.lock().unwrap().extend(names);
     }
 
-    fn settled(&self) -> BoxFuture<()> {
+    fn wait_until_durable(&self) -> BoxFuture<()> {
         Box::pin(async {})
     }
 }
@@ -52,11 +52,11 @@ pub(super) fn settings() -> EngineSettings {
 pub(super) async fn start(path: &Path, notices: &Arc<RecordedNotices>) -> Engine<Tokio> {
     let store = open_file(path, NODE, IfMissing::Create).unwrap();
     let sink: Arc<dyn NoticeSink> = Arc::<RecordedNotices>::clone(notices);
-    Engine::start(settings(), store, Arc::new(DedicatedThread), Arc::new(Nowhere), sink).await.unwrap()
+    Engine::start(settings(), store, Arc::new(DedicatedThread), Arc::new(NoPeers), sink).await.unwrap()
 }
 
 /// Starts an engine and forms a single-node cluster that accepts writes.
-pub(super) async fn formed(path: &Path, notices: &Arc<RecordedNotices>) -> Engine<Tokio> {
+pub(super) async fn form_cluster(path: &Path, notices: &Arc<RecordedNotices>) -> Engine<Tokio> {
     let engine = start(path, notices).await;
     assert!(engine.initialize().await.unwrap());
     let outcome = write(&engine, form()).await;
@@ -68,13 +68,13 @@ pub(super) async fn formed(path: &Path, notices: &Arc<RecordedNotices>) -> Engin
 pub(super) async fn write(engine: &Engine<Tokio>, proposal: Proposal) -> Outcome {
     let with_retries = async {
         loop {
-            match engine.propose(proposal.clone(), PATIENCE).await {
+            match engine.propose(proposal.clone(), TEST_TIMEOUT).await {
                 Ok(outcome) => return outcome,
                 Err(_) => tokio::time::sleep(Duration::from_millis(10)).await,
             }
         }
     };
-    tokio::time::timeout(PATIENCE, with_retries).await.unwrap()
+    tokio::time::timeout(TEST_TIMEOUT, with_retries).await.unwrap()
 }
 
 pub(super) fn proposal(number: u64, command: Command) -> Proposal {

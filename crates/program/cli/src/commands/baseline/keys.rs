@@ -3,11 +3,11 @@
 use crate::commands::{Format, duration};
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::failure::Failure;
+use crate::failure::CliError;
 use crate::files::{self, NewFiles};
-use crate::paint::clean;
+use crate::paint::sanitize;
 use crate::table::table;
-use api::{SignerRequest, SignerShown};
+use api::{SignerInfo, SignerRequest};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use baselines::signature;
@@ -59,17 +59,17 @@ pub(crate) struct Add {
 }
 
 /// A signer's private key. The file format is `NAME SEED`.
-pub(crate) struct Key {
+pub(crate) struct SignerKey {
     name: String,
     seed: String,
 }
 
-impl Key {
-    pub(crate) fn read(path: &Path) -> Result<Self, Failure> {
+impl SignerKey {
+    pub(crate) fn read(path: &Path) -> Result<Self, CliError> {
         let hint = "steadfast baseline signer new NAME";
         let text = files::read_text(path, "the key", 4 << 10).map_err(|failure| failure.next(hint))?;
         let failed = |why: &str| {
-            Failure::new(format!("{} is not a signer key", path.display())).because(why).next(hint)
+            CliError::new(format!("{} is not a signer key", path.display())).because(why).next(hint)
         };
         let (name, seed) = text.trim().split_once(' ').ok_or_else(|| failed("expected a name and a key"))?;
         signature::public_key(seed).map_err(|error| failed(&error.to_string()))?;
@@ -77,48 +77,48 @@ impl Key {
     }
 
     /// Signs the text of a bundle.
-    pub(crate) fn sign_bundle(&self, text: &str) -> Result<BaselineSignature, Failure> {
-        signature::sign_bundle(&self.name, &self.seed, text).map_err(|error| Failure::new(error.to_string()))
+    pub(crate) fn sign_bundle(&self, text: &str) -> Result<BaselineSignature, CliError> {
+        signature::sign_bundle(&self.name, &self.seed, text).map_err(|error| CliError::new(error.to_string()))
     }
 
-    pub(crate) fn sign(&self, text: &str) -> Result<BaselineSignature, Failure> {
-        signature::sign(&self.name, &self.seed, text).map_err(|error| Failure::new(error.to_string()))
+    pub(crate) fn sign(&self, text: &str) -> Result<BaselineSignature, CliError> {
+        signature::sign(&self.name, &self.seed, text).map_err(|error| CliError::new(error.to_string()))
     }
 }
 
-pub(super) async fn run(command: Command, context: &mut Context<'_>) -> Result<Exit, Failure> {
+pub(super) async fn run(command: Command, context: &mut Context<'_>) -> Result<Exit, CliError> {
     let width = context.out.width();
     match command {
-        Command::New { name, out } => return new(&name, &out, context),
+        Command::New { name, out } => return generate_key_pair(&name, &out, context),
         Command::Add(Add { name, public_key, ttl }) => {
             let ttl_s = ttl.map(|ttl| ttl.as_secs());
             let done = context.client()?.signer_add(&SignerRequest { name, public_key, ttl_s }).await?;
-            context.out.say(&format!("{} (revision {})", clean(&done.text), done.revision));
+            context.out.message(&format!("{} (revision {})", sanitize(&done.text), done.revision));
         }
         Command::List(format) => {
             let signers = context.client()?.signers().await?;
             if format.json {
                 context.out.json(&signers)?;
             } else {
-                context.out.data(&listed(&signers, width))?;
+                context.out.data(&render_signers(&signers, width))?;
             }
         }
         Command::Remove { name } => {
             let done = context.client()?.signer_remove(&name).await?;
-            context.out.say(&format!("{} (revision {})", clean(&done.text), done.revision));
+            context.out.message(&format!("{} (revision {})", sanitize(&done.text), done.revision));
         }
     }
     Ok(Exit::Done)
 }
 
-fn new(name: &str, out: &Path, context: &mut Context<'_>) -> Result<Exit, Failure> {
+fn generate_key_pair(name: &str, out: &Path, context: &mut Context<'_>) -> Result<Exit, CliError> {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-' | '@');
     if name.is_empty() || name.len() > 64 || name.starts_with('.') || !name.chars().all(is_plain) {
-        return Err(Failure::usage(format!("invalid signer name `{name}`"))
+        return Err(CliError::usage(format!("invalid signer name `{name}`"))
             .because("expected 1 to 64 letters, digits, `.`, `_`, `-` and `@`"));
     }
     let mut seed = [0_u8; 32];
-    let failed = |error: &dyn std::fmt::Display| Failure::new("cannot generate a key").because(error);
+    let failed = |error: &dyn std::fmt::Display| CliError::new("cannot generate a key").because(error);
     let filled = rustix::rand::getrandom(&mut seed, rustix::rand::GetRandomFlags::empty());
     if filled.map_err(|error| failed(&std::io::Error::from(error)))? != seed.len() {
         return Err(failed(&"the kernel returned too few random bytes"));
@@ -129,29 +129,35 @@ fn new(name: &str, out: &Path, context: &mut Context<'_>) -> Result<Exit, Failur
     let files = NewFiles::create(out, &[&private, &public])?;
     let wrote = files.fill(&[&format!("{name} {seed}\n"), &format!("{public_key}\n")])?;
     for path in wrote {
-        context.out.say(&format!("wrote {}", path.display()));
+        context.out.message(&format!("wrote {}", path.display()));
     }
-    context.out.say(&format!("next: steadfast baseline signer add {name} --public-key {public_key}"));
+    context.out.message(&format!("next: steadfast baseline signer add {name} --public-key {public_key}"));
     Ok(Exit::Done)
 }
 
 /// Returns whether the timestamp `at` has passed, according to the local clock.
-fn is_over(at: &str) -> bool {
+fn has_expired(at: &str) -> bool {
     at.parse::<jiff::Timestamp>().is_ok_and(|at| at <= jiff::Timestamp::now())
 }
 
-fn listed(signers: &[SignerShown], width: Option<u16>) -> String {
+fn render_signers(signers: &[SignerInfo], width: Option<u16>) -> String {
     if signers.is_empty() {
         return "no signers; the cluster is enrolled when the first baseline is installed\n".to_owned();
     }
-    let row = |signer: &SignerShown| {
+    let row = |signer: &SignerInfo| {
         let key = if signer.held_by_cluster { "cluster" } else { "personal" };
         let expires = match &signer.expires {
             None => "never".to_owned(),
-            Some(at) if is_over(at) => format!("expired {}", clean(at)),
-            Some(at) => clean(at),
+            Some(at) if has_expired(at) => format!("expired {}", sanitize(at)),
+            Some(at) => sanitize(at),
         };
-        vec![clean(&signer.name), key.to_owned(), expires, clean(&signer.by), clean(&signer.public_key)]
+        vec![
+            sanitize(&signer.name),
+            key.to_owned(),
+            expires,
+            sanitize(&signer.by),
+            sanitize(&signer.public_key),
+        ]
     };
     table(&["NAME", "KEY", "EXPIRES", "ENROLLED BY", "PUBLIC KEY"], signers.iter().map(row).collect(), width)
 }

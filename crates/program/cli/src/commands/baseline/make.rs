@@ -3,16 +3,16 @@
 //! The node drafts the text. Personal keys sign it locally and never leave this machine. The cluster adds its own
 //! signature when the baseline is installed.
 
-use super::keys::Key;
+use super::keys::SignerKey;
 use crate::commands::{duration, repair, rollout};
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::failure::Failure;
+use crate::failure::CliError;
 use crate::files;
-use crate::paint::clean;
+use crate::paint::sanitize;
 use crate::render::baseline;
 use api::{
-    BaselineInstall, BaselineKind, BaselineWish, FloorShown, OrderShown, RolloutRequest, SignatureShown,
+    BaselineDraftRequest, BaselineInstall, BaselineKind, FloorInfo, OrderInfo, RolloutRequest, SignatureInfo,
     SignedText,
 };
 use model::stored::SignedBaseline;
@@ -21,7 +21,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 /// The maximum size of a request that a node accepts.
-const BYTES_MAX: u64 = 4 << 20;
+const BASELINE_BYTES_MAX: u64 = 4 << 20;
 
 /// Capture the current components of the nodes as the new baseline
 ///
@@ -31,7 +31,7 @@ const BYTES_MAX: u64 = 4 << 20;
 #[derive(Debug, clap::Args)]
 pub(crate) struct Capture {
     #[command(flatten)]
-    from: From,
+    from: SourceNodes,
     #[command(flatten)]
     rules: Rules,
     #[command(flatten)]
@@ -48,7 +48,7 @@ pub(crate) struct Raise {
     #[arg(long, value_name = "FILE", conflicts_with_all = ["nodes", "right", "out"])]
     file: Option<PathBuf>,
     #[command(flatten)]
-    from: From,
+    from: SourceNodes,
     #[command(flatten)]
     rules: Rules,
     #[command(flatten)]
@@ -102,7 +102,7 @@ pub(crate) struct Sign {
 
 /// The nodes from which a baseline is captured.
 #[derive(Debug, Default, clap::Args)]
-pub(crate) struct From {
+pub(crate) struct SourceNodes {
     /// Capture from this node (can be repeated) [default: all nodes]
     #[arg(long = "node", value_name = "NODE")]
     nodes: Vec<NodeName>,
@@ -115,17 +115,17 @@ pub(crate) struct From {
 #[derive(Debug, Default, clap::Args)]
 pub(crate) struct Rules {
     /// Set a floor: the oldest acceptable version of a package
-    #[arg(long, value_name = "PACKAGE=VERSION", value_parser = floor)]
-    floor: Vec<FloorShown>,
+    #[arg(long, value_name = "PACKAGE=VERSION", value_parser = parse_floor)]
+    floor: Vec<FloorInfo>,
     /// Remove the floor of a package
     #[arg(long, value_name = "PACKAGE")]
     drop_floor: Vec<String>,
     /// Require package THEN to be installed after package FIRST, because its files are newer
-    #[arg(long, value_name = "FIRST,THEN", value_parser = order)]
-    order: Vec<OrderShown>,
+    #[arg(long, value_name = "FIRST,THEN", value_parser = parse_order)]
+    order: Vec<OrderInfo>,
     /// Remove an installation order rule
-    #[arg(long, value_name = "FIRST,THEN", value_parser = order)]
-    drop_order: Vec<OrderShown>,
+    #[arg(long, value_name = "FIRST,THEN", value_parser = parse_order)]
+    drop_order: Vec<OrderInfo>,
 }
 
 /// The options for justifying, signing and installing a baseline.
@@ -151,26 +151,31 @@ pub(crate) struct SigningOptions {
     dry_run: bool,
 }
 
-fn floor(text: &str) -> Result<FloorShown, String> {
+fn parse_floor(text: &str) -> Result<FloorInfo, String> {
     match text.split_once('=') {
         Some((package, version)) if !package.is_empty() && !version.is_empty() => {
-            Ok(FloorShown { package: package.to_owned(), version: version.to_owned() })
+            Ok(FloorInfo { package: package.to_owned(), version: version.to_owned() })
         }
         _ => Err("expected PACKAGE=VERSION, such as libhelper4=4.0-1".to_owned()),
     }
 }
 
-fn order(text: &str) -> Result<OrderShown, String> {
+fn parse_order(text: &str) -> Result<OrderInfo, String> {
     match text.split_once(',') {
         Some((first, then)) if !first.is_empty() && !then.is_empty() => {
-            Ok(OrderShown { first: first.trim().to_owned(), then: then.trim().to_owned() })
+            Ok(OrderInfo { first: first.trim().to_owned(), then: then.trim().to_owned() })
         }
         _ => Err("expected FIRST,THEN, such as option-pack,service-pack".to_owned()),
     }
 }
 
-fn wish(kind: BaselineKind, from: From, rules: Rules, options: &SigningOptions) -> BaselineWish {
-    BaselineWish {
+fn draft_request(
+    kind: BaselineKind,
+    from: SourceNodes,
+    rules: Rules,
+    options: &SigningOptions,
+) -> BaselineDraftRequest {
+    BaselineDraftRequest {
         nodes: from.nodes.iter().map(ToString::to_string).collect(),
         right: from.right.map(|node| node.to_string()),
         reason: options.reason.clone(),
@@ -179,69 +184,73 @@ fn wish(kind: BaselineKind, from: From, rules: Rules, options: &SigningOptions) 
         drop_floors: rules.drop_floor,
         order: rules.order,
         drop_order: rules.drop_order,
-        ..BaselineWish::new(kind)
+        ..BaselineDraftRequest::new(kind)
     }
 }
 
-pub(super) async fn capture(args: Capture, context: &mut Context<'_>) -> Result<Exit, Failure> {
-    let request = wish(BaselineKind::Capture, args.from, args.rules, &args.options);
-    make(request, args.options, context).await
+pub(super) async fn capture(args: Capture, context: &mut Context<'_>) -> Result<Exit, CliError> {
+    let request = draft_request(BaselineKind::Capture, args.from, args.rules, &args.options);
+    draft_and_install(request, args.options, context).await
 }
 
-pub(super) async fn raise(args: Raise, context: &mut Context<'_>) -> Result<Exit, Failure> {
+pub(super) async fn raise(args: Raise, context: &mut Context<'_>) -> Result<Exit, CliError> {
     if let Some(file) = &args.file {
-        let mut signed = read(file)?;
+        let mut signed = read_baseline_file(file)?;
         add_signatures(&mut signed, &args.options.key)?;
         return install(signed, &args.options, context).await;
     }
-    let request = wish(BaselineKind::Raise, args.from, args.rules, &args.options);
-    make(request, args.options, context).await
+    let request = draft_request(BaselineKind::Raise, args.from, args.rules, &args.options);
+    draft_and_install(request, args.options, context).await
 }
 
-pub(super) async fn rollback(args: Rollback, context: &mut Context<'_>) -> Result<Exit, Failure> {
-    let mut rollback = wish(BaselineKind::Rollback, From::default(), Rules::default(), &args.options);
+pub(super) async fn rollback(args: Rollback, context: &mut Context<'_>) -> Result<Exit, CliError> {
+    let mut rollback =
+        draft_request(BaselineKind::Rollback, SourceNodes::default(), Rules::default(), &args.options);
     rollback.to = args.to;
-    let target = match draft(rollback, &args.options, context).await? {
-        Drafted::Signed(signed) => BaselineInstall { signed, cluster_signs: !args.options.without_cluster },
-        Drafted::Over(exit) => return Ok(exit),
+    let target = match draft_and_sign(rollback, &args.options, context).await? {
+        DraftOutcome::Signed(signed) => {
+            BaselineInstall { signed, cluster_signs: !args.options.without_cluster }
+        }
+        DraftOutcome::Finished(exit) => return Ok(exit),
     };
     let options = rollout::RolloutOptions { soak: args.soak, no_wait: args.no_wait, dry_run: false };
     let request =
         RolloutRequest { target: Some(target), soak_s: options.soak.as_secs(), ..RolloutRequest::default() };
-    repair::begin(&request, &options, context).await
+    repair::start_rollout(&request, &options, context).await
 }
 
-pub(super) async fn waive(args: Waive, context: &mut Context<'_>) -> Result<Exit, Failure> {
-    let mut request = wish(BaselineKind::Rules, From::default(), Rules::default(), &args.options);
+pub(super) async fn waive(args: Waive, context: &mut Context<'_>) -> Result<Exit, CliError> {
+    let mut request =
+        draft_request(BaselineKind::Rules, SourceNodes::default(), Rules::default(), &args.options);
     request.waive = args.paths.iter().map(ToString::to_string).collect();
     request.waive_on = args.node.map(|node| node.to_string());
-    make(request, args.options, context).await
+    draft_and_install(request, args.options, context).await
 }
 
-async fn make(
-    request: BaselineWish,
+async fn draft_and_install(
+    request: BaselineDraftRequest,
     options: SigningOptions,
     context: &mut Context<'_>,
-) -> Result<Exit, Failure> {
-    match draft(request, &options, context).await? {
-        Drafted::Signed(signed) => install(signed, &options, context).await,
-        Drafted::Over(exit) => Ok(exit),
+) -> Result<Exit, CliError> {
+    match draft_and_sign(request, &options, context).await? {
+        DraftOutcome::Signed(signed) => install(signed, &options, context).await,
+        DraftOutcome::Finished(exit) => Ok(exit),
     }
 }
 
 /// The result of drafting a baseline.
-enum Drafted {
+enum DraftOutcome {
     /// The draft is ready to be installed.
     Signed(SignedText),
     /// The command is complete: a dry run, `--out`, or nothing to change.
-    Over(Exit),
+    Finished(Exit),
 }
 
-async fn draft(
-    request: BaselineWish,
+async fn draft_and_sign(
+    request: BaselineDraftRequest,
     options: &SigningOptions,
     context: &mut Context<'_>,
-) -> Result<Drafted, Failure> {
+) -> Result<DraftOutcome, CliError> {
     let width = context.out.width();
     let draft = context.client()?.baseline_draft(&request).await?;
     // An additional signature on identical content still counts as a change.
@@ -251,58 +260,58 @@ async fn draft(
         && request.kind != BaselineKind::Rollback
     {
         let current = draft.generation.saturating_sub(1);
-        context.out.say(&format!("baseline {current} is already up to date; nothing was changed"));
-        return Ok(Drafted::Over(Exit::Done));
+        context.out.message(&format!("baseline {current} is already up to date; nothing was changed"));
+        return Ok(DraftOutcome::Finished(Exit::Done));
     }
     context.out.data(&baseline::draft(&draft, width))?;
     if options.dry_run {
-        context.out.say("nothing was changed");
+        context.out.message("nothing was changed");
         let changes = !draft.changes.is_empty() || !draft.lowered.is_empty();
-        return Ok(Drafted::Over(if changes { Exit::WouldChange } else { Exit::Done }));
+        return Ok(DraftOutcome::Finished(if changes { Exit::WouldChange } else { Exit::Done }));
     }
     let mut signed = SignedText { text: draft.text, signatures: Vec::new() };
     add_signatures(&mut signed, &options.key)?;
     if let Some(path) = &options.out {
-        write(path, &signed)?;
-        context.out.say(&format!(
+        write_baseline_file(path, &signed)?;
+        context.out.message(&format!(
             "wrote baseline {} to {}; nothing is installed yet",
             draft.generation,
             path.display()
         ));
-        context.out.say(&format!(
+        context.out.message(&format!(
             "next: steadfast baseline sign {0} --key FILE, then steadfast baseline raise --file {0}",
             path.display()
         ));
-        return Ok(Drafted::Over(Exit::Done));
+        return Ok(DraftOutcome::Finished(Exit::Done));
     }
-    Ok(Drafted::Signed(signed))
+    Ok(DraftOutcome::Signed(signed))
 }
 
 async fn install(
     signed: SignedText,
     options: &SigningOptions,
     context: &mut Context<'_>,
-) -> Result<Exit, Failure> {
+) -> Result<Exit, CliError> {
     let request = BaselineInstall { signed, cluster_signs: !options.without_cluster };
     let done = context.client()?.baseline_install(&request).await?;
-    context.out.say(&format!("{} (revision {})", clean(&done.text), done.revision));
+    context.out.message(&format!("{} (revision {})", sanitize(&done.text), done.revision));
     Ok(Exit::Done)
 }
 
-fn add_signatures(signed: &mut SignedText, keys: &[PathBuf]) -> Result<(), Failure> {
+fn add_signatures(signed: &mut SignedText, keys: &[PathBuf]) -> Result<(), CliError> {
     for path in keys {
-        let key = Key::read(path)?;
+        let key = SignerKey::read(path)?;
         let signature = key.sign(&signed.text)?;
         signed.signatures.retain(|existing| existing.signer != signature.signer);
-        signed.signatures.push(SignatureShown { signer: signature.signer, signature: signature.signature });
+        signed.signatures.push(SignatureInfo { signer: signature.signer, signature: signature.signature });
     }
     Ok(())
 }
 
-fn read(path: &std::path::Path) -> Result<SignedText, Failure> {
-    let text = files::read_text(path, "the baseline", BYTES_MAX)?;
+fn read_baseline_file(path: &std::path::Path) -> Result<SignedText, CliError> {
+    let text = files::read_text(path, "the baseline", BASELINE_BYTES_MAX)?;
     let failed = || {
-        Failure::new(format!("{} is not a valid baseline file", path.display()))
+        CliError::new(format!("{} is not a valid baseline file", path.display()))
             .next("steadfast baseline capture --out FILE")
     };
     let signed: SignedText =
@@ -313,25 +322,24 @@ fn read(path: &std::path::Path) -> Result<SignedText, Failure> {
     Ok(signed)
 }
 
-fn write(path: &std::path::Path, signed: &SignedText) -> Result<(), Failure> {
+fn write_baseline_file(path: &std::path::Path, signed: &SignedText) -> Result<(), CliError> {
     let failed = |error: &dyn std::fmt::Display| {
-        Failure::new(format!("cannot write {}", path.display())).because(error)
+        CliError::new(format!("cannot write {}", path.display())).because(error)
     };
     let text = serde_json::to_string_pretty(signed).map_err(|error| failed(&error))?;
     // Write a temporary file and rename it, so that an interrupted write cannot lose earlier signatures.
-    let dir =
-        path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(std::path::Path::new("."));
+    let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(std::path::Path::new("."));
     let mut file = tempfile::NamedTempFile::new_in(dir).map_err(|error| failed(&error))?;
     std::io::Write::write_all(&mut file, format!("{text}\n").as_bytes()).map_err(|error| failed(&error))?;
     file.persist(path).map_err(|error| failed(&error))?;
     Ok(())
 }
 
-pub(super) fn sign(args: &Sign, context: &mut Context<'_>) -> Result<Exit, Failure> {
-    let mut signed = read(&args.file)?;
+pub(super) fn sign(args: &Sign, context: &mut Context<'_>) -> Result<Exit, CliError> {
+    let mut signed = read_baseline_file(&args.file)?;
     add_signatures(&mut signed, &args.key)?;
-    write(&args.file, &signed)?;
-    let names: Vec<String> = signed.signatures.iter().map(|signature| clean(&signature.signer)).collect();
-    context.out.say(&format!("{} is signed by {}", args.file.display(), names.join(", ")));
+    write_baseline_file(&args.file, &signed)?;
+    let names: Vec<String> = signed.signatures.iter().map(|signature| sanitize(&signature.signer)).collect();
+    context.out.message(&format!("{} is signed by {}", args.file.display(), names.join(", ")));
     Ok(Exit::Done)
 }

@@ -1,10 +1,10 @@
 //! `steadfast bundle build`: builds a signed bundle from a directory.
 
-use crate::commands::baseline::Key;
+use crate::commands::baseline::SignerKey;
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::failure::Failure;
-use bundle::folder::{self, FolderError};
+use crate::failure::CliError;
+use bundle::source_dir::{self, SourceDirError};
 use model::stored::{SignedBundle, Versioned};
 use model::{ClusterId, Timestamp};
 use std::fs::File;
@@ -35,28 +35,30 @@ pub(crate) struct Args {
     made: Option<Timestamp>,
 }
 
-pub(super) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, Failure> {
-    let keys = args.key.iter().map(|path| Key::read(path)).collect::<Result<Vec<Key>, Failure>>()?;
+pub(super) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, CliError> {
+    let keys =
+        args.key.iter().map(|path| SignerKey::read(path)).collect::<Result<Vec<SignerKey>, CliError>>()?;
     let cluster = match args.cluster.as_deref() {
         Some("any") => None,
         Some(id) => Some(id.parse().map_err(|error| {
-            Failure::usage(format!("invalid cluster ID `{id}`"))
+            CliError::usage(format!("invalid cluster ID `{id}`"))
                 .because(error)
                 .next("steadfast baseline show --signed")
         })?),
-        None => Some(of_node(context).await?),
+        None => Some(fetch_cluster_id(context).await?),
     };
     let made = args.made.unwrap_or_else(now);
-    let filled = folder::read(&args.folder, cluster, made).map_err(|error| wrong(&args.folder, &error))?;
+    let filled = source_dir::read(&args.folder, cluster, made)
+        .map_err(|error| source_dir_error(&args.folder, &error))?;
     let text = String::from_utf8_lossy(&Versioned::encode(&filled.bundle)).into_owned();
-    let signatures = keys.iter().map(|key| key.sign_bundle(&text)).collect::<Result<_, Failure>>()?;
+    let signatures = keys.iter().map(|key| key.sign_bundle(&text)).collect::<Result<_, CliError>>()?;
     let signed = SignedBundle { text, signatures };
     let name = format!("{}-{}.bundle", filled.bundle.name, filled.bundle.version);
     let out = args.out.unwrap_or_else(|| PathBuf::from(name));
-    write(&out, &signed, &filled)?;
+    write_bundle(&out, &signed, &filled)?;
     let (files, packages) = (filled.bundle.files.len(), filled.bundle.packages.len());
-    context.out.say(&format!("wrote {}: {files} files, {packages} packages", out.display()));
-    context.out.say(&format!("next: steadfast bundle install {} --dry-run", out.display()));
+    context.out.message(&format!("wrote {}: {files} files, {packages} packages", out.display()));
+    context.out.message(&format!("next: steadfast bundle install {} --dry-run", out.display()));
     Ok(Exit::Done)
 }
 
@@ -65,32 +67,39 @@ pub(super) fn now() -> Timestamp {
 }
 
 /// Reads the cluster ID from the current baseline; every baseline contains it.
-async fn of_node(context: &Context<'_>) -> Result<ClusterId, Failure> {
-    let unknown =
-        |failure: Failure| failure.because("the cluster ID is required; specify --cluster ID or --cluster any");
+async fn fetch_cluster_id(context: &Context<'_>) -> Result<ClusterId, CliError> {
+    let unknown = |failure: CliError| {
+        failure.because("the cluster ID is required; specify --cluster ID or --cluster any")
+    };
     let response = context.client()?.baseline(&api::BaselineQuery { generation: None }).await;
     let current = response.map_err(|error| unknown(error.into()))?;
     let signed = model::stored::SignedBaseline { text: current.signed.text, signatures: Vec::new() };
     let baseline =
-        signed.baseline().map_err(|error| Failure::new("cannot read the baseline").because(error))?;
+        signed.baseline().map_err(|error| CliError::new("cannot read the baseline").because(error))?;
     Ok(baseline.cluster)
 }
 
-fn wrong(dir: &Path, error: &FolderError) -> Failure {
-    Failure::new(format!("cannot build a bundle from {}", dir.display())).because(error)
+fn source_dir_error(dir: &Path, error: &SourceDirError) -> CliError {
+    CliError::new(format!("cannot build a bundle from {}", dir.display())).because(error)
 }
 
 /// Writes a temporary file and renames it, so that `out` never holds a partial bundle.
-fn write(out: &Path, signed: &SignedBundle, filled: &folder::Filled) -> Result<(), Failure> {
+fn write_bundle(
+    out: &Path,
+    signed: &SignedBundle,
+    filled: &source_dir::BundleSource,
+) -> Result<(), CliError> {
     let failed = |error: &dyn std::fmt::Display| {
-        Failure::new(format!("cannot write {}", out.display())).because(error)
+        CliError::new(format!("cannot write {}", out.display())).because(error)
     };
     let dir = out.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let mut file = tempfile::NamedTempFile::new_in(dir).map_err(|error| failed(&error))?;
     let mut buffer = BufWriter::new(file.as_file_mut());
     let mut open = |hash: &model::ContentHash| {
-        let path =
-            filled.sources.get(hash).ok_or_else(|| std::io::Error::other(format!("no source file for {hash}")))?;
+        let path = filled
+            .sources
+            .get(hash)
+            .ok_or_else(|| std::io::Error::other(format!("no source file for {hash}")))?;
         Ok(Box::new(File::open(path)?) as Box<dyn std::io::Read>)
     };
     let written = bundle::write::write(signed, &mut buffer, &mut open).and_then(|()| buffer.flush());

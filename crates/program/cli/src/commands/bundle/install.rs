@@ -1,14 +1,14 @@
 //! `steadfast bundle install`: uploads a bundle to one node, shows the resulting changes, and starts the rollout.
 
-use super::look;
-use crate::commands::baseline::Key;
+use super::inspect;
+use crate::commands::baseline::SignerKey;
 use crate::commands::rollout::{self, RolloutOptions};
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::failure::Failure;
-use crate::paint::clean;
+use crate::failure::CliError;
+use crate::paint::sanitize;
 use crate::render::baseline;
-use api::{BaselineInstall, BundleInstall, SignatureShown, SignedText};
+use api::{BaselineInstall, BundleInstall, SignatureInfo, SignedText};
 use std::path::PathBuf;
 
 /// Install a bundle on all nodes, one at a time
@@ -31,33 +31,34 @@ pub(crate) struct Args {
     options: RolloutOptions,
 }
 
-pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, Failure> {
+pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, CliError> {
     // Reject a file that is not a bundle before uploading it.
-    look::opened(&args.file)?;
-    let keys = args.key.iter().map(|path| Key::read(path)).collect::<Result<Vec<Key>, Failure>>()?;
+    inspect::open_bundle(&args.file)?;
+    let keys =
+        args.key.iter().map(|path| SignerKey::read(path)).collect::<Result<Vec<SignerKey>, CliError>>()?;
     let client = context.client()?;
-    let offered = client.bundle_offer(args.file).await?;
-    let title = format!("{} {}", clean(&offered.name), clean(&offered.version));
-    context.out.say(&format!(
+    let offered = client.upload_bundle(args.file).await?;
+    let title = format!("{} {}", sanitize(&offered.name), sanitize(&offered.version));
+    context.out.message(&format!(
         "{title}: {} (signed by {})",
-        clean(&offered.reason),
-        offered.signers.iter().map(|name| clean(name)).collect::<Vec<_>>().join(", ")
+        sanitize(&offered.reason),
+        offered.signers.iter().map(|name| sanitize(name)).collect::<Vec<_>>().join(", ")
     ));
     let width = context.out.width();
     context.out.data(&baseline::draft(&offered.draft, width))?;
     if args.options.dry_run {
-        context.out.say("nothing was changed");
+        context.out.message("nothing was changed");
         return Ok(Exit::WouldChange);
     }
     let mut signed = SignedText { text: offered.draft.text, signatures: Vec::new() };
     for key in keys {
         let signature = key.sign(&signed.text)?;
-        signed.signatures.push(SignatureShown { signer: signature.signer, signature: signature.signature });
+        signed.signatures.push(SignatureInfo { signer: signature.signer, signature: signature.signature });
     }
     let target = BaselineInstall { signed, cluster_signs: !args.without_cluster };
     let request = BundleInstall { bundle: offered.signed, target, soak_s: args.options.soak.as_secs() };
     let started = client.bundle_install(&request).await?;
-    context.out.say(&clean(&started.text));
+    context.out.message(&sanitize(&started.text));
     match started.id {
         Some(_) if !args.options.no_wait => rollout::follow(context).await,
         _ => Ok(Exit::Done),

@@ -1,6 +1,6 @@
 //! Tests that node responses match the right articles, and that articles name valid commands.
 
-use super::facts::{Answers, facts, silence};
+use super::facts::{Responses, collect_facts, unreachable_facts};
 use crate::args::Cli;
 use crate::golden::check_screen;
 use crate::paint::paint;
@@ -8,7 +8,7 @@ use crate::render::doctor as render;
 use crate::render::samples;
 use ::articles::{Diagnosis, all, diagnose};
 use api::client::Client;
-use api::{Alarm, Components, Events, FindingShown, NodeComponents, NodeState, Status};
+use api::{Alarm, Components, Events, FindingInfo, NodeComponents, NodeState, Status};
 use clap::Parser;
 use model::stored::EventRecord;
 use serde_json::json;
@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 
 const LIBRARY: &str = "/usr/lib/helped/libhelper.so.4.0";
 
-fn node(name: &str, findings: Vec<FindingShown>) -> NodeComponents {
+fn node(name: &str, findings: Vec<FindingInfo>) -> NodeComponents {
     NodeComponents {
         node: name.to_owned(),
         subjects: Vec::new(),
@@ -29,9 +29,9 @@ fn node(name: &str, findings: Vec<FindingShown>) -> NodeComponents {
     }
 }
 
-fn older() -> FindingShown {
+fn older_library_finding() -> FindingInfo {
     let text = format!("{LIBRARY} is older: found is 3.0-1 of helped, baseline 1 has 4.0-1 of helped.");
-    FindingShown { what: LIBRARY.to_owned(), class: "older".to_owned(), text }
+    FindingInfo { what: LIBRARY.to_owned(), class: "older".to_owned(), text }
 }
 
 fn event(node: &str, id: u32, fields: &serde_json::Value) -> EventRecord {
@@ -40,15 +40,22 @@ fn event(node: &str, id: u32, fields: &serde_json::Value) -> EventRecord {
 }
 
 /// The cluster state after an option pack was unpacked on n2 and n3.
-fn option_pack() -> (Status, Answers) {
+fn option_pack() -> (Status, Responses) {
     let mut status = samples::three_nodes();
     let text = "tape cannot be used: /opt/tape/libtape.so needs the symbol helper_flush".to_owned();
     status.alarms = vec![Alarm { event: 1058, node: "n3".to_owned(), text }];
     let process = json!({ "path": LIBRARY, "process": "process 4711 (tar)" });
     let events = Events { events: vec![event("n2", 21010, &process)], silent: Vec::new() };
-    let nodes = vec![node("n1", Vec::new()), node("n2", vec![older()]), node("n3", vec![older()])];
+    let nodes = vec![
+        node("n1", Vec::new()),
+        node("n2", vec![older_library_finding()]),
+        node("n3", vec![older_library_finding()]),
+    ];
     let components = Components { baseline: Some(1), nodes, silent: Vec::new() };
-    (status, Answers { events_begin: None, events: Some(events), components: Some(components), inputs: None })
+    (
+        status,
+        Responses { events_begin: None, events: Some(events), components: Some(components), inputs: None },
+    )
 }
 
 fn ids(found: &[Diagnosis]) -> Vec<&str> {
@@ -56,9 +63,9 @@ fn ids(found: &[Diagnosis]) -> Vec<&str> {
 }
 
 #[test]
-fn what_an_option_pack_leaves_is_the_first_article() {
+fn unpacked_option_pack_matches_sf_0001() {
     let (status, answers) = option_pack();
-    let found = diagnose(&facts(&status, &answers));
+    let found = diagnose(&collect_facts(&status, &answers));
     assert_eq!(ids(&found), ["SF-0001"]);
     check_screen("doctor.txt", &render::matches(&found, None));
     assert_eq!(
@@ -68,20 +75,20 @@ fn what_an_option_pack_leaves_is_the_first_article() {
 }
 
 #[test]
-fn three_nodes_that_are_well_match_nothing() {
+fn healthy_cluster_matches_no_article() {
     let status = samples::three_nodes();
     let nothing = Events::default();
-    let answers = Answers { events: Some(nothing), ..Answers::default() };
-    assert_eq!(ids(&diagnose(&facts(&status, &answers))), [""; 0]);
+    let answers = Responses { events: Some(nothing), ..Responses::default() };
+    assert_eq!(ids(&diagnose(&collect_facts(&status, &answers))), [""; 0]);
 }
 
 #[test]
-fn what_lasts_is_known_by_the_event_that_began_it() {
+fn long_drain_is_detected_from_its_start_event() {
     let mut status = samples::three_nodes();
     status.nodes[1].state = NodeState::Draining;
     let drained = |events| {
-        let answers = Answers { events, ..Answers::default() };
-        ids(&diagnose(&facts(&status, &answers))).contains(&"SF-0029")
+        let answers = Responses { events, ..Responses::default() };
+        ids(&diagnose(&collect_facts(&status, &answers))).contains(&"SF-0029")
     };
     let today = event("n1", 20907, &json!({ "node": "n2" }));
     assert!(!drained(Some(Events { events: vec![today], silent: Vec::new() })), "it was drained today");
@@ -89,15 +96,19 @@ fn what_lasts_is_known_by_the_event_that_began_it() {
     assert!(!drained(None), "without events the start of the drain is unknown");
     let mut serviced = status.clone();
     serviced.baseline.rollout = Some("1 (repair, 0 of 1 nodes done)".to_owned());
-    let answers = Answers { events: Some(Events::default()), ..Answers::default() };
-    assert_eq!(ids(&diagnose(&facts(&serviced, &answers))), [""; 0], "the drain is part of a rollout");
+    let answers = Responses { events: Some(Events::default()), ..Responses::default() };
+    assert_eq!(
+        ids(&diagnose(&collect_facts(&serviced, &answers))),
+        [""; 0],
+        "the drain is part of a rollout"
+    );
 }
 
 #[test]
-fn silence_says_who_was_asked_and_what_happened_there() {
+fn unreachable_daemon_reports_socket_and_error() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let error = runtime.block_on(Client::unix("/nonexistent/s").status()).unwrap_err();
-    let found = diagnose(&silence(&error));
+    let found = diagnose(&unreachable_facts(&error));
     assert_eq!(ids(&found), ["SF-0031"]);
     let text = paint(&render::matches(&found, Some(80)), false);
     assert!(text.contains("/nonexistent/s: no such socket") && text.contains("systemctl"), "{text}");
@@ -105,7 +116,7 @@ fn silence_says_who_was_asked_and_what_happened_there() {
 
 /// Every resolution must parse as a command of this program.
 #[test]
-fn every_command_of_every_article_is_one_of_this_program() {
+fn all_article_commands_parse() {
     let steps = all().iter().flat_map(|article| article.resolution.iter().map(move |step| (article, step)));
     for (article, step) in steps {
         let Some(command) = step.run.as_ref().or(step.decide.as_ref()) else { continue };
@@ -126,7 +137,7 @@ fn every_command_of_every_article_is_one_of_this_program() {
 
 /// `SF-0026` matches on the text that resource types report for a timeout.
 #[test]
-fn a_deadline_that_passed_is_told_in_the_words_that_the_article_looks_for() {
+fn timeout_message_matches_sf_0026() {
     let outcome = resource_api::Outcome::failed(resource_api::Failure::TimedOut, "monitor, 20 s");
     let failed = |minute: u32| {
         let mut event = event("n2", 1069, &json!({ "resource": "web/site", "problem": outcome.to_string() }));
@@ -134,6 +145,6 @@ fn a_deadline_that_passed_is_told_in_the_words_that_the_article_looks_for() {
         event
     };
     let events = Some(Events { events: vec![failed(10), failed(20)], silent: Vec::new() });
-    let answers = Answers { events, ..Answers::default() };
-    assert_eq!(ids(&diagnose(&facts(&samples::three_nodes(), &answers))), ["SF-0026"]);
+    let answers = Responses { events, ..Responses::default() };
+    assert_eq!(ids(&diagnose(&collect_facts(&samples::three_nodes(), &answers))), ["SF-0026"]);
 }

@@ -3,13 +3,13 @@
 use crate::commands::Format;
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::failure::Failure;
+use crate::failure::CliError;
 use serde_json::json;
 
-pub(super) fn run(name: &str, format: Format, context: &mut Context<'_>) -> Result<Exit, Failure> {
+pub(super) fn run(name: &str, format: Format, context: &mut Context<'_>) -> Result<Exit, CliError> {
     let entry = ::events::find(name).map_err(|error| {
         let nearest = error.nearest;
-        Failure::new(format!("unknown event `{}`", error.given))
+        CliError::new(format!("unknown event `{}`", error.given))
             .because(format!("the closest match is {} {}", nearest.id, nearest.name))
             .next(format!("steadfast explain {}", nearest.id))
     })?;
@@ -22,16 +22,16 @@ pub(super) fn run(name: &str, format: Format, context: &mut Context<'_>) -> Resu
         context.out.json(&json!({
             "id": entry.id, "name": entry.name, "level": entry.level.as_str(), "message": entry.message,
             "cause": entry.cause, "remedy": entry.remedy, "fields": fields,
-            "articles": ::articles::of_event(entry.id).map(|article| &article.id).collect::<Vec<_>>(),
+            "articles": ::articles::for_event(entry.id).map(|article| &article.id).collect::<Vec<_>>(),
         }))?;
     } else {
-        let mut text = ::events::explain(name).map_err(|error| Failure::new(error.to_string()))?;
-        let mut articles = ::articles::of_event(entry.id).peekable();
+        let mut text = ::events::explain(name).map_err(|error| CliError::new(error.to_string()))?;
+        let mut articles = ::articles::for_event(entry.id).peekable();
         if articles.peek().is_some() {
             text.push_str("\nArticles\n");
         }
         for article in articles {
-            ::events::paragraph(&mut text, &format!("{} {}", article.id, article.title));
+            ::events::push_paragraph(&mut text, &format!("{} {}", article.id, article.title));
         }
         context.out.data(&text)?;
     }

@@ -1,10 +1,10 @@
 //! The guard's integration with the configuration of apt and dpkg.
 
-use super::{now, policy};
+use super::{load_policy, now};
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::failure::Failure;
-use package_guard::folder::Folder;
+use crate::failure::CliError;
+use package_guard::guard_dir::GuardDir;
 use package_guard::{pins, shield};
 use serde::Serialize;
 use std::path::Path;
@@ -20,7 +20,7 @@ pub(super) struct Hooks {
 
 impl Hooks {
     /// Checks which configuration files exist under `root`.
-    pub(super) fn look(root: &Path) -> Self {
+    pub(super) fn detect(root: &Path) -> Self {
         let exists = |path: &str| root.join(path.trim_start_matches('/')).exists();
         Self {
             apt: exists("/etc/apt/apt.conf.d/20steadfast"),
@@ -36,8 +36,8 @@ pub(super) fn installed_shield(root: &Path) -> Option<String> {
     dpkg.packages().iter().find(|package| package.name == shield::NAME).map(|package| package.version.clone())
 }
 
-pub(super) fn pins(dir: &Folder, quiet: bool, context: &mut Context<'_>) -> Result<Exit, Failure> {
-    let policy = match policy(dir) {
+pub(super) fn pins(dir: &GuardDir, quiet: bool, context: &mut Context<'_>) -> Result<Exit, CliError> {
+    let policy = match load_policy(dir) {
         Ok(policy) => policy,
         // This runs after every `apt update`, even on a node that is not yet a member.
         Err(_) if quiet => return Ok(Exit::Done),
@@ -45,44 +45,45 @@ pub(super) fn pins(dir: &Folder, quiet: bool, context: &mut Context<'_>) -> Resu
     };
     let written = pins::refresh(&policy.baseline);
     let written = written.map_err(|error| {
-        Failure::new(format!("cannot write {}", pins::FILE))
+        CliError::new(format!("cannot write {}", pins::FILE))
             .because(error)
             .next("run the command again as root, on a system that uses apt")
     })?;
     if let Some(count) = written.filter(|_| !quiet) {
-        context.out.say(&format!("{}: {count} versions are excluded from apt", pins::FILE));
+        context.out.message(&format!("{}: {count} versions are excluded from apt", pins::FILE));
     }
     Ok(Exit::Done)
 }
 
 pub(super) fn shield(
-    dir: &Folder,
+    dir: &GuardDir,
     install: bool,
     out: Option<&Path>,
     context: &mut Context<'_>,
-) -> Result<Exit, Failure> {
-    let policy = policy(dir)?;
-    let package = shield::package(&policy.cluster, &policy.baseline, &dir.permits(), now())
-        .map_err(|error| Failure::new("cannot build the shield package").because(error))?;
+) -> Result<Exit, CliError> {
+    let policy = load_policy(dir)?;
+    let package = shield::build_package(&policy.cluster, &policy.baseline, &dir.permits(), now())
+        .map_err(|error| CliError::new("cannot build the shield package").because(error))?;
     let default_path = dir.path().join(format!("{}.deb", shield::NAME));
     let path = out.unwrap_or(&default_path);
     std::fs::write(path, package)
-        .map_err(|error| Failure::new(format!("cannot write {}", path.display())).because(error))?;
+        .map_err(|error| CliError::new(format!("cannot write {}", path.display())).because(error))?;
     if !install {
-        context.out.say(&format!("wrote {}; install it with dpkg -i", path.display()));
+        context.out.message(&format!("wrote {}; install it with dpkg -i", path.display()));
         return Ok(Exit::Done);
     }
     let run = Command::new("dpkg").arg("--install").arg(path).output();
-    let run = run.map_err(|error| Failure::new("cannot run dpkg").because(error))?;
+    let run = run.map_err(|error| CliError::new("cannot run dpkg").because(error))?;
     if run.status.success() {
         let version = shield::version(&policy.baseline);
         context
             .out
-            .say(&format!("{} {version} is installed; dpkg now rejects older versions.", shield::NAME));
+            .message(&format!("{} {version} is installed; dpkg now rejects older versions.", shield::NAME));
         return Ok(Exit::Done);
     }
     let stderr = String::from_utf8_lossy(&run.stderr).into_owned();
-    let failure =
-        stderr.lines().fold(Failure::new("dpkg could not install the shield"), |failure, line| failure.because(line));
+    let failure = stderr
+        .lines()
+        .fold(CliError::new("dpkg could not install the shield"), |failure, line| failure.because(line));
     Err(failure.next("run `steadfast component diff`, and first repair components that are already older"))
 }

@@ -3,8 +3,8 @@
 use crate::commands::Format;
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::failure::Failure;
-use crate::paint::clean;
+use crate::failure::CliError;
+use crate::paint::sanitize;
 use crate::table::table;
 use importer::Import;
 use importer::compare::{Difference, OldState, Placement, differences};
@@ -32,9 +32,9 @@ pub(super) fn run(
     import: &Import,
     format: Format,
     context: &mut Context<'_>,
-) -> Result<Exit, Failure> {
+) -> Result<Exit, CliError> {
     let Some((state, spec)) = import.state.as_ref().zip(import.spec.as_ref()) else {
-        return Err(Failure::new(
+        return Err(CliError::new(
             "--compare requires a CIB that has a status section and converts to a valid configuration",
         )
         .next("cibadmin -Q > cib.xml; steadfast import cib.xml"));
@@ -59,9 +59,9 @@ pub(super) fn run(
         }
         Err(why) => {
             comparison.compared_with = "status";
-            comparison
-                .remarks
-                .push(format!("{why}; only the placement recorded in the CIB was compared, without failures"));
+            comparison.remarks.push(format!(
+                "{why}; only the placement recorded in the CIB was compared, without failures"
+            ));
             comparison.situations.push(situation("as it is", &state.recorded_placement(), state));
         }
     }
@@ -89,19 +89,17 @@ fn simulate(cib: &str, state: &OldState, option: Option<&str>) -> Result<Placeme
     placement.ok_or_else(|| format!("crm_simulate rejected this CIB ({})", output.status))
 }
 
-fn print(comparison: &Comparison, format: Format, context: &mut Context<'_>) -> Result<(), Failure> {
+fn print(comparison: &Comparison, format: Format, context: &mut Context<'_>) -> Result<(), CliError> {
     if format.json {
         return context.out.json(comparison);
     }
     let nodes =
-        |nodes: &[String]| if nodes.is_empty() { "stopped".to_owned() } else { clean(&nodes.join(", ")) };
+        |nodes: &[String]| if nodes.is_empty() { "stopped".to_owned() } else { sanitize(&nodes.join(", ")) };
     let mut rows = Vec::new();
     for Situation { situation, differences } in &comparison.situations {
-        rows.extend(
-            differences
-                .iter()
-                .map(|diff| vec![clean(situation), clean(&diff.resource), nodes(&diff.old), nodes(&diff.new)]),
-        );
+        rows.extend(differences.iter().map(|diff| {
+            vec![sanitize(situation), sanitize(&diff.resource), nodes(&diff.old), nodes(&diff.new)]
+        }));
     }
     let (width, all) = (context.out.width(), &comparison.situations);
     if !rows.is_empty() {
@@ -109,6 +107,6 @@ fn print(comparison: &Comparison, format: Format, context: &mut Context<'_>) -> 
     }
     let same = all.iter().filter(|situation| situation.differences.is_empty()).count();
     context.out.data(&format!("the placement is the same in {same} of {} situations\n", all.len()))?;
-    comparison.remarks.iter().for_each(|remark| context.out.say(&clean(remark)));
+    comparison.remarks.iter().for_each(|remark| context.out.message(&sanitize(remark)));
     Ok(())
 }

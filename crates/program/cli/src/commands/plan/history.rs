@@ -3,8 +3,8 @@
 use crate::commands::Format;
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::failure::Failure;
-use crate::paint::{Tone, clean, tone};
+use crate::failure::CliError;
+use crate::paint::{Tone, sanitize, tone};
 use crate::render::plan::history;
 use api::PlansQuery;
 
@@ -12,7 +12,7 @@ pub(super) async fn run(
     limit: Option<u32>,
     format: Format,
     context: &mut Context<'_>,
-) -> Result<Exit, Failure> {
+) -> Result<Exit, CliError> {
     let found = context.client()?.plans(&PlansQuery { limit }).await?;
     let out = &mut *context.out;
     if format.json {
@@ -22,9 +22,10 @@ pub(super) async fn run(
         out.data(&history(&found.plans, width))?;
     }
     for silent in &found.silent {
-        let prefix = tone("warning:", Tone::Doubt);
-        let text = format!("the plans of {} are missing because it did not respond: {}", silent.node, silent.reason);
-        out.say(&format!("{prefix} {}", clean(&text)));
+        let prefix = tone("warning:", Tone::Warning);
+        let text =
+            format!("the plans of {} are missing because it did not respond: {}", silent.node, silent.reason);
+        out.message(&format!("{prefix} {}", sanitize(&text)));
     }
     Ok(Exit::Done)
 }

@@ -4,21 +4,21 @@
 //! A resource that was brought online is always taken offline again, even if standard output is closed or a signal
 //! interrupts the test.
 
-mod life;
+mod lifecycle;
 mod parameters;
 mod recorder;
 mod report;
 mod workspace;
 
-use crate::commands::{Format, duration, with_nearest};
+use crate::commands::{Format, duration, with_suggestion};
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::failure::Failure;
-use api::Used;
-use life::Life;
+use crate::failure::CliError;
+use api::ObservedUsage;
+use lifecycle::LifecycleTest;
 use model::TypeName;
 use model::desired::Value;
-use monitor_client::{Lost, Monitor, Program};
+use monitor_client::{Monitor, MonitorLostError, Program};
 use recorder::Recorder;
 use report::Report;
 use resource_api::{Checks, Instance, ResourceId, TypeDescription};
@@ -29,7 +29,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use workspace::Workspace;
 
 /// The timeout for a monitor to list or describe types, which requires running their agents.
-const DESCRIBE_MAX: Duration = Duration::from_secs(30);
+const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Run a conformance test of a resource type through its complete lifecycle
 ///
@@ -43,7 +43,7 @@ pub(crate) struct Args {
     #[arg(value_name = "TYPE")]
     kind: TypeName,
     /// Set a resource parameter (can be repeated); write a list in TOML syntax, such as ["a", "b"]
-    #[arg(short, long = "set", value_name = "NAME=VALUE", value_parser = parameters::pair)]
+    #[arg(short, long = "set", value_name = "NAME=VALUE", value_parser = parameters::parse_assignment)]
     set: Vec<(String, String)>,
     /// Shared library of the native plug-in that provides the type
     #[arg(long, value_name = "FILE")]
@@ -60,50 +60,50 @@ pub(crate) struct Args {
     format: Format,
 }
 
-pub(super) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, Failure> {
+pub(super) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, CliError> {
     let workspace = Workspace::new()?;
     let program = match &args.library {
         None => Program::built_in(),
-        Some(library) => plugin(library)?,
+        Some(library) => plugin_program(library)?,
     };
     let recorder = args.record.then(Recorder::default);
-    let start = || start(&program, &workspace, recorder.as_ref());
+    let start = || start_monitor(&program, &workspace, recorder.as_ref());
     let monitor = start().await?;
-    let description = describe(&monitor, &args.kind).await?;
+    let description = describe_type(&monitor, &args.kind).await?;
     let given = parameters::parse_parameters(&args.set, &description)?;
-    let used = args.record.then(|| used(&args.kind, &given));
-    let id = ResourceId { group: name("type-test")?, resource: name("tested")? };
+    let used = args.record.then(|| usage_record(&args.kind, &given));
+    let id = ResourceId { group: parse_name("type-test")?, resource: parse_name("tested")? };
     let instance =
         Instance { id, kind: args.kind, parameters: given, checks: Checks::default(), reserved: false };
 
     let mut report = Report::new(args.format.json);
-    let mut lifecycle = Life::new(monitor, start, instance, description, args.deadline);
-    let signals = signals()?;
+    let mut lifecycle = LifecycleTest::new(monitor, start, instance, description, args.deadline);
+    let signals = termination_signal()?;
     let done = tokio::select! {
         // Steps are printed as they complete, because some take a minute.
-        done = lifecycle.whole(&mut report, context.out) => Some(done),
+        done = lifecycle.run_all(&mut report, context.out) => Some(done),
         () = signals => None,
     };
     let interrupted = done.is_none();
     if interrupted {
-        context.out.say("interrupted; stopping the test resource");
+        context.out.message("interrupted; stopping the test resource");
     }
     let cleaned = lifecycle.clean_up(&mut report, context.out).await;
     done.unwrap_or(Ok(()))?;
     cleaned?;
-    report.end(context.out)?;
+    report.finish(context.out)?;
     if let (Some(recorder), Some(mut used)) = (recorder, used) {
-        used.files = recorder.end().into_iter().collect();
-        let changed = context.client()?.components_used(&used).await?;
-        context.out.say(&changed.text);
+        used.files = recorder.finish().into_iter().collect();
+        let changed = context.client()?.report_used_components(&used).await?;
+        context.out.message(&changed.text);
     }
-    Ok(if interrupted || report.failed() > 0 { Exit::Failed } else { Exit::Done })
+    Ok(if interrupted || report.failed_count() > 0 { Exit::Failed } else { Exit::Done })
 }
 
 /// Returns a future that completes on the first SIGINT, SIGTERM or SIGHUP.
-fn signals() -> Result<impl Future<Output = ()>, Failure> {
+fn termination_signal() -> Result<impl Future<Output = ()>, CliError> {
     let watch =
-        |kind| signal(kind).map_err(|error| Failure::new("cannot install signal handlers").because(error));
+        |kind| signal(kind).map_err(|error| CliError::new("cannot install signal handlers").because(error));
     let mut interrupt = watch(SignalKind::interrupt())?;
     let (mut terminate, mut hangup) = (watch(SignalKind::terminate())?, watch(SignalKind::hangup())?);
     Ok(async move {
@@ -111,54 +111,54 @@ fn signals() -> Result<impl Future<Output = ()>, Failure> {
     })
 }
 
-async fn start(
+async fn start_monitor(
     program: &Program,
     workspace: &Workspace,
     recorder: Option<&Recorder>,
-) -> Result<Monitor, Failure> {
+) -> Result<Monitor, CliError> {
     // Unsolicited monitor events are not part of the test, so the receiver is dropped.
-    let (events, _) = monitor_client::news();
+    let (events, _) = monitor_client::event_channel();
     let monitor = Monitor::start(program, workspace.place(), None, events)
         .await
-        .map_err(|error| Failure::new("cannot start the resource monitor").because(error))?;
-    recorder.map_or(Ok(()), |recorder| recorder.follow(monitor.pid()))?;
+        .map_err(|error| CliError::new("cannot start the resource monitor").because(error))?;
+    recorder.map_or(Ok(()), |recorder| recorder.trace(monitor.pid()))?;
     Ok(monitor)
 }
 
 /// Builds the usage record for `--record`. The caller fills in the files.
-fn used(kind: &TypeName, given: &BTreeMap<String, Value>) -> Used {
+fn usage_record(kind: &TypeName, given: &BTreeMap<String, Value>) -> ObservedUsage {
     let parameters = match serde_json::to_value(given) {
         Ok(serde_json::Value::Object(parameters)) => parameters,
         _ => serde_json::Map::new(),
     };
-    Used { kind: kind.to_string(), parameters, files: Vec::new() }
+    ObservedUsage { kind: kind.to_string(), parameters, files: Vec::new() }
 }
 
-fn name<T: std::str::FromStr<Err: std::fmt::Display>>(text: &str) -> Result<T, Failure> {
-    text.parse().map_err(|error: T::Err| Failure::new("cannot start the test").because(error))
+fn parse_name<T: std::str::FromStr<Err: std::fmt::Display>>(text: &str) -> Result<T, CliError> {
+    text.parse().map_err(|error: T::Err| CliError::new("cannot start the test").because(error))
 }
 
 /// Returns the plug-in host command for `library`. The library's files are checked before any of its code runs.
-fn plugin(library: &Path) -> Result<Program, Failure> {
+fn plugin_program(library: &Path) -> Result<Program, CliError> {
     // The plug-in host runs in `/`.
     let library = std::path::absolute(library).unwrap_or_else(|_| library.to_owned());
     let program = Program::plugin_host().with_library(&library);
     let check = elf::check_in(&elf::Search::of_this_machine(), Some(&program.path), &library);
     // If the plug-in host is missing, starting it fails with installation instructions.
-    if check.is_good() || !program.path.exists() {
+    if check.is_loadable() || !program.path.exists() {
         return Ok(program);
     }
-    let failure = Failure::new(format!("cannot load the plug-in {}", library.display()));
-    let failure = check.problems.iter().fold(failure, Failure::because);
+    let failure = CliError::new(format!("cannot load the plug-in {}", library.display()));
+    let failure = check.problems.iter().fold(failure, CliError::because);
     Err(failure.next("repair the named file or reinstall its package; no plug-in code was run"))
 }
 
 /// Builds the error for a monitor that exited, including its plug-in load errors if it reported any.
-async fn lost(monitor: &Monitor, kind: &TypeName, error: Lost) -> Failure {
-    let failure = Failure::new(format!("cannot test {kind}"));
-    match tokio::time::timeout(DESCRIBE_MAX, monitor.ended()).await {
-        Ok(end) => match &end.not_loaded {
-            Some(why) => why.problems.iter().fold(failure, Failure::because),
+async fn monitor_exit_error(monitor: &Monitor, kind: &TypeName, error: MonitorLostError) -> CliError {
+    let failure = CliError::new(format!("cannot test {kind}"));
+    match tokio::time::timeout(DESCRIBE_TIMEOUT, monitor.wait_for_exit()).await {
+        Ok(end) => match &end.load_failure {
+            Some(why) => why.problems.iter().fold(failure, CliError::because),
             None => failure.because(error),
         },
         Err(_) => failure.because(error),
@@ -166,21 +166,21 @@ async fn lost(monitor: &Monitor, kind: &TypeName, error: Lost) -> Failure {
 }
 
 /// Fetches the metadata of the type. An unknown type is reported as a probable typo.
-async fn describe(monitor: &Monitor, kind: &TypeName) -> Result<TypeDescription, Failure> {
-    let why = match monitor.describe(kind, DESCRIBE_MAX).await {
+async fn describe_type(monitor: &Monitor, kind: &TypeName) -> Result<TypeDescription, CliError> {
+    let why = match monitor.describe(kind, DESCRIBE_TIMEOUT).await {
         Ok(Ok(description)) => return Ok(description),
         Ok(Err(why)) => why,
-        Err(error) => return Err(lost(monitor, kind, error).await),
+        Err(error) => return Err(monitor_exit_error(monitor, kind, error).await),
     };
-    let known = match monitor.types(DESCRIBE_MAX).await {
+    let known = match monitor.types(DESCRIBE_TIMEOUT).await {
         Ok(known) => known,
-        Err(error) => return Err(lost(monitor, kind, error).await),
+        Err(error) => return Err(monitor_exit_error(monitor, kind, error).await),
     };
     if known.iter().any(|entry| entry.name == *kind) {
-        return Err(Failure::new(format!("cannot read the metadata of {kind}")).because(why));
+        return Err(CliError::new(format!("cannot read the metadata of {kind}")).because(why));
     }
     let names = known.iter().map(|entry| entry.name.as_str());
     // The monitor's message already names the unknown type and the available ones.
-    let failure = with_nearest(Failure::new(why).next("steadfast type list"), kind.as_str(), names);
+    let failure = with_suggestion(CliError::new(why).next("steadfast type list"), kind.as_str(), names);
     Err(failure.into_usage())
 }

@@ -10,15 +10,16 @@ use clap::{CommandFactory, FromArgMatches};
 const FILE: &str = include_str!("../../../tests/offline/shop.toml");
 
 /// A leader's response in which n2 is down and nothing is running yet.
-fn inputs(made: Option<PlanMade>) -> PlanInputs {
+fn inputs(made: Option<PlanSummary>) -> PlanInputs {
     let spec = declaration::parse(FILE).unwrap().spec;
     let nodes = ["n1", "n2", "n3"].map(|name| {
-        let standing = if name == "n2" { planner::Standing::Down } else { planner::Standing::Up };
+        let standing =
+            if name == "n2" { planner::NodeAvailability::Down } else { planner::NodeAvailability::Up };
         planner::NodeView::new(name.parse().unwrap(), standing)
     });
     let now = planner::Now::at(1_795_348_800_000, 0);
     let view = planner::View { now, nodes: nodes.into(), ..planner::View::default() };
-    let steps = planner::plan(&spec, &view).steps.iter().map(Step::in_short).collect();
+    let steps = planner::plan(&spec, &view).steps.iter().map(Step::summary).collect();
     PlanInputs {
         made,
         node: "n1".to_owned(),
@@ -31,8 +32,8 @@ fn inputs(made: Option<PlanMade>) -> PlanInputs {
     }
 }
 
-fn made() -> PlanMade {
-    PlanMade {
+fn earlier_plan() -> PlanSummary {
+    PlanSummary {
         seq: 17,
         node: "n1".to_owned(),
         time: "2026-11-22T12:00:00.000Z".to_owned(),
@@ -44,7 +45,7 @@ fn made() -> PlanMade {
     }
 }
 
-fn given(line: &str) -> Result<Given, clap::Error> {
+fn parse_options(line: &str) -> Result<ScenarioOptions, clap::Error> {
     let words = std::iter::once("steadfast").chain(line.split(' ').filter(|word| !word.is_empty()));
     let matches = Cli::command().try_get_matches_from(words)?;
     Cli::from_arg_matches(&matches).map(|cli| match cli.command {
@@ -55,63 +56,64 @@ fn given(line: &str) -> Result<Given, clap::Error> {
     })
 }
 
-fn shown(scenario: &Question) -> String {
-    let plans = crate::commands::plan::plans(scenario);
+fn render_scenario(scenario: &Scenario) -> String {
+    let plans = crate::commands::plan::compute_plans(scenario);
     let text = paint(&crate::render::plan::plans(scenario, &plans, Some(80)), false);
     assert!(text.lines().all(|line| line.chars().count() <= 80), "wider than 80 columns:\n{text}");
     format!("{}{text}", paint(&scenario.remarks, false))
 }
 
 #[test]
-fn the_cluster_is_planned_as_its_leader_knows_it() {
-    let now = question(&given("plan").unwrap(), inputs(None)).unwrap();
-    check("plan_known.txt", &shown(&now));
+fn plan_uses_leader_view() {
+    let now = build_scenario(&parse_options("plan").unwrap(), inputs(None)).unwrap();
+    check("plan_known.txt", &render_scenario(&now));
     let leaderless = PlanInputs { leads: false, ..inputs(None) };
-    let text = shown(&question(&given("plan").unwrap(), leaderless).unwrap());
+    let text = render_scenario(&build_scenario(&parse_options("plan").unwrap(), leaderless).unwrap());
     assert!(text.contains("n1 cannot reach a leader"), "{text}");
 }
 
 #[test]
-fn what_is_supposed_happens_to_the_cluster_as_it_is() {
-    let scenario = question(&given("plan --if node:n1=down").unwrap(), inputs(None)).unwrap();
-    let text = shown(&scenario);
+fn hypotheses_apply_to_current_state() {
+    let scenario = build_scenario(&parse_options("plan --if node:n1=down").unwrap(), inputs(None)).unwrap();
+    let text = render_scenario(&scenario);
     assert!(text.contains("n1 (down), n2 (down), n3") && text.contains("node:n1=down"), "{text}");
-    let wrong = question(&given("plan --if node:n9=down").unwrap(), inputs(None)).unwrap_err();
+    let wrong = build_scenario(&parse_options("plan --if node:n9=down").unwrap(), inputs(None)).unwrap_err();
     assert!(wrong.render().contains("there is no node `n9`"), "{}", wrong.render());
 }
 
 #[test]
-fn a_past_decision_is_replayed_and_held_against_what_was_decided() {
-    let same = question(&given("plan --at n1:17").unwrap(), inputs(Some(made()))).unwrap();
-    check("plan_replayed.txt", &shown(&same));
-    let mut other = inputs(Some(made()));
+fn replay_is_compared_with_recorded_plan() {
+    let same =
+        build_scenario(&parse_options("plan --at n1:17").unwrap(), inputs(Some(earlier_plan()))).unwrap();
+    check("plan_replayed.txt", &render_scenario(&same));
+    let mut other = inputs(Some(earlier_plan()));
     other.steps.pop();
     other.steps[0] = "start web/ip on n9".to_owned();
-    let text = shown(&question(&given("plan --at n1:17").unwrap(), other).unwrap());
+    let text = render_scenario(&build_scenario(&parse_options("plan --at n1:17").unwrap(), other).unwrap());
     assert!(text.contains("0.0.9 produced a different plan: step 0 was `start web/ip on n9`"), "{text}");
 }
 
 #[test]
-fn another_file_says_what_would_have_happened() {
+fn replay_accepts_different_configuration() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("other.toml");
     std::fs::write(&path, FILE.replace("preferred_owners = [\"n2\"", "preferred_owners = [\"n3\"")).unwrap();
-    let options = given(&format!("plan --at n1:17 --file {}", path.display())).unwrap();
-    let text = shown(&question(&options, inputs(Some(made()))).unwrap());
+    let options = parse_options(&format!("plan --at n1:17 --file {}", path.display())).unwrap();
+    let text = render_scenario(&build_scenario(&options, inputs(Some(earlier_plan()))).unwrap());
     let words = text.split_whitespace().collect::<Vec<_>>().join(" ");
     assert!(words.contains("with a different configuration") && !words.contains("different plan"), "{text}");
 }
 
 #[test]
-fn a_node_without_a_cluster_has_nothing_to_plan() {
+fn plan_fails_on_node_without_cluster() {
     let none = PlanInputs { node: "n1".to_owned(), ..PlanInputs::default() };
-    let failure = question(&given("plan").unwrap(), none).unwrap_err();
+    let failure = build_scenario(&parse_options("plan").unwrap(), none).unwrap_err();
     assert_eq!(failure.exit(), Exit::Failed);
     assert!(failure.render().contains("n1 does not belong to a cluster"), "{}", failure.render());
 }
 
 #[test]
-fn what_cannot_be_asked_together_is_refused() {
+fn conflicting_options_are_rejected() {
     for line in [
         "plan --at n1:",
         "plan --at seventeen",
@@ -122,16 +124,17 @@ fn what_cannot_be_asked_together_is_refused() {
         "plan -n 5",
         "plan --history -n 0",
     ] {
-        assert!(given(line).is_err(), "{line}");
+        assert!(parse_options(line).is_err(), "{line}");
     }
     for line in ["plan --at 17", "check --at n1:17", "explain web --at n1:17", "plan --history -n 5"] {
-        assert!(given(line).is_ok(), "{line}");
+        assert!(parse_options(line).is_ok(), "{line}");
     }
 }
 
 #[test]
-fn the_history_is_a_line_for_each_plan() {
-    let idle = PlanMade { seq: 18, steps: 0, groups: Vec::new(), cause: "n2 is up".to_owned(), ..made() };
-    let text = crate::render::plan::history(&[made(), idle], Some(80));
+fn history_has_one_line_per_plan() {
+    let idle =
+        PlanSummary { seq: 18, steps: 0, groups: Vec::new(), cause: "n2 is up".to_owned(), ..earlier_plan() };
+    let text = crate::render::plan::history(&[earlier_plan(), idle], Some(80));
     check("plan_history.txt", &paint(&text, false));
 }

@@ -4,7 +4,7 @@ use super::*;
 use crate::golden::check_screen;
 use crate::render::baseline;
 use api::{
-    BaselineDiff, BaselineDraft, BaselineSummary, ComponentChange, FileShown, FindingShown, SubjectShown,
+    BaselineDiff, BaselineDraft, BaselineSummary, ComponentChange, FileInfo, FindingInfo, SubjectInfo,
 };
 use std::collections::BTreeMap;
 
@@ -12,8 +12,8 @@ const LIBRARY: &str = "/usr/lib/x86_64-linux-gnu/helped/libhelper.so.4.0.17";
 const PROGRAM: &str = "/usr/sbin/helped";
 const TYPE: &str = "ocf:heartbeat:helped";
 
-fn component(path: &str, state: &str, version: &str, byte: &str) -> ComponentShown {
-    ComponentShown {
+fn component(path: &str, state: &str, version: &str, byte: &str) -> ComponentInfo {
+    ComponentInfo {
         path: path.to_owned(),
         state: state.to_owned(),
         content: byte.repeat(32),
@@ -30,9 +30,9 @@ fn node(name: &str, older: bool) -> NodeComponents {
         "{LIBRARY} is older: baseline 3 has libhelper4 4.0.17-2+deb13u1 (a1a1a1a1a1a1), found is libhelper4 \
          3.0.2-1 (b2b2b2b2b2b2)"
     );
-    let finding = FindingShown { what: LIBRARY.to_owned(), class: "older".to_owned(), text };
-    let file = |path: &str, why: &str| FileShown { path: path.to_owned(), why: why.to_owned() };
-    let subject = SubjectShown {
+    let finding = FindingInfo { what: LIBRARY.to_owned(), class: "older".to_owned(), text };
+    let file = |path: &str, why: &str| FileInfo { path: path.to_owned(), why: why.to_owned() };
+    let subject = SubjectInfo {
         name: TYPE.to_owned(),
         resources: vec!["db/data".to_owned(), "reports/data".to_owned()],
         files: vec![file(PROGRAM, "called by the agent"), file(LIBRARY, "needed by /usr/sbin/helped")],
@@ -83,7 +83,7 @@ fn components_fit_into_80_columns() {
         list(&found, width),
         findings(&found, width),
         show(&found, LIBRARY, width),
-        differences(&one, &other, &between(&one, &other), width),
+        differences(&one, &other, &compare_nodes(&one, &other), width),
     ];
     check_screen("components.txt", &all.join("\n"));
 }

@@ -2,12 +2,12 @@
 
 use crate::http::body::{Body, parse};
 use crate::http::caller::{Administrator, Connection, Viewer};
-use crate::http::problem::Answer;
+use crate::http::problem::ApiResult;
 use crate::http::routes::apply::complete_declaration;
-use crate::http::session::Codes;
+use crate::http::session::SignInCodes;
 use api::{
-    Changed, ConsoleLink, InitAnswer, InitRequest, JoinCommand, JoinDone, Problem, ProblemKind, QuorumForce,
-    TokenMade, TokenRequest, TokenShown, Upgraded,
+    Changed, ConsoleLink, InitRequest, InitResponse, JoinCommand, JoinResponse, Problem, ProblemKind,
+    QuorumForce, TokenInfo, TokenRequest, TokenResponse, Upgraded,
 };
 use axum::extract::State;
 use axum::{Extension, Json};
@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Rejects remote callers. These operations change which cluster controls the node, so they require local access.
-fn only_here(connection: &Connection) -> Result<(), Problem> {
+fn require_local(connection: &Connection) -> Result<(), Problem> {
     match connection {
         Connection::Local { .. } => Ok(()),
         Connection::Tls { .. } => Err(Problem::new(
@@ -29,34 +29,37 @@ fn only_here(connection: &Connection) -> Result<(), Problem> {
 
 /// Forms a cluster on this node.
 #[utoipa::path(post, path = "/v1/init", request_body = InitRequest,
-    responses((status = 200, body = InitAnswer), (status = "default", body = Problem)))]
+    responses((status = 200, body = InitResponse), (status = "default", body = Problem)))]
 pub async fn init(
     State(node): State<Arc<Node>>,
     Administrator(actor): Administrator,
     Extension(connection): Extension<Connection>,
     Body(request): Body<InitRequest>,
-) -> Answer<InitAnswer> {
-    only_here(&connection)?;
+) -> ApiResult<InitResponse> {
+    require_local(&connection)?;
     Ok(Json(enter::form(&node, actor, parse(&request.name)?).await?))
 }
 
 /// Joins this node to a cluster. Responds when the node is a full member.
 #[utoipa::path(post, path = "/v1/join", request_body = JoinCommand,
-    responses((status = 200, body = JoinDone), (status = "default", body = Problem)))]
+    responses((status = 200, body = JoinResponse), (status = "default", body = Problem)))]
 pub async fn join(
     State(node): State<Arc<Node>>,
     _: Administrator,
     Extension(connection): Extension<Connection>,
     Body(request): Body<JoinCommand>,
-) -> Answer<JoinDone> {
-    only_here(&connection)?;
+) -> ApiResult<JoinResponse> {
+    require_local(&connection)?;
     Ok(Json(enter::join(&node, parse(&request.address)?, &request.token).await?))
 }
 
 /// Upgrades the cluster to the newest protocol version that all members support. Older software is rejected afterwards.
 #[utoipa::path(post, path = "/v1/upgrade",
     responses((status = 200, body = Upgraded), (status = "default", body = Problem)))]
-pub async fn upgrade(State(node): State<Arc<Node>>, Administrator(actor): Administrator) -> Answer<Upgraded> {
+pub async fn upgrade(
+    State(node): State<Arc<Node>>,
+    Administrator(actor): Administrator,
+) -> ApiResult<Upgraded> {
     let upgraded = upgrading::upgrade(&node, actor.clone()).await?;
     complete_declaration(&node, actor).await?;
     Ok(Json(upgraded))
@@ -70,14 +73,16 @@ pub async fn force_quorum(
     Administrator(actor): Administrator,
     Extension(connection): Extension<Connection>,
     Body(request): Body<QuorumForce>,
-) -> Answer<Changed> {
-    only_here(&connection)?;
+) -> ApiResult<Changed> {
+    require_local(&connection)?;
     let revision = node_runtime::force::force(&node, actor, &request).await?;
-    let mut text = match node.state().nodes.values().map(|record| record.name.as_str()).collect::<Vec<_>>().as_slice()
-    {
-        [alone] => format!("{alone} is now the only node; join new nodes and a new witness"),
-        all => format!("the cluster now consists of {}; join new nodes and a new witness", all.join(", ")),
-    };
+    let mut text =
+        match node.state().nodes.values().map(|record| record.name.as_str()).collect::<Vec<_>>().as_slice() {
+            [alone] => format!("{alone} is now the only node; join new nodes and a new witness"),
+            all => {
+                format!("the cluster now consists of {}; join new nodes and a new witness", all.join(", "))
+            }
+        };
     if request.fence {
         text.push_str(
             "; the lost nodes remain powered off: erase their `data_dir` before their daemons start again",
@@ -92,8 +97,8 @@ pub async fn force_quorum(
 pub async fn console_link(
     State(node): State<Arc<Node>>,
     Viewer(actor): Viewer,
-    Extension(codes): Extension<Arc<Codes>>,
-) -> Answer<ConsoleLink> {
+    Extension(codes): Extension<Arc<SignInCodes>>,
+) -> ApiResult<ConsoleLink> {
     if node.state().cluster.is_none() {
         let text = "the console is unavailable because this node is not a member of a cluster";
         return Err(Problem::new(ProblemKind::NoCluster, text).next("steadfast init --name CLUSTER").into());
@@ -103,7 +108,7 @@ pub async fn console_link(
         Problem::new(ProblemKind::Conflict, text).next("correct the file, or remove `console_certificate`")
     };
     let fingerprint = certificate.map_err(unusable)?.fingerprint;
-    let code = codes.make(actor);
+    let code = codes.create(actor);
     let port = node.config.endpoints.first().map_or(0, |endpoint| endpoint.0.port());
     let named = node.config.console_names.iter().map(|name| format!("{name}:{port}"));
     let addresses = named.chain(node.config.endpoints.iter().map(ToString::to_string));
@@ -113,22 +118,22 @@ pub async fn console_link(
 
 /// Creates a join token.
 #[utoipa::path(post, path = "/v1/tokens", request_body = TokenRequest,
-    responses((status = 200, body = TokenMade), (status = "default", body = Problem)))]
+    responses((status = 200, body = TokenResponse), (status = "default", body = Problem)))]
 pub async fn create_token(
     State(node): State<Arc<Node>>,
     Administrator(actor): Administrator,
     Body(request): Body<TokenRequest>,
-) -> Answer<TokenMade> {
+) -> ApiResult<TokenResponse> {
     let options = enter::TokenWanted {
         node: request.node.as_deref().map(parse).transpose()?,
-        life: request.ttl_s.map_or(enter::USUAL_LIFE, Duration::from_secs),
+        ttl: request.ttl_s.map_or(enter::DEFAULT_TOKEN_TTL, Duration::from_secs),
         witness: request.witness,
     };
     Ok(Json(enter::create_token(&node, actor, options).await?))
 }
 
 /// Lists the join tokens, without their secrets.
-#[utoipa::path(get, path = "/v1/tokens", responses((status = 200, body = Vec<TokenShown>)))]
-pub async fn list_tokens(State(node): State<Arc<Node>>, _: Administrator) -> Answer<Vec<TokenShown>> {
+#[utoipa::path(get, path = "/v1/tokens", responses((status = 200, body = Vec<TokenInfo>)))]
+pub async fn list_tokens(State(node): State<Arc<Node>>, _: Administrator) -> ApiResult<Vec<TokenInfo>> {
     Ok(Json(enter::list_tokens(&node)))
 }

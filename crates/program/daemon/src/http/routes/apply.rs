@@ -2,8 +2,8 @@
 
 use crate::http::body::Body;
 use crate::http::caller::Administrator;
-use crate::http::problem::Answer;
-use api::{ApplyAnswer, ApplyRequest, Diagnostic, Export, Problem, ProblemKind};
+use crate::http::problem::ApiResult;
+use api::{ApplyRequest, ApplyResponse, Diagnostic, Export, Problem, ProblemKind};
 use axum::Json;
 use axum::extract::State;
 use declaration::{Severity, TypeDescriptions};
@@ -18,30 +18,41 @@ use std::sync::Arc;
 
 /// Applies a cluster configuration atomically.
 #[utoipa::path(post, path = "/v1/apply", request_body = ApplyRequest,
-    responses((status = 200, body = ApplyAnswer), (status = "default", body = Problem)))]
+    responses((status = 200, body = ApplyResponse), (status = "default", body = Problem)))]
 pub async fn apply(
     State(node): State<Arc<Node>>,
     Administrator(actor): Administrator,
     Body(request): Body<ApplyRequest>,
-) -> Answer<ApplyAnswer> {
+) -> ApiResult<ApplyResponse> {
     let state = node.state();
     let Some(cluster) = &state.cluster else {
-        let (text, next) = node_runtime::status::why_not(&node);
+        let (text, next) = node_runtime::status::unavailable_reason(&node);
         let problem = Problem::new(ProblemKind::NoCluster, text);
         return Err(next.map_or_else(|| problem.clone(), |next| problem.clone().next(next)).into());
     };
-    let parsed = parse(&request.text).await?.map_err(|found| invalid(&node, &actor, &request, &found))?;
-    let agents = types::descriptions(&node, parsed.asked()).await;
+    let parsed = parse_configuration(&request.text)
+        .await?
+        .map_err(|found| reject_invalid(&node, &actor, &request, &found))?;
+    let agents = types::descriptions(&node, parsed.types_to_describe()).await;
     let view = super::plan::leader_inputs(&node).await.view;
     let compared = {
         let (state, here, text) = (state.clone(), cluster.name.clone(), request.text.clone());
-        beside_others(move || Compared::new(&state, &here, &agents, parsed, &text, view)).await?
+        run_off_thread(move || Comparison::new(&state, &here, &agents, parsed, &text, view)).await?
     };
-    let Compared { given, asked, changed, against, warnings, diff, interrupts, forecast } = compared;
+    let Comparison {
+        cluster: given,
+        spec: asked,
+        changed,
+        cluster_diagnostics: against,
+        warnings,
+        diff,
+        interrupts,
+        forecast,
+    } = compared;
     if against.iter().any(|found| found.severity == Severity::Error) {
-        return Err(invalid(&node, &actor, &request, &against).into());
+        return Err(reject_invalid(&node, &actor, &request, &against).into());
     }
-    let warnings = warnings.iter().chain(&against).map(shown).collect();
+    let warnings = warnings.iter().chain(&against).map(diagnostic_to_api).collect();
     let expected = request.if_revision.map(Revision);
     // The local state may lag. It can show that the revision has moved, but only the write itself can confirm that it
     // has not.
@@ -66,14 +77,22 @@ pub async fn apply(
         forecast.iter().filter_map(|(name, group)| to_api::expected_takeover(name, group)).collect();
     let protection =
         forecast.iter().map(|(name, group)| (name.to_string(), to_api::protection(group))).collect();
-    Ok(Json(ApplyAnswer { revision: revision.0, changed, diff, interrupts, takeovers, protection, warnings }))
+    Ok(Json(ApplyResponse {
+        revision: revision.0,
+        changed,
+        diff,
+        interrupts,
+        takeovers,
+        protection,
+        warnings,
+    }))
 }
 
 /// Stores the settings of the cluster configuration that were omitted because older members would have dropped them.
 /// Called after the cluster has been upgraded.
 pub async fn complete_declaration(node: &Node, actor: Actor) -> Result<(), Problem> {
     let state = node.state();
-    let Ok(parsed) = parse(&state.declaration).await? else { return Ok(()) };
+    let Ok(parsed) = parse_configuration(&state.declaration).await? else { return Ok(()) };
     // If this version interprets the text differently in any other respect, the stored interpretation is kept.
     let is_same = parsed.spec.clone().for_protocol(1) == *state.spec && parsed.spec != *state.spec;
     if is_same {
@@ -84,32 +103,36 @@ pub async fn complete_declaration(node: &Node, actor: Actor) -> Result<(), Probl
     Ok(())
 }
 
-async fn parse(text: &str) -> Result<Result<declaration::Parsed, Vec<declaration::Diagnostic>>, Problem> {
+async fn parse_configuration(
+    text: &str,
+) -> Result<Result<declaration::Parsed, Vec<declaration::Diagnostic>>, Problem> {
     let text = text.to_owned();
-    beside_others(move || declaration::parse(&text)).await
+    run_off_thread(move || declaration::parse(&text)).await
 }
 
 /// Runs `work` on another thread. A large file takes about 100 ms, which must not delay other requests.
-async fn beside_others<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Problem> {
-    scheduling::run_ordinary(work).await.map_err(|error| internal("could not process the configuration", &error))
+async fn run_off_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Problem> {
+    scheduling::run_at_normal_priority(work)
+        .await
+        .map_err(|error| internal("could not process the configuration", &error))
 }
 
 /// The result of comparing a cluster configuration with the current cluster.
-struct Compared {
+struct Comparison {
     /// The cluster that the file names.
-    given: ClusterName,
+    cluster: ClusterName,
     /// The desired state, reduced to the protocol version that all members support.
-    asked: ClusterSpec,
+    spec: ClusterSpec,
     changed: bool,
     /// The diagnostics from validation against this cluster and its agents.
-    against: Vec<declaration::Diagnostic>,
+    cluster_diagnostics: Vec<declaration::Diagnostic>,
     warnings: Vec<declaration::Diagnostic>,
     diff: Vec<String>,
     interrupts: Vec<String>,
     forecast: execution::forecast::Forecast,
 }
 
-impl Compared {
+impl Comparison {
     fn new(
         state: &ClusterState,
         cluster: &ClusterName,
@@ -131,19 +154,33 @@ impl Compared {
         let is_valid = against.iter().all(|found| found.severity != Severity::Error);
         let forecast = if is_valid { forecast::after_apply(state, view, spec) } else { Default::default() };
         let (given, warnings) = (parsed.cluster, parsed.warnings);
-        Self { given, asked, changed, against, warnings, diff, interrupts, forecast }
+        Self {
+            cluster: given,
+            spec: asked,
+            changed,
+            cluster_diagnostics: against,
+            warnings,
+            diff,
+            interrupts,
+            forecast,
+        }
     }
 }
 
 /// Returns the text that `export` prints: the last applied configuration, or the initial one of a new cluster.
 pub(super) fn current_text(state: &ClusterState) -> String {
     match &state.cluster {
-        Some(cluster) if state.declaration.is_empty() => declaration::starting_file(&cluster.name),
+        Some(cluster) if state.declaration.is_empty() => declaration::default_configuration(&cluster.name),
         _ => state.declaration.to_string(),
     }
 }
 
-fn invalid(node: &Node, actor: &Actor, request: &ApplyRequest, found: &[declaration::Diagnostic]) -> Problem {
+fn reject_invalid(
+    node: &Node,
+    actor: &Actor,
+    request: &ApplyRequest,
+    found: &[declaration::Diagnostic],
+) -> Problem {
     let errors = found.iter().filter(|diagnostic| diagnostic.severity == Severity::Error).count();
     let first = found.iter().find(|diagnostic| diagnostic.severity == Severity::Error);
     let text = match (errors, first) {
@@ -155,11 +192,11 @@ fn invalid(node: &Node, actor: &Actor, request: &ApplyRequest, found: &[declarat
         node.log.raise(events::ConfigurationRefused { by: actor.to_string(), problem: text.clone() });
     }
     let mut problem = Problem::new(ProblemKind::InvalidFile, text);
-    problem.diagnostics = found.iter().map(shown).collect();
+    problem.diagnostics = found.iter().map(diagnostic_to_api).collect();
     problem
 }
 
-fn shown(found: &declaration::Diagnostic) -> Diagnostic {
+fn diagnostic_to_api(found: &declaration::Diagnostic) -> Diagnostic {
     Diagnostic {
         line: found.line,
         column: found.column,
@@ -173,10 +210,10 @@ fn shown(found: &declaration::Diagnostic) -> Diagnostic {
 /// Returns the cluster configuration exactly as it was applied, byte for byte.
 #[utoipa::path(get, path = "/v1/export",
     responses((status = 200, body = Export), (status = "default", body = Problem)))]
-pub async fn export(State(node): State<Arc<Node>>, _: Administrator) -> Answer<Export> {
+pub async fn export(State(node): State<Arc<Node>>, _: Administrator) -> ApiResult<Export> {
     let state = node.state();
     if state.cluster.is_none() {
-        let (text, _) = node_runtime::status::why_not(&node);
+        let (text, _) = node_runtime::status::unavailable_reason(&node);
         return Err(Problem::new(ProblemKind::NoCluster, text).next("steadfast status").into());
     }
     Ok(Json(Export { revision: state.revision.0, text: current_text(&state) }))

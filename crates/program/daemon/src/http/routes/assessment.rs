@@ -4,15 +4,15 @@ use super::plan::leader_inputs;
 use crate::http::body::Query;
 use crate::http::caller::{Viewer, role_of};
 use crate::http::compute;
-use crate::http::problem::Answer;
+use crate::http::problem::ApiResult;
 use crate::http::watcher::Watcher;
 use api::{ComponentsQuery, EventQuery, GroupOutlook, PlanInputs, Problem, ResourceWait, WaitTerm};
 use axum::extract::State;
 use axum::response::IntoResponse;
 use axum::{Extension, Json};
-use doctor::facts::{Answers, EVENTS_MAX, facts};
+use doctor::facts::{EVENTS_MAX, Responses, collect_facts};
 use doctor::report::Report;
-use lease::bound::{Counted, ResourceBound, Term};
+use lease::bound::{BoundTerm, ResourceBound, TermKind};
 use model::GroupName;
 use model::stored::ClusterState;
 use node_runtime::Node;
@@ -33,16 +33,20 @@ pub async fn verdicts(
     State(node): State<Arc<Node>>,
     _: Viewer,
     Query(query): Query<GroupQuery>,
-) -> Answer<Vec<GroupOutlook>> {
+) -> ApiResult<Vec<GroupOutlook>> {
     let (inputs, state) = (leader_inputs(&node).await, node.state());
     let groups = match query.group {
         Some(name) => vec![super::groups::existing_group(&node, &name)?],
         None => inputs.spec.groups.iter().map(|group| group.name.clone()).collect(),
     };
-    Ok(Json(compute::lengthy(move || outlooks(&state, &inputs, &groups)).await?))
+    Ok(Json(compute::run_long(move || group_outlooks(&state, &inputs, &groups)).await?))
 }
 
-pub(super) fn outlooks(state: &ClusterState, inputs: &PlanInputs, groups: &[GroupName]) -> Vec<GroupOutlook> {
+pub(super) fn group_outlooks(
+    state: &ClusterState,
+    inputs: &PlanInputs,
+    groups: &[GroupName],
+) -> Vec<GroupOutlook> {
     let outlook = |verdicts: planner::verdicts::GroupVerdicts| {
         let owner = state.groups.get(&verdicts.group).and_then(|record| record.copies.first_key_value());
         let bound = owner.map(|(id, instance)| {
@@ -55,16 +59,16 @@ pub(super) fn outlooks(state: &ClusterState, inputs: &PlanInputs, groups: &[Grou
 }
 
 fn resource_wait(bound: &ResourceBound) -> ResourceWait {
-    let term = |term: &Term| {
-        let name = match term.counted {
-            Counted::Lease => "lease",
-            Counted::Watchdog => "watchdog",
-            Counted::Stall => "stall",
-            Counted::Pause => "pause",
-            Counted::InFlight => "in-flight",
-            Counted::RestartGrace => "restart-grace",
+    let term = |term: &BoundTerm| {
+        let name = match term.kind {
+            TermKind::Lease => "lease",
+            TermKind::Watchdog => "watchdog",
+            TermKind::Stall => "stall",
+            TermKind::Pause => "pause",
+            TermKind::InFlight => "in-flight",
+            TermKind::RestartGrace => "restart-grace",
         };
-        WaitTerm { name: name.to_owned(), times: term.times, ms: term.span.as_millis() as u64 }
+        WaitTerm { name: name.to_owned(), times: term.factor, ms: term.duration.as_millis() as u64 }
     };
     ResourceWait {
         resource: bound.resource.to_string(),
@@ -72,17 +76,17 @@ fn resource_wait(bound: &ResourceBound) -> ResourceWait {
         protection: bound.protection.to_string(),
         wait_ms: execution::protection::wait_ms(bound.wait),
         terms: bound.terms.iter().map(term).collect(),
-        shorter_with: bound.shorter.iter().map(ToString::to_string).collect(),
+        shorter_with: bound.remedies.iter().map(ToString::to_string).collect(),
     }
 }
 
 /// Lists the single failures that would leave a group down, in the format of `steadfast check --json`.
 #[utoipa::path(get, path = "/v1/check", responses((status = 200, body = Object), (status = "default", body = Problem)))]
-pub async fn check(State(node): State<Arc<Node>>, _: Viewer) -> Answer<CheckResult> {
+pub async fn check(State(node): State<Arc<Node>>, _: Viewer) -> ApiResult<CheckResult> {
     let PlanInputs { spec, view, .. } = leader_inputs(&node).await;
     let checked =
         move || check_failures(&spec, &planner::foresight::fully_settled(&spec, view), false, &mut |_, _| {});
-    Ok(Json(compute::lengthy(checked).await?))
+    Ok(Json(compute::run_long(checked).await?))
 }
 
 /// Diagnoses known problems, in the format of `steadfast doctor --json`.
@@ -91,25 +95,28 @@ pub async fn diagnose(
     node: State<Arc<Node>>,
     manager: Extension<component_manager::Node>,
     viewer: Viewer,
-) -> Answer<serde_json::Value> {
+) -> ApiResult<serde_json::Value> {
     let Json(status) = super::status::status(node.clone(), manager.clone(), viewer.clone()).await?;
     let query = EventQuery { since: Some("1d".to_owned()), limit: Some(EVENTS_MAX), ..EventQuery::default() };
-    let events = super::events::of_all_nodes(&node, query).await?;
+    let events = super::events::query_all_nodes(&node, query).await?;
     let Json(components) =
         super::components::list(node.clone(), manager, viewer, Query(ComponentsQuery::default())).await?;
     let mut unavailable = Vec::new();
     for (what, silent) in [("events", &events.silent), ("components", &components.silent)] {
         unavailable.extend(
-            silent.iter().map(|member| format!("could not retrieve the {what} of {}: {}", member.node, member.reason)),
+            silent
+                .iter()
+                .map(|member| format!("could not retrieve the {what} of {}: {}", member.node, member.reason)),
         );
     }
     let inputs = Some(leader_inputs(&node).await);
-    let answers = Answers { events: Some(events), events_begin: None, components: Some(components), inputs };
+    let answers =
+        Responses { events: Some(events), events_begin: None, components: Some(components), inputs };
     let report = move || {
-        let matches = articles::diagnose(&facts(&status, &answers));
+        let matches = articles::diagnose(&collect_facts(&status, &answers));
         serde_json::to_value(Report::new(Some(&status), &matches, &unavailable, &[])).unwrap_or_default()
     };
-    Ok(Json(compute::brief(report).await?))
+    Ok(Json(compute::run_short(report).await?))
 }
 
 /// Streams change notifications as server-sent events. `changed` is sent when the status or an event log has changed,

@@ -2,7 +2,7 @@
 
 use crate::http::body::{Body, parse};
 use crate::http::caller::{Administrator, Viewer};
-use crate::http::problem::Answer;
+use crate::http::problem::ApiResult;
 use api::{Attribute, Changed, Problem, ProblemKind};
 use axum::Json;
 use axum::extract::State;
@@ -12,7 +12,7 @@ use node_runtime::Node;
 use node_runtime::problems::rejected;
 use std::sync::Arc;
 
-fn stored(state: &ClusterState) -> Vec<Attribute> {
+fn stored_attributes(state: &ClusterState) -> Vec<Attribute> {
     let of_nodes = state.nodes.values().map(|node| (Some(node.name.to_string()), &node.attributes));
     let all = [(None, &state.attributes)].into_iter().chain(of_nodes);
     all.flat_map(|(node, attributes)| {
@@ -27,8 +27,8 @@ fn stored(state: &ClusterState) -> Vec<Attribute> {
 
 /// Lists the attributes that commands and agents have stored.
 #[utoipa::path(get, path = "/v1/attributes", responses((status = 200, body = Vec<Attribute>)))]
-pub async fn list_attributes(State(node): State<Arc<Node>>, _: Viewer) -> Answer<Vec<Attribute>> {
-    Ok(Json(stored(&node.state())))
+pub async fn list_attributes(State(node): State<Arc<Node>>, _: Viewer) -> ApiResult<Vec<Attribute>> {
+    Ok(Json(stored_attributes(&node.state())))
 }
 
 /// Sets or removes an attribute.
@@ -38,7 +38,7 @@ pub async fn set_attribute(
     State(node): State<Arc<Node>>,
     Administrator(actor): Administrator,
     Body(request): Body<Attribute>,
-) -> Answer<Changed> {
+) -> ApiResult<Changed> {
     let (state, Attribute { name, value, node: holder }) = (node.state(), request.clone());
     let id_of = |name: &String| {
         state
@@ -48,7 +48,8 @@ pub async fn set_attribute(
     };
     let id = holder.as_ref().map(id_of).transpose()?;
     let refused = |kind, text: String| Err(Problem::new(kind, text).next("steadfast attribute list").into());
-    let exists = stored(&state).iter().any(|attribute| attribute.name == name && attribute.node == holder);
+    let exists =
+        stored_attributes(&state).iter().any(|attribute| attribute.name == name && attribute.node == holder);
     let holder = holder.unwrap_or_else(|| "the cluster".to_owned());
     match &value {
         None if !exists => {
@@ -60,10 +61,12 @@ pub async fn set_attribute(
     let written =
         node.write(actor.clone(), Command::SetAttribute { node: id, name: name.clone(), value }).await?;
     node.catch_up(written.revision).await;
-    if request.value.is_some() && !stored(&node.state()).contains(&request) {
+    if request.value.is_some() && !stored_attributes(&node.state()).contains(&request) {
         return refused(
             ProblemKind::BadRequest,
-            format!("attribute `{name}` was not stored: {holder} is limited to 1,000 attributes of 4 KiB each"),
+            format!(
+                "attribute `{name}` was not stored: {holder} is limited to 1,000 attributes of 4 KiB each"
+            ),
         );
     }
     let text = format!(

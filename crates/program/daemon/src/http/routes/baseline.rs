@@ -1,18 +1,18 @@
 //! Routes for baselines, against which nodes are validated, and for their signers.
 
-use super::components::component;
+use super::components::component_to_api;
 use crate::http::body::{Body, Query};
 use crate::http::caller::{Administrator, Viewer};
-use crate::http::problem::{Answer, Failed};
+use crate::http::problem::{ApiError, ApiResult};
 use api::{
-    BaselineDiff, BaselineDiffQuery, BaselineDraft, BaselineInstall, BaselineQuery, BaselineShown,
-    BaselineSummary, BaselineWish, Changed, FileShown, FloorShown, OrderShown, Problem, ProblemKind,
-    SignatureShown, SignedText, SignerRequest, SignerShown, SubjectShown, WaiverShown,
+    BaselineDiff, BaselineDiffQuery, BaselineDraft, BaselineDraftRequest, BaselineInfo, BaselineInstall,
+    BaselineQuery, BaselineSummary, Changed, FileInfo, FloorInfo, OrderInfo, Problem, ProblemKind,
+    SignatureInfo, SignedText, SignerInfo, SignerRequest, SubjectInfo, WaiverInfo,
 };
 use axum::extract::{Path, State};
 use axum::{Extension, Json};
 use component_manager::components::{
-    self as management, changed_components, forget_missing, signed_baseline, signed_text, valid_signers,
+    self as management, changed_components, remove_obsolete_uses, signed_baseline, signed_text, valid_signers,
 };
 use component_manager::rollouts;
 use model::stored::{Baseline, BaselineOrigin, ClusterState, Command, SignedBaseline};
@@ -23,20 +23,24 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The maximum length of a signer name. Names are printed and appear in paths.
-const NAME_MAX: usize = 64;
+const SIGNER_NAME_LEN_MAX: usize = 64;
 
-fn none() -> Failed {
+fn no_baseline() -> ApiError {
     Problem::new(ProblemKind::NotFound, "no baseline has been captured yet")
         .next("steadfast baseline capture")
         .into()
 }
 
 /// Returns the baseline with the given generation, or the current baseline if none is given.
-fn find(state: &ClusterState, wanted: Option<u64>) -> Result<(Arc<SignedBaseline>, Baseline), Failed> {
+fn find_baseline(
+    state: &ClusterState,
+    wanted: Option<u64>,
+) -> Result<(Arc<SignedBaseline>, Baseline), ApiError> {
     let read = |signed: &Arc<SignedBaseline>| Some((signed.clone(), signed.baseline().ok()?));
     let mut retained: Vec<_> = state.baselines.iter().filter_map(read).collect();
-    let Some(wanted) = wanted else { return retained.pop().ok_or_else(none) };
-    let available: Vec<String> = retained.iter().map(|(_, baseline)| baseline.generation.to_string()).collect();
+    let Some(wanted) = wanted else { return retained.pop().ok_or_else(no_baseline) };
+    let available: Vec<String> =
+        retained.iter().map(|(_, baseline)| baseline.generation.to_string()).collect();
     retained.into_iter().find(|(_, baseline)| baseline.generation.0 == wanted).ok_or_else(|| {
         let text = format!("baseline {wanted} does not exist (available: {})", available.join(", "));
         Problem::new(ProblemKind::NotFound, text).next("steadfast baseline history").into()
@@ -45,40 +49,45 @@ fn find(state: &ClusterState, wanted: Option<u64>) -> Result<(Arc<SignedBaseline
 
 /// Returns the baseline with the given generation, or the current baseline.
 #[utoipa::path(get, path = "/v1/baseline", params(("generation" = Option<u64>, Query)),
-    responses((status = 200, body = BaselineShown), (status = "default", body = Problem)))]
+    responses((status = 200, body = BaselineInfo), (status = "default", body = Problem)))]
 pub async fn show(
     State(node): State<Arc<Node>>,
     _: Viewer,
     Query(query): Query<BaselineQuery>,
-) -> Answer<BaselineShown> {
+) -> ApiResult<BaselineInfo> {
     let state = node.state();
-    let (signed, baseline) = find(&state, query.generation)?;
-    let subject = |(name, subject): (&String, &model::stored::Subject)| SubjectShown {
+    let (signed, baseline) = find_baseline(&state, query.generation)?;
+    let subject = |(name, subject): (&String, &model::stored::Subject)| SubjectInfo {
         name: name.clone(),
         resources: Vec::new(),
-        files: subject.files.iter().map(|path| FileShown { path: path.to_string(), why: String::new() }).collect(),
+        files: subject
+            .files
+            .iter()
+            .map(|path| FileInfo { path: path.to_string(), why: String::new() })
+            .collect(),
         problems: subject.problems.iter().cloned().collect(),
     };
-    let waiver = |waiver: &model::stored::Waiver| WaiverShown {
+    let waiver = |waiver: &model::stored::Waiver| WaiverInfo {
         path: waiver.path.to_string(),
         node: waiver.node.as_ref().map(ToString::to_string),
         until: waiver.until.to_string(),
         reason: waiver.reason.clone(),
     };
-    let floor = |(package, floor): (&String, &model::stored::Floor)| FloorShown {
+    let floor = |(package, floor): (&String, &model::stored::Floor)| FloorInfo {
         package: package.clone(),
         version: floor.version.clone(),
     };
-    let files = baseline.components.iter().map(|(path, file)| component(path, file, "validated".to_owned()));
-    Ok(Json(BaselineShown {
-        summary: summary(&state, &signed, &baseline),
+    let files =
+        baseline.components.iter().map(|(path, file)| component_to_api(path, file, "validated".to_owned()));
+    Ok(Json(BaselineInfo {
+        summary: summarize(&state, &signed, &baseline),
         components: files.collect(),
         subjects: baseline.subjects.iter().map(subject).collect(),
         floors: baseline.floors.iter().map(floor).collect(),
         order: baseline
             .order
             .iter()
-            .map(|rule| OrderShown { first: rule.first.clone(), then: rule.then.clone() })
+            .map(|rule| OrderInfo { first: rule.first.clone(), then: rule.then.clone() })
             .collect(),
         waivers: baseline.waivers.iter().map(waiver).collect(),
         signed: SignedText {
@@ -86,13 +95,16 @@ pub async fn show(
             signatures: signed
                 .signatures
                 .iter()
-                .map(|signature| SignatureShown { signer: signature.signer.clone(), signature: signature.signature.clone() })
+                .map(|signature| SignatureInfo {
+                    signer: signature.signer.clone(),
+                    signature: signature.signature.clone(),
+                })
                 .collect(),
         },
     }))
 }
 
-fn summary(state: &ClusterState, signed: &Arc<SignedBaseline>, baseline: &Baseline) -> BaselineSummary {
+fn summarize(state: &ClusterState, signed: &Arc<SignedBaseline>, baseline: &Baseline) -> BaselineSummary {
     let verified = baselines::signature::verify(signed, &state.signers);
     let (signers, problem) = match verified {
         Ok((_, signers)) => (signers.into_iter().collect(), None),
@@ -122,9 +134,9 @@ fn summary(state: &ClusterState, signed: &Arc<SignedBaseline>, baseline: &Baseli
 
 /// Lists the retained baselines, oldest first.
 #[utoipa::path(get, path = "/v1/baseline/history", responses((status = 200, body = Vec<BaselineSummary>)))]
-pub async fn history(State(node): State<Arc<Node>>, _: Viewer) -> Answer<Vec<BaselineSummary>> {
+pub async fn history(State(node): State<Arc<Node>>, _: Viewer) -> ApiResult<Vec<BaselineSummary>> {
     let state = node.state();
-    let read = |signed: &Arc<SignedBaseline>| Some(summary(&state, signed, &signed.baseline().ok()?));
+    let read = |signed: &Arc<SignedBaseline>| Some(summarize(&state, signed, &signed.baseline().ok()?));
     Ok(Json(state.baselines.iter().filter_map(read).collect()))
 }
 
@@ -135,33 +147,33 @@ pub async fn diff(
     State(node): State<Arc<Node>>,
     _: Viewer,
     Query(query): Query<BaselineDiffQuery>,
-) -> Answer<BaselineDiff> {
+) -> ApiResult<BaselineDiff> {
     let state = node.state();
-    let (_, to) = find(&state, query.to)?;
+    let (_, to) = find_baseline(&state, query.to)?;
     let before = query.from.unwrap_or(to.generation.0.saturating_sub(1));
     let from = match before {
         0 => BTreeMap::new(),
-        before => find(&state, Some(before))?.1.components,
+        before => find_baseline(&state, Some(before))?.1.components,
     };
     let changes = changed_components(&from, &to.components);
     Ok(Json(BaselineDiff { from: before, to: to.generation.0, changes }))
 }
 
 /// Prepares a draft of the next baseline for signing.
-#[utoipa::path(post, path = "/v1/baseline/draft", request_body = BaselineWish,
+#[utoipa::path(post, path = "/v1/baseline/draft", request_body = BaselineDraftRequest,
     responses((status = 200, body = BaselineDraft), (status = "default", body = Problem)))]
 pub async fn draft(
     State(node): State<Arc<Node>>,
     Extension(components): Extension<component_manager::Node>,
     Administrator(actor): Administrator,
-    Body(request): Body<BaselineWish>,
-) -> Answer<BaselineDraft> {
+    Body(request): Body<BaselineDraftRequest>,
+) -> ApiResult<BaselineDraft> {
     let draft = management::draft(&components, &actor, &request).await?;
     let nothing = BTreeMap::new();
     let before = draft.before.as_ref().map_or(&nothing, |before| &before.components);
     Ok(Json(BaselineDraft {
         generation: draft.baseline.generation.0,
-        needless: draft.needless,
+        needless: draft.is_redundant,
         text: signed_text(&draft.baseline),
         changes: changed_components(before, &draft.baseline.components),
         lowered: draft.needed.lowered,
@@ -177,11 +189,11 @@ pub async fn install(
     Extension(components): Extension<component_manager::Node>,
     Administrator(actor): Administrator,
     Body(request): Body<BaselineInstall>,
-) -> Answer<Changed> {
+) -> ApiResult<Changed> {
     let signed = signed_baseline(&request.signed);
     let baseline = management::install(&components, actor.clone(), signed, request.cluster_signs).await?;
     rollouts::retain_now(&components, &baseline).await;
-    forget_missing(&components, &actor, &baseline).await;
+    remove_obsolete_uses(&components, &actor, &baseline).await;
     let text = format!(
         "baseline {} with {} components is now active",
         baseline.generation,
@@ -191,9 +203,9 @@ pub async fn install(
 }
 
 /// Lists the signers that may sign baselines.
-#[utoipa::path(get, path = "/v1/baseline/signers", responses((status = 200, body = Vec<SignerShown>)))]
-pub async fn signers(State(node): State<Arc<Node>>, _: Viewer) -> Answer<Vec<SignerShown>> {
-    let to_api = |(name, signer): (&String, &model::stored::SignerRecord)| SignerShown {
+#[utoipa::path(get, path = "/v1/baseline/signers", responses((status = 200, body = Vec<SignerInfo>)))]
+pub async fn signers(State(node): State<Arc<Node>>, _: Viewer) -> ApiResult<Vec<SignerInfo>> {
+    let to_api = |(name, signer): (&String, &model::stored::SignerRecord)| SignerInfo {
         name: name.clone(),
         public_key: signer.public_key.clone(),
         added: signer.added.to_string(),
@@ -211,10 +223,13 @@ pub async fn add_signer(
     State(node): State<Arc<Node>>,
     Administrator(actor): Administrator,
     Body(request): Body<SignerRequest>,
-) -> Answer<Changed> {
-    let bad = |text: String| Failed::from(Problem::new(ProblemKind::BadRequest, text));
+) -> ApiResult<Changed> {
+    let bad = |text: String| ApiError::from(Problem::new(ProblemKind::BadRequest, text));
     let is_plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-' | '@');
-    if request.name.is_empty() || request.name.len() > NAME_MAX || !request.name.chars().all(is_plain) {
+    if request.name.is_empty()
+        || request.name.len() > SIGNER_NAME_LEN_MAX
+        || !request.name.chars().all(is_plain)
+    {
         let text = format!(
             "invalid signer name `{}`: expected 1 to 64 letters, digits, `.`, `_`, `-` or `@`",
             request.name
@@ -237,7 +252,7 @@ pub async fn remove_signer(
     State(node): State<Arc<Node>>,
     Administrator(actor): Administrator,
     Path(name): Path<String>,
-) -> Answer<Changed> {
+) -> ApiResult<Changed> {
     let state = node.state();
     let mut rest = state.signers.clone();
     rest.remove(&name);
@@ -245,8 +260,9 @@ pub async fn remove_signer(
         && baselines::signature::verify(present, &state.signers).is_ok()
         && baselines::signature::verify(present, &rest).is_err()
     {
-        let text =
-            format!("cannot remove `{name}`: the current baseline has no other valid signature and would be unusable");
+        let text = format!(
+            "cannot remove `{name}`: the current baseline has no other valid signature and would be unusable"
+        );
         let problem = Problem::new(ProblemKind::Conflict, text);
         return Err(problem.next("steadfast baseline raise --key FILE (of another signer)").into());
     }

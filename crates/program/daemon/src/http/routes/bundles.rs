@@ -2,8 +2,8 @@
 
 use crate::http::body::Body;
 use crate::http::caller::Administrator;
-use crate::http::problem::Answer;
-use api::{BundleInstall, BundleOffered, Problem, RolloutStarted};
+use crate::http::problem::ApiResult;
+use api::{BundleInfo, BundleInstall, Problem, RolloutStarted};
 use axum::{Extension, Json};
 use component_manager::bundles;
 use futures::TryStreamExt as _;
@@ -12,14 +12,14 @@ use std::io;
 /// Uploads a bundle file and reports what it would change. The upload itself installs nothing.
 #[utoipa::path(post, path = "/v1/bundles",
     request_body(content = Vec<u8>, content_type = "application/octet-stream"),
-    responses((status = 200, body = BundleOffered), (status = "default", body = Problem)))]
+    responses((status = 200, body = BundleInfo), (status = "default", body = Problem)))]
 pub async fn offer(
     Extension(components): Extension<component_manager::Node>,
     Administrator(actor): Administrator,
     body: axum::body::Body,
-) -> Answer<BundleOffered> {
+) -> ApiResult<BundleInfo> {
     let body = body.into_data_stream().map_err(io::Error::other);
-    Ok(Json(bundles::offer(&components, &actor, body).await?))
+    Ok(Json(bundles::receive_bundle(&components, &actor, body).await?))
 }
 
 /// Starts the rollout of a bundle that was uploaded to the same node.
@@ -29,6 +29,6 @@ pub async fn install(
     Extension(components): Extension<component_manager::Node>,
     Administrator(actor): Administrator,
     Body(request): Body<BundleInstall>,
-) -> Answer<RolloutStarted> {
+) -> ApiResult<RolloutStarted> {
     Ok(Json(bundles::install(&components, actor, &request).await?))
 }

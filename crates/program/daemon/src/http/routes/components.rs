@@ -2,10 +2,10 @@
 
 use crate::http::body::{Body, Query};
 use crate::http::caller::{Administrator, Viewer};
-use crate::http::problem::Answer;
+use crate::http::problem::ApiResult;
 use api::{
-    Changed, ComponentShown, Components, ComponentsQuery, FileShown, FindingShown, NodeComponents, Problem,
-    SubjectShown, Used,
+    Changed, ComponentInfo, Components, ComponentsQuery, FileInfo, FindingInfo, NodeComponents,
+    ObservedUsage, Problem, SubjectInfo,
 };
 use axum::extract::State;
 use axum::{Extension, Json};
@@ -24,47 +24,53 @@ pub async fn list(
     Extension(components): Extension<component_manager::Node>,
     _: Viewer,
     Query(query): Query<ComponentsQuery>,
-) -> Answer<Components> {
+) -> ApiResult<Components> {
     let (nodes, silent) = cluster_inventories(&components, query.fresh == Some(true)).await;
     let baseline = node.state().baselines.last().and_then(|signed| signed.baseline().ok());
-    let listed = nodes.into_iter().map(|(name, inventory)| of_node(name.as_str(), inventory, baseline.as_ref()));
+    let listed = nodes
+        .into_iter()
+        .map(|(name, inventory)| node_components(name.as_str(), inventory, baseline.as_ref()));
     let (nodes, baseline) = (listed.collect(), baseline.as_ref().map(|baseline| baseline.generation.0));
     Ok(Json(Components { baseline, nodes, silent }))
 }
 
 /// Records the files that a running resource was observed to use. They are monitored on all nodes from then on.
-#[utoipa::path(post, path = "/v1/components/used", request_body = Used,
+#[utoipa::path(post, path = "/v1/components/used", request_body = ObservedUsage,
     responses((status = 200, body = Changed), (status = "default", body = Problem)))]
 pub async fn used(
     Extension(components): Extension<component_manager::Node>,
     Administrator(actor): Administrator,
-    Body(used): Body<Used>,
-) -> Answer<Changed> {
+    Body(used): Body<ObservedUsage>,
+) -> ApiResult<Changed> {
     let (subject, count) =
         add_used_files(&components, actor, &used.kind, &used.parameters, &used.files).await?;
     let text = format!("{subject} depends on {count} additional files that static analysis did not find");
     Ok(Json(Changed { revision: components.state().revision.0, text }))
 }
 
-fn of_node(node: &str, inventory: NodeInventory, baseline: Option<&Baseline>) -> NodeComponents {
+fn node_components(node: &str, inventory: NodeInventory, baseline: Option<&Baseline>) -> NodeComponents {
     let readiness = &inventory.readiness;
     let classes: BTreeMap<&str, &str> =
         readiness.findings.iter().map(|finding| (finding.what.as_str(), finding.class.as_str())).collect();
-    let state =
-        |path: &AbsolutePath, component: Option<&Component>| match classes.get(path.to_string().as_str()) {
-            Some(class) => (*class).to_owned(),
-            None => match (baseline.and_then(|baseline| baseline.components.get(path)), component) {
-                (Some(expected), Some(actual)) if expected.content == actual.content => "validated".to_owned(),
-                (Some(_), Some(_)) => "differs".to_owned(),
-                (Some(_), None) => "missing".to_owned(),
-                (None, _) => "unvalidated".to_owned(),
-            },
-        };
-    let mut components: Vec<ComponentShown> =
-        inventory.components.iter().map(|(path, file)| component(path, file, state(path, Some(file)))).collect();
-    components.extend(inventory.absent.keys().map(|path| absent(path, state(path, None))));
+    let state = |path: &AbsolutePath, component: Option<&Component>| match classes
+        .get(path.to_string().as_str())
+    {
+        Some(class) => (*class).to_owned(),
+        None => match (baseline.and_then(|baseline| baseline.components.get(path)), component) {
+            (Some(expected), Some(actual)) if expected.content == actual.content => "validated".to_owned(),
+            (Some(_), Some(_)) => "differs".to_owned(),
+            (Some(_), None) => "missing".to_owned(),
+            (None, _) => "unvalidated".to_owned(),
+        },
+    };
+    let mut components: Vec<ComponentInfo> = inventory
+        .components
+        .iter()
+        .map(|(path, file)| component_to_api(path, file, state(path, Some(file))))
+        .collect();
+    components.extend(inventory.absent.keys().map(|path| absent_component(path, state(path, None))));
     components.sort_by(|left, right| left.path.cmp(&right.path));
-    let finding = |record: &model::stored::FindingRecord| FindingShown {
+    let finding = |record: &model::stored::FindingRecord| FindingInfo {
         what: record.what.clone(),
         class: record.class.clone(),
         text: record.text.clone(),
@@ -75,7 +81,7 @@ fn of_node(node: &str, inventory: NodeInventory, baseline: Option<&Baseline>) ->
         differ: readiness.count,
         maintenance: readiness.maintenance,
         components,
-        subjects: inventory.subjects.into_iter().map(subject).collect(),
+        subjects: inventory.subjects.into_iter().map(subject_to_api).collect(),
         troubles: inventory.troubles,
         stale: inventory
             .stale
@@ -85,9 +91,9 @@ fn of_node(node: &str, inventory: NodeInventory, baseline: Option<&Baseline>) ->
     }
 }
 
-fn subject((name, subject): (String, model::stored::NodeSubject)) -> SubjectShown {
-    let file = |(path, why): (AbsolutePath, String)| FileShown { path: path.to_string(), why };
-    SubjectShown {
+fn subject_to_api((name, subject): (String, model::stored::NodeSubject)) -> SubjectInfo {
+    let file = |(path, why): (AbsolutePath, String)| FileInfo { path: path.to_string(), why };
+    SubjectInfo {
         name,
         resources: subject.resources.into_iter().collect(),
         files: subject.files.into_iter().map(file).collect(),
@@ -95,9 +101,9 @@ fn subject((name, subject): (String, model::stored::NodeSubject)) -> SubjectShow
     }
 }
 
-fn absent(path: &AbsolutePath, state: String) -> ComponentShown {
+fn absent_component(path: &AbsolutePath, state: String) -> ComponentInfo {
     let (content, mode) = (String::new(), String::new());
-    ComponentShown {
+    ComponentInfo {
         path: path.to_string(),
         state,
         content,
@@ -110,8 +116,8 @@ fn absent(path: &AbsolutePath, state: String) -> ComponentShown {
 }
 
 /// Converts a component to its API representation.
-pub(super) fn component(path: &AbsolutePath, file: &Component, state: String) -> ComponentShown {
-    ComponentShown {
+pub(super) fn component_to_api(path: &AbsolutePath, file: &Component, state: String) -> ComponentInfo {
+    ComponentInfo {
         path: path.to_string(),
         state,
         content: match &file.content {

@@ -11,8 +11,8 @@ mod verbs;
 
 use crate::http::caller::{Administrator, Connection, Viewer, require_role};
 use crate::http::compute;
-use crate::http::doors::Place;
-use crate::http::problem::Failed;
+use crate::http::connection_limit::ConnectionSlot;
+use crate::http::problem::ApiError;
 use crate::http::session::Session;
 use crate::http::watcher::Watcher;
 use api::{Problem, ProblemKind};
@@ -34,12 +34,12 @@ use node_runtime::Node;
 use std::sync::{Arc, LazyLock};
 
 /// The content security policy. It allows only this node's own script, stylesheet and pages.
-const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
+const CSP: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
                       form-action 'self'; frame-ancestors 'none'; base-uri 'none'; \
                       require-trusted-types-for 'script'; trusted-types own-pages";
 
 /// The result of a page handler. [`require_session`] renders an error as a page.
-type Page = Result<Response, Failed>;
+type Page = Result<Response, ApiError>;
 
 /// The console's routes.
 pub(super) fn routes(node: &Arc<Node>) -> Router<Arc<Node>> {
@@ -51,7 +51,7 @@ pub(super) fn routes(node: &Arc<Node>) -> Router<Arc<Node>> {
         )
         .route("/console/configuration/text", get(configuration::text_form).post(configuration::review_text))
         .route("/console/configuration/apply", post(configuration::apply))
-        .layer(DefaultBodyLimit::max(super::LARGEST_REQUEST))
+        .layer(DefaultBodyLimit::max(super::REQUEST_BYTES_MAX))
         .route("/console/", get(pages::overview))
         .route("/console/group/{name}", get(pages::group))
         .route("/console/node/{name}", get(pages::node))
@@ -91,7 +91,7 @@ fn redirect(to: &str) -> Response {
 fn html(status: StatusCode, page: Markup) -> Response {
     let headers = [
         (CONTENT_TYPE, "text/html; charset=utf-8"),
-        (CONTENT_SECURITY_POLICY, POLICY),
+        (CONTENT_SECURITY_POLICY, CSP),
         (CACHE_CONTROL, "no-store"),
         (REFERRER_POLICY, "same-origin"),
         (X_CONTENT_TYPE_OPTIONS, "nosniff"),
@@ -120,14 +120,14 @@ async fn require_session(
     else {
         return html(StatusCode::UNAUTHORIZED, console::sign_in::page(&public_frame(&node), None));
     };
-    if let Some(slot) = request.extensions().get::<Arc<Place>>() {
-        slot.move_to_users();
+    if let Some(slot) = request.extensions().get::<Arc<ConnectionSlot>>() {
+        slot.mark_authenticated_user();
     }
     let visitor = Visitor { node, components, watcher, session };
     request.extensions_mut().insert(visitor.clone());
     let response = next.run(request).await;
     match response.extensions().get::<Problem>() {
-        Some(problem) => html(response.status(), visitor.frame().problem(problem)),
+        Some(problem) => html(response.status(), visitor.frame().error_page(problem)),
         None => response,
     }
 }
@@ -141,7 +141,7 @@ fn public_frame(node: &Node) -> Frame {
         node: node.name().to_string(),
         as_of: clock::wall().to_string(),
         has_quorum: true,
-        version: ASSETS.to_hex()[..12].to_owned(),
+        asset_version: ASSETS.to_hex()[..12].to_owned(),
         ..Frame::default()
     }
 }
@@ -185,18 +185,18 @@ impl Visitor {
         const OTHERS_MAX: usize = 7;
         let (node, state, now) = (&self.node, self.node.state(), clock::wall());
         let code = self.session.hand_off_code(&state, now).unwrap_or_default();
-        let mut others = node.others();
+        let mut others = node.other_nodes();
         others.sort_by_key(|other| !node.is_up(other.id));
         let link = |member: &model::stored::MemberHint| {
             Some((member.name.to_string(), format!("https://{}/console/#{code}", member.endpoints.first()?)))
         };
-        let rollout = state.rollout.as_ref().filter(|rollout| !rollout.is_over());
+        let rollout = state.rollout.as_ref().filter(|rollout| !rollout.has_ended());
         Frame {
             user: Some(self.session.actor.to_string()),
             role: self.session.role(&state, now),
             has_quorum: node.quorum().has,
-            rollout: rollout.map(|rollout| super::rollouts::shown(&state, rollout, None)),
-            others: others.iter().filter_map(link).take(OTHERS_MAX).collect(),
+            rollout: rollout.map(|rollout| super::rollouts::rollout_to_api(&state, rollout, None)),
+            other_consoles: others.iter().filter_map(link).take(OTHERS_MAX).collect(),
             ..public_frame(node)
         }
     }
@@ -207,6 +207,6 @@ impl Visitor {
         page: impl FnOnce(&Frame, &Snapshot) -> Result<Markup, Problem> + Send + 'static,
     ) -> Page {
         let (snapshot, frame) = (self.watcher.snapshot().await?, self.frame());
-        Ok(html(StatusCode::OK, compute::brief(move || page(&frame, &snapshot)).await??))
+        Ok(html(StatusCode::OK, compute::run_short(move || page(&frame, &snapshot)).await??))
     }
 }

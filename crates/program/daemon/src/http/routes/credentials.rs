@@ -2,9 +2,9 @@
 
 use crate::http::body::{Body, parse};
 use crate::http::caller::Administrator;
-use crate::http::problem::Answer;
+use crate::http::problem::ApiResult;
 use api::{
-    Changed, CredentialForm, CredentialMade, CredentialRequest, CredentialShown, Problem, ProblemKind,
+    Changed, CredentialForm, CredentialInfo, CredentialRequest, CredentialResponse, Problem, ProblemKind,
 };
 use axum::Json;
 use axum::extract::{Path, State};
@@ -24,20 +24,22 @@ const TOKEN_PREFIX: &str = "sfa1_";
 
 /// Creates a credential. The secret is returned only in this response.
 #[utoipa::path(post, path = "/v1/credentials", request_body = CredentialRequest,
-    responses((status = 200, body = CredentialMade), (status = "default", body = Problem)))]
+    responses((status = 200, body = CredentialResponse), (status = "default", body = Problem)))]
 pub async fn create(
     State(node): State<Arc<Node>>,
     Administrator(actor): Administrator,
     Body(request): Body<CredentialRequest>,
-) -> Answer<CredentialMade> {
+) -> ApiResult<CredentialResponse> {
     let name: CredentialName = parse(&request.name)?;
     let role = request.role.as_deref().map_or(Ok(Role::Administrator), parse_role)?;
     let expires = request.ttl_s.map(|seconds| clock::wall().plus(Duration::from_secs(seconds)));
     let state = node.state();
     let Some(cluster) = &state.cluster else {
-        return Err(Problem::new(ProblemKind::NoCluster, node_runtime::status::why_not(&node).0).into());
+        return Err(
+            Problem::new(ProblemKind::NoCluster, node_runtime::status::unavailable_reason(&node).0).into()
+        );
     };
-    let mut created = CredentialMade {
+    let mut created = CredentialResponse {
         name: name.to_string(),
         token: None,
         certificate: None,
@@ -54,10 +56,13 @@ pub async fn create(
         }
         CredentialForm::Certificate => {
             let issue_failed = |error: tls::TlsError| internal("could not issue a certificate", &error);
-            let ca =
-                authority::Pair { certificate: cluster.ca_certificate.clone(), key: cluster.ca_key.clone() };
+            let ca = authority::CertificateAndKey {
+                certificate: cluster.ca_certificate.clone(),
+                key: cluster.ca_key.clone(),
+            };
             let pair = authority::issue_client(&ca, &name).map_err(issue_failed)?;
-            let fingerprint = tls::fingerprint(&tls::certificate(&pair.certificate).map_err(issue_failed)?);
+            let fingerprint =
+                tls::fingerprint(&tls::parse_certificate(&pair.certificate).map_err(issue_failed)?);
             created.key = Some(pair.key.expose_secret().to_owned());
             created.certificate = Some(pair.certificate);
             CredentialKind::Certificate { fingerprint }
@@ -78,13 +83,13 @@ fn parse_role(text: &str) -> Result<Role, Problem> {
 }
 
 /// Lists the credentials, without their secrets.
-#[utoipa::path(get, path = "/v1/credentials", responses((status = 200, body = Vec<CredentialShown>)))]
-pub async fn list(State(node): State<Arc<Node>>, _: Administrator) -> Answer<Vec<CredentialShown>> {
-    Ok(Json(node.state().credentials.iter().map(|(name, record)| shown(name, record)).collect()))
+#[utoipa::path(get, path = "/v1/credentials", responses((status = 200, body = Vec<CredentialInfo>)))]
+pub async fn list(State(node): State<Arc<Node>>, _: Administrator) -> ApiResult<Vec<CredentialInfo>> {
+    Ok(Json(node.state().credentials.iter().map(|(name, record)| credential_to_api(name, record)).collect()))
 }
 
-fn shown(name: &CredentialName, record: &CredentialRecord) -> CredentialShown {
-    CredentialShown {
+fn credential_to_api(name: &CredentialName, record: &CredentialRecord) -> CredentialInfo {
+    CredentialInfo {
         name: name.to_string(),
         form: match record.kind {
             CredentialKind::Token { .. } => CredentialForm::Token,
@@ -104,7 +109,7 @@ pub async fn revoke(
     State(node): State<Arc<Node>>,
     Administrator(actor): Administrator,
     Path(name): Path<String>,
-) -> Answer<Changed> {
+) -> ApiResult<Changed> {
     let name: CredentialName = parse(&name)?;
     let written = node.write(actor, Command::RevokeCredential { name: name.clone() }).await?;
     Ok(Json(Changed { revision: written.revision.0, text: format!("credential {name} was revoked") }))

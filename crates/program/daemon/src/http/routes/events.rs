@@ -3,9 +3,9 @@
 use crate::http::body::Query;
 use crate::http::caller::{Viewer, role_of};
 use crate::http::event_tails::EventTails;
-use crate::http::problem::{Answer, Failed};
+use crate::http::problem::{ApiError, ApiResult};
 use crate::http::watcher::Watcher;
-use api::{EventQuery, Events, Problem, ProblemKind, Silent};
+use api::{EventQuery, Events, Problem, ProblemKind, UnresponsiveNode};
 use axum::extract::State;
 use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::{Extension, Json};
@@ -23,13 +23,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The number of events that are returned if the query has no limit.
-const USUAL_LIMIT: u32 = 1_000;
+const DEFAULT_LIMIT: u32 = 1_000;
 /// The maximum number of events in one response.
-const MOST: u32 = 10_000;
+const EVENTS_MAX: u32 = 10_000;
 /// The timeout of a request to another node.
-const LIMIT: Duration = Duration::from_secs(2);
+const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The interval at which a stream polls for new events.
-const LOOK: Duration = Duration::from_millis(300);
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
 /// A parsed and validated event query.
 #[derive(Debug, Clone)]
@@ -39,7 +39,7 @@ pub(super) struct EventFilter {
     query: EventQuery,
 }
 
-fn level(text: &str) -> Option<Level> {
+fn parse_level(text: &str) -> Option<Level> {
     [Level::Information, Level::Warning, Level::Error, Level::Critical]
         .into_iter()
         .find(|level| level.as_str() == text)
@@ -64,23 +64,25 @@ impl EventFilter {
         };
         let level = match query.level.as_deref() {
             None => None,
-            Some(text) => Some(level(text).ok_or_else(|| {
+            Some(text) => Some(parse_level(text).ok_or_else(|| {
                 bad(format!("`{text}` is not a level: expected information, warning, error or critical"))
             })?),
         };
         Ok(Self { since, level, query })
     }
 
-    pub(super) fn wants(&self, event: &EventRecord) -> bool {
+    pub(super) fn matches(&self, event: &EventRecord) -> bool {
         self.since.is_none_or(|since| event.time >= since)
             && self.query.id.is_none_or(|id| event.id == id)
             && self.query.node.as_ref().is_none_or(|node| event.node.as_str() == node)
             && self.query.group.as_ref().is_none_or(|group| event.group() == Some(group))
-            && self.level.is_none_or(|level| self::level(&event.level).is_some_and(|event_level| event_level >= level))
+            && self.level.is_none_or(|level| {
+                self::parse_level(&event.level).is_some_and(|event_level| event_level >= level)
+            })
     }
 
     fn limit(&self) -> usize {
-        self.query.limit.unwrap_or(USUAL_LIMIT).min(MOST) as usize
+        self.query.limit.unwrap_or(DEFAULT_LIMIT).min(EVENTS_MAX) as usize
     }
 }
 
@@ -88,7 +90,7 @@ impl EventFilter {
 pub(crate) fn own_events(node: &Node, query: EventQuery) -> Result<Vec<EventRecord>, Problem> {
     let filter = EventFilter::new(query)?;
     node.log
-        .query(filter.query.after.unwrap_or(0), filter.limit(), |event| filter.wants(event))
+        .query(filter.query.after.unwrap_or(0), filter.limit(), |event| filter.matches(event))
         .map_err(|error| node_runtime::problems::internal("could not read the event log", &error))
 }
 
@@ -102,32 +104,34 @@ pub async fn list(
     State(node): State<Arc<Node>>,
     _: Viewer,
     Query(query): Query<EventQuery>,
-) -> Answer<Events> {
-    Ok(Json(of_all_nodes(&node, query).await?))
+) -> ApiResult<Events> {
+    Ok(Json(query_all_nodes(&node, query).await?))
 }
 
 /// Queries all nodes and merges their events.
-pub(super) async fn of_all_nodes(node: &Node, query: EventQuery) -> Result<Events, Problem> {
+pub(super) async fn query_all_nodes(node: &Node, query: EventQuery) -> Result<Events, Problem> {
     let filter = EventFilter::new(query.clone())?;
     // Peers receive an absolute time, because each would resolve "15m" against its own clock.
     let query = EventQuery { since: filter.since.map(|since| since.to_string()), ..query };
     let mut all = own_events(node, query.clone())?;
     let mut silent = Vec::new();
     if query.after.is_none() {
-        let others = node.others();
+        let others = node.other_nodes();
         let targets =
             others.iter().filter(|other| query.node.as_ref().is_none_or(|name| other.name.as_str() == name));
         let responses = targets.map(|other| async {
             (
                 other.name.clone(),
-                node.call_json::<Vec<EventRecord>>(other.id, paths::EVENTS, &query, LIMIT).await,
+                node.call_json::<Vec<EventRecord>>(other.id, paths::EVENTS, &query, PEER_TIMEOUT).await,
             )
         });
         for (name, response) in futures::future::join_all(responses).await {
             match response {
                 // Nodes of the first release ignore `group`.
-                Ok(events) => all.extend(events.into_iter().filter(|event| filter.wants(event))),
-                Err(error) => silent.push(Silent { node: name.to_string(), reason: error.to_string() }),
+                Ok(events) => all.extend(events.into_iter().filter(|event| filter.matches(event))),
+                Err(error) => {
+                    silent.push(UnresponsiveNode { node: name.to_string(), reason: error.to_string() })
+                }
             }
         }
     }
@@ -137,7 +141,7 @@ pub(super) async fn of_all_nodes(node: &Node, query: EventQuery) -> Result<Event
         all.sort_by(|a, b| (&a.node, a.seq).cmp(&(&b.node, b.seq)));
         all
     } else {
-        merge(all, &mut BTreeSet::new())
+        merge_events(all, &mut BTreeSet::new())
     };
     let surplus = merged.len().saturating_sub(filter.limit());
     merged.drain(..surplus);
@@ -148,7 +152,10 @@ pub(super) async fn of_all_nodes(node: &Node, query: EventQuery) -> Result<Event
 type ChangeEventKey = (u64, u32, String);
 
 /// Sorts by time, and keeps one event of those that several nodes raised about the same change.
-pub(crate) fn merge(mut events: Vec<EventRecord>, seen_changes: &mut BTreeSet<ChangeEventKey>) -> Vec<EventRecord> {
+pub(crate) fn merge_events(
+    mut events: Vec<EventRecord>,
+    seen_changes: &mut BTreeSet<ChangeEventKey>,
+) -> Vec<EventRecord> {
     events.sort_by(|a, b| (a.time, &a.node, a.seq).cmp(&(b.time, &b.node, b.seq)));
     events.retain(|event| {
         event.revision.is_none_or(|revision| seen_changes.insert((revision.0, event.id, event.text.clone())))
@@ -167,21 +174,21 @@ pub async fn stream(
     Extension(watcher): Extension<Arc<Watcher>>,
     Viewer(actor): Viewer,
     Query(query): Query<EventQuery>,
-) -> Result<Sse<impl Stream<Item = Result<Event, Infallible>>>, Failed> {
+) -> Result<Sse<impl Stream<Item = Result<Event, Infallible>>>, ApiError> {
     let filter = EventFilter::new(query)?;
     let started_at = clock::wall();
-    let mut follower = Follower {
+    let mut follower = EventFollower {
         node,
         actor,
         tails: watcher.tails.clone(),
-        wanted: filter,
-        begun: started_at,
-        seen: BTreeMap::new(),
-        told: BTreeSet::new(),
+        filter,
+        started_at,
+        last_seq: BTreeMap::new(),
+        seen_changes: BTreeSet::new(),
         ready: VecDeque::new(),
     };
-    if follower.wanted.since.is_none() {
-        follower.skip_what_was().await;
+    if follower.filter.since.is_none() {
+        follower.skip_existing_events().await;
     }
     let stream = futures::stream::unfold(follower, |mut follower| async move {
         let record = follower.next().await?;
@@ -192,23 +199,23 @@ pub async fn stream(
 }
 
 /// Follows the event logs of all nodes, each from the last sequence number seen.
-struct Follower {
+struct EventFollower {
     node: Arc<Node>,
     actor: model::stored::Actor,
     tails: EventTails,
-    wanted: EventFilter,
+    filter: EventFilter,
     /// The start of the stream. Older events of a node that is first reached later are skipped.
-    begun: Timestamp,
-    seen: BTreeMap<NodeName, u64>,
-    told: BTreeSet<ChangeEventKey>,
+    started_at: Timestamp,
+    last_seq: BTreeMap<NodeName, u64>,
+    seen_changes: BTreeSet<ChangeEventKey>,
     ready: VecDeque<EventRecord>,
 }
 
-impl Follower {
-    async fn skip_what_was(&mut self) {
+impl EventFollower {
+    async fn skip_existing_events(&mut self) {
         let newest = EventQuery { limit: Some(1), ..EventQuery::default() };
         for (name, events) in self.query_nodes(|_| newest.clone()).await {
-            self.seen.insert(name, events.last().map_or(0, |event| event.seq));
+            self.last_seq.insert(name, events.last().map_or(0, |event| event.seq));
         }
     }
 
@@ -219,16 +226,17 @@ impl Follower {
     ) -> Vec<(NodeName, Vec<EventRecord>)> {
         let name = self.node.name().clone();
         let mut responses = vec![(name.clone(), own_events(&self.node, query(&name)).unwrap_or_default())];
-        let (others, tails) = (self.node.others(), self.tails.current(&self.node).await);
+        let (others, tails) = (self.node.other_nodes(), self.tails.current(&self.node).await);
         let requests = others.iter().filter(|other| self.node.is_up(other.id)).map(|other| {
             let query = query(&other.name);
             let node = self.node.clone();
-            let cached = tails.get(&other.id).and_then(|tail| answer_from_tail(tail, &query));
+            let cached = tails.get(&other.id).and_then(|tail| query_tail(tail, &query));
             async move {
                 if let Some(events) = cached {
                     return (other.name.clone(), events);
                 }
-                let response = node.call_json::<Vec<EventRecord>>(other.id, paths::EVENTS, &query, LIMIT).await;
+                let response =
+                    node.call_json::<Vec<EventRecord>>(other.id, paths::EVENTS, &query, PEER_TIMEOUT).await;
                 (other.name.clone(), response.unwrap_or_default())
             }
         });
@@ -243,38 +251,42 @@ impl Follower {
             if let Some(event) = self.ready.pop_front() {
                 return Some(event);
             }
-            let seen = self.seen.clone();
-            let since = Some(self.wanted.since.unwrap_or(self.begun).to_string());
+            let seen = self.last_seq.clone();
+            let since = Some(self.filter.since.unwrap_or(self.started_at).to_string());
             let after = |name: &NodeName| EventQuery {
                 after: Some(seen.get(name).copied().unwrap_or(0)),
                 since: since.clone().filter(|_| !seen.contains_key(name)),
-                limit: Some(MOST),
+                limit: Some(EVENTS_MAX),
                 ..EventQuery::default()
             };
             let mut fresh = Vec::new();
             for (name, events) in self.query_nodes(after).await {
                 if let Some(last) = events.last() {
-                    self.seen.insert(name, last.seq);
+                    self.last_seq.insert(name, last.seq);
                 }
                 fresh.extend(events);
             }
-            let fresh = if self.wanted.query.node.is_some() { fresh } else { merge(fresh, &mut self.told) };
-            self.ready.extend(fresh.into_iter().filter(|event| self.wanted.wants(event)));
+            let fresh = if self.filter.query.node.is_some() {
+                fresh
+            } else {
+                merge_events(fresh, &mut self.seen_changes)
+            };
+            self.ready.extend(fresh.into_iter().filter(|event| self.filter.matches(event)));
             // The oldest keys precede the last event seen from every node, so their events are not fetched again.
-            while self.told.len() > MOST as usize {
-                self.told.pop_first();
+            while self.seen_changes.len() > EVENTS_MAX as usize {
+                self.seen_changes.pop_first();
             }
             if self.ready.is_empty() {
-                tokio::time::sleep(LOOK).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
         }
     }
 }
 
 /// Answers a follower's query from the cached tail of a node's log, if the tail reaches back far enough.
-fn answer_from_tail(tail: &[Arc<EventRecord>], query: &EventQuery) -> Option<Vec<EventRecord>> {
+fn query_tail(tail: &[Arc<EventRecord>], query: &EventQuery) -> Option<Vec<EventRecord>> {
     let (after, filter, oldest) = (query.after?, EventFilter::new(query.clone()).ok()?, tail.first()?);
     let is_covered = oldest.seq <= after + 1 || filter.since.is_some_and(|since| oldest.time < since);
-    let matching = tail.iter().filter(|event| event.seq > after && filter.wants(event));
+    let matching = tail.iter().filter(|event| event.seq > after && filter.matches(event));
     is_covered.then(|| matching.map(|event| EventRecord::clone(event)).collect())
 }

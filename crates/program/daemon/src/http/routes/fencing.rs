@@ -1,9 +1,9 @@
 //! Fencing a node on request, to test its device.
 
-use super::restarts::{require_rest, require_successors};
+use super::restarts::{require_settled, require_successors};
 use crate::http::body::{Body, parse};
 use crate::http::caller::{Administrator, Peer};
-use crate::http::problem::Answer;
+use crate::http::problem::ApiResult;
 use api::{Changed, FenceRequest, Problem, ProblemKind};
 use axum::Json;
 use axum::extract::{Path, State};
@@ -16,7 +16,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// How long a request waits for nodes to catch up and for pending groups.
-const REST_TIMEOUT: Duration = Duration::from_secs(15);
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Held for the whole operation.
 static FENCING: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
@@ -30,7 +30,7 @@ pub async fn fence_node(
     Administrator(actor): Administrator,
     Path(name): Path<String>,
     Body(request): Body<FenceRequest>,
-) -> Answer<Changed> {
+) -> ApiResult<Changed> {
     let (target, device) = (parse::<NodeName>(&name)?, request.device.as_deref().map(parse).transpose()?);
     let timeout_s = request.timeout_s.unwrap_or(FenceRequest::DEFAULT_TIMEOUT_S);
     if !(1..=FenceRequest::MAX_TIMEOUT_S).contains(&timeout_s) {
@@ -42,7 +42,7 @@ pub async fn fence_node(
             .next("steadfast events --follow")
     })?;
     let mut fence = ManualFence::validate(&node, target.clone(), device).await?;
-    wait_for_rest(&node).await?;
+    wait_until_settled(&node).await?;
     let next = "steadfast explain GROUP; end its maintenance mode, or: steadfast group offline GROUP";
     require_successors(&node, &target).await.map_err(|problem| problem.next(next))?;
     fence.start(&node, actor.clone()).await?;
@@ -53,10 +53,10 @@ pub async fn fence_node(
     Ok(Json(finished.await.map_err(|error| internal("the fencing task failed", &error))??))
 }
 
-async fn wait_for_rest(node: &Arc<Node>) -> Result<(), Problem> {
-    let deadline = Instant::now() + REST_TIMEOUT;
+async fn wait_until_settled(node: &Arc<Node>) -> Result<(), Problem> {
+    let deadline = Instant::now() + SETTLE_TIMEOUT;
     loop {
-        match require_rest(node).await {
+        match require_settled(node).await {
             Err(problem) if problem.kind == ProblemKind::Unavailable && Instant::now() < deadline => {
                 tokio::time::sleep(Duration::from_millis(200)).await;
             }
@@ -65,8 +65,8 @@ async fn wait_for_rest(node: &Arc<Node>) -> Result<(), Problem> {
     }
 }
 
-pub(super) async fn prepare_this_node(State(node): State<Arc<Node>>, _: Peer) -> Answer<()> {
-    if node_runtime::planning::leads(&node) {
+pub(super) async fn prepare_this_node(State(node): State<Arc<Node>>, _: Peer) -> ApiResult<()> {
+    if node_runtime::planning::is_leader(&node) {
         node.hand_over("it is about to be fenced").await;
     }
     Ok(Json(()))

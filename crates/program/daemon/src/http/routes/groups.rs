@@ -2,22 +2,22 @@
 
 use crate::http::body::Body;
 use crate::http::caller::{Operator, Viewer};
-use crate::http::problem::Answer;
-use api::{Changed, GroupShown, MaintenanceRequest, MoveRequest, Problem, ProblemKind};
+use crate::http::problem::ApiResult;
+use api::{Changed, GroupStatus, MaintenanceRequest, MoveRequest, Problem, ProblemKind};
 use axum::Json;
 use axum::extract::{Path, State};
 use model::stored::{Actor, Command, GroupChange, GroupRecord, Rejection};
 use model::{GroupName, NodeName};
 use node_runtime::Node;
-use node_runtime::planning::moves::refusal;
+use node_runtime::planning::moves::move_obstacle;
 use node_runtime::problems::rejected;
 use planner::View;
 use std::sync::Arc;
 
 /// Lists the groups, with their state and owner nodes.
 #[utoipa::path(get, path = "/v1/groups",
-    responses((status = 200, body = [GroupShown]), (status = "default", body = Problem)))]
-pub async fn list(State(node): State<Arc<Node>>, _: Viewer) -> Answer<Vec<GroupShown>> {
+    responses((status = 200, body = [GroupStatus]), (status = "default", body = Problem)))]
+pub async fn list(State(node): State<Arc<Node>>, _: Viewer) -> ApiResult<Vec<GroupStatus>> {
     Ok(Json(node_runtime::status::groups::cluster_groups(&node).await.groups))
 }
 
@@ -28,16 +28,16 @@ pub async fn online(
     State(node): State<Arc<Node>>,
     Operator(actor): Operator,
     Path(name): Path<String>,
-) -> Answer<Changed> {
+) -> ApiResult<Changed> {
     let group = existing_group(&node, &name)?;
     let text = format!("group {group} is set to online");
-    try_again(&node, &actor, &group).await?;
+    clear_failures(&node, &actor, &group).await?;
     let command = Command::SetGroup { group, change: GroupChange::Online };
     Ok(Json(Changed { revision: node.write(actor, command).await?.revision.0, text }))
 }
 
 /// Clears the failure history of a group, so that a request to bring it online is tried at once on any eligible node.
-pub(super) async fn try_again(node: &Node, actor: &Actor, group: &GroupName) -> Result<(), Problem> {
+pub(super) async fn clear_failures(node: &Node, actor: &Actor, group: &GroupName) -> Result<(), Problem> {
     let state = node.state();
     let has_failed = |record: &GroupRecord| !record.failures.is_empty() || !record.failovers.is_empty();
     if state.groups.get(group).is_some_and(has_failed) {
@@ -54,7 +54,7 @@ pub async fn offline(
     State(node): State<Arc<Node>>,
     Operator(actor): Operator,
     Path(name): Path<String>,
-) -> Answer<Changed> {
+) -> ApiResult<Changed> {
     let group = existing_group(&node, &name)?;
     let text = format!("group {group} is set to offline");
     let command = Command::SetGroup { group, change: GroupChange::Offline };
@@ -71,7 +71,7 @@ pub async fn relocate(
     Operator(actor): Operator,
     Path(name): Path<String>,
     Body(request): Body<MoveRequest>,
-) -> Answer<Changed> {
+) -> ApiResult<Changed> {
     let group = existing_group(&node, &name)?;
     if request.cancel {
         let text = format!("the move request for group {group} was cancelled");
@@ -80,11 +80,11 @@ pub async fn relocate(
     }
     // Check the quorum first. Otherwise the error would be that no other node can run the group, which hides the cause.
     let quorum = node.quorum();
-    if !quorum.in_reach() {
+    if !quorum.is_reachable() {
         return Err(node.no_quorum(&quorum, false).into());
     }
     let inputs = super::plan::leader_inputs(&node).await;
-    let to = destination(&inputs.spec, &inputs.view, &group, request.to.as_ref())?;
+    let to = move_destination(&inputs.spec, &inputs.view, &group, request.to.as_ref())?;
     let text = to.to_string();
     if request.dry_run {
         return Ok(Json(Changed { revision: inputs.revision, text }));
@@ -94,7 +94,7 @@ pub async fn relocate(
 }
 
 /// Returns the node to which a group would be moved, or the reason why it cannot be moved.
-pub(super) fn destination(
+pub(super) fn move_destination(
     spec: &model::desired::ClusterSpec,
     view: &View,
     group: &GroupName,
@@ -105,7 +105,7 @@ pub(super) fn destination(
         if !view.nodes.iter().any(|node| node.name == *to) {
             return Err(rejected(&Rejection::UnknownNode { name: to.to_string() }));
         }
-        return match refusal(spec, view, group, to) {
+        return match move_obstacle(spec, view, group, to) {
             None => Ok(to.clone()),
             Some(why) => Err(conflict(format!("group {group} cannot be moved to {to}: {why}"))
                 .next(format!("steadfast explain {group}"))),
@@ -115,12 +115,14 @@ pub(super) fn destination(
     let is_here = |name: &NodeName| {
         let instances = known.map_or(&[][..], |known| &known.copies);
         let has_primary = instances.iter().any(|instance| instance.primary);
-        instances.iter().any(|instance| instance.owned && instance.node == *name && instance.primary == has_primary)
+        instances
+            .iter()
+            .any(|instance| instance.owned && instance.node == *name && instance.primary == has_primary)
     };
     let preferred = spec.group(group).map_or(&[][..], |spec| &spec.preferred_owners);
     let others = view.nodes.iter().map(|node| &node.name).filter(|name| !preferred.contains(name));
     let mut candidates = preferred.iter().chain(others).filter(|name| !is_here(name));
-    candidates.find(|name| refusal(spec, view, group, name).is_none()).cloned().ok_or_else(|| {
+    candidates.find(|name| move_obstacle(spec, view, group, name).is_none()).cloned().ok_or_else(|| {
         conflict(format!("no other node can run group {group}")).next(format!("steadfast explain {group}"))
     })
 }
@@ -134,10 +136,12 @@ pub async fn maintenance(
     Operator(actor): Operator,
     Path(name): Path<String>,
     Body(request): Body<MaintenanceRequest>,
-) -> Answer<Changed> {
+) -> ApiResult<Changed> {
     let group = existing_group(&node, &name)?;
     let text = match request.on {
-        true => format!("group {group} is in maintenance mode: its resources are not started, stopped or moved"),
+        true => {
+            format!("group {group} is in maintenance mode: its resources are not started, stopped or moved")
+        }
         false => format!("group {group} is no longer in maintenance mode"),
     };
     let command = Command::SetGroup { group, change: GroupChange::Maintenance(request.on) };
@@ -151,7 +155,7 @@ pub async fn maintenance_of_all(
     State(node): State<Arc<Node>>,
     Operator(actor): Operator,
     Body(request): Body<MaintenanceRequest>,
-) -> Answer<Changed> {
+) -> ApiResult<Changed> {
     let text = match request.on {
         true => "the cluster is in maintenance mode: no resources are started, stopped or moved",
         false => "the cluster is no longer in maintenance mode",

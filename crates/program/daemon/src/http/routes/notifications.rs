@@ -2,7 +2,7 @@
 
 use crate::http::body::Body;
 use crate::http::caller::{Administrator, Peer};
-use crate::http::problem::Answer;
+use crate::http::problem::ApiResult;
 use api::{Changed, Problem, ProblemKind};
 use axum::Json;
 use axum::extract::{Path, State};
@@ -15,14 +15,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The timeout of a request to another node. It exceeds the timeout of one delivery.
-const LIMIT: Duration = Duration::from_secs(25);
+const PEER_TIMEOUT: Duration = Duration::from_secs(25);
 
-fn channel(node: &Node, name: &str) -> Result<Channel, Problem> {
-    let found =
-        node.state().spec.notify.iter().find(|notify| notify.name.as_str() == name).map(|notify| notify.channel.clone());
+fn find_channel(node: &Node, name: &str) -> Result<Channel, Problem> {
+    let found = node
+        .state()
+        .spec
+        .notify
+        .iter()
+        .find(|notify| notify.name.as_str() == name)
+        .map(|notify| notify.channel.clone());
     found.ok_or_else(|| {
-        Problem::new(ProblemKind::NotFound, format!("the cluster configuration has no [[notify]] named `{name}`"))
-            .next("steadfast export")
+        Problem::new(
+            ProblemKind::NotFound,
+            format!("the cluster configuration has no [[notify]] named `{name}`"),
+        )
+        .next("steadfast export")
     })
 }
 
@@ -33,14 +41,14 @@ pub async fn test_notification(
     State(node): State<Arc<Node>>,
     Administrator(actor): Administrator,
     Path(name): Path<String>,
-) -> Answer<Changed> {
-    let (channel, state) = (channel(&node, &name)?, node.state());
+) -> ApiResult<Changed> {
+    let (channel, state) = (find_channel(&node, &name)?, node.state());
     let request = (name.clone(), actor, state.revision);
     let deliveries = state.nodes.iter().filter(|(id, _)| node.is_up(**id)).map(|(id, member)| async {
         let result = match Some(*id) == node.id() {
             true => deliver_test(&node, &channel, &request.1).await,
             false => node
-                .call_json(*id, paths::TEST_NOTIFICATION, &request, LIMIT)
+                .call_json(*id, paths::TEST_NOTIFICATION, &request, PEER_TIMEOUT)
                 .await
                 .map_err(|error| error.to_string()),
         };
@@ -65,8 +73,8 @@ pub(super) async fn test_from_this_node(
     State(node): State<Arc<Node>>,
     _: Peer,
     Body((name, by, revision)): Body<(String, Actor, model::Revision)>,
-) -> Answer<()> {
+) -> ApiResult<()> {
     node.catch_up(revision).await;
-    let delivered = deliver_test(&node, &channel(&node, &name)?, &by).await;
+    let delivered = deliver_test(&node, &find_channel(&node, &name)?, &by).await;
     Ok(Json(delivered.map_err(|why| Problem::new(ProblemKind::Conflict, why))?))
 }

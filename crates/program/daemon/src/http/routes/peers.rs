@@ -2,14 +2,14 @@
 
 use super::events::own_events;
 use crate::http::body::Body;
-use crate::http::caller::{AnyLife, Connection, Peer};
-use crate::http::problem::Answer;
-use api::{EventQuery, PlanInputs, PlanInputsQuery, PlanMade, PlansQuery, Problem, ProblemKind};
+use crate::http::caller::{AnyIncarnation, Connection, Peer};
+use crate::http::problem::ApiResult;
+use api::{EventQuery, PlanInputs, PlanInputsQuery, PlanSummary, PlansQuery, Problem, ProblemKind};
 use axum::body::Bytes;
 use axum::extract::State;
 use axum::{Extension, Json};
 use component_manager::components::{InventoryRequest, own_inventory};
-use component_manager::rollouts::{self, PieceRequest, Provision};
+use component_manager::rollouts::{self, ChunkRequest, Provision};
 use model::stored::{
     Actor, EventRecord, Hello, HelloAnswer, JoinAnswer, JoinRequest, MemberHint, NodeInventory, Outcome,
     PackageVersion, Proposal, WitnessBriefing,
@@ -19,20 +19,20 @@ use node_runtime::Node;
 use node_runtime::types::LibraryType;
 use node_runtime::{enter, hello};
 use resource_api::TypeDescription;
-use resource_api::message::TypeStanding;
+use resource_api::message::TypeAvailability;
 use std::sync::Arc;
 use store::engine::{LogSummary, ProposeError};
 
 fn no_engine(node: &Node) -> Problem {
-    Problem::new(ProblemKind::Unavailable, node_runtime::status::why_not(node).0)
+    Problem::new(ProblemKind::Unavailable, node_runtime::status::unavailable_reason(node).0)
 }
 
 /// Passes a Raft message to the engine.
-pub(super) async fn raft(
+pub(super) async fn handle_raft_message(
     State(node): State<Arc<Node>>,
     peer: Peer,
     message: Bytes,
-) -> Result<Vec<u8>, crate::http::problem::Failed> {
+) -> Result<Vec<u8>, crate::http::problem::ApiError> {
     let engine = node.engine().ok_or_else(|| no_engine(&node))?;
     let response = engine.handle(peer.id, &message).await;
     Ok(response.map_err(|error| Problem::new(ProblemKind::BadRequest, error.to_string()))?)
@@ -43,10 +43,10 @@ pub(super) async fn propose(
     State(node): State<Arc<Node>>,
     peer: Peer,
     Body(proposal): Body<Proposal>,
-) -> Answer<Outcome> {
-    own_actor(&peer.name, &proposal.actor)?;
+) -> ApiResult<Outcome> {
+    require_own_actor(&peer.name, &proposal.actor)?;
     let engine = node.engine().ok_or_else(|| no_engine(&node))?;
-    match node.propose_here(&engine, proposal).await {
+    match node.propose_locally(&engine, proposal).await {
         Ok(outcome) => Ok(Json(outcome)),
         Err(error @ (ProposeError::Undecided | ProposeError::Stopped(_))) => {
             Err(Problem::new(ProblemKind::Unknown, error.to_string()).into())
@@ -59,36 +59,43 @@ pub(super) async fn propose(
 }
 
 /// Checks that a peer acts only for itself, for its own local users, or for a credential that it has authenticated.
-fn own_actor(peer: &NodeName, actor: &Actor) -> Result<(), Problem> {
+fn require_own_actor(peer: &NodeName, actor: &Actor) -> Result<(), Problem> {
     match actor {
-        Actor::Node(name) | Actor::Local { node: name, .. } if name != peer => {
-            Err(Problem::new(ProblemKind::Forbidden, format!("node {peer} may not act on behalf of node {name}")))
-        }
+        Actor::Node(name) | Actor::Local { node: name, .. } if name != peer => Err(Problem::new(
+            ProblemKind::Forbidden,
+            format!("node {peer} may not act on behalf of node {name}"),
+        )),
         _ => Ok(()),
     }
 }
 
 /// Handles the hello request with which a daemon announces its incarnation.
-pub(super) async fn hello(
+pub(super) async fn handle_hello(
     State(node): State<Arc<Node>>,
-    AnyLife(peer): AnyLife,
+    AnyIncarnation(peer): AnyIncarnation,
     Body(hello): Body<Hello>,
-) -> Answer<HelloAnswer> {
+) -> ApiResult<HelloAnswer> {
     if hello.node != peer.id {
         let text = format!("node {} sent a hello request on behalf of node number {}", peer.name, hello.node);
         return Err(Problem::new(ProblemKind::Forbidden, text).into());
     }
-    Ok(Json(hello::answer(&node, peer.from.ip(), &peer.name, &hello)))
+    Ok(Json(hello::handle_hello(&node, peer.from.ip(), &peer.name, &hello)))
 }
 
 /// Returns the members that this node knows.
-pub(super) async fn members(State(node): State<Arc<Node>>, _: AnyLife) -> Answer<Vec<MemberHint>> {
-    Ok(Json(node.book.members()))
+pub(super) async fn list_members(
+    State(node): State<Arc<Node>>,
+    _: AnyIncarnation,
+) -> ApiResult<Vec<MemberHint>> {
+    Ok(Json(node.members.members()))
 }
 
 /// Returns the subset of the cluster state that a witness may read.
-pub(super) async fn witness(State(node): State<Arc<Node>>, _: AnyLife) -> Answer<WitnessBriefing> {
-    let (state, members) = (node.state(), node.book.members());
+pub(super) async fn witness_briefing(
+    State(node): State<Arc<Node>>,
+    _: AnyIncarnation,
+) -> ApiResult<WitnessBriefing> {
+    let (state, members) = (node.state(), node.members.members());
     Ok(Json(WitnessBriefing { revision: state.revision, profile: state.spec.profile, members }))
 }
 
@@ -97,97 +104,98 @@ pub(super) async fn log_summary(
     State(node): State<Arc<Node>>,
     _: Peer,
     Body(lost): Body<Vec<NodeId>>,
-) -> Answer<LogSummary> {
+) -> ApiResult<LogSummary> {
     Ok(Json(node_runtime::force::survivors::log_summary(&node, &lost)?))
 }
 
 /// Returns the free space for this node's data directory, in bytes.
-pub(super) async fn free_space(State(node): State<Arc<Node>>, _: Peer) -> Answer<Option<u64>> {
+pub(super) async fn free_space(State(node): State<Arc<Node>>, _: Peer) -> ApiResult<Option<u64>> {
     Ok(Json(node_data::disk_space::free_bytes(node.dir.path())))
 }
 
 /// Queries this node's event log.
-pub(super) async fn events(
+pub(super) async fn list_events(
     State(node): State<Arc<Node>>,
-    _: AnyLife,
+    _: AnyIncarnation,
     Body(query): Body<EventQuery>,
-) -> Answer<Vec<EventRecord>> {
+) -> ApiResult<Vec<EventRecord>> {
     Ok(Json(own_events(&node, query)?))
 }
 
 /// Returns the planner input of this node: the current one, or that of a recorded plan.
 pub(super) async fn plan_inputs(
     State(node): State<Arc<Node>>,
-    _: AnyLife,
+    _: AnyIncarnation,
     Body(query): Body<PlanInputsQuery>,
-) -> Answer<PlanInputs> {
+) -> ApiResult<PlanInputs> {
     Ok(Json(match query.at {
-        Some(seq) => super::plan::recorded(&node, seq)?,
+        Some(seq) => super::plan::recorded_inputs(&node, seq)?,
         None => super::plan::own_inputs(&node),
     }))
 }
 
 /// Lists the plans that this node has recorded.
-pub(super) async fn plans(
+pub(super) async fn list_plans(
     State(node): State<Arc<Node>>,
-    _: AnyLife,
+    _: AnyIncarnation,
     Body(query): Body<PlansQuery>,
-) -> Answer<Vec<PlanMade>> {
-    Ok(Json(super::plan::made(&node, &query)?))
+) -> ApiResult<Vec<PlanSummary>> {
+    Ok(Json(super::plan::recorded_plans(&node, &query)?))
 }
 
 /// Lists the resource types that this node's resource monitors provide.
-pub(super) async fn types(State(node): State<Arc<Node>>, _: Peer) -> Answer<Vec<TypeStanding>> {
+pub(super) async fn list_types(State(node): State<Arc<Node>>, _: Peer) -> ApiResult<Vec<TypeAvailability>> {
     let unavailable = |why: String| Problem::new(ProblemKind::Unavailable, why);
     Ok(Json(node.monitors.types().await.map_err(unavailable)?))
 }
 
 /// Returns this node's component inventory, after a rescan if requested.
-pub(super) async fn components(
+pub(super) async fn component_inventory(
     Extension(components): Extension<component_manager::Node>,
     _: Peer,
     Body(request): Body<InventoryRequest>,
-) -> Answer<NodeInventory> {
+) -> ApiResult<NodeInventory> {
     Ok(Json(own_inventory(&components, request).await))
 }
 
 /// Returns a chunk of a validated file that this node has retained.
-pub(super) async fn content(
+pub(super) async fn read_content(
     Extension(components): Extension<component_manager::Node>,
     _: Peer,
-    Body(request): Body<PieceRequest>,
-) -> Result<Vec<u8>, crate::http::problem::Failed> {
-    let read = scheduling::run_ordinary(move || rollouts::read_piece(&components, &request)).await;
+    Body(request): Body<ChunkRequest>,
+) -> Result<Vec<u8>, crate::http::problem::ApiError> {
+    let read = scheduling::run_at_normal_priority(move || rollouts::read_chunk(&components, &request)).await;
     let piece = read.unwrap_or_else(|error| Err(error.to_string()));
     Ok(piece.map_err(|why| Problem::new(ProblemKind::NotFound, why))?)
 }
 
 /// Returns the hash of a package file that this node has retained.
-pub(super) async fn package(
+pub(super) async fn package_hash(
     Extension(components): Extension<component_manager::Node>,
     _: Peer,
     Body(request): Body<PackageVersion>,
-) -> Answer<ContentHash> {
-    let found = scheduling::run_ordinary(move || rollouts::kept_package(&components, &request)).await;
+) -> ApiResult<ContentHash> {
+    let found =
+        scheduling::run_at_normal_priority(move || rollouts::share_package(&components, &request)).await;
     let found = found.unwrap_or_else(|error| Err(error.to_string()));
     Ok(Json(found.map_err(|why| Problem::new(ProblemKind::NotFound, why))?))
 }
 
 /// Prefetches the contents of a bundle, before the rollout reaches this node.
-pub(super) async fn provide(
+pub(super) async fn prefetch_bundle(
     Extension(components): Extension<component_manager::Node>,
     _: Peer,
     Body(request): Body<Provision>,
-) -> Answer<()> {
+) -> ApiResult<()> {
     let unavailable = |why: String| Problem::new(ProblemKind::Unavailable, why);
     Ok(Json(rollouts::provide(&components, &request).await.map_err(unavailable)?))
 }
 
 /// Returns this node's current activity in a rollout.
-pub(super) async fn rollout(
+pub(super) async fn rollout_activity(
     Extension(components): Extension<component_manager::Node>,
     _: Peer,
-) -> Answer<Option<String>> {
+) -> ApiResult<Option<String>> {
     Ok(Json(components.rollout_activity()))
 }
 
@@ -196,7 +204,7 @@ pub(super) async fn describe_type(
     State(node): State<Arc<Node>>,
     _: Peer,
     Body(kind): Body<TypeName>,
-) -> Answer<TypeDescription> {
+) -> ApiResult<TypeDescription> {
     let not_found = |why: String| Problem::new(ProblemKind::NotFound, why);
     Ok(Json(node.monitors.describe(&kind).await.map_err(not_found)?))
 }
@@ -206,7 +214,7 @@ pub(super) async fn describe_library_type(
     State(node): State<Arc<Node>>,
     _: Peer,
     Body(LibraryType { kind, library }): Body<LibraryType>,
-) -> Answer<TypeDescription> {
+) -> ApiResult<TypeDescription> {
     let not_found = |why: String| Problem::new(ProblemKind::NotFound, why);
     Ok(Json(node.monitors.describe_in(&kind, &library).await.map_err(not_found)?))
 }
@@ -216,7 +224,7 @@ pub(super) async fn join_request(
     State(node): State<Arc<Node>>,
     Extension(connection): Extension<Connection>,
     Body(request): Body<JoinRequest>,
-) -> Answer<JoinAnswer> {
+) -> ApiResult<JoinAnswer> {
     let Connection::Tls { from, .. } = connection else {
         return Err(Problem::new(ProblemKind::BadRequest, "join requests must be sent over TLS").into());
     };

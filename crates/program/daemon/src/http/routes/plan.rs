@@ -2,9 +2,10 @@
 
 use crate::http::body::Query;
 use crate::http::caller::{Viewer, role_of};
-use crate::http::problem::Answer;
+use crate::http::problem::ApiResult;
 use api::{
-    PlanInputs, PlanInputsQuery, PlanMade, PlanQuery, PlansMade, PlansQuery, Problem, ProblemKind, Silent,
+    PlanHistory, PlanInputs, PlanInputsQuery, PlanQuery, PlanSummary, PlansQuery, Problem, ProblemKind,
+    UnresponsiveNode,
 };
 use axum::Json;
 use axum::extract::State;
@@ -18,13 +19,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The timeout of a request to another node.
-const LIMIT: Duration = Duration::from_secs(2);
+const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The number of plans that are listed if the query has no limit.
-const USUAL_LIMIT: u32 = 100;
+const DEFAULT_LIMIT: u32 = 100;
 
 /// The maximum number of plans in one response.
-const MOST: u32 = 10_000;
+const PLANS_MAX: u32 = 10_000;
 
 /// Computes a plan without executing it, in the format of `steadfast plan --json`.
 #[utoipa::path(get, path = "/v1/plan", params(("if" = Option<String>, Query)),
@@ -33,7 +34,7 @@ pub async fn plan(
     State(node): State<Arc<Node>>,
     _: Viewer,
     Query(query): Query<PlanQuery>,
-) -> Answer<serde_json::Value> {
+) -> ApiResult<serde_json::Value> {
     let mut inputs = leader_inputs(&node).await;
     let suppose = query.suppose.unwrap_or_default();
     for text in suppose.split(',').filter(|text| !text.is_empty()) {
@@ -41,9 +42,9 @@ pub async fn plan(
         let hypothesis: Hypothesis = text.parse().map_err(|error| bad(format!("{error}")))?;
         hypothesis.apply(&inputs.spec, &mut inputs.view).map_err(|error| bad(error.to_string()))?;
     }
-    let planned = scheduling::run_ordinary(move || {
+    let planned = scheduling::run_at_normal_priority(move || {
         let plan = [planner::plan(&inputs.spec, &inputs.view)];
-        serde_json::to_value(planner::answer::Answer::new(&inputs.spec, &plan))
+        serde_json::to_value(planner::answer::PlanOutput::new(&inputs.spec, &plan))
     });
     let planned = planned.await.map_err(|error| internal("planning failed", &error))?;
     Ok(Json(planned.map_err(|error| internal("could not serialize the plan", &error))?))
@@ -57,7 +58,7 @@ pub async fn inputs(
     State(node): State<Arc<Node>>,
     Viewer(actor): Viewer,
     Query(query): Query<PlanInputsQuery>,
-) -> Answer<PlanInputs> {
+) -> ApiResult<PlanInputs> {
     let mut inputs = inputs_at(&node, query).await?;
     if role_of(&node.state(), node_data::clock::wall(), &actor) < Some(model::stored::Role::Administrator) {
         inputs.spec.remove_secrets();
@@ -65,17 +66,17 @@ pub async fn inputs(
     Ok(inputs)
 }
 
-pub(super) async fn inputs_at(node: &Node, query: PlanInputsQuery) -> Answer<PlanInputs> {
+pub(super) async fn inputs_at(node: &Node, query: PlanInputsQuery) -> ApiResult<PlanInputs> {
     let Some(seq) = query.at else { return Ok(Json(leader_inputs(node).await)) };
     let other = query.node.as_deref().filter(|name| *name != node.name().as_str());
-    let Some(name) = other else { return Ok(Json(recorded(node, seq)?)) };
-    let others = node.others();
+    let Some(name) = other else { return Ok(Json(recorded_inputs(node, seq)?)) };
+    let others = node.other_nodes();
     let Some(other) = others.iter().find(|other| other.name.as_str() == name) else {
         let text = format!("no node named `{name}`");
         return Err(Problem::new(ProblemKind::NotFound, text).next("steadfast node list").into());
     };
     let query = PlanInputsQuery { at: Some(seq), node: None };
-    let response = node.call_json(other.id, paths::PLAN_INPUTS, &query, LIMIT).await;
+    let response = node.call_json(other.id, paths::PLAN_INPUTS, &query, PEER_TIMEOUT).await;
     Ok(Json(response.map_err(|error| {
         match error {
             peer_network::links::CallError::Refused(problem) => problem,
@@ -87,41 +88,47 @@ pub(super) async fn inputs_at(node: &Node, query: PlanInputsQuery) -> Answer<Pla
 
 /// Lists the plans that each node computed while it was the leader.
 #[utoipa::path(get, path = "/v1/plans", params(("limit" = Option<u32>, Query)),
-    responses((status = 200, body = PlansMade), (status = "default", body = Problem)))]
+    responses((status = 200, body = PlanHistory), (status = "default", body = Problem)))]
 pub async fn list(
     State(node): State<Arc<Node>>,
     _: Viewer,
     Query(query): Query<PlansQuery>,
-) -> Answer<PlansMade> {
-    let mut found = PlansMade { plans: made(&node, &query)?, silent: Vec::new() };
-    let others = node.others();
+) -> ApiResult<PlanHistory> {
+    let mut found = PlanHistory { plans: recorded_plans(&node, &query)?, silent: Vec::new() };
+    let others = node.other_nodes();
     let responses = others.iter().map(|other| async {
-        (other.name.to_string(), node.call_json::<Vec<PlanMade>>(other.id, paths::PLANS, &query, LIMIT).await)
+        (
+            other.name.to_string(),
+            node.call_json::<Vec<PlanSummary>>(other.id, paths::PLANS, &query, PEER_TIMEOUT).await,
+        )
     });
     for (node, response) in futures::future::join_all(responses).await {
         match response {
             Ok(plans) => found.plans.extend(plans),
-            Err(error) => found.silent.push(Silent { node, reason: error.to_string() }),
+            Err(error) => found.silent.push(UnresponsiveNode { node, reason: error.to_string() }),
         }
     }
     found.plans.sort_by(|a, b| (&a.time, &a.node, a.seq).cmp(&(&b.time, &b.node, b.seq)));
-    let surplus = found.plans.len().saturating_sub(limit(&query));
+    let surplus = found.plans.len().saturating_sub(effective_limit(&query));
     found.plans.drain(..surplus);
     Ok(Json(found))
 }
 
-fn limit(query: &PlansQuery) -> usize {
-    query.limit.unwrap_or(USUAL_LIMIT).min(MOST) as usize
+fn effective_limit(query: &PlansQuery) -> usize {
+    query.limit.unwrap_or(DEFAULT_LIMIT).min(PLANS_MAX) as usize
 }
 
 /// Returns the latest plans that this node has recorded.
-pub(super) fn made(node: &Node, query: &PlansQuery) -> Result<Vec<PlanMade>, Problem> {
-    node.plan_record.latest(limit(query)).map_err(|why| internal("could not read the plan history", &why))
+pub(super) fn recorded_plans(node: &Node, query: &PlansQuery) -> Result<Vec<PlanSummary>, Problem> {
+    node.plan_record
+        .latest(effective_limit(query))
+        .map_err(|why| internal("could not read the plan history", &why))
 }
 
 /// Returns the input of a plan that this node has recorded.
-pub(super) fn recorded(node: &Node, seq: u64) -> Result<PlanInputs, Problem> {
-    let found = node.plan_record.inputs(seq).map_err(|why| internal("could not read the plan history", &why))?;
+pub(super) fn recorded_inputs(node: &Node, seq: u64) -> Result<PlanInputs, Problem> {
+    let found =
+        node.plan_record.inputs(seq).map_err(|why| internal("could not read the plan history", &why))?;
     found.ok_or_else(|| {
         let text = format!("plan {seq} does not exist on {} or is no longer retained", node.name());
         Problem::new(ProblemKind::NotFound, text).next("steadfast plan --history")
@@ -131,12 +138,12 @@ pub(super) fn recorded(node: &Node, seq: u64) -> Result<PlanInputs, Problem> {
 /// Returns this node's current planner input.
 pub(crate) fn own_inputs(node: &Node) -> PlanInputs {
     let (state, view) = node_runtime::forecast::inputs_for_hypotheses(node);
-    let gaps = view.conditions.quorum_gaps_ms.iter().map(|(lost, ms)| quorum_gap(lost, *ms));
-    let remarks = node.leading.fences.sharing_power().iter().map(shares_power).chain(gaps).collect();
+    let gaps = view.conditions.quorum_gaps_ms.iter().map(|(lost, ms)| quorum_gap_remark(lost, *ms));
+    let remarks = node.leading.fences.sharing_power().iter().map(shared_power_remark).chain(gaps).collect();
     PlanInputs {
         made: None,
         node: node.name().to_string(),
-        leads: planning::leads(node),
+        leads: planning::is_leader(node),
         revision: state.revision.0,
         view,
         spec: (*state.spec).clone(),
@@ -145,14 +152,14 @@ pub(crate) fn own_inputs(node: &Node) -> PlanInputs {
     }
 }
 
-fn quorum_gap(lost: &NodeName, ms: u64) -> String {
+fn quorum_gap_remark(lost: &NodeName, ms: u64) -> String {
     let seconds = ms.div_ceil(1000);
     format!(
         "if {lost} is lost, all groups stop until it is fenced (estimated: {seconds} s). A witness prevents that"
     )
 }
 
-fn shares_power(node: &NodeName) -> String {
+fn shared_power_remark(node: &NodeName) -> String {
     format!(
         "if {node} loses power, so does its fence device, and groups that require fencing wait for `steadfast node \
          confirm-down {node}`. A watchdog or a second device in `fence`, such as a switched outlet, prevents that"
@@ -164,7 +171,7 @@ pub(crate) async fn leader_inputs(node: &Node) -> PlanInputs {
     let leader = node.quorum().leader.filter(|leader| Some(*leader) != node.id());
     if let Some(leader) = leader {
         let query = PlanInputsQuery::default();
-        match node.call_json(leader, paths::PLAN_INPUTS, &query, LIMIT).await {
+        match node.call_json(leader, paths::PLAN_INPUTS, &query, PEER_TIMEOUT).await {
             Ok(inputs) => return inputs,
             Err(error) => tracing::info!(%error, "could not retrieve the planner input from the leader"),
         }

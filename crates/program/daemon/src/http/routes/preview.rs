@@ -7,9 +7,11 @@ use super::{baseline, groups, nodes, rollouts};
 use crate::http::body::{Body, Query, parse};
 use crate::http::caller::{Administrator, Operator, Viewer, require_role};
 use crate::http::compute;
-use crate::http::problem::{Answer, Failed};
+use crate::http::problem::{ApiError, ApiResult};
 use api::verb::{SubjectKind, Verb};
-use api::{BaselineDraft, BaselineKind, BaselineWish, Intent, Preview, Problem, ProblemKind, RolloutRequest};
+use api::{
+    BaselineDraft, BaselineDraftRequest, BaselineKind, Intent, Preview, Problem, ProblemKind, RolloutRequest,
+};
 use axum::extract::State;
 use axum::{Extension, Json};
 use model::stored::{Actor, Role};
@@ -30,10 +32,10 @@ pub async fn preview(
     Extension(components): Extension<component_manager::Node>,
     Viewer(actor): Viewer,
     Query(mut intent): Query<Intent>,
-) -> Answer<Preview> {
+) -> ApiResult<Preview> {
     let entry = intent.verb.entry();
     if entry.role == Role::Administrator {
-        require_role(&node, &actor, entry.role, &api::word(intent.verb))?;
+        require_role(&node, &actor, entry.role, &api::json_name(intent.verb))?;
     }
     check_subject(&node, &intent)?;
     let inputs = leader_inputs(&node).await;
@@ -52,20 +54,20 @@ pub async fn preview(
     let mut drained = Vec::new();
     match other_effects(&node, components, actor, &intent, &mut drained).await {
         Ok(notes) => preview.notes = notes,
-        Err(Failed(problem)) => preview.refusal = Some(problem.message),
+        Err(ApiError(problem)) => preview.refusal = Some(problem.message),
     }
     if let Some(Ok(target)) = confirmed_member(&node, &intent) {
         intent.subject = target.to_string();
     }
     let state = node.state();
     Ok(Json(
-        compute::brief(move || effects::with_group_effects(preview, &state, inputs, &intent, &drained))
+        compute::run_short(move || effects::with_group_effects(preview, &state, inputs, &intent, &drained))
             .await?,
     ))
 }
 
 fn check_subject(node: &Node, intent: &Intent) -> Result<(), Problem> {
-    let (state, subject, verb) = (node.state(), intent.subject.as_str(), api::word(intent.verb));
+    let (state, subject, verb) = (node.state(), intent.subject.as_str(), api::json_name(intent.verb));
     let bad =
         |text: String| Err(Problem::new(ProblemKind::BadRequest, text).next("steadfast preview --help"));
     let missing = |kind: &str| {
@@ -89,7 +91,10 @@ fn check_subject(node: &Node, intent: &Intent) -> Result<(), Problem> {
             };
             let mut resources =
                 state.spec.group(&parse(group)?).into_iter().flat_map(|group| &group.resources);
-            resources.find(|resource| resource.name.as_str() == name).map(drop).ok_or_else(|| missing("resource"))
+            resources
+                .find(|resource| resource.name.as_str() == name)
+                .map(drop)
+                .ok_or_else(|| missing("resource"))
         }
         SubjectKind::Text => Ok(()),
     }
@@ -97,7 +102,7 @@ fn check_subject(node: &Node, intent: &Intent) -> Result<(), Problem> {
 
 /// For `confirm-down`, returns the target member, which may already be evicted.
 fn confirmed_member(node: &Node, intent: &Intent) -> Option<Result<model::NodeName, Problem>> {
-    (intent.verb == Verb::ConfirmDown).then(|| confirm_down::target(node, &parse(&intent.subject)?))
+    (intent.verb == Verb::ConfirmDown).then(|| confirm_down::resolve_target(node, &parse(&intent.subject)?))
 }
 
 /// Formats the equivalent command, quoted for a shell.
@@ -109,7 +114,7 @@ fn command_line(intent: &Intent) -> String {
     let arguments = intent.verb.entry().command.replace("{subject}", &quoted(&intent.subject));
     let mut line = format!("steadfast {}", arguments.trim_end().trim_end_matches(" --node"));
     if intent.verb.needs_reason() {
-        line += &format!(" --reason {}", quoted(reason(intent)));
+        line += &format!(" --reason {}", quoted(reason_or_placeholder(intent)));
     }
     if !intent.credentials.is_empty() {
         line += &format!(" --credentials {}", quoted(&intent.credentials));
@@ -117,7 +122,7 @@ fn command_line(intent: &Intent) -> String {
     line
 }
 
-fn reason(intent: &Intent) -> &str {
+fn reason_or_placeholder(intent: &Intent) -> &str {
     if intent.reason.is_empty() { "WHY" } else { &intent.reason }
 }
 
@@ -129,15 +134,19 @@ async fn other_effects(
     actor: Actor,
     intent: &Intent,
     drained: &mut Vec<String>,
-) -> Result<Vec<String>, Failed> {
+) -> Result<Vec<String>, ApiError> {
     let (quorum, state) = (node.quorum(), node.state());
     let conflict = |text: String| Err(Problem::new(ProblemKind::Conflict, text).into());
     match intent.verb {
-        _ if !quorum.in_reach() => Err(node.no_quorum(&quorum, false).into()),
-        Verb::Evict => Ok(nodes::can_be_spared(node, &parse(&intent.subject)?).map(|()| Vec::new())?),
-        Verb::ConfirmDown => Ok(confirm_down::target(node, &parse(&intent.subject)?).map(|_| Vec::new())?),
+        _ if !quorum.is_reachable() => Err(node.no_quorum(&quorum, false).into()),
+        Verb::Evict => {
+            Ok(nodes::require_quorum_after_eviction(node, &parse(&intent.subject)?).map(|()| Vec::new())?)
+        }
+        Verb::ConfirmDown => {
+            Ok(confirm_down::resolve_target(node, &parse(&intent.subject)?).map(|_| Vec::new())?)
+        }
         Verb::RolloutPause | Verb::RolloutResume | Verb::RolloutAbort
-            if state.rollout.as_ref().is_none_or(|rollout| rollout.is_over()) =>
+            if state.rollout.as_ref().is_none_or(|rollout| rollout.has_ended()) =>
         {
             conflict("no rollout is in progress".to_owned())
         }
@@ -152,12 +161,15 @@ async fn other_effects(
         Verb::Capture | Verb::Raise | Verb::Waive | Verb::Rollback => {
             let draft = baseline_draft(node, components, actor, intent).await?;
             drained.extend(
-                state.nodes.values().filter(|_| intent.verb == Verb::Rollback).map(|record| record.name.to_string()),
+                state
+                    .nodes
+                    .values()
+                    .filter(|_| intent.verb == Verb::Rollback)
+                    .map(|record| record.name.to_string()),
             );
-            let changes = draft
-                .changes
-                .iter()
-                .map(|change| format!("{}: {} ({} → {})", change.path, change.direction, change.from, change.to));
+            let changes = draft.changes.iter().map(|change| {
+                format!("{}: {} ({} → {})", change.path, change.direction, change.from, change.to)
+            });
             Ok([format!("baseline {} is signed by the cluster", draft.generation)]
                 .into_iter()
                 .chain(changes)
@@ -178,20 +190,21 @@ pub(super) async fn baseline_draft(
     components: component_manager::Node,
     actor: Actor,
     intent: &Intent,
-) -> Result<BaselineDraft, Failed> {
+) -> Result<BaselineDraft, ApiError> {
     let mut request = match intent.verb {
-        Verb::Capture => BaselineWish::new(BaselineKind::Capture),
-        Verb::Raise => BaselineWish::new(BaselineKind::Raise),
-        Verb::Rollback => BaselineWish::new(BaselineKind::Rollback),
-        _ => BaselineWish {
+        Verb::Capture => BaselineDraftRequest::new(BaselineKind::Capture),
+        Verb::Raise => BaselineDraftRequest::new(BaselineKind::Raise),
+        Verb::Rollback => BaselineDraftRequest::new(BaselineKind::Rollback),
+        _ => BaselineDraftRequest {
             waive: vec![intent.subject.clone()],
             hold_s: Some(86_400),
-            ..BaselineWish::new(BaselineKind::Rules)
+            ..BaselineDraftRequest::new(BaselineKind::Rules)
         },
     };
-    request.reason = intent.verb.needs_reason().then(|| reason(intent).to_owned());
+    request.reason = intent.verb.needs_reason().then(|| reason_or_placeholder(intent).to_owned());
     let Json(draft) =
-        baseline::draft(State(node.clone()), Extension(components), Administrator(actor), Body(request)).await?;
+        baseline::draft(State(node.clone()), Extension(components), Administrator(actor), Body(request))
+            .await?;
     let refusal = match draft.signers_needed {
         _ if draft.needless => "the current baseline would not change".to_owned(),
         0 | 1 => return Ok(draft),

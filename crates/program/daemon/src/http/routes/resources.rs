@@ -2,7 +2,7 @@
 
 use crate::http::body::Body;
 use crate::http::caller::{Operator, Peer};
-use crate::http::problem::Answer;
+use crate::http::problem::ApiResult;
 use api::{Changed, Problem, ProblemKind, ResourceVerb};
 use axum::Json;
 use axum::extract::{Path, State};
@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The time allowed for the owner node to accept a request.
-const LIMIT: Duration = Duration::from_secs(5);
+const PEER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// An operation on a resource, sent to the node on which it runs.
 #[derive(Debug, Serialize, Deserialize)]
@@ -34,11 +34,12 @@ pub async fn act(
     State(node): State<Arc<Node>>,
     Operator(actor): Operator,
     Path((group, resource, verb)): Path<(String, String, ResourceVerb)>,
-) -> Answer<Changed> {
+) -> ApiResult<Changed> {
     let group = super::groups::existing_group(&node, &group)?;
     let state = node.state();
     let spec = state.spec.group(&group);
-    let known = spec.and_then(|spec| spec.resources.iter().find(|candidate| candidate.name.as_str() == resource));
+    let known =
+        spec.and_then(|spec| spec.resources.iter().find(|candidate| candidate.name.as_str() == resource));
     let resource: ResourceName = known.map(|candidate| candidate.name.clone()).ok_or_else(|| {
         Problem::new(ProblemKind::NotFound, format!("group {group} has no resource `{resource}`"))
             .next("steadfast resource list")
@@ -52,7 +53,7 @@ pub async fn act(
         let text = format!("the failure history of {group}/{resource} was cleared");
         return Ok(Json(Changed { revision: written.revision.0, text }));
     }
-    let owners = owners(&node, &group);
+    let owners = owner_nodes(&node, &group);
     if owners.is_empty() {
         let text = format!("{group}/{resource} is not running on any node");
         return Err(Problem::new(ProblemKind::Conflict, text)
@@ -63,11 +64,11 @@ pub async fn act(
     for owner in owners {
         let request = ResourceRequest { id: id.clone(), verb, by: actor.to_string() };
         if Some(owner) == node.id() {
-            take_up(&node, &request)?;
+            execute_locally(&node, &request)?;
         } else {
-            let response = node.call_json::<()>(owner, paths::RESOURCE, &request, LIMIT).await;
+            let response = node.call_json::<()>(owner, paths::RESOURCE, &request, PEER_TIMEOUT).await;
             response.map_err(|error| {
-                let text = format!("the request to {} failed: {error}", node.book.name(owner));
+                let text = format!("the request to {} failed: {error}", node.members.name(owner));
                 Problem::new(ProblemKind::Unavailable, text).next("steadfast status")
             })?;
         }
@@ -80,30 +81,28 @@ pub async fn act(
     Ok(Json(Changed { revision: state.revision.0, text }))
 }
 
-fn owners(node: &Node, group: &GroupName) -> Vec<NodeId> {
+fn owner_nodes(node: &Node, group: &GroupName) -> Vec<NodeId> {
     let state = node.state();
     let instances = state.groups.get(group).into_iter().flat_map(|record| &record.copies);
     instances.filter(|(_, instance)| instance.stage == CopyStage::Held).map(|(id, _)| *id).collect()
 }
 
 /// Executes a request that another node has forwarded, because the resource runs on this node.
-pub(super) async fn on_this_node(
+pub(super) async fn handle_forwarded(
     State(node): State<Arc<Node>>,
     _: Peer,
     Body(request): Body<ResourceRequest>,
-) -> Answer<()> {
-    take_up(&node, &request)?;
+) -> ApiResult<()> {
+    execute_locally(&node, &request)?;
     Ok(Json(()))
 }
 
-fn take_up(node: &Arc<Node>, request: &ResourceRequest) -> Result<(), Problem> {
+fn execute_locally(node: &Arc<Node>, request: &ResourceRequest) -> Result<(), Problem> {
     let ResourceRequest { id, verb, by } = request;
-    let done = node_runtime::running::with(node, |runner| match verb {
-        ResourceVerb::Fail => runner.fail_on_demand(
-            node_runtime::running::now(),
-            id,
-            format!("failure injected by {by}"),
-        ),
+    let done = node_runtime::running::with_runner(node, |runner| match verb {
+        ResourceVerb::Fail => {
+            runner.fail_on_demand(node_runtime::running::now(), id, format!("failure injected by {by}"))
+        }
         ResourceVerb::Restart => runner.restart(id),
         ResourceVerb::Clear => Ok(()),
     });

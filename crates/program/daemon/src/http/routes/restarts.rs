@@ -2,14 +2,14 @@
 
 use crate::http::body::{Body, parse};
 use crate::http::caller::{Administrator, Peer, Viewer};
-use crate::http::problem::Answer;
+use crate::http::problem::ApiResult;
 use api::{Changed, NodeProgram, Problem, ProblemKind, RestartRequest};
 use axum::Json;
 use axum::extract::{Path, State};
 use model::NodeName;
 use model::stored::Rejection;
 use node_runtime::Node;
-use node_runtime::planning::moves::{irreplaceable, only_ready_nodes};
+use node_runtime::planning::moves::{groups_stranded_by_drain, only_ready_nodes};
 use node_runtime::problems::rejected;
 use peer_network::paths;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// The timeout of a request to another node, and of running the installed program with `--version`.
-const LIMIT: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Held from the checks until the restart has been requested, so that two callers on this node cannot restart two
 /// nodes at once.
@@ -27,7 +27,7 @@ fn own_program(node: &Node) -> NodeProgram {
     let state = node.state();
     let is_known =
         state.node_named(node.name()).is_some_and(|(_, own)| own.incarnation == Some(node.incarnation()));
-    let ready = is_known && node.quorum().has && !node.leaves.load(Ordering::Relaxed);
+    let ready = is_known && node.quorum().has && !node.is_leaving.load(Ordering::Relaxed);
     NodeProgram {
         node: node.name().to_string(),
         replaced: process::is_program_replaced(),
@@ -37,20 +37,22 @@ fn own_program(node: &Node) -> NodeProgram {
 }
 
 async fn all_programs(node: &Node) -> Vec<NodeProgram> {
-    let up = node.others().into_iter().filter(|other| node.is_up(other.id));
-    let responses =
-        futures::future::join_all(up.map(|other| node.call_json(other.id, paths::PROGRAM, &(), LIMIT))).await;
+    let up = node.other_nodes().into_iter().filter(|other| node.is_up(other.id));
+    let responses = futures::future::join_all(
+        up.map(|other| node.call_json(other.id, paths::PROGRAM, &(), REQUEST_TIMEOUT)),
+    )
+    .await;
     responses.into_iter().flatten().chain([own_program(node)]).collect()
 }
 
 /// Lists the program status of each node, with the responding node last. Nodes that are down or run the first release
 /// are omitted.
 #[utoipa::path(get, path = "/v1/upgrade", responses((status = 200, body = Vec<NodeProgram>)))]
-pub async fn programs(State(node): State<Arc<Node>>, _: Viewer) -> Answer<Vec<NodeProgram>> {
+pub async fn programs(State(node): State<Arc<Node>>, _: Viewer) -> ApiResult<Vec<NodeProgram>> {
     Ok(Json(all_programs(&node).await))
 }
 
-pub(super) async fn program_of_this_node(State(node): State<Arc<Node>>, _: Peer) -> Answer<NodeProgram> {
+pub(super) async fn program_of_this_node(State(node): State<Arc<Node>>, _: Peer) -> ApiResult<NodeProgram> {
     Ok(Json(own_program(&node)))
 }
 
@@ -63,18 +65,18 @@ pub async fn restart(
     _: Administrator,
     Path(name): Path<String>,
     Body(request): Body<RestartRequest>,
-) -> Answer<Changed> {
+) -> ApiResult<Changed> {
     let _one_at_a_time = RESTARTING.lock().await;
     let (state, target) = (node.state(), parse::<NodeName>(&name)?);
     let (id, _) = state.node_named(&target).ok_or_else(|| rejected(&Rejection::UnknownNode { name }))?;
-    require_rest(&node).await?;
+    require_settled(&node).await?;
     if !request.interrupt {
         require_successors(&node, &target).await?;
     }
     match Some(id) == node.id() {
         true => restart_here(&node).await?,
         false => node
-            .call_json(id, paths::RESTART, &(), LIMIT * 2)
+            .call_json(id, paths::RESTART, &(), REQUEST_TIMEOUT * 2)
             .await
             .map_err(|error| conflict(error.to_string()))?,
     }
@@ -89,7 +91,7 @@ fn conflict(text: String) -> Problem {
 }
 
 /// Checks that all nodes are up and have caught up, and that no group is pending and no rollout is in progress.
-pub(super) async fn require_rest(node: &Arc<Node>) -> Result<(), Problem> {
+pub(super) async fn require_settled(node: &Arc<Node>) -> Result<(), Problem> {
     let (state, programs) = (node.state(), all_programs(node).await);
     let not_yet = |text: String| Err(Problem::new(ProblemKind::Unavailable, text).next("steadfast status"));
     for (id, member) in &state.nodes {
@@ -106,7 +108,7 @@ pub(super) async fn require_rest(node: &Arc<Node>) -> Result<(), Problem> {
             _ => return not_yet(format!("{name} has not caught up")),
         }
     }
-    if state.rollout.as_ref().is_some_and(|rollout| !rollout.is_over()) {
+    if state.rollout.as_ref().is_some_and(|rollout| !rollout.has_ended()) {
         return Err(
             conflict("cannot restart a node during a rollout".to_owned()).next("steadfast rollout status")
         );
@@ -123,7 +125,8 @@ pub(super) async fn require_successors(node: &Node, target: &NodeName) -> Result
     let (inputs, name) = (super::plan::leader_inputs(node).await, target.clone());
     let (mut immovable, mut without_replica) = (Vec::new(), Vec::new());
     for (group, known) in &inputs.view.groups {
-        let Some(instance) = known.copies.iter().find(|instance| instance.owned && instance.node == *target) else {
+        let Some(instance) = known.copies.iter().find(|instance| instance.owned && instance.node == *target)
+        else {
             continue;
         };
         let is_unmanaged = known.maintenance
@@ -140,37 +143,38 @@ pub(super) async fn require_successors(node: &Node, target: &NodeName) -> Result
         return Err(Problem::new(ProblemKind::Unavailable, text).next(next));
     }
     immovable.extend(
-        crate::http::compute::brief(move || {
-            irreplaceable(&only_ready_nodes(&inputs.spec), &inputs.view, &name)
+        crate::http::compute::run_short(move || {
+            groups_stranded_by_drain(&only_ready_nodes(&inputs.spec), &inputs.view, &name)
         })
         .await?,
     );
     match immovable.is_empty() {
         true => Ok(()),
-        false => {
-            Err(conflict(format!("cannot restart {target}: no other node can take over {}", immovable.join(", ")))
-                .next(next))
-        }
+        false => Err(conflict(format!(
+            "cannot restart {target}: no other node can take over {}",
+            immovable.join(", ")
+        ))
+        .next(next)),
     }
 }
 
 async fn restart_here(node: &Arc<Node>) -> Result<(), Problem> {
     let mut trial = process::Job::new(process::installed_program());
     trial.args.push("--version".into());
-    let runs = node_runtime::hooks::run_to_success(&trial, LIMIT).await;
+    let runs = node_runtime::hooks::run_to_success(&trial, REQUEST_TIMEOUT).await;
     runs.map_err(|why| {
         conflict(format!("cannot restart {} because its new program failed to run: {why}", node.name()))
     })?;
-    node.leaves.store(true, Ordering::Relaxed);
+    node.is_leaving.store(true, Ordering::Relaxed);
     let node = node.clone();
     tokio::spawn(async move {
         // Allow time for the response to be sent.
         tokio::time::sleep(Duration::from_millis(200)).await;
-        node.restart_wanted.notify_one();
+        node.restart_requested.notify_one();
     });
     Ok(())
 }
 
-pub(super) async fn restart_this_node(State(node): State<Arc<Node>>, _: Peer) -> Answer<()> {
+pub(super) async fn restart_this_node(State(node): State<Arc<Node>>, _: Peer) -> ApiResult<()> {
     Ok(Json(restart_here(&node).await?))
 }

@@ -2,8 +2,8 @@
 
 use crate::http::body::Body;
 use crate::http::caller::{Operator, Viewer, require_role};
-use crate::http::problem::Answer;
-use api::{Changed, Problem, ProblemKind, RolloutNode, RolloutRequest, RolloutShown, RolloutStarted};
+use crate::http::problem::ApiResult;
+use api::{Changed, Problem, ProblemKind, RolloutNode, RolloutRequest, RolloutStarted, RolloutStatus};
 use axum::extract::{Path, State};
 use axum::{Extension, Json};
 use component_manager::components::{check_signed, signed_baseline};
@@ -18,19 +18,23 @@ use std::sync::Arc;
 
 /// Returns the rollout in progress, or the most recent one.
 #[utoipa::path(get, path = "/v1/rollout",
-    responses((status = 200, body = Option<RolloutShown>), (status = "default", body = Problem)))]
+    responses((status = 200, body = Option<RolloutStatus>), (status = "default", body = Problem)))]
 pub async fn show(
     State(node): State<Arc<Node>>,
     Extension(components): Extension<component_manager::Node>,
     _: Viewer,
-) -> Answer<Option<RolloutShown>> {
+) -> ApiResult<Option<RolloutStatus>> {
     let state = node.state();
     let Some(rollout) = &state.rollout else { return Ok(Json(None)) };
-    let at = if rollout.is_over() { None } else { node_progress(&components, rollout).await };
-    Ok(Json(Some(shown(&state, rollout, at))))
+    let at = if rollout.has_ended() { None } else { node_progress(&components, rollout).await };
+    Ok(Json(Some(rollout_to_api(&state, rollout, at))))
 }
 
-pub(super) fn shown(state: &ClusterState, rollout: &RolloutRecord, at: Option<String>) -> RolloutShown {
+pub(super) fn rollout_to_api(
+    state: &ClusterState,
+    rollout: &RolloutRecord,
+    at: Option<String>,
+) -> RolloutStatus {
     let (word, reason) = match &rollout.state {
         RolloutState::Running => ("running", None),
         RolloutState::Paused { by } => ("paused", Some(format!("by {by}"))),
@@ -38,7 +42,8 @@ pub(super) fn shown(state: &ClusterState, rollout: &RolloutRecord, at: Option<St
         RolloutState::Aborted { by, .. } => ("aborted", Some(format!("by {by}"))),
         RolloutState::Finished { .. } => ("finished", None),
         RolloutState::Failed { node, failure, .. } => {
-            let name = state.nodes.get(node).map_or_else(|| "a node".to_owned(), |record| record.name.to_string());
+            let name =
+                state.nodes.get(node).map_or_else(|| "a node".to_owned(), |record| record.name.to_string());
             ("failed", Some(format!("{name}, {}: {}", failure.stage, failure.reason)))
         }
     };
@@ -52,9 +57,9 @@ pub(super) fn shown(state: &ClusterState, rollout: &RolloutRecord, at: Option<St
             None if failed => "failed".to_owned(),
             None => "waiting".to_owned(),
         };
-        Some(RolloutNode { name: record.name.to_string(), state: word, differ: differ(record) })
+        Some(RolloutNode { name: record.name.to_string(), state: word, differ: difference_count(record) })
     };
-    RolloutShown {
+    RolloutStatus {
         id: rollout.id.0,
         purpose: rollout.purpose.to_string(),
         by: rollout.by.clone(),
@@ -67,7 +72,7 @@ pub(super) fn shown(state: &ClusterState, rollout: &RolloutRecord, at: Option<St
     }
 }
 
-fn differ(record: &NodeRecord) -> Option<u64> {
+fn difference_count(record: &NodeRecord) -> Option<u64> {
     record.readiness.generation.map(|_| record.readiness.count).filter(|count| *count > 0)
 }
 
@@ -79,7 +84,7 @@ pub async fn start(
     Extension(components): Extension<component_manager::Node>,
     Operator(actor): Operator,
     Body(request): Body<RolloutRequest>,
-) -> Answer<RolloutStarted> {
+) -> ApiResult<RolloutStarted> {
     let (target, purpose) = match &request.target {
         None => (None, RolloutPurpose::Repair),
         Some(install) => {
@@ -106,7 +111,7 @@ pub async fn control(
     State(node): State<Arc<Node>>,
     Operator(actor): Operator,
     Path(verb): Path<String>,
-) -> Answer<Changed> {
+) -> ApiResult<Changed> {
     let (control, text) = match verb.as_str() {
         "pause" => (RolloutControl::Pause, "the rollout will pause after the current node"),
         "resume" => (RolloutControl::Resume, "the rollout was resumed"),

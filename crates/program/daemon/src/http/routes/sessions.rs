@@ -1,9 +1,9 @@
 //! Routes for console sessions. Sessions are not stored, so the list is derived from the sign-in events.
 
 use crate::http::caller::Administrator;
-use crate::http::problem::Answer;
-use crate::http::session::LIFE_MS;
-use api::{Changed, EventQuery, Problem, SessionShown};
+use crate::http::problem::ApiResult;
+use crate::http::session::SESSION_LIFETIME_MS;
+use api::{Changed, EventQuery, Problem, SessionInfo};
 use axum::Json;
 use axum::extract::State;
 use model::stored::{Command, EventRecord};
@@ -12,13 +12,17 @@ use std::sync::Arc;
 
 /// Lists the console sessions of the last 12 hours that the cluster has not terminated, oldest first.
 #[utoipa::path(get, path = "/v1/sessions",
-    responses((status = 200, body = Vec<SessionShown>), (status = "default", body = Problem)))]
-pub async fn list_sessions(State(node): State<Arc<Node>>, _: Administrator) -> Answer<Vec<SessionShown>> {
-    let query =
-        |id| EventQuery { id: Some(id), since: Some(format!("{LIFE_MS}ms")), ..EventQuery::default() };
-    let ended =
-        super::events::own_events(&node, query(events::SessionsEnded::ENTRY.id))?.pop().map(|event| event.time);
-    let sign_ins = super::events::of_all_nodes(&node, query(events::SignedIn::ENTRY.id)).await?.events;
+    responses((status = 200, body = Vec<SessionInfo>), (status = "default", body = Problem)))]
+pub async fn list_sessions(State(node): State<Arc<Node>>, _: Administrator) -> ApiResult<Vec<SessionInfo>> {
+    let query = |id| EventQuery {
+        id: Some(id),
+        since: Some(format!("{SESSION_LIFETIME_MS}ms")),
+        ..EventQuery::default()
+    };
+    let ended = super::events::own_events(&node, query(events::SessionsEnded::ENTRY.id))?
+        .pop()
+        .map(|event| event.time);
+    let sign_ins = super::events::query_all_nodes(&node, query(events::SignedIn::ENTRY.id)).await?.events;
     let state = node.state();
     let to_session = |event: &EventRecord| {
         let field = |name| Some(event.fields.get(name)?.as_str()?.to_owned());
@@ -29,7 +33,7 @@ pub async fn list_sessions(State(node): State<Arc<Node>>, _: Administrator) -> A
                 .iter()
                 .find(|(known, credential)| known.as_str() == name && credential.created <= event.time)?;
         }
-        Some(SessionShown {
+        Some(SessionInfo {
             user,
             from: field("from")?,
             node: event.node.to_string(),
@@ -45,7 +49,7 @@ pub async fn list_sessions(State(node): State<Arc<Node>>, _: Administrator) -> A
 pub async fn end_sessions(
     State(node): State<Arc<Node>>,
     Administrator(actor): Administrator,
-) -> Answer<Changed> {
+) -> ApiResult<Changed> {
     let written = node.write(actor, Command::EndSessions {}).await?;
     Ok(Json(Changed { revision: written.revision.0, text: "all sessions were terminated".to_owned() }))
 }

@@ -1,7 +1,7 @@
 //! Routes for the cluster status, the metrics and the OpenAPI document.
 
 use crate::http::caller::Viewer;
-use crate::http::problem::Answer;
+use crate::http::problem::ApiResult;
 use api::{Alarm, Status};
 use axum::extract::State;
 use axum::http::header::CONTENT_TYPE;
@@ -17,7 +17,7 @@ pub async fn status(
     State(node): State<Arc<Node>>,
     Extension(components): Extension<component_manager::Node>,
     _: Viewer,
-) -> Answer<Status> {
+) -> ApiResult<Status> {
     Ok(Json(with_baseline(node_runtime::status::status(&node).await, &components)))
 }
 
@@ -34,13 +34,15 @@ pub async fn metrics(
     State(node): State<Arc<Node>>,
     Extension(components): Extension<component_manager::Node>,
     _: Viewer,
-) -> Result<impl IntoResponse, crate::http::problem::Failed> {
+) -> Result<impl IntoResponse, crate::http::problem::ApiError> {
     let (status, state) =
         (with_baseline(node_runtime::status::status(&node).await, &components), node.state());
-    let rollout = state.rollout.as_ref().map(|rollout| super::rollouts::shown(&state, rollout, None));
-    let text =
-        crate::http::compute::brief(move || console::metrics::exposition(&status, &state, rollout.as_ref()))
-            .await?;
+    let rollout =
+        state.rollout.as_ref().map(|rollout| super::rollouts::rollout_to_api(&state, rollout, None));
+    let text = crate::http::compute::run_short(move || {
+        console::metrics::exposition(&status, &state, rollout.as_ref())
+    })
+    .await?;
     Ok(([(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text))
 }
 

@@ -2,30 +2,30 @@
 
 use crate::http::body::Body;
 use crate::http::caller::{Administrator, Peer, Viewer};
-use crate::http::problem::Answer;
-use api::{Changed, Problem, ThirdVoteRequest, ThirdVoteShown};
+use crate::http::problem::ApiResult;
+use api::{Changed, Problem, TiebreakerRequest, TiebreakerStatus};
 use axum::Json;
 use axum::extract::State;
 use model::stored::VotePlace;
 use node_runtime::Node;
-use node_runtime::third_vote::settings::{self, Tried};
+use node_runtime::third_vote::settings::{self, MeasuredLatency};
 use std::sync::Arc;
 
 /// Queries the file share, disk or cloud witness and returns its status. Returns `null` if none is configured.
 #[utoipa::path(get, path = "/v1/quorum/third-vote",
-    responses((status = 200, body = Option<ThirdVoteShown>), (status = "default", body = Problem)))]
-pub async fn show(State(node): State<Arc<Node>>, _: Viewer) -> Answer<Option<ThirdVoteShown>> {
+    responses((status = 200, body = Option<TiebreakerStatus>), (status = "default", body = Problem)))]
+pub async fn show(State(node): State<Arc<Node>>, _: Viewer) -> ApiResult<Option<TiebreakerStatus>> {
     Ok(Json(settings::show(&node).await))
 }
 
 /// Tests a file share, disk or cloud witness from every node, and configures it as the tiebreaker.
-#[utoipa::path(post, path = "/v1/quorum/third-vote", request_body = ThirdVoteRequest,
+#[utoipa::path(post, path = "/v1/quorum/third-vote", request_body = TiebreakerRequest,
     responses((status = 200, body = Changed), (status = "default", body = Problem)))]
 pub async fn set(
     State(node): State<Arc<Node>>,
     Administrator(actor): Administrator,
-    Body(request): Body<ThirdVoteRequest>,
-) -> Answer<Changed> {
+    Body(request): Body<TiebreakerRequest>,
+) -> ApiResult<Changed> {
     let (revision, text) = settings::set(&node, actor, &request).await?;
     Ok(Json(Changed { revision: revision.0, text }))
 }
@@ -33,16 +33,16 @@ pub async fn set(
 /// Removes the file share, disk or cloud witness.
 #[utoipa::path(delete, path = "/v1/quorum/third-vote",
     responses((status = 200, body = Changed), (status = "default", body = Problem)))]
-pub async fn clear(State(node): State<Arc<Node>>, Administrator(actor): Administrator) -> Answer<Changed> {
+pub async fn clear(State(node): State<Arc<Node>>, Administrator(actor): Administrator) -> ApiResult<Changed> {
     let (revision, text) = settings::clear(&node, actor).await?;
     Ok(Json(Changed { revision: revision.0, text }))
 }
 
 /// Tests a tiebreaker location from this node, at the request of another node.
-pub(super) async fn try_place(
+pub(super) async fn test_location(
     State(node): State<Arc<Node>>,
     _: Peer,
     Body(location): Body<VotePlace>,
-) -> Answer<Tried> {
-    Ok(Json(settings::try_here(&node, &location).await?))
+) -> ApiResult<MeasuredLatency> {
+    Ok(Json(settings::test_location(&node, &location).await?))
 }

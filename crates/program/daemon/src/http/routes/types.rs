@@ -2,78 +2,93 @@
 
 use crate::http::body::Query;
 use crate::http::caller::Viewer;
-use crate::http::problem::Answer;
-use api::{Problem, ProblemKind, Silent, TypeOnNode, TypeQuery, TypeShown, Types};
+use crate::http::problem::ApiResult;
+use api::{Problem, ProblemKind, ResourceTypeInfo, TypeOnNode, TypeQuery, Types, UnresponsiveNode};
 use axum::Json;
 use axum::extract::{Path, State};
 use futures::StreamExt as _;
 use model::TypeName;
 use model::stored::{ClusterState, TypeProblem};
 use node_runtime::Node;
-use node_runtime::types::{self, AT_ONCE, LIST_MAX};
+use node_runtime::types::{self, CONCURRENT_DESCRIBES_MAX, LIST_TIMEOUT};
 use peer_network::paths;
-use resource_api::message::TypeStanding;
+use resource_api::message::TypeAvailability;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Lists the resource types of all nodes that respond.
 #[utoipa::path(get, path = "/v1/types", params(("described" = Option<bool>, Query)),
     responses((status = 200, body = Types), (status = "default", body = Problem)))]
-pub async fn list(State(node): State<Arc<Node>>, _: Viewer, Query(query): Query<TypeQuery>) -> Answer<Types> {
-    let mut found = everywhere(&node).await;
+pub async fn list(
+    State(node): State<Arc<Node>>,
+    _: Viewer,
+    Query(query): Query<TypeQuery>,
+) -> ApiResult<Types> {
+    let mut found = collect_types(&node).await;
     if query.described == Some(true) {
-        let described = std::mem::take(&mut found.types).into_iter().map(|entry| describe(&node, entry));
-        found.types = futures::stream::iter(described).buffered(AT_ONCE).collect().await;
+        let described =
+            std::mem::take(&mut found.types).into_iter().map(|entry| add_description(&node, entry));
+        found.types = futures::stream::iter(described).buffered(CONCURRENT_DESCRIBES_MAX).collect().await;
     }
     Ok(Json(found))
 }
 
 /// Returns one resource type with its description.
 #[utoipa::path(get, path = "/v1/types/{name}", params(("name" = String, Path)),
-    responses((status = 200, body = TypeShown), (status = "default", body = Problem)))]
-pub async fn show(State(node): State<Arc<Node>>, _: Viewer, Path(name): Path<String>) -> Answer<TypeShown> {
-    let found = everywhere(&node).await;
+    responses((status = 200, body = ResourceTypeInfo), (status = "default", body = Problem)))]
+pub async fn show(
+    State(node): State<Arc<Node>>,
+    _: Viewer,
+    Path(name): Path<String>,
+) -> ApiResult<ResourceTypeInfo> {
+    let found = collect_types(&node).await;
     let Some(entry) = found.types.into_iter().find(|entry| entry.name == name) else {
         let silent: Vec<_> = found.silent.iter().map(|silent| silent.node.as_str()).collect();
         let text = match silent[..] {
             [] => format!("no node has a resource type `{name}`"),
             _ => {
-                format!("no responding node has a resource type `{name}` (no response from {})", silent.join(", "))
+                format!(
+                    "no responding node has a resource type `{name}` (no response from {})",
+                    silent.join(", ")
+                )
             }
         };
         return Err(Problem::new(ProblemKind::NotFound, text).next("steadfast type list").into());
     };
-    Ok(Json(describe(&node, entry).await))
+    Ok(Json(add_description(&node, entry).await))
 }
 
 /// Collects the resource types of all nodes, without their descriptions.
-async fn everywhere(node: &Arc<Node>) -> Types {
-    let others = node.others();
+async fn collect_types(node: &Arc<Node>) -> Types {
+    let others = node.other_nodes();
     let requests = others.iter().map(|other| async {
-        let response = node.call_json(other.id, paths::TYPES, &(), LIST_MAX).await;
+        let response = node.call_json(other.id, paths::TYPES, &(), LIST_TIMEOUT).await;
         (other.name.to_string(), response.map_err(|error| error.to_string()))
     });
     let (own, mut responses) = tokio::join!(node.monitors.types(), futures::future::join_all(requests));
     responses.push((node.name().to_string(), own));
-    merge(responses, &reported(&node.state()))
+    merge_responses(responses, &last_reported_types(&node.state()))
 }
 
 /// The status of each type on each node, as last recorded in the cluster database.
-type Reported = BTreeMap<String, BTreeMap<TypeName, Option<TypeProblem>>>;
+type ReportedTypes = BTreeMap<String, BTreeMap<TypeName, Option<TypeProblem>>>;
 
-fn reported(state: &ClusterState) -> Reported {
+fn last_reported_types(state: &ClusterState) -> ReportedTypes {
     state.nodes.values().map(|record| (record.name.to_string(), record.types.clone())).collect()
 }
 
 /// Merges the responses of all nodes. For a node that did not respond, its last recorded status is used.
-fn merge(responses: Vec<(String, Result<Vec<TypeStanding>, String>)>, reported: &Reported) -> Types {
+fn merge_responses(
+    responses: Vec<(String, Result<Vec<TypeAvailability>, String>)>,
+    reported: &ReportedTypes,
+) -> Types {
     let mut types: BTreeMap<TypeName, BTreeMap<String, TypeOnNode>> = BTreeMap::new();
     let (mut silent, mut names) = (Vec::new(), Vec::new());
     for (node, response) in responses {
         match response {
-            Err(reason) => silent.push(Silent { node, reason }),
+            Err(reason) => silent.push(UnresponsiveNode { node, reason }),
             Ok(standings) => {
-                for TypeStanding { name, problem } in standings {
+                for TypeAvailability { name, problem } in standings {
                     let standing = TypeOnNode { loadable: Some(problem.is_none()), reason: problem };
                     types.entry(name).or_default().insert(node.clone(), standing);
                 }
@@ -81,7 +96,9 @@ fn merge(responses: Vec<(String, Result<Vec<TypeStanding>, String>)>, reported: 
             }
         }
     }
-    for (name, _) in silent.iter().filter_map(|silent: &Silent| reported.get(&silent.node)).flatten() {
+    for (name, _) in
+        silent.iter().filter_map(|silent: &UnresponsiveNode| reported.get(&silent.node)).flatten()
+    {
         types.entry(name.clone()).or_default();
     }
     for (kind, nodes) in &mut types {
@@ -92,7 +109,7 @@ fn merge(responses: Vec<(String, Result<Vec<TypeStanding>, String>)>, reported: 
             };
             nodes.entry(name.clone()).or_insert_with(missing);
         }
-        for Silent { node, reason } in &silent {
+        for UnresponsiveNode { node, reason } in &silent {
             let before = reported.get(node).and_then(|types| types.get(kind));
             let standing = match before {
                 None => TypeOnNode { loadable: None, reason: Some(reason.clone()) },
@@ -102,18 +119,21 @@ fn merge(responses: Vec<(String, Result<Vec<TypeStanding>, String>)>, reported: 
                 },
                 Some(Some(problem)) => TypeOnNode {
                     loadable: Some(false),
-                    reason: Some(format!("{} (last reported status; the node is not responding)", problem.reason)),
+                    reason: Some(format!(
+                        "{} (last reported status; the node is not responding)",
+                        problem.reason
+                    )),
                 },
             };
             nodes.insert(node.clone(), standing);
         }
     }
-    let types = types.into_iter().map(|(name, nodes)| bare(&name, nodes)).collect();
+    let types = types.into_iter().map(|(name, nodes)| without_description(&name, nodes)).collect();
     Types { types, silent }
 }
 
-fn bare(name: &TypeName, nodes: BTreeMap<String, TypeOnNode>) -> TypeShown {
-    TypeShown {
+fn without_description(name: &TypeName, nodes: BTreeMap<String, TypeOnNode>) -> ResourceTypeInfo {
+    ResourceTypeInfo {
         name: name.to_string(),
         nodes,
         parameters: None,
@@ -126,15 +146,15 @@ fn bare(name: &TypeName, nodes: BTreeMap<String, TypeOnNode>) -> TypeShown {
 }
 
 /// Adds the type's description, if a node that has the type provides it.
-async fn describe(node: &Arc<Node>, entry: TypeShown) -> TypeShown {
+async fn add_description(node: &Arc<Node>, entry: ResourceTypeInfo) -> ResourceTypeInfo {
     let Ok(name) = TypeName::new(entry.name.as_str()) else { return entry };
-    match types::description(node, &name, |on| entry.nodes.get(on).is_some_and(has)).await {
+    match types::description(node, &name, |on| entry.nodes.get(on).is_some_and(is_loadable)).await {
         Some(description) => types::with_description(entry, description),
         None => entry,
     }
 }
 
-fn has(standing: &TypeOnNode) -> bool {
+fn is_loadable(standing: &TypeOnNode) -> bool {
     standing.loadable == Some(true)
 }
 
@@ -143,8 +163,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_node_is_named_for_every_type_also_one_that_lacks_it_and_one_that_is_silent() {
-        let standing = |name: &str, problem: Option<&str>| TypeStanding {
+    fn every_type_lists_all_nodes_including_unresponsive_ones() {
+        let standing = |name: &str, problem: Option<&str>| TypeAvailability {
             name: name.parse().unwrap(),
             problem: problem.map(str::to_owned),
         };
@@ -156,7 +176,7 @@ mod tests {
         let problem = TypeProblem { reason: "no liby".to_owned(), event: Some(1058) };
         let last_reported =
             BTreeMap::from([("disk".parse().unwrap(), Some(problem)), ("tape".parse().unwrap(), None)]);
-        let merged = merge(responses, &BTreeMap::from([("n3".to_owned(), last_reported)]));
+        let merged = merge_responses(responses, &BTreeMap::from([("n3".to_owned(), last_reported)]));
         let shown = |name: &str, node: &str| {
             let found = merged.types.iter().find(|shown| shown.name == name).unwrap();
             let on = &found.nodes[node];

@@ -2,16 +2,16 @@
 
 use super::{Watcher, unless_leader_is_silent};
 use crate::http::compute;
-use crate::http::event_tails::TAIL;
-use crate::http::routes::events::merge;
+use crate::http::event_tails::TAIL_LEN;
+use crate::http::routes::events::merge_events;
 use crate::http::routes::plan::{leader_inputs, own_inputs};
-use api::{Components, Events, FindingShown, NodeComponents, Problem};
+use api::{Components, Events, FindingInfo, NodeComponents, Problem};
 use console::Snapshot;
-use doctor::facts::{Answers, facts};
+use doctor::facts::{Responses, collect_facts};
 use model::stored::{ClusterState, EventRecord, FindingRecord, NodeRecord};
 use std::collections::BTreeSet;
 
-pub(super) async fn take(watcher: &Watcher) -> Result<Snapshot, Problem> {
+pub(super) async fn collect(watcher: &Watcher) -> Result<Snapshot, Problem> {
     let node = &watcher.node;
     let (status, inputs, tails) = tokio::join!(
         watcher.status(),
@@ -19,17 +19,17 @@ pub(super) async fn take(watcher: &Watcher) -> Result<Snapshot, Problem> {
         watcher.tails.current(node)
     );
     let (inputs, state) = (inputs.unwrap_or_else(|| own_inputs(node)), node.state());
-    compute::brief(move || {
+    compute::run_short(move || {
         let all = tails.values().flat_map(|tail| tail.iter().map(|event| EventRecord::clone(event)));
-        let events = Events { events: merge(all.collect(), &mut BTreeSet::new()), silent: Vec::new() };
-        let truncated = tails.values().filter(|tail| tail.len() >= TAIL as usize);
-        let answers = Answers {
+        let events = Events { events: merge_events(all.collect(), &mut BTreeSet::new()), silent: Vec::new() };
+        let truncated = tails.values().filter(|tail| tail.len() >= TAIL_LEN as usize);
+        let answers = Responses {
             events: Some(events),
             events_begin: truncated.filter_map(|tail| Some(tail.first()?.time)).max(),
             components: Some(reported_components(&state)),
             inputs: Some(inputs.clone()),
         };
-        let diagnoses = articles::diagnose(&facts(&status, &answers));
+        let diagnoses = articles::diagnose(&collect_facts(&status, &answers));
         let (events, components) = (answers.events.unwrap_or_default().events, reported_components(&state));
         Snapshot {
             events,
@@ -43,7 +43,7 @@ pub(super) async fn take(watcher: &Watcher) -> Result<Snapshot, Problem> {
 
 /// Returns the baseline differences that the nodes have recorded in the cluster database, without querying any node.
 fn reported_components(state: &ClusterState) -> Components {
-    let finding = |record: &FindingRecord| FindingShown {
+    let finding = |record: &FindingRecord| FindingInfo {
         what: record.what.clone(),
         class: record.class.clone(),
         text: record.text.clone(),

@@ -30,15 +30,15 @@ type DeviceKey = (NodeId, AbsolutePath);
 
 /// The state of the fence devices.
 #[derive(Debug, Default)]
-pub struct Fences(Mutex<Known>);
+pub struct FenceDevices(Mutex<DeviceState>);
 
 #[derive(Debug, Default)]
-pub(super) struct Known {
+pub(super) struct DeviceState {
     obstacles: BTreeMap<NodeId, Obstacle>,
     /// The devices whose last check by this node failed, with the names of their nodes and the reasons.
     unusable: BTreeMap<DeviceKey, (NodeName, String)>,
     /// The devices that reported "off" while their node was up, until they report "on".
-    misplaced: BTreeSet<DeviceKey>,
+    wrong_outlet: BTreeSet<DeviceKey>,
     /// The nodes whose devices all lose their power together with the node.
     sharing_power: BTreeSet<NodeName>,
     /// The nodes that are down. Their recorded checks do not count.
@@ -47,51 +47,55 @@ pub(super) struct Known {
     pub(super) records: BTreeMap<NodeId, FencingRecord>,
 }
 
-impl Fences {
-    pub(super) fn known(&self) -> MutexGuard<'_, Known> {
+impl FenceDevices {
+    pub(super) fn lock(&self) -> MutexGuard<'_, DeviceState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Whether a lost node is about to be fenced: no attempt has failed yet, and fencing is not known to be useless.
     pub fn will_fence(&self, state: &ClusterState, id: NodeId) -> bool {
-        state.has_fence(id) && !self.known().obstacles.contains_key(&id)
+        state.has_fence_device(id) && !self.lock().obstacles.contains_key(&id)
     }
 
     /// Whether a node has at least one device that is not known to be unusable, distrusted or failing. From protocol 3
     /// on, this includes the checks of other nodes, and so this node's own devices.
     pub fn is_usable(&self, state: &ClusterState, id: NodeId) -> bool {
-        let has_failed = self.known().obstacles.get(&id) == Some(&Obstacle::DevicesFailed);
+        let has_failed = self.lock().obstacles.get(&id) == Some(&Obstacle::DevicesFailed);
         !has_failed && self.first_usable(state, id).is_some()
     }
 
     /// The record of the first device of a node that has no known problem.
     pub(crate) fn first_usable(&self, state: &ClusterState, id: NodeId) -> Option<FenceDeviceRecord> {
-        state.spec.fence(&state.nodes.get(&id)?.name).iter().find_map(|path| {
+        state.spec.fence_devices(&state.nodes.get(&id)?.name).iter().find_map(|path| {
             let device = self.device_record(state, id, path);
-            let (known, key) = (self.known(), (id, path.clone()));
+            let (known, key) = (self.lock(), (id, path.clone()));
             let fails =
                 device.checks.iter().any(|(by, check)| check.problem.is_some() && !known.down.contains(by));
-            let fails_here = known.unusable.contains_key(&key) || known.misplaced.contains(&key);
+            let fails_here = known.unusable.contains_key(&key) || known.wrong_outlet.contains(&key);
             (!fails && !fails_here && device.distrusted.is_none()).then_some(device)
         })
     }
 
     /// The devices whose last check by this node failed: each with its node and the reason.
     pub fn unusable(&self) -> Vec<(NodeName, String)> {
-        self.known().unusable.values().cloned().collect()
+        self.lock().unusable.values().cloned().collect()
     }
 
     /// The nodes that cannot be fenced after a power loss, because all their devices lose power with them.
     pub fn sharing_power(&self) -> Vec<NodeName> {
-        self.known().sharing_power.iter().cloned().collect()
+        self.lock().sharing_power.iter().cloned().collect()
     }
 
     /// The longest time that all devices of a node can take, one after the other.
     pub(crate) fn total_timeout(&self, state: &ClusterState, id: NodeId) -> Duration {
-        let paths = state.nodes.get(&id).map_or(&[][..], |record| state.spec.fence(&record.name));
+        let paths = state.nodes.get(&id).map_or(&[][..], |record| state.spec.fence_devices(&record.name));
         let timeout = |path| {
-            let reported =
-                self.device_record(state, id, path).checks.into_values().filter_map(|check| check.timeout_ms).max();
+            let reported = self
+                .device_record(state, id, path)
+                .checks
+                .into_values()
+                .filter_map(|check| check.timeout_ms)
+                .max();
             reported.map_or(fencing::DEFAULT_TIMEOUT, Duration::from_millis)
         };
         paths.iter().map(timeout).sum()
@@ -103,48 +107,54 @@ impl Fences {
         id: NodeId,
         path: &AbsolutePath,
     ) -> FenceDeviceRecord {
-        let known = self.known();
-        let records = if state.speaks(3) { &state.fencing } else { &known.records };
+        let known = self.lock();
+        let records = if state.supports_protocol(3) { &state.fencing } else { &known.records };
         records.get(&id).and_then(|record| record.devices.get(path)).cloned().unwrap_or_default()
     }
 
     /// The reason why the device's confirmation of a power-off cannot be trusted, if there is one.
-    pub(super) fn distrust(&self, state: &ClusterState, id: NodeId, path: &AbsolutePath) -> Option<String> {
-        let is_misplaced = self.known().misplaced.contains(&(id, path.clone()));
+    pub(super) fn distrust_reason(
+        &self,
+        state: &ClusterState,
+        id: NodeId,
+        path: &AbsolutePath,
+    ) -> Option<String> {
+        let is_misplaced = self.lock().wrong_outlet.contains(&(id, path.clone()));
         let misplaced = is_misplaced.then(|| "it reported \"off\" while the node was up".to_owned());
         self.device_record(state, id, path).distrusted.or(misplaced)
     }
 
     pub(super) fn has_failed_check(&self, id: NodeId, path: &AbsolutePath) -> bool {
-        self.known().unusable.contains_key(&(id, path.clone()))
+        self.lock().unusable.contains_key(&(id, path.clone()))
     }
 
     /// Replaces the obstacles, and returns whether they have changed.
     pub(super) fn set_obstacles(&self, obstacles: BTreeMap<NodeId, Obstacle>) -> bool {
-        let mut known = self.known();
+        let mut known = self.lock();
         std::mem::replace(&mut known.obstacles, obstacles) != known.obstacles
     }
 }
 
 /// Checks the devices of all other nodes: periodically, and soon after a change that may affect the result. Never
 /// returns.
-pub async fn check(node: Arc<Node>) {
-    let sbd =
-        |state: &ClusterState| state.nodes.iter().map(|(id, member)| (*id, member.means.sbd)).collect::<Vec<_>>();
+pub async fn run_device_checks(node: Arc<Node>) {
+    let sbd = |state: &ClusterState| {
+        state.nodes.iter().map(|(id, member)| (*id, member.means.sbd)).collect::<Vec<_>>()
+    };
     loop {
         tokio::time::sleep(FIRST_CHECK_DELAY).await;
-        let (checked, mut down) = (node.state(), node.leading.fences.known().down.clone());
+        let (checked, mut down) = (node.state(), node.leading.fences.lock().down.clone());
         let interval = if check_all(&node, &checked).await { CHECK_INTERVAL } else { FAILED_CHECK_INTERVAL };
         let due = Instant::now() + interval - FIRST_CHECK_DELAY;
         while Instant::now() < due {
-            let (state, down_now) = (node.state(), node.leading.fences.known().down.clone());
+            let (state, down_now) = (node.state(), node.leading.fences.lock().down.clone());
             let is_changed = state.spec.nodes != checked.spec.nodes || state.version() != checked.version();
             // Not when a node goes down: some devices accept only one session, which the fence needs.
             if is_changed || sbd(&state) != sbd(&checked) || !down.is_subset(&down_now) {
                 break;
             }
             down = down_now;
-            node_data::clock::beat(Duration::from_secs(1)).await;
+            node_data::clock::next_tick(Duration::from_secs(1)).await;
         }
     }
 }
@@ -154,29 +164,30 @@ async fn check_all(node: &Node, state: &ClusterState) -> bool {
     let others = state.nodes.iter().filter(|(id, _)| Some(**id) != node.id());
     let checks = others.map(|(id, record)| async move {
         let (mut is_healthy, mut shares_power) = (true, Vec::new());
-        for path in state.spec.fence(&record.name) {
+        for path in state.spec.fence_devices(&record.name) {
             let device = Device::read(path.as_path()).await.map_err(|error| error.to_string());
-            let timeout_ms = device.as_ref().ok().and_then(|opened| u64::try_from(opened.timeout().as_millis()).ok());
+            let timeout_ms =
+                device.as_ref().ok().and_then(|opened| u64::try_from(opened.timeout().as_millis()).ok());
             let checked = async { check_device(node, *id, path, device?).await }.await;
             shares_power.extend(checked.as_ref().map(Device::shares_power));
             is_healthy &= checked.is_ok();
             is_healthy &=
-                note_check(node, *id, path, FenceDeviceCheck { timeout_ms, problem: checked.err() }).await;
+                record_check(node, *id, path, FenceDeviceCheck { timeout_ms, problem: checked.err() }).await;
         }
         let is_dependent = !shares_power.is_empty() && shares_power.iter().all(|shares| *shares);
         (is_healthy, is_dependent.then(|| record.name.clone()))
     });
     let results = futures::future::join_all(checks).await;
-    let mut known = node.leading.fences.known();
+    let mut known = node.leading.fences.lock();
     known.unusable.retain(|(id, path), (name, _)| {
-        state.nodes.contains_key(id) && state.spec.fence(name).contains(path)
+        state.nodes.contains_key(id) && state.spec.fence_devices(name).contains(path)
     });
     known.sharing_power = results.iter().filter_map(|(_, name)| name.clone()).collect();
     results.iter().all(|(is_healthy, _)| *is_healthy)
 }
 
 /// Records the result of a check locally and in the database. Returns whether the database is up to date.
-pub(super) async fn note_check(
+pub(super) async fn record_check(
     node: &Node,
     id: NodeId,
     path: &AbsolutePath,
@@ -185,9 +196,9 @@ pub(super) async fn note_check(
     let (state, fences, key) = (node.state(), &node.leading.fences, (id, path.clone()));
     let (Some(me), Some(record)) = (node.id(), state.nodes.get(&id)) else { return false };
     match check.problem.clone() {
-        None => drop(fences.known().unusable.remove(&key)),
+        None => drop(fences.lock().unusable.remove(&key)),
         Some(problem) => {
-            let before = fences.known().unusable.insert(key, (record.name.clone(), problem.clone()));
+            let before = fences.lock().unusable.insert(key, (record.name.clone(), problem.clone()));
             if before.is_none() {
                 node.log.raise(events::FenceDeviceUnusable { node: record.name.clone(), problem });
             }
@@ -199,13 +210,17 @@ pub(super) async fn note_check(
     };
     let recorded = fences.device_record(&state, id, path).checks.remove(&me).unwrap_or_default();
     normalize(&recorded) == normalize(&check)
-        || records::record(node, id, FencingChange::Checked { device: path.clone(), by: me, check })
+        || records::record_change(node, id, FencingChange::Checked { device: path.clone(), by: me, check })
             .await
             .is_ok()
 }
 
 /// Reads and checks a device of the node `of`.
-pub(crate) async fn ask(node: &Node, of: &NodeName, path: &AbsolutePath) -> Result<Device, String> {
+pub(crate) async fn load_and_check(
+    node: &Node,
+    of: &NodeName,
+    path: &AbsolutePath,
+) -> Result<Device, String> {
     let id = node.state().node_named(of).map(|(id, _)| id).ok_or_else(|| format!("{of} is not a member"))?;
     let device = Device::read(path.as_path()).await.map_err(|error| error.to_string())?;
     check_device(node, id, path, device).await
@@ -226,25 +241,25 @@ async fn check_device(
     let options = device.check_options().await;
     // If the query fails, an invalid option is reported in preference, as the more likely cause.
     let power = device
-        .power()
+        .query_power()
         .await
         .map_err(|error| format!("{path}: {}", options.clone().err().unwrap_or(error)))?;
     if power == Power::On {
-        node.leading.fences.known().misplaced.remove(&key);
+        node.leading.fences.lock().wrong_outlet.remove(&key);
     } else if was_up && device.needs_unfencing().await {
-        let of = node.book.name(id);
+        let of = node.members.name(id);
         return Err(format!(
             "{path}: {of} is not registered with its storage; it needs a copy of this file to unfence itself"
         ));
-    } else if was_up && is_still_heard(node, id).await {
-        node.leading.fences.known().misplaced.insert(key);
+    } else if was_up && confirm_still_up(node, id).await {
+        node.leading.fences.lock().wrong_outlet.insert(key);
         return Err(format!("{path}: {WRONG_OUTLET}"));
     }
     options.map(|()| device).map_err(|error| format!("{path}: {error}"))
 }
 
 /// Waits until a node counts as down, or has sent a heartbeat after this call. Returns whether it has sent one.
-pub(crate) async fn is_still_heard(node: &Node, id: NodeId) -> bool {
+pub(crate) async fn confirm_still_up(node: &Node, id: NodeId) -> bool {
     let started = Instant::now();
     while node.is_up(id) {
         // The margin is for a heartbeat that was in flight.

@@ -4,7 +4,7 @@
 //! fence, so the node is never confirmed down and a device that falsely reports success cannot harm them.
 
 use super::power::{self, AfterFence};
-use super::{STORAGE_ONLY, devices, heard_incarnation, records};
+use super::{STORAGE_ONLY, devices, live_incarnation, records};
 use crate::node::Node;
 use crate::problems::rejected;
 use crate::status::groups::cluster_groups;
@@ -62,7 +62,7 @@ fn choose_device(
     name: &NodeName,
     wanted: Option<AbsolutePath>,
 ) -> Result<AbsolutePath, Problem> {
-    let paths = state.spec.fence(name);
+    let paths = state.spec.fence_devices(name);
     let Some(first) = paths.first() else {
         let next = format!(
             "add `fence = [\"/etc/steadfast/fence-{name}\"]` to its [[node]], then: steadfast apply -f FILE"
@@ -99,7 +99,7 @@ impl ManualFence {
             let next = format!("start it; or, if it is certainly off: steadfast node confirm-down {name}");
             return Err(conflict(format!("{name} is down, so its reboot could not be verified"), next));
         }
-        if !state.speaks(3) {
+        if !state.supports_protocol(3) {
             let text = "fencing cannot be verified until all nodes are upgraded".to_owned();
             return Err(conflict(text, "steadfast cluster upgrade"));
         }
@@ -112,7 +112,8 @@ impl ManualFence {
         }
         let next =
             format!("correct the device or its file on {}, then: steadfast node fence {name}", node.name());
-        let device = devices::ask(node, &name, &path).await.map_err(|problem| conflict(problem, next))?;
+        let device =
+            devices::load_and_check(node, &name, &path).await.map_err(|problem| conflict(problem, next))?;
         if device.needs_unfencing().await {
             return Err(conflict(
                 format!("{path}: {STORAGE_ONLY}"),
@@ -172,7 +173,7 @@ impl ManualFence {
             let _ = node.call_json::<()>(self.id, paths::PREPARE_FENCE, &(), PREPARE_TIMEOUT).await;
         }
         let can_be_spared = || {
-            let (quorum, Some(standing)) = (node.quorum(), node.standing()) else { return false };
+            let (quorum, Some(standing)) = (node.quorum(), node.raft_status()) else { return false };
             let needs_its_vote = standing.voters.contains(&self.id) && !quorum.can_lose_one();
             quorum.leader.is_some_and(|leader| leader != self.id) && !standing.changing && !needs_its_vote
         };
@@ -216,9 +217,9 @@ impl ManualFence {
             let is_drained =
                 state.nodes.get(&self.id).is_some_and(|record| record.intent == NodeIntent::Draining);
             let is_current = boot.is_some_and(|boot| {
-                boot.boot_id.is_some() && Some(boot.incarnation) == heard_incarnation(node, self.id)
+                boot.boot_id.is_some() && Some(boot.incarnation) == live_incarnation(node, self.id)
             });
-            is_current && is_drained && state.copies_of(self.id).is_empty()
+            is_current && is_drained && state.held_instances(self.id).is_empty()
         };
         if wait_until(PREPARE_TIMEOUT, is_ready).await {
             return Ok(());
@@ -237,23 +238,22 @@ impl ManualFence {
         let Self { id, name, path, .. } = self;
         self.wait_for_drain(node).await?;
         self.require_ready(node).await?;
-        let before = heard_incarnation(node, *id);
-        let off = power::switch_off(node, *id, path, self.device.clone(), AfterFence::Boot).await.map_err(
+        let before = live_incarnation(node, *id);
+        let off = power::power_off(node, *id, path, self.device.clone(), AfterFence::Boot).await.map_err(
             |problem| {
                 node.log.raise(events::FenceFailed { node: name.clone(), problem: problem.clone() });
                 conflict(format!("{name} was not fenced: {problem}"), self.retry_advice())
             },
         )?;
-        let has_ended =
-            wait_until(POWER_OFF_CONFIRM_TIMEOUT, || heard_incarnation(node, *id) != before).await;
+        let has_ended = wait_until(POWER_OFF_CONFIRM_TIMEOUT, || live_incarnation(node, *id) != before).await;
         if has_ended {
-            off.log(node, &format!("requested by {actor}"));
+            off.log_fenced(node, &format!("requested by {actor}"));
         }
         let change = off
-            .change()
+            .to_change()
             .filter(|_| has_ended)
             .unwrap_or(FencingChange::StillRunning { device: path.clone() });
-        let (recorded, stays_off) = (records::record(node, *id, change).await, off.stays_off());
+        let (recorded, stays_off) = (records::record_change(node, *id, change).await, off.stays_off());
         let powered_on = off.restore_power(node).await;
         let resume = format!("power it on, then: steadfast node resume {name}");
         recorded.map_err(|problem| {
@@ -267,14 +267,15 @@ impl ManualFence {
                 return Ok(format!("node {name} was fenced and stays off, as {path} requires; {resume}"));
             }
         }
-        self.verify(node, boot_timeout).await
+        self.verify_reboot(node, boot_timeout).await
     }
 
-    async fn verify(&self, node: &Node, boot_timeout: Duration) -> Result<String, Problem> {
+    async fn verify_reboot(&self, node: &Node, boot_timeout: Duration) -> Result<String, Problem> {
         let Self { id, name, path, .. } = self;
         let device = || node.leading.fences.device_record(&node.state(), *id, path);
         if !wait_until(boot_timeout, || device().unverified.is_none() && node.is_up(*id)).await {
-            let text = format!("{name} was fenced and is not back after {}", model::HumanDuration(boot_timeout));
+            let text =
+                format!("{name} was fenced and is not back after {}", model::HumanDuration(boot_timeout));
             return Err(conflict(text, format!("when it is back: steadfast node resume {name}")));
         }
         match device().distrusted {

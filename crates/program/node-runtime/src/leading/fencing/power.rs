@@ -32,14 +32,14 @@ pub(crate) struct PoweredOff {
 
 /// Rejects a device that is known not to control this node.
 pub(crate) fn require_trust(node: &Node, id: NodeId, path: &AbsolutePath) -> Result<(), String> {
-    match node.leading.fences.distrust(&node.state(), id, path) {
+    match node.leading.fences.distrust_reason(&node.state(), id, path) {
         Some(reason) => Err(format!("{path} was not used: {reason}")),
         None => Ok(()),
     }
 }
 
 /// Fences a node with the device that was read from `path`.
-pub(crate) async fn switch_off(
+pub(crate) async fn power_off(
     node: &Node,
     id: NodeId,
     path: &AbsolutePath,
@@ -73,13 +73,13 @@ pub(crate) async fn switch_off(
 }
 
 impl PoweredOff {
-    pub(crate) fn log(&self, node: &Node, reason: &str) {
+    pub(crate) fn log_fenced(&self, node: &Node, reason: &str) {
         let (agent, reason) = (self.device.agent().to_owned(), reason.to_owned());
         node.log.raise(events::NodeFenced { node: self.name.clone(), agent, reason });
     }
 
     /// The database change that allows the fence to be verified when the node returns.
-    pub(crate) fn change(&self) -> Option<FencingChange> {
+    pub(crate) fn to_change(&self) -> Option<FencingChange> {
         let duration_ms = u64::try_from(self.duration.as_millis()).unwrap_or(u64::MAX);
         Some(FencingChange::PoweredOff { device: self.path.clone(), boot: self.boot.clone()?, duration_ms })
     }

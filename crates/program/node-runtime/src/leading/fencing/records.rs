@@ -2,7 +2,7 @@
 //!
 //! Below protocol 3 the same records are kept in the memory of the daemon that fenced.
 
-use super::heard_incarnation;
+use super::live_incarnation;
 use crate::node::Node;
 use api::{Alarm, Problem};
 use model::NodeId;
@@ -17,15 +17,15 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const WRITE_ATTEMPTS: u32 = 600;
 
 /// Applies a change to the record of node `id`.
-pub(super) async fn record(node: &Node, id: NodeId, change: FencingChange) -> Result<(), Problem> {
+pub(super) async fn record_change(node: &Node, id: NodeId, change: FencingChange) -> Result<(), Problem> {
     let state = node.state();
-    if state.speaks(3) {
+    if state.supports_protocol(3) {
         let written =
             node.write(Actor::Node(node.name().clone()), Command::UpdateFencing { node: id, change }).await?;
         node.catch_up(written.revision).await;
     } else if let Some(member) = state.nodes.get(&id) {
         let notices = {
-            let mut known = node.leading.fences.known();
+            let mut known = node.leading.fences.lock();
             store::machine::apply_fencing_change(known.records.entry(id).or_default(), &member.name, &change)
         };
         notices.into_iter().for_each(|notice| node.log.raise(notice));
@@ -38,7 +38,7 @@ pub(crate) fn record_eventually(node: &Arc<Node>, id: NodeId, change: FencingCha
     let node = node.clone();
     tokio::spawn(async move {
         for _ in 0..WRITE_ATTEMPTS {
-            if record(&node, id, change.clone()).await.is_ok() {
+            if record_change(&node, id, change.clone()).await.is_ok() {
                 return;
             }
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -52,24 +52,27 @@ pub(crate) async fn maintain(node: Arc<Node>) {
     let boot_id = tokio::task::spawn_blocking(read_boot_id).await.ok().flatten();
     let boot = BootRecord { incarnation: node.incarnation(), boot_id };
     loop {
-        clock::beat(POLL_INTERVAL).await;
+        clock::next_tick(POLL_INTERVAL).await;
         let state = node.state();
         let down = state.nodes.keys().copied().filter(|id| !node.is_up(*id)).collect();
-        node.leading.fences.known().down = down;
+        node.leading.fences.lock().down = down;
         maintain_local_records(&node, &state).await;
-        let Some(me) = node.id().filter(|me| state.speaks(3) && state.has_fence(*me)) else { continue };
+        let Some(me) = node.id().filter(|me| state.supports_protocol(3) && state.has_fence_device(*me))
+        else {
+            continue;
+        };
         let is_current = |own: &FencingRecord| own.boot.as_ref() == Some(&boot) && !awaits_return(own);
         if !state.fencing.get(&me).is_some_and(is_current) && node.quorum().has {
             // A failed write is repeated at the next poll.
-            let _ = record(&node, me, FencingChange::Running { boot: boot.clone() }).await;
+            let _ = record_change(&node, me, FencingChange::Running { boot: boot.clone() }).await;
         }
     }
 }
 
 /// Below protocol 3, verifies fences by the incarnation alone. After the upgrade, moves distrust into the database.
 async fn maintain_local_records(node: &Arc<Node>, state: &ClusterState) {
-    if state.speaks(3) {
-        let records = std::mem::take(&mut node.leading.fences.known().records);
+    if state.supports_protocol(3) {
+        let records = std::mem::take(&mut node.leading.fences.lock().records);
         for (id, local) in records {
             for (device, _) in local.devices.into_iter().filter(|(_, device)| device.distrusted.is_some()) {
                 record_eventually(node, id, FencingChange::StillRunning { device });
@@ -77,12 +80,15 @@ async fn maintain_local_records(node: &Arc<Node>, state: &ClusterState) {
         }
         return;
     }
-    let records = node.leading.fences.known().records.clone();
+    let records = node.leading.fences.lock().records.clone();
     for (id, _) in records.into_iter().filter(|(_, local)| awaits_return(local)) {
-        if let Some(incarnation) = heard_incarnation(node, id) {
-            let _ =
-                record(node, id, FencingChange::Running { boot: BootRecord { incarnation, boot_id: None } })
-                    .await;
+        if let Some(incarnation) = live_incarnation(node, id) {
+            let _ = record_change(
+                node,
+                id,
+                FencingChange::Running { boot: BootRecord { incarnation, boot_id: None } },
+            )
+            .await;
         }
     }
 }
@@ -110,7 +116,7 @@ pub(crate) fn alarms(node: &Node, state: &ClusterState) -> Vec<Alarm> {
         let mut alarm = |entry: &events::Entry, text| {
             alarms.push(Alarm { event: entry.id, node: name.to_string(), text });
         };
-        for path in state.spec.fence(name) {
+        for path in state.spec.fence_devices(name) {
             let device = fences.device_record(state, *id, path);
             if let Some(reason) = &device.distrusted {
                 let next =
@@ -129,10 +135,7 @@ pub(crate) fn alarms(node: &Node, state: &ClusterState) -> Vec<Alarm> {
             let remote = device.checks.iter().filter(|(by, _)| Some(**by) != node.id() && node.is_up(**by));
             let failed = remote.filter_map(|(by, check)| Some((by, check.problem.as_ref()?))).next();
             if let Some((by, problem)) = failed.filter(|_| !fences.has_failed_check(*id, path)) {
-                let text = format!(
-                    "the fence device check failed on {}: {problem}",
-                    node.book.name(*by)
-                );
+                let text = format!("the fence device check failed on {}: {problem}", node.members.name(*by));
                 alarm(events::FenceDeviceUnusable::ENTRY, text);
             }
         }

@@ -26,12 +26,17 @@ use planner::Takeover;
 use tokio::time::Instant;
 
 /// Cuts a lost node off from its storage, and releases its groups.
-pub(super) async fn cut_off(node: &Node, id: NodeId, name: &NodeName, device: &Device) -> Result<(), String> {
-    let copies = expired_copies(node, id).await?;
+pub(super) async fn fence_storage(
+    node: &Node,
+    id: NodeId,
+    name: &NodeName,
+    device: &Device,
+) -> Result<(), String> {
+    let copies = wait_for_expired_ownerships(node, id).await?;
     if node.state().fencing.get(&id).is_some_and(|record| record.unfencing) {
         return Err("the node was lost while registering with its storage, and may still register".to_owned());
     }
-    if device.power().await.map_err(|error| error.to_string())? == Power::Off {
+    if device.query_power().await.map_err(|error| error.to_string())? == Power::Off {
         return Err(
             "the node is not registered with its storage, so removing its key would prove nothing".to_owned()
         );
@@ -43,7 +48,10 @@ pub(super) async fn cut_off(node: &Node, id: NodeId, name: &NodeName, device: &D
 }
 
 /// Waits until the gates of all ownerships of a lost node have closed. Returns these ownerships.
-async fn expired_copies(node: &Node, id: NodeId) -> Result<Vec<(GroupName, Generation)>, String> {
+async fn wait_for_expired_ownerships(
+    node: &Node,
+    id: NodeId,
+) -> Result<Vec<(GroupName, Generation)>, String> {
     let deadline = Instant::now() + POWER_OFF_CONFIRM_TIMEOUT + node.timers().lease * 3;
     while !view::observations(node, &node.state()).is_available(id) && Instant::now() < deadline {
         let state = node.state();
@@ -70,7 +78,7 @@ fn gate_wait(state: &ClusterState, group: &GroupName, id: NodeId, copy: &CopyRec
     let mut wait = Wait::For((Timers::for_profile(profile).lease + grace) * 2);
     for (need, resource) in copy.needs.iter().zip(bound(state, profile, group, id, copy).resources) {
         match resource.protection {
-            Protection::Gate | Protection::Timeouts => wait = wait.max(resource.wait),
+            Protection::Gate | Protection::NftablesGate => wait = wait.max(resource.wait),
             _ if need.exclusive == Exclusive::Gate => {
                 return Err(format!("no gate protects {group}/{}; {STORAGE_ONLY}", need.resource));
             }

@@ -7,7 +7,7 @@
 
 use super::{devices, records};
 use crate::node::Node;
-use crate::running::{now, with};
+use crate::running::{now, with_runner};
 use fencing::{Device, Power};
 use model::stored::{FenceDeviceCheck, FencingChange};
 use model::{AbsolutePath, NodeId};
@@ -36,7 +36,7 @@ const ALARM_DELAY: Duration = Duration::from_secs(15);
 /// How long unfencing waits for the resources of former ownerships to stop.
 const CLEAN_UP_TIMEOUT: Duration = Duration::from_secs(10);
 
-const NOT_CLEAN: &str = "resources may be running here without a lease";
+const UNLEASED_RESOURCES: &str = "resources may be running here without a lease";
 
 /// The state of this node as a target.
 #[derive(Debug, Default)]
@@ -69,8 +69,8 @@ enum UnfenceError {
 pub async fn maintain(node: Arc<Node>) {
     let (mut checked, mut due, mut failing_since) = (Vec::new(), Instant::now(), None);
     loop {
-        clock::beat(POLL_INTERVAL).await;
-        let paths = node.state().spec.fence(node.name()).to_vec();
+        clock::next_tick(POLL_INTERVAL).await;
+        let paths = node.state().spec.fence_devices(node.name()).to_vec();
         let runs_sbd = !paths.is_empty() && runs_sbd().await;
         node.running.fence_target.runs_sbd.store(runs_sbd, Ordering::Relaxed);
         let Some(me) = node.id().filter(|_| !paths.is_empty() && node.quorum().has) else {
@@ -82,11 +82,11 @@ pub async fn maintain(node: Arc<Node>) {
         }
         let mut has_failed = false;
         for path in &paths {
-            let problem = unfence_by(&node, me, path).await.err().map(|error| error.describe(path));
+            let problem = unfence_with_device(&node, me, path).await.err().map(|error| error.describe(path));
             has_failed |= problem.is_some();
             if problem.is_none() || failing_since.is_some_and(|since: Instant| since.elapsed() > ALARM_DELAY)
             {
-                devices::note_check(&node, me, path, FenceDeviceCheck { timeout_ms: None, problem }).await;
+                devices::record_check(&node, me, path, FenceDeviceCheck { timeout_ms: None, problem }).await;
             }
         }
         failing_since = has_failed.then(|| failing_since.unwrap_or_else(Instant::now));
@@ -104,8 +104,8 @@ async fn runs_sbd() -> bool {
 /// Ensures that this node has access to its storage. Called before every start of a resource.
 pub(crate) async fn unfence(node: &Arc<Node>) -> Result<(), String> {
     let (state, Some(me)) = (node.state(), node.id()) else { return Ok(()) };
-    for path in state.spec.fence(node.name()) {
-        if let Err(error @ UnfenceError::Fenced(_)) = unfence_by(node, me, path).await {
+    for path in state.spec.fence_devices(node.name()) {
+        if let Err(error @ UnfenceError::Fenced(_)) = unfence_with_device(node, me, path).await {
             return Err(error.describe(path));
         }
     }
@@ -128,7 +128,7 @@ impl UnfenceError {
 
 /// Runs `on` of a storage fence if that is needed. Does nothing for other devices, whose files need not be on this
 /// node.
-async fn unfence_by(node: &Arc<Node>, me: NodeId, path: &AbsolutePath) -> Result<(), UnfenceError> {
+async fn unfence_with_device(node: &Arc<Node>, me: NodeId, path: &AbsolutePath) -> Result<(), UnfenceError> {
     let Ok(device) = Device::read(path.as_path()).await else { return Ok(()) };
     if !device.needs_unfencing().await {
         return Ok(());
@@ -141,9 +141,9 @@ async fn unfence_by(node: &Arc<Node>, me: NodeId, path: &AbsolutePath) -> Result
     if current.is_some_and(|known| known.checked_at.elapsed() < POLL_INTERVAL) {
         return Ok(());
     }
-    match device.power().await.map_err(|error| UnfenceError::Fenced(error.to_string()))? {
+    match device.query_power().await.map_err(|error| UnfenceError::Fenced(error.to_string()))? {
         Power::On if current.is_some() => {}
-        Power::On if !node.state().speaks(3) && !is_idle(node) => {
+        Power::On if !node.state().supports_protocol(3) && !is_idle(node) => {
             return Err(UnfenceError::Outdated(
                 "drain the node, or run `steadfast cluster upgrade`".to_owned(),
             ));
@@ -162,35 +162,36 @@ async fn unfence_by(node: &Arc<Node>, me: NodeId, path: &AbsolutePath) -> Result
 /// Announces `on` in the database, and runs it unless a group that was revoked before the announcement still runs here.
 async fn register(node: &Arc<Node>, me: NodeId, device: &Device) -> Result<(), String> {
     let announce = async |in_progress| {
-        records::record(node, me, FencingChange::Unfencing { in_progress })
+        records::record_change(node, me, FencingChange::Unfencing { in_progress })
             .await
             .map_err(|problem| problem.to_string())
     };
-    if !is_clean(node) {
-        return Err(NOT_CLEAN.to_owned());
+    if !runs_only_under_lease(node) {
+        return Err(UNLEASED_RESOURCES.to_owned());
     }
     announce(true).await?;
     let (state, deadline) = (node.state(), Instant::now() + CLEAN_UP_TIMEOUT);
-    let is_visible = !state.speaks(3) || state.fencing.get(&me).is_some_and(|record| record.unfencing);
+    let is_visible =
+        !state.supports_protocol(3) || state.fencing.get(&me).is_some_and(|record| record.unfencing);
     while !node.running.has_applied(state.revision) && Instant::now() < deadline {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
-    let result = match is_visible && node.running.has_applied(state.revision) && is_clean(node) {
+    let result = match is_visible && node.running.has_applied(state.revision) && runs_only_under_lease(node) {
         true => device.switch_on().await.map_err(|error| error.to_string()),
-        false => Err(NOT_CLEAN.to_owned()),
+        false => Err(UNLEASED_RESOURCES.to_owned()),
     };
     result.and(announce(false).await)
 }
 
 /// Whether all resources are stopped or have a valid lease. A file system that is still mounted from before the fence
 /// must not regain access to its disk.
-fn is_clean(node: &Arc<Node>) -> bool {
-    with(node, |runner| runner.runs_only_under_lease(now())) == Some(true)
+fn runs_only_under_lease(node: &Arc<Node>) -> bool {
+    with_runner(node, |runner| runner.runs_only_under_lease(now())) == Some(true)
 }
 
 async fn wait_for_clean_up(node: &Arc<Node>) {
     let deadline = Instant::now() + CLEAN_UP_TIMEOUT;
-    while !is_clean(node) && Instant::now() < deadline {
+    while !runs_only_under_lease(node) && Instant::now() < deadline {
         tokio::time::sleep(execution::fencing::POLL_INTERVAL).await;
     }
 }

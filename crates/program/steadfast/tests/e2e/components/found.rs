@@ -3,7 +3,7 @@
 use super::shelf::{FILE, LIBRARY, PROGRAM, SHELF, Shelf, differs, not_ready, sh, validated};
 use crate::e2e::cluster::{Node, eventually, wait_for};
 use crate::e2e::failover::is_online_on;
-use api::{Components, Degree};
+use api::{Components, ReadinessLevel};
 
 /// Which files a node's resources stand on, and why, as it says itself.
 fn files(node: Node<'_>) -> Vec<(String, String)> {
@@ -68,7 +68,7 @@ fn what_a_program_loads_while_it_runs_is_looked_after_where_it_does_not_run() {
     sh(n2, "rm /usr/lib/helped/module.so");
     let missing = ("missing".to_owned(), module.0);
     eventually("it to be missed", || differs(n3, "n2").contains(&missing));
-    assert_eq!(not_ready(n3, "n2").remove(0).degree, Degree::NotReady);
+    assert_eq!(not_ready(n3, "n2").remove(0).degree, ReadinessLevel::NotReady);
 }
 
 #[test]

@@ -159,7 +159,7 @@ pub(crate) fn validated(cluster: &Cluster, shelf: &Shelf) {
 /// What differs on a node, as another one knows it: class and path.
 pub(crate) fn differs(asked: Node<'_>, node: &str) -> Vec<(String, String)> {
     let shown = asked.run(&format!("component diff {node} --json")).stdout;
-    let shown: std::collections::BTreeMap<String, Vec<api::FindingShown>> =
+    let shown: std::collections::BTreeMap<String, Vec<api::FindingInfo>> =
         serde_json::from_str(&shown).unwrap_or_default();
     shown.into_values().flatten().map(|it| (it.class, it.what)).collect()
 }

@@ -28,7 +28,7 @@ fn slow_is_on(asked: Node<'_>, node: &str) {
 /// A host loses its power, and has it back once that is known; something is done before its daemon is back.
 fn loses_power(asked: Node<'_>, node: Node<'_>, first: impl FnOnce()) {
     node.host().kill().unwrap();
-    let is_down = |it: &api::NodeShown| it.name == node.name() && it.state == api::NodeState::Down;
+    let is_down = |it: &api::NodeStatus| it.name == node.name() && it.state == api::NodeState::Down;
     eventually("it to be missed", || asked.status().nodes.iter().any(is_down));
     node.host().start().unwrap();
     first();

@@ -1,10 +1,10 @@
 //! Agents that hang, flood, leave processes behind or report wrong results: each affects only its own resource.
 
 use super::scripts::{Scripts, metadata};
-use super::{call_with, describe, failure, open, registry, score};
-use crate::tests::client::{Client, PATIENCE, id, with_monitor, with_monitor_at};
+use super::{call_with, describe, failure, open, registry, wait_for_score};
+use crate::tests::client::{Client, TEST_TIMEOUT, id, with_monitor, with_monitor_at};
 use resource_api::cluster::ClusterNode;
-use resource_api::message::Place;
+use resource_api::message::MonitorEnvironment;
 use resource_api::{Cluster, Failure, FromMonitor, Outcome, Role, ToMonitor, Verb, Verdict};
 use std::os::unix::ffi::OsStrExt as _;
 use std::time::Duration;
@@ -12,38 +12,38 @@ use std::time::Duration;
 /// Runs a test against one agent, `ocf:test:x`, opened as the resource of this name.
 fn with_agent<F: Future<Output = ()>>(name: &str, script: &str, test: impl FnOnce(Client) -> F) {
     let scripts = Scripts::new();
-    scripts.agent("x", &metadata(&["start", "stop"]), script);
-    with_monitor(registry(scripts.root(), &scripts.state()), async |mut daemon| {
+    scripts.add_agent("x", &metadata(&["start", "stop"]), script);
+    with_monitor(registry(scripts.root(), &scripts.state_dir()), async |mut daemon| {
         open(&mut daemon, name, "ocf:test:x", &[]).await;
         test(daemon).await;
     });
 }
 
-async fn gone(pid: &str) {
+async fn wait_for_exit(pid: &str) {
     let gone = async {
         while std::fs::read(format!("/proc/{pid}/cmdline")).is_ok_and(|line| !line.is_empty()) {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, gone).await.expect("the process exits");
+    tokio::time::timeout(TEST_TIMEOUT, gone).await.expect("the process exits");
 }
 
 #[test]
-fn one_that_hangs_and_ignores_term_is_ended_with_its_children_and_what_it_said_is_told() {
+fn hung_agent_is_killed_with_children_and_output_is_kept() {
     let script = "trap '' TERM HUP INT; sleep 1000 & echo $!; wait; sleep 1000";
     with_agent("hangs", script, async |mut daemon| {
         for verb in [Verb::Online, Verb::Probe, Verb::Offline] {
             // Long enough for a busy machine to start a shell, which prints the PID of its child.
-            let call = daemon.ask("hangs", verb, Duration::from_secs(2)).await;
-            let outcome = daemon.answer(call).await;
+            let call = daemon.start_call("hangs", verb, Duration::from_secs(2)).await;
+            let outcome = daemon.wait_for_outcome(call).await;
             assert_eq!(failure(&outcome), Some(Failure::TimedOut));
-            gone(outcome.output.trim()).await;
+            wait_for_exit(outcome.output.trim()).await;
         }
     });
 }
 
 #[test]
-fn one_that_forks_and_forgets_holds_up_nobody_and_terminate_finds_what_it_left() {
+fn forking_agent_does_not_block_and_terminate_kills_its_children() {
     let script = "case $1 in start) setsid sleep 1000 & echo $! >$F;; \
                 monitor) [ -n \"$(tr -d '\\0' </proc/$(cat $F)/cmdline)\" ] || exit 7;; stop) exit 1;; esac";
     with_agent("forks", script, async |mut daemon| {
@@ -56,7 +56,7 @@ fn one_that_forks_and_forgets_holds_up_nobody_and_terminate_finds_what_it_left()
 }
 
 #[test]
-fn terminate_of_what_is_no_process_does_not_say_that_it_is_done() {
+fn terminate_fails_while_agent_reports_running() {
     with_agent("stays", "exit 0", async |mut daemon| {
         let outcome = daemon.call("stays", Verb::Terminate).await;
         assert!(outcome.text.contains("the agent reports that the resource is still running"), "{outcome}");
@@ -64,7 +64,7 @@ fn terminate_of_what_is_no_process_does_not_say_that_it_is_done() {
 }
 
 #[test]
-fn one_that_lies_about_its_stop_is_believed_and_found_out_by_the_next_look() {
+fn false_stop_success_is_detected_by_next_probe() {
     with_agent("lies", "exit 0", async |mut daemon| {
         assert_eq!(daemon.call("lies", Verb::Offline).await, Outcome::done());
         assert_eq!(daemon.call("lies", Verb::Probe).await, Outcome::running());
@@ -72,7 +72,7 @@ fn one_that_lies_about_its_stop_is_believed_and_found_out_by_the_next_look() {
 }
 
 #[test]
-fn a_flood_is_bounded_and_its_end_is_kept() {
+fn output_flood_is_truncated_to_its_tail() {
     let script = "yes | head -c 20000000; echo 'ocf-exit-reason:too much'; exit 1";
     with_agent("flood", script, async |mut daemon| {
         let outcome = daemon.call("flood", Verb::Online).await;
@@ -83,7 +83,7 @@ fn a_flood_is_bounded_and_its_end_is_kept() {
 }
 
 #[test]
-fn what_is_no_text_is_replaced_and_what_commands_a_terminal_stays_out_of_the_reason() {
+fn invalid_utf8_is_replaced_and_control_characters_are_stripped() {
     let script = "printf 'a\\377b\\n' >&2; printf 'ocf-exit-reason:\\033[2Jno\\377 room\\n'; exit 1";
     with_agent("bytes", script, async |mut daemon| {
         let outcome = daemon.call("bytes", Verb::Online).await;
@@ -94,7 +94,7 @@ fn what_is_no_text_is_replaced_and_what_commands_a_terminal_stays_out_of_the_rea
 }
 
 #[test]
-fn undefined_codes_and_signals_are_named() {
+fn undefined_exit_codes_and_signals_are_reported() {
     with_agent("codes", "[ $1 = start ] && exit 77; kill -SEGV $$", async |mut daemon| {
         let outcome = daemon.call("codes", Verb::Online).await;
         assert_eq!(failure(&outcome), Some(Failure::Undefined));
@@ -106,10 +106,10 @@ fn undefined_codes_and_signals_are_named() {
 }
 
 #[test]
-fn every_code_of_a_look_has_its_verdict() {
+fn monitor_exit_codes_map_to_verdicts() {
     let scripts = Scripts::new();
-    let file = scripts.agent("x", &metadata(&["start", "stop", "promote"]), "exit $(cat $F)");
-    with_monitor(registry(scripts.root(), &scripts.state()), async |mut daemon| {
+    let file = scripts.add_agent("x", &metadata(&["start", "stop", "promote"]), "exit $(cat $F)");
+    with_monitor(registry(scripts.root(), &scripts.state_dir()), async |mut daemon| {
         open(&mut daemon, "looks", "ocf:test:x", &[]).await;
         let failed = |failure| Verdict::Failed { failure };
         for (code, verdict) in [
@@ -128,17 +128,17 @@ fn every_code_of_a_look_has_its_verdict() {
 }
 
 #[test]
-fn garbage_metadata_is_refused_by_name_and_stops_nobody_from_using_the_agent() {
+fn invalid_metadata_is_reported_and_agent_stays_usable() {
     let scripts = Scripts::new();
     let laughs = "<!DOCTYPE l [<!ENTITY a 'ha'><!ENTITY b '&a;&a;'>]><resource-agent>&b;</resource-agent>";
     for (name, garbage) in [("text", "usage: me"), ("laughs", laughs), ("cut", "<resource-agent>")] {
-        scripts.agent(name, garbage, "[ $1 = monitor ] && exit 7; exit 0");
+        scripts.add_agent(name, garbage, "[ $1 = monitor ] && exit 7; exit 0");
     }
-    scripts.program("binary", b"#!/bin/sh\nhead -c 100000 /dev/zero | tr '\\0' '\\377'\n");
-    scripts.program("flood", b"#!/bin/sh\nyes | head -c 1000000\n");
-    scripts.program("fails", b"#!/bin/sh\necho 'no such program: foo' >&2\nexit 5\n");
-    scripts.program("noexec", b"neither a script nor a program");
-    with_monitor(registry(scripts.root(), &scripts.state()), async |mut daemon| {
+    scripts.add_program("binary", b"#!/bin/sh\nhead -c 100000 /dev/zero | tr '\\0' '\\377'\n");
+    scripts.add_program("flood", b"#!/bin/sh\nyes | head -c 1000000\n");
+    scripts.add_program("fails", b"#!/bin/sh\necho 'no such program: foo' >&2\nexit 5\n");
+    scripts.add_program("noexec", b"neither a script nor a program");
+    with_monitor(registry(scripts.root(), &scripts.state_dir()), async |mut daemon| {
         for (name, why) in [
             ("text", "is outside the root element"),
             ("laughs", "internal DTD subset"),
@@ -162,15 +162,15 @@ fn garbage_metadata_is_refused_by_name_and_stops_nobody_from_using_the_agent() {
 }
 
 #[test]
-fn values_are_what_they_are_whatever_they_hold_and_the_environment_is_ours_alone() {
+fn values_are_passed_verbatim_in_clean_environment() {
     let scripts = Scripts::new();
-    let file = scripts.agent(
+    let file = scripts.add_agent(
         "x",
         &metadata(&["start", "stop", "notify", "migrate_to", "migrate_from"]),
         "env -0 >$F",
     );
     let odd = "a b;$(touch /tmp/steadfast-never)\n`id`\\'\"ä";
-    with_monitor(registry(scripts.root(), &scripts.state()), async |mut daemon| {
+    with_monitor(registry(scripts.root(), &scripts.state_dir()), async |mut daemon| {
         open(&mut daemon, "odd", "ocf:test:x", &[("value", odd)]).await;
         assert_eq!(daemon.call("odd", Verb::IsAlive).await.verdict, Outcome::running().verdict);
         let environment = std::fs::read_to_string(&file).unwrap();
@@ -216,7 +216,7 @@ fn values_are_what_they_are_whatever_they_hold_and_the_environment_is_ours_alone
 }
 
 #[test]
-fn parameters_that_cannot_be_are_refused_before_the_agent_is_asked() {
+fn invalid_parameters_are_rejected_before_agent_runs() {
     with_agent("checks", "echo asked; exit 0", async |mut daemon| {
         for (parameter, why) in [
             (("valeu", "x"), "unknown parameter \"valeu\"; did you mean `value`?"),
@@ -236,10 +236,10 @@ fn parameters_that_cannot_be_are_refused_before_the_agent_is_asked() {
 }
 
 #[test]
-fn what_is_listed_is_a_program_with_a_name_and_what_is_not_there_is_named() {
+fn only_executables_with_valid_names_are_listed() {
     let scripts = Scripts::new();
     for name in ["one", "two", ".hidden", "with space", "-rf"] {
-        scripts.program(name, b"#!/bin/sh\nexit 1\n");
+        scripts.add_program(name, b"#!/bin/sh\nexit 1\n");
     }
     std::fs::write(scripts.root().join("resource.d/test/README"), "no program").unwrap();
     let dir = scripts.root().join("resource.d/test");
@@ -251,10 +251,10 @@ fn what_is_listed_is_a_program_with_a_name_and_what_is_not_there_is_named() {
         std::fs::create_dir(scripts.root().join("resource.d").join(odd)).unwrap();
         std::fs::copy(dir.join("one"), scripts.root().join("resource.d").join(odd).join("one")).unwrap();
     }
-    with_monitor(registry(scripts.root(), &scripts.state()), async |mut daemon| {
-        daemon.say(&ToMonitor::List).await;
+    with_monitor(registry(scripts.root(), &scripts.state_dir()), async |mut daemon| {
+        daemon.send(&ToMonitor::List).await;
         let types = daemon
-            .hear(|message| match message {
+            .recv_matching(|message| match message {
                 FromMonitor::Types { types } => Some(types.clone()),
                 _ => None,
             })
@@ -267,11 +267,9 @@ fn what_is_listed_is_a_program_with_a_name_and_what_is_not_there_is_named() {
 }
 
 #[test]
-fn agents_rate_themselves_and_learn_their_node_through_the_tools() {
-    if !super::tools().exists() {
-        eprintln!(
-            "SKIPPED agents_rate_themselves_and_learn_their_node_through_the_tools: no example program"
-        );
+fn agents_set_scores_and_query_node_name_through_tools() {
+    if !super::tools_executable().exists() {
+        eprintln!("SKIPPED agents_set_scores_and_query_node_name_through_tools: no example program");
         return;
     }
     let script = "PATH=$PATH:/nowhere; case $1 in \
@@ -280,40 +278,40 @@ fn agents_rate_themselves_and_learn_their_node_through_the_tools() {
                 monitor) [ \"$(crm_attribute -l reboot -n mood -G -q)\" = 'good; $(x)' ] && [ \"$(crm_node -n)\" = n1 ] || exit 7;; \
                 stop) crm_master -D;; esac";
     let scripts = Scripts::new();
-    scripts.agent("x", &metadata(&["start", "stop", "promote"]), script);
-    with_monitor(registry(scripts.root(), &scripts.state()), async |mut daemon| {
+    scripts.add_agent("x", &metadata(&["start", "stop", "promote"]), script);
+    with_monitor(registry(scripts.root(), &scripts.state_dir()), async |mut daemon| {
         open(&mut daemon, "rated", "ocf:test:x", &[]).await;
         assert_eq!(daemon.call("rated", Verb::Online).await, Outcome::done());
-        assert_eq!(score(&mut daemon, "rated").await, Some(7));
+        assert_eq!(wait_for_score(&mut daemon, "rated").await, Some(7));
         let checked = daemon.call("rated", Verb::LooksAlive).await;
         assert_eq!(checked.verdict, Verdict::Running { role: Role::Replica }, "{checked:?}");
         assert_eq!(daemon.call("rated", Verb::Promote).await, Outcome::done());
-        assert_eq!(score(&mut daemon, "rated").await, Some(1_000_000));
+        assert_eq!(wait_for_score(&mut daemon, "rated").await, Some(1_000_000));
         assert_eq!(daemon.call("rated", Verb::Offline).await, Outcome::done());
-        assert_eq!(score(&mut daemon, "rated").await, None);
-        daemon.say(&ToMonitor::Close { id: id("rated") }).await;
+        assert_eq!(wait_for_score(&mut daemon, "rated").await, None);
+        daemon.send(&ToMonitor::Close { id: id("rated") }).await;
     });
 }
 
 #[test]
-fn what_agents_noted_is_known_to_the_next_monitor_once_it_was_told() {
-    let name = "what_agents_noted_is_known_to_the_next_monitor_once_it_was_told";
-    if !super::tools().exists() {
+fn notes_of_agents_are_restored_in_next_monitor() {
+    let name = "notes_of_agents_are_restored_in_next_monitor";
+    if !super::tools_executable().exists() {
         return lab::skip(name, "no example program beside the tests");
     }
     let script = "case $1 in start) crm_attribute -l reboot -n mood -v good && crm_master -v 7;; \
                 monitor) [ \"$(crm_attribute -l reboot -n mood -G -q)\" = good ] && [ \"$(crm_master -G -q)\" = 7 ] && \
                 crm_mon -1 --output-as=xml | grep -q '<node name=\"n2\" .* online=\"false\"' || exit 7;; esac";
     let (scripts, dir) = (Scripts::new(), tempfile::tempdir().unwrap());
-    scripts.agent("x", &metadata(&["start", "stop"]), script);
-    let place = Place { node: "n1".to_owned(), run_dir: dir.path().to_owned(), cgroup: None };
-    let registry = || registry(scripts.root(), &scripts.state());
+    scripts.add_agent("x", &metadata(&["start", "stop"]), script);
+    let place = MonitorEnvironment { node: "n1".to_owned(), run_dir: dir.path().to_owned(), cgroup: None };
+    let registry = || registry(scripts.root(), &scripts.state_dir());
     let mut notes = Vec::new();
     with_monitor_at(place.clone(), registry(), async |mut daemon| {
         open(&mut daemon, "noted", "ocf:test:x", &[]).await;
         assert_eq!(daemon.call("noted", Verb::Online).await, Outcome::done());
         for _ in 0..2 {
-            let note = daemon.hear(|message| match message {
+            let note = daemon.recv_matching(|message| match message {
                 FromMonitor::Note { note } => Some(note.clone()),
                 _ => None,
             });
@@ -325,23 +323,23 @@ fn what_agents_noted_is_known_to_the_next_monitor_once_it_was_told() {
         open(&mut daemon, "noted", "ocf:test:x", &[]).await;
         let node = |name: &str, online| ClusterNode { name: name.to_owned(), online, number: 0 };
         let nodes = vec![node("n1", true), node("n2", false)];
-        let cluster = Cluster { nodes, ..Cluster::alone("n1") };
-        daemon.say(&ToMonitor::Cluster { cluster }).await;
+        let cluster = Cluster { nodes, ..Cluster::single_node("n1") };
+        daemon.send(&ToMonitor::Cluster { cluster }).await;
         assert_eq!(
             daemon.call("noted", Verb::Probe).await.verdict,
             Verdict::NotRunning,
             "the notes have not been sent yet"
         );
         for note in notes {
-            daemon.say(&ToMonitor::Note { note }).await;
+            daemon.send(&ToMonitor::Note { note }).await;
         }
         assert_eq!(daemon.call("noted", Verb::Probe).await, Outcome::running());
     });
 }
 
 #[test]
-fn all_that_an_agent_started_lives_in_the_cgroup_of_its_resource_and_ends_with_it() {
-    let name = "all_that_an_agent_started_lives_in_the_cgroup_of_its_resource_and_ends_with_it";
+fn agent_processes_run_in_resource_cgroup_and_are_killed_with_it() {
+    let name = "agent_processes_run_in_resource_cgroup_and_are_killed_with_it";
     let Some(base) = ::process::Cgroup::writable_base() else {
         return lab::skip(name, "no writable cgroup of version 2");
     };
@@ -349,30 +347,35 @@ fn all_that_an_agent_started_lives_in_the_cgroup_of_its_resource_and_ends_with_i
     let script = "case $1 in start) env -i setsid sh -c 'setsid sleep 1000 & echo $! >\"$0\"' $F;; \
                 monitor) [ -n \"$(tr -d '\\0' </proc/$(cat $F)/cmdline)\" ] || exit 7;; stop) exit 1;; esac";
     let (scripts, dir) = (Scripts::new(), tempfile::tempdir().unwrap());
-    let file = scripts.agent("x", &metadata(&["start", "stop"]), script);
-    let parent = ::process::Cgroup::below(&base, &format!("steadfast-test-ocf-{}", std::process::id())).unwrap();
+    let file = scripts.add_agent("x", &metadata(&["start", "stop"]), script);
+    let parent =
+        ::process::Cgroup::open_or_create(&base, &format!("steadfast-test-ocf-{}", std::process::id()))
+            .unwrap();
     let cgroup = Some(parent.path().to_owned());
-    let place = Place { node: "n1".to_owned(), run_dir: dir.path().to_owned(), cgroup };
-    with_monitor_at(place, registry(scripts.root(), &scripts.state()), async |mut daemon| {
+    let place = MonitorEnvironment { node: "n1".to_owned(), run_dir: dir.path().to_owned(), cgroup };
+    with_monitor_at(place, registry(scripts.root(), &scripts.state_dir()), async |mut daemon| {
         open(&mut daemon, "held", "ocf:test:x", &[]).await;
         assert_eq!(daemon.call("held", Verb::Online).await, Outcome::done());
         let pid = std::fs::read_to_string(&file).unwrap().trim().to_owned();
         let membership = std::fs::read_to_string(format!("/proc/{pid}/cgroup")).unwrap();
-        assert!(membership.lines().any(|line| line.starts_with("0::") && line.ends_with("/g+held")), "{membership}");
+        assert!(
+            membership.lines().any(|line| line.starts_with("0::") && line.ends_with("/g+held")),
+            "{membership}"
+        );
         assert_eq!(daemon.call("held", Verb::LooksAlive).await, Outcome::running());
         assert_eq!(daemon.call("held", Verb::Terminate).await, Outcome::done());
-        gone(&pid).await;
+        wait_for_exit(&pid).await;
         assert!(!parent.path().join("g+held").exists(), "the empty cgroup is removed");
     });
     parent.remove().unwrap();
 }
 
 #[test]
-fn a_level_that_was_never_good_is_left_out_and_one_that_was_counts() {
+fn check_level_counts_only_after_it_has_succeeded_once() {
     let scripts = Scripts::new();
     let script = "echo $OCF_CHECK_LEVEL >>$F; [ $OCF_CHECK_LEVEL = 0 ] || [ -e $F.good ] || exit 6; exit 0";
-    let file = scripts.agent("x", &metadata(&["start", "stop"]), script);
-    with_monitor(registry(scripts.root(), &scripts.state()), async |mut daemon| {
+    let file = scripts.add_agent("x", &metadata(&["start", "stop"]), script);
+    with_monitor(registry(scripts.root(), &scripts.state_dir()), async |mut daemon| {
         open(&mut daemon, "levels", "ocf:test:x", &[]).await;
         for _ in 0..2 {
             assert_eq!(daemon.call("levels", Verb::IsAlive).await, Outcome::running());

@@ -2,9 +2,9 @@
 
 // needs-packages: resource-agents
 
-use super::{call_with, describe, failure, open, registry, score, tools};
-use crate::tests::client::{PATIENCE, with_monitor, with_process};
-use resource_api::message::Place;
+use super::{call_with, describe, failure, open, registry, tools_executable, wait_for_score};
+use crate::tests::client::{TEST_TIMEOUT, with_monitor, with_process};
+use resource_api::message::MonitorEnvironment;
 use resource_api::{Failure, FromMonitor, Kind, Outcome, Role, ToMonitor, Verb, Verdict};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
@@ -17,7 +17,7 @@ fn root() -> PathBuf {
 
 /// Whether the agents are installed. If not, records the test as skipped.
 pub(super) fn installed(test: &str) -> bool {
-    let installed = root().join("resource.d/heartbeat/Dummy").exists() && tools().exists();
+    let installed = root().join("resource.d/heartbeat/Dummy").exists() && tools_executable().exists();
     if !installed {
         lab::skip(test, "no resource-agents here, or no example program beside the tests");
     }
@@ -25,15 +25,15 @@ pub(super) fn installed(test: &str) -> bool {
 }
 
 #[test]
-fn all_that_debian_ships_are_listed_and_their_metadata_parses() {
-    if !installed("all_that_debian_ships_are_listed_and_their_metadata_parses") {
+fn all_debian_types_are_listed_and_their_metadata_parses() {
+    if !installed("all_debian_types_are_listed_and_their_metadata_parses") {
         return;
     }
     let state = tempfile::tempdir().unwrap();
     with_monitor(registry(&root(), state.path()), async |mut daemon| {
-        daemon.say(&ToMonitor::List).await;
+        daemon.send(&ToMonitor::List).await;
         let types = daemon
-            .hear(|message| match message {
+            .recv_matching(|message| match message {
                 FromMonitor::Types { types } => Some(types.clone()),
                 _ => None,
             })
@@ -43,7 +43,10 @@ fn all_that_debian_ships_are_listed_and_their_metadata_parses() {
         for entry in &types {
             match describe(&mut daemon, entry.name.as_str()).await {
                 Ok(description) => {
-                    assert!(description.verbs.contains_key(&Verb::Online) && description.verbs.contains_key(&Verb::Probe));
+                    assert!(
+                        description.verbs.contains_key(&Verb::Online)
+                            && description.verbs.contains_key(&Verb::Probe)
+                    );
                     // An agent's default values must pass our own validation.
                     let defaults = description.parameters.iter().filter_map(|parameter| {
                         let default = parameter.default.clone()?;
@@ -63,19 +66,23 @@ fn all_that_debian_ships_are_listed_and_their_metadata_parses() {
 }
 
 #[test]
-fn what_is_said_of_well_known_agents_is_what_they_say() {
-    if !installed("what_is_said_of_well_known_agents_is_what_they_say") {
+fn descriptions_of_well_known_agents_match_their_metadata() {
+    if !installed("descriptions_of_well_known_agents_match_their_metadata") {
         return;
     }
     let state = tempfile::tempdir().unwrap();
     with_monitor(registry(&root(), state.path()), async |mut daemon| {
         let description = describe(&mut daemon, "ocf:heartbeat:IPaddr2").await.unwrap();
-        let find = |name: &str| description.parameters.iter().find(|parameter| parameter.name == name).unwrap();
+        let find =
+            |name: &str| description.parameters.iter().find(|parameter| parameter.name == name).unwrap();
         assert!(find("ip").required && find("ip").unique && find("cidr_netmask").kind == Kind::Text);
         assert_eq!(find("arp_count").kind, Kind::Number);
         assert_eq!(description.verbs[&Verb::Online], Some(20_000));
         let description = describe(&mut daemon, "ocf:heartbeat:VirtualDomain").await.unwrap();
-        assert!(description.verbs.contains_key(&Verb::MigrateTo) && description.verbs.contains_key(&Verb::MigrateFrom));
+        assert!(
+            description.verbs.contains_key(&Verb::MigrateTo)
+                && description.verbs.contains_key(&Verb::MigrateFrom)
+        );
         let description = describe(&mut daemon, "ocf:heartbeat:pgsql").await.unwrap();
         assert!(description.promotable && description.verbs.contains_key(&Verb::Notify));
         open(&mut daemon, "vm", "ocf:heartbeat:VirtualDomain", &[("confg", "/x")]).await;
@@ -87,8 +94,8 @@ fn what_is_said_of_well_known_agents_is_what_they_say() {
 }
 
 #[test]
-fn dummy_lives_its_life() {
-    if !installed("dummy_lives_its_life") {
+fn dummy_completes_lifecycle() {
+    if !installed("dummy_completes_lifecycle") {
         return;
     }
     let state = tempfile::tempdir().unwrap();
@@ -115,8 +122,8 @@ fn dummy_lives_its_life() {
 }
 
 #[test]
-fn stateful_is_promoted_and_demoted_and_rates_itself() {
-    if !installed("stateful_is_promoted_and_demoted_and_rates_itself") {
+fn stateful_is_promoted_and_demoted_and_sets_score() {
+    if !installed("stateful_is_promoted_and_demoted_and_sets_score") {
         return;
     }
     let state = tempfile::tempdir().unwrap();
@@ -125,24 +132,24 @@ fn stateful_is_promoted_and_demoted_and_rates_itself() {
         open(&mut daemon, "stateful", "ocf:heartbeat:Stateful", &[]).await;
         assert_eq!(daemon.call("stateful", Verb::Probe).await.verdict, Verdict::NotRunning);
         assert_eq!(daemon.call("stateful", Verb::Online).await.verdict, Verdict::Done);
-        assert_eq!(score(&mut daemon, "stateful").await, Some(5));
+        assert_eq!(wait_for_score(&mut daemon, "stateful").await, Some(5));
         assert_eq!(daemon.call("stateful", Verb::Probe).await.verdict, running(Role::Replica));
         assert_eq!(daemon.call("stateful", Verb::Promote).await.verdict, Verdict::Done);
-        assert_eq!(score(&mut daemon, "stateful").await, Some(10));
+        assert_eq!(wait_for_score(&mut daemon, "stateful").await, Some(10));
         assert_eq!(daemon.call("stateful", Verb::LooksAlive).await.verdict, running(Role::Primary));
         assert_eq!(daemon.call("stateful", Verb::Demote).await.verdict, Verdict::Done);
         assert_eq!(daemon.call("stateful", Verb::IsAlive).await.verdict, running(Role::Replica));
         assert_eq!(daemon.call("stateful", Verb::Offline).await.verdict, Verdict::Done);
         // The score is 5 after the demotion, and is deleted by the stop.
-        assert_eq!(score(&mut daemon, "stateful").await, Some(5));
-        assert_eq!(score(&mut daemon, "stateful").await, None);
+        assert_eq!(wait_for_score(&mut daemon, "stateful").await, Some(5));
+        assert_eq!(wait_for_score(&mut daemon, "stateful").await, None);
         assert_eq!(daemon.call("stateful", Verb::Probe).await.verdict, Verdict::NotRunning);
     });
 }
 
 #[test]
-fn delay_is_as_slow_as_it_is_told_and_ended_at_its_deadline() {
-    if !installed("delay_is_as_slow_as_it_is_told_and_ended_at_its_deadline") {
+fn delay_honours_parameters_and_is_killed_at_deadline() {
+    if !installed("delay_honours_parameters_and_is_killed_at_deadline") {
         return;
     }
     let state = tempfile::tempdir().unwrap();
@@ -153,27 +160,27 @@ fn delay_is_as_slow_as_it_is_told_and_ended_at_its_deadline() {
         assert_eq!(daemon.call("delay", Verb::IsAlive).await.verdict, Outcome::running().verdict);
         assert_eq!(daemon.call("delay", Verb::Offline).await.verdict, Verdict::Done);
         open(&mut daemon, "delay", "ocf:heartbeat:Delay", &[("startdelay", "1000")]).await;
-        let call = daemon.ask("delay", Verb::Online, std::time::Duration::from_secs(2)).await;
-        assert_eq!(failure(&daemon.answer(call).await), Some(Failure::TimedOut));
+        let call = daemon.start_call("delay", Verb::Online, std::time::Duration::from_secs(2)).await;
+        assert_eq!(failure(&daemon.wait_for_outcome(call).await), Some(Failure::TimedOut));
     });
 }
 
 #[test]
-fn an_agent_that_runs_when_its_monitor_is_killed_is_ended_before_the_next_is_asked() {
-    if !installed("an_agent_that_runs_when_its_monitor_is_killed_is_ended_before_the_next_is_asked") {
+fn agent_of_killed_monitor_is_killed_before_next_call() {
+    if !installed("agent_of_killed_monitor_is_killed_before_next_call") {
         return;
     }
     let dir = tempfile::tempdir().unwrap();
-    let place = Place { node: "n1".to_owned(), run_dir: dir.path().to_owned(), cgroup: None };
+    let place = MonitorEnvironment { node: "n1".to_owned(), run_dir: dir.path().to_owned(), cgroup: None };
     let start = || {
         let (ours, theirs) = UnixStream::pair().unwrap();
-        (std::process::Command::new(tools()).stdin(OwnedFd::from(theirs)).spawn().unwrap(), ours)
+        (std::process::Command::new(tools_executable()).stdin(OwnedFd::from(theirs)).spawn().unwrap(), ours)
     };
     // The agent's state is in the machine-wide directory, which may hold leftovers of an earlier test.
     let name = format!("flight-{}", std::process::id());
     let name = name.as_str();
     let run = dir.path().join(format!("ocf/runs/g+{name}"));
-    let running = process::Mark::new([("STEADFAST_RUN".into(), run.into())]);
+    let running = process::EnvironmentMarker::new([("STEADFAST_RUN".into(), run.into())]);
     let asleep = || {
         let line = |pid| std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
         running.find().iter().any(|identity| line(identity.pid).ends_with(b"\x001000\0"))
@@ -182,7 +189,7 @@ fn an_agent_that_runs_when_its_monitor_is_killed_is_ended_before_the_next_is_ask
     let (mut first, ours) = start();
     with_process(place.clone(), ours, async |mut daemon| {
         open(&mut daemon, name, "ocf:heartbeat:Delay", &slow).await;
-        daemon.ask(name, Verb::Online, PATIENCE).await;
+        daemon.start_call(name, Verb::Online, TEST_TIMEOUT).await;
         // Wait for the agent's `sleep` child to run.
         while !asleep() {
             tokio::time::sleep(std::time::Duration::from_millis(5)).await;

@@ -16,23 +16,23 @@ impl Scripts {
         self.0.path()
     }
 
-    pub(super) fn state(&self) -> PathBuf {
+    pub(super) fn state_dir(&self) -> PathBuf {
         self.0.path().join("state")
     }
 
     /// Creates the agent `ocf:test:NAME`, which prints `metadata` for `meta-data` and runs `script_body` for other
     /// actions (in `$1`). Returns the path of a scratch file that the script finds in `$F`.
-    pub(super) fn agent(&self, name: &str, metadata: &str, script_body: &str) -> PathBuf {
+    pub(super) fn add_agent(&self, name: &str, metadata: &str, script_body: &str) -> PathBuf {
         let file = self.0.path().join(name);
         let script = format!(
             "#!/bin/sh\nF='{}'\ncase $1 in\nmeta-data) cat <<'END'\n{metadata}\nEND\nexit 0;;\nesac\n{script_body}\n",
             file.display()
         );
-        self.program(name, script.as_bytes());
+        self.add_program(name, script.as_bytes());
         file
     }
 
-    pub(super) fn program(&self, name: &str, content: &[u8]) {
+    pub(super) fn add_program(&self, name: &str, content: &[u8]) {
         let dir = self.0.path().join("resource.d/test");
         fs::create_dir_all(&dir).unwrap();
         // Write under another name first: a file that is open for writing cannot be executed, and another test in

@@ -3,25 +3,23 @@
 // needs-packages: resource-agents, nginx-light, apache2-bin, postgresql, kmod, e2fsprogs
 
 use super::real::installed;
-use super::{call_with, open, score, tools};
+use super::{call_with, open, tools_executable, wait_for_score};
 use crate::tests::client::{Client, with_process};
 use lab::Host;
 use resource_api::cluster::ClusterNode;
-use resource_api::message::Place;
+use resource_api::message::MonitorEnvironment;
 use resource_api::{Cluster, FromMonitor, Note, Role, ToMonitor, Verb, Verdict};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 
 /// Runs a test on a host, with the agents of this machine.
-fn on_a_host(name: &str, programs: &[&str], test: impl AsyncFnOnce(Client, &Host)) {
+fn on_lab_host(name: &str, programs: &[&str], test: impl AsyncFnOnce(Client, &Host)) {
     if !installed(name) {
         return;
     }
     let missing = |program: &&&str| {
-        !["/usr/sbin", "/sbin", "/usr/bin", "/bin"]
-            .iter()
-            .any(|dir| Path::new(dir).join(program).exists())
+        !["/usr/sbin", "/sbin", "/usr/bin", "/bin"].iter().any(|dir| Path::new(dir).join(program).exists())
     };
     if let Some(missing) = programs.iter().find(missing) {
         return lab::skip(name, &format!("no {missing} here"));
@@ -30,17 +28,17 @@ fn on_a_host(name: &str, programs: &[&str], test: impl AsyncFnOnce(Client, &Host
     let host = &lab.hosts()[0];
     let (ours, theirs) = UnixStream::pair().unwrap();
     // Agents inspect the processes of their host, so the monitor must run on that host too.
-    let mut monitor = host.command(tools()).stdin(OwnedFd::from(theirs)).spawn().unwrap();
-    let place = Place { node: "n1".to_owned(), run_dir: "/run/monitor".into(), cgroup: None };
+    let mut monitor = host.command(tools_executable()).stdin(OwnedFd::from(theirs)).spawn().unwrap();
+    let place = MonitorEnvironment { node: "n1".to_owned(), run_dir: "/run/monitor".into(), cgroup: None };
     with_process(place, ours, |daemon| test(daemon, host));
     monitor.wait().unwrap();
 }
 
-async fn life(daemon: &mut Client, name: &str, while_running: impl AsyncFnOnce()) {
-    life_as(Role::Started, daemon, name, while_running).await;
+async fn check_lifecycle(daemon: &mut Client, name: &str, while_running: impl AsyncFnOnce()) {
+    check_lifecycle_as(Role::Started, daemon, name, while_running).await;
 }
 
-async fn life_as(role: Role, daemon: &mut Client, name: &str, while_running: impl AsyncFnOnce()) {
+async fn check_lifecycle_as(role: Role, daemon: &mut Client, name: &str, while_running: impl AsyncFnOnce()) {
     let outcome = daemon.call(name, Verb::Validate).await;
     assert_eq!(outcome.verdict, Verdict::Done, "{outcome:?}");
     assert_eq!(daemon.call(name, Verb::Probe).await.verdict, Verdict::NotRunning);
@@ -61,51 +59,51 @@ async fn life_as(role: Role, daemon: &mut Client, name: &str, while_running: imp
 }
 
 /// Runs a program on the host and returns its standard output.
-fn says(host: &Host, program: &str, args: &[&str]) -> String {
+fn stdout_of(host: &Host, program: &str, args: &[&str]) -> String {
     let output = host.command(program).args(args).output().unwrap();
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
 #[test]
-fn ipaddr2_has_its_address_and_gives_it_back() {
-    on_a_host("ipaddr2_has_its_address_and_gives_it_back", &["ip"], async |mut daemon, host| {
+fn ipaddr2_adds_and_removes_address() {
+    on_lab_host("ipaddr2_adds_and_removes_address", &["ip"], async |mut daemon, host| {
         let parameters = [("ip", "10.99.0.100"), ("cidr_netmask", "24")];
         open(&mut daemon, "ip", "ocf:heartbeat:IPaddr2", &parameters).await;
-        let addresses = || says(host, "ip", &["-o", "-4", "addr"]);
-        life(&mut daemon, "ip", async || assert!(addresses().contains("10.99.0.100/24"))).await;
+        let addresses = || stdout_of(host, "ip", &["-o", "-4", "addr"]);
+        check_lifecycle(&mut daemon, "ip", async || assert!(addresses().contains("10.99.0.100/24"))).await;
         assert!(!addresses().contains("10.99.0.100"));
     });
 }
 
 #[test]
-fn filesystem_mounts_a_loop_device_and_unmounts_it() {
-    let name = "filesystem_mounts_a_loop_device_and_unmounts_it";
-    on_a_host(name, &["mkfs.ext4", "losetup", "modprobe"], async |mut daemon, host| {
-        says(host, "truncate", &["--size=16M", "/tmp/image"]);
-        says(host, "mkfs.ext4", &["-q", "-F", "/tmp/image"]);
-        let device = says(host, "losetup", &["--find", "--show", "/tmp/image"]).trim().to_owned();
+fn filesystem_mounts_and_unmounts_loop_device() {
+    let name = "filesystem_mounts_and_unmounts_loop_device";
+    on_lab_host(name, &["mkfs.ext4", "losetup", "modprobe"], async |mut daemon, host| {
+        stdout_of(host, "truncate", &["--size=16M", "/tmp/image"]);
+        stdout_of(host, "mkfs.ext4", &["-q", "-F", "/tmp/image"]);
+        let device = stdout_of(host, "losetup", &["--find", "--show", "/tmp/image"]).trim().to_owned();
         if device.is_empty() {
             return lab::skip(name, "no loop device to be had");
         }
         let parameters = [("device", device.as_str()), ("directory", "/tmp/mounted"), ("fstype", "ext4")];
         open(&mut daemon, "fs", "ocf:heartbeat:Filesystem", &parameters).await;
-        let mounts = || says(host, "cat", &["/proc/self/mounts"]);
-        life(&mut daemon, "fs", async || assert!(mounts().contains(" /tmp/mounted ext4 "))).await;
+        let mounts = || stdout_of(host, "cat", &["/proc/self/mounts"]);
+        check_lifecycle(&mut daemon, "fs", async || assert!(mounts().contains(" /tmp/mounted ext4 "))).await;
         assert!(!mounts().contains("/tmp/mounted"));
-        says(host, "losetup", &["--detach", &device]);
+        stdout_of(host, "losetup", &["--detach", &device]);
     });
 }
 
 #[test]
-fn nginx_serves_and_ends() {
-    on_a_host("nginx_serves_and_ends", &["nginx", "curl"], async |mut daemon, host| {
+fn nginx_serves_and_stops() {
+    on_lab_host("nginx_serves_and_stops", &["nginx", "curl"], async |mut daemon, host| {
         let configuration = "pid /run/nginx.pid; error_log /tmp/error.log; events {}\n\
             http { access_log off; server { listen 127.0.0.1:8080; location / { return 200 'it works'; } } }\n";
         host.command("tee").arg("/tmp/nginx.conf").stdin(file_with(configuration)).output().unwrap();
         let parameters = [("configfile", "/tmp/nginx.conf"), ("status10url", "http://127.0.0.1:8080/")];
         open(&mut daemon, "web", "ocf:heartbeat:nginx", &parameters).await;
-        life(&mut daemon, "web", async || {
-            let page = says(host, "curl", &["--silent", "http://127.0.0.1:8080/"]);
+        check_lifecycle(&mut daemon, "web", async || {
+            let page = stdout_of(host, "curl", &["--silent", "http://127.0.0.1:8080/"]);
             assert_eq!(page, "it works");
         })
         .await;
@@ -113,8 +111,8 @@ fn nginx_serves_and_ends() {
 }
 
 #[test]
-fn apache_serves_and_ends() {
-    on_a_host("apache_serves_and_ends", &["apache2", "curl", "pgrep"], async |mut daemon, host| {
+fn apache_serves_and_stops() {
+    on_lab_host("apache_serves_and_stops", &["apache2", "curl", "pgrep"], async |mut daemon, host| {
         let configuration = "ServerRoot /usr/lib/apache2\nServerName localhost\nPidFile /run/apache.pid\n\
             LoadModule mpm_event_module modules/mod_mpm_event.so\n\
             LoadModule authz_core_module modules/mod_authz_core.so\n\
@@ -126,14 +124,14 @@ fn apache_serves_and_ends() {
         let parameters =
             [("configfile", "/tmp/apache.conf"), ("httpd", "/usr/sbin/apache2"), ("statusurl", status)];
         open(&mut daemon, "web", "ocf:heartbeat:apache", &parameters).await;
-        let page = || says(host, "curl", &["--silent", status]);
-        life(&mut daemon, "web", async || assert!(page().contains("Apache Server Status"))).await;
+        let page = || stdout_of(host, "curl", &["--silent", status]);
+        check_lifecycle(&mut daemon, "web", async || assert!(page().contains("Apache Server Status"))).await;
     });
 }
 
 /// Creates a stopped database in `/tmp/pg` and returns the parameters of its agent. `None` if PostgreSQL is not
 /// installed.
-fn database(name: &str, host: &Host) -> Option<Vec<(&'static str, String)>> {
+fn create_database(name: &str, host: &Host) -> Option<Vec<(&'static str, String)>> {
     let dirs = std::fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
     let mut programs = dirs.map(|entry| entry.path().join("bin"));
     let Some(bin) = programs.find(|bin| bin.join("initdb").exists() && bin.join("pg_ctl").exists()) else {
@@ -160,30 +158,31 @@ fn database(name: &str, host: &Host) -> Option<Vec<(&'static str, String)>> {
 const DATABASE_PROGRAMS: [&str; 4] = ["psql", "runuser", "perl", "ps"];
 
 async fn open_database(daemon: &mut Client, parameters: &[(&'static str, String)]) {
-    let parameters: Vec<(&str, &str)> = parameters.iter().map(|(name, value)| (*name, value.as_str())).collect();
+    let parameters: Vec<(&str, &str)> =
+        parameters.iter().map(|(name, value)| (*name, value.as_str())).collect();
     open(daemon, "db", "ocf:heartbeat:pgsql", &parameters).await;
 }
 
 #[test]
-fn pgsql_serves_and_ends() {
-    let name = "pgsql_serves_and_ends";
-    on_a_host(name, &DATABASE_PROGRAMS, async |mut daemon, host| {
-        let Some(parameters) = database(name, host) else { return };
+fn pgsql_serves_and_stops() {
+    let name = "pgsql_serves_and_stops";
+    on_lab_host(name, &DATABASE_PROGRAMS, async |mut daemon, host| {
+        let Some(parameters) = create_database(name, host) else { return };
         open_database(&mut daemon, &parameters).await;
         // For a promotable type, an instance that was not promoted is a replica, even if none is to be promoted.
-        life_as(Role::Replica, &mut daemon, "db", async || {
+        check_lifecycle_as(Role::Replica, &mut daemon, "db", async || {
             let query = ["-h", "/tmp/pg/socket", "-U", "postgres", "-Atc", "select 6 * 7"];
-            assert_eq!(says(host, "psql", &query), "42\n");
+            assert_eq!(stdout_of(host, "psql", &query), "42\n");
         })
         .await;
     });
 }
 
 #[test]
-fn pgsql_finds_out_that_it_may_be_the_primary_and_becomes_it() {
-    let name = "pgsql_finds_out_that_it_may_be_the_primary_and_becomes_it";
-    on_a_host(name, &DATABASE_PROGRAMS, async |mut daemon, host| {
-        let Some(mut parameters) = database(name, host) else { return };
+fn pgsql_raises_its_score_and_is_promoted() {
+    let name = "pgsql_raises_its_score_and_is_promoted";
+    on_lab_host(name, &DATABASE_PROGRAMS, async |mut daemon, host| {
+        let Some(mut parameters) = create_database(name, host) else { return };
         parameters.extend(
             [
                 ("rep_mode", "async"),
@@ -197,21 +196,21 @@ fn pgsql_finds_out_that_it_may_be_the_primary_and_becomes_it() {
         );
         let node = |name: &str, online| ClusterNode { name: name.to_owned(), online, number: 0 };
         let nodes = vec![node("n1", true), node("n2", false)];
-        let cluster = Cluster { nodes, ..Cluster::alone("n1") };
-        daemon.say(&ToMonitor::Cluster { cluster }).await;
+        let cluster = Cluster { nodes, ..Cluster::single_node("n1") };
+        daemon.send(&ToMonitor::Cluster { cluster }).await;
         open_database(&mut daemon, &parameters).await;
         let running = |role| Verdict::Running { role };
         assert_eq!(daemon.call("db", Verb::Validate).await.verdict, Verdict::Done);
         assert_eq!(daemon.call("db", Verb::Probe).await.verdict, Verdict::NotRunning);
         let outcome = daemon.call("db", Verb::Online).await;
         assert_eq!(outcome.verdict, Verdict::Done, "{outcome:?}");
-        assert_eq!(score(&mut daemon, "db").await, Some(-1_000_000));
+        assert_eq!(wait_for_score(&mut daemon, "db").await, Some(-1_000_000));
         // There is no primary, and no node has newer data.
         for _ in 0..2 {
             let outcome = daemon.call("db", Verb::LooksAlive).await;
             assert_eq!(outcome.verdict, running(Role::Replica), "{outcome:?}");
         }
-        assert_eq!(score(&mut daemon, "db").await, Some(1_000));
+        assert_eq!(wait_for_score(&mut daemon, "db").await, Some(1_000));
         let outcome = daemon.call("db", Verb::Promote).await;
         assert_eq!(outcome.verdict, Verdict::Done, "{outcome:?}");
         let outcome = daemon.call("db", Verb::LooksAlive).await;
@@ -224,11 +223,13 @@ fn pgsql_finds_out_that_it_may_be_the_primary_and_becomes_it() {
             lasting: true,
         };
         let expected = noted("DISCONNECT");
-        daemon.hear(|message| (*message == FromMonitor::Note { note: expected.clone() }).then_some(())).await;
+        daemon
+            .recv_matching(|message| (*message == FromMonitor::Note { note: expected.clone() }).then_some(()))
+            .await;
         // Demotion stops the server. Since it is notified that there are no replicas, it may start alone again.
         let outcome = call_with(&mut daemon, "db", Verb::Demote, &[("notify_slave_uname", " ")]).await;
         assert_eq!(outcome.verdict, Verdict::Done, "{outcome:?}");
-        assert!(!says(host, "ls", &["/tmp/pg/tmp"]).contains("PGSQL.lock"));
+        assert!(!stdout_of(host, "ls", &["/tmp/pg/tmp"]).contains("PGSQL.lock"));
         assert_eq!(daemon.call("db", Verb::Offline).await.verdict, Verdict::Done);
         assert_eq!(daemon.call("db", Verb::Probe).await.verdict, Verdict::NotRunning);
     });

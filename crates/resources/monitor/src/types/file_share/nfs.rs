@@ -7,7 +7,7 @@
 //!   the listed clients are admitted.
 
 use super::share::{Clients, Share};
-use super::wire::exchange;
+use super::wire::send_request;
 use process::Job;
 use resource_api::{Failure, Outcome};
 use std::fmt::Write as _;
@@ -19,10 +19,10 @@ pub(super) const PROGRAMS: [&str; 2] = ["/usr/bin/ganesha.nfsd", "/usr/sbin/gane
 
 /// The first major version with a configurable recovery directory (`RecoveryRoot`). Older versions keep client state
 /// on the node's local disk, where the next owner cannot find it, so clients would lose their locks in a failover.
-const OLDEST_VERSION: u32 = 4;
+const MAJOR_VERSION_MIN: u32 = 4;
 
 /// Timeout for `ganesha.nfsd -v`, which takes a few milliseconds.
-const VERSION_DEADLINE: Duration = Duration::from_secs(10);
+const VERSION_QUERY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Time in seconds for which an idle client keeps its state. The grace period must be longer, or a client that renewed
 /// its lease just before the server exited would reclaim too late. After a failover with clients, no file can be
@@ -34,8 +34,8 @@ const GRACE_S: u32 = 30;
 const NOBODY: u32 = 65_534;
 
 /// Checks that this version of Ganesha can store its state next to the data.
-pub(super) async fn can_keep_its_state(program: &Path) -> Result<(), Outcome> {
-    let ended = process::run(&Job::new(program).arg("-v"), VERSION_DEADLINE).await;
+pub(super) async fn check_version(program: &Path) -> Result<(), Outcome> {
+    let ended = process::run(&Job::new(program).arg("-v"), VERSION_QUERY_TIMEOUT).await;
     let version_output = ended.map_err(|error| Outcome::failed(Failure::Generic, error.to_string()))?.output;
     refuse_old_version(&version_output)
 }
@@ -45,7 +45,7 @@ fn refuse_old_version(version_output: &str) -> Result<(), Outcome> {
     let version = version_output.split_once("Release = V").map_or("", |(_, version)| version.trim());
     let major =
         version.split(|c: char| !c.is_ascii_digit()).next().and_then(|major| major.parse::<u32>().ok());
-    if major.is_none_or(|major| major >= OLDEST_VERSION) {
+    if major.is_none_or(|major| major >= MAJOR_VERSION_MIN) {
         return Ok(());
     }
     let text = format!(
@@ -57,8 +57,8 @@ fn refuse_old_version(version_output: &str) -> Result<(), Outcome> {
 }
 
 /// Generates the Ganesha configuration. The values have been validated, so quoting them is sufficient.
-pub(super) fn config(share: &Share, state: &Path, run: &Path) -> String {
-    let clients: Vec<String> = share.clients.iter().map(known_to_ganesha).collect();
+pub(super) fn render_config(share: &Share, state: &Path, run: &Path) -> String {
+    let clients: Vec<String> = share.clients.iter().map(format_clients).collect();
     let access = if share.read_only { "RO" } else { "RW" };
     let mut text = String::from("# Made anew at each start.\n");
     // Writing to a `String` cannot fail.
@@ -91,7 +91,7 @@ pub(super) fn config(share: &Share, state: &Path, run: &Path) -> String {
 
 /// Formats a client entry for Ganesha, which rejects a full-length prefix on a single address. It also rejects `::/0`,
 /// which is replaced with the global, unique local and link-local unicast ranges.
-fn known_to_ganesha(clients: &Clients) -> String {
+fn format_clients(clients: &Clients) -> String {
     match (clients.address, clients.prefix_bits) {
         (IpAddr::V4(address), 32) => address.to_string(),
         (IpAddr::V6(address), 128) => address.to_string(),
@@ -101,12 +101,12 @@ fn known_to_ganesha(clients: &Clients) -> String {
 }
 
 /// Whether Ganesha can parse the entry. It cannot parse networks with a three-digit prefix length.
-pub(super) fn can_read(clients: &Clients) -> bool {
+pub(super) fn supports_clients(clients: &Clients) -> bool {
     clients.address.is_ipv4() || clients.prefix_bits == 128 || clients.prefix_bits < 100
 }
 
 /// Checks the server by calling the NULL procedure (RFC 5531) of the NFS program, version 4.
-pub(super) async fn answers(server: SocketAddr) -> Result<(), String> {
+pub(super) async fn check_health(server: SocketAddr) -> Result<(), String> {
     const XID: u32 = 0x5f5a_4653;
     let (call, rpc_version, nfs, version, null) = (0, 2, 100_003, 4, 0);
     // Empty credentials and verifier: a flavour and a length each.
@@ -114,8 +114,9 @@ pub(super) async fn answers(server: SocketAddr) -> Result<(), String> {
     let body: Vec<u8> = words.into_iter().flat_map(u32::to_be_bytes).collect();
     // Record mark of the only fragment: its length, with the last-fragment bit set.
     let mark = 0x8000_0000 | u32::try_from(body.len()).unwrap_or(0);
-    let response = exchange(server, &[&mark.to_be_bytes()[..], &body].concat(), 28).await?;
-    let word = |at: usize| response[4 * at..].first_chunk().map_or(u32::MAX, |word| u32::from_be_bytes(*word));
+    let response = send_request(server, &[&mark.to_be_bytes()[..], &body].concat(), 28).await?;
+    let word =
+        |at: usize| response[4 * at..].first_chunk().map_or(u32::MAX, |word| u32::from_be_bytes(*word));
     // After the record mark: XID, REPLY, MSG_ACCEPTED, the verifier (two words), SUCCESS.
     match (word(1), word(2), word(3), word(6)) {
         (XID, 1, 0, 0) => Ok(()),
@@ -129,7 +130,7 @@ mod tests {
     use super::refuse_old_version;
 
     #[test]
-    fn a_ganesha_that_cannot_hand_on_locks_is_refused_with_its_version() {
+    fn old_ganesha_is_rejected_with_its_version() {
         for version in ["V4.3", "V5.5.1", "V10", "unknown"] {
             refuse_old_version(&format!("NFS-Ganesha Release = {version}\n")).unwrap();
         }

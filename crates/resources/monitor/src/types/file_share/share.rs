@@ -4,7 +4,7 @@
 //! The state directory is next to the shared directory, not inside it, where a client with write access could replace
 //! the user database. Only root can read it.
 
-use super::super::given;
+use super::super::params;
 use super::nfs;
 use resource_api::{Failure, Instance, Outcome};
 use std::fmt;
@@ -22,7 +22,7 @@ pub(super) enum Protocol {
 }
 
 impl Protocol {
-    pub(super) fn word(self) -> &'static str {
+    pub(super) fn as_str(self) -> &'static str {
         match self {
             Self::Nfs => "nfs",
             Self::Smb => "smb",
@@ -67,68 +67,72 @@ pub(super) struct Share {
     pub(super) clients: Vec<Clients>,
     pub(super) read_only: bool,
     /// The `state_directory` parameter, if set.
-    state: Option<PathBuf>,
+    state_dir: Option<PathBuf>,
 }
 
 /// Some SMB clients do not display longer share names.
 const NAME_MAX_BYTES: usize = 80;
 
 /// The directory that holds the state of all shares with the same parent directory.
-const OF_ALL: &str = ".steadfast-shares";
+const STATE_ROOT_DIR: &str = ".steadfast-shares";
 
 /// Section names that have a special meaning for smbd.
-const NAMES_TAKEN: [&str; 4] = ["global", "homes", "printers", "ipc$"];
+const RESERVED_NAMES: [&str; 4] = ["global", "homes", "printers", "ipc$"];
 
 impl Share {
     pub(super) fn from_instance(instance: &Instance) -> Result<Self, Outcome> {
-        let protocol = match given::needed(instance, "protocol")? {
+        let protocol = match params::required_string(instance, "protocol")? {
             "nfs" => Protocol::Nfs,
             "smb" => Protocol::Smb,
-            _ => return Err(given::wrong("protocol", "must be \"nfs\" or \"smb\"")),
+            _ => return Err(params::invalid_parameter("protocol", "must be \"nfs\" or \"smb\"")),
         };
-        let path = folder("path", given::needed(instance, "path")?)?;
+        let path = parse_dir_path("path", params::required_string(instance, "path")?)?;
         let own_name = path.file_name().and_then(|name| name.to_str());
-        let name = match given::text(instance, "share")?.or(own_name) {
-            Some(name) if is_name(name) => name.to_owned(),
+        let name = match params::optional_string(instance, "share")?.or(own_name) {
+            Some(name) if is_valid_share_name(name) => name.to_owned(),
             _ => {
                 let why = "is not a valid share name (up to 80 letters, digits, `-`, `_` and `.`); set it \
                            explicitly if the name of the directory is not valid";
-                return Err(given::wrong("share", why));
+                return Err(params::invalid_parameter("share", why));
             }
         };
-        let listen = given::needed(instance, "listen")?
-            .parse()
-            .map_err(|_| given::wrong("listen", "must be an address and port, such as \"10.0.0.100:2049\""))?;
-        let clients = given::list(instance, "clients")?.iter().map(|text| {
+        let listen = params::required_string(instance, "listen")?.parse().map_err(|_| {
+            params::invalid_parameter("listen", "must be an address and port, such as \"10.0.0.100:2049\"")
+        })?;
+        let clients = params::string_list(instance, "clients")?.iter().map(|text| {
             Clients::parse(text).ok_or_else(|| {
                 let why = format!(
                     "contains `{}`, which is not an IP address or a network such as 10.0.0.0/24",
                     text.escape_debug()
                 );
-                given::wrong("clients", &why)
+                params::invalid_parameter("clients", &why)
             })
         });
         let clients: Vec<Clients> = clients.collect::<Result<_, _>>()?;
         if clients.is_empty() {
-            return Err(given::wrong("clients", "is empty; use [\"0.0.0.0/0\", \"::/0\"] to allow all clients"));
+            return Err(params::invalid_parameter(
+                "clients",
+                "is empty; use [\"0.0.0.0/0\", \"::/0\"] to allow all clients",
+            ));
         }
-        if protocol == Protocol::Nfs && !clients.iter().all(nfs::can_read) {
-            let why = "contains an IPv6 network with a prefix length of 100 to 127, which Ganesha cannot parse";
-            return Err(given::wrong("clients", why));
+        if protocol == Protocol::Nfs && !clients.iter().all(nfs::supports_clients) {
+            let why =
+                "contains an IPv6 network with a prefix length of 100 to 127, which Ganesha cannot parse";
+            return Err(params::invalid_parameter("clients", why));
         }
         let read_only = match instance.parameters.get("read_only") {
             None => false,
             Some(model::desired::Value::Flag(flag)) => *flag,
-            Some(_) => return Err(given::wrong("read_only", "must be true or false")),
+            Some(_) => return Err(params::invalid_parameter("read_only", "must be true or false")),
         };
-        let state = given::text(instance, "state_directory")?;
-        let state = state.map(|text| folder("state_directory", text)).transpose()?;
-        Ok(Self { protocol, path, name, listen, clients, read_only, state })
+        let state = params::optional_string(instance, "state_directory")?;
+        let state = state.map(|text| parse_dir_path("state_directory", text)).transpose()?;
+        Ok(Self { protocol, path, name, listen, clients, read_only, state_dir: state })
     }
 
     /// Checks that the shared directory exists, and returns the state directory. Changes nothing, but may block on
     /// disk I/O.
-    pub(super) fn find_state(&self) -> Result<PathBuf, Outcome> {
+    pub(super) fn resolve_state_dir(&self) -> Result<PathBuf, Outcome> {
         let arguments = |text: String| Outcome::failed(Failure::Arguments, text);
         let shown = self.path.display();
         let metadata = fs::metadata(&self.path).ok().filter(fs::Metadata::is_dir).ok_or_else(|| {
@@ -137,7 +141,7 @@ impl Share {
                  disk that contains it"
             ))
         })?;
-        if let Some(state) = &self.state {
+        if let Some(state) = &self.state_dir {
             let inside = fs::canonicalize(&self.path).is_ok_and(|path| {
                 let there = state.ancestors().find_map(|dir| fs::canonicalize(dir).ok());
                 there.is_some_and(|there| there.starts_with(path))
@@ -161,21 +165,21 @@ impl Share {
                  cannot be stored next to it; share a subdirectory, or set `state_directory`"
             ))
         })?;
-        let own = format!("{}-{}", self.protocol.word(), self.name);
-        Ok(beside.join(OF_ALL).join(own))
+        let own = format!("{}-{}", self.protocol.as_str(), self.name);
+        Ok(beside.join(STATE_ROOT_DIR).join(own))
     }
 }
 
 /// Creates the state directory. Its default parent must be private too, or its owner could replace the directory.
-pub(super) fn make_state(state: &Path) -> io::Result<()> {
-    if let Some(above) = state.parent().filter(|above| above.ends_with(OF_ALL)) {
-        make_private(above)?;
+pub(super) fn create_state_dir(state: &Path) -> io::Result<()> {
+    if let Some(above) = state.parent().filter(|above| above.ends_with(STATE_ROOT_DIR)) {
+        create_private_dir(above)?;
     }
-    make_private(state)
+    create_private_dir(state)
 }
 
 /// Creates a directory that only root can access, or verifies the owner and mode of an existing one.
-pub(super) fn make_private(dir: &Path) -> io::Result<()> {
+pub(super) fn create_private_dir(dir: &Path) -> io::Result<()> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
     let metadata = fs::symlink_metadata(dir)?;
     let own = rustix::process::geteuid().as_raw();
@@ -188,27 +192,28 @@ pub(super) fn make_private(dir: &Path) -> io::Result<()> {
 }
 
 /// Validates a directory path. Rejects characters, such as `%`, that are special in the servers' configurations.
-fn folder(parameter: &str, text: &str) -> Result<PathBuf, Outcome> {
+fn parse_dir_path(parameter: &str, text: &str) -> Result<PathBuf, Outcome> {
     let bad = text.chars().find(|c| c.is_control() || matches!(c, '"' | '\\' | '%'));
     if let Some(bad) = bad {
         let why = format!(
             "contains `{}`, which cannot be used in the server configuration; use a path without that character",
             bad.escape_debug()
         );
-        return Err(given::wrong(parameter, &why));
+        return Err(params::invalid_parameter(parameter, &why));
     }
     match Path::new(text).is_absolute() && text.trim() == text && text != "/" {
         true => Ok(text.into()),
-        false => {
-            Err(given::wrong(parameter, "must be an absolute directory path, such as \"/srv/data/projects\""))
-        }
+        false => Err(params::invalid_parameter(
+            parameter,
+            "must be an absolute directory path, such as \"/srv/data/projects\"",
+        )),
     }
 }
 
-fn is_name(name: &str) -> bool {
+fn is_valid_share_name(name: &str) -> bool {
     let good = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
     (1..=NAME_MAX_BYTES).contains(&name.len())
         && name.bytes().all(good)
         && !name.starts_with('.')
-        && !NAMES_TAKEN.contains(&name.to_ascii_lowercase().as_str())
+        && !RESERVED_NAMES.contains(&name.to_ascii_lowercase().as_str())
 }

@@ -10,7 +10,7 @@
 //!   and the users depend on it.
 
 use super::share::Share;
-use super::wire::exchange;
+use super::wire::send_request;
 use std::fmt::Write as _;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -21,16 +21,16 @@ pub(super) const PROGRAMS: [&str; 2] = ["/usr/sbin/smbd", "/usr/local/samba/sbin
 pub(super) const TESTPARM: &str = "/usr/bin/testparm";
 
 /// Subdirectories of the state directory, for data that must survive a failover.
-pub(super) const STATE_FOLDERS: [&str; 2] = ["private", "state"];
+pub(super) const STATE_DIRS: [&str; 2] = ["private", "state"];
 
 /// Subdirectories of the runtime directory, for data that must not survive a failover.
-pub(super) const RUN_FOLDERS: [&str; 4] = ["lock", "cache", "pid", "rpc"];
+pub(super) const RUN_DIRS: [&str; 4] = ["lock", "cache", "pid", "rpc"];
 
 /// The longest socket path below the state directory. smbd creates one socket per process, named after its PID.
 pub(super) const LONGEST_SOCKET: &str = "private/msg.sock/4194304";
 
 /// Generates `smb.conf`. The values have been validated and need no quoting.
-pub(super) fn config(share: &Share, state: &Path, run: &Path) -> String {
+pub(super) fn render_config(share: &Share, state: &Path, run: &Path) -> String {
     let mut text = String::from("# Made anew at each start.\n[global]\n");
     // Writing to a `String` cannot fail.
     let mut set = |name: &str, value: &str| {
@@ -66,7 +66,7 @@ pub(super) fn config(share: &Share, state: &Path, run: &Path) -> String {
     set("rpc start on demand helpers", "no");
     let clients: Vec<String> = share.clients.iter().map(ToString::to_string).collect();
     // Health checks connect from the node's own address.
-    let check_source = super::super::server::reachable(share.listen).ip();
+    let check_source = super::super::server::connect_address(share.listen).ip();
     set("hosts allow", &format!("{} {check_source}", clients.join(" ")));
     set("hosts deny", "ALL");
     let _ = writeln!(text, "[{}]\n  path = {}", share.name, share.path.display());
@@ -75,7 +75,7 @@ pub(super) fn config(share: &Share, state: &Path, run: &Path) -> String {
 }
 
 /// Checks the server with a NEGOTIATE request ([MS-SMB2] 2.2.3), which needs no authentication.
-pub(super) async fn answers(server: SocketAddr) -> Result<(), String> {
+pub(super) async fn check_health(server: SocketAddr) -> Result<(), String> {
     // Header: ProtocolId, StructureSize and CreditRequest. The NEGOTIATE command code is 0.
     let mut message = vec![0_u8; 64 + 36];
     message[..4].copy_from_slice(b"\xfeSMB");
@@ -88,7 +88,7 @@ pub(super) async fn answers(server: SocketAddr) -> Result<(), String> {
     // SMB 3.0, a dialect that needs no negotiate contexts.
     message.extend(0x0300_u16.to_le_bytes());
     let length = u32::try_from(message.len()).unwrap_or(0).to_be_bytes();
-    let response = exchange(server, &[&length[..], &message].concat(), 4 + 64).await?;
+    let response = send_request(server, &[&length[..], &message].concat(), 4 + 64).await?;
     match (&response[4..8], &response[12..16]) {
         (b"\xfeSMB", [0, 0, 0, 0]) => Ok(()),
         (b"\xfeSMB", status) => {

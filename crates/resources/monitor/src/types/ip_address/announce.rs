@@ -4,11 +4,11 @@
 //! address by mistake is reported (`conflict.rs`), and the address is announced anyway, because neighbours use the
 //! most recent announcement.
 
+use super::conflict::ConflictTracker;
 use super::frames::{self, Mac};
 use super::message::Link;
-use super::probe::{self, Holder};
-use super::rival::Rival;
-use super::wire::Mouth;
+use super::probe::{self, ConflictingHost};
+use super::wire::FrameSender;
 use std::io;
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
@@ -16,63 +16,67 @@ use tokio::task::JoinHandle;
 
 /// Number of quick repetitions after the first announcement, which is part of `online`. They reach receivers that
 /// missed it, such as a switch port that was still blocked or a busy host.
-const AGAIN: u64 = 4;
+const INITIAL_REPEAT_COUNT: u64 = 4;
 
 /// Interval between the quick repetitions, as in RFC 5227. It is also the minimum that RFC 4861 allows.
-const EVERY: Duration = Duration::from_secs(1);
+const INITIAL_ANNOUNCE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Interval of later announcements while the address is online, in case another host used it by mistake meanwhile.
-const NOW_AND_THEN: Duration = Duration::from_secs(10);
+const PERIODIC_ANNOUNCE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// A timer that fires later than this indicates that the process was stalled.
-const PUNCTUAL: Duration = Duration::from_millis(200);
+const TIMER_DELAY_MAX: Duration = Duration::from_millis(200);
 
 /// Number of probes between two announcements. A lost response is made up for in the next round.
-const QUESTIONS: u32 = 1;
+const PROBES_PER_ROUND: u32 = 1;
 
 /// The background task that repeats announcements. Dropping this aborts it.
-pub(super) struct Announcing(JoinHandle<()>);
+pub(super) struct AnnounceTask(JoinHandle<()>);
 
-impl Drop for Announcing {
+impl Drop for AnnounceTask {
     fn drop(&mut self) {
         self.0.abort();
     }
 }
 
 /// Reports another host that uses the address.
-pub(super) type Report = Box<dyn Fn(Option<Mac>) + Send + Sync>;
+pub(super) type ConflictCallback = Box<dyn Fn(Option<Mac>) + Send + Sync>;
 
 /// Announces the address now and starts repeating it in the background. Does nothing on an interface without a MAC
 /// address. `own` lists all MAC addresses of this node, because the node responds on every interface.
-pub(super) fn announce(
+pub(super) fn start_announcing(
     link: &Link,
     address: IpAddr,
     own: Vec<Mac>,
-    report: Report,
-) -> io::Result<Option<Announcing>> {
+    report: ConflictCallback,
+) -> io::Result<Option<AnnounceTask>> {
     let Some(mac) = link.mac.map(Mac) else { return Ok(None) };
-    let sender = Mouth::open(link)?;
-    let frames = frames::announcements(mac, address);
-    let send_frames = move || frames.iter().try_for_each(|frame| sender.say(frame));
+    let sender = FrameSender::open(link)?;
+    let frames = frames::build_announcements(mac, address);
+    let send_frames = move || frames.iter().try_for_each(|frame| sender.send(frame));
     send_frames()?;
     let link = link.clone();
     let repeat = async move {
-        let mut conflict = Rival::default();
+        let mut conflict = ConflictTracker::default();
         for number in 0_u64.. {
-            let is_new = number < AGAIN;
-            let pause = if is_new || conflict.is_suspected() { EVERY } else { NOW_AND_THEN };
+            let is_new = number < INITIAL_REPEAT_COUNT;
+            let pause = if is_new || conflict.is_suspected() {
+                INITIAL_ANNOUNCE_INTERVAL
+            } else {
+                PERIODIC_ANNOUNCE_INTERVAL
+            };
             let began = Instant::now();
             tokio::time::sleep(pause).await;
             let mut longest = pause;
             if !is_new {
-                longest += probe::PATIENCE * QUESTIONS;
-                let found = holder(&link, address, &own).await;
-                if conflict.is_to_be_reported(found.is_some()) {
-                    report(found.and_then(|Holder(mac)| mac));
+                longest += probe::PROBE_TIMEOUT * PROBES_PER_ROUND;
+                let found = probe_for_duplicate(&link, address, &own).await;
+                if conflict.record_probe(found.is_some()) {
+                    report(found.and_then(|ConflictingHost(mac)| mac));
                 }
             }
             // After a stall, another node may have taken over the address.
-            if began.elapsed() > longest + PUNCTUAL {
+            if began.elapsed() > longest + TIMER_DELAY_MAX {
                 continue;
             }
             if let Err(error) = send_frames() {
@@ -81,12 +85,12 @@ pub(super) fn announce(
             }
         }
     };
-    Ok(Some(Announcing(tokio::spawn(repeat))))
+    Ok(Some(AnnounceTask(tokio::spawn(repeat))))
 }
 
 /// Probes for another host that uses the address. An error counts as no duplicate.
-async fn holder(link: &Link, address: IpAddr, own: &[Mac]) -> Option<Holder> {
-    probe::holder(link, address, own, QUESTIONS).await.unwrap_or_else(|error| {
+async fn probe_for_duplicate(link: &Link, address: IpAddr, own: &[Mac]) -> Option<ConflictingHost> {
+    probe::find_duplicate(link, address, own, PROBES_PER_ROUND).await.unwrap_or_else(|error| {
         tracing::debug!(%address, interface = link.name, %error, "cannot probe for a duplicate address");
         None
     })

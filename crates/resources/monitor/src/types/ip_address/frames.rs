@@ -18,18 +18,18 @@ impl fmt::Display for Mac {
 }
 
 impl Mac {
-    const NONE: Self = Self([0; 6]);
-    const ALL: Self = Self([0xff; 6]);
+    const ZERO: Self = Self([0; 6]);
+    const BROADCAST: Self = Self([0xff; 6]);
 
     /// Parses colon-separated hexadecimal notation.
-    pub(super) fn read(text: &str) -> Option<Self> {
+    pub(super) fn parse(text: &str) -> Option<Self> {
         let parts: Option<Vec<u8>> =
             text.trim().split(':').map(|part| u8::from_str_radix(part, 16).ok()).collect();
         parts?.try_into().ok().map(Self)
     }
 
     /// Returns the MAC address for an IPv6 multicast address.
-    fn of_multicast(to: Ipv6Addr) -> Self {
+    fn for_multicast(to: Ipv6Addr) -> Self {
         let [.., a, b, c, d] = to.octets();
         Self([0x33, 0x33, a, b, c, d])
     }
@@ -43,36 +43,36 @@ const ADVERTISEMENT: u8 = 136;
 const OVERRIDE: u8 = 0x20;
 
 /// Builds a probe, which queries an address without claiming it.
-pub(super) fn question(own: Mac, address: IpAddr) -> Vec<u8> {
+pub(super) fn build_probe(own: Mac, address: IpAddr) -> Vec<u8> {
     match address {
-        IpAddr::V4(address) => arp(own, ARP_REQUEST, Ipv4Addr::UNSPECIFIED, Mac::NONE, address),
+        IpAddr::V4(address) => arp_frame(own, ARP_REQUEST, Ipv4Addr::UNSPECIFIED, Mac::ZERO, address),
         IpAddr::V6(address) => {
             let [.., a, b, c] = address.octets();
             let [high, low] = [u16::from_be_bytes([0xff, a]), u16::from_be_bytes([b, c])];
             let to = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 1, high, low);
-            neighbour(own, Ipv6Addr::UNSPECIFIED, to, SOLICITATION, 0, address, &[])
+            neighbour_frame(own, Ipv6Addr::UNSPECIFIED, to, SOLICITATION, 0, address, &[])
         }
     }
 }
 
 /// Builds the announcements. Gratuitous ARP is sent as a request and as a reply, because some hosts accept only one.
-pub(super) fn announcements(own: Mac, address: IpAddr) -> Vec<Vec<u8>> {
+pub(super) fn build_announcements(own: Mac, address: IpAddr) -> Vec<Vec<u8>> {
     match address {
         IpAddr::V4(address) => vec![
-            arp(own, ARP_REQUEST, address, Mac::NONE, address),
-            arp(own, ARP_REPLY, address, Mac::ALL, address),
+            arp_frame(own, ARP_REQUEST, address, Mac::ZERO, address),
+            arp_frame(own, ARP_REPLY, address, Mac::BROADCAST, address),
         ],
         IpAddr::V6(address) => {
             let to = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 1);
             let mut option = vec![2, 1];
             option.extend(own.0);
-            vec![neighbour(own, address, to, ADVERTISEMENT, OVERRIDE, address, &option)]
+            vec![neighbour_frame(own, address, to, ADVERTISEMENT, OVERRIDE, address, &option)]
         }
     }
 }
 
-fn arp(own: Mac, operation: u16, sender: Ipv4Addr, target_mac: Mac, target: Ipv4Addr) -> Vec<u8> {
-    let mut frame = ethernet(Mac::ALL, own, 0x0806);
+fn arp_frame(own: Mac, operation: u16, sender: Ipv4Addr, target_mac: Mac, target: Ipv4Addr) -> Vec<u8> {
+    let mut frame = ethernet_header(Mac::BROADCAST, own, 0x0806);
     frame.extend([0, 1, 8, 0, 6, 4]);
     frame.extend(operation.to_be_bytes());
     frame.extend(own.0);
@@ -82,7 +82,7 @@ fn arp(own: Mac, operation: u16, sender: Ipv4Addr, target_mac: Mac, target: Ipv4
     frame
 }
 
-fn neighbour(
+fn neighbour_frame(
     own: Mac,
     from: Ipv6Addr,
     to: Ipv6Addr,
@@ -98,7 +98,7 @@ fn neighbour(
     let sum = checksum(&[&from.octets(), &to.octets(), &[0, 0], &length, &[0, 0, 0, 58], &body]);
     body[2..4].copy_from_slice(&sum);
 
-    let mut frame = ethernet(Mac::of_multicast(to), own, 0x86dd);
+    let mut frame = ethernet_header(Mac::for_multicast(to), own, 0x86dd);
     frame.extend([0x60, 0, 0, 0]);
     frame.extend(length);
     // Next header (ICMPv6) and hop limit. 255 proves to receivers that the packet comes from their own link.
@@ -109,7 +109,7 @@ fn neighbour(
     frame
 }
 
-fn ethernet(to: Mac, from: Mac, kind: u16) -> Vec<u8> {
+fn ethernet_header(to: Mac, from: Mac, kind: u16) -> Vec<u8> {
     [&to.0[..], &from.0, &kind.to_be_bytes()].concat()
 }
 
@@ -148,21 +148,21 @@ mod tests {
     const OWN: Mac = Mac([2, 0, 0, 0, 0, 1]);
 
     #[test]
-    fn claims_and_questions_are_told_apart_by_whom_they_are_about() {
+    fn arp_claims_match_only_their_address() {
         let (ours, other) = (Ipv4Addr::new(10, 0, 0, 9), Ipv4Addr::new(10, 0, 0, 8));
-        for frame in announcements(OWN, ours.into()).iter().chain([&question(OWN, ours.into())]) {
+        for frame in build_announcements(OWN, ours.into()).iter().chain([&build_probe(OWN, ours.into())]) {
             assert_eq!(arp_claim(frame, ours), Some(OWN));
             assert_eq!(arp_claim(frame, other), None);
             assert!((0..frame.len()).all(|length| arp_claim(&frame[..length], ours).is_none()));
         }
         // An ordinary ARP request for the address is not a claim.
-        assert_eq!(arp_claim(&arp(OWN, ARP_REQUEST, other, Mac::NONE, ours), ours), None);
+        assert_eq!(arp_claim(&arp_frame(OWN, ARP_REQUEST, other, Mac::ZERO, ours), ours), None);
     }
 
     #[test]
-    fn an_advertisement_has_a_checksum_that_adds_up() {
+    fn advertisement_has_valid_checksum() {
         let address: Ipv6Addr = "fd00::9".parse().unwrap();
-        let frame = announcements(OWN, address.into()).remove(0);
+        let frame = build_announcements(OWN, address.into()).remove(0);
         let (header, body) = (&frame[14..54], &frame[54..]);
         let length = u16::try_from(body.len()).unwrap().to_be_bytes();
         assert_eq!(checksum(&[&header[8..], &[0, 0], &length, &[0, 0, 0, 58], body]), [0, 0]);
@@ -172,16 +172,16 @@ mod tests {
     }
 
     #[test]
-    fn a_question_goes_to_the_group_of_the_one_who_has_the_address() {
-        let frame = question(OWN, "fd00::12:3456".parse().unwrap());
+    fn probe_goes_to_solicited_node_group() {
+        let frame = build_probe(OWN, "fd00::12:3456".parse().unwrap());
         assert_eq!(frame[..6], [0x33, 0x33, 0xff, 0x12, 0x34, 0x56]);
         assert_eq!(frame[38..54], "ff02::1:ff12:3456".parse::<Ipv6Addr>().unwrap().octets());
     }
 
     #[test]
-    fn hardware_addresses_read_back_as_they_are_shown() {
-        assert_eq!(Mac::read(" 02:00:00:00:00:01"), Some(OWN));
+    fn mac_address_round_trips() {
+        assert_eq!(Mac::parse(" 02:00:00:00:00:01"), Some(OWN));
         assert_eq!(OWN.to_string(), "02:00:00:00:00:01");
-        assert_eq!(Mac::read("02:00"), None);
+        assert_eq!(Mac::parse("02:00"), None);
     }
 }

@@ -1,19 +1,19 @@
 //! Chooses the interface for an address.
 
-use super::message::{Held, Link};
+use super::message::{InterfaceAddress, Link};
 use model::address::Network;
 use std::net::IpAddr;
 
 /// Returns the interface named `wanted`, or else one with an address in the same network. Prefers the longest prefix,
 /// then an operational interface, then the lowest index. The error lists the existing interfaces or addresses.
-pub(super) fn choose<'l>(
+pub(super) fn select_interface<'l>(
     network: &Network,
     wanted: Option<&str>,
     links: &'l [Link],
-    addresses: &[Held],
+    addresses: &[InterfaceAddress],
 ) -> Result<&'l Link, String> {
     if let Some(wanted) = wanted {
-        return links.iter().find(|link| link.is_called(wanted)).ok_or_else(|| {
+        return links.iter().find(|link| link.has_name(wanted)).ok_or_else(|| {
             let all = |link: &'l Link| std::iter::once(&link.name).chain(&link.alternatives);
             let names: Vec<_> = links.iter().flat_map(all).map(String::as_str).collect();
             format!("interface `{wanted}` does not exist on this node (available: {})", names.join(", "))
@@ -31,24 +31,32 @@ pub(super) fn choose<'l>(
     });
     let candidates = candidates.filter_map(|assigned| {
         let link = links.iter().find(|link| link.index == assigned.index)?;
-        Some((assigned.network.prefix_bits, works(link).is_ok(), std::cmp::Reverse(link.index), link))
+        Some((
+            assigned.network.prefix_bits,
+            check_operational(link).is_ok(),
+            std::cmp::Reverse(link.index),
+            link,
+        ))
     });
     let best = candidates.max_by_key(|(bits, works, index, _)| (*bits, *works, *index));
     best.map(|(.., link)| link).ok_or_else(|| {
         let existing = addresses.iter().filter_map(|assigned| {
             let link = links.iter().find(|link| link.index == assigned.index)?;
-            Some(format!("{} {}", link.name, show(&assigned.network)))
+            Some(format!("{} {}", link.name, format_cidr(&assigned.network)))
         });
         let existing: Vec<_> = existing.collect();
         let existing = if existing.is_empty() { "none".to_owned() } else { existing.join(", ") };
-        let network = Network { address: first(network), prefix_bits: network.prefix_bits };
-        format!("no interface has an address in {} (found: {existing}); set `interface`", show(&network))
+        let network = Network { address: network_address(network), prefix_bits: network.prefix_bits };
+        format!(
+            "no interface has an address in {} (found: {existing}); set `interface`",
+            format_cidr(&network)
+        )
     })
 }
 
 /// Whether the node has its own address in the network of `clustered`, on the same interface. IPv6 virtual IPs are
 /// marked as deprecated and do not count.
-pub(super) fn has_own_address(clustered: &Held, addresses: &[Held]) -> bool {
+pub(super) fn has_own_address(clustered: &InterfaceAddress, addresses: &[InterfaceAddress]) -> bool {
     addresses.iter().any(|assigned| {
         assigned.index == clustered.index
             && assigned.network.address != clustered.network.address
@@ -59,7 +67,7 @@ pub(super) fn has_own_address(clustered: &Held, addresses: &[Held]) -> bool {
 }
 
 /// Checks that the interface is up and has a carrier.
-pub(super) fn works(link: &Link) -> Result<(), String> {
+pub(super) fn check_operational(link: &Link) -> Result<(), String> {
     match (link.is_up, link.has_carrier) {
         (true, true) => Ok(()),
         (false, _) => Err(format!("{0} is down; bring it up with `ip link set {0} up`", link.name)),
@@ -67,29 +75,29 @@ pub(super) fn works(link: &Link) -> Result<(), String> {
     }
 }
 
-pub(super) fn show(network: &Network) -> String {
+pub(super) fn format_cidr(network: &Network) -> String {
     format!("{}/{}", network.address, network.prefix_bits)
 }
 
-fn bits(address: IpAddr) -> (u128, u32) {
+fn left_aligned_bits(address: IpAddr) -> (u128, u32) {
     match address {
         IpAddr::V4(address) => (u128::from(address.to_bits()) << 96, 32),
         IpAddr::V6(address) => (address.to_bits(), 128),
     }
 }
 
-fn mask(prefix_bits: u8) -> u128 {
+fn prefix_mask(prefix_bits: u8) -> u128 {
     u128::MAX.checked_shl(128 - u32::from(prefix_bits.min(128))).unwrap_or(0)
 }
 
 fn contains(network: &Network, address: IpAddr) -> bool {
-    let ((theirs, size), (ours, own_size)) = (bits(network.address), bits(address));
-    size == own_size && (theirs ^ ours) & mask(network.prefix_bits) == 0
+    let ((theirs, size), (ours, own_size)) = (left_aligned_bits(network.address), left_aligned_bits(address));
+    size == own_size && (theirs ^ ours) & prefix_mask(network.prefix_bits) == 0
 }
 
 /// The first address of a network.
-fn first(network: &Network) -> IpAddr {
-    let kept = bits(network.address).0 & mask(network.prefix_bits);
+fn network_address(network: &Network) -> IpAddr {
+    let kept = left_aligned_bits(network.address).0 & prefix_mask(network.prefix_bits);
     match network.address {
         IpAddr::V4(_) => IpAddr::from(u32::try_from(kept >> 96).unwrap_or(0).to_be_bytes()),
         IpAddr::V6(_) => IpAddr::from(kept.to_be_bytes()),
@@ -113,13 +121,13 @@ mod tests {
                 index
             });
             let network = network.parse().unwrap();
-            addresses.push(Held { index, network, is_deprecated: false, valid_secs: None });
+            addresses.push(InterfaceAddress { index, network, is_deprecated: false, valid_secs: None });
         }
-        choose(&address.parse().unwrap(), wanted, &links, &addresses).map(|link| link.name.clone())
+        select_interface(&address.parse().unwrap(), wanted, &links, &addresses).map(|link| link.name.clone())
     }
 
     #[test]
-    fn the_longest_prefix_wins_then_what_works_then_the_oldest() {
+    fn prefers_longest_prefix_then_operational_then_lowest_index() {
         let all = [("a", true, "10.0.0.1/8"), ("b", false, "10.1.0.1/16"), ("c", true, "10.1.0.2/16")];
         assert_eq!(check("10.1.0.9/16", None, &all).unwrap(), "c");
         assert_eq!(check("10.2.0.9/16", None, &all).unwrap(), "a");
@@ -129,13 +137,13 @@ mod tests {
     }
 
     #[test]
-    fn a_leftover_of_the_address_itself_does_not_speak_for_an_interface() {
+    fn leftover_virtual_ip_does_not_select_interface() {
         let all = [("old", true, "10.0.0.9/24"), ("new", true, "10.0.0.1/24")];
         assert_eq!(check("10.0.0.9/24", None, &all).unwrap(), "new");
     }
 
     #[test]
-    fn what_there_is_is_said() {
+    fn errors_list_existing_interfaces() {
         let all = [("lo", true, "127.0.0.1/8"), ("eth0", true, "10.99.0.1/24")];
         assert_eq!(
             check("10.0.0.9/24", None, &all).unwrap_err(),
@@ -143,7 +151,10 @@ mod tests {
              set `interface`"
         );
         let error = check("10.0.0.9/24", Some("eth7"), &all).unwrap_err();
-        assert_eq!(error, "interface `eth7` does not exist on this node (available: lo, lo-also, eth0, eth0-also)");
+        assert_eq!(
+            error,
+            "interface `eth7` does not exist on this node (available: lo, lo-also, eth0, eth0-also)"
+        );
         assert!(check("fe80::9/64", None, &all).unwrap_err().contains("set `interface`"));
     }
 }

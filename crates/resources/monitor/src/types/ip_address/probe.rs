@@ -7,46 +7,46 @@
 
 use super::frames::{self, Mac};
 use super::message::Link;
-use super::wire::{Ear, Mouth};
+use super::wire::{ConflictListener, FrameSender};
 use std::io;
 use std::net::IpAddr;
 use std::time::Duration;
 use tokio::time::timeout;
 
 /// Number of probes before the address is added, so that two lost frames do not make it appear free.
-pub(super) const QUESTIONS: u32 = 3;
+pub(super) const PROBE_COUNT: u32 = 3;
 
 /// Time to wait for a response to each probe. On a local network it arrives within a millisecond; sleeping hosts and
 /// learning switches take tens of milliseconds.
-pub(super) const PATIENCE: Duration = Duration::from_millis(200);
+pub(super) const PROBE_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Another host that uses the address, with its MAC address if known.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Holder(pub(super) Option<Mac>);
+pub(super) struct ConflictingHost(pub(super) Option<Mac>);
 
 /// Finds a host, other than those in `ignored`, that claims the address on this interface. Returns `None` for an
 /// interface without a MAC address.
-pub(super) async fn holder(
+pub(super) async fn find_duplicate(
     link: &Link,
     address: IpAddr,
     ignored: &[Mac],
     probe_count: u32,
-) -> io::Result<Option<Holder>> {
+) -> io::Result<Option<ConflictingHost>> {
     let Some(own) = link.mac.map(Mac) else { return Ok(None) };
     // Listen before sending, so that no response is missed.
-    let (listener, sender) = (Ear::open(link, address)?, Mouth::open(link)?);
-    let probe_frame = frames::question(own, address);
+    let (listener, sender) = (ConflictListener::open(link, address)?, FrameSender::open(link)?);
+    let probe_frame = frames::build_probe(own, address);
     for _ in 0..probe_count {
-        sender.say(&probe_frame)?;
+        sender.send(&probe_frame)?;
         let conflict = async {
             loop {
-                match listener.claim().await? {
+                match listener.next_claim().await? {
                     Some(mac) if mac == own || ignored.contains(&mac) => {}
-                    mac => return io::Result::Ok(Holder(mac)),
+                    mac => return io::Result::Ok(ConflictingHost(mac)),
                 }
             }
         };
-        if let Ok(found) = timeout(PATIENCE, conflict).await {
+        if let Ok(found) = timeout(PROBE_TIMEOUT, conflict).await {
             return found.map(Some);
         }
     }

@@ -13,31 +13,31 @@ use std::os::fd::{AsRawFd as _, OwnedFd};
 use tokio::net::unix::pipe::Receiver;
 
 /// Sends frames over one interface.
-pub(super) struct Mouth(OwnedFd);
+pub(super) struct FrameSender(OwnedFd);
 
-impl Mouth {
+impl FrameSender {
     pub(super) fn open(link: &Link) -> io::Result<Self> {
         // A packet socket without a protocol receives nothing.
-        Ok(Self(packets(link, None)?))
+        Ok(Self(open_packet_socket(link, None)?))
     }
 
-    pub(super) fn say(&self, frame: &[u8]) -> io::Result<()> {
+    pub(super) fn send(&self, frame: &[u8]) -> io::Result<()> {
         rustix::net::send(&self.0, frame, SendFlags::empty())?;
         Ok(())
     }
 }
 
 /// Receives the packets in which other hosts claim an address.
-pub(super) struct Ear {
+pub(super) struct ConflictListener {
     /// Wrapped as a pipe, which lets tokio poll any file descriptor without `unsafe`.
     socket: Receiver,
     address: IpAddr,
 }
 
-impl Ear {
+impl ConflictListener {
     pub(super) fn open(link: &Link, address: IpAddr) -> io::Result<Self> {
         let socket = match address {
-            IpAddr::V4(_) => packets(link, Some(eth::ARP))?,
+            IpAddr::V4(_) => open_packet_socket(link, Some(eth::ARP))?,
             // A packet socket would receive all IPv6 traffic of the interface.
             IpAddr::V6(_) => {
                 let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
@@ -51,10 +51,10 @@ impl Ear {
     }
 
     /// Waits for the next claim, and returns its MAC address if it contains one.
-    pub(super) async fn claim(&self) -> io::Result<Option<Mac>> {
+    pub(super) async fn next_claim(&self) -> io::Result<Option<Mac>> {
         loop {
             self.socket.readable().await?;
-            let Some(bytes) = self.take()? else { continue };
+            let Some(bytes) = self.try_recv()? else { continue };
             let claim = match self.address {
                 IpAddr::V4(address) => frames::arp_claim(&bytes, address).map(Some),
                 IpAddr::V6(address) => frames::neighbour_claim(&bytes, address),
@@ -66,7 +66,7 @@ impl Ear {
     }
 
     /// Reads one packet without blocking. Returns `None` if there is none.
-    fn take(&self) -> io::Result<Option<Vec<u8>>> {
+    fn try_recv(&self) -> io::Result<Option<Vec<u8>>> {
         let mut buffer = vec![0; 256];
         match self.socket.try_read(&mut buffer) {
             Ok(count) => {
@@ -79,7 +79,7 @@ impl Ear {
     }
 }
 
-fn packets(link: &Link, protocol: Option<Protocol>) -> io::Result<OwnedFd> {
+fn open_packet_socket(link: &Link, protocol: Option<Protocol>) -> io::Result<OwnedFd> {
     let all = nix::ifaddrs::getifaddrs()?;
     let addresses = all.filter_map(|found| found.address);
     let of_link = |address: &SockaddrStorage| {

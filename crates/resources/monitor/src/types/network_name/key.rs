@@ -27,9 +27,9 @@ pub(super) enum KeyError {
         source: io::Error,
     },
     #[error("the key file {path} is accessible to other users (mode {mode:04o}); run `chmod 600 {path}`")]
-    Open { path: PathBuf, mode: u32 },
+    InsecureMode { path: PathBuf, mode: u32 },
     #[error("the key file {path} is owned by user {owner}; run `chown root {path}`")]
-    Foreign { path: PathBuf, owner: u32 },
+    WrongOwner { path: PathBuf, owner: u32 },
     #[error("{path} is not a key file in `tsig-keygen` format: {why}")]
     Malformed { path: PathBuf, why: &'static str },
 }
@@ -41,10 +41,10 @@ pub(super) fn read(path: &Path) -> Result<Key, KeyError> {
     let metadata = file.metadata().map_err(unreadable)?;
     let mode = metadata.mode() & 0o7777;
     if mode & 0o077 != 0 {
-        return Err(KeyError::Open { path: path.to_owned(), mode });
+        return Err(KeyError::InsecureMode { path: path.to_owned(), mode });
     }
     if metadata.uid() != 0 && metadata.uid() != rustix::process::geteuid().as_raw() {
-        return Err(KeyError::Foreign { path: path.to_owned(), owner: metadata.uid() });
+        return Err(KeyError::WrongOwner { path: path.to_owned(), owner: metadata.uid() });
     }
     let mut text = String::new();
     file.take(FILE_MAX_BYTES).read_to_string(&mut text).map_err(unreadable)?;
@@ -53,7 +53,7 @@ pub(super) fn read(path: &Path) -> Result<Key, KeyError> {
 
 /// Parses `key "NAME" { algorithm ALGORITHM; secret "BASE64"; };`. Comments are allowed anywhere.
 fn parse(text: &str) -> Result<Key, &'static str> {
-    let words = words(text)?;
+    let words = tokenize(text)?;
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     let (name, body) = match words.as_slice() {
         ["key", name, "{", body @ .., "}", ";"] => (*name, body),
@@ -74,8 +74,8 @@ fn parse(text: &str) -> Result<Key, &'static str> {
         "hmac-sha512" => Algorithm::Sha512,
         _ => return Err("the algorithm must be hmac-sha256, hmac-sha384 or hmac-sha512"),
     };
-    let secret: Vec<u8> = base64::decode(secret.ok_or("`secret` is missing")?)
-        .map_err(|_| "the secret is not valid base64")?;
+    let secret: Vec<u8> =
+        base64::decode(secret.ok_or("`secret` is missing")?).map_err(|_| "the secret is not valid base64")?;
     if secret.len() < SECRET_MIN_BYTES {
         return Err("the secret is shorter than 16 bytes");
     }
@@ -84,7 +84,7 @@ fn parse(text: &str) -> Result<Key, &'static str> {
 }
 
 /// Splits the text into words, braces and semicolons. Removes quotes and comments.
-fn words(text: &str) -> Result<Vec<String>, &'static str> {
+fn tokenize(text: &str) -> Result<Vec<String>, &'static str> {
     let (mut words, mut rest) = (Vec::new(), text.trim_start());
     while let Some(first) = rest.chars().next() {
         let until = |end: &str, what| rest.split_once(end).map(|(_, rest)| rest).ok_or(what);
@@ -118,7 +118,7 @@ mod tests {
     const SECRET: &str = "c2VjcmV0LXRoYXQtaXMtbG9uZy1lbm91Z2g=";
 
     #[test]
-    fn a_key_is_read_as_tsig_keygen_writes_it_and_with_comments() {
+    fn parses_tsig_keygen_format_with_comments() {
         let plain = format!("key \"ha.example\" {{\n\talgorithm hmac-sha256;\n\tsecret \"{SECRET}\";\n}};\n");
         let odd =
             format!("# a\n// b\n/* c\n */ key ha.example{{secret {SECRET};algorithm HMAC-SHA512;}} ; # d");
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_key_says_what_is_missing_and_never_what_is_there() {
+    fn parse_errors_name_the_problem_without_the_secret() {
         let with = |body: &str| format!("key k {{ {body} }};");
         let cases = [
             (String::new(), "expected one `key"),
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_others_may_read_is_refused() {
+    fn key_readable_by_others_is_rejected() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("dns.key");
         assert!(read(&path).unwrap_err().to_string().contains("tsig-keygen"));

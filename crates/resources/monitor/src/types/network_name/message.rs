@@ -11,13 +11,13 @@ use std::net::IpAddr;
 pub(super) type DnsName = Name<Vec<u8>>;
 
 /// A request that has not been signed yet.
-pub(super) type Unsigned = AdditionalBuilder<Vec<u8>>;
+pub(super) type UnsignedRequest = AdditionalBuilder<Vec<u8>>;
 
 /// A DNS response.
-pub(super) type Answer = Message<Vec<u8>>;
+pub(super) type Response = Message<Vec<u8>>;
 
 /// Returns the record type (A or AAAA) for `address`.
-pub(super) fn rtype(address: IpAddr) -> Rtype {
+pub(super) fn record_type(address: IpAddr) -> Rtype {
     match address {
         IpAddr::V4(_) => Rtype::A,
         IpAddr::V6(_) => Rtype::AAAA,
@@ -25,7 +25,7 @@ pub(super) fn rtype(address: IpAddr) -> Rtype {
 }
 
 /// Builds a query for the records of `name`.
-pub(super) fn question(id: u16, name: &DnsName, rtype: Rtype) -> Result<Unsigned, PushError> {
+pub(super) fn build_query(id: u16, name: &DnsName, rtype: Rtype) -> Result<UnsignedRequest, PushError> {
     let mut message = MessageBuilder::new_vec();
     message.header_mut().set_id(id);
     let mut message = message.question();
@@ -34,17 +34,17 @@ pub(super) fn question(id: u16, name: &DnsName, rtype: Rtype) -> Result<Unsigned
 }
 
 /// An update that sets the address of a name.
-pub(super) struct Replacement<'a> {
+pub(super) struct AddressUpdate<'a> {
     pub(super) zone: &'a DnsName,
     pub(super) name: &'a DnsName,
     pub(super) address: IpAddr,
     pub(super) ttl: Ttl,
 }
 
-impl Replacement<'_> {
+impl AddressUpdate<'_> {
     /// Builds an update that atomically replaces all of the name's records of this address family. It has the
     /// prerequisite that the name is not an alias, because a server would then silently ignore the new record.
-    pub(super) fn message(&self, id: u16) -> Result<Unsigned, PushError> {
+    pub(super) fn build_message(&self, id: u16) -> Result<UnsignedRequest, PushError> {
         let empty_rdata =
             |rtype| UnknownRecordData::from_octets(rtype, [0_u8; 0]).map_err(|_| PushError::ShortBuf);
         let mut message = MessageBuilder::new_vec();
@@ -55,7 +55,7 @@ impl Replacement<'_> {
         let mut prerequisites = zone.answer();
         prerequisites.push((self.name, Class::NONE, Ttl::ZERO, empty_rdata(Rtype::CNAME)?))?;
         let mut updates = prerequisites.authority();
-        updates.push((self.name, Class::ANY, Ttl::ZERO, empty_rdata(rtype(self.address))?))?;
+        updates.push((self.name, Class::ANY, Ttl::ZERO, empty_rdata(record_type(self.address))?))?;
         match self.address {
             IpAddr::V4(address) => updates.push((self.name, Class::IN, self.ttl, A::new(address)))?,
             IpAddr::V6(address) => updates.push((self.name, Class::IN, self.ttl, Aaaa::new(address)))?,
@@ -65,7 +65,7 @@ impl Replacement<'_> {
 }
 
 /// Extracts the zone of a name from the response to an SOA query.
-pub(super) fn zone(response: &Answer) -> Option<DnsName> {
+pub(super) fn parse_zone(response: &Response) -> Option<DnsName> {
     // The SOA record is in the answer section for the zone apex, and in the authority section for any other name.
     [response.answer(), response.authority()].into_iter().flatten().find_map(|section| {
         let soa = section.limit_to::<Soa<_>>().flatten().next()?;
@@ -74,7 +74,7 @@ pub(super) fn zone(response: &Answer) -> Option<DnsName> {
 }
 
 /// Returns the sorted addresses in a response. The error is the target of a CNAME record.
-pub(super) fn addresses(response: &Answer) -> Result<Vec<IpAddr>, String> {
+pub(super) fn parse_addresses(response: &Response) -> Result<Vec<IpAddr>, String> {
     let Ok(section) = response.answer() else { return Ok(Vec::new()) };
     if let Some(alias) = section.limit_to::<Cname<_>>().flatten().next() {
         return Err(alias.data().cname().to_string());
@@ -91,11 +91,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_replacement_is_one_message_with_its_condition() {
+    fn update_is_one_message_with_prerequisite() {
         let (zone, name) = ("example.org".parse().unwrap(), "db.example.org".parse().unwrap());
         let (address, ttl) = ("fd00::1".parse().unwrap(), Ttl::from_secs(60));
-        let replacement = Replacement { zone: &zone, name: &name, address, ttl };
-        let message = replacement.message(7).unwrap().into_message();
+        let replacement = AddressUpdate { zone: &zone, name: &name, address, ttl };
+        let message = replacement.build_message(7).unwrap().into_message();
         let header = message.header();
         assert_eq!((header.id(), header.opcode(), header.qr()), (7, Opcode::UPDATE, false));
         let counts = message.header_counts();
@@ -108,11 +108,11 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_that_is_not_whole_holds_nothing() {
+    fn truncated_response_has_no_records() {
         // A header that announces three records, followed by none.
         let mut bytes = vec![0_u8; 12];
         bytes[7] = 3;
-        let response = Answer::from_octets(bytes).unwrap();
-        assert_eq!((addresses(&response), zone(&response)), (Ok(Vec::new()), None));
+        let response = Response::from_octets(bytes).unwrap();
+        assert_eq!((parse_addresses(&response), parse_zone(&response)), (Ok(Vec::new()), None));
     }
 }

@@ -1,12 +1,12 @@
 //! Implements a resource type and its resources by running an OCF agent.
 
-use super::catalogue::{Catalogue, Named};
+use super::catalogue::{Catalogue, InstalledAgent};
 use super::clones;
 use super::code;
-use super::environment::{AgentInstance, Call, mark, unfit};
+use super::environment::{ActionCall, AgentInstance, find_invalid_parameter, process_mark};
 use super::filesystem;
 use super::metadata::Metadata;
-use super::tools::{self, Tools};
+use super::tools::{self, ToolServer};
 use crate::kind::{Future, MonitorContext, Request, Resource, ResourceType, unimplemented};
 use process::{Cgroup, Job, SpawnError};
 use resource_api::instance::as_text;
@@ -19,16 +19,16 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 /// State that is shared by all agents of a monitor.
-pub(super) struct Shared {
+pub(super) struct SharedState {
     pub(super) catalogue: Catalogue,
     /// The server for the emulated tools, started when the first resource is opened.
-    pub(super) tools: OnceLock<Option<Tools>>,
+    pub(super) tools: OnceLock<Option<ToolServer>>,
 }
 
 /// The resource type of one agent.
 pub(super) struct Agent {
-    pub(super) named: Named,
-    pub(super) shared: Arc<Shared>,
+    pub(super) named: InstalledAgent,
+    pub(super) shared: Arc<SharedState>,
 }
 
 impl ResourceType for Agent {
@@ -38,43 +38,45 @@ impl ResourceType for Agent {
     }
 
     fn open(&self, instance: &Instance, context: &Arc<MonitorContext>) -> Result<Arc<dyn Resource>, Outcome> {
-        if let Some(why) = unfit(instance.parameters.iter().map(|(name, value)| (name, as_text(value)))) {
+        if let Some(why) =
+            find_invalid_parameter(instance.parameters.iter().map(|(name, value)| (name, as_text(value))))
+        {
             return Err(Outcome::failed(Failure::NotConfigured, why));
         }
         self.shared.tools.get_or_init(|| {
-            let started = Tools::start(context, &self.shared.catalogue.surroundings().tools);
+            let started = ToolServer::start(context, &self.shared.catalogue.paths().tools);
             started
                 .map_err(|error| tracing::error!(%error, "agents that call Pacemaker tools will fail"))
                 .ok()
         });
-        Ok(Arc::new(Instantiated {
+        Ok(Arc::new(AgentResource {
             named: self.named.clone(),
             shared: self.shared.clone(),
             instance: instance.clone(),
             context: context.clone(),
-            seen_well: Mutex::new(None),
+            working_level_index: Mutex::new(None),
         }))
     }
 }
 
-struct Instantiated {
-    named: Named,
-    shared: Arc<Shared>,
+struct AgentResource {
+    named: InstalledAgent,
+    shared: Arc<SharedState>,
     instance: Instance,
     context: Arc<MonitorContext>,
     /// Index into the agent's check levels (deepest first) of the level that has succeeded.
-    seen_well: Mutex<Option<usize>>,
+    working_level_index: Mutex<Option<usize>>,
 }
 
-impl Resource for Instantiated {
+impl Resource for AgentResource {
     fn call(self: Arc<Self>, request: Request) -> Future<Outcome> {
         Box::pin(async move {
             let outcome = match request.verb {
                 Verb::Terminate => self.terminate(&request).await,
                 Verb::Validate => self.validate(&request).await,
-                _ => self.act(&request).await,
+                _ => self.run_verb(&request).await,
             };
-            match filesystem::holder(&self.instance, request.verb, &outcome).await {
+            match filesystem::find_remaining_use(&self.instance, request.verb, &outcome).await {
                 Some(why) => Outcome::failed(Failure::Generic, why).with_output(&outcome.output),
                 None => outcome,
             }
@@ -82,7 +84,7 @@ impl Resource for Instantiated {
     }
 }
 
-impl Instantiated {
+impl AgentResource {
     fn agent_instance(&self) -> AgentInstance<'_> {
         let place = &self.context.place;
         AgentInstance { instance: &self.instance, node: &place.node, run_dir: &place.run_dir, clone: &[] }
@@ -91,7 +93,7 @@ impl Instantiated {
     /// Returns the cgroup for all processes of the resource, or `None` if cgroups are unavailable.
     fn cgroup(&self) -> Result<Option<Cgroup>, Outcome> {
         let dir = self.context.place.cgroup.as_ref();
-        let cgroup = dir.map(|dir| Cgroup::below(dir, &self.instance.id.file_name())).transpose();
+        let cgroup = dir.map(|dir| Cgroup::open_or_create(dir, &self.instance.id.file_name())).transpose();
         cgroup.map_err(|error| Outcome::failed(Failure::Permission, error.to_string()))
     }
 
@@ -101,11 +103,11 @@ impl Instantiated {
     }
 
     /// Runs the agent action that corresponds to the request's verb.
-    async fn act(&self, request: &Request) -> Outcome {
+    async fn run_verb(&self, request: &Request) -> Outcome {
         let verb = request.verb;
         let metadata = self.metadata().await;
-        let Some(action) = action(verb, metadata.as_deref()) else { return unimplemented(verb) };
-        let known = |metadata: &Metadata| metadata.has(action);
+        let Some(action) = action_for_verb(verb, metadata.as_deref()) else { return unimplemented(verb) };
+        let known = |metadata: &Metadata| metadata.has_action(action);
         if !matches!(action, "start" | "stop" | "monitor") && !metadata.as_deref().is_none_or(known) {
             return unimplemented(verb);
         }
@@ -113,12 +115,14 @@ impl Instantiated {
         let checks = self.instance.checks;
         match verb {
             // An interval of zero would indicate a probe.
-            Verb::LooksAlive => self.run(request, action, 0, checks.looks_alive_ms.max(1), promotable).await,
+            Verb::LooksAlive => {
+                self.run_action(request, action, 0, checks.looks_alive_ms.max(1), promotable).await
+            }
             Verb::IsAlive => {
                 let levels = metadata.map_or_else(|| vec![0], |known| known.levels.clone());
-                self.look_deep(request, &levels, promotable).await
+                self.run_deep_check(request, &levels, promotable).await
             }
-            _ => self.run(request, action, 0, 0, promotable).await,
+            _ => self.run_action(request, action, 0, 0, promotable).await,
         }
     }
 
@@ -128,10 +132,11 @@ impl Instantiated {
     /// misconfigured (level 30) or failed (level 20). A failure at a level that has never succeeded is therefore
     /// ignored if a lower level succeeds, and that level is skipped from then on. Once a level has succeeded, its
     /// failures count.
-    async fn look_deep(&self, request: &Request, levels: &[u32], promotable: bool) -> Outcome {
+    async fn run_deep_check(&self, request: &Request, levels: &[u32], promotable: bool) -> Outcome {
         let interval_ms = self.instance.checks.is_alive_ms.max(1);
         let until = tokio::time::Instant::now() + request.deadline;
-        let (mut at, proven) = match *self.seen_well.lock().unwrap_or_else(PoisonError::into_inner) {
+        let (mut at, proven) = match *self.working_level_index.lock().unwrap_or_else(PoisonError::into_inner)
+        {
             Some(at) => (at, true),
             None => (0, false),
         };
@@ -141,18 +146,18 @@ impl Instantiated {
             let left = until.saturating_duration_since(tokio::time::Instant::now());
             // Leave time for the next level in case this one hangs.
             let request = Request { deadline: if last { left } else { left / 2 }, ..request.clone() };
-            let outcome = self.run(&request, "monitor", level, interval_ms, promotable).await;
-            if outcome.is_good() {
-                *self.seen_well.lock().unwrap_or_else(PoisonError::into_inner) = Some(at);
+            let outcome = self.run_action(&request, "monitor", level, interval_ms, promotable).await;
+            if outcome.is_success() {
+                *self.working_level_index.lock().unwrap_or_else(PoisonError::into_inner) = Some(at);
             }
-            if last || outcome.is_good() || outcome.verdict == Verdict::NotRunning {
+            if last || outcome.is_success() || outcome.verdict == Verdict::NotRunning {
                 return outcome;
             }
             at += 1;
         }
     }
 
-    async fn run(
+    async fn run_action(
         &self,
         request: &Request,
         action: &str,
@@ -160,12 +165,14 @@ impl Instantiated {
         interval_ms: u64,
         promotable: bool,
     ) -> Outcome {
-        let paths = self.shared.catalogue.surroundings();
-        if let Some(why) = unfit(request.arguments.iter().map(|(name, value)| (name, value.clone()))) {
+        let paths = self.shared.catalogue.paths();
+        if let Some(why) =
+            find_invalid_parameter(request.arguments.iter().map(|(name, value)| (name, value.clone())))
+        {
             return Outcome::failed(Failure::NotConfigured, why);
         }
-        let runs = tools::runs(&self.context.place.run_dir);
-        if let Err(why) = make_folders(&paths.state, &runs) {
+        let runs = tools::runs_dir(&self.context.place.run_dir);
+        if let Err(why) = create_dirs(&paths.state, &runs) {
             return why;
         }
         let cgroup = match self.cgroup() {
@@ -173,30 +180,33 @@ impl Instantiated {
             Err(why) => return why,
         };
         let deadline = request.deadline;
-        let clone =
-            clones::meta(&self.context.cluster_facts().cluster, &self.instance.id, &self.context.place.node);
-        let call = Call {
+        let clone = clones::meta_attributes(
+            &self.context.cluster_facts().cluster,
+            &self.instance.id,
+            &self.context.place.node,
+        );
+        let call = ActionCall {
             action,
             level,
             interval_ms,
             deadline,
             arguments: &request.arguments,
-            of: Some(AgentInstance { clone: &clone, ..self.agent_instance() }),
+            resource: Some(AgentInstance { clone: &clone, ..self.agent_instance() }),
         };
         let job = Job {
-            environment: paths.environment(&self.named, &call),
+            environment: paths.build_environment(&self.named, &call),
             cgroup: cgroup.clone(),
-            record: Some(runs.join(self.instance.id.file_name())),
+            pid_file: Some(runs.join(self.instance.id.file_name())),
             ..Job::new(&self.named.file).arg(action)
         };
         // Time out slightly before the caller's deadline, so that the agent's output can be reported.
         let earlier = deadline.saturating_sub((deadline / 10).min(Duration::from_millis(50)));
         let outcome = match process::run(&job, earlier).await {
-            Ok(ended) => code::outcome(request.verb, action, promotable, &ended),
+            Ok(ended) => code::action_outcome(request.verb, action, promotable, &ended),
             Err(error @ SpawnError::Run { .. }) => Outcome::failed(Failure::NotInstalled, error.to_string()),
             Err(error) => Outcome::failed(Failure::Generic, error.to_string()),
         };
-        if let (Verb::Offline, true, Some(cgroup)) = (request.verb, outcome.is_good(), cgroup) {
+        if let (Verb::Offline, true, Some(cgroup)) = (request.verb, outcome.is_success(), cgroup) {
             // Removal fails while the cgroup still contains processes.
             let _ = cgroup.remove();
         }
@@ -214,8 +224,8 @@ impl Instantiated {
             let all: Vec<_> = problems.iter().map(ToString::to_string).collect();
             return Outcome::failed(Failure::NotConfigured, all.join("; "));
         }
-        match metadata.has("validate-all") {
-            true => self.run(request, "validate-all", 0, 0, false).await,
+        match metadata.has_action("validate-all") {
+            true => self.run_action(request, "validate-all", 0, 0, false).await,
             false => Outcome::done(),
         }
     }
@@ -234,11 +244,14 @@ impl Instantiated {
             None => self.kill_marked(time_limit).await,
         };
         if !gone {
-            let text = format!("some processes were still running {} after SIGKILL", model::HumanDuration(time_limit));
+            let text = format!(
+                "some processes were still running {} after SIGKILL",
+                model::HumanDuration(time_limit)
+            );
             return Outcome::failed(Failure::Generic, text);
         }
         let probe = Request { verb: Verb::Probe, deadline: time_limit, arguments: BTreeMap::new() };
-        let found = self.act(&probe).await;
+        let found = self.run_verb(&probe).await;
         if let Some(cgroup) = cgroup {
             // Removal fails while the cgroup still contains processes.
             let _ = cgroup.remove();
@@ -246,7 +259,8 @@ impl Instantiated {
         match found.verdict {
             Verdict::NotRunning => Outcome::done(),
             Verdict::Running { .. } => {
-                let text = "all processes were killed, but the agent reports that the resource is still running";
+                let text =
+                    "all processes were killed, but the agent reports that the resource is still running";
                 Outcome::failed(Failure::Generic, text).with_output(&found.output)
             }
             _ => found,
@@ -254,7 +268,7 @@ impl Instantiated {
     }
 
     async fn kill_marked(&self, time_limit: Duration) -> bool {
-        let (mark, until) = (mark(self.agent_instance()), tokio::time::Instant::now() + time_limit);
+        let (mark, until) = (process_mark(self.agent_instance()), tokio::time::Instant::now() + time_limit);
         // Processes that are forked in the meantime are killed in the next iteration.
         while mark.signal(Signal::KILL) > 0 {
             if tokio::time::Instant::now() >= until {
@@ -269,7 +283,7 @@ impl Instantiated {
 /// Creates the agents' state directory and the directory that records running agents. Agents fail in obscure ways
 /// without the former, and it does not survive a reboot. As in Debian, it has the sticky bit, so that only the owner
 /// of a file can remove it.
-fn make_folders(state: &Path, runs: &Path) -> Result<(), Outcome> {
+fn create_dirs(state: &Path, runs: &Path) -> Result<(), Outcome> {
     let make = |dir: &Path, mode| {
         std::fs::DirBuilder::new().recursive(true).mode(mode).create(dir).map_err(|error| {
             let text = format!("cannot create the directory {}, which agents need: {error}", dir.display());
@@ -281,7 +295,7 @@ fn make_folders(state: &Path, runs: &Path) -> Result<(), Outcome> {
 }
 
 /// Returns the agent action for `verb`, if there is one.
-fn action(verb: Verb, metadata: Option<&Metadata>) -> Option<&'static str> {
+fn action_for_verb(verb: Verb, metadata: Option<&Metadata>) -> Option<&'static str> {
     Some(match verb {
         Verb::Online => "start",
         Verb::Offline => "stop",
@@ -292,7 +306,7 @@ fn action(verb: Verb, metadata: Option<&Metadata>) -> Option<&'static str> {
         Verb::MigrateTo => "migrate_to",
         Verb::MigrateFrom => "migrate_from",
         // In OCF 1.0, `reload` meant what `reload-agent` means now; in 1.1 it reloads the service's own files.
-        Verb::Reload if metadata.is_some_and(|known| known.has("reload-agent")) => "reload-agent",
+        Verb::Reload if metadata.is_some_and(|known| known.has_action("reload-agent")) => "reload-agent",
         Verb::Reload => "reload",
         Verb::Validate => "validate-all",
         Verb::Terminate | Verb::Reserve | Verb::Release | Verb::Control => return None,

@@ -4,11 +4,11 @@
 //! changes. A failure is retried after a delay, because a program that the agent needs even for `meta-data` may have
 //! been installed in the meantime.
 
-use super::environment::{Call, Surroundings};
+use super::environment::{ActionCall, AgentPaths};
 use super::metadata::{METADATA_MAX_BYTES, Metadata};
 use super::questions;
 use model::TypeName;
-use process::{Job, RunEnd};
+use process::{Job, Termination};
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -18,31 +18,31 @@ use std::time::{Duration, SystemTime};
 use tokio::time::Instant;
 
 /// An agent that takes longer to print its metadata is broken. The slowest known agent takes half a second.
-const DEADLINE: Duration = Duration::from_secs(10);
+const METADATA_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time for which a failure to fetch metadata is cached.
-const AGAIN: Duration = Duration::from_secs(60);
+const METADATA_RETRY_DELAY: Duration = Duration::from_secs(60);
 
 /// The installed agents, at `resource.d/PROVIDER/AGENT` below the OCF root.
 #[derive(Debug)]
 pub(super) struct Catalogue {
-    surroundings: Surroundings,
+    surroundings: AgentPaths,
     /// Timeout of the `meta-data` action.
     deadline: Duration,
     /// Cached metadata by agent file. The first caller holds the inner lock while the agent runs, so that concurrent
     /// callers run it only once.
-    known: Mutex<BTreeMap<PathBuf, Arc<tokio::sync::Mutex<Option<CachedMetadata>>>>>,
+    cache: Mutex<BTreeMap<PathBuf, Arc<tokio::sync::Mutex<Option<CachedMetadata>>>>>,
 }
 
 #[derive(Debug)]
 struct CachedMetadata {
     file: (SystemTime, u64),
-    asked: Instant,
-    said: Result<Arc<Metadata>, String>,
+    fetched_at: Instant,
+    result: Result<Arc<Metadata>, String>,
 }
 
 /// The type name, provider, name and executable of an agent.
 #[derive(Debug, Clone)]
-pub(super) struct Named {
+pub(super) struct InstalledAgent {
     pub(super) kind: TypeName,
     pub(super) provider: String,
     pub(super) agent: String,
@@ -50,21 +50,21 @@ pub(super) struct Named {
 }
 
 impl Catalogue {
-    pub(super) fn new(surroundings: Surroundings) -> Self {
-        Self { surroundings, deadline: DEADLINE, known: Mutex::default() }
+    pub(super) fn new(surroundings: AgentPaths) -> Self {
+        Self { surroundings, deadline: METADATA_TIMEOUT, cache: Mutex::default() }
     }
 
-    pub(super) fn surroundings(&self) -> &Surroundings {
+    pub(super) fn paths(&self) -> &AgentPaths {
         &self.surroundings
     }
 
-    pub(super) fn folder(&self) -> PathBuf {
+    pub(super) fn agents_dir(&self) -> PathBuf {
         self.surroundings.ocf_root.join("resource.d")
     }
 
     /// Lists all agents, sorted by name. Skips files whose names do not form a valid type name.
-    pub(super) fn list(&self) -> Vec<Named> {
-        let dir = self.folder();
+    pub(super) fn list(&self) -> Vec<InstalledAgent> {
+        let dir = self.agents_dir();
         let entries = |dir: &Path| fs::read_dir(dir).into_iter().flatten().flatten();
         let names = entries(&dir).flat_map(|provider| {
             let agents = entries(&provider.path());
@@ -73,19 +73,19 @@ impl Catalogue {
                 format!("ocf:{}:{}", provider.to_str()?, agent.to_str()?).parse().ok()
             })
         });
-        let mut found: Vec<Named> = names.filter_map(|kind| self.find(&kind)).collect();
+        let mut found: Vec<InstalledAgent> = names.filter_map(|kind| self.find(&kind)).collect();
         found.sort_by(|a, b| a.kind.cmp(&b.kind));
         found
     }
 
     /// Finds the agent of this type, if its file is executable.
-    pub(super) fn find(&self, kind: &TypeName) -> Option<Named> {
+    pub(super) fn find(&self, kind: &TypeName) -> Option<InstalledAgent> {
         // The parts of a type name are safe path components: they contain no slash and do not start with a dot.
         let (provider, agent) = kind.as_str().strip_prefix("ocf:")?.split_once(':')?;
-        let file = self.folder().join(provider).join(agent);
+        let file = self.agents_dir().join(provider).join(agent);
         let found = fs::metadata(&file).ok()?;
         let is_executable = found.is_file() && found.permissions().mode() & 0o111 != 0;
-        is_executable.then(|| Named {
+        is_executable.then(|| InstalledAgent {
             kind: kind.clone(),
             provider: provider.to_owned(),
             agent: agent.to_owned(),
@@ -97,47 +97,53 @@ impl Catalogue {
     ///
     /// # Errors
     /// Returns a message if the agent cannot be run or its metadata is invalid.
-    pub(super) async fn metadata(&self, named: &Named) -> Result<Arc<Metadata>, String> {
+    pub(super) async fn metadata(&self, named: &InstalledAgent) -> Result<Arc<Metadata>, String> {
         let found = fs::metadata(&named.file).and_then(|found| Ok((found.modified()?, found.len())));
         let file = found.map_err(|error| format!("cannot stat {}: {error}", named.file.display()))?;
         let cache_entry = {
-            let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut known = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
             known.entry(named.file.clone()).or_default().clone()
         };
         let mut cache_entry = cache_entry.lock().await;
         if let Some(known) = &*cache_entry
             && known.file == file
-            && (known.said.is_ok() || known.asked.elapsed() < AGAIN)
+            && (known.result.is_ok() || known.fetched_at.elapsed() < METADATA_RETRY_DELAY)
         {
-            return known.said.clone();
+            return known.result.clone();
         }
-        let result = self.ask(named).await.map(Arc::new);
-        *cache_entry = Some(CachedMetadata { file, asked: Instant::now(), said: result.clone() });
+        let result = self.fetch_metadata(named).await.map(Arc::new);
+        *cache_entry = Some(CachedMetadata { file, fetched_at: Instant::now(), result: result.clone() });
         result
     }
 
-    async fn ask(&self, named: &Named) -> Result<Metadata, String> {
+    async fn fetch_metadata(&self, named: &InstalledAgent) -> Result<Metadata, String> {
         let job = Job {
-            environment: self.surroundings.environment(named, &Call::of_no_resource("meta-data")),
+            environment: self
+                .surroundings
+                .build_environment(named, &ActionCall::without_resource("meta-data")),
             output_max: METADATA_MAX_BYTES,
-            errors_apart: true,
+            separate_stderr: true,
             ..Job::new(&named.file).arg("meta-data")
         };
         let ended = process::run(&job, self.deadline).await.map_err(|error| error.to_string())?;
-        let why = match ended.how {
-            RunEnd::Exited(0) if ended.overflowed => format!("the output exceeds {METADATA_MAX_BYTES} bytes"),
-            RunEnd::Exited(0) => match Metadata::read(named.kind.as_str(), &ended.output) {
+        let why = match ended.termination {
+            Termination::Exited(0) if ended.overflowed => {
+                format!("the output exceeds {METADATA_MAX_BYTES} bytes")
+            }
+            Termination::Exited(0) => match Metadata::parse(named.kind.as_str(), &ended.output) {
                 Ok(mut metadata) => {
                     // An unreadable agent cannot be a script, and only scripts are scanned.
                     metadata.description.unanswered =
-                        questions::unanswered(&fs::read(&named.file).unwrap_or_default());
+                        questions::find_unsupported_calls(&fs::read(&named.file).unwrap_or_default());
                     return Ok(metadata);
                 }
                 Err(why) => why,
             },
-            RunEnd::Exited(code) => format!("the agent exited with code {code}"),
-            RunEnd::Signalled(signal) => format!("the agent was killed by signal {signal}"),
-            RunEnd::TimedOut => format!("the agent timed out after {}", model::HumanDuration(self.deadline)),
+            Termination::Exited(code) => format!("the agent exited with code {code}"),
+            Termination::Signalled(signal) => format!("the agent was killed by signal {signal}"),
+            Termination::TimedOut => {
+                format!("the agent timed out after {}", model::HumanDuration(self.deadline))
+            }
         };
         let stderr_note = ended.errors.lines().rev().find(|line| !line.trim().is_empty()).map(|line| {
             let shown: String = line.chars().filter(|c| !c.is_control()).take(300).collect();
@@ -157,14 +163,14 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn an_agent_that_does_not_end_is_ended_at_its_deadline() {
+    async fn hanging_agent_is_killed_at_timeout() {
         let root = tempfile::tempdir().unwrap();
         let file = root.path().join("resource.d/test/hangs");
         fs::create_dir_all(file.parent().unwrap()).unwrap();
         fs::write(&file, "#!/bin/sh\nexec yes\n").unwrap();
         fs::set_permissions(&file, fs::Permissions::from_mode(0o755)).unwrap();
         let dir = || root.path().to_owned();
-        let surroundings = Surroundings { ocf_root: dir(), state: dir(), tools: dir() };
+        let surroundings = AgentPaths { ocf_root: dir(), state: dir(), tools: dir() };
         let deadline = Duration::from_millis(100);
         let catalogue = Catalogue { deadline, ..Catalogue::new(surroundings) };
         let named = catalogue.find(&"ocf:test:hangs".parse().unwrap()).unwrap();

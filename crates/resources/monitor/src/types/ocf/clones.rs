@@ -6,7 +6,7 @@
 use resource_api::{Cluster, ResourceId};
 
 /// Returns the names, as in `OCF_RESKEY_CRM_meta_NAME`, and the values. Empty if the resource is not a clone.
-pub(super) fn meta(cluster: &Cluster, id: &ResourceId, node: &str) -> Vec<(&'static str, String)> {
+pub(super) fn meta_attributes(cluster: &Cluster, id: &ResourceId, node: &str) -> Vec<(&'static str, String)> {
     let Some(clone_limits) = cluster.clones.get(&id.group) else { return Vec::new() };
     let index = cluster.nodes.iter().position(|member| member.name == node).unwrap_or(0);
     let mut attributes = vec![

@@ -1,26 +1,26 @@
 //! Converts an agent's exit code and output into an outcome.
 
-use process::{Ended, RunEnd};
+use process::{RunResult, Termination};
 use resource_api::{Failure, Outcome, Role, Verb, Verdict};
 
 /// The outcome of an agent's action.
 ///
 /// A successful stop is trusted, as OCF specifies. Verifying it would double the time of every failover, and
 /// `steadfast type test` finds agents that report it falsely before they are used.
-pub(super) fn outcome(verb: Verb, action: &str, promotable: bool, ended: &Ended) -> Outcome {
-    let code = match ended.how {
-        RunEnd::Exited(code) => code,
-        RunEnd::Signalled(signal) => {
+pub(super) fn action_outcome(verb: Verb, action: &str, promotable: bool, ended: &RunResult) -> Outcome {
+    let code = match ended.termination {
+        Termination::Exited(code) => code,
+        Termination::Signalled(signal) => {
             let text = with_reason(format!("`{action}` was killed by signal {signal}"), &ended.output);
             return Outcome::failed(Failure::Crashed, text).with_output(&ended.output);
         }
-        RunEnd::TimedOut => {
+        Termination::TimedOut => {
             let text = with_reason(format!("`{action}` timed out and was killed"), &ended.output);
             return Outcome::failed(Failure::TimedOut, text).with_output(&ended.output);
         }
     };
-    let verdict = verdict(verb, promotable, code);
-    let text = match (verdict, meaning(code)) {
+    let verdict = exit_verdict(verb, promotable, code);
+    let text = match (verdict, describe_exit_code(code)) {
         (Verdict::Failed { .. }, meaning) => {
             with_reason(format!("`{action}` exited with code {code} ({meaning})"), &ended.output)
         }
@@ -32,7 +32,7 @@ pub(super) fn outcome(verb: Verb, action: &str, promotable: bool, ended: &Ended)
     Outcome { text, ..Outcome::new(verdict) }.with_output(&ended.output)
 }
 
-fn verdict(verb: Verb, promotable: bool, code: i32) -> Verdict {
+fn exit_verdict(verb: Verb, promotable: bool, code: i32) -> Verdict {
     let is_check = matches!(verb, Verb::Probe | Verb::LooksAlive | Verb::IsAlive);
     let failed = |failure| Verdict::Failed { failure };
     match code {
@@ -57,7 +57,7 @@ fn verdict(verb: Verb, promotable: bool, code: i32) -> Verdict {
 }
 
 /// Returns the meaning of an exit code according to the OCF standard.
-fn meaning(code: i32) -> &'static str {
+fn describe_exit_code(code: i32) -> &'static str {
     match code {
         0 => "success",
         1 => "generic error",
@@ -101,16 +101,16 @@ mod tests {
     use super::*;
 
     fn verdict_of(verb: Verb, code: i32) -> Verdict {
-        verdict(verb, true, code)
+        exit_verdict(verb, true, code)
     }
 
     #[test]
-    fn every_code_has_its_meaning() {
+    fn exit_codes_map_to_verdicts() {
         let failed = |failure| Verdict::Failed { failure };
         assert_eq!(verdict_of(Verb::Probe, 0), Verdict::Running { role: Role::Replica });
-        assert_eq!(verdict(Verb::Probe, false, 0), Verdict::Running { role: Role::Started });
+        assert_eq!(exit_verdict(Verb::Probe, false, 0), Verdict::Running { role: Role::Started });
         assert_eq!(verdict_of(Verb::IsAlive, 7), Verdict::NotRunning);
-        assert_eq!(verdict(Verb::IsAlive, false, 190), Verdict::Running { role: Role::Started });
+        assert_eq!(exit_verdict(Verb::IsAlive, false, 190), Verdict::Running { role: Role::Started });
         assert_eq!(verdict_of(Verb::IsAlive, 191), Verdict::Running { role: Role::Primary });
         assert_eq!(verdict_of(Verb::Online, 190), failed(Failure::Undefined));
         assert_eq!(verdict_of(Verb::LooksAlive, 8), Verdict::Running { role: Role::Primary });
@@ -141,15 +141,15 @@ mod tests {
     }
 
     #[test]
-    fn the_reason_is_what_the_agent_says_it_is() {
+    fn reason_is_taken_from_agent_output() {
         let text_for = |output: &str| {
-            let ended = Ended {
-                how: RunEnd::Exited(77),
+            let ended = RunResult {
+                termination: Termination::Exited(77),
                 output: output.to_owned(),
                 overflowed: false,
                 errors: String::new(),
             };
-            outcome(Verb::Online, "start", false, &ended).text
+            action_outcome(Verb::Online, "start", false, &ended).text
         };
         let prefix = "`start` exited with code 77 (not defined by OCF)";
         assert_eq!(text_for(""), prefix);

@@ -1,8 +1,8 @@
 //! Builds the environment of an agent: all variables that OCF specifies, and none inherited from the monitor.
 
-use super::catalogue::Named;
+use super::catalogue::InstalledAgent;
 use super::tools::{self, ENV_RESOURCE, ENV_SOCKET};
-use process::Mark;
+use process::EnvironmentMarker;
 use resource_api::Instance;
 use resource_api::instance::as_text;
 use std::collections::BTreeMap;
@@ -12,7 +12,7 @@ use std::time::Duration;
 
 /// The paths that agents use on this machine.
 #[derive(Debug, Clone)]
-pub(super) struct Surroundings {
+pub(super) struct AgentPaths {
     /// `/usr/lib/ocf`.
     pub(super) ocf_root: PathBuf,
     /// Directory for agent state that lasts until the next reboot.
@@ -22,7 +22,7 @@ pub(super) struct Surroundings {
 }
 
 /// One invocation of an agent action.
-pub(super) struct Call<'a> {
+pub(super) struct ActionCall<'a> {
     pub(super) action: &'a str,
     /// The check level (`OCF_CHECK_LEVEL`).
     pub(super) level: u32,
@@ -32,7 +32,7 @@ pub(super) struct Call<'a> {
     /// Additional arguments of the verb.
     pub(super) arguments: &'a BTreeMap<String, String>,
     /// The resource; `None` for `meta-data`.
-    pub(super) of: Option<AgentInstance<'a>>,
+    pub(super) resource: Option<AgentInstance<'a>>,
 }
 
 /// A resource and the node on which it runs.
@@ -45,26 +45,37 @@ pub(super) struct AgentInstance<'a> {
     pub(super) clone: &'a [(&'static str, String)],
 }
 
-static NOTHING: BTreeMap<String, String> = BTreeMap::new();
+static NO_ARGUMENTS: BTreeMap<String, String> = BTreeMap::new();
 
-impl Call<'_> {
-    pub(super) fn of_no_resource(action: &str) -> Call<'_> {
-        Call { action, level: 0, interval_ms: 0, deadline: Duration::ZERO, arguments: &NOTHING, of: None }
+impl ActionCall<'_> {
+    pub(super) fn without_resource(action: &str) -> ActionCall<'_> {
+        ActionCall {
+            action,
+            level: 0,
+            interval_ms: 0,
+            deadline: Duration::ZERO,
+            arguments: &NO_ARGUMENTS,
+            resource: None,
+        }
     }
 }
 
 /// Returns the environment variables that identify all processes started for a resource of this monitor.
-pub(super) fn mark(resource: AgentInstance<'_>) -> Mark {
+pub(super) fn process_mark(resource: AgentInstance<'_>) -> EnvironmentMarker {
     // In tests, several nodes share a machine and see each other's processes, but their directories differ.
-    Mark::new([
+    EnvironmentMarker::new([
         (ENV_RESOURCE.into(), resource.instance.id.to_string().into()),
-        (ENV_SOCKET.into(), tools::socket(resource.run_dir).into()),
+        (ENV_SOCKET.into(), tools::socket_path(resource.run_dir).into()),
     ])
 }
 
-impl Surroundings {
+impl AgentPaths {
     /// The environment of an action.
-    pub(super) fn environment(&self, named: &Named, call: &Call<'_>) -> Vec<(OsString, OsString)> {
+    pub(super) fn build_environment(
+        &self,
+        named: &InstalledAgent,
+        call: &ActionCall<'_>,
+    ) -> Vec<(OsString, OsString)> {
         let mut variables: Vec<(OsString, OsString)> = Vec::new();
         let mut add = |name: &str, value: OsString| variables.push((name.into(), value));
         add("LC_ALL", "C".into());
@@ -77,13 +88,13 @@ impl Surroundings {
         add("OCF_TRACE_RA", "0".into());
         add("HA_RSCTMP", self.state.clone().into());
         add("OCF_CHECK_LEVEL", call.level.to_string().into());
-        let Some(resource) = call.of else {
+        let Some(resource) = call.resource else {
             add("PATH", PATH.into());
             // There is no resource, but some agents need an instance name even for `meta-data`.
             add("OCF_RESOURCE_INSTANCE", named.agent.clone().into());
             return variables;
         };
-        let tools = tools::folder(resource.run_dir);
+        let tools = tools::bin_dir(resource.run_dir);
         let mut path = tools.clone().into_os_string();
         path.push(":");
         path.push(PATH);
@@ -92,7 +103,7 @@ impl Surroundings {
         let name = resource.instance.id.agent_name();
         add("HA_LOGTAG", format!("{}({name})", named.agent).into());
         add("OCF_RESOURCE_INSTANCE", name.into());
-        variables.extend(mark(resource).variables().iter().cloned());
+        variables.extend(process_mark(resource).variables().iter().cloned());
         let mut parameter =
             |name: &str, value: String| variables.push((format!("OCF_RESKEY_{name}").into(), value.into()));
         let given = |name: &str| resource.instance.parameters.contains_key(&format!("CRM_meta_{name}"));
@@ -122,7 +133,9 @@ pub(super) const FEATURE_SET: &str = "3.16.2";
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 /// Returns an error message for the first parameter that cannot be passed as an environment variable.
-pub(super) fn unfit<'a>(pairs: impl IntoIterator<Item = (&'a String, String)>) -> Option<String> {
+pub(super) fn find_invalid_parameter<'a>(
+    pairs: impl IntoIterator<Item = (&'a String, String)>,
+) -> Option<String> {
     pairs.into_iter().find_map(|(name, value)| {
         let good = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-' | '.' | ':');
         if name.is_empty() || !name.chars().all(good) {
@@ -144,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn no_two_resources_have_one_name() {
+    fn agent_instance_names_are_unique() {
         assert_eq!(named("web", "ip"), "web.ip");
         let names =
             [named("a.b", "c"), named("a", "b.c"), named("a.", "b"), named("a", "b"), named("a..b", "c")];
@@ -153,8 +166,9 @@ mod tests {
     }
 
     #[test]
-    fn what_no_environment_can_hold_is_refused() {
-        let error_for = |name: &str, value: &str| unfit([(&name.to_owned(), value.to_owned())]);
+    fn invalid_environment_variables_are_rejected() {
+        let error_for =
+            |name: &str, value: &str| find_invalid_parameter([(&name.to_owned(), value.to_owned())]);
         assert_eq!(error_for("ip", "a\nb;$(x)"), None);
         for (name, value) in [("a=b", ""), ("", ""), ("a b", ""), ("a\0", ""), ("ip", "a\0b"), ("$(x)", "")] {
             assert!(error_for(name, value).is_some(), "{name:?} {value:?}");

@@ -9,16 +9,16 @@ use resource_api::{Instance, Outcome, Verb, Verdict};
 use std::path::PathBuf;
 
 /// File systems that several nodes may have mounted at the same time.
-const SHARED: [&str; 6] = ["ceph", "gfs2", "glusterfs", "lustre", "nfs", "ocfs2"];
+const SHARED_FILESYSTEMS: [&str; 6] = ["ceph", "gfs2", "glusterfs", "lustre", "nfs", "ocfs2"];
 
 /// If `outcome` reports the resource as stopped but its disk is still in use, returns a message that names the user.
-pub(super) async fn holder(instance: &Instance, verb: Verb, outcome: &Outcome) -> Option<String> {
-    let is_stopped = matches!(verb, Verb::Offline | Verb::Terminate) && outcome.is_good();
+pub(super) async fn find_remaining_use(instance: &Instance, verb: Verb, outcome: &Outcome) -> Option<String> {
+    let is_stopped = matches!(verb, Verb::Offline | Verb::Terminate) && outcome.is_success();
     if !is_stopped && outcome.verdict != Verdict::NotRunning {
         return None;
     }
     let device = exclusive_device(instance)?;
-    let result = tokio::task::spawn_blocking(move || physical_disk::holder_of(&device)).await;
+    let result = tokio::task::spawn_blocking(move || physical_disk::describe_remaining_use(&device)).await;
     // If the check itself failed, assume that the disk is still in use.
     result.unwrap_or_else(|error| Some(format!("cannot determine whether the disk is in use: {error}")))
 }
@@ -29,14 +29,14 @@ fn exclusive_device(instance: &Instance) -> Option<PathBuf> {
         Some(Value::Text(text)) => text.as_str(),
         _ => "",
     };
-    let is_shared = SHARED.iter().any(|kind| given("fstype").starts_with(kind));
+    let is_shared = SHARED_FILESYSTEMS.iter().any(|kind| given("fstype").starts_with(kind));
     let is_bound = given("options").split(',').any(|option| matches!(option, "bind" | "rbind"));
     let is_agent = instance.kind.as_str() == "ocf:heartbeat:Filesystem";
-    (is_agent && !is_shared && !is_bound).then(|| path(given("device"))).flatten()
+    (is_agent && !is_shared && !is_bound).then(|| device_path(given("device"))).flatten()
 }
 
 /// Resolves the `device` parameter to a path. Like `mount`, the agent also accepts a UUID or a label.
-fn path(device: &str) -> Option<PathBuf> {
+fn device_path(device: &str) -> Option<PathBuf> {
     let by = |prefixes: [&str; 2], dir: &str| {
         let name = prefixes.iter().find_map(|prefix| device.strip_prefix(prefix))?;
         Some(PathBuf::from(dir).join(name.trim().trim_matches('"')))
@@ -63,7 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn only_disks_that_one_node_may_have_mounted_are_looked_at_again() {
+    fn only_exclusive_disks_are_verified() {
         let (agent, disk) = ("ocf:heartbeat:Filesystem", ("device", "/dev/sdb1"));
         assert_eq!(device(agent, &[disk, ("fstype", "ext4")]), Some("/dev/sdb1".into()));
         assert_eq!(device(agent, &[("device", "-U 12ab")]), Some("/dev/disk/by-uuid/12ab".into()));

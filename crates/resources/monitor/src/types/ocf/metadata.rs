@@ -29,22 +29,22 @@ impl Metadata {
     ///
     /// # Errors
     /// Returns a message if the document is malformed or exceeds a limit.
-    pub(super) fn read(name: &str, text: &str) -> Result<Self, String> {
-        let root = xml::read(text)?;
+    pub(super) fn parse(name: &str, text: &str) -> Result<Self, String> {
+        let root = xml::parse(text)?;
         if root.name != "resource-agent" {
             let found: String = root.name.chars().take(40).flat_map(char::escape_debug).collect();
             return Err(format!("the root element is <{found}>, not <resource-agent>"));
         }
-        let mut parameters: Vec<Parameter> = match root.first("parameters") {
-            Some(all) if all.all("parameter").count() > PARAMETERS_MAX => {
+        let mut parameters: Vec<Parameter> = match root.first_child("parameters") {
+            Some(all) if all.children_named("parameter").count() > PARAMETERS_MAX => {
                 return Err(format!("the agent declares more than {PARAMETERS_MAX} parameters"));
             }
-            Some(all) => all.all("parameter").map(parameter).collect::<Result<_, _>>()?,
+            Some(all) => all.children_named("parameter").map(parse_parameter).collect::<Result<_, _>>()?,
             None => Vec::new(),
         };
         let actions: Vec<Action> = root
-            .first("actions")
-            .map(|all| all.all("action").filter_map(Action::from_element).collect())
+            .first_child("actions")
+            .map(|all| all.children_named("action").filter_map(Action::from_element).collect())
             .unwrap_or_default();
         let monitors = actions.iter().filter(|action| action.name == "monitor");
         let levels: BTreeSet<u32> = monitors.map(|action| action.depth).chain([0]).collect();
@@ -57,11 +57,14 @@ impl Metadata {
         }
         let description = TypeDescription {
             name: name.to_owned(),
-            version: line(root.attribute("version").unwrap_or_default()),
-            summary: root.first("shortdesc").map(|text| line(&text.text)).unwrap_or_default(),
-            description: root.first("longdesc").map(|text| clean(&text.text, TEXT_MAX)).unwrap_or_default(),
+            version: first_line(root.attribute("version").unwrap_or_default()),
+            summary: root.first_child("shortdesc").map(|text| first_line(&text.text)).unwrap_or_default(),
+            description: root
+                .first_child("longdesc")
+                .map(|text| sanitize_text(&text.text, TEXT_MAX))
+                .unwrap_or_default(),
             parameters,
-            verbs: verbs(&actions, deepest),
+            verbs: supported_verbs(&actions, deepest),
             promotable: names.contains("promote"),
             unanswered: Vec::new(),
         };
@@ -69,12 +72,12 @@ impl Metadata {
     }
 
     /// Whether the agent has this action.
-    pub(super) fn has(&self, action: &str) -> bool {
+    pub(super) fn has_action(&self, action: &str) -> bool {
         self.actions.contains(action)
     }
 }
 
-fn verbs(actions: &[Action], deepest: u32) -> BTreeMap<Verb, Option<u64>> {
+fn supported_verbs(actions: &[Action], deepest: u32) -> BTreeMap<Verb, Option<u64>> {
     let mut verbs = BTreeMap::from([(Verb::Terminate, None)]);
     for action in actions {
         let found: &[Verb] = match action.name.as_str() {
@@ -110,22 +113,22 @@ struct Action {
 impl Action {
     fn from_element(element: &Element) -> Option<Self> {
         let depth = element.attribute("depth").and_then(|depth| depth.trim().parse().ok()).unwrap_or(0);
-        let timeout_ms = element.attribute("timeout").and_then(milliseconds);
+        let timeout_ms = element.attribute("timeout").and_then(parse_duration_ms);
         Some(Self { name: element.attribute("name")?.to_owned(), timeout_ms, depth })
     }
 }
 
-fn parameter(element: &Element) -> Result<Parameter, String> {
+fn parse_parameter(element: &Element) -> Result<Parameter, String> {
     let name = element.attribute("name").ok_or("a parameter has no name")?;
     let good = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-' | '.' | ':');
     if name.is_empty() || name.len() > 128 || !name.chars().all(good) {
         let shown: String = name.chars().take(40).flat_map(char::escape_debug).collect();
         return Err(format!("`{shown}` is not a valid parameter name"));
     }
-    let content = element.first("content");
+    let content = element.first_child("content");
     let default = content.and_then(|content| content.attribute("default"));
-    let words = content.into_iter().flat_map(|content| content.all("option"));
-    let words: Vec<String> = words.filter_map(|word| word.attribute("value")).map(line).collect();
+    let words = content.into_iter().flat_map(|content| content.children_named("option"));
+    let words: Vec<String> = words.filter_map(|word| word.attribute("value")).map(first_line).collect();
     let kind = match content.and_then(|content| content.attribute("type")).unwrap_or_default() {
         "integer" => Kind::Number,
         "boolean" => Kind::Flag,
@@ -134,21 +137,23 @@ fn parameter(element: &Element) -> Result<Parameter, String> {
         _ => Kind::Text,
     };
     // Trust the default over the declared type: `ocf:pacemaker:ping` declares an integer with the default "5s".
-    let contradicts = |text: &&str| !text.trim().is_empty() && !kind.takes(text);
+    let contradicts = |text: &&str| !text.trim().is_empty() && !kind.accepts(text);
     let kind = match default.filter(contradicts) {
-        Some(text) if Kind::Duration.takes(text) => Kind::Duration,
+        Some(text) if Kind::Duration.accepts(text) => Kind::Duration,
         Some(_) => Kind::Text,
         None => kind,
     };
-    let described = ["shortdesc", "longdesc"].iter().filter_map(|name| element.first(name));
-    let summary = described.map(|text| line(&text.text)).find(|text| !text.is_empty());
-    let replaced_by =
-        element.first("deprecated").and_then(|old| old.first("replaced-with")?.attribute("name")).map(line);
+    let described = ["shortdesc", "longdesc"].iter().filter_map(|name| element.first_child(name));
+    let summary = described.map(|text| first_line(&text.text)).find(|text| !text.is_empty());
+    let replaced_by = element
+        .first_child("deprecated")
+        .and_then(|old| old.first_child("replaced-with")?.attribute("name"))
+        .map(first_line);
     Ok(Parameter {
         name: name.to_owned(),
         kind,
         required: is_true(element.attribute("required")),
-        default: default.map(|text| clean(text, TEXT_MAX)),
+        default: default.map(|text| sanitize_text(text, TEXT_MAX)),
         // In OCF 1.1, only the combination of a `unique-group` is unique. Flagging each member suffices for a warning.
         unique: is_true(element.attribute("unique")) || element.attribute("unique-group").is_some(),
         reloadable: is_true(element.attribute("reloadable")),
@@ -162,7 +167,7 @@ fn is_true(text: Option<&str>) -> bool {
 }
 
 /// Parses a duration into milliseconds. The default unit is seconds.
-fn milliseconds(text: &str) -> Option<u64> {
+fn parse_duration_ms(text: &str) -> Option<u64> {
     let text = text.trim();
     let digits = text.bytes().take_while(u8::is_ascii_digit).count();
     let number: u64 = text[..digits].parse().ok()?;
@@ -177,13 +182,13 @@ fn milliseconds(text: &str) -> Option<u64> {
 }
 
 /// Returns the first non-empty line, with whitespace collapsed.
-fn line(text: &str) -> String {
+fn first_line(text: &str) -> String {
     let first = text.lines().find(|line| !line.trim().is_empty()).unwrap_or_default();
-    clean(&first.split_whitespace().collect::<Vec<_>>().join(" "), LINE_MAX)
+    sanitize_text(&first.split_whitespace().collect::<Vec<_>>().join(" "), LINE_MAX)
 }
 
 /// Removes terminal control characters and truncates the text to `max_bytes`.
-fn clean(text: &str, max_bytes: usize) -> String {
+fn sanitize_text(text: &str, max_bytes: usize) -> String {
     let mut out = String::new();
     for character in text.trim().chars().filter(|c| !c.is_control() || matches!(c, '\n' | '\t')) {
         if out.len() + character.len_utf8() > max_bytes {
@@ -198,7 +203,7 @@ fn clean(text: &str, max_bytes: usize) -> String {
 mod tests {
     use super::*;
 
-    const NEW: &str = r#"<?xml version="1.0"?>
+    const METADATA_1_1: &str = r#"<?xml version="1.0"?>
 <!DOCTYPE resource-agent SYSTEM "ra-api-1.dtd">
 <resource-agent name="x" version="2.1">
   <version>1.1</version>
@@ -235,12 +240,17 @@ address.</longdesc>
 </resource-agent>"#;
 
     #[test]
-    fn version_1_1_is_understood() {
-        let metadata = Metadata::read("ocf:p:x", NEW).unwrap();
+    fn parses_version_1_1() {
+        let metadata = Metadata::parse("ocf:p:x", METADATA_1_1).unwrap();
         let description = &metadata.description;
         assert_eq!((description.name.as_str(), description.version.as_str()), ("ocf:p:x", "2.1"));
-        assert_eq!((description.summary.as_str(), description.description.as_str()), ("Short one", "Long,\n  and more."));
-        let [addr, mode, wait, old, flag, rest @ ..] = description.parameters.as_slice() else { panic!("eight") };
+        assert_eq!(
+            (description.summary.as_str(), description.description.as_str()),
+            ("Short one", "Long,\n  and more.")
+        );
+        let [addr, mode, wait, old, flag, rest @ ..] = description.parameters.as_slice() else {
+            panic!("eight")
+        };
         let kinds: Vec<_> = rest.iter().map(|parameter| &parameter.kind).collect();
         assert_eq!(kinds, [&Kind::Duration, &Kind::Text, &Kind::Number], "the defaults determine the kinds");
         assert!(addr.required && addr.unique && addr.summary == "The" && addr.kind == Kind::Text);
@@ -265,14 +275,17 @@ address.</longdesc>
             ]
         );
         assert!(description.promotable && metadata.levels == [10, 0]);
-        assert!(metadata.has("reload-agent") && !metadata.has("reload"));
+        assert!(metadata.has_action("reload-agent") && !metadata.has_action("reload"));
         // Without `reload-agent`, no parameter is reloadable.
-        let older = Metadata::read("ocf:p:x", &NEW.replace("reload-agent", "reload")).unwrap();
-        assert!(older.has("reload") && older.description.parameters.iter().all(|parameter| !parameter.reloadable));
+        let older = Metadata::parse("ocf:p:x", &METADATA_1_1.replace("reload-agent", "reload")).unwrap();
+        assert!(
+            older.has_action("reload")
+                && older.description.parameters.iter().all(|parameter| !parameter.reloadable)
+        );
     }
 
     #[test]
-    fn what_is_no_metadata_is_told_apart() {
+    fn invalid_metadata_is_rejected() {
         for (text, why) in [
             ("<html/>", "the root element is <html>, not <resource-agent>"),
             ("<resource-agent><parameters><parameter/></parameters></resource-agent>", "has no name"),
@@ -282,11 +295,11 @@ address.</longdesc>
             ),
             ("usage: agent {start|stop}", "is outside the root element"),
         ] {
-            let error = Metadata::read("ocf:p:x", text).unwrap_err();
+            let error = Metadata::parse("ocf:p:x", text).unwrap_err();
             assert!(error.contains(why), "{error}");
         }
         let many = "<parameter name='a'/>".repeat(501);
         let text = format!("<resource-agent><parameters>{many}</parameters></resource-agent>");
-        assert!(Metadata::read("ocf:p:x", &text).unwrap_err().contains("more than 500"));
+        assert!(Metadata::parse("ocf:p:x", &text).unwrap_err().contains("more than 500"));
     }
 }

@@ -4,10 +4,10 @@
 //! administrator is therefore warned when applying a configuration that uses the agent. Only scripts are scanned, line
 //! by line, for tool names and literal `cibadmin` XPath expressions. Calls that are built at run time are not found.
 
-use super::tools::is_answered;
+use super::tools::is_supported_xpath;
 
 /// The Pacemaker tools that are not emulated.
-const MISSING: [&str; 8] = [
+const UNSUPPORTED_TOOLS: [&str; 8] = [
     "crm_failcount",
     "crm_shadow",
     "crm_simulate",
@@ -19,7 +19,7 @@ const MISSING: [&str; 8] = [
 ];
 
 /// Returns the unsupported calls, in a form that can be searched for in the script. Empty for a binary.
-pub(super) fn unanswered(script: &[u8]) -> Vec<String> {
+pub(super) fn find_unsupported_calls(script: &[u8]) -> Vec<String> {
     let Some(script) = std::str::from_utf8(script).ok().filter(|script| script.starts_with("#!")) else {
         return Vec::new();
     };
@@ -30,16 +30,16 @@ pub(super) fn unanswered(script: &[u8]) -> Vec<String> {
         in_metadata =
             (in_metadata || line.contains("<resource-agent")) && !line.contains("</resource-agent>");
         if !in_metadata && !line.starts_with('#') {
-            found.extend(question(line).filter(|call| !found.contains(call)));
+            found.extend(unsupported_call(line).filter(|call| !found.contains(call)));
         }
     }
     found
 }
 
-fn question(line: &str) -> Option<String> {
+fn unsupported_call(line: &str) -> Option<String> {
     let is_name = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-');
     let mut words = line.split(|c| !is_name(c));
-    if let Some(tool) = words.find(|word| MISSING.contains(word)) {
+    if let Some(tool) = words.find(|word| UNSUPPORTED_TOOLS.contains(word)) {
         return Some(tool.to_owned());
     }
     let after = |tool: &str| line.split_once(tool).map(|(_, after)| after);
@@ -47,7 +47,7 @@ fn question(line: &str) -> Option<String> {
         return Some("crm_mon -d".to_owned());
     }
     let xpath = after("cibadmin ")?.split_once("--xpath \"")?.1.split('"').next()?;
-    (!is_answered(xpath)).then(|| format!("cibadmin --xpath \"{xpath}\""))
+    (!is_supported_xpath(xpath)).then(|| format!("cibadmin --xpath \"{xpath}\""))
 }
 
 #[cfg(test)]
@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn questions_are_found_where_a_tool_is_called_and_nowhere_else() {
+    fn unsupported_calls_are_found_only_in_code() {
         let script = r##"#!/bin/sh
 # crm_standby would be nice
 cat <<END
@@ -70,9 +70,9 @@ cibadmin -Q --xpath "$xpath"
 ${HA_SBIN_DIR}/crm_mon -p $pidfile -d -i 15
 crm_mon -1
 "##;
-        let found = unanswered(script.as_bytes());
+        let found = find_unsupported_calls(script.as_bytes());
         assert_eq!(found, ["crm_simulate", "cibadmin --xpath \"//primitive[@id='$1']\"", "crm_mon -d"]);
-        assert_eq!(unanswered(b"\x7fELF crm_simulate"), [""; 0]);
-        assert_eq!(unanswered(b"crm_simulate"), [""; 0]);
+        assert_eq!(find_unsupported_calls(b"\x7fELF crm_simulate"), [""; 0]);
+        assert_eq!(find_unsupported_calls(b"crm_simulate"), [""; 0]);
     }
 }

@@ -13,8 +13,8 @@ mod document;
 mod status;
 
 use crate::kind::MonitorContext;
-use crate::shim::{Answered, Asked, TOOLS};
 pub(super) use crate::shim::{ENV_RESOURCE, ENV_SOCKET};
+use crate::shim::{TOOLS, ToolRequest, ToolResponse};
 use resource_api::frame::{self, Decoder};
 use std::fs;
 use std::io;
@@ -27,52 +27,52 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::task::JoinHandle;
 
 /// Whether `cibadmin` supports this XPath expression. A shell variable is assumed to be supported.
-pub(super) fn is_answered(xpath: &str) -> bool {
-    xpath.starts_with('$') || document::steps(xpath).is_ok()
+pub(super) fn is_supported_xpath(xpath: &str) -> bool {
+    xpath.starts_with('$') || document::parse_xpath(xpath).is_ok()
 }
 
 /// The directory of tool symlinks.
-pub(super) fn folder(run_dir: &Path) -> PathBuf {
+pub(super) fn bin_dir(run_dir: &Path) -> PathBuf {
     run_dir.join("ocf").join("bin")
 }
 
 /// The socket to which the tools connect.
-pub(super) fn socket(run_dir: &Path) -> PathBuf {
+pub(super) fn socket_path(run_dir: &Path) -> PathBuf {
     run_dir.join("ocf").join("tools")
 }
 
 /// The directory that records which agents are running.
-pub(super) fn runs(run_dir: &Path) -> PathBuf {
+pub(super) fn runs_dir(run_dir: &Path) -> PathBuf {
     run_dir.join("ocf").join("runs")
 }
 
 /// A tool sends its request right after connecting, and the slowest request waits for the cluster database.
-const PATIENCE: Duration = Duration::from_secs(9);
+const CONNECTION_TIMEOUT: Duration = Duration::from_secs(9);
 /// Time to wait for the cluster database to commit an attribute. The daemon gives up earlier.
-const DATABASE: Duration = Duration::from_secs(7);
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(7);
 /// No agent uses a longer command line.
-const ASKED_MAX_BYTES: usize = 64 << 10;
+const REQUEST_MAX_BYTES: usize = 64 << 10;
 
 /// The task that serves tool requests. Dropping this aborts it.
-pub(super) struct Tools(JoinHandle<()>);
+pub(super) struct ToolServer(JoinHandle<()>);
 
-impl Drop for Tools {
+impl Drop for ToolServer {
     fn drop(&mut self) {
         self.0.abort();
     }
 }
 
-impl Tools {
+impl ToolServer {
     /// Creates the symlinks to `program` and starts listening.
     pub(super) fn start(context: &Arc<MonitorContext>, program: &Path) -> io::Result<Self> {
         let run_dir = &context.place.run_dir;
-        let (dir, socket) = (folder(run_dir), socket(run_dir));
+        let (dir, socket) = (bin_dir(run_dir), socket_path(run_dir));
         fs::create_dir_all(&dir)?;
         for tool in TOOLS {
-            anew(&dir.join(tool), |link| symlink(program, link))?;
+            recreate_path(&dir.join(tool), |link| symlink(program, link))?;
         }
         // Replace any socket that a previous monitor left behind.
-        let listener = anew(&socket, |socket| UnixListener::bind(socket))?;
+        let listener = recreate_path(&socket, |socket| UnixListener::bind(socket))?;
         // Some agents call the tools as the user of their service.
         fs::set_permissions(&socket, fs::Permissions::from_mode(0o666))?;
         let context = Arc::downgrade(context);
@@ -84,14 +84,14 @@ impl Tools {
                     continue;
                 };
                 let Some(context) = context.upgrade() else { return };
-                tokio::spawn(tokio::time::timeout(PATIENCE, serve(stream, context)));
+                tokio::spawn(tokio::time::timeout(CONNECTION_TIMEOUT, serve_connection(stream, context)));
             }
         })))
     }
 }
 
 /// Removes any file at `path`, then calls `make` to create it.
-fn anew<T>(path: &Path, make: impl FnOnce(&Path) -> io::Result<T>) -> io::Result<T> {
+fn recreate_path<T>(path: &Path, make: impl FnOnce(&Path) -> io::Result<T>) -> io::Result<T> {
     match fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => make(path),
@@ -99,38 +99,38 @@ fn anew<T>(path: &Path, make: impl FnOnce(&Path) -> io::Result<T>) -> io::Result
 }
 
 /// Handles a request. A change of a cluster attribute is acknowledged only after it has been committed.
-async fn answer(context: &MonitorContext, request: &Asked) -> Answered {
-    let reply = answers::answer(&context.place.node, &mut context.cluster_facts(), request);
-    reply.news.into_iter().for_each(|message| context.send(message));
-    let Some((name, value)) = reply.once else { return reply.answered };
+async fn handle_request(context: &MonitorContext, request: &ToolRequest) -> ToolResponse {
+    let reply = answers::execute_request(&context.place.node, &mut context.cluster_facts(), request);
+    reply.daemon_message.into_iter().for_each(|message| context.send(message));
+    let Some((name, value)) = reply.pending_commit else { return reply.response };
     let committed = async {
         loop {
-            let updated = context.told.notified();
-            if context.cluster_facts().notes.of_cluster(&name) == value.as_deref() {
+            let updated = context.note_received.notified();
+            if context.cluster_facts().notes.cluster_attribute(&name) == value.as_deref() {
                 return;
             }
             updated.await;
         }
     };
-    match tokio::time::timeout(DATABASE, committed).await {
-        Ok(()) => reply.answered,
-        Err(_) => answers::not_taken(request),
+    match tokio::time::timeout(COMMIT_TIMEOUT, committed).await {
+        Ok(()) => reply.response,
+        Err(_) => answers::commit_timeout_response(request),
     }
 }
 
-async fn serve(mut stream: UnixStream, context: Arc<MonitorContext>) -> io::Result<()> {
+async fn serve_connection(mut stream: UnixStream, context: Arc<MonitorContext>) -> io::Result<()> {
     let (mut decoder, mut buffer, mut total) = (Decoder::default(), [0; 4096], 0);
-    let request: Asked = loop {
-        if let Some(request) = decoder.take().map_err(io::Error::other)? {
+    let request: ToolRequest = loop {
+        if let Some(request) = decoder.next_message().map_err(io::Error::other)? {
             break request;
         }
         let count = stream.read(&mut buffer).await?;
         total += count;
-        if count == 0 || total > ASKED_MAX_BYTES {
+        if count == 0 || total > REQUEST_MAX_BYTES {
             return Err(io::ErrorKind::InvalidData.into());
         }
         decoder.feed(&buffer[..count]);
     };
-    let response = frame::encode(&answer(&context, &request).await).map_err(io::Error::other)?;
+    let response = frame::encode(&handle_request(&context, &request).await).map_err(io::Error::other)?;
     stream.write_all(&response).await
 }

@@ -34,12 +34,12 @@ impl Element {
     }
 
     /// Returns the children with this name.
-    pub(super) fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Self> {
+    pub(super) fn children_named<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Self> {
         self.children.iter().filter(move |child| child.name == name)
     }
 
     /// Returns the first child with this name.
-    pub(super) fn first(&self, name: &str) -> Option<&Self> {
+    pub(super) fn first_child(&self, name: &str) -> Option<&Self> {
         self.children.iter().find(|child| child.name == name)
     }
 }
@@ -48,13 +48,13 @@ impl Element {
 ///
 /// # Errors
 /// Returns a message if the document is malformed or exceeds a limit.
-pub(super) fn read(text: &str) -> Result<Element, String> {
+pub(super) fn parse(text: &str) -> Result<Element, String> {
     let mut reader = Reader::from_str(text);
-    let mut builder = Reading { open: Vec::new(), root: None, count: 0 };
+    let mut builder = TreeBuilder { open: Vec::new(), root: None, count: 0 };
     loop {
         let event = reader.read_event();
         let at = reader.buffer_position();
-        let taken = event.map_err(|error| error.to_string()).and_then(|event| builder.take(event));
+        let taken = event.map_err(|error| error.to_string()).and_then(|event| builder.handle_event(event));
         match taken {
             Ok(true) => {}
             Ok(false) => break,
@@ -63,44 +63,44 @@ pub(super) fn read(text: &str) -> Result<Element, String> {
     }
     match (builder.open.pop(), builder.root) {
         (None, Some(root)) => Ok(root),
-        (Some(open), _) => Err(format!("the document ends inside <{}>", shown(&open.name))),
+        (Some(open), _) => Err(format!("the document ends inside <{}>", escape_excerpt(&open.name))),
         (None, None) => Err("the document contains no element".to_owned()),
     }
 }
 
-struct Reading {
+struct TreeBuilder {
     /// The unclosed elements, from the root to the current one.
     open: Vec<Element>,
     root: Option<Element>,
     count: usize,
 }
 
-impl Reading {
+impl TreeBuilder {
     /// Processes one parser event. Returns `false` at the end of the document.
-    fn take(&mut self, event: Event<'_>) -> Result<bool, String> {
+    fn handle_event(&mut self, event: Event<'_>) -> Result<bool, String> {
         match event {
             Event::Start(start) => {
-                let element = self.begin(&start)?;
+                let element = self.start_element(&start)?;
                 self.open.push(element);
             }
             Event::Empty(start) => {
-                let element = self.begin(&start)?;
-                self.end(element)?;
+                let element = self.start_element(&start)?;
+                self.end_element(element)?;
             }
             Event::End(_) => {
                 if let Some(element) = self.open.pop() {
-                    self.end(element)?;
+                    self.end_element(element)?;
                 }
             }
-            Event::Text(text) => self.text(&text.xml10_content())?,
-            Event::CData(text) => self.text(&text.xml10_content())?,
+            Event::Text(text) => self.append_text(&text.xml10_content())?,
+            Event::CData(text) => self.append_text(&text.xml10_content())?,
             Event::GeneralRef(reference) => {
                 let character = reference.resolve_char_ref().map_err(|error| error.to_string())?;
                 let name = reference.into_inner();
                 match (character, resolve_xml_entity(&name)) {
-                    (Some(character), _) => self.text(character.encode_utf8(&mut [0; 4]))?,
-                    (None, Some(known)) => self.text(known)?,
-                    (None, None) => return Err(format!("unknown entity `{}`", shown(&name))),
+                    (Some(character), _) => self.append_text(character.encode_utf8(&mut [0; 4]))?,
+                    (None, Some(known)) => self.append_text(known)?,
+                    (None, None) => return Err(format!("unknown entity `{}`", escape_excerpt(&name))),
                 }
             }
             Event::DocType(kind) if kind.contains('[') => {
@@ -112,7 +112,7 @@ impl Reading {
         Ok(true)
     }
 
-    fn begin(&mut self, start: &BytesStart<'_>) -> Result<Element, String> {
+    fn start_element(&mut self, start: &BytesStart<'_>) -> Result<Element, String> {
         self.count += 1;
         if self.count > ELEMENTS_MAX {
             return Err(format!("the document has more than {ELEMENTS_MAX} elements"));
@@ -124,7 +124,7 @@ impl Reading {
         // Limit the count first, and detect duplicates with the map instead of the parser's linear search.
         for (at, attribute) in start.attributes().with_checks(false).enumerate() {
             if at >= ATTRIBUTES_MAX {
-                let name = shown(&element.name);
+                let name = escape_excerpt(&element.name);
                 return Err(format!("<{name}> has more than {ATTRIBUTES_MAX} attributes"));
             }
             let attribute = attribute.map_err(|error| error.to_string())?;
@@ -133,13 +133,13 @@ impl Reading {
                 .map_err(|error| error.to_string())?;
             let name = attribute.key.into_inner().to_owned();
             if element.attributes.insert(name, value.into_owned()).is_some() {
-                return Err(format!("<{}> has a duplicate attribute", shown(&element.name)));
+                return Err(format!("<{}> has a duplicate attribute", escape_excerpt(&element.name)));
             }
         }
         Ok(element)
     }
 
-    fn end(&mut self, element: Element) -> Result<(), String> {
+    fn end_element(&mut self, element: Element) -> Result<(), String> {
         match self.open.last_mut() {
             Some(parent) => parent.children.push(element),
             None if self.root.is_some() => return Err("the document has more than one root".to_owned()),
@@ -148,18 +148,20 @@ impl Reading {
         Ok(())
     }
 
-    fn text(&mut self, text: &str) -> Result<(), String> {
+    fn append_text(&mut self, text: &str) -> Result<(), String> {
         match self.open.last_mut() {
             Some(element) => element.text.push_str(text),
             None if text.trim().is_empty() => {}
-            None => return Err(format!("text `{}` is outside the root element", shown(text.trim()))),
+            None => {
+                return Err(format!("text `{}` is outside the root element", escape_excerpt(text.trim())));
+            }
         }
         Ok(())
     }
 }
 
 /// Truncates and escapes text from the document for use in a message.
-fn shown(name: &str) -> String {
+fn escape_excerpt(name: &str) -> String {
     name.chars().take(40).flat_map(char::escape_debug).collect()
 }
 
@@ -173,20 +175,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_document_becomes_a_tree() {
+    fn parses_document_into_tree() {
         let text = "<?xml version=\"1.0\"?>\n<!DOCTYPE a SYSTEM \"a.dtd\">\n<!-- x -->\n<a x='1 &lt; 2'>s &amp;\n<b/><b y=\"&#65;\">t<![CDATA[<&>]]></b></a>\n";
-        let tree = read(text).unwrap();
+        let tree = parse(text).unwrap();
         assert_eq!(
             (tree.name.as_str(), tree.attribute("x"), tree.text.as_str()),
             ("a", Some("1 < 2"), "s &\n")
         );
-        let second = tree.all("b").nth(1).unwrap();
+        let second = tree.children_named("b").nth(1).unwrap();
         assert_eq!((second.attribute("y"), second.text.as_str()), (Some("A"), "t<&>"));
-        assert_eq!(tree.first("b"), tree.children.first());
+        assert_eq!(tree.first_child("b"), tree.children.first());
     }
 
     #[test]
-    fn hostile_documents_are_refused_and_cost_little() {
+    fn hostile_documents_are_rejected_cheaply() {
         let laughs = "<!DOCTYPE l [<!ENTITY a \"ha\"><!ENTITY b \"&a;&a;&a;&a;\">]><l>&b;</l>";
         let file = "<!DOCTYPE l [<!ENTITY x SYSTEM \"file:///etc/passwd\">]><l>&x;</l>";
         let (deep, wide) = ("<a>".repeat(100_000), "<a/>".repeat(60_000));
@@ -209,7 +211,7 @@ mod tests {
             ("</l>".to_owned(), "at byte"),
             ("<l \u{0}".to_owned(), "at byte"),
         ] {
-            let error = read(&text).unwrap_err();
+            let error = parse(&text).unwrap_err();
             assert!(error.contains(why), "{error}");
             assert!(error.len() < 300, "{error}");
         }

@@ -5,61 +5,61 @@
 
 // needs-packages: dosfstools
 
-use super::online::call;
-use process::RunEnd;
+use super::online::run_system_program;
+use process::Termination;
 use resource_api::{Failure, Outcome};
 use std::path::Path;
 use std::time::Duration;
 
 /// The FAT checker, whose exit codes differ from those of `e2fsck`.
-pub(super) const FAT: &str = "fsck.vfat";
+pub(super) const FSCK_VFAT: &str = "fsck.vfat";
 
 /// Checks the file system and makes all automatic repairs. Returns an outcome if something was repaired.
-pub(super) async fn check(
+pub(super) async fn check_filesystem(
     program: &str,
     argument: &str,
     device: &Path,
     deadline: Duration,
 ) -> Result<Option<Outcome>, Outcome> {
-    let ended = call(program, [argument.as_ref(), device.as_os_str()], deadline).await?;
-    let (failure, what) = match ended.how {
-        RunEnd::Exited(0) => return Ok(None),
-        RunEnd::Exited(1) if program == FAT && !is_sound_fat(device, deadline).await? => {
+    let ended = run_system_program(program, [argument.as_ref(), device.as_os_str()], deadline).await?;
+    let (failure, what) = match ended.termination {
+        Termination::Exited(0) => return Ok(None),
+        Termination::Exited(1) if program == FSCK_VFAT && !is_clean_fat(device, deadline).await? => {
             (Failure::Corrupt, "found errors that it cannot repair automatically".to_owned())
         }
-        RunEnd::Exited(code) if program == FAT && code != 1 => {
+        Termination::Exited(code) if program == FSCK_VFAT && code != 1 => {
             (Failure::Generic, format!("exited with code {code}"))
         }
-        RunEnd::Exited(1) => {
+        Termination::Exited(1) => {
             let why = format!("`{program}` repaired {}", device.display());
             return Ok(Some(Outcome { text: why, ..Outcome::done() }.with_output(&ended.output)));
         }
-        RunEnd::Exited(code) if code & 4 == 0 && code & 2 != 0 => {
+        Termination::Exited(code) if code & 4 == 0 && code & 2 != 0 => {
             (Failure::Generic, "requires a reboot of this node".to_owned())
         }
         // Multi-mount protection shows that another machine uses the file system, so it is not corrupt.
-        RunEnd::Exited(_) if ended.output.contains("MMP") => {
+        Termination::Exited(_) if ended.output.contains("MMP") => {
             (Failure::Generic, "found that another machine has it mounted".to_owned())
         }
-        RunEnd::Exited(code) if code & 4 != 0 => {
+        Termination::Exited(code) if code & 4 != 0 => {
             (Failure::Corrupt, format!("found errors that it cannot repair automatically (exit code {code})"))
         }
         // Exit code 8 is an operational error: the device is unreadable, or its superblock is invalid.
-        RunEnd::Exited(code) if ended.output.contains("superblock") => {
+        Termination::Exited(code) if ended.output.contains("superblock") => {
             (Failure::Corrupt, format!("found no valid superblock (exit code {code})"))
         }
-        RunEnd::Exited(code) => (Failure::Generic, format!("exited with code {code}")),
-        RunEnd::Signalled(signal) => (Failure::Generic, format!("was killed by signal {signal}")),
-        RunEnd::TimedOut => (Failure::TimedOut, "timed out".to_owned()),
+        Termination::Exited(code) => (Failure::Generic, format!("exited with code {code}")),
+        Termination::Signalled(signal) => (Failure::Generic, format!("was killed by signal {signal}")),
+        Termination::TimedOut => (Failure::TimedOut, "timed out".to_owned()),
     };
     let why = format!("the file system check of {0} {what}; run `{program} {0}` manually", device.display());
     Err(Outcome::failed(failure, why).with_output(&ended.output))
 }
 
 /// Whether a second, read-only check finds no errors.
-async fn is_sound_fat(device: &Path, deadline: Duration) -> Result<bool, Outcome> {
-    let ended = call(FAT, ["-n".as_ref(), device.as_os_str()], deadline).await?;
-    Ok(ended.how == RunEnd::Exited(0))
+async fn is_clean_fat(device: &Path, deadline: Duration) -> Result<bool, Outcome> {
+    let ended = run_system_program(FSCK_VFAT, ["-n".as_ref(), device.as_os_str()], deadline).await?;
+    Ok(ended.termination == Termination::Exited(0))
 }
 
 #[cfg(test)]
@@ -68,10 +68,10 @@ mod tests {
     use std::fs;
     use std::io::{Seek as _, SeekFrom, Write as _};
 
-    const PATIENCE: Duration = Duration::from_secs(20);
+    const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
 
     /// Creates an 8 MiB FAT image, or returns `None` if dosfstools is not installed.
-    fn disk() -> Option<tempfile::NamedTempFile> {
+    fn fat_image() -> Option<tempfile::NamedTempFile> {
         let disk = tempfile::NamedTempFile::new().unwrap();
         disk.as_file().set_len(8 << 20).unwrap();
         let made = std::process::Command::new("/usr/sbin/mkfs.vfat").arg(disk.path()).output();
@@ -82,30 +82,30 @@ mod tests {
         None
     }
 
-    fn checked(disk: &tempfile::NamedTempFile) -> Result<Option<Outcome>, Outcome> {
+    fn run_check(disk: &tempfile::NamedTempFile) -> Result<Option<Outcome>, Outcome> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-        runtime.block_on(check(FAT, "-a", disk.path(), PATIENCE))
+        runtime.block_on(check_filesystem(FSCK_VFAT, "-a", disk.path(), CHECK_TIMEOUT))
     }
 
     #[test]
-    fn a_fat_that_was_repaired_is_told_from_one_that_cannot_be() {
-        let Some(mut disk) = disk() else { return };
-        assert_eq!(checked(&disk), Ok(None));
+    fn repaired_fat_is_distinguished_from_unrepairable() {
+        let Some(mut disk) = fat_image() else { return };
+        assert_eq!(run_check(&disk), Ok(None));
         // Write orphaned cluster chains into the first FAT, which follows four reserved sectors.
         disk.seek(SeekFrom::Start(4 * 512 + 8)).unwrap();
         disk.write_all(b"\x07\x80\x00\x09\xa0\x00").unwrap();
-        let repaired = checked(&disk).unwrap().unwrap();
+        let repaired = run_check(&disk).unwrap().unwrap();
         assert!(repaired.text.starts_with("`fsck.vfat` repaired "), "{repaired}");
-        assert_eq!(checked(&disk), Ok(None));
+        assert_eq!(run_check(&disk), Ok(None));
         fs::write(disk.path(), vec![0x5f; 1 << 20]).unwrap();
-        let damaged = checked(&disk).unwrap_err();
+        let damaged = run_check(&disk).unwrap_err();
         assert!(damaged.text.contains("found errors that it cannot repair automatically"), "{damaged}");
     }
 
     #[test]
-    fn a_disk_that_cannot_be_checked_is_not_called_damaged() {
-        let Some(disk) = disk() else { return };
+    fn missing_disk_is_not_reported_as_corrupt() {
+        let Some(disk) = fat_image() else { return };
         fs::remove_file(disk.path()).unwrap();
-        assert!(checked(&disk).unwrap_err().text.contains("exited with code 6"), "the image is missing");
+        assert!(run_check(&disk).unwrap_err().text.contains("exited with code 6"), "the image is missing");
     }
 }

@@ -1,6 +1,6 @@
 //! Resolves the stable name of a device, and determines whether the device is in use.
 
-use super::mounts::{self, Elsewhere, Mount};
+use super::mounts::{self, Mount, NamespaceMount};
 use rustix::fs::{Mode, OFlags, major, minor};
 use rustix::io::Errno;
 use std::fs;
@@ -19,7 +19,7 @@ pub(super) enum Device {
 
 impl Device {
     /// Resolves `name` to a block device or an image file.
-    pub(super) fn find(name: &Path) -> Result<Self, String> {
+    pub(super) fn resolve(name: &Path) -> Result<Self, String> {
         let missing = |error: io::Error| format!("cannot find {}: {error}", name.display());
         let path = fs::canonicalize(name).map_err(missing)?;
         let kind = fs::metadata(&path).map_err(missing)?.file_type();
@@ -37,53 +37,56 @@ impl Device {
     }
 
     /// Returns the `major:minor` numbers of the block device, or of the image's loop devices.
-    fn numbers(&self) -> Vec<String> {
+    fn device_numbers(&self) -> Vec<String> {
         match self {
-            Self::Block(path) => number(path).into_iter().collect(),
-            Self::Image(path) => loops(path).iter().filter_map(|found| number(found)).collect(),
+            Self::Block(path) => device_number(path).into_iter().collect(),
+            Self::Image(path) => {
+                find_loop_devices(path).iter().filter_map(|found| device_number(found)).collect()
+            }
         }
     }
 
     /// Whether `mount` is a mount of this device.
-    pub(super) fn is_of(&self, mount: &Mount) -> bool {
-        let numbers = self.numbers();
+    pub(super) fn is_source_of(&self, mount: &Mount) -> bool {
+        let numbers = self.device_numbers();
         // Some file systems, such as btrfs, report a device number that differs from that of their block device.
         numbers.contains(&mount.device)
             || mount.source.starts_with("/dev")
-                && number(&mount.source).is_some_and(|source_number| numbers.contains(&source_number))
+                && device_number(&mount.source).is_some_and(|source_number| numbers.contains(&source_number))
     }
 
     /// Finds a mount of this device that satisfies `filter` in this process's mount namespace.
-    pub(super) fn mount_here(&self, filter: impl Fn(&Mount) -> bool) -> io::Result<Option<Mount>> {
-        Ok(mounts::ours()?.into_iter().find(|mount| filter(mount) && self.is_of(mount)))
+    pub(super) fn find_local_mount(&self, filter: impl Fn(&Mount) -> bool) -> io::Result<Option<Mount>> {
+        Ok(mounts::local_mounts()?.into_iter().find(|mount| filter(mount) && self.is_source_of(mount)))
     }
 
     /// Finds a mount of this device in another mount namespace.
-    pub(super) fn mount_elsewhere(&self) -> Option<Elsewhere> {
-        mounts::elsewhere().into_iter().find(|found| self.is_of(&found.mount))
+    pub(super) fn find_namespace_mount(&self) -> Option<NamespaceMount> {
+        mounts::other_namespace_mounts().into_iter().find(|found| self.is_source_of(&found.mount))
     }
 
     /// Describes a mount of this device on this machine other than the one at `mount_point`.
-    pub(super) fn mounted_besides(&self, mount_point: &Path) -> io::Result<Option<String>> {
+    pub(super) fn describe_other_mount(&self, mount_point: &Path) -> io::Result<Option<String>> {
         let name = self.path().display();
-        if let Some(mount) = self.mount_here(|mount| mount.at != mount_point)? {
-            return Ok(Some(format!("{name} is already mounted at {}", mount.at.display())));
+        if let Some(mount) = self.find_local_mount(|mount| mount.mount_point != mount_point)? {
+            return Ok(Some(format!("{name} is already mounted at {}", mount.mount_point.display())));
         }
         if let Self::Image(_) = self {
             // In another namespace, the same path may be a different file. The loop device is checked later.
             return Ok(None);
         }
-        Ok(self.mount_elsewhere().map(|found| {
-            let (at, pid) = (found.mount.at.display(), found.pid);
+        Ok(self.find_namespace_mount().map(|found| {
+            let (at, pid) = (found.mount.mount_point.display(), found.pid);
             format!("{name} is already mounted at {at} in the mount namespace of process {pid}")
         }))
     }
 
     /// Returns a message if the kernel has claimed the block device.
-    pub(super) fn in_use(&self) -> io::Result<Option<String>> {
+    pub(super) fn describe_claim(&self) -> io::Result<Option<String>> {
         let Self::Block(path) = self else { return Ok(None) };
         let name = path.display();
-        let why = || format!("{name} is in use, either mounted or as part of another device; see `lsblk {name}`");
+        let why =
+            || format!("{name} is in use, either mounted or as part of another device; see `lsblk {name}`");
         Ok(is_claimed(path)?.then(why))
     }
 }
@@ -98,7 +101,7 @@ pub(super) fn is_claimed(path: &Path) -> rustix::io::Result<bool> {
 }
 
 /// Returns the loop devices whose backing file has this path. In a container, that may be a different file.
-pub(super) fn loops(file: &Path) -> Vec<PathBuf> {
+pub(super) fn find_loop_devices(file: &Path) -> Vec<PathBuf> {
     let all = fs::read_dir("/sys/block").into_iter().flatten().flatten();
     let over = all.filter(|entry| {
         let backing = fs::read_to_string(entry.path().join("loop/backing_file"));
@@ -108,7 +111,7 @@ pub(super) fn loops(file: &Path) -> Vec<PathBuf> {
 }
 
 /// Returns the `major:minor` number of a block device.
-pub(super) fn number(path: &Path) -> Option<String> {
+pub(super) fn device_number(path: &Path) -> Option<String> {
     let metadata = fs::metadata(path).ok()?;
     let number = metadata.rdev();
     metadata.file_type().is_block_device().then(|| format!("{}:{}", major(number), minor(number)))

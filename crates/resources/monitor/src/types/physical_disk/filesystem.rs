@@ -11,11 +11,11 @@ pub(super) struct Filesystem {
     /// The file system type, as passed to `mount`.
     pub(super) kind: &'static str,
     /// Whether the file system detects a mount on another machine (ext4's multi-mount protection).
-    pub(super) is_guarded: bool,
+    pub(super) has_mmp: bool,
 }
 
 /// Detects the file system on `device`. Returns `None` if the type is unknown.
-pub(super) fn probe(device: &Path) -> io::Result<Option<Filesystem>> {
+pub(super) fn detect(device: &Path) -> io::Result<Option<Filesystem>> {
     let file = File::open(device)?;
     // The magic number of btrfs is the furthest from the start, and ends at 64 KiB + 72.
     let mut head = vec![0; (64 << 10) + 128];
@@ -28,13 +28,13 @@ pub(super) fn probe(device: &Path) -> io::Result<Option<Filesystem>> {
             Err(error) => return Err(error),
         }
     }
-    Ok(recognise(&head))
+    Ok(parse_superblock(&head))
 }
 
-fn recognise(head: &[u8]) -> Option<Filesystem> {
+fn parse_superblock(head: &[u8]) -> Option<Filesystem> {
     let has = |at: usize, magic: &[u8]| head.get(at..at + magic.len()) == Some(magic);
     let number = |at: usize| Some(u32::from_le_bytes(head.get(at..at + 4)?.try_into().ok()?));
-    let plain = |kind| Some(Filesystem { kind, is_guarded: false });
+    let plain = |kind| Some(Filesystem { kind, has_mmp: false });
     if has(1024 + 56, &[0x53, 0xef]) {
         let (journal, incompatible) = (number(1024 + 92)? & 0x4 != 0, number(1024 + 96)?);
         // Features that only ext4 supports: extents, 64bit, mmp and flex_bg.
@@ -43,7 +43,7 @@ fn recognise(head: &[u8]) -> Option<Filesystem> {
             (false, true) => "ext3",
             (false, false) => "ext2",
         };
-        return Some(Filesystem { kind, is_guarded: incompatible & 0x100 != 0 });
+        return Some(Filesystem { kind, has_mmp: incompatible & 0x100 != 0 });
     }
     if has(0, b"XFSB") {
         return plain("xfs");
@@ -58,22 +58,22 @@ fn recognise(head: &[u8]) -> Option<Filesystem> {
 }
 
 /// Whether a file system of type `found` can be mounted as `wanted`.
-pub(super) fn may_be(found: &str, wanted: &str) -> bool {
+pub(super) fn is_mountable_as(found: &str, wanted: &str) -> bool {
     found == wanted || found.starts_with("ext") && wanted.starts_with("ext")
 }
 
 /// Returns the program and option for an unattended check and repair. File systems that recover when they are mounted
 /// have none.
-pub(super) fn checker(kind: &str) -> Option<(&'static str, &'static str)> {
+pub(super) fn fsck_command(kind: &str) -> Option<(&'static str, &'static str)> {
     match kind {
         "ext2" | "ext3" | "ext4" => Some(("e2fsck", "-p")),
-        "vfat" => Some((super::check::FAT, "-a")),
+        "vfat" => Some((super::check::FSCK_VFAT, "-a")),
         _ => None,
     }
 }
 
 /// Returns instructions for repairing a corrupt file system manually.
-pub(super) fn by_hand(kind: &str) -> &'static str {
+pub(super) fn repair_hint(kind: &str) -> &'static str {
     match kind {
         "xfs" => "inspect the damage with `xfs_repair -n`, then repair it with `xfs_repair`",
         "btrfs" => "inspect the damage with `btrfs check`, and recover readable data with `btrfs restore`",
@@ -90,11 +90,11 @@ mod tests {
         for (at, magic) in marks {
             head[*at..*at + magic.len()].copy_from_slice(magic);
         }
-        assert_eq!(recognise(&head).map(|found| found.kind), expected);
+        assert_eq!(parse_superblock(&head).map(|found| found.kind), expected);
     }
 
     #[test]
-    fn file_systems_are_known_by_their_marks() {
+    fn file_systems_are_detected_by_magic_number() {
         check(&[], None);
         check(&[(1080, &[0x53, 0xef])], Some("ext2"));
         check(&[(1080, &[0x53, 0xef]), (1116, &[4])], Some("ext3"));
@@ -103,12 +103,12 @@ mod tests {
         check(&[(510, &[0x55, 0xaa]), (82, b"FAT32   ")], Some("vfat"));
         check(&[(510, &[0x55, 0xaa])], None);
         check(&[((64 << 10) + 64, b"_BHRfS_M")], Some("btrfs"));
-        assert_eq!(recognise(&[0x53; 100]), None);
+        assert_eq!(parse_superblock(&[0x53; 100]), None);
     }
 
     #[test]
-    fn the_exts_may_stand_for_each_other() {
-        assert!(may_be("ext3", "ext4") && may_be("xfs", "xfs"));
-        assert!(!may_be("xfs", "ext4") && !may_be("ext4", "xfs"));
+    fn ext_types_are_interchangeable() {
+        assert!(is_mountable_as("ext3", "ext4") && is_mountable_as("xfs", "xfs"));
+        assert!(!is_mountable_as("xfs", "ext4") && !is_mountable_as("ext4", "xfs"));
     }
 }

@@ -6,10 +6,10 @@
 //!
 //! A process that has the raw device open for writing also counts as a user.
 
-use super::device::{Device, is_claimed, loops, number};
-use super::online::call;
+use super::device::{Device, device_number, find_loop_devices, is_claimed};
+use super::online::run_system_program;
 use super::users::{self, User};
-use process::RunEnd;
+use process::Termination;
 use rustix::io::Errno;
 use std::fs;
 use std::io;
@@ -20,16 +20,16 @@ use tokio::runtime::Handle;
 
 /// A mount disappears from the mount table shortly before its device is released, and so do the open files of a
 /// process that has exited.
-const RELEASED_WITHIN: Duration = Duration::from_millis(250);
+const RELEASE_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// Interval between checks while waiting for the device to be released.
-const AGAIN: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Timeout for `losetup`, which only queries the kernel.
-const LISTED_WITHIN: Duration = Duration::from_secs(5);
+const LOSETUP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A remaining use of a disk.
-pub(super) struct Holder {
+pub(super) struct DiskHolder {
     /// A message that describes the use and suggests a command.
     pub(super) why: String,
     /// The processes that must exit for the disk to be released.
@@ -37,14 +37,14 @@ pub(super) struct Holder {
 }
 
 /// Finds a use of the disk or of a loop device on top of it. `None` means that another node may mount the disk.
-pub(super) fn find(device: &Device) -> io::Result<Option<Holder>> {
+pub(super) fn find(device: &Device) -> io::Result<Option<DiskHolder>> {
     if let Device::Block(path) = device
-        && let Some(holder) = of_block_device(path)?
+        && let Some(holder) = find_block_device_holder(path)?
     {
         return Ok(Some(holder));
     }
-    for path in loops_over(device.path()) {
-        if let Some(holder) = of_block_device(&path)? {
+    for path in associated_loop_devices(device.path()) {
+        if let Some(holder) = find_block_device_holder(&path)? {
             return Ok(Some(holder));
         }
     }
@@ -52,16 +52,16 @@ pub(super) fn find(device: &Device) -> io::Result<Option<Holder>> {
 }
 
 /// Returns the loop devices that are backed by this file or device.
-fn loops_over(path: &Path) -> Vec<PathBuf> {
-    let named = loops(path);
+fn associated_loop_devices(path: &Path) -> Vec<PathBuf> {
+    let named = find_loop_devices(path);
     if named.is_empty() {
         return named;
     }
     // `losetup` compares the identity of the files, not only their paths.
     let file = path.as_os_str();
     let arguments = ["--noheadings".as_ref(), "--output=NAME".as_ref(), "--associated".as_ref(), file];
-    match Handle::current().block_on(call("losetup", arguments, LISTED_WITHIN)) {
-        Ok(listed) if listed.how == RunEnd::Exited(0) => {
+    match Handle::current().block_on(run_system_program("losetup", arguments, LOSETUP_TIMEOUT)) {
+        Ok(listed) if listed.termination == Termination::Exited(0) => {
             let listed: Vec<&str> = listed.output.lines().map(str::trim).collect();
             named.into_iter().filter(|path| listed.iter().any(|name| path == Path::new(name))).collect()
         }
@@ -69,29 +69,29 @@ fn loops_over(path: &Path) -> Vec<PathBuf> {
     }
 }
 
-fn of_block_device(path: &Path) -> io::Result<Option<Holder>> {
+fn find_block_device_holder(path: &Path) -> io::Result<Option<DiskHolder>> {
     let name = path.display();
     let began = Instant::now();
     while is_in_use(path)? {
-        if began.elapsed() >= RELEASED_WITHIN {
-            return claimed_by(path).map(Some);
+        if began.elapsed() >= RELEASE_TIMEOUT {
+            return identify_holder(path).map(Some);
         }
-        sleep(AGAIN);
+        sleep(POLL_INTERVAL);
     }
-    let writers = users::writers(path);
+    let writers = users::raw_writers(path);
     let why = || {
-        let who = users::listed(&writers);
+        let who = users::format_list(&writers);
         format!("{name} is not mounted but is open for writing; stop {who}")
     };
     // List no processes to kill: the writer may be an administrator's repair, which must not be interrupted.
-    Ok((!writers.is_empty()).then(|| Holder { why: why(), users: Vec::new() }))
+    Ok((!writers.is_empty()).then(|| DiskHolder { why: why(), users: Vec::new() }))
 }
 
 /// Whether the device has an active file system, swap area or similar.
 fn is_in_use(path: &Path) -> io::Result<bool> {
     match is_claimed(path) {
         // A path of a multipath device is always claimed, so check whether the multipath device is in use.
-        Ok(true) => match above(path).as_slice() {
+        Ok(true) => match stacked_devices(path).as_slice() {
             [] => Ok(true),
             above => above.iter().try_fold(false, |used, upper| Ok(used || is_in_use(Path::new(upper))?)),
         },
@@ -103,39 +103,39 @@ fn is_in_use(path: &Path) -> io::Result<bool> {
 }
 
 /// Returns the devices that are stacked on this one.
-fn above(path: &Path) -> Vec<String> {
+fn stacked_devices(path: &Path) -> Vec<String> {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let all = fs::read_dir(format!("/sys/class/block/{name}/holders")).into_iter().flatten().flatten();
     all.map(|entry| format!("/dev/{}", entry.file_name().to_string_lossy())).collect()
 }
 
 /// Identifies the mount or the processes that keep the device claimed.
-fn claimed_by(path: &Path) -> io::Result<Holder> {
+fn identify_holder(path: &Path) -> io::Result<DiskHolder> {
     let name = path.display();
     let device = Device::Block(path.to_owned());
-    if let Some(mount) = device.mount_here(|_| true)? {
-        let at = mount.at.display();
+    if let Some(mount) = device.find_local_mount(|_| true)? {
+        let at = mount.mount_point.display();
         let why = format!("{name} is still mounted at {at}; run `umount {at}`");
-        return Ok(Holder { why, users: Vec::new() });
+        return Ok(DiskHolder { why, users: Vec::new() });
     }
-    if let Some(found) = device.mount_elsewhere() {
-        let (at, pid) = (found.mount.at.display(), found.pid);
+    if let Some(found) = device.find_namespace_mount() {
+        let (at, pid) = (found.mount.mount_point.display(), found.pid);
         let why = format!(
             "{name} is still mounted at {at} in the mount namespace of process {pid} ({}); stop the process, \
              or run `nsenter --mount --target {pid} umount {at}`",
-            users::command(pid)
+            users::process_name(pid)
         );
-        return Ok(Holder { why, users: Vec::new() });
+        return Ok(DiskHolder { why, users: Vec::new() });
     }
-    let users = number(path).map(|number| users::device_users(&number)).unwrap_or_default();
+    let users = device_number(path).map(|number| users::device_users(&number)).unwrap_or_default();
     let why = match users.as_slice() {
         [] => format!(
             "{name} is still in use, but not by any visible process; check `lsblk {name}` and `swapon`"
         ),
         users => {
-            let who = users::listed(users);
+            let who = users::format_list(users);
             format!("{name} is no longer mounted, but its file system is still in use by {who}")
         }
     };
-    Ok(Holder { why, users })
+    Ok(DiskHolder { why, users })
 }

@@ -1,11 +1,11 @@
 //! Takes a disk offline: terminates the processes that use it, unmounts it and releases its reservation.
 
 use super::device::Device;
-use super::holder::Holder;
+use super::holder::DiskHolder;
 use super::mounts::{self, Mount};
 use super::users::{self, User};
-use super::{Disk, Looked, Sight, failed};
-use process::Watched;
+use super::{Disk, DiskResource, MountState, failed};
+use process::WatchedProcess;
 use resource_api::{Failure, Outcome};
 use rustix::io::Errno;
 use rustix::mount::{UnmountFlags, unmount};
@@ -17,49 +17,56 @@ use tokio::time::{Instant, sleep, timeout};
 const GRACE_MAX: Duration = Duration::from_secs(5);
 
 /// Delay between unmount attempts.
-const AGAIN: Duration = Duration::from_millis(50);
+const UNMOUNT_RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// Part of the deadline that is reserved for reporting what blocks the unmount.
-const LAST_WORDS: Duration = Duration::from_millis(250);
+const DEADLINE_MARGIN: Duration = Duration::from_millis(250);
 
 /// Time to wait for a holder that cannot be signalled to go away, such as a killed process or a stopping container.
-const SETTLE: Duration = Duration::from_secs(1);
+const HOLDER_EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The result of an unmount attempt.
-enum Try {
+enum UnmountResult {
     /// The disk is no longer in use on this node.
-    Gone,
+    Released,
     /// The disk is still mounted and in use by these processes.
     Busy(Mount, Vec<User>),
     /// The disk is no longer mounted at its mount point, but is still in use.
-    Held(Holder),
+    Held(DiskHolder),
 }
 
-impl Try {
+impl UnmountResult {
     fn users(&self) -> &[User] {
         match self {
-            Self::Gone => &[],
+            Self::Released => &[],
             Self::Busy(_, users) => users,
             Self::Held(holder) => &holder.users,
         }
     }
 }
 
-pub(super) async fn offline(resource: &Looked, deadline: Duration, force: bool) -> Result<Outcome, Outcome> {
+pub(super) async fn offline(
+    resource: &DiskResource,
+    deadline: Duration,
+    force: bool,
+) -> Result<Outcome, Outcome> {
     let began = Instant::now();
     let grace = if force { Duration::ZERO } else { GRACE_MAX.min(deadline / 2) };
-    let time_limit = deadline.saturating_sub(LAST_WORDS);
+    let time_limit = deadline.saturating_sub(DEADLINE_MARGIN);
     let retry_limit = if force { time_limit / 2 } else { time_limit };
     let (mut sent_sigterm, mut terminated) = (false, Vec::<User>::new());
     let blocker = loop {
-        let found = resource.beside(attempt).await?;
-        if let Try::Gone = found {
+        let found = resource.run_blocking(try_unmount).await?;
+        if let UnmountResult::Released = found {
             let terminated = match terminated.as_slice() {
                 [] => String::new(),
-                terminated => format!("terminated the processes that used the disk: {}", users::listed(terminated)),
+                terminated => {
+                    format!("terminated the processes that used the disk: {}", users::format_list(terminated))
+                }
             };
-            let left = release(resource, time_limit.saturating_sub(began.elapsed())).await;
-            let messages: Vec<String> = [terminated, left].into_iter().filter(|text| !text.is_empty()).collect();
+            let left = release_reservation(resource, time_limit.saturating_sub(began.elapsed())).await;
+            let messages: Vec<String> =
+                [terminated, left].into_iter().filter(|text| !text.is_empty()).collect();
             return Ok(Outcome { text: messages.join("; "), ..Outcome::done() });
         }
         let users = found.users();
@@ -69,31 +76,32 @@ pub(super) async fn offline(resource: &Looked, deadline: Duration, force: bool) 
             }
         }
         if began.elapsed() >= grace {
-            signal(users, Signal::KILL);
+            signal_users(users, Signal::KILL);
         } else if !sent_sigterm && !users.is_empty() {
-            signal(users, Signal::TERM);
+            signal_users(users, Signal::TERM);
             sent_sigterm = true;
         }
-        let cannot_signal = matches!(&found, Try::Held(holder) if holder.users.is_empty());
-        let retry_limit = if cannot_signal { retry_limit.min(grace.max(SETTLE)) } else { retry_limit };
-        if began.elapsed() + AGAIN >= retry_limit {
+        let cannot_signal = matches!(&found, UnmountResult::Held(holder) if holder.users.is_empty());
+        let retry_limit =
+            if cannot_signal { retry_limit.min(grace.max(HOLDER_EXIT_TIMEOUT)) } else { retry_limit };
+        if began.elapsed() + UNMOUNT_RETRY_DELAY >= retry_limit {
             break found;
         }
-        sleep(AGAIN).await;
+        sleep(UNMOUNT_RETRY_DELAY).await;
     };
     let (mount, users) = match blocker {
-        Try::Gone => return Ok(Outcome::done()),
-        Try::Held(holder) => return Err(Outcome::failed(Failure::Generic, holder.why)),
-        Try::Busy(mount, users) => (mount, users),
+        UnmountResult::Released => return Ok(Outcome::done()),
+        UnmountResult::Held(holder) => return Err(Outcome::failed(Failure::Generic, holder.why)),
+        UnmountResult::Busy(mount, users) => (mount, users),
     };
-    Err(still_mounted(resource, mount, &users, force).await)
+    Err(fail_busy_mount(resource, mount, &users, force).await)
 }
 
 /// Releases the reservation, and returns a message if it remains. That is not a failure: the disk is no longer in use
 /// on this node, and the next node to mount it removes the reservation.
-async fn release(resource: &Looked, limit: Duration) -> String {
-    let released = resource.beside(|disk| {
-        let Ok(device) = Device::find(&disk.device) else { return Ok(()) };
+async fn release_reservation(resource: &DiskResource, limit: Duration) -> String {
+    let released = resource.run_blocking(|disk| {
+        let Ok(device) = Device::resolve(&disk.device) else { return Ok(()) };
         disk.reservation.release(&device).map_err(|why| Outcome::failed(Failure::Generic, why))
     });
     let why = match timeout(limit, released).await {
@@ -105,61 +113,66 @@ async fn release(resource: &Looked, limit: Duration) -> String {
 }
 
 /// Returns a failure that names the users of the mount. With `force`, also detaches the mount (lazy unmount).
-async fn still_mounted(resource: &Looked, mount: Mount, users: &[User], force: bool) -> Outcome {
+async fn fail_busy_mount(resource: &DiskResource, mount: Mount, users: &[User], force: bool) -> Outcome {
     let who = match users {
         [] => "the kernel (a swap file, an NFS export or a loop device) or another mount namespace; no \
                process that uses it was found"
             .to_owned(),
-        users => users::listed(users),
+        users => users::format_list(users),
     };
-    let at = mount.at.display().to_string();
+    let at = mount.mount_point.display().to_string();
     if !force {
         return Outcome::failed(Failure::Generic, format!("{at} is still in use by {who}"));
     }
     // A lazy unmount prevents new opens, but open files stay open, so the outcome is still a failure.
-    let detached = match resource.beside(move |_| Ok(unmount(&mount.at, UnmountFlags::DETACH))).await {
-        Ok(detached) => detached,
-        Err(outcome) => return outcome,
-    };
+    let detached =
+        match resource.run_blocking(move |_| Ok(unmount(&mount.mount_point, UnmountFlags::DETACH))).await {
+            Ok(detached) => detached,
+            Err(outcome) => return outcome,
+        };
     let detached = if detached.is_ok() { "was detached (lazy unmount), but is" } else { "is" };
     Outcome::failed(Failure::Generic, format!("{at} {detached} still in use by {who}"))
 }
 
 /// Unmounts all mounts of this disk at the mount point.
-fn attempt(disk: &Disk) -> Result<Try, Outcome> {
+fn try_unmount(disk: &Disk) -> Result<UnmountResult, Outcome> {
     loop {
-        let mount = match disk.look()? {
-            Sight::Nothing | Sight::Foreign(_) => return Ok(disk.holder()?.map_or(Try::Gone, Try::Held)),
-            Sight::Ours(mount, _) | Sight::Orphan(mount, _) => mount,
+        let mount = match disk.mount_state()? {
+            MountState::Unmounted | MountState::Foreign(_) => {
+                return Ok(disk.find_holder()?.map_or(UnmountResult::Released, UnmountResult::Held));
+            }
+            MountState::Ours(mount, _) | MountState::Orphan(mount, _) => mount,
         };
-        match unmount(&mount.at, UnmountFlags::empty()) {
+        match unmount(&mount.mount_point, UnmountFlags::empty()) {
             // The next iteration finds any further mount underneath.
             Ok(()) | Err(Errno::INVAL | Errno::NOENT) => {}
             Err(Errno::BUSY) => {
-                if let Some(inner) = within(&mount)? {
-                    let (inner, at) = (inner.at.display(), mount.at.display());
+                if let Some(inner) = find_nested_mount(&mount)? {
+                    let (inner, at) = (inner.mount_point.display(), mount.mount_point.display());
                     let why = format!("{inner} is mounted below {at}; take that mount offline first");
                     return Err(Outcome::failed(Failure::Generic, why));
                 }
                 let users = users::mount_users(&mount);
-                return Ok(Try::Busy(mount, users));
+                return Ok(UnmountResult::Busy(mount, users));
             }
-            Err(error) => return Err(failed(format!("unmount {}", mount.at.display()), error)),
+            Err(error) => return Err(failed(format!("unmount {}", mount.mount_point.display()), error)),
         }
     }
 }
 
 /// Finds a mount below `mount`.
-fn within(mount: &Mount) -> Result<Option<Mount>, Outcome> {
-    let all = mounts::ours().map_err(|error| failed("read the mount table", error))?;
-    Ok(all.into_iter().find(|other| other.at != mount.at && other.at.starts_with(&mount.at)))
+fn find_nested_mount(mount: &Mount) -> Result<Option<Mount>, Outcome> {
+    let all = mounts::local_mounts().map_err(|error| failed("read the mount table", error))?;
+    Ok(all.into_iter().find(|other| {
+        other.mount_point != mount.mount_point && other.mount_point.starts_with(&mount.mount_point)
+    }))
 }
 
 /// Signals the processes through pidfds, to avoid signalling a process that has reused a PID.
-fn signal(users: &[User], signal: Signal) {
+fn signal_users(users: &[User], signal: Signal) {
     // Never signal the init process of the machine or container.
     for user in users.iter().filter(|user| user.pid > 1) {
-        if let Some(process) = Pid::from_raw(user.pid).and_then(Watched::open) {
+        if let Some(process) = Pid::from_raw(user.pid).and_then(WatchedProcess::open) {
             let _ = process.signal(signal);
         }
     }

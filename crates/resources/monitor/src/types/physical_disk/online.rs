@@ -1,11 +1,11 @@
 //! Brings a disk online: reserves it, checks its file system and mounts it.
 
-use super::check::check;
+use super::check::check_filesystem;
 use super::device::Device;
 use super::filesystem::{self, Filesystem};
-use super::reservation::Standing;
-use super::{Disk, Looked, Sight, failed, occupied, options};
-use process::{Ended, Job, RunEnd, run};
+use super::reservation::ReservationState;
+use super::{Disk, DiskResource, MountState, describe_foreign_mount, failed, options};
+use process::{Job, RunResult, Termination, run};
 use resource_api::{Failure, Outcome};
 use rustix::io::Errno;
 use std::ffi::CString;
@@ -13,96 +13,102 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// The directories that are searched for system programs.
-const FOLDERS: [&str; 4] = ["/usr/sbin", "/sbin", "/usr/bin", "/bin"];
+const SYSTEM_BIN_DIRS: [&str; 4] = ["/usr/sbin", "/sbin", "/usr/bin", "/bin"];
 
 /// A device that may be mounted.
-struct Ready {
+struct MountableDevice {
     device: Device,
     kind: String,
     /// Whether the file system has multi-mount protection.
     is_guarded: bool,
 }
 
-pub(super) async fn online(resource: &Looked, deadline: Duration) -> Result<Outcome, Outcome> {
-    let (ready, reservation_state) = match resource.beside(prepare).await? {
-        Prepared::Mounted(reservation_state) => return Ok(Outcome { text: reservation_state.text(), ..Outcome::done() }),
-        Prepared::Ready(ready, reservation_state) => (ready, reservation_state),
+pub(super) async fn online(resource: &DiskResource, deadline: Duration) -> Result<Outcome, Outcome> {
+    let (ready, reservation_state) = match resource.run_blocking(inspect_and_reserve).await? {
+        PreparedDevice::Mounted(reservation_state) => {
+            return Ok(Outcome { text: reservation_state.status_text(), ..Outcome::done() });
+        }
+        PreparedDevice::Ready(ready, reservation_state) => (ready, reservation_state),
     };
-    let repaired = match filesystem::checker(&ready.kind).filter(|_| resource.disk.check) {
-        Some((program, argument)) => check(program, argument, ready.device.path(), deadline).await?,
+    let repaired = match filesystem::fsck_command(&ready.kind).filter(|_| resource.disk.check) {
+        Some((program, argument)) => {
+            check_filesystem(program, argument, ready.device.path(), deadline).await?
+        }
         None => None,
     };
-    let Ready { device, kind, is_guarded } = ready;
+    let MountableDevice { device, kind, is_guarded } = ready;
     match device {
         Device::Block(path) => {
             let kind = kind.clone();
-            resource.beside(move |disk| mount(disk, &path, &kind, is_guarded)).await?;
+            resource.run_blocking(move |disk| mount_device(disk, &path, &kind, is_guarded)).await?;
         }
         Device::Image(file) => {
-            let loop_device = attach(&file, deadline).await?;
+            let loop_device = attach_loop_device(&file, deadline).await?;
             let (path, kind) = (loop_device.clone(), kind.clone());
             // Do not touch a loop device that is already in use.
-            resource.beside(move |disk| free(disk, &Device::Block(path))).await?;
+            resource.run_blocking(move |disk| check_unused(disk, &Device::Block(path))).await?;
             let path = loop_device.clone();
-            let mounted = resource.beside(move |disk| mount(disk, &path, &kind, is_guarded)).await;
+            let mounted =
+                resource.run_blocking(move |disk| mount_device(disk, &path, &kind, is_guarded)).await;
             // A mounted loop device is released when it is unmounted; an unmounted one is released now.
-            detach(&loop_device, deadline).await?;
+            detach_loop_device(&loop_device, deadline).await?;
             mounted?;
         }
     }
     let repaired = repaired.unwrap_or_else(Outcome::done);
     let unknown = "no multi-mount protection, so a simultaneous mount on another machine cannot be detected";
-    let is_guarded = is_guarded || reservation_state == Standing::Reserved;
+    let is_guarded = is_guarded || reservation_state == ReservationState::Reserved;
     let unknown = if is_guarded { String::new() } else { format!("{kind} has {unknown}") };
-    let messages = [repaired.text, reservation_state.text(), unknown].into_iter().filter(|text| !text.is_empty());
+    let messages =
+        [repaired.text, reservation_state.status_text(), unknown].into_iter().filter(|text| !text.is_empty());
     let messages: Vec<String> = messages.collect();
     Ok(Outcome { text: messages.join("; "), ..Outcome::done() }.with_output(&repaired.output))
 }
 
 /// A device that has been inspected, and reserved if possible.
-enum Prepared {
+enum PreparedDevice {
     /// The device is already mounted.
-    Mounted(Standing),
+    Mounted(ReservationState),
     /// The device can be checked and mounted.
-    Ready(Ready, Standing),
+    Ready(MountableDevice, ReservationState),
 }
 
 /// A device that has been inspected.
-enum Found {
+enum InspectedDevice {
     Mounted(Device),
-    Unused(Ready),
+    Unused(MountableDevice),
 }
 
 /// Checks all preconditions for mounting and only then reserves the disk, so that a failed check preempts no node.
-fn prepare(disk: &Disk) -> Result<Prepared, Outcome> {
-    Ok(match look(disk)? {
-        Found::Mounted(device) => {
-            let reservation_state = disk.reservation.standing(&device);
-            Prepared::Mounted(reservation_state.map_err(|why| Outcome::failed(Failure::Generic, why))?)
+fn inspect_and_reserve(disk: &Disk) -> Result<PreparedDevice, Outcome> {
+    Ok(match inspect_device(disk)? {
+        InspectedDevice::Mounted(device) => {
+            let reservation_state = disk.reservation.check_state(&device);
+            PreparedDevice::Mounted(reservation_state.map_err(|why| Outcome::failed(Failure::Generic, why))?)
         }
-        Found::Unused(ready) => {
-            let reservation_state = disk.reservation.take(&ready.device)?;
-            Prepared::Ready(ready, reservation_state)
+        InspectedDevice::Unused(ready) => {
+            let reservation_state = disk.reservation.acquire(&ready.device)?;
+            PreparedDevice::Ready(ready, reservation_state)
         }
     })
 }
 
-fn look(disk: &Disk) -> Result<Found, Outcome> {
+fn inspect_device(disk: &Disk) -> Result<InspectedDevice, Outcome> {
     let node_error = |why| Outcome::failed(Failure::Arguments, why);
     let refused = |why| Outcome::failed(Failure::Generic, why);
-    let (device, is_here) = match disk.look()? {
-        Sight::Nothing => (Device::find(&disk.device).map_err(node_error)?, false),
-        Sight::Ours(_, device) => (device, true),
-        Sight::Foreign(mount) => return Err(node_error(occupied(&mount))),
-        Sight::Orphan(_, why) => return Err(refused(why)),
+    let (device, is_here) = match disk.mount_state()? {
+        MountState::Unmounted => (Device::resolve(&disk.device).map_err(node_error)?, false),
+        MountState::Ours(_, device) => (device, true),
+        MountState::Foreign(mount) => return Err(node_error(describe_foreign_mount(&mount))),
+        MountState::Orphan(_, why) => return Err(refused(why)),
     };
     if is_here {
-        return besides(disk, &device).map(|()| Found::Mounted(device));
+        return check_no_other_mount(disk, &device).map(|()| InspectedDevice::Mounted(device));
     }
-    free(disk, &device)?;
+    check_unused(disk, &device)?;
     let name = device.path().display();
-    let found = filesystem::probe(device.path()).map_err(|error| failed(format!("read {name}"), error))?;
-    let is_guarded = found.is_some_and(|found| found.is_guarded);
+    let found = filesystem::detect(device.path()).map_err(|error| failed(format!("read {name}"), error))?;
+    let is_guarded = found.is_some_and(|found| found.has_mmp);
     let kind = match (disk.filesystem.clone(), found) {
         (None, None) => {
             let why = format!(
@@ -111,47 +117,51 @@ fn look(disk: &Disk) -> Result<Found, Outcome> {
             );
             return Err(node_error(why));
         }
-        (Some(wanted), Some(Filesystem { kind, .. })) if !filesystem::may_be(kind, &wanted) => {
+        (Some(wanted), Some(Filesystem { kind, .. })) if !filesystem::is_mountable_as(kind, &wanted) => {
             return Err(node_error(format!("{name} contains {kind}, not {wanted}")));
         }
         (Some(wanted), _) => wanted,
         (None, Some(Filesystem { kind, .. })) => kind.to_owned(),
     };
-    Ok(Found::Unused(Ready { device, kind, is_guarded }))
+    Ok(InspectedDevice::Unused(MountableDevice { device, kind, is_guarded }))
 }
 
 /// Checks that the device is not mounted anywhere else.
-fn besides(disk: &Disk, device: &Device) -> Result<(), Outcome> {
-    match device.mounted_besides(&disk.place()).map_err(|error| failed("read the mount tables", error))? {
+fn check_no_other_mount(disk: &Disk, device: &Device) -> Result<(), Outcome> {
+    match device
+        .describe_other_mount(&disk.canonical_mount_point())
+        .map_err(|error| failed("read the mount tables", error))?
+    {
         Some(why) => Err(Outcome::failed(Failure::Generic, why)),
         None => Ok(()),
     }
 }
 
 /// Checks that the device is not in use.
-fn free(disk: &Disk, device: &Device) -> Result<(), Outcome> {
-    besides(disk, device)?;
-    match device.in_use().map_err(|error| failed("determine whether the device is in use", error))? {
+fn check_unused(disk: &Disk, device: &Device) -> Result<(), Outcome> {
+    check_no_other_mount(disk, device)?;
+    match device.describe_claim().map_err(|error| failed("determine whether the device is in use", error))? {
         Some(why) => Err(Outcome::failed(Failure::Generic, why)),
         None => Ok(()),
     }
 }
 
 /// Returns a loop device for `file`: the one that an interrupted monitor left behind, or a new one.
-async fn attach(file: &Path, deadline: Duration) -> Result<PathBuf, Outcome> {
+async fn attach_loop_device(file: &Path, deadline: Duration) -> Result<PathBuf, Outcome> {
     let arguments = ["--find".as_ref(), "--nooverlap".as_ref(), "--show".as_ref(), file.as_os_str()];
-    let ended = call("losetup", arguments, deadline).await?;
+    let ended = run_system_program("losetup", arguments, deadline).await?;
     let loop_device = ended.output.trim();
-    if ended.how == RunEnd::Exited(0) && loop_device.starts_with("/dev/") {
+    if ended.termination == Termination::Exited(0) && loop_device.starts_with("/dev/") {
         return Ok(loop_device.into());
     }
     let why = format!("cannot attach a loop device to {}", file.display());
     Err(Outcome::failed(Failure::Generic, why).with_output(&ended.output))
 }
 
-async fn detach(loop_device: &Path, deadline: Duration) -> Result<(), Outcome> {
-    let ended = call("losetup", ["--detach".as_ref(), loop_device.as_os_str()], deadline).await?;
-    if ended.how == RunEnd::Exited(0) {
+async fn detach_loop_device(loop_device: &Path, deadline: Duration) -> Result<(), Outcome> {
+    let ended =
+        run_system_program("losetup", ["--detach".as_ref(), loop_device.as_os_str()], deadline).await?;
+    if ended.termination == Termination::Exited(0) {
         return Ok(());
     }
     let why = format!("cannot detach {}", loop_device.display());
@@ -159,21 +169,22 @@ async fn detach(loop_device: &Path, deadline: Duration) -> Result<(), Outcome> {
 }
 
 /// Runs a system program.
-pub(super) async fn call<const N: usize>(
+pub(super) async fn run_system_program<const N: usize>(
     program: &str,
     arguments: [&std::ffi::OsStr; N],
     deadline: Duration,
-) -> Result<Ended, Outcome> {
-    let found = FOLDERS.iter().map(|dir| Path::new(dir).join(program)).find(|path| path.exists());
+) -> Result<RunResult, Outcome> {
+    let found = SYSTEM_BIN_DIRS.iter().map(|dir| Path::new(dir).join(program)).find(|path| path.exists());
     let missing = || Outcome::failed(Failure::NotInstalled, format!("`{program}` is not installed"));
-    let mut job = Job::new(found.ok_or_else(missing)?).env("PATH", FOLDERS.join(":")).env("LC_ALL", "C");
+    let mut job =
+        Job::new(found.ok_or_else(missing)?).env("PATH", SYSTEM_BIN_DIRS.join(":")).env("LC_ALL", "C");
     for argument in arguments {
         job = job.arg(argument);
     }
     run(&job, deadline).await.map_err(|error| Outcome::failed(Failure::Generic, error.to_string()))
 }
 
-fn mount(disk: &Disk, device: &Path, kind: &str, is_guarded: bool) -> Result<(), Outcome> {
+fn mount_device(disk: &Disk, device: &Path, kind: &str, is_guarded: bool) -> Result<(), Outcome> {
     let point = disk.mount_point.display();
     std::fs::create_dir_all(&disk.mount_point).map_err(|error| match disk.mount_point.exists() {
         true => Outcome::failed(Failure::Arguments, format!("`mount_point`: {point} is not a directory")),
@@ -186,7 +197,7 @@ fn mount(disk: &Disk, device: &Path, kind: &str, is_guarded: bool) -> Result<(),
             Errno::NODEV => (Failure::NotInstalled, "the kernel does not support this file system"),
             Errno::BUSY if is_guarded => (Failure::Generic, "another machine has it mounted"),
             // File systems report corruption with these: "structure needs cleaning" and a bad checksum.
-            Errno::UCLEAN | Errno::BADMSG => (Failure::Corrupt, filesystem::by_hand(kind)),
+            Errno::UCLEAN | Errno::BADMSG => (Failure::Corrupt, filesystem::repair_hint(kind)),
             Errno::INVAL => (
                 Failure::Generic,
                 "an option is unknown or the superblock is damaged; see the kernel log (`dmesg`)",

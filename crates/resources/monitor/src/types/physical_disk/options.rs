@@ -7,14 +7,14 @@ use rustix::mount::MountFlags;
 /// ext file systems get `errors=remount-ro` unless `errors=` is set, because by default they continue to write to a
 /// corrupt file system.
 pub(super) fn mount_options(kind: &str, options: &[String]) -> (MountFlags, String) {
-    let (flags, mut fs_options) = split(options);
+    let (flags, mut fs_options) = split_options(options);
     if kind.starts_with("ext") && !fs_options.split(',').any(|option| option.starts_with("errors=")) {
         fs_options += if fs_options.is_empty() { "errors=remount-ro" } else { ",errors=remount-ro" };
     }
     (flags, fs_options)
 }
 
-fn split(options: &[String]) -> (MountFlags, String) {
+fn split_options(options: &[String]) -> (MountFlags, String) {
     let mut flags = MountFlags::empty();
     let mut fs_options = Vec::new();
     for option in options.iter().flat_map(|option| option.split(',')).map(str::trim) {
@@ -47,7 +47,7 @@ fn split(options: &[String]) -> (MountFlags, String) {
 
 /// Whether the options request a read-only mount.
 pub(super) fn is_read_only(options: &[String]) -> bool {
-    split(options).0.contains(MountFlags::RDONLY)
+    split_options(options).0.contains(MountFlags::RDONLY)
 }
 
 #[cfg(test)]
@@ -55,10 +55,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_gets_its_own() {
+    fn options_are_split_into_flags_and_file_system_options() {
         let options =
             ["noatime,data=ordered", "ro", "errors=panic", "x-systemd.automount"].map(str::to_owned);
-        let (flags, fs_options) = split(&options);
+        let (flags, fs_options) = split_options(&options);
         assert_eq!(flags, MountFlags::NOATIME | MountFlags::RDONLY);
         assert_eq!(fs_options, "data=ordered,errors=panic");
         assert_eq!(mount_options("ext4", &options).1, "data=ordered,errors=panic");

@@ -27,7 +27,7 @@ impl fmt::Display for User {
 const NAMED_MAX: usize = 10;
 
 /// Formats the processes as a list for a message.
-pub(super) fn listed(users: &[User]) -> String {
+pub(super) fn format_list(users: &[User]) -> String {
     let named: Vec<_> = users.iter().take(NAMED_MAX).map(ToString::to_string).collect();
     match users.len().saturating_sub(NAMED_MAX) {
         0 => named.join(", "),
@@ -37,29 +37,31 @@ pub(super) fn listed(users: &[User]) -> String {
 
 /// Returns all other processes that have an open file, a mapping, or their working or root directory on this mount.
 pub(super) fn mount_users(mount: &Mount) -> Vec<User> {
-    all(|pid| uses(pid, mount))
+    find_processes(|pid| uses_mount(pid, mount))
 }
 
 /// Like [`mount_users`], but for the file system of a device (`major:minor`) that is no longer mounted.
 pub(super) fn device_users(device: &str) -> Vec<User> {
-    all(|pid| {
+    find_processes(|pid| {
         let dir = format!("/proc/{pid}");
         let links = ["cwd", "root", "exe"].into_iter().map(|name| format!("{dir}/{name}"));
-        links.chain(open_files(pid)).any(|link| is_on(&link, device))
+        links.chain(open_files(pid)).any(|link| is_on_device(&link, device))
             || fs::read(format!("{dir}/maps")).is_ok_and(|maps| maps_device(&maps, device))
     })
 }
 
 /// Returns all other processes that have the raw device open for writing.
-pub(super) fn writers(device: &Path) -> Vec<User> {
-    let Some(device) = super::device::number(device) else { return Vec::new() };
-    all(|pid| open_files(pid).any(|link| writes_to(&link, &device)))
+pub(super) fn raw_writers(device: &Path) -> Vec<User> {
+    let Some(device) = super::device::device_number(device) else { return Vec::new() };
+    find_processes(|pid| open_files(pid).any(|link| writes_to(&link, &device)))
 }
 
-fn all(is_user: impl Fn(i32) -> bool) -> Vec<User> {
+fn find_processes(is_user: impl Fn(i32) -> bool) -> Vec<User> {
     let own_pid = i32::try_from(std::process::id()).unwrap_or(0);
-    let all = mounts::processes().into_iter();
-    all.filter(|pid| *pid != own_pid && is_user(*pid)).map(|pid| User { pid, command: command(pid) }).collect()
+    let all = mounts::list_pids().into_iter();
+    all.filter(|pid| *pid != own_pid && is_user(*pid))
+        .map(|pid| User { pid, command: process_name(pid) })
+        .collect()
 }
 
 /// Returns the `/proc` links of a process's open files.
@@ -69,7 +71,7 @@ fn open_files(pid: i32) -> impl Iterator<Item = String> {
 }
 
 /// Whether `link` points to a file on the file system of `device`.
-fn is_on(link: &str, device: &str) -> bool {
+fn is_on_device(link: &str, device: &str) -> bool {
     // Pipes and sockets are not on a disk and have no path.
     let has_path = fs::read_link(link).is_ok_and(|to| to.is_absolute());
     // STATX_DONT_SYNC uses cached attributes, so an unreachable file server is not contacted.
@@ -96,11 +98,11 @@ fn writes_to(link: &str, device: &str) -> bool {
         })
 }
 
-fn uses(pid: i32, mount: &Mount) -> bool {
+fn uses_mount(pid: i32, mount: &Mount) -> bool {
     let dir = format!("/proc/{pid}");
     let dir = Path::new(&dir);
     let links = ["cwd", "root", "exe"].into_iter().filter_map(|name| fs::read_link(dir.join(name)).ok());
-    links.into_iter().any(|to| to.starts_with(&mount.at))
+    links.into_iter().any(|to| to.starts_with(&mount.mount_point))
         || fs::read_dir(dir.join("fdinfo")).into_iter().flatten().flatten().any(|file| {
             let info = fs::read_to_string(file.path()).unwrap_or_default();
             let id = info.lines().find_map(|line| line.strip_prefix("mnt_id:"));
@@ -124,7 +126,7 @@ fn maps_device(maps: &[u8], device: &str) -> bool {
 }
 
 /// Returns the name of a process.
-pub(super) fn command(pid: i32) -> String {
+pub(super) fn process_name(pid: i32) -> String {
     let name = fs::read(format!("/proc/{pid}/comm")).unwrap_or_default();
     String::from_utf8_lossy(&name).trim_end().escape_debug().to_string()
 }
@@ -134,16 +136,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_mapping_names_its_device_in_hexadecimal() {
+    fn mapping_device_is_hexadecimal() {
         let maps = b"7f00-7f01 r--p 00000000 07:0b 12 /srv/x\n7f02-7f03 rw-p 00000000 00:00 0\n";
         assert!(maps_device(maps, "7:11"));
         assert!(!maps_device(maps, "7:12"));
     }
 
     #[test]
-    fn many_users_are_counted() {
+    fn long_process_list_is_truncated() {
         let user = |pid| User { pid, command: "x".to_owned() };
         let many: Vec<_> = (1..=12).map(user).collect();
-        assert!(listed(&many).ends_with("10 (x) and 2 more"), "{}", listed(&many));
+        assert!(format_list(&many).ends_with("10 (x) and 2 more"), "{}", format_list(&many));
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! A PID alone is not enough, because PIDs are reused. With the start time and the boot ID, it is unique.
 
-use process::Identity;
+use process::ProcessIdentity;
 use std::fs;
 use std::io;
 use std::path::PathBuf;
@@ -17,22 +17,22 @@ impl IdentityFile {
     }
 
     /// Reads the identity. Returns `None` if the file is missing, incomplete or from an earlier boot.
-    pub(super) fn read(&self) -> Option<Identity> {
+    pub(super) fn read(&self) -> Option<ProcessIdentity> {
         let text = fs::read_to_string(&self.0).ok()?;
         let mut words = text.split_whitespace();
         let (pid, started) = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
-        (words.next() == Some(boot()?.as_str())).then_some(Identity { pid, started })
+        (words.next() == Some(boot_id()?.as_str())).then_some(ProcessIdentity { pid, start_ticks: started })
     }
 
     /// Writes the identity atomically.
-    pub(super) fn write(&self, identity: Identity) -> io::Result<()> {
+    pub(super) fn write(&self, identity: ProcessIdentity) -> io::Result<()> {
         if let Some(dir) = self.0.parent() {
             fs::create_dir_all(dir)?;
         }
         // Resource names cannot contain `~`, so this is not the file of another resource.
         let new = self.0.with_added_extension("new~");
-        let boot = boot().unwrap_or_default();
-        fs::write(&new, format!("{} {} {boot}\n", identity.pid, identity.started))?;
+        let boot = boot_id().unwrap_or_default();
+        fs::write(&new, format!("{} {} {boot}\n", identity.pid, identity.start_ticks))?;
         fs::rename(&new, &self.0)
     }
 
@@ -45,7 +45,7 @@ impl IdentityFile {
     }
 }
 
-fn boot() -> Option<String> {
+fn boot_id() -> Option<String> {
     fs::read_to_string("/proc/sys/kernel/random/boot_id").ok().map(|text| text.trim().to_owned())
 }
 
@@ -54,13 +54,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_written_is_read_and_what_is_broken_or_of_another_boot_is_nothing() {
+    fn identity_round_trips_and_corrupt_or_stale_file_is_ignored() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("process/g+a");
         let file = IdentityFile::new(path.clone());
         assert!(file.read().is_none());
         file.remove().unwrap();
-        let identity = Identity { pid: 7, started: 9 };
+        let identity = ProcessIdentity { pid: 7, start_ticks: 9 };
         file.write(identity).unwrap();
         assert_eq!(file.read(), Some(identity));
         for broken in ["", "7", "7 9", "7 9 another-boot", "x 9", "\u{0}"] {

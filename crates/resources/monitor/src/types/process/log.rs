@@ -17,11 +17,11 @@ const LOG_MAX_BYTES: u64 = 1 << 20;
 const KEPT_BYTES: u64 = LOG_MAX_BYTES / 2;
 
 /// The normal interval between size checks.
-const CALM: Duration = Duration::from_secs(1);
+const SIZE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The interval between size checks once the file is large. It limits output of one gigabyte per second to a few tens
 /// of megabytes.
-const FLOOD: Duration = Duration::from_millis(20);
+const FAST_SIZE_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The log of a resource.
 #[derive(Debug, Clone)]
@@ -40,30 +40,32 @@ impl Log {
     }
 
     /// Prepares for a new run by moving the previous log to the backup file.
-    pub(super) fn begin(&self) -> io::Result<()> {
+    pub(super) fn rotate(&self) -> io::Result<()> {
         if let Some(dir) = self.file.parent() {
             fs::create_dir_all(dir)?;
         }
-        match fs::rename(&self.file, self.earlier()) {
+        match fs::rename(&self.file, self.backup_path()) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
             _ => Ok(()),
         }
     }
 
     /// Truncates the log if it is too large. Returns the time until the next check.
-    pub(super) fn keep_short(&self) -> Duration {
-        let Ok(length) = fs::metadata(&self.file).map(|found| found.len()) else { return CALM };
+    pub(super) fn enforce_size_limit(&self) -> Duration {
+        let Ok(length) = fs::metadata(&self.file).map(|found| found.len()) else {
+            return SIZE_CHECK_INTERVAL;
+        };
         if length > LOG_MAX_BYTES {
             // Truncate even if the copy fails: a full disk is worse than lost output.
-            let _ = self.copy_end();
+            let _ = self.back_up_tail();
             let _ = File::options().write(true).open(&self.file).and_then(|file| file.set_len(0));
         }
-        if length > LOG_MAX_BYTES / 8 { FLOOD } else { CALM }
+        if length > LOG_MAX_BYTES / 8 { FAST_SIZE_CHECK_INTERVAL } else { SIZE_CHECK_INTERVAL }
     }
 
     /// Returns the tail of the log, to help explain why the program exited.
-    pub(super) fn end(&self) -> String {
-        self.last(resource_api::Outcome::OUTPUT_MAX_BYTES as u64)
+    pub(super) fn tail(&self) -> String {
+        self.read_last_bytes(resource_api::Outcome::OUTPUT_MAX_BYTES as u64)
             .map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
             .unwrap_or_default()
     }
@@ -74,15 +76,15 @@ impl Log {
     }
 
     /// Returns the tail of the output after offset `length`. If the log was truncated since, all of it counts as new.
-    pub(super) fn since(&self, length: u64) -> String {
+    pub(super) fn tail_since(&self, length: u64) -> String {
         let now = self.length();
         let new = if now < length { now } else { now - length };
-        self.last(new.min(resource_api::Outcome::OUTPUT_MAX_BYTES as u64))
+        self.read_last_bytes(new.min(resource_api::Outcome::OUTPUT_MAX_BYTES as u64))
             .map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
             .unwrap_or_default()
     }
 
-    fn last(&self, count: u64) -> io::Result<Vec<u8>> {
+    fn read_last_bytes(&self, count: u64) -> io::Result<Vec<u8>> {
         let mut file = File::open(&self.file)?;
         let length = file.metadata()?.len();
         file.seek(SeekFrom::Start(length.saturating_sub(count)))?;
@@ -91,11 +93,11 @@ impl Log {
         Ok(bytes)
     }
 
-    fn copy_end(&self) -> io::Result<()> {
-        fs::write(self.earlier(), self.last(KEPT_BYTES)?)
+    fn back_up_tail(&self) -> io::Result<()> {
+        fs::write(self.backup_path(), self.read_last_bytes(KEPT_BYTES)?)
     }
 
-    fn earlier(&self) -> PathBuf {
+    fn backup_path(&self) -> PathBuf {
         self.file.with_added_extension("1")
     }
 }
@@ -105,23 +107,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_flood_is_cut_its_end_is_kept_and_a_new_life_begins_with_nothing() {
+    fn large_log_is_truncated_with_backup_and_new_run_starts_empty() {
         let dir = tempfile::tempdir().unwrap();
         let log = Log::new(dir.path().join("log/g+a"));
-        log.begin().unwrap();
-        assert_eq!(log.end(), "");
+        log.rotate().unwrap();
+        assert_eq!(log.tail(), "");
         fs::write(log.path(), "calm\n").unwrap();
-        assert_eq!((log.keep_short(), log.end().as_str()), (CALM, "calm\n"));
-        assert_eq!((log.length(), log.since(2).as_str(), log.since(99).as_str()), (5, "lm\n", "calm\n"));
+        assert_eq!((log.enforce_size_limit(), log.tail().as_str()), (SIZE_CHECK_INTERVAL, "calm\n"));
+        assert_eq!(
+            (log.length(), log.tail_since(2).as_str(), log.tail_since(99).as_str()),
+            (5, "lm\n", "calm\n")
+        );
         let flood = format!("{}the end\n", "x".repeat(LOG_MAX_BYTES as usize));
         fs::write(log.path(), flood).unwrap();
-        assert!(log.end().ends_with("xthe end\n"));
-        assert_eq!((log.keep_short(), log.end().as_str()), (FLOOD, ""));
-        let kept = fs::read(log.earlier()).unwrap();
+        assert!(log.tail().ends_with("xthe end\n"));
+        assert_eq!((log.enforce_size_limit(), log.tail().as_str()), (FAST_SIZE_CHECK_INTERVAL, ""));
+        let kept = fs::read(log.backup_path()).unwrap();
         assert!(kept.len() as u64 == KEPT_BYTES && kept.ends_with(b"the end\n"));
         fs::write(log.path(), b"\xff\n").unwrap();
-        assert_eq!(log.end(), "\u{fffd}\n");
-        log.begin().unwrap();
-        assert_eq!((log.end().as_str(), fs::read(log.earlier()).unwrap().len()), ("", 2));
+        assert_eq!(log.tail(), "\u{fffd}\n");
+        log.rotate().unwrap();
+        assert_eq!((log.tail().as_str(), fs::read(log.backup_path()).unwrap().len()), ("", 2));
     }
 }

@@ -11,11 +11,11 @@
 //!
 //! This module never restarts a program; the planner decides that.
 
-use super::hold::Hold;
 use super::identity::IdentityFile;
 use super::log::Log;
+use super::process_set::ProcessSet;
 use crate::kind::MonitorContext;
-use process::{Identity, Job, SpawnError, Watched};
+use process::{Job, ProcessIdentity, SpawnError, WatchedProcess};
 use resource_api::{Failure, Outcome, ResourceId};
 use rustix::process::Signal;
 use std::collections::BTreeMap;
@@ -30,32 +30,32 @@ use tokio::time::{Instant, sleep, timeout};
 
 /// A program that cannot read its configuration or bind its port exits within milliseconds. This is long enough to
 /// report that in the outcome of `online`, and too short to slow a failover. A later exit is an ordinary failure.
-const SETTLE: Duration = Duration::from_millis(50);
+const EARLY_EXIT_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// Time for all processes to exit after SIGKILL. Only a process in an uninterruptible system call takes longer.
-const KILL_WAIT: Duration = Duration::from_secs(5);
+const KILL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Part of the deadline that is reserved for SIGKILL and for reporting the outcome.
-const RESERVE: Duration = Duration::from_secs(1);
+const DEADLINE_MARGIN: Duration = Duration::from_secs(1);
 
 /// Interval between checks for remaining processes after the main process has exited.
-const LEFT_INTERVAL: Duration = Duration::from_millis(10);
+const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Receives a description of the exit status of a program that is a child of this monitor.
-type Ending = watch::Receiver<Option<String>>;
+type ExitReceiver = watch::Receiver<Option<String>>;
 
 /// The child processes of this monitor, by resource. Shared by all resources of a type, because a process remains a
 /// child of the monitor when its resource is opened again.
 #[derive(Debug, Clone, Default)]
-pub(in crate::types) struct Children(Arc<Mutex<BTreeMap<ResourceId, (Identity, Ending)>>>);
+pub(in crate::types) struct Children(Arc<Mutex<BTreeMap<ResourceId, (ProcessIdentity, ExitReceiver)>>>);
 
 impl Children {
-    fn ending(&self, id: &ResourceId, identity: Identity) -> Option<Ending> {
+    fn exit_receiver(&self, id: &ResourceId, identity: ProcessIdentity) -> Option<ExitReceiver> {
         let children = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         children.get(id).filter(|(known, _)| *known == identity).map(|(_, ending)| ending.clone())
     }
 
-    fn set(&self, id: &ResourceId, child: Option<(Identity, Ending)>) {
+    fn set(&self, id: &ResourceId, child: Option<(ProcessIdentity, ExitReceiver)>) {
         let mut children = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         match child {
             Some(child) => children.insert(id.clone(), child),
@@ -70,7 +70,7 @@ pub(in crate::types) struct Program {
     id: ResourceId,
     identity: IdentityFile,
     log: Log,
-    hold: Hold,
+    processes: ProcessSet,
     children: Children,
     stop_timeout: Duration,
 }
@@ -89,7 +89,7 @@ impl Program {
             id: id.clone(),
             identity: IdentityFile::new(place.run_dir.join(kind).join(id.file_name())),
             log: Log::new(place.run_dir.join("log").join(id.file_name())),
-            hold: Hold::new(id, place),
+            processes: ProcessSet::new(id, place),
             children: children.clone(),
             stop_timeout,
         }
@@ -97,8 +97,8 @@ impl Program {
 
     /// Checks whether the program is running, and if not, whether any of its processes remain.
     pub(in crate::types) fn probe(&self) -> Outcome {
-        match self.look() {
-            running if running.is_good() => running,
+        match self.check_running() {
+            running if running.is_success() => running,
             other => match self.members() {
                 none if none.is_empty() => other,
                 left => failed(format!("{}; {} that it started are still running", other, Pids(&left))),
@@ -107,36 +107,36 @@ impl Program {
     }
 
     /// Checks whether the main process is running. Cheap: reads two small files.
-    pub(in crate::types) fn look(&self) -> Outcome {
-        self.log.keep_short();
+    pub(in crate::types) fn check_running(&self) -> Outcome {
+        self.log.enforce_size_limit();
         match self.identity.read() {
             None => Outcome::not_running(),
-            Some(identity) if Identity::from_pid(identity.pid) == Some(identity) => Outcome::running(),
-            Some(identity) => self.gone(identity),
+            Some(identity) if ProcessIdentity::from_pid(identity.pid) == Some(identity) => Outcome::running(),
+            Some(identity) => self.exit_outcome(identity),
         }
     }
 
     /// Starts the program unless it is running. Dropping the future before it completes kills the program.
     pub(in crate::types) async fn start(&self, job: Job) -> Outcome {
-        if self.look().is_good() {
+        if self.check_running().is_success() {
             return Outcome::done();
         }
         // Processes from a previous run could still hold the port or files.
-        if let Err(why) = self.end_all(KILL_WAIT).await {
+        if let Err(why) = self.kill_all(KILL_TIMEOUT).await {
             return why;
         }
-        if let Err(error) = self.log.begin() {
+        if let Err(error) = self.log.rotate() {
             return failed(format!("cannot create the log {}: {error}", self.log.path().display()));
         }
-        let kill_guard = self.killed_if_dropped();
+        let kill_guard = self.kill_on_drop();
         let identity = match self.spawn(job).await {
             Ok(identity) => identity,
             Err(why) => return why,
         };
-        if let Some(mut ending) = self.children.ending(&self.id, identity)
-            && timeout(SETTLE, ending.wait_for(Option::is_some)).await.is_ok()
+        if let Some(mut ending) = self.children.exit_receiver(&self.id, identity)
+            && timeout(EARLY_EXIT_TIMEOUT, ending.wait_for(Option::is_some)).await.is_ok()
         {
-            let why = self.gone(identity);
+            let why = self.exit_outcome(identity);
             let left = self.members();
             let hint = match left.is_empty() {
                 true => "; the program must stay in the foreground".to_owned(),
@@ -147,36 +147,36 @@ impl Program {
                 ),
             };
             let text = format!("the program exited immediately: {}{hint}", why.text);
-            return match self.end_all(KILL_WAIT).await {
+            return match self.kill_all(KILL_TIMEOUT).await {
                 Ok(()) => failed(text).with_output(&why.output),
                 Err(other) => other,
             };
         }
-        kill_guard.finished();
+        kill_guard.disarm();
         Outcome::done()
     }
 
     /// Stops the program with SIGTERM, followed by SIGKILL after the timeout.
     pub(in crate::types) async fn stop(&self, deadline: Duration) -> Outcome {
-        let until =
-            Instant::now() + deadline.saturating_sub(RESERVE.min(deadline / 2)).min(self.stop_timeout);
-        if let Some(watched) = self.watched() {
+        let until = Instant::now()
+            + deadline.saturating_sub(DEADLINE_MARGIN.min(deadline / 2)).min(self.stop_timeout);
+        if let Some(watched) = self.main_process() {
             self.signal(Signal::TERM);
             // The main process is not in the process set if it was started before the set existed.
             let _ = watched.signal(Signal::TERM);
-            let _ = tokio::time::timeout_at(until, watched.ended()).await;
+            let _ = tokio::time::timeout_at(until, watched.wait_for_exit()).await;
         } else {
             self.signal(Signal::TERM);
         }
-        while Instant::now() < until && !self.hold.is_empty(self.identity.read()) {
-            sleep(LEFT_INTERVAL).await;
+        while Instant::now() < until && !self.processes.is_empty(self.identity.read()) {
+            sleep(EXIT_POLL_INTERVAL).await;
         }
         self.kill().await
     }
 
     /// Kills all processes of the program with SIGKILL.
     pub(in crate::types) async fn kill(&self) -> Outcome {
-        self.end_all(KILL_WAIT).await.err().unwrap_or_else(Outcome::done)
+        self.kill_all(KILL_TIMEOUT).await.err().unwrap_or_else(Outcome::done)
     }
 
     /// Waits until the main process exits, and limits the size of its log in the meantime.
@@ -185,44 +185,44 @@ impl Program {
             // A program that has not been started cannot change state by itself.
             return pending().await;
         };
-        if let Some(watched) = Watched::again(identity) {
-            let mut ended = std::pin::pin!(watched.ended());
-            while timeout(self.log.keep_short(), &mut ended).await.is_err() {}
+        if let Some(watched) = WatchedProcess::from_identity(identity) {
+            let mut ended = std::pin::pin!(watched.wait_for_exit());
+            while timeout(self.log.enforce_size_limit(), &mut ended).await.is_err() {}
         }
-        if let Some(mut ending) = self.children.ending(&self.id, identity) {
+        if let Some(mut ending) = self.children.exit_receiver(&self.id, identity) {
             // The exit status arrives shortly after the event that ended the wait above.
-            let _ = timeout(SETTLE, ending.wait_for(Option::is_some)).await;
+            let _ = timeout(EARLY_EXIT_TIMEOUT, ending.wait_for(Option::is_some)).await;
         }
-        self.gone(identity)
+        self.exit_outcome(identity)
     }
 
     /// Returns a pidfd for the main process, if it is running.
-    pub(in crate::types) fn watched(&self) -> Option<Watched> {
-        Watched::again(self.identity.read()?)
+    pub(in crate::types) fn main_process(&self) -> Option<WatchedProcess> {
+        WatchedProcess::from_identity(self.identity.read()?)
     }
 
     /// Returns a guard that kills the program when dropped, for a start with more steps than [`Program::start`].
-    pub(in crate::types) fn killed_if_dropped(&self) -> KilledIfDropped<'_> {
-        KilledIfDropped(Some(self))
+    pub(in crate::types) fn kill_on_drop(&self) -> KillGuard<'_> {
+        KillGuard(Some(self))
     }
 
     /// Returns the tail of the program's output.
-    pub(in crate::types) fn log_end(&self) -> String {
-        self.log.end()
+    pub(in crate::types) fn log_tail(&self) -> String {
+        self.log.tail()
     }
 
-    async fn spawn(&self, job: Job) -> Result<Identity, Outcome> {
+    async fn spawn(&self, job: Job) -> Result<ProcessIdentity, Outcome> {
         let job = Job { output_file: Some(self.log.path().to_owned()), ..job };
-        let job = self.hold.held(job).map_err(|error| failed(error.to_string()))?;
-        let mut started = job.start().await.map_err(|error| refused(&error))?;
+        let job = self.processes.attach_job(job).map_err(|error| failed(error.to_string()))?;
+        let mut started = job.start().await.map_err(|error| spawn_failure(&error))?;
         let pid = started.pid().as_raw_nonzero().get();
         let (exit_sender, ending) = watch::channel(None);
         // A process that has already exited has no start time. Its PID cannot be reused before it is reaped, which
         // happens below.
-        let identity = Identity::from_pid(pid).unwrap_or(Identity { pid, started: 0 });
+        let identity = ProcessIdentity::from_pid(pid).unwrap_or(ProcessIdentity { pid, start_ticks: 0 });
         self.children.set(&self.id, Some((identity, ending)));
         tokio::spawn(async move {
-            let exit_text = started.ended().await.map_or_else(|error| error.to_string(), in_words);
+            let exit_text = started.wait().await.map_or_else(|error| error.to_string(), describe_exit);
             exit_sender.send_replace(Some(exit_text));
         });
         self.identity
@@ -238,31 +238,34 @@ impl Program {
 
     /// Returns the program's output after log offset `length`.
     pub(in crate::types) fn log_since(&self, length: u64) -> String {
-        self.log.since(length)
+        self.log.tail_since(length)
     }
 
     /// Returns the PIDs of the program and of all its running descendants.
     pub(in crate::types) fn members(&self) -> Vec<i32> {
-        self.hold.members(self.identity.read())
+        self.processes.members(self.identity.read())
     }
 
     fn signal(&self, signal: Signal) {
-        self.hold.signal(self.identity.read(), signal);
+        self.processes.signal(self.identity.read(), signal);
     }
 
     /// Kills all processes, waits for them to exit, and removes the cgroup and the identity file.
-    async fn end_all(&self, time_limit: Duration) -> Result<(), Outcome> {
+    async fn kill_all(&self, time_limit: Duration) -> Result<(), Outcome> {
         let until = Instant::now() + time_limit;
-        if let Some(watched) = self.watched() {
+        if let Some(watched) = self.main_process() {
             let _ = watched.signal(Signal::KILL);
             self.signal(Signal::KILL);
-            let _ = tokio::time::timeout_at(until, watched.ended()).await;
+            let _ = tokio::time::timeout_at(until, watched.wait_for_exit()).await;
         }
-        while !self.hold.is_empty(self.identity.read()) || self.watched().is_some() {
+        while !self.processes.is_empty(self.identity.read()) || self.main_process().is_some() {
             if Instant::now() >= until {
                 let left = self.members();
-                let left =
-                    if left.is_empty() { "the remaining threads".to_owned() } else { Pids(&left).to_string() };
+                let left = if left.is_empty() {
+                    "the remaining threads".to_owned()
+                } else {
+                    Pids(&left).to_string()
+                };
                 let text = format!(
                     "{left} did not exit after SIGKILL and are probably blocked on disk I/O; run \
                      `cat /proc/PID/stack` to see where"
@@ -272,32 +275,33 @@ impl Program {
             self.signal(Signal::KILL);
             sleep(Duration::from_millis(2)).await;
         }
-        self.hold.release();
+        self.processes.remove_cgroup();
         self.children.set(&self.id, None);
         let forget = |error: io::Error| failed(format!("cannot remove the PID file: {error}"));
         self.identity.remove().map_err(forget)
     }
 
     /// Builds the outcome for a main process that has exited.
-    fn gone(&self, identity: Identity) -> Outcome {
-        let exit_text = self.children.ending(&self.id, identity).and_then(|ending| ending.borrow().clone());
+    fn exit_outcome(&self, identity: ProcessIdentity) -> Outcome {
+        let exit_text =
+            self.children.exit_receiver(&self.id, identity).and_then(|ending| ending.borrow().clone());
         let exit_text = exit_text.unwrap_or_else(|| "exited (the exit status is unknown)".to_owned());
         let text = format!("process {} {exit_text}", identity.pid);
-        Outcome { text, ..Outcome::not_running() }.with_output(&self.log.end())
+        Outcome { text, ..Outcome::not_running() }.with_output(&self.log.tail())
     }
 }
 
 /// Kills the program when dropped, so that a cancelled start leaves no processes behind.
-pub(in crate::types) struct KilledIfDropped<'a>(Option<&'a Program>);
+pub(in crate::types) struct KillGuard<'a>(Option<&'a Program>);
 
-impl KilledIfDropped<'_> {
+impl KillGuard<'_> {
     /// Disarms the guard, so that the program keeps running.
-    pub(in crate::types) fn finished(mut self) {
+    pub(in crate::types) fn disarm(mut self) {
         self.0 = None;
     }
 }
 
-impl Drop for KilledIfDropped<'_> {
+impl Drop for KillGuard<'_> {
     fn drop(&mut self) {
         if let Some(program) = self.0 {
             program.signal(Signal::KILL);
@@ -320,16 +324,16 @@ fn failed(text: String) -> Outcome {
     Outcome::failed(Failure::Generic, text)
 }
 
-fn in_words(status: ExitStatus) -> String {
+fn describe_exit(status: ExitStatus) -> String {
     match (status.code(), status.signal()) {
         (Some(code), _) => format!("exited with code {code}"),
-        (None, Some(signal)) => format!("was killed by signal {signal}{}", name(signal)),
+        (None, Some(signal)) => format!("was killed by signal {signal}{}", signal_name_suffix(signal)),
         (None, None) => "exited".to_owned(),
     }
 }
 
 /// Returns the name, in parentheses, of the signals that commonly kill programs.
-fn name(signal: i32) -> &'static str {
+fn signal_name_suffix(signal: i32) -> &'static str {
     match signal {
         1 => " (SIGHUP)",
         2 => " (SIGINT)",
@@ -346,7 +350,7 @@ fn name(signal: i32) -> &'static str {
 }
 
 /// Classifies a spawn error, in particular whether it persists until an administrator repairs this node.
-fn refused(error: &SpawnError) -> Outcome {
+fn spawn_failure(error: &SpawnError) -> Outcome {
     let SpawnError::Run { program, source } = error else { return failed(error.to_string()) };
     match source.kind() {
         io::ErrorKind::NotFound if program.exists() => Outcome::failed(

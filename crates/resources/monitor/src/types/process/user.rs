@@ -4,7 +4,7 @@
 //! `getent` in a separate process, because the C library's functions can hang indefinitely. Supplementary groups are
 //! not used: a program gets only its user's primary group.
 
-use process::{Job, RunEnd, User, run};
+use process::{Job, Termination, User, run};
 use resource_api::{Failure, Outcome};
 use std::time::Duration;
 
@@ -17,16 +17,16 @@ pub(in crate::types) struct Account {
 }
 
 /// A directory service that takes longer to respond would slow down every start.
-const PATIENCE: Duration = Duration::from_secs(5);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Looks up a user by name.
-pub(in crate::types) async fn account(name: &str) -> Result<Account, Outcome> {
+pub(in crate::types) async fn lookup_account(name: &str) -> Result<Account, Outcome> {
     if let Some(found) = local(name) {
         return Ok(found);
     }
     let job = Job::new("/usr/bin/getent").arg("passwd").arg("--").arg(name);
-    match run(&job, PATIENCE).await {
-        Ok(ended) if ended.how == RunEnd::Exited(0) => find(&ended.output, name),
+    match run(&job, LOOKUP_TIMEOUT).await {
+        Ok(ended) if ended.termination == Termination::Exited(0) => find_passwd_entry(&ended.output, name),
         _ => None,
     }
     .ok_or_else(|| {
@@ -37,10 +37,10 @@ pub(in crate::types) async fn account(name: &str) -> Result<Account, Outcome> {
 
 /// Looks up a user in `/etc/passwd` only.
 pub(in crate::types) fn local(name: &str) -> Option<Account> {
-    find(&std::fs::read_to_string("/etc/passwd").ok()?, name)
+    find_passwd_entry(&std::fs::read_to_string("/etc/passwd").ok()?, name)
 }
 
-fn find(passwd: &str, name: &str) -> Option<Account> {
+fn find_passwd_entry(passwd: &str, name: &str) -> Option<Account> {
     passwd.lines().find_map(|line| {
         let mut fields = line.split(':');
         if fields.next() != Some(name) {
@@ -57,13 +57,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_of_passwd_is_read_and_a_broken_one_is_none() {
+    fn parses_passwd_entry_and_ignores_malformed_lines() {
         let passwd = "rootx:x:1:1::/:/bin/sh\nroot:x:0:0:root:/root:/bin/sh\nodd:x:7:8\nbad:x:y:0:::\n\n";
-        let root = find(passwd, "root").unwrap();
+        let root = find_passwd_entry(passwd, "root").unwrap();
         assert_eq!((root.ids, root.home.as_str()), (User { uid: 0, gid: 0 }, "/root"));
-        assert_eq!(find(passwd, "odd").unwrap().home, "/");
+        assert_eq!(find_passwd_entry(passwd, "odd").unwrap().home, "/");
         for none in ["bad", "nobody-here", "", "x"] {
-            assert!(find(passwd, none).is_none(), "{none}");
+            assert!(find_passwd_entry(passwd, none).is_none(), "{none}");
         }
     }
 }

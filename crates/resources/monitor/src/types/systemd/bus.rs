@@ -13,11 +13,11 @@
 //! signal to the listeners of that unit, so that a thousand units do not wake each other. When systemd is re-executed,
 //! the connection closes, pending calls fail, and the next caller reconnects.
 
-mod hail;
+mod handshake;
 mod message;
 mod wire;
 
-use message::{FIRST, Kind, Message};
+use message::{FIXED_HEADER_BYTES, Kind, Message};
 use std::collections::HashMap;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -33,20 +33,20 @@ const INTERFACE: &str = "org.freedesktop.systemd1.Manager";
 const PROPERTIES: &str = "org.freedesktop.DBus.Properties";
 
 /// Number of calls that are queued while systemd is not reading. Further callers wait for space in the queue.
-const QUEUE: usize = 64;
+const CALL_QUEUE_MAX: usize = 64;
 
 /// The reason why a D-Bus call failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(super) enum Trouble {
+pub(super) enum BusError {
     /// systemd returned an error, with this name and message.
     #[error("{1}")]
     Refused(String, String),
     /// The response to this method or property has an unexpected type.
     #[error("unexpected response from systemd for `{0}`")]
-    Odd(String),
+    UnexpectedResponse(String),
     /// The connection was closed or could not be established.
     #[error("{0}")]
-    Broken(String),
+    Disconnected(String),
 }
 
 /// A systemd signal about a unit.
@@ -55,79 +55,85 @@ pub(super) enum Signal {
     /// The properties of the unit may have changed.
     Changed,
     /// The job with this path has finished with this result.
-    JobOver(String, String),
+    JobFinished(String, String),
 }
 
 /// Connects to systemd on demand.
 pub(super) struct Bus {
     socket: PathBuf,
-    held: tokio::sync::Mutex<Option<Line>>,
+    connection: tokio::sync::Mutex<Option<Connection>>,
 }
 
 /// An open connection. It is closed when the last clone is dropped.
 #[derive(Clone)]
-pub(super) struct Line {
+pub(super) struct Connection {
     out: mpsc::Sender<Vec<u8>>,
-    desk: Arc<Mutex<Desk>>,
+    pending: Arc<Mutex<PendingCalls>>,
 }
 
 /// The pending calls and signal listeners of a connection.
 #[derive(Default)]
-struct Desk {
+struct PendingCalls {
     /// The serial of the last call.
-    last: u32,
-    answers: HashMap<u32, oneshot::Sender<Message>>,
+    last_serial: u32,
+    callers: HashMap<u32, oneshot::Sender<Message>>,
     /// Listeners by the unit's object path (for property changes) or name (for finished jobs).
     signals: HashMap<String, Vec<mpsc::UnboundedSender<Signal>>>,
     /// The reason why the connection was closed.
-    over: Option<String>,
+    close_reason: Option<String>,
 }
 
-fn open(pending: &Mutex<Desk>) -> MutexGuard<'_, Desk> {
+fn lock_pending(pending: &Mutex<PendingCalls>) -> MutexGuard<'_, PendingCalls> {
     pending.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Bus {
-    pub(super) fn at(socket: PathBuf) -> Self {
-        Self { socket, held: tokio::sync::Mutex::default() }
+    pub(super) fn new(socket: PathBuf) -> Self {
+        Self { socket, connection: tokio::sync::Mutex::default() }
     }
 
     /// Returns the current connection, and reconnects if it has been closed.
     ///
     /// # Errors
     /// Fails if no connection can be established.
-    pub(super) async fn line(&self) -> Result<Line, Trouble> {
-        let mut current = self.held.lock().await;
+    pub(super) async fn connect(&self) -> Result<Connection, BusError> {
+        let mut current = self.connection.lock().await;
         if let Some(connection) = &*current
-            && open(&connection.desk).over.is_none()
+            && lock_pending(&connection.pending).close_reason.is_none()
         {
             return Ok(connection.clone());
         }
         *current = None;
-        let stream = hail::connect(&self.socket).await;
+        let stream = handshake::connect(&self.socket).await;
         let stream =
-            stream.map_err(|error| Trouble::Broken(format!("{}: {error}", self.socket.display())))?;
-        let (out, calls) = mpsc::channel(QUEUE);
-        let pending = Arc::<Mutex<Desk>>::default();
-        tokio::spawn(serve(stream, calls, pending.clone()));
-        let connection = Line { out, desk: pending };
+            stream.map_err(|error| BusError::Disconnected(format!("{}: {error}", self.socket.display())))?;
+        let (out, calls) = mpsc::channel(CALL_QUEUE_MAX);
+        let pending = Arc::<Mutex<PendingCalls>>::default();
+        tokio::spawn(run_connection(stream, calls, pending.clone()));
+        let connection = Connection { out, pending };
         *current = Some(connection.clone());
         Ok(connection)
     }
 }
 
 /// Reads and writes until either fails, then fails all pending calls and closes all listeners.
-async fn serve(stream: UnixStream, calls: mpsc::Receiver<Vec<u8>>, pending: Arc<Mutex<Desk>>) {
+async fn run_connection(
+    stream: UnixStream,
+    calls: mpsc::Receiver<Vec<u8>>,
+    pending: Arc<Mutex<PendingCalls>>,
+) {
     let (from, to) = stream.into_split();
     let why = tokio::select! {
-        why = hear(from, &pending) => why,
-        why = speak(to, calls) => why,
+        why = read_messages(from, &pending) => why,
+        why = write_calls(to, calls) => why,
     };
-    *open(&pending) =
-        Desk { over: Some(format!("the connection to systemd was closed: {why}")), ..Desk::default() };
+    *lock_pending(&pending) = PendingCalls {
+        close_reason: Some(format!("the connection to systemd was closed: {why}")),
+        ..PendingCalls::default()
+    };
 }
 
-async fn speak(mut to: OwnedWriteHalf, mut calls: mpsc::Receiver<Vec<u8>>) -> String {
+async fn write_calls(mut to: OwnedWriteHalf, mut calls: mpsc::Receiver<Vec<u8>>) -> String {
     while let Some(call) = calls.recv().await {
         if let Err(error) = to.write_all(&call).await {
             return error.to_string();
@@ -136,30 +142,30 @@ async fn speak(mut to: OwnedWriteHalf, mut calls: mpsc::Receiver<Vec<u8>>) -> St
     "no longer in use".to_owned()
 }
 
-async fn hear(mut from: OwnedReadHalf, pending: &Mutex<Desk>) -> String {
+async fn read_messages(mut from: OwnedReadHalf, pending: &Mutex<PendingCalls>) -> String {
     loop {
-        match next(&mut from).await {
-            Ok(message) => open(pending).give(message),
+        match read_message(&mut from).await {
+            Ok(message) => lock_pending(pending).dispatch(message),
             Err(error) => return error.to_string(),
         }
     }
 }
 
-async fn next(from: &mut OwnedReadHalf) -> std::io::Result<Message> {
-    let mut first = [0; FIRST];
+async fn read_message(from: &mut OwnedReadHalf) -> std::io::Result<Message> {
+    let mut first = [0; FIXED_HEADER_BYTES];
     from.read_exact(&mut first).await?;
-    let length = message::whole(&first).map_err(std::io::Error::other)?;
+    let length = message::message_length(&first).map_err(std::io::Error::other)?;
     let mut bytes = first.to_vec();
     // The announced length is untrusted, so allocate only as data arrives.
-    from.take((length - FIRST) as u64).read_to_end(&mut bytes).await?;
-    Message::read(&bytes).map_err(std::io::Error::other)
+    from.take((length - FIXED_HEADER_BYTES) as u64).read_to_end(&mut bytes).await?;
+    Message::decode(&bytes).map_err(std::io::Error::other)
 }
 
-impl Desk {
-    fn give(&mut self, message: Message) {
+impl PendingCalls {
+    fn dispatch(&mut self, message: Message) {
         match (message.kind, message.member.as_str(), message.body.as_slice()) {
             (Kind::Return | Kind::Error, ..) => {
-                if let Some(caller) = self.answers.remove(&message.answers) {
+                if let Some(caller) = self.callers.remove(&message.reply_serial) {
                     // The caller may have been cancelled.
                     let _ = caller.send(message);
                 }
@@ -173,7 +179,7 @@ impl Desk {
                 "JobRemoved",
                 [_, Value::Text(_, job), Value::Text(_, unit), Value::Text(_, result)],
             ) => {
-                self.notify_listeners(unit, &Signal::JobOver(job.clone(), result.clone()));
+                self.notify_listeners(unit, &Signal::JobFinished(job.clone(), result.clone()));
             }
             (Kind::Signal, "Reloading", [Value::Flag(false)]) => {
                 // After a reload, any unit may have changed.
@@ -194,20 +200,20 @@ impl Desk {
     }
 
     /// Allocates a serial number, and returns it with the receiver for the response.
-    fn expect(&mut self) -> Result<(u32, oneshot::Receiver<Message>), Trouble> {
-        if let Some(why) = &self.over {
-            return Err(Trouble::Broken(why.clone()));
+    fn register_call(&mut self) -> Result<(u32, oneshot::Receiver<Message>), BusError> {
+        if let Some(why) = &self.close_reason {
+            return Err(BusError::Disconnected(why.clone()));
         }
         // Remove the entries of cancelled callers.
-        self.answers.retain(|_, caller| !caller.is_closed());
-        self.last = self.last.checked_add(1).unwrap_or(1);
+        self.callers.retain(|_, caller| !caller.is_closed());
+        self.last_serial = self.last_serial.checked_add(1).unwrap_or(1);
         let (caller, response) = oneshot::channel();
-        self.answers.insert(self.last, caller);
-        Ok((self.last, response))
+        self.callers.insert(self.last_serial, caller);
+        Ok((self.last_serial, response))
     }
 }
 
-impl Line {
+impl Connection {
     /// Calls a method and waits for the response.
     async fn call(
         &self,
@@ -215,12 +221,12 @@ impl Line {
         interface: &str,
         method: &str,
         args: &[Arg<'_>],
-    ) -> Result<Vec<Value>, Trouble> {
-        let (serial, response) = open(&self.desk).expect()?;
-        let sent = self.out.send(message::call(serial, path, interface, method, args)).await;
+    ) -> Result<Vec<Value>, BusError> {
+        let (serial, response) = lock_pending(&self.pending).register_call()?;
+        let sent = self.out.send(message::encode_call(serial, path, interface, method, args)).await;
         let broken = || {
-            let why = open(&self.desk).over.clone();
-            Trouble::Broken(why.unwrap_or_else(|| "the connection to systemd was closed".to_owned()))
+            let why = lock_pending(&self.pending).close_reason.clone();
+            BusError::Disconnected(why.unwrap_or_else(|| "the connection to systemd was closed".to_owned()))
         };
         sent.map_err(|_| broken())?;
         let response = response.await.map_err(|_| broken())?;
@@ -231,39 +237,48 @@ impl Line {
             Some(Value::Text(_, text)) => text,
             _ => response.error.clone(),
         };
-        Err(Trouble::Refused(response.error, error_text))
+        Err(BusError::Refused(response.error, error_text))
     }
 
     /// Calls a method of the manager and discards the result.
-    pub(super) async fn manager(&self, method: &str, args: &[Arg<'_>]) -> Result<(), Trouble> {
+    pub(super) async fn call_manager(&self, method: &str, args: &[Arg<'_>]) -> Result<(), BusError> {
         self.call(MANAGER, INTERFACE, method, args).await.map(drop)
     }
 
     /// Calls a method of the manager that returns an object path.
-    pub(super) async fn path(&self, method: &str, args: &[Arg<'_>]) -> Result<String, Trouble> {
+    pub(super) async fn call_manager_for_path(
+        &self,
+        method: &str,
+        args: &[Arg<'_>],
+    ) -> Result<String, BusError> {
         match self.call(MANAGER, INTERFACE, method, args).await?.pop() {
             Some(Value::Text(b'o', path)) => Ok(path),
-            _ => Err(Trouble::Odd(method.to_owned())),
+            _ => Err(BusError::UnexpectedResponse(method.to_owned())),
         }
     }
 
     /// Reads a property.
-    pub(super) async fn get<T: Property>(&self, path: &str, interface: &str, property: &str) -> Result<T, Trouble> {
+    pub(super) async fn get_property<T: Property>(
+        &self,
+        path: &str,
+        interface: &str,
+        property: &str,
+    ) -> Result<T, BusError> {
         let args = [Arg::Text(interface), Arg::Text(property)];
         let value = self.call(path, PROPERTIES, "Get", &args).await?.pop();
-        value.and_then(T::from).ok_or_else(|| Trouble::Odd(property.to_owned()))
+        value.and_then(T::from).ok_or_else(|| BusError::UnexpectedResponse(property.to_owned()))
     }
 
     /// Returns systemd's unit search path, in order of precedence.
-    pub(super) async fn unit_folders(&self) -> Result<Vec<String>, Trouble> {
-        self.get(MANAGER, INTERFACE, "UnitPath").await
+    pub(super) async fn unit_dirs(&self) -> Result<Vec<String>, BusError> {
+        self.get_property(MANAGER, INTERFACE, "UnitPath").await
     }
 
     /// Subscribes to the signals for these object paths or unit names. The channel closes with the connection.
-    pub(super) fn listen(&self, to: [&str; 2]) -> mpsc::UnboundedReceiver<Signal> {
+    pub(super) fn subscribe(&self, to: [&str; 2]) -> mpsc::UnboundedReceiver<Signal> {
         let (sender, receiver) = mpsc::unbounded_channel();
-        let mut pending = open(&self.desk);
-        if pending.over.is_none() {
+        let mut pending = lock_pending(&self.pending);
+        if pending.close_reason.is_none() {
             for key in to {
                 pending.signals.entry(key.to_owned()).or_default().push(sender.clone());
             }
@@ -298,6 +313,6 @@ impl Property for bool {
 
 impl Property for Vec<String> {
     fn from(value: Value) -> Option<Self> {
-        if let Value::All(all) = value { all.into_iter().map(Property::from).collect() } else { None }
+        if let Value::Array(all) = value { all.into_iter().map(Property::from).collect() } else { None }
     }
 }

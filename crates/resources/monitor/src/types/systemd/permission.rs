@@ -11,17 +11,17 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 /// The directory of the condition files.
-const PERMITTED: &str = "/run/steadfast/permitted-units";
+const PERMISSION_DIR: &str = "/run/steadfast/permitted-units";
 
 /// The name of the drop-in. It sorts late and only adds settings.
 pub(super) const DROP_IN: &str = "90-steadfast.conf";
 
 /// The directory for an administrator's unit files. Used if it is in systemd's search path.
-const USUAL_FOLDER: &str = "/etc/systemd/system";
+const DEFAULT_UNIT_DIR: &str = "/etc/systemd/system";
 
 /// The start permission of one unit.
 #[derive(Debug, Clone)]
-pub(super) struct Permission {
+pub(super) struct StartPermission {
     unit: String,
     /// The slice in which the lease gate covers it.
     slice: String,
@@ -29,7 +29,7 @@ pub(super) struct Permission {
     note: PathBuf,
 }
 
-impl Permission {
+impl StartPermission {
     pub(super) fn new(unit: &str, id: &ResourceId, run_dir: &Path) -> Self {
         Self { unit: unit.to_owned(), slice: id.slice_name(), note: UnitNote::path(run_dir, id) }
     }
@@ -59,32 +59,32 @@ impl Permission {
         let _ = fs::remove_file(&self.note);
     }
 
-    fn file(&self) -> PathBuf {
-        Path::new(PERMITTED).join(&self.unit)
+    fn condition_file(&self) -> PathBuf {
+        Path::new(PERMISSION_DIR).join(&self.unit)
     }
 
     /// Allows the unit to start.
-    pub(super) fn give(&self) -> io::Result<()> {
-        fs::create_dir_all(PERMITTED)?;
-        fs::write(self.file(), "")
+    pub(super) fn grant(&self) -> io::Result<()> {
+        fs::create_dir_all(PERMISSION_DIR)?;
+        fs::write(self.condition_file(), "")
     }
 
     /// Prevents the unit from starting.
-    pub(super) fn take_back(&self) {
+    pub(super) fn revoke(&self) {
         // The file may not exist.
-        let _ = fs::remove_file(self.file());
+        let _ = fs::remove_file(self.condition_file());
     }
 
-    fn drop_in(&self, dirs: &[String]) -> PathBuf {
-        let usual = dirs.iter().find(|dir| *dir == USUAL_FOLDER);
-        let dir = usual.or(dirs.first()).map_or(USUAL_FOLDER, String::as_str);
+    fn drop_in_path(&self, dirs: &[String]) -> PathBuf {
+        let usual = dirs.iter().find(|dir| *dir == DEFAULT_UNIT_DIR);
+        let dir = usual.or(dirs.first()).map_or(DEFAULT_UNIT_DIR, String::as_str);
         Path::new(dir).join(format!("{}.d", self.unit)).join(DROP_IN)
     }
 
     /// Writes the drop-in that requires the permission and puts the unit into its slice. `dirs` is systemd's unit
     /// search path, and `triggers` are the units that activate this one. Returns whether systemd must be reloaded.
-    pub(super) fn require(&self, dirs: &[String], triggers: &[String]) -> io::Result<bool> {
-        let path = self.drop_in(dirs);
+    pub(super) fn install_drop_in(&self, dirs: &[String], triggers: &[String]) -> io::Result<bool> {
+        let path = self.drop_in_path(dirs);
         // A socket that systemd opened belongs to systemd's cgroup, so a gate on the unit would not cover it.
         let has_gate = self.unit.ends_with(".service") && !is_socket_activated(triggers);
         let slice = if has_gate { format!("[Service]\nSlice={}\n", self.slice) } else { String::new() };
@@ -92,7 +92,7 @@ impl Permission {
             "# Steadfast runs this unit on one node of its cluster, and lets nobody else start it: see `steadfast status`.\n\
              # This file goes when the cluster's file does not name the unit any more.\n\
              [Unit]\nConditionPathExists={}\n{slice}",
-            self.file().display()
+            self.condition_file().display()
         );
         if fs::read_to_string(&path).is_ok_and(|known| known == text) {
             return Ok(false);
@@ -105,10 +105,10 @@ impl Permission {
     }
 
     /// Removes the permission and the drop-in. Returns whether systemd must be reloaded.
-    pub(super) fn waive(&self, dirs: &[String]) -> bool {
-        self.take_back();
+    pub(super) fn remove_drop_in(&self, dirs: &[String]) -> bool {
+        self.revoke();
         self.remove_note();
-        let path = self.drop_in(dirs);
+        let path = self.drop_in_path(dirs);
         let removed = fs::remove_file(&path).is_ok();
         if let Some(dir) = path.parent() {
             // This fails if the directory contains other drop-ins.

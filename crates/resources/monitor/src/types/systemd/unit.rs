@@ -4,7 +4,7 @@ use resource_api::{Failure, Outcome};
 
 /// The supported unit types. Slices and scopes only group other processes, and device units cannot be started or
 /// stopped.
-const KINDS: [&str; 6] = ["service", "socket", "timer", "path", "mount", "target"];
+const SUPPORTED_UNIT_TYPES: [&str; 6] = ["service", "socket", "timer", "path", "mount", "target"];
 
 /// The maximum length of a unit name in systemd.
 const NAME_MAX: usize = 255;
@@ -13,16 +13,19 @@ const NAME_MAX: usize = 255;
 ///
 /// # Errors
 /// Returns a message if the name is invalid or the unit type is not supported.
-pub(super) fn name(given: &str) -> Result<String, String> {
+pub(super) fn full_name(given: &str) -> Result<String, String> {
     let is_valid_char = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '.' | '-' | '@' | '\\');
     if given.is_empty() || !given.chars().all(is_valid_char) {
         return Err("a unit name may contain only letters, digits and `_.-@`".to_owned());
     }
     let (stem, kind) = given.rsplit_once('.').unwrap_or((given, ""));
     let full = match kind {
-        kind if KINDS.contains(&kind) => given.to_owned(),
+        kind if SUPPORTED_UNIT_TYPES.contains(&kind) => given.to_owned(),
         "slice" | "scope" | "device" | "swap" | "automount" => {
-            return Err(format!("{kind} units are not supported; use one of {}", KINDS.join(", ")));
+            return Err(format!(
+                "{kind} units are not supported; use one of {}",
+                SUPPORTED_UNIT_TYPES.join(", ")
+            ));
         }
         _ => format!("{given}.service"),
     };
@@ -36,7 +39,7 @@ pub(super) fn name(given: &str) -> Result<String, String> {
 }
 
 /// Returns the D-Bus interface with the type-specific properties of the unit.
-pub(super) fn interface(name: &str) -> String {
+pub(super) fn type_interface(name: &str) -> String {
     let kind = name.rsplit_once('.').map_or("service", |(_, kind)| kind);
     let (first, rest) = kind.split_at(1);
     format!("org.freedesktop.systemd1.{}{rest}", first.to_uppercase())
@@ -44,7 +47,7 @@ pub(super) fn interface(name: &str) -> String {
 
 /// The state of a unit, as reported by systemd.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct State {
+pub(super) struct UnitState {
     pub(super) unit: String,
     pub(super) load: String,
     pub(super) active: String,
@@ -55,33 +58,34 @@ pub(super) struct State {
     pub(super) status: i32,
 }
 
-impl State {
+impl UnitState {
     /// Whether the unit is active.
-    pub(super) fn runs(&self) -> bool {
+    pub(super) fn is_running(&self) -> bool {
         matches!(self.active.as_str(), "active" | "reloading" | "refreshing")
     }
 
     /// Whether the unit is in a transitional state.
     ///
     /// Waiting for an automatic restart does not count, because that can take hours (`RestartSec=`).
-    pub(super) fn moves(&self) -> bool {
+    pub(super) fn is_transitioning(&self) -> bool {
         !self.sub.starts_with("auto-restart")
             && matches!(self.active.as_str(), "activating" | "deactivating" | "maintenance")
     }
 
     /// Whether the unit is stopped and will not restart by itself.
-    pub(super) fn down(&self) -> bool {
-        !self.runs() && matches!(self.active.as_str(), "inactive" | "failed")
+    pub(super) fn is_stopped(&self) -> bool {
+        !self.is_running() && matches!(self.active.as_str(), "inactive" | "failed")
     }
 
     /// Returns a failure if the unit file is missing, masked or invalid.
-    pub(super) fn unusable(&self) -> Option<Outcome> {
+    pub(super) fn load_failure(&self) -> Option<Outcome> {
         let unit = &self.unit;
         let (failure, why) = match self.load.as_str() {
             "loaded" | "merged" | "stub" | "" => return None,
-            "not-found" => {
-                (Failure::NotInstalled, format!("unit {unit} does not exist on this node; install its package"))
-            }
+            "not-found" => (
+                Failure::NotInstalled,
+                format!("unit {unit} does not exist on this node; install its package"),
+            ),
             "masked" => (Failure::Arguments, format!("{unit} is masked; run `systemctl unmask {unit}`")),
             load => (
                 Failure::Arguments,
@@ -92,25 +96,25 @@ impl State {
     }
 
     /// Returns the health check outcome for a unit that should be running.
-    pub(super) fn look(&self) -> Outcome {
+    pub(super) fn health_outcome(&self) -> Outcome {
         match self.active.as_str() {
-            _ if self.runs() => Outcome::running(),
-            "inactive" => Outcome { text: self.sentence(), ..Outcome::not_running() },
-            _ => Outcome::failed(Failure::Generic, self.sentence()),
+            _ if self.is_running() => Outcome::running(),
+            "inactive" => Outcome { text: self.describe(), ..Outcome::not_running() },
+            _ => Outcome::failed(Failure::Generic, self.describe()),
         }
     }
 
     /// Returns the probe outcome for a settled unit. A failed unit counts as not running.
-    pub(super) fn probed(&self) -> Outcome {
+    pub(super) fn probe_outcome(&self) -> Outcome {
         match self.active.as_str() {
-            _ if self.runs() => Outcome::running(),
-            "failed" => Outcome { text: self.sentence(), ..Outcome::not_running() },
+            _ if self.is_running() => Outcome::running(),
+            "failed" => Outcome { text: self.describe(), ..Outcome::not_running() },
             _ => Outcome::not_running(),
         }
     }
 
     /// Describes the state, with the command that shows the unit's log.
-    pub(super) fn sentence(&self) -> String {
+    pub(super) fn describe(&self) -> String {
         let Self { unit, active, sub, result, status, .. } = self;
         let why = match result.as_str() {
             "" | "success" => String::new(),
@@ -131,7 +135,12 @@ impl State {
 /// `file_state` is the `UnitFileState` property, `triggers` are the sockets, timers and paths that activate the unit,
 /// and `dependents` are the units that want or require it. The dependents of an enabled unit are not listed, because
 /// disabling it removes them.
-pub(super) fn others_start_it(unit: &str, file_state: &str, triggers: &[String], dependents: &[String]) -> String {
+pub(super) fn describe_other_activators(
+    unit: &str,
+    file_state: &str,
+    triggers: &[String],
+    dependents: &[String],
+) -> String {
     let mut warnings = Vec::new();
     if file_state.starts_with("enabled") {
         warnings.push(format!("{unit} is enabled and starts at boot; run `systemctl disable {unit}`"));
@@ -143,7 +152,8 @@ pub(super) fn others_start_it(unit: &str, file_state: &str, triggers: &[String],
     }
     if !triggers.is_empty() {
         let triggers = triggers.join(" ");
-        warnings.push(format!("{unit} is also started by {triggers}; run `systemctl disable --now {triggers}`"));
+        warnings
+            .push(format!("{unit} is also started by {triggers}; run `systemctl disable --now {triggers}`"));
     }
     warnings.join(". ")
 }
@@ -153,29 +163,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_completed_or_refused() {
-        assert_eq!(name("nginx").as_deref(), Ok("nginx.service"));
-        assert_eq!(name("a.b").as_deref(), Ok("a.b.service"));
-        assert_eq!(name("getty@tty1").as_deref(), Ok("getty@tty1.service"));
-        assert_eq!(name("x.socket").as_deref(), Ok("x.socket"));
+    fn names_are_completed_or_rejected() {
+        assert_eq!(full_name("nginx").as_deref(), Ok("nginx.service"));
+        assert_eq!(full_name("a.b").as_deref(), Ok("a.b.service"));
+        assert_eq!(full_name("getty@tty1").as_deref(), Ok("getty@tty1.service"));
+        assert_eq!(full_name("x.socket").as_deref(), Ok("x.socket"));
         let long = "a".repeat(256);
         for bad in ["", "a b", "a;b", "a\nb", "../x", "x.slice", "x@.service", "x@", long.as_str()] {
-            assert!(name(bad).is_err(), "{bad:?}");
+            assert!(full_name(bad).is_err(), "{bad:?}");
         }
-        assert_eq!(interface("x.socket"), "org.freedesktop.systemd1.Socket");
+        assert_eq!(type_interface("x.socket"), "org.freedesktop.systemd1.Socket");
     }
 
     #[test]
-    fn whoever_else_starts_a_unit_is_told_with_the_command_that_ends_it() {
+    fn other_activators_are_reported_with_disable_command() {
         let many = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>();
-        let describe =
-            |file_state, triggers: &[&str], dependents: &[&str]| others_start_it("x.service", file_state, &many(triggers), &many(dependents));
+        let describe = |file_state, triggers: &[&str], dependents: &[&str]| {
+            describe_other_activators("x.service", file_state, &many(triggers), &many(dependents))
+        };
         assert_eq!(describe("disabled", &[], &[]), "");
         let enabled = describe("enabled-runtime", &[], &["multi-user.target"]);
-        assert_eq!(
-            enabled,
-            "x.service is enabled and starts at boot; run `systemctl disable x.service`"
-        );
+        assert_eq!(enabled, "x.service is enabled and starts at boot; run `systemctl disable x.service`");
         let pulled = describe("static", &["x.socket", "x.timer"], &["y.service"]);
         let parts =
             ["started with y.service", "started by x.socket x.timer", "disable --now x.socket x.timer"];
@@ -183,8 +191,8 @@ mod tests {
     }
 
     #[test]
-    fn a_unit_that_systemd_restarts_does_not_run_and_says_why_it_ended() {
-        let state = State {
+    fn auto_restarting_unit_is_not_running_and_reports_cause() {
+        let state = UnitState {
             unit: "x.service".to_owned(),
             load: "loaded".to_owned(),
             active: "activating".to_owned(),
@@ -192,10 +200,10 @@ mod tests {
             result: "signal".to_owned(),
             status: 9,
         };
-        assert!(!state.moves() && !state.down() && !state.look().is_good());
-        let text = state.look().text;
+        assert!(!state.is_transitioning() && !state.is_stopped() && !state.health_outcome().is_success());
+        let text = state.health_outcome().text;
         assert!(["signal 9", "Restart=", "journalctl"].iter().all(|part| text.contains(part)), "{text}");
-        let failed = State { active: "failed".to_owned(), ..state };
-        assert_eq!(failed.probed().verdict, Outcome::not_running().verdict);
+        let failed = UnitState { active: "failed".to_owned(), ..state };
+        assert_eq!(failed.probe_outcome().verdict, Outcome::not_running().verdict);
     }
 }

@@ -6,8 +6,8 @@
 //! check. Otherwise the old configuration is restored.
 
 use super::super::port;
-use super::super::server::{TRY, TRY_INTERVAL};
-use super::{Served, failed};
+use super::super::server::{CHECK_RETRY_DELAY, CHECK_TIMEOUT};
+use super::{SiteResource, failed};
 use resource_api::Outcome;
 use rustix::process::Signal;
 use std::fs;
@@ -16,44 +16,47 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
 /// A reload takes milliseconds. New workers that have not passed the health check by this time never will.
-const PATIENCE: Duration = Duration::from_secs(5);
+const RELOAD_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Reloads nginx with the current parameters. Part of the deadline is reserved for restoring the old configuration.
-pub(super) async fn reload(site: &Served, deadline: Duration) -> Result<(), Outcome> {
-    let until = Instant::now() + PATIENCE.min(deadline / 2);
-    let Some(master) = site.server.program.watched() else {
-        return Err(failed("cannot reload nginx because it is not running; start it with `online`".to_owned()));
+pub(super) async fn reload(site: &SiteResource, deadline: Duration) -> Result<(), Outcome> {
+    let until = Instant::now() + RELOAD_TIMEOUT.min(deadline / 2);
+    let Some(master) = site.server.program.main_process() else {
+        return Err(failed(
+            "cannot reload nginx because it is not running; start it with `online`".to_owned(),
+        ));
     };
     let before = site.server.program.members();
-    port::is_free(site.server.listen, &before)?;
-    let nginx = site.fits().await?;
-    let (config, new, old) = (site.config(), site.folder.join("new"), site.folder.join("old"));
-    site.configure(&nginx, &new).await.map_err(still)?;
+    port::check_available(site.server.listen, &before)?;
+    let nginx = site.check_prerequisites().await?;
+    let (config, new, old) = (site.config_path(), site.run_dir.join("new"), site.run_dir.join("old"));
+    site.write_and_test_config(&nginx, &new).await.map_err(with_rollback_note)?;
     let exchange = || {
         fs::copy(&config, &old)?;
         fs::rename(&new, &config)
     };
-    exchange().map_err(|error| still(failed(format!("cannot write {}: {error}", config.display()))))?;
+    exchange()
+        .map_err(|error| with_rollback_note(failed(format!("cannot write {}: {error}", config.display()))))?;
     let (log_offset, hup) = (site.server.program.log_length(), || master.signal(Signal::HUP));
     let reloaded = match hup() {
-        Ok(()) => is_taken_up(site, &before, log_offset, until).await,
+        Ok(()) => wait_for_reload(site, &before, log_offset, until).await,
         Err(error) => Err(failed(format!("cannot signal nginx: {error}"))),
     };
     let Err(why) = reloaded else { return Ok(()) };
-    put_back(&old, &config)?;
+    restore_config(&old, &config)?;
     let with_new = site.server.program.members();
     hup().map_err(|error| failed(format!("{why}; cannot signal nginx to roll back: {error}")))?;
     // nginx may be busy with the rejected configuration for a few seconds. Wait, so that the next call finds it idle.
-    let until = Instant::now() + PATIENCE.min(deadline / 3);
+    let until = Instant::now() + RELOAD_TIMEOUT.min(deadline / 3);
     while Instant::now() < until && !has_new_workers(site, &with_new) {
-        sleep(TRY_INTERVAL).await;
+        sleep(CHECK_RETRY_DELAY).await;
     }
-    Err(still(why))
+    Err(with_rollback_note(why))
 }
 
 /// Whether new workers exist and the old ones no longer accept connections. Old workers may serve open connections
 /// for a long time, and show in their process title that they are shutting down.
-fn has_new_workers(site: &Served, before: &[i32]) -> bool {
+fn has_new_workers(site: &SiteResource, before: &[i32]) -> bool {
     let (old, new): (Vec<i32>, Vec<i32>) =
         site.server.program.members().into_iter().partition(|pid| before.contains(pid));
     let titled = |pid: &i32, state: &str| {
@@ -64,19 +67,24 @@ fn has_new_workers(site: &Served, before: &[i32]) -> bool {
     new.iter().any(|pid| titled(pid, "worker process")) && !old.iter().any(is_accepting)
 }
 
-fn put_back(old: &Path, config: &Path) -> Result<(), Outcome> {
+fn restore_config(old: &Path, config: &Path) -> Result<(), Outcome> {
     let from = old.display();
     fs::rename(old, config).map_err(|error| failed(format!("cannot restore {from}: {error}")))
 }
 
 /// Waits until new workers are serving and pass the health check.
-async fn is_taken_up(site: &Served, before: &[i32], log_offset: u64, until: Instant) -> Result<(), Outcome> {
+async fn wait_for_reload(
+    site: &SiteResource,
+    before: &[i32],
+    log_offset: u64,
+    until: Instant,
+) -> Result<(), Outcome> {
     loop {
         let why = if has_new_workers(site, before) {
-            match timeout(TRY, site.health.check(&site.expected)).await {
+            match timeout(CHECK_TIMEOUT, site.health.check(&site.expected)).await {
                 Ok(Ok(())) => return Ok(()),
                 Ok(Err(why)) => why,
-                Err(_) => format!("no response within {}", model::HumanDuration(TRY)),
+                Err(_) => format!("no response within {}", model::HumanDuration(CHECK_TIMEOUT)),
             }
         } else {
             "nginx has not loaded the new configuration".to_owned()
@@ -85,14 +93,14 @@ async fn is_taken_up(site: &Served, before: &[i32], log_offset: u64, until: Inst
         if let Some(refused) = output.lines().find(|line| line.contains("[emerg]")) {
             return Err(failed(format!("nginx rejected the new configuration: {refused}")));
         }
-        if Instant::now() >= until || site.server.program.watched().is_none() {
+        if Instant::now() >= until || site.server.program.main_process().is_none() {
             return Err(failed(why).with_output(&output));
         }
-        sleep(TRY_INTERVAL).await;
+        sleep(CHECK_RETRY_DELAY).await;
     }
 }
 
 /// Adds to a failure that the site is still served with the previous configuration.
-fn still(why: Outcome) -> Outcome {
+fn with_rollback_note(why: Outcome) -> Outcome {
     Outcome { text: format!("{}; the previous configuration remains in use", why.text), ..why }
 }

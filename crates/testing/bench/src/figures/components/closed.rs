@@ -6,8 +6,8 @@ use crate::cluster::Place;
 use crate::problem::{Doing as _, Problem};
 use crate::report::{Figure, Target};
 use crate::sample::Sample;
-use file_dependencies::{Root, SearchPlaces};
-use inventory::Looker;
+use file_dependencies::{Root, SearchPaths};
+use inventory::FileScanner;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -22,10 +22,10 @@ pub(crate) fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
     let _gone = Gone(&dir);
     let stand = Stand::build(&dir)?;
     let root = [Root::Program(stand.server().display().to_string())];
-    let ground = SearchPlaces::of_this_machine();
+    let ground = SearchPaths::of_this_machine();
     let files: Vec<PathBuf> = file_dependencies::collect_files(&ground, &root).files.into_keys().collect();
-    let mut looker = Looker::default();
-    files.iter().for_each(|path| drop(looker.look(path)));
+    let mut looker = FileScanner::default();
+    files.iter().for_each(|path| drop(looker.scan(path)));
     let times = |mut work: Box<dyn FnMut() + '_>| {
         let one = |_| {
             let begun = Instant::now();
@@ -35,9 +35,9 @@ pub(crate) fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
         Sample::from((0..ROUNDS).map(one).collect::<Vec<_>>())
     };
     let found = times(Box::new(|| drop(file_dependencies::collect_files(&ground, &root))));
-    let looked = times(Box::new(|| files.iter().for_each(|path| drop(looker.look(path)))));
-    let mut looker = Looker::default();
-    let read = times(Box::new(|| files.iter().for_each(|path| drop(looker.look_closely(path)))));
+    let looked = times(Box::new(|| files.iter().for_each(|path| drop(looker.scan(path)))));
+    let mut looker = FileScanner::default();
+    let read = times(Box::new(|| files.iter().for_each(|path| drop(looker.scan_uncached(path)))));
     let bytes: u64 = files.iter().map(|path| looker.size(path)).sum();
     let note =
         format!("{} files, {:.1} MiB, median of {ROUNDS}", files.len(), bytes as f64 / f64::from(1 << 20));
@@ -59,7 +59,7 @@ fn large(stand: &Stand) -> Result<Duration, Problem> {
     let made = std::fs::File::create(&path).and_then(|file| file.set_len(10 << 30));
     made.doing(|| format!("make {}", path.display()))?;
     let begun = Instant::now();
-    let look = Looker::default().look(&path);
+    let look = FileScanner::default().scan(&path);
     let took = begun.elapsed();
     let whole = if look.bytes == 10 << 30 { Ok(()) } else { Err(std::io::Error::other(format!("{look:?}"))) };
     whole.doing(|| format!("read {}", path.display()))?;

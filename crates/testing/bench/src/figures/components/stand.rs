@@ -2,7 +2,7 @@
 
 use crate::cluster::{Cluster, Place};
 use crate::problem::{Doing as _, Problem};
-use api::{ApplyRequest, BaselineInstall, BaselineKind, BaselineWish, SignedText, Status};
+use api::{ApplyRequest, BaselineDraftRequest, BaselineInstall, BaselineKind, SignedText, Status};
 use std::fmt::Write as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
@@ -100,7 +100,7 @@ impl Stand {
         let text = self.declaration(0);
         let request = ApplyRequest { text, dry_run: false, if_revision: None };
         client.apply(&request).await.doing(|| "applying a declaration".to_owned())?;
-        let wish = BaselineWish::new(BaselineKind::Capture);
+        let wish = BaselineDraftRequest::new(BaselineKind::Capture);
         let draft = client.baseline_draft(&wish).await.doing(|| "capturing a baseline".to_owned())?;
         let install = BaselineInstall {
             signed: SignedText { text: draft.text, signatures: Vec::new() },

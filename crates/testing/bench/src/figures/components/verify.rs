@@ -7,7 +7,7 @@
 use crate::cluster::Place;
 use crate::problem::{Doing as _, Problem};
 use crate::report::{Figure, Target};
-use inventory::{Looker, Raw};
+use inventory::{FileScanner, ScannedState};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -66,10 +66,10 @@ fn own(files: &[PathBuf]) -> (Cost, u64) {
     let bytes = std::thread::scope(|scope| {
         let read = |part| {
             scope.spawn(move || {
-                let mut looker = Looker::default();
+                let mut looker = FileScanner::default();
                 let read = |path: &PathBuf| {
-                    let look = looker.look_closely(path);
-                    matches!(look.raw, Raw::There { .. }).then_some(look.bytes).unwrap_or(0)
+                    let look = looker.scan_uncached(path);
+                    matches!(look.state, ScannedState::Present { .. }).then_some(look.bytes).unwrap_or(0)
                 };
                 <[PathBuf]>::iter(part).map(read).sum::<u64>()
             })

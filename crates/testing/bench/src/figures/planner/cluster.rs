@@ -6,7 +6,7 @@
 use model::desired::{AnyOf, ClusterSpec, Exclusive, GroupPolicy, GroupSpec, NodeSpec, ResourceSpec};
 use model::{GroupName, NodeName};
 use planner::hypothesis::Hypothesis;
-use planner::{CopyView, GroupView, NodeView, Now, Standing, State, Takeover, View};
+use planner::{GroupView, InstanceView, NodeAvailability, NodeView, Now, State, Takeover, View};
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::str::FromStr;
@@ -39,7 +39,7 @@ impl Cluster {
             groups: (0..groups).map(|number| group(number, nodes, rich)).collect(),
             ..ClusterSpec::default()
         };
-        let up = |number: usize| NodeView::new(node(number), Standing::Up);
+        let up = |number: usize| NodeView::new(node(number), NodeAvailability::Up);
         let now = Now { unix_ms: 1_700_000_000_000, ..Now::default() };
         let view = View { now, nodes: (0..nodes).map(up).collect(), ..View::default() };
         Self { spec, view }
@@ -60,7 +60,7 @@ impl Cluster {
     pub(super) fn placed(nodes: usize, groups: usize, rich: bool) -> Self {
         let mut cluster = Self::cold(nodes, groups, rich);
         for (number, group) in cluster.spec.groups.iter().enumerate() {
-            let copy = CopyView {
+            let copy = InstanceView {
                 node: node(at(number, rich) % nodes),
                 owned: true,
                 takeover: Takeover::Now,
@@ -91,7 +91,7 @@ impl Cluster {
 
 /// A node is lost.
 pub(super) fn lost(number: usize) -> Hypothesis {
-    Hypothesis::Node(node(number), Standing::Down)
+    Hypothesis::Node(node(number), NodeAvailability::Down)
 }
 
 /// The number of the node where a group rests: one that runs with its neighbour is where that is.

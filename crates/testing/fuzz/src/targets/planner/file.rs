@@ -3,8 +3,9 @@
 
 use super::draw::Draw;
 use model::desired::{
-    AnyOf, Clones, ClusterSpec, Condition, Effect, Exclusive, Failback, FoundTwice, GroupPolicy, GroupSpec,
-    Limit, NodeSpec, OnFail, Place, ResourcePolicy, ResourceSpec, Rule, Target, When,
+    AnyOf, Clones, ClusterSpec, Condition, Effect, Exclusive, Failback, FailureLimit, GroupPolicy, GroupSpec,
+    MultipleActivePolicy, NodeSpec, OnFail, ResourcePolicy, ResourceSpec, Rule, SeparationScope, Target,
+    TimeWindow,
 };
 use model::{GroupName, NodeName, ResourceName};
 use std::collections::BTreeMap;
@@ -90,12 +91,16 @@ fn group(draw: &mut Draw<'_>, number: usize, before: &[GroupSpec], others: usize
         priority: [0, 0, 1, -1, i32::MAX][draw.below(5)],
         stickiness: [0, 100, 1_000_000][draw.below(3)],
         rules: draw.perhaps(3, |draw| rule(draw, clones)).into_iter().collect(),
-        apart_by: if draw.one_in(4) { Place::FailureDomain } else { Place::Node },
+        apart_by: if draw.one_in(4) { SeparationScope::FailureDomain } else { SeparationScope::Node },
         uses: amounts(draw, 8),
         unmanaged: draw.one_in(30),
         restarts: draw.perhaps(5, limit),
         failovers: draw.perhaps(5, limit),
-        found_twice: [FoundTwice::StopAll, FoundTwice::KeepOwner, FoundTwice::Block][draw.below(3)],
+        found_twice: [
+            MultipleActivePolicy::StopAll,
+            MultipleActivePolicy::KeepOwner,
+            MultipleActivePolicy::Block,
+        ][draw.below(3)],
         clones,
         ..GroupPolicy::default()
     };
@@ -138,9 +143,12 @@ fn clones(draw: &mut Draw<'_>) -> Clones {
     }
 }
 
-fn limit(draw: &mut Draw<'_>) -> Limit {
-    [Limit { max: 0, within_ms: 0 }, Limit { max: 1, within_ms: 60_000 }, Limit { max: 3, within_ms: 1_000 }]
-        [draw.below(3)]
+fn limit(draw: &mut Draw<'_>) -> FailureLimit {
+    [
+        FailureLimit { max: 0, within_ms: 0 },
+        FailureLimit { max: 1, within_ms: 60_000 },
+        FailureLimit { max: 3, within_ms: 1_000 },
+    ][draw.below(3)]
 }
 
 fn rule(draw: &mut Draw<'_>, clones: Option<Clones>) -> Rule {
@@ -148,9 +156,9 @@ fn rule(draw: &mut Draw<'_>, clones: Option<Clones>) -> Rule {
     let node = draw.perhaps(2, |draw| draw.one_of(&conditions)).flatten();
     Rule {
         node: node.into_iter().map(|condition| ("ssd".to_owned(), condition)).collect(),
-        when: When {
+        when: TimeWindow {
             hours: draw.perhaps(3, |draw| (draw.below(24) as u8, draw.below(24) as u8)),
-            ..When::default()
+            ..TimeWindow::default()
         },
         primary: clones.is_some_and(|clones| clones.primaries > 0) && draw.one_in(3),
         then: [Effect::Score(50), Effect::Never, Effect::Only][draw.below(3)],

@@ -6,7 +6,8 @@ use super::file::{TYPES, attributes, name, name_of_type};
 use model::desired::{ClusterSpec, Day, GroupSpec};
 use model::{NodeName, ResourceName};
 use planner::{
-    CopyView, Degree, Failure, GroupView, NodeView, NotReady, Now, Standing, State, Takeover, View,
+    Degree, Failure, GroupView, InstanceView, NodeAvailability, NodeView, NotReady, Now, State, Takeover,
+    View,
 };
 use std::collections::BTreeMap;
 
@@ -45,7 +46,7 @@ pub(super) fn view(draw: &mut Draw<'_>, spec: &ClusterSpec) -> View {
 }
 
 fn node(draw: &mut Draw<'_>, name: &NodeName) -> NodeView {
-    use Standing::{Down, Draining, Isolated, Joining, Maintenance, Paused, Up};
+    use NodeAvailability::{Down, Draining, Isolated, Joining, Maintenance, Paused, Up};
     let standings = [Up, Up, Up, Up, Up, Up, Down, Down, Paused, Draining, Maintenance, Joining, Isolated];
     let not_ready = |draw: &mut Draw<'_>| NotReady {
         kind: name_of_type(draw.below(TYPES.len())),
@@ -57,7 +58,7 @@ fn node(draw: &mut Draw<'_>, name: &NodeName) -> NodeView {
         standing: standings[draw.below(standings.len())],
         not_ready: draw.perhaps(8, not_ready).into_iter().collect(),
         attributes: attributes(draw),
-        ..NodeView::new(name.clone(), Standing::Up)
+        ..NodeView::new(name.clone(), NodeAvailability::Up)
     }
 }
 
@@ -93,7 +94,7 @@ fn group(draw: &mut Draw<'_>, spec: &GroupSpec, nodes: &[NodeName]) -> GroupView
     known
 }
 
-fn copy(draw: &mut Draw<'_>, spec: &GroupSpec, node: &NodeName) -> CopyView {
+fn copy(draw: &mut Draw<'_>, spec: &GroupSpec, node: &NodeName) -> InstanceView {
     use State::{Changed, Failed, Offline, Online, Starting, StopFailed, Stopping, Unknown};
     let states = [Online, Online, Offline, Starting, Changed, Stopping, Failed, StopFailed, Unknown];
     let well = !draw.one_in(3);
@@ -105,7 +106,7 @@ fn copy(draw: &mut Draw<'_>, spec: &GroupSpec, node: &NodeName) -> CopyView {
     if draw.one_in(10) {
         resources.insert(name("stranger", 1), states[draw.below(states.len())]);
     }
-    CopyView {
+    InstanceView {
         node: node.clone(),
         owned: !draw.one_in(8),
         takeover: match draw.below(6) {

@@ -60,18 +60,18 @@ impl World {
 
     /// Who leads, as far as this node knows.
     pub(crate) fn leader(&self, node: usize) -> Option<usize> {
-        self.engine(node)?.standing().leader.map(index)
+        self.engine(node)?.raft_status().leader.map(index)
     }
 
     /// The term that this node leads, as far as it knows.
     pub(crate) fn leads(&self, node: usize) -> Option<u64> {
-        Some(self.engine(node)?.leading()?.term)
+        Some(self.engine(node)?.leading_term()?.term)
     }
 
     /// Whether a majority stands behind the leader that this node is, or hears.
     pub(crate) fn has_quorum(&self, node: usize) -> bool {
         let most = self.timers.election_max * 2;
-        self.engine(node).is_some_and(|engine| engine.standing().quorum_within(most))
+        self.engine(node).is_some_and(|engine| engine.raft_status().has_quorum_within(most))
     }
 
     /// A reading of the clock that dates rounds.
@@ -86,7 +86,7 @@ impl World {
 
     /// The state as it is applied here, and the term of its latest entry.
     pub(crate) fn applied_here(&self, node: usize) -> (Arc<ClusterState>, u64) {
-        let (state, term) = self.engine(node).map(SimEngine::applied).unwrap_or_default();
+        let (state, term) = self.engine(node).map(SimEngine::applied_state_and_term).unwrap_or_default();
         (state, term.unwrap_or(0))
     }
 
@@ -94,13 +94,16 @@ impl World {
     pub(crate) fn electorates(&self, node: usize) -> Vec<BTreeSet<NodeId>> {
         match self.broken {
             Broken::EvidenceOfOne => vec![BTreeSet::from([id(node)])],
-            _ => self.engine(node).and_then(|engine| Some(engine.leading()?.electorates)).unwrap_or_default(),
+            _ => self
+                .engine(node)
+                .and_then(|engine| Some(engine.leading_term()?.electorates))
+                .unwrap_or_default(),
         }
     }
 
     /// As the leader: into the log. What becomes of it is told to whoever waits for it.
     pub(crate) fn propose(&mut self, node: usize, proposal: Arc<Proposal>, within: Duration) -> bool {
-        let Some(engine) = self.engine(node).cloned().filter(|engine| engine.leading().is_some()) else {
+        let Some(engine) = self.engine(node).cloned().filter(|engine| engine.leading_term().is_some()) else {
             return false;
         };
         let handle = self.handle();
@@ -111,7 +114,7 @@ impl World {
                 let Some(handle) = handle.get() else { return };
                 handle.lock().decided_here(node, request, became.as_ref());
                 // The others learn at once what is committed, not with the next heartbeat.
-                engine.beat_now().await;
+                engine.send_heartbeat_now().await;
             });
         });
         true
@@ -209,7 +212,7 @@ async fn open(
 
 /// Follows what the engine shows, until it stops: what the daemon's engine and leases do.
 async fn follow(handle: &Handle, node: usize, engine: &SimEngine) {
-    let (mut changes, mut moves) = (engine.changes(), engine.quorum_moves());
+    let (mut changes, mut moves) = (engine.changes(), engine.watch_quorum());
     let beat = {
         let Some(world) = handle.get() else { return };
         let mut world = world.lock();
@@ -226,7 +229,7 @@ async fn follow(handle: &Handle, node: usize, engine: &SimEngine) {
                 Either::Right(_) => None,
             }
         };
-        if engine.standing().role == Role::Stopped {
+        if engine.raft_status().role == Role::Stopped {
             return;
         }
         let Some(world) = handle.get() else { return };
@@ -265,7 +268,7 @@ struct Nobody;
 impl NoticeSink for Nobody {
     fn deliver(&self, _: Revision, _: Timestamp, _: Vec<events::Draft>) {}
 
-    fn settled(&self) -> BoxFuture<()> {
+    fn wait_until_durable(&self) -> BoxFuture<()> {
         Box::pin(std::future::ready(()))
     }
 }
@@ -277,22 +280,23 @@ struct Hooks {
 }
 
 impl LeaseHooks for Hooks {
-    fn hears(&self, term: u64) -> bool {
+    fn admit_leader_message(&self, term: u64) -> bool {
         let Some(world) = self.handle.get() else { return false };
         let mut world = world.lock();
         let now = world.now(self.node);
         // Where it is broken, it notes nothing.
-        world.broken == Broken::VoterAnswersBoth || world.daemons[self.node].voter.hears(now, term).is_ok()
+        world.broken == Broken::VoterAnswersBoth
+            || world.daemons[self.node].voter.record_leader_message(now, term).is_ok()
     }
 
-    fn answered_older(&self, term: u64) -> Option<Duration> {
+    fn older_leader_response_age(&self, term: u64) -> Option<Duration> {
         let world = self.handle.get()?;
         let mut world = world.lock();
         let now = world.now(self.node);
-        world.daemons[self.node].voter.evidence(now, term)
+        world.daemons[self.node].voter.report_evidence(now, term)
     }
 
-    fn evidence(&self, term: u64, voter: NodeId, age: Duration) {
+    fn record_voter_evidence(&self, term: u64, voter: NodeId, age: Duration) {
         if let Some(world) = self.handle.get() {
             world.lock().evidence(self.node, term, voter, age);
         }
@@ -438,7 +442,7 @@ pub(crate) async fn found(handle: &Handle) {
     }
     first.change_voters(all, Duration::from_secs(5)).await.expect("all vote");
     let revision = first.state().revision;
-    while engines.iter().any(|engine| engine.state().revision < revision || engine.standing().changing) {
+    while engines.iter().any(|engine| engine.state().revision < revision || engine.raft_status().changing) {
         sleep_us(5_000).await;
     }
 }

@@ -112,8 +112,8 @@ impl World {
     /// The runner hears whether the database promises more of its node than there is.
     pub(crate) fn compare_means(&mut self, node: usize, state: &ClusterState) {
         let Some(member) = state.nodes.get(&id(node)).filter(|_| self.default_gate) else { return };
-        let keeps_its_word = !member.means.promise_more_than(&self.means(node));
-        self.daemons[node].runner.keeps_its_word(keeps_its_word);
+        let keeps_its_word = !member.means.overstates(&self.means(node));
+        self.daemons[node].runner.set_protection_matches_record(keeps_its_word);
         if member.means.storage.as_ref() == Some(&self.machines[node].equipment.reach()) {
             self.oracle.puts_storage_to_use(self.now_us, node);
         }
@@ -129,8 +129,8 @@ impl World {
         equipment.seen = Some(equipment.reach());
         let (state, means) = (self.daemons[node].state.clone(), self.means(node));
         let Some(member) = state.nodes.get(&id(node)) else { return };
-        let keeps_its_word = !member.means.promise_more_than(&means);
-        self.with(node, |runner| runner.keeps_its_word(keeps_its_word));
+        let keeps_its_word = !member.means.overstates(&means);
+        self.with(node, |runner| runner.set_protection_matches_record(keeps_its_word));
         let is_known = member.means == means;
         self.daemons[node].looks_at_means = now.plus(if is_known { LOOK } else { LOOK_AGAIN });
         if !is_known && !self.daemons[node].writes_its_means() {

@@ -114,7 +114,7 @@ impl World {
             let last =
                 if is_self { Some(incarnation(daemon.life)) } else { daemon.last_heard(index(target)) };
             Target {
-                devices: inputs.state.spec.fence(&record.name).to_vec(),
+                devices: inputs.state.spec.fence_devices(&record.name).to_vec(),
                 recorded: record.incarnation,
                 heard: last.filter(|_| is_self || daemon.peers.is_up(target)),
                 was_seen: last.is_some(),

@@ -11,8 +11,8 @@ use execution::leader::grants::Grantor;
 use execution::leader::reachability::{Action, BrokenLinks, Reachability, Tick};
 use execution::leader::view::{Environment, Inputs, NodeAttributes, Observations};
 use execution::leader::{Decisions, Inbox, Leader, ORDER_TIMEOUT, POLL_INTERVAL, StepResult};
-use execution::{Clock, Dispatch, Key, Report};
-use lease::{Mark, Wait};
+use execution::{Clock, Dispatch, Report, RequestKey};
+use lease::{RoundMark, Wait};
 use model::desired::ClusterSpec;
 use model::stored::{ClusterState, Command, CopyStage, LeaseRequest, Outcome};
 use model::{Generation, GroupName, Incarnation, Moment, NodeId, RequestId};
@@ -31,7 +31,7 @@ pub(crate) struct Leading {
     /// The true time of the earliest poll that is scheduled.
     next_poll_us: u64,
     /// The steps in flight, each with its deadline.
-    in_flight: BTreeMap<InFlight, (Moment, Key)>,
+    in_flight: BTreeMap<InFlight, (Moment, RequestKey)>,
     /// Only for [`Broken::TakeoverByWallClock`]: when each takeover is due by the wall clock.
     pub(crate) due_ms: BTreeMap<(GroupName, NodeId, Generation), u64>,
 }
@@ -82,7 +82,9 @@ impl World {
         let (term, electorates) = (self.leads(node), self.electorates(node));
         let daemon = &mut self.daemons[node];
         match term {
-            Some(term) => daemon.leading.grantor.lead(won, id(node), term, electorates, &mut daemon.voter),
+            Some(term) => {
+                daemon.leading.grantor.begin_term(won, id(node), term, electorates, &mut daemon.voter)
+            }
             None => daemon.leading.grantor.step_down(),
         }
         self.authority_applies(node);
@@ -101,7 +103,7 @@ impl World {
 
     /// A lease request has arrived.
     pub(crate) fn requested(&mut self, node: usize, request: LeaseRequest) {
-        let (now, mark) = (self.now(node), Mark(self.mark(node)));
+        let (now, mark) = (self.now(node), RoundMark(self.mark(node)));
         let leading = &mut self.daemons[node].leading;
         if leading.reachability.admit_lease_request(request.node) {
             leading.grantor.queue_request(now, mark, request);
@@ -117,7 +119,7 @@ impl World {
             if self.broken == Broken::NoQuorum { Some(u64::MAX) } else { self.quorum_mark(node, term) };
         let Some(mark) = mark else { return };
         let daemon = &mut self.daemons[node];
-        for grant in daemon.leading.grantor.grant(now, Mark(mark), &mut daemon.voter) {
+        for grant in daemon.leading.grantor.grant(now, RoundMark(mark), &mut daemon.voter) {
             self.say(node, index(grant.request.node), Message::Grant(grant));
         }
     }
@@ -130,14 +132,14 @@ impl World {
         wait: Wait,
     ) -> Takeover {
         let daemon = &self.daemons[node];
-        let peers: Vec<NodeId> = daemon.peers.up().collect();
+        let peers: Vec<NodeId> = daemon.peers.up_nodes().collect();
         daemon.leading.grantor.takeover(self.clock(node), (group, owner), wait, &daemon.clocks, &peers)
     }
 
     /// A report has arrived.
     pub(crate) fn reported(&mut self, node: usize, from: usize, report: Report, number: u64) {
         let leading = &mut self.daemons[node].leading;
-        leading.reachability.report_received(report.node, report.revision);
+        leading.reachability.record_report(report.node, report.revision);
         let sequel = leading.inbox.receive(report);
         self.say(node, from, Message::Reported { sequel, number });
         self.wake(node);
@@ -151,8 +153,8 @@ impl World {
         let Some(engine) = daemon.engine.clone().filter(|_| is_enabled) else {
             return daemon.leading.reachability.step_down();
         };
-        let standing = engine.standing();
-        let ages = standing.peers.iter().filter_map(|(id, peer)| Some((*id, peer.answered_age?)));
+        let standing = engine.raft_status();
+        let ages = standing.peers.iter().filter_map(|(id, peer)| Some((*id, peer.response_age?)));
         let actions = daemon.leading.reachability.tick(&Tick {
             now,
             me: id(node),
@@ -161,8 +163,8 @@ impl World {
             timers: &self.timers,
             state: &daemon.state,
             voters: &standing.voters,
-            heard: &daemon.peers.up().collect(),
-            answer_ages: &ages.collect(),
+            heard: &daemon.peers.up_nodes().collect(),
+            response_ages: &ages.collect(),
         });
         for action in actions {
             self.tell_people(node, || format!("{action:?}"));
@@ -214,8 +216,8 @@ impl World {
         let observed = &Observations {
             me: Some(id(node)),
             has_quorum: self.has_majority(node),
-            voters: daemon.engine.as_ref().map(|engine| engine.standing().voters).unwrap_or_default(),
-            heard: daemon.peers.up().map(|peer| (peer, networks(peer))).collect(),
+            voters: daemon.engine.as_ref().map(|engine| engine.raft_status().voters).unwrap_or_default(),
+            heard: daemon.peers.up_nodes().map(|peer| (peer, networks(peer))).collect(),
             reach: daemon.leading.reachability.verdicts(),
         };
         let environment = &NodeEnvironment { world: self, node };
@@ -229,7 +231,7 @@ impl World {
     }
 
     fn has_majority(&self, node: usize) -> bool {
-        let present = 1 + self.daemons[node].peers.up().count();
+        let present = 1 + self.daemons[node].peers.up_nodes().count();
         present > self.daemons.len() / 2 && self.has_quorum(node)
     }
 
@@ -260,7 +262,7 @@ impl World {
             self.propose(node, proposal, ATTEMPT);
         }
         if let Some(planned) = planned {
-            let steps = || planned.plan.steps.iter().map(Step::in_short).collect::<Vec<_>>();
+            let steps = || planned.plan.steps.iter().map(Step::summary).collect::<Vec<_>>();
             self.tell_people(node, || format!("plans {:?}", steps()));
             self.may_disturb_the_wait(node);
             planned.dispatches.into_iter().for_each(|(key, dispatch)| self.dispatch(node, key, dispatch));
@@ -290,14 +292,14 @@ impl World {
         }
     }
 
-    fn dispatch(&mut self, node: usize, key: Key, dispatch: Dispatch) {
+    fn dispatch(&mut self, node: usize, key: RequestKey, dispatch: Dispatch) {
         self.tell_people(node, || format!("asks {dispatch:?}"));
         let Clock { boot: now, wall } = self.clock(node);
         let command = match Request::from(dispatch) {
             Request::Write(command) => *command,
             Request::Order(owner, order) => {
                 let (number, leading) = (self.dice.next(), &mut self.daemons[node].leading);
-                leading.reachability.order_sent(owner);
+                leading.reachability.record_order_sent(owner);
                 leading.in_flight.insert(InFlight::Order(number), (now.plus(ORDER_TIMEOUT), key));
                 return self.say(node, index(owner), Message::Order { order, number });
             }

@@ -112,7 +112,7 @@ impl Cluster {
         (0..3).filter(|node| world.leads(*node).is_some()).any(|node| {
             let daemon = &world.daemons[node];
             let reachability = &daemon.leading.reachability;
-            daemon.peers.up().count() < 2
+            daemon.peers.up_nodes().count() < 2
                 || reachability.verdicts().values().any(|reach| reach.fault().is_some())
                 || !reachability.link_faults().is_empty()
         })

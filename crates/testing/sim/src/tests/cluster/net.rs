@@ -3,7 +3,7 @@
 
 use crate::tests::cluster::world::{Event, Of, World};
 use execution::leader::reachability::BrokenLinks;
-use execution::{Order, Report, Sequel};
+use execution::{Order, Report, ReportAck};
 use model::Incarnation;
 use model::stored::{Heartbeat, LeaseGrant, LeaseRequest, Outcome, Proposal};
 use model::{GroupName, RequestId};
@@ -22,7 +22,7 @@ pub(crate) enum Message {
         number: u64,
     },
     Reported {
-        sequel: Sequel,
+        sequel: ReportAck,
         number: u64,
     },
     Order {

@@ -8,7 +8,7 @@ use crate::tests::cluster::net::{Message, NETWORKS};
 use crate::tests::cluster::specification::{id, index};
 use crate::tests::cluster::world::{Event, World};
 use execution::member::{self, ORDER_REVISION_TIMEOUT, OutgoingReport, Reporter};
-use execution::{Effect, Order, Runner, Sequel};
+use execution::{Effect, Order, ReportAck, Runner};
 use lease::Voter;
 use membership::peers::PeerTable;
 use model::stored::{Actor, ClusterState, Command, Heartbeat, LeaseGrant, Outcome, Proposal};
@@ -33,7 +33,7 @@ pub(crate) enum Asker {
 /// Something that a node writes about itself, until it is written.
 struct Write {
     proposal: Arc<Proposal>,
-    failure: Option<(GroupName, execution::FailureSeen)>,
+    failure: Option<(GroupName, execution::ObservedFailure)>,
     again: Moment,
 }
 
@@ -66,7 +66,7 @@ pub(crate) struct Daemon {
     /// When it looks at the means of its node next.
     pub(crate) looks_at_means: Moment,
     pub(crate) peers: PeerTable,
-    pub(crate) clocks: lease::Clocks,
+    pub(crate) clocks: lease::PeerClocks,
     pub(crate) leading: Leading,
     pub(crate) waiting: Waiting,
     /// The latest life that was heard of, by node; and that asked for something.
@@ -124,7 +124,7 @@ impl Daemon {
             has_fed: false,
             looks_at_means: now,
             peers,
-            clocks: lease::Clocks::new(lease::settings::DRIFT_PPM),
+            clocks: lease::PeerClocks::new(lease::settings::DRIFT_PPM),
             leading: Leading::default(),
             waiting: Waiting::new(),
             lives: vec![0; nodes],
@@ -147,7 +147,7 @@ impl World {
         let life = if broken == Broken::SameLife { 1 } else { lives };
         let daemon = &mut self.daemons[node];
         daemon.runner = Runner::new(id(node), incarnation(life), self.settings, now);
-        daemon.runner.started_before(self.machines[node].notes.clone());
+        daemon.runner.load_start_notes(self.machines[node].notes.clone());
         daemon.ticked = now;
         self.begin_reports(node);
         self.begin_feeding(node);
@@ -165,7 +165,7 @@ impl World {
         let daemon = &mut self.daemons[node];
         if now.since(daemon.ticked) > self.timers.heartbeat * 2 {
             // We were stalled, not they.
-            daemon.peers.forgive(now);
+            daemon.peers.restart_timeouts(now);
         }
         daemon.ticked = now;
         daemon.sequence += 1;
@@ -205,7 +205,7 @@ impl World {
     pub(crate) fn with<R>(&mut self, node: usize, news: impl FnOnce(&mut Runner) -> R) -> R {
         let result = news(&mut self.daemons[node].runner);
         self.follow(node);
-        let effects = self.daemons[node].runner.effects();
+        let effects = self.daemons[node].runner.take_effects();
         let now = self.now(node);
         if !effects.is_empty() && self.is_bad() && self.dice.per_mille(2) {
             let freeze = self.dice.within(1_000, 3_000_000);
@@ -242,44 +242,49 @@ impl World {
                 }
             }
             self.follow(node);
-            effects = self.daemons[node].runner.effects();
+            effects = self.daemons[node].runner.take_effects();
         }
         self.report(node);
     }
 
     fn carry_out_one(&mut self, node: usize, effect: Effect) {
-        if !matches!(effect, Effect::Renew { .. } | Effect::Watch(..) | Effect::Open(_)) {
+        if !matches!(
+            effect,
+            Effect::ExtendDeadline { .. } | Effect::SetHealthChecks(..) | Effect::RegisterResource(_)
+        ) {
             self.tell_people(node, || format!("{effect:?}"));
         }
         match effect {
-            Effect::Open(_) | Effect::Forget(_) | Effect::StrayAddress(..) => {}
-            Effect::StopOrder { .. } | Effect::Notify(_) => {}
+            Effect::RegisterResource(_) | Effect::UnregisterResource(_) | Effect::StrayAddress(..) => {}
+            Effect::UpdateStopOrder { .. } | Effect::Notify(_) => {}
             Effect::RemoveGates(targets) => targets.iter().for_each(|target| self.close_gate(node, target)),
             Effect::Propose(command) => self.write_soon(node, command, None),
-            Effect::NoteStart(id, spec) => drop(self.machines[node].notes.insert(id, spec)),
-            Effect::NoteEnd(id) => drop(self.machines[node].notes.remove(&id)),
-            Effect::Watch(id, on) => {
+            Effect::SaveStartNote(id, spec) => drop(self.machines[node].notes.insert(id, spec)),
+            Effect::DeleteStartNote(id) => drop(self.machines[node].notes.remove(&id)),
+            Effect::SetHealthChecks(id, on) => {
                 let resource = self.resource(&id);
                 self.watch(node, resource, on);
             }
-            Effect::Call { call, id, verb, within, .. } => {
+            Effect::Call { call, id, verb, timeout: within, .. } => {
                 if verb == Verb::Offline && self.broken == Broken::ReleasedBeforeStopped {
                     self.release_early(node, &id.group);
                 }
                 self.call(node, call, id, verb, within);
             }
-            Effect::Cancel(call) => self.machines[node].monitor.cancel(call),
-            Effect::OpenGate { pair, targets, until, found, .. } if self.timeouts && !targets.is_empty() => {
+            Effect::CancelCall(call) => self.machines[node].monitor.cancel(call),
+            Effect::OpenGate { ownership: pair, targets, until, found_running: found, .. }
+                if self.timeouts && !targets.is_empty() =>
+            {
                 self.lease(node, &pair.group, until);
                 for target in &targets {
                     self.opens_in_time(node, &pair, target, until, found);
                 }
             }
-            Effect::Renew { group, targets, until, .. } if self.timeouts => {
+            Effect::ExtendDeadline { group, targets, until, .. } if self.timeouts => {
                 targets.iter().for_each(|target| self.renews_in_time(node, target, until));
                 self.prolong(node, &group, until);
             }
-            Effect::OpenGate { pair, targets, until, found, .. } => {
+            Effect::OpenGate { ownership: pair, targets, until, found_running: found, .. } => {
                 let until = self.written(node, until);
                 self.lease(node, &pair.group, until);
                 for target in &targets {
@@ -291,15 +296,15 @@ impl World {
                 let fails = self.is_bad() && self.dice.per_mille(10);
                 let opened = if fails { Err("no room".to_owned()) } else { Ok(()) };
                 let clock = self.clock(node);
-                self.daemons[node].runner.gate_opened(clock, &pair, opened);
+                self.daemons[node].runner.on_gate_opened(clock, &pair, opened);
             }
-            Effect::Renew { group, targets, until, .. } => {
+            Effect::ExtendDeadline { group, targets, until, .. } => {
                 let until = self.written(node, until);
                 targets.iter().for_each(|target| self.open_gate(node, target, until));
                 self.prolong(node, &group, until);
             }
             Effect::CloseGate(targets) => targets.iter().for_each(|target| self.close_gate(node, target)),
-            Effect::Closed { group, targets } => {
+            Effect::GroupClosed { group, targets } => {
                 targets.iter().for_each(|target| self.close_gate(node, target));
                 self.machines[node].monitor.unlease(&group);
             }
@@ -308,8 +313,8 @@ impl World {
                     Command::Release { node: id(node), copies: vec![(pair.group, pair.generation)] };
                 self.write_soon(node, command, None);
             }
-            Effect::Record(group, failure) => {
-                let execution::FailureSeen { resource, at_start, reason, .. } = failure.clone();
+            Effect::RecordFailure(group, failure) => {
+                let execution::ObservedFailure { resource, at_start, reason, .. } = failure.clone();
                 let command = Command::RecordFailure {
                     group: group.clone(),
                     resource,
@@ -333,7 +338,7 @@ impl World {
     }
 
     fn release_early(&mut self, node: usize, group: &GroupName) {
-        let held = self.daemons[node].state.copies_of(id(node));
+        let held = self.daemons[node].state.held_instances(id(node));
         if let Some(generation) = held.get(group) {
             let copies = vec![(group.clone(), *generation)];
             self.write_soon(node, Command::Release { node: id(node), copies }, None);
@@ -352,7 +357,7 @@ impl World {
         &mut self,
         node: usize,
         command: Command,
-        failure: Option<(GroupName, execution::FailureSeen)>,
+        failure: Option<(GroupName, execution::ObservedFailure)>,
     ) {
         let at = failure.as_ref().map_or(self.clock(node).wall, |(_, failure)| failure.at);
         let proposal = self.proposal(node, command, at);
@@ -394,7 +399,7 @@ impl World {
             return;
         }
         if let Some((group, failure)) = writes.remove(place).failure {
-            self.with(node, |runner| runner.recorded(&group, &failure));
+            self.with(node, |runner| runner.on_failure_recorded(&group, &failure));
         }
     }
 
@@ -415,7 +420,7 @@ impl World {
         let daemon = &mut self.daemons[node];
         (daemon.state, daemon.entry_term) = (state.clone(), entry_term);
         if state.revision >= daemon.held.0 {
-            daemon.held = (state.revision, state.copies_of(id(node)));
+            daemon.held = (state.revision, state.held_instances(id(node)));
         }
         self.compare_means(node, &state);
         if self.with(node, |runner| member::apply_database(runner, clock, id(node), &state)) {
@@ -429,18 +434,18 @@ impl World {
     pub(crate) fn answered_call(&mut self, node: usize, call: u64, outcome: &resource_api::Outcome) {
         let clock = self.clock(node);
         self.tell_people(node, || format!("call {call}: {outcome}"));
-        self.with(node, |runner| runner.outcome(clock, call, outcome));
+        self.with(node, |runner| runner.on_call_finished(clock, call, outcome));
     }
 
     pub(crate) fn heard_of(&mut self, node: usize, id: &ResourceId, outcome: &resource_api::Outcome) {
         let clock = self.clock(node);
         self.tell_people(node, || format!("noticed {id}: {outcome}"));
-        self.with(node, |runner| runner.noticed(clock, id, outcome));
+        self.with(node, |runner| runner.on_monitor_event(clock, id, outcome));
     }
 
     fn granted(&mut self, node: usize, grant: &LeaseGrant) {
         let clock = self.clock(node);
-        self.with(node, |runner| runner.granted(clock, grant));
+        self.with(node, |runner| runner.on_lease_granted(clock, grant));
     }
 
     /// An order has come. It waits for what its leader had applied.
@@ -475,7 +480,7 @@ impl World {
             _ => order,
         };
         let clock = self.clock(node);
-        let answer = self.with(node, |runner| runner.order(clock, &order));
+        let answer = self.with(node, |runner| runner.execute_order(clock, &order));
         self.tell_people(node, || format!("order {order:?}: {answer:?}"));
         let report = answer.ok()?;
         self.oracle.followed(self.now_us, ordered, held, stops);
@@ -486,15 +491,15 @@ impl World {
     fn report(&mut self, node: usize) {
         let (now, leader) = (self.now(node), self.leader(node).map(id));
         let Daemon { reporter, runner, .. } = &mut self.daemons[node];
-        let due = reporter.poll(now, leader, runner.number(), |since| Some(runner.report(since)));
+        let due = reporter.poll(now, leader, runner.report_number(), |since| Some(runner.report(since)));
         if let Some(OutgoingReport { attempt, leader, report }) = due {
             self.say(node, index(leader), Message::Report { report, number: attempt });
         }
     }
 
-    fn report_known(&mut self, node: usize, sequel: Sequel, attempt: u64) {
+    fn report_known(&mut self, node: usize, sequel: ReportAck, attempt: u64) {
         let now = self.now(node);
-        self.daemons[node].reporter.finished(now, attempt, Some(sequel));
+        self.daemons[node].reporter.record_response(now, attempt, Some(sequel));
         self.report(node);
     }
 
@@ -530,7 +535,7 @@ impl World {
             Message::Decided { request, outcome } => self.decided(node, request, outcome.as_ref()),
             Message::Probe => self.probed(node, from),
             Message::ProbeAnswer(links) => {
-                self.daemons[node].leading.reachability.probe_answered(id(from), &links);
+                self.daemons[node].leading.reachability.record_probe_response(id(from), &links);
             }
             Message::StartEarly(group) => self.start_early(node, &group),
         }
@@ -547,8 +552,8 @@ impl World {
 
     fn heard(&mut self, node: usize, beat: &Heartbeat) {
         let clock = self.clock(node);
-        self.daemons[node].clocks.observe(clock.boot, beat.node, beat.incarnation, beat.boot);
-        let changes = self.daemons[node].peers.heard(clock.boot, clock.wall, beat);
+        self.daemons[node].clocks.record_heartbeat(clock.boot, beat.node, beat.incarnation, beat.boot);
+        let changes = self.daemons[node].peers.record_heartbeat(clock.boot, clock.wall, beat);
         if !changes.is_empty() {
             self.wake(node);
         }

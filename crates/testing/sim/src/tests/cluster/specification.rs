@@ -6,8 +6,8 @@
 //! duplicate. Where nodes report their means, there are programs of which the file does not say what is exclusive.
 
 use model::desired::{
-    AnyOf, ClusterSpec, Exclusive, GroupSpec, Limit, Profile, ResourcePolicy, ResourceSpec, StallPolicy,
-    Value,
+    AnyOf, ClusterSpec, Exclusive, FailureLimit, GroupSpec, Profile, ResourcePolicy, ResourceSpec,
+    StallPolicy, Value,
 };
 use model::stored::{ClusterRecord, Command, NewNode, NodeMeans, PROTOCOL, SoftwareVersion};
 use model::{ClusterId, GroupName, NodeId, ResourceName, Secret, Timestamp, TokenId};
@@ -38,7 +38,7 @@ fn resource(name: &str, kind: &str, exclusive: Exclusive, needs: Option<&str>) -
     let policy = ResourcePolicy {
         online_within_ms: Some(ONLINE_MS),
         offline_within_ms: Some(OFFLINE_MS),
-        restarts: Some(Limit { max: 2, within_ms: 60_000 }),
+        restarts: Some(FailureLimit { max: 2, within_ms: 60_000 }),
         ..ResourcePolicy::default()
     };
     let parameters = match kind {

@@ -5,7 +5,7 @@
 
 use crate::tests::cluster::world::{Event, World};
 use execution::Target;
-use lease::Pair;
+use lease::GroupGeneration;
 use model::Moment;
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ pub(crate) struct Write {
     /// When that is over in whose place it comes.
     over: Moment,
     /// An opening, which is answered.
-    opens: Option<Pair>,
+    opens: Option<GroupGeneration>,
 }
 
 impl World {
@@ -28,7 +28,7 @@ impl World {
     pub(crate) fn opens_in_time(
         &mut self,
         node: usize,
-        pair: &Pair,
+        pair: &GroupGeneration,
         target: &Target,
         until: Moment,
         found: bool,
@@ -63,7 +63,7 @@ impl World {
             self.push_daemon(thaws, node, Event::Written(write));
         } else if let Some((pair, opened)) = self.write(node, write) {
             let clock = self.clock(node);
-            self.daemons[node].runner.gate_opened(clock, &pair, opened);
+            self.daemons[node].runner.on_gate_opened(clock, &pair, opened);
         }
     }
 
@@ -71,12 +71,12 @@ impl World {
     pub(crate) fn written_late(&mut self, node: usize, write: Write) {
         if let Some((pair, opened)) = self.write(node, write) {
             let clock = self.clock(node);
-            self.with(node, |runner| runner.gate_opened(clock, &pair, opened));
+            self.with(node, |runner| runner.on_gate_opened(clock, &pair, opened));
         }
     }
 
     /// What an opening is answered.
-    fn write(&mut self, node: usize, write: Write) -> Option<(Pair, Result<(), String>)> {
+    fn write(&mut self, node: usize, write: Write) -> Option<(GroupGeneration, Result<(), String>)> {
         let Write { target, until, left, over, opens } = write;
         let now = self.now(node);
         let in_time = over > now && !left.is_zero();

@@ -5,7 +5,7 @@
 
 use crate::tests::cluster::broken::Broken;
 use crate::tests::cluster::world::{Event, Of, World};
-use execution::Feeding;
+use execution::WatchdogDeadline;
 use model::Moment;
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ impl World {
     /// A life begins: the database promises a watchdog, and this life has none yet.
     pub(crate) fn begin_feeding(&mut self, node: usize) {
         if self.machines[node].equipment.has_watchdog {
-            self.daemons[node].runner.keeps_its_word(false);
+            self.daemons[node].runner.set_protection_matches_record(false);
             self.daemons[node].fed_until = Moment::default();
             self.daemons[node].has_fed = false;
             let first = self.now_us + self.dice.within(100, 20_000);
@@ -34,9 +34,9 @@ impl World {
             return;
         }
         let means = self.means(node);
-        let feeding = self.daemons[node].runner.feeding(&means);
+        let feeding = self.daemons[node].runner.watchdog_deadline(&means);
         self.daemons[node].fed_until = match self.broken {
-            Broken::FedWhatIsOverdue if feeding.group.is_some() => Feeding::FOR_EVER.until,
+            Broken::FedWhatIsOverdue if feeding.group.is_some() => WatchdogDeadline::UNLIMITED.until,
             _ => feeding.until,
         };
     }
@@ -63,7 +63,7 @@ impl World {
         self.push_daemon(self.now_us + EVERY_US, node, Event::Feed);
         // Where nodes report their means, they find out with the next report.
         if !std::mem::replace(&mut self.daemons[node].has_fed, true) && !self.default_gate {
-            self.with(node, |runner| runner.keeps_its_word(true));
+            self.with(node, |runner| runner.set_protection_matches_record(true));
         }
     }
 

@@ -378,7 +378,7 @@ impl World {
         let Kind { nodes, assumed, timeouts, default_gate, quiet, .. } = kind;
         let spec = Arc::new(kind.spec());
         let timers = Timers::for_profile(kind.profile);
-        let figures = execution::protection::figures(
+        let figures = execution::protection::lease_config(
             timers.heartbeat,
             timers.election_max,
             timers.lease,

@@ -1,12 +1,12 @@
 //! Parses `--set NAME=VALUE` and validates it against the parameters of the type.
 
-use crate::failure::Failure;
+use crate::failure::CliError;
 use model::desired::Value;
 use resource_api::{Kind, TypeDescription};
 use std::collections::BTreeMap;
 
 /// Parses `NAME=VALUE`.
-pub(super) fn pair(text: &str) -> Result<(String, String), String> {
+pub(super) fn parse_assignment(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((name, value)) if !name.is_empty() => Ok((name.to_owned(), value.to_owned())),
         _ => Err("expected NAME=VALUE, such as ip=10.0.0.100".to_owned()),
@@ -17,26 +17,26 @@ pub(super) fn pair(text: &str) -> Result<(String, String), String> {
 pub(super) fn parse_parameters(
     set: &[(String, String)],
     description: &TypeDescription,
-) -> Result<BTreeMap<String, Value>, Failure> {
+) -> Result<BTreeMap<String, Value>, CliError> {
     let mut given = BTreeMap::new();
     for (name, text) in set {
         let kind = description.parameters.iter().find(|known| known.name == *name).map(|known| &known.kind);
-        if given.insert(name.clone(), value(text, kind)).is_some() {
-            return Err(Failure::usage(format!("`{name}` is set twice")));
+        if given.insert(name.clone(), parse_value(text, kind)).is_some() {
+            return Err(CliError::usage(format!("`{name}` is set twice")));
         }
     }
     let problems = description.check(&given);
     if problems.is_empty() {
         return Ok(given);
     }
-    let failure = Failure::usage(format!("invalid parameters for {}", description.name));
-    let failure = problems.into_iter().fold(failure, Failure::because);
+    let failure = CliError::usage(format!("invalid parameters for {}", description.name));
+    let failure = problems.into_iter().fold(failure, CliError::because);
     Err(failure.next(format!("steadfast type show {}, which lists its parameters", description.name)))
 }
 
 /// Types a value as the cluster configuration would: a list if it is written as one, a number or a flag if the
 /// parameter has that kind, otherwise text.
-fn value(text: &str, kind: Option<&Kind>) -> Value {
+fn parse_value(text: &str, kind: Option<&Kind>) -> Value {
     #[derive(serde::Deserialize)]
     struct Line {
         list: Vec<String>,
@@ -59,17 +59,20 @@ mod tests {
     use resource_api::Parameter;
 
     #[test]
-    fn values_are_what_the_file_would_make_of_them() {
-        assert_eq!(value("[\"a\", \"b c\"]", Some(&Kind::Text)), Value::List(vec!["a".into(), "b c".into()]));
-        assert_eq!(value("[fe80::1]", Some(&Kind::Text)), Value::Text("[fe80::1]".into()));
-        assert_eq!(value("24", Some(&Kind::Number)), Value::Number(24));
-        assert_eq!(value("24", Some(&Kind::Text)), Value::Text("24".into()));
-        assert_eq!(value("true", Some(&Kind::Flag)), Value::Flag(true));
-        assert_eq!(value("yes", Some(&Kind::Flag)), Value::Text("yes".into()));
+    fn values_are_typed_as_in_cluster_configuration() {
+        assert_eq!(
+            parse_value("[\"a\", \"b c\"]", Some(&Kind::Text)),
+            Value::List(vec!["a".into(), "b c".into()])
+        );
+        assert_eq!(parse_value("[fe80::1]", Some(&Kind::Text)), Value::Text("[fe80::1]".into()));
+        assert_eq!(parse_value("24", Some(&Kind::Number)), Value::Number(24));
+        assert_eq!(parse_value("24", Some(&Kind::Text)), Value::Text("24".into()));
+        assert_eq!(parse_value("true", Some(&Kind::Flag)), Value::Flag(true));
+        assert_eq!(parse_value("yes", Some(&Kind::Flag)), Value::Text("yes".into()));
     }
 
     #[test]
-    fn what_the_type_does_not_take_is_a_usage_error_with_the_nearest() {
+    fn invalid_parameter_is_usage_error_with_suggestion() {
         let parameter = Parameter {
             name: "cidr_netmask".to_owned(),
             kind: Kind::Number,
@@ -97,7 +100,7 @@ mod tests {
         };
         assert!(refused("cidr_netmsk", "24").contains("`cidr_netmask`"));
         assert!(refused("cidr_netmask", "wide").contains("a whole number"));
-        assert!(pair("ip").is_err() && pair("=x").is_err());
-        assert_eq!(pair("a=b=c").unwrap(), ("a".to_owned(), "b=c".to_owned()));
+        assert!(parse_assignment("ip").is_err() && parse_assignment("=x").is_err());
+        assert_eq!(parse_assignment("a=b=c").unwrap(), ("a".to_owned(), "b=c".to_owned()));
     }
 }

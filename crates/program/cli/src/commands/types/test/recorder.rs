@@ -1,6 +1,6 @@
 //! Records the files that a resource reads. A separate process traces everything that a monitor starts.
 
-use crate::failure::Failure;
+use crate::failure::CliError;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::io::Read as _;
@@ -12,9 +12,9 @@ pub(super) struct Recorder(RefCell<Vec<Child>>);
 
 impl Recorder {
     /// Starts tracing the processes that the monitor with PID `monitor` starts from now on.
-    pub(super) fn follow(&self, monitor: u32) -> Result<(), Failure> {
+    pub(super) fn trace(&self, monitor: u32) -> Result<(), CliError> {
         let failure = |error: String| {
-            Failure::new("cannot record the files that the resource uses")
+            CliError::new("cannot record the files that the resource uses")
                 .because(error)
                 .next("run `sudo steadfast type test …`, or omit --record to run only the test")
         };
@@ -37,7 +37,7 @@ impl Recorder {
     }
 
     /// Stops all tracers and returns the paths that were read.
-    pub(super) fn end(&self) -> BTreeSet<String> {
+    pub(super) fn finish(&self) -> BTreeSet<String> {
         let mut files = BTreeSet::new();
         for child in self.0.borrow_mut().drain(..) {
             // Closing its standard input makes the tracer print its results.

@@ -1,8 +1,8 @@
 //! The workspace of a test: a directory and, if possible, a cgroup, as a daemon would provide them.
 
-use crate::failure::Failure;
+use crate::failure::CliError;
 use process::Cgroup;
-use resource_api::message::Place;
+use resource_api::message::MonitorEnvironment;
 use std::path::PathBuf;
 use tempfile::TempDir;
 
@@ -13,18 +13,18 @@ pub(super) struct Workspace {
 }
 
 impl Workspace {
-    pub(super) fn new() -> Result<Self, Failure> {
+    pub(super) fn new() -> Result<Self, CliError> {
         let dir = tempfile::tempdir()
-            .map_err(|error| Failure::new("cannot create a temporary directory").because(error))?;
+            .map_err(|error| CliError::new("cannot create a temporary directory").because(error))?;
         // Without a cgroup, the resource's processes are tracked by process group.
         let name = format!("steadfast-type-test-{}", std::process::id());
-        let cgroup = Cgroup::writable_base().and_then(|base| Cgroup::below(&base, &name).ok());
+        let cgroup = Cgroup::writable_base().and_then(|base| Cgroup::open_or_create(&base, &name).ok());
         Ok(Self { dir, cgroup: cgroup.map(|cgroup| cgroup.path().to_owned()) })
     }
 
-    pub(super) fn place(&self) -> Place {
+    pub(super) fn place(&self) -> MonitorEnvironment {
         let (run_dir, cgroup) = (self.dir.path().to_owned(), self.cgroup.clone());
-        Place { node: "localhost".to_owned(), run_dir, cgroup }
+        MonitorEnvironment { node: "localhost".to_owned(), run_dir, cgroup }
     }
 }
 

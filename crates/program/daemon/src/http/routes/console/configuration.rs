@@ -6,7 +6,7 @@ use super::pages::GroupFilter;
 use super::{Page, Visitor, html, not_found, redirect, status_of};
 use crate::http::body::{Body, Query};
 use crate::http::compute;
-use crate::http::problem::Failed;
+use crate::http::problem::ApiError;
 use crate::http::routes::apply::{self as applying, current_text};
 use crate::http::routes::plan::leader_inputs;
 use crate::http::routes::preview::effects::{group_effects, mark_changed};
@@ -41,16 +41,16 @@ pub(super) async fn list(visitor: Visitor, Query(filter): Query<GroupFilter>) ->
         .await
 }
 
-fn resource<'s>(spec: &'s ClusterSpec, group: &str, name: &str) -> Option<&'s ResourceSpec> {
+fn find_resource<'s>(spec: &'s ClusterSpec, group: &str, name: &str) -> Option<&'s ResourceSpec> {
     spec.group(&group.parse().ok()?)?.resources.iter().find(|resource| resource.name.as_str() == name)
 }
 
-fn exists(state: &ClusterState, section: Section<'_>) -> bool {
+fn section_exists(state: &ClusterState, section: Section<'_>) -> bool {
     match section {
         Section::Cluster => true,
         Section::Node(name) => state.nodes.values().any(|node| node.name.as_str() == name),
         Section::Group(name) => state.spec.groups.iter().any(|group| group.name.as_str() == name),
-        Section::Resource(group, name) => resource(&state.spec, group, name).is_some(),
+        Section::Resource(group, name) => find_resource(&state.spec, group, name).is_some(),
     }
 }
 
@@ -61,13 +61,13 @@ async fn empty_fields(
     target: &mut Target,
 ) -> Result<Vec<Field>, Problem> {
     visitor.as_administrator(PAGE)?;
-    if target.section == SectionKind::Resource && !exists(state, Section::Group(&target.group)) {
+    if target.section == SectionKind::Resource && !section_exists(state, Section::Group(&target.group)) {
         return Err(not_found(&format!("group {}", target.group)));
     }
-    if !target.is_new() && !exists(state, target.section_named(&target.name)) {
+    if !target.is_new() && !section_exists(state, target.section_named(&target.name)) {
         return Err(not_found(&target.name));
     }
-    if let Some(known) = resource(&state.spec, &target.group, &target.name) {
+    if let Some(known) = find_resource(&state.spec, &target.group, &target.name) {
         target.kind = known.kind.to_string();
     }
     let mut described = None;
@@ -85,9 +85,9 @@ pub(super) async fn section_form(visitor: Visitor, Query(mut target): Query<Targ
         let Json(found) =
             types::list(visitor.state(), visitor.as_viewer(), Query(TypeQuery { described: None })).await?;
         let names: Vec<String> = found.types.into_iter().map(|kind| kind.name).collect();
-        return Ok(html(StatusCode::OK, form::type_choice(&frame, &target.group, &names)));
+        return Ok(html(StatusCode::OK, form::type_choice_page(&frame, &target.group, &names)));
     }
-    let page = compute::brief(move || {
+    let page = compute::run_short(move || {
         let mut document = Document::parse(&current_text(&state)).map_err(bad_request)?;
         for field in &mut fields {
             field.value = document.value(target.section_named(&target.name), &field.key, field.shape);
@@ -114,8 +114,8 @@ pub(super) async fn review_section(
         let (state, target, fields) = (state.clone(), target.clone(), fields.clone());
         move || edited_text(&state, &target, &fields, sent.contains_key(".remove"))
     };
-    let reviewed = async { review_page(&visitor, compute::brief(edit).await??, revision).await };
-    reviewed.await.or_else(|Failed(problem)| {
+    let reviewed = async { review_page(&visitor, compute::run_short(edit).await??, revision).await };
+    reviewed.await.or_else(|ApiError(problem)| {
         Ok(html(
             status_of(&problem),
             form::section_form(&visitor.frame(), &target, &fields, state.revision.0, Some(&problem)),
@@ -132,7 +132,7 @@ fn edited_text(
     let typed_name = fields.iter().find(|field| field.key == "name").filter(|_| target.is_new());
     let name = typed_name.map_or(target.name.as_str(), |field| field.value.trim());
     let section = target.section_named(name);
-    if target.is_new() && exists(state, section) {
+    if target.is_new() && section_exists(state, section) {
         return Err(bad_request(format!("`{name}` already exists; choose another name")));
     }
     let mut document = Document::parse(&current_text(state)).map_err(bad_request)?;
@@ -150,7 +150,7 @@ pub(super) async fn text_form(visitor: Visitor) -> Page {
     visitor.as_administrator(PAGE)?;
     let (state, frame) = (visitor.node.state(), visitor.frame());
     let page = move || form::text_form(&frame, &current_text(&state), state.revision.0, None);
-    Ok(html(StatusCode::OK, compute::brief(page).await?))
+    Ok(html(StatusCode::OK, compute::run_short(page).await?))
 }
 
 #[derive(serde::Deserialize)]
@@ -166,11 +166,11 @@ pub(super) async fn review_text(visitor: Visitor, Form(sent): Form<TextForm>) ->
     let text = if has_crlf { sent.text } else { sent.text.replace("\r\n", "\n") };
     review_page(&visitor, text.clone(), sent.revision)
         .await
-        .or_else(|Failed(problem)| Ok(refused_text(&visitor, &text, &problem)))
+        .or_else(|ApiError(problem)| Ok(rejected_text_page(&visitor, &text, &problem)))
 }
 
 /// Shows the editor with a rejected text, so that no edits are lost. The next review uses the current revision.
-fn refused_text(visitor: &Visitor, text: &str, problem: &Problem) -> axum::response::Response {
+fn rejected_text_page(visitor: &Visitor, text: &str, problem: &Problem) -> axum::response::Response {
     html(
         status_of(problem),
         form::text_form(&visitor.frame(), text, visitor.node.state().revision.0, Some(problem)),
@@ -187,7 +187,7 @@ async fn review_page(visitor: &Visitor, text: String, revision: u64) -> Page {
         let (effects, encoded) = (file_effects(inputs, &text), URL_SAFE_NO_PAD.encode(&text));
         review::page(&frame, &Review { before, after: text, encoded, answer, effects })
     };
-    Ok(html(StatusCode::OK, compute::brief(page).await?))
+    Ok(html(StatusCode::OK, compute::run_short(page).await?))
 }
 
 /// Returns the planned effects of a valid new configuration, including the stop of the groups that it removes.
@@ -196,7 +196,7 @@ fn file_effects(PlanInputs { spec: before, mut view, .. }: PlanInputs, text: &st
     let after = node_data::spec_without_live_migration(&parsed.spec);
     for group in &after.groups {
         for new in &group.resources {
-            let old = resource(&before, group.name.as_str(), new.name.as_str());
+            let old = find_resource(&before, group.name.as_str(), new.name.as_str());
             if old.is_some_and(|old| old.kind != new.kind || old.parameters != new.parameters) {
                 mark_changed(&mut view, &group.name, new.name.as_str());
             }
@@ -205,7 +205,7 @@ fn file_effects(PlanInputs { spec: before, mut view, .. }: PlanInputs, text: &st
     let removed =
         before.groups.iter().filter(|group| after.group(&group.name).is_none()).map(|group| GroupEffect {
             group: group.name.to_string(),
-            outcome: api::word(planner::Outcome::Stops),
+            outcome: api::json_name(planner::Outcome::Stops),
             nodes: Vec::new(),
             reason: "the group was removed from the configuration".to_owned(),
             interruption_limit_ms: None,
@@ -216,11 +216,12 @@ fn file_effects(PlanInputs { spec: before, mut view, .. }: PlanInputs, text: &st
 pub(super) async fn apply(visitor: Visitor, Form(sent): Form<TextForm>) -> Page {
     let user = visitor.as_administrator(PAGE)?;
     let text = URL_SAFE_NO_PAD.decode(&sent.text).ok().and_then(|bytes| String::from_utf8(bytes).ok());
-    let text = text.ok_or_else(|| bad_request("the form contains no valid text; reopen the Configuration page"))?;
+    let text =
+        text.ok_or_else(|| bad_request("the form contains no valid text; reopen the Configuration page"))?;
     let request = ApplyRequest { text: text.clone(), dry_run: false, if_revision: Some(sent.revision) };
     match applying::apply(visitor.state(), user, Body(request)).await {
         Ok(answer) => visitor.node.catch_up(Revision(answer.revision)).await,
-        Err(Failed(problem)) => return Ok(refused_text(&visitor, &text, &problem)),
+        Err(ApiError(problem)) => return Ok(rejected_text_page(&visitor, &text, &problem)),
     }
     Ok(redirect("/console/configuration"))
 }
@@ -228,5 +229,5 @@ pub(super) async fn apply(visitor: Visitor, Form(sent): Form<TextForm>) -> Page 
 pub(super) async fn test_notification(visitor: Visitor, name: Path<String>) -> Page {
     let Json(sent) =
         notifications::test_notification(visitor.state(), visitor.as_administrator(PAGE)?, name).await?;
-    Ok(html(StatusCode::OK, console::configuration::test_sent(&visitor.frame(), &sent.text)))
+    Ok(html(StatusCode::OK, console::configuration::test_sent_page(&visitor.frame(), &sent.text)))
 }

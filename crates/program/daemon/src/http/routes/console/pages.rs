@@ -4,7 +4,10 @@ use super::{Page, Visitor, html, not_found};
 use crate::http::body::{Query, parse};
 use crate::http::compute;
 use crate::http::routes::{self, assessment, plan};
-use api::{ComponentsQuery, EventQuery, Events, NodeState, PlanInputsQuery, PlanMade, PlansQuery, Silent};
+use api::{
+    ComponentsQuery, EventQuery, Events, NodeState, PlanInputsQuery, PlanSummary, PlansQuery,
+    UnresponsiveNode,
+};
 use axum::Json;
 use axum::extract::Path;
 use axum::http::StatusCode;
@@ -33,7 +36,7 @@ pub(super) async fn overview(visitor: Visitor, Query(filter): Query<GroupFilter>
 pub(super) async fn group(visitor: Visitor, Path(name): Path<String>) -> Page {
     let state = visitor.node.state();
     let page = visitor.render(move |frame, snapshot| {
-        let outlook = assessment::outlooks(&state, &snapshot.inputs, &[parse(&name)?]).pop();
+        let outlook = assessment::group_outlooks(&state, &snapshot.inputs, &[parse(&name)?]).pop();
         let found = snapshot.status.groups.iter().find(|group| group.name == name).zip(outlook);
         let (group, outlook) = found.ok_or_else(|| not_found(&format!("group {name}")))?;
         Ok(console::group::page(frame, snapshot, group, &outlook))
@@ -74,11 +77,18 @@ pub(super) async fn events(visitor: Visitor, Query(mut query): Query<EventQuery>
     }
     let filter = routes::events::EventFilter::new(query.clone())?;
     let page = visitor.render(move |frame, snapshot| {
-        let mut events: Vec<_> =
-            snapshot.events.iter().rev().filter(|event| filter.wants(event)).take(EVENTS_MAX).cloned().collect();
+        let mut events: Vec<_> = snapshot
+            .events
+            .iter()
+            .rev()
+            .filter(|event| filter.matches(event))
+            .take(EVENTS_MAX)
+            .cloned()
+            .collect();
         events.reverse();
         let down = snapshot.status.nodes.iter().filter(|node| node.state == NodeState::Down);
-        let silent = down.map(|node| Silent { node: node.name.clone(), reason: String::new() }).collect();
+        let silent =
+            down.map(|node| UnresponsiveNode { node: node.name.clone(), reason: String::new() }).collect();
         Ok(console::events::page(frame, &query, &Events { events, silent }))
     });
     page.await
@@ -86,7 +96,7 @@ pub(super) async fn events(visitor: Visitor, Query(mut query): Query<EventQuery>
 
 /// The group and time of the event whose link was followed.
 #[derive(Deserialize)]
-pub(super) struct Occasion {
+pub(super) struct EventContext {
     group: Option<String>,
     time: Option<String>,
 }
@@ -94,21 +104,23 @@ pub(super) struct Occasion {
 pub(super) async fn event(
     visitor: Visitor,
     Path(id): Path<String>,
-    Query(context): Query<Occasion>,
+    Query(context): Query<EventContext>,
 ) -> Page {
     let entry = id.parse().ok().and_then(::events::entry).ok_or_else(|| not_found(&format!("event {id}")))?;
     let plan = nearest_plan(&visitor, context).await;
     visitor
-        .render(move |frame, snapshot| Ok(console::events::explained(frame, snapshot, entry, plan.as_ref())))
+        .render(move |frame, snapshot| {
+            Ok(console::events::explanation_page(frame, snapshot, entry, plan.as_ref()))
+        })
         .await
 }
 
 /// Returns the recorded plan for the group that is closest in time to the event, with its steps.
-async fn nearest_plan(visitor: &Visitor, context: Occasion) -> Option<(PlanMade, Vec<String>)> {
+async fn nearest_plan(visitor: &Visitor, context: EventContext) -> Option<(PlanSummary, Vec<String>)> {
     let (group, time) = (context.group?, context.time?.parse::<Timestamp>().ok()?);
     let query = Query(PlansQuery { limit: Some(1_000) });
     let Json(history) = plan::list(visitor.state(), visitor.as_viewer(), query).await.ok()?;
-    let distance_ms = |plan: &PlanMade| {
+    let distance_ms = |plan: &PlanSummary| {
         plan.time.parse::<Timestamp>().map_or(u64::MAX, |at| at.unix_ms().abs_diff(time.unix_ms()))
     };
     let near = history
@@ -127,7 +139,7 @@ pub(super) async fn what_if(visitor: Visitor, Query(query): Query<api::PlanQuery
     let (snapshot, frame) = (visitor.watcher.snapshot().await?, visitor.frame());
     Ok(html(
         StatusCode::OK,
-        compute::lengthy(move || console::what_if::page(&frame, &snapshot, &hypotheses)).await?,
+        compute::run_long(move || console::what_if::page(&frame, &snapshot, &hypotheses)).await?,
     ))
 }
 

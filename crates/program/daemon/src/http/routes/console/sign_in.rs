@@ -1,8 +1,8 @@
 //! Signing in and out.
 
 use super::{html, public_frame, redirect};
-use crate::http::caller::{Connection, unauthenticated};
-use crate::http::session::{self, Codes, Session};
+use crate::http::caller::{Connection, reject_unauthenticated};
+use crate::http::session::{self, Session, SignInCodes};
 use axum::Extension;
 use axum::extract::{Form, State};
 use axum::http::StatusCode;
@@ -17,10 +17,10 @@ use std::time::{Duration, Instant};
 
 /// The number of failed attempts within [`LOCKOUT_WINDOW`] after which an address is locked out.
 const FAILURES_MAX: usize = 10;
-const WINDOW: Duration = Duration::from_secs(60);
+const LOCKOUT_WINDOW: Duration = Duration::from_secs(60);
 
 /// The maximum number of failed attempts that are tracked, across all addresses.
-const REMEMBERED_MAX: usize = 4_096;
+const TRACKED_MAX: usize = 4_096;
 
 /// The latest failed attempts with their addresses, oldest first.
 #[derive(Default)]
@@ -29,7 +29,8 @@ pub(super) struct FailedAttempts(Mutex<VecDeque<(Instant, String)>>);
 impl FailedAttempts {
     fn is_locked_out(&self, address: &str, now: Instant) -> bool {
         let mut failed = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        while failed.len() > REMEMBERED_MAX || failed.front().is_some_and(|(at, _)| now - *at >= WINDOW) {
+        while failed.len() > TRACKED_MAX || failed.front().is_some_and(|(at, _)| now - *at >= LOCKOUT_WINDOW)
+        {
             failed.pop_front();
         }
         failed.iter().filter(|(_, from)| from == address).count() >= FAILURES_MAX
@@ -49,13 +50,13 @@ pub(super) struct SignInForm {
 pub(super) async fn sign_in(
     State(node): State<Arc<Node>>,
     Extension(connection): Extension<Connection>,
-    Extension(codes): Extension<Arc<Codes>>,
+    Extension(codes): Extension<Arc<SignInCodes>>,
     Extension(failed): Extension<Arc<FailedAttempts>>,
     Form(form): Form<SignInForm>,
 ) -> Response {
     let refused = |status, text| html(status, console::sign_in::page(&public_frame(&node), Some(text)));
     let (state, now, secret, from) =
-        (node.state(), clock::wall(), form.secret.trim(), session::address(&connection));
+        (node.state(), clock::wall(), form.secret.trim(), session::client_address(&connection));
     if failed.is_locked_out(&from, Instant::now()) {
         return refused(
             StatusCode::TOO_MANY_REQUESTS,
@@ -64,7 +65,7 @@ pub(super) async fn sign_in(
     }
     let token = CredentialKind::Token { hash: peer_network::tls::secret_hash(secret.as_bytes()) };
     let holder = state.credentials.iter().find(|(_, known)| known.kind == token);
-    let actor = codes.take(secret).or_else(|| holder.map(|(name, _)| Actor::Credential(name.clone())));
+    let actor = codes.redeem(secret).or_else(|| holder.map(|(name, _)| Actor::Credential(name.clone())));
     let session = actor.map(|actor| Session::begin(&state, now, actor, &connection));
     let session = session.or_else(|| Session::from_hand_off(&state, now, secret, &connection));
     let session = session.filter(|session| session.role(&state, now).is_some());
@@ -73,7 +74,7 @@ pub(super) async fn sign_in(
     else {
         failed.add(from, Instant::now());
         if let Connection::Tls { from, .. } = connection {
-            unauthenticated(&node, from, "sign-in with an unknown code or token");
+            reject_unauthenticated(&node, from, "sign-in with an unknown code or token");
         }
         return refused(StatusCode::UNAUTHORIZED, "This code or token is invalid, already used or expired.");
     };
@@ -82,7 +83,7 @@ pub(super) async fn sign_in(
 }
 
 pub(super) async fn sign_out(Extension(connection): Extension<Connection>) -> Response {
-    ([(SET_COOKIE, session::end(&connection))], redirect("/console/")).into_response()
+    ([(SET_COOKIE, session::removal_cookie(&connection))], redirect("/console/")).into_response()
 }
 
 #[cfg(test)]
@@ -90,13 +91,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_is_locked_out_alone_and_for_a_minute() {
+    fn lockout_applies_to_one_address_for_one_minute() {
         let (failed, now) = (FailedAttempts::default(), Instant::now());
         for _ in 0..FAILURES_MAX {
             assert!(!failed.is_locked_out("a", now));
             failed.add("a".to_owned(), now);
         }
         assert!(failed.is_locked_out("a", now) && !failed.is_locked_out("b", now));
-        assert!(!failed.is_locked_out("a", now + WINDOW));
+        assert!(!failed.is_locked_out("a", now + LOCKOUT_WINDOW));
     }
 }

@@ -4,13 +4,13 @@
 use super::{Page, Visitor, html, redirect, status_of};
 use crate::http::body::{Body, Query, parse};
 use crate::http::caller::{Administrator, Operator, require_role};
-use crate::http::problem::{Answer, Failed};
+use crate::http::problem::{ApiError, ApiResult};
 use crate::http::routes::preview::{self as previews, SOAK_S, baseline_draft, repair_request};
 use crate::http::routes::{baseline, credentials, groups, nodes, resources, rollouts, sessions, third_vote};
 use api::verb::Verb;
 use api::{
     BaselineInstall, Changed, Intent, MaintenanceRequest, MoveRequest, Problem, ProblemKind, ResourceVerb,
-    RolloutRequest, SignedText, ThirdVoteRequest,
+    RolloutRequest, SignedText, TiebreakerRequest,
 };
 use axum::Json;
 use axum::extract::{Form, Path};
@@ -49,12 +49,12 @@ pub(super) async fn confirm(
     Form(form): Form<Confirmation>,
 ) -> Page {
     let (verb, revision) = (intent.verb, Revision(form.revision));
-    require_role(&visitor.node, &visitor.session.actor, verb.entry().role, &api::word(verb))?;
+    require_role(&visitor.node, &visitor.session.actor, verb.entry().role, &api::json_name(verb))?;
     let intent = Intent { reason: form.reason.trim().to_owned(), ..intent };
     let conflict = |text: &str| Problem::new(ProblemKind::Conflict, text);
     let problem = if revision < visitor.node.state().requested {
         conflict("The cluster changed after the preview, so nothing was done. Review the updated preview.")
-    } else if verb.is_final() && form.typed.trim() != intent.subject {
+    } else if verb.is_irreversible() && form.typed.trim() != intent.subject {
         conflict(&format!("Type {} to continue.", intent.subject))
     } else if verb.needs_reason() && intent.reason.is_empty() {
         conflict("Enter a reason to continue.")
@@ -64,7 +64,7 @@ pub(super) async fn confirm(
                 visitor.node.catch_up(Revision(changed.revision)).await;
                 return Ok(redirect(page_after(verb)));
             }
-            Err(Failed(problem)) => problem,
+            Err(ApiError(problem)) => problem,
         }
     };
     preview_page(&visitor, &intent, Some(&problem)).await
@@ -83,7 +83,7 @@ fn page_after(verb: Verb) -> &'static str {
 }
 
 /// Executes a change. The caller must have checked the role that the verb requires.
-async fn make_change(visitor: &Visitor, intent: &Intent) -> Answer<Changed> {
+async fn make_change(visitor: &Visitor, intent: &Intent) -> ApiResult<Changed> {
     let (state, actor, subject) = (visitor.state(), &visitor.session.actor, Path(intent.subject.clone()));
     let (operator, administrator) = (Operator(actor.clone()), Administrator(actor.clone()));
     let (group, name) = intent.subject.split_once('/').unwrap_or_default();
@@ -115,7 +115,7 @@ async fn make_change(visitor: &Visitor, intent: &Intent) -> Answer<Changed> {
         Verb::Capture | Verb::Raise | Verb::Waive | Verb::Rollback => change_baseline(visitor, intent).await,
         Verb::SetThirdVote => {
             let credentials = Some(intent.credentials.clone()).filter(|path| !path.is_empty());
-            third_vote::set(state, administrator, Body(ThirdVoteRequest { place: subject.0, credentials }))
+            third_vote::set(state, administrator, Body(TiebreakerRequest { place: subject.0, credentials }))
                 .await
         }
         Verb::ClearThirdVote => third_vote::clear(state, administrator).await,
@@ -124,13 +124,13 @@ async fn make_change(visitor: &Visitor, intent: &Intent) -> Answer<Changed> {
     }
 }
 
-async fn start_rollout(visitor: &Visitor, request: RolloutRequest) -> Answer<Changed> {
+async fn start_rollout(visitor: &Visitor, request: RolloutRequest) -> ApiResult<Changed> {
     let operator = Operator(visitor.session.actor.clone());
     let Json(started) = rollouts::start(visitor.state(), visitor.manager(), operator, Body(request)).await?;
     Ok(Json(Changed { revision: visitor.node.state().revision.0, text: started.text }))
 }
 
-async fn change_baseline(visitor: &Visitor, intent: &Intent) -> Answer<Changed> {
+async fn change_baseline(visitor: &Visitor, intent: &Intent) -> ApiResult<Changed> {
     let actor = &visitor.session.actor;
     let draft = baseline_draft(&visitor.node, visitor.components.clone(), actor.clone(), intent).await?;
     let install = BaselineInstall {

@@ -1,15 +1,15 @@
 //! Computes the effects of a change on groups, by running the planner on the state that the change would produce.
 
 use crate::http::body::parse;
-use crate::http::routes::groups::destination;
+use crate::http::routes::groups::move_destination;
 use api::verb::Verb;
 use api::{Destination, GroupEffect, Intent, PlanInputs, Preview, Problem};
 use model::GroupName;
 use model::desired::ClusterSpec;
 use model::stored::ClusterState;
-use node_runtime::planning::moves::refusal;
+use node_runtime::planning::moves::move_obstacle;
 use planner::hypothesis::Hypothesis;
-use planner::{Action, GroupReport, Outcome, Plan, Standing, State, Step, Takeover, View};
+use planner::{Action, GroupReport, NodeAvailability, Outcome, Plan, State, Step, Takeover, View};
 use std::collections::BTreeMap;
 
 /// Adds the group effects to a preview. `drained` lists the nodes that a rollout would drain, one at a time.
@@ -27,12 +27,12 @@ pub(super) fn with_group_effects(
     {
         preview.refusal.get_or_insert(problem.message);
     }
-    suppose_for_groups(state, &spec, &mut view, intent);
-    suppose_for_node(&spec, &mut view, intent.verb, &intent.subject);
+    simulate_group_change(state, &spec, &mut view, intent);
+    simulate_node_change(&spec, &mut view, intent.verb, &intent.subject);
     preview.groups = group_effects(&spec, &view, |name| name.as_str() == group);
     for node in drained {
         let mut drained_view = view.clone();
-        suppose_for_node(&spec, &mut drained_view, Verb::Drain, node);
+        simulate_node_change(&spec, &mut drained_view, Verb::Drain, node);
         preview.groups.extend(group_effects(&spec, &drained_view, |_| false));
     }
     preview
@@ -47,17 +47,20 @@ fn choose_destination(
     let group: GroupName = parse(&intent.subject)?;
     let instances = view.groups.get(&group).map_or(&[][..], |known| &known.copies);
     let has_roles = instances.iter().any(|instance| instance.primary);
-    let is_there =
-        |name| instances.iter().any(|instance| instance.owned && instance.node == name && instance.primary == has_roles);
+    let is_there = |name| {
+        instances
+            .iter()
+            .any(|instance| instance.owned && instance.node == name && instance.primary == has_roles)
+    };
     let others = view.nodes.iter().filter(|node| !is_there(node.name.clone()));
     preview.destinations = others
         .map(|node| Destination {
             node: node.name.to_string(),
-            refusal: refusal(spec, view, &group, &node.name),
+            refusal: move_obstacle(spec, view, &group, &node.name),
         })
         .collect();
     let requested = (!intent.to.is_empty()).then(|| parse(&intent.to)).transpose()?;
-    let to = destination(spec, view, &group, requested.as_ref())?;
+    let to = move_destination(spec, view, &group, requested.as_ref())?;
     preview.title += &format!(" to {to}");
     preview.command += &format!(" --to {to}");
     preview.to = Some(to.to_string());
@@ -65,7 +68,7 @@ fn choose_destination(
     Ok(())
 }
 
-fn suppose_for_groups(state: &ClusterState, spec: &ClusterSpec, view: &mut View, intent: &Intent) {
+fn simulate_group_change(state: &ClusterState, spec: &ClusterSpec, view: &mut View, intent: &Intent) {
     let (name, resource) = intent.subject.split_once('/').unwrap_or((&intent.subject, ""));
     for group in spec.groups.iter().filter(|group| name.is_empty() || group.name.as_str() == name) {
         let known = view.groups.entry(group.name.clone()).or_default();
@@ -103,19 +106,21 @@ pub(crate) fn mark_changed(view: &mut View, group: &GroupName, resource: &str) {
     }
 }
 
-fn suppose_for_node(spec: &ClusterSpec, view: &mut View, verb: Verb, name: &str) {
+fn simulate_node_change(spec: &ClusterSpec, view: &mut View, verb: Verb, name: &str) {
     if verb == Verb::ConfirmDown {
         let instances = view.groups.values_mut().flat_map(|group| &mut group.copies);
-        instances.filter(|instance| instance.node.as_str() == name).for_each(|instance| instance.takeover = Takeover::Now);
+        instances
+            .filter(|instance| instance.node.as_str() == name)
+            .for_each(|instance| instance.takeover = Takeover::Now);
     }
     let Some(node) = view.nodes.iter_mut().find(|node| node.name.as_str() == name) else { return };
     match verb {
-        _ if node.standing == Standing::Down => {}
-        Verb::Drain => node.standing = Standing::Draining,
-        Verb::Pause => node.standing = Standing::Paused,
-        Verb::Resume => node.standing = Standing::Up,
+        _ if node.standing == NodeAvailability::Down => {}
+        Verb::Drain => node.standing = NodeAvailability::Draining,
+        Verb::Pause => node.standing = NodeAvailability::Paused,
+        Verb::Resume => node.standing = NodeAvailability::Up,
         Verb::Evict => {
-            let lost = Hypothesis::Node(node.name.clone(), Standing::Down);
+            let lost = Hypothesis::Node(node.name.clone(), NodeAvailability::Down);
             // Eviction also removes the vote, so the others keep quorum. Without networks, no node is seen as isolated.
             view.nodes.iter_mut().for_each(|node| node.networks.clear());
             let _ = lost.apply(spec, view);
@@ -142,7 +147,7 @@ pub(crate) fn group_effects(
     };
     let effect = |report: &GroupReport| GroupEffect {
         group: report.group.to_string(),
-        outcome: api::word(report.outcome),
+        outcome: api::json_name(report.outcome),
         nodes: report.places.iter().map(|place| place.node.to_string()).collect(),
         reason: report.reason.clone(),
         interruption_limit_ms: interruption_limit_ms(spec, &plan, &report.group),
@@ -161,11 +166,17 @@ fn interruption_limit_ms(spec: &ClusterSpec, plan: &Plan, group: &GroupName) -> 
             .iter()
             .find(|resource| Some(&resource.name) == step.resource.as_ref())?;
         match step.action {
-            Action::Start => {
-                Some(resource.policy.online_within_ms.unwrap_or(execution::ONLINE_WITHIN.as_millis() as u64))
-            }
+            Action::Start => Some(
+                resource
+                    .policy
+                    .online_within_ms
+                    .unwrap_or(execution::DEFAULT_ONLINE_TIMEOUT.as_millis() as u64),
+            ),
             Action::Stop => Some(
-                resource.policy.offline_within_ms.unwrap_or(execution::OFFLINE_WITHIN.as_millis() as u64),
+                resource
+                    .policy
+                    .offline_within_ms
+                    .unwrap_or(execution::DEFAULT_OFFLINE_TIMEOUT.as_millis() as u64),
             ),
             _ => None,
         }

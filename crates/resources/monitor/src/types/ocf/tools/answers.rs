@@ -3,12 +3,12 @@
 //! A value that an agent sets is immediately visible to the agents on this node, and is sent to the daemon. The daemon
 //! stores it and forwards it to the other nodes and to the next monitor.
 
-use super::command::{AttributeAction, Command, Form, Whose, understand};
+use super::command::{AttributeAction, AttributeScope, Command, StatusFormat, parse_command};
 use super::{document, status};
 use crate::kind::ClusterFacts;
-use crate::shim::{Answered, Asked};
+use crate::shim::{ToolRequest, ToolResponse};
 use crate::types::ocf::clones;
-use resource_api::cluster::AttributeKeeper;
+use resource_api::cluster::AttributeStorage;
 use resource_api::{Cluster, FromMonitor, Note, ResourceId, Role};
 
 /// Pacemaker's score `INFINITY`.
@@ -28,17 +28,17 @@ const VERSION: &str = "Pacemaker 2.1.5\nAnswered by a resource monitor of Steadf
 /// The result of a tool request.
 #[derive(Debug)]
 pub(super) struct Reply {
-    pub(super) answered: Answered,
+    pub(super) response: ToolResponse,
     /// The message to send to the daemon.
-    pub(super) news: Option<FromMonitor>,
+    pub(super) daemon_message: Option<FromMonitor>,
     /// The name and value of a cluster attribute that the daemon must confirm before the response is sent.
-    pub(super) once: Option<(String, Option<String>)>,
+    pub(super) pending_commit: Option<(String, Option<String>)>,
 }
 
 /// Parses and executes a tool request on the node `local_node`.
-pub(super) fn answer(local_node: &str, facts: &mut ClusterFacts, request: &Asked) -> Reply {
-    let command = understand(&request.tool, &request.args).map_err(|why| (USAGE, why));
-    match command.and_then(|command| Asking { here: local_node, known: facts, asked: request }.command(command)) {
+pub(super) fn execute_request(local_node: &str, facts: &mut ClusterFacts, request: &ToolRequest) -> Reply {
+    let command = parse_command(&request.tool, &request.args).map_err(|why| (USAGE, why));
+    match command.and_then(|command| CommandExecutor { local_node, facts, request }.execute(command)) {
         Ok((out, news)) => {
             let once = match &news {
                 Some(FromMonitor::Note { note: Note::ClusterAttribute { name, value } }) => {
@@ -46,83 +46,93 @@ pub(super) fn answer(local_node: &str, facts: &mut ClusterFacts, request: &Asked
                 }
                 _ => None,
             };
-            Reply { answered: Answered { code: OK, out, err: String::new() }, news, once }
+            Reply {
+                response: ToolResponse { code: OK, out, err: String::new() },
+                daemon_message: news,
+                pending_commit: once,
+            }
         }
-        Err((code, why)) => Reply { answered: failed(request, code, &why), news: None, once: None },
+        Err((code, why)) => Reply {
+            response: error_response(request, code, &why),
+            daemon_message: None,
+            pending_commit: None,
+        },
     }
 }
 
 /// Returns the response for an attribute that the cluster database did not commit in time.
-pub(super) fn not_taken(request: &Asked) -> Answered {
-    failed(
+pub(super) fn commit_timeout_response(request: &ToolRequest) -> ToolResponse {
+    error_response(
         request,
         TIMEOUT,
         "the attribute was not committed by a majority; run `steadfast status` to see which nodes are down",
     )
 }
 
-fn failed(request: &Asked, code: u8, why: &str) -> Answered {
-    Answered { code, out: String::new(), err: format!("{}: {why}\n", request.tool) }
+fn error_response(request: &ToolRequest, code: u8, why: &str) -> ToolResponse {
+    ToolResponse { code, out: String::new(), err: format!("{}: {why}\n", request.tool) }
 }
 
 /// A result, or an exit code and an error message.
 type ToolResult<T> = Result<T, (u8, String)>;
 
 /// The tool's standard output, and the message to send to the daemon.
-type Said = ToolResult<(String, Option<FromMonitor>)>;
+type CommandResult = ToolResult<(String, Option<FromMonitor>)>;
 
-struct Asking<'a> {
-    here: &'a str,
-    known: &'a mut ClusterFacts,
-    asked: &'a Asked,
+struct CommandExecutor<'a> {
+    local_node: &'a str,
+    facts: &'a mut ClusterFacts,
+    request: &'a ToolRequest,
 }
 
-impl Asking<'_> {
-    fn command(&mut self, command: Command) -> Said {
-        let local_node = self.here.to_owned();
+impl CommandExecutor<'_> {
+    fn execute(&mut self, command: Command) -> CommandResult {
+        let local_node = self.local_node.to_owned();
         match command {
             Command::Score { resource, node, what: action } => {
                 if let Some(resource) = resource {
                     // Pacemaker ignores the instance number of a clone (`NAME:1`).
-                    self.own(resource.split_once(':').map_or(&resource, |(name, _)| name))?;
+                    self.own_resource(resource.split_once(':').map_or(&resource, |(name, _)| name))?;
                 }
-                self.score(node.unwrap_or(local_node), action)
+                self.handle_score(node.unwrap_or(local_node), action)
             }
             Command::Ban { resource, node, on } => {
-                let id = self.own(&resource)?;
-                Ok((String::new(), self.note(Note::Ban { id, node: node.unwrap_or(local_node), on })?))
+                let id = self.own_resource(&resource)?;
+                Ok((String::new(), self.store_note(Note::Ban { id, node: node.unwrap_or(local_node), on })?))
             }
-            Command::Attribute { whose: Whose::Cluster { implied }, name, what: action } => {
-                match self.known.cluster.attributes {
+            Command::Attribute { whose: AttributeScope::Cluster { implied }, name, what: action } => {
+                match self.facts.cluster.attributes {
                     // Keep the behaviour of the release before cluster attributes.
-                    AttributeKeeper::Nobody if implied => self.attribute(local_node, name, action, true),
-                    keeper => self.of_cluster(keeper, name, action),
+                    AttributeStorage::Nobody if implied => {
+                        self.handle_node_attribute(local_node, name, action, true)
+                    }
+                    keeper => self.handle_cluster_attribute(keeper, name, action),
                 }
             }
-            Command::Attribute { whose: Whose::Node { node, lasting }, name, what: action } => {
+            Command::Attribute { whose: AttributeScope::Node { node, lasting }, name, what: action } => {
                 let node = node.unwrap_or(local_node);
                 // Agents set the promotion scores of other nodes through the attribute `master-RESOURCE`.
                 if let Some(of) = name.strip_prefix("master-")
-                    && self.own(of).is_ok()
+                    && self.own_resource(of).is_ok()
                 {
-                    return self.score(node, action);
+                    return self.handle_score(node, action);
                 }
-                self.attribute(node, name, action, lasting)
+                self.handle_node_attribute(node, name, action, lasting)
             }
-            question => Ok((self.question(question)?, None)),
+            question => Ok((self.execute_query(question)?, None)),
         }
     }
 
     /// Executes a read-only command.
-    fn question(&self, question: Command) -> ToolResult<String> {
-        let cluster = &self.known.cluster;
+    fn execute_query(&self, question: Command) -> ToolResult<String> {
+        let cluster = &self.facts.cluster;
         let numbered =
-            || (1..).zip(&cluster.nodes).map(|(pos, node)| (document::number(pos, node.number), node));
+            || (1..).zip(&cluster.nodes).map(|(pos, node)| (document::node_number(pos, node.number), node));
         Ok(match question {
-            Command::NodeName => format!("{}\n", self.here),
+            Command::NodeName => format!("{}\n", self.local_node),
             Command::NodeNumber => {
-                let mine = numbered().find(|(_, node)| node.name == self.here && node.number > 0);
-                format!("{}\n", mine.ok_or_else(no_such)?.0)
+                let mine = numbered().find(|(_, node)| node.name == self.local_node && node.number > 0);
+                format!("{}\n", mine.ok_or_else(not_found_error)?.0)
             }
             Command::Nodes => {
                 let state = |online| if online { "member" } else { "lost" };
@@ -133,30 +143,30 @@ impl Asking<'_> {
                 format!("{}\n", up.map(|node| node.name.as_str()).collect::<Vec<_>>().join(" "))
             }
             Command::Quorum => format!("{}\n", u8::from(cluster.quorate)),
-            Command::Status(Form::Text) => status::text(cluster),
-            Command::Status(form) => status::xml(cluster, form == Form::OlderXml),
-            Command::Locate { resource, quiet } => located(cluster, &resource, quiet)?,
+            Command::Status(StatusFormat::Text) => status::render_text(cluster),
+            Command::Status(form) => status::render_xml(cluster, form == StatusFormat::LegacyXml),
+            Command::Locate { resource, quiet } => format_locations(cluster, &resource, quiet)?,
             Command::Meta { resource, name } => {
-                let (id, name) = (self.own(&resource)?, name.replace('-', "_"));
-                let all = clones::meta(cluster, &id, self.here);
+                let (id, name) = (self.own_resource(&resource)?, name.replace('-', "_"));
+                let all = clones::meta_attributes(cluster, &id, self.local_node);
                 let found = all.into_iter().find(|(known, _)| *known == name);
                 found.map_or_else(String::new, |(_, value)| format!("{value}\n"))
             }
             Command::Document { xpath: None } => {
                 let mut out = String::new();
-                document::write(&mut out, &document::tree(self.known), 0);
+                document::write_element(&mut out, &document::build_cib(self.facts), 0);
                 out
             }
             Command::Document { xpath: Some(xpath) } => {
-                let found = document::find(self.known, &xpath).map_err(|why| (USAGE, why))?;
-                found.ok_or_else(no_such)?
+                let found = document::query_cib(self.facts, &xpath).map_err(|why| (USAGE, why))?;
+                found.ok_or_else(not_found_error)?
             }
             Command::AttributeOfAll { name } => {
                 let all = cluster.nodes.iter().filter_map(|node| {
-                    let value = self.value(&node.name, &name)?;
+                    let value = self.node_attribute(&node.name, &name)?;
                     Some(format!("name={name:?} host={:?} value={value:?}\n", node.name))
                 });
-                Some(all.collect::<String>()).filter(|all| !all.is_empty()).ok_or_else(no_such)?
+                Some(all.collect::<String>()).filter(|all| !all.is_empty()).ok_or_else(not_found_error)?
             }
             Command::Version => VERSION.to_owned(),
             // The remaining commands print nothing.
@@ -165,23 +175,28 @@ impl Asking<'_> {
     }
 
     /// Returns the value of a node attribute. An offline node has only its permanent attributes.
-    fn value(&self, node: &str, name: &str) -> Option<String> {
-        let mut all = self.known.notes.attributes_of(node);
-        let found = all.find(|(known, _, lasting)| *known == name && (*lasting || !self.is_gone(node)));
+    fn node_attribute(&self, node: &str, name: &str) -> Option<String> {
+        let mut all = self.facts.notes.attributes_of(node);
+        let found = all.find(|(known, _, lasting)| *known == name && (*lasting || !self.is_offline(node)));
         found.map(|(_, value, _)| value.to_owned())
     }
 
-    fn is_gone(&self, node: &str) -> bool {
-        self.known.cluster.nodes.iter().any(|member| member.name == node && !member.online)
+    fn is_offline(&self, node: &str) -> bool {
+        self.facts.cluster.nodes.iter().any(|member| member.name == node && !member.online)
     }
 
     /// Reads or changes a cluster attribute. A change takes effect when the daemon reports it as committed.
-    fn of_cluster(&mut self, keeper: AttributeKeeper, name: String, action: AttributeAction) -> Said {
-        let known = self.known.notes.of_cluster(&name).map(str::to_owned);
+    fn handle_cluster_attribute(
+        &mut self,
+        keeper: AttributeStorage,
+        name: String,
+        action: AttributeAction,
+    ) -> CommandResult {
+        let known = self.facts.notes.cluster_attribute(&name).map(str::to_owned);
         let value = match action {
             AttributeAction::Query { quiet, default } => {
-                let value = known.or(default).ok_or_else(no_such)?;
-                return Ok((shown("crm_config", &name, &value, quiet), None));
+                let value = known.or(default).ok_or_else(not_found_error)?;
+                return Ok((format_attribute("crm_config", &name, &value, quiet), None));
             }
             AttributeAction::Set(value) => Some(value),
             AttributeAction::Delete => None,
@@ -189,13 +204,13 @@ impl Asking<'_> {
         let (is_new, note) = (known != value, Note::ClusterAttribute { name, value });
         match keeper {
             _ if !is_new => Ok((String::new(), None)),
-            _ if note.is_too_long() => Err((REFUSED, resource_api::notes::TooMuch.to_string())),
-            AttributeKeeper::Monitor => {
-                self.note(note)?;
+            _ if note.is_too_long() => Err((REFUSED, resource_api::notes::NoteLimitError.to_string())),
+            AttributeStorage::Monitor => {
+                self.store_note(note)?;
                 Ok((String::new(), None))
             }
-            AttributeKeeper::Database => Ok((String::new(), Some(FromMonitor::Note { note }))),
-            AttributeKeeper::Nobody => Err((
+            AttributeStorage::Database => Ok((String::new(), Some(FromMonitor::Note { note }))),
+            AttributeStorage::Nobody => Err((
                 REFUSED,
                 "cluster attributes are not available yet; upgrade all nodes, then run \
                  `steadfast cluster upgrade`"
@@ -205,71 +220,79 @@ impl Asking<'_> {
     }
 
     /// Returns the ID of the calling agent's resource, after checking that `name` refers to it.
-    fn own(&self, name: &str) -> ToolResult<ResourceId> {
-        let id = self.id()?;
+    fn own_resource(&self, name: &str) -> ToolResult<ResourceId> {
+        let id = self.caller_id()?;
         let own = id.agent_name();
-        (name == own).then_some(id).ok_or_else(|| (REFUSED, format!("{name:?} is not the calling resource {own:?}")))
+        (name == own)
+            .then_some(id)
+            .ok_or_else(|| (REFUSED, format!("{name:?} is not the calling resource {own:?}")))
     }
 
-    fn id(&self) -> ToolResult<ResourceId> {
-        let text = &self.asked.resource;
+    fn caller_id(&self) -> ToolResult<ResourceId> {
+        let text = &self.request.resource;
         let id = text.split_once('/').and_then(|(group, resource)| {
             Some(ResourceId { group: group.parse().ok()?, resource: resource.parse().ok()? })
         });
         id.ok_or_else(|| (REFUSED, format!("{text:?} is not a valid resource ID")))
     }
 
-    fn score(&mut self, node: String, action: AttributeAction) -> Said {
-        let id = self.id()?;
+    fn handle_score(&mut self, node: String, action: AttributeAction) -> CommandResult {
+        let id = self.caller_id()?;
         let score = match action {
             AttributeAction::Query { quiet, default } => {
                 let known =
-                    self.known.notes.score(&id, &node).filter(|_| !self.is_gone(&node)).map(score_text);
-                let value = known.or(default).ok_or_else(no_such)?;
-                return Ok((shown("status", "promotion", &value, quiet), None));
+                    self.facts.notes.score(&id, &node).filter(|_| !self.is_offline(&node)).map(format_score);
+                let value = known.or(default).ok_or_else(not_found_error)?;
+                return Ok((format_attribute("status", "promotion", &value, quiet), None));
             }
             AttributeAction::Set(text) => {
-                Some(score_of(&text).ok_or_else(|| (USAGE, format!("{text:?} is not a valid score")))?)
+                Some(parse_score(&text).ok_or_else(|| (USAGE, format!("{text:?} is not a valid score")))?)
             }
             AttributeAction::Delete => None,
         };
-        Ok((String::new(), self.note(Note::Score { id, node, score })?))
+        Ok((String::new(), self.store_note(Note::Score { id, node, score })?))
     }
 
-    fn attribute(&mut self, node: String, name: String, action: AttributeAction, lasting: bool) -> Said {
+    fn handle_node_attribute(
+        &mut self,
+        node: String,
+        name: String,
+        action: AttributeAction,
+        lasting: bool,
+    ) -> CommandResult {
         let value = match action {
             AttributeAction::Query { quiet, default } => {
-                let value = self.value(&node, &name).or(default).ok_or_else(no_such)?;
-                let out = match self.asked.tool.as_str() {
+                let value = self.node_attribute(&node, &name).or(default).ok_or_else(not_found_error)?;
+                let out = match self.request.tool.as_str() {
                     "attrd_updater" => format!("name={name:?} host={node:?} value={value:?}\n"),
-                    _ => shown(if lasting { "nodes" } else { "status" }, &name, &value, quiet),
+                    _ => format_attribute(if lasting { "nodes" } else { "status" }, &name, &value, quiet),
                 };
                 return Ok((out, None));
             }
             AttributeAction::Set(value) => Some(value),
             AttributeAction::Delete => None,
         };
-        Ok((String::new(), self.note(Note::Attribute { node, name, value, lasting })?))
+        Ok((String::new(), self.store_note(Note::Attribute { node, name, value, lasting })?))
     }
 
     /// Stores a value, and returns a message for the daemon only if it changed: agents set it at every health check.
-    fn note(&mut self, note: Note) -> ToolResult<Option<FromMonitor>> {
-        let new = self.known.notes.take(note.clone()).map_err(|error| (REFUSED, error.to_string()))?;
+    fn store_note(&mut self, note: Note) -> ToolResult<Option<FromMonitor>> {
+        let new = self.facts.notes.apply(note.clone()).map_err(|error| (REFUSED, error.to_string()))?;
         Ok(new.then_some(FromMonitor::Note { note }))
     }
 }
 
-fn no_such() -> (u8, String) {
+fn not_found_error() -> (u8, String) {
     // Pacemaker's exact message.
     (NO_SUCH, "Error performing operation: No such device or address".to_owned())
 }
 
-fn shown(scope: &str, name: &str, value: &str, quiet: bool) -> String {
+fn format_attribute(scope: &str, name: &str, value: &str, quiet: bool) -> String {
     if quiet { format!("{value}\n") } else { format!("scope={scope}  name={name} value={value}\n") }
 }
 
 /// Formats the nodes on which a resource runs. The DRBD agent searches for the older term `Master`.
-fn located(cluster: &Cluster, resource: &str, quiet: bool) -> ToolResult<String> {
+fn format_locations(cluster: &Cluster, resource: &str, quiet: bool) -> ToolResult<String> {
     let all = cluster.instances.iter().filter(|instance| instance.id.agent_name() == resource);
     let line = |instance: &resource_api::cluster::ClusterInstance| match (quiet, instance.role) {
         (true, _) => format!("{}\n", instance.node),
@@ -280,7 +303,7 @@ fn located(cluster: &Cluster, resource: &str, quiet: bool) -> ToolResult<String>
     if out.is_empty() && !quiet { Ok(format!("resource {resource} is NOT running\n")) } else { Ok(out) }
 }
 
-fn score_of(text: &str) -> Option<i64> {
+fn parse_score(text: &str) -> Option<i64> {
     match text {
         "INFINITY" | "+INFINITY" | "infinity" => Some(INFINITY),
         "-INFINITY" | "-infinity" => Some(-INFINITY),
@@ -288,7 +311,7 @@ fn score_of(text: &str) -> Option<i64> {
     }
 }
 
-fn score_text(score: i64) -> String {
+fn format_score(score: i64) -> String {
     match score {
         INFINITY => "INFINITY".to_owned(),
         score if score == -INFINITY => "-INFINITY".to_owned(),
@@ -303,22 +326,22 @@ mod tests {
     use resource_api::{Cluster, Notes, Role};
 
     fn cluster_facts() -> ClusterFacts {
-        ClusterFacts { notes: Notes::default(), cluster: Cluster::alone("n1") }
+        ClusterFacts { notes: Notes::default(), cluster: Cluster::single_node("n1") }
     }
 
-    fn asked(line: &str) -> Asked {
+    fn tool_request(line: &str) -> ToolRequest {
         let mut words = line.split(' ').map(str::to_owned);
-        Asked { resource: "g/db".to_owned(), tool: words.next().unwrap(), args: words.collect() }
+        ToolRequest { resource: "g/db".to_owned(), tool: words.next().unwrap(), args: words.collect() }
     }
 
-    fn says(known: &mut ClusterFacts, line: &str) -> (u8, String) {
-        let Answered { code, out, .. } = answer("n1", known, &asked(line)).answered;
+    fn run_tool(known: &mut ClusterFacts, line: &str) -> (u8, String) {
+        let ToolResponse { code, out, .. } = execute_request("n1", known, &tool_request(line)).response;
         (code, out)
     }
 
-    fn tells(known: &mut ClusterFacts, line: &str) -> Option<Note> {
-        let reply = answer("n1", known, &asked(line));
-        match (reply.answered.code, reply.news) {
+    fn sent_note(known: &mut ClusterFacts, line: &str) -> Option<Note> {
+        let reply = execute_request("n1", known, &tool_request(line));
+        match (reply.response.code, reply.daemon_message) {
             (OK, Some(FromMonitor::Note { note })) => Some(note),
             (OK, None) => None,
             other => panic!("{line}: {other:?}"),
@@ -326,65 +349,65 @@ mod tests {
     }
 
     #[test]
-    fn an_agent_can_name_its_own_resource_for_a_score_and_no_other() {
+    fn agent_can_score_only_its_own_resource() {
         let mut known = cluster_facts();
-        assert!(tells(&mut known, "crm_attribute -p g.db -v 100").is_some());
-        assert_eq!(says(&mut known, "crm_attribute -p g.other -v 5").0, REFUSED);
-        assert_eq!(says(&mut known, "crm_attribute -p g.db:0 -G -q"), (OK, "100\n".to_owned()));
+        assert!(sent_note(&mut known, "crm_attribute -p g.db -v 100").is_some());
+        assert_eq!(run_tool(&mut known, "crm_attribute -p g.other -v 5").0, REFUSED);
+        assert_eq!(run_tool(&mut known, "crm_attribute -p g.db:0 -G -q"), (OK, "100\n".to_owned()));
     }
 
     #[test]
-    fn scores_are_kept_for_each_resource_and_node_and_told_when_they_change() {
+    fn scores_are_per_resource_and_node_and_reported_on_change() {
         let mut known = cluster_facts();
         let score = |node: &str, score| {
             let id = ResourceId { group: "g".parse().unwrap(), resource: "db".parse().unwrap() };
             Some(Note::Score { id, node: node.to_owned(), score })
         };
-        assert_eq!(says(&mut known, "crm_master -G -q").0, NO_SUCH);
-        assert_eq!(tells(&mut known, "crm_master -l reboot -v 5"), score("n1", Some(5)));
-        assert_eq!(tells(&mut known, "crm_master -l reboot -v 5"), None, "unchanged");
-        let other = Asked { resource: "g/other".to_owned(), ..asked("crm_master -G") };
-        assert_eq!(answer("n1", &mut known, &other).answered.code, NO_SUCH);
-        assert_eq!(says(&mut known, "crm_master -G -q"), (OK, "5\n".to_owned()));
-        says(&mut known, "crm_attribute -p -v -INFINITY");
-        assert_eq!(says(&mut known, "crm_attribute -p -G -q"), (OK, "-INFINITY\n".to_owned()));
-        assert_eq!(tells(&mut known, "crm_master -D"), score("n1", None));
-        assert_eq!(says(&mut known, "crm_master -v much").0, USAGE);
-        let nobody = Asked { resource: "no".to_owned(), ..asked("crm_master -v 5") };
-        assert_eq!(answer("n1", &mut known, &nobody).answered.code, REFUSED);
+        assert_eq!(run_tool(&mut known, "crm_master -G -q").0, NO_SUCH);
+        assert_eq!(sent_note(&mut known, "crm_master -l reboot -v 5"), score("n1", Some(5)));
+        assert_eq!(sent_note(&mut known, "crm_master -l reboot -v 5"), None, "unchanged");
+        let other = ToolRequest { resource: "g/other".to_owned(), ..tool_request("crm_master -G") };
+        assert_eq!(execute_request("n1", &mut known, &other).response.code, NO_SUCH);
+        assert_eq!(run_tool(&mut known, "crm_master -G -q"), (OK, "5\n".to_owned()));
+        run_tool(&mut known, "crm_attribute -p -v -INFINITY");
+        assert_eq!(run_tool(&mut known, "crm_attribute -p -G -q"), (OK, "-INFINITY\n".to_owned()));
+        assert_eq!(sent_note(&mut known, "crm_master -D"), score("n1", None));
+        assert_eq!(run_tool(&mut known, "crm_master -v much").0, USAGE);
+        let nobody = ToolRequest { resource: "no".to_owned(), ..tool_request("crm_master -v 5") };
+        assert_eq!(execute_request("n1", &mut known, &nobody).response.code, REFUSED);
         // A primary sets the scores of its replicas, as pgsql does.
         let line = "crm_attribute -l reboot -N n2 -n master-g.db -v -INFINITY";
-        assert_eq!(tells(&mut known, line), score("n2", Some(-INFINITY)));
-        assert_eq!(says(&mut known, "crm_master -N n2 -G -q"), (OK, "-INFINITY\n".to_owned()));
+        assert_eq!(sent_note(&mut known, line), score("n2", Some(-INFINITY)));
+        assert_eq!(run_tool(&mut known, "crm_master -N n2 -G -q"), (OK, "-INFINITY\n".to_owned()));
         let line = "crm_attribute -l reboot -N n2 -n master-g.db -G -q";
-        assert_eq!(says(&mut known, line), (OK, "-INFINITY\n".to_owned()));
-        assert_eq!(says(&mut known, "crm_attribute -p -G").0, NO_SUCH);
+        assert_eq!(run_tool(&mut known, line), (OK, "-INFINITY\n".to_owned()));
+        assert_eq!(run_tool(&mut known, "crm_attribute -p -G").0, NO_SUCH);
     }
 
     #[test]
-    fn attributes_are_kept_for_each_node_and_bounded() {
+    fn attributes_are_per_node_and_bounded() {
         let mut known = cluster_facts();
-        assert_eq!(says(&mut known, "crm_attribute -l reboot -n a -v 1"), (OK, String::new()));
-        assert_eq!(says(&mut known, "crm_attribute -N n1 -n a -G -q"), (OK, "1\n".to_owned()));
-        assert_eq!(says(&mut known, "crm_attribute -l reboot -n a").1, "scope=status  name=a value=1\n");
-        assert_eq!(says(&mut known, "attrd_updater -Q -n a").1, "name=\"a\" host=\"n1\" value=\"1\"\n");
-        assert_eq!(says(&mut known, "crm_attribute -N n2 -n a -G -q").0, NO_SUCH);
-        assert_eq!(says(&mut known, "crm_attribute -N n2 -n a -G -q -d 0"), (OK, "0\n".to_owned()));
-        says(&mut known, "crm_attribute -N n1 -n a -D");
-        assert_eq!(says(&mut known, "crm_attribute -N n1 -n a -G").0, NO_SUCH);
+        assert_eq!(run_tool(&mut known, "crm_attribute -l reboot -n a -v 1"), (OK, String::new()));
+        assert_eq!(run_tool(&mut known, "crm_attribute -N n1 -n a -G -q"), (OK, "1\n".to_owned()));
+        assert_eq!(run_tool(&mut known, "crm_attribute -l reboot -n a").1, "scope=status  name=a value=1\n");
+        assert_eq!(run_tool(&mut known, "attrd_updater -Q -n a").1, "name=\"a\" host=\"n1\" value=\"1\"\n");
+        assert_eq!(run_tool(&mut known, "crm_attribute -N n2 -n a -G -q").0, NO_SUCH);
+        assert_eq!(run_tool(&mut known, "crm_attribute -N n2 -n a -G -q -d 0"), (OK, "0\n".to_owned()));
+        run_tool(&mut known, "crm_attribute -N n1 -n a -D");
+        assert_eq!(run_tool(&mut known, "crm_attribute -N n1 -n a -G").0, NO_SUCH);
         let long = "x".repeat(Notes::TEXT_MAX_BYTES + 1);
-        assert_eq!(says(&mut known, &format!("crm_attribute -N n1 -n a1 -v {long}")).0, REFUSED);
+        assert_eq!(run_tool(&mut known, &format!("crm_attribute -N n1 -n a1 -v {long}")).0, REFUSED);
         let (node, name, value) = ("n2".to_owned(), "a".to_owned(), Some("1".to_owned()));
         let note = Note::Attribute { node, name, value, lasting: true };
-        assert_eq!(tells(&mut known, "crm_attribute -l forever -N n2 -n a -v 1"), Some(note));
+        assert_eq!(sent_note(&mut known, "crm_attribute -l forever -N n2 -n a -v 1"), Some(note));
     }
 
     #[test]
-    fn what_the_daemon_told_of_the_cluster_is_what_agents_hear() {
+    fn agents_see_cluster_state_from_daemon() {
         let mut known = cluster_facts();
-        assert_eq!(says(&mut known, "crm_node -n").1, "n1\n");
-        assert_eq!(says(&mut known, "crm_node -l").1, "1 n1 member\n");
-        assert!(!says(&mut known, "crm_mon -1 --output-as=xml").1.contains("<resource "));
+        assert_eq!(run_tool(&mut known, "crm_node -n").1, "n1\n");
+        assert_eq!(run_tool(&mut known, "crm_node -l").1, "1 n1 member\n");
+        assert!(!run_tool(&mut known, "crm_mon -1 --output-as=xml").1.contains("<resource "));
         let node = |name: &str, online| ClusterNode { name: name.to_owned(), online, number: 0 };
         known.cluster = Cluster {
             nodes: vec![node("n1", true), node("n2", false), node("n3", true)],
@@ -395,83 +418,94 @@ mod tests {
                 node: "n3".to_owned(),
                 role: Role::Primary,
             }],
-            ..Cluster::alone("n1")
+            ..Cluster::single_node("n1")
         };
-        assert_eq!(says(&mut known, "crm_node -i").0, NO_SUCH, "the node number is unknown");
-        assert_eq!(says(&mut known, "crm_resource -r g.db -W").1, "resource g.db is running on: n3 Master\n");
-        assert_eq!(says(&mut known, "crm_resource -r g.db -W -Q").1, "n3\n");
-        assert_eq!(says(&mut known, "crm_resource -r g.no -W").1, "resource g.no is NOT running\n");
-        let text = says(&mut known, "crm_mon -1").1;
+        assert_eq!(run_tool(&mut known, "crm_node -i").0, NO_SUCH, "the node number is unknown");
+        assert_eq!(
+            run_tool(&mut known, "crm_resource -r g.db -W").1,
+            "resource g.db is running on: n3 Master\n"
+        );
+        assert_eq!(run_tool(&mut known, "crm_resource -r g.db -W -Q").1, "n3\n");
+        assert_eq!(run_tool(&mut known, "crm_resource -r g.no -W").1, "resource g.no is NOT running\n");
+        let text = run_tool(&mut known, "crm_mon -1").1;
         assert!(text.contains("  * Online: [ n1 n3 ]\n  * OFFLINE: [ n2 ]\n"), "{text}");
         assert!(text.contains("  * g.db\t(ocf::heartbeat:pgsql):\t Promoted n3\n"), "{text}");
-        assert_eq!(says(&mut known, "crm_node -l").1, "1 n1 member\n2 n2 lost\n3 n3 member\n");
-        assert_eq!(says(&mut known, "crm_node -p").1, "n1 n3\n");
-        assert_eq!(says(&mut known, "crm_node -q").1, "1\n");
-        assert!(says(&mut known, "crm_mon -1 --output-as=xml").1.contains("role=\"Promoted\""));
-        assert!(says(&mut known, "pacemakerd -$").1.starts_with("Pacemaker 2.1.5\n"));
-        assert!(says(&mut known, "cibadmin -Q").1.contains("<node id=\"3\" uname=\"n3\">"));
-        assert_eq!(says(&mut known, "cibadmin -Q --xpath //nvpair[@name='x']").0, NO_SUCH);
-        assert_eq!(says(&mut known, "cibadmin -Q --xpath //primitive").0, USAGE);
+        assert_eq!(run_tool(&mut known, "crm_node -l").1, "1 n1 member\n2 n2 lost\n3 n3 member\n");
+        assert_eq!(run_tool(&mut known, "crm_node -p").1, "n1 n3\n");
+        assert_eq!(run_tool(&mut known, "crm_node -q").1, "1\n");
+        assert!(run_tool(&mut known, "crm_mon -1 --output-as=xml").1.contains("role=\"Promoted\""));
+        assert!(run_tool(&mut known, "pacemakerd -$").1.starts_with("Pacemaker 2.1.5\n"));
+        assert!(run_tool(&mut known, "cibadmin -Q").1.contains("<node id=\"3\" uname=\"n3\">"));
+        assert_eq!(run_tool(&mut known, "cibadmin -Q --xpath //nvpair[@name='x']").0, NO_SUCH);
+        assert_eq!(run_tool(&mut known, "cibadmin -Q --xpath //primitive").0, USAGE);
     }
 
     #[test]
-    fn a_node_that_is_gone_has_only_what_outlives_its_next_start() {
+    fn offline_node_has_only_permanent_attributes() {
         let mut known = cluster_facts();
         let lines =
             ["crm_master -v 5", "crm_attribute -l reboot -n a -v 1", "crm_attribute -l forever -n b -v 2"];
-        lines.iter().for_each(|line| assert_eq!(says(&mut known, line).0, OK, "{line}"));
+        lines.iter().for_each(|line| assert_eq!(run_tool(&mut known, line).0, OK, "{line}"));
         let questions = ["crm_master -G -q", "attrd_updater -n a -Q", "crm_attribute -l forever -n b -G -q"];
-        assert_eq!(questions.map(|line| says(&mut known, line).0), [OK, OK, OK]);
+        assert_eq!(questions.map(|line| run_tool(&mut known, line).0), [OK, OK, OK]);
         known.cluster.nodes[0].online = false;
-        assert_eq!(questions.map(|line| says(&mut known, line).0), [NO_SUCH, NO_SUCH, OK]);
+        assert_eq!(questions.map(|line| run_tool(&mut known, line).0), [NO_SUCH, NO_SUCH, OK]);
     }
 
     #[test]
-    fn an_attribute_of_the_cluster_holds_once_the_database_has_it() {
+    fn cluster_attribute_takes_effect_after_commit() {
         let mut known = cluster_facts();
         let set = "crm_attribute --type crm_config --name INFO -s redis_replication -v n1 -q";
         let query = "crm_attribute --type crm_config --name INFO -s redis_replication --query -q";
-        assert_eq!((says(&mut known, query).0, says(&mut known, set).0), (NO_SUCH, OK));
-        assert_eq!(says(&mut known, query).1, "n1\n", "without a cluster, the monitor stores the attribute");
+        assert_eq!((run_tool(&mut known, query).0, run_tool(&mut known, set).0), (NO_SUCH, OK));
+        assert_eq!(
+            run_tool(&mut known, query).1,
+            "n1\n",
+            "without a cluster, the monitor stores the attribute"
+        );
 
         let mut known = cluster_facts();
-        known.cluster.attributes = AttributeKeeper::Database;
-        let reply = answer("n1", &mut known, &asked(set));
-        assert_eq!(reply.once, Some(("INFO".to_owned(), Some("n1".to_owned()))));
-        let Some(FromMonitor::Note { note }) = reply.news else { panic!("no message for the daemon") };
-        assert_eq!(says(&mut known, query).0, NO_SUCH);
-        known.notes.take(note).unwrap();
-        assert_eq!(says(&mut known, query).1, "n1\n");
-        assert_eq!(says(&mut known, "crm_attribute -n INFO").1, "scope=crm_config  name=INFO value=n1\n");
-        assert_eq!(tells(&mut known, set), None, "unchanged");
+        known.cluster.attributes = AttributeStorage::Database;
+        let reply = execute_request("n1", &mut known, &tool_request(set));
+        assert_eq!(reply.pending_commit, Some(("INFO".to_owned(), Some("n1".to_owned()))));
+        let Some(FromMonitor::Note { note }) = reply.daemon_message else {
+            panic!("no message for the daemon")
+        };
+        assert_eq!(run_tool(&mut known, query).0, NO_SUCH);
+        known.notes.apply(note).unwrap();
+        assert_eq!(run_tool(&mut known, query).1, "n1\n");
+        assert_eq!(run_tool(&mut known, "crm_attribute -n INFO").1, "scope=crm_config  name=INFO value=n1\n");
+        assert_eq!(sent_note(&mut known, set), None, "unchanged");
 
-        known.cluster.attributes = AttributeKeeper::Nobody;
-        let refused = answer("n1", &mut known, &asked("crm_attribute -t crm_config -n INFO -v n2")).answered;
+        known.cluster.attributes = AttributeStorage::Nobody;
+        let refused =
+            execute_request("n1", &mut known, &tool_request("crm_attribute -t crm_config -n INFO -v n2"))
+                .response;
         assert!(refused.code == REFUSED && refused.err.contains("steadfast cluster upgrade"), "{refused:?}");
         // In the first release, an attribute without a type was a node attribute.
-        assert!(matches!(tells(&mut known, "crm_attribute -n x -v 1"), Some(Note::Attribute { .. })));
+        assert!(matches!(sent_note(&mut known, "crm_attribute -n x -v 1"), Some(Note::Attribute { .. })));
     }
 
     #[test]
-    fn agents_of_clones_hear_of_their_clone_what_they_refuse_to_start_without() {
-        use resource_api::cluster::Copies;
+    fn agents_of_clones_get_required_meta_attributes() {
+        use resource_api::cluster::CloneLimits;
         let mut known = cluster_facts();
         let query = "crm_resource --resource g.db --meta --get-parameter notify";
-        assert_eq!(says(&mut known, query), (OK, String::new()), "the resource is not a clone");
-        known.cluster.clones.insert("g".parse().unwrap(), Copies { at_most: 3, primaries: 1 });
-        assert_eq!(says(&mut known, query).1, "true\n");
-        assert_eq!(says(&mut known, "crm_resource -r g.db -m -g clone-max").1, "3\n");
-        assert_eq!(says(&mut known, "crm_resource -r g.db -m -g master-max").1, "1\n");
-        assert_eq!(says(&mut known, "crm_resource -r g.x -m -g notify").0, REFUSED);
+        assert_eq!(run_tool(&mut known, query), (OK, String::new()), "the resource is not a clone");
+        known.cluster.clones.insert("g".parse().unwrap(), CloneLimits { at_most: 3, primaries: 1 });
+        assert_eq!(run_tool(&mut known, query).1, "true\n");
+        assert_eq!(run_tool(&mut known, "crm_resource -r g.db -m -g clone-max").1, "3\n");
+        assert_eq!(run_tool(&mut known, "crm_resource -r g.db -m -g master-max").1, "1\n");
+        assert_eq!(run_tool(&mut known, "crm_resource -r g.x -m -g notify").0, REFUSED);
     }
 
     #[test]
-    fn an_agent_bans_its_own_resource_and_no_other() {
+    fn agent_can_ban_only_its_own_resource() {
         let mut known = cluster_facts();
         let id = ResourceId { group: "g".parse().unwrap(), resource: "db".parse().unwrap() };
         let ban = |on| Some(Note::Ban { id: id.clone(), node: "n1".to_owned(), on });
-        assert_eq!(tells(&mut known, "crm_resource -B -r g.db -N n1 -Q"), ban(true));
-        assert_eq!(tells(&mut known, "crm_resource -U -r g.db -Q"), ban(false));
-        assert_eq!(says(&mut known, "crm_resource -B -r g.other -N n1").0, REFUSED);
+        assert_eq!(sent_note(&mut known, "crm_resource -B -r g.db -N n1 -Q"), ban(true));
+        assert_eq!(sent_note(&mut known, "crm_resource -U -r g.db -Q"), ban(false));
+        assert_eq!(run_tool(&mut known, "crm_resource -B -r g.other -N n1").0, REFUSED);
     }
 }

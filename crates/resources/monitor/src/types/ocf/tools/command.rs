@@ -8,11 +8,11 @@ pub(super) enum Command {
     /// An action on the promotion score of a resource; without a name, of the calling agent's resource.
     Score { resource: Option<String>, node: Option<String>, what: AttributeAction },
     /// An action on an attribute.
-    Attribute { whose: Whose, name: String, what: AttributeAction },
+    Attribute { whose: AttributeScope, name: String, what: AttributeAction },
     /// Print the value of an attribute on every node.
     AttributeOfAll { name: String },
     /// A command that has no effect in this emulation.
-    Nothing,
+    NoOp,
     /// Print the name of this node.
     NodeName,
     /// Print the number of this node.
@@ -24,7 +24,7 @@ pub(super) enum Command {
     /// Print whether this node has quorum.
     Quorum,
     /// Print the cluster status.
-    Status(Form),
+    Status(StatusFormat),
     /// Print where a resource runs; only the node names if `quiet` is set.
     Locate { resource: String, quiet: bool },
     /// Print a meta attribute of a resource, such as `notify` or `clone-max`.
@@ -39,7 +39,7 @@ pub(super) enum Command {
 
 /// The scope of an attribute.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Whose {
+pub(super) enum AttributeScope {
     /// A node, by default this one. A `lasting` attribute survives a restart of the node.
     Node { node: Option<String>, lasting: bool },
     /// The whole cluster. `implied` is set if the command line specifies no scope.
@@ -48,11 +48,11 @@ pub(super) enum Whose {
 
 /// The output format of the cluster status.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Form {
+pub(super) enum StatusFormat {
     /// The current XML format (`--output-as=xml`).
     Xml,
     /// The legacy XML format (`--as-xml`).
-    OlderXml,
+    LegacyXml,
     /// Text.
     Text,
 }
@@ -66,13 +66,13 @@ pub(super) enum AttributeAction {
 }
 
 /// The options of a tool: short name, long name and meaning.
-type Options = &'static [(char, &'static str, Does)];
+type Options = &'static [(char, &'static str, OptionKind)];
 
 /// Builds a command from a tool's name and parsed options. The error is printed by the tool.
-type Meaning = fn(&str, &Given) -> Result<Command, String>;
+type CommandBuilder = fn(&str, &ParsedOptions) -> Result<Command, String>;
 
 #[derive(Clone, Copy, PartialEq)]
-enum Does {
+enum OptionKind {
     Update,
     Delete,
     Query,
@@ -86,9 +86,9 @@ enum Does {
     /// starts with `-`. No other supported option has an optional argument.
     Promotion,
     /// An ignored option that takes a value.
-    WithValue,
+    IgnoredWithValue,
     /// An ignored option without a value.
-    Alone,
+    IgnoredFlag,
     /// This and the following options belong to `crm_node`.
     NodeName,
     NodeNumber,
@@ -96,14 +96,14 @@ enum Does {
     Partition,
     Quorum,
     /// This and the following option belong to `attrd_updater`.
-    OfAll,
+    AllNodes,
     Delay,
     /// The lifetime of an attribute.
     Lifetime,
     /// This and the following options belong to `crm_mon`.
     Form,
-    OlderForm,
-    Once,
+    LegacyXml,
+    OneShot,
     /// This and the following options belong to `crm_resource`.
     Ban,
     Clear,
@@ -118,10 +118,10 @@ enum Does {
     Version,
 }
 
-impl Does {
+impl OptionKind {
     fn takes_value(self) -> bool {
-        use Does::{
-            Default, Form, Lifetime, Name, Node, Parameter, Resource, Type, Update, WithValue, Xpath,
+        use OptionKind::{
+            Default, Form, IgnoredWithValue, Lifetime, Name, Node, Parameter, Resource, Type, Update, Xpath,
         };
         matches!(
             self,
@@ -135,217 +135,218 @@ impl Does {
                 | Resource
                 | Parameter
                 | Xpath
-                | WithValue
+                | IgnoredWithValue
         )
     }
 }
 
 const CRM_ATTRIBUTE: Options = &[
-    ('v', "update", Does::Update),
-    ('D', "delete", Does::Delete),
-    ('G', "query", Does::Query),
-    ('q', "quiet", Does::Quiet),
-    ('Q', "", Does::Quiet),
-    ('d', "default", Does::Default),
-    ('n', "name", Does::Name),
-    ('N', "node", Does::Node),
-    ('U', "uname", Does::Node),
-    ('t', "type", Does::Type),
-    ('p', "promotion", Does::Promotion),
-    ('l', "lifetime", Does::Lifetime),
-    ('s', "set-name", Does::WithValue),
-    ('i', "id", Does::WithValue),
-    ('r', "resource", Does::Resource),
-    ('z', "utilization", Does::Alone),
-    ('V', "verbose", Does::Alone),
-    ('!', "inhibit-policy-engine", Does::Alone),
+    ('v', "update", OptionKind::Update),
+    ('D', "delete", OptionKind::Delete),
+    ('G', "query", OptionKind::Query),
+    ('q', "quiet", OptionKind::Quiet),
+    ('Q', "", OptionKind::Quiet),
+    ('d', "default", OptionKind::Default),
+    ('n', "name", OptionKind::Name),
+    ('N', "node", OptionKind::Node),
+    ('U', "uname", OptionKind::Node),
+    ('t', "type", OptionKind::Type),
+    ('p', "promotion", OptionKind::Promotion),
+    ('l', "lifetime", OptionKind::Lifetime),
+    ('s', "set-name", OptionKind::IgnoredWithValue),
+    ('i', "id", OptionKind::IgnoredWithValue),
+    ('r', "resource", OptionKind::Resource),
+    ('z', "utilization", OptionKind::IgnoredFlag),
+    ('V', "verbose", OptionKind::IgnoredFlag),
+    ('!', "inhibit-policy-engine", OptionKind::IgnoredFlag),
 ];
 
 const ATTRD_UPDATER: Options = &[
-    ('U', "update", Does::Update),
-    ('B', "update-both", Does::Update),
-    ('v', "", Does::Update),
-    ('D', "delete", Does::Delete),
-    ('Q', "query", Does::Query),
-    ('n', "name", Does::Name),
-    ('N', "node", Does::Node),
-    ('d', "delay", Does::WithValue),
-    ('Y', "update-delay", Does::Delay),
-    ('S', "set", Does::WithValue),
-    ('l', "lifetime", Does::WithValue),
-    ('A', "all", Does::OfAll),
-    ('p', "private", Does::Alone),
-    ('R', "refresh", Does::Alone),
-    ('q', "quiet", Does::Alone),
-    ('V', "verbose", Does::Alone),
+    ('U', "update", OptionKind::Update),
+    ('B', "update-both", OptionKind::Update),
+    ('v', "", OptionKind::Update),
+    ('D', "delete", OptionKind::Delete),
+    ('Q', "query", OptionKind::Query),
+    ('n', "name", OptionKind::Name),
+    ('N', "node", OptionKind::Node),
+    ('d', "delay", OptionKind::IgnoredWithValue),
+    ('Y', "update-delay", OptionKind::Delay),
+    ('S', "set", OptionKind::IgnoredWithValue),
+    ('l', "lifetime", OptionKind::IgnoredWithValue),
+    ('A', "all", OptionKind::AllNodes),
+    ('p', "private", OptionKind::IgnoredFlag),
+    ('R', "refresh", OptionKind::IgnoredFlag),
+    ('q', "quiet", OptionKind::IgnoredFlag),
+    ('V', "verbose", OptionKind::IgnoredFlag),
 ];
 
 const CRM_NODE: Options = &[
-    ('n', "name", Does::NodeName),
-    ('i', "cluster-id", Does::NodeNumber),
-    ('l', "list", Does::Nodes),
-    ('p', "partition", Does::Partition),
-    ('q', "quorum", Does::Quorum),
-    ('V', "verbose", Does::Alone),
-    ('Q', "quiet", Does::Alone),
+    ('n', "name", OptionKind::NodeName),
+    ('i', "cluster-id", OptionKind::NodeNumber),
+    ('l', "list", OptionKind::Nodes),
+    ('p', "partition", OptionKind::Partition),
+    ('q', "quorum", OptionKind::Quorum),
+    ('V', "verbose", OptionKind::IgnoredFlag),
+    ('Q', "quiet", OptionKind::IgnoredFlag),
 ];
 
 const CRM_MON: Options = &[
-    ('1', "one-shot", Does::Once),
-    ('r', "inactive", Does::Alone),
-    ('n', "group-by-node", Does::Alone),
-    ('A', "show-node-attributes", Does::Alone),
-    ('f', "failcounts", Does::Alone),
-    ('X', "as-xml", Does::OlderForm),
-    ('\0', "output-as", Does::Form),
+    ('1', "one-shot", OptionKind::OneShot),
+    ('r', "inactive", OptionKind::IgnoredFlag),
+    ('n', "group-by-node", OptionKind::IgnoredFlag),
+    ('A', "show-node-attributes", OptionKind::IgnoredFlag),
+    ('f', "failcounts", OptionKind::IgnoredFlag),
+    ('X', "as-xml", OptionKind::LegacyXml),
+    ('\0', "output-as", OptionKind::Form),
 ];
 
 const CRM_RESOURCE: Options = &[
-    ('B', "ban", Does::Ban),
-    ('U', "clear", Does::Clear),
-    ('W', "locate", Does::Locate),
-    ('r', "resource", Does::Resource),
-    ('N', "node", Does::Node),
-    ('m', "meta", Does::Meta),
-    ('z', "utilization", Does::Utilization),
-    ('g', "get-parameter", Does::Parameter),
-    ('p', "set-parameter", Does::WithValue),
-    ('d', "delete-parameter", Does::WithValue),
-    ('v', "parameter-value", Does::WithValue),
-    ('Q', "quiet", Does::Quiet),
+    ('B', "ban", OptionKind::Ban),
+    ('U', "clear", OptionKind::Clear),
+    ('W', "locate", OptionKind::Locate),
+    ('r', "resource", OptionKind::Resource),
+    ('N', "node", OptionKind::Node),
+    ('m', "meta", OptionKind::Meta),
+    ('z', "utilization", OptionKind::Utilization),
+    ('g', "get-parameter", OptionKind::Parameter),
+    ('p', "set-parameter", OptionKind::IgnoredWithValue),
+    ('d', "delete-parameter", OptionKind::IgnoredWithValue),
+    ('v', "parameter-value", OptionKind::IgnoredWithValue),
+    ('Q', "quiet", OptionKind::Quiet),
 ];
 
 const CIBADMIN: Options = &[
-    ('Q', "query", Does::Query),
-    ('A', "xpath", Does::Xpath),
-    ('l', "local", Does::Alone),
-    ('V', "verbose", Does::Alone),
+    ('Q', "query", OptionKind::Query),
+    ('A', "xpath", OptionKind::Xpath),
+    ('l', "local", OptionKind::IgnoredFlag),
+    ('V', "verbose", OptionKind::IgnoredFlag),
 ];
 
-const PACEMAKERD: Options = &[('$', "version", Does::Version)];
+const PACEMAKERD: Options = &[('$', "version", OptionKind::Version)];
 
 /// Parses the arguments of `tool`.
 ///
 /// # Errors
 /// Returns the error message that the tool prints.
-pub(super) fn understand(tool: &str, args: &[String]) -> Result<Command, String> {
-    let (options, build_command): (Options, Meaning) = match tool {
-        "crm_master" | "crm_attribute" => (CRM_ATTRIBUTE, note),
-        "attrd_updater" => (ATTRD_UPDATER, note),
-        "crm_node" => (CRM_NODE, node),
-        "crm_mon" => (CRM_MON, status),
-        "crm_resource" => (CRM_RESOURCE, resource),
+pub(super) fn parse_command(tool: &str, args: &[String]) -> Result<Command, String> {
+    let (options, build_command): (Options, CommandBuilder) = match tool {
+        "crm_master" | "crm_attribute" => (CRM_ATTRIBUTE, attribute_command),
+        "attrd_updater" => (ATTRD_UPDATER, attribute_command),
+        "crm_node" => (CRM_NODE, node_command),
+        "crm_mon" => (CRM_MON, status_command),
+        "crm_resource" => (CRM_RESOURCE, resource_command),
         "cibadmin" => (CIBADMIN, |_, parsed| {
-            let document = Command::Document { xpath: parsed.value(Does::Xpath) };
-            parsed.has(Does::Query).then_some(document).ok_or("only -Q is supported".to_owned())
+            let document = Command::Document { xpath: parsed.value(OptionKind::Xpath) };
+            parsed.has(OptionKind::Query).then_some(document).ok_or("only -Q is supported".to_owned())
         }),
         "pacemakerd" => (PACEMAKERD, |_, parsed| {
             parsed
-                .has(Does::Version)
+                .has(OptionKind::Version)
                 .then_some(Command::Version)
                 .ok_or("only --version is supported".to_owned())
         }),
         _ => return Err(format!("unknown tool `{tool}`")),
     };
-    build_command(tool, &Given(split(options, args)?))
+    build_command(tool, &ParsedOptions(parse_options(options, args)?))
 }
 
 /// The parsed options, in command-line order.
-struct Given(Vec<(Does, Option<String>)>);
+struct ParsedOptions(Vec<(OptionKind, Option<String>)>);
 
-impl Given {
-    fn has(&self, wanted: Does) -> bool {
+impl ParsedOptions {
+    fn has(&self, wanted: OptionKind) -> bool {
         self.0.iter().any(|(kind, _)| *kind == wanted)
     }
 
     /// Returns the value of the last occurrence of an option.
-    fn value(&self, wanted: Does) -> Option<String> {
+    fn value(&self, wanted: OptionKind) -> Option<String> {
         self.0.iter().rev().find(|(kind, _)| *kind == wanted).and_then(|(_, value)| value.clone())
     }
 }
 
-fn node(_: &str, parsed: &Given) -> Result<Command, String> {
+fn node_command(_: &str, parsed: &ParsedOptions) -> Result<Command, String> {
     // The last option wins.
     let command = parsed.0.iter().rev().find_map(|(kind, _)| match kind {
-        Does::NodeName => Some(Command::NodeName),
-        Does::NodeNumber => Some(Command::NodeNumber),
-        Does::Nodes => Some(Command::Nodes),
-        Does::Partition => Some(Command::Partition),
-        Does::Quorum => Some(Command::Quorum),
+        OptionKind::NodeName => Some(Command::NodeName),
+        OptionKind::NodeNumber => Some(Command::NodeNumber),
+        OptionKind::Nodes => Some(Command::Nodes),
+        OptionKind::Partition => Some(Command::Partition),
+        OptionKind::Quorum => Some(Command::Quorum),
         _ => None,
     });
     command.ok_or_else(|| "only -n, -i, -l, -p and -q are supported".to_owned())
 }
 
-fn status(_: &str, parsed: &Given) -> Result<Command, String> {
-    match parsed.value(Does::Form).as_deref() {
-        Some("xml") => Ok(Command::Status(Form::Xml)),
-        None if parsed.has(Does::OlderForm) => Ok(Command::Status(Form::OlderXml)),
-        None | Some("text") if parsed.has(Does::Once) => Ok(Command::Status(Form::Text)),
+fn status_command(_: &str, parsed: &ParsedOptions) -> Result<Command, String> {
+    match parsed.value(OptionKind::Form).as_deref() {
+        Some("xml") => Ok(Command::Status(StatusFormat::Xml)),
+        None if parsed.has(OptionKind::LegacyXml) => Ok(Command::Status(StatusFormat::LegacyXml)),
+        None | Some("text") if parsed.has(OptionKind::OneShot) => Ok(Command::Status(StatusFormat::Text)),
         _ => Err("only one-shot (-1) text or XML output is supported; use `steadfast status`".to_owned()),
     }
 }
 
-fn resource(_: &str, parsed: &Given) -> Result<Command, String> {
-    if parsed.has(Does::Utilization) {
+fn resource_command(_: &str, parsed: &ParsedOptions) -> Result<Command, String> {
+    if parsed.has(OptionKind::Utilization) {
         // Agents match on "not connected" to detect that there is no configuration to write to.
         return Err("not connected: utilization attributes are not supported".to_owned());
     }
-    let resource = parsed.value(Does::Resource).ok_or("a resource must be specified with -r");
-    if parsed.has(Does::Locate) {
-        return Ok(Command::Locate { resource: resource?, quiet: parsed.has(Does::Quiet) });
+    let resource = parsed.value(OptionKind::Resource).ok_or("a resource must be specified with -r");
+    if parsed.has(OptionKind::Locate) {
+        return Ok(Command::Locate { resource: resource?, quiet: parsed.has(OptionKind::Quiet) });
     }
-    if let Some(name) = parsed.value(Does::Parameter).filter(|_| parsed.has(Does::Meta)) {
+    if let Some(name) = parsed.value(OptionKind::Parameter).filter(|_| parsed.has(OptionKind::Meta)) {
         return Ok(Command::Meta { resource: resource?, name });
     }
-    if !parsed.has(Does::Ban) && !parsed.has(Does::Clear) {
+    if !parsed.has(OptionKind::Ban) && !parsed.has(OptionKind::Clear) {
         return Err("only --locate, --meta --get-parameter, --ban and --clear are supported".to_owned());
     }
     let resource = resource?;
-    Ok(Command::Ban { resource, node: parsed.value(Does::Node), on: parsed.has(Does::Ban) })
+    Ok(Command::Ban { resource, node: parsed.value(OptionKind::Node), on: parsed.has(OptionKind::Ban) })
 }
 
-fn note(tool: &str, parsed: &Given) -> Result<Command, String> {
-    let what = match parsed.value(Does::Update) {
+fn attribute_command(tool: &str, parsed: &ParsedOptions) -> Result<Command, String> {
+    let what = match parsed.value(OptionKind::Update) {
         Some(value) => AttributeAction::Set(value),
-        None if parsed.has(Does::Delete) => AttributeAction::Delete,
+        None if parsed.has(OptionKind::Delete) => AttributeAction::Delete,
         // Updates are never delayed, so changing the delay has no effect.
-        None if parsed.has(Does::Delay) => return Ok(Command::Nothing),
+        None if parsed.has(OptionKind::Delay) => return Ok(Command::NoOp),
         // The default action is a query, as in `crm_master -Q`.
-        None => AttributeAction::Query { quiet: parsed.has(Does::Quiet), default: parsed.value(Does::Default) },
+        None => AttributeAction::Query {
+            quiet: parsed.has(OptionKind::Quiet),
+            default: parsed.value(OptionKind::Default),
+        },
     };
-    if tool == "crm_master" || parsed.has(Does::Promotion) {
-        let resource = parsed.value(Does::Promotion).or(parsed.value(Does::Resource));
+    if tool == "crm_master" || parsed.has(OptionKind::Promotion) {
+        let resource = parsed.value(OptionKind::Promotion).or(parsed.value(OptionKind::Resource));
         let resource = resource.filter(|name| !name.is_empty());
-        return Ok(Command::Score { resource, node: parsed.value(Does::Node), what });
+        return Ok(Command::Score { resource, node: parsed.value(OptionKind::Node), what });
     }
-    let name = parsed.value(Does::Name).ok_or("an attribute must be specified with -n")?;
-    if parsed.has(Does::OfAll) && matches!(what, AttributeAction::Query { .. }) {
+    let name = parsed.value(OptionKind::Name).ok_or("an attribute must be specified with -n")?;
+    if parsed.has(OptionKind::AllNodes) && matches!(what, AttributeAction::Query { .. }) {
         return Ok(Command::AttributeOfAll { name });
     }
-    Ok(Command::Attribute { whose: whose(tool, parsed)?, name, what })
+    Ok(Command::Attribute { whose: attribute_scope(tool, parsed)?, name, what })
 }
 
 /// Determines the scope of an attribute. As in Pacemaker, it is the cluster unless a node, a lifetime or a per-node
 /// section is specified.
-fn whose(tool: &str, parsed: &Given) -> Result<Whose, String> {
-    let node = parsed.value(Does::Node);
+fn attribute_scope(tool: &str, parsed: &ParsedOptions) -> Result<AttributeScope, String> {
+    let node = parsed.value(OptionKind::Node);
     if tool == "attrd_updater" {
-        return Ok(Whose::Node { node, lasting: false });
+        return Ok(AttributeScope::Node { node, lasting: false });
     }
-    match parsed.value(Does::Lifetime).or(parsed.value(Does::Type)).as_deref() {
-        Some("reboot" | "status") => Ok(Whose::Node { node, lasting: false }),
-        Some("forever" | "nodes") => Ok(Whose::Node { node, lasting: true }),
-        None if node.is_some() => Ok(Whose::Node { node, lasting: true }),
-        kind @ (None | Some("crm_config")) => Ok(Whose::Cluster { implied: kind.is_none() }),
-        Some(part) => {
-            Err(format!("unsupported attribute type {part:?}; use nodes, status or crm_config"))
-        }
+    match parsed.value(OptionKind::Lifetime).or(parsed.value(OptionKind::Type)).as_deref() {
+        Some("reboot" | "status") => Ok(AttributeScope::Node { node, lasting: false }),
+        Some("forever" | "nodes") => Ok(AttributeScope::Node { node, lasting: true }),
+        None if node.is_some() => Ok(AttributeScope::Node { node, lasting: true }),
+        kind @ (None | Some("crm_config")) => Ok(AttributeScope::Cluster { implied: kind.is_none() }),
+        Some(part) => Err(format!("unsupported attribute type {part:?}; use nodes, status or crm_config")),
     }
 }
 
 /// Splits the arguments into options and their values.
-fn split(options: Options, args: &[String]) -> Result<Vec<(Does, Option<String>)>, String> {
+fn parse_options(options: Options, args: &[String]) -> Result<Vec<(OptionKind, Option<String>)>, String> {
     let mut parsed = Vec::new();
     let mut args = args.iter().peekable();
     let is_value = |next: &&String| !next.starts_with('-');
@@ -368,7 +369,7 @@ fn split(options: Options, args: &[String]) -> Result<Vec<(Does, Option<String>)
             let kind = found.ok_or_else(unknown)?.2;
             let value = match value {
                 None if kind.takes_value() => Some(args.next().ok_or_else(missing_value)?.clone()),
-                None if kind == Does::Promotion => args.next_if(is_value).cloned(),
+                None if kind == OptionKind::Promotion => args.next_if(is_value).cloned(),
                 value => value.map(str::to_owned),
             };
             parsed.push((kind, value));
@@ -378,9 +379,9 @@ fn split(options: Options, args: &[String]) -> Result<Vec<(Does, Option<String>)
                 let kind = options.iter().find(|option| option.0 == letter).ok_or_else(unknown)?.2;
                 if kind.takes_value() && letters.is_empty() {
                     parsed.push((kind, Some(args.next().ok_or_else(missing_value)?.clone())));
-                } else if kind == Does::Promotion && letters.is_empty() {
+                } else if kind == OptionKind::Promotion && letters.is_empty() {
                     parsed.push((kind, args.next_if(is_value).cloned()));
-                } else if kind.takes_value() || kind == Does::Promotion {
+                } else if kind.takes_value() || kind == OptionKind::Promotion {
                     parsed.push((kind, Some(letters.to_owned())));
                     break;
                 } else {
@@ -401,11 +402,11 @@ mod tests {
     fn parse_line(line: &str) -> Result<Command, String> {
         let mut words = line.split(' ').map(str::to_owned);
         let tool = words.next().unwrap();
-        understand(&tool, &words.collect::<Vec<_>>())
+        parse_command(&tool, &words.collect::<Vec<_>>())
     }
 
     #[test]
-    fn what_agents_write_is_understood() {
+    fn parses_attribute_commands_of_agents() {
         let set = |value: &str| AttributeAction::Set(value.to_owned());
         let query = |quiet| AttributeAction::Query { quiet, default: None };
         let mine = |what| Ok(Command::Score { resource: None, node: None, what });
@@ -421,18 +422,22 @@ mod tests {
             Ok(Command::Score { resource: None, node: other.clone(), what: query(false) })
         );
         let a = |node: &Option<String>, what, lasting| {
-            let whose = Whose::Node { node: node.clone(), lasting };
+            let whose = AttributeScope::Node { node: node.clone(), lasting };
             Ok(Command::Attribute { whose, name: "a-b".to_owned(), what })
         };
         let of_cluster = |what, implied| {
-            Ok(Command::Attribute { whose: Whose::Cluster { implied }, name: "a-b".to_owned(), what })
+            Ok(Command::Attribute {
+                whose: AttributeScope::Cluster { implied },
+                name: "a-b".to_owned(),
+                what,
+            })
         };
         // redis and mysql store the primary's name this way, and azure-events its state.
         let line = "crm_attribute --type crm_config --name a-b -s redis_replication";
         assert_eq!(parse_line(&format!("{line} -v n1 -q")), of_cluster(set("n1"), false));
         assert_eq!(parse_line(&format!("{line} --query -q")), of_cluster(query(true), false));
         assert_eq!(parse_line("crm_attribute --name a-b --update 1"), of_cluster(set("1"), true));
-        assert_eq!(parse_line("attrd_updater -n a-b --update-delay --delay 0"), Ok(Command::Nothing));
+        assert_eq!(parse_line("attrd_updater -n a-b --update-delay --delay 0"), Ok(Command::NoOp));
         assert_eq!(
             parse_line("attrd_updater -n a-b -Q -A"),
             Ok(Command::AttributeOfAll { name: "a-b".to_owned() })
@@ -462,7 +467,7 @@ mod tests {
 
     /// `ocf_promotion_score` of resource-agents 4.13 and later uses the first form.
     #[test]
-    fn the_resource_of_a_promotion_score_is_attached_or_the_next_word() {
+    fn promotion_resource_is_attached_or_next_argument() {
         for line in [
             "crm_attribute -p g.db -v 100",
             "crm_attribute -v 100 -qp g.db",
@@ -482,14 +487,14 @@ mod tests {
     }
 
     #[test]
-    fn what_agents_ask_about_the_cluster_is_understood() {
+    fn parses_cluster_queries_of_agents() {
         for (line, form) in [
-            ("crm_mon -1 --output-as=xml", Form::Xml),
-            ("crm_mon -1 --output-as xml", Form::Xml),
-            ("crm_mon -1X", Form::OlderXml),
-            ("crm_mon -r --as-xml", Form::OlderXml),
-            ("crm_mon -1", Form::Text),
-            ("crm_mon -1nA", Form::Text),
+            ("crm_mon -1 --output-as=xml", StatusFormat::Xml),
+            ("crm_mon -1 --output-as xml", StatusFormat::Xml),
+            ("crm_mon -1X", StatusFormat::LegacyXml),
+            ("crm_mon -r --as-xml", StatusFormat::LegacyXml),
+            ("crm_mon -1", StatusFormat::Text),
+            ("crm_mon -1nA", StatusFormat::Text),
         ] {
             assert_eq!(parse_line(line), Ok(Command::Status(form)), "{line}");
         }
@@ -515,7 +520,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_understood_is_said() {
+    fn invalid_command_lines_are_explained() {
         for (line, why) in [
             ("crm_attribute -n", "requires a value"),
             ("crm_attribute -n a --wrong", "unknown option \"--wrong\""),

@@ -31,12 +31,12 @@ fn element<'a>(name: &str, attributes: impl IntoIterator<Item = (&'a str, String
     Element { name: name.to_owned(), attributes, ..Element::default() }
 }
 
-fn holding(mut outer: Element, children: impl IntoIterator<Item = Element>) -> Element {
+fn with_children(mut outer: Element, children: impl IntoIterator<Item = Element>) -> Element {
     outer.children.extend(children);
     outer
 }
 
-fn pairs<'a>(
+fn nvpair_elements<'a>(
     set: &'a str,
     all: impl Iterator<Item = (&'a str, &'a str)> + 'a,
 ) -> impl Iterator<Item = Element> + 'a {
@@ -47,14 +47,15 @@ fn pairs<'a>(
 }
 
 /// Builds the CIB as an element tree.
-pub(super) fn tree(facts: &ClusterFacts) -> Element {
+pub(super) fn build_cib(facts: &ClusterFacts) -> Element {
     let (cluster, notes) = (&facts.cluster, &facts.notes);
     let options = "cib-bootstrap-options";
-    let properties = holding(
+    let properties = with_children(
         element("cluster_property_set", [("id", options.to_owned())]),
-        pairs(options, notes.attributes_of_cluster()),
+        nvpair_elements(options, notes.cluster_attributes()),
     );
-    let numbered = (1..).zip(&cluster.nodes).map(|(position, node)| (number(position, node.number), node));
+    let numbered =
+        (1..).zip(&cluster.nodes).map(|(position, node)| (node_number(position, node.number), node));
     let (mut nodes, mut states) = (element("nodes", []), element("status", []));
     for (id, node) in numbered {
         let of_kind = |lasts| {
@@ -62,33 +63,43 @@ pub(super) fn tree(facts: &ClusterFacts) -> Element {
             all.map(|(name, value, _)| (name, value))
         };
         let set = format!("nodes-{id}");
-        let permanent = holding(element("instance_attributes", [("id", set.clone())]), pairs(&set, of_kind(true)));
+        let permanent = with_children(
+            element("instance_attributes", [("id", set.clone())]),
+            nvpair_elements(&set, of_kind(true)),
+        );
         let itself = [("id", id.clone()), ("uname", node.name.clone())];
-        nodes.children.push(holding(element("node", itself.clone()), [permanent]));
+        nodes.children.push(with_children(element("node", itself.clone()), [permanent]));
 
         let set = format!("status-{id}");
         let is_offline = !node.online;
         let transient = of_kind(false).filter(|_| !is_offline);
-        let transient = holding(element("instance_attributes", [("id", set.clone())]), pairs(&set, transient));
-        let transient = holding(element("transient_attributes", [("id", id)]), [transient]);
+        let transient = with_children(
+            element("instance_attributes", [("id", set.clone())]),
+            nvpair_elements(&set, transient),
+        );
+        let transient = with_children(element("transient_attributes", [("id", id)]), [transient]);
         let crmd = if is_offline { "offline" } else { "online" };
         let states_of = [("crmd", crmd.to_owned()), ("in_ccm", node.online.to_string())];
-        states.children.push(holding(element("node_state", itself.into_iter().chain(states_of)), [transient]));
+        states
+            .children
+            .push(with_children(element("node_state", itself.into_iter().chain(states_of)), [transient]));
     }
-    let configuration =
-        holding(element("configuration", []), [holding(element("crm_config", []), [properties]), nodes]);
+    let configuration = with_children(
+        element("configuration", []),
+        [with_children(element("crm_config", []), [properties]), nodes],
+    );
     let quorate = u8::from(cluster.quorate).to_string();
     let root = [("have-quorum", quorate), ("validate-with", "none".to_owned())];
-    holding(element("cib", root), [configuration, states])
+    with_children(element("cib", root), [configuration, states])
 }
 
 /// Returns the node's number, or its position in the node list if the number is unknown (zero).
-pub(super) fn number(position: usize, number: u64) -> String {
+pub(super) fn node_number(position: usize, number: u64) -> String {
     if number == 0 { position.to_string() } else { number.to_string() }
 }
 
 /// Writes an element and its children, one per line.
-pub(super) fn write(out: &mut String, element: &Element, depth: usize) {
+pub(super) fn write_element(out: &mut String, element: &Element, depth: usize) {
     let indent = "  ".repeat(depth);
     let _ = write!(out, "{indent}<{}", element.name);
     for (name, value) in &element.attributes {
@@ -99,7 +110,7 @@ pub(super) fn write(out: &mut String, element: &Element, depth: usize) {
         return;
     }
     out.push_str(">\n");
-    element.children.iter().for_each(|child| write(out, child, depth + 1));
+    element.children.iter().for_each(|child| write_element(out, child, depth + 1));
     let _ = writeln!(out, "{indent}</{}>", element.name);
 }
 
@@ -107,24 +118,24 @@ pub(super) fn write(out: &mut String, element: &Element, depth: usize) {
 ///
 /// # Errors
 /// Returns a message if the expression is not supported.
-pub(super) fn find(facts: &ClusterFacts, xpath: &str) -> Result<Option<String>, String> {
-    let steps = steps(xpath)?;
-    let outside = holding(Element::default(), [tree(facts)]);
+pub(super) fn query_cib(facts: &ClusterFacts, xpath: &str) -> Result<Option<String>, String> {
+    let steps = parse_xpath(xpath)?;
+    let outside = with_children(Element::default(), [build_cib(facts)]);
     let mut found: Vec<&Element> = vec![&outside];
     for step in &steps {
         let mut next: Vec<&Element> = Vec::new();
         for element in found {
-            select(element, step, &mut next);
+            collect_matches(element, step, &mut next);
         }
         found = next;
     }
     let mut out = String::new();
     match found[..] {
         [] => return Ok(None),
-        [matched] => write(&mut out, matched, 0),
+        [matched] => write_element(&mut out, matched, 0),
         _ => {
             out.push_str("<xpath-query>\n");
-            found.iter().for_each(|matched| write(&mut out, matched, 1));
+            found.iter().for_each(|matched| write_element(&mut out, matched, 1));
             out.push_str("</xpath-query>\n");
         }
     }
@@ -137,38 +148,39 @@ pub(super) struct Step {
     /// Whether the step matches all descendants (`//`) instead of only children (`/`).
     deep: bool,
     element: String,
-    tests: Vec<Test>,
+    predicates: Vec<Predicate>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
-enum Test {
-    Is(String, String),
-    BeginsWith(String, String),
+enum Predicate {
+    Equals(String, String),
+    StartsWith(String, String),
 }
 
-impl Test {
-    fn holds(&self, attributes: &BTreeMap<String, String>) -> bool {
+impl Predicate {
+    fn matches(&self, attributes: &BTreeMap<String, String>) -> bool {
         match self {
-            Self::Is(name, value) => attributes.get(name) == Some(value),
-            Self::BeginsWith(name, value) => attributes.get(name).is_some_and(|is| is.starts_with(value)),
+            Self::Equals(name, value) => attributes.get(name) == Some(value),
+            Self::StartsWith(name, value) => attributes.get(name).is_some_and(|is| is.starts_with(value)),
         }
     }
 }
 
-fn select<'a>(within: &'a Element, step: &Step, found: &mut Vec<&'a Element>) {
+fn collect_matches<'a>(within: &'a Element, step: &Step, found: &mut Vec<&'a Element>) {
     for child in &within.children {
         let name_matches = step.element == "*" || step.element == child.name;
-        if name_matches && step.tests.iter().all(|test| test.holds(&child.attributes)) {
+        if name_matches && step.predicates.iter().all(|test| test.matches(&child.attributes)) {
             found.push(child);
         }
         if step.deep {
-            select(child, step, found);
+            collect_matches(child, step, found);
         }
     }
 }
 
-pub(super) fn steps(xpath: &str) -> Result<Vec<Step>, String> {
-    let unsupported = || format!("unsupported XPath expression {xpath:?}; expected `//ELEMENT[@NAME='VALUE']`");
+pub(super) fn parse_xpath(xpath: &str) -> Result<Vec<Step>, String> {
+    let unsupported =
+        || format!("unsupported XPath expression {xpath:?}; expected `//ELEMENT[@NAME='VALUE']`");
     let (mut rest, mut steps) = (xpath.trim(), Vec::new());
     while !rest.is_empty() {
         rest = rest.strip_prefix('/').ok_or_else(unsupported)?;
@@ -177,7 +189,7 @@ pub(super) fn steps(xpath: &str) -> Result<Vec<Step>, String> {
         // For an attribute step, Pacemaker prints the element that has the attribute.
         if let Some(name) = step.strip_prefix('@') {
             let last: &mut Step = steps.last_mut().filter(|_| !name.contains('/')).ok_or_else(unsupported)?;
-            last.tests.push(Test::BeginsWith(name.to_owned(), String::new()));
+            last.predicates.push(Predicate::StartsWith(name.to_owned(), String::new()));
             break;
         }
         let end = step.find(['/', '[']).unwrap_or(step.len());
@@ -189,27 +201,30 @@ pub(super) fn steps(xpath: &str) -> Result<Vec<Step>, String> {
         while let Some(inner) = after.strip_prefix('[') {
             let (all, then) = inner.split_once(']').ok_or_else(unsupported)?;
             for predicate in all.split(" and ") {
-                tests.push(test(predicate.trim()).ok_or_else(unsupported)?);
+                tests.push(parse_predicate(predicate.trim()).ok_or_else(unsupported)?);
             }
             after = then;
         }
-        steps.push(Step { deep, element: name.to_owned(), tests });
+        steps.push(Step { deep, element: name.to_owned(), predicates: tests });
         rest = after;
     }
     if steps.is_empty() { Err(unsupported()) } else { Ok(steps) }
 }
 
-fn test(text: &str) -> Option<Test> {
+fn parse_predicate(text: &str) -> Option<Predicate> {
     let unquoted = |value: &str| {
         let quoted = |mark| value.strip_prefix(mark)?.strip_suffix(mark);
         quoted('\'').or(quoted('"')).map(str::to_owned)
     };
     if let Some(inner) = text.strip_prefix("starts-with(") {
         let (name, value) = inner.strip_suffix(')')?.split_once(',')?;
-        return Some(Test::BeginsWith(name.trim().strip_prefix('@')?.to_owned(), unquoted(value.trim())?));
+        return Some(Predicate::StartsWith(
+            name.trim().strip_prefix('@')?.to_owned(),
+            unquoted(value.trim())?,
+        ));
     }
     let (name, value) = text.strip_prefix('@')?.split_once('=')?;
-    Some(Test::Is(name.trim().to_owned(), unquoted(value.trim())?))
+    Some(Predicate::Equals(name.trim().to_owned(), unquoted(value.trim())?))
 }
 
 #[cfg(test)]
@@ -219,25 +234,25 @@ mod tests {
     use resource_api::{Cluster, Note, Notes};
 
     /// Two nodes, the second offline. Each has the transient attribute `rmq` and the permanent attribute `last`.
-    fn known() -> ClusterFacts {
+    fn cluster_facts() -> ClusterFacts {
         let mut notes = Notes::default();
         for node in ["n1", "n2"] {
             for (name, lasting) in [("rmq", false), ("last", true)] {
                 let (name, value) = (name.to_owned(), Some(format!("rabbit@{node}")));
-                notes.take(Note::Attribute { node: node.to_owned(), name, value, lasting }).unwrap();
+                notes.apply(Note::Attribute { node: node.to_owned(), name, value, lasting }).unwrap();
             }
         }
         let value = Some("n1".to_owned());
-        notes.take(Note::ClusterAttribute { name: "REPL_INFO".to_owned(), value }).unwrap();
+        notes.apply(Note::ClusterAttribute { name: "REPL_INFO".to_owned(), value }).unwrap();
         let node = |name: &str, online, number| ClusterNode { name: name.to_owned(), online, number };
         let nodes = vec![node("n1", true, 4), node("n2", false, 7)];
-        ClusterFacts { notes, cluster: Cluster { nodes, ..Cluster::alone("n1") } }
+        ClusterFacts { notes, cluster: Cluster { nodes, ..Cluster::single_node("n1") } }
     }
 
     #[test]
-    fn expressions_of_agents_find_attributes_one_on_a_line() {
-        let known = known();
-        let find = |xpath: &str| find(&known, xpath).unwrap();
+    fn queries_of_agents_return_one_attribute_per_line() {
+        let known = cluster_facts();
+        let find = |xpath: &str| query_cib(&known, xpath).unwrap();
         let one = "<nvpair id=\"status-4-rmq\" name=\"rmq\" value=\"rabbit@n1\"/>\n";
         assert_eq!(find("//node_state[@crmd='online']//nvpair[@name='rmq']").as_deref(), Some(one));
         // An offline node has only permanent attributes, so a search for peers does not find it.
@@ -257,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_told_is_refused_and_not_answered_with_nothing() {
+    fn unsupported_query_fails_instead_of_returning_nothing() {
         for (xpath, why) in [
             ("//primitive[@id='db']", "selects \"primitive\""),
             ("//nvpair[@name=x]", "unsupported XPath"),
@@ -267,7 +282,7 @@ mod tests {
             ("", "unsupported XPath"),
             ("//nvpair/@name/x", "unsupported XPath"),
         ] {
-            let error = find(&known(), xpath).unwrap_err();
+            let error = query_cib(&cluster_facts(), xpath).unwrap_err();
             assert!(error.contains(why), "{xpath}: {error}");
         }
     }

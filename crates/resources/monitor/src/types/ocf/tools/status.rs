@@ -8,7 +8,7 @@ use resource_api::{Cluster, Role};
 use std::fmt::Write as _;
 
 /// Formats the cluster status as `crm_mon -1` does.
-pub(super) fn text(cluster: &Cluster) -> String {
+pub(super) fn render_text(cluster: &Cluster) -> String {
     let names = |online| {
         let all = cluster.nodes.iter().filter(|node| node.online == online);
         all.map(|node| node.name.as_str()).collect::<Vec<_>>().join(" ")
@@ -24,12 +24,12 @@ pub(super) fn text(cluster: &Cluster) -> String {
     out.push_str("\nActive Resources:\n");
     for instance in &cluster.instances {
         let (name, kind) = (instance.id.agent_name(), instance.kind.as_str().replacen(':', "::", 1));
-        let _ = writeln!(out, "  * {name}\t({kind}):\t {} {}", role(instance.role), instance.node);
+        let _ = writeln!(out, "  * {name}\t({kind}):\t {} {}", role_name(instance.role), instance.node);
     }
     out
 }
 
-fn role(role: Role) -> &'static str {
+fn role_name(role: Role) -> &'static str {
     match role {
         Role::Started => "Started",
         Role::Replica => "Unpromoted",
@@ -38,7 +38,7 @@ fn role(role: Role) -> &'static str {
 }
 
 /// Formats the cluster status as XML, in the legacy (`--as-xml`) or the current (`--output-as=xml`) format.
-pub(super) fn xml(cluster: &Cluster, legacy: bool) -> String {
+pub(super) fn render_xml(cluster: &Cluster, legacy: bool) -> String {
     let root = if legacy { "crm_mon" } else { "pacemaker-result" };
     let mut out = format!("<?xml version=\"1.0\"?>\n<{root} version=\"2.1.5\">\n  <summary>\n");
     let quorate = cluster.quorate;
@@ -48,7 +48,7 @@ pub(super) fn xml(cluster: &Cluster, legacy: bool) -> String {
         "    <current_dc present=\"true\" with_quorum=\"{quorate}\"/>\n  </summary>\n  <nodes>"
     );
     for (position, node) in (1..).zip(&cluster.nodes) {
-        let number = super::document::number(position, node.number);
+        let number = super::document::node_number(position, node.number);
         let (name, online) = (escape(&node.name), node.online);
         let runs = cluster.instances.iter().filter(|instance| instance.node == node.name).count();
         let _ = writeln!(
@@ -61,11 +61,11 @@ pub(super) fn xml(cluster: &Cluster, legacy: bool) -> String {
     }
     out.push_str("  </nodes>\n  <resources>\n");
     for instance in &cluster.instances {
-        let role = role(instance.role);
+        let role = role_name(instance.role);
         let (name, kind, node) = (instance.id.agent_name(), &instance.kind, escape(&instance.node));
         let at = cluster.nodes.iter().position(|node| node.name == instance.node);
         let number =
-            at.map_or_else(String::new, |at| super::document::number(at + 1, cluster.nodes[at].number));
+            at.map_or_else(String::new, |at| super::document::node_number(at + 1, cluster.nodes[at].number));
         let _ = writeln!(
             out,
             "    <resource id=\"{name}\" resource_agent=\"{kind}\" role=\"{role}\" active=\"true\" \
@@ -81,12 +81,12 @@ pub(super) fn xml(cluster: &Cluster, legacy: bool) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::ocf::xml::read;
+    use crate::types::ocf::xml::parse;
     use resource_api::ResourceId;
     use resource_api::cluster::{ClusterInstance, ClusterNode};
 
     #[test]
-    fn what_agents_search_for_is_on_one_line() {
+    fn patterns_of_agents_match_within_one_line() {
         let id = ResourceId { group: "g".parse().unwrap(), resource: "db".parse().unwrap() };
         let node = |name: &str, online| ClusterNode { name: name.to_owned(), online, number: 0 };
         let instance = ClusterInstance {
@@ -99,10 +99,10 @@ mod tests {
             nodes: vec![node("n1", true), node("n2\"<", false)],
             quorate: true,
             instances: vec![instance],
-            ..Cluster::alone("n1")
+            ..Cluster::single_node("n1")
         };
         for legacy in [false, true] {
-            let text = xml(&cluster, legacy);
+            let text = render_xml(&cluster, legacy);
             // The patterns that pgsql, galera and redis search for.
             for (begins, then) in [
                 ("<node name=\"n1\" ", " online=\"true\""),
@@ -112,8 +112,8 @@ mod tests {
                 let line = text.lines().find(|line| line.contains(begins)).expect(begins);
                 assert!(line.contains(then), "{line}");
             }
-            let tree = read(&text).unwrap();
-            assert_eq!(tree.first("nodes").unwrap().children.len(), 2);
+            let tree = parse(&text).unwrap();
+            assert_eq!(tree.first_child("nodes").unwrap().children.len(), 2);
         }
     }
 }

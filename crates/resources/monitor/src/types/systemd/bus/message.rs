@@ -2,17 +2,17 @@
 //!
 //! Follows the section "Message Protocol" of the D-Bus specification. Unused header fields are validated and discarded.
 
-use super::wire::{Arg, Garbled, Reader, Value, Writer, length};
+use super::wire::{Arg, DecodeError, Reader, Value, Writer, length};
 
 /// The specification allows 128 MiB, but systemd's largest message here, the properties of one unit, has a few
 /// kilobytes. A larger announced length is treated as a protocol error.
-const LONGEST: usize = 16 << 20;
+const MESSAGE_MAX_BYTES: usize = 16 << 20;
 
 /// The size of the fixed header, which determines the length of the message.
-pub(super) const FIRST: usize = 16;
+pub(super) const FIXED_HEADER_BYTES: usize = 16;
 
 /// The destination of calls. On its private socket systemd accepts any name; this is its well-known one.
-const PEER: &str = "org.freedesktop.systemd1";
+const DESTINATION: &str = "org.freedesktop.systemd1";
 
 /// The message type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,12 +34,18 @@ pub(super) struct Message {
     pub(super) path: String,
     pub(super) member: String,
     pub(super) error: String,
-    pub(super) answers: u32,
+    pub(super) reply_serial: u32,
     pub(super) body: Vec<Value>,
 }
 
 /// Encodes a method call. `serial` must not be zero.
-pub(super) fn call(serial: u32, path: &str, interface: &str, member: &str, args: &[Arg<'_>]) -> Vec<u8> {
+pub(super) fn encode_call(
+    serial: u32,
+    path: &str,
+    interface: &str,
+    member: &str,
+    args: &[Arg<'_>],
+) -> Vec<u8> {
     let mut body = Writer::default();
     let mut signature = String::new();
     for arg in args {
@@ -50,7 +56,7 @@ pub(super) fn call(serial: u32, path: &str, interface: &str, member: &str, args:
         body.arg(*arg);
     }
     let mut fields = Writer::default();
-    let texts = [(1, "o", path), (2, "s", interface), (3, "s", member), (6, "s", PEER)];
+    let texts = [(1, "o", path), (2, "s", interface), (3, "s", member), (6, "s", DESTINATION)];
     for (code, kind, text) in texts {
         fields.align(8);
         fields.bytes.push(code);
@@ -78,29 +84,29 @@ pub(super) fn call(serial: u32, path: &str, interface: &str, member: &str, args:
 ///
 /// # Errors
 /// Fails if the header is invalid or the length exceeds the limit.
-pub(super) fn whole(header: &[u8; FIRST]) -> Result<usize, Garbled> {
-    let big_endian = order(header)?;
+pub(super) fn message_length(header: &[u8; FIXED_HEADER_BYTES]) -> Result<usize, DecodeError> {
+    let big_endian = is_big_endian(header)?;
     if header[3] != 1 {
-        return Err(Garbled("unsupported protocol version"));
+        return Err(DecodeError("unsupported protocol version"));
     }
     let mut reader = Reader::new(header, big_endian);
     reader.u32()?;
     let body = reader.u32()?;
     reader.u32()?;
     let fields = reader.u32()?;
-    let total = FIRST as u64 + u64::from(fields).next_multiple_of(8) + u64::from(body);
+    let total = FIXED_HEADER_BYTES as u64 + u64::from(fields).next_multiple_of(8) + u64::from(body);
     usize::try_from(total)
         .ok()
-        .filter(|total| *total <= LONGEST)
-        .ok_or(Garbled("message too long"))
+        .filter(|total| *total <= MESSAGE_MAX_BYTES)
+        .ok_or(DecodeError("message too long"))
 }
 
 /// Whether the message is big-endian.
-fn order(bytes: &[u8]) -> Result<bool, Garbled> {
+fn is_big_endian(bytes: &[u8]) -> Result<bool, DecodeError> {
     match bytes.first() {
         Some(b'l') => Ok(false),
         Some(b'B') => Ok(true),
-        _ => Err(Garbled("invalid byte order mark")),
+        _ => Err(DecodeError("invalid byte order mark")),
     }
 }
 
@@ -109,17 +115,18 @@ impl Message {
     ///
     /// # Errors
     /// Fails if the message is malformed.
-    pub(super) fn read(bytes: &[u8]) -> Result<Self, Garbled> {
-        let header: &[u8; FIRST] = bytes.first_chunk().ok_or(Garbled("unexpected end of data"))?;
-        if whole(header)? != bytes.len() {
-            return Err(Garbled("message length does not match the header"));
+    pub(super) fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+        let header: &[u8; FIXED_HEADER_BYTES] =
+            bytes.first_chunk().ok_or(DecodeError("unexpected end of data"))?;
+        if message_length(header)? != bytes.len() {
+            return Err(DecodeError("message length does not match the header"));
         }
-        let big_endian = order(bytes)?;
+        let big_endian = is_big_endian(bytes)?;
         let mut reader = Reader::new(bytes, big_endian);
         reader.u32()?;
         reader.u32()?;
         if reader.u32()? == 0 {
-            return Err(Garbled("serial is zero"));
+            return Err(DecodeError("serial is zero"));
         }
         let kind = match header[1] {
             2 => Kind::Return,
@@ -128,21 +135,21 @@ impl Message {
             _ => Kind::Other,
         };
         let (path, member, error) = (String::new(), String::new(), String::new());
-        let mut message = Self { kind, path, member, error, answers: 0, body: Vec::new() };
-        let signature = message.fields(&mut reader)?;
+        let mut message = Self { kind, path, member, error, reply_serial: 0, body: Vec::new() };
+        let signature = message.read_header_fields(&mut reader)?;
         reader.align(8)?;
-        let body = bytes.get(reader.at()..).unwrap_or_default();
+        let body = bytes.get(reader.position()..).unwrap_or_default();
         message.body = Reader::new(body, big_endian).values(signature.as_bytes())?;
         Ok(message)
     }
 
     /// Reads the header fields and returns the signature of the body.
-    fn fields(&mut self, reader: &mut Reader<'_>) -> Result<String, Garbled> {
+    fn read_header_fields(&mut self, reader: &mut Reader<'_>) -> Result<String, DecodeError> {
         let length = reader.u32()?;
-        let end = usize::try_from(length).ok().and_then(|length| reader.at().checked_add(length));
-        let end = end.ok_or(Garbled("length overflow"))?;
+        let end = usize::try_from(length).ok().and_then(|length| reader.position().checked_add(length));
+        let end = end.ok_or(DecodeError("length overflow"))?;
         let mut signature = String::new();
-        while reader.at() < end {
+        while reader.position() < end {
             reader.align(8)?;
             let code = reader.byte()?;
             match (code, reader.variant()?) {
@@ -150,15 +157,16 @@ impl Message {
                 (3, Value::Text(b's', text)) => self.member = text,
                 (4, Value::Text(b's', text)) => self.error = text,
                 (5, Value::Number(number)) => {
-                    self.answers = u32::try_from(number).map_err(|_| Garbled("negative reply serial"))?;
+                    self.reply_serial =
+                        u32::try_from(number).map_err(|_| DecodeError("negative reply serial"))?;
                 }
                 (8, Value::Text(b'g', text)) => signature = text,
-                (1 | 3 | 4 | 5 | 8, _) => return Err(Garbled("header field has the wrong type")),
+                (1 | 3 | 4 | 5 | 8, _) => return Err(DecodeError("header field has the wrong type")),
                 _ => {}
             }
         }
-        if reader.at() != end {
-            return Err(Garbled("header fields exceed their declared length"));
+        if reader.position() != end {
+            return Err(DecodeError("header fields exceed their declared length"));
         }
         Ok(signature)
     }
@@ -188,8 +196,8 @@ mod tests {
     }
 
     #[test]
-    fn a_call_is_what_the_specification_says_byte_for_byte() {
-        let bytes = call(1, "/p", "a.b", "M", &[Arg::Text("x"), Arg::Number(9)]);
+    fn call_encoding_matches_specification() {
+        let bytes = encode_call(1, "/p", "a.b", "M", &[Arg::Text("x"), Arg::Number(9)]);
         let mut expected = b"l\x01\0\x01\x0c\0\0\0\x01\0\0\0\x5f\0\0\0".to_vec();
         expected.extend(b"\x01\x01o\0\x02\0\0\0/p\0\0\0\0\0\0");
         expected.extend(b"\x02\x01s\0\x03\0\0\0a.b\0\0\0\0\0");
@@ -198,48 +206,48 @@ mod tests {
         expected.extend(b"\x08\x01g\0\x02si\0");
         expected.extend(b"\x01\0\0\0x\0\0\0\x09\0\0\0");
         // The header fields are four strings and the signature, without trailing padding.
-        let fields = expected.len() - FIRST - 12;
+        let fields = expected.len() - FIXED_HEADER_BYTES - 12;
         expected[12] = u8::try_from(fields).unwrap();
         assert_eq!(bytes, expected);
-        assert_eq!(whole(bytes.first_chunk().unwrap()), Ok(bytes.len()));
+        assert_eq!(message_length(bytes.first_chunk().unwrap()), Ok(bytes.len()));
         assert_eq!(
-            Message::read(&bytes).map(|read| (read.kind, read.path)),
+            Message::decode(&bytes).map(|read| (read.kind, read.path)),
             Ok((Kind::Other, "/p".to_owned()))
         );
     }
 
     #[test]
-    fn a_signal_is_read_in_either_order_and_at_no_other_length() {
+    fn signal_decodes_in_both_byte_orders_at_exact_length() {
         for big_endian in [false, true] {
             let bytes = signal(big_endian);
-            let read = Message::read(&bytes).unwrap();
+            let read = Message::decode(&bytes).unwrap();
             assert_eq!((read.kind, read.member.as_str()), (Kind::Signal, "JobRemoved"));
             assert_eq!(read.body.first(), Some(&Value::Number(7)));
             assert_eq!(read.body.last(), Some(&Value::Text(b's', "done".to_owned())));
             for end in 0..bytes.len() {
-                assert!(Message::read(&bytes[..end]).is_err(), "{end}");
+                assert!(Message::decode(&bytes[..end]).is_err(), "{end}");
             }
-            assert!(Message::read(&[&bytes[..], b"\0"].concat()).is_err());
+            assert!(Message::decode(&[&bytes[..], b"\0"].concat()).is_err());
             for at in 0..bytes.len() {
                 for byte in 0..=u8::MAX {
                     let mut other = bytes.clone();
                     other[at] = byte;
                     // Any result is acceptable, as long as decoding terminates without a panic.
-                    let _ = Message::read(&other);
+                    let _ = Message::decode(&other);
                 }
             }
         }
     }
 
     #[test]
-    fn what_announces_too_much_is_refused_before_anything_is_read() {
+    fn oversized_length_is_rejected_before_reading() {
         for at in [4, 12] {
-            let mut header: [u8; FIRST] = *signal(false).first_chunk().unwrap();
+            let mut header: [u8; FIXED_HEADER_BYTES] = *signal(false).first_chunk().unwrap();
             header[at..at + 4].copy_from_slice(&[0xff; 4]);
-            assert!(whole(&header).is_err());
+            assert!(message_length(&header).is_err());
         }
         let mut zero = signal(false);
         zero[8..12].fill(0);
-        assert_eq!(Message::read(&zero), Err(Garbled("serial is zero")));
+        assert_eq!(Message::decode(&zero), Err(DecodeError("serial is zero")));
     }
 }

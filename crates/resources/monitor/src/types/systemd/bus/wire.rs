@@ -5,14 +5,14 @@
 //! and skipped.
 
 /// "The maximum depth of container type nesting is 32 array type codes and 32 open parentheses."
-const DEEPEST: usize = 64;
+const NESTING_DEPTH_MAX: usize = 64;
 
 /// The reason why a message is malformed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("invalid D-Bus message: {0}")]
-pub(super) struct Garbled(pub(super) &'static str);
+pub(super) struct DecodeError(pub(super) &'static str);
 
-type Result<T> = std::result::Result<T, Garbled>;
+type Result<T> = std::result::Result<T, DecodeError>;
 
 /// A decoded value.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -24,7 +24,7 @@ pub(in super::super) enum Value {
     /// `b`.
     Flag(bool),
     /// An array. Its elements have one type.
-    All(Vec<Value>),
+    Array(Vec<Value>),
     /// A well-formed value of any other type.
     Other,
 }
@@ -84,67 +84,66 @@ pub(super) fn length(bytes: &[u8]) -> u32 {
 /// Decodes values with bounds checks.
 pub(super) struct Reader<'a> {
     bytes: &'a [u8],
-    at: usize,
+    position: usize,
     big: bool,
 }
 
 impl<'a> Reader<'a> {
     /// Creates a reader. `bytes` must start at a multiple of eight within the message.
     pub(super) fn new(bytes: &'a [u8], big_endian: bool) -> Self {
-        Self { bytes, at: 0, big: big_endian }
+        Self { bytes, position: 0, big: big_endian }
     }
 
-    pub(super) fn at(&self) -> usize {
-        self.at
+    pub(super) fn position(&self) -> usize {
+        self.position
     }
 
     pub(super) fn align(&mut self, to: usize) -> Result<()> {
-        let padding = self.take(self.at.next_multiple_of(to) - self.at)?;
+        let padding = self.take(self.position.next_multiple_of(to) - self.position)?;
         if padding.iter().any(|byte| *byte != 0) {
-            return Err(Garbled("non-zero padding"));
+            return Err(DecodeError("non-zero padding"));
         }
         Ok(())
     }
 
     fn take(&mut self, count: usize) -> Result<&'a [u8]> {
-        let end = self.at.checked_add(count).ok_or(Garbled("length overflow"))?;
-        let taken = self.bytes.get(self.at..end).ok_or(Garbled("unexpected end of data"))?;
-        self.at = end;
+        let end = self.position.checked_add(count).ok_or(DecodeError("length overflow"))?;
+        let taken = self.bytes.get(self.position..end).ok_or(DecodeError("unexpected end of data"))?;
+        self.position = end;
         Ok(taken)
     }
 
     pub(super) fn byte(&mut self) -> Result<u8> {
-        self.take(1)?.first().copied().ok_or(Garbled("unexpected end of data"))
+        self.take(1)?.first().copied().ok_or(DecodeError("unexpected end of data"))
     }
 
     pub(super) fn u32(&mut self) -> Result<u32> {
         self.align(4)?;
-        let bytes = self.take(4)?.try_into().map_err(|_| Garbled("unexpected end of data"))?;
+        let bytes = self.take(4)?.try_into().map_err(|_| DecodeError("unexpected end of data"))?;
         Ok(if self.big { u32::from_be_bytes(bytes) } else { u32::from_le_bytes(bytes) })
     }
 
     fn u16(&mut self) -> Result<u16> {
         self.align(2)?;
-        let bytes = self.take(2)?.try_into().map_err(|_| Garbled("unexpected end of data"))?;
+        let bytes = self.take(2)?.try_into().map_err(|_| DecodeError("unexpected end of data"))?;
         Ok(if self.big { u16::from_be_bytes(bytes) } else { u16::from_le_bytes(bytes) })
     }
 
-    fn long(&mut self) -> Result<usize> {
-        usize::try_from(self.u32()?).map_err(|_| Garbled("length overflow"))
+    fn read_length(&mut self) -> Result<usize> {
+        usize::try_from(self.u32()?).map_err(|_| DecodeError("length overflow"))
     }
 
-    fn text_of(&mut self, length: usize) -> Result<&'a str> {
-        let text =
-            std::str::from_utf8(self.take(length)?).map_err(|_| Garbled("string is not UTF-8"))?;
+    fn read_string(&mut self, length: usize) -> Result<&'a str> {
+        let text = std::str::from_utf8(self.take(length)?).map_err(|_| DecodeError("string is not UTF-8"))?;
         if self.byte()? != 0 || text.contains('\0') {
-            return Err(Garbled("string terminator does not match its length"));
+            return Err(DecodeError("string terminator does not match its length"));
         }
         Ok(text)
     }
 
     fn signature(&mut self) -> Result<&'a str> {
         let length = usize::from(self.byte()?);
-        self.text_of(length)
+        self.read_string(length)
     }
 
     /// Reads a variant: a signature followed by one value.
@@ -154,9 +153,9 @@ impl<'a> Reader<'a> {
 
     fn variant_at(&mut self, depth: usize) -> Result<Value> {
         let signature = self.signature()?.as_bytes();
-        match split(signature, 0)? {
+        match split_signature(signature, 0)? {
             (single_type, []) => self.value(single_type, depth),
-            _ => Err(Garbled("variant contains more than one value")),
+            _ => Err(DecodeError("variant contains more than one value")),
         }
     }
 
@@ -164,22 +163,22 @@ impl<'a> Reader<'a> {
     pub(super) fn values(&mut self, mut signature: &[u8]) -> Result<Vec<Value>> {
         let mut values = Vec::new();
         while !signature.is_empty() {
-            let (single_type, rest) = split(signature, 0)?;
+            let (single_type, rest) = split_signature(signature, 0)?;
             values.push(self.value(single_type, 0)?);
             signature = rest;
         }
-        if self.at != self.bytes.len() {
-            return Err(Garbled("trailing data after the last value"));
+        if self.position != self.bytes.len() {
+            return Err(DecodeError("trailing data after the last value"));
         }
         Ok(values)
     }
 
     /// Reads a value of a single complete type.
     fn value(&mut self, kind: &[u8], depth: usize) -> Result<Value> {
-        if depth > DEEPEST {
-            return Err(Garbled("values are nested too deeply"));
+        if depth > NESTING_DEPTH_MAX {
+            return Err(DecodeError("values are nested too deeply"));
         }
-        let (first, rest) = kind.split_first().ok_or(Garbled("value has no type"))?;
+        let (first, rest) = kind.split_first().ok_or(DecodeError("value has no type"))?;
         Ok(match first {
             b'y' => Value::Number(self.byte()?.into()),
             b'n' => Value::Number(self.u16()?.cast_signed().into()),
@@ -193,21 +192,21 @@ impl<'a> Reader<'a> {
             }
             b'b' => match self.u32()? {
                 bit @ (0 | 1) => Value::Flag(bit == 1),
-                _ => return Err(Garbled("boolean is neither 0 nor 1")),
+                _ => return Err(DecodeError("boolean is neither 0 nor 1")),
             },
             b's' | b'o' => {
-                let length = self.long()?;
-                Value::Text(*first, self.text_of(length)?.to_owned())
+                let length = self.read_length()?;
+                Value::Text(*first, self.read_string(length)?.to_owned())
             }
             b'g' => Value::Text(b'g', self.signature()?.to_owned()),
             b'v' => self.variant_at(depth + 1)?,
-            b'a' => Value::All(self.array(rest, depth + 1)?),
+            b'a' => Value::Array(self.array(rest, depth + 1)?),
             // A struct or dictionary entry; `split_signature` has verified its closing bracket.
             _ => {
                 self.align(8)?;
                 let mut inner = rest.get(..rest.len().saturating_sub(1)).unwrap_or_default();
                 while !inner.is_empty() {
-                    let (single_type, rest) = split(inner, 0)?;
+                    let (single_type, rest) = split_signature(inner, 0)?;
                     self.value(single_type, depth + 1)?;
                     inner = rest;
                 }
@@ -217,47 +216,47 @@ impl<'a> Reader<'a> {
     }
 
     fn array(&mut self, kind: &[u8], depth: usize) -> Result<Vec<Value>> {
-        let length = self.long()?;
+        let length = self.read_length()?;
         self.align(match kind.first() {
             Some(b'y' | b'g' | b'v') => 1,
             Some(b'n' | b'q') => 2,
             Some(b'x' | b't' | b'd' | b'(' | b'{') => 8,
             _ => 4,
         })?;
-        if length > self.bytes.len() - self.at {
-            return Err(Garbled("array is longer than the message"));
+        if length > self.bytes.len() - self.position {
+            return Err(DecodeError("array is longer than the message"));
         }
-        let end = self.at + length;
+        let end = self.position + length;
         let mut values = Vec::new();
-        while self.at < end {
+        while self.position < end {
             // Every value consumes at least one byte, so the loop terminates.
             match self.value(kind, depth)? {
                 Value::Other => {}
                 value => values.push(value),
             }
         }
-        if self.at != end {
-            return Err(Garbled("array elements exceed the declared length"));
+        if self.position != end {
+            return Err(DecodeError("array elements exceed the declared length"));
         }
         Ok(values)
     }
 }
 
 /// Splits a signature into its first complete type and the rest.
-fn split(signature: &[u8], depth: usize) -> Result<(&[u8], &[u8])> {
-    let invalid = Garbled("invalid signature");
-    if depth > DEEPEST {
-        return Err(Garbled("types are nested too deeply"));
+fn split_signature(signature: &[u8], depth: usize) -> Result<(&[u8], &[u8])> {
+    let invalid = DecodeError("invalid signature");
+    if depth > NESTING_DEPTH_MAX {
+        return Err(DecodeError("types are nested too deeply"));
     }
     let (first, mut rest) = signature.split_first().ok_or(invalid.clone())?;
     match first {
         b'y' | b'n' | b'q' | b'i' | b'u' | b'h' | b'x' | b't' | b'd' | b'b' | b's' | b'o' | b'g' | b'v' => {}
-        b'a' => rest = split(rest, depth + 1)?.1,
+        b'a' => rest = split_signature(rest, depth + 1)?.1,
         b'(' | b'{' => {
             let close = if *first == b'(' { b')' } else { b'}' };
             let mut count = 0;
             while rest.first() != Some(&close) {
-                rest = split(rest, depth + 1)?.1;
+                rest = split_signature(rest, depth + 1)?.1;
                 count += 1;
             }
             if count == 0 || (close == b'}' && count != 2) {
@@ -275,7 +274,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn texts_numbers_and_lists_are_as_the_specification_draws_them() {
+    fn strings_numbers_and_arrays_match_specification() {
         let mut writer = Writer::default();
         writer.arg(Arg::Text("foo"));
         writer.arg(Arg::Number(-2));
@@ -287,18 +286,18 @@ mod tests {
         assert_eq!(read, Ok(vec![Value::Text(b'o', "foo".to_owned()), Value::Flag(true)]));
         let list = b"\x02as\0\x0d\0\0\0\x01\0\0\0a\0\0\0\x00\0\0\0\0";
         let all = vec![Value::Text(b's', "a".to_owned()), Value::Text(b's', String::new())];
-        assert_eq!(Reader::new(list, false).values(b"v"), Ok(vec![Value::All(all)]));
+        assert_eq!(Reader::new(list, false).values(b"v"), Ok(vec![Value::Array(all)]));
         // A dictionary, as in PropertiesChanged.
         let entry = b"\x10\0\0\0\0\0\0\0\x01\0\0\0k\0\x01u\0\0\0\0\x07\0\0\0";
         assert_eq!(entry.len(), 24);
-        assert_eq!(Reader::new(entry, false).values(b"a{sv}"), Ok(vec![Value::All(Vec::new())]));
+        assert_eq!(Reader::new(entry, false).values(b"a{sv}"), Ok(vec![Value::Array(Vec::new())]));
         let mut longer = entry.to_vec();
         longer[0] = 17;
         assert!(Reader::new(&longer, false).values(b"a{sv}").is_err());
     }
 
     #[test]
-    fn what_is_wrong_is_refused_at_every_length() {
+    fn truncated_and_malformed_values_are_rejected() {
         let good = b"\x02as\0\x0d\0\0\0\x01\0\0\0a\0\0\0\x00\0\0\0\0";
         for end in 0..good.len() {
             assert!(Reader::new(&good[..end], false).values(b"v").is_err(), "{end}");
@@ -329,13 +328,13 @@ mod tests {
     }
 
     #[test]
-    fn nesting_has_an_end() {
+    fn nesting_depth_is_limited() {
         for signature in ["a".repeat(255), "(".repeat(255), format!("{}s", "a".repeat(70))] {
             assert!(Reader::new(&[0; 64], false).values(signature.as_bytes()).is_err());
         }
         // Nested variants.
         let deep = b"\x01v\0".repeat(10_000);
-        let error = Garbled("values are nested too deeply");
+        let error = DecodeError("values are nested too deeply");
         assert_eq!(Reader::new(&deep, false).values(b"v"), Err(error));
     }
 }

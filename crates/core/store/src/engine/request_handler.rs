@@ -1,0 +1,140 @@
+//! Handles requests from peers: validates each one, passes it to openraft, and adds lease evidence to the response.
+
+use super::acknowledged::LOST_ENTRIES_REASON;
+use super::handle::Engine;
+use super::message::{Answer, PeerReply, PeerRequest, RefusedMessage, decode, encode};
+use super::quorum::ELECTIONS_DEFERRED_REASON;
+use super::raft_status::EngineStopReason;
+use super::types::Types;
+use futures::future::{Either, select};
+use model::NodeId;
+use openraft::Instant;
+use openraft::alias::InstantOf;
+use openraft::async_runtime::AsyncRuntime;
+use openraft::entry::RaftEntry;
+use openraft::errors::RaftError;
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use std::pin::pin;
+use std::time::Duration;
+
+impl<R: AsyncRuntime> Engine<R> {
+    /// Decodes a request, and verifies that it names `from` as its sender and is internally consistent.
+    fn decode_request(from: NodeId, message: &[u8]) -> Result<PeerRequest<R>, RefusedMessage> {
+        let request: PeerRequest<R> = decode(message)?;
+        let claimed = request.sender();
+        if claimed != from {
+            return Err(RefusedMessage::SenderMismatch { from, claimed });
+        }
+        if !request.is_consistent() {
+            return Err(RefusedMessage::Inconsistent(from));
+        }
+        Ok(request)
+    }
+
+    /// Handles a message from the peer `from`, which the transport has authenticated, and returns the encoded response.
+    ///
+    /// # Errors
+    /// [`RefusedMessage`] if the message was rejected without being processed.
+    pub async fn handle(&self, from: NodeId, message: &[u8]) -> Result<Vec<u8>, RefusedMessage> {
+        let request = self.unseal_request(Self::decode_request(from, message)?)?;
+        let raft = &self.0.raft;
+        let now = <InstantOf<Types<R>> as Instant>::now();
+        let leader_term = request.leader_term();
+        if let Some(reason) = self.rejection_reason(&request) {
+            return encode(&Answer { reply: PeerReply::<R>::Stopped(reason), evidence_ns: None });
+        }
+        let reply = match request {
+            PeerRequest::Append { quorum_age_ms, request } => {
+                let reply = match request.entries.is_empty() {
+                    true => self.handle_heartbeat(request).await,
+                    false => raft.append_entries(request).await,
+                };
+                reply.map(|reply| {
+                    if !matches!(reply, AppendEntriesResponse::HigherVote(_)) {
+                        self.0.peers.quorum.record_leader_contact(
+                            from,
+                            now,
+                            quorum_age_ms.map(Duration::from_millis),
+                        );
+                    }
+                    PeerReply::Append(reply)
+                })
+            }
+            PeerRequest::Vote(request) => raft.vote(request).await.map(PeerReply::Vote),
+            PeerRequest::PreVote(_) if self.0.peers.quorum.defers_elections() => {
+                Ok(PeerReply::Stopped(ELECTIONS_DEFERRED_REASON.to_owned()))
+            }
+            PeerRequest::PreVote(request) => raft.pre_vote(request).await.map(PeerReply::Vote),
+            PeerRequest::Transfer(request) => {
+                raft.handle_transfer_leader(request).await.map(PeerReply::Transfer).map_err(RaftError::Fatal)
+            }
+            PeerRequest::Snapshot { vote, meta, state } => {
+                let snapshot = super::types::Snapshot { meta, snapshot: state };
+                let installed = raft.install_full_snapshot(vote, snapshot).await;
+                installed.map(PeerReply::Snapshot).map_err(RaftError::Fatal)
+            }
+            PeerRequest::State { from } => Ok(self.handle_snapshot_request(from).await),
+            PeerRequest::Log { after, .. } => Ok(self.handle_log_request(after)),
+        };
+        let reply = reply.unwrap_or_else(|error| PeerReply::<R>::Stopped(error.to_string()));
+        // openraft executes commands in order, and a response waits for any earlier vote write, so an accepting
+        // response implies that the term is durable here. (The heartbeat fast path checks the durable vote itself.)
+        // The evidence is read last, because its age must refer to the time at which the response is sent.
+        let accepted = leader_term.filter(|term| reply.accepts_leader(*term));
+        let evidence = accepted.and_then(|term| self.0.peers.hooks.older_leader_response_age(term));
+        let evidence_ns = evidence.and_then(|age| u64::try_from(age.as_nanos()).ok());
+        encode(&Answer { reply, evidence_ns })
+    }
+
+    /// Returns the reason why `request` must not be passed to openraft, if there is one.
+    fn rejection_reason(&self, request: &PeerRequest<R>) -> Option<String> {
+        if let Some(term) =
+            request.leader_term().filter(|term| !self.0.peers.hooks.admit_leader_message(*term))
+        {
+            return Some(format!("the leader of term {term} has been replaced"));
+        }
+        match request {
+            PeerRequest::Append { request, .. } => {
+                self.detect_divergence(request).then(|| EngineStopReason::Diverged.to_string())
+            }
+            PeerRequest::Vote(request) | PeerRequest::PreVote(request) => self
+                .0
+                .peers
+                .logs
+                .candidate_lacks_lost_entries(request.last_log_id)
+                .then(|| LOST_ENTRIES_REASON.to_owned()),
+            PeerRequest::Transfer(_)
+            | PeerRequest::Snapshot { .. }
+            | PeerRequest::State { .. }
+            | PeerRequest::Log { .. } => None,
+        }
+    }
+
+    fn detect_divergence(&self, request: &AppendEntriesRequest<Types<R>>) -> bool {
+        let sent = request.entries.iter().map(RaftEntry::log_id);
+        self.0.peers.logs.detect_divergence(&request.vote, request.prev_log_id.into_iter().chain(sent))
+    }
+
+    /// Responds to a heartbeat without waiting for pending log writes.
+    ///
+    /// openraft responds to a heartbeat only after everything that it accepted earlier is durable, so a stalled disk
+    /// would cost the leader its quorum. A heartbeat only has to confirm that this node still follows the leader. That
+    /// is known as soon as openraft has processed the heartbeat, provided that the leader's vote is durable here.
+    async fn handle_heartbeat(
+        &self,
+        request: AppendEntriesRequest<Types<R>>,
+    ) -> Result<AppendEntriesResponse<Types<R>>, RaftError<Types<R>>> {
+        let vote = request.vote;
+        let answer = pin!(self.0.raft.append_entries(request));
+        // Submitted second, so it completes after openraft has processed the heartbeat. Polled second, so a rejection
+        // of the heartbeat takes precedence.
+        let follows_leader = pin!(self.0.raft.with_raft_state(move |state| *state.vote_ref() == vote));
+        match select(answer, follows_leader).await {
+            Either::Left((answer, _)) => answer,
+            Either::Right((Ok(true), _)) if self.0.peers.logs.vote() == Some(vote) => {
+                Ok(AppendEntriesResponse::Success)
+            }
+            Either::Right((_, answer)) => answer.await,
+        }
+    }
+}

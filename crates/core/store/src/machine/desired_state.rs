@@ -1,0 +1,143 @@
+//! The desired state of groups and nodes, and the failure history of groups.
+
+use super::{Accepted, CommandContext, CommandResult};
+use events::{FailuresCleared, GroupMoveRequested, GroupWanted, MaintenanceChanged, NodeIntentChanged};
+use model::stored::{ClusterState, FailureRecord, GroupChange, GroupRecord, NodeIntent, Rejection};
+use model::{GroupName, NodeId, NodeName, ResourceName};
+
+/// The number of failures that are retained per group. It exceeds any practical failure limit.
+const FAILURES_MAX: usize = 64;
+
+/// The maximum length of a failure reason, in characters.
+const REASON_CHARS_MAX: usize = 300;
+
+pub(super) fn record_failure(
+    state: &mut ClusterState,
+    group: &GroupName,
+    mut failure: FailureRecord,
+) -> Accepted {
+    // Ignore failures of a group that is no longer configured.
+    if state.spec.group(group).is_none() {
+        return Accepted::unchanged();
+    }
+    failure.reason = failure.reason.chars().take(REASON_CHARS_MAX).collect();
+    let record = state.groups.entry(group.clone()).or_default();
+    if record.failures.contains(&failure) {
+        return Accepted::unchanged();
+    }
+    record.failures.push(failure);
+    let surplus = record.failures.len().saturating_sub(FAILURES_MAX);
+    record.failures.drain(..surplus);
+    Accepted::without_event()
+}
+
+pub(super) fn clear_failures(
+    state: &mut ClusterState,
+    ctx: &CommandContext,
+    group: &GroupName,
+    resource: Option<&ResourceName>,
+    node: Option<NodeId>,
+) -> CommandResult {
+    check_group_exists(state, group)?;
+    let Some(record) = state.groups.get_mut(group) else { return Ok(Accepted::unchanged()) };
+    let before = (record.failures.len(), record.failovers.len());
+    record.failures.retain(|failure| {
+        resource.is_some_and(|resource| failure.resource != *resource)
+            || node.is_some_and(|node| failure.node != node)
+    });
+    // Clear the failover history together with the last failure: an administrator who clears the only failed resource
+    // expects the group to be retried.
+    if (resource.is_none() && node.is_none()) || (before.0 > 0 && record.failures.is_empty()) {
+        record.failovers.clear();
+    }
+    if before == (record.failures.len(), record.failovers.len()) {
+        return Ok(Accepted::unchanged());
+    }
+    let what = resource.map_or_else(|| group.to_string(), |resource| format!("{group}/{resource}"));
+    Ok(Accepted::changed(FailuresCleared { what, by: ctx.actor_name() }))
+}
+
+pub(super) fn set_group(
+    state: &mut ClusterState,
+    ctx: &CommandContext,
+    group: &GroupName,
+    change: &GroupChange,
+) -> CommandResult {
+    check_group_exists(state, group)?;
+    let to = match change {
+        GroupChange::Move(Some(name)) => {
+            let unknown = || Rejection::UnknownNode { name: name.to_string() };
+            Some(state.node_named(name).ok_or_else(unknown)?.0)
+        }
+        _ => None,
+    };
+    let record = state.groups.entry(group.clone()).or_default();
+    let before = record.clone();
+    let (group, by) = (group.clone(), ctx.actor_name());
+    let event: events::Draft = match change {
+        GroupChange::Online => {
+            record.wanted_offline = false;
+            GroupWanted { group, wanted: "online".to_owned(), by }.into()
+        }
+        GroupChange::Offline => {
+            record.wanted_offline = true;
+            record.asked = None;
+            GroupWanted { group, wanted: "offline".to_owned(), by }.into()
+        }
+        GroupChange::Maintenance(on) => {
+            record.maintenance = *on;
+            MaintenanceChanged { what: format!("group {group}"), on: *on, by }.into()
+        }
+        GroupChange::Move(name) => {
+            record.asked = to;
+            let to = name
+                .as_ref()
+                .map_or_else(|| "a node that the cluster selects".to_owned(), ToString::to_string);
+            GroupMoveRequested { group, to, by }.into()
+        }
+    };
+    Ok(if *record == before { discard_empty_record(state, &before) } else { Accepted::changed(event) })
+}
+
+/// Returns an unchanged result, after removing the empty record that the command may have inserted.
+fn discard_empty_record(state: &mut ClusterState, before: &GroupRecord) -> Accepted {
+    if *before == GroupRecord::default() {
+        state.groups.retain(|_, record| record != before);
+    }
+    Accepted::unchanged()
+}
+
+pub(super) fn set_intent(
+    state: &mut ClusterState,
+    ctx: &CommandContext,
+    name: &NodeName,
+    intent: NodeIntent,
+) -> CommandResult {
+    let unknown = || Rejection::UnknownNode { name: name.to_string() };
+    let (id, _) = state.node_named(name).ok_or_else(unknown)?;
+    let member = state.nodes.get_mut(&id).ok_or_else(unknown)?;
+    if member.intent == intent {
+        return Ok(Accepted::unchanged());
+    }
+    member.intent = intent;
+    let wanted = match intent {
+        NodeIntent::Active => "used",
+        NodeIntent::Paused => "paused",
+        NodeIntent::Draining => "drained",
+    };
+    let event = NodeIntentChanged { node: name.clone(), wanted: wanted.to_owned(), by: ctx.actor_name() };
+    Ok(Accepted::changed(event))
+}
+
+pub(super) fn set_maintenance(state: &mut ClusterState, ctx: &CommandContext, on: bool) -> Accepted {
+    if state.maintenance == on {
+        return Accepted::unchanged();
+    }
+    state.maintenance = on;
+    Accepted::changed(MaintenanceChanged { what: "the cluster".to_owned(), on, by: ctx.actor_name() })
+}
+
+fn check_group_exists(state: &ClusterState, group: &GroupName) -> Result<(), Rejection> {
+    let is_known = state.spec.group(group).is_some() || state.groups.contains_key(group);
+    if is_known { Ok(()) } else { Err(Rejection::UnknownGroup { name: group.clone() }) }
+}

@@ -1,0 +1,170 @@
+//! Moves or stops this node's groups when the daemon shuts down.
+//!
+//! The node reports to the leader that it is leaving, and is then treated like a draining node: groups that can run
+//! elsewhere are stopped gracefully and moved. If that is not possible (no quorum, no other node, or a timeout), the
+//! remaining groups are stopped locally, so that none keeps running unmonitored.
+//!
+//! Groups in maintenance mode neither move nor stop. They keep running for a [`RestartGrace`], in which the next daemon
+//! adopts them.
+
+use super::{now, watchdog, with_runner};
+use crate::node::Node;
+use model::stored::{Actor, Command, RestartGrace};
+use model::{Generation, GroupName};
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use store::engine::RaftStatus;
+use tokio::time::{Instant, timeout};
+
+/// The time allowed for moving the groups, for which the service manager is asked to wait. A database may need a minute
+/// to shut down gracefully.
+pub const DRAIN_TIMEOUT: Duration = Duration::from_secs(75);
+
+/// How long the leader may take to change the voters.
+const VOTER_CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The time allowed for stopping the groups that did not move, for example because there is no quorum.
+const STOP_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The time in which the restart grace period must be recorded and applied here.
+const GRACE_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The time that `systemctl` has to report the state of the system.
+const SYSTEMCTL_TIMEOUT: Duration = Duration::from_secs(2);
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+type Ownerships = BTreeMap<GroupName, Generation>;
+
+/// The groups that the daemon leaves behind.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LeftRunning {
+    /// None, except those that could not be stopped.
+    Nothing,
+    /// Groups in maintenance mode. The monitor stays to enforce their deadlines.
+    GroupsInMaintenance,
+}
+
+/// Moves or stops the groups of this node, except those in maintenance mode.
+pub async fn evacuate_groups(node: &Arc<Node>) -> LeftRunning {
+    node.is_leaving.store(true, Ordering::Relaxed);
+    with_runner(node, |runner| runner.begin_shutdown());
+    let in_maintenance = || with_runner(node, |runner| runner.open_in_maintenance()).unwrap_or_default();
+    let have_moved =
+        || is_empty_except(node, &in_maintenance()) || !node.quorum().has || no_other_node_is_up(node);
+    wait_until(node, DRAIN_TIMEOUT, have_moved).await;
+    let kept = in_maintenance();
+    stop_all_except(node, &kept).await;
+    if kept.is_empty() {
+        return LeftRunning::Nothing;
+    }
+    match leave_running(node, &kept).await {
+        Ok(running) => {
+            let grace_s = RestartGrace::PERIOD.as_secs();
+            node.log.raise(events::GroupsLeftRunning { groups: join_names(&running), grace_s });
+            LeftRunning::GroupsInMaintenance
+        }
+        Err(reason) => {
+            node.log.raise(events::GroupsNotLeftRunning { groups: join_names(&kept), reason });
+            stop_all_except(node, &Ownerships::new()).await;
+            LeftRunning::Nothing
+        }
+    }
+}
+
+/// Gives these groups a restart grace period, and returns those that received it. An error means that none did.
+async fn leave_running(node: &Arc<Node>, copies: &Ownerships) -> Result<Ownerships, String> {
+    if is_system_stopping().await {
+        return Err("the machine is shutting down".to_owned());
+    }
+    let requested = now().boot;
+    let recorded = timeout(GRACE_REQUEST_TIMEOUT, record_grace(node, copies)).await;
+    recorded.map_err(|_| {
+        format!("the grace period was not recorded within {}", model::HumanDuration(GRACE_REQUEST_TIMEOUT))
+    })??;
+    let running = with_runner(node, |runner| runner.extend_for_restart(now(), requested)).unwrap_or_default();
+    if running.is_empty() {
+        return Err("the lease of this node has expired".to_owned());
+    }
+    node.monitors.detach().await?;
+    // If the lifetimes are not set in time, the addresses expire early, which is safe.
+    let _ = timeout(GRACE_REQUEST_TIMEOUT, node.running.lifetimes().flush()).await;
+    // A group that could not be stopped still needs the watchdog.
+    if is_empty_except(node, &running) {
+        watchdog::withdraw_for_restart(node).await;
+    }
+    Ok(running)
+}
+
+/// Writes the grace period, and waits until the runner has applied it.
+async fn record_grace(node: &Arc<Node>, copies: &Ownerships) -> Result<(), String> {
+    let (id, incarnation) = (node.member_id().map_err(|problem| problem.to_string())?, node.incarnation());
+    // The database accepts the command only from the recorded incarnation, and this daemon may have just started.
+    while node.state().supports_protocol(3)
+        && node.state().nodes.get(&id).is_some_and(|record| record.incarnation != Some(incarnation))
+    {
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    let command =
+        Command::BeginRestartGrace { node: id, incarnation, copies: copies.clone().into_iter().collect() };
+    let written = node.write(Actor::Node(node.name().clone()), command).await;
+    let revision = written.map_err(|problem| problem.to_string())?.revision;
+    wait_until(node, GRACE_REQUEST_TIMEOUT, || node.running.has_applied(revision)).await;
+    Ok(())
+}
+
+/// Whether systemd is shutting the machine down. It would kill what is left running, so a graceful stop is better.
+async fn is_system_stopping() -> bool {
+    if !Path::new("/run/systemd/system").is_dir() {
+        return false;
+    }
+    let mut job = process::Job::new("/bin/systemctl");
+    job.args.push("is-system-running".into());
+    process::run(&job, SYSTEMCTL_TIMEOUT).await.is_ok_and(|ended| ended.output.trim() == "stopping")
+}
+
+async fn stop_all_except(node: &Arc<Node>, kept: &Ownerships) {
+    with_runner(node, |runner| runner.close_all_except(now(), kept));
+    wait_until(node, STOP_TIMEOUT, || is_empty_except(node, kept)).await;
+}
+
+fn is_empty_except(node: &Node, kept: &Ownerships) -> bool {
+    node.running.lock().runner.as_ref().is_none_or(|runner| runner.is_all_closed_except(kept))
+}
+
+/// Waits until a condition holds or the timeout expires.
+async fn wait_until(node: &Node, limit: Duration, holds: impl Fn() -> bool) {
+    let (mut changes, deadline) = (node.running.changes.subscribe(), Instant::now() + limit);
+    while !holds() && Instant::now() < deadline {
+        let _ = timeout(POLL_INTERVAL, changes.changed()).await;
+    }
+}
+
+fn join_names(copies: &Ownerships) -> String {
+    copies.keys().map(GroupName::as_str).collect::<Vec<_>>().join(", ")
+}
+
+/// In a two-node cluster, waits until the removal of this node's vote is committed. The other node then has quorum on
+/// its own, even without a tiebreaker. After a timeout, the shutdown continues anyway.
+pub async fn give_up_vote(node: &Node) {
+    let shares_vote =
+        |raft: RaftStatus| raft.changing || (raft.voters.len() > 1 && raft.voters.contains(&raft.node));
+    let votes = || node.raft_status().is_some_and(shares_vote);
+    let deadline = Instant::now() + VOTER_CHANGE_TIMEOUT;
+    let is_pair = || node.state().nodes.len() == 2 && node.state().supports_protocol(2);
+    // The loop does not require a known leader: after a transfer, this node learns of its successor shortly.
+    while is_pair() && votes() && node.quorum().is_reachable() && !no_other_node_is_up(node) {
+        if Instant::now() > deadline {
+            return;
+        }
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
+/// Whether no other node is up.
+fn no_other_node_is_up(node: &Node) -> bool {
+    !node.other_nodes().iter().any(|other| node.is_up(other.id))
+}

@@ -1,0 +1,248 @@
+//! The witness's membership in one cluster.
+
+use crate::{Witness, engine, heartbeat, hello};
+use base64::Engine as _;
+use lease::Voter;
+use membership::datagram::Key;
+use membership::incarnation::Incarnations;
+use membership::timers::Timers;
+use model::desired::Profile;
+use model::stored::{Identity, WitnessBriefing};
+use model::{Incarnation, NodeId, Revision};
+use node_data::identity::IdentityError;
+use node_data::{DataDir, clock, disk_space, identity};
+use peer_network::tls::{self, TlsError};
+use peer_network::{Links, MemberDirectory};
+use rustls::ServerConfig;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
+use store::engine::{Engine, Tokio};
+use tokio::sync::Notify;
+use tokio::task::JoinHandle;
+
+/// The status no longer reports a leader that has been silent for this long.
+const LEADER_SILENCE_MAX: Duration = Duration::from_secs(2);
+
+/// The reason why a membership cannot be started.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum MembershipError {
+    #[error(transparent)]
+    Identity(#[from] IdentityError),
+    #[error(transparent)]
+    Tls(#[from] TlsError),
+    #[error("the heartbeat key is corrupt")]
+    HeartbeatKey,
+}
+
+/// The latest response of the nodes to this witness's hello request.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Acceptance {
+    /// No node has responded to this incarnation. The witness does not vote yet: its directory may be an old copy.
+    Pending,
+    /// The witness may vote.
+    Accepted,
+    /// The witness may not vote, for the given reason.
+    Rejected(String),
+}
+
+/// The mutable state that the witness learns from the nodes.
+struct LearnedState {
+    acceptance: Acceptance,
+    revision: Revision,
+    profile: Profile,
+}
+
+/// The witness's state and tasks for one cluster.
+pub(crate) struct ClusterMembership {
+    pub(crate) witness: Weak<Witness>,
+    pub(crate) dir: DataDir,
+    /// The record of acknowledged log entries. It is kept in the in-memory runtime directory, so that an old copy of
+    /// the data directory can be detected.
+    pub(crate) acknowledged_path: PathBuf,
+    pub(crate) identity: Identity,
+    pub(crate) incarnation_history: Vec<Incarnation>,
+    pub(crate) member_directory: MemberDirectory,
+    pub(crate) links: Links,
+    pub(crate) server: Arc<ServerConfig>,
+    pub(crate) heartbeat_key: Key,
+    pub(crate) voter: Mutex<Voter>,
+    pub(crate) incarnations: Mutex<Incarnations>,
+    pub(crate) hello_requested: Notify,
+    /// Notified once, when the witness leaves the cluster. The connections from its nodes are then closed.
+    pub(crate) left: Notify,
+    learned: Mutex<LearnedState>,
+    engine: Mutex<Option<Engine<Tokio>>>,
+    tasks: Mutex<Vec<JoinHandle<()>>>,
+}
+
+fn decode_heartbeat_key(identity: &Identity) -> Option<Key> {
+    let key = identity.heartbeat_key.expose_secret();
+    base64::engine::general_purpose::STANDARD.decode(key).ok()?.try_into().ok()
+}
+
+impl Default for LearnedState {
+    fn default() -> Self {
+        Self { acceptance: Acceptance::Pending, revision: Revision::default(), profile: Profile::Default }
+    }
+}
+
+impl ClusterMembership {
+    /// Starts the membership of `identity`, whose files are in `dir`, and spawns its tasks.
+    pub(crate) fn start(
+        witness: &Arc<Witness>,
+        dir: DataDir,
+        identity: Identity,
+    ) -> Result<Arc<Self>, MembershipError> {
+        let incarnation_history = identity::begin_incarnation(&dir)?;
+        let (certificate, key, ca_certificate) =
+            (&identity.certificate, &identity.key, &identity.ca_certificate);
+        let server = tls::serve::member_config(certificate, key, ca_certificate)?;
+        let own_ips = witness.config.endpoints.iter().map(|endpoint| endpoint.0.ip()).collect();
+        let links = Links::new(own_ips, incarnation_history.last().copied().unwrap_or(Incarnation([0; 8])));
+        links.become_member(tls::connect::member_config(certificate, key, ca_certificate)?, identity.cluster);
+        let directory = MemberDirectory::default();
+        directory.reset(&identity.members);
+        let heartbeat_key = decode_heartbeat_key(&identity).ok_or(MembershipError::HeartbeatKey)?;
+        let timers = Timers::for_profile(Profile::Default);
+        let run_dir = witness.config.socket.parent().unwrap_or(dir.path());
+        let membership = Arc::new(Self {
+            witness: Arc::downgrade(witness),
+            acknowledged_path: run_dir.join(format!("acknowledged-{}-{}", identity.cluster, identity.node)),
+            dir,
+            incarnation_history,
+            member_directory: directory,
+            links,
+            server,
+            heartbeat_key,
+            voter: Mutex::new(Voter::new(clock::moment())),
+            incarnations: Mutex::new(Incarnations::new(timers.contest, timers.heartbeat)),
+            hello_requested: Notify::new(),
+            left: Notify::new(),
+            learned: Mutex::default(),
+            engine: Mutex::default(),
+            tasks: Mutex::default(),
+            identity,
+        });
+        let tasks = vec![
+            tokio::spawn(hello::run_hello_loop(membership.clone())),
+            tokio::spawn(heartbeat::run_sender(membership.clone())),
+            tokio::spawn(engine::supervise(membership.clone())),
+        ];
+        *membership.tasks.lock().unwrap_or_else(PoisonError::into_inner) = tasks;
+        witness.lock_memberships().insert(membership.identity.cluster, membership.clone());
+        Ok(membership)
+    }
+
+    /// Stops voting. The database is closed when this returns.
+    pub(crate) async fn leave(&self) {
+        for task in self.tasks.lock().unwrap_or_else(PoisonError::into_inner).drain(..) {
+            task.abort();
+        }
+        self.left.notify_waiters();
+        if let Some(engine) = self.set_engine(None) {
+            engine.shutdown().await;
+        }
+    }
+
+    fn lock_learned(&self) -> MutexGuard<'_, LearnedState> {
+        self.learned.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn id(&self) -> NodeId {
+        self.identity.node
+    }
+
+    pub(crate) fn incarnation(&self) -> Incarnation {
+        self.incarnation_history.last().copied().unwrap_or(Incarnation([0; 8]))
+    }
+
+    pub(crate) fn timers(&self) -> Timers {
+        Timers::for_profile(self.lock_learned().profile)
+    }
+
+    pub(crate) fn acceptance(&self) -> Acceptance {
+        self.lock_learned().acceptance.clone()
+    }
+
+    /// Records the latest response. A single rejection overrides earlier acceptances by other nodes.
+    pub(crate) fn set_acceptance(&self, acceptance: Acceptance) {
+        let before = std::mem::replace(&mut self.lock_learned().acceptance, acceptance.clone());
+        match acceptance {
+            Acceptance::Rejected(why) if before != Acceptance::Rejected(why.clone()) => {
+                tracing::error!(cluster = %self.identity.cluster_name, "this witness is not voting: {why}");
+            }
+            Acceptance::Accepted if before != Acceptance::Accepted => {
+                tracing::info!(cluster = %self.identity.cluster_name, "this witness was accepted and may vote");
+            }
+            _ => {}
+        }
+    }
+
+    /// Applies the cluster data from a node, unless a later revision has already been applied.
+    pub(crate) fn apply_briefing(&self, briefing: WitnessBriefing) {
+        {
+            let mut state = self.lock_learned();
+            if briefing.revision < state.revision {
+                return;
+            }
+            state.revision = briefing.revision;
+            state.profile = briefing.profile;
+        }
+        let timers = self.timers();
+        self.incarnations().set_timers(timers.contest, timers.heartbeat);
+        if self.member_directory.members() == briefing.members {
+            return;
+        }
+        self.member_directory.reset(&briefing.members);
+        // Store the addresses, so that the witness can reach the nodes immediately after a restart.
+        let identity = Identity { members: briefing.members, ..self.identity.clone() };
+        if let Err(error) = identity::store(&self.dir, &identity) {
+            tracing::warn!(%error, "could not store the member addresses");
+        }
+    }
+
+    pub(crate) fn incarnations(&self) -> MutexGuard<'_, Incarnations> {
+        self.incarnations.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn voter(&self) -> MutexGuard<'_, Voter> {
+        self.voter.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn engine(&self) -> Option<Engine<Tokio>> {
+        self.engine.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    pub(crate) fn set_engine(&self, engine: Option<Engine<Tokio>>) -> Option<Engine<Tokio>> {
+        std::mem::replace(&mut *self.engine.lock().unwrap_or_else(PoisonError::into_inner), engine)
+    }
+
+    /// Describes the witness's role in the cluster, as a phrase that follows "this witness".
+    pub(crate) fn describe(&self) -> String {
+        let cluster = &self.identity.cluster_name;
+        match self.acceptance() {
+            Acceptance::Rejected(why) => return format!("is not voting in {cluster}: {why}"),
+            Acceptance::Pending => return format!("is waiting for a response from a node of {cluster}"),
+            Acceptance::Accepted => {}
+        }
+        let Some(standing) = self.engine().map(|engine| engine.raft_status()) else {
+            return format!("is opening its database for {cluster}");
+        };
+        if let Some(stopped) = &standing.stopped {
+            return format!("is not voting in {cluster} because its database has stopped: {stopped}");
+        }
+        if disk_space::is_full(self.dir.path()) {
+            return format!("is considered down in {cluster} because its disk is full");
+        }
+        let is_heard = |_: &NodeId| standing.leader_age.is_none_or(|age| age < LEADER_SILENCE_MAX);
+        let leader = standing.leader.filter(is_heard).map_or_else(
+            || "no leader".to_owned(),
+            |leader| format!("leader: {}", self.member_directory.name(leader)),
+        );
+        match standing.voters.contains(&self.id()) {
+            true => format!("is a voter in {cluster} ({leader})"),
+            false => format!("is on standby in {cluster} because its vote is not needed now ({leader})"),
+        }
+    }
+}

@@ -1,0 +1,100 @@
+//! Sends hello requests to the nodes of a cluster, to announce this witness's incarnation and fetch the member list.
+
+use crate::cluster_membership::{Acceptance, ClusterMembership};
+use api::ProblemKind;
+use model::NodeId;
+use model::stored::{Hello, HelloAnswer, PROTOCOL, SoftwareVersion, WitnessBriefing};
+use peer_network::links::CallError;
+use peer_network::paths;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The timeout of a request to a node.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The interval between rounds while no node has accepted this witness.
+const HELLO_RETRY_DELAY: Duration = Duration::from_millis(500);
+
+/// The interval between rounds after that. Members join and move, and a restarted node forgets earlier hello requests.
+const HELLO_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Sends hello requests to all nodes periodically. Never returns.
+pub(crate) async fn run_hello_loop(membership: Arc<ClusterMembership>) {
+    loop {
+        let mut outcome = None;
+        for node in membership.member_directory.members().into_iter().filter(|member| !member.witness) {
+            match send_hello(&membership, node.id).await {
+                Some(refused @ Acceptance::Rejected(_)) => {
+                    outcome = Some(refused);
+                    break;
+                }
+                Some(acceptance) => outcome = Some(acceptance),
+                None => {}
+            }
+        }
+        let is_accepted = outcome == Some(Acceptance::Accepted);
+        if let Some(outcome) = outcome {
+            membership.set_acceptance(outcome);
+        }
+        tokio::select! {
+            () = tokio::time::sleep(if is_accepted { HELLO_INTERVAL } else { HELLO_RETRY_DELAY }) => {}
+            () = membership.hello_requested.notified() => {}
+        }
+    }
+}
+
+/// Sends a hello request to one node. Returns `None` if the node is unreachable or has not decided yet.
+async fn send_hello(membership: &ClusterMembership, node: NodeId) -> Option<Acceptance> {
+    let endpoints = membership.witness.upgrade()?.config.endpoints.clone();
+    let hello = Hello {
+        node: membership.id(),
+        incarnation: membership.incarnation(),
+        history: membership.incarnation_history.clone(),
+        endpoints,
+        protocol: PROTOCOL,
+        software: SoftwareVersion::current(),
+    };
+    match call_json::<HelloAnswer>(membership, node, paths::HELLO, &hello).await {
+        Ok(HelloAnswer::Welcome { .. }) => {
+            if let Ok(briefing) = call_json::<WitnessBriefing>(membership, node, paths::WITNESS, &()).await {
+                membership.apply_briefing(briefing);
+            }
+            Some(Acceptance::Accepted)
+        }
+        Ok(HelloAnswer::Contested) => None,
+        Ok(HelloAnswer::Stale) => Some(Acceptance::Rejected(
+            "its data directory is outdated, because it was restored from a backup or cloned. Run \
+             `steadfast node evict` for this witness on a cluster node, then join the witness again"
+                .to_owned(),
+        )),
+        Ok(HelloAnswer::Duplicate { seen_at, .. }) => Some(Acceptance::Rejected(format!(
+            "another process with the same identity is running (last seen {seen_at})"
+        ))),
+        Ok(HelloAnswer::Incompatible { protocol, software }) => Some(Acceptance::Rejected(format!(
+            "the cluster runs Steadfast {software} with protocol {protocol}, but this witness supports {PROTOCOL}"
+        ))),
+        Err(CallError::Refused(problem)) if problem.kind == ProblemKind::Evicted => {
+            Some(Acceptance::Rejected(
+                "it was evicted. To rejoin, run `steadfast token create --witness` on a node, then \
+             `steadfast join ADDRESS --token -` on the witness"
+                    .to_owned(),
+            ))
+        }
+        Err(_) => None,
+    }
+}
+
+async fn call_json<T: DeserializeOwned>(
+    membership: &ClusterMembership,
+    to: NodeId,
+    path: &str,
+    body: &impl Serialize,
+) -> Result<T, CallError> {
+    let unreadable = |error: serde_json::Error| CallError::NoResponse(format!("invalid message: {error}"));
+    let member = membership.member_directory.member(to).ok_or(CallError::NoAddress)?;
+    let body = serde_json::to_vec(body).map_err(unreadable)?;
+    let response = membership.links.call(&member, |_| true, path, body.into(), REQUEST_TIMEOUT).await?;
+    serde_json::from_slice(&response).map_err(unreadable)
+}
