@@ -41,7 +41,7 @@
 //! | Variable | Meaning |
 //! |---|---|
 //! | `STEADFAST_REQUIRE_LAB=1` | [`or_skip`] panics where it would skip |
-//! | `STEADFAST_SKIPPED_LOG=FILE` | skipped tests are appended to FILE too |
+//! | `STEADFAST_SKIPPED_LOG=FILE` | skipped tests are appended to FILE; without it, a skip fails the test |
 //! | `STEADFAST_LAB_DIR=DIR` | where disks live; default `/var/lib/steadfast-lab` |
 //! | `STEADFAST_LAB_LOGS=DIR` | logs of daemons go to DIR and stay; by default they go with the lab |
 //!
@@ -66,6 +66,7 @@ mod reaper;
 mod referee;
 mod root;
 mod skip;
+mod slot;
 mod small_disk;
 mod switch;
 mod tool;
@@ -82,7 +83,8 @@ pub use init::Init;
 pub use network::Network;
 pub use network_lock::NetworkLock;
 pub use referee::{Outage, Referee, Verdict};
-pub use skip::{kernel_lacks, machine_lacks, or_skip, skip};
+pub use skip::{exclusive_or_skip, kernel_lacks, machine_lacks, or_skip, skip};
+pub use slot::Slot;
 pub use small_disk::SmallDisk;
 pub use wait::{eventually, wait_for};
 pub use watchdog::{Breed, Watchdog};

@@ -133,8 +133,10 @@ mod tests {
     use std::time::Duration;
 
     #[test]
+    #[ignore = "cargo xtask test"]
     fn while_it_is_held_interfaces_cannot_be_listed_and_afterwards_they_can() {
         let name = "while_it_is_held_interfaces_cannot_be_listed_and_afterwards_they_can";
+        let _slot = crate::Slot::exclusive().unwrap();
         let held = match NetworkLock::hold() {
             Ok(held) => held,
             Err(error) => return crate::skip(name, &format!("no userfaultfd: {error}")),

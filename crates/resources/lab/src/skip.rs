@@ -1,20 +1,36 @@
-//! Tests that need a lab, on a machine that cannot have one: skipped by name, never silently.
+//! The only way for a test to be skipped: by name, in the list that `cargo xtask test` prints at the end.
 
 use std::fs::OpenOptions;
 use std::io::Write;
 
-use crate::{Lab, LabError};
+use crate::{Lab, LabError, Slot};
 
-/// A lab of `hosts` hosts for the test named `test`; where labs cannot be made, `None` after one
-/// line `SKIPPED <test>: <reason>`.
+/// The file in which `cargo xtask test` collects the skipped tests.
+const SKIPPED_LOG: &str = "STEADFAST_SKIPPED_LOG";
+
+/// Waits for a [`Slot`] and creates a lab of `hosts` hosts for the test named `test`. Returns `None` after [`skip`] if
+/// this machine cannot create labs.
 ///
 /// # Panics
-/// When labs can be made here but this one failed; and instead of skipping, when
-/// `STEADFAST_REQUIRE_LAB=1` is set.
+/// If labs can be created here but this one failed, and where [`skip`] panics.
 #[track_caller]
 pub fn or_skip(test: &str, hosts: usize) -> Option<Lab> {
+    create_or_skip(test, hosts, Slot::shared().expect("the slot files can be locked"))
+}
+
+/// Like [`or_skip`], but no other test runs hosts while this lab exists.
+///
+/// # Panics
+/// As [`or_skip`].
+#[track_caller]
+pub fn exclusive_or_skip(test: &str, hosts: usize) -> Option<Lab> {
+    create_or_skip(test, hosts, Slot::exclusive().expect("the slot files can be locked"))
+}
+
+#[track_caller]
+fn create_or_skip(test: &str, hosts: usize, slot: Slot) -> Option<Lab> {
     let error = match Lab::new(hosts) {
-        Ok(lab) => return Some(lab),
+        Ok(lab) => return Some(lab.holding(slot)),
         Err(error) => error,
     };
     match Lab::supported() {
@@ -24,39 +40,46 @@ pub fn or_skip(test: &str, hosts: usize) -> Option<Lab> {
     None
 }
 
-/// Says `SKIPPED <test>: <reason>` on standard error, and appends it to the file named by
-/// `STEADFAST_SKIPPED_LOG`, because test runners hide the output of tests that pass.
+/// Records that a test lacks root privileges or a package.
 ///
 /// # Panics
-/// When `STEADFAST_REQUIRE_LAB=1` is set: there, nothing may be skipped.
+/// If `STEADFAST_REQUIRE_LAB=1` is set, and where [`machine_lacks`] panics.
 #[track_caller]
 pub fn skip(test: &str, reason: &str) {
+    let is_required = std::env::var_os("STEADFAST_REQUIRE_LAB").is_some_and(|value| value == "1");
+    assert!(!is_required, "STEADFAST_REQUIRE_LAB=1 is set, but {test} cannot run: {reason}");
+    record(test, reason);
+}
+
+/// Records that a test needs a feature that this kernel lacks.
+///
+/// # Panics
+/// As [`machine_lacks`].
+#[track_caller]
+pub fn kernel_lacks(test: &str, feature: &str) {
+    record(test, &format!("this kernel has no {feature}"));
+}
+
+/// Records that a test needs something that no package provides.
+///
+/// # Panics
+/// If the test was not started by `cargo xtask test`. No list would show it, so it would count as passed.
+#[track_caller]
+pub fn machine_lacks(test: &str, requirement: &str) {
+    record(test, &format!("this machine has no {requirement}"));
+}
+
+#[track_caller]
+fn record(test: &str, reason: &str) {
+    let Some(path) = std::env::var_os(SKIPPED_LOG) else {
+        panic!("{test} cannot run: {reason}. Only `cargo xtask test` may skip a test, because it lists it");
+    };
     let line = format!("SKIPPED {test}: {}\n", reason.replace('\n', " "));
-    let required = std::env::var_os("STEADFAST_REQUIRE_LAB").is_some_and(|value| value == "1");
-    assert!(!required, "STEADFAST_REQUIRE_LAB=1, but: {line}");
-    say(&line);
+    let log = OpenOptions::new().create(true).append(true).open(path);
+    log.and_then(|mut log| log.write_all(line.as_bytes())).expect("the list of skipped tests is writable");
 }
 
-/// Says the same of what only another kernel could bring, and so nobody can ask for.
-pub fn kernel_lacks(test: &str, what: &str) {
-    say(&format!("SKIPPED {test}: this kernel has no {what}\n"));
-}
-
-/// Says the same of files that are not part of the project and only some machines have.
-pub fn machine_lacks(test: &str, what: &str) {
-    say(&format!("SKIPPED {test}: this machine has no {what}\n"));
-}
-
-fn say(line: &str) {
-    // Not eprint!, which the test harness captures. There is nowhere to report a failure to.
-    let _ = std::io::stderr().write_all(line.as_bytes());
-    if let Some(path) = std::env::var_os("STEADFAST_SKIPPED_LOG") {
-        let log = OpenOptions::new().create(true).append(true).open(path);
-        let _ = log.and_then(|mut log| log.write_all(line.as_bytes()));
-    }
-}
-
-/// What keeps a lab from being made here: tried out, with a lab of one host.
+/// Creates a lab of one host, to find out whether this machine can create labs.
 pub(crate) fn try_out() -> Result<(), LabError> {
     Lab::new(1).map(drop)
 }

@@ -11,7 +11,7 @@ use crate::host::{LabContext, host_name};
 use crate::place::{self, Place};
 use crate::reaper::Reaper;
 use crate::switch::Switch;
-use crate::{Host, LabError, Network, Traffic, skip};
+use crate::{Host, LabError, Network, Slot, Traffic, skip};
 
 /// There is one address byte; the ends of its range stay free for clustered addresses.
 const HOSTS_MAX: u8 = 250;
@@ -24,6 +24,8 @@ pub struct Lab {
     hosts: Vec<Host>,
     ground: Arc<LabContext>,
     reaper: Reaper,
+    /// Released after the hosts are gone. Only labs of tests have one.
+    slot: Option<Slot>,
 }
 
 impl Lab {
@@ -45,7 +47,7 @@ impl Lab {
         match Self::build(count, place) {
             Ok((hosts, ground)) => {
                 // From here on, a failed boot is cleaned up by dropping the lab.
-                let lab = Self { hosts, ground, reaper };
+                let lab = Self { hosts, ground, reaper, slot: None };
                 lab.boot()?;
                 Ok(lab)
             }
@@ -55,6 +57,11 @@ impl Lab {
                 Err(error)
             }
         }
+    }
+
+    pub(crate) fn holding(mut self, slot: Slot) -> Self {
+        self.slot = Some(slot);
+        self
     }
 
     fn build(count: u8, place: Place) -> Result<(Vec<Host>, Arc<LabContext>), LabError> {

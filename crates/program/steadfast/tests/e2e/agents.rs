@@ -121,6 +121,7 @@ fn lives(test: &str, chosen: impl Fn(&Row) -> bool) -> Option<String> {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn the_quickest_agents_live_their_whole_life_in_a_group() {
     let quickest = ["IPaddr2", "symlink"];
     let wrong = lives("agents", |row| quickest.contains(&row.agent));
@@ -128,7 +129,7 @@ fn the_quickest_agents_live_their_whole_life_in_a_group() {
 }
 
 #[test]
-#[ignore = "takes minutes: `cargo xtask agents` runs it"]
+#[ignore = "cargo xtask test --full"]
 fn all_agents_live_their_whole_life_in_a_group() {
     let words = std::env::var(CHOSEN).unwrap_or_default();
     let is_chosen = |row: &Row| {

@@ -1,6 +1,7 @@
 //! Any node answers for the cluster, and there is one way in.
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn any_node_reads_and_writes_for_the_cluster() {
     let cluster = formed!(3);
     let nodes = cluster.all::<3>();
@@ -22,6 +23,7 @@ fn any_node_reads_and_writes_for_the_cluster() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn the_api_describes_itself_and_refuses_what_it_does_not_know_with_a_reason() {
     let cluster = formed!(1);
     let [n1] = cluster.all();

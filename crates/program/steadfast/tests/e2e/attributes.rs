@@ -66,6 +66,7 @@ fn owner(node: Node<'_>) -> Option<String> {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_group_runs_only_where_an_agent_says_that_the_gateway_answers() {
     let cluster = hosts!(3);
     cluster.nodes().for_each(has_agent);

@@ -8,6 +8,7 @@ use crate::e2e::failover::{FILE, is_online_on};
 const INHIBIT: &str = "#!/bin/sh\necho \"$*\" >/run/inhibited\ncat\nrm /run/inhibited\n";
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_machine_is_kept_awake_while_groups_run_there_and_no_longer_than_its_daemon_lives() {
     let cluster = hosts!(1);
     let [n1] = cluster.all();

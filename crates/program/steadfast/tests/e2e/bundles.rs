@@ -1,6 +1,6 @@
 //! Service packs and option packs: what they bring is on all nodes, and what they should not bring is on none.
 
-// needs-packages: rpm
+// needs-packages-full: rpm
 
 use crate::e2e::cluster::{Cluster, Node, eventually, wait_for};
 use crate::e2e::components::shelf::{LIBRARY, SHELF, Shelf, differs, not_ready, sh, validated};
@@ -38,6 +38,7 @@ fn built(node: Node<'_>, folder: &str, signer: &str) -> String {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_service_pack_brings_a_newer_library_to_all_nodes_while_the_group_runs_and_no_old_one_follows() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
     let cluster = formed!(3);
@@ -76,6 +77,7 @@ fn a_service_pack_brings_a_newer_library_to_all_nodes_while_the_group_runs_and_n
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn what_is_signed_by_nobody_or_brings_something_older_changes_nothing() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
     let cluster = formed!(3);
@@ -107,6 +109,7 @@ fn what_is_signed_by_nobody_or_brings_something_older_changes_nothing() {
 
 /// Over the network, with more than one piece and no node that has it all in memory; and to one that was away meanwhile.
 #[test]
+#[ignore = "cargo xtask test --full"]
 fn a_bundle_is_given_to_any_node_from_elsewhere_and_reaches_one_that_was_away() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
     let cluster = formed!(3);
@@ -186,6 +189,7 @@ fn pack_with_tool(node: Node<'_>, version: &str) -> String {
 }
 
 #[test]
+#[ignore = "cargo xtask test --full"]
 fn a_package_of_rpm_is_brought_to_all_nodes_and_back_by_rpm_itself() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
     if !with_rpms(&shelf, test_name!()) {
@@ -216,6 +220,7 @@ fn a_package_of_rpm_is_brought_to_all_nodes_and_back_by_rpm_itself() {
 
 /// Nobody has the file of version 4 any more, and rpm cannot make one.
 #[test]
+#[ignore = "cargo xtask test --full"]
 fn a_node_that_goes_back_has_all_files_again_that_a_package_of_rpm_had_replaced() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
     if !with_rpms(&shelf, test_name!()) {
@@ -257,6 +262,7 @@ fn a_node_that_goes_back_has_all_files_again_that_a_package_of_rpm_had_replaced(
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_package_of_rpm_is_refused_if_a_node_has_no_database_of_rpm() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
     if !with_rpms(&shelf, test_name!()) {

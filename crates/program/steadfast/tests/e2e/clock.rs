@@ -37,6 +37,7 @@ fn works(cluster: &Cluster, wrong: Node<'_>) {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_node_whose_clock_is_a_day_behind_joins_works_and_is_told_of() {
     let cluster = hosts!(3);
     let [n1, n2, n3] = cluster.all();
@@ -55,6 +56,7 @@ fn a_node_whose_clock_is_a_day_behind_joins_works_and_is_told_of() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_node_whose_clock_is_a_day_ahead_joins_works_and_says_so_when_it_refuses_a_token_for_it() {
     let cluster = hosts!(4);
     let [n1, _, n3, n4] = cluster.all();
@@ -75,6 +77,7 @@ fn a_node_whose_clock_is_a_day_ahead_joins_works_and_says_so_when_it_refuses_a_t
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn groups_do_not_mind_a_wall_clock_that_is_set_and_set_back_while_they_run_and_are_taken_over() {
     let cluster = hosts!(3);
     for node in cluster.nodes() {

@@ -28,6 +28,7 @@ fn is_refused(copy: Node<'_>, members: &[Node<'_>]) {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_clone_of_a_node_that_lives_is_refused_and_disturbs_nobody() {
     let cluster = formed!(3 of 4);
     let [n1, n2, n3, copy] = cluster.all();
@@ -50,6 +51,7 @@ fn a_clone_of_a_node_that_lives_is_refused_and_disturbs_nobody() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_copy_from_before_a_node_s_latest_life_is_refused_even_when_the_node_is_gone() {
     let cluster = formed!(3 of 4);
     let [n1, n2, n3, copy] = cluster.all();
@@ -80,6 +82,7 @@ fn a_copy_from_before_a_node_s_latest_life_is_refused_even_when_the_node_is_gone
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_second_daemon_on_one_data_directory_is_refused_and_the_first_one_named() {
     let cluster = formed!(1);
     let [n1] = cluster.all();

@@ -11,6 +11,7 @@ use api::ReadinessLevel;
 use shelf::{FILE, FOLDER, LIBRARY, PROGRAM, Shelf, differs, lowered, not_ready, sh, validated};
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn an_older_library_over_a_newer_one_keeps_the_group_from_that_node_and_from_no_other() {
     let test = "an_older_library_over_a_newer_one";
     let Some(shelf) = Shelf::or_skip(test) else { return };
@@ -185,6 +186,7 @@ const FAULTS: [Fault; 15] = [
 ];
 
 #[test]
+#[ignore = "cargo xtask test --full"]
 fn whatever_is_done_to_a_file_is_seen_and_named_and_gone_when_it_is_undone() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
     let cluster = formed!(3);
@@ -210,6 +212,7 @@ fn whatever_is_done_to_a_file_is_seen_and_named_and_gone_when_it_is_undone() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --full"]
 fn a_night_of_updates_on_all_nodes_leaves_every_node_able_to_take_over() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
     let cluster = formed!(3);

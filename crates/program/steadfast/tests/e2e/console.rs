@@ -48,6 +48,7 @@ fn code(node: Node<'_>) -> String {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn somebody_signs_in_by_a_link_moves_a_group_and_goes_on_at_another_node() {
     let cluster = formed!(3 of 4);
     let [n1, n2, _, desk] = cluster.all();
@@ -90,6 +91,7 @@ fn somebody_signs_in_by_a_link_moves_a_group_and_goes_on_at_another_node() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn over_the_local_socket_a_browser_signs_in_too() {
     let cluster = formed!(1);
     let [n1] = cluster.all();
@@ -111,6 +113,7 @@ fn over_the_local_socket_a_browser_signs_in_too() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn bad_and_late_forms_are_refused_with_a_page_and_change_nothing() {
     let cluster = formed!(1);
     let [n1] = cluster.all();
@@ -143,6 +146,7 @@ fn bad_and_late_forms_are_refused_with_a_page_and_change_nothing() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn browsers_get_a_lasting_certificate_with_the_address_or_that_of_the_administrator() {
     let cluster = formed!(1);
     let [n1] = cluster.all();

@@ -34,6 +34,7 @@ fn nodes_and_desk(cluster: &Cluster) -> [Node<'_>; 3] {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_token_and_a_certificate_each_administer_the_cluster_from_elsewhere_through_any_node() {
     let cluster = formed!(2 of 3);
     let [n1, n2, desk] = nodes_and_desk(&cluster);
@@ -59,6 +60,7 @@ fn a_token_and_a_certificate_each_administer_the_cluster_from_elsewhere_through_
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_wrong_an_expired_and_a_revoked_credential_are_refused() {
     let cluster = formed!(1 of 2);
     let [n1, desk] = cluster.all();
@@ -87,6 +89,7 @@ fn a_wrong_an_expired_and_a_revoked_credential_are_refused() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_cluster_of_another_authority_is_not_talked_to() {
     let cluster = hosts!(2);
     let [n1, n2] = cluster.all();
@@ -99,6 +102,7 @@ fn a_cluster_of_another_authority_is_not_talked_to() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_node_s_certificate_does_not_administer_and_an_administrator_s_is_no_node_s() {
     let cluster = formed!(2 of 3);
     let [n1, n2, desk] = nodes_and_desk(&cluster);
@@ -127,6 +131,7 @@ fn a_node_s_certificate_does_not_administer_and_an_administrator_s_is_no_node_s(
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_node_is_told_to_form_or_join_on_its_own_host_only() {
     let cluster = formed!(1 of 2);
     let [n1, desk] = cluster.all();
@@ -136,6 +141,7 @@ fn a_node_is_told_to_form_or_join_on_its_own_host_only() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_local_user_who_is_not_root_is_refused_by_number() {
     let cluster = formed!(1);
     let [n1] = cluster.all();
@@ -159,6 +165,7 @@ fn a_local_user_who_is_not_root_is_refused_by_number() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_page_of_another_site_changes_nothing_through_an_administrators_browser() {
     let cluster = formed!(1 of 2);
     let [n1, desk] = cluster.all();

@@ -77,16 +77,19 @@ fn flip_in(mut bytes: Vec<u8>, text: &[u8]) -> Vec<u8> {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_truncated_database_is_refused_named_and_left_as_it_is() {
     is_refused_and_repaired(DatabaseUnreadable::ENTRY, "", |bytes, _| bytes[..bytes.len() / 2].to_vec());
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn an_empty_database_file_is_refused_named_and_left_as_it_is() {
     is_refused_and_repaired(DatabaseUnreadable::ENTRY, "", |_, _| Vec::new());
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_database_with_a_flipped_bit_is_refused_named_and_left_as_it_is() {
     is_refused_and_repaired(DatabaseUnreadable::ENTRY, "", |bytes, _| flip_in(bytes, MARK));
 }
@@ -95,6 +98,7 @@ fn a_database_with_a_flipped_bit_is_refused_named_and_left_as_it_is() {
 /// cannot be told from one that was never completed. The node goes back by it, and the others make
 /// it good.
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_last_transaction_that_is_damaged_after_a_crash_is_made_good_by_the_others() {
     let cluster = formed!(3);
     let nodes = cluster.all::<3>();
@@ -113,17 +117,20 @@ fn a_last_transaction_that_is_damaged_after_a_crash_is_made_good_by_the_others()
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn another_program_s_file_is_refused_named_and_left_as_it_is() {
     let foreign = b"SQLite format 3\0".repeat(4096);
     is_refused_and_repaired(DatabaseForeign::ENTRY, "", |_, _| foreign);
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn another_node_s_database_is_refused_named_and_left_as_it_is() {
     is_refused_and_repaired(DatabaseForeign::ENTRY, "", |_, other| other);
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn the_only_node_s_database_works_again_as_soon_as_it_is_put_back() {
     let cluster = formed!(1);
     let [n1] = cluster.all();
@@ -140,6 +147,7 @@ fn the_only_node_s_database_works_again_as_soon_as_it_is_put_back() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_member_whose_database_is_gone_does_not_come_back_with_an_empty_one() {
     let cluster = formed!(3);
     let [n1, _, n3] = cluster.all();
@@ -154,6 +162,7 @@ fn a_member_whose_database_is_gone_does_not_come_back_with_an_empty_one() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_damaged_identity_is_named_and_left_as_it_is_and_the_node_answers() {
     let cluster = formed!(2);
     let [n1, n2] = cluster.all();

@@ -25,6 +25,7 @@ listen = \"10.99.0.100:80\"\n\
 # the end, without a line feed";
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn export_returns_what_was_applied_byte_for_byte_and_applying_it_changes_nothing() {
     let cluster = formed!(2);
     let [n1, n2] = cluster.all();
@@ -48,6 +49,7 @@ fn export_returns_what_was_applied_byte_for_byte_and_applying_it_changes_nothing
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn groups_and_built_in_types_are_stored_and_shown() {
     let cluster = formed!(1);
     let [n1] = cluster.all();
@@ -63,6 +65,7 @@ fn groups_and_built_in_types_are_stored_and_shown() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_dry_run_exits_with_3_if_something_would_change_and_changes_nothing() {
     let cluster = formed!(1);
     let [n1] = cluster.all();
@@ -77,6 +80,7 @@ fn a_dry_run_exits_with_3_if_something_would_change_and_changes_nothing() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn what_the_file_omits_is_removed_and_the_difference_says_so() {
     let cluster = formed!(1);
     let [n1] = cluster.all();
@@ -89,6 +93,7 @@ fn what_the_file_omits_is_removed_and_the_difference_says_so() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_revision_that_has_moved_on_refuses_the_file() {
     let cluster = formed!(2);
     let [n1, n2] = cluster.all();
@@ -102,6 +107,7 @@ fn a_revision_that_has_moved_on_refuses_the_file() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn an_invalid_file_is_refused_as_a_whole_with_every_place_and_the_nearest_word() {
     let cluster = formed!(1);
     let [n1] = cluster.all();
@@ -124,6 +130,7 @@ fn an_invalid_file_is_refused_as_a_whole_with_every_place_and_the_nearest_word()
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn of_two_files_applied_at_once_one_is_the_result_as_a_whole() {
     let cluster = formed!(3);
     let nodes = cluster.all::<3>();

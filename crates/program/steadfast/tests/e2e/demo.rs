@@ -2,8 +2,9 @@
 
 // needs-packages: nginx-light, e2fsprogs
 
-use crate::e2e::cluster::{PATIENCE, Slot};
+use crate::e2e::cluster::PATIENCE;
 use lab::Lab;
+use lab::Slot;
 use rustix::process::{Pid, Signal, kill_process};
 use std::io::{BufRead, BufReader, Read};
 use std::os::unix::fs::PermissionsExt;
@@ -50,8 +51,9 @@ fn files(story: &str) -> String {
 }
 
 #[test]
+#[ignore = "cargo xtask test --full"]
 fn the_demo_tells_its_whole_story_without_a_terminal_and_every_expectation_holds() {
-    let _slot = Slot::wait();
+    let _slot = Slot::shared().unwrap();
     let story = tells(demo(), &LEADER_LOSS);
     if Lab::supported().is_ok() {
         assert!(story.contains("is cut off from both networks"), "{story}");
@@ -72,8 +74,9 @@ const TOLD: [&str; 6] = [
 
 /// The article that all this began with. Nothing of it is left out, and the demo ends with 0 only if it was so.
 #[test]
+#[ignore = "cargo xtask test --full"]
 fn the_article_is_replayed_from_the_older_library_to_the_repaired_cluster() {
-    let _slot = Slot::wait();
+    let _slot = Slot::shared().unwrap();
     let mut command = demo();
     command.args(["--scenario", "q218922"]);
     let story = tells(command, &[]);
@@ -87,8 +90,9 @@ fn the_article_is_replayed_from_the_older_library_to_the_repaired_cluster() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn whoever_is_not_root_sees_the_demo_on_loopback_addresses() {
-    let _slot = Slot::wait();
+    let _slot = Slot::shared().unwrap();
     if !rustix::process::geteuid().is_root() {
         assert!(!Path::new(&files(&tells(demo(), &LEADER_LOSS))).exists());
         return;
@@ -107,8 +111,9 @@ fn whoever_is_not_root_sees_the_demo_on_loopback_addresses() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn an_interrupted_demo_removes_everything_and_says_so() {
-    let _slot = Slot::wait();
+    let _slot = Slot::shared().unwrap();
     let mut demo = demo().spawn().unwrap();
     let mut lines = BufReader::new(demo.stdout.take().unwrap());
     let mut told = String::new();
@@ -135,6 +140,7 @@ fn an_interrupted_demo_removes_everything_and_says_so() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn an_unknown_scenario_is_a_usage_error_that_names_those_there_are() {
     let output = demo().args(["--scenario", "leader-los"]).output().unwrap();
     assert_eq!(output.status.code(), Some(2));

@@ -17,6 +17,7 @@ fn matched<'v>(said: &'v Value, article: &str) -> Option<&'v Value> {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_cluster_that_is_well_matches_nothing_and_an_older_library_is_the_first_article_until_it_is_mended() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
     let cluster = formed!(3);
@@ -68,6 +69,7 @@ const FILE: &str = "[cluster]\nname = \"shop\"\n[[group]]\nname = \"db\"\nrestar
                     type = \"process\"\nexclusive = \"none\"\ncommand = [\"/steadfast/late\"]\n";
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn what_a_command_mends_is_mended_and_looked_at_until_it_is_well() {
     let cluster = formed!(3);
     let nodes: [Node<'_>; 3] = cluster.all();
@@ -93,6 +95,7 @@ fn what_a_command_mends_is_mended_and_looked_at_until_it_is_well() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn without_a_daemon_it_says_who_was_asked_what_happened_there_and_what_to_do() {
     let cluster = hosts!(1);
     let [n1] = cluster.all();

@@ -23,6 +23,7 @@ fn online_in(nodes: [Node<'_>; 2]) {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn of_two_survivors_the_one_with_the_newest_log_is_forced_and_the_other_follows() {
     let cluster = formed!(4 of 5);
     let [n1, n2, n3, n4, witness] = cluster.all();
@@ -62,6 +63,7 @@ fn of_two_survivors_the_one_with_the_newest_log_is_forced_and_the_other_follows(
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn with_a_witness_either_half_goes_on_when_the_other_is_lost() {
     let cluster = formed!(4 of 5);
     let [n1, n2, n3, n4, witness] = cluster.all();
@@ -82,6 +84,7 @@ fn with_a_witness_either_half_goes_on_when_the_other_is_lost() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn with_a_vote_place_one_half_goes_on_when_the_other_is_lost_or_cut_off() {
     let cluster = formed!(4);
     let [n1, n2, n3, n4] = cluster.all();

@@ -14,6 +14,7 @@ fn own(node: Node<'_>) -> Vec<EventRecord> {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn the_events_of_all_nodes_are_merged_and_a_change_of_the_cluster_is_shown_once() {
     let cluster = formed!(3);
     let nodes = cluster.all::<3>();
@@ -38,6 +39,7 @@ fn the_events_of_all_nodes_are_merged_and_a_change_of_the_cluster_is_shown_once(
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn filters_choose_by_number_name_node_level_time_and_count() {
     let cluster = formed!(2);
     let [n1, n2] = cluster.all();
@@ -69,6 +71,7 @@ fn filters_choose_by_number_name_node_level_time_and_count() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn following_shows_what_happens_on_any_node_once() {
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
@@ -116,6 +119,7 @@ fn following_shows_what_happens_on_any_node_once() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn numbers_have_no_gap_and_no_event_is_lost_over_kill_9() {
     let cluster = formed!(1);
     let [n1] = cluster.all();
@@ -155,6 +159,7 @@ fn numbers_have_no_gap_and_no_event_is_lost_over_kill_9() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn events_reach_the_journal_with_their_fields() {
     let cluster = hosts!(1);
     let [n1] = cluster.all();
@@ -189,6 +194,7 @@ fn events_reach_the_journal_with_their_fields() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn every_event_that_was_told_can_be_explained() {
     let cluster = formed!(2);
     let [n1, _] = cluster.all();

@@ -30,6 +30,7 @@ fn gone_from(cluster: &Cluster, members: &[Node<'_>], evicted: Node<'_>) {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn an_evicted_follower_is_gone_everywhere_and_its_certificate_is_refused() {
     let cluster = formed!(3);
     let leader = cluster.settled(&cluster.all::<3>());
@@ -61,6 +62,7 @@ fn an_evicted_follower_is_gone_everywhere_and_its_certificate_is_refused() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn the_leader_can_be_evicted_by_itself() {
     let cluster = formed!(3);
     let leader = cluster.settled(&cluster.all::<3>());
@@ -71,6 +73,7 @@ fn the_leader_can_be_evicted_by_itself() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_dead_node_is_evicted_and_learns_of_it_when_it_comes_back() {
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
@@ -85,6 +88,7 @@ fn a_dead_node_is_evicted_and_learns_of_it_when_it_comes_back() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn an_evicted_node_joins_anew_with_a_new_token_and_under_a_new_number() {
     let cluster = formed!(2);
     let [n1, n2] = cluster.all();
@@ -101,6 +105,7 @@ fn an_evicted_node_joins_anew_with_a_new_token_and_under_a_new_number() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn the_last_node_cannot_be_evicted() {
     let cluster = formed!(1);
     let [n1] = cluster.all();
@@ -110,6 +115,7 @@ fn the_last_node_cannot_be_evicted() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_node_without_which_there_is_no_majority_is_not_evicted() {
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();

@@ -13,6 +13,7 @@ fn slow_to_end(group: &str) -> String {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_group_that_gets_the_address_of_another_waits_until_that_one_has_ended() {
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
@@ -40,6 +41,7 @@ fn has_address(node: Node<'_>) -> bool {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn an_address_that_somebody_gives_to_another_node_is_taken_away_there_and_nothing_else_happens() {
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
@@ -67,6 +69,7 @@ fn an_address_that_somebody_gives_to_another_node_is_taken_away_there_and_nothin
 }
 
 #[test]
+#[ignore = "cargo xtask test --full"]
 fn a_host_outside_the_cluster_that_has_the_address_is_reported_and_the_address_is_announced_again() {
     let cluster = formed!(3 of 4);
     let [n1, n2, n3, stranger] = cluster.all();

@@ -70,6 +70,7 @@ fn judged(referee: Referee, owners: &[u8]) -> Verdict {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_group_is_moved_stopped_and_started_by_hand() {
     let cluster = formed!(3 of 4);
     let referee = serving(&cluster, FILE);
@@ -95,6 +96,7 @@ fn a_group_is_moved_stopped_and_started_by_hand() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_group_that_is_moved_again_and_again_has_one_owner_at_any_time() {
     let cluster = formed!(3 of 4);
     let referee = serving(&cluster, FILE);
@@ -108,6 +110,7 @@ fn a_group_that_is_moved_again_and_again_has_one_owner_at_any_time() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_node_is_drained_paused_and_used_again() {
     let cluster = formed!(3 of 4);
     let referee = serving(&cluster, FILE);
@@ -127,6 +130,7 @@ fn a_node_is_drained_paused_and_used_again() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_lost_node_is_taken_over_from_and_comes_back_as_a_spare() {
     let cluster = formed!(3 of 4);
     let referee = serving(&cluster, FILE);
@@ -143,6 +147,7 @@ fn a_lost_node_is_taken_over_from_and_comes_back_as_a_spare() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn who_is_cut_off_stops_by_itself_before_anybody_takes_over() {
     let cluster = formed!(3 of 4);
     let [n1, n2, n3, _] = cluster.all();
@@ -162,6 +167,7 @@ fn who_is_cut_off_stops_by_itself_before_anybody_takes_over() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_frozen_owner_has_no_effect_after_its_lease_and_none_when_it_wakes() {
     let cluster = formed!(3 of 4);
     let [n1, n2, n3, _] = cluster.all();
@@ -176,6 +182,7 @@ fn a_frozen_owner_has_no_effect_after_its_lease_and_none_when_it_wakes() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_daemon_that_is_back_within_its_lease_interrupts_nothing() {
     let cluster = formed!(3 of 4);
     let [n1, _, n3, _] = cluster.all();
@@ -190,6 +197,7 @@ fn a_daemon_that_is_back_within_its_lease_interrupts_nothing() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn without_a_daemon_the_monitor_stops_what_it_runs_when_the_lease_ends() {
     let cluster = formed!(3 of 4);
     let [n1, _, n3, _] = cluster.all();
@@ -205,6 +213,7 @@ fn without_a_daemon_the_monitor_stops_what_it_runs_when_the_lease_ends() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_daemon_that_is_asked_to_stop_hands_over_what_it_runs() {
     let cluster = formed!(3 of 4);
     let [n1, _, n3, _] = cluster.all();
@@ -217,6 +226,7 @@ fn a_daemon_that_is_asked_to_stop_hands_over_what_it_runs() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_change_of_leader_moves_nothing() {
     let cluster = formed!(3 of 4);
     let [n1, n2, n3, _] = cluster.all();
@@ -241,6 +251,7 @@ fn a_change_of_leader_moves_nothing() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_resource_that_fails_is_restarted_where_it_is_and_too_often_elsewhere() {
     let cluster = formed!(3 of 4);
     let [n1, n2, n3, _] = cluster.all();
@@ -261,6 +272,7 @@ fn a_resource_that_fails_is_restarted_where_it_is_and_too_often_elsewhere() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn in_maintenance_nothing_is_done() {
     let cluster = formed!(3 of 4);
     let [n1, n2, _, _] = cluster.all();

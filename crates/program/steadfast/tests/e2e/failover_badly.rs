@@ -6,6 +6,7 @@ use crate::e2e::failover::{ADDRESS, FILE, is_online_on, online_on, serving};
 use lab::Network;
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn orders_that_contradict_each_other_at_the_same_time_all_end_and_one_of_them_holds() {
     let cluster = formed!(3 of 4);
     let referee = serving(&cluster, FILE);
@@ -33,6 +34,7 @@ fn orders_that_contradict_each_other_at_the_same_time_all_end_and_one_of_them_ho
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_group_is_not_moved_to_a_node_that_is_gone_and_the_refusal_says_so() {
     let cluster = formed!(3 of 4);
     let referee = serving(&cluster, FILE);
@@ -49,6 +51,7 @@ fn a_group_is_not_moved_to_a_node_that_is_gone_and_the_refusal_says_so() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn an_address_that_a_stranger_uses_is_left_to_him_and_taken_when_he_is_gone() {
     let cluster = formed!(3 of 4);
     let [n1, n2, n3, stranger] = cluster.all();
@@ -74,6 +77,7 @@ fn an_address_that_a_stranger_uses_is_left_to_him_and_taken_when_he_is_gone() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn an_interface_that_is_set_down_costs_the_group_its_node_and_nothing_else() {
     let cluster = formed!(3 of 4);
     let referee = serving(&cluster, FILE);
@@ -88,6 +92,7 @@ fn an_interface_that_is_set_down_costs_the_group_its_node_and_nothing_else() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_node_that_is_cut_off_lets_go_and_does_not_claim_to_know_what_became_of_the_group() {
     let cluster = formed!(3 of 4);
     let referee = serving(&cluster, FILE);

@@ -42,6 +42,7 @@ fn fence(by: Node<'_>, target: Node<'_>, cut: impl Fn(), restore: impl Fn()) -> 
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_fence_waits_for_a_purpose_and_a_wrong_outlet_is_distrusted_until_a_verified_reboot() {
     let cluster = formed!(3);
     with_switches(&cluster);
@@ -82,6 +83,7 @@ fn a_fence_waits_for_a_purpose_and_a_wrong_outlet_is_distrusted_until_a_verified
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn the_only_voter_can_be_fenced_and_a_failed_power_on_raises_an_alarm() {
     let cluster = formed!(2);
     with_switches(&cluster);

@@ -59,6 +59,7 @@ pub(super) fn has(node: Node<'_>, file: &str) -> bool {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_lost_node_is_switched_off_then_its_group_starts_elsewhere_and_it_comes_back() {
     let cluster = formed!(3);
     with_devices(&cluster, true);
@@ -82,6 +83,7 @@ fn a_lost_node_is_switched_off_then_its_group_starts_elsewhere_and_it_comes_back
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_device_without_its_file_is_told_of_before_it_is_needed_and_then_a_person_is_asked() {
     let cluster = formed!(3);
     with_devices(&cluster, false);
@@ -105,6 +107,7 @@ fn a_device_without_its_file_is_told_of_before_it_is_needed_and_then_a_person_is
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_device_that_said_off_of_a_running_node_is_not_believed_once_that_is_lost() {
     let cluster = formed!(3);
     with_devices(&cluster, true);
@@ -145,6 +148,7 @@ esac
 "#;
 
 #[test]
+#[ignore = "cargo xtask test --full"]
 fn a_node_on_which_a_resource_cannot_be_stopped_is_switched_off() {
     let cluster = hosts!(3);
     with_devices(&cluster, true);
@@ -188,6 +192,7 @@ fn fenced_pair(cluster: &Cluster) -> [Node<'_>; 2] {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn of_two_nodes_the_leader_goes_on_once_the_other_is_switched_off() {
     let cluster = formed!(2);
     let [leader, other] = fenced_pair(&cluster);
@@ -217,6 +222,7 @@ fn of_two_nodes_the_leader_goes_on_once_the_other_is_switched_off() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn an_administrator_can_confirm_the_other_node_as_down_while_its_device_hangs() {
     let cluster = formed!(2);
     let [leader, other] = fenced_pair(&cluster);
@@ -244,6 +250,7 @@ fn an_administrator_can_confirm_the_other_node_as_down_while_its_device_hangs() 
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn after_a_power_cut_a_node_alone_waits_for_the_other_and_fences_nothing() {
     let cluster = formed!(2);
     let [leader, other] = fenced_pair(&cluster);
@@ -260,6 +267,7 @@ fn after_a_power_cut_a_node_alone_waits_for_the_other_and_fences_nothing() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_confirmed_fence_lets_the_quorum_be_forced_and_the_node_stays_off() {
     let cluster = formed!(2);
     with_devices(&cluster, true);
@@ -305,6 +313,7 @@ fn with_stand_in<'c>(cluster: &'c Cluster, agent: &str) -> [Node<'c>; 2] {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_node_is_cut_off_from_its_storage_and_unfences_itself_before_it_starts_a_group() {
     let cluster = formed!(2);
     let [n1, n2] = with_stand_in(&cluster, "fence_scsi");
@@ -330,6 +339,7 @@ fn a_node_is_cut_off_from_its_storage_and_unfences_itself_before_it_starts_a_gro
 }
 
 #[test]
+#[ignore = "cargo xtask test --full"]
 fn fence_sbd_is_used_only_while_sbd_runs_on_the_target() {
     let cluster = formed!(2);
     let [n1, n2] = with_stand_in(&cluster, "fence_sbd");

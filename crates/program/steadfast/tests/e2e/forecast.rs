@@ -15,6 +15,7 @@ fn has_forecast(status: &Status, state: ProtectionState, words: &str) -> bool {
 }
 
 #[test]
+#[ignore = "cargo xtask test --full"]
 fn maintenance_mode_and_a_link_that_the_leader_does_not_use_cost_the_protection() {
     let cluster = formed!(2 of 3);
     let [n1, n2, witness] = witness::pair(&cluster);
@@ -49,6 +50,7 @@ fn maintenance_mode_and_a_link_that_the_leader_does_not_use_cost_the_protection(
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn the_forecast_of_a_lost_node_is_what_happens() {
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();

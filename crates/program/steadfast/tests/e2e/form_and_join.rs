@@ -6,6 +6,7 @@ use events::{ClusterFormed, NodeAdmitted, NodeJoined, VoterPromoted};
 use model::stored::EventRecord;
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn one_node_forms_a_cluster_and_two_more_join_as_voters() {
     let cluster = hosts!(3);
     let [n1, n2, n3] = cluster.all();
@@ -52,6 +53,7 @@ fn one_node_forms_a_cluster_and_two_more_join_as_voters() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn status_in_json_holds_what_the_contract_promises() {
     let cluster = formed!(2);
     let [n1, _] = cluster.all();
@@ -77,6 +79,7 @@ fn status_in_json_holds_what_the_contract_promises() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_member_neither_forms_nor_joins_another_cluster() {
     let cluster = formed!(2);
     let [n1, n2] = cluster.all();
@@ -86,6 +89,7 @@ fn a_member_neither_forms_nor_joins_another_cluster() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_command_that_finds_no_daemon_exits_with_4() {
     let cluster = hosts!(1);
     let [n1] = cluster.all();
@@ -97,6 +101,7 @@ fn a_command_that_finds_no_daemon_exits_with_4() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn of_nine_nodes_seven_vote_and_a_learner_takes_an_evicted_voter_s_place() {
     let cluster = formed!(9);
     let nodes = cluster.all::<9>();

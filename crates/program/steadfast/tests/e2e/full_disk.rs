@@ -38,6 +38,7 @@ fn there(node: Node<'_>) -> BTreeSet<String> {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn full_disks_of_a_majority_are_reported_early_acknowledge_nothing_and_recover_by_themselves() {
     let cluster = hosts!(3);
     let nodes = cluster.all::<3>();
@@ -80,6 +81,7 @@ fn full_disks_of_a_majority_are_reported_early_acknowledge_nothing_and_recover_b
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn one_full_disk_of_three_stops_nobody_else() {
     let cluster = hosts!(3);
     let nodes = cluster.all::<3>();

@@ -78,6 +78,7 @@ fn judged(referee: Referee, owners: &[u8]) {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_node_that_loses_power_is_taken_over_from_without_anybodys_word() {
     let cluster = hosts!(4);
     let referee = serving(&cluster);
@@ -88,6 +89,7 @@ fn a_node_that_loses_power_is_taken_over_from_without_anybodys_word() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_frozen_owner_whose_rules_are_flushed_has_no_effect_after_its_lease_and_none_when_it_wakes() {
     let cluster = hosts!(4);
     let referee = serving(&cluster);
@@ -108,6 +110,7 @@ fn a_frozen_owner_whose_rules_are_flushed_has_no_effect_after_its_lease_and_none
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_frozen_owner_with_its_daemon_has_no_effect_after_its_lease_and_none_when_it_wakes() {
     let cluster = hosts!(4);
     let referee = serving(&cluster);
@@ -121,6 +124,7 @@ fn a_frozen_owner_with_its_daemon_has_no_effect_after_its_lease_and_none_when_it
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_daemon_that_is_back_within_its_lease_finds_its_table_again_and_interrupts_nothing() {
     let cluster = hosts!(4);
     let referee = serving(&cluster);
@@ -137,6 +141,7 @@ fn a_daemon_that_is_back_within_its_lease_finds_its_table_again_and_interrupts_n
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_keeper_that_is_killed_is_replaced_and_nothing_is_interrupted() {
     let cluster = hosts!(4);
     let referee = serving(&cluster);
@@ -155,6 +160,7 @@ fn a_keeper_that_is_killed_is_replaced_and_nothing_is_interrupted() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_keeper_that_does_not_answer_is_replaced_by_the_next_daemon() {
     let cluster = hosts!(4);
     let referee = serving(&cluster);
@@ -172,6 +178,7 @@ fn a_keeper_that_does_not_answer_is_replaced_by_the_next_daemon() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_daemon_that_stops_in_order_leaves_no_keeper_behind() {
     let cluster = hosts!(4);
     let referee = serving(&cluster);

@@ -97,6 +97,7 @@ fn repository(shelf: &Shelf, node: Node<'_>) {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn dpkg_is_kept_from_an_older_package_and_told_everything_that_helps() {
     let Some((cluster, _shelf)) = guarded("dpkg_is_kept_from_an_older_package") else { return };
     let [n1, n2, _] = cluster.all();
@@ -131,6 +132,7 @@ fn dpkg_is_kept_from_an_older_package_and_told_everything_that_helps() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn whoever_lets_something_through_is_known_everywhere_and_the_node_is_not_ready() {
     let Some((cluster, _shelf)) = guarded("whoever_lets_something_through") else { return };
     let [n1, n2, _] = cluster.all();
@@ -153,6 +155,7 @@ fn whoever_lets_something_through_is_known_everywhere_and_the_node_is_not_ready(
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_daemon_that_is_dead_or_hangs_changes_nothing() {
     let Some((cluster, _shelf)) = guarded("a_daemon_that_is_dead_or_hangs") else { return };
     let [_, n2, _] = cluster.all();
@@ -168,6 +171,7 @@ fn a_daemon_that_is_dead_or_hangs_changes_nothing() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --full"]
 fn a_package_of_ours_that_is_broken_or_gone_leaves_dpkg_and_apt_usable() {
     let Some((cluster, shelf)) = guarded("a_package_of_ours_that_is_broken_or_gone") else { return };
     let [_, n2, n3] = cluster.all();
@@ -196,6 +200,7 @@ fn a_package_of_ours_that_is_broken_or_gone_leaves_dpkg_and_apt_usable() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn apt_is_kept_from_an_older_package_and_goes_on_with_the_others() {
     let Some((cluster, shelf)) = guarded("apt_is_kept_from_an_older_package") else { return };
     let [_, n2, _] = cluster.all();
@@ -232,6 +237,7 @@ fn apt_is_kept_from_an_older_package_and_goes_on_with_the_others() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn the_shield_holds_where_the_hooks_are_gone() {
     let Some((cluster, _shelf)) = guarded("the_shield_holds_where_the_hooks_are_gone") else { return };
     let [_, n2, _] = cluster.all();

@@ -38,6 +38,7 @@ fn content(node: Node<'_>, path: &str) -> String {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_failover_is_told_although_one_recipient_hangs_and_another_fails_at_first() {
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
@@ -62,6 +63,7 @@ fn a_failover_is_told_although_one_recipient_hangs_and_another_fails_at_first() 
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn the_test_of_a_web_hook_posts_json_and_reports_a_refusal_without_the_url() {
     let cluster = formed!(1);
     if !std::path::Path::new("/usr/bin/curl").exists() {
@@ -91,6 +93,7 @@ fn the_test_of_a_web_hook_posts_json_and_reports_a_refusal_without_the_url() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn checks_and_attributes_lower_a_node_and_fail_no_group() {
     let cluster = formed!(2);
     let [n1, n2] = cluster.all();

@@ -26,6 +26,7 @@ fn garbage(length: usize, seed: u64) -> Vec<u8> {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn garbage_on_every_port_disturbs_nobody() {
     let cluster = formed!(3 of 4);
     let [n1, n2, n3, stranger] = cluster.all();
@@ -55,6 +56,7 @@ fn garbage_on_every_port_disturbs_nobody() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn garbage_datagrams_are_dropped_and_told_once() {
     let cluster = formed!(3 of 4);
     let [n1, n2, n3, stranger] = cluster.all();
@@ -81,6 +83,7 @@ fn garbage_datagrams_are_dropped_and_told_once() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn oversized_requests_are_refused_and_hold_nothing_up() {
     let cluster = formed!(2 of 3);
     let [n1, n2, stranger] = cluster.all();
@@ -109,6 +112,7 @@ fn oversized_requests_are_refused_and_hold_nothing_up() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn ten_thousand_half_open_connections_of_a_stranger_disturb_neither_heartbeats_nor_writes() {
     let cluster = formed!(3 of 4);
     let [n1, n2, n3, stranger] = cluster.all();
@@ -126,6 +130,7 @@ fn ten_thousand_half_open_connections_of_a_stranger_disturb_neither_heartbeats_n
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn ten_thousand_half_open_connections_from_a_member_s_host_do_not_crowd_its_daemon_out() {
     let cluster = formed!(3);
     let members = cluster.all::<3>();
@@ -154,6 +159,7 @@ fn ten_thousand(from: Node<'_>, to: Node<'_>, members: &[Node<'_>; 3]) -> Vec<Tc
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn other_users_who_hold_the_local_socket_open_do_not_keep_root_out() {
     let cluster = formed!(1);
     let [n1] = cluster.all();

@@ -1,10 +1,11 @@
 //! `steadfast import` as a process, beside Pacemaker's own `crm_simulate`.
 
-// needs-packages: pacemaker-cli-utils
+// needs-packages-full: pacemaker-cli-utils
 
 const CIB: &str = include_str!("../../../importer/tests/samples/cib.xml");
 
 #[test]
+#[ignore = "cargo xtask test --full"]
 fn an_import_is_compared_with_crm_simulate_or_else_with_the_status() {
     let cluster = hosts!(1);
     let n1 = cluster.node(1);

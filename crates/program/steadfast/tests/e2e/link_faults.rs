@@ -24,6 +24,7 @@ fn has_alarm(status: &Status, node: Node<'_>, words: &str) -> bool {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn the_group_of_a_follower_that_does_not_hear_the_leader_moves() {
     let cluster = formed!(3 of 4);
     let [leader, owner, standby] = start_on_follower(&cluster);
@@ -42,6 +43,7 @@ fn the_group_of_a_follower_that_does_not_hear_the_leader_moves() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_standby_with_inbound_tcp_blocked_raises_an_alarm_and_is_no_target() {
     let cluster = formed!(3);
     let [leader, owner, standby] = start_on_follower(&cluster);

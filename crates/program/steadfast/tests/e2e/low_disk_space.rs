@@ -44,6 +44,7 @@ fn generation(node: Node<'_>) -> u64 {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn the_only_vote_is_handed_over_at_the_warning_and_the_other_node_outlives_the_full_disk() {
     let cluster = hosts!(2);
     let [n1, n2] = cluster.all();
@@ -68,6 +69,7 @@ fn the_only_vote_is_handed_over_at_the_warning_and_the_other_node_outlives_the_f
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn while_the_witness_is_down_the_node_with_the_nearly_full_disk_gives_up_its_vote() {
     let cluster = hosts!(3);
     let disk = small_disk(cluster.node(1));

@@ -22,6 +22,7 @@ fn is_running(node: Node<'_>) -> bool {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn the_group_outlasts_a_restart_and_a_stop_that_is_longer_than_lease_and_watchdog() {
     let Some(cluster) = with_systemd(test_name!()) else { return };
     let [n1, n2, n3, client] = cluster.all();
@@ -68,6 +69,7 @@ fn the_group_outlasts_a_restart_and_a_stop_that_is_longer_than_lease_and_watchdo
 }
 
 #[test]
+#[ignore = "cargo xtask test --full"]
 fn a_daemon_that_is_killed_leaves_only_its_lease_and_the_stopped_group_is_reported() {
     let cluster = formed!(3);
     let [n1, _, n3] = cluster.all();

@@ -1,7 +1,7 @@
 //! MariaDB with the unchanged agent `mariadb`: replicas follow the primary, and after the loss of its node one of them
 //! goes on with every row that was acknowledged.
 
-// needs-packages: mariadb-server, resource-agents
+// needs-packages-full: mariadb-server, resource-agents
 
 use crate::e2e::cluster::{Node, eventually, wait_for};
 
@@ -72,7 +72,7 @@ fn primary<'c>(nodes: &[Node<'c>]) -> Option<Node<'c>> {
 }
 
 #[test]
-#[ignore = "takes a minute: `cargo xtask agents` runs it"]
+#[ignore = "cargo xtask test --full"]
 fn agents_of_mariadb_replicate_and_one_goes_on_after_the_loss_of_the_primary() {
     let cluster = hosts!(3);
     if !std::path::Path::new("/usr/sbin/mariadbd").exists() {

@@ -154,6 +154,7 @@ fn stored(node: Node<'_>) -> Value {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn followers_of_a_released_leader_are_upgraded_first() {
     let Some(released) = Released::find(test_name!()) else { return };
     let cluster = hosts!(4);
@@ -181,6 +182,7 @@ fn followers_of_a_released_leader_are_upgraded_first() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_leader_is_upgraded_first_and_a_released_node_joins_it_again() {
     let Some(released) = Released::find(test_name!()) else { return };
     let cluster = hosts!(4);
@@ -220,6 +222,7 @@ fn a_leader_is_upgraded_first_and_a_released_node_joins_it_again() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn each_node_is_upgraded_taken_back_and_upgraded_again_under_load() {
     let Some(released) = Released::find(test_name!()) else { return };
     let cluster = hosts!(4);
@@ -274,6 +277,7 @@ fn fail_over(lost: Node<'_>, survivor: Node<'_>) {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn two_nodes_fail_over_with_a_new_or_a_released_witness_and_the_upgrade_waits_for_the_witness() {
     let Some(released) = Released::find(test_name!()) else { return };
     let cluster = hosts!(3);

@@ -12,6 +12,7 @@ fn lose_network(cluster: &Cluster, network: Network) {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn the_loss_of_either_network_is_told_and_shown_and_nobody_moves() {
     let cluster = formed!(3);
     let nodes = cluster.all::<3>();
@@ -52,6 +53,7 @@ fn the_loss_of_either_network_is_told_and_shown_and_nobody_moves() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_pulled_cable_is_seen_as_that_node_s_and_nobody_moves() {
     let cluster = formed!(3);
     let nodes = cluster.all::<3>();
@@ -74,6 +76,7 @@ fn a_pulled_cable_is_seen_as_that_node_s_and_nobody_moves() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn an_isolated_leader_is_replaced_knows_it_and_comes_back_without_a_lost_write() {
     let cluster = formed!(3);
     let nodes = cluster.all::<3>();
@@ -103,6 +106,7 @@ fn an_isolated_leader_is_replaced_knows_it_and_comes_back_without_a_lost_write()
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_follower_that_was_cut_off_comes_back_without_deposing_the_leader() {
     let cluster = formed!(3);
     let nodes = cluster.all::<3>();
@@ -123,6 +127,7 @@ fn terms(node: Node<'_>) -> usize {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_leader_that_hears_nobody_though_all_hear_it_is_replaced() {
     let cluster = formed!(3);
     let nodes = cluster.all::<3>();
@@ -140,6 +145,7 @@ fn a_leader_that_hears_nobody_though_all_hear_it_is_replaced() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn with_a_twentieth_of_all_frames_lost_the_cluster_works_and_nobody_is_called_down() {
     let cluster = formed!(3);
     let nodes = cluster.all::<3>();

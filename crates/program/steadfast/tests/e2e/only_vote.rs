@@ -10,6 +10,7 @@ fn wait_for_only_voter(asked: Node<'_>, voter: Node<'_>) {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn each_node_is_rebooted_in_turn_and_the_other_goes_on() {
     let cluster = formed!(2);
     let [n1, n2] = cluster.all();
@@ -30,6 +31,7 @@ fn each_node_is_rebooted_in_turn_and_the_other_goes_on() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn the_loss_of_the_node_without_a_vote_is_foretold_and_survived() {
     let cluster = formed!(2);
     let [n1, n2] = cluster.all();
@@ -42,6 +44,7 @@ fn the_loss_of_the_node_without_a_vote_is_foretold_and_survived() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn after_a_power_cut_the_node_without_a_vote_waits_and_names_the_voter() {
     let cluster = formed!(2);
     let [n1, n2] = cluster.all();

@@ -324,6 +324,7 @@ fn live(cluster: &Cluster, seed: u64) -> Result<(), String> {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn everything_runs_again_by_itself_and_nothing_is_interrupted_that_nobody_touched() {
     let cluster = formed!(3);
     // Another one in each long run: STEADFAST_LIFE_SEED.
@@ -351,18 +352,21 @@ fn released_program_fails_after(test: &str, cluster: &Cluster, deed: Deed) {
 }
 
 #[test]
+#[ignore = "cargo xtask test --full"]
 fn the_rule_tells_of_an_outage_after_which_the_released_program_gives_up() {
     let cluster = hosts!(3);
     released_program_fails_after(test_name!(), &cluster, Deed::Outage);
 }
 
 #[test]
+#[ignore = "cargo xtask test --full"]
 fn the_rule_tells_of_a_new_member_that_stops_a_group_of_the_released_program() {
     let cluster = hosts!(3);
     released_program_fails_after(test_name!(), &cluster, Deed::WrongMember);
 }
 
 #[test]
+#[ignore = "cargo xtask test --full"]
 fn the_rule_tells_of_a_typing_mistake_that_the_released_program_does_not_recover_from() {
     let cluster = hosts!(3);
     released_program_fails_after(test_name!(), &cluster, Deed::Typo);

@@ -39,6 +39,7 @@ fn history(node: Node<'_>) -> Vec<api::PlanSummary> {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn any_node_plans_what_the_leader_knows_and_past_plans_are_replayed() {
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
@@ -107,6 +108,7 @@ fn any_node_plans_what_the_leader_knows_and_past_plans_are_replayed() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_node_without_majority_plans_and_says_that_nothing_comes_of_it() {
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
@@ -121,6 +123,7 @@ fn a_node_without_majority_plans_and_says_that_nothing_comes_of_it() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_node_without_a_cluster_has_nothing_to_plan() {
     let cluster = hosts!(1);
     let [n1] = cluster.all();

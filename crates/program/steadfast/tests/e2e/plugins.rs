@@ -87,6 +87,7 @@ fn not_ready(asked: Node<'_>, of: &str) -> Option<api::NotReady> {
 
 /// Knowledge Base Q218922 on one node of two: an installer puts an older helper library over the newer.
 #[test]
+#[ignore = "cargo xtask test --full"]
 fn a_library_broken_on_one_node_is_known_on_the_other_with_its_reason_also_while_the_node_is_down() {
     let Some(vendor) = Vendor::or_skip(test_name!()) else { return };
     let cluster = formed!(3);
@@ -133,6 +134,7 @@ fn a_library_broken_on_one_node_is_known_on_the_other_with_its_reason_also_while
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_type_is_registered_checked_shown_and_survives_what_becomes_of_its_library() {
     let Some(vendor) = Vendor::or_skip(test_name!()) else { return };
     let cluster = formed!(1);
@@ -167,6 +169,7 @@ fn a_type_is_registered_checked_shown_and_survives_what_becomes_of_its_library()
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_plug_in_is_tested_without_any_daemon_and_what_is_wrong_with_it_is_named() {
     let Some(vendor) = Vendor::or_skip(test_name!()) else { return };
     let cluster = hosts!(1);

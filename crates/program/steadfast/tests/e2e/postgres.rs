@@ -1,7 +1,7 @@
 //! A database with a replica, looked after by the agent that everybody uses, as it is: the primary's node is
 //! killed while a client writes, and nothing that was acknowledged is lost.
 
-// needs-packages: postgresql, resource-agents
+// needs-packages-full: postgresql, resource-agents
 
 mod paf;
 
@@ -142,6 +142,7 @@ fn acknowledged_rows_outlive(bin: &Path, client: Node<'_>, victim: Node<'_>) {
 }
 
 #[test]
+#[ignore = "cargo xtask test --full"]
 fn the_replica_is_promoted_when_the_primarys_node_is_killed_and_no_acknowledged_row_is_lost() {
     let cluster = hosts!(3);
     let Some(bin) = programs() else { return lab::skip("postgres", "no PostgreSQL here") };

@@ -5,6 +5,7 @@ use crate::e2e::failover::online_on;
 use std::collections::BTreeSet;
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn the_daemon_and_its_monitor_are_real_time_and_services_are_not() {
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();

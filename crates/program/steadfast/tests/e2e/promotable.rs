@@ -1,7 +1,7 @@
 //! Agents of services in which one copy is promoted, through their whole life: the agent of DRBD over a stand-in for its
 //! tools, and `conntrackd`.
 
-// needs-packages: conntrackd, drbd-utils, python3, resource-agents
+// needs-packages-full: conntrackd, drbd-utils, python3, resource-agents
 
 use crate::e2e::cluster::{Node, eventually, wait_for};
 
@@ -136,7 +136,7 @@ fn was_notified(node: Node<'_>, variables: &[String]) -> bool {
 }
 
 #[test]
-#[ignore = "takes half a minute: `cargo xtask agents` runs it"]
+#[ignore = "cargo xtask test --full"]
 fn agents_of_drbd_promote_one_copy_and_another_after_its_node_was_lost() {
     let cluster = hosts!(3);
     if !std::path::Path::new("/usr/lib/ocf/resource.d/linbit/drbd").exists() {
@@ -161,7 +161,7 @@ fn agents_of_drbd_promote_one_copy_and_another_after_its_node_was_lost() {
 }
 
 #[test]
-#[ignore = "takes half a minute: `cargo xtask agents` runs it"]
+#[ignore = "cargo xtask test --full"]
 fn agents_of_conntrackd_promote_one_copy_and_another_after_its_node_was_lost() {
     let cluster = hosts!(3);
     if !std::path::Path::new("/usr/sbin/conntrackd").exists() {
@@ -200,6 +200,7 @@ END
 }
 
 #[test]
+#[ignore = "cargo xtask test --full"]
 fn a_primary_that_has_ended_by_itself_is_restarted() {
     let cluster = hosts!(3);
     let nodes = cluster.all::<3>();

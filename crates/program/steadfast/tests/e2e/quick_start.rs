@@ -1,6 +1,6 @@
 //! Runs every command of docs/quick-start.md, with the real package under a real systemd, and then upgrades the package.
 
-// needs-packages: redis-server, resource-agents
+// needs-packages-full: redis-server, resource-agents
 
 use crate::e2e::cluster::{Cluster, Node, Ran, eventually, wait_for};
 use lab::Init;
@@ -53,6 +53,7 @@ fn follow(cluster: &Cluster, part: &str) -> String {
 }
 
 #[test]
+#[ignore = "cargo xtask test --full"]
 fn a_newcomer_gets_a_database_that_survives_an_upgrade_and_its_node() {
     if Init::Systemd.supported().is_err()
         || !["/usr/bin/redis-server", "/usr/bin/apt"].iter().all(|it| Path::new(it).exists())

@@ -4,6 +4,7 @@ use api::{NodeState, ProblemKind};
 use events::{QuorumLost, QuorumRegained};
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn without_quorum_reads_answer_and_writes_fail_naming_the_missing_nodes() {
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();

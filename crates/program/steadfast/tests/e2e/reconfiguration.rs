@@ -71,6 +71,7 @@ pub(super) fn systemctl(node: Node<'_>, arguments: &str) -> String {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_wrong_disk_that_is_added_and_removed_interrupts_nothing_and_does_not_block_the_takeover() {
     let cluster = formed!(3);
     let [n1, _, n3] = cluster.all();
@@ -95,6 +96,7 @@ fn a_wrong_disk_that_is_added_and_removed_interrupts_nothing_and_does_not_block_
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_service_that_ran_before_it_was_configured_is_gated_without_a_restart() {
     let Some(cluster) = with_systemd(test_name!()) else { return };
     let [n1, _, n3, client] = cluster.all();

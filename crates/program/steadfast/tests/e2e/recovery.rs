@@ -26,6 +26,7 @@ fn set_links(cluster: &Cluster, up: bool) {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_group_waits_while_no_node_has_a_carrier_and_starts_when_one_has() {
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
@@ -52,6 +53,7 @@ fn with_member(command: &str) -> String {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_new_member_that_does_not_start_fails_alone_and_the_corrected_file_is_enough() {
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
@@ -122,6 +124,7 @@ pub(super) fn with_agent(node: Node<'_>, name: &str, script: &str) {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_wrong_parameter_of_a_running_service_is_put_right_by_the_file_alone() {
     let cluster = hosts!(3);
     let [n1, n2, n3] = cluster.all();
@@ -148,6 +151,7 @@ fn a_wrong_parameter_of_a_running_service_is_put_right_by_the_file_alone() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_group_is_never_started_where_its_agent_is_missing() {
     let cluster = hosts!(3);
     let [n1, n2, n3] = cluster.all();

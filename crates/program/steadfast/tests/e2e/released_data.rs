@@ -88,6 +88,7 @@ fn assert_finds_everything(cluster: &Cluster, archive: &[u8], credential_names: 
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn daemons_on_data_of_protocol_1_find_everything_again() {
     let cluster = hosts!(3);
     assert_finds_everything(&cluster, PROTOCOL_1, &["ci"]);
@@ -97,12 +98,14 @@ fn daemons_on_data_of_protocol_1_find_everything_again() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn daemons_on_data_of_protocol_2_find_everything_again() {
     let cluster = hosts!(3);
     assert_finds_everything(&cluster, PROTOCOL_2, &["ci", "eyes"]);
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn two_nodes_and_a_witness_on_released_data_are_upgraded_and_fail_over() {
     let cluster = hosts!(3);
     let nodes @ [h1, h2, h3] = cluster.all();
@@ -129,6 +132,7 @@ fn upgrade(node: Node<'_>) -> Option<Upgraded> {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn the_version_is_raised_once_every_member_speaks_it() {
     let cluster = hosts!(3);
     let nodes: [Node<'_>; 3] = cluster.all();

@@ -25,6 +25,7 @@ type = "dummy"
 "#;
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn confirm_down_frees_the_groups_of_the_former_member_and_not_those_of_the_new_one() {
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();

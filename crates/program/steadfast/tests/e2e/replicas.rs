@@ -2,7 +2,7 @@
 //! of the whole cluster: the replicas follow it, and the loss of its node loses nothing that a replica had confirmed.
 //! RabbitMQ looks for the attributes of other nodes, and deletes its data to start alone if there are none.
 
-// needs-packages: redis-server, resource-agents
+// needs-packages-full: redis-server, resource-agents
 
 use crate::e2e::cluster::{Node, eventually, wait_for};
 use std::collections::BTreeSet;
@@ -70,6 +70,7 @@ fn primary<'c>(nodes: &[Node<'c>], followed_by: usize) -> Option<Node<'c>> {
 }
 
 #[test]
+#[ignore = "cargo xtask test --full"]
 fn replicas_of_redis_have_what_the_primary_has_and_one_of_them_goes_on_with_it() {
     let cluster = hosts!(3);
     if !std::path::Path::new("/usr/bin/redis-server").exists() {
@@ -148,6 +149,7 @@ fn joined(nodes: &[Node<'_>]) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "cargo xtask test --full"]
 fn all_but_the_first_rabbitmq_join_the_others_also_after_their_node_was_lost() {
     let cluster = hosts!(3);
     let nodes = cluster.all::<3>();

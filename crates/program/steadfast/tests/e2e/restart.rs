@@ -80,6 +80,7 @@ impl Drop for StopAtEnd<'_> {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn kill_9_of_each_node_in_turn_loses_nothing_and_writes_go_on_without_it() {
     let cluster = formed!(3);
     nothing_acknowledged_is_lost(&cluster, |acknowledged| {
@@ -95,6 +96,7 @@ fn kill_9_of_each_node_in_turn_loses_nothing_and_writes_go_on_without_it() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn kill_9_of_all_nodes_at_once_loses_nothing() {
     let cluster = formed!(3);
     nothing_acknowledged_is_lost(&cluster, |acknowledged| {
@@ -107,6 +109,7 @@ fn kill_9_of_all_nodes_at_once_loses_nothing() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn the_loss_of_power_on_all_hosts_at_once_loses_nothing() {
     let cluster = formed!(3);
     nothing_acknowledged_is_lost(&cluster, |acknowledged| {
@@ -126,6 +129,7 @@ fn the_loss_of_power_on_all_hosts_at_once_loses_nothing() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_node_whose_peers_are_gone_answers_says_why_it_cannot_take_part_and_goes_on_trying() {
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
@@ -155,6 +159,7 @@ fn a_node_whose_peers_are_gone_answers_says_why_it_cannot_take_part_and_goes_on_
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_node_that_comes_back_at_other_addresses_is_found_and_recorded_there() {
     let cluster = formed!(3);
     let nodes = cluster.all::<3>();
@@ -182,6 +187,7 @@ fn a_node_that_comes_back_at_other_addresses_is_found_and_recorded_there() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_founder_killed_while_it_forms_goes_on_by_itself_or_is_still_a_stranger() {
     for _ in 0..5 {
         let cluster = hosts!(1);
@@ -205,6 +211,7 @@ fn a_founder_killed_while_it_forms_goes_on_by_itself_or_is_still_a_stranger() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_joiner_killed_while_it_joins_becomes_a_member_by_itself_or_its_token_is_still_good() {
     for delay_ms in [0, 5, 15, 30, 60, 120, 200] {
         let cluster = formed!(1 of 2);
@@ -226,6 +233,7 @@ fn a_joiner_killed_while_it_joins_becomes_a_member_by_itself_or_its_token_is_sti
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn stopping_in_order_is_told_as_that_and_nothing_else() {
     let cluster = formed!(3);
     let nodes = cluster.all::<3>();

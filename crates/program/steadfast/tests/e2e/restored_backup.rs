@@ -16,6 +16,7 @@ fn back_up(node: Node<'_>) -> Vec<(&'static str, Vec<u8>)> {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_node_that_is_restored_from_a_backup_elects_nobody_who_lacks_what_it_had_acknowledged() {
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();

@@ -11,6 +11,7 @@ use events::{NodeDown, ResourceFailed, TakeoverNotSafe};
 const BPF: &str = "-bpf,-perfmon,-sys_admin";
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn without_the_right_to_load_bpf_a_frozen_owner_of_processes_is_taken_over_from_only_when_somebody_confirms_it()
  {
     let cluster = formed!(3 of 4);
@@ -45,6 +46,7 @@ fn without_the_right_to_load_bpf_a_frozen_owner_of_processes_is_taken_over_from_
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn without_the_right_to_change_the_network_an_address_fails_with_the_reason_and_stays_where_it_can_be() {
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
@@ -64,6 +66,7 @@ fn without_the_right_to_change_the_network_an_address_fails_with_the_reason_and_
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn without_cgroups_of_version_2_no_gate_is_promised_for_processes() {
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();

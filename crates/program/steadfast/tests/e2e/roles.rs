@@ -106,6 +106,7 @@ fn address_on(node: Node<'_>) -> Option<String> {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn one_copy_becomes_primary_the_address_follows_it_and_another_is_promoted_when_it_is_lost() {
     let cluster = hosts!(3);
     cluster.nodes().for_each(with_agent);
@@ -147,6 +148,7 @@ fn one_copy_becomes_primary_the_address_follows_it_and_another_is_promoted_when_
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_move_of_the_primary_waits_for_a_promotion_score_that_comes_late() {
     let cluster = hosts!(2);
     let [n1, n2] = cluster.all();

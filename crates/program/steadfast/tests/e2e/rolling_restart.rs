@@ -27,6 +27,7 @@ fn replaced_programs(node: Node<'_>) -> usize {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn daemons_go_on_with_a_replaced_file_and_restart_only_while_they_can_be_spared() {
     let cluster = hosts!(4);
     if !Path::new("/usr/lib/ocf/resource.d/heartbeat/Stateful").exists() {

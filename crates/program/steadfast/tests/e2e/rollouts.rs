@@ -89,6 +89,7 @@ fn is_mended(asked: Node<'_>, nodes: &[Node<'_>]) {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_standby_is_repaired_and_nothing_that_runs_is_touched() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
     let cluster = formed!(3);
@@ -125,6 +126,7 @@ fn a_standby_is_repaired_and_nothing_that_runs_is_touched() {
 /// Knowledge Base Q218922, its second half: all nodes have it. The files come out of what each has kept.
 /// What was validated is broken everywhere as soon as it was: one node at least has kept it by then.
 #[test]
+#[ignore = "cargo xtask test"]
 fn all_nodes_are_repaired_one_after_the_other_and_the_group_is_moved_and_never_down() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
     let cluster = formed!(3);
@@ -144,6 +146,7 @@ fn all_nodes_are_repaired_one_after_the_other_and_the_group_is_moved_and_never_d
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_repair_waits_for_installers_and_for_its_turn_and_ends_when_somebody_says_so() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
     let cluster = formed!(3);
@@ -167,6 +170,7 @@ fn a_repair_waits_for_installers_and_for_its_turn_and_ends_when_somebody_says_so
 
 /// Newest is not always right (Knowledge Base Q244220): the cure is the older one, on all nodes.
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_rollback_gives_all_nodes_the_former_files_and_the_guard_defends_them() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
     let cluster = formed!(3);
@@ -181,6 +185,7 @@ fn a_rollback_gives_all_nodes_the_former_files_and_the_guard_defends_them() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_node_in_maintenance_is_brought_to_the_baseline_and_takes_part() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
     let cluster = formed!(2 of 3);

@@ -1,6 +1,6 @@
 //! Nodes that stand still for a while, and nodes that stop in order.
 
-use crate::e2e::cluster::Node;
+use crate::e2e::cluster::{Cluster, Node};
 use crate::e2e::failover::{FILE, serving};
 use api::{NodeState, Phase};
 use events::{DaemonStopped, LeadershipTransferred, NodeDown};
@@ -8,6 +8,7 @@ use lab::NetworkLock;
 use std::time::Duration;
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_leader_whose_host_stands_still_is_replaced_and_follows_when_it_goes_on() {
     let cluster = formed!(3);
     let nodes = cluster.all::<3>();
@@ -34,6 +35,7 @@ fn a_leader_whose_host_stands_still_is_replaced_and_follows_when_it_goes_on() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_daemon_that_stands_still_is_missed_and_goes_on_as_a_member() {
     let cluster = formed!(3);
     let nodes = cluster.all::<3>();
@@ -48,9 +50,12 @@ fn a_daemon_that_stands_still_is_missed_and_goes_on_as_a_member() {
 }
 
 #[test]
-fn nothing_stands_still_because_somebody_changes_the_kernels_network_configuration() {
+#[ignore = "cargo xtask test"]
+fn held_rtnl_lock_does_not_stall_the_cluster() {
     let name = "nothing_stands_still_because_somebody_changes_the_kernels_network_configuration";
-    let cluster = formed!(3 of 4);
+    let Some(lab) = lab::exclusive_or_skip(test_name!(), 4) else { return };
+    let cluster = Cluster::on(test_name!(), lab);
+    cluster.form(1..=3);
     let referee = serving(&cluster, FILE);
     let nodes: [Node<'_>; 3] = [cluster.node(1), cluster.node(2), cluster.node(3)];
     cluster.settled(&nodes);
@@ -73,6 +78,7 @@ fn nothing_stands_still_because_somebody_changes_the_kernels_network_configurati
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn sigterm_hands_the_leadership_over_before_the_daemon_stops() {
     let cluster = formed!(3);
     let nodes = cluster.all::<3>();
@@ -91,6 +97,7 @@ fn sigterm_hands_the_leadership_over_before_the_daemon_stops() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn all_daemons_stopped_in_order_come_back_as_the_same_cluster() {
     let cluster = formed!(3);
     let nodes = cluster.all::<3>();

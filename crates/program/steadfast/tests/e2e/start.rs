@@ -12,6 +12,7 @@ fn refuses(node: Node<'_>, config: &str) -> String {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_mistake_in_the_node_s_own_file_is_named_with_line_and_column() {
     let cluster = hosts!(1);
     let [n1] = cluster.all();
@@ -39,6 +40,7 @@ fn a_mistake_in_the_node_s_own_file_is_named_with_line_and_column() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn the_service_manager_is_told_when_the_daemon_is_ready_and_when_it_stops() {
     let cluster = hosts!(1);
     let [n1] = cluster.all();
@@ -62,6 +64,7 @@ fn the_service_manager_is_told_when_the_daemon_is_ready_and_when_it_stops() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_joining_node_killed_at_any_step_is_a_stranger_or_goes_on_by_itself() {
     let cluster = formed!(2 of 3);
     let [n1, n2, n3] = cluster.all();

@@ -35,6 +35,7 @@ fn has_alarm(status: &Status) -> bool {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn either_node_may_fail_then_the_place_and_the_last_one_may_restart() {
     let cluster = formed!(2);
     let [n1, n2] = pair(&cluster);
@@ -64,6 +65,7 @@ fn either_node_may_fail_then_the_place_and_the_last_one_may_restart() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_node_that_was_away_forms_nothing_with_the_place_and_one_that_was_alone_goes_on() {
     let cluster = formed!(2);
     let [n1, n2] = pair(&cluster);
@@ -89,6 +91,7 @@ fn a_node_that_was_away_forms_nothing_with_the_place_and_one_that_was_alone_goes
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn the_leader_goes_on_when_the_line_between_the_nodes_is_cut() {
     let cluster = formed!(2);
     let [n1, n2] = pair(&cluster);
@@ -111,6 +114,7 @@ fn the_leader_goes_on_when_the_line_between_the_nodes_is_cut() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_place_that_is_lost_or_restored_has_no_vote_until_it_is_set_anew() {
     let cluster = formed!(2);
     let [n1, n2] = pair(&cluster);
@@ -129,6 +133,7 @@ fn a_place_that_is_lost_or_restored_has_no_vote_until_it_is_set_anew() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_place_that_a_node_can_read_but_not_write_raises_an_alarm_there_until_it_is_repaired() {
     let cluster = formed!(2);
     let [n1, n2] = pair(&cluster);
@@ -143,6 +148,7 @@ fn a_place_that_a_node_can_read_but_not_write_raises_an_alarm_there_until_it_is_
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_place_that_cannot_vote_is_refused() {
     let cluster = formed!(2 of 3);
     let [n1, n2, n3] = cluster.all();
@@ -162,6 +168,7 @@ fn a_place_that_cannot_vote_is_refused() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_forced_node_ends_the_vote_of_the_place_and_the_lost_one_takes_no_part() {
     let cluster = formed!(2);
     let [n1, n2] = pair(&cluster);

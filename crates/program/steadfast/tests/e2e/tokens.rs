@@ -16,6 +16,7 @@ fn states(node: Node<'_>) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_used_token_is_refused_and_its_user_named() {
     let cluster = formed!(1 of 3);
     let [n1, n2, n3] = cluster.all();
@@ -32,6 +33,7 @@ fn a_used_token_is_refused_and_its_user_named() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn an_expired_token_is_refused_with_the_time_of_its_expiry() {
     let cluster = formed!(1 of 2);
     let [n1, n2] = cluster.all();
@@ -45,6 +47,7 @@ fn an_expired_token_is_refused_with_the_time_of_its_expiry() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_token_of_another_cluster_is_not_even_shown_to_the_member_that_is_asked() {
     let cluster = hosts!(3);
     let [n1, n2, n3] = cluster.all();
@@ -60,6 +63,7 @@ fn a_token_of_another_cluster_is_not_even_shown_to_the_member_that_is_asked() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_mistyped_token_is_noticed_before_anybody_is_asked() {
     let cluster = formed!(1 of 2);
     let [n1, n2] = cluster.all();
@@ -75,6 +79,7 @@ fn a_mistyped_token_is_noticed_before_anybody_is_asked() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_token_with_another_secret_or_number_is_refused_and_the_true_one_stays_good() {
     let cluster = formed!(1 of 2);
     let [n1, n2] = cluster.all();
@@ -93,6 +98,7 @@ fn a_token_with_another_secret_or_number_is_refused_and_the_true_one_stays_good(
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_token_for_one_node_is_refused_to_another() {
     let cluster = formed!(1 of 3);
     let [n1, n2, n3] = cluster.all();
@@ -105,6 +111,7 @@ fn a_token_for_one_node_is_refused_to_another() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_node_with_a_member_s_name_is_refused_and_may_join_with_the_same_token_under_its_own() {
     let cluster = formed!(2 of 3);
     let [n1, _, n3] = cluster.all();
@@ -120,6 +127,7 @@ fn a_node_with_a_member_s_name_is_refused_and_may_join_with_the_same_token_under
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_node_with_a_member_s_address_is_refused() {
     let cluster = formed!(2 of 3);
     let [n1, _, n3] = cluster.all();
@@ -131,6 +139,7 @@ fn a_node_with_a_member_s_address_is_refused() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_node_that_the_cluster_cannot_call_back_is_refused_and_its_token_stays_good() {
     let cluster = formed!(1 of 2);
     let [n1, n2] = cluster.all();
@@ -155,6 +164,7 @@ fn a_node_that_the_cluster_cannot_call_back_is_refused_and_its_token_stays_good(
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_node_that_answers_on_one_of_two_networks_joins_with_a_warning() {
     let cluster = formed!(1 of 2);
     let [n1, n2] = cluster.all();
@@ -169,6 +179,7 @@ fn a_node_that_answers_on_one_of_two_networks_joins_with_a_warning() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn no_secret_of_a_token_is_in_events_status_or_logs() {
     let cluster = formed!(1 of 2);
     let [n1, n2] = cluster.all();

@@ -33,6 +33,7 @@ fn signal(pid: i32, signal: rustix::process::Signal) {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_test_that_nobody_reads_or_that_is_ended_leaves_nothing_running() {
     let cluster = hosts!(1);
     let n1 = cluster.node(1);
@@ -52,6 +53,7 @@ fn a_test_that_nobody_reads_or_that_is_ended_leaves_nothing_running() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn any_node_lists_the_types_of_all_and_says_who_is_silent() {
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
@@ -79,6 +81,7 @@ fn any_node_lists_the_types_of_all_and_says_who_is_silent() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_monitor_that_is_killed_is_told_and_replaced() {
     let cluster = formed!(1);
     let [n1] = cluster.all();
@@ -102,6 +105,7 @@ fn a_monitor_that_is_killed_is_told_and_replaced() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_daemon_that_ends_takes_its_monitor_along_and_its_successor_has_one_of_its_own() {
     let cluster = formed!(1);
     let [n1] = cluster.all();
@@ -164,6 +168,7 @@ fn with_agents(node: Node<'_>) {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn parameters_of_an_agent_are_checked_when_the_file_is_applied() {
     let cluster = hosts!(1);
     let [n1] = cluster.all();
@@ -199,6 +204,7 @@ fn parameters_of_an_agent_are_checked_when_the_file_is_applied() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_type_is_tested_without_any_daemon_and_a_liar_is_found_out() {
     let cluster = hosts!(1);
     let [n1] = cluster.all();

@@ -69,12 +69,14 @@ fn frozen_owner_is_replaced(cluster: &Cluster, file: &str) {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_program_that_nothing_can_stop_is_taken_over_and_sends_nothing_any_more() {
     let cluster = formed!(3 of 4);
     frozen_owner_is_replaced(&cluster, FILE);
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_unit_that_nothing_can_stop_is_taken_over_and_sends_nothing_any_more() {
     let test = test_name!();
     if let Err(reason) = Init::Systemd.supported() {
@@ -95,6 +97,7 @@ fn a_unit_that_nothing_can_stop_is_taken_over_and_sends_nothing_any_more() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_database_stays_with_its_data_until_an_administrator_moves_it() {
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
@@ -127,6 +130,7 @@ fn a_database_stays_with_its_data_until_an_administrator_moves_it() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn storage_that_other_machines_may_write_to_is_told_and_makes_takeovers_wait() {
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();

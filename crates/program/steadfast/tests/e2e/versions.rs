@@ -127,6 +127,7 @@ fn base64url(bytes: &[u8]) -> String {
 const UNKNOWN_PROTOCOL: ProtocolRange = ProtocolRange { min: PROTOCOL.max + 1, max: PROTOCOL.max + 2 };
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_node_of_an_incompatible_version_is_refused_and_its_token_stays_good() {
     let cluster = formed!(2 of 3);
     let [n1, _, n3] = cluster.all();
@@ -152,6 +153,7 @@ fn a_node_of_an_incompatible_version_is_refused_and_its_token_stays_good() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_witness_of_an_older_version_is_refused() {
     let cluster = formed!(1 of 2);
     let [n1, n2] = cluster.all();
@@ -164,6 +166,7 @@ fn a_witness_of_an_older_version_is_refused() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_node_of_another_compatible_version_is_admitted_and_the_difference_noted() {
     let cluster = formed!(1 of 2);
     let [n1, n2] = cluster.all();
@@ -197,6 +200,7 @@ fn a_node_of_another_compatible_version_is_admitted_and_the_difference_noted() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_join_that_is_never_completed_uses_no_token_up_and_blocks_nobody() {
     let cluster = formed!(2 of 4);
     let [n1, n2, n3, n4] = cluster.all();
@@ -217,6 +221,7 @@ fn a_join_that_is_never_completed_uses_no_token_up_and_blocks_nobody() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn the_first_who_uses_an_open_token_to_the_end_has_used_it_up() {
     let cluster = formed!(1 of 3);
     let [n1, n2, n3] = cluster.all();

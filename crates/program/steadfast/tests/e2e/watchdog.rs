@@ -93,6 +93,7 @@ fn taken_over(cluster: &Cluster, referee: Referee) {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn what_no_gate_protects_is_taken_over_by_itself_from_a_node_with_a_watchdog() {
     let Some((cluster, _)) = watched(test_name!()) else { return };
     let referee = guarded(&cluster);
@@ -101,6 +102,7 @@ fn what_no_gate_protects_is_taken_over_by_itself_from_a_node_with_a_watchdog() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_node_whose_daemon_and_monitor_are_frozen_is_restarted_before_its_successor_starts() {
     let Some((cluster, dogs)) = watched(test_name!()) else { return };
     let referee = guarded(&cluster);
@@ -120,6 +122,7 @@ fn a_node_whose_daemon_and_monitor_are_frozen_is_restarted_before_its_successor_
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_node_whose_daemon_and_monitor_are_killed_is_restarted_before_its_successor_starts() {
     let Some((cluster, dogs)) = watched(test_name!()) else { return };
     let referee = guarded(&cluster);
@@ -136,6 +139,7 @@ fn a_node_whose_daemon_and_monitor_are_killed_is_restarted_before_its_successor_
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_node_that_cannot_stop_what_it_runs_says_so_and_is_restarted_before_its_successor_starts() {
     let Some((cluster, dogs)) = watched(test_name!()) else { return };
     let referee = guarded(&cluster);
@@ -152,6 +156,7 @@ fn a_node_that_cannot_stop_what_it_runs_says_so_and_is_restarted_before_its_succ
 }
 
 #[test]
+#[ignore = "cargo xtask test --full"]
 fn a_node_that_is_restarted_twice_within_an_hour_comes_back_paused() {
     let Some((cluster, _dogs)) = watched(test_name!()) else { return };
     let referee = guarded(&cluster);
@@ -185,6 +190,7 @@ fn a_node_that_is_restarted_twice_within_an_hour_comes_back_paused() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn another_profile_arms_a_watchdog_anew_with_what_its_timers_come_to() {
     let test = test_name!();
     let Some(cluster) = Cluster::prepared(test, 1) else { return };
@@ -204,6 +210,7 @@ fn another_profile_arms_a_watchdog_anew_with_what_its_timers_come_to() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_daemon_that_stops_in_order_or_is_back_within_its_lease_restarts_no_node() {
     let Some((cluster, dogs)) = watched(test_name!()) else { return };
     let referee = guarded(&cluster);
@@ -231,6 +238,7 @@ fn a_daemon_that_stops_in_order_or_is_back_within_its_lease_restarts_no_node() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_watchdog_that_cannot_be_had_is_told_and_the_node_goes_on_without_it() {
     let test = test_name!();
     let Some(cluster) = Cluster::prepared(test, 4) else { return };

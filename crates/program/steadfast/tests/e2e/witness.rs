@@ -29,6 +29,7 @@ pub(super) fn online_on(node: Node<'_>, owner: Node<'_>) {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn either_node_may_fail_then_the_witness_and_the_last_one_may_restart() {
     let cluster = formed!(2 of 3);
     let [n1, n2, n3] = pair(&cluster);
@@ -59,6 +60,7 @@ fn either_node_may_fail_then_the_witness_and_the_last_one_may_restart() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn without_the_witness_either_node_may_be_stopped_in_order() {
     let cluster = formed!(2 of 3);
     let [n1, n2, n3] = pair(&cluster);
@@ -82,6 +84,7 @@ fn without_the_witness_either_node_may_be_stopped_in_order() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_node_that_was_away_while_the_other_voted_alone_forms_nothing_with_the_witness() {
     let cluster = formed!(2 of 3);
     let [n1, n2, n3] = pair(&cluster);
@@ -105,6 +108,7 @@ fn a_node_that_was_away_while_the_other_voted_alone_forms_nothing_with_the_witne
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_witness_reads_neither_the_file_nor_the_key_of_the_authority() {
     let cluster = formed!(2 of 3);
     let [n1, n2, n3] = pair(&cluster);
@@ -136,6 +140,7 @@ fn a_witness_reads_neither_the_file_nor_the_key_of_the_authority() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn tokens_names_and_seats_of_witnesses_are_checked() {
     let cluster = formed!(2 of 4);
     let [n1, _, n3, n4] = cluster.all();
@@ -165,6 +170,7 @@ fn tokens_names_and_seats_of_witnesses_are_checked() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_third_node_joins_and_leaves_while_the_group_runs() {
     let cluster = formed!(2 of 4);
     let [n1, n2, n3, n4] = cluster.all();
@@ -218,6 +224,7 @@ pub(super) fn boot(node: Node<'_>) {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn the_only_voter_waits_at_boot_for_somebody_to_confirm_it() {
     let cluster = formed!(2 of 3);
     let [n1, n2, n3] = pair(&cluster);
@@ -242,6 +249,7 @@ fn the_only_voter_waits_at_boot_for_somebody_to_confirm_it() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_forced_node_has_what_the_witness_had_and_the_lost_one_takes_no_part() {
     let cluster = formed!(2 of 3);
     let [n1, n2, n3] = pair(&cluster);
@@ -270,6 +278,7 @@ fn a_forced_node_has_what_the_witness_had_and_the_lost_one_takes_no_part() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn without_a_witness_somebody_has_to_promise_that_the_lost_data_is_wiped() {
     let cluster = formed!(2);
     let [n1, n2] = cluster.all();

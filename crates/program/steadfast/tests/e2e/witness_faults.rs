@@ -16,6 +16,7 @@ fn three_voters(status: &Status) -> bool {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn the_leader_goes_on_when_the_line_between_the_nodes_is_cut() {
     let cluster = formed!(2 of 3);
     let [n1, n2, _] = pair(&cluster);
@@ -38,6 +39,7 @@ fn the_leader_goes_on_when_the_line_between_the_nodes_is_cut() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_line_that_is_cut_one_way_leaves_one_quorum_and_the_group_online() {
     let cluster = formed!(2 of 3);
     let [n1, n2, n3] = pair(&cluster);
@@ -78,6 +80,7 @@ fn power_returns(cluster: &Cluster, first: [usize; 2]) {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn after_a_power_cut_any_two_of_the_three_go_on() {
     let cluster = formed!(2 of 3);
     let [n1, ..] = pair(&cluster);
@@ -89,6 +92,7 @@ fn after_a_power_cut_any_two_of_the_three_go_on() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_witness_that_is_restored_from_a_backup_has_no_vote() {
     let cluster = formed!(2 of 3);
     let [n1, _, n3] = pair(&cluster);
@@ -120,6 +124,7 @@ fn alarm_about(status: &Status, node: &str, words: &str) -> bool {
 }
 
 #[test]
+#[ignore = "cargo xtask test --full"]
 fn a_witness_whose_answers_do_not_arrive_in_time_is_reported_and_delays_no_write() {
     let cluster = formed!(2 of 3);
     let [n1, n2, n3] = pair(&cluster);
@@ -137,6 +142,7 @@ fn a_witness_whose_answers_do_not_arrive_in_time_is_reported_and_delays_no_write
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_witness_with_a_full_disk_says_so_and_votes_again_when_there_is_space() {
     let cluster = formed!(2 of 3);
     let disk = cluster.node(3).host().small_disk("/steadfast/data", 96 << 20).unwrap();

@@ -111,6 +111,7 @@ fn state_file(folder: &Path, name: &str) -> std::path::PathBuf {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn after_the_end_of_a_monitor_everything_is_opened_probed_and_watched_as_before() {
     with(STEADFAST, async |under| {
         let mut news = under.monitors.subscribe();
@@ -149,6 +150,7 @@ fn after_the_end_of_a_monitor_everything_is_opened_probed_and_watched_as_before(
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_call_that_meets_no_monitor_waits_for_the_next_one() {
     with(STEADFAST, async |under| {
         under.open("a");
@@ -162,6 +164,7 @@ fn a_call_that_meets_no_monitor_waits_for_the_next_one() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_monitor_that_lets_a_deadline_pass_is_killed_and_whoever_waits_is_answered() {
     with(STEADFAST, async |under| {
         under.open("a");
@@ -179,6 +182,7 @@ fn a_monitor_that_lets_a_deadline_pass_is_killed_and_whoever_waits_is_answered()
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn where_no_monitor_can_be_started_every_call_says_so_at_once_and_one_event_does() {
     with("/nonexistent/steadfast", async |under| {
         under.open("a");
@@ -192,6 +196,7 @@ fn where_no_monitor_can_be_started_every_call_says_so_at_once_and_one_event_does
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn what_was_never_opened_cannot_be_asked_for() {
     with(STEADFAST, async |under| {
         let outcome = under.call("a", Verb::Online).await;
@@ -204,6 +209,7 @@ fn what_was_never_opened_cannot_be_asked_for() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn what_an_agent_noted_is_known_to_the_next_monitor() {
     if !Path::new("/usr/lib/ocf/resource.d/heartbeat/Stateful").exists()
         || !rustix::process::geteuid().is_root()

@@ -4,11 +4,9 @@ pub(crate) mod ask;
 mod calm;
 mod node;
 mod run;
-mod slot;
 
 pub(crate) use node::{Node, PORT};
 pub(crate) use run::Ran;
-pub(crate) use slot::Slot;
 
 use lab::Lab;
 use std::collections::BTreeSet;
@@ -57,18 +55,21 @@ macro_rules! formed {
 pub(crate) struct Cluster {
     test: String,
     lab: Lab,
-    _slot: Slot,
 }
 
 impl Cluster {
     /// Hosts on which nothing runs; see `hosts!`.
     pub(crate) fn prepared(test: &str, hosts: usize) -> Option<Self> {
-        let slot = Slot::wait();
-        let cluster = Self { test: test.to_owned(), lab: lab::or_skip(test, hosts)?, _slot: slot };
+        Some(Self::on(test, lab::or_skip(test, hosts)?))
+    }
+
+    /// Writes a node configuration on each host of `lab`.
+    pub(crate) fn on(test: &str, lab: Lab) -> Self {
+        let cluster = Self { test: test.to_owned(), lab };
         for node in cluster.nodes() {
             node.configure(&node.usual_config());
         }
-        Some(cluster)
+        cluster
     }
 
     /// Starts the nodes with these numbers; the first forms a cluster and the others join it.

@@ -10,6 +10,7 @@ fn key(node: Node<'_>, name: &str) -> String {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn what_takes_something_back_needs_two_once_there_are_two() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
     let cluster = formed!(3);
@@ -48,6 +49,7 @@ fn what_takes_something_back_needs_two_once_there_are_two() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_baseline_that_is_none_of_this_cluster_or_of_this_program_is_refused_with_the_reason() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
     let cluster = formed!(3);
@@ -87,6 +89,7 @@ fn a_baseline_that_is_none_of_this_cluster_or_of_this_program_is_refused_with_th
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn what_is_put_up_with_for_a_while_counts_again_afterwards() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
     let cluster = formed!(3);
@@ -119,6 +122,7 @@ fn what_is_put_up_with_for_a_while_counts_again_afterwards() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn where_nothing_runs_there_is_nothing_to_validate_and_that_is_said_at_once() {
     let cluster = formed!(2);
     let [n1, _] = cluster.all();

@@ -17,6 +17,7 @@ fn files(node: Node<'_>) -> Vec<(String, String)> {
 const OWN: &str = "/usr/lib/$(cc -dumpmachine)";
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_library_put_before_the_loaders_own_is_seen_and_the_failover_goes_to_the_third_node() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
     let cluster = formed!(3);
@@ -50,6 +51,7 @@ fn a_library_put_before_the_loaders_own_is_seen_and_the_failover_goes_to_the_thi
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn what_a_program_loads_while_it_runs_is_looked_after_where_it_does_not_run() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
     let cluster = formed!(3);
@@ -72,6 +74,7 @@ fn what_a_program_loads_while_it_runs_is_looked_after_where_it_does_not_run() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn what_a_test_of_a_type_reads_is_recorded_and_looked_after_on_every_node() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
     let cluster = formed!(2);
@@ -104,6 +107,7 @@ fn what_a_test_of_a_type_reads_is_recorded_and_looked_after_on_every_node() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_process_that_goes_on_with_what_was_replaced_is_told() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
     let cluster = formed!(3);
@@ -118,6 +122,7 @@ fn a_process_that_goes_on_with_what_was_replaced_is_told() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --full"]
 fn a_package_database_that_is_damaged_is_told_and_nothing_is_validated_with_it() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
     let cluster = formed!(3);
@@ -133,6 +138,7 @@ fn a_package_database_that_is_damaged_is_told_and_nothing_is_validated_with_it()
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn while_a_package_manager_is_at_work_nothing_it_does_is_called_broken() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
     let cluster = formed!(3);
@@ -154,6 +160,7 @@ fn while_a_package_manager_is_at_work_nothing_it_does_is_called_broken() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn with_no_node_ready_a_group_runs_where_least_is_wrong_and_everybody_is_told() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
     let cluster = formed!(3);

@@ -5,6 +5,7 @@ use crate::e2e::cluster::eventually;
 use crate::e2e::failover::{is_online_on, online_on};
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_node_that_differs_joins_in_maintenance_and_takes_part_when_it_is_mended() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
     let cluster = formed!(2 of 3);
@@ -39,6 +40,7 @@ fn a_node_that_differs_joins_in_maintenance_and_takes_part_when_it_is_mended() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_node_that_has_what_was_validated_takes_part_at_once() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
     let cluster = formed!(2 of 3);

@@ -105,6 +105,7 @@ fn create_group_by_forms(browser: &mut Browser) {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn by_mouse_a_newcomer_creates_a_group_reads_every_page_and_gets_through_a_bad_night() {
     let cluster = hosts!(4);
     let [n1, n2, n3, desk] = cluster.all();
@@ -141,6 +142,7 @@ fn by_mouse_a_newcomer_creates_a_group_reads_every_page_and_gets_through_a_bad_n
 }
 
 #[test]
+#[ignore = "cargo xtask test --full"]
 fn by_keyboard_on_a_dark_telephone_an_operator_gets_through_a_bad_night() {
     let cluster = formed!(3 of 4);
     let [n1, n2, n3, desk] = cluster.all();
@@ -162,6 +164,7 @@ fn by_keyboard_on_a_dark_telephone_an_operator_gets_through_a_bad_night() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_broken_component_is_shown_and_repaired_to_the_end() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
     let cluster = formed!(3);

@@ -35,6 +35,7 @@ fn routes() -> Vec<(String, String)> {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn every_route_obeys_role_origin_host_and_revision() {
     let cluster = formed!(1);
     let [n1] = cluster.all();
@@ -95,6 +96,7 @@ fn every_route_obeys_role_origin_host_and_revision() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_stream_of_changes_ends_with_its_credential() {
     let cluster = formed!(1);
     let [n1] = cluster.all();
@@ -115,6 +117,7 @@ fn a_stream_of_changes_ends_with_its_credential() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn previews_and_assessments_agree_with_the_command_line_and_with_what_happens() {
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();

@@ -1,6 +1,6 @@
 //! The same with the agent `pgsqlms` (PostgreSQL Automatic Failover), which chooses the replica that has received most.
 
-// needs-packages: postgresql, resource-agents-paf
+// needs-packages-full: postgresql, resource-agents-paf
 
 use super::{ADDRESS, HOME, acknowledged_rows_outlive, asked, primary, programs, shell};
 use crate::e2e::cluster::{Node, eventually, wait_for};
@@ -71,7 +71,7 @@ END
 }
 
 #[test]
-#[ignore = "takes a minute: `cargo xtask agents` runs it"]
+#[ignore = "cargo xtask test --full"]
 fn agents_of_paf_promote_a_replica_that_has_every_acknowledged_row() {
     let cluster = hosts!(3);
     let Some(bin) = programs() else { return lab::skip("paf", "no PostgreSQL here") };

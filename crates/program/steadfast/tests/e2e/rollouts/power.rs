@@ -36,6 +36,7 @@ fn loses_power(asked: Node<'_>, node: Node<'_>, first: impl FnOnce()) {
 }
 
 #[test]
+#[ignore = "cargo xtask test --full"]
 fn a_repair_goes_on_where_it_stood_after_a_power_cut() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
     let cluster = formed!(3);
@@ -65,6 +66,7 @@ fn a_repair_goes_on_where_it_stood_after_a_power_cut() {
 /// The monitor of a plug-in goes on with the library that was replaced, and is replaced too; then the plug-in has to be
 /// loaded.
 #[test]
+#[ignore = "cargo xtask test --full"]
 fn a_repair_goes_on_after_a_power_cut_while_a_monitor_is_replaced_or_a_plug_in_is_loaded() {
     let Some(vendor) = Vendor::or_skip(test_name!()) else { return };
     std::fs::write(vendor.path("held.c"), HELD).unwrap();
@@ -115,6 +117,7 @@ fn a_repair_goes_on_after_a_power_cut_while_a_monitor_is_replaced_or_a_plug_in_i
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_node_that_goes_back_goes_on_with_it_after_a_power_cut() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
     let cluster = formed!(3);
@@ -137,6 +140,7 @@ fn a_node_that_goes_back_goes_on_with_it_after_a_power_cut() {
 /// Whatever ends whenever: the power of the node, its daemon, or the leader's. Where it falls is left to chance, and
 /// nowhere may it do harm.
 #[test]
+#[ignore = "cargo xtask test --full"]
 fn a_repair_goes_on_after_the_loss_of_a_daemon_or_of_the_leader() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
     let cluster = formed!(3);
