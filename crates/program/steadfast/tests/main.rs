@@ -1,4 +1,4 @@
-//! All integration tests of `steadfast`, in one binary: each more would be linked and loaded by itself.
+//! All integration tests of `steadfast`. They share one binary, because each additional one must be linked and loaded.
 
 mod cli;
 mod e2e;

@@ -1,4 +1,4 @@
-//! `steadfast apply`.
+//! Tests for `steadfast apply`.
 
 use crate::cli::fake::Fake;
 use crate::cli::steadfast::{asking, run, run_with};
@@ -23,8 +23,8 @@ fn a_change_is_0_and_a_dry_run_that_would_change_is_3() {
     let done = run(asking(&fake, &format!("apply -f {path} --dry-run --if-revision 41")));
     assert_eq!(done.code, Some(3));
     assert!(done.stderr.starts_with("nothing was changed"), "{done:?}");
-    let asked = &fake.asked()[1].body;
-    assert_eq!(asked, r#"{"text":"[cluster]\nname = \"shop\"\n","dry_run":true,"if_revision":41}"#);
+    let request_body = &fake.asked()[1].body;
+    assert_eq!(request_body, r#"{"text":"[cluster]\nname = \"shop\"\n","dry_run":true,"if_revision":41}"#);
     let done = run(asking(&fake, &format!("apply -f {path} --dry-run --json")));
     assert_eq!(done.code, Some(3));
     assert!(done.stdout.contains("\"changed\": true"), "{done:?}");
@@ -46,7 +46,7 @@ fn mistakes_are_shown_in_their_line() {
     assert_eq!((done.code, done.stdout.as_str()), (Some(1), ""));
     let expected = format!(
         "error: {path}:2:8: unknown resource type `ip-adress`\n  |\n2 | type = \"ip-adress\"\n  |        \
-         ^^^^^^^^^^^\n  = try: ip-address\nerror: {path} has 1 mistake; nothing was changed\n"
+         ^^^^^^^^^^^\n  = try: ip-address\nerror: {path} has 1 error; nothing was changed\n"
     );
     assert_eq!(done.stderr, expected);
 }

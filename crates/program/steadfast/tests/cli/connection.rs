@@ -1,4 +1,4 @@
-//! Finding a node, and what is said when there is none.
+//! Locating a node, and the errors that are reported if none is reachable.
 
 use crate::cli::fake::Fake;
 use crate::cli::reading::STATUS;
@@ -10,8 +10,8 @@ fn without_a_daemon_the_exit_code_is_4_and_the_next_command_is_named() {
     assert_eq!((done.code, done.stdout.as_str()), (Some(4), ""));
     assert_eq!(
         done.stderr,
-        "error: the Steadfast daemon of this machine cannot be reached\n  \
-         /nonexistent/s: no such socket: the daemon is not running, or its `socket` is another path\n  \
+        "error: the local Steadfast daemon cannot be reached\n  \
+         /nonexistent/s: no such socket: the daemon is not running, or its `socket` setting names a different path\n  \
          next: systemctl status steadfast; without systemd: steadfast run\n"
     );
 }

@@ -1,4 +1,4 @@
-//! A node of a few lines: answers with what it was given, and remembers what it was asked.
+//! A minimal fake node that sends canned responses and records the requests.
 
 use std::collections::HashMap;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use tempfile::TempDir;
 
-/// A fake node on a socket of its own. Its thread ends with the test's process.
+/// A fake node on a private socket. Its thread runs until the test process exits.
 pub(crate) struct Fake {
     folder: TempDir,
     shared: Arc<Shared>,
@@ -15,62 +15,62 @@ pub(crate) struct Fake {
 
 #[derive(Default)]
 struct Shared {
-    /// By method and path; each answer is given once, the last one for ever.
+    /// Responses by method and path. Each is sent once, except for the last, which is repeated.
     answers: Mutex<HashMap<String, Vec<Vec<u8>>>>,
     asked: Mutex<Vec<Asked>>,
 }
 
-/// A request.
+/// A recorded request.
 #[derive(Debug, Clone)]
 pub(crate) struct Asked {
-    /// Its first line without the version: `GET /v1/status?x=y`.
+    /// The request line without the HTTP version, such as `GET /v1/status?x=y`.
     pub(crate) line: String,
-    /// Its body.
+    /// The request body.
     pub(crate) body: String,
 }
 
 impl Fake {
     pub(crate) fn new() -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        let listener = UnixListener::bind(folder.path().join("s")).unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let listener = UnixListener::bind(dir.path().join("s")).unwrap();
         let shared = Arc::new(Shared::default());
         let served = Arc::clone(&shared);
         std::thread::spawn(move || {
             for stream in listener.incoming().map_while(Result::ok) {
-                // A client that goes away in the middle is part of some tests.
+                // Some tests disconnect in the middle of a response.
                 let _ = serve(&stream, &served);
             }
         });
-        Self { folder, shared }
+        Self { folder: dir, shared }
     }
 
     pub(crate) fn socket(&self) -> PathBuf {
         self.folder.path().join("s")
     }
 
-    /// Answers `line` (method and path) with a document; called again, with the next one after it.
+    /// Queues a JSON response for `line` (method and path).
     pub(crate) fn answer(self, line: &str, body: &str) -> Self {
         self.raw(line, http("200 OK", body))
     }
 
-    /// Answers `line` with a problem.
+    /// Queues a problem response for `line`.
     pub(crate) fn problem(self, line: &str, status: u16, body: &str) -> Self {
         self.raw(line, http(&format!("{status} Problem"), body))
     }
 
-    /// Answers `line` with server-sent events, and ends the stream.
+    /// Queues a response for `line` that sends `events` as server-sent events and then closes the stream.
     pub(crate) fn stream(self, line: &str, events: &[String]) -> Self {
         let events: String = events.iter().map(|event| format!("data: {event}\n\n")).collect();
         let head = "HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\nConnection: close\r\n\r\n";
         self.raw(line, format!("{head}: alive\n\n{events}").into_bytes())
     }
 
-    fn raw(self, line: &str, answer: Vec<u8>) -> Self {
-        self.shared.answers.lock().unwrap().entry(line.to_owned()).or_default().push(answer);
+    fn raw(self, line: &str, response: Vec<u8>) -> Self {
+        self.shared.answers.lock().unwrap().entry(line.to_owned()).or_default().push(response);
         self
     }
 
-    /// What was asked so far.
+    /// The requests received so far.
     pub(crate) fn asked(&self) -> Vec<Asked> {
         self.shared.asked.lock().unwrap().clone()
     }
@@ -102,11 +102,11 @@ fn serve(stream: &UnixStream, shared: &Shared) -> std::io::Result<()> {
     reader.read_exact(&mut body)?;
     let path = line.split('?').next().unwrap_or_default().to_owned();
     shared.asked.lock().unwrap().push(Asked { line, body: String::from_utf8(body).unwrap() });
-    let answer = match shared.answers.lock().unwrap().get_mut(&path) {
-        Some(answers) if answers.len() > 1 => answers.remove(0),
-        Some(answers) => answers[0].clone(),
-        None => http("404 Not Found", r#"{"kind":"not-found","message":"the test has no answer for this"}"#),
+    let response = match shared.answers.lock().unwrap().get_mut(&path) {
+        Some(responses) if responses.len() > 1 => responses.remove(0),
+        Some(responses) => responses[0].clone(),
+        None => http("404 Not Found", r#"{"kind":"not-found","message":"the test defines no response for this request"}"#),
     };
     let mut stream = stream;
-    stream.write_all(&answer)
+    stream.write_all(&response)
 }

@@ -1,4 +1,4 @@
-//! Commands that go on until they are interrupted.
+//! Commands that run until they are interrupted.
 
 use crate::cli::fake::Fake;
 use crate::cli::reading::STATUS;
@@ -6,7 +6,7 @@ use crate::cli::steadfast::asking;
 use std::io::{BufRead, BufReader};
 use std::process::{Child, ChildStdout, Command, Stdio};
 
-/// A command that goes on; it is ended with the test.
+/// A running command, which is killed on drop.
 struct Running {
     child: Child,
     lines: std::io::Lines<BufReader<ChildStdout>>,
@@ -19,7 +19,7 @@ impl Running {
         Self { child, lines }
     }
 
-    /// The next line. A command that is silent for ever is ended by the test runner's own limit.
+    /// Reads the next line. If the command prints nothing, the test runner's timeout ends the test.
     fn line(&mut self) -> String {
         self.lines.next().unwrap().unwrap()
     }
@@ -50,10 +50,10 @@ fn followed_events_begin_with_the_latest_and_survive_a_lost_connection() {
     let mut running = Running::start(asking(&fake, "events --follow -n 1"));
     let texts: Vec<String> = (0..3).map(|_| running.line().rsplit(' ').next().unwrap().to_owned()).collect();
     assert_eq!(texts, ["one", "two", "three"]);
-    let asked: Vec<String> = fake.asked().into_iter().map(|asked| asked.line).collect();
-    assert_eq!(asked[0], "GET /v1/events/stream");
-    assert_eq!(asked[1], "GET /v1/events");
-    assert_eq!(asked[2], "GET /v1/events/stream?since=2026-11-22T18%3A29%3A00.000Z");
+    let lines: Vec<String> = fake.asked().into_iter().map(|request| request.line).collect();
+    assert_eq!(lines[0], "GET /v1/events/stream");
+    assert_eq!(lines[1], "GET /v1/events");
+    assert_eq!(lines[2], "GET /v1/events/stream?since=2026-11-22T18%3A29%3A00.000Z");
 }
 
 #[test]
@@ -75,7 +75,7 @@ fn a_watched_status_is_printed_once_per_change() {
         .answer("GET /v1/status", &changed);
     let mut running = Running::start(asking(&fake, "status --watch --json"));
     assert_eq!(running.line(), STATUS);
-    assert_eq!(running.line(), changed, "what only the clock changed is not printed");
+    assert_eq!(running.line(), changed, "a status that differs only in its timestamp must not be printed");
 }
 
 #[test]

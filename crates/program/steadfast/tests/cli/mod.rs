@@ -1,9 +1,8 @@
-//! The binary as a script sees it: arguments in; exit code, standard output and standard error out.
+//! Black-box tests of the binary: arguments in; exit code, standard output and standard error out.
 //!
-//! The other end of the socket is a few lines of HTTP with canned answers, so that every answer a
-//! node can give is at hand, also those that a healthy one never gives. What the binary does with
-//! real nodes is tested in the lab.
-#![allow(clippy::unwrap_used, reason = "a helper of a test fails its test")]
+//! The server is a fake with canned HTTP responses, so that tests can produce any response, including those that a
+//! healthy node never sends. The `e2e` tests run the binary against real nodes.
+#![allow(clippy::unwrap_used, reason = "a panic in a test helper fails the test")]
 
 mod apply;
 mod connection;

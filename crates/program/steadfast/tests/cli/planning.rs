@@ -1,4 +1,4 @@
-//! Planning from files, by the binary, where no daemon runs.
+//! Offline planning from files, without a daemon.
 
 use crate::cli::steadfast::{Done, command, run, run_with};
 use serde_json::Value;
@@ -20,7 +20,7 @@ const STATUS: &str = r#"{ "cluster": "shop", "as_of": "2026-11-22T18:30:00Z",
     "groups": [{ "name": "web", "state": "online", "owner": "n1",
                  "resources": [{ "name": "ip", "type": "ip-address", "state": "online" }] }] }"#;
 
-/// The command on a folder with both files.
+/// Runs the command in a directory that contains `shop.toml` and `status.json`.
 fn ask(arguments: &str) -> Done {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("shop.toml"), FILE).unwrap();
@@ -69,7 +69,7 @@ fn explain_and_check_need_no_daemon_either() {
     assert!(done.stdout.contains("chosen"), "{done:?}");
     let done = ask("check --file shop.toml");
     assert_eq!(done.code, Some(0), "{done:?}");
-    assert!(done.stdout.contains("5 failures tried: none would leave a group down"), "{done:?}");
+    assert!(done.stdout.contains("5 failures checked: none would leave a group down"), "{done:?}");
     let done = ask("check --file shop.toml --if node:n2=down --json");
     assert_eq!(done.code, Some(3), "{done:?}");
     assert_eq!(json(&done)["losses"][0]["failures"][0], "node:n1=down");
@@ -106,8 +106,8 @@ fn what_cannot_be_planned_is_refused_and_what_cannot_be_meant_is_usage() {
     assert_eq!(wrong.code, Some(1));
     assert!(wrong.stderr.contains("shop.toml:2:") && wrong.stderr.contains("next: "), "{wrong:?}");
     assert_eq!(ask("plan --file shop.toml --if node:n3=down").code, Some(1));
-    let nobody = ask("plan");
-    assert_eq!(nobody.code, Some(4), "without a file a node is asked: {nobody:?}");
+    let no_daemon = ask("plan");
+    assert_eq!(no_daemon.code, Some(4), "without --file, the command queries a node: {no_daemon:?}");
     for line in ["plan --nodes n1", "plan --file shop.toml --if n1", "plan --file shop.toml --nodes n1,n1"] {
         assert_eq!(ask(line).code, Some(2), "{line}");
     }

@@ -1,16 +1,16 @@
-//! Commands that only read.
+//! Read-only commands.
 
 use crate::cli::fake::Fake;
 use crate::cli::steadfast::{asking, command, run};
 use std::io::Read;
 use std::process::Stdio;
 
-/// A status as a node answers it, on one line.
+/// A status response, on one line.
 pub(crate) const STATUS: &str = r#"{"cluster":"shop","revision":42,"node":"n1","leader":"n1","as_of":"2026-11-22T18:30:00.000Z","profile":"default","version":"0.1.0","standing":{"phase":"member","text":"a member, and the cluster has quorum","next":null},"quorum":{"has":true,"votes":1,"needed":1,"present":1,"missing":[],"witness":null},"database":{"state":"ok","reason":null,"free_bytes":1073741824},"baseline":{"generation":null,"rollout":null},"nodes":[{"name":"n1","id":1,"state":"up","voter":true,"lease_remaining_ms":null,"last_seen_ms":null,"networks":[{"address":"10.99.0.1","state":"up"}],"not_ready":[],"version":"0.1.0","failure_domain":null,"joined":"2026-11-22T18:00:00.000Z"}],"groups":[{"name":"web","state":"offline","owner":null,"generation":0,"reason":"not run by this version","protected_by":null,"takeover_bound_ms":null,"resources":[{"name":"ip","type":"ip-address","state":"offline"}]}],"alarms":[]}"#;
 
 const EVENTS: &str = r#"{"events":[{"seq":17,"node":"n2","time":"2026-11-22T18:30:00.000Z","id":1011,"name":"NODE_EVICTED","level":"warning","text":"Node n3 was evicted.","fields":{}}],"silent":[{"node":"n3","reason":"it is down"}]}"#;
 
-/// `json` without the white space between its parts; good for texts without spaces after commas and colons.
+/// Removes the formatting from pretty-printed `json`. Each line may contain at most one key.
 fn squeezed(json: &str) -> String {
     json.lines().map(|line| line.trim_start().replacen("\": ", "\":", 1)).collect()
 }
@@ -22,10 +22,10 @@ fn json_is_what_the_node_said_in_its_order() {
     assert_eq!(done.code, Some(0), "{done:?}");
     assert_eq!(squeezed(&done.stdout), STATUS);
     let done = run(asking(&fake, "events --json"));
-    // The events themselves; who is silent is said on standard error.
+    // Standard output has only the events. Unresponsive nodes are reported on standard error.
     let events = EVENTS.trim_start_matches(r#"{"events":"#).split(r#","silent""#).next().unwrap();
     assert_eq!(squeezed(&done.stdout), events);
-    assert_eq!(done.stderr, "warning: n3 did not answer, its events are missing: it is down\n");
+    assert_eq!(done.stderr, "warning: the events of n3 are missing because it did not respond: it is down\n");
 }
 
 #[test]
@@ -35,7 +35,7 @@ fn the_components_as_json_name_the_nodes_that_do_not_answer() {
     let done = run(asking(&fake, "component list --json"));
     assert_eq!(done.code, Some(0), "{done:?}");
     assert_eq!(squeezed(&done.stdout), components);
-    assert_eq!(done.stderr, "n3 does not answer: it is down\n");
+    assert_eq!(done.stderr, "n3 did not respond: it is down\n");
 }
 
 #[test]
@@ -64,23 +64,23 @@ fn filters_reach_the_node() {
     let fake = Fake::new().answer("GET /v1/events", EVENTS);
     let done = run(asking(&fake, "events --since 15m --id node_evicted --node n2 --level warning -n 5"));
     assert_eq!(done.stdout, "2026-11-22T18:30:00.000Z  n2        warning    1011  Node n3 was evicted.\n");
-    let asked = &fake.asked()[0].line;
-    assert_eq!(asked, "GET /v1/events?id=1011&level=warning&limit=5&node=n2&since=15m");
+    let request_line = &fake.asked()[0].line;
+    assert_eq!(request_line, "GET /v1/events?id=1011&level=warning&limit=5&node=n2&since=15m");
 }
 
 #[test]
 fn an_export_is_byte_for_byte() {
     let text = "# Grüße\r\n[cluster]\n\nname = \"shop\"   # no line end after this";
-    let answer = serde_json::json!({ "revision": 7, "text": text }).to_string();
-    let fake = Fake::new().answer("GET /v1/export", &answer);
+    let response = serde_json::json!({ "revision": 7, "text": text }).to_string();
+    let fake = Fake::new().answer("GET /v1/export", &response);
     let done = run(asking(&fake, "export"));
     assert_eq!((done.code, done.stdout.as_str(), done.stderr.as_str()), (Some(0), text, ""));
 }
 
 #[test]
 fn a_reader_that_has_seen_enough_is_no_failure() {
-    let answer = serde_json::json!({ "revision": 7, "text": "x".repeat(1 << 20) }).to_string();
-    let fake = Fake::new().answer("GET /v1/export", &answer);
+    let response = serde_json::json!({ "revision": 7, "text": "x".repeat(1 << 20) }).to_string();
+    let fake = Fake::new().answer("GET /v1/export", &response);
     let mut child = asking(&fake, "export").stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let mut stdout = child.stdout.take().unwrap();
     stdout.read_exact(&mut [0; 1]).unwrap();
@@ -123,5 +123,5 @@ fn help_and_version_go_to_standard_output() {
         assert!(!done.stdout.is_empty());
     }
     let help = run(command("--help")).stdout;
-    assert!(help.contains("Exit codes: 0 done, 1 refused or failed"), "{help}");
+    assert!(help.contains("Exit codes: 0 success, 1 the request was rejected or failed"), "{help}");
 }

@@ -1,4 +1,4 @@
-//! Commands that carry secrets: where those go, and where not.
+//! Commands that handle secrets: where the secrets are written, and where they must not appear.
 
 use crate::cli::fake::Fake;
 use crate::cli::steadfast::{asking, run, run_with};
@@ -9,21 +9,21 @@ const JOINED: &str =
 
 #[test]
 fn init_prints_the_line_that_makes_another_node_join() {
-    let answer = r#"{"cluster":"shop","node":"n1","address":"10.99.0.1:7400","token":"sfj1_x","token_expires":"2026-11-22T19:30:00.000Z"}"#;
-    let fake = Fake::new().answer("POST /v1/init", answer);
+    let response = r#"{"cluster":"shop","node":"n1","address":"10.99.0.1:7400","token":"sfj1_x","token_expires":"2026-11-22T19:30:00.000Z"}"#;
+    let fake = Fake::new().answer("POST /v1/init", response);
     let done = run(asking(&fake, "init --name shop"));
     assert_eq!(
         (done.code, done.stdout.as_str()),
         (Some(0), "steadfast join 10.99.0.1:7400 --token sfj1_x\n")
     );
-    assert!(done.stderr.contains("shop is formed, n1 is its first node"), "{done:?}");
+    assert!(done.stderr.contains("created cluster shop with n1 as its first node"), "{done:?}");
     assert_eq!(fake.asked()[0].body, r#"{"name":"shop"}"#);
 }
 
 #[test]
 fn token_create_prints_the_token_and_nothing_else() {
-    let answer = r#"{"token":"sfj1_x","expires":"2026-11-22T19:30:00.000Z","address":"10.99.0.1:7400"}"#;
-    let fake = Fake::new().answer("POST /v1/tokens", answer);
+    let response = r#"{"token":"sfj1_x","expires":"2026-11-22T19:30:00.000Z","address":"10.99.0.1:7400"}"#;
+    let fake = Fake::new().answer("POST /v1/tokens", response);
     let done = run(asking(&fake, "token create --node n2 --ttl 90m"));
     assert_eq!((done.code, done.stdout.as_str()), (Some(0), "sfj1_x\n"));
     assert!(done.stderr.contains("steadfast join 10.99.0.1:7400 --token -"), "{done:?}");
@@ -47,7 +47,7 @@ fn join_without_a_token_asks_nobody() {
     let fake = Fake::new().answer("POST /v1/join", JOINED);
     let done = run_with(asking(&fake, "join 10.99.0.1 --token -"), "\n");
     assert_eq!(done.code, Some(2));
-    assert!(done.stderr.contains("no join token on standard input"), "{done:?}");
+    assert!(done.stderr.contains("no join token was found on standard input"), "{done:?}");
     assert!(fake.asked().is_empty());
 }
 
@@ -68,36 +68,36 @@ fn lists_show_no_secret_and_say_so_when_they_are_empty() {
 
 #[test]
 fn a_certificate_is_written_for_its_owner_alone() {
-    let answer = r#"{"name":"ops","token":null,"certificate":"CERT\n","key":"KEY\n","ca_certificate":"CA\n","expires":null}"#;
-    let fake = Fake::new().answer("POST /v1/credentials", answer);
-    let folder = fake.socket().with_file_name("out");
-    let create = format!("credential create ops --certificate --out {}", folder.display());
+    let response = r#"{"name":"ops","token":null,"certificate":"CERT\n","key":"KEY\n","ca_certificate":"CA\n","expires":null}"#;
+    let fake = Fake::new().answer("POST /v1/credentials", response);
+    let dir = fake.socket().with_file_name("out");
+    let create = format!("credential create ops --certificate --out {}", dir.display());
     let done = run(asking(&fake, &create));
     assert_eq!((done.code, done.stdout.as_str()), (Some(0), ""), "{done:?}");
-    assert_eq!(std::fs::read_to_string(folder.join("ca.pem")).unwrap(), "CA\n");
-    assert_eq!(std::fs::read_to_string(folder.join("ops.key")).unwrap(), "KEY\n");
-    assert_eq!(folder.join("ops.key").metadata().unwrap().permissions().mode() & 0o777, 0o600);
+    assert_eq!(std::fs::read_to_string(dir.join("ca.pem")).unwrap(), "CA\n");
+    assert_eq!(std::fs::read_to_string(dir.join("ops.key")).unwrap(), "KEY\n");
+    assert_eq!(dir.join("ops.key").metadata().unwrap().permissions().mode() & 0o777, 0o600);
 
     let again = run(asking(&fake, &create));
     assert_eq!(again.code, Some(1));
     assert!(again.stderr.contains("ca.pem"), "{again:?}");
-    assert_eq!(fake.asked().len(), 1, "nothing is made that could not be kept");
+    assert_eq!(fake.asked().len(), 1, "no credential may be created if its files cannot be written");
 }
 
 #[test]
 fn a_refused_credential_leaves_no_file_behind() {
     let refusal = r#"{"kind":"conflict","message":"a credential named `ops` exists"}"#;
     let fake = Fake::new().problem("POST /v1/credentials", 409, refusal);
-    let folder = fake.socket().with_file_name("out");
-    let done = run(asking(&fake, &format!("credential create ops --out {}", folder.display())));
+    let dir = fake.socket().with_file_name("out");
+    let done = run(asking(&fake, &format!("credential create ops --out {}", dir.display())));
     assert_eq!(done.code, Some(1));
-    assert_eq!(std::fs::read_dir(&folder).unwrap().count(), 0);
+    assert_eq!(std::fs::read_dir(&dir).unwrap().count(), 0);
 }
 
 #[test]
 fn an_api_token_is_alone_on_standard_output() {
-    let answer = r#"{"name":"ops","token":"sfa1_x","certificate":null,"key":null,"ca_certificate":"CA\n","expires":null}"#;
-    let fake = Fake::new().answer("POST /v1/credentials", answer);
+    let response = r#"{"name":"ops","token":"sfa1_x","certificate":null,"key":null,"ca_certificate":"CA\n","expires":null}"#;
+    let fake = Fake::new().answer("POST /v1/credentials", response);
     let done = run(asking(&fake, "credential create ops --ttl 90d"));
     assert_eq!((done.code, done.stdout.as_str()), (Some(0), "sfa1_x\n"));
     assert_eq!(fake.asked()[0].body, r#"{"name":"ops","form":"token","ttl_s":7776000}"#);

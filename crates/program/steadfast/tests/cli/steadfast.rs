@@ -1,10 +1,10 @@
-//! Running the binary.
+//! Helpers that run the binary.
 
 use crate::cli::fake::Fake;
 use std::io::Write;
 use std::process::{Command, Output, Stdio};
 
-/// What came of a command.
+/// The result of a command.
 #[derive(Debug)]
 pub(crate) struct Done {
     pub(crate) code: Option<i32>,
@@ -22,26 +22,26 @@ impl From<Output> for Done {
     }
 }
 
-/// The binary with these arguments (separated by spaces), in an environment without variables.
+/// Builds a command from space-separated `arguments`, with an empty environment.
 pub(crate) fn command(arguments: &str) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_steadfast"));
     command.env_clear().stdin(Stdio::null()).args(arguments.split(' ').filter(|word| !word.is_empty()));
     command
 }
 
-/// The same, asking a fake node.
+/// Like [`command`], but connects to `fake`.
 pub(crate) fn asking(fake: &Fake, arguments: &str) -> Command {
     let mut command = command(arguments);
     command.arg("--socket").arg(fake.socket());
     command
 }
 
-/// Runs it to its end.
+/// Runs `command` to completion.
 pub(crate) fn run(mut command: Command) -> Done {
     command.output().unwrap().into()
 }
 
-/// Runs it to its end with a text on its standard input.
+/// Runs `command` to completion with `input` on its standard input.
 pub(crate) fn run_with(mut command: Command, input: &str) -> Done {
     let mut child =
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();

@@ -1,4 +1,4 @@
-//! Notifications, checks, and attributes that are set by command.
+//! Notifications, node checks, and attributes that are set on the command line.
 
 // needs-packages: curl
 
@@ -52,14 +52,14 @@ fn a_failover_is_told_although_one_recipient_hangs_and_another_fails_at_first() 
     is_online_on(n2, "web", "n1");
     n1.host().kill().unwrap();
     is_online_on(n2, "web", "n2");
-    eventually("the loss and the new owner are paged", || {
-        ["1135::n1", "20901:web:n2"].iter().all(|it| content(n2, "/run/paged").contains(it))
+    eventually("the node loss and the new owner are sent to the pager", || {
+        ["1135::n1", "20901:web:n2"].iter().all(|line| content(n2, "/run/paged").contains(line))
     });
-    assert!(n2.tells(events::NotificationFailed::ENTRY).text.contains("tried again"));
-    eventually("the mail is sent", || content(n2, "/run/mails").contains(" web on n2\n"));
+    assert!(n2.tells(events::NotificationFailed::ENTRY).text.contains("; retrying"));
+    eventually("the email is sent", || content(n2, "/run/mails").contains(" web on n2\n"));
     let mails = content(n2, "/run/mails");
     assert!(mails.starts_with("-i -- ops@example.org\nTo: ops@example.org\nSubject: [shop] "), "{mails}");
-    assert!(!mails.contains("NODE_DOWN"), "only events about the group are wanted: {mails}");
+    assert!(!mails.contains("NODE_DOWN"), "only events about the group may be sent: {mails}");
 }
 
 #[test]

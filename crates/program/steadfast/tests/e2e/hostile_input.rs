@@ -1,4 +1,5 @@
-//! Garbage, oversized and half-open connections on every port: refused, told, and in nobody's way.
+//! Garbage, oversized requests and half-open connections on every port are rejected and reported, and do not disturb
+//! the cluster.
 
 use crate::e2e::cluster::ask::{exchange_if_heard, request};
 use crate::e2e::cluster::{Node, PORT};
@@ -8,12 +9,12 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream, UdpSocket};
 use std::os::unix::net::UnixStream;
 
-/// Where a node serves: one address per network.
+/// The node's listen addresses, one for each network.
 fn addresses(node: Node<'_>) -> [SocketAddr; 2] {
     Network::ALL.map(|network| (node.host().ipv4(network), PORT).into())
 }
 
-/// Bytes that look random and are the same in every run.
+/// Deterministic pseudo-random bytes.
 fn garbage(length: usize, seed: u64) -> Vec<u8> {
     let mut state = seed | 1;
     let byte = |_| {
@@ -29,26 +30,26 @@ fn garbage(length: usize, seed: u64) -> Vec<u8> {
 #[ignore = "cargo xtask test"]
 fn garbage_on_every_port_disturbs_nobody() {
     let cluster = formed!(3 of 4);
-    let [n1, n2, n3, stranger] = cluster.all();
+    let [n1, n2, n3, outsider] = cluster.all();
     let calm = cluster.calm();
     let ca = n1.identity().ca_certificate;
     for (seed, address) in [n1, n2, n3].into_iter().flat_map(addresses).enumerate() {
         for length in [1, 100, 100_000] {
-            let mut stream = stranger.within(|| TcpStream::connect(address)).unwrap();
-            // The other side may have hung up already.
+            let mut stream = outsider.within(|| TcpStream::connect(address)).unwrap();
+            // The peer may have closed the connection already.
             let _ = stream.write_all(&garbage(length, seed as u64));
         }
-        // A greeting that announces more than it holds.
-        let mut stream = stranger.within(|| TcpStream::connect(address)).unwrap();
+        // A truncated TLS ClientHello.
+        let mut stream = outsider.within(|| TcpStream::connect(address)).unwrap();
         stream.write_all(&[22, 3, 1, 255, 255, 1, 0, 255, 255]).unwrap();
-        // Within TLS: what is no HTTP, and plain HTTP where TLS is spoken.
-        let mut tls = stranger.connect(&address.to_string(), &ca, None);
+        // Invalid HTTP inside TLS, then plain HTTP on the TLS port.
+        let mut tls = outsider.connect(&address.to_string(), &ca, None);
         let _ = tls.write_all(&garbage(10_000, seed as u64));
-        let mut stream = stranger.within(|| TcpStream::connect(address)).unwrap();
+        let mut stream = outsider.within(|| TcpStream::connect(address)).unwrap();
         stream.write_all(request("GET", api::paths::STATUS, "", "").as_bytes()).unwrap();
-        let mut answer = Vec::new();
-        let _ = stream.read_to_end(&mut answer);
-        assert!(!answer.starts_with(b"HTTP"), "nothing is said in plaintext");
+        let mut response = Vec::new();
+        let _ = stream.read_to_end(&mut response);
+        assert!(!response.starts_with(b"HTTP"), "the daemon must not respond in plaintext");
     }
     cluster.settled(&[n1, n2, n3]);
     calm.held();
@@ -59,26 +60,26 @@ fn garbage_on_every_port_disturbs_nobody() {
 #[ignore = "cargo xtask test"]
 fn garbage_datagrams_are_dropped_and_told_once() {
     let cluster = formed!(3 of 4);
-    let [n1, n2, n3, stranger] = cluster.all();
+    let [n1, n2, n3, outsider] = cluster.all();
     let calm = cluster.calm();
-    let socket = stranger.within(|| UdpSocket::bind("0.0.0.0:0")).unwrap();
+    let socket = outsider.within(|| UdpSocket::bind("0.0.0.0:0")).unwrap();
     for address in [n1, n2, n3].into_iter().flat_map(addresses) {
         for length in [0, 1, 69, 70, 71, 1400, 65_000] {
             for seed in 0..200 {
-                // A full queue of the sender's is none of the receiver's affair.
+                // A full send queue is irrelevant to the test.
                 let _ = socket.send_to(&garbage(length, seed), address);
             }
         }
     }
     for node in [n1, n2, n3] {
-        let told = node.tells(HeartbeatRejected::ENTRY);
-        assert!(told.fields["from"].as_str().unwrap().starts_with("10.99."), "{told:?}");
+        let reported = node.tells(HeartbeatRejected::ENTRY);
+        assert!(reported.fields["from"].as_str().unwrap().starts_with("10.99."), "{reported:?}");
     }
     cluster.settled(&[n1, n2, n3]);
     calm.held();
     for node in [n1, n2, n3] {
-        let told = node.events_with_id(HeartbeatRejected::ENTRY.id);
-        assert!(told.len() <= 4, "a flood of datagrams is no flood of events: {told:#?}");
+        let reported = node.events_with_id(HeartbeatRejected::ENTRY.id);
+        assert!(reported.len() <= 4, "a flood of datagrams must not cause a flood of events: {reported:#?}");
     }
 }
 
@@ -86,25 +87,25 @@ fn garbage_datagrams_are_dropped_and_told_once() {
 #[ignore = "cargo xtask test"]
 fn oversized_requests_are_refused_and_hold_nothing_up() {
     let cluster = formed!(2 of 3);
-    let [n1, n2, stranger] = cluster.all();
+    let [n1, n2, outsider] = cluster.all();
     let calm = cluster.calm();
     let ca = n1.identity().ca_certificate;
     let huge = " ".repeat(16 << 20);
-    // Who is hung up on while he talks may miss the answer.
+    // The client may miss the response if the server closes the connection while the client is still sending.
     let refused_with = |code: u16, path: &str, headers: &str, body: &str| {
-        let stream = stranger.connect(&n1.address(), &ca, None);
-        if let Some(answer) = exchange_if_heard(stream, &request("POST", path, headers, body)) {
-            assert_eq!(answer.status, code, "{path}: {answer:?}");
+        let stream = outsider.connect(&n1.address(), &ca, None);
+        if let Some(response) = exchange_if_heard(stream, &request("POST", path, headers, body)) {
+            assert_eq!(response.status, code, "{path}: {response:?}");
         }
     };
     refused_with(400, "/join/v1/request", "", &huge);
-    // Who asks comes first.
+    // Authentication is checked before the size.
     refused_with(401, api::paths::APPLY, "", &huge);
     refused_with(401, "/peer/v1/raft", "", &huge);
     let long = format!("x: {}\r\n", "y".repeat(1 << 20));
     refused_with(431, api::paths::STATUS, &long, "");
     refused_with(431, &format!("/{}", "z".repeat(1 << 20)), "", "");
-    // Somebody who may ask is told how much is too much.
+    // An authorized client gets the size error.
     let local = n1.ask_locally("POST", api::paths::APPLY, &huge);
     assert_eq!((local.status, local.problem().kind), (400, api::ProblemKind::BadRequest));
     cluster.settled(&[n1, n2]);
@@ -115,17 +116,17 @@ fn oversized_requests_are_refused_and_hold_nothing_up() {
 #[ignore = "cargo xtask test"]
 fn ten_thousand_half_open_connections_of_a_stranger_disturb_neither_heartbeats_nor_writes() {
     let cluster = formed!(3 of 4);
-    let [n1, n2, n3, stranger] = cluster.all();
+    let [n1, n2, n3, outsider] = cluster.all();
     let members = [n1, n2, n3];
     let leader = cluster.settled(&members);
     let calm = cluster.calm();
-    let open = ten_thousand(stranger, leader, &members);
+    let open = ten_thousand(outsider, leader, &members);
     leader.tells(ConnectionsRefused::ENTRY);
     cluster.settled(&members);
     calm.held();
-    // The door is still open to those who have business there.
-    stranger.start();
-    stranger.join(leader);
+    // Legitimate connections are still accepted.
+    outsider.start();
+    outsider.join(leader);
     drop(open);
 }
 
@@ -136,15 +137,15 @@ fn ten_thousand_half_open_connections_from_a_member_s_host_do_not_crowd_its_daem
     let members = cluster.all::<3>();
     let leader = cluster.settled(&members);
     let calm = cluster.calm();
-    // Whether the places for members' addresses are ever taken all at once depends on how fast this machine opens
-    // connections: each is closed after three silent seconds.
+    // Whether all connection slots for member addresses are ever in use at once depends on how fast this machine opens
+    // connections: each is closed after being idle for three seconds.
     let open = ten_thousand(cluster.others(leader)[0], leader, &members);
     cluster.settled(&members);
     calm.held();
     drop(open);
 }
 
-/// Opens them in rounds, between which a member writes.
+/// Opens 10,000 half-open connections in rounds. A member writes to the cluster database after each round.
 fn ten_thousand(from: Node<'_>, to: Node<'_>, members: &[Node<'_>; 3]) -> Vec<TcpStream> {
     const ROUNDS: usize = 5;
     const IN_A_ROUND: usize = 2_000;
@@ -164,7 +165,7 @@ fn other_users_who_hold_the_local_socket_open_do_not_keep_root_out() {
     let cluster = formed!(1);
     let [n1] = cluster.all();
     let nobody = rustix::process::Uid::from_raw(65_534);
-    // The connections of a user who is not root, as many as one process may usually open.
+    // An unprivileged user opens about as many connections as the usual file limit allows.
     let open = n1.within(|| {
         rustix::thread::set_thread_uid(nobody).unwrap();
         let connect = |_| UnixStream::connect("/run/steadfast/steadfast.sock");
@@ -178,12 +179,12 @@ fn other_users_who_hold_the_local_socket_open_do_not_keep_root_out() {
     drop(open);
 }
 
-/// Connections of which a third says nothing, a third begins a greeting, and a third says
-/// something else; none goes on.
+/// Opens `count` connections that then stall. A third sends nothing, a third the start of a TLS handshake, and a third
+/// plain HTTP.
 fn half_open(target: SocketAddr, count: usize) -> Vec<TcpStream> {
     let open = |number| {
         let mut stream = TcpStream::connect(target).unwrap();
-        // The other side may have hung up already.
+        // The peer may have closed the connection already.
         let _ = match number % 3 {
             0 => Ok(()),
             1 => stream.write_all(&[22, 3, 1, 1, 0, 1, 0]),
@@ -194,7 +195,7 @@ fn half_open(target: SocketAddr, count: usize) -> Vec<TcpStream> {
     (0..count).map(open).collect()
 }
 
-/// Root may; where even root may not, the connections that fail say so.
+/// Raises the limit on open files to at least `files`. Raising the hard limit requires root.
 fn allow_open_files(files: u64) {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
     let now = getrlimit(Resource::Nofile);

@@ -1,4 +1,4 @@
-//! `steadfast import` as a process, beside Pacemaker's own `crm_simulate`.
+//! Runs `steadfast import` and compares the result with Pacemaker's `crm_simulate`.
 
 // needs-packages-full: pacemaker-cli-utils
 
@@ -16,7 +16,7 @@ fn an_import_is_compared_with_crm_simulate_or_else_with_the_status() {
         imported.stderr
     );
     n1.run_with("import -", &CIB[..300]).refused(&["cannot import", "line ", "cibadmin -Q"]);
-    n1.run_with("import --compare -", "primitive a Dummy").refused(&["needs a CIB"]);
+    n1.run_with("import --compare -", "primitive a Dummy").refused(&["requires a CIB"]);
     if !std::path::Path::new("/usr/sbin/crm_simulate").exists() {
         return lab::skip(test_name!(), "crm_simulate is not installed");
     }
@@ -29,10 +29,10 @@ fn an_import_is_compared_with_crm_simulate_or_else_with_the_status() {
     assert!(n1.run_with("import --compare -", &with_ticket).exited(3).stdout.contains("stopped"));
 
     n1.within(|| std::fs::remove_file("/usr/sbin/crm_simulate").unwrap());
-    let alone = n1.run_with("import --compare -", CIB).exited(0);
+    let without_simulator = n1.run_with("import --compare -", CIB).exited(0);
     assert!(
-        alone.stdout.contains("1 of 1") && alone.stderr.contains("crm_simulate is not installed"),
+        without_simulator.stdout.contains("1 of 1") && without_simulator.stderr.contains("crm_simulate is not installed"),
         "{}",
-        alone.stderr
+        without_simulator.stderr
     );
 }

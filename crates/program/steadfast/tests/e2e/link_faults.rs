@@ -29,12 +29,16 @@ fn the_group_of_a_follower_that_does_not_hear_the_leader_moves() {
     let cluster = formed!(3 of 4);
     let [leader, owner, standby] = start_on_follower(&cluster);
     let referee = cluster.lab().hosts()[3].watch_address(ADDRESS, Network::First).unwrap();
-    let first = wait_for("the owner answers", || referee.latest());
+    let first = wait_for("the owner responds", || referee.latest());
     let cut = Instant::now();
     cluster.lab().cut(Traffic::one_way(leader.host(), owner.host())).unwrap();
-    eventually("another node answers", || referee.latest().is_some_and(|node| node != first));
-    eprintln!("the address answered on another node after {:?}", cut.elapsed());
-    let direction = format!("traffic from {} to {} is lost", leader.name(), owner.name());
+    eventually("another node responds", || referee.latest().is_some_and(|node| node != first));
+    eprintln!("the address responded on another node after {:?}", cut.elapsed());
+    let direction = format!(
+        "traffic from {} to {}, or all TCP traffic between them, is being dropped",
+        leader.name(),
+        owner.name()
+    );
     standby.until("the alarm names the direction", |status| has_alarm(status, owner, &direction));
     cluster.lab().heal().unwrap();
     leader.until("the alarm clears", |status| status.alarms.is_empty());
@@ -55,8 +59,8 @@ fn a_standby_with_inbound_tcp_blocked_raises_an_alarm_and_is_no_target() {
 
     let started = Instant::now();
     let doctor = owner.run("doctor");
-    assert!(doctor.stderr.contains(&format!("the components of {} could not be seen", standby.name())));
-    assert!(started.elapsed() < Duration::from_secs(30), "the timeout of the components is 60 s");
+    assert!(doctor.stderr.contains(&format!("could not retrieve the components of {}", standby.name())));
+    assert!(started.elapsed() < Duration::from_secs(30), "doctor must not wait for the 60 s component timeout");
 
     leader.run(&format!("group move web --to {}", standby.name())).refused(&["cannot be moved"]);
     leader.run(&format!("node drain {}", owner.name())).ok();

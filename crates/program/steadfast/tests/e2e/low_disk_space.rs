@@ -1,4 +1,4 @@
-//! Two nodes, of which one runs out of disk space: the other one gets the vote in time, and goes on.
+//! One of two nodes runs out of disk space. The other becomes the only voter in time and continues.
 
 use super::witness::{FILE, online_on, pair};
 use crate::e2e::cluster::{Node, eventually};
@@ -8,7 +8,7 @@ use lab::SmallDisk;
 
 const DISK_BYTES: u64 = 96 << 20;
 
-/// Leaves less than the 64 MiB of the warning.
+/// Reduces the free space to below the warning threshold of 64 MiB.
 const BALLAST_BYTES: usize = 50 << 20;
 
 fn small_disk(node: Node<'_>) -> SmallDisk<'_> {
@@ -21,7 +21,7 @@ fn use_up_space(node: Node<'_>) {
 }
 
 fn wait_for_only_vote(node: Node<'_>) {
-    node.until("it has the only vote", |status| {
+    node.until("the node is the only voter", |status| {
         status.quorum.has && status.quorum.votes == 1 && status.leader.as_deref() == Some(node.name())
     });
 }
@@ -30,7 +30,7 @@ fn wait_for_only_vote(node: Node<'_>) {
 fn fill_until_stopped(disk: &SmallDisk<'_>, full: Node<'_>, healthy: Node<'_>) {
     disk.fill().unwrap();
     let mut number = 0;
-    eventually("the full disk to stop the database", || {
+    eventually("the full disk stops the database", || {
         number += 1;
         healthy.apply(&format!("{FILE}# {number} {}\n", "x".repeat(50_000))).ok();
         full.status().standing.phase == Phase::DatabaseUnusable
@@ -58,7 +58,7 @@ fn the_only_vote_is_handed_over_at_the_warning_and_the_other_node_outlives_the_f
     wait_for_only_vote(n2);
     use_up_space(n2);
     online_on(n2, n1);
-    assert_eq!(generation(n2), before, "the hand-over moved the group");
+    assert_eq!(generation(n2), before, "the handover moved the group");
 
     fill_until_stopped(&disks[0], n1, n2);
     online_on(n2, n2);

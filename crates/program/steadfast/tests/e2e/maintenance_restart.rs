@@ -7,11 +7,11 @@ use api::NodeState;
 use events::{GroupsLeftRunning, ResourceStoppedWithoutDaemon, WatchdogArmed};
 use lab::{Breed, Init, Network};
 
-/// Starts the daemon by the packaged unit.
+/// Starts the daemon with the packaged systemd unit.
 fn start_unit(node: Node<'_>) {
     let command = format!("{} --config /steadfast/steadfast.toml run", env!("CARGO_BIN_EXE_steadfast"));
     let unit = include_str!("../../../../../packaging/steadfast.service");
-    // The state directory of the package is on the disk of the machine that runs the test.
+    // Disable `StateDirectory`, which would be on the disk of the machine that runs the test.
     let unit = unit.replace("/usr/bin/steadfast run", &command).replace("\nStateDirectory", "\n#");
     node.write_file(&format!("{}/steadfast.service", Init::UNITS), unit);
     systemctl(node, "start steadfast");
@@ -43,7 +43,7 @@ fn the_group_outlasts_a_restart_and_a_stop_that_is_longer_than_lease_and_watchdo
     let usual = || takeover_ms(n1).is_some_and(|ms| ms < 15_000);
     eventually("the watchdog protects the group", usual);
     let referee = client.host().watch_address(ADDRESS, Network::First).unwrap();
-    eventually("n3 answers", || referee.latest() == Some(3));
+    eventually("n3 responds", || referee.latest() == Some(3));
 
     n1.ok("maintenance on");
     systemctl(n3, "restart steadfast");
@@ -53,11 +53,11 @@ fn the_group_outlasts_a_restart_and_a_stop_that_is_longer_than_lease_and_watchdo
     n1.ok("maintenance on web");
     n1.ok("maintenance off");
     systemctl(n3, "stop steadfast");
-    n1.until("n3 has been down for longer than its watchdog's timeout", |status| {
+    n1.until("n3 has been down for longer than its watchdog timeout", |status| {
         let is_down = status.nodes.iter().any(|node| node.name == "n3" && node.state == NodeState::Down);
         let silence =
-            |text: &str| text.strip_prefix("not heard from for ")?.strip_suffix(" s")?.parse::<u64>().ok();
-        is_down && status.alarms.iter().any(|alarm| silence(&alarm.text).is_some_and(|seconds| seconds >= 4))
+            |text: &str| text.strip_prefix("no heartbeat for ")?.strip_suffix(" s")?.parse::<f64>().ok();
+        is_down && status.alarms.iter().any(|alarm| silence(&alarm.text).is_some_and(|seconds| seconds >= 4.0))
     });
     systemctl(n3, "start steadfast");
     eventually("the grace period has ended again", usual);
@@ -87,7 +87,7 @@ fn a_daemon_that_is_killed_leaves_only_its_lease_and_the_stopped_group_is_report
     n1.until("the group is offline", |status| status.groups[0].state == "offline");
     assert_eq!(starts(n3), 1, "nothing is started in maintenance mode");
     n1.ok("maintenance off");
-    // The leader may not have heard from n3 again yet, so any node may get the group.
+    // The leader may not have received a heartbeat from n3 yet, so any node may get the group.
     n1.until("the group is online", |status| status.groups[0].state == "online");
     assert_eq!(cluster.nodes().filter(|node| is_running(*node)).count(), 1);
 }

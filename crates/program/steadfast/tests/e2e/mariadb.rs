@@ -1,5 +1,5 @@
-//! MariaDB with the unchanged agent `mariadb`: replicas follow the primary, and after the loss of its node one of them
-//! goes on with every row that was acknowledged.
+//! MariaDB with the unmodified `mariadb` agent. Replicas follow the primary; after the loss of its node, one of them is
+//! promoted and has every acknowledged row.
 
 // needs-packages-full: mariadb-server, resource-agents
 
@@ -33,7 +33,7 @@ replication_passwd = "x"
 node_list = "n1 n2 n3"
 "#;
 
-/// Makes a database whose copies all begin at the same position, and packs it.
+/// Creates and archives a database, so that all instances start at the same replication position.
 const MAKE: &str = "
 mkdir -p /srv/my/data; chown -R mysql /srv/my; cd /srv/my
 mariadb-install-db --no-defaults --user=mysql --datadir=/srv/my/data --skip-test-db >/dev/null
@@ -53,20 +53,20 @@ fn shell(node: Node<'_>, script: &str) {
     assert!(done.status.success(), "{}: {script}: {}", node.name(), String::from_utf8_lossy(&done.stderr));
 }
 
-fn ask(node: Node<'_>, question: &str) -> Option<String> {
+fn ask(node: Node<'_>, sql: &str) -> Option<String> {
     let command = node.host().command("mariadb");
-    let command = command.args(["-S", "/run/mysqld/my.sock", "-urepl", "-px", "-N", "-e", question]);
-    let answer = command.output().unwrap();
-    answer.status.success().then(|| String::from_utf8_lossy(&answer.stdout).trim().to_owned())
+    let command = command.args(["-S", "/run/mysqld/my.sock", "-urepl", "-px", "-N", "-e", sql]);
+    let output = command.output().unwrap();
+    output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 
-/// The host whose database takes writes, once all others replicate from it.
+/// The writable host, once all others replicate from it.
 fn primary<'c>(nodes: &[Node<'c>]) -> Option<Node<'c>> {
-    let takes_writes = |node: &&Node<'_>| ask(**node, "select @@read_only").as_deref() == Some("0");
-    let found = nodes.iter().copied().find(|node| takes_writes(&node))?;
+    let is_writable = |node: &&Node<'_>| ask(**node, "select @@read_only").as_deref() == Some("0");
+    let found = nodes.iter().copied().find(|node| is_writable(&node))?;
     let follows = |node: &Node<'_>| {
-        let said = ask(*node, "show all slaves status").unwrap_or_default();
-        said.split('\t').filter(|word| *word == "Yes").count() >= 2
+        let status = ask(*node, "show all slaves status").unwrap_or_default();
+        status.split('\t').filter(|word| *word == "Yes").count() >= 2
     };
     nodes.iter().filter(|node| node.name() != found.name()).all(follows).then_some(found)
 }
@@ -76,13 +76,13 @@ fn primary<'c>(nodes: &[Node<'c>]) -> Option<Node<'c>> {
 fn agents_of_mariadb_replicate_and_one_goes_on_after_the_loss_of_the_primary() {
     let cluster = hosts!(3);
     if !std::path::Path::new("/usr/sbin/mariadbd").exists() {
-        return lab::skip("mariadb", "no MariaDB here");
+        return lab::skip(test_name!(), "MariaDB is not installed");
     }
     let nodes = cluster.all::<3>();
     shell(nodes[0], MAKE);
-    let packed = nodes[0].read_file("/srv/my.tar");
+    let archive = nodes[0].read_file("/srv/my.tar");
     for (number, node) in (1..).zip(nodes) {
-        node.write_file("/srv/my.tar", &packed);
+        node.write_file("/srv/my.tar", &archive);
         shell(node, "tar -C /srv -xpf /srv/my.tar; mkdir -p /run/mysqld; chown mysql /run/mysqld");
         let config = "log_bin=bin\nlog_slave_updates=1\nbind_address=*\ninnodb_log_file_size=8M\n\
                       innodb_buffer_pool_size=16M\nperformance_schema=0\n";
@@ -90,17 +90,17 @@ fn agents_of_mariadb_replicate_and_one_goes_on_after_the_loss_of_the_primary() {
     }
     cluster.form(1..=3);
     nodes[0].apply(FILE).ok();
-    let first = wait_for("one is primary, and two follow it", || primary(&nodes));
+    let first = wait_for("a primary has two replicas", || primary(&nodes));
     for id in 0..20 {
-        ask(first, &format!("insert into shop.paid values ({id})")).expect("the primary takes writes");
+        ask(first, &format!("insert into shop.paid values ({id})")).expect("the primary accepts writes");
     }
     let rows = |node| ask(node, "select count(*) from shop.paid");
-    eventually("all have the rows", || nodes.iter().all(|node| rows(*node).as_deref() == Some("20")));
+    eventually("all instances have the rows", || nodes.iter().all(|node| rows(*node).as_deref() == Some("20")));
 
     first.host().kill().unwrap();
     let rest: Vec<Node<'_>> = nodes.into_iter().filter(|node| node.name() != first.name()).collect();
-    let second = wait_for("another is promoted, and the third follows it", || primary(&rest));
+    let second = wait_for("a replica is promoted and the other replicates from it", || primary(&rest));
     assert_eq!(rows(second).as_deref(), Some("20"));
-    ask(second, "insert into shop.paid values (20)").expect("it takes writes");
-    eventually("the third has the new row", || rest.iter().all(|node| rows(*node).as_deref() == Some("21")));
+    ask(second, "insert into shop.paid values (20)").expect("the new primary accepts writes");
+    eventually("the remaining replica has the new row", || rest.iter().all(|node| rows(*node).as_deref() == Some("21")));
 }

@@ -1,7 +1,7 @@
-//! A cluster of released daemons is upgraded to today's, one node after the other.
+//! Rolling upgrades of a cluster from a released version to the current one.
 //!
-//! The released program is not part of the project: `STEADFAST_RELEASED` names a folder with it, as `steadfast` or
-//! packed as `steadfast.xz`. Elsewhere these tests are skipped by name.
+//! The released binary is not in the repository. `STEADFAST_RELEASED` names a directory that contains it as `steadfast`
+//! or `steadfast.xz`. Without the variable, these tests are reported as skipped.
 
 use crate::e2e::cluster::{Cluster, NAME, Node, eventually, wait_for};
 use crate::e2e::failover::{FILE, online_on, serving};
@@ -17,29 +17,29 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 use tempfile::TempDir;
 
-/// The released program, in a folder that hosts see.
+/// The released binary, in a directory that is visible to the hosts.
 pub(crate) struct Released {
     pub(crate) program: PathBuf,
     _unpacked: Option<TempDir>,
 }
 
 impl Released {
-    /// The latest release. Without `STEADFAST_RELEASED` the test is skipped by name.
+    /// The latest release. Skips the test if `STEADFAST_RELEASED` is not set.
     pub(crate) fn find(test: &str) -> Option<Self> {
         Self::from_variable(test, "STEADFAST_RELEASED")
     }
 
-    /// The first release. Without `STEADFAST_FIRST_RELEASE` the test is skipped by name.
+    /// The first release. Skips the test if `STEADFAST_FIRST_RELEASE` is not set.
     pub(crate) fn find_first(test: &str) -> Option<Self> {
         Self::from_variable(test, "STEADFAST_FIRST_RELEASE")
     }
 
     fn from_variable(test: &str, variable: &str) -> Option<Self> {
-        let Some(folder) = std::env::var_os(variable).map(PathBuf::from) else {
+        let Some(dir) = std::env::var_os(variable).map(PathBuf::from) else {
             lab::machine_lacks(test, &format!("released program ({variable})"));
             return None;
         };
-        let program = folder.join("steadfast");
+        let program = dir.join("steadfast");
         if program.exists() {
             return Some(Self { program, _unpacked: None });
         }
@@ -47,14 +47,14 @@ impl Released {
         // A witness runs the program as an unprivileged user.
         fs::set_permissions(unpacked.path(), Permissions::from_mode(0o755)).unwrap();
         let program = unpacked.path().join("steadfast");
-        let packed = File::open(folder.join("steadfast.xz")).unwrap();
+        let packed = File::open(dir.join("steadfast.xz")).unwrap();
         let mut content = lzma_rust2::XzReader::new(io::BufReader::new(packed), true);
         io::copy(&mut content, &mut File::create(&program).unwrap()).unwrap();
         fs::set_permissions(&program, Permissions::from_mode(0o755)).unwrap();
         Some(Self { program, _unpacked: Some(unpacked) })
     }
 
-    /// Three of four hosts run the released program, and a group that the fourth watches.
+    /// Forms a cluster of three released daemons and starts a group, whose address the fourth host watches.
     fn serving(&self, cluster: &Cluster) -> Referee {
         let [n1, n2, n3, _] = cluster.all();
         for node in [n1, n2, n3] {
@@ -67,7 +67,7 @@ impl Released {
         serving(cluster, FILE)
     }
 
-    /// Starts a node anew with the released program. Returns what it had stored.
+    /// Restarts a node with the released binary. Returns its stored state.
     fn restart(&self, node: Node<'_>) -> Value {
         node.stop();
         let stored = stored(node);
@@ -76,7 +76,7 @@ impl Released {
     }
 }
 
-/// Starts a node anew with today's program. Returns what it had stored.
+/// Restarts a node with the current binary. Returns its stored state.
 fn upgrade(node: Node<'_>) -> Value {
     node.stop();
     let stored = stored(node);
@@ -84,10 +84,10 @@ fn upgrade(node: Node<'_>) -> Value {
     stored
 }
 
-/// What was acknowledged, to be found again.
+/// Acknowledged writes, which every node must have.
 struct Written {
     credentials: BTreeSet<String>,
-    /// Unused tokens, with those that were there before.
+    /// The number of unused tokens, including those that existed before.
     tokens: usize,
     file: String,
 }
@@ -102,7 +102,7 @@ impl Written {
         Self { credentials: BTreeSet::new(), tokens: unused_tokens(node), file: FILE.to_owned() }
     }
 
-    /// Has every node take changes of several kinds, and the group run on each of them.
+    /// Makes several kinds of changes through each node, and moves the group to each node.
     fn more(&mut self, cluster: &Cluster, members: &[Node<'_>]) {
         cluster.settled(members);
         for node in members {
@@ -115,7 +115,7 @@ impl Written {
             node.apply(&self.file).ok();
             node.ok("maintenance on batch");
             node.ok("maintenance off batch");
-            // A daemon that was just started has to find out first what runs.
+            // A daemon that has just started must probe its resources first.
             let moved = || node.run(&format!("group move web --to {}", node.name())).code == Some(0);
             eventually("the group can be moved", moved);
             assert_eq!(online_on(*node, "web").as_deref(), Some(node.name()));
@@ -127,25 +127,25 @@ impl Written {
     }
 
     fn is_on(&self, node: Node<'_>) {
-        let shown: Vec<CredentialInfo> = serde_json::from_str(&node.ok("credential list --json")).unwrap();
-        let there: BTreeSet<_> = shown.into_iter().map(|shown| shown.name).collect();
-        assert_eq!(there, self.credentials, "{}", node.name());
+        let listed: Vec<CredentialInfo> = serde_json::from_str(&node.ok("credential list --json")).unwrap();
+        let names: BTreeSet<_> = listed.into_iter().map(|credential| credential.name).collect();
+        assert_eq!(names, self.credentials, "{}", node.name());
         assert_eq!(unused_tokens(node), self.tokens, "{}", node.name());
         assert_eq!(node.ok("export"), self.file, "{}", node.name());
         assert_eq!(node.events_with_id(events::VersionIncompatible::ENTRY.id), [], "{}", node.name());
     }
 }
 
-/// What a node's database holds of all that stopping daemons does not change.
+/// The node's database, without the fields that change when daemons restart.
 fn stored(node: Node<'_>) -> Value {
-    let folder = tempfile::tempdir().unwrap();
-    fs::write(folder.path().join("cluster.redb"), node.read_file(&node.data("cluster.redb"))).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    fs::write(dir.path().join("cluster.redb"), node.read_file(&node.data("cluster.redb"))).unwrap();
     let runtime = tokio::runtime::Runtime::new().unwrap();
-    let state = runtime.block_on(state(folder.path(), node.identity().node));
+    let state = runtime.block_on(state(dir.path(), node.identity().node));
     let mut state = serde_json::to_value(&*state).unwrap();
     let fields = state.as_object_mut().unwrap();
-    for moving in ["revision", "requested", "groups", "last_generation", "owned_as_of", "recent"] {
-        fields.remove(moving);
+    for volatile in ["revision", "requested", "groups", "last_generation", "owned_as_of", "recent"] {
+        fields.remove(volatile);
     }
     for node in fields["nodes"].as_object_mut().unwrap().values_mut() {
         node.as_object_mut().unwrap().remove("incarnation");
@@ -171,14 +171,14 @@ fn followers_of_a_released_leader_are_upgraded_first() {
         assert_eq!(cluster.settled(&members).name(), leader.name());
         written.more(&cluster, &members);
     }
-    // Now one of today's leads, and the released one follows.
+    // Now a current daemon is the leader, and the released one is a follower.
     let by_released = released.restart(leader);
     assert_ne!(cluster.settled(&members).name(), leader.name());
     assert_eq!(upgrade(followers[0]), by_released);
     written.more(&cluster, &members);
     upgrade(leader);
     written.more(&cluster, &members);
-    assert_eq!(referee.end().several(), [], "several answered for one address");
+    assert_eq!(referee.end().several(), [], "several hosts responded for one address");
 }
 
 #[test]
@@ -192,7 +192,7 @@ fn a_leader_is_upgraded_first_and_a_released_node_joins_it_again() {
     let mut written = Written::nothing_yet(n1);
 
     upgrade(n1);
-    // A leader that stops hands over to the first of the others.
+    // A leader that shuts down transfers leadership to the first of the other nodes.
     while cluster.settled(&members).name() != n1.name() {
         released.restart(cluster.settled(&members));
     }
@@ -215,10 +215,10 @@ fn a_leader_is_upgraded_first_and_a_released_node_joins_it_again() {
         upgrade(node);
         written.more(&cluster, &members);
     }
-    wait_for("all to say what they speak", || (n1.run("cluster upgrade").code == Some(0)).then_some(()));
+    wait_for("all members report their protocol", || (n1.run("cluster upgrade").code == Some(0)).then_some(()));
     written.more(&cluster, &members);
     goes_back(&released, &cluster, n3);
-    assert_eq!(referee.end().several(), [], "several answered for one address");
+    assert_eq!(referee.end().several(), [], "several hosts responded for one address");
 }
 
 #[test]
@@ -235,10 +235,10 @@ fn each_node_is_upgraded_taken_back_and_upgraded_again_under_load() {
             for (node, is_upgrade) in
                 members.into_iter().flat_map(|node| [(node, true), (node, false), (node, true)])
             {
-                eventually("the node has the group", || {
+                eventually("the node owns the group", || {
                     node.run(&format!("group move web --to {}", node.name())).code == Some(0)
                 });
-                eventually("it answers", || referee.latest() == Some(node.host().number()));
+                eventually("the node responds", || referee.latest() == Some(node.host().number()));
                 drop(if is_upgrade { upgrade(node) } else { released.restart(node) });
             }
         });
@@ -252,9 +252,9 @@ fn each_node_is_upgraded_taken_back_and_upgraded_again_under_load() {
     assert!(!acknowledged.is_empty());
     for node in members {
         let shown: Vec<CredentialInfo> = serde_json::from_str(&node.ok("credential list --json")).unwrap();
-        assert!(acknowledged.is_subset(&shown.into_iter().map(|it| it.name).collect()), "{}", node.name());
+        assert!(acknowledged.is_subset(&shown.into_iter().map(|credential| credential.name).collect()), "{}", node.name());
     }
-    assert_eq!(referee.end().several(), [], "several answered for one address");
+    assert_eq!(referee.end().several(), [], "several hosts responded for one address");
 }
 
 /// Waits until both nodes and the witness vote.
@@ -292,10 +292,11 @@ fn two_nodes_fail_over_with_a_new_or_a_released_witness_and_the_upgrade_waits_fo
     n1.start();
     wait_for_three_votes([n1, n2]);
 
-    // The witness is taken back to the released program, which opens what the new one stored.
+    // Downgrade the witness. The released binary must open the data that the current one stored. It reports its status
+    // in its own wording.
     n3.stop();
     n3.start_witness_program(&released.program);
-    n3.until("it votes", |status| status.standing.text.contains("votes in"));
+    n3.until("the witness is a voter", |status| status.standing.text.contains("votes in"));
     fail_over(n2, n1);
     n2.start();
     wait_for_three_votes([n1, n2]);
@@ -312,13 +313,13 @@ fn two_nodes_fail_over_with_a_new_or_a_released_witness_and_the_upgrade_waits_fo
     fail_over(n2, n1);
 }
 
-/// The released program on a node of an upgraded cluster: it says why it takes no part, and harms nobody.
+/// Checks that the released binary refuses to participate in an upgraded cluster and does not disturb it.
 fn goes_back(released: &Released, cluster: &Cluster, node: Node<'_>) {
     let [n1, n2, n3, _] = cluster.all();
     node.stop();
     node.start_program(&released.program);
-    // Its own database and the other members say so; either may be first.
-    node.until("it takes no part", |status| {
+    // Both its own database and the other members reject it, in either order.
+    node.until("the node does not participate", |status| {
         matches!(status.standing.phase, Phase::DatabaseUnusable | Phase::Incompatible)
     });
     assert!(n1.status().quorum.has);

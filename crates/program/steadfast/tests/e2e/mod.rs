@@ -1,10 +1,9 @@
-//! Real daemons on real (namespace) hosts: the promises of SPECIFICATION.md, one test each.
+//! End-to-end tests: real daemons on namespace hosts, with one test for each guarantee in SPECIFICATION.md.
 //!
-//! Every test makes its own hosts (`cluster`), so tests run side by side and none sees another. They
-//! wait for states with generous deadlines and never measure time. Where hosts cannot be made, each
-//! test says by its name that it was skipped. A test that fails prints the ends of all daemons' logs
-//! and what every node says of itself.
-#![allow(clippy::unwrap_used, reason = "a helper of a test fails its test")]
+//! Each test creates its own hosts (see `cluster`), so tests run in parallel and in isolation. They wait for states
+//! with generous deadlines instead of measuring time. If hosts cannot be created, the test is reported as skipped. A
+//! failing test prints the tail of each daemon's log and the status of each node.
+#![allow(clippy::unwrap_used, reason = "a panic in a test helper fails the test")]
 
 #[macro_use]
 mod cluster;

@@ -1,4 +1,4 @@
-//! Networks that fail: one of two is no loss, and who is cut off knows it.
+//! Network failures: the loss of one of two networks is tolerated, and an isolated node detects its isolation.
 
 use crate::e2e::cluster::{Cluster, Node, eventually};
 use api::{NodeState, Phase, UpDown};
@@ -18,15 +18,15 @@ fn the_loss_of_either_network_is_told_and_shown_and_nobody_moves() {
     let nodes = cluster.all::<3>();
     cluster.settled(&nodes);
     let calm = cluster.calm();
-    for (place, network) in Network::ALL.into_iter().enumerate() {
+    for (index, network) in Network::ALL.into_iter().enumerate() {
         lose_network(&cluster, network);
         for node in nodes {
-            node.until("that network is down, the other is up", |status| {
+            node.until("one network is down and the other is up", |status| {
                 let seen = status.nodes.iter().filter(|other| other.name != node.name());
                 seen.clone().all(|other| {
                     other.state == NodeState::Up
-                        && other.networks[place].state == UpDown::Down
-                        && other.networks[1 - place].state == UpDown::Up
+                        && other.networks[index].state == UpDown::Down
+                        && other.networks[1 - index].state == UpDown::Up
                 })
             });
             let file = format!("[cluster]\nname = \"shop\"\n# {} without {network:?}\n", node.name());
@@ -61,12 +61,12 @@ fn a_pulled_cable_is_seen_as_that_node_s_and_nobody_moves() {
     let calm = cluster.calm();
     cluster.lab().link_down(nodes[1].host(), Network::First).unwrap();
     for (number, node) in nodes.iter().enumerate().filter(|(number, _)| *number != 1) {
-        node.until("n2's first network alone is down", |status| {
+        node.until("only the first network of n2 is down", |status| {
             let down = |at: usize, network: usize| status.nodes[at].networks[network].state == UpDown::Down;
             down(1, 0) && !down(1, 1) && !down(2 - number, 0) && !down(number, 0)
         });
     }
-    nodes[1].until("its own first network is down", |status| {
+    nodes[1].until("n2 reports its own first network as down", |status| {
         status.nodes[1].networks[0].state == UpDown::Down && status.nodes[1].state == NodeState::Up
     });
     nodes[1].apply("[cluster]\nname = \"shop\"\n# with one cable\n").ok();
@@ -94,7 +94,7 @@ fn an_isolated_leader_is_replaced_knows_it_and_comes_back_without_a_lost_write()
     let own = alone.nodes.iter().find(|node| node.name == old.name()).unwrap();
     assert_eq!(own.state, NodeState::Isolated);
     old.apply("[cluster]\nname = \"shop\"\n# on the wrong side\n").refused(&["no quorum"]);
-    assert!(old.ok("export").contains("before the cut"), "reads go on");
+    assert!(old.ok("export").contains("before the cut"), "reads still work");
     old.tells(QuorumLost::ENTRY);
 
     cluster.lab().heal().unwrap();
@@ -113,13 +113,13 @@ fn a_follower_that_was_cut_off_comes_back_without_deposing_the_leader() {
     let leader = cluster.settled(&nodes);
     let others = cluster.others(leader);
     let (cut, stays) = (others[0], others[1]);
-    let calm_terms = terms(leader);
+    let changes_before = terms(leader);
     cluster.lab().isolate(cut.host()).unwrap();
     cut.until("no quorum", |status| status.standing.phase == Phase::NoQuorum);
     stays.apply("[cluster]\nname = \"shop\"\n# without it\n").ok();
     cluster.lab().heal().unwrap();
     assert_eq!(cluster.settled(&nodes).name(), leader.name());
-    assert_eq!(terms(leader), calm_terms, "it leads in the same term");
+    assert_eq!(terms(leader), changes_before, "the term must not change");
 }
 
 fn terms(node: Node<'_>) -> usize {
@@ -155,7 +155,7 @@ fn with_a_twentieth_of_all_frames_lost_the_cluster_works_and_nobody_is_called_do
     }
     for round in 0..10 {
         let file = format!("[cluster]\nname = \"shop\"\n# {round}\n");
-        eventually("a write through the noise", || nodes[round % 3].apply(&file).code == Some(0));
+        eventually("a write succeeds despite packet loss", || nodes[round % 3].apply(&file).code == Some(0));
     }
     let down = events::NodeDown::ENTRY.id;
     for node in nodes {

@@ -1,10 +1,10 @@
-//! Two nodes without a third vote: one of them votes, and hands its vote over before it stops.
+//! Two nodes without a tiebreaker: one is the only voter, and hands over its vote before it shuts down.
 
 use super::witness::{FILE, boot, online_on};
 use crate::e2e::cluster::Node;
 
-fn wait_for_only_voter(asked: Node<'_>, voter: Node<'_>) {
-    asked.until("one node votes", |status| {
+fn wait_for_only_voter(queried: Node<'_>, voter: Node<'_>) {
+    queried.until("one node votes", |status| {
         status.quorum.has && status.nodes.iter().all(|node| node.voter == (node.name == voter.name()))
     });
 }
@@ -54,13 +54,13 @@ fn after_a_power_cut_the_node_without_a_vote_waits_and_names_the_voter() {
     }
     boot(n2);
     let status =
-        n2.until("it waits", |it| it.standing.text.contains("waits for n1, which has the only vote"));
+        n2.until("n2 waits", |status| status.standing.text.contains("waiting for n1, which is the only voter"));
     assert!(status.standing.next.unwrap().contains("quorum force --lost n1"));
     boot(n1);
     cluster.settled(&[n1, n2]);
     assert_eq!(n2.ok("export"), FILE);
 
-    // Both stop at once, and neither waits for the other for ever.
+    // Both shut down at once. Neither may wait for the other indefinitely.
     n2.daemon().terminate().unwrap();
     n1.stop();
     n2.daemon().wait(crate::e2e::cluster::PATIENCE).unwrap();

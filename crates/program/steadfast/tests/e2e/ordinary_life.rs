@@ -1,8 +1,8 @@
-//! Ordinary life, drawn by chance: groups and members that come and go, mistakes and their corrections, outages that hit
-//! all nodes, restarts, commands of administrators.
+//! Routine operations in random order: groups and resources are added and removed, configuration errors are made and
+//! fixed, outages affect all nodes, daemons restart, and administrators run commands.
 //!
-//! One rule judges it. Soon after the last cause is gone, everything that the file has runs, and nobody has to do anything
-//! for that. And nothing was interrupted that nobody touched: each program notes its starts.
+//! One invariant is checked. Soon after the last fault is removed, everything in the cluster configuration runs without
+//! manual intervention, and no unaffected group was interrupted. Each program logs its starts for that purpose.
 
 use crate::e2e::cluster::{Cluster, NAME, Node};
 use crate::e2e::failover::ADDRESS;
@@ -14,27 +14,27 @@ use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// Everything runs so long after the last visible cause is gone.
+/// Everything must run within this time after the last visible fault is removed.
 const WITHIN: Duration = Duration::from_secs(30);
 
-/// What a mistake or an outage gets to do its harm.
+/// How long a configuration error or an outage lasts.
 const HARM: Duration = Duration::from_secs(2);
 
-/// Between two looks.
+/// The time between two status requests.
 const LOOK: Duration = Duration::from_millis(50);
 
-/// Something that happens.
+/// A routine operation or fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Deed {
     NewGroup,
     RemovedGroup,
     RenamedGroup,
     NewMember,
-    /// A new member of a running group does not start, and is taken out again.
+    /// A resource that fails to start is added to a running group, and removed again.
     WrongMember,
-    /// The program of a running member is misspelt, and put right.
+    /// The program of a running resource is misspelt, and corrected.
     Typo,
-    /// The carrier of the groups' network is gone on all nodes.
+    /// The groups' network loses its carrier on all nodes.
     Outage,
     RestartedDaemon,
     KilledService,
@@ -58,7 +58,7 @@ const DEEDS: [Deed; 12] = [
     Deed::Drain,
 ];
 
-/// A fixed sequence for each seed.
+/// A deterministic pseudo-random number generator.
 struct Chance(u64);
 
 impl Chance {
@@ -73,10 +73,10 @@ impl Chance {
     }
 }
 
-/// The group with an address.
+/// The group that has a virtual IP.
 const WITH_ADDRESS: &str = "web";
 
-/// The file in which a member notes its starts, on each host.
+/// The file on each host in which a resource logs its starts.
 fn notes(member: &str) -> String {
     format!("/tmp/starts-of-{member}")
 }
@@ -84,21 +84,21 @@ fn notes(member: &str) -> String {
 struct Life<'c> {
     cluster: &'c Cluster,
     chance: Chance,
-    /// The members of each group, as the file has them.
+    /// The resources of each group, as configured.
     groups: BTreeMap<String, Vec<String>>,
-    /// Names that were given.
+    /// The number of names generated so far.
     names: usize,
 }
 
 type Groups = BTreeSet<String>;
 
 impl<'c> Life<'c> {
-    /// A cluster in which two groups run.
+    /// Applies a configuration with two groups.
     fn begin(cluster: &'c Cluster, seed: u64) -> Self {
         let groups = [WITH_ADDRESS, "batch"].map(|group| (group.to_owned(), vec![format!("{group}-app")]));
-        let life = Self { cluster, chance: Chance(seed), groups: groups.into(), names: 0 };
-        life.apply(&life.file());
-        life
+        let scenario = Self { cluster, chance: Chance(seed), groups: groups.into(), names: 0 };
+        scenario.apply(&scenario.file());
+        scenario
     }
 
     fn node(&self) -> Node<'c> {
@@ -120,7 +120,7 @@ impl<'c> Life<'c> {
                 );
             }
             for member in members {
-                // A line for each start: when, and the number of the process.
+                // Log one line for each start: the time and the PID.
                 let script = format!("echo $(date +%s%N) $$ >> {}; exec sleep 100000", notes(member));
                 text += &format!(
                     "[[group.resource]]\nname = \"{member}\"\ntype = \"process\"\ncommand = [\"/bin/sh\", \"-c\", \"{script}\"]\n"
@@ -134,13 +134,13 @@ impl<'c> Life<'c> {
         self.node().apply(text).ok();
     }
 
-    /// How often each member was started.
+    /// The number of starts of each resource.
     fn starts(&self) -> BTreeMap<String, usize> {
         let members = self.groups.values().flatten();
         members.map(|member| (member.clone(), self.processes(member).len())).collect()
     }
 
-    /// The processes of a member in the order of their starts, wherever that was.
+    /// The PIDs of a resource on all nodes, in the order of their start.
     fn processes(&self, member: &str) -> Vec<String> {
         let path = notes(member);
         let of_node = |node: Node<'_>| node.within(|| fs::read_to_string(&path).unwrap_or_default());
@@ -149,17 +149,17 @@ impl<'c> Life<'c> {
         starts.into_values().map(str::to_owned).collect()
     }
 
-    /// Does something, and says what is wrong afterwards, if anything is.
-    fn happens(&mut self, deed: Deed, within: Duration) -> Result<(), String> {
+    /// Performs `operation` and checks the invariant.
+    fn happens(&mut self, operation: Deed, timeout: Duration) -> Result<(), String> {
         let before = self.starts();
         let owners = self.owners();
-        let touched = self.carry_out(deed, &owners);
-        self.all_runs(within).map_err(|what| format!("after {deed:?}: {what}"))?;
+        let touched = self.carry_out(operation, &owners);
+        self.all_runs(timeout).map_err(|what| format!("after {operation:?}: {what}"))?;
         let after = self.starts();
         for (group, members) in self.groups.iter().filter(|(group, _)| !touched.contains(*group)) {
             for member in members.iter().filter(|member| before.contains_key(*member)) {
                 if before[member] != after[member] {
-                    return Err(format!("{deed:?} interrupted {group}/{member}, which nobody touched"));
+                    return Err(format!("{operation:?} interrupted {group}/{member}, which it does not affect"));
                 }
             }
         }
@@ -171,17 +171,17 @@ impl<'c> Life<'c> {
         groups.filter_map(|group| Some((group.name, group.owner?))).collect()
     }
 
-    /// Returns the groups that it may interrupt.
-    fn carry_out(&mut self, deed: Deed, owners: &BTreeMap<String, String>) -> Groups {
+    /// Performs `operation`. Returns the groups that it is allowed to interrupt.
+    fn carry_out(&mut self, operation: Deed, owners: &BTreeMap<String, String>) -> Groups {
         let group = self.chance.one_of(self.groups.keys().cloned().collect::<Vec<_>>());
         let node = self.cluster.node(u8::try_from(self.chance.below(3) + 1).unwrap());
         let of_node =
             || owners.iter().filter(|(_, owner)| *owner == node.name()).map(|(group, _)| group.clone());
-        match deed {
+        match operation {
             Deed::NewGroup | Deed::RemovedGroup | Deed::RenamedGroup | Deed::NewMember => {
-                self.edit(deed, &group)
+                self.edit(operation, &group)
             }
-            Deed::WrongMember | Deed::Typo => self.mistake(deed, &group),
+            Deed::WrongMember | Deed::Typo => self.mistake(operation, &group),
             Deed::Outage => {
                 let lab = self.cluster.lab();
                 lab.hosts().iter().for_each(|host| lab.link_down(host, Network::First).unwrap());
@@ -222,14 +222,14 @@ impl<'c> Life<'c> {
         }
     }
 
-    /// The file is changed.
-    fn edit(&mut self, deed: Deed, group: &str) -> Groups {
+    /// Changes the cluster configuration.
+    fn edit(&mut self, operation: Deed, group: &str) -> Groups {
         let (name, member) = (self.name(), self.name());
         let mut touched = Groups::new();
-        match deed {
+        match operation {
             Deed::NewMember => self.groups.get_mut(group).unwrap().push(member),
             Deed::NewGroup => drop(self.groups.insert(name, vec![member])),
-            // One is left, and the address is needed for outages.
+            // Keep this group: at least one must remain, and outages need its address.
             _ if group == WITH_ADDRESS => {}
             Deed::RenamedGroup => {
                 let members = self.groups.remove(group).unwrap();
@@ -242,12 +242,12 @@ impl<'c> Life<'c> {
         touched
     }
 
-    /// The file is wrong for a while.
-    fn mistake(&mut self, deed: Deed, group: &str) -> Groups {
+    /// Applies a faulty configuration for a while, then corrects it.
+    fn mistake(&mut self, operation: Deed, group: &str) -> Groups {
         let right = self.file();
         let first = self.groups[group][0].clone();
         let section = format!("[[group.resource]]\nname = \"{first}\"\ntype = \"process\"\n");
-        let wrong = match deed {
+        let wrong = match operation {
             Deed::Typo => right.replace(
                 &format!("{section}command = [\"/bin/sh\""),
                 &format!("{section}command = [\"/bin/hs\""),
@@ -262,19 +262,19 @@ impl<'c> Life<'c> {
         self.apply(&wrong);
         std::thread::sleep(HARM);
         self.apply(&right);
-        if deed == Deed::Typo { [group.to_owned()].into() } else { Groups::new() }
+        if operation == Deed::Typo { [group.to_owned()].into() } else { Groups::new() }
     }
 
-    /// Waits until everything that the file has runs, and nothing else.
-    fn all_runs(&self, within: Duration) -> Result<(), String> {
-        let begun = Instant::now();
+    /// Waits until exactly the configured groups are online.
+    fn all_runs(&self, timeout: Duration) -> Result<(), String> {
+        let started = Instant::now();
         loop {
             let status = self.cluster.node(2).try_status();
             let missing =
-                status.map_or_else(|| Some("n2 does not answer".to_owned()), |status| self.missing(&status));
+                status.map_or_else(|| Some("n2 does not respond".to_owned()), |status| self.missing(&status));
             let Some(missing) = missing else { return Ok(()) };
-            if begun.elapsed() > within {
-                return Err(format!("{missing}, {within:?} after the last cause was gone"));
+            if started.elapsed() > timeout {
+                return Err(format!("{missing}, {timeout:?} after the last fault was removed"));
             }
             std::thread::sleep(LOOK);
         }
@@ -293,12 +293,12 @@ impl<'c> Life<'c> {
         }
     }
 
-    /// A member that is online, and whose latest start is not noted yet.
+    /// Finds an online resource that has not logged its latest start yet.
     fn unnoted(&self, status: &Status) -> Option<String> {
         let runs = |owner: &str, process: &str| {
             let node = self.cluster.nodes().find(|node| node.name() == owner)?;
-            let asked = node.host().command("kill").args(["-0", process]).output();
-            asked.is_ok_and(|asked| asked.status.success()).then_some(())
+            let output = node.host().command("kill").args(["-0", process]).output();
+            output.is_ok_and(|output| output.status.success()).then_some(())
         };
         status.groups.iter().find_map(|group| {
             let mut members = self.groups[&group.name].iter();
@@ -306,19 +306,19 @@ impl<'c> Life<'c> {
                 let process = self.processes(member).pop();
                 process.zip(group.owner.as_ref()).and_then(|(process, owner)| runs(owner, &process)).is_some()
             };
-            members.find(|member| !noted(member)).map(|member| format!("{member} has not begun"))
+            members.find(|member| !noted(member)).map(|member| format!("{member} has not started"))
         })
     }
 }
 
-/// Lives through all deeds once, in an order that the seed decides.
+/// Performs each operation once, in an order determined by `seed`.
 fn live(cluster: &Cluster, seed: u64) -> Result<(), String> {
-    let mut life = Life::begin(cluster, seed);
-    life.all_runs(WITHIN)?;
+    let mut scenario = Life::begin(cluster, seed);
+    scenario.all_runs(WITHIN)?;
     let mut left = DEEDS.to_vec();
     while !left.is_empty() {
-        let deed = left.swap_remove(life.chance.below(left.len()));
-        life.happens(deed, WITHIN).map_err(|what| format!("seed {seed}: {what}"))?;
+        let operation = left.swap_remove(scenario.chance.below(left.len()));
+        scenario.happens(operation, WITHIN).map_err(|what| format!("seed {seed}: {what}"))?;
     }
     Ok(())
 }
@@ -327,13 +327,13 @@ fn live(cluster: &Cluster, seed: u64) -> Result<(), String> {
 #[ignore = "cargo xtask test"]
 fn everything_runs_again_by_itself_and_nothing_is_interrupted_that_nobody_touched() {
     let cluster = formed!(3);
-    // Another one in each long run: STEADFAST_LIFE_SEED.
+    // Long runs vary the seed with `STEADFAST_LIFE_SEED`.
     let seed = std::env::var("STEADFAST_LIFE_SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or(1);
     assert_eq!(live(&cluster, seed), Ok(()));
 }
 
-/// Ordinary life with the first release, which had three faults that today's does not have: the rule tells of each.
-fn released_program_fails_after(test: &str, cluster: &Cluster, deed: Deed) {
+/// Checks that the invariant detects the bug that `operation` triggers in the first release.
+fn released_program_fails_after(test: &str, cluster: &Cluster, operation: Deed) {
     let Some(released) = Released::find_first(test) else { return };
     let program: &Path = &released.program;
     let [n1, n2, n3] = cluster.all();
@@ -344,11 +344,12 @@ fn released_program_fails_after(test: &str, cluster: &Cluster, deed: Deed) {
     n2.join(n1);
     n3.join(n1);
     cluster.settled(&[n1, n2, n3]);
-    let mut life = Life::begin(cluster, 1);
-    life.all_runs(WITHIN).unwrap();
-    // It would be down for hours. An outage does that harm in most cases, and not in all: it depends on who notices first.
-    let does_harm = (0..5).any(|_| life.happens(deed, WITHIN / 3).is_err());
-    assert!(does_harm, "{deed:?} did no harm");
+    let mut scenario = Life::begin(cluster, 1);
+    scenario.all_runs(WITHIN).unwrap();
+    // The group would stay down for hours. An outage triggers the bug in most runs, depending on which node detects it
+    // first.
+    let does_harm = (0..5).any(|_| scenario.happens(operation, WITHIN / 3).is_err());
+    assert!(does_harm, "{operation:?} did not violate the invariant");
 }
 
 #[test]

@@ -1,41 +1,38 @@
-//! Native plug-ins in a cluster: registered in the declarative file, lost on one node, known on all.
+//! Native plug-ins in a cluster: registration in the cluster configuration, and reporting on all nodes when a plug-in
+//! breaks on one.
 
 use crate::e2e::cluster::{Node, eventually};
 use api::ResourceTypeInfo;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// Where the vendor's files lie on every host; each host has its own.
+/// The vendor's directory. Each host has a private one.
 const FOLDER: &str = "/steadfast/vendor";
 
-/// The article's plug-in and its helper library in both versions, made on this machine; nothing, with a
-/// word about it, where there is no C compiler, or nobody has built the program that loads plug-ins.
+/// The example plug-in and both versions of its helper library, compiled on this machine.
 pub(crate) struct Vendor(tempfile::TempDir);
 
 impl Vendor {
+    /// Compiles the files. Skips the test if there is no C compiler or the plug-in host has not been built.
     pub(crate) fn or_skip(test: &str) -> Option<Self> {
         let host = Path::new(env!("CARGO_BIN_EXE_steadfast")).with_file_name("steadfast-plugin-host");
         let compiler = Command::new("cc").arg("--version").output();
         if !host.exists() || compiler.is_err() {
-            use std::io::Write as _;
-            let _ = writeln!(
-                std::io::stderr(),
-                "SKIPPED {test}: it needs a C compiler, and {} (`cargo build -p plugin-host`)",
-                host.display()
-            );
+            let reason = format!("requires a C compiler and {} (`cargo build -p plugin-host`)", host.display());
+            lab::skip(test, &reason);
             return None;
         }
-        let made = Self(tempfile::tempdir().unwrap());
+        let vendor = Self(tempfile::tempdir().unwrap());
         for version in [4, 3] {
-            made.compile(
+            vendor.compile(
                 &format!("libvendor.so.{version}"),
                 "vendor_helper.c",
                 &[&format!("-DVENDOR_VERSION={version}"), "-Wl,-soname,libvendor.so"],
             );
         }
-        std::fs::copy(made.path("libvendor.so.4"), made.path("libvendor.so")).unwrap();
-        made.compile("vendor_disk.so", "vendor_disk.c", &["-L.", "-lvendor", "-Wl,-rpath,$ORIGIN"]);
-        Some(made)
+        std::fs::copy(vendor.path("libvendor.so.4"), vendor.path("libvendor.so")).unwrap();
+        vendor.compile("vendor_disk.so", "vendor_disk.c", &["-L.", "-lvendor", "-Wl,-rpath,$ORIGIN"]);
+        Some(vendor)
     }
 
     pub(crate) fn path(&self, name: &str) -> PathBuf {
@@ -51,7 +48,7 @@ impl Vendor {
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     }
 
-    /// Puts a file of the vendor's onto a host, over the one that is there, as an installer would.
+    /// Installs a vendor file on a host, replacing any existing one as an installer would.
     pub(crate) fn install(&self, node: Node<'_>, file: &str, as_name: &str) {
         let (content, to) = (std::fs::read(self.path(file)).unwrap(), format!("{FOLDER}/{as_name}"));
         node.write_file(&format!("{to}.new"), content);
@@ -72,16 +69,16 @@ pub(crate) fn file(parameters: &str) -> String {
     )
 }
 
-fn standing(asked: Node<'_>, of: &str) -> (Option<bool>, String) {
-    let all: Vec<ResourceTypeInfo> = serde_json::from_str(&asked.ok("type list --json")).unwrap();
+fn standing(queried: Node<'_>, of: &str) -> (Option<bool>, String) {
+    let all: Vec<ResourceTypeInfo> = serde_json::from_str(&queried.ok("type list --json")).unwrap();
     let shown = all.into_iter().find(|shown| shown.name == "vendor-disk");
     let on = shown.and_then(|mut shown| shown.nodes.remove(of));
     on.map_or((None, "not listed".to_owned()), |on| (on.loadable, on.reason.unwrap_or_default()))
 }
 
-/// What `asked` says that `of` cannot run.
-fn not_ready(asked: Node<'_>, of: &str) -> Option<api::NotReady> {
-    let status = asked.try_status()?;
+/// The first type that node `of` cannot run, as reported by `queried`.
+fn not_ready(queried: Node<'_>, of: &str) -> Option<api::NotReady> {
+    let status = queried.try_status()?;
     status.nodes.into_iter().find(|node| node.name == of)?.not_ready.into_iter().next()
 }
 
@@ -98,39 +95,39 @@ fn a_library_broken_on_one_node_is_known_on_the_other_with_its_reason_also_while
     let applied = n1.apply(&file("device = \"/dev/sdb\"")).exited(0);
     assert!(!applied.stderr.contains("warning"), "{applied:?}");
     for node in ["n1", "n2", "n3"] {
-        eventually("the type to be loaded everywhere", || standing(n1, node).0 == Some(true));
+        eventually("the type is loaded on all nodes", || standing(n1, node).0 == Some(true));
     }
 
     vendor.install(n2, "libvendor.so.3", "libvendor.so");
-    let told = n2.tells(events::PluginNotLoadable::ENTRY);
-    assert!(told.text.contains(&format!("Library: {FOLDER}/libvendor.so.")), "{}", told.text);
-    assert!(told.text.contains("Missing symbol: vendor_is_claimed."), "{}", told.text);
-    eventually("n1 to know it", || not_ready(n1, "n2").is_some());
+    let event = n2.tells(events::PluginNotLoadable::ENTRY);
+    assert!(event.text.contains(&format!("Library: {FOLDER}/libvendor.so.")), "{}", event.text);
+    assert!(event.text.contains("Missing symbol: vendor_is_claimed."), "{}", event.text);
+    eventually("n1 reports the problem", || not_ready(n1, "n2").is_some());
     let known = not_ready(n1, "n2").unwrap();
     assert_eq!((known.kind.as_str(), known.resource.as_deref()), ("vendor-disk", Some("data")));
     assert!(known.reason.contains("vendor_is_claimed"), "{}", known.reason);
-    assert!(not_ready(n1, "n1").is_none() && not_ready(n1, "n3").is_none(), "only on that node");
+    assert!(not_ready(n1, "n1").is_none() && not_ready(n1, "n3").is_none(), "only n2 is affected");
     let text = n1.ok("status");
     assert!(text.contains("n2 is not ready for vendor-disk (db/data): symbol vendor_is_claimed"), "{text}");
     let alarm = n1.status().alarms.into_iter().find(|alarm| alarm.event == 1058).unwrap();
     assert_eq!(alarm.node, "n2");
-    assert!(n2.status().quorum.has, "the node itself goes on");
+    assert!(n2.status().quorum.has, "the node keeps running");
 
-    // A node that is down is known by its last word.
+    // For a node that is down, the last reported status is shown.
     n2.kill();
     let (loadable, reason) = standing(n1, "n2");
     assert_eq!(loadable, Some(false), "{reason}");
-    assert!(reason.contains("vendor_is_claimed") && reason.contains("as it last said"), "{reason}");
+    assert!(reason.contains("vendor_is_claimed") && reason.contains("last reported status"), "{reason}");
     assert!(not_ready(n3, "n2").is_some());
 
-    // It starts with the older library, as with any other: nothing but the type is lost.
+    // The daemon starts with the older library. Only the type is unavailable.
     n2.start();
     cluster.settled(&[n1, n2, n3]);
-    eventually("it to be found out again", || n2.events_with_id(1058).len() == 2);
+    eventually("the problem is detected again", || n2.events_with_id(1058).len() == 2);
     vendor.install(n2, "libvendor.so.4", "libvendor.so");
     n2.tells(events::PluginLoadable::ENTRY);
-    eventually("n1 to know that too", || not_ready(n1, "n2").is_none());
-    eventually("the type to be usable", || standing(n3, "n2").0 == Some(true));
+    eventually("n1 reports the repair", || not_ready(n1, "n2").is_none());
+    eventually("the type is available", || standing(n3, "n2").0 == Some(true));
 }
 
 #[test]
@@ -139,33 +136,33 @@ fn a_type_is_registered_checked_shown_and_survives_what_becomes_of_its_library()
     let Some(vendor) = Vendor::or_skip(test_name!()) else { return };
     let cluster = formed!(1);
     let [n1] = cluster.all();
-    // No node has the library: doubtful, stored, and told.
-    let doubtful = n1.apply(&file("devise = \"/dev/sdb\"")).exited(0);
-    assert!(doubtful.stderr.contains("no node can load the type `vendor-disk`"), "{doubtful:?}");
+    // No node has the library, so the configuration is stored with a warning.
+    let unvalidated = n1.apply(&file("devise = \"/dev/sdb\"")).exited(0);
+    assert!(unvalidated.stderr.contains("no node can load type `vendor-disk`"), "{unvalidated:?}");
     n1.tells(events::PluginNotLoadable::ENTRY);
     assert_eq!(standing(n1, "n1").0, Some(false));
     vendor.install_all(n1);
     n1.tells(events::PluginLoadable::ENTRY);
-    eventually("the type to be usable", || standing(n1, "n1").0 == Some(true));
+    eventually("the type is available", || standing(n1, "n1").0 == Some(true));
 
     n1.apply(&file("devise = \"/dev/sdb\"\n# again")).refused(&[
-        "standard input:12:1: unknown parameter `devise` of resource `data`",
+        "standard input:12:1: unknown parameter `devise` in resource `data`",
         "= try: device",
-        "lacks the parameter `device`",
+        "is missing the required parameter `device`",
     ]);
     let applied = n1.apply(&file("device = \"/dev/sdb\"")).exited(0);
     assert!(!applied.stderr.contains("warning"), "{applied:?}");
     assert!(n1.ok("export").contains("[[type]]"));
     assert!(n1.ok("type show vendor-disk").contains("The device, or an image of one."));
 
-    // Registration survives the daemon's end, and the plug-in's.
+    // The registration survives when the daemon and the plug-in host exit.
     n1.kill();
     n1.start();
-    eventually("the type to be loaded again", || standing(n1, "n1").0 == Some(true));
+    eventually("the type is loaded again", || standing(n1, "n1").0 == Some(true));
     let without = "[cluster]\nname = \"shop\"\n";
     let removed = n1.apply(without).exited(0);
     assert!(removed.stdout.contains("type vendor-disk"), "{removed:?}");
-    eventually("it to be gone", || standing(n1, "n1").1 == "not listed");
+    eventually("the type is unregistered", || standing(n1, "n1").1 == "not listed");
 }
 
 #[test]
@@ -185,22 +182,22 @@ fn a_plug_in_is_tested_without_any_daemon_and_what_is_wrong_with_it_is_named() {
         n1.run(&format!("type test {kind} --library {FOLDER}/{library} --set device=/steadfast/disk"))
     };
     let passed = test("vendor-disk", "vendor_disk.so").exited(0);
-    assert!(passed.stdout.contains("ok     another monitor finds that it runs"), "{passed:?}");
-    // One that is never in time is ended with its monitor, and another one mends what it left.
+    assert!(passed.stdout.contains("ok     a new monitor reports running"), "{passed:?}");
+    // A call that exceeds its deadline is killed with its monitor, and a new monitor cleans up.
     vendor.install(n1, "libvendor.so.late", "libvendor.so");
     let late = test("vendor-disk", "vendor_disk.so").exited(0);
-    assert!(late.stdout.contains("ok     nothing is left of it"), "{late:?}");
+    assert!(late.stdout.contains("ok     not running after the cleanup"), "{late:?}");
     vendor.install(n1, "libvendor.so.4", "libvendor.so");
 
     let unknown = test("vendor-dsk", "vendor_disk.so").exited(2);
     assert!(unknown.stderr.contains("plug-in vendor-disk has no type `vendor-dsk`"), "{unknown:?}");
     assert!(unknown.stderr.contains("did you mean `vendor-disk`?"), "{unknown:?}");
-    test("vendor-disk", "libvendor.so").refused(&["it is no plug-in of Steadfast"]);
+    test("vendor-disk", "libvendor.so").refused(&["the library is not a Steadfast plug-in"]);
     test("vendor-disk", "nothing.so").refused(&["nothing.so"]);
     vendor.install(n1, "libvendor.so.3", "libvendor.so");
     test("vendor-disk", "vendor_disk.so").refused(&[
         "symbol vendor_is_claimed",
         "libvendor.so",
-        "nothing of it was run",
+        "no plug-in code was run",
     ]);
 }

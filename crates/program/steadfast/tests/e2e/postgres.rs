@@ -1,5 +1,5 @@
-//! A database with a replica, looked after by the agent that everybody uses, as it is: the primary's node is
-//! killed while a client writes, and nothing that was acknowledged is lost.
+//! PostgreSQL with a replica, managed by the unmodified standard agent. The primary's node is killed while a client
+//! writes, and no acknowledged row is lost.
 
 // needs-packages-full: postgresql, resource-agents
 
@@ -13,13 +13,13 @@ use std::sync::{Mutex, PoisonError};
 
 const ADDRESS: &str = "10.99.0.201";
 
-/// Where the database is on each host.
+/// The database directory on each host.
 const HOME: &str = "/tmp/pg";
 
-/// The programs of the server; nothing where there are none.
+/// The directory with the PostgreSQL binaries, if they are installed.
 fn programs() -> Option<PathBuf> {
-    let folders = std::fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
-    let mut programs = folders.map(|entry| entry.path().join("bin"));
+    let dirs = std::fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
+    let mut programs = dirs.map(|entry| entry.path().join("bin"));
     programs.find(|bin| bin.join("initdb").exists() && bin.join("psql").exists())
 }
 
@@ -72,7 +72,7 @@ fn shell(node: Node<'_>, script: &str) {
     assert!(done.status.success(), "{}: {script}: {}", node.name(), String::from_utf8_lossy(&done.stderr));
 }
 
-/// The same database on both hosts, at rest.
+/// Installs the same database on both hosts, without starting it.
 fn prepared(bin: &Path, n1: Node<'_>, n2: Node<'_>) {
     let settings = format!(
         "unix_socket_directories='{HOME}/socket'\\nlisten_addresses='*'\\nshared_buffers=8MB\\nfsync=off\\n"
@@ -91,7 +91,7 @@ fn prepared(bin: &Path, n1: Node<'_>, n2: Node<'_>) {
     shell(n2, "tar -C /tmp -xpf /tmp/pg.tar");
 }
 
-/// Ends the client however its test ends.
+/// Stops the client on drop, also if the test panics.
 struct Ends<'a>(&'a AtomicBool);
 
 impl Drop for Ends<'_> {
@@ -100,35 +100,35 @@ impl Drop for Ends<'_> {
     }
 }
 
-/// What the database behind the address answers; nothing while there is none, or it refuses.
-fn asked(bin: &Path, from: Node<'_>, question: &str) -> Option<String> {
+/// Runs `sql` on the database at the virtual IP. Returns `None` if the connection or the statement fails.
+fn asked(bin: &Path, from: Node<'_>, sql: &str) -> Option<String> {
     let mut command = from.host().command(bin.join("psql"));
     command = command.env("PGCONNECT_TIMEOUT", "2").env("HOME", "/tmp");
-    let answer = command.args(["-h", ADDRESS, "-U", "postgres", "-XAtqc", question]).output().unwrap();
-    let text = String::from_utf8_lossy(&answer.stdout).trim().to_owned();
-    answer.status.success().then_some(text)
+    let output = command.args(["-h", ADDRESS, "-U", "postgres", "-XAtqc", sql]).output().unwrap();
+    let text = String::from_utf8_lossy(&output.stdout).trim().to_owned();
+    output.status.success().then_some(text)
 }
 
-/// The primary copy's node.
+/// The node of the primary instance.
 fn primary(node: Node<'_>) -> Option<String> {
     let group = node.try_status()?.groups.into_iter().find(|group| group.name == "db-address")?;
     group.owner.filter(|_| group.state == "online")
 }
 
-/// A client writes while the primary's node is killed; every row that was acknowledged is there afterwards.
+/// Kills the primary's node while a client writes, and checks that every acknowledged row survives.
 fn acknowledged_rows_outlive(bin: &Path, client: Node<'_>, victim: Node<'_>) {
-    asked(bin, client, "create table paid (id int primary key)").expect("the primary takes writes");
-    let (over, acknowledged) = (AtomicBool::new(false), Mutex::new(BTreeSet::new()));
+    asked(bin, client, "create table paid (id int primary key)").expect("the primary accepts writes");
+    let (stop, acknowledged) = (AtomicBool::new(false), Mutex::new(BTreeSet::new()));
     let count = || acknowledged.lock().unwrap_or_else(PoisonError::into_inner).len();
     std::thread::scope(|scope| {
         scope.spawn(|| {
-            for id in (0_u32..).take_while(|_| !over.load(Ordering::Relaxed)) {
+            for id in (0_u32..).take_while(|_| !stop.load(Ordering::Relaxed)) {
                 if asked(bin, client, &format!("insert into paid values ({id})")).is_some() {
                     acknowledged.lock().unwrap_or_else(PoisonError::into_inner).insert(id);
                 }
             }
         });
-        let _ends = Ends(&over);
+        let _stop_client = Ends(&stop);
         eventually("rows are acknowledged", || count() >= 20);
         victim.host().kill().unwrap();
         let before = count();
@@ -145,19 +145,19 @@ fn acknowledged_rows_outlive(bin: &Path, client: Node<'_>, victim: Node<'_>) {
 #[ignore = "cargo xtask test --full"]
 fn the_replica_is_promoted_when_the_primarys_node_is_killed_and_no_acknowledged_row_is_lost() {
     let cluster = hosts!(3);
-    let Some(bin) = programs() else { return lab::skip("postgres", "no PostgreSQL here") };
+    let Some(bin) = programs() else { return lab::skip(test_name!(), "PostgreSQL is not installed") };
     let [n1, n2, n3] = cluster.all();
     prepared(&bin, n1, n2);
     cluster.form(1..=3);
     n1.apply(&file(&bin)).ok();
-    let lost = wait_for("one is primary, and has the address", || primary(n3));
-    eventually("the other one follows it, and each transaction waits for both", || {
+    let lost = wait_for("a primary has the virtual IP", || primary(n3));
+    eventually("the other instance is a synchronous replica", || {
         let state = asked(&bin, n3, "select sync_state from pg_stat_replication");
         state.as_deref() == Some("sync")
     });
-    // Its agent lets it be promoted only once it has seen that, and a plan says so beforehand.
+    // The agent allows the promotion of the replica only after it has seen that state. A hypothetical plan shows when.
     let what_if = format!("plan --if node:{lost}=down");
-    eventually("it would be promoted", || n3.run(&what_if).stdout.contains("promote db"));
+    eventually("the plan promotes the replica", || n3.run(&what_if).stdout.contains("promote db"));
     let victim = if lost == "n1" { n1 } else { n2 };
     acknowledged_rows_outlive(&bin, n3, victim);
 }

@@ -1,4 +1,4 @@
-//! Daemons and monitors run before everything ordinary, and what they start does not.
+//! Daemons and monitors have real-time priority, and the services that they start do not inherit it.
 
 use crate::e2e::cluster::wait_for;
 use crate::e2e::failover::online_on;
@@ -13,8 +13,8 @@ fn the_daemon_and_its_monitor_are_real_time_and_services_are_not() {
                 type = \"process\"\ncommand = [\"/bin/sleep\", \"1000\"]\n";
     n1.apply(file).ok();
     cluster.settled(&[n1, n2, n3]);
-    wait_for("it runs", || online_on(n1, "web"));
-    // The 41st field is the policy: 2 is SCHED_RR. Fields are counted behind the name, which may have blanks.
+    wait_for("the group is online", || online_on(n1, "web"));
+    // Field 41 is the scheduling policy; 2 is SCHED_RR. Fields are counted after the name, which may contain spaces.
     let policies = |name: &str| -> BTreeSet<String> {
         let script = format!(
             "for p in $(pgrep -x {name}); do for t in /proc/$p/task/*; do sed 's/.*) //' $t/stat | cut -d' ' -f39; done; done"

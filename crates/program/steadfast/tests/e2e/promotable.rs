@@ -1,17 +1,16 @@
-//! Agents of services in which one copy is promoted, through their whole life: the agent of DRBD over a stand-in for its
-//! tools, and `conntrackd`.
+//! The full lifecycle of promotable agents: the DRBD agent with a stand-in for its tools, and `conntrackd`.
 
 // needs-packages-full: conntrackd, drbd-utils, python3, resource-agents
 
 use crate::e2e::cluster::{Node, eventually, wait_for};
 
-/// A service whose agent knows roles.
+/// A service with a promotable agent.
 struct Service {
-    /// The resource in the declarative file.
+    /// The resource definition for the cluster configuration.
     resource: &'static str,
-    /// Prepares a host, with its number in `$1`; also after each boot.
+    /// A script that prepares a host, whose number is `$1`. It must also run after each boot.
     prepare: &'static str,
-    /// Prints `primary` or `replica`, or nothing where it does not run.
+    /// A script that prints `primary` or `replica`, or nothing if the service is not running.
     role: &'static str,
 }
 
@@ -37,36 +36,36 @@ impl Service {
         let primaries = roles.iter().filter(|role| *role == "primary").count();
         assert!(primaries <= 1, "{roles:?}");
         let all_run = roles.iter().all(|role| !role.is_empty());
-        let place = roles.iter().position(|role| role == "primary")?;
-        Some(nodes[place]).filter(|_| all_run)
+        let index = roles.iter().position(|role| role == "primary")?;
+        Some(nodes[index]).filter(|_| all_run)
     }
 
-    /// Starts, moves, and is stopped; then the primary's node is lost. Returns the last primary.
+    /// Starts, moves, stops and restarts the service, then kills the primary's node. Returns the last primary.
     fn lives<'c>(&self, nodes: [Node<'c>; 3]) -> Node<'c> {
         let [n1, ..] = nodes;
         n1.apply(&self.file()).ok();
-        let first = wait_for("all run, and one is primary", || self.primary(&nodes));
+        let first = wait_for("all instances run and one is primary", || self.primary(&nodes));
 
-        // The command gives up early on agents that take long.
+        // Ignore the result: the command stops waiting early if the agent is slow.
         first.run(&format!("node drain {}", first.name()));
         let others: Vec<_> = nodes.into_iter().filter(|node| node.name() != first.name()).collect();
-        wait_for("another is primary while the first is drained", || self.primary(&others));
+        wait_for("another instance is promoted during the drain", || self.primary(&others));
         eventually("nothing runs on the drained node", || shell(first, self.role).is_empty());
         first.ok(&format!("node resume {}", first.name()));
-        wait_for("all run again", || self.primary(&nodes));
+        wait_for("all instances run again", || self.primary(&nodes));
 
         n1.run("group offline db");
-        eventually("none runs", || nodes.iter().all(|node| shell(*node, self.role).is_empty()));
+        eventually("no instance runs", || nodes.iter().all(|node| shell(*node, self.role).is_empty()));
         n1.run("group online db");
-        let lost = wait_for("all run again", || self.primary(&nodes));
+        let lost = wait_for("all instances run again", || self.primary(&nodes));
         lost.host().kill().unwrap();
         let rest: Vec<_> = nodes.into_iter().filter(|node| node.name() != lost.name()).collect();
-        wait_for("another is promoted", || self.primary(&rest))
+        wait_for("another instance is promoted", || self.primary(&rest))
     }
 }
 
-/// Stands for DRBD 9: a file is the role, and the peers read it over the network. The kernel's part, which the agent looks
-/// for with `test`, is there as well; and what the agent is notified of is written down.
+/// A stand-in for DRBD 9. A file holds the role, and peers read it over the network. The script also fakes the kernel
+/// files that the agent checks with `test`, and logs the agent's notifications.
 const DRBD: &str = r#"
 mkdir -p /run/drbd /usr/local/sbin
 cat >/usr/local/sbin/drbdadm <<'END'
@@ -126,10 +125,10 @@ const OF_DRBD: Service = Service {
     role: "sed 's/Primary/primary/; s/Secondary/replica/' /run/drbd/role 2>/dev/null || true",
 };
 
-/// Whether an agent on that node was notified with all of these variables at once.
+/// Whether the agent on `node` received a notification with all of these variables.
 fn was_notified(node: Node<'_>, variables: &[String]) -> bool {
-    let told = shell(node, "cat /run/drbd/notified || true");
-    told.lines().any(|line| {
+    let log = shell(node, "cat /run/drbd/notified || true");
+    log.lines().any(|line| {
         let line: Vec<&str> = line.split(';').map(str::trim).collect();
         variables.iter().all(|variable| line.contains(&variable.as_str()))
     })
@@ -140,7 +139,7 @@ fn was_notified(node: Node<'_>, variables: &[String]) -> bool {
 fn agents_of_drbd_promote_one_copy_and_another_after_its_node_was_lost() {
     let cluster = hosts!(3);
     if !std::path::Path::new("/usr/lib/ocf/resource.d/linbit/drbd").exists() {
-        return lab::skip("promotable", "no agent of DRBD here");
+        return lab::skip(test_name!(), "the DRBD agent is not installed");
     }
     let service = OF_DRBD;
     let nodes = cluster.all::<3>();
@@ -150,12 +149,12 @@ fn agents_of_drbd_promote_one_copy_and_another_after_its_node_was_lost() {
     let promoted = format!("promote_uname={}", last.name());
     for node in nodes.into_iter().filter(|node| node.host().is_up()) {
         for when in ["pre", "post"] {
-            let told = [format!("type={when}"), "operation=promote".to_owned(), promoted.clone()];
-            eventually(&format!("{} hears {told:?}", node.name()), || was_notified(node, &told));
+            let variables = [format!("type={when}"), "operation=promote".to_owned(), promoted.clone()];
+            eventually(&format!("{} is notified of {variables:?}", node.name()), || was_notified(node, &variables));
         }
         for operation in ["start", "stop", "demote"] {
-            let told = ["type=post".to_owned(), format!("operation={operation}")];
-            eventually(&format!("{} hears {told:?}", node.name()), || was_notified(node, &told));
+            let variables = ["type=post".to_owned(), format!("operation={operation}")];
+            eventually(&format!("{} is notified of {variables:?}", node.name()), || was_notified(node, &variables));
         }
     }
 }
@@ -165,7 +164,7 @@ fn agents_of_drbd_promote_one_copy_and_another_after_its_node_was_lost() {
 fn agents_of_conntrackd_promote_one_copy_and_another_after_its_node_was_lost() {
     let cluster = hosts!(3);
     if !std::path::Path::new("/usr/sbin/conntrackd").exists() {
-        return lab::skip("promotable", "no conntrackd here");
+        return lab::skip(test_name!(), "conntrackd is not installed");
     }
     let service = Service {
         resource: "type = \"ocf:heartbeat:conntrackd\"\n[group.resource.parameters]\nconfig = \"/srv/conntrackd.conf\"\n",
@@ -207,8 +206,8 @@ fn a_primary_that_has_ended_by_itself_is_restarted() {
     nodes.iter().for_each(|node| drop(shell(*node, OF_DRBD.prepare)));
     cluster.form(1..=3);
     nodes[0].apply(&OF_DRBD.file()).ok();
-    let first = wait_for("all run, and one is primary", || OF_DRBD.primary(&nodes));
+    let first = wait_for("all instances run and one is primary", || OF_DRBD.primary(&nodes));
     shell(first, "rm /run/drbd/role");
-    eventually("the failure is noticed", || !first.events_with_id(1069).is_empty());
-    wait_for("all run again", || OF_DRBD.primary(&nodes));
+    eventually("the failure is detected", || !first.events_with_id(1069).is_empty());
+    wait_for("all instances run again", || OF_DRBD.primary(&nodes));
 }

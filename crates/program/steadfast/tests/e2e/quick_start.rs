@@ -16,7 +16,8 @@ fn shell(node: Node<'_>, script: &str) -> Ran {
     Ran::new(format!("{}$ {script}", node.name()), command.output().unwrap())
 }
 
-/// Boots systemd on a host without archives, and keeps its daemon from this machine's watchdog and installation.
+/// Boots systemd on a host without package repositories, and isolates its daemon from this machine's watchdog and
+/// installation.
 fn prepare(node: Node<'_>, packages: &Path) {
     node.host().kill().unwrap();
     node.host().set_init(Init::Systemd);
@@ -42,7 +43,7 @@ fn follow(cluster: &Cluster, part: &str) -> String {
             .replace("steadfast join", &format!("echo {token} | steadfast join"));
         for name in hosts.strip_prefix("# on ").unwrap().split(", ") {
             let node = cluster.nodes().find(|node| node.name() == name).unwrap();
-            // Before these blocks the page says to wait.
+            // The page tells the reader to wait before these blocks.
             let is_final = |ran: &Ran| ran.code == Some(0) || !script.contains("redis-cli");
             let attempt =
                 || Some(shell(node, &script)).inspect(|ran| eprint!("{}{}", ran.stdout, ran.stderr));
@@ -56,7 +57,7 @@ fn follow(cluster: &Cluster, part: &str) -> String {
 #[ignore = "cargo xtask test --full"]
 fn a_newcomer_gets_a_database_that_survives_an_upgrade_and_its_node() {
     if Init::Systemd.supported().is_err()
-        || !["/usr/bin/redis-server", "/usr/bin/apt"].iter().all(|it| Path::new(it).exists())
+        || !["/usr/bin/redis-server", "/usr/bin/apt"].iter().all(|path| Path::new(path).exists())
     {
         return lab::skip(test_name!(), "systemd, apt or Redis is not installed");
     }
@@ -83,7 +84,7 @@ fn a_newcomer_gets_a_database_that_survives_an_upgrade_and_its_node() {
     let daemon = || shell(n2, "systemctl show --value -p MainPID steadfast").ok();
     let before = daemon();
     assert!(shell(n2, "dpkg -i steadfast_*.deb").ok().contains("steadfast cluster upgrade"));
-    assert_eq!(daemon(), before, "the package has restarted the daemon");
+    assert_eq!(daemon(), before, "the package must not restart the daemon");
     n1.ok("cluster upgrade");
     assert_ne!(daemon(), before);
     eventually("n2 is primary again", || n1.run("group move db --to n2").code == Some(0));

@@ -1,4 +1,4 @@
-//! Without a majority: reads answer, writes fail at once and say who is missing.
+//! Without quorum, reads succeed, and writes fail immediately and name the missing nodes.
 
 use api::{NodeState, ProblemKind};
 use events::{QuorumLost, QuorumRegained};
@@ -22,27 +22,30 @@ fn without_quorum_reads_answer_and_writes_fail_naming_the_missing_nodes() {
     assert_eq!(n1.ok("export"), file);
     assert!(n1.ok("node list").contains("n3"));
     assert!(n1.ok("group list").contains("web"));
-    let silent = n1.run("events").exited(0).stderr;
-    assert!(silent.contains("n2 did not answer") && silent.contains("n3 did not answer"), "{silent}");
+    let stderr = n1.run("events").exited(0).stderr;
+    for name in ["n2", "n3"] {
+        let warning = format!("the events of {name} are missing because it did not respond");
+        assert!(stderr.contains(&warning), "{stderr}");
+    }
 
-    let words = ["no quorum: 1 of 3 voters are there, 2 are needed; missing: n2, n3", "steadfast status"];
+    let words = ["no quorum: 1 of 3 voters are up, 2 are needed; missing: n2, n3", "steadfast status"];
     n1.apply("[cluster]\nname = \"shop\"\n# after\n").refused(&words);
     n1.run("token create").refused(&words);
     n1.run("node evict n3").refused(&words);
     n1.run("group move web").refused(&words);
-    let answer = n1.ask_locally("POST", api::paths::TOKENS, "{}");
-    assert_eq!(answer.status, 503);
-    let problem = answer.problem();
+    let response = n1.ask_locally("POST", api::paths::TOKENS, "{}");
+    assert_eq!(response.status, 503);
+    let problem = response.problem();
     assert_eq!(
         (problem.kind, problem.missing),
         (ProblemKind::NoQuorum, vec!["n2".to_owned(), "n3".to_owned()])
     );
-    let told = n1.tells(QuorumLost::ENTRY);
-    assert_eq!(told.fields["missing"], serde_json::json!(["n2", "n3"]));
+    let event = n1.tells(QuorumLost::ENTRY);
+    assert_eq!(event.fields["missing"], serde_json::json!(["n2", "n3"]));
 
     n2.host().start().unwrap();
     n2.start();
-    n1.until("a quorum again", |status| status.quorum.has);
+    n1.until("quorum is regained", |status| status.quorum.has);
     n1.tells(QuorumRegained::ENTRY);
     assert_eq!(n1.ok("export"), file);
     assert!(n1.status().revision >= revision);

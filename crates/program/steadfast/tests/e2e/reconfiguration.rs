@@ -1,4 +1,4 @@
-//! A changed configuration interrupts nothing that it leaves alone, and the protection of a running group follows it.
+//! A configuration change does not interrupt unchanged resources, and updates the protection of a running group.
 
 use crate::e2e::cluster::{Cluster, Node, eventually, wait_for};
 use crate::e2e::failover::{is_online_on, online_on};
@@ -39,7 +39,7 @@ pub(super) fn starts(node: Node<'_>) -> usize {
     node.within(|| std::fs::read("/run/starts")).map_or(0, |lines| lines.len())
 }
 
-/// The wait for a takeover of `web`.
+/// The takeover delay of `web`.
 pub(super) fn takeover_ms(node: Node<'_>) -> Option<u64> {
     node.try_status()?.groups.into_iter().find(|group| group.name == "web")?.takeover_bound_ms
 }
@@ -80,7 +80,7 @@ fn a_wrong_disk_that_is_added_and_removed_interrupts_nothing_and_does_not_block_
     let applied = n1.apply(&format!("{FILE}{WRONG_DISK}")).exited(0);
     assert!(applied.stderr.contains("RISK OF DATA CORRUPTION"), "{}", applied.stderr);
     let has_alarm = || n1.status().alarms.iter().any(|alarm| alarm.event == GateUnsafeForStorage::ENTRY.id);
-    eventually("the unsafe gate is an alarm", has_alarm);
+    eventually("the unsafe gate raises an alarm", has_alarm);
     eventually("the disk has failed twice", || n3.events_with_id(events::ResourceFailed::ENTRY.id).len() > 1);
     assert_eq!(takeover_ms(n1), None);
     n1.apply(FILE).ok();
@@ -92,7 +92,7 @@ fn a_wrong_disk_that_is_added_and_removed_interrupts_nothing_and_does_not_block_
     n1.ok("resource restart web/app");
     assert!(n3.tells(ResourceRestarting::ENTRY).text.contains("web/app is being restarted"));
     n3.host().kill().unwrap();
-    wait_for("it is taken over", || online_on(n1, "web").filter(|owner| owner != "n3"));
+    wait_for("the group is taken over", || online_on(n1, "web").filter(|owner| owner != "n3"));
 }
 
 #[test]
@@ -100,7 +100,7 @@ fn a_wrong_disk_that_is_added_and_removed_interrupts_nothing_and_does_not_block_
 fn a_service_that_ran_before_it_was_configured_is_gated_without_a_restart() {
     let Some(cluster) = with_systemd(test_name!()) else { return };
     let [n1, _, n3, client] = cluster.all();
-    // It keeps one socket, which it has opened before any gate exists.
+    // The service keeps one socket, which it opened before any gate existed.
     let script = "echo >>/run/starts; exec 3>/dev/udp/10.99.0.4/7777; while sleep 0.02; do echo x >&3; done";
     for node in cluster.nodes().take(3) {
         let unit = format!("[Service]\nExecStart=/bin/bash -c '{script}'\n");
@@ -123,11 +123,11 @@ fn a_service_that_ran_before_it_was_configured_is_gated_without_a_restart() {
         signal(n3, "STOP", process);
     }
     // The old datagrams must not fill the socket's buffer.
-    wait_for("its successor sends", || std::iter::from_fn(is_from_n3).take(500).find(|is_n3| !is_n3));
+    wait_for("the new owner sends", || std::iter::from_fn(is_from_n3).take(500).find(|is_n3| !is_n3));
     let from_n3 = std::iter::repeat_with(is_from_n3).take(25).filter(|from| *from == Some(true)).count();
     assert_eq!(systemctl(n3, "is-active sender").trim(), "active");
     for process in ["monitor", "run"] {
         signal(n3, "CONT", process);
     }
-    assert_eq!(from_n3, 0, "its gate is closed");
+    assert_eq!(from_n3, 0, "the gate must be closed");
 }

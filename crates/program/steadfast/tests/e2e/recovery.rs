@@ -1,4 +1,4 @@
-//! Whatever went down comes back once its cause is gone, without a command, and what nobody touched goes on.
+//! Failed groups recover automatically once the cause is removed, and unaffected groups keep running.
 
 use crate::e2e::cluster::{Cluster, Node, eventually, wait_for};
 use crate::e2e::failover::{FILE, is_online_on, online_on};
@@ -13,7 +13,7 @@ fn web(node: Node<'_>) -> Option<GroupStatus> {
 
 /// The state of a resource of the group `web`.
 fn state_of(node: Node<'_>, resource: &str) -> Option<String> {
-    web(node)?.resources.into_iter().find(|one| one.name == resource).map(|one| one.state)
+    web(node)?.resources.into_iter().find(|member| member.name == resource).map(|member| member.state)
 }
 
 fn set_links(cluster: &Cluster, up: bool) {
@@ -32,19 +32,19 @@ fn a_group_waits_while_no_node_has_a_carrier_and_starts_when_one_has() {
     let [n1, n2, n3] = cluster.all();
     n1.apply(FILE).ok();
     cluster.settled(&[n1, n2, n3]);
-    wait_for("it runs", || online_on(n2, "web"));
-    let batch = wait_for("the other one runs", || online_on(n2, "batch"));
+    wait_for("the group is online", || online_on(n2, "web"));
+    let batch = wait_for("the other group is online", || online_on(n2, "batch"));
     set_links(&cluster, false);
-    eventually("every node says why it cannot run it", || {
+    eventually("the reason names the problem of every node", || {
         web(n2).is_some_and(|group| group.owner.is_none() && group.reason.matches("no carrier").count() == 3)
     });
-    assert_eq!(online_on(n2, "batch"), Some(batch), "it needs no network");
+    assert_eq!(online_on(n2, "batch"), Some(batch), "batch needs no network");
     set_links(&cluster, true);
-    wait_for("it runs again", || online_on(n2, "web"));
+    wait_for("the group is online again", || online_on(n2, "web"));
     n1.run("group online web").ok();
 }
 
-/// The group of these tests, with one more member.
+/// The test configuration with an additional resource in `web`.
 fn with_member(command: &str) -> String {
     let member = format!(
         "[[group.resource]]\nname = \"extra\"\ntype = \"process\"\ncommand = {command}\n\n[[group]]\nname = \"batch\""
@@ -59,12 +59,12 @@ fn a_new_member_that_does_not_start_fails_alone_and_the_corrected_file_is_enough
     let [n1, n2, n3] = cluster.all();
     n1.apply(FILE).ok();
     cluster.settled(&[n1, n2, n3]);
-    let owner = wait_for("it runs", || online_on(n2, "web"));
+    let owner = wait_for("the group is online", || online_on(n2, "web"));
     let generation = web(n2).unwrap().generation;
     n1.apply(&with_member(r#"["/bin/false"]"#)).ok();
-    eventually("the new member has failed", || state_of(n2, "extra").as_deref() == Some("failed"));
+    eventually("the new resource has failed", || state_of(n2, "extra").as_deref() == Some("failed"));
     n1.run("resource clear web/extra").ok();
-    eventually("it has failed again", || state_of(n2, "extra").as_deref() == Some("failed"));
+    eventually("the resource has failed again", || state_of(n2, "extra").as_deref() == Some("failed"));
     let group = web(n2).unwrap();
     assert_eq!((group.owner.as_ref(), group.generation), (Some(&owner), generation), "{group:?}");
     assert_eq!(state_of(n2, "ip").as_deref(), Some("online"));
@@ -72,35 +72,35 @@ fn a_new_member_that_does_not_start_fails_alone_and_the_corrected_file_is_enough
     n1.apply(&with_member(r#"["/bin/sleep", "1000"]"#)).ok();
     is_online_on(n2, "web", &owner);
     n1.apply(&with_member(r#"["/bin/false"]"#)).ok();
-    eventually("it has failed once more", || state_of(n2, "extra").as_deref() == Some("failed"));
+    eventually("the resource has failed a third time", || state_of(n2, "extra").as_deref() == Some("failed"));
     let missing_agent =
         "[[group.resource]]\nname = \"late\"\ntype = \"ocf:e2e:Missing\"\n\n[[group]]\nname = \"batch\"";
     n1.apply(&FILE.replace("[[group]]\nname = \"batch\"", missing_agent)).ok();
-    eventually("a member without an agent waits", || {
+    eventually("a resource without an agent waits", || {
         web(n2).is_some_and(|web| web.reason.contains("the new resource `late` cannot run"))
     });
     assert_eq!(state_of(n2, "ip").as_deref(), Some("online"));
     n1.apply(FILE).ok();
-    eventually("it is gone", || state_of(n2, "extra").is_none());
+    eventually("the resource is removed", || state_of(n2, "extra").is_none());
     is_online_on(n2, "web", &owner);
-    assert_eq!(web(n2).unwrap().generation, generation, "nothing else was interrupted");
+    assert_eq!(web(n2).unwrap().generation, generation, "nothing else may be interrupted");
 }
 
-/// An agent that checks its parameter before every action, as many do.
+/// An agent that validates its parameter before every action, as many agents do.
 const STRICT: &str = r#"#!/bin/sh
 state=/run/strict-$OCF_RESOURCE_INSTANCE
 case "$1" in meta-data) cat <<'END'
 <?xml version="1.0"?>
 <resource-agent name="Strict" version="1.0"><version>1.1</version>
-<longdesc lang="en">Needs a folder.</longdesc><shortdesc lang="en">Needs a folder</shortdesc>
-<parameters><parameter name="folder" required="1"><longdesc lang="en">The folder</longdesc>
-<shortdesc lang="en">The folder</shortdesc><content type="string"/></parameter></parameters>
+<longdesc lang="en">Needs a directory.</longdesc><shortdesc lang="en">Needs a directory</shortdesc>
+<parameters><parameter name="dir" required="1"><longdesc lang="en">The directory</longdesc>
+<shortdesc lang="en">The directory</shortdesc><content type="string"/></parameter></parameters>
 <actions><action name="start" timeout="20s"/><action name="stop" timeout="20s"/>
 <action name="monitor" timeout="20s" interval="10s" depth="0"/><action name="meta-data" timeout="5s"/></actions>
 </resource-agent>
 END
 exit 0;; esac
-[ -d "$OCF_RESKEY_folder" ] || { echo "ocf-exit-reason:$OCF_RESKEY_folder is no folder" >&2; exit 5; }
+[ -d "$OCF_RESKEY_dir" ] || { echo "ocf-exit-reason:$OCF_RESKEY_dir is not a directory" >&2; exit 5; }
 case "$1" in
 start) touch "$state";;
 stop) rm -f "$state";;
@@ -109,15 +109,15 @@ monitor) [ -e "$state" ] || exit 7;;
 esac
 "#;
 
-/// Gives a node an OCF agent of the provider `e2e`, and no other.
+/// Installs an OCF agent of the provider `e2e` on a node, and hides all other agents.
 pub(super) fn with_agent(node: Node<'_>, name: &str, script: &str) {
     node.within(|| {
-        let folder = "/usr/lib/ocf/resource.d";
-        fs::create_dir_all(folder).unwrap();
+        let dir = "/usr/lib/ocf/resource.d";
+        fs::create_dir_all(dir).unwrap();
         let none = rustix::mount::MountFlags::empty();
-        rustix::mount::mount("tmpfs", folder, "tmpfs", none, None).unwrap();
-        fs::create_dir_all(format!("{folder}/e2e")).unwrap();
-        let path = format!("{folder}/e2e/{name}");
+        rustix::mount::mount("tmpfs", dir, "tmpfs", none, None).unwrap();
+        fs::create_dir_all(format!("{dir}/e2e")).unwrap();
+        let path = format!("{dir}/e2e/{name}");
         fs::write(&path, script).unwrap();
         fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
     });
@@ -132,22 +132,22 @@ fn a_wrong_parameter_of_a_running_service_is_put_right_by_the_file_alone() {
         with_agent(node, "Strict", STRICT);
     }
     cluster.form(1..=3);
-    let file = |folder: &str| {
+    let file = |dir: &str| {
         format!(
             "[cluster]\nname = \"shop\"\n\n[[group]]\nname = \"web\"\n[[group.resource]]\nname = \"app\"\n\
-             type = \"ocf:e2e:Strict\"\n[group.resource.parameters]\nfolder = \"{folder}\"\n"
+             type = \"ocf:e2e:Strict\"\n[group.resource.parameters]\ndir = \"{dir}\"\n"
         )
     };
     n1.apply(&file("/usr")).ok();
-    wait_for("it runs", || online_on(n2, "web"));
+    wait_for("the group is online", || online_on(n2, "web"));
     n1.apply(&file("/urs")).ok();
-    eventually("every node says why it cannot run it", || {
+    eventually("the reason names the problem of every node", || {
         web(n2).is_some_and(|group| {
-            group.owner.is_none() && group.reason.matches("/urs is no folder").count() == 3
+            group.owner.is_none() && group.reason.matches("/urs is not a directory").count() == 3
         })
     });
     n1.apply(&file("/usr")).ok();
-    wait_for("it runs again", || online_on(n2, "web"));
+    wait_for("the group is online again", || online_on(n2, "web"));
 }
 
 #[test]
@@ -161,9 +161,9 @@ fn a_group_is_never_started_where_its_agent_is_missing() {
     cluster.form(1..=3);
     let file = "[cluster]\nname = \"shop\"\n\n[[group]]\nname = \"web\"\npreferred_owners = [\"n1\"]\n\
                 [[group.resource]]\nname = \"app\"\ntype = \"ocf:e2e:Strict\"\n\
-                [group.resource.parameters]\nfolder = \"/usr\"\n";
+                [group.resource.parameters]\ndir = \"/usr\"\n";
     n1.apply(file).ok();
-    let owner = wait_for("it runs", || online_on(n2, "web"));
+    let owner = wait_for("the group is online", || online_on(n2, "web"));
     assert_ne!(owner, "n1");
-    assert_eq!(n1.events_with_id(events::ResourceFailed::ENTRY.id), [], "no start was tried");
+    assert_eq!(n1.events_with_id(events::ResourceFailed::ENTRY.id), [], "no start may be attempted");
 }

@@ -1,4 +1,4 @@
-//! Today's daemons on the data directories of a released version: everything is there again.
+//! Current daemons start on the data directories of released versions and find all data intact.
 
 // needs-packages: python3, resource-agents
 
@@ -15,29 +15,29 @@ use std::path::{Path, PathBuf};
 /// The `data_dir` in the released files.
 const RELEASED_DATA_DIR: &str = "/var/lib/steadfast";
 
-/// Gives a host the released files of node `name`.
+/// Installs the released files of node `name` on a host.
 fn install(node: Node<'_>, released: &Path, name: &str) {
     let config = fs::read_to_string(released.join(name).join("etc/steadfast.toml")).unwrap();
     node.configure(&config.replace(RELEASED_DATA_DIR, node.data("").trim_end_matches('/')));
     for file in files(&released.join(name).join("data")) {
-        let place = file.strip_prefix(released.join(name).join("data")).unwrap();
-        node.write_file(&node.data(place.to_str().unwrap()), fs::read(&file).unwrap());
+        let relative = file.strip_prefix(released.join(name).join("data")).unwrap();
+        node.write_file(&node.data(relative.to_str().unwrap()), fs::read(&file).unwrap());
     }
 }
 
-fn files(folder: &Path) -> Vec<PathBuf> {
-    let entries = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
+fn files(dir: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
     entries.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect()
 }
 
-/// What a status says that no restart changes.
+/// The parts of a status that a restart does not change.
 fn lasting(status: &Status) -> Value {
     let nodes = status.nodes.iter().map(|node| {
         let addresses: Vec<_> = node.networks.iter().map(|network| &network.address).collect();
         json!([node.name, node.id, node.voter, node.failure_domain, node.joined, addresses])
     });
     let groups = status.groups.iter().map(|group| {
-        let resources: Vec<_> = group.resources.iter().map(|one| (&one.name, &one.kind)).collect();
+        let resources: Vec<_> = group.resources.iter().map(|resource| (&resource.name, &resource.kind)).collect();
         json!([group.name, resources])
     });
     json!({
@@ -46,12 +46,12 @@ fn lasting(status: &Status) -> Value {
     })
 }
 
-/// What a status says of a group, in words.
+/// The `reason` of a group in `status`.
 fn reason<'s>(status: &'s Status, group: &str) -> &'s str {
     &status.groups.iter().find(|shown| shown.name == group).unwrap().reason
 }
 
-/// Starts three daemons on released data, and compares their answers with the released ones.
+/// Starts three daemons on released data, and compares their responses with those of the released daemons.
 fn assert_finds_everything(cluster: &Cluster, archive: &[u8], credential_names: &[&str]) {
     let nodes: [Node<'_>; 3] = cluster.all();
     let released = unpacked(archive);
@@ -61,18 +61,24 @@ fn assert_finds_everything(cluster: &Cluster, archive: &[u8], credential_names: 
     }
     let before: Status = read(released.path(), "status.json");
     let export = fs::read_to_string(released.path().join("export.toml")).unwrap();
-    let told: Vec<EventRecord> = read(released.path(), "events.json");
+    let recorded: Vec<EventRecord> = read(released.path(), "events.json");
     for node in nodes {
-        let now = node.until("all nodes are there, and the group runs", |status| {
+        let now = node.until("all nodes are up and the group is online", |status| {
             let runs = status.groups.iter().any(|group| group.name == "web" && group.state == "online");
             let are_all_up = status.nodes.iter().all(|node| node.state != NodeState::Down);
             status.quorum.present == 3 && are_all_up && status.leader.is_some() && runs
         });
         assert_eq!(lasting(&now), lasting(&before));
         assert_eq!(now.nodes[2].state, NodeState::Draining);
-        for group in ["batch", "everywhere"] {
-            assert_eq!(reason(&now, group), reason(&before, group));
-        }
+        // The released daemons reported the same two reasons in older wording.
+        assert_eq!(
+            reason(&now, "batch"),
+            "an administrator set the group offline; to start it, run `steadfast group online batch`"
+        );
+        assert_eq!(
+            reason(&now, "everywhere"),
+            "the group is in maintenance mode, so it is not started, stopped or moved"
+        );
         assert_eq!(node.ok("export"), export);
         let tokens: Vec<TokenInfo> = serde_json::from_str(&node.ok("token list --json")).unwrap();
         assert_eq!(tokens.iter().filter(|token| token.used_by.is_some()).count(), 2);
@@ -81,7 +87,7 @@ fn assert_finds_everything(cluster: &Cluster, archive: &[u8], credential_names: 
             serde_json::from_str(&node.ok("credential list --json")).unwrap();
         assert_eq!(credentials.into_iter().map(|shown| shown.name).collect::<Vec<_>>(), credential_names);
         let events = node.events("--limit 10000");
-        for event in &told {
+        for event in &recorded {
             assert!(events.contains(event), "{event:?}");
         }
     }
@@ -94,7 +100,7 @@ fn daemons_on_data_of_protocol_1_find_everything_again() {
     assert_finds_everything(&cluster, PROTOCOL_1, &["ci"]);
     let h1 = cluster.node(1);
     let early = h1.apply(&format!("{}[[notify]]\nname = 'ops'\nmail = ['root']", h1.ok("export"))).exited(0);
-    assert!(early.stderr.contains("no effect until `steadfast cluster upgrade`"), "{}", early.stderr);
+    assert!(early.stderr.contains("no effect until you run `steadfast cluster upgrade`"), "{}", early.stderr);
 }
 
 #[test]
@@ -116,7 +122,7 @@ fn two_nodes_and_a_witness_on_released_data_are_upgraded_and_fail_over() {
     h1.start();
     h2.start();
     h3.start_witness();
-    let upgraded = wait_for("all members to report their protocol", || upgrade(h1));
+    let upgraded = wait_for("all members report their protocol", || upgrade(h1));
     assert_eq!((upgraded.before, upgraded.version), (2, PROTOCOL.max));
     let now = h1.until("three votes", |status| status.quorum.votes == 3 && status.quorum.present == 3);
     assert_eq!(lasting(&now), lasting(&read(released.path(), "status.json")));
@@ -143,16 +149,16 @@ fn the_version_is_raised_once_every_member_speaks_it() {
     let [h1, h2, h3] = nodes;
     h1.start();
     h2.start();
-    wait_for("h1 and h2 to say what they speak, and h3 to be missing", || {
+    wait_for("h1 and h2 report their protocol and h3 is missing", || {
         let ran = h1.run("cluster upgrade");
         ran.stderr.contains("stays at protocol 1: h3 must be upgraded first").then(|| ran.exited(1))
     });
     h3.start();
-    let first = wait_for("h3 to say what it speaks", || upgrade(h2));
+    let first = wait_for("h3 reports its protocol", || upgrade(h2));
     assert_eq!((first.before, first.version), (1, PROTOCOL.max));
-    wait_for("it to be in force already", || {
+    wait_for("a second upgrade changes nothing", || {
         upgrade(h2).filter(|again| (again.before, again.version) == (PROTOCOL.max, PROTOCOL.max))
     });
-    let told = wait_for("h1 to tell it", || h1.events(&format!("--id {}", ClusterUpgraded::ENTRY.id)).pop());
-    assert_eq!(told.fields["version"], PROTOCOL.max);
+    let recorded = wait_for("h1 logs the upgrade", || h1.events(&format!("--id {}", ClusterUpgraded::ENTRY.id)).pop());
+    assert_eq!(recorded.fields["version"], PROTOCOL.max);
 }

@@ -54,11 +54,11 @@ fn confirm_down_frees_the_groups_of_the_former_member_and_not_those_of_the_new_o
     assert!(n1.ok("explain db").contains("n3-former-3"));
     assert!(n1.ok("preview confirm-down n3-former-3").contains("db"));
 
-    let said = n2.run("node confirm-down n3").exited(0).stderr;
-    assert!(said.contains("n3-former-3") && said.contains("free now: db"), "{said}");
+    let stderr = n2.run("node confirm-down n3").exited(0).stderr;
+    assert!(stderr.contains("n3-former-3") && stderr.contains("released groups: db"), "{stderr}");
     is_online_on(n1, "db", "n3");
     assert_eq!(n2.tells(NodeConfirmedDown::ENTRY).fields["groups"], "db");
     assert_eq!((online_on(n1, "batch").as_deref(), generation()), (Some("n3"), before));
-    n2.run("node confirm-down n3").refused(&["it is heard from"]);
+    n2.run("node confirm-down n3").refused(&["it is sending heartbeats"]);
     n2.ok("node confirm-down n3-former-3");
 }

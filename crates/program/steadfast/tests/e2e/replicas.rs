@@ -1,13 +1,13 @@
-//! Services whose agents find each other by what they noted in the cluster. Redis keeps the primary's name in an attribute
-//! of the whole cluster: the replicas follow it, and the loss of its node loses nothing that a replica had confirmed.
-//! RabbitMQ looks for the attributes of other nodes, and deletes its data to start alone if there are none.
+//! Services whose agents discover each other through cluster attributes. Redis stores the primary's name in a cluster
+//! attribute: the replicas follow it, and the loss of its node loses nothing that a replica has confirmed. RabbitMQ
+//! reads the attributes of the other nodes; if there are none, it deletes its data and starts alone.
 
 // needs-packages-full: redis-server, resource-agents
 
 use crate::e2e::cluster::{Node, eventually, wait_for};
 use std::collections::BTreeSet;
 
-/// Where the database is on each host.
+/// The database directory on each host.
 const HOME: &str = "/tmp/redis";
 
 const REDIS: &str = r#"
@@ -43,27 +43,27 @@ fn shell(node: Node<'_>, script: &str) {
     assert!(done.status.success(), "{}: {script}: {}", node.name(), String::from_utf8_lossy(&done.stderr));
 }
 
-/// A host with an empty database.
+/// Prepares a host with an empty database.
 fn prepare(node: Node<'_>) {
     node.write_file(&format!("{HOME}/redis.conf"), CONFIG);
     shell(node, &format!("chown -R redis {HOME}"));
 }
 
-/// What the database of a host answers, if it does.
-fn ask(node: Node<'_>, question: &str) -> Option<String> {
+/// Runs a Redis command on a host. Returns `None` if it fails.
+fn ask(node: Node<'_>, request: &str) -> Option<String> {
     let socket = format!("{HOME}/redis.sock");
-    let command = node.host().command("redis-cli").args(["-s", &socket]).args(question.split(' '));
-    let answer = command.output().unwrap();
-    answer.status.success().then(|| String::from_utf8_lossy(&answer.stdout).trim().to_owned())
+    let command = node.host().command("redis-cli").args(["-s", &socket]).args(request.split(' '));
+    let output = command.output().unwrap();
+    output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 
-/// The host whose database takes writes and is followed by so many others.
+/// The only host that is a Redis master with `followed_by` replicas.
 fn primary<'c>(nodes: &[Node<'c>], followed_by: usize) -> Option<Node<'c>> {
     let follows = format!("connected_slaves:{followed_by}");
     let is_primary = |node: &&Node<'_>| {
-        let said = ask(**node, "info replication").unwrap_or_default();
-        let said: Vec<&str> = said.lines().map(str::trim).collect();
-        said.contains(&"role:master") && said.contains(&follows.as_str())
+        let info = ask(**node, "info replication").unwrap_or_default();
+        let info: Vec<&str> = info.lines().map(str::trim).collect();
+        info.contains(&"role:master") && info.contains(&follows.as_str())
     };
     let mut found = nodes.iter().filter(is_primary);
     found.next().copied().filter(|_| found.next().is_none())
@@ -74,13 +74,13 @@ fn primary<'c>(nodes: &[Node<'c>], followed_by: usize) -> Option<Node<'c>> {
 fn replicas_of_redis_have_what_the_primary_has_and_one_of_them_goes_on_with_it() {
     let cluster = hosts!(3);
     if !std::path::Path::new("/usr/bin/redis-server").exists() {
-        return lab::skip("replicas", "no Redis here");
+        return lab::skip(test_name!(), "Redis is not installed");
     }
     let nodes = cluster.all::<3>();
     nodes.into_iter().for_each(prepare);
     cluster.form(1..=3);
     nodes[0].apply(REDIS).ok();
-    let first = wait_for("one is primary, and two follow it", || primary(&nodes, 2));
+    let first = wait_for("a primary has two replicas", || primary(&nodes, 2));
     let write = |node, key: usize| {
         assert_eq!(ask(node, &format!("set {key} {key}")).as_deref(), Some("OK"));
         assert_eq!(ask(node, "wait 1 0").as_deref().map(|count| count != "0"), Some(true));
@@ -88,18 +88,18 @@ fn replicas_of_redis_have_what_the_primary_has_and_one_of_them_goes_on_with_it()
     (0..20).for_each(|key| write(first, key));
     let has =
         |node, keys| (0..keys).all(|key: usize| ask(node, &format!("get {key}")) == Some(key.to_string()));
-    eventually("all have it", || nodes.iter().all(|node| has(*node, 20)));
+    eventually("all instances have the keys", || nodes.iter().all(|node| has(*node, 20)));
 
     first.host().kill().unwrap();
     let rest: Vec<Node<'_>> = nodes.into_iter().filter(|node| node.name() != first.name()).collect();
-    let second = wait_for("another is promoted, and the third follows it", || primary(&rest, 1));
-    assert!(has(second, 20), "it has what was acknowledged");
+    let second = wait_for("a replica is promoted and the other replicates from it", || primary(&rest, 1));
+    assert!(has(second, 20), "the new primary must have the acknowledged keys");
     write(second, 20);
     let names: BTreeSet<&str> = rest.iter().map(|node| node.name()).collect();
     assert!(names.contains(second.name()) && rest.iter().all(|node| has(*node, 21)));
 }
 
-/// Stands for the server and its `rabbitmqctl`, and writes down what the agent has it do.
+/// A stand-in for the server and `rabbitmqctl` that logs the agent's commands.
 const RABBITMQCTL: &str = r#"#!/bin/sh
 case "$*" in
   join_cluster*|stop) echo "$*" >>/run/asked ;;
@@ -132,18 +132,18 @@ looks_alive = "1s"
 "#;
 
 fn has_rabbitmq(node: Node<'_>) {
-    // Installed ones are links to one program.
+    // The installed commands are links to one program, so remove them instead of overwriting them.
     shell(node, "rm -f /usr/sbin/rabbitmqctl /usr/sbin/rabbitmq-server");
     node.write_file("/usr/sbin/rabbitmqctl", RABBITMQCTL);
     node.write_file("/usr/sbin/rabbitmq-server", "#!/bin/sh\ntouch /run/rabbit\n");
     shell(node, "chmod 755 /usr/sbin/rabbitmqctl /usr/sbin/rabbitmq-server; id rabbitmq || useradd rabbitmq");
 }
 
-/// The hosts whose server was told to join that of another.
+/// The hosts whose server was instructed to join another.
 fn joined(nodes: &[Node<'_>]) -> Vec<String> {
     let has_joined = |node: &&Node<'_>| {
-        let asked = node.within(|| std::fs::read_to_string("/run/asked").unwrap_or_default());
-        asked.contains("join_cluster rabbit@n")
+        let log = node.within(|| std::fs::read_to_string("/run/asked").unwrap_or_default());
+        log.contains("join_cluster rabbit@n")
     };
     nodes.iter().filter(has_joined).map(|node| node.name().to_owned()).collect()
 }
@@ -157,7 +157,7 @@ fn all_but_the_first_rabbitmq_join_the_others_also_after_their_node_was_lost() {
     cluster.form(1..=3);
     nodes[0].apply(RABBITMQ).ok();
     let runs = |node: Node<'_>| node.within(|| std::path::Path::new("/run/rabbit").exists());
-    eventually("all run, and all but one have joined", || {
+    eventually("all instances run and all but one have joined", || {
         nodes.iter().all(|node| runs(*node)) && joined(&nodes).len() == 2
     });
     let first = nodes.into_iter().find(|node| !joined(&nodes).contains(&node.name().to_owned())).unwrap();
@@ -165,5 +165,5 @@ fn all_but_the_first_rabbitmq_join_the_others_also_after_their_node_was_lost() {
     first.host().start().unwrap();
     has_rabbitmq(first);
     first.start();
-    eventually("it joins the others when it is back", || joined(&nodes).len() == 3);
+    eventually("the restarted instance joins the others", || joined(&nodes).len() == 3);
 }

@@ -1,4 +1,4 @@
-//! Nodes die at any moment and come back with everything that was acknowledged.
+//! Nodes are killed at arbitrary moments and restart with every acknowledged write.
 
 use crate::e2e::cluster::{Cluster, NAME, Node, eventually, wait_for};
 use api::{CredentialInfo, NodeState, Phase};
@@ -7,28 +7,27 @@ use std::collections::BTreeSet;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Writes at all nodes in turn while `fault` happens, and checks afterwards that everything that
-/// was acknowledged is there, on every node.
+/// Writes to all nodes in turn while `fault` runs, then checks that every node has every acknowledged write.
 fn nothing_acknowledged_is_lost(cluster: &Cluster, fault: impl FnOnce(&Acknowledged)) {
     let acknowledged = Acknowledged::default();
     let nodes: Vec<_> = cluster.nodes().collect();
     let stop = AtomicBool::new(false);
     std::thread::scope(|scope| {
         let writer = scope.spawn(|| write(&nodes, &acknowledged, &stop));
-        // Whatever happens, also a failed expectation, the writer is told to stop.
-        let _told = StopAtEnd(&stop);
+        // Stop the writer even if an assertion fails.
+        let stop_guard = StopAtEnd(&stop);
         acknowledged.grows();
         fault(&acknowledged);
         acknowledged.grows();
-        drop(_told);
+        drop(stop_guard);
         writer.join().unwrap();
     });
     cluster.settled(&nodes);
     let acknowledged = acknowledged.0.into_inner().unwrap();
     for node in nodes {
         let shown: Vec<CredentialInfo> = serde_json::from_str(&node.ok("credential list --json")).unwrap();
-        let there: BTreeSet<String> = shown.into_iter().map(|shown| shown.name).collect();
-        let lost: Vec<_> = acknowledged.difference(&there).collect();
+        let names: BTreeSet<String> = shown.into_iter().map(|shown| shown.name).collect();
+        let lost: Vec<_> = acknowledged.difference(&names).collect();
         assert!(
             lost.is_empty(),
             "{} of {} are lost on {}: {lost:?}",
@@ -39,7 +38,7 @@ fn nothing_acknowledged_is_lost(cluster: &Cluster, fault: impl FnOnce(&Acknowled
     }
 }
 
-/// Makes one credential after the other. Each is a record of its own, so a lost one is missed later.
+/// Creates credentials until `stop` is set. Each is a separate record, so a lost write is detected later.
 fn write(nodes: &[Node<'_>], acknowledged: &Acknowledged, stop: &AtomicBool) {
     for number in 0.. {
         if stop.load(Ordering::Relaxed) {
@@ -47,7 +46,7 @@ fn write(nodes: &[Node<'_>], acknowledged: &Acknowledged, stop: &AtomicBool) {
         }
         let node = nodes[number % nodes.len()];
         let name = format!("w{number}");
-        // A host may go down between the look and the call, which the lab then refuses.
+        // The host may be down, in which case the lab fails to run the command.
         let ran = node.host().command(env!("CARGO_BIN_EXE_steadfast"));
         let ran = ran.args(["--socket", "/run/steadfast/steadfast.sock", "credential", "create", &name]);
         if ran.output().is_ok_and(|output| output.status.success()) {
@@ -64,7 +63,7 @@ impl Acknowledged {
         self.0.lock().unwrap().len()
     }
 
-    /// Waits until some more were acknowledged.
+    /// Waits until five more writes have been acknowledged.
     fn grows(&self) {
         let before = self.count();
         eventually("more acknowledged writes", || self.count() >= before + 5);
@@ -86,7 +85,7 @@ fn kill_9_of_each_node_in_turn_loses_nothing_and_writes_go_on_without_it() {
     nothing_acknowledged_is_lost(&cluster, |acknowledged| {
         for node in cluster.nodes() {
             node.kill();
-            // Two of three go on.
+            // The other two nodes continue.
             acknowledged.grows();
             node.start();
             node.until("a member again", |status| status.standing.phase == Phase::Member);
@@ -139,18 +138,19 @@ fn a_node_whose_peers_are_gone_answers_says_why_it_cannot_take_part_and_goes_on_
     }
     n1.host().start().unwrap();
     n1.start();
-    let text = "no quorum: 1 of 3, needs 2; last seen n2 not since this start, n3 not since this start";
+    let text = "no quorum: 1 of 3, needs 2; last seen n2 not since this daemon started, \
+                n3 not since this daemon started";
     let status = n1.until("no quorum", |status| status.standing.text == text);
     assert_eq!((status.standing.phase, status.cluster.as_deref()), (Phase::NoQuorum, Some(NAME)));
     assert_eq!(status.quorum.missing, ["n2", "n3"]);
     assert_eq!(status.nodes[0].state, NodeState::Isolated);
-    assert_eq!(n1.ok("export"), before, "what it knows, it tells");
-    let told = n1.tells(NeitherJoinNorForm::ENTRY);
-    assert_eq!(told.fields["cause"], text);
-    assert!(told.fields["next"].as_str().unwrap().starts_with("start the missing nodes"), "{told:?}");
+    assert_eq!(n1.ok("export"), before, "reads work without quorum");
+    let event = n1.tells(NeitherJoinNorForm::ENTRY);
+    assert_eq!(event.fields["cause"], text);
+    assert!(event.fields["next"].as_str().unwrap().starts_with("start the missing nodes"), "{event:?}");
     assert!(n1.daemon().is_running());
 
-    // As soon as it can, it does.
+    // The node regains quorum as soon as a peer returns.
     n3.host().start().unwrap();
     n3.start();
     n1.until("a member again", |status| status.standing.phase == Phase::Member);
@@ -177,7 +177,7 @@ fn a_node_that_comes_back_at_other_addresses_is_found_and_recorded_there() {
     moved.start();
     cluster.settled(&nodes);
     for node in nodes {
-        node.until("its new addresses", |status| {
+        node.until("the new addresses are shown", |status| {
             let shown = status.nodes.iter().find(|node| node.name == moved.name()).expect("a member");
             shown.networks.iter().map(|network| &network.address).eq(elsewhere.iter().map(|(_, to)| to))
         });
@@ -194,7 +194,7 @@ fn a_founder_killed_while_it_forms_goes_on_by_itself_or_is_still_a_stranger() {
         let [n1] = cluster.all();
         n1.start();
         let mut init = n1.spawn("init --name shop");
-        // Killed at whatever it is doing once there is a file of the new cluster.
+        // Kill the daemon as soon as the first file of the new cluster exists.
         wait_for("the first file", || {
             n1.within(|| std::fs::exists("/steadfast/data/cluster.redb")).ok()?.then_some(())
         });

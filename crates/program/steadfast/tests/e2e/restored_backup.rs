@@ -1,12 +1,12 @@
-//! A node whose data directory is restored from a backup that was made during its present life, so that no other node can
-//! tell it from a restart: the changes that it had acknowledged meanwhile are not lost.
+//! A node's data directory is restored from a backup made during its current incarnation, so other nodes cannot
+//! distinguish this from a restart. The changes that it acknowledged after the backup must not be lost.
 
 use crate::e2e::cluster::{Node, eventually};
 
 const FILE: &str = "[cluster]\nname = \"shop\"\n[[group]]\nname = \"later\"\n[[group.resource]]\nname = \"it\"\n\
                     type = \"ip-address\"\naddress = \"10.99.0.170/24\"\n";
 
-/// Copies the data directory at one moment, as a snapshot of the disk does.
+/// Copies the data directory at a single point in time, like a disk snapshot.
 fn back_up(node: Node<'_>) -> Vec<(&'static str, Vec<u8>)> {
     node.daemon().freeze().unwrap();
     let files = ["cluster.redb", "events.redb", "identity.json", "incarnations.json"];
@@ -22,9 +22,9 @@ fn a_node_that_is_restored_from_a_backup_elects_nobody_who_lacks_what_it_had_ack
     let [n1, n2, n3] = cluster.all();
     n3.stop();
     let saved = back_up(n2);
-    eventually("the two of them go on", || n1.apply(FILE).code == Some(0));
+    eventually("the two remaining nodes accept a write", || n1.apply(FILE).code == Some(0));
     let revision = n1.status().revision;
-    n2.until("it has the change", |status| status.revision >= revision);
+    n2.until("n2 has the change", |status| status.revision >= revision);
 
     n2.stop();
     n1.host().kill().unwrap();
@@ -35,14 +35,14 @@ fn a_node_that_is_restored_from_a_backup_elects_nobody_who_lacks_what_it_had_ack
     n3.start();
     n2.tells(events::AcknowledgedChangesLost::ENTRY);
     for node in [n2, n3] {
-        node.until("both are there", |status| status.quorum.present == 2);
+        node.until("both nodes are up", |status| status.quorum.present == 2);
     }
     for _ in 0..30 {
         let status = n3.status();
         assert!(!status.quorum.has && status.revision < revision, "{status:?}");
     }
-    let lacks = n2.ok("status");
-    assert!(lacks.contains("lacks changes that it had acknowledged"), "{lacks}");
+    let output = n2.ok("status");
+    assert!(output.contains("lacks changes that the node had acknowledged"), "{output}");
 
     n1.host().start().unwrap();
     n1.start();

@@ -1,19 +1,19 @@
-//! Machines that do not permit everything: what is missing is named, and nothing is counted on that is not there.
+//! Nodes with missing privileges or kernel features: the missing item is reported, and the cluster does not rely on it.
 //!
-//! A node that had a gate, and is started again without the right to have one, must have the database say so
-//! before it runs anything: who takes over from it goes by what the database says.
+//! If a node had a gate and restarts without the privileges for one, it must record that in the cluster database before
+//! it runs anything, because the takeover delay is derived from that record.
 
 use crate::e2e::cluster::{eventually, wait_for};
 use crate::e2e::failover::{FILE, is_online_on, online_on, serving};
 use events::{NodeDown, ResourceFailed, TakeoverNotSafe};
 
-/// What loading a program into the kernel takes.
+/// Drops the capabilities that are required to load an eBPF program.
 const BPF: &str = "-bpf,-perfmon,-sys_admin";
 
 #[test]
 #[ignore = "cargo xtask test"]
 fn without_the_right_to_load_bpf_a_frozen_owner_of_processes_is_taken_over_from_only_when_somebody_confirms_it()
- {
+{
     let cluster = formed!(3 of 4);
     let process =
         "type = \"process\"\ncommand = [\"/bin/sleep\", \"1000\"]\nexclusive = \"gate\"\ndepends_on";
@@ -26,22 +26,22 @@ fn without_the_right_to_load_bpf_a_frozen_owner_of_processes_is_taken_over_from_
     n1.run("group move web --to n3").ok();
     is_online_on(n1, "web", "n3");
     let explained = n1.ok("explain web");
-    for words in ["never by itself", "a lease gate on its node", "of nftables"] {
+    for words in ["no automatic takeover, because", "a lease gate on its node", "its nftables gate"] {
         assert!(explained.contains(words), "{words}: {explained}");
     }
     n3.host().freeze().unwrap();
     for node in [n1, n2] {
-        node.until("it is left alone, whoever leads", |status| {
+        node.until("every possible leader refuses the takeover", |status| {
             status.alarms.iter().any(|alarm| alarm.event == TakeoverNotSafe::ENTRY.id && alarm.node == "n3")
         });
     }
     assert_eq!(online_on(n1, "web"), None);
     n3.host().kill().unwrap();
-    n1.until("it does not hear from it", |status| {
+    n1.until("n3 is reported down", |status| {
         status.alarms.iter().any(|alarm| alarm.event == NodeDown::ENTRY.id)
     });
     n1.ok("node confirm-down n3");
-    wait_for("it is taken over", || online_on(n1, "web").filter(|owner| owner != "n3"));
+    wait_for("the group is taken over", || online_on(n1, "web").filter(|owner| owner != "n3"));
     assert_eq!(referee.end().several(), []);
 }
 
@@ -54,15 +54,15 @@ fn without_the_right_to_change_the_network_an_address_fails_with_the_reason_and_
     n1.start_without(&format!("{BPF},-net_admin"));
     cluster.settled(&[n1, n2, n3]);
     n2.apply(FILE).ok();
-    wait_for("it runs", || online_on(n2, "web"));
+    wait_for("the group is online", || online_on(n2, "web"));
     let moved = n2.run("group move web --to n1");
     moved.refused(&["web/ip failed on n1", "permi"]);
-    let owner = wait_for("it runs where it can", || online_on(n2, "web").filter(|owner| owner != "n1"));
+    let owner = wait_for("the group is online on another node", || online_on(n2, "web").filter(|owner| owner != "n1"));
     assert_ne!(owner, "n1");
     let failed = n1.tells(ResourceFailed::ENTRY);
     assert!(failed.text.to_lowercase().contains("permi"), "{}", failed.text);
     let explained = n2.ok("explain web");
-    assert!(explained.contains("`ip` failed there"), "{explained}");
+    assert!(explained.contains("`ip` recently failed"), "{explained}");
 }
 
 #[test]
@@ -78,10 +78,10 @@ fn without_cgroups_of_version_2_no_gate_is_promised_for_processes() {
     let file = "[cluster]\nname = \"shop\"\n[[group]]\nname = \"worker\"\n[[group.resource]]\nname = \"work\"\n\
                 type = \"process\"\ncommand = [\"/bin/sleep\", \"1000\"]\nexclusive = \"gate\"\n";
     n2.apply(file).ok();
-    wait_for("it runs", || online_on(n2, "worker"));
-    for (node, words) in [("n1", "never by itself"), ("n2", "the kernel closes its gate")] {
+    wait_for("the group is online", || online_on(n2, "worker"));
+    for (node, words) in [("n1", "no automatic takeover, because"), ("n2", "the kernel closes its gate")] {
         n2.run(&format!("group move worker --to {node}")).ok();
         is_online_on(n2, "worker", node);
-        eventually(&format!("what {node} has is told"), || n2.ok("explain worker").contains(words));
+        eventually(&format!("the protection of {node} is explained"), || n2.ok("explain worker").contains(words));
     }
 }

@@ -1,10 +1,10 @@
-//! Groups that run on several nodes at once, one of which is primary.
+//! Promotable clones: groups that run on several nodes, with one primary instance.
 
 use crate::e2e::cluster::{Node, eventually, wait_for};
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 
-/// An agent that knows roles: a file says what it is, and it rates itself by its node's number.
+/// A promotable agent. A file holds its role, and its promotion score is its node's number.
 const AGENT: &str = r#"#!/bin/sh
 state=/run/stateful.$OCF_RESOURCE_INSTANCE
 rate() { crm_master -Q -l reboot -v "$1"; }
@@ -62,21 +62,21 @@ type = "ip-address"
 address = "10.99.0.201/24"
 "#;
 
-/// A host has the agent, and no others; one that was started again has none.
+/// Installs the agent on a host and hides all other agents. This must be repeated after a reboot.
 fn with_agent(node: Node<'_>) {
     node.within(|| {
-        let folder = "/usr/lib/ocf/resource.d";
-        fs::create_dir_all(folder).unwrap();
+        let dir = "/usr/lib/ocf/resource.d";
+        fs::create_dir_all(dir).unwrap();
         let none = rustix::mount::MountFlags::empty();
-        rustix::mount::mount("tmpfs", folder, "tmpfs", none, None).unwrap();
-        fs::create_dir_all(format!("{folder}/e2e")).unwrap();
-        let path = format!("{folder}/e2e/Stateful");
+        rustix::mount::mount("tmpfs", dir, "tmpfs", none, None).unwrap();
+        fs::create_dir_all(format!("{dir}/e2e")).unwrap();
+        let path = format!("{dir}/e2e/Stateful");
         fs::write(&path, AGENT).unwrap();
         fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
     });
 }
 
-/// The nodes on which the agent says that it is primary, and those on which it is a replica.
+/// The nodes on which the agent is primary, and those on which it is a replica.
 fn roles(nodes: &[Node<'_>]) -> (Vec<String>, Vec<String>) {
     let role = |node: &Node<'_>| {
         let files = node.within(|| {
@@ -93,10 +93,10 @@ fn roles(nodes: &[Node<'_>]) -> (Vec<String>, Vec<String>) {
     (named("primary"), named("replica"))
 }
 
-/// Whether the agent of that node has heard this.
-fn has_heard(node: Node<'_>, what: &str) -> bool {
-    let heard = node.within(|| fs::read_to_string("/run/notified").unwrap_or_default());
-    heard.lines().any(|line| line == what)
+/// Whether the agent on `node` has received this notification.
+fn has_heard(node: Node<'_>, notification: &str) -> bool {
+    let log = node.within(|| fs::read_to_string("/run/notified").unwrap_or_default());
+    log.lines().any(|line| line == notification)
 }
 
 fn address_on(node: Node<'_>) -> Option<String> {
@@ -114,34 +114,34 @@ fn one_copy_becomes_primary_the_address_follows_it_and_another_is_promoted_when_
     let nodes = cluster.all::<3>();
     let [n1, n2, _] = nodes;
     n1.apply(FILE).ok();
-    eventually("every node has a copy, and one is primary", || {
+    eventually("every node has an instance and one is primary", || {
         let (primary, replicas) = roles(&nodes);
         primary.len() == 1 && replicas.len() == 2
     });
-    let primary = wait_for("the address is where the primary is", || {
+    let primary = wait_for("the address is on the primary's node", || {
         address_on(n2).filter(|owner| roles(&nodes).0 == [owner.clone()])
     });
     let lost = nodes.into_iter().find(|node| node.name() == primary).unwrap();
     let rest: Vec<Node<'_>> = nodes.into_iter().filter(|node| node.name() != primary).collect();
     lost.host().kill().unwrap();
-    let next = wait_for("another one is promoted, and has the address", || {
+    let next = wait_for("another instance is promoted and has the address", || {
         let owner = address_on(rest[0]).filter(|owner| *owner != primary)?;
         (roles(&rest).0 == [owner.clone()]).then_some(owner)
     });
     rest[0].until("the clone is degraded", |status| {
         let db = status.groups.iter().find(|group| group.name == "db");
-        db.is_some_and(|db| db.state == "online" && db.degraded.as_deref() == Some("2 of 3 instances run"))
+        db.is_some_and(|db| db.state == "online" && db.degraded.as_deref() == Some("2 of 3 instances running"))
     });
     for node in &rest {
         for when in ["pre", "post"] {
-            let what = format!("{when} promote {next}");
-            eventually(&format!("{} has heard {what}", node.name()), || has_heard(*node, &what));
+            let notification = format!("{when} promote {next}");
+            eventually(&format!("{} is notified of {notification}", node.name()), || has_heard(*node, &notification));
         }
     }
     lost.host().start().unwrap();
     with_agent(lost);
     lost.start();
-    eventually("the lost one is back as a replica", || {
+    eventually("the lost node returns as a replica", || {
         let (primary, replicas) = roles(&nodes);
         primary == [next.clone()] && replicas.len() == 2
     });
@@ -153,7 +153,7 @@ fn a_move_of_the_primary_waits_for_a_promotion_score_that_comes_late() {
     let cluster = hosts!(2);
     let [n1, n2] = cluster.all();
     cluster.nodes().for_each(with_agent);
-    // The score comes with the sixth check, long after everything else has come to rest.
+    // The score is set at the sixth health check, long after everything else has settled.
     let late = AGENT
         .replace("; rate \"$(hostname | tr -dc 0-9)\"", "")
         .replace("|| exit 7", "|| exit 7; echo >>/run/checks; [ $(wc -l </run/checks) -lt 6 ] || rate 1");

@@ -1,4 +1,4 @@
-//! The program's file is replaced under running daemons, and `cluster upgrade` restarts one at a time.
+//! The binary is replaced under running daemons, and `cluster upgrade` restarts them one at a time.
 
 // needs-packages: resource-agents
 
@@ -9,7 +9,7 @@ use std::path::Path;
 
 const INSTALLED: &str = "/steadfast/bin/steadfast";
 
-/// This agent becomes primary only if the tool with which it sets its score works.
+/// This agent is promoted only if the tool that sets its promotion score works.
 const ROLES: &str = "[[group]]\nname = 'db'\n[group.clones]\nprimaries = 1\n[[group.resource]]\nname = 'data'\ntype = 'ocf:heartbeat:Stateful'\n";
 
 /// Replaces the file as package managers do.
@@ -56,10 +56,10 @@ fn daemons_go_on_with_a_replaced_file_and_restart_only_while_they_can_be_spared(
 
     n1.apply(&file.replace("\"batch\"", "\"batch\"\npossible_owners = ['n2']")).ok();
     is_online_on(n1, "batch", "n2");
-    n1.run("cluster upgrade").refused(&["no other node can take batch", "--interrupt"]);
+    n1.run("cluster upgrade").refused(&["no other node can take over batch", "--interrupt"]);
     n1.apply(&file).ok();
     install(n2, b"#!/bin/false\n");
-    n1.run("cluster upgrade").refused(&["its new program does not run"]);
+    n1.run("cluster upgrade").refused(&["its new program failed to run"]);
     install(n2, &program);
     assert_eq!(replaced_programs(n1), 3);
     n3.stop();
@@ -70,7 +70,7 @@ fn daemons_go_on_with_a_replaced_file_and_restart_only_while_they_can_be_spared(
     n1.ok("cluster upgrade");
     assert_eq!(replaced_programs(n1), 0);
     n1.until("all groups run", |status| status.groups.iter().all(|group| group.state == "online"));
-    assert_eq!(referee.end().several(), [], "several answered for one address");
+    assert_eq!(referee.end().several(), [], "several hosts responded for one address");
 
     n3.stop();
     let repeated = n1.run("cluster upgrade").exited(0).stderr;

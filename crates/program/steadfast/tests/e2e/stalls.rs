@@ -1,4 +1,4 @@
-//! Nodes that stand still for a while, and nodes that stop in order.
+//! Nodes that stall for a while, and nodes that shut down gracefully.
 
 use crate::e2e::cluster::{Cluster, Node};
 use crate::e2e::failover::{FILE, serving};
@@ -17,20 +17,20 @@ fn a_leader_whose_host_stands_still_is_replaced_and_follows_when_it_goes_on() {
     old.host().freeze().unwrap();
     let new = cluster.led_by_one_of(&others);
     for other in &others {
-        other.until("it is down", |status| {
+        other.until("the old leader is down", |status| {
             status.nodes.iter().any(|node| node.name == old.name() && node.state == NodeState::Down)
         });
     }
-    let file = "[cluster]\nname = \"shop\"\n# while one stood still\n";
+    let file = "[cluster]\nname = \"shop\"\n# while one was stalled\n";
     others[1].apply(file).ok();
 
     old.host().thaw().unwrap();
-    assert_eq!(cluster.settled(&nodes).name(), new.name(), "it does not take the leadership back");
+    assert_eq!(cluster.settled(&nodes).name(), new.name(), "the old leader must not take the leadership back");
     assert_eq!(old.ok("export"), file);
     assert!(others.iter().all(|node| !node.events_with_id(NodeDown::ENTRY.id).is_empty()));
     assert!(
         old.events_with_id(NodeDown::ENTRY.id).is_empty(),
-        "it was itself that stood still, not the others"
+        "the stalled node must not report the others as down"
     );
 }
 
@@ -42,17 +42,16 @@ fn a_daemon_that_stands_still_is_missed_and_goes_on_as_a_member() {
     let leader = cluster.settled(&nodes);
     let follower = cluster.others(leader)[0];
     follower.daemon().freeze().unwrap();
-    leader.until("it is down", |status| status.nodes.iter().any(|node| node.state == NodeState::Down));
+    leader.until("the follower is down", |status| status.nodes.iter().any(|node| node.state == NodeState::Down));
     leader.apply("[cluster]\nname = \"shop\"\n# without it\n").ok();
     follower.daemon().thaw().unwrap();
-    assert_eq!(cluster.settled(&nodes).name(), leader.name(), "nobody is deposed by it");
+    assert_eq!(cluster.settled(&nodes).name(), leader.name(), "the leader must not be deposed");
     assert_eq!(follower.status().standing.phase, Phase::Member);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
 fn held_rtnl_lock_does_not_stall_the_cluster() {
-    let name = "nothing_stands_still_because_somebody_changes_the_kernels_network_configuration";
     let Some(lab) = lab::exclusive_or_skip(test_name!(), 4) else { return };
     let cluster = Cluster::on(test_name!(), lab);
     cluster.form(1..=3);
@@ -61,10 +60,10 @@ fn held_rtnl_lock_does_not_stall_the_cluster() {
     cluster.settled(&nodes);
     let generation = || nodes[0].status().groups[0].generation;
     let (calm, before) = (cluster.calm(), generation());
-    // For longer than any lease lasts; and it is the lock of the whole machine, so of all three.
+    // Hold the lock for longer than any lease. It is global to the machine, so it affects all three nodes.
     let held = match NetworkLock::hold() {
         Ok(held) => held,
-        Err(error) => return lab::skip(name, &format!("no userfaultfd: {error}")),
+        Err(error) => return lab::skip(test_name!(), &format!("no userfaultfd: {error}")),
     };
     for _ in 0..6 {
         std::thread::sleep(Duration::from_millis(500));
@@ -73,7 +72,7 @@ fn held_rtnl_lock_does_not_stall_the_cluster() {
     drop(held);
     cluster.settled(&nodes);
     calm.held();
-    assert_eq!(generation(), before, "the group has stayed where it was");
+    assert_eq!(generation(), before, "the group must not move");
     assert_eq!(referee.end().several(), []);
 }
 
@@ -85,13 +84,13 @@ fn sigterm_hands_the_leadership_over_before_the_daemon_stops() {
     let old = cluster.settled(&nodes);
     let others = cluster.others(old);
     old.stop();
-    assert!(!old.within(|| std::fs::exists("/run/steadfast/steadfast.sock")).unwrap(), "the socket is gone");
+    assert!(!old.within(|| std::fs::exists("/run/steadfast/steadfast.sock")).unwrap(), "the socket must be removed");
     let new = cluster.led_by_one_of(&others);
     others[0].apply("[cluster]\nname = \"shop\"\n# under the next one\n").ok();
     old.start();
     cluster.settled(&nodes);
-    let told = old.tells(LeadershipTransferred::ENTRY);
-    assert_eq!((&told.fields["from"], &told.fields["to"]), (&old.name().into(), &new.name().into()));
+    let event = old.tells(LeadershipTransferred::ENTRY);
+    assert_eq!((&event.fields["from"], &event.fields["to"]), (&old.name().into(), &new.name().into()));
     assert_eq!(old.tells(DaemonStopped::ENTRY).fields["reason"], "SIGTERM");
     assert!(old.events_with_id(events::UncleanStop::ENTRY.id).is_empty());
 }

@@ -1,9 +1,9 @@
-//! Starting: what a service manager is told, and what is said of a node's own file.
+//! Daemon startup: notifications to the service manager, and errors in the node configuration.
 
 use crate::e2e::cluster::{Node, PATIENCE, eventually};
 use std::os::unix::net::UnixDatagram;
 
-/// Runs the daemon with a file of its own that it refuses.
+/// Starts the daemon with an invalid node configuration, and returns its log.
 fn refuses(node: Node<'_>, config: &str) -> String {
     node.configure(config);
     let daemon = node.start_unwatched();
@@ -26,10 +26,10 @@ fn a_mistake_in_the_node_s_own_file_is_named_with_line_and_column() {
         (format!("{usual}= 1\n"), "steadfast.toml:6:1: "),
     ];
     for (config, words) in cases {
-        let said = refuses(n1, &config);
-        assert!(said.contains(words), "no {words:?} in {said}");
+        let log = refuses(n1, &config);
+        assert!(log.contains(words), "no {words:?} in {log}");
     }
-    // The command line reads no more of the file than it needs, and needs its own options right.
+    // The CLI reads only what it needs from the node configuration, and validates its own options.
     n1.configure(&usual);
     n1.start();
     n1.run("init --name Not_A_Name").exited(2);
@@ -46,7 +46,7 @@ fn the_service_manager_is_told_when_the_daemon_is_ready_and_when_it_stops() {
     let [n1] = cluster.all();
     let manager = n1.within(|| UnixDatagram::bind("/run/notify").unwrap());
     manager.set_read_timeout(Some(PATIENCE)).unwrap();
-    let hears = |word: &str| {
+    let expect_notification = |word: &str| {
         let mut buffer = [0; 1024];
         eventually(word, || {
             let length = manager.recv(&mut buffer).unwrap();
@@ -54,12 +54,12 @@ fn the_service_manager_is_told_when_the_daemon_is_ready_and_when_it_stops() {
         });
     };
     let command = n1.host().command(env!("CARGO_BIN_EXE_steadfast")).env("NOTIFY_SOCKET", "/run/notify");
-    let daemon = command.args(["--config", "/steadfast/steadfast.toml", "run"]).start_daemon("told").unwrap();
-    hears("READY=1");
-    // What is ready answers.
+    let daemon = command.args(["--config", "/steadfast/steadfast.toml", "run"]).start_daemon("notifying").unwrap();
+    expect_notification("READY=1");
+    // A daemon that has reported readiness responds to requests.
     assert!(n1.status().cluster.is_none());
     daemon.terminate().unwrap();
-    hears("STOPPING=1");
+    expect_notification("STOPPING=1");
     assert_eq!(daemon.wait(PATIENCE).unwrap().code(), Some(0));
 }
 
@@ -68,7 +68,7 @@ fn the_service_manager_is_told_when_the_daemon_is_ready_and_when_it_stops() {
 fn a_joining_node_killed_at_any_step_is_a_stranger_or_goes_on_by_itself() {
     let cluster = formed!(2 of 3);
     let [n1, n2, n3] = cluster.all();
-    // What there is after each step of joining, and a moment at which there is nothing yet.
+    // The file that each step of the join creates.
     for file in ["incarnations.json", "cluster.redb", "identity.json"] {
         let token = n1.token("");
         n3.start();
@@ -85,7 +85,7 @@ fn a_joining_node_killed_at_any_step_is_a_stranger_or_goes_on_by_itself() {
         cluster.settled(&[n1, n2, n3]);
         n3.apply(&format!("[cluster]\nname = \"shop\"\n# killed at {file}\n")).ok();
 
-        // Once more, from the beginning.
+        // Reset n3 for the next step.
         n1.ok("node evict n3");
         n3.kill();
         n3.within(|| std::fs::remove_dir_all("/steadfast/data")).unwrap();

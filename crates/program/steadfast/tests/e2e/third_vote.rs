@@ -1,14 +1,14 @@
-//! Two nodes and a third vote in a place that runs no code: a directory that both mount.
+//! Two nodes with a file share witness: a directory that both mount.
 
 use super::witness::{FILE, boot, online_on};
 use crate::e2e::cluster::{Cluster, Node, eventually};
 use api::{Phase, Status, TiebreakerStatus};
 use lab::Traffic;
 
-/// Every host of a lab sees the same folder here.
+/// All hosts of a lab share this directory.
 const PLACE: &str = "dir:/srv/shared";
 
-/// `n1` and `n2` are a cluster, and the folder that they share has the third vote.
+/// Makes the shared directory the tiebreaker of `n1` and `n2`.
 fn pair(cluster: &Cluster) -> [Node<'_>; 2] {
     let [n1, n2] = cluster.all();
     n1.run(&format!("quorum set {PLACE}")).exited(0);
@@ -25,7 +25,7 @@ fn shell(node: Node<'_>, script: &str) {
     assert!(node.host().command("sh").args(["-ec", script]).status().unwrap().success(), "{script}");
 }
 
-/// The server of the folder is gone for this node.
+/// Simulates the loss of the file server for one node.
 fn unmount(node: Node<'_>) {
     shell(node, "umount -l /srv/shared");
 }
@@ -46,10 +46,10 @@ fn either_node_may_fail_then_the_place_and_the_last_one_may_restart() {
     n1.host().kill().unwrap();
     online_on(n2, n2);
     let alone = n2.until("one vote", |status| status.quorum.votes == 1);
-    assert!(alone.quorum.witness.is_some_and(|witness| witness.contains("rests")));
+    assert!(alone.quorum.witness.is_some_and(|witness| witness.contains("standby")));
 
     unmount(n2);
-    n2.until("the place is missed", has_alarm);
+    n2.until("the file share is reported unusable", has_alarm);
     n2.tells(events::ThirdVoteUnusable::ENTRY);
     online_on(n2, n2);
     n2.apply(&FILE.replace("1000", "1001")).ok();
@@ -61,7 +61,7 @@ fn either_node_may_fail_then_the_place_and_the_last_one_may_restart() {
     boot(n2);
     boot(n1);
     n1.until("three votes again", three_votes);
-    eventually("it has caught up", || n1.ok("export") == FILE.replace("1000", "1001"));
+    eventually("n1 has caught up", || n1.ok("export") == FILE.replace("1000", "1001"));
 }
 
 #[test]
@@ -75,19 +75,19 @@ fn a_node_that_was_away_forms_nothing_with_the_place_and_one_that_was_alone_goes
     n2.host().kill().unwrap();
 
     boot(n1);
-    n1.until("it has asked the place", |status| status.quorum.present == 2);
+    n1.until("n1 has reached the file share", |status| status.quorum.present == 2);
     for _ in 0..50 {
         let status = n1.status();
         assert!(!status.quorum.has && status.groups.is_empty(), "{status:?}");
     }
     n1.host().kill().unwrap();
 
-    // The place confirms that nobody has replaced it.
+    // The file share confirms that n2 was not replaced.
     boot(n2);
     online_on(n2, n2);
     boot(n1);
     n1.until("three votes again", three_votes);
-    eventually("it has caught up", || n1.ok("export") == FILE);
+    eventually("n1 has caught up", || n1.ok("export") == FILE);
 }
 
 #[test]
@@ -102,12 +102,12 @@ fn the_leader_goes_on_when_the_line_between_the_nodes_is_cut() {
 
     cluster.lab().cut(Traffic::between(n1.host(), n2.host())).unwrap();
     online_on(leader, leader);
-    other.until("it knows that it is cut off", |status| !status.quorum.has);
-    eventually("the program runs no more there", || {
+    other.until("the other node has lost quorum", |status| !status.quorum.has);
+    eventually("the program has stopped on the other node", || {
         let found = other.host().command("pgrep").args(["-f", "exec sleep 1000"]).output().unwrap();
         found.stdout.is_empty()
     });
-    assert_eq!(leader.status().leader.as_deref(), Some(leader.name()), "nobody else was elected");
+    assert_eq!(leader.status().leader.as_deref(), Some(leader.name()), "the leader must not change");
     cluster.lab().heal().unwrap();
     leader.until("three votes again", three_votes);
     online_on(other, leader);
@@ -119,16 +119,16 @@ fn a_place_that_is_lost_or_restored_has_no_vote_until_it_is_set_anew() {
     let cluster = formed!(2);
     let [n1, n2] = pair(&cluster);
     shell(n1, "rm -rf /srv/shared/*");
-    let lost = n2.until("the record is missed", has_alarm);
-    assert!(lost.quorum.has, "both nodes are there");
+    let lost = n2.until("the missing record is reported", has_alarm);
+    assert!(lost.quorum.has, "both nodes are up");
     let shown: Option<TiebreakerStatus> = serde_json::from_str(&n2.ok("quorum show --json")).unwrap();
-    assert!(shown.unwrap().problem.unwrap().contains("its record is gone"));
+    assert!(shown.unwrap().problem.unwrap().contains("the vote record is missing"));
     n2.run(&format!("quorum set {PLACE}")).exited(0);
     n2.until("three votes again", three_votes);
 
     n1.run("quorum clear").exited(0);
-    n1.until("the leader votes alone", |status| status.quorum.votes == 1 && status.quorum.witness.is_none());
-    n1.run("quorum clear").refused(&["no place has a third vote"]);
+    n1.until("the leader is the only voter", |status| status.quorum.votes == 1 && status.quorum.witness.is_none());
+    n1.run("quorum clear").refused(&["no storage or fence tiebreaker is configured"]);
     n1.run("quorum show").exited(0);
 }
 
@@ -152,15 +152,15 @@ fn a_place_that_a_node_can_read_but_not_write_raises_an_alarm_there_until_it_is_
 fn a_place_that_cannot_vote_is_refused() {
     let cluster = formed!(2 of 3);
     let [n1, n2, n3] = cluster.all();
-    n1.run("quorum set /mnt/nas").refused(&["begins with `dir:`, `s3:` or `disk:`"]);
+    n1.run("quorum set /mnt/nas").refused(&["must begin with `dir:`, `s3:` or `disk:`"]);
     n1.run("quorum set dir:/not/there").refused(&["/not/there"]);
     n1.run("quorum set s3:http://10.0.0.9/bucket/vote").refused(&["credentials"]);
     unmount(n2);
-    n1.run(&format!("quorum set {PLACE}")).refused(&["on n2", "another place here"]);
+    n1.run(&format!("quorum set {PLACE}")).refused(&["on n2", "the location refers to different storage"]);
     shell(n1, "mount -o remount,bind,ro /srv/shared");
     n1.run(&format!("quorum set {PLACE}")).refused(&["ead-only"]);
     shell(n1, "mount -o remount,bind,rw /srv/shared");
-    assert!(n1.status().quorum.witness.is_none(), "nothing was set");
+    assert!(n1.status().quorum.witness.is_none(), "no tiebreaker may be set");
 
     n3.start_witness();
     n3.join_with(n1, &n1.token("--witness")).ok();
@@ -173,7 +173,7 @@ fn a_forced_node_ends_the_vote_of_the_place_and_the_lost_one_takes_no_part() {
     let cluster = formed!(2);
     let [n1, n2] = pair(&cluster);
     n1.apply(FILE).ok();
-    n2.until("it has the file", |status| !status.groups.is_empty());
+    n2.until("n2 has the configuration", |status| !status.groups.is_empty());
     n2.host().kill().unwrap();
     n1.until("one vote", |status| status.quorum.votes == 1);
     n1.host().kill().unwrap();
@@ -184,7 +184,7 @@ fn a_forced_node_ends_the_vote_of_the_place_and_the_lost_one_takes_no_part() {
     online_on(n2, n2);
 
     boot(n1);
-    n1.until("it was replaced", |status| status.standing.phase == Phase::Evicted);
+    n1.until("n1 is evicted", |status| status.standing.phase == Phase::Evicted);
     online_on(n2, n2);
     n1.join(n2);
     n1.run(&format!("quorum set {PLACE}")).exited(0);

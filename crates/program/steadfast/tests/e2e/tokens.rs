@@ -1,5 +1,5 @@
-//! Join tokens: good once, for a while, for one cluster and one node; every refusal names its
-//! reason, is an event of its own, and leaves the token as good as it was.
+//! Join tokens are valid once, for a limited time, for one cluster and optionally one node. Every rejection names its
+//! reason, has its own event, and leaves the token valid.
 
 use crate::e2e::cluster::{Node, wait_for};
 use api::TokenInfo;
@@ -25,8 +25,8 @@ fn a_used_token_is_refused_and_its_user_named() {
     let token = n1.token("");
     n2.join_with(n1, &token).ok();
     n3.join_with(n1, &token).refused(&["was used by node `n2`", "steadfast token create"]);
-    let told = n1.tells(JoinTokenUsed::ENTRY);
-    assert_eq!((told.fields["node"].as_str(), told.fields["by"].as_str()), (Some("n3"), Some("n2")));
+    let event = n1.tells(JoinTokenUsed::ENTRY);
+    assert_eq!((event.fields["node"].as_str(), event.fields["by"].as_str()), (Some("n3"), Some("n2")));
     assert!(n3.tells(JoinFailed::ENTRY).text.contains("was used by node `n2`"));
     assert!(n3.status().cluster.is_none());
     n3.join(n1);
@@ -38,9 +38,9 @@ fn an_expired_token_is_refused_with_the_time_of_its_expiry() {
     let cluster = formed!(1 of 2);
     let [n1, n2] = cluster.all();
     n2.start();
-    // The token of `init` is open; it is not this test's.
+    // `init` has created another token, which stays valid.
     let token = n1.token("--ttl 1s");
-    wait_for("the token to expire", || states(n1).contains(&"expired".to_owned()).then_some(()));
+    wait_for("the token has expired", || states(n1).contains(&"expired".to_owned()).then_some(()));
     n2.join_with(n1, &token).refused(&["this token expired at 20", "steadfast token create"]);
     assert_eq!(n1.tells(JoinTokenExpired::ENTRY).fields["node"], "n2");
     n2.tells(JoinFailed::ENTRY);
@@ -56,9 +56,9 @@ fn a_token_of_another_cluster_is_not_even_shown_to_the_member_that_is_asked() {
     n2.ok("init --name bakery");
     n3.start();
     let token = n1.token("");
-    n3.join_with(n2, &token).refused(&["does not belong to the cluster that made this token"]);
+    n3.join_with(n2, &token).refused(&["does not belong to the cluster that issued this token"]);
     n3.tells(JoinTokenForeign::ENTRY);
-    assert!(!n2.events("").iter().any(|event| event.text.contains("n3")), "nothing was sent to it");
+    assert!(!n2.events("").iter().any(|event| event.text.contains("n3")), "no request may be sent to n2");
     n3.join_with(n1, &token).ok();
 }
 
@@ -74,7 +74,7 @@ fn a_mistyped_token_is_noticed_before_anybody_is_asked() {
     n2.join_with(n1, &mistyped).refused(&["this join token is damaged"]);
     n2.join_with(n1, "hello").refused(&["this is not a join token"]);
     assert_eq!(n2.events_with_id(JoinTokenDamaged::ENTRY.id).len(), 2);
-    assert!(!n1.events("").iter().any(|event| event.text.contains("n2")), "nothing was sent to it");
+    assert!(!n1.events("").iter().any(|event| event.text.contains("n2")), "no request may be sent to n1");
     n2.join_with(n1, &format!("  {token}\n")).ok();
 }
 
@@ -85,12 +85,12 @@ fn a_token_with_another_secret_or_number_is_refused_and_the_true_one_stays_good(
     let [n1, n2] = cluster.all();
     n2.start();
     let token = n1.token("");
-    let whole: JoinToken = token.parse().unwrap();
-    // Written out again, the altered ones have right checksums.
-    let altered = JoinToken { secret: [7; 16], ..whole };
+    let original: JoinToken = token.parse().unwrap();
+    // Serializing an altered token gives it a valid checksum.
+    let altered = JoinToken { secret: [7; 16], ..original };
     n2.join_with(n1, &altered.to_string()).refused(&["secret does not match"]);
-    let told = n1.tells(JoinTokenAltered::ENTRY);
-    assert_eq!(told.fields["token"], altered.id.to_string());
+    let event = n1.tells(JoinTokenAltered::ENTRY);
+    assert_eq!(event.fields["token"], altered.id.to_string());
     let unknown = JoinToken { id: TokenId([7; 8]), ..altered };
     n2.join_with(n1, &unknown.to_string()).refused(&["not known to the cluster"]);
     n1.tells(JoinTokenUnknown::ENTRY);
@@ -118,7 +118,7 @@ fn a_node_with_a_member_s_name_is_refused_and_may_join_with_the_same_token_under
     n3.configure(&n3.usual_config().replace("\"n3\"", "\"n2\""));
     n3.start();
     let token = n1.token("");
-    n3.join_with(n1, &token).refused(&["a node named `n2` is a member already", "node evict n2"]);
+    n3.join_with(n1, &token).refused(&["a node named `n2` is already a member", "node evict n2"]);
     assert_eq!(n1.tells(JoinNameTaken::ENTRY).fields["node"], "n2");
     n3.stop();
     n3.configure(&n3.usual_config());
@@ -131,10 +131,10 @@ fn a_node_with_a_member_s_name_is_refused_and_may_join_with_the_same_token_under
 fn a_node_with_a_member_s_address_is_refused() {
     let cluster = formed!(2 of 3);
     let [n1, _, n3] = cluster.all();
-    // n3 also claims the second address of n2, at which n2 answers.
+    // n3 also claims the second address of n2, on which n2 is listening.
     n3.configure(&n3.usual_config().replace("10.99.1.3", "10.99.1.2"));
     n3.start();
-    n3.join_with(n1, &n1.token("")).refused(&["10.99.1.2:7400 is the address of node `n2`"]);
+    n3.join_with(n1, &n1.token("")).refused(&["10.99.1.2:7400 is already the address of node `n2`"]);
     n1.tells(JoinAddressTaken::ENTRY);
 }
 
@@ -143,7 +143,7 @@ fn a_node_with_a_member_s_address_is_refused() {
 fn a_node_that_the_cluster_cannot_call_back_is_refused_and_its_token_stays_good() {
     let cluster = formed!(1 of 2);
     let [n1, n2] = cluster.all();
-    // Addresses that are not n2's, at which nobody answers.
+    // Addresses that belong to no host.
     n2.configure(&n2.usual_config().replace("10.99.0.2", "10.99.0.77").replace("10.99.1.2", "10.99.1.77"));
     n2.start();
     let token = n1.token("");
@@ -151,11 +151,11 @@ fn a_node_that_the_cluster_cannot_call_back_is_refused_and_its_token_stays_good(
     n2.join_with(n1, &token).refused(&words);
     n1.tells(JoinUnreachable::ENTRY);
     n2.tells(events::InterfaceFailed::ENTRY);
-    // Somebody else's address does not do either: what answers there holds another key.
+    // Another host's address is rejected too, because that host has a different key.
     n2.stop();
     n2.configure(&n2.usual_config().replace("10.99.0.2", "10.99.0.1").replace("10.99.1.2", "10.99.1.1"));
     n2.start();
-    n2.join_with(n1, &token).refused(&["cannot reach n2", "holds another key"]);
+    n2.join_with(n1, &token).refused(&["cannot reach n2", "does not hold the key of the joining node"]);
 
     n2.stop();
     n2.configure(&n2.usual_config());
@@ -188,7 +188,7 @@ fn no_secret_of_a_token_is_in_events_status_or_logs() {
     n2.join_with(n1, &token).ok();
     n2.join_with(n1, &token).refused(&["already"]);
     let body = token.trim_start_matches("sfj1_");
-    // 8 bytes of number, which is public, then the secret: from the 12th character on, as 3 bytes are 4.
+    // The public 8-byte ID precedes the secret. In Base64, 3 bytes take 4 characters, so the secret starts at the 12th.
     let secret = &body[12..32];
     let shown = [
         n1.ok("events --json"),

@@ -1,5 +1,5 @@
-//! Resource types and resource monitors: what each node can run, and what becomes of a monitor that is
-//! killed, hangs, or comes with wrong words.
+//! Resource types and resource monitors: which types each node can run, and what happens if a monitor is killed, hangs
+//! or reports wrong results.
 
 use crate::e2e::cluster::{Node, eventually, wait_for};
 use api::ResourceTypeInfo;
@@ -9,7 +9,7 @@ fn types(node: Node<'_>) -> Vec<ResourceTypeInfo> {
     serde_json::from_str(&node.ok("type list --json")).unwrap()
 }
 
-/// The child of the daemon that is its monitor, by its number on this machine.
+/// The PID of the daemon's monitor process, in this machine's PID namespace.
 fn monitor_of(node: Node<'_>) -> Option<i32> {
     let daemon = node.daemon().pid();
     let children = fs::read_to_string(format!("/proc/{daemon}/task/{daemon}/children")).ok()?;
@@ -23,7 +23,7 @@ fn monitor_of(node: Node<'_>) -> Option<i32> {
     })
 }
 
-/// It is gone, or waits to be buried: then it has no command line any more.
+/// Whether the process is gone or a zombie, which has an empty command line.
 fn has_ended(pid: i32) -> bool {
     fs::read(format!("/proc/{pid}/cmdline")).map_or(true, |line| line.is_empty())
 }
@@ -42,13 +42,13 @@ fn a_test_that_nobody_reads_or_that_is_ended_leaves_nothing_running() {
         let found = n1.host().command("pgrep").args(["-fx", "/usr/bin/sleep 98765"]).output().unwrap();
         found.status.success()
     };
-    for ends in
+    for interruption in
         ["| head -n 7", "& until pgrep -fx '/usr/bin/sleep 98765'; do sleep 0.01; done; kill $!; wait"]
     {
-        let script = format!("{test} {ends}");
+        let script = format!("{test} {interruption}");
         let shell = n1.host().command("sh").args(["-c", &script]).arg(env!("CARGO_BIN_EXE_steadfast"));
-        assert!(shell.output().unwrap().stdout.len() > 20, "{ends}");
-        eventually(&format!("nothing runs after {ends}"), || !runs());
+        assert!(shell.output().unwrap().stdout.len() > 20, "{interruption}");
+        eventually(&format!("nothing runs after {interruption}"), || !runs());
     }
 }
 
@@ -59,21 +59,21 @@ fn any_node_lists_the_types_of_all_and_says_who_is_silent() {
     let [n1, n2, n3] = cluster.all();
     for node in [n1, n2, n3] {
         let all = types(node);
-        let dummy = all.iter().find(|shown| shown.name == "dummy").expect("it is there");
+        let dummy = all.iter().find(|shown| shown.name == "dummy").expect("dummy is listed");
         let loadable: Vec<_> = dummy.nodes.iter().map(|(name, on)| (name.as_str(), on.loadable)).collect();
         assert_eq!(loadable, [("n1", Some(true)), ("n2", Some(true)), ("n3", Some(true))]);
-        assert_eq!(dummy.parameters.as_deref(), Some(&[][..]), "it describes itself");
+        assert_eq!(dummy.parameters.as_deref(), Some(&[][..]), "the type reports its parameters");
     }
     n3.kill();
     let listed = n1.run("type list").exited(0);
     assert!(listed.stdout.contains("dummy"), "{listed:?}");
-    assert!(listed.stderr.contains("warning: n3 did not answer"), "{listed:?}");
+    assert!(listed.stderr.contains("warning: the resource types of n3 are unknown because it did not respond"), "{listed:?}");
     let dummy = types(n2).into_iter().find(|shown| shown.name == "dummy").unwrap();
     assert_eq!(dummy.nodes["n1"].loadable, Some(true));
-    assert_eq!(dummy.nodes["n3"].loadable, None, "nobody knows");
+    assert_eq!(dummy.nodes["n3"].loadable, None, "the availability is unknown");
     assert!(dummy.nodes["n3"].reason.is_some());
 
-    assert!(n1.ok("type show dummy").contains("Does nothing"));
+    assert!(n1.ok("type show dummy").contains("A resource that does nothing"));
     n1.run("type show ocf:nobody:Nothing").refused(&["ocf:nobody:Nothing"]);
     n3.start();
     cluster.settled(&[n1, n2, n3]);
@@ -87,21 +87,21 @@ fn a_monitor_that_is_killed_is_told_and_replaced() {
     let [n1] = cluster.all();
     let first = wait_for("a monitor", || monitor_of(n1));
     signal(first, rustix::process::Signal::KILL);
-    let told = n1.tells(events::MonitorDied::ENTRY);
-    assert!(told.text.contains("was ended by signal 9"), "{}", told.text);
-    assert!(told.text.contains("It looked after: no resource."), "{}", told.text);
+    let reported = n1.tells(events::MonitorDied::ENTRY);
+    assert!(reported.text.contains("was killed by signal 9"), "{}", reported.text);
+    assert!(reported.text.contains("Affected resources: none."), "{}", reported.text);
     let second = wait_for("another monitor", || monitor_of(n1).filter(|pid| *pid != first));
     assert!(types(n1).iter().any(|shown| shown.name == "dummy"));
     n1.tells(events::MonitorReplaced::ENTRY);
 
-    // One that hangs is noticed too, and killed.
+    // A monitor that hangs is detected and killed.
     signal(second, rustix::process::Signal::STOP);
-    eventually("the monitor that hangs to be replaced", || {
+    eventually("the hanging monitor is replaced", || {
         monitor_of(n1).is_some_and(|pid| pid != second && pid != first)
     });
-    let told = n1.events_with_id(events::MonitorDied::ENTRY.id);
-    assert!(told.last().unwrap().text.contains("was silent for"), "{told:?}");
-    assert_eq!(n1.status().nodes.len(), 1, "the daemon never stopped answering");
+    let reported = n1.events_with_id(events::MonitorDied::ENTRY.id);
+    assert!(reported.last().unwrap().text.contains("did not respond for"), "{reported:?}");
+    assert_eq!(n1.status().nodes.len(), 1, "the daemon must keep responding");
 }
 
 #[test]
@@ -111,17 +111,17 @@ fn a_daemon_that_ends_takes_its_monitor_along_and_its_successor_has_one_of_its_o
     let [n1] = cluster.all();
     let first = wait_for("a monitor", || monitor_of(n1));
     n1.stop();
-    eventually("the monitor to end", || has_ended(first));
+    eventually("the monitor has exited", || has_ended(first));
     n1.start();
     let second = wait_for("a monitor", || monitor_of(n1));
     n1.kill();
-    eventually("the monitor to end", || has_ended(second));
+    eventually("the monitor has exited", || has_ended(second));
     n1.start();
     wait_for("a monitor", || monitor_of(n1));
-    assert!(n1.events_with_id(events::MonitorDied::ENTRY.id).is_empty(), "nothing of this is an accident");
+    assert!(n1.events_with_id(events::MonitorDied::ENTRY.id).is_empty(), "these exits are expected and must not be reported");
 }
 
-/// A scripted OCF agent, made on the host. `$1` is the action, a file says whether it runs.
+/// Installs an OCF agent script on the host. `$1` is the action, and a state file exists while the resource runs.
 fn agent(node: Node<'_>, name: &str, monitor: &str) {
     let script = format!(
         "#!/bin/sh\nstate=/run/{name}.state\ncase \"$1\" in\n\
@@ -150,7 +150,7 @@ fn agent(node: Node<'_>, name: &str, monitor: &str) {
 const FOLDER: &str = "/usr/lib/ocf/resource.d/e2e";
 const HONEST: &str = "[ -e $state ] || exit 7";
 
-/// A folder of agents of this host's own, over the machine's.
+/// Mounts an empty, private agent directory over the machine's.
 fn with_agents(node: Node<'_>) {
     node.within(|| {
         let own = "/tmp/ocf";
@@ -184,22 +184,22 @@ fn parameters_of_an_agent_are_checked_when_the_file_is_applied() {
     n1.apply(&file("Honest", "adress = \"x\"\ncount = \"many\"")).refused(&[
         "standard input:9:1: unknown parameter `adress`",
         "= try: address",
-        "standard input:10:9: `count` of resource `a` must be a whole number, not `many`",
-        "standard input:7:8: resource `a`, which is of type `ocf:e2e:Honest`, lacks the parameter `address`",
-        "3 mistakes; nothing was changed",
+        "standard input:10:9: `count` of resource `a` must be an integer, not `many`",
+        "standard input:7:8: resource `a` (type `ocf:e2e:Honest`) is missing the required parameter `address`",
+        "3 errors; nothing was changed",
     ]);
-    let doubtful = n1.apply(&file("Missing", "x = \"y\"")).exited(0);
+    let unvalidated = n1.apply(&file("Missing", "x = \"y\"")).exited(0);
     assert!(
-        doubtful.stderr.contains("standard input:7:8: no node that answers has the agent"),
-        "{doubtful:?}"
+        unvalidated.stderr.contains("standard input:7:8: agent `ocf:e2e:Missing` is not installed on any responding node"),
+        "{unvalidated:?}"
     );
     let lacks =
-        |status: &api::Status| status.nodes[0].not_ready.iter().any(|it| it.kind == "ocf:e2e:Missing");
-    let status = n1.until("that the agent is not there", lacks);
+        |status: &api::Status| status.nodes[0].not_ready.iter().any(|entry| entry.kind == "ocf:e2e:Missing");
+    let status = n1.until("the missing agent is reported", lacks);
     let reason = &status.nodes[0].not_ready[0].reason;
     assert!(reason.contains("there is no agent `ocf:e2e:Missing` on this node"), "{reason}");
     n1.apply(&file("Honest", "address = \"x\"\ncount = 3")).ok();
-    n1.until("that all is there", |status| status.nodes[0].not_ready.is_empty());
+    n1.until("the node is ready", |status| status.nodes[0].not_ready.is_empty());
     assert!(n1.ok("type show ocf:e2e:Honest").contains("address"));
 }
 
@@ -214,9 +214,9 @@ fn a_type_is_tested_without_any_daemon_and_a_liar_is_found_out() {
     let passed = n1.run("type test dummy").exited(0);
     assert!(passed.stdout.contains("ok     online\n") && passed.stderr.contains(" 0 failed"), "{passed:?}");
     let passed = n1.run("type test ocf:e2e:Honest --set address=x").exited(0);
-    assert!(passed.stdout.contains("ok     it is refused without `address`"), "{passed:?}");
+    assert!(passed.stdout.contains("ok     validation fails without `address`"), "{passed:?}");
     let failed = n1.run("type test ocf:e2e:Liar --set address=x").exited(1);
-    assert!(failed.stdout.contains("FAILED it does not run before the test"), "{failed:?}");
+    assert!(failed.stdout.contains("FAILED not running before the test"), "{failed:?}");
 
     let usage = n1.run("type test ocf:e2e:Honest --set adress=x").exited(2);
     assert!(usage.stderr.contains("did you mean `address`?"), "{usage:?}");
@@ -224,7 +224,7 @@ fn a_type_is_tested_without_any_daemon_and_a_liar_is_found_out() {
     let unknown = n1.run("type test ocf:e2e:Honst").exited(2);
     assert!(unknown.stderr.contains("did you mean `ocf:e2e:Honest`?"), "{unknown:?}");
     let unknown = n1.run("type test nosuch").exited(2);
-    assert_eq!(unknown.stderr.matches("no resource type").count(), 1, "said once: {unknown:?}");
+    assert_eq!(unknown.stderr.matches("unknown resource type").count(), 1, "printed once: {unknown:?}");
     let json: serde_json::Value = serde_json::from_str(&n1.ok("type test dummy --json")).unwrap();
     assert!(json.as_array().unwrap().iter().all(|step| step["result"] != "failed"), "{json}");
 }

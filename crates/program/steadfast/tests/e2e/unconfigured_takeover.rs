@@ -1,4 +1,4 @@
-//! A service that the file says nothing special of is taken over by itself, and has no effect on its old node then.
+//! A service without explicit protection settings is taken over automatically, and then has no effect on its old node.
 
 // needs-packages: bindfs
 
@@ -26,7 +26,7 @@ command = ["/bin/bash", "-c", "while sleep 0.02; do echo x >/dev/udp/10.99.0.4/7
 
 const SENT_TO: u16 = 7777;
 
-/// The last number of each sender's address, as datagrams arrive.
+/// The last octet of the source address of each datagram that arrives within `span`.
 fn senders(socket: &UdpSocket, span: Duration) -> Vec<u8> {
     let end = Instant::now() + span;
     let mut seen = Vec::new();
@@ -40,32 +40,32 @@ fn senders(socket: &UdpSocket, span: Duration) -> Vec<u8> {
     seen
 }
 
-/// The group moves to another node while nothing on n3 could stop it: daemon and monitor are frozen, and the service goes
-/// on. Only its gate keeps it from sending.
+/// Checks the takeover while nothing on n3 can stop the service: the daemon and the monitor are frozen, and the service
+/// keeps running. Only the gate keeps it from sending.
 fn frozen_owner_is_replaced(cluster: &Cluster, file: &str) {
     let [n1, n2, n3, client] = cluster.all();
     let socket = client.host().within(|| UdpSocket::bind((Ipv4Addr::UNSPECIFIED, SENT_TO)).unwrap()).unwrap();
     socket.set_read_timeout(Some(Duration::from_millis(20))).unwrap();
     n1.apply(file).ok();
     is_online_on(n1, "sender", "n3");
-    eventually("its node's storage counts as its own", || {
+    eventually("the storage of n3 counts as local", || {
         n1.ok("explain sender").contains("the kernel closes its gate")
     });
-    eventually("it is heard", || senders(&socket, Duration::from_millis(100)).contains(&3));
+    eventually("n3 sends", || senders(&socket, Duration::from_millis(100)).contains(&3));
     for process in ["monitor", "run"] {
         signal(n3, "STOP", process);
     }
-    let owner = wait_for("it is taken over", || online_on(n1, "sender").filter(|owner| owner != "n3"));
+    let owner = wait_for("the group is taken over", || online_on(n1, "sender").filter(|owner| owner != "n3"));
     let number: u8 = owner.trim_start_matches('n').parse().unwrap();
-    eventually("its successor is heard", || senders(&socket, Duration::from_millis(100)).contains(&number));
-    let mut heard = senders(&socket, Duration::from_millis(500));
+    eventually("the new owner sends", || senders(&socket, Duration::from_millis(100)).contains(&number));
+    let mut received = senders(&socket, Duration::from_millis(500));
     for process in ["monitor", "run"] {
         signal(n3, "CONT", process);
     }
     cluster.settled(&[n1, n2, n3]);
-    heard.extend(senders(&socket, Duration::from_millis(200)));
-    heard.dedup();
-    assert_eq!(heard, [number], "its gate is closed");
+    received.extend(senders(&socket, Duration::from_millis(200)));
+    received.dedup();
+    assert_eq!(received, [number], "the gate of n3 must be closed");
 }
 
 #[test]
@@ -101,24 +101,24 @@ fn a_unit_that_nothing_can_stop_is_taken_over_and_sends_nothing_any_more() {
 fn a_database_stays_with_its_data_until_an_administrator_moves_it() {
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
-    // A program by that name is enough: what it does is not looked at.
+    // A database is recognized by the name of its program alone.
     let program = "/usr/local/bin/postgres-stand-in";
     for node in [n1, n2, n3] {
         assert!(node.host().command("cp").args(["/bin/sleep", program]).status().unwrap().success());
     }
     let (file, _) = FILE.split_once("command = ").unwrap();
     let file = format!("{file}command = [\"{program}\", \"1000\"]\n").replace("sender", "db");
-    let told = "after that loss, run `steadfast group move db --to NODE`";
+    let hint = "after that loss, run `steadfast group move db --to NODE`";
     n1.write_file("/root/next.toml", &file);
-    eventually("apply tells it", || n1.run("apply --dry-run -f /root/next.toml").stderr.contains(told));
+    eventually("apply prints the hint", || n1.run("apply --dry-run -f /root/next.toml").stderr.contains(hint));
     n1.apply(&file).ok();
     is_online_on(n1, "db", "n3");
-    assert!(n1.ok("explain db").contains("its data is on the own disk of n3"));
+    assert!(n1.ok("explain db").contains("the data is on a local disk of n3"));
     n3.host().kill().unwrap();
-    let reason = wait_for("nobody else starts it", || {
+    let reason = wait_for("no other node starts the group", || {
         let groups = n1.try_status()?.groups;
         let db = groups.into_iter().find(|group| group.name == "db" && group.state != "online")?;
-        Some(db.reason).filter(|reason| reason.contains("does not have its data, which is on n3"))
+        Some(db.reason).filter(|reason| reason.contains("does not have the group's data, which is on n3"))
     });
     assert!(reason.contains("`steadfast group move db --to NODE`"), "{reason}");
     n1.run("group move db --to n2").ok();
@@ -136,14 +136,14 @@ fn storage_that_other_machines_may_write_to_is_told_and_makes_takeovers_wait() {
     let [n1, n2, n3] = cluster.all();
     n1.apply(FILE).ok();
     is_online_on(n1, "sender", "n3");
-    eventually("the gate counts", || n1.ok("explain sender").contains("the kernel closes its gate"));
+    eventually("the gate protects the group", || n1.ok("explain sender").contains("the kernel closes its gate"));
     let mount = "mkdir -p /srv/from /srv/to && bindfs /srv/from /srv/to";
     assert!(n3.host().command("sh").args(["-c", mount]).status().unwrap().success());
-    let told = n3.tells(StorageShared::ENTRY);
-    assert!(told.text.contains("/srv/to (fuse"), "{}", told.text);
+    let event = n3.tells(StorageShared::ENTRY);
+    assert!(event.text.contains("/srv/to (fuse"), "{}", event.text);
     let explained = n2.ok("explain sender");
-    assert!(explained.contains("other machines can write to /srv/to"), "{explained}");
-    assert!(explained.contains("shorter with `exclusive = \"gate\"`"), "{explained}");
+    assert!(explained.contains("other machines can also write to /srv/to"), "{explained}");
+    assert!(explained.contains("automatic with `exclusive = \"gate\"`"), "{explained}");
     assert!(n3.host().command("umount").arg("/srv/to").status().unwrap().success());
-    eventually("the gate counts again", || n1.ok("explain sender").contains("the kernel closes its gate"));
+    eventually("the gate protects the group again", || n1.ok("explain sender").contains("the kernel closes its gate"));
 }

@@ -1,5 +1,5 @@
-//! Members of different versions, and joins that are never completed: seen from the member that
-//! is asked, with a joining node made here by hand.
+//! Joins of nodes with other versions, and joins that are never completed. The joining node is a fake, and the tests
+//! observe the member that receives its requests.
 
 use crate::e2e::cluster::ask::{Answer, Proof, exchange, request};
 use crate::e2e::cluster::{Node, wait_for};
@@ -17,8 +17,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// A node that speaks the protocol of joining, and nothing else. As long as it lives it answers at
-/// its address with its key, as a node must that asks to join.
+/// A fake node that implements only the join protocol. Until it is dropped, it accepts TLS connections at its address
+/// with its key, as a joining node must.
 struct ByHand<'c> {
     host: Node<'c>,
     key: rcgen::KeyPair,
@@ -44,20 +44,20 @@ impl<'c> ByHand<'c> {
                     Ok((mut stream, _)) => {
                         stream.set_nonblocking(false).unwrap();
                         let mut tls = ServerConnection::new(config.clone()).unwrap();
-                        // The caller looks at the certificate and leaves.
+                        // The caller checks the certificate and disconnects.
                         while tls.is_handshaking() && tls.complete_io(&mut stream).is_ok() {}
                     }
                     Err(error) if error.kind() == ErrorKind::WouldBlock => {
                         std::thread::sleep(Duration::from_millis(5));
                     }
-                    Err(error) => panic!("the listener by hand: {error}"),
+                    Err(error) => panic!("accept failed: {error}"),
                 }
             }
         });
         Self { host, key, ended }
     }
 
-    /// What it would ask, as this software would.
+    /// The join request that the current version would send.
     fn request(&self, token: &str) -> JoinRequest {
         let token: JoinToken = token.parse().unwrap();
         let secret = serde_json::to_value(token.to_string()).unwrap();
@@ -74,14 +74,14 @@ impl<'c> ByHand<'c> {
         }
     }
 
-    /// Asks a member for admission.
-    fn ask(&self, member: Node<'_>, asked: &JoinRequest) -> Answer {
-        // A real one knows the authority by the token's pin; here it is simply read.
+    /// Sends a join request to `member`.
+    fn ask(&self, member: Node<'_>, join_request: &JoinRequest) -> Answer {
+        // A real node verifies the cluster CA with the fingerprint in the token. Here it is read from the member.
         let stream = self.host.connect(&member.address(), &member.identity().ca_certificate, None);
-        exchange(stream, &request("POST", "/join/v1/request", "", &serde_json::to_string(asked).unwrap()))
+        exchange(stream, &request("POST", "/join/v1/request", "", &serde_json::to_string(join_request).unwrap()))
     }
 
-    /// Says hello to a member with the certificate that it was given.
+    /// Sends `hello` to `member`, with the certificate that was issued at admission.
     fn greet(&self, member: Node<'_>, admitted: &JoinAnswer, hello: &Hello) -> Answer {
         let key = self.key.serialize_pem();
         let proof = Proof { certificate: &admitted.certificate, key: &key };
@@ -89,15 +89,15 @@ impl<'c> ByHand<'c> {
         exchange(stream, &request("POST", "/peer/v1/hello", "", &serde_json::to_string(hello).unwrap()))
     }
 
-    fn hello(&self, admitted: &JoinAnswer, asked: &JoinRequest) -> Hello {
-        let life = Incarnation([9; 8]);
+    fn hello(&self, admitted: &JoinAnswer, join_request: &JoinRequest) -> Hello {
+        let incarnation = Incarnation([9; 8]);
         Hello {
             node: admitted.node,
-            incarnation: life,
-            history: vec![life],
-            endpoints: asked.endpoints.clone(),
-            protocol: asked.protocol,
-            software: asked.software.clone(),
+            incarnation,
+            history: vec![incarnation],
+            endpoints: join_request.endpoints.clone(),
+            protocol: join_request.protocol,
+            software: join_request.software.clone(),
         }
     }
 }
@@ -132,23 +132,23 @@ fn a_node_of_an_incompatible_version_is_refused_and_its_token_stays_good() {
     let cluster = formed!(2 of 3);
     let [n1, _, n3] = cluster.all();
     let token = n1.token("");
-    let by_hand = ByHand::new(n3);
-    let asked = JoinRequest {
+    let joiner = ByHand::new(n3);
+    let join_request = JoinRequest {
         protocol: UNKNOWN_PROTOCOL,
         software: SoftwareVersion("99.0.0".to_owned()),
-        ..by_hand.request(&token)
+        ..joiner.request(&token)
     };
-    let answer = by_hand.ask(n1, &asked);
-    assert_eq!(answer.status, 409, "{answer:?}");
-    let problem = answer.problem();
+    let response = joiner.ask(n1, &join_request);
+    assert_eq!(response.status, 409, "{response:?}");
+    let problem = response.problem();
     assert_eq!(problem.kind, ProblemKind::Conflict);
-    assert!(problem.message.contains(&format!("speaks protocol {UNKNOWN_PROTOCOL}")), "{problem:?}");
-    let told = n1.tells(VersionIncompatible::ENTRY);
+    assert!(problem.message.contains(&format!("supports protocol {UNKNOWN_PROTOCOL}")), "{problem:?}");
+    let event = n1.tells(VersionIncompatible::ENTRY);
     assert_eq!(
-        (told.id, &told.fields["node"], &told.fields["software"]),
+        (event.id, &event.fields["node"], &event.fields["software"]),
         (1547, &"n3".into(), &"99.0.0".into())
     );
-    drop(by_hand);
+    drop(joiner);
     started_and_joined(n3, n1, &token);
 }
 
@@ -158,10 +158,10 @@ fn a_witness_of_an_older_version_is_refused() {
     let cluster = formed!(1 of 2);
     let [n1, n2] = cluster.all();
     let old = ByHand::new(n2);
-    let asked = old.request(&n1.token("--witness"));
-    let answer =
-        old.ask(n1, &JoinRequest { witness: true, protocol: ProtocolRange { min: 1, max: 1 }, ..asked });
-    assert!(answer.status >= 400 && answer.body.contains("protocol"), "{answer:?}");
+    let join_request = old.request(&n1.token("--witness"));
+    let response =
+        old.ask(n1, &JoinRequest { witness: true, protocol: ProtocolRange { min: 1, max: 1 }, ..join_request });
+    assert!(response.status >= 400 && response.body.contains("protocol"), "{response:?}");
     assert_eq!(n1.status().quorum.witness, None);
 }
 
@@ -170,32 +170,32 @@ fn a_witness_of_an_older_version_is_refused() {
 fn a_node_of_another_compatible_version_is_admitted_and_the_difference_noted() {
     let cluster = formed!(1 of 2);
     let [n1, n2] = cluster.all();
-    let by_hand = ByHand::new(n2);
-    let asked = JoinRequest {
+    let joiner = ByHand::new(n2);
+    let join_request = JoinRequest {
         protocol: ProtocolRange { min: PROTOCOL.min, max: PROTOCOL.max + 1 },
         software: SoftwareVersion("99.0.0".to_owned()),
-        ..by_hand.request(&n1.token(""))
+        ..joiner.request(&n1.token(""))
     };
-    let answer = by_hand.ask(n1, &asked);
-    assert_eq!(answer.status, 200, "{answer:?}");
-    let admitted: JoinAnswer = serde_json::from_str(&answer.body).unwrap();
+    let response = joiner.ask(n1, &join_request);
+    assert_eq!(response.status, 200, "{response:?}");
+    let admitted: JoinAnswer = serde_json::from_str(&response.body).unwrap();
     assert_eq!(admitted.cluster_name.as_str(), "shop");
     assert!(admitted.members.iter().any(|member| member.name.as_str() == "n1"));
 
-    let hello = by_hand.hello(&admitted, &asked);
-    let greeted: HelloAnswer = serde_json::from_str(&by_hand.greet(n1, &admitted, &hello).body).unwrap();
-    assert!(matches!(greeted, HelloAnswer::Welcome { .. }), "{greeted:?}");
-    let told = n1.tells(VersionDiffers::ENTRY);
+    let hello = joiner.hello(&admitted, &join_request);
+    let hello_response: HelloAnswer = serde_json::from_str(&joiner.greet(n1, &admitted, &hello).body).unwrap();
+    assert!(matches!(hello_response, HelloAnswer::Welcome { .. }), "{hello_response:?}");
+    let event = n1.tells(VersionDiffers::ENTRY);
     assert_eq!(
-        (told.id, &told.fields["node"], &told.fields["theirs"]),
+        (event.id, &event.fields["node"], &event.fields["theirs"]),
         (1548, &"n2".into(), &"99.0.0".into())
     );
     assert!(n1.ok("node list").contains("99.0.0"));
 
-    // A member that comes back with a version that nobody can work with is told so, and refused.
+    // A member that returns with an incompatible version is rejected with the reason.
     let upgraded = Hello { protocol: UNKNOWN_PROTOCOL, ..hello };
-    let greeted: HelloAnswer = serde_json::from_str(&by_hand.greet(n1, &admitted, &upgraded).body).unwrap();
-    assert!(matches!(greeted, HelloAnswer::Incompatible { .. }), "{greeted:?}");
+    let hello_response: HelloAnswer = serde_json::from_str(&joiner.greet(n1, &admitted, &upgraded).body).unwrap();
+    assert!(matches!(hello_response, HelloAnswer::Incompatible { .. }), "{hello_response:?}");
     n1.tells(VersionIncompatible::ENTRY);
 }
 
@@ -205,17 +205,17 @@ fn a_join_that_is_never_completed_uses_no_token_up_and_blocks_nobody() {
     let cluster = formed!(2 of 4);
     let [n1, n2, n3, n4] = cluster.all();
     let token = n1.token("");
-    let by_hand = ByHand::new(n3);
-    assert_eq!(by_hand.ask(n1, &by_hand.request(&token)).status, 200);
-    // It was admitted, and is never heard of again: nobody waits for it.
-    drop(by_hand);
+    let joiner = ByHand::new(n3);
+    assert_eq!(joiner.ask(n1, &joiner.request(&token)).status, 200);
+    // n3 was admitted and then disappears. The cluster does not wait for it.
+    drop(joiner);
     n2.until("n3 joins", |status| status.nodes.iter().any(|node| node.state == NodeState::Joining));
     n2.apply("[cluster]\nname = \"shop\"\n# in spite of it\n").ok();
     n4.start();
     n4.join(n2);
-    assert_eq!(n4.status().quorum.votes, 3, "it has no vote");
+    assert_eq!(n4.status().quorum.votes, 3, "n3 must not be a voter");
 
-    // The real one starts over, with the same token.
+    // The real n3 starts over with the same token.
     started_and_joined(n3, n2, &token);
     cluster.settled(&[n1, n2, n3, n4]);
 }
@@ -226,16 +226,16 @@ fn the_first_who_uses_an_open_token_to_the_end_has_used_it_up() {
     let cluster = formed!(1 of 3);
     let [n1, n2, n3] = cluster.all();
     let token = n1.token("");
-    let by_hand = ByHand::new(n2);
-    assert_eq!(by_hand.ask(n1, &by_hand.request(&token)).status, 200);
+    let joiner = ByHand::new(n2);
+    assert_eq!(joiner.ask(n1, &joiner.request(&token)).status, 200);
     started_and_joined(n3, n1, &token);
-    // The one that did not finish is out: its certificate is nobody's, and the token is n3's.
-    let late = by_hand.ask(n1, &by_hand.request(&token));
+    // The incomplete join is void: its certificate belongs to no member, and n3 has used the token.
+    let late = joiner.ask(n1, &joiner.request(&token));
     assert_eq!(late.status, 409, "{late:?}");
     assert!(late.problem().message.contains("was used by node `n3`"), "{late:?}");
     assert!(n1.events_with_id(JoinTokenBound::ENTRY.id).is_empty());
     let names = |node: Node<'_>| -> Vec<String> { node.status().nodes.into_iter().map(|n| n.name).collect() };
-    wait_for("n2 to be forgotten", || (names(n1) == ["n1", "n3"]).then_some(()));
+    wait_for("n2 is removed", || (names(n1) == ["n1", "n3"]).then_some(()));
 }
 
 #[track_caller]

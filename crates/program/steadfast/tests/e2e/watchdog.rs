@@ -1,7 +1,8 @@
-//! Watchdogs: what is exclusive by its processes is taken over by itself, and only once its node has surely ended it.
+//! Watchdogs: a group with `exclusive = "process"` is taken over automatically, but only after its old node has
+//! certainly stopped it.
 //!
-//! The address here is declared so, and has no gate: a node that has stalled goes on answering for it until its
-//! watchdog restarts it, which the referee sees.
+//! The address in these tests is declared that way and has no gate. A stalled node therefore keeps responding for it
+//! until the watchdog resets the node, which the referee observes.
 
 use crate::e2e::cluster::{Cluster, Node, eventually, wait_for};
 use crate::e2e::failover::{FILE, is_online_on, online_on, serving};
@@ -10,13 +11,13 @@ use events::{NodePausedAfterRestarts, TakeoverNotSafe, WatchdogArmed, WatchdogNo
 use lab::{Breed, Referee, Watchdog};
 use std::process::Stdio;
 
-/// Where a host has its watchdog.
+/// The watchdog device of a host.
 const DEVICE: &str = "/run/watchdog";
 
-/// An address in use by somebody else.
+/// The ID of the event for an address that another host is using.
 const IN_USE: u32 = 1049;
 
-/// A group of which nothing has a gate.
+/// A cluster configuration in which no resource of `web` has a gate.
 fn file() -> String {
     let file =
         FILE.replace("address = \"10.99.0.200/24\"", "address = \"10.99.0.200/24\"\nexclusive = \"process\"");
@@ -24,19 +25,19 @@ fn file() -> String {
     file.replace("type = \"dummy\"\ndepends_on", process)
 }
 
-/// Its own file, with a watchdog.
+/// Writes a node configuration with a watchdog.
 fn configure(node: Node<'_>, timeout: &str) {
     let usual = node.usual_config();
     node.configure(&format!("{usual}watchdog = \"{DEVICE}\"\nwatchdog_timeout = \"{timeout}\"\n"));
 }
 
-/// Three hosts with a watchdog each; nothing, and `SKIPPED`, where there is no FUSE to make them of.
+/// Creates four hosts, of which three have a watchdog. Skips the test without FUSE, which emulates the devices.
 fn watched(test: &str) -> Option<(Cluster, Vec<Watchdog>)> {
     let cluster = Cluster::prepared(test, 4)?;
-    let mut dogs = Vec::new();
+    let mut watchdogs = Vec::new();
     for node in cluster.nodes().take(3) {
         match node.host().watchdog(DEVICE, Breed::default()) {
-            Ok(dog) => dogs.push(dog),
+            Ok(watchdog) => watchdogs.push(watchdog),
             Err(error) => {
                 lab::skip(test, &error.to_string());
                 return None;
@@ -44,10 +45,10 @@ fn watched(test: &str) -> Option<(Cluster, Vec<Watchdog>)> {
         }
         configure(node, "2s");
     }
-    Some((cluster, dogs))
+    Some((cluster, watchdogs))
 }
 
-/// The group runs on n3, and everybody counts on the watchdogs.
+/// Forms the cluster, starts the group on n3, and waits until the watchdog protects it.
 fn guarded(cluster: &Cluster) -> Referee {
     cluster.form(1..=3);
     for node in cluster.nodes().take(3) {
@@ -58,33 +59,33 @@ fn guarded(cluster: &Cluster) -> Referee {
     referee
 }
 
-/// What is counted on is told with its sum.
+/// Waits until `explain` shows the watchdog as the protection, with the terms of the takeover delay.
 fn counts_on_it(node: Node<'_>) {
-    eventually("the takeover goes by the watchdog", || {
+    eventually("the takeover relies on the watchdog", || {
         let explained = node.ok("explain web");
-        explained.contains("a watchdog restarts its node 2s after it was last fed")
-            && explained.contains("(1.4s lease + 3 × 3s watchdog)")
+        explained.contains("a watchdog resets the node 2 s after it was last fed")
+            && explained.contains("(1.4 s lease + 3 × 3 s watchdog)")
     });
 }
 
-/// A signal for the daemon (`run`) or its `monitor`, and for nothing else on the host.
-pub(crate) fn signal(node: Node<'_>, name: &str, says: &str) {
-    // By the program that it is: a monitor calls itself otherwise.
+/// Sends a signal only to the daemon (`role` is `run`) or to its monitor (`monitor`).
+pub(crate) fn signal(node: Node<'_>, name: &str, role: &str) {
+    // Match by executable, because a monitor has a different process name.
     let script = format!(
         "n=0; for p in /proc/[0-9]*; do if [ \"$(basename \"$(readlink $p/exe)\")\" = steadfast ] && \
-         grep -q '{says}' $p/cmdline; then kill -{name} ${{p#/proc/}} && n=$((n+1)); fi; done; [ $n -gt 0 ]"
+         grep -q '{role}' $p/cmdline; then kill -{name} ${{p#/proc/}} && n=$((n+1)); fi; done; [ $n -gt 0 ]"
     );
     assert!(node.host().command("sh").args(["-c", &script]).status().unwrap().success());
 }
 
-/// It went from n3 to somebody else, nobody had it twice, and nobody found it taken.
+/// Asserts that the group moves off n3, never runs on two nodes, and never finds its address in use.
 fn taken_over(cluster: &Cluster, referee: Referee) {
     let [n1, n2, _, _] = cluster.all();
-    let owner = wait_for("it is taken over", || online_on(n1, "web").filter(|owner| owner != "n3"));
+    let owner = wait_for("the group is taken over", || online_on(n1, "web").filter(|owner| owner != "n3"));
     let number: u8 = owner.trim_start_matches('n').parse().unwrap();
-    eventually("its new owner answers", || referee.latest() == Some(number));
+    eventually("the new owner responds", || referee.latest() == Some(number));
     let verdict = referee.end();
-    assert_eq!(verdict.several(), [], "several answered for one address");
+    assert_eq!(verdict.several(), [], "several hosts responded for one address");
     assert_eq!(verdict.owners(), [3, number], "{:?}", verdict.outages());
     for node in [n1, n2] {
         assert!(node.events_with_id(IN_USE).is_empty(), "{:?}", node.events_with_id(IN_USE));
@@ -104,16 +105,16 @@ fn what_no_gate_protects_is_taken_over_by_itself_from_a_node_with_a_watchdog() {
 #[test]
 #[ignore = "cargo xtask test"]
 fn a_node_whose_daemon_and_monitor_are_frozen_is_restarted_before_its_successor_starts() {
-    let Some((cluster, dogs)) = watched(test_name!()) else { return };
+    let Some((cluster, watchdogs)) = watched(test_name!()) else { return };
     let referee = guarded(&cluster);
     let n3 = cluster.node(3);
     for process in ["monitor", "run"] {
         signal(n3, "STOP", process);
     }
-    eventually("its watchdog restarts it", || dogs[2].has_bitten());
+    eventually("the watchdog resets n3", || watchdogs[2].has_bitten());
     taken_over(&cluster, referee);
-    assert!(!dogs[0].has_bitten() && !dogs[1].has_bitten());
-    // It comes back as a spare.
+    assert!(!watchdogs[0].has_bitten() && !watchdogs[1].has_bitten());
+    // n3 returns as a standby.
     n3.host().kill().unwrap();
     n3.host().start().unwrap();
     n3.host().watchdog(DEVICE, Breed::default()).unwrap();
@@ -124,29 +125,29 @@ fn a_node_whose_daemon_and_monitor_are_frozen_is_restarted_before_its_successor_
 #[test]
 #[ignore = "cargo xtask test"]
 fn a_node_whose_daemon_and_monitor_are_killed_is_restarted_before_its_successor_starts() {
-    let Some((cluster, dogs)) = watched(test_name!()) else { return };
+    let Some((cluster, watchdogs)) = watched(test_name!()) else { return };
     let referee = guarded(&cluster);
     for process in ["run", "monitor"] {
         signal(cluster.node(3), "KILL", process);
     }
-    // As systemd does at a reboot, which would give it ten minutes.
+    // Try to open the device as systemd does during a reboot, which would extend the timeout to ten minutes.
     let take_over = format!("until exec 3>{DEVICE}; do sleep 0.01; done");
     let host = cluster.node(3).host();
     let mut other = host.command("bash").args(["-c", &take_over]).stderr(Stdio::null()).spawn().unwrap();
-    eventually("its watchdog restarts it", || dogs[2].has_bitten());
-    assert!(!other.wait().unwrap().success(), "nobody else gets the device");
+    eventually("the watchdog resets n3", || watchdogs[2].has_bitten());
+    assert!(!other.wait().unwrap().success(), "no other process may get the device");
     taken_over(&cluster, referee);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
 fn a_node_that_cannot_stop_what_it_runs_says_so_and_is_restarted_before_its_successor_starts() {
-    let Some((cluster, dogs)) = watched(test_name!()) else { return };
+    let Some((cluster, watchdogs)) = watched(test_name!()) else { return };
     let referee = guarded(&cluster);
     let [n1, n2, n3, _] = cluster.all();
     cluster.lab().split(&[n3.host()], &[n1.host(), n2.host()]).unwrap();
     signal(n3, "STOP", "monitor");
-    eventually("its watchdog restarts it", || dogs[2].has_bitten());
+    eventually("the watchdog resets n3", || watchdogs[2].has_bitten());
     taken_over(&cluster, referee);
     n3.host().kill().unwrap();
     n3.host().start().unwrap();
@@ -158,7 +159,7 @@ fn a_node_that_cannot_stop_what_it_runs_says_so_and_is_restarted_before_its_succ
 #[test]
 #[ignore = "cargo xtask test --full"]
 fn a_node_that_is_restarted_twice_within_an_hour_comes_back_paused() {
-    let Some((cluster, _dogs)) = watched(test_name!()) else { return };
+    let Some((cluster, _watchdogs)) = watched(test_name!()) else { return };
     let referee = guarded(&cluster);
     let [n1, n2, n3, _] = cluster.all();
     for restart in 1..=2 {
@@ -166,12 +167,12 @@ fn a_node_that_is_restarted_twice_within_an_hour_comes_back_paused() {
         counts_on_it(n1);
         cluster.lab().split(&[n3.host()], &[n1.host(), n2.host()]).unwrap();
         signal(n3, "STOP", "monitor");
-        eventually("its watchdog is fed no more", || {
+        eventually("the watchdog is no longer fed", || {
             let unfed = n3.events_with_id(WatchdogUnfed::ENTRY.id).len();
             unfed == restart
         });
         n3.host().kill().unwrap();
-        wait_for("it runs elsewhere", || online_on(n1, "web").filter(|owner| owner != "n3"));
+        wait_for("the group runs on another node", || online_on(n1, "web").filter(|owner| owner != "n3"));
         n3.host().start().unwrap();
         cluster.lab().heal().unwrap();
         n3.host().watchdog(DEVICE, Breed::default()).unwrap();
@@ -179,8 +180,8 @@ fn a_node_that_is_restarted_twice_within_an_hour_comes_back_paused() {
         n1.until("n3 is back", |status| status.nodes.iter().all(|node| node.state != NodeState::Down));
         let is_paused = || n1.status().nodes.iter().any(|node| node.state == NodeState::Paused);
         match restart {
-            1 => assert!(!is_paused(), "once is no reason"),
-            _ => eventually("it is paused", is_paused),
+            1 => assert!(!is_paused(), "one reset must not pause the node"),
+            _ => eventually("n3 is paused", is_paused),
         }
     }
     n3.tells(NodePausedAfterRestarts::ENTRY);
@@ -195,31 +196,31 @@ fn another_profile_arms_a_watchdog_anew_with_what_its_timers_come_to() {
     let test = test_name!();
     let Some(cluster) = Cluster::prepared(test, 1) else { return };
     let [n1] = cluster.all();
-    let dog = match n1.host().watchdog(DEVICE, Breed::default()) {
-        Ok(dog) => dog,
+    let watchdog = match n1.host().watchdog(DEVICE, Breed::default()) {
+        Ok(watchdog) => watchdog,
         Err(error) => return lab::skip(test, &error.to_string()),
     };
     n1.configure(&format!("{}watchdog = \"{DEVICE}\"\n", n1.usual_config()));
     cluster.form(1..=1);
     assert_eq!(n1.tells(WatchdogArmed::ENTRY).fields["timeout_s"], 5);
     n1.apply("[cluster]\nname = \"shop\"\nprofile = \"patient\"\n").ok();
-    eventually("it is armed anew", || n1.tells(WatchdogArmed::ENTRY).fields["timeout_s"] == 13);
+    eventually("the watchdog is rearmed", || n1.tells(WatchdogArmed::ENTRY).fields["timeout_s"] == 13);
     n1.apply("[cluster]\nname = \"shop\"\n").ok();
-    eventually("and back", || n1.events_with_id(WatchdogArmed::ENTRY.id).len() == 3);
-    assert!(dog.is_armed() && !dog.has_bitten());
+    eventually("the watchdog is rearmed again", || n1.events_with_id(WatchdogArmed::ENTRY.id).len() == 3);
+    assert!(watchdog.is_armed() && !watchdog.has_bitten());
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
 fn a_daemon_that_stops_in_order_or_is_back_within_its_lease_restarts_no_node() {
-    let Some((cluster, dogs)) = watched(test_name!()) else { return };
+    let Some((cluster, watchdogs)) = watched(test_name!()) else { return };
     let referee = guarded(&cluster);
     let [n1, n2, n3, _] = cluster.all();
     n3.stop();
-    eventually("it is disarmed", || !dogs[2].is_armed());
-    wait_for("it runs elsewhere", || online_on(n1, "web"));
+    eventually("the watchdog is disarmed", || !watchdogs[2].is_armed());
+    wait_for("the group runs on another node", || online_on(n1, "web"));
     n3.start();
-    eventually("it is armed again", || dogs[2].is_armed());
+    eventually("the watchdog is armed again", || watchdogs[2].is_armed());
     cluster.settled(&[n1, n2, n3]);
     n1.run("group move web --to n3").ok();
     counts_on_it(n1);
@@ -227,13 +228,13 @@ fn a_daemon_that_stops_in_order_or_is_back_within_its_lease_restarts_no_node() {
     let generation = n1.status().groups.iter().find(|group| group.name == "web").unwrap().generation;
     n3.kill();
     n3.start();
-    let fed = dogs[2].feedings();
-    // Fed five times a second, for longer than its time-out.
-    eventually("it is fed by the next life of the daemon", || dogs[2].feedings() > fed + 20);
+    let fed = watchdogs[2].feedings();
+    // It is fed five times a second, so 20 feedings take longer than its timeout.
+    eventually("the next incarnation feeds the watchdog", || watchdogs[2].feedings() > fed + 20);
     is_online_on(n1, "web", "n3");
     let now = n1.status().groups.iter().find(|group| group.name == "web").unwrap().generation;
-    assert_eq!(now, generation, "the same ownership");
-    assert!(dogs.iter().all(|dog| !dog.has_bitten()));
+    assert_eq!(now, generation, "the generation must not change");
+    assert!(watchdogs.iter().all(|watchdog| !watchdog.has_bitten()));
     assert_eq!(referee.end().several(), []);
 }
 
@@ -243,7 +244,7 @@ fn a_watchdog_that_cannot_be_had_is_told_and_the_node_goes_on_without_it() {
     let test = test_name!();
     let Some(cluster) = Cluster::prepared(test, 4) else { return };
     let [n1, n2, n3, _] = cluster.all();
-    // One has a time-out that contradicts the timers, of one the device is missing, and of one it is in use.
+    // n1 has a timeout that conflicts with the timers, n2 has no device, and the device of n3 is in use.
     if let Err(error) = n3.host().watchdog(DEVICE, Breed::default()) {
         return lab::skip(test, &error.to_string());
     }
@@ -254,36 +255,36 @@ fn a_watchdog_that_cannot_be_had_is_told_and_the_node_goes_on_without_it() {
     let mut other = n3.host().command("sh").args(["-c", other]).spawn().unwrap();
     cluster.form(1..=3);
     for (node, words) in [
-        (n1, ["must be at least 3 × heartbeat (100ms) + its granularity (1s) = 1.3s", "watchdog_timeout"]),
+        (n1, ["must be at least 3 × heartbeat (100 ms) + granularity (1 s) = 1.3 s", "watchdog_timeout"]),
         (n2, ["there is no watchdog at /run/watchdog", "modprobe softdog"]),
         (n3, ["/run/watchdog is in use by another program", "fuser -v /run/watchdog"]),
     ] {
-        let told = node.tells(WatchdogNotArmed::ENTRY);
+        let event = node.tells(WatchdogNotArmed::ENTRY);
         let alarms = node.status().alarms;
         let alarm = alarms.iter().find(|alarm| alarm.event == WatchdogNotArmed::ENTRY.id).expect("an alarm");
         for word in words {
-            assert!(told.text.contains(word) && alarm.text.contains(word), "no {word:?} in {}", told.text);
+            assert!(event.text.contains(word) && alarm.text.contains(word), "no {word:?} in {}", event.text);
         }
     }
     let referee = serving(&cluster, &file());
     let explained = n1.ok("explain web");
-    for words in ["never by itself", "`watchdog = \"auto\"` in its steadfast.toml"] {
+    for words in ["no automatic takeover, because", "`watchdog = \"auto\"` in its steadfast.toml"] {
         assert!(explained.contains(words), "{words}: {explained}");
     }
-    // As soon as it is to be had, it is armed, and counted on.
+    // As soon as the device is available, it is armed and protects the group.
     other.kill().unwrap();
     other.wait().unwrap();
     n3.tells(WatchdogArmed::ENTRY);
     counts_on_it(n1);
     assert!(n3.status().alarms.iter().all(|alarm| alarm.event != WatchdogNotArmed::ENTRY.id));
-    // Where there is none, somebody has to say that the node is down.
+    // Without a watchdog, an administrator must confirm that the node is down.
     n1.run("group move web --to n2").ok();
     n2.host().kill().unwrap();
-    n1.until("it is left alone", |status| {
+    n1.until("the takeover is refused", |status| {
         status.alarms.iter().any(|alarm| alarm.event == TakeoverNotSafe::ENTRY.id && alarm.node == "n2")
     });
     assert_eq!(online_on(n1, "web"), None);
     n1.ok("node confirm-down n2");
-    wait_for("it is taken over", || online_on(n1, "web").filter(|owner| owner != "n2"));
+    wait_for("the group is taken over", || online_on(n1, "web").filter(|owner| owner != "n2"));
     assert_eq!(referee.end().several(), []);
 }

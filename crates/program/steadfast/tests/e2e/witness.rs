@@ -4,25 +4,25 @@ use crate::e2e::cluster::ask::{Proof, exchange, request};
 use crate::e2e::cluster::{Cluster, Node, eventually};
 use api::{NodeState, Phase};
 
-/// The text stands in the file, the secret in a parameter of it.
+/// The comment marks the text of the configuration, and `open-sesame` a secret in a parameter.
 pub(super) const FILE: &str = "# nobody reads this but nodes\n[cluster]\nname = \"shop\"\n[[group]]\nname = \"web\"\n\
                     [[group.resource]]\nname = \"app\"\ntype = \"process\"\n\
                     command = [\"/bin/sh\", \"-c\", \"exec sleep 1000 # open-sesame\"]\n";
 
-/// `n1` and `n2` are a cluster, and `n3` is its witness.
+/// Joins `n3` as the witness of the cluster of `n1` and `n2`.
 pub(super) fn pair(cluster: &Cluster) -> [Node<'_>; 3] {
     let [n1, n2, n3] = cluster.all();
     n3.start_witness();
     let token = n1.token("--witness");
-    let said = n3.join_with(n1, &token).exited(0).stderr;
-    assert!(said.contains("n3") && said.contains("votes"), "{said}");
+    let stderr = n3.join_with(n1, &token).exited(0).stderr;
+    assert!(stderr.contains("n3") && stderr.contains("votes"), "{stderr}");
     n1.until("three votes", |status| status.quorum.votes == 3 && status.quorum.present == 3);
     [n1, n2, n3]
 }
 
-/// Where the group runs.
+/// Waits until `node` reports the group as online on `owner`.
 pub(super) fn online_on(node: Node<'_>, owner: Node<'_>) {
-    node.until("the group online", |status| {
+    node.until("the group is online", |status| {
         let group = status.groups.iter().find(|group| group.name == "web");
         group.is_some_and(|group| group.state == "online" && group.owner.as_deref() == Some(owner.name()))
     });
@@ -40,10 +40,10 @@ fn either_node_may_fail_then_the_witness_and_the_last_one_may_restart() {
     n1.host().kill().unwrap();
     online_on(n2, n2);
     let alone = n2.until("one vote", |status| status.quorum.votes == 1);
-    assert!(alone.quorum.witness.is_some_and(|witness| witness.contains("rests")));
+    assert!(alone.quorum.witness.is_some_and(|witness| witness.contains("standby")));
 
     n3.host().kill().unwrap();
-    n2.until("the witness is missed", |status| status.alarms.iter().any(|alarm| alarm.node == "n3"));
+    n2.until("the witness is reported down", |status| status.alarms.iter().any(|alarm| alarm.node == "n3"));
     online_on(n2, n2);
     n2.apply(&FILE.replace("1000", "1001")).ok();
     n2.kill();
@@ -56,7 +56,7 @@ fn either_node_may_fail_then_the_witness_and_the_last_one_may_restart() {
     n1.start();
     n3.start_witness();
     n1.until("three votes again", |status| status.quorum.votes == 3 && status.quorum.present == 3);
-    eventually("it has caught up", || n1.ok("export") == FILE.replace("1000", "1001"));
+    eventually("n1 has caught up", || n1.ok("export") == FILE.replace("1000", "1001"));
 }
 
 #[test]
@@ -69,13 +69,13 @@ fn without_the_witness_either_node_may_be_stopped_in_order() {
     for (stopped, stays) in [(n1, n2), (n2, n1)] {
         stays.until("both vote", |status| status.quorum.present == 2 && status.quorum.has);
         stopped.stop();
-        let status = stays.until("it votes alone", |status| status.quorum.votes == 1);
+        let status = stays.until("the remaining node is the only voter", |status| status.quorum.votes == 1);
         assert!(status.quorum.has, "{status:?}");
         online_on(stays, stays);
         assert!(stays.events_with_id(events::QuorumLost::ENTRY.id).is_empty());
         stopped.start();
-        // It learns, and gets no vote, as long as the witness is away; the other one needs nobody.
-        stopped.until("it is back", |status| status.quorum.has);
+        // The node is a learner while the witness is down, so the other node does not depend on it.
+        stopped.until("the node has rejoined", |status| status.quorum.has);
         n3.host().start().unwrap();
         n3.start_witness();
         stays.until("three votes again", |status| status.quorum.votes == 3 && status.quorum.present == 3);
@@ -95,7 +95,7 @@ fn a_node_that_was_away_while_the_other_voted_alone_forms_nothing_with_the_witne
 
     n1.host().start().unwrap();
     n1.start();
-    n1.until("it hears the witness", |status| status.quorum.present == 2);
+    n1.until("n1 has reached the witness", |status| status.quorum.present == 2);
     for _ in 0..50 {
         let status = n1.status();
         assert!(!status.quorum.has && status.groups.is_empty(), "{status:?}");
@@ -103,7 +103,7 @@ fn a_node_that_was_away_while_the_other_voted_alone_forms_nothing_with_the_witne
     n2.host().start().unwrap();
     n2.start();
     n1.until("three votes again", |status| status.quorum.has && status.quorum.votes == 3);
-    eventually("it has caught up", || n1.ok("export") == FILE);
+    eventually("n1 has caught up", || n1.ok("export") == FILE);
     assert!(n3.daemon().is_running());
 }
 
@@ -113,28 +113,28 @@ fn a_witness_reads_neither_the_file_nor_the_key_of_the_authority() {
     let cluster = formed!(2 of 3);
     let [n1, n2, n3] = pair(&cluster);
     n1.apply(FILE).ok();
-    // Until it had to fetch a snapshot too.
+    // Wait until the change has been replicated.
     let revision = n1.status().revision;
-    n3.until("it votes", |status| status.standing.phase == Phase::Witness);
-    n2.until("it has the file", |status| status.revision >= revision);
+    n3.until("the witness is running", |status| status.standing.phase == Phase::Witness);
+    n2.until("n2 has the configuration", |status| status.revision >= revision);
     let find = |secret: &str| {
         let found = n3.host().command("grep").args(["-rlaF", "--", secret, "/steadfast"]).output().unwrap();
         String::from_utf8(found.stdout).unwrap()
     };
-    assert!(!find("heartbeat_key").is_empty(), "what is looked for is found where it stands");
+    assert!(!find("heartbeat_key").is_empty(), "the search must find a string that is present");
     for secret in ["open-sesame", "nobody reads this", "ca_key", "secret_hash"] {
         assert_eq!(find(secret), "", "{secret}");
     }
 
-    // Its certificate opens the door to consensus, and to nothing else.
-    let folder =
+    // The witness certificate authorizes consensus requests only.
+    let output =
         n3.host().command("sh").args(["-c", "cat /steadfast/data/*/identity.json"]).output().unwrap();
-    let identity = model::stored::Versioned::<model::stored::Identity>::decode(&folder.stdout).unwrap();
+    let identity = model::stored::Versioned::<model::stored::Identity>::decode(&output.stdout).unwrap();
     let proof = Proof { certificate: &identity.certificate, key: identity.key.expose_secret() };
     for path in ["/peer/v1/propose", "/peer/v1/events", "/peer/v1/members", "/peer/v1/order", "/v1/export"] {
         let stream = n3.connect(&n1.address(), &identity.ca_certificate, Some(&proof));
-        let answer = exchange(stream, &request("POST", path, "", "{}"));
-        assert!(matches!(answer.status, 403 | 405), "{path}: {answer:?}");
+        let response = exchange(stream, &request("POST", path, "", "{}"));
+        assert!(matches!(response.status, 403 | 405), "{path}: {response:?}");
     }
     n1.tells(events::CallerNotAuthorized::ENTRY);
 }
@@ -152,18 +152,18 @@ fn tokens_names_and_seats_of_witnesses_are_checked() {
     n4.start_witness();
     let second = n1.token("--witness");
     n4.join_with(n1, &second)
-        .refused(&["the cluster has the witness `n3` already", "steadfast node evict n3"]);
+        .refused(&["the cluster already has the witness `n3`", "steadfast node evict n3"]);
     n4.run("export").refused(&["this is a witness"]);
     n3.run("group list").refused(&["n3 is a witness"]);
 
     n1.run("node evict n3").exited(0);
-    n3.until("it knows", |status| status.standing.text.contains("it was evicted"));
+    n3.until("n3 reports its eviction", |status| status.standing.text.contains("it was evicted"));
     n4.join_with(n1, &second).ok();
-    let status = n1.until("the other one votes", |status| status.quorum.votes == 3 && status.quorum.has);
+    let status = n1.until("n4 is a voter", |status| status.quorum.votes == 3 && status.quorum.has);
     assert!(status.quorum.witness.is_some_and(|witness| witness.starts_with("n4")));
     assert!(status.nodes.iter().all(|node| node.state == NodeState::Up && node.name != "n4"));
     let token = n1.token("--witness");
-    eventually("it returns once the seat is free", || {
+    eventually("n3 rejoins after the eviction of n4", || {
         n1.run("node evict n4");
         n3.join_with(n1, &token).code == Some(0)
     });
@@ -178,11 +178,11 @@ fn a_third_node_joins_and_leaves_while_the_group_runs() {
     pair_with(n3, n1, &token);
     n1.apply(FILE).ok();
     n1.run("group move web --to n1").exited(0);
-    let began = generation(n1);
-    let votes = |node: Node<'_>, rests: bool| {
+    let before = generation(n1);
+    let votes = |node: Node<'_>, is_standby: bool| {
         node.until("three votes", |status| {
             let witness = status.quorum.witness.as_deref().unwrap_or_default();
-            status.quorum.votes == 3 && status.quorum.present == 3 && witness.contains("rests") == rests
+            status.quorum.votes == 3 && status.quorum.present == 3 && witness.contains("standby") == is_standby
         })
     };
     votes(n1, false);
@@ -192,7 +192,7 @@ fn a_third_node_joins_and_leaves_while_the_group_runs() {
     votes(n2, true);
     n3.host().kill().unwrap();
     n2.host().kill().unwrap();
-    n1.until("two of three nodes go on", |status| status.quorum.has && status.quorum.present == 2);
+    n1.until("two of three nodes have quorum", |status| status.quorum.has && status.quorum.present == 2);
     n3.host().start().unwrap();
     n3.start_witness();
     n2.host().start().unwrap();
@@ -202,13 +202,13 @@ fn a_third_node_joins_and_leaves_while_the_group_runs() {
     n1.ok("node evict n4");
     votes(n2, false);
     online_on(n2, n1);
-    assert_eq!(generation(n1), began, "it was interrupted");
+    assert_eq!(generation(n1), before, "the group was interrupted");
 }
 
-/// The ownership of the group, which changes whenever it moves.
+/// The generation of the group, which changes whenever it moves.
 fn generation(node: Node<'_>) -> u64 {
     let groups = node.status().groups;
-    groups.iter().find(|group| group.name == "web").map(|group| group.generation).expect("the group is there")
+    groups.iter().find(|group| group.name == "web").map(|group| group.generation).expect("the group exists")
 }
 
 fn pair_with(witness: Node<'_>, node: Node<'_>, token: &str) {
@@ -216,7 +216,7 @@ fn pair_with(witness: Node<'_>, node: Node<'_>, token: &str) {
     witness.join_with(node, token).ok();
 }
 
-/// Starts a host again as a machine boots: nothing in memory is left.
+/// Boots a host and starts its daemon, without any runtime state.
 pub(super) fn boot(node: Node<'_>) {
     node.host().start().unwrap();
     node.host().command("sh").args(["-c", "rm -rf /run/steadfast"]).status().unwrap();
@@ -235,17 +235,17 @@ fn the_only_voter_waits_at_boot_for_somebody_to_confirm_it() {
 
     boot(n1);
     let waits =
-        n1.until("it waits", |status| status.standing.text.contains("confirms that it was not replaced"));
+        n1.until("n1 waits", |status| status.standing.text.contains("confirms that it was not replaced"));
     assert!(waits.standing.next.is_some_and(|next| next.contains("steadfast quorum force --lost n2")));
     n1.tells(events::ConfirmationAwaited::ENTRY);
-    // Nor does a restart of the daemon help.
+    // A restart of the daemon does not end the wait.
     n1.kill();
     n1.start();
     for _ in 0..30 {
         assert!(!n1.status().quorum.has);
     }
     boot(n2);
-    n1.until("it goes on", |status| status.quorum.has);
+    n1.until("n1 has quorum", |status| status.quorum.has);
 }
 
 #[test]
@@ -257,20 +257,20 @@ fn a_forced_node_has_what_the_witness_had_and_the_lost_one_takes_no_part() {
     n2.host().kill().unwrap();
     n1.until("one vote", |status| status.quorum.votes == 1);
     n1.apply(FILE).ok();
-    n3.until("the witness has it", |status| status.standing.text.contains("rests"));
+    n3.until("the witness has the change", |status| status.standing.text.contains("is on standby"));
     n1.host().kill().unwrap();
 
     boot(n2);
     n2.until("no quorum", |status| status.quorum.present == 2 && !status.quorum.has);
-    n2.run("quorum force").refused(&["name each that is lost for good", "quorum force --lost n1"]);
+    n2.run("quorum force").refused(&["list each node that is permanently lost", "quorum force --lost n1"]);
     n2.run("quorum force --lost n1").exited(0);
-    assert_eq!(n2.ok("export"), FILE, "what only the witness had is there");
+    assert_eq!(n2.ok("export"), FILE, "the change that only the witness had must survive");
     online_on(n2, n2);
     n2.tells(events::QuorumForced::ENTRY);
-    assert!(n3.status().standing.text.contains("belongs to no cluster"));
+    assert!(n3.status().standing.text.contains("is not a member of any cluster"));
 
     boot(n1);
-    n1.until("it was replaced", |status| status.standing.phase == Phase::Evicted);
+    n1.until("n1 is evicted", |status| status.standing.phase == Phase::Evicted);
     online_on(n2, n2);
     n1.join(n2);
     n3.join_with(n2, &n2.token("--witness")).ok();

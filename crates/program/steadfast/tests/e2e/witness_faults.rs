@@ -1,4 +1,4 @@
-//! Bad days of two nodes and a witness: cut lines, lost power, and a witness that comes back as it was.
+//! Two nodes and a witness under faults: cut links, power loss, and a witness that is restored from a backup.
 
 use super::witness::{FILE, boot, online_on, pair};
 use crate::e2e::cluster::{Cluster, Node, eventually};
@@ -27,12 +27,12 @@ fn the_leader_goes_on_when_the_line_between_the_nodes_is_cut() {
 
     cluster.lab().cut(Traffic::between(n1.host(), n2.host())).unwrap();
     online_on(leader, leader);
-    other.until("it knows that it is cut off", |status| !status.quorum.has);
-    eventually("the program runs no more there", || {
+    other.until("the other node has lost quorum", |status| !status.quorum.has);
+    eventually("the program has stopped on the other node", || {
         let found = other.host().command("pgrep").args(["-f", "exec sleep 1000"]).output().unwrap();
         found.stdout.is_empty()
     });
-    assert_eq!(leader.status().leader.as_deref(), Some(leader.name()), "nobody else was elected");
+    assert_eq!(leader.status().leader.as_deref(), Some(leader.name()), "the leader must not change");
     cluster.lab().heal().unwrap();
     leader.until("three votes again", three_voters);
     online_on(other, leader);
@@ -57,7 +57,7 @@ fn a_line_that_is_cut_one_way_leaves_one_quorum_and_the_group_online() {
     }
 }
 
-/// Everything is off at once, and two of the three come back first.
+/// Cuts the power of all three hosts, then boots the two in `first` before the third.
 fn power_returns(cluster: &Cluster, first: [usize; 2]) {
     let all = cluster.all::<3>();
     for node in all {
@@ -99,24 +99,24 @@ fn a_witness_that_is_restored_from_a_backup_has_no_vote() {
     let shell = |script: &str| {
         assert!(n3.host().command("sh").args(["-ec", script]).status().unwrap().success(), "{script}");
     };
-    // The nodes write down each life of the witness.
+    // The nodes record each incarnation of the witness.
     let restart = || {
         let before = n1.status().revision;
         n3.stop();
         n3.start_witness();
-        n1.until("it is known again", |status| status.revision > before && three_voters(status));
+        n1.until("the new incarnation is recorded", |status| status.revision > before && three_voters(status));
     };
     restart();
     n3.stop();
     shell("cp -a /steadfast/data /steadfast/backup");
     n3.start_witness();
-    n1.until("it is there", three_voters);
+    n1.until("the witness is up", three_voters);
     restart();
     n3.stop();
     shell("rm -rf /steadfast/data /run/steadfast && mv /steadfast/backup /steadfast/data");
     n3.start_witness();
-    n3.until("it is refused", |status| status.standing.text.contains("its data directory is an older copy"));
-    n1.until("it counts as missing", |status| status.quorum.missing == ["n3"] && status.quorum.has);
+    n3.until("the witness is rejected", |status| status.standing.text.contains("its data directory is outdated"));
+    n1.until("the witness counts as missing", |status| status.quorum.missing == ["n3"] && status.quorum.has);
 }
 
 fn alarm_about(status: &Status, node: &str, words: &str) -> bool {
@@ -129,10 +129,10 @@ fn a_witness_whose_answers_do_not_arrive_in_time_is_reported_and_delays_no_write
     let cluster = formed!(2 of 3);
     let [n1, n2, n3] = pair(&cluster);
     let nft = |script: &str| assert!(n3.host().command("nft").arg(script).status().unwrap().success());
-    // Its heartbeats are datagrams, and pass.
+    // Heartbeats use UDP, so they still pass.
     nft("add table inet slow; add chain inet slow out { type filter hook output priority 0; }; \
          add rule inet slow out tcp sport 7400 drop");
-    n2.until("an alarm", |status| alarm_about(status, "n3", "does not answer within"));
+    n2.until("an alarm", |status| alarm_about(status, "n3", "does not respond within"));
     n1.apply(FILE).ok();
     n2.until("the group is unprotected", |status| {
         status.alarms.iter().any(|alarm| alarm.event == events::GroupUnprotected::ENTRY.id)
@@ -149,9 +149,9 @@ fn a_witness_with_a_full_disk_says_so_and_votes_again_when_there_is_space() {
     let [n1, n2, n3] = pair(&cluster);
     disk.fill().unwrap();
     let mut file = FILE.to_owned();
-    n1.until("the witness is missed before any write", |status| status.quorum.missing == ["n3"]);
-    n3.until("it names the cause", |status| status.standing.text.contains("disk"));
-    eventually("its database stops", || {
+    n1.until("the witness is missing before any write", |status| status.quorum.missing == ["n3"]);
+    n3.until("the witness reports the cause", |status| status.standing.text.contains("disk"));
+    eventually("the witness database stops", || {
         file.push_str(&"# a comment that takes space\n".repeat(500));
         n1.apply(&file).ok();
         n3.status().standing.text.contains("No space left")

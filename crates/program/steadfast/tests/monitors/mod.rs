@@ -1,8 +1,8 @@
-//! The daemon's supervisor, and real resource monitors: the program itself, started as the daemon
-//! starts it. No cluster and no host is needed.
+//! The daemon's monitor supervisor with real resource monitors, which are started as the daemon starts them. These
+//! tests need neither a cluster nor lab hosts.
 
 // needs-packages: resource-agents
-#![allow(clippy::unwrap_used, reason = "a helper of a test fails its test")]
+#![allow(clippy::unwrap_used, reason = "a panic in a test helper fails the test")]
 
 use monitor_supervisor::{Change, Monitors, Program, RuntimeDirs};
 use resource_api::{Checks, Failure, Instance, Note, Outcome, ResourceId, Verb, Verdict};
@@ -15,7 +15,7 @@ use std::time::Duration;
 use tempfile::TempDir;
 use tokio::sync::broadcast;
 
-/// Generous: whatever a test waits for comes within it, or never.
+/// A generous timeout: anything that takes longer is assumed to hang.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 struct Under {
@@ -28,21 +28,21 @@ fn program(path: &str) -> Program {
     Program { path: path.into(), ..Program::built_in() }
 }
 
-/// Runs a test with monitors of this program, which are kept from the beginning.
+/// Runs `test` with a supervisor that starts the program at `path` as its monitor.
 fn with<F: Future<Output = ()>>(path: &str, test: impl FnOnce(Under) -> F) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(async {
-        let folder = tempfile::tempdir().unwrap();
-        let told: Arc<Mutex<Vec<events::Draft>>> = Arc::default();
-        let noted = told.clone();
-        let dirs = RuntimeDirs::without_cgroups("n1", folder.path().to_owned());
+        let dir = tempfile::tempdir().unwrap();
+        let raised: Arc<Mutex<Vec<events::Draft>>> = Arc::default();
+        let sink = raised.clone();
+        let dirs = RuntimeDirs::without_cgroups("n1", dir.path().to_owned());
         let monitors = {
-            let (host, tell) = (Program::plugin_host(), move |event| noted.lock().unwrap().push(event));
-            Monitors::new(dirs, program(path), host, tell)
+            let (host, raise) = (Program::plugin_host(), move |event| sink.lock().unwrap().push(event));
+            Monitors::new(dirs, program(path), host, raise)
         };
-        let kept = monitors.clone();
-        tokio::spawn(async move { kept.supervise_built_in().await });
-        tokio::time::timeout(PATIENCE * 2, test(Under { monitors: monitors.clone(), told, folder }))
+        let supervisor = monitors.clone();
+        tokio::spawn(async move { supervisor.supervise_built_in().await });
+        tokio::time::timeout(PATIENCE * 2, test(Under { monitors: monitors.clone(), told: raised, folder: dir }))
             .await
             .unwrap();
         monitors.stop().await;
@@ -66,11 +66,11 @@ impl Under {
         self.monitors.call(&id(name), verb, PATIENCE, BTreeMap::new()).await
     }
 
-    /// The monitor's process: there is one at a time.
-    async fn pid(&self, but: Option<Pid>) -> Pid {
+    /// Waits for the monitor process, of which there is one at a time, and ignores the PID `except`.
+    async fn pid(&self, except: Option<Pid>) -> Pid {
         loop {
             self.monitors.types().await.unwrap();
-            if let Some(pid) = own_monitor().filter(|pid| Some(*pid) != but) {
+            if let Some(pid) = own_monitor().filter(|pid| Some(*pid) != except) {
                 return pid;
             }
             tokio::time::sleep(Duration::from_millis(10)).await;
@@ -89,7 +89,7 @@ impl Under {
     }
 }
 
-/// The monitor of this test: a child that its own thread started, for other tests may run in this process.
+/// The monitor of this test. Only children of the current thread count, because other tests may run in this process.
 fn own_monitor() -> Option<Pid> {
     let children = fs::read_to_string("/proc/thread-self/children").ok()?;
     let is_monitor =
@@ -97,113 +97,113 @@ fn own_monitor() -> Option<Pid> {
     children.split_whitespace().filter_map(|pid| pid.parse().ok()).find(is_monitor).and_then(Pid::from_raw)
 }
 
-async fn hear(news: &mut broadcast::Receiver<Change>, meant: impl Fn(&Change) -> bool) -> Change {
+async fn hear(changes: &mut broadcast::Receiver<Change>, is_expected: impl Fn(&Change) -> bool) -> Change {
     loop {
-        let change = news.recv().await.unwrap();
-        if meant(&change) {
+        let change = changes.recv().await.unwrap();
+        if is_expected(&change) {
             return change;
         }
     }
 }
 
-fn state_file(folder: &Path, name: &str) -> std::path::PathBuf {
-    folder.join("dummy").join(id(name).file_name())
+fn state_file(dir: &Path, name: &str) -> std::path::PathBuf {
+    dir.join("dummy").join(id(name).file_name())
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
 fn after_the_end_of_a_monitor_everything_is_opened_probed_and_watched_as_before() {
-    with(STEADFAST, async |under| {
-        let mut news = under.monitors.subscribe();
-        for name in ["runs", "rests"] {
-            under.open(name);
+    with(STEADFAST, async |fixture| {
+        let mut changes = fixture.monitors.subscribe();
+        for name in ["running", "idle"] {
+            fixture.open(name);
         }
         for _ in 0..2 {
-            // The first monitor looks at what it is told of too.
-            hear(&mut news, |change| matches!(change, Change::Adopted { .. })).await;
+            // The first monitor also probes the resources that are opened.
+            hear(&mut changes, |change| matches!(change, Change::Adopted { .. })).await;
         }
-        assert_eq!(under.call("runs", Verb::Online).await, Outcome::done());
-        under.monitors.watch(&id("runs"), true);
-        let first = under.pid(None).await;
+        assert_eq!(fixture.call("running", Verb::Online).await, Outcome::done());
+        fixture.monitors.watch(&id("running"), true);
+        let first = fixture.pid(None).await;
         kill_process(first, Signal::KILL).unwrap();
 
-        // They are probed side by side, and told as each is known.
+        // The resources are probed concurrently and reported in any order.
         let mut adopted = BTreeMap::new();
         while adopted.len() < 2 {
-            let heard = hear(&mut news, |change| matches!(change, Change::Adopted { .. })).await;
-            if let Change::Adopted { id, outcome } = heard {
+            let next = hear(&mut changes, |change| matches!(change, Change::Adopted { .. })).await;
+            if let Change::Adopted { id, outcome } = next {
                 adopted.insert(id, outcome);
             }
         }
-        let expected = [("rests", Outcome::not_running()), ("runs", Outcome::running())];
+        let expected = [("idle", Outcome::not_running()), ("running", Outcome::running())];
         assert_eq!(adopted, expected.map(|(name, outcome)| (id(name), outcome)).into());
-        let told = under.tells(events::MonitorDied::ENTRY.id).await;
-        assert!(told.contains("signal 9") && told.contains("It looked after: g/rests, g/runs."), "{told}");
-        under.tells(events::MonitorReplaced::ENTRY.id).await;
+        let text = fixture.tells(events::MonitorDied::ENTRY.id).await;
+        assert!(text.contains("signal 9") && text.contains("Affected resources: g/idle, g/running."), "{text}");
+        fixture.tells(events::MonitorReplaced::ENTRY.id).await;
 
-        // It is watched again: what happens to it is noticed.
-        fs::remove_file(state_file(under.folder.path(), "runs")).unwrap();
-        let changed = hear(&mut news, |change| matches!(change, Change::Changed { .. })).await;
+        // The resource is watched again, so its failure is detected.
+        fs::remove_file(state_file(fixture.folder.path(), "running")).unwrap();
+        let changed = hear(&mut changes, |change| matches!(change, Change::Changed { .. })).await;
         assert!(matches!(changed, Change::Changed { id: which, outcome, .. }
-            if which == id("runs") && outcome == Outcome::not_running()));
+            if which == id("running") && outcome == Outcome::not_running()));
     });
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
 fn a_call_that_meets_no_monitor_waits_for_the_next_one() {
-    with(STEADFAST, async |under| {
-        under.open("a");
-        // Nothing has been started yet.
-        assert_eq!(under.call("a", Verb::Online).await, Outcome::done());
-        let first = under.pid(None).await;
+    with(STEADFAST, async |fixture| {
+        fixture.open("a");
+        // No monitor has been started yet.
+        assert_eq!(fixture.call("a", Verb::Online).await, Outcome::done());
+        let first = fixture.pid(None).await;
         kill_process(first, Signal::KILL).unwrap();
-        under.tells(events::MonitorDied::ENTRY.id).await;
-        assert_eq!(under.call("a", Verb::Probe).await, Outcome::running());
+        fixture.tells(events::MonitorDied::ENTRY.id).await;
+        assert_eq!(fixture.call("a", Verb::Probe).await, Outcome::running());
     });
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
 fn a_monitor_that_lets_a_deadline_pass_is_killed_and_whoever_waits_is_answered() {
-    with(STEADFAST, async |under| {
-        under.open("a");
-        assert_eq!(under.call("a", Verb::Probe).await, Outcome::not_running());
-        let first = under.pid(None).await;
+    with(STEADFAST, async |fixture| {
+        fixture.open("a");
+        assert_eq!(fixture.call("a", Verb::Probe).await, Outcome::not_running());
+        let first = fixture.pid(None).await;
         kill_process(first, Signal::STOP).unwrap();
         let short = Duration::from_millis(1);
-        let outcome = under.monitors.call(&id("a"), Verb::Online, short, BTreeMap::new()).await;
+        let outcome = fixture.monitors.call(&id("a"), Verb::Online, short, BTreeMap::new()).await;
         assert_eq!(outcome.verdict, Verdict::Failed { failure: Failure::TimedOut }, "{outcome}");
-        let told = under.tells(events::MonitorDied::ENTRY.id).await;
-        assert!(told.contains("did not answer `online` of g/a, which had 1 ms, and was killed"), "{told}");
-        assert_eq!(under.call("a", Verb::Probe).await, Outcome::not_running());
-        assert_ne!(under.pid(Some(first)).await, first);
+        let text = fixture.tells(events::MonitorDied::ENTRY.id).await;
+        assert!(text.contains("did not respond to `online` of g/a within 1 ms and was killed"), "{text}");
+        assert_eq!(fixture.call("a", Verb::Probe).await, Outcome::not_running());
+        assert_ne!(fixture.pid(Some(first)).await, first);
     });
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
 fn where_no_monitor_can_be_started_every_call_says_so_at_once_and_one_event_does() {
-    with("/nonexistent/steadfast", async |under| {
-        under.open("a");
-        let told = under.tells(events::MonitorNotStarted::ENTRY.id).await;
-        assert!(told.contains("/nonexistent/steadfast cannot be run: No such file"), "{told}");
-        let outcome = under.call("a", Verb::Online).await;
+    with("/nonexistent/steadfast", async |fixture| {
+        fixture.open("a");
+        let text = fixture.tells(events::MonitorNotStarted::ENTRY.id).await;
+        assert!(text.contains("could not start the resource monitor /nonexistent/steadfast: No such file"), "{text}");
+        let outcome = fixture.call("a", Verb::Online).await;
         assert_eq!(outcome.verdict, Verdict::Failed { failure: Failure::NotLoadable }, "{outcome}");
-        assert!(under.monitors.types().await.unwrap_err().contains("cannot be run"));
-        assert_eq!(under.told.lock().unwrap().len(), 1);
+        assert!(fixture.monitors.types().await.unwrap_err().contains("could not start the resource monitor"));
+        assert_eq!(fixture.told.lock().unwrap().len(), 1);
     });
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
 fn what_was_never_opened_cannot_be_asked_for() {
-    with(STEADFAST, async |under| {
-        let outcome = under.call("a", Verb::Online).await;
+    with(STEADFAST, async |fixture| {
+        let outcome = fixture.call("a", Verb::Online).await;
         assert_eq!(outcome.verdict, Verdict::Failed { failure: Failure::Undefined });
-        under.open("a");
-        under.monitors.close(&id("a"));
-        let outcome = under.call("a", Verb::Online).await;
+        fixture.open("a");
+        fixture.monitors.close(&id("a"));
+        let outcome = fixture.call("a", Verb::Online).await;
         assert_eq!(outcome.verdict, Verdict::Failed { failure: Failure::Undefined });
     });
 }
@@ -214,31 +214,31 @@ fn what_an_agent_noted_is_known_to_the_next_monitor() {
     if !Path::new("/usr/lib/ocf/resource.d/heartbeat/Stateful").exists()
         || !rustix::process::geteuid().is_root()
     {
-        let why = "no resource-agents here, or not run by root";
-        return lab::skip("what_an_agent_noted_is_known_to_the_next_monitor", why);
+        let why = "requires resource-agents and root privileges";
+        return lab::skip("promotion_score_survives_the_replacement_of_the_monitor", why);
     }
-    with(STEADFAST, async |under| {
-        let mut news = under.monitors.subscribe();
-        let mut score = async || match hear(&mut news, |change| matches!(change, Change::Noted(_))).await {
+    with(STEADFAST, async |fixture| {
+        let mut changes = fixture.monitors.subscribe();
+        let mut score = async || match hear(&mut changes, |change| matches!(change, Change::Noted(_))).await {
             Change::Noted(Note::Score { score, .. }) => score,
             other => panic!("{other:?}"),
         };
-        // Its state is where all agents of a machine keep theirs: no other test has one of this name.
+        // All agents on a machine share one state directory, so the name must be unique among tests.
         let name = format!("noted-{}", std::process::id());
         let (id, kind) = (id(&name), "ocf:heartbeat:Stateful".parse().unwrap());
         let (parameters, checks) = (BTreeMap::new(), Checks::default());
-        under.monitors.open(Instance { id, kind, parameters, checks, reserved: false });
-        assert_eq!(under.call(&name, Verb::Online).await, Outcome::done());
+        fixture.monitors.open(Instance { id, kind, parameters, checks, reserved: false });
+        assert_eq!(fixture.call(&name, Verb::Online).await, Outcome::done());
         assert_eq!(score().await, Some(5));
-        kill_process(under.pid(None).await, Signal::KILL).unwrap();
-        under.tells(events::MonitorReplaced::ENTRY.id).await;
-        // It rates itself as before, which is news only to one that does not know it.
-        assert_eq!(under.call(&name, Verb::Online).await, Outcome::done());
-        assert_eq!(under.call(&name, Verb::Promote).await, Outcome::done());
+        kill_process(fixture.pid(None).await, Signal::KILL).unwrap();
+        fixture.tells(events::MonitorReplaced::ENTRY.id).await;
+        // The agent sets the same score again. Only a monitor that had lost the score would report that as a change.
+        assert_eq!(fixture.call(&name, Verb::Online).await, Outcome::done());
+        assert_eq!(fixture.call(&name, Verb::Promote).await, Outcome::done());
         assert_eq!(score().await, Some(10));
-        assert_eq!(under.call(&name, Verb::Demote).await, Outcome::done());
+        assert_eq!(fixture.call(&name, Verb::Demote).await, Outcome::done());
         assert_eq!(score().await, Some(5));
-        assert_eq!(under.call(&name, Verb::Offline).await, Outcome::done());
+        assert_eq!(fixture.call(&name, Verb::Offline).await, Outcome::done());
         assert_eq!(score().await, None);
     });
 }

@@ -1,8 +1,8 @@
-//! Data that released versions stored, read by today's code: `COMMIT.tar.xz` holds the data directories of three
-//! nodes, and the answers that these gave about the cluster.
+//! The current code reads data that released versions stored. `COMMIT.tar.xz` contains the data directories of three
+//! nodes, and the API responses that these nodes returned.
 //!
-//! Here the files are opened without hosts; `e2e::released_data` starts daemons on them.
-#![allow(clippy::unwrap_used, reason = "a helper of a test fails its test")]
+//! These tests open the files without hosts; `e2e::released_data` starts daemons on them.
+#![allow(clippy::unwrap_used, reason = "a panic in a test helper fails the test")]
 
 use api::Status;
 use events::Draft;
@@ -21,40 +21,40 @@ use store::engine::{
 };
 use tempfile::TempDir;
 
-/// Stored by commit 8ddd5df (protocol 1): the cluster `bb` of `h1`, `h2` and `h3` after a power cut.
+/// Stored by 0.1.0 (commit 8ddd5df, protocol 1): the cluster `bb` of `h1`, `h2` and `h3` after a power cut.
 pub(crate) const PROTOCOL_1: &[u8] = include_bytes!("8ddd5df.tar.xz");
 
-/// The same cluster, stored by commit 00fff85 (protocol 2).
+/// The same cluster, stored by 0.2.0 (commit 00fff85, protocol 2).
 pub(crate) const PROTOCOL_2: &[u8] = include_bytes!("00fff85.tar.xz");
 
-/// Stored by commit 00fff85: the nodes `h1` and `h2`, and their witness `h3`.
+/// Stored by 0.2.0: the nodes `h1` and `h2`, and their witness `h3`.
 pub(crate) const PROTOCOL_2_WITH_WITNESS: &[u8] = include_bytes!("00fff85-witness.tar.xz");
 
-/// The names of its nodes, by their numbers from 1 on.
+/// The node names, in the order of their IDs, starting at 1.
 pub(crate) const NODES: [&str; 3] = ["h1", "h2", "h3"];
 
-/// The released data in a folder of its own.
+/// Unpacks `archive` into a temporary directory.
 pub(crate) fn unpacked(archive: &[u8]) -> TempDir {
-    let folder = tempfile::tempdir().unwrap();
-    tar::Archive::new(lzma_rust2::XzReader::new(archive, true)).unpack(folder.path()).unwrap();
-    folder
+    let dir = tempfile::tempdir().unwrap();
+    tar::Archive::new(lzma_rust2::XzReader::new(archive, true)).unpack(dir.path()).unwrap();
+    dir
 }
 
-/// One of the answers that the released nodes gave.
+/// Reads a recorded response of the released nodes.
 pub(crate) fn read<T: DeserializeOwned>(released: &Path, file: &str) -> T {
     serde_json::from_slice(&fs::read(released.join(file)).unwrap()).unwrap()
 }
 
-/// A transport of a node that is alone.
+/// A transport that reaches no other node.
 struct Nowhere;
 
 impl Transport for Nowhere {
     fn send(&self, _: NodeId, _: Vec<u8>, _: Duration) -> BoxFuture<Result<Vec<u8>, TransportError>> {
-        Box::pin(async { Err(TransportError::Unreachable("there is nobody".to_owned())) })
+        Box::pin(async { Err(TransportError::Unreachable("the test has no peers".to_owned())) })
     }
 }
 
-/// Tells nobody of changes.
+/// Discards all notices.
 struct Silent;
 
 impl NoticeSink for Silent {
@@ -65,7 +65,7 @@ impl NoticeSink for Silent {
     }
 }
 
-/// The cluster database of a node, as far as it was known to be committed.
+/// Reads the committed state from a node's cluster database.
 pub(crate) async fn state(data: &Path, node: NodeId) -> Arc<ClusterState> {
     let store = open_file(&data.join("cluster.redb"), node, IfMissing::Refuse).unwrap();
     let ms = Duration::from_millis;
@@ -81,7 +81,7 @@ fn group_of<'s>(state: &'s ClusterState, name: &str) -> &'s GroupRecord {
     &state.groups[&name.parse::<GroupName>().unwrap()]
 }
 
-/// What a person can read in the released answers, of this state.
+/// Checks `state` against the recorded status and export.
 fn assert_matches_status(state: &ClusterState, released: &Path) {
     let status: Status = read(released, "status.json");
     assert_eq!(*state.declaration, *fs::read_to_string(released.join("export.toml")).unwrap());
@@ -90,14 +90,14 @@ fn assert_matches_status(state: &ClusterState, released: &Path) {
     assert_eq!(nodes, shown);
     // The status shows the generation of a clone's newest instance.
     let generation = |record: &GroupRecord| {
-        record.copies.values().map(|it| it.generation).max().unwrap_or(record.generation)
+        record.copies.values().map(|instance| instance.generation).max().unwrap_or(record.generation)
     };
     let generations: Vec<_> =
         status.groups.iter().map(|group| generation(group_of(state, &group.name)).0).collect();
     assert_eq!(generations, status.groups.iter().map(|group| group.generation).collect::<Vec<_>>());
 }
 
-/// What the administrator did in the clusters of three nodes, in both releases.
+/// Checks the changes that the administrator made in the three-node clusters of both releases.
 fn assert_has_common_changes(state: &ClusterState) {
     assert_eq!(state.nodes[&NodeId(3)].intent, NodeIntent::Draining);
     assert!(group_of(state, "batch").wanted_offline && group_of(state, "everywhere").maintenance);
@@ -108,10 +108,10 @@ fn assert_has_common_changes(state: &ClusterState) {
     assert_eq!(baseline.signatures.len(), 1);
 }
 
-/// Opens all files of the first `nodes` nodes, and compares them with the released answers. Returns their states.
+/// Opens all files of the first `nodes` nodes, and compares them with the recorded responses. Returns their states.
 async fn open_nodes(archive: &[u8], nodes: usize) -> Vec<Arc<ClusterState>> {
     let released = unpacked(archive);
-    let told: Vec<EventRecord> = read(released.path(), "events.json");
+    let recorded: Vec<EventRecord> = read(released.path(), "events.json");
     let mut states = Vec::new();
     for (number, name) in (1..).zip(NODES).take(nodes) {
         let data = released.path().join(name).join("data");
@@ -124,12 +124,12 @@ async fn open_nodes(archive: &[u8], nodes: usize) -> Vec<Arc<ClusterState>> {
 
         let log = EventLog::open(&data.join("events.redb"), identity.node_name.clone()).unwrap();
         let events = log.query(0, usize::MAX, |_| true).unwrap();
-        for event in told.iter().filter(|event| event.node == identity.node_name) {
+        for event in recorded.iter().filter(|event| event.node == identity.node_name) {
             assert!(events.contains(event), "{event:?}");
         }
         let plans =
             PlanRecord::open(&data.join("plans.redb"), identity.node_name, Bounds::default(), log).unwrap();
-        assert!(name != "h1" || !plans.latest(1).unwrap().is_empty(), "h1 has planned");
+        assert!(name != "h1" || !plans.latest(1).unwrap().is_empty(), "h1 has recorded plans");
     }
     states
 }

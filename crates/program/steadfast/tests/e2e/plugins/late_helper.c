@@ -1,4 +1,4 @@
-/* The vendor's library, with a claim that is made at once and takes a moment to say so. */
+/* The vendor's library, with a claim that takes effect immediately but returns 100 ms later. */
 #define vendor_claim claim_at_once
 #define VENDOR_VERSION 4
 #include "../../../../../../examples/plugins/c/vendor_helper.c"

@@ -1,4 +1,4 @@
-//! The same with the agent `pgsqlms` (PostgreSQL Automatic Failover), which chooses the replica that has received most.
+//! PostgreSQL with the `pgsqlms` agent (PostgreSQL Automatic Failover), which promotes the most advanced replica.
 
 // needs-packages-full: postgresql, resource-agents-paf
 
@@ -38,7 +38,8 @@ address = "{ADDRESS}/24"
     )
 }
 
-/// The same database on all hosts, at rest; each follows whoever has the address. A transaction waits for one replica.
+/// Installs the same database on all hosts, without starting it. Each instance replicates from the virtual IP, and a
+/// transaction waits for one replica.
 fn prepared(bin: &Path, nodes: &[Node<'_>]) {
     let make = format!(
         "mkdir -p {HOME}/socket; chown -R postgres {HOME}; cd {HOME}
@@ -58,9 +59,9 @@ END
         bin.display()
     );
     shell(nodes[0], &make);
-    let packed = nodes[0].read_file("/tmp/pg.tar");
+    let archive = nodes[0].read_file("/tmp/pg.tar");
     for node in nodes {
-        node.write_file("/tmp/pg.tar", &packed);
+        node.write_file("/tmp/pg.tar", &archive);
         let name = node.name();
         let follow = format!("primary_conninfo='host={ADDRESS} user=postgres application_name={name}'");
         shell(
@@ -74,21 +75,21 @@ END
 #[ignore = "cargo xtask test --full"]
 fn agents_of_paf_promote_a_replica_that_has_every_acknowledged_row() {
     let cluster = hosts!(3);
-    let Some(bin) = programs() else { return lab::skip("paf", "no PostgreSQL here") };
+    let Some(bin) = programs() else { return lab::skip(test_name!(), "PostgreSQL is not installed") };
     if !Path::new("/usr/lib/ocf/resource.d/heartbeat/pgsqlms").exists() {
-        return lab::skip("paf", "no agent `pgsqlms` here");
+        return lab::skip(test_name!(), "the agent `pgsqlms` is not installed");
     }
     let nodes = cluster.all::<3>();
     prepared(&bin, &nodes);
     cluster.form(1..=3);
     nodes[0].apply(&file(&bin)).ok();
-    let first = wait_for("one is primary, and has the address", || primary(nodes[0]));
-    let says = |question, answer| asked(&bin, nodes[0], question).as_deref() == Some(answer);
-    eventually("it is promoted", || says("select pg_is_in_recovery()", "f"));
+    let first = wait_for("a primary has the virtual IP", || primary(nodes[0]));
+    let returns = |sql, expected| asked(&bin, nodes[0], sql).as_deref() == Some(expected);
+    eventually("the primary has left recovery", || returns("select pg_is_in_recovery()", "f"));
     let following = "select count(*) from pg_stat_replication where sync_state = 'quorum'";
-    eventually("both others follow it", || says(following, "2"));
+    eventually("both replicas are replicating", || returns(following, "2"));
     let what_if = format!("plan --if node:{first}=down");
-    eventually("one would be promoted", || nodes[0].run(&what_if).stdout.contains("promote db"));
+    eventually("the plan promotes a replica", || nodes[0].run(&what_if).stdout.contains("promote db"));
     let victim = nodes.into_iter().find(|node| node.name() == first).unwrap();
     let client = nodes.into_iter().find(|node| node.name() != first).unwrap();
     acknowledged_rows_outlive(&bin, client, victim);
