@@ -1,7 +1,7 @@
-//! The whole life of agents as they are installed, each in a group: started, moved, failed, restarted and stopped.
+//! The full lifecycle of installed OCF agents, each in a group: start, move, failure, restart and stop.
 //!
-//! `cargo xtask agents` runs all for which the programs are there, or those that are named. Only the quickest are among
-//! the usual tests.
+//! `cargo xtask agents` runs the named agents, or all whose programs are installed. `cargo xtask test` runs only the
+//! fastest.
 
 // needs-packages: resource-agents
 
@@ -13,10 +13,10 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 use table::{AGENTS, Row};
 
-/// How long any of the steps may take.
+/// The timeout of each step.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Chooses agents by words in their names.
+/// The environment variable that selects agents by substrings of their names.
 const CHOSEN: &str = "STEADFAST_AGENTS";
 
 fn file(row: &Row) -> String {
@@ -29,12 +29,12 @@ fn file(row: &Row) -> String {
 }
 
 fn shell(node: Node<'_>, script: &str) -> Result<(), String> {
-    let done = node.host().command("sh").args(["-ec", script]).output().map_err(|error| error.to_string())?;
-    let said = String::from_utf8_lossy(&done.stderr).trim().to_owned();
-    if done.status.success() { Ok(()) } else { Err(format!("{}: `{script}`: {said}", node.name())) }
+    let output = node.host().command("sh").args(["-ec", script]).output().map_err(|error| error.to_string())?;
+    let stderr = String::from_utf8_lossy(&output.stderr).trim().to_owned();
+    if output.status.success() { Ok(()) } else { Err(format!("{}: `{script}`: {stderr}", node.name())) }
 }
 
-/// Waits for something; else, what came last.
+/// Polls until `holds` succeeds. Returns its last error after the timeout.
 fn until(what: &str, mut holds: impl FnMut() -> Result<(), String>) -> Result<(), String> {
     let end = Instant::now() + PATIENCE;
     loop {
@@ -46,19 +46,19 @@ fn until(what: &str, mut holds: impl FnMut() -> Result<(), String>) -> Result<()
     }
 }
 
-/// Whether the group is in this state, and where.
+/// Checks that the group is in `state`, and on `owner` if one is given.
 fn is(node: Node<'_>, state: &str, owner: Option<&str>) -> Result<(), String> {
-    let status = node.try_status().ok_or("no answer")?;
+    let status = node.try_status().ok_or("no response")?;
     let group = status.groups.into_iter().find(|group| group.name == "life").ok_or("no such group")?;
-    let is_so = group.state == state && (owner.is_none() || group.owner.as_deref() == owner);
-    if is_so { Ok(()) } else { Err(format!("{} on {:?}: {:?}", group.state, group.owner, group.reason)) }
+    let matches = group.state == state && (owner.is_none() || group.owner.as_deref() == owner);
+    if matches { Ok(()) } else { Err(format!("{} on {:?}: {:?}", group.state, group.owner, group.reason)) }
 }
 
 fn failures(nodes: [Node<'_>; 2]) -> usize {
     nodes.iter().map(|node| node.events_with_id(1069).len()).sum()
 }
 
-/// Fails with the programs that run on a host outside the cgroup of the agent. Those of the host itself do not count.
+/// Fails if a program runs outside the agent's cgroup, and prints its path. The host's own programs are ignored.
 const OUTSIDE: &str = "for p in /proc/[0-9]*; do exe=$(readlink $p/exe) || continue; case $exe in */steadfast*|*/sleep|\
     */env|*/dash|*/readlink) continue;; esac; grep -q 'life+it' $p/cgroup || echo \"$exe runs outside its cgroup\" >&2; \
     grep -q 'life+it' $p/cgroup; done";
@@ -84,48 +84,49 @@ fn life(row: &Row, nodes: [Node<'_>; 2]) -> Result<(), String> {
     } else {
         shell(n2, row.fails)?;
         let noticed = || if failures(nodes) > before { Ok(()) } else { Err("none".to_owned()) };
-        until("a failure is noticed", noticed)?;
+        until("failure detection", noticed)?;
     }
     until("restart", || is(n1, "online", None))?;
     n1.run("group offline life");
     until("stop", || is(n1, "offline", None))
 }
 
-/// Says how it goes on, to whoever waits for it.
-#[allow(clippy::print_stdout, reason = "all of it takes minutes")]
+/// Prints a progress line.
+#[allow(clippy::print_stdout, reason = "the whole run takes minutes")]
 fn told(line: &str) {
     println!("{line}");
 }
 
-/// Lives all these lives; those that did not go well, with the reason.
+/// Runs the lifecycle of the selected agents. Returns one line for each failed agent, or `None` if the test is skipped.
 fn lives(test: &str, chosen: impl Fn(&Row) -> bool) -> Option<String> {
+    assert!(AGENTS.iter().any(&chosen), "no agent is selected; check {CHOSEN}");
     let cluster = crate::e2e::cluster::Cluster::prepared(test, 2)?;
     cluster.form(1..=2);
-    let mut wrong = String::new();
+    let mut errors = String::new();
     for row in AGENTS.iter().filter(|row| chosen(row)) {
         if !Path::new(row.program).exists() {
-            told(&format!("{}: not installed", row.agent));
+            lab::machine_lacks(&format!("agent {} of {test}", row.agent), row.program);
             continue;
         }
-        let done = life(row, cluster.all());
-        told(&format!("{}: {done:?}", row.agent));
-        if let Err(why) = done {
-            writeln!(wrong, "{}: {why}", row.agent).unwrap();
+        let result = life(row, cluster.all());
+        told(&format!("{}: {result:?}", row.agent));
+        if let Err(why) = result {
+            writeln!(errors, "{}: {why}", row.agent).unwrap();
         }
-        // Whatever is left of it goes with its group.
+        // Stop and remove the group, so that nothing is left for the next agent.
         cluster.node(1).run("group offline life");
         let _ = until("stop", || is(cluster.node(1), "offline", None));
         cluster.node(1).apply("[cluster]\nname = \"shop\"\n");
     }
-    Some(wrong)
+    Some(errors)
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
 fn the_quickest_agents_live_their_whole_life_in_a_group() {
     let quickest = ["IPaddr2", "symlink"];
-    let wrong = lives("agents", |row| quickest.contains(&row.agent));
-    assert_eq!(wrong.unwrap_or_default(), "");
+    let errors = lives(test_name!(), |row| quickest.contains(&row.agent));
+    assert_eq!(errors.unwrap_or_default(), "");
 }
 
 #[test]
@@ -136,6 +137,6 @@ fn all_agents_live_their_whole_life_in_a_group() {
         words.is_empty()
             || words.split_whitespace().any(|word| row.agent.to_lowercase().contains(&word.to_lowercase()))
     };
-    let wrong = lives("agents", is_chosen);
-    assert_eq!(wrong.unwrap_or_default(), "");
+    let errors = lives(test_name!(), is_chosen);
+    assert_eq!(errors.unwrap_or_default(), "");
 }

@@ -1,4 +1,4 @@
-//! Any node answers for the cluster, and there is one way in.
+//! Every node serves reads and writes for the whole cluster through the same API.
 
 #[test]
 #[ignore = "cargo xtask test"]
@@ -34,10 +34,10 @@ fn the_api_describes_itself_and_refuses_what_it_does_not_know_with_a_reason() {
     for path in [api::paths::STATUS, api::paths::APPLY, api::paths::EVENTS] {
         assert!(description["paths"][path].is_object(), "{path}");
     }
-    let lost = n1.ask_locally("GET", "/v2/status", "");
-    assert_eq!((lost.status, lost.problem().kind), (404, api::ProblemKind::NotFound));
-    let garbled = n1.ask_locally("POST", api::paths::APPLY, "{");
-    assert_eq!((garbled.status, garbled.problem().kind), (400, api::ProblemKind::BadRequest));
-    // What is for peers only is not for local users either.
+    let unknown_path = n1.ask_locally("GET", "/v2/status", "");
+    assert_eq!((unknown_path.status, unknown_path.problem().kind), (404, api::ProblemKind::NotFound));
+    let malformed = n1.ask_locally("POST", api::paths::APPLY, "{");
+    assert_eq!((malformed.status, malformed.problem().kind), (400, api::ProblemKind::BadRequest));
+    // Local users cannot call the peer endpoints either.
     assert_eq!(n1.ask_locally("POST", "/peer/v1/members", "null").status, 401);
 }

@@ -1,10 +1,10 @@
-//! Attributes that agents set: rules ask for them, and they outlive the daemon, as `pingd` and its like need it.
+//! Node attributes set by agents such as `pingd`: placement rules use them, and they survive a daemon restart.
 
 use crate::e2e::cluster::{Node, eventually};
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 
-/// An agent that notes on its node whether the gateway answers, which a file stands for.
+/// An agent that sets `pingd` while the gateway is reachable, which the file `/run/gateway` simulates.
 const AGENT: &str = r#"#!/bin/sh
 case "$1" in
 meta-data) cat <<END
@@ -74,22 +74,22 @@ fn a_group_runs_only_where_an_agent_says_that_the_gateway_answers() {
     let [n1, n2, n3] = cluster.all();
     let applied = n1.apply(FILE).exited(0);
     assert!(!applied.stderr.contains("pingd"), "{applied:?}");
-    eventually("it runs where it is preferred", || owner(n3).as_deref() == Some("n1"));
+    eventually("vip on its preferred owner", || owner(n3).as_deref() == Some("n1"));
 
     n1.within(|| fs::remove_file("/run/gateway").unwrap());
-    eventually("it runs where the gateway answers", || owner(n3).as_deref() == Some("n2"));
+    eventually("vip on a node that reaches the gateway", || owner(n3).as_deref() == Some("n2"));
 
-    // What the agents noted is there again with the daemon, so nothing moves.
+    // A restarted daemon restores the attributes, so the group does not move.
     let moves = || n3.ok("events --json").matches("Group vip is ").count();
     let before = moves();
     for node in [n2, n3] {
         node.kill();
         node.start();
         cluster.settled(&[n1, n2, n3]);
-        eventually("it still runs there", || owner(n3).as_deref() == Some("n2"));
+        eventually("vip to stay on n2", || owner(n3).as_deref() == Some("n2"));
     }
     assert_eq!(moves(), before);
-    eventually("the leader knows n3's again", || {
-        n3.run("plan --if node:n2=down").stdout.contains("n2 is down; only n3 can have it")
+    eventually("the leader to have the attribute of n3 again", || {
+        n3.run("plan --if node:n2=down").stdout.contains("n2 is down; only n3 can run the group")
     });
 }

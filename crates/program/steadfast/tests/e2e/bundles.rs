@@ -1,4 +1,4 @@
-//! Service packs and option packs: what they bring is on all nodes, and what they should not bring is on none.
+//! Bundles: an accepted bundle is installed on all nodes, and a rejected bundle changes none.
 
 // needs-packages-full: rpm
 
@@ -8,7 +8,7 @@ use crate::e2e::failover::online_on;
 use crate::e2e::rollouts::{first_to_soak, rollout};
 use std::process::Command;
 
-/// A validated cluster, one of whose administrators may sign bundles.
+/// Sets up a cluster with a baseline, and enrolls the signer `alice`.
 fn with_signer(cluster: &Cluster, shelf: &Shelf) {
     let [n1, ..] = cluster.all::<3>();
     validated(cluster, shelf);
@@ -17,23 +17,24 @@ fn with_signer(cluster: &Cluster, shelf: &Shelf) {
     n1.ok(&format!("baseline signer add alice --public-key {}", key.trim()));
 }
 
-/// A folder on a host, as somebody fills it.
+/// Creates a bundle source directory and returns its path. `more` is appended to `bundle.toml`; `fill` is a script
+/// that runs in the directory.
 fn filled(node: Node<'_>, name: &str, version: &str, more: &str, fill: &str) -> String {
-    let folder = format!("{SHELF}/{name}-{version}");
-    let said = format!("name = \"{name}\"\nversion = \"{version}\"\nreason = \"4.0 loses data\"\n{more}");
-    node.write_file(&format!("{folder}/bundle.toml"), said);
+    let dir = format!("{SHELF}/{name}-{version}");
+    let manifest = format!("name = \"{name}\"\nversion = \"{version}\"\nreason = \"4.0 loses data\"\n{more}");
+    node.write_file(&format!("{dir}/bundle.toml"), manifest);
     sh(
         node,
         &format!(
-            "cd {folder}; mkdir -p files/opt/pack packages; echo {version} > files/opt/pack/version; {fill}"
+            "cd {dir}; mkdir -p files/opt/pack packages; echo {version} > files/opt/pack/version; {fill}"
         ),
     );
-    folder
+    dir
 }
 
-fn built(node: Node<'_>, folder: &str, signer: &str) -> String {
-    let out = format!("{folder}.bundle");
-    node.ok(&format!("bundle build {folder} --key {SHELF}/{signer}.key --out {out}"));
+fn built(node: Node<'_>, dir: &str, signer: &str) -> String {
+    let out = format!("{dir}.bundle");
+    node.ok(&format!("bundle build {dir} --key {SHELF}/{signer}.key --out {out}"));
     out
 }
 
@@ -46,8 +47,8 @@ fn a_service_pack_brings_a_newer_library_to_all_nodes_while_the_group_runs_and_n
     with_signer(&cluster, &shelf);
     let first =
         built(n1, &filled(n1, "service-pack", "5.0", "", "cp ../helped-5.0-1.deb packages/"), "alice");
-    let shown = n1.ok(&format!("bundle inspect {first}"));
-    assert!(shown.contains("package helped") && shown.contains("/opt/pack/version"), "{shown}");
+    let output = n1.ok(&format!("bundle inspect {first}"));
+    assert!(output.contains("package helped") && output.contains("/opt/pack/version"), "{output}");
     n1.run(&format!("bundle verify {first}")).exited(0);
     let planned = n1.run(&format!("bundle install {first} --dry-run")).exited(3).stdout;
     assert!(planned.contains(LIBRARY) && planned.contains("newer"), "{planned}");
@@ -62,18 +63,18 @@ fn a_service_pack_brings_a_newer_library_to_all_nodes_while_the_group_runs_and_n
         );
         assert_eq!(node.read_file("/opt/pack/version"), b"5.0\n");
         sh(node, "test \"$(dpkg-query -W -f '${Version}' helped)\" = 5.0-1");
-        eventually("nothing to differ", || {
+        eventually("the node to match the baseline", || {
             differs(n2, node.name()).is_empty() && not_ready(n2, node.name()).is_empty()
         });
     }
     assert_eq!(n3.status().baseline.generation, Some(2));
     eventually("db to run", || online_on(n3, "db").is_some());
-    assert!(n1.events_with_id(events::ResourceFailed::ENTRY.id).is_empty(), "it was moved, and never failed");
+    assert!(n1.events_with_id(events::ResourceFailed::ENTRY.id).is_empty(), "the resource must not fail");
 
-    n1.run(&format!("bundle install {first}")).refused(&["service-pack 5.0 is installed already"]);
+    n1.run(&format!("bundle install {first}")).refused(&["service-pack 5.0 is already installed"]);
     let older = built(n1, &filled(n1, "service-pack", "4.9", "", ""), "alice");
     n1.run(&format!("bundle install {older}"))
-        .refused(&["service-pack 5.0 is installed already, and 4.9 is older"]);
+        .refused(&["service-pack 5.0 is already installed, and 4.9 is older"]);
 }
 
 #[test]
@@ -84,30 +85,32 @@ fn what_is_signed_by_nobody_or_brings_something_older_changes_nothing() {
     let [n1, n2, _] = cluster.all();
     with_signer(&cluster, &shelf);
     n1.ok(&format!("baseline signer new mallory --out {SHELF}"));
-    let folder = filled(n1, "option-pack", "1.0", "", "");
-    let strangers = built(n1, &folder, "mallory");
-    n1.run(&format!("bundle verify {strangers}")).refused(&["`mallory` may not sign"]);
-    n1.run(&format!("bundle install {strangers}")).refused(&["`mallory` may not sign", "signer list"]);
-    // The same option pack as in 1999, by somebody who may sign: it brings an older library.
+    let dir = filled(n1, "option-pack", "1.0", "", "");
+    let untrusted = built(n1, &dir, "mallory");
+    let not_enrolled = "`mallory` is not an enrolled signer";
+    n1.run(&format!("bundle verify {untrusted}")).refused(&[not_enrolled]);
+    n1.run(&format!("bundle install {untrusted}")).refused(&[not_enrolled, "signer list"]);
+    // Like the option pack of 1999, this one has a valid signature but contains an older library.
     let older = filled(n1, "option-pack", "1.1", "", "cp ../helped-3.0-1.deb packages/");
     let older = built(n1, &older, "alice");
-    n1.run(&format!("bundle install {older}")).refused(&["helped 3.0-1 over 4.0-1", "lowers"]);
+    n1.run(&format!("bundle install {older}")).refused(&["helped 3.0-1 would replace 4.0-1", "lowers"]);
     let by_file = format!("mkdir -p files/usr/lib/helped; cp ../libhelper.so.3.0 files{LIBRARY}");
     let by_file = built(n1, &filled(n1, "option-pack", "1.2", "", &by_file), "alice");
-    n1.run(&format!("bundle install {by_file}")).refused(&[LIBRARY, "something older over something newer"]);
+    n1.run(&format!("bundle install {by_file}")).refused(&[LIBRARY, "would downgrade validated components"]);
     let cut = format!(
         "head -c 3000 {by_file} > {SHELF}/cut; cp {by_file} {SHELF}/changed; \
                        printf x | dd of={SHELF}/changed bs=1 seek=$(($(stat -c %s {by_file}) - 1500)) conv=notrunc"
     );
     sh(n1, &cut);
-    n1.run(&format!("bundle verify {SHELF}/cut")).refused(&["cut off"]);
-    n1.run(&format!("bundle verify {SHELF}/changed")).refused(&["refused"]);
+    n1.run(&format!("bundle verify {SHELF}/cut")).refused(&["the file is truncated"]);
+    n1.run(&format!("bundle verify {SHELF}/changed")).refused(&["was rejected"]);
     assert_eq!(n2.status().baseline.generation, Some(1));
     assert_eq!(n2.read_file(LIBRARY), n2.read_file("/steadfast/shelf/libhelper.so.4.0"));
     assert_eq!(differs(n1, "n2"), []);
 }
 
-/// Over the network, with more than one piece and no node that has it all in memory; and to one that was away meanwhile.
+/// The bundle is uploaded over the network in several chunks, so that no node holds all of it in memory. One node is
+/// down during the upload.
 #[test]
 #[ignore = "cargo xtask test --full"]
 fn a_bundle_is_given_to_any_node_from_elsewhere_and_reaches_one_that_was_away() {
@@ -120,13 +123,13 @@ fn a_bundle_is_given_to_any_node_from_elsewhere_and_reaches_one_that_was_away() 
     n1.ok(&format!("credential create desk --out {SHELF}"));
     let server = format!("--server {} --ca {SHELF}/ca.pem --api-token-file {SHELF}/desk.token", n2.address());
     n3.host().kill().unwrap();
-    eventually("it to be missed", || n1.status().nodes[2].state == api::NodeState::Down);
+    eventually("n3 to be down", || n1.status().nodes[2].state == api::NodeState::Down);
     n1.run(&format!("bundle install {bundle} --no-wait --soak 1s {server}")).exited(0);
-    wait_for("it to wait for n3", || rollout(n1)?.at.filter(|at| at.contains("n3")));
+    wait_for("the rollout to wait for n3", || rollout(n1)?.at.filter(|at| at.contains("n3")));
     assert_eq!(n1.read_file(LIBRARY), n1.read_file("/steadfast/shelf/libhelper.so.4.0"));
     n3.host().start().unwrap();
     n3.start();
-    eventually("it to be over", || rollout(n1).is_some_and(|it| it.state == "finished"));
+    eventually("the rollout to finish", || rollout(n1).is_some_and(|rollout| rollout.state == "finished"));
     let large = n1.read_file("/opt/pack/large");
     for node in [n2, n3] {
         assert!(node.read_file("/opt/pack/large") == large, "{}", node.name());
@@ -134,13 +137,13 @@ fn a_bundle_is_given_to_any_node_from_elsewhere_and_reaches_one_that_was_away() 
     }
 }
 
-/// The place of rpm's database on hosts: Debian's own `rpm` looks for one of each user's.
+/// Runs rpm on the system database. Debian's `rpm` defaults to a per-user database.
 const RPM: &str = "rpm --dbpath /var/lib/rpm";
 
-/// Adds `tool-VERSION.rpm` to a shelf; whether that can be done here.
+/// Builds `tool-VERSION.rpm` in the shelf. Records a skip and returns `false` if rpmbuild is not installed.
 fn with_rpms(shelf: &Shelf, test: &str) -> bool {
     if Command::new("rpmbuild").arg("--version").output().is_err() {
-        lab::skip(test, "it needs rpmbuild");
+        lab::skip(test, "rpmbuild is not installed");
         return false;
     }
     for version in ["4.0", "5.0", "6.0"] {
@@ -165,7 +168,7 @@ fn rpm_says(node: Node<'_>, version: &str) {
     sh(node, &format!("test \"$({query})\" = 1:{version}-1"));
 }
 
-/// The files of this version are there, those of others are not, and what was set by hand has stayed.
+/// Asserts that only the files of `version` are installed, and that the edited configuration file is preserved.
 #[track_caller]
 fn has_files(node: Node<'_>, version: &str) {
     let found = "cat /opt/tool/bin /etc/tool.conf; stat -c %U:%a /opt/tool/bin; ls /opt/tool";
@@ -173,7 +176,7 @@ fn has_files(node: Node<'_>, version: &str) {
     sh(node, &format!("test \"$({found})\" = \"$(printf '{wanted}')\""));
 }
 
-/// A validated cluster whose nodes have the tool in version 4, installed by rpm.
+/// Sets up a cluster with a baseline and a signer, and installs version 4.0 of `tool` with rpm on all nodes.
 fn with_tool(cluster: &Cluster, shelf: &Shelf) {
     with_signer(cluster, shelf);
     for node in cluster.all::<3>() {
@@ -198,7 +201,7 @@ fn a_package_of_rpm_is_brought_to_all_nodes_and_back_by_rpm_itself() {
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
     with_tool(&cluster, &shelf);
-    let has_all = |version: &str| {
+    let assert_installed = |version: &str| {
         for node in [n1, n2, n3] {
             rpm_says(node, version);
             has_files(node, version);
@@ -206,19 +209,19 @@ fn a_package_of_rpm_is_brought_to_all_nodes_and_back_by_rpm_itself() {
     };
     for version in ["5.0", "6.0"] {
         let pack = pack_with_tool(n1, version);
-        let shown = n1.ok(&format!("bundle inspect {pack}"));
-        assert!(shown.contains(&format!("1:{version}-1")), "{shown}");
+        let output = n1.ok(&format!("bundle inspect {pack}"));
+        assert!(output.contains(&format!("1:{version}-1")), "{output}");
         n1.run(&format!("bundle install {pack} --soak 1s")).exited(0);
-        has_all(version);
+        assert_installed(version);
     }
     let older = built(n1, &filled(n1, "option-pack", "1.0", "", "cp ../tool-4.0.rpm packages/"), "alice");
-    n1.run(&format!("bundle install {older}")).refused(&["tool 1:4.0-1 over 1:6.0-1", "lowers"]);
-    // Each node has kept what the first bundle brought.
+    n1.run(&format!("bundle install {older}")).refused(&["tool 1:4.0-1 would replace 1:6.0-1", "lowers"]);
+    // Every node has retained the package file of the first bundle.
     n1.run("baseline rollback --reason broken --soak 1s").exited(0);
-    has_all("5.0");
+    assert_installed("5.0");
 }
 
-/// Nobody has the file of version 4 any more, and rpm cannot make one.
+/// No node has the package file of version 4.0, and rpm cannot rebuild it.
 #[test]
 #[ignore = "cargo xtask test --full"]
 fn a_node_that_goes_back_has_all_files_again_that_a_package_of_rpm_had_replaced() {
@@ -229,7 +232,7 @@ fn a_node_that_goes_back_has_all_files_again_that_a_package_of_rpm_had_replaced(
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
     with_tool(&cluster, &shelf);
-    // From here on a baseline knows version 4.
+    // This bundle adds version 4.0 to the baseline.
     let access = "[access.\"/opt/tool/bin\"]\nmode = \"755\"\nuid = 8\n";
     let fill = "mkdir files/opt/tool; echo 4.0 > files/opt/tool/bin";
     let known = built(n1, &filled(n1, "option-pack", "1.0", access, fill), "alice");
@@ -240,16 +243,16 @@ fn a_node_that_goes_back_has_all_files_again_that_a_package_of_rpm_had_replaced(
     rpm_says(first, "5.0");
     has_files(first, "5.0");
     n1.run("rollout abort").exited(0);
-    eventually("it to be over", || rollout(n1).is_some_and(|it| it.state == "aborted"));
-    let went_back = |node: Node<'_>| {
+    eventually("the rollout to abort", || rollout(n1).is_some_and(|rollout| rollout.state == "aborted"));
+    let assert_rolled_back = |node: Node<'_>| {
         has_files(node, "4.0");
         rpm_says(node, "5.0");
         let remarks = rollout(n1).unwrap().remarks;
-        let by_hand = |it: &String| it.contains(node.name()) && it.contains("`dnf downgrade tool-1:4.0-1`");
+        let by_hand = |remark: &String| remark.contains(node.name()) && remark.contains("`dnf downgrade tool-1:4.0-1`");
         assert!(remarks.iter().any(by_hand), "{remarks:?}");
     };
-    went_back(first);
-    // Now for good, also where rpm says that it is there already; and back again.
+    assert_rolled_back(first);
+    // Complete the installation, also on the node where rpm already lists the version. Then roll it back.
     n1.run(&format!("bundle install {pack} --soak 1s")).exited(0);
     for node in [n1, n2, n3] {
         rpm_says(node, "5.0");
@@ -257,7 +260,7 @@ fn a_node_that_goes_back_has_all_files_again_that_a_package_of_rpm_had_replaced(
     }
     n1.run("baseline rollback --reason broken --soak 1s").exited(0);
     for node in [n1, n2, n3] {
-        went_back(node);
+        assert_rolled_back(node);
     }
 }
 
@@ -273,11 +276,11 @@ fn a_package_of_rpm_is_refused_if_a_node_has_no_database_of_rpm() {
     with_signer(&cluster, &shelf);
     let pack = pack_with_tool(n1, "5.0");
     let install = format!("bundle install {pack} --dry-run");
-    n1.run(&install).refused(&["n1 cannot have", "no database of rpm", "`files/`"]);
+    n1.run(&install).refused(&["n1 cannot receive", "has no rpm database", "`files/`"]);
     for node in [n1, n3] {
         sh(node, &format!("{RPM} --initdb"));
     }
-    n1.run(&install).refused(&["n2 cannot have", "no database of rpm", "`files/`"]);
+    n1.run(&install).refused(&["n2 cannot receive", "has no rpm database", "`files/`"]);
     for node in [n1, n2, n3] {
         sh(node, "test ! -e /opt/tool -a ! -e /opt/pack");
     }

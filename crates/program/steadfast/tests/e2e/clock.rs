@@ -1,4 +1,4 @@
-//! A clock that is a day off: told, and in nobody's way.
+//! A wall clock that is wrong by a day is reported, but does not disrupt the cluster.
 
 use crate::e2e::cluster::{Cluster, Node, wait_for};
 use crate::e2e::failover::{FILE, online_on};
@@ -6,7 +6,7 @@ use events::ClockDiffers;
 
 const DAY_S: i64 = 86_400;
 
-/// Sets the clock of a host, or says why the test cannot be run here.
+/// Sets the clock offset of a host. Records a skip and returns `false` if this machine cannot do that.
 fn set_clock(test: &str, node: Node<'_>, seconds: i64) -> bool {
     match node.host().set_clock_offset(seconds) {
         Ok(()) => true,
@@ -18,7 +18,7 @@ fn set_clock(test: &str, node: Node<'_>, seconds: i64) -> bool {
     }
 }
 
-/// The node with the wrong clock joined, and everything works through it.
+/// Asserts that the node with the wrong clock accepts writes, and that all nodes report the clock difference.
 fn works(cluster: &Cluster, wrong: Node<'_>) {
     let nodes: Vec<_> = cluster.nodes().collect();
     cluster.settled(&nodes);
@@ -27,9 +27,9 @@ fn works(cluster: &Cluster, wrong: Node<'_>) {
     cluster.settled(&nodes);
     assert_eq!(nodes[0].ok("export"), file);
     for node in cluster.others(wrong) {
-        let told = node.tells(ClockDiffers::ENTRY);
-        assert_eq!(told.fields["node"], wrong.name());
-        let off_ms = told.fields["difference_ms"].as_i64().unwrap();
+        let event = node.tells(ClockDiffers::ENTRY);
+        assert_eq!(event.fields["node"], wrong.name());
+        let off_ms = event.fields["difference_ms"].as_i64().unwrap();
         assert!((off_ms.abs() - DAY_S * 1000).abs() < 60_000, "{off_ms}");
         assert!(node.status().alarms.iter().any(|alarm| alarm.event == ClockDiffers::ENTRY.id));
     }
@@ -48,7 +48,7 @@ fn a_node_whose_clock_is_a_day_behind_joins_works_and_is_told_of() {
     n3.start();
     n3.join(n1);
     works(&cluster, n3);
-    // Tokens of either side are good on the other.
+    // A token created on a node with a correct clock is valid on the node with the wrong clock.
     n1.ok("node evict n2");
     n2.until("evicted", |status| status.standing.phase == api::Phase::Evicted);
     n2.join_with(n3, &n1.token("")).ok();
@@ -67,8 +67,8 @@ fn a_node_whose_clock_is_a_day_ahead_joins_works_and_says_so_when_it_refuses_a_t
     n3.start();
     n3.join(n1);
     n4.start();
-    // For n3 the token's hour was over yesterday. It says so with the time, and the token is as
-    // good as before where clocks are right.
+    // By the clock of n3, the token expired yesterday. The error includes the expiry time, and the token remains valid
+    // on nodes with a correct clock.
     let token = n1.token("");
     n4.join_with(n3, &token).refused(&["this token expired at"]);
     n3.tells(events::JoinTokenExpired::ENTRY);
@@ -89,14 +89,14 @@ fn groups_do_not_mind_a_wall_clock_that_is_set_and_set_back_while_they_run_and_a
     let nodes = cluster.all::<3>();
     let leader = cluster.settled(&nodes);
     leader.apply(FILE).ok();
-    let owner = wait_for("it runs", || online_on(leader, "web"));
+    let owner = wait_for("web to be online", || online_on(leader, "web"));
     let generation = |node: Node<'_>| {
         node.status().groups.into_iter().find(|group| group.name == "web").map(|group| group.generation)
     };
     let before = generation(leader);
     for seconds in [DAY_S, -DAY_S, 0] {
         assert!(set_clock(test_name!(), leader, seconds));
-        // It has planned by then: with the clock as it is.
+        // The apply makes the leader plan with the changed clock.
         leader.apply(&format!("{FILE}# {seconds}\n")).ok();
         assert_eq!((online_on(leader, "web"), generation(leader)), (Some(owner.clone()), before));
     }
@@ -106,5 +106,5 @@ fn groups_do_not_mind_a_wall_clock_that_is_set_and_set_back_while_they_run_and_a
     for (node, seconds) in rest.iter().zip([-DAY_S, DAY_S]) {
         assert!(set_clock(test_name!(), *node, seconds));
     }
-    wait_for("it is taken over", || online_on(rest[0], "web").filter(|next| *next != owner));
+    wait_for("the takeover", || online_on(rest[0], "web").filter(|next| *next != owner));
 }

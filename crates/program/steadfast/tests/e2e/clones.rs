@@ -1,11 +1,11 @@
-//! Two daemons with one identity: the one that was there first is the node.
+//! Two daemons with the same node identity: the cluster keeps the original and rejects the clone.
 
 use crate::e2e::cluster::{Node, eventually};
 use api::{NodeState, Phase};
 use events::{DaemonStarted, DuplicateIdentity, DuplicateIdentityHere};
 
-/// Gives `to` the data directory of `from`, as a clone of its disk would have it, with addresses of
-/// its own. The copy is what a disk holds at one moment: the daemon stands still or is dead.
+/// Copies the data directory of `from` to `to`, as cloning its disk would; `to` keeps its own addresses. The daemon of
+/// `from` must be frozen or stopped, so that the copy is consistent.
 fn clone(from: Node<'_>, to: Node<'_>) {
     let files = ["identity.json", "incarnations.json", "cluster.redb", "events.redb"];
     for file in files {
@@ -15,15 +15,15 @@ fn clone(from: Node<'_>, to: Node<'_>) {
     to.configure(&to.usual_config().replace(&own_name, &format!("\"{}\"", from.name())));
 }
 
-/// The copy knows, answers, and takes no part.
+/// Asserts that the clone reports that it is a duplicate, responds to requests, and does not participate.
 fn is_refused(copy: Node<'_>, members: &[Node<'_>]) {
     let status = copy.until("a duplicate", |status| status.standing.phase == Phase::Duplicate);
     assert!(!status.quorum.has, "{status:?}");
-    // It goes by the node's name, and its events with it.
+    // The clone logs its events under the name of the original node.
     assert!(!copy.events(&format!("--id {}", DuplicateIdentityHere::ENTRY.id)).is_empty());
-    copy.run("token create").refused(&["takes no part"]);
-    let told = |member: &Node<'_>| !member.events_with_id(DuplicateIdentity::ENTRY.id).is_empty();
-    eventually("a member to tell of the duplicate", || members.iter().any(told));
+    copy.run("token create").refused(&["this daemon was rejected by"]);
+    let has_reported = |member: &Node<'_>| !member.events_with_id(DuplicateIdentity::ENTRY.id).is_empty();
+    eventually("a member to report the duplicate", || members.iter().any(has_reported));
     assert!(copy.daemon().is_running());
 }
 
@@ -33,7 +33,7 @@ fn a_clone_of_a_node_that_lives_is_refused_and_disturbs_nobody() {
     let cluster = formed!(3 of 4);
     let [n1, n2, n3, copy] = cluster.all();
     cluster.settled(&[n1, n2, n3]);
-    // Stopped for the time of the copy, as a snapshot of a virtual machine does it.
+    // Freeze the daemon during the copy, as a snapshot of a virtual machine does.
     n2.daemon().freeze().unwrap();
     clone(n2, copy);
     n2.daemon().thaw().unwrap();
@@ -47,7 +47,7 @@ fn a_clone_of_a_node_that_lives_is_refused_and_disturbs_nobody() {
     n2.apply("[cluster]\nname = \"shop\"\n# by the one that was first\n").ok();
     let seen = n1.status().nodes;
     assert_eq!(seen.len(), 3);
-    assert_eq!(seen[1].networks[0].address, "10.99.0.2", "the copy's address is nobody's");
+    assert_eq!(seen[1].networks[0].address, "10.99.0.2", "the clone's address must not be recorded");
 }
 
 #[test]
@@ -58,14 +58,14 @@ fn a_copy_from_before_a_node_s_latest_life_is_refused_even_when_the_node_is_gone
     n2.stop();
     clone(n2, copy);
     n2.start();
-    let life =
-        n2.events_with_id(DaemonStarted::ENTRY.id).pop().expect("it has started").fields["incarnation"]
+    let incarnation =
+        n2.events_with_id(DaemonStarted::ENTRY.id).pop().expect("a start event").fields["incarnation"]
             .clone();
-    let life = life.as_str().expect("text").as_bytes();
-    eventually("its new life to be in the others' databases", || {
+    let incarnation = incarnation.as_str().expect("a string").as_bytes();
+    eventually("the other nodes to store the new incarnation", || {
         [n1, n3].iter().all(|node| {
             let database = node.read_file(&node.data("cluster.redb"));
-            database.windows(life.len()).any(|window| window == life)
+            database.windows(incarnation.len()).any(|window| window == incarnation)
         })
     });
     n2.host().kill().unwrap();
@@ -74,8 +74,8 @@ fn a_copy_from_before_a_node_s_latest_life_is_refused_even_when_the_node_is_gone
     copy.start();
     is_refused(copy, &[n1, n3]);
     let status = copy.status();
-    assert!(status.standing.text.contains("an older copy"), "{}", status.standing.text);
-    assert_eq!(n1.status().nodes[1].state, NodeState::Down, "the copy is not the node");
+    assert!(status.standing.text.contains("the data directory is outdated"), "{}", status.standing.text);
+    assert_eq!(n1.status().nodes[1].state, NodeState::Down, "the clone must not count as the node");
     n2.host().start().unwrap();
     n2.start();
     cluster.settled(&[n1, n2, n3]);
@@ -91,9 +91,9 @@ fn a_second_daemon_on_one_data_directory_is_refused_and_the_first_one_named() {
     let second = n1.host().command(env!("CARGO_BIN_EXE_steadfast"));
     let second = second.args(["--config", "/steadfast/second.toml", "run"]).output().unwrap();
     assert_eq!(second.status.code(), Some(1));
-    let said = String::from_utf8(second.stderr).unwrap();
+    let stderr = String::from_utf8(second.stderr).unwrap();
     let first = String::from_utf8(n1.read_file(&n1.data("lock"))).unwrap();
-    assert!(said.contains(&format!("(process {})", first.trim())), "{said}");
-    assert!(said.contains("/steadfast/data") && said.contains("`data_dir`"), "{said}");
-    assert!(n1.status().quorum.has, "the first one is untouched");
+    assert!(stderr.contains(&format!("(process {})", first.trim())), "{stderr}");
+    assert!(stderr.contains("/steadfast/data") && stderr.contains("`data_dir`"), "{stderr}");
+    assert!(n1.status().quorum.has, "the first daemon is unaffected");
 }

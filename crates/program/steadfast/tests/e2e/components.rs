@@ -1,11 +1,12 @@
-//! What resources stand on: an older file over a newer one is seen, explained and obeyed, whoever put it there.
+//! Components: a file that differs from the baseline is detected and explained, and affects placement, regardless of
+//! what changed it.
 
 mod baselines;
 mod found;
 mod joining;
 pub(crate) mod shelf;
 
-use crate::e2e::cluster::{Cluster, eventually};
+use crate::e2e::cluster::eventually;
 use crate::e2e::failover::{is_online_on, online_on};
 use api::ReadinessLevel;
 use shelf::{FILE, FOLDER, LIBRARY, PROGRAM, Shelf, differs, lowered, not_ready, sh, validated};
@@ -13,17 +14,15 @@ use shelf::{FILE, FOLDER, LIBRARY, PROGRAM, Shelf, differs, lowered, not_ready, 
 #[test]
 #[ignore = "cargo xtask test"]
 fn an_older_library_over_a_newer_one_keeps_the_group_from_that_node_and_from_no_other() {
-    let test = "an_older_library_over_a_newer_one";
-    let Some(shelf) = Shelf::or_skip(test) else { return };
-    let Some(cluster) = Cluster::prepared(test, 3) else { return };
-    cluster.form([1, 2, 3]);
+    let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
+    let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
     validated(&cluster, &shelf);
-    // A group that stands on something else.
+    // Add a group that does not depend on the library.
     n1.apply(&format!("{FILE}{OTHER}")).ok();
     is_online_on(n2, "idle", "n1");
     n1.run("component diff n1 n2").exited(0);
-    // What would happen is known before.
+    // The plan predicts the outcome before the fault occurs.
     let lost = "plan --if node:n1=down --if type:process@n2=broken --json";
     let planned: serde_json::Value = serde_json::from_str(&n1.run(lost).exited(3).stdout).unwrap();
     assert_eq!(planned["placement"]["db"]["node"], "n3", "{planned}");
@@ -34,27 +33,28 @@ fn an_older_library_over_a_newer_one_keeps_the_group_from_that_node_and_from_no_
             "mkdir -p x{FOLDER}; cp libhelper.so.3.0 x{LIBRARY}; tar -C x -cf old.tar .; tar -C / -xf old.tar"
         ),
     );
-    eventually("n1 to know it", || !not_ready(n1, "n2").is_empty());
-    let [known] = not_ready(n3, "n2").try_into().expect("exactly what stands on it");
+    eventually("n1 to see n2 as not ready", || !not_ready(n1, "n2").is_empty());
+    let [known] = not_ready(n3, "n2").try_into().expect("only the dependent resource is affected");
     assert_eq!((known.kind.as_str(), known.resource.as_deref()), ("process", Some("data")));
     assert_eq!(known.degree, ReadinessLevel::NotReady);
-    let said = [LIBRARY, "older", "baseline 1", "helped 4.0-1"];
-    assert!(said.iter().all(|part| known.reason.contains(part)), "{}", known.reason);
-    assert!(not_ready(n1, "n1").is_empty() && not_ready(n1, "n3").is_empty(), "only that node");
-    let told = n2.tells(events::ComponentBroken::ENTRY);
-    assert_eq!((told.node.as_str(), told.fields["path"].as_str()), ("n2", Some(LIBRARY)));
-    assert!(told.fields["process"].as_str().unwrap().starts_with("process "), "{}", told.text);
-    assert_eq!(told.fields["resources"], "db/data");
+    let expected = [LIBRARY, "older", "baseline 1", "helped 4.0-1"];
+    assert!(expected.iter().all(|part| known.reason.contains(part)), "{}", known.reason);
+    assert!(not_ready(n1, "n1").is_empty() && not_ready(n1, "n3").is_empty(), "only n2 is affected");
+    let event = n2.tells(events::ComponentBroken::ENTRY);
+    assert_eq!((event.node.as_str(), event.fields["path"].as_str()), ("n2", Some(LIBRARY)));
+    assert!(event.fields["process"].as_str().unwrap().starts_with("process "), "{}", event.text);
+    assert_eq!(event.fields["resources"], "db/data");
     n1.run("component diff n2").exited(3);
     let between = n3.run("component diff n1 n2").exited(3).stdout;
     assert!([LIBRARY, "4.0-1", "n2 has"].iter().all(|part| between.contains(part)), "{between}");
     n3.run("component diff n1 n3").exited(0);
     n3.run("component diff n1 n9").refused(&["no node n9", "steadfast node list"]);
     assert!(n3.ok(&format!("component show {LIBRARY}")).contains("db/data"));
-    n3.run("component show /etc/hostname").refused(&["nothing that runs", "steadfast component list"]);
+    n3.run("component show /etc/hostname")
+        .refused(&["no resource in this cluster depends on", "steadfast component list"]);
     let plan = n1.run("plan --if node:n1=down").exited(3).stdout;
     assert!(plan.contains("n3"), "{plan}");
-    assert_eq!(online_on(n3, "db").as_deref(), Some("n1"), "nothing that runs is touched");
+    assert_eq!(online_on(n3, "db").as_deref(), Some("n1"), "the running group is unaffected");
 
     n1.host().kill().unwrap();
     is_online_on(n3, "db", "n3");
@@ -63,7 +63,7 @@ fn an_older_library_over_a_newer_one_keeps_the_group_from_that_node_and_from_no_
 const OTHER: &str = "[[group]]\nname = \"idle\"\npreferred_owners = [\"n1\"]\n[[group.resource]]\nname = \"sleep\"\n\
                      type = \"process\"\nexclusive = \"none\"\ncommand = [\"/usr/bin/sleep\", \"1000000\"]\n";
 
-/// What is done to a node, what is found then, and what takes it back.
+/// A change to a node's files, the expected finding, and the script that reverts the change.
 struct Fault {
     what: &'static str,
     done: &'static str,
@@ -72,7 +72,7 @@ struct Fault {
     undone: &'static str,
 }
 
-/// Where something of a kind is done: what dpkg itself does not see, or exits 0 for.
+/// Changes that dpkg either does not notice or performs with exit code 0.
 const FAULTS: [Fault; 15] = [
     Fault {
         what: "an older package",
@@ -96,7 +96,7 @@ const FAULTS: [Fault; 15] = [
         undone: "dpkg -r intruder; dpkg -i helped-4.0-1.deb",
     },
     Fault {
-        what: "another file in its place, while its own is diverted",
+        what: "a replacement for a diverted file",
         done: "dpkg-divert --package option-pack --rename --divert /usr/lib/helped/away /usr/lib/helped/libhelper.so.4.0; \
                cp libhelper.so.3.0 /usr/lib/helped/libhelper.so.4.0",
         class: "older",
@@ -113,14 +113,14 @@ const FAULTS: [Fault; 15] = [
         undone: "dpkg -i helped-4.0-1.deb",
     },
     Fault {
-        what: "a link that leads elsewhere",
+        what: "a symbolic link with another target",
         done: "cp libhelper.so.3.0 /usr/lib/helped/libhelper.so.3.0; ln -sfn libhelper.so.3.0 /usr/lib/helped/libhelper.so.4",
         class: "older",
         path: "/usr/lib/helped/libhelper.so.4",
         undone: "ln -sfn libhelper.so.4.0 /usr/lib/helped/libhelper.so.4; rm /usr/lib/helped/libhelper.so.3.0",
     },
     Fault {
-        what: "a permission taken away",
+        what: "a removed permission",
         done: "chmod 0644 /usr/bin/helped",
         class: "permission-lost",
         path: PROGRAM,
@@ -134,21 +134,21 @@ const FAULTS: [Fault; 15] = [
         undone: "rm -f /usr/lib/link; dpkg -i helped-4.0-1.deb",
     },
     Fault {
-        what: "another file mounted over it",
+        what: "a bind mount over the file",
         done: "mount --bind libhelper.so.3.0 /usr/lib/helped/libhelper.so.4.0",
         class: "older",
         path: LIBRARY,
         undone: "umount /usr/lib/helped/libhelper.so.4.0",
     },
     Fault {
-        what: "a write through a mapping that stays",
+        what: "a write through a memory mapping that stays open",
         done: "chmod 755 mapped; ./mapped /usr/lib/helped/libhelper.so.4.0 >/dev/null 2>&1 </dev/null & echo $! > mapped.pid",
         class: "foreign",
         path: LIBRARY,
         undone: "kill $(cat mapped.pid); dpkg -i helped-4.0-1.deb",
     },
     Fault {
-        what: "a byte changed, with the times set back",
+        what: "a changed byte with restored timestamps",
         done: "touch -r /usr/lib/helped/libhelper.so.4.0 then; printf x | dd of=/usr/lib/helped/libhelper.so.4.0 bs=1 \
                seek=900 conv=notrunc 2>/dev/null; touch -r then /usr/lib/helped/libhelper.so.4.0",
         class: "foreign",
@@ -156,28 +156,28 @@ const FAULTS: [Fault; 15] = [
         undone: "dpkg -i helped-4.0-1.deb",
     },
     Fault {
-        what: "nothing",
+        what: "a deleted file",
         done: "rm /usr/lib/helped/libhelper.so.4.0",
         class: "missing",
         path: LIBRARY,
         undone: "dpkg -i helped-4.0-1.deb",
     },
     Fault {
-        what: "something else altogether",
+        what: "an unrelated file",
         done: "cp helped /usr/lib/helped/libhelper.so.4.0",
         class: "foreign",
         path: LIBRARY,
         undone: "dpkg -i helped-4.0-1.deb",
     },
     Fault {
-        what: "half a file",
+        what: "a truncated file",
         done: "head -c 2000 libhelper.so.4.0 > /usr/lib/helped/libhelper.so.4.0",
         class: "foreign",
         path: LIBRARY,
         undone: "dpkg -i helped-4.0-1.deb",
     },
     Fault {
-        what: "an owner that it had not",
+        what: "a changed owner",
         done: "chown 1:1 /usr/bin/helped",
         class: "permission-changed",
         path: PROGRAM,
@@ -195,20 +195,20 @@ fn whatever_is_done_to_a_file_is_seen_and_named_and_gone_when_it_is_undone() {
     for Fault { what, done, class, path, undone } in FAULTS {
         sh(n2, done);
         let expected = ((*class).to_owned(), (*path).to_owned());
-        eventually(&format!("{what}: {class} {path}; found is {:?}", differs(n1, "n2")), || {
+        eventually(&format!("{what}: {class} {path}; initial findings: {:?}", differs(n1, "n2")), || {
             differs(n1, "n2").contains(&expected)
         });
         let excludes = class != "permission-changed";
         let verdicts = || if excludes { not_ready(n3, "n2") } else { lowered(n3, "n2") };
-        eventually(&format!("{what} to count against the node"), || {
-            verdicts().iter().any(|one| one.resource.as_deref() == Some("data") && one.reason.contains(path))
+        eventually(&format!("{what} to affect the node's readiness"), || {
+            verdicts().iter().any(|entry| entry.resource.as_deref() == Some("data") && entry.reason.contains(path))
         });
         sh(n2, undone);
-        eventually(&format!("{what} to be undone; found is {:?}", differs(n1, "n2")), || {
+        eventually(&format!("{what} to be reverted; initial findings: {:?}", differs(n1, "n2")), || {
             differs(n1, "n2").is_empty()
         });
     }
-    assert_eq!(online_on(n1, "db").as_deref(), Some("n1"), "nothing that runs was touched");
+    assert_eq!(online_on(n1, "db").as_deref(), Some("n1"), "the running group is unaffected");
 }
 
 #[test]
@@ -222,37 +222,37 @@ fn a_night_of_updates_on_all_nodes_leaves_every_node_able_to_take_over() {
         sh(node, "dpkg -i helped-5.0-1.deb");
     }
     for node in [n1, n2, n3] {
-        eventually("it to be told", || !lowered(n2, node.name()).is_empty());
-        eventually("and to keep nothing away", || not_ready(n2, node.name()).is_empty());
+        eventually("the update to be reported", || !lowered(n2, node.name()).is_empty());
+        eventually("the node to be ready", || not_ready(n2, node.name()).is_empty());
     }
     n1.host().kill().unwrap();
     is_online_on(n3, "db", "n2");
-    // What runs everywhere is what nodes are measured by from now on.
+    // Make the version that all nodes now have the baseline.
     n1.host().start().unwrap();
     n1.start();
     cluster.settled(&[n1, n2, n3]);
     n2.ok("baseline raise");
-    eventually("nothing to differ any more", || differs(n3, "n1").is_empty() && lowered(n3, "n2").is_empty());
+    eventually("the findings to clear", || differs(n3, "n1").is_empty() && lowered(n3, "n2").is_empty());
     let again = n3.run("baseline capture").stderr;
-    assert!(again.contains("baseline 2 says all of this already"), "{again}");
+    assert!(again.contains("baseline 2 is already up to date"), "{again}");
     let changed = n3.ok("baseline diff");
     assert!([LIBRARY, "newer", "4.0-1", "5.0-1"].iter().all(|part| changed.contains(part)), "{changed}");
-    let refused = n2.run("baseline rollback").refused(&["needs a reason"]);
+    let refused = n2.run("baseline rollback").refused(&["a reason is required"]);
     assert!(refused.contains("--reason"), "{refused}");
     n2.ok("baseline rollback --reason broken");
-    // It is known what it is: the one that was taken back, not merely a newer one.
-    eventually("the new one to be withdrawn", || {
-        let told = n2.events_with_id(events::ComponentBroken::ENTRY.id);
-        told.iter().any(|one| one.fields["class"] == "withdrawn" && one.fields["path"] == LIBRARY)
+    // The installed version is now classified as withdrawn, not merely as newer.
+    eventually("version 5.0 to be reported as withdrawn", || {
+        let logged = n2.events_with_id(events::ComponentBroken::ENTRY.id);
+        logged.iter().any(|event| event.fields["class"] == "withdrawn" && event.fields["path"] == LIBRARY)
     });
-    eventually("all nodes to be back", || n3.status().baseline.generation == Some(3));
+    eventually("baseline 3", || n3.status().baseline.generation == Some(3));
     let changed = n3.ok("baseline diff 2 3");
     assert!(changed.contains(LIBRARY) && changed.contains("older"), "{changed}");
     assert!(n3.ok("baseline diff 1 3").contains("the same files"));
-    // Going back once more does not bring back what was bad.
-    n3.run("baseline rollback --reason again").refused(&["nothing to go back to", "no baseline before 3"]);
-    n3.run("baseline rollback --to 3").refused(&["baseline 3 is the present one", "steadfast repair"]);
+    // A second rollback does not restore the withdrawn version.
+    n3.run("baseline rollback --reason again").refused(&["cannot roll back", "no retained baseline before 3"]);
+    n3.run("baseline rollback --to 3").refused(&["baseline 3 is the current baseline", "steadfast repair"]);
     n3.run("baseline diff 1 9").refused(&["baseline 9", "steadfast baseline history"]);
     let history = n3.ok("baseline history");
-    assert!(["3 *", "back to 1", "broken"].iter().all(|part| history.contains(part)), "{history}");
+    assert!(["3 *", "rollback to 1", "broken"].iter().all(|part| history.contains(part)), "{history}");
 }

@@ -1,4 +1,4 @@
-//! The web console, as a browser without script meets it: sign-in, pages, and changes by forms.
+//! The web console without JavaScript: sign-in, pages, and changes through forms.
 
 mod chromium;
 mod roles;
@@ -8,7 +8,7 @@ use crate::e2e::cluster::ask::{Answer, exchange, request};
 use crate::e2e::cluster::{Node, eventually};
 use std::os::unix::net::UnixStream;
 
-/// A browser: where it asks, and its cookie.
+/// A minimal browser: the node that it connects to, the host that it runs on, and its session cookie.
 struct Browser<'c> {
     node: Node<'c>,
     from: Node<'c>,
@@ -27,18 +27,18 @@ impl Browser<'_> {
     }
 
     fn get(&self, path: &str) -> String {
-        let answer = self.send("GET", path, "");
-        assert_eq!(answer.status, 200, "{path}: {answer:?}");
-        assert!(answer.head.to_lowercase().contains("content-security-policy: default-src 'none'"));
-        answer.body
+        let response = self.send("GET", path, "");
+        assert_eq!(response.status, 200, "{path}: {response:?}");
+        assert!(response.head.to_lowercase().contains("content-security-policy: default-src 'none'"));
+        response.body
     }
 
-    /// Signs in by the code of a link, or a token.
+    /// Signs in with the code of a link or with an API token. Returns the HTTP status.
     fn sign_in(&mut self, secret: &str) -> u16 {
-        let answer = self.send("POST", "/console/sign-in", &format!("secret={secret}"));
-        let cookie = answer.head.lines().find_map(|line| line.strip_prefix("set-cookie: "));
-        self.cookie = cookie.and_then(|it| it.split(';').next()).unwrap_or_default().to_owned();
-        answer.status
+        let response = self.send("POST", "/console/sign-in", &format!("secret={secret}"));
+        let cookie = response.head.lines().find_map(|line| line.strip_prefix("set-cookie: "));
+        self.cookie = cookie.and_then(|value| value.split(';').next()).unwrap_or_default().to_owned();
+        response.status
     }
 }
 
@@ -61,7 +61,7 @@ fn somebody_signs_in_by_a_link_moves_a_group_and_goes_on_at_another_node() {
     let code = code(n1);
     assert_eq!(browser.sign_in(&code), 303);
     let overview = browser.get("/console/");
-    assert!(overview.contains("Everything runs.") && overview.contains("takes over"), "{overview}");
+    assert!(overview.contains("All groups are online.") && overview.contains("takes over"), "{overview}");
     for path in ["group/web", "node/n2", "events", "events/1177", "components", "what-if?if=node:n1=down"] {
         browser.get(&format!("/console/{path}"));
     }
@@ -74,19 +74,19 @@ fn somebody_signs_in_by_a_link_moves_a_group_and_goes_on_at_another_node() {
     assert_eq!(browser.send("POST", "/console/do?verb=move&subject=web&to=n2", &form).status, 303);
     online_on(n1, n2);
     let late = browser.send("POST", "/console/do?verb=offline&subject=web", &form);
-    assert!(late.status == 409 && late.body.contains("Somebody has changed the cluster"), "{late:?}");
+    assert!(late.status == 409 && late.body.contains("The cluster changed after the preview"), "{late:?}");
 
-    // Every node knows the session; nobody else's browser has it, and the code is used up.
+    // The session is valid on every node, but not from another host, and the code cannot be reused.
     browser.node = n2;
     browser.get("/console/");
     let mut other = Browser { node: n1, from: n2, cookie: browser.cookie.clone() };
     assert_eq!(other.send("GET", "/console/", "").status, 401);
     assert_eq!(other.sign_in(&code), 401);
-    assert!((0..10).any(|_| other.sign_in("guess") == 429), "attempts are not limited");
+    assert!((0..10).any(|_| other.sign_in("guess") == 429), "sign-in attempts must be rate-limited");
 
     assert!(n1.ok("session list").contains("root on n1"));
     n1.ok("session end-all");
-    eventually("the session has ended", || browser.send("GET", "/console/", "").status == 401);
+    eventually("the session to end", || browser.send("GET", "/console/", "").status == 401);
     assert!(!n1.ok("session list").contains("root on n1"));
 }
 
@@ -95,18 +95,18 @@ fn somebody_signs_in_by_a_link_moves_a_group_and_goes_on_at_another_node() {
 fn over_the_local_socket_a_browser_signs_in_too() {
     let cluster = formed!(1);
     let [n1] = cluster.all();
-    let ask = |method: &str, path: &str, headers: &str, form: &str| {
+    let send = |method: &str, path: &str, headers: &str, form: &str| {
         let stream = n1.within(|| UnixStream::connect("/run/steadfast/steadfast.sock")).unwrap();
         exchange(stream, &request(method, path, headers, form))
     };
     assert_eq!(
         ask("GET", "/console/", "", "").status,
         401,
-        "whoever has the socket forwarded is not yet root"
+        "access to a forwarded socket must not grant root privileges"
     );
     let form = "content-type: application/x-www-form-urlencoded\r\n";
-    let answer = ask("POST", "/console/sign-in", form, &format!("secret={}", code(n1)));
-    let cookie = answer.head.lines().find_map(|line| line.strip_prefix("set-cookie: ")).expect("a cookie");
+    let response = ask("POST", "/console/sign-in", form, &format!("secret={}", code(n1)));
+    let cookie = response.head.lines().find_map(|line| line.strip_prefix("set-cookie: ")).expect("a cookie");
     assert!(!cookie.contains("Secure"), "browsers drop such cookies on http://localhost: {cookie}");
     let headers = format!("cookie: {}\r\n", cookie.split(';').next().unwrap());
     assert_eq!(ask("GET", "/console/", &headers, "").status, 200);
@@ -123,23 +123,23 @@ fn bad_and_late_forms_are_refused_with_a_page_and_change_nothing() {
     let now = n1.status().revision;
     let edit = "configuration/edit?section";
     for (path, form, status, words) in [
-        (format!("{edit}=group"), format!(".revision={now}&name=web"), 400, "exists already"),
+        (format!("{edit}=group"), format!(".revision={now}&name=web"), 400, "already exists"),
         (format!("{edit}=group"), format!(".revision={now}&name=a+b"), 422, "value=\"a b\""),
         (format!("{edit}=group&name=web"), format!(".revision={now}&priority=high"), 422, "priority"),
         (format!("{edit}=group&name=web"), ".revision=1&priority=2".to_owned(), 409, "revision"),
         (format!("{edit}=resource&group=none"), String::new(), 404, "no group none"),
         (format!("{edit}=kernel"), String::new(), 400, "kernel"),
         ("configuration/text".to_owned(), format!("revision={now}&text=%5Bclus"), 422, "[clus</textarea>"),
-        ("configuration/apply".to_owned(), format!("revision={now}&text=%25"), 400, "has no file"),
+        ("configuration/apply".to_owned(), format!("revision={now}&text=%25"), 400, "no valid text"),
         ("do?verb=evict&subject=n1".to_owned(), format!("revision={now}&typed=n2"), 409, "Type n1"),
         ("do?verb=restart&subject=web".to_owned(), format!("revision={now}"), 400, "GROUP/RESOURCE"),
         ("do?verb=set-third-vote&subject=x".to_owned(), format!("revision={now}"), 400, "quorum set"),
         ("access/credential".to_owned(), "name=x&role=king&days=0".to_owned(), 400, "not a role"),
     ] {
-        let answer = browser.send("POST", &format!("/console/{path}"), &form);
+        let response = browser.send("POST", &format!("/console/{path}"), &form);
         assert!(
-            answer.status == status && answer.body.contains(words) && answer.body.ends_with("</html>"),
-            "{path} {form}: {answer:?}"
+            response.status == status && response.body.contains(words) && response.body.ends_with("</html>"),
+            "{path} {form}: {response:?}"
         );
     }
     assert_eq!(n1.ok("export"), FILE);
@@ -174,7 +174,7 @@ fn browsers_get_a_lasting_certificate_with_the_address_or_that_of_the_administra
     assert_eq!(n1.run("console").stderr, fingerprint);
 
     restart("console_certificate = \"/root/own.pem\"\nconsole_names = [\"n1.example.org\"]\n");
-    n1.run("console").refused(&["/root/own.pem needs a certificate and its key"]);
+    n1.run("console").refused(&["could not load a PEM certificate and key from /root/own.pem"]);
     let own = rcgen::generate_simple_self_signed([n1.host().ipv4(lab::Network::First).to_string()]).unwrap();
     n1.write_file(
         "/root/own.pem",

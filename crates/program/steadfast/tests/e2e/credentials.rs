@@ -1,16 +1,16 @@
-//! Who may ask, from where, and who may not.
+//! Authentication and authorization of local and remote clients.
 
 use crate::e2e::cluster::ask::{Proof, exchange, request};
 use crate::e2e::cluster::{Cluster, Node, eventually};
 use api::NodeState;
 use events::{CallerNotAuthenticated, CallerNotAuthorized};
 
-/// Makes a credential on `node` and gives its files to `client`, below /tmp.
+/// Creates a credential on `node`, and copies its files to `/tmp/NAME` on `client`.
 fn give(node: Node<'_>, client: Node<'_>, name: &str, options: &str) {
-    let folder = format!("/tmp/{name}");
-    node.ok(&format!("credential create {name} --out {folder} {options}"));
+    let dir = format!("/tmp/{name}");
+    node.ok(&format!("credential create {name} --out {dir} {options}"));
     let files = node.within(|| -> Vec<String> {
-        let entries = std::fs::read_dir(&folder).unwrap().flatten();
+        let entries = std::fs::read_dir(&dir).unwrap().flatten();
         entries.map(|entry| entry.path().to_str().unwrap().to_owned()).collect()
     });
     for file in files {
@@ -28,7 +28,7 @@ fn certificate_of(name: &str) -> String {
     )
 }
 
-/// A cluster of two, and a desk from which it is administered.
+/// Returns the two cluster members and the host of the remote administrator.
 fn nodes_and_desk(cluster: &Cluster) -> [Node<'_>; 3] {
     cluster.all()
 }
@@ -37,25 +37,25 @@ fn nodes_and_desk(cluster: &Cluster) -> [Node<'_>; 3] {
 #[ignore = "cargo xtask test"]
 fn a_token_and_a_certificate_each_administer_the_cluster_from_elsewhere_through_any_node() {
     let cluster = formed!(2 of 3);
-    let [n1, n2, desk] = nodes_and_desk(&cluster);
-    give(n1, desk, "alice", "");
-    give(n1, desk, "bob", "--certificate");
+    let [n1, n2, client] = nodes_and_desk(&cluster);
+    give(n1, client, "alice", "");
+    give(n1, client, "bob", "--certificate");
     for (name, proof) in [("alice", token_of("alice")), ("bob", certificate_of("bob"))] {
         for node in [n1, n2] {
             let server = format!("--server {} {proof}", node.address());
             let file = format!("[cluster]\nname = \"shop\"\n# {name} at {}\n", node.name());
-            desk.run_with(&format!("apply --file - {server}"), &file).ok();
-            assert_eq!(desk.ok(&format!("export {server}")), file);
+            client.run_with(&format!("apply --file - {server}"), &file).ok();
+            assert_eq!(client.ok(&format!("export {server}")), file);
         }
     }
-    let told = n1.events(&format!("--id {}", events::ConfigurationApplied::ENTRY.id));
-    assert!(told.iter().any(|event| event.text.contains("alice")), "who did it is told: {told:?}");
-    assert!(told.iter().any(|event| event.text.contains("bob")), "{told:?}");
+    let applied = n1.events(&format!("--id {}", events::ConfigurationApplied::ENTRY.id));
+    assert!(applied.iter().any(|event| event.text.contains("alice")), "the event names the actor: {applied:?}");
+    assert!(applied.iter().any(|event| event.text.contains("bob")), "{applied:?}");
 
-    // The first of several servers that answers does; the network's second half is as good.
+    // The CLI uses the first server that responds. An address on the second network works as well.
     n1.kill();
     let servers = format!("--server {} --server 10.99.1.2", n1.address());
-    let status = desk.ok(&format!("status --json {servers} {}", token_of("alice")));
+    let status = client.ok(&format!("status --json {servers} {}", token_of("alice")));
     assert!(status.contains("\"node\": \"n2\""), "{status}");
 }
 
@@ -63,29 +63,32 @@ fn a_token_and_a_certificate_each_administer_the_cluster_from_elsewhere_through_
 #[ignore = "cargo xtask test"]
 fn a_wrong_an_expired_and_a_revoked_credential_are_refused() {
     let cluster = formed!(1 of 2);
-    let [n1, desk] = cluster.all();
-    give(n1, desk, "alice", "");
-    give(n1, desk, "bob", "--certificate");
-    give(n1, desk, "short", "--ttl 1s");
+    let [n1, client] = cluster.all();
+    give(n1, client, "alice", "");
+    give(n1, client, "bob", "--certificate");
+    give(n1, client, "short", "--ttl 1s");
     let server = format!("status --server {}", n1.address());
 
-    desk.write_file("/tmp/wrong", "sfa1_AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA");
+    client.write_file("/tmp/wrong", "sfa1_AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA");
     let wrong = format!("{server} --ca /tmp/alice/ca.pem --api-token-file /tmp/wrong");
-    desk.run(&wrong).refused(&["the API token is not known", "steadfast credential create"]);
-    let told = n1.tells(CallerNotAuthenticated::ENTRY);
-    assert_eq!(told.fields["from"], "10.99.0.2");
+    client.run(&wrong).refused(&["unknown API token", "steadfast credential create"]);
+    let event = n1.tells(CallerNotAuthenticated::ENTRY);
+    assert_eq!(event.fields["from"], "10.99.0.2");
 
-    eventually("the short one to expire", || {
-        let ran = desk.run(&format!("{server} {}", token_of("short")));
-        ran.code == Some(1) && ran.stderr.contains("credential short has expired")
+    eventually("the short-lived token to expire", || {
+        let output = client.run(&format!("{server} {}", token_of("short")));
+        output.code == Some(1) && output.stderr.contains("credential short has expired")
     });
-    for (name, proof) in [("alice", token_of("alice")), ("bob", certificate_of("bob"))] {
-        desk.ok(&format!("{server} {proof}"));
+    for (name, proof, error) in [
+        ("alice", token_of("alice"), "unknown API token"),
+        ("bob", certificate_of("bob"), "unknown client certificate"),
+    ] {
+        client.ok(&format!("{server} {proof}"));
         n1.ok(&format!("credential revoke {name}"));
-        desk.run(&format!("{server} {proof}")).refused(&["is not known"]);
+        client.run(&format!("{server} {proof}")).refused(&[error]);
     }
-    let nobody = desk.connect(&n1.address(), &n1.identity().ca_certificate, None);
-    assert_eq!(exchange(nobody, &request("GET", api::paths::STATUS, "", "")).status, 401);
+    let anonymous = client.connect(&n1.address(), &n1.identity().ca_certificate, None);
+    assert_eq!(exchange(anonymous, &request("GET", api::paths::STATUS, "", "")).status, 401);
 }
 
 #[test]
@@ -97,36 +100,36 @@ fn a_cluster_of_another_authority_is_not_talked_to() {
     n2.start();
     n2.ok("init --name bakery");
     give(n1, n2, "alice", "");
-    let ran = n2.run(&format!("status --server {} {}", n2.address(), token_of("alice"))).exited(4);
-    assert!(ran.stderr.contains("10.99.0.2:7400"), "{}", ran.stderr);
+    let output = n2.run(&format!("status --server {} {}", n2.address(), token_of("alice"))).exited(4);
+    assert!(output.stderr.contains("10.99.0.2:7400"), "{}", output.stderr);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
 fn a_node_s_certificate_does_not_administer_and_an_administrator_s_is_no_node_s() {
     let cluster = formed!(2 of 3);
-    let [n1, n2, desk] = nodes_and_desk(&cluster);
+    let [n1, n2, client] = nodes_and_desk(&cluster);
     let identity = n2.identity();
     let ca = &identity.ca_certificate;
     let proof = Proof { certificate: &identity.certificate, key: identity.key.expose_secret() };
     for (method, path) in
         [("GET", api::paths::STATUS), ("POST", api::paths::TOKENS), ("GET", api::paths::EXPORT)]
     {
-        let answer =
-            exchange(desk.connect(&n1.address(), ca, Some(&proof)), &request(method, path, "", "{}"));
-        assert_eq!(answer.status, 403, "{method} {path}: {answer:?}");
+        let response =
+            exchange(client.connect(&n1.address(), ca, Some(&proof)), &request(method, path, "", "{}"));
+        assert_eq!(response.status, 403, "{method} {path}: {response:?}");
     }
-    assert!(n1.tells(CallerNotAuthorized::ENTRY).text.contains("a node's certificate"));
+    assert!(n1.tells(CallerNotAuthorized::ENTRY).text.contains("a node certificate"));
 
-    give(n1, desk, "bob", "--certificate");
+    give(n1, client, "bob", "--certificate");
     let [certificate, key] =
-        ["crt", "key"].map(|end| String::from_utf8(desk.read_file(&format!("/tmp/bob/bob.{end}"))).unwrap());
+        ["crt", "key"].map(|end| String::from_utf8(client.read_file(&format!("/tmp/bob/bob.{end}"))).unwrap());
     let proof = Proof { certificate: &certificate, key: &key };
     for path in ["/peer/v1/members", "/peer/v1/events", "/peer/v1/raft", "/peer/v1/propose", "/peer/v1/hello"]
     {
-        let answer =
-            exchange(desk.connect(&n1.address(), ca, Some(&proof)), &request("POST", path, "", "null"));
-        assert_eq!(answer.status, 401, "{path}: {answer:?}");
+        let response =
+            exchange(client.connect(&n1.address(), ca, Some(&proof)), &request("POST", path, "", "null"));
+        assert_eq!(response.status, 401, "{path}: {response:?}");
     }
 }
 
@@ -134,10 +137,10 @@ fn a_node_s_certificate_does_not_administer_and_an_administrator_s_is_no_node_s(
 #[ignore = "cargo xtask test"]
 fn a_node_is_told_to_form_or_join_on_its_own_host_only() {
     let cluster = formed!(1 of 2);
-    let [n1, desk] = cluster.all();
-    give(n1, desk, "alice", "");
+    let [n1, client] = cluster.all();
+    give(n1, client, "alice", "");
     let server = format!("--server {} {}", n1.address(), token_of("alice"));
-    desk.run(&format!("init --name other {server}")).refused(&["on its own local socket only"]);
+    client.run(&format!("init --name other {server}")).refused(&["only permitted on the node's local socket"]);
 }
 
 #[test]
@@ -145,7 +148,7 @@ fn a_node_is_told_to_form_or_join_on_its_own_host_only() {
 fn a_local_user_who_is_not_root_is_refused_by_number() {
     let cluster = formed!(1);
     let [n1] = cluster.all();
-    // The build may lie in a folder that nobody else can enter.
+    // The build directory may be inaccessible to other users.
     n1.within(|| std::fs::copy(env!("CARGO_BIN_EXE_steadfast"), "/usr/local/bin/steadfast-e2e")).unwrap();
     let as_nobody = |arguments: &[&str]| {
         let command = n1.host().command("setpriv").args(["--reuid=65534", "--regid=65534", "--clear-groups"]);
@@ -154,11 +157,11 @@ fn a_local_user_who_is_not_root_is_refused_by_number() {
     };
     for arguments in [&["status"][..], &["token", "create"], &["export"]] {
         let output = as_nobody(arguments);
-        let said = String::from_utf8(output.stderr).unwrap();
-        assert_eq!(output.status.code(), Some(1), "{arguments:?}: {said}");
+        let stderr = String::from_utf8(output.stderr).unwrap();
+        assert_eq!(output.status.code(), Some(1), "{arguments:?}: {stderr}");
         assert!(
-            said.contains("user 65534 may not administer this node") && output.stdout.is_empty(),
-            "{said}"
+            stderr.contains("permission denied for uid 65534") && output.stdout.is_empty(),
+            "{stderr}"
         );
     }
     assert!(n1.tells(CallerNotAuthorized::ENTRY).text.contains("uid 65534"));
@@ -168,13 +171,13 @@ fn a_local_user_who_is_not_root_is_refused_by_number() {
 #[ignore = "cargo xtask test"]
 fn a_page_of_another_site_changes_nothing_through_an_administrators_browser() {
     let cluster = formed!(1 of 2);
-    let [n1, desk] = cluster.all();
-    give(n1, desk, "bob", "--certificate");
-    let read = |file: &str| String::from_utf8(desk.read_file(&format!("/tmp/bob/{file}"))).unwrap();
+    let [n1, client] = cluster.all();
+    give(n1, client, "bob", "--certificate");
+    let read = |file: &str| String::from_utf8(client.read_file(&format!("/tmp/bob/{file}"))).unwrap();
     let (ca, certificate, key) = (read("ca.pem"), read("bob.crt"), read("bob.key"));
     let pause = |headers: &str| {
         let proof = Proof { certificate: &certificate, key: &key };
-        let stream = desk.connect(&n1.address(), &ca, Some(&proof));
+        let stream = client.connect(&n1.address(), &ca, Some(&proof));
         exchange(stream, &request("POST", "/v1/nodes/n1/pause", headers, "")).status
     };
     assert_eq!(pause("sec-fetch-site: cross-site\r\ncontent-type: text/plain\r\n"), 403);

@@ -1,5 +1,5 @@
-//! A database file that is not what it should be: refused, named, never overwritten; the node
-//! answers, the cluster goes on, and the repair is what the message says.
+//! A damaged or foreign database file is rejected and reported, and never overwritten. The node still responds, the
+//! cluster keeps running, and the repair commands in the message work.
 
 use crate::e2e::cluster::Node;
 use api::{NodeState, Phase};
@@ -8,9 +8,9 @@ use events::{DatabaseForeign, DatabaseUnreadable, Entry, NeitherJoinNorForm};
 const FILE: &str = "[cluster]\nname = \"shop\"\n# a mark to find again\n";
 const MARK: &[u8] = b"a mark to find again";
 
-/// Replaces n3's database by what `damage` makes of it and of n2's, while the daemon is down.
-/// Checks everything that must hold then, and that the repair works.
-fn is_refused_and_repaired(entry: &Entry, reason: &str, damage: impl FnOnce(Vec<u8>, Vec<u8>) -> Vec<u8>) {
+/// Replaces the database of n3 with `damage(database of n3, database of n2)` while the daemon is stopped. Asserts that
+/// n3 rejects the file and logs `entry`, and that the repair works.
+fn is_refused_and_repaired(entry: &Entry, damage: impl FnOnce(Vec<u8>, Vec<u8>) -> Vec<u8>) {
     let cluster = formed!(3);
     let nodes = cluster.all::<3>();
     let [n1, n2, n3] = nodes;
@@ -24,79 +24,77 @@ fn is_refused_and_repaired(entry: &Entry, reason: &str, damage: impl FnOnce(Vec<
     n2.start();
 
     n3.start();
-    let status = n3.until("why", |status| status.standing.phase == Phase::DatabaseUnusable);
+    let status = n3.until("unusable database", |status| status.standing.phase == Phase::DatabaseUnusable);
     assert_eq!(status.database.state, "unusable");
-    let problem = status.database.reason.expect("why");
-    assert!(problem.contains(&path) && problem.contains(reason), "{problem}");
+    let problem = status.database.reason.expect("a reason");
+    assert!(problem.contains(&path), "{problem}");
     assert_eq!((status.cluster.as_deref(), status.quorum.has), (Some("shop"), false));
     assert!(n3.tells(entry).text.contains(&path));
-    let told = n3.tells(NeitherJoinNorForm::ENTRY);
-    assert!(told.fields["cause"].as_str().unwrap().contains(reason), "{told:?}");
-    n3.apply(FILE).refused(&[reason, "steadfast node evict n3"]);
+    n3.tells(NeitherJoinNorForm::ENTRY);
+    n3.apply(FILE).refused(&["steadfast node evict n3"]);
 
-    // It does not count as there, and the others go on.
+    // The other nodes treat n3 as down and keep running.
     n1.until("n3 is down", |status| status.nodes[2].state == NodeState::Down && status.quorum.has);
     n1.apply("[cluster]\nname = \"shop\"\n# without n3\n").ok();
-    assert!(n3.read_file(&path) == damaged, "the file was touched");
-    // A restart finds the same.
+    assert!(n3.read_file(&path) == damaged, "the file was modified");
+    // The result is the same after a restart.
     n3.stop();
     n3.start();
-    n3.until("why, again", |status| status.standing.phase == Phase::DatabaseUnusable);
-    assert!(n3.read_file(&path) == damaged, "the file was touched");
+    n3.until("unusable database again", |status| status.standing.phase == Phase::DatabaseUnusable);
+    assert!(n3.read_file(&path) == damaged, "the file was modified");
 
     repair_as_told(n3, n1);
     cluster.settled(&nodes);
     assert_eq!(n3.ok("export"), "[cluster]\nname = \"shop\"\n# without n3\n");
     let kept = n3.within(|| {
-        let mut folders = std::fs::read_dir("/steadfast/data").unwrap().flatten().map(|entry| entry.path());
-        let aside = folders.find(|path| path.to_string_lossy().contains("set-aside")).expect("it is kept");
+        let mut dirs = std::fs::read_dir("/steadfast/data").unwrap().flatten().map(|entry| entry.path());
+        let aside = dirs.find(|path| path.to_string_lossy().contains("set-aside")).expect("a backup");
         std::fs::read(aside.join("cluster.redb")).unwrap()
     });
-    assert!(kept == damaged, "what was kept is not what was there");
+    assert!(kept == damaged, "the preserved file differs from the damaged file");
 }
 
-/// Runs the commands that `status` of the broken node names, as they stand there.
+/// Runs the repair commands from the status of the broken node verbatim.
 fn repair_as_told(broken: Node<'_>, member: Node<'_>) {
-    let next = broken.status().standing.next.expect("a way out");
+    let next = broken.status().standing.next.expect("repair commands");
     let commands: Vec<&str> = next.split('`').skip(1).step_by(2).collect();
-    let [evict, token, join] = commands[..] else { panic!("three commands: {next}") };
-    let arguments = |command: &str| command.strip_prefix("steadfast ").expect("ours").to_owned();
+    let [evict, token, join] = commands[..] else { panic!("expected three commands: {next}") };
+    let arguments = |command: &str| command.strip_prefix("steadfast ").expect("a CLI command").to_owned();
     member.ok(&arguments(evict));
     let token = member.ok(&arguments(token));
     let join = arguments(join).replace("ADDRESS", &member.address());
     broken.run_with(&join, &token).ok();
 }
 
-/// Flips one bit in each place where the text stands.
+/// Flips one bit in every occurrence of `text`.
 fn flip_in(mut bytes: Vec<u8>, text: &[u8]) -> Vec<u8> {
-    let places: Vec<usize> =
+    let offsets: Vec<usize> =
         (0..bytes.len() - text.len()).filter(|at| bytes[*at..].starts_with(text)).collect();
-    assert!(!places.is_empty(), "the mark is not in the file");
-    places.into_iter().for_each(|at| bytes[at] ^= 0x10);
+    assert!(!offsets.is_empty(), "the mark is not in the file");
+    offsets.into_iter().for_each(|at| bytes[at] ^= 0x10);
     bytes
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
 fn a_truncated_database_is_refused_named_and_left_as_it_is() {
-    is_refused_and_repaired(DatabaseUnreadable::ENTRY, "", |bytes, _| bytes[..bytes.len() / 2].to_vec());
+    is_refused_and_repaired(DatabaseUnreadable::ENTRY, |bytes, _| bytes[..bytes.len() / 2].to_vec());
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
 fn an_empty_database_file_is_refused_named_and_left_as_it_is() {
-    is_refused_and_repaired(DatabaseUnreadable::ENTRY, "", |_, _| Vec::new());
+    is_refused_and_repaired(DatabaseUnreadable::ENTRY, |_, _| Vec::new());
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
 fn a_database_with_a_flipped_bit_is_refused_named_and_left_as_it_is() {
-    is_refused_and_repaired(DatabaseUnreadable::ENTRY, "", |bytes, _| flip_in(bytes, MARK));
+    is_refused_and_repaired(DatabaseUnreadable::ENTRY, |bytes, _| flip_in(bytes, MARK));
 }
 
-/// Of a file that was not closed in order, the last transaction may be torn: one that is damaged
-/// cannot be told from one that was never completed. The node goes back by it, and the others make
-/// it good.
+/// After an unclean shutdown, a damaged last transaction cannot be distinguished from a torn write. The node rolls that
+/// transaction back, and the other nodes replicate it again.
 #[test]
 #[ignore = "cargo xtask test"]
 fn a_last_transaction_that_is_damaged_after_a_crash_is_made_good_by_the_others() {
@@ -120,13 +118,13 @@ fn a_last_transaction_that_is_damaged_after_a_crash_is_made_good_by_the_others()
 #[ignore = "cargo xtask test"]
 fn another_program_s_file_is_refused_named_and_left_as_it_is() {
     let foreign = b"SQLite format 3\0".repeat(4096);
-    is_refused_and_repaired(DatabaseForeign::ENTRY, "", |_, _| foreign);
+    is_refused_and_repaired(DatabaseForeign::ENTRY, |_, _| foreign);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
 fn another_node_s_database_is_refused_named_and_left_as_it_is() {
-    is_refused_and_repaired(DatabaseForeign::ENTRY, "", |_, other| other);
+    is_refused_and_repaired(DatabaseForeign::ENTRY, |_, other| other);
 }
 
 #[test]
@@ -154,7 +152,7 @@ fn a_member_whose_database_is_gone_does_not_come_back_with_an_empty_one() {
     n3.kill();
     n3.within(|| std::fs::remove_file(n3.data("cluster.redb"))).unwrap();
     n3.start();
-    let status = n3.until("why", |status| status.standing.phase == Phase::DatabaseUnusable);
+    let status = n3.until("unusable database", |status| status.standing.phase == Phase::DatabaseUnusable);
     assert!(status.standing.text.contains("cluster.redb"), "{status:?}");
     n3.tells(DatabaseUnreadable::ENTRY);
     repair_as_told(n3, n1);
@@ -170,7 +168,7 @@ fn a_damaged_identity_is_named_and_left_as_it_is_and_the_node_answers() {
     let path = n2.data("identity.json");
     n2.write_file(&path, "{\"version\":1,");
     n2.start();
-    let status = n2.until("why", |status| status.standing.phase == Phase::DatabaseUnusable);
+    let status = n2.until("unusable database", |status| status.standing.phase == Phase::DatabaseUnusable);
     assert!(status.standing.text.contains("identity.json is damaged"), "{status:?}");
     assert!(n2.tells(NeitherJoinNorForm::ENTRY).text.contains("identity.json"));
     assert_eq!(n2.read_file(&path), b"{\"version\":1,");

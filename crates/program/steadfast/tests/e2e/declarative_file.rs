@@ -1,4 +1,4 @@
-//! The declarative file: all of it or nothing, back byte for byte.
+//! The cluster configuration is applied atomically and exported byte for byte.
 
 use crate::e2e::cluster::eventually;
 use events::{ConfigurationApplied, ConfigurationRefused};
@@ -33,19 +33,19 @@ fn export_returns_what_was_applied_byte_for_byte_and_applying_it_changes_nothing
     cluster.settled(&[n1, n2]);
     assert_eq!(n2.ok("export"), FILE);
     let again = n2.apply(FILE).exited(0);
-    assert!(again.stdout.contains("nothing changes"), "{again:?}");
-    // The revision says nothing of it: what starts now is recorded too.
+    assert!(again.stdout.contains("no changes"), "{again:?}");
+    // Count events instead of comparing revisions, because starting the groups also advances the revision.
     cluster.settled(&[n1, n2]);
     assert_eq!(n1.events_with_id(ConfigurationApplied::ENTRY.id).len(), 1);
 
-    // It outlives all daemons.
+    // The configuration survives a crash of all daemons.
     for node in [n1, n2] {
         node.kill();
     }
     for node in [n1, n2] {
         node.start();
     }
-    eventually("the same after a restart of all", || n1.ok("export") == FILE && n2.ok("export") == FILE);
+    eventually("the same export after the restart", || n1.ok("export") == FILE && n2.ok("export") == FILE);
 }
 
 #[test]
@@ -57,7 +57,7 @@ fn groups_and_built_in_types_are_stored_and_shown() {
     let status = n1.status();
     let group = &status.groups[0];
     assert_eq!(group.name, "web");
-    let resources: Vec<_> = group.resources.iter().map(|one| (&*one.name, &*one.kind)).collect();
+    let resources: Vec<_> = group.resources.iter().map(|resource| (&*resource.name, &*resource.kind)).collect();
     assert_eq!(resources, [("ip", "ip-address"), ("site", "web-site")]);
     assert!(n1.ok("group list").contains("web"));
     assert!(n1.ok("group show web").contains("ip-address"));
@@ -85,9 +85,9 @@ fn what_the_file_omits_is_removed_and_the_difference_says_so() {
     let cluster = formed!(1);
     let [n1] = cluster.all();
     n1.apply(FILE).ok();
-    let said = n1.apply("[cluster]\nname = \"shop\"\nprofile = \"patient\"\n").ok();
-    assert!(said.contains("- group web") && said.contains("what the file omits is removed"), "{said}");
-    // Another profile means other timers, and the cluster goes on under them.
+    let output = n1.apply("[cluster]\nname = \"shop\"\nprofile = \"patient\"\n").ok();
+    assert!(output.contains("- group web") && output.contains("objects that the file omits are removed"), "{output}");
+    // The profile changes the timers, and the cluster keeps its quorum with them.
     let status = n1.until("its new profile", |status| status.quorum.has && status.profile == "patient");
     assert!(status.groups.is_empty(), "{status:?}");
 }
@@ -100,8 +100,8 @@ fn a_revision_that_has_moved_on_refuses_the_file() {
     let seen = n1.status().revision;
     let apply = |revision: u64| n2.run_with(&format!("apply --file - --if-revision {revision}"), FILE);
     n1.apply("[cluster]\nname = \"shop\"\n# in between\n").ok();
-    apply(seen).refused(&[&format!("not {seen}: somebody changed it in between")]);
-    apply(seen + 100).refused(&["somebody changed it"]);
+    apply(seen).refused(&[&format!("not {seen}, because it was changed in the meantime")]);
+    apply(seen + 100).refused(&["it was changed in the meantime"]);
     cluster.settled(&[n1, n2]);
     apply(n1.status().revision).ok();
 }
@@ -114,15 +114,15 @@ fn an_invalid_file_is_refused_as_a_whole_with_every_place_and_the_nearest_word()
     let before = n1.ok("export");
     let file = FILE.replace("preferred_owners", "prefered_owners").replace("\"web-site\"", "\"web-sight\"");
     n1.write_file("/tmp/shop.toml", &file);
-    let said = n1.run("apply -f /tmp/shop.toml").refused(&[
+    let output = n1.run("apply -f /tmp/shop.toml").refused(&[
         "/tmp/shop.toml:8:1: unknown key `prefered_owners`",
         "= try: preferred_owners",
         "/tmp/shop.toml:18:8: ",
         "= try: web-site",
-        "2 mistakes; nothing was changed",
+        "2 errors; nothing was changed",
     ]);
-    assert!(said.contains("8 | prefered_owners = ["), "the line itself: {said}");
-    assert_eq!(n1.ok("export"), before, "not even what was right in it");
+    assert!(output.contains("8 | prefered_owners = ["), "the error quotes the line: {output}");
+    assert_eq!(n1.ok("export"), before, "the valid parts must not be applied either");
     n1.tells(ConfigurationRefused::ENTRY);
     n1.apply("[cluster]\nname = \"sohp\"\n").refused(&["standard input:2:", "`shop`"]);
     n1.apply("[cluster]\nname = \n").refused(&["standard input:2:"]);
@@ -143,5 +143,5 @@ fn of_two_files_applied_at_once_one_is_the_result_as_a_whole() {
     cluster.settled(&nodes);
     let result = nodes[0].ok("export");
     assert!(files.contains(&result), "{result}");
-    eventually("the same everywhere", || nodes.iter().all(|node| node.ok("export") == result));
+    eventually("the same export on all nodes", || nodes.iter().all(|node| node.ok("export") == result));
 }

@@ -1,19 +1,19 @@
-//! `doctor` on real clusters: what it says of one that is well, of one where an installer has been, and what it mends.
+//! `steadfast doctor` on real clusters: its diagnosis of healthy and damaged clusters, and `--fix`.
 
 use crate::e2e::cluster::{Node, eventually, wait_for};
 use crate::e2e::components::shelf::{FOLDER, LIBRARY, Shelf, sh, validated};
 use crate::e2e::failover::online_on;
 use serde_json::Value;
 
-/// What `doctor --json` says, and its exit code.
+/// Runs `doctor --json`, and returns its exit code and report.
 fn doctor(node: Node<'_>, arguments: &str) -> (Option<i32>, Value) {
-    let ran = node.run(&format!("doctor --json {arguments}"));
-    (ran.code, serde_json::from_str(&ran.stdout).unwrap_or_else(|error| panic!("{error}: {ran:?}")))
+    let output = node.run(&format!("doctor --json {arguments}"));
+    (output.code, serde_json::from_str(&output.stdout).unwrap_or_else(|error| panic!("{error}: {output:?}")))
 }
 
-/// The article of that number, if it matches.
-fn matched<'v>(said: &'v Value, article: &str) -> Option<&'v Value> {
-    said["matches"].as_array().unwrap().iter().find(|one| one["article"] == article)
+/// Returns the match for the given article, if there is one.
+fn matched<'v>(report: &'v Value, article: &str) -> Option<&'v Value> {
+    report["matches"].as_array().unwrap().iter().find(|entry| entry["article"] == article)
 }
 
 #[test]
@@ -25,45 +25,45 @@ fn a_cluster_that_is_well_matches_nothing_and_an_older_library_is_the_first_arti
     validated(&cluster, &shelf);
     let mut last = Value::Null;
     eventually("nothing to match", || {
-        let (code, said) = doctor(n3, "");
-        last = said;
+        let (code, report) = doctor(n3, "");
+        last = report;
         code == Some(0) && last["matches"].as_array().is_some_and(Vec::is_empty)
     });
 
-    // An option pack, unpacked by somebody who may.
+    // Simulate an option pack that root unpacks without the package manager.
     let unpacked = format!(
         "mkdir -p x{FOLDER}; cp libhelper.so.3.0 x{LIBRARY}; tar -C x -cf old.tar .; tar -C / -xf old.tar"
     );
     sh(n2, &unpacked);
-    let said = wait_for("the article to match", || {
-        let (code, said) = doctor(n1, "");
-        matched(&said, "SF-0001").is_some().then(|| {
-            assert_eq!(code, Some(3), "{said:#}");
-            said
+    let report = wait_for("the article to match", || {
+        let (code, report) = doctor(n1, "");
+        matched(&report, "SF-0001").is_some().then(|| {
+            assert_eq!(code, Some(3), "{report:#}");
+            report
         })
     });
-    let found = matched(&said, "SF-0001").unwrap();
+    let found = matched(&report, "SF-0001").unwrap();
     assert_eq!(found["microsoft"], "Q218922");
     let evidence = found["evidence"].as_array().unwrap();
-    let is_it = |one: &&Value| one["node"] == "n2" && one["about"]["file"] == LIBRARY;
-    let it = evidence.iter().find(is_it).unwrap_or_else(|| panic!("{evidence:#?}"));
-    assert_eq!(it["about"]["class"], "older");
-    assert!(evidence.iter().all(|one| one["node"] == "n2"), "only that node: {evidence:#?}");
+    let is_library_on_n2 = |entry: &&Value| entry["node"] == "n2" && entry["about"]["file"] == LIBRARY;
+    let library = evidence.iter().find(is_library_on_n2).unwrap_or_else(|| panic!("{evidence:#?}"));
+    assert_eq!(library["about"]["class"], "older");
+    assert!(evidence.iter().all(|entry| entry["node"] == "n2"), "only n2 is affected: {evidence:#?}");
     let step = &found["resolution"][0];
     assert_eq!((&step["commands"][0], &step["fix"]), (&"steadfast repair".into(), &true.into()));
     let text = n3.run("doctor Q218922").exited(3).stdout;
     assert!(text.contains("SF-0001") && text.contains("n2") && text.contains("steadfast repair"), "{text}");
 
-    let (code, said) = doctor(n3, "--fix");
-    assert_eq!(code, Some(0), "{said:#}");
-    assert_eq!(said["ran"][0]["command"], "steadfast repair");
+    let (code, report) = doctor(n3, "--fix");
+    assert_eq!(code, Some(0), "{report:#}");
+    assert_eq!(report["ran"][0]["command"], "steadfast repair");
     assert_eq!(n2.read_file(LIBRARY), n2.read_file("/steadfast/shelf/libhelper.so.4.0"));
-    assert_eq!(online_on(n1, "db").as_deref(), Some("n1"), "nothing that runs is touched");
+    assert_eq!(online_on(n1, "db").as_deref(), Some("n1"), "the running group is unaffected");
 }
 
 const LATE: &str = "/steadfast/late";
 
-/// A group whose program ends at once, as often as its file puts up with.
+/// A group with low restart and failover limits. The test makes its program exit immediately.
 const FILE: &str = "[cluster]\nname = \"shop\"\n[[group]]\nname = \"db\"\nrestarts = \"1 in 6h\"\n\
                     failovers = \"1 in 6h\"\n[[group.resource]]\nname = \"data\"\n\
                     type = \"process\"\nexclusive = \"none\"\ncommand = [\"/steadfast/late\"]\n";
@@ -83,14 +83,14 @@ fn what_a_command_mends_is_mended_and_looked_at_until_it_is_well() {
     };
     install("#!/bin/sh\nexit 1\n");
     n1.apply(FILE);
-    eventually("it to be given up", || matched(&doctor(n2, "").1, "SF-0027").is_some());
+    eventually("automatic recovery to stop", || matched(&doctor(n2, "").1, "SF-0027").is_some());
     let dry = n1.run("doctor --fix --dry-run").exited(3).stderr;
     assert!(dry.contains("would run: steadfast resource clear db/data"), "{dry}");
-    // Its reason is gone; nobody has told the cluster.
+    // Remove the cause of the failure without clearing the failure in the cluster.
     install("#!/bin/sh\nexec sleep 100000\n");
-    let (code, said) = doctor(n2, "--fix SF-0027");
-    assert_eq!(code, Some(0), "{said:#}");
-    assert_eq!(said["ran"][0]["command"], "steadfast resource clear db/data");
+    let (code, report) = doctor(n2, "--fix SF-0027");
+    assert_eq!(code, Some(0), "{report:#}");
+    assert_eq!(report["ran"][0]["command"], "steadfast resource clear db/data");
     assert!(online_on(n1, "db").is_some());
 }
 
@@ -99,13 +99,13 @@ fn what_a_command_mends_is_mended_and_looked_at_until_it_is_well() {
 fn without_a_daemon_it_says_who_was_asked_what_happened_there_and_what_to_do() {
     let cluster = hosts!(1);
     let [n1] = cluster.all();
-    let ran = n1.run("doctor").exited(4);
+    let output = n1.run("doctor").exited(4);
     for part in ["SF-0031", "no such socket", "systemctl start steadfast"] {
-        assert!(ran.stdout.contains(part), "no {part:?} in\n{}", ran.stdout);
+        assert!(output.stdout.contains(part), "no {part:?} in\n{}", output.stdout);
     }
-    assert!(ran.stderr.contains("cannot be reached"), "{}", ran.stderr);
+    assert!(output.stderr.contains("cannot be reached"), "{}", output.stderr);
     n1.start();
-    let (code, said) = doctor(n1, "");
-    assert_eq!(code, Some(3), "{said:#}");
-    assert!(matched(&said, "SF-0032").is_some(), "{said:#}");
+    let (code, report) = doctor(n1, "");
+    assert_eq!(code, Some(3), "{report:#}");
+    assert!(matched(&report, "SF-0032").is_some(), "{report:#}");
 }

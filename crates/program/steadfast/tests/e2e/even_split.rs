@@ -1,4 +1,4 @@
-//! Four nodes in two failure domains, with a witness or a vote place, and `quorum force` with several survivors.
+//! Four nodes in two failure domains with a witness or a file share witness, and `quorum force` with several survivors.
 
 use super::witness::{FILE, boot, online_on};
 use crate::e2e::cluster::{Node, eventually};
@@ -33,11 +33,11 @@ fn of_two_survivors_the_one_with_the_newest_log_is_forced_and_the_other_follows(
     n1.apply(FILE).ok();
     n1.ok("group move web --to n1");
 
-    // n4 misses a change that n3 has. Both are restarted without a quorum, so n3 does not lead and pass it on.
+    // n4 misses a change that n3 has. Both restart without quorum, so n3 cannot become the leader and replicate it.
     let latest = format!("{FILE}# n4 lacks this\n");
     n4.kill();
     n3.apply(&latest).ok();
-    eventually("n3 has applied it", || n3.ok("export") == latest);
+    eventually("n3 to apply the change", || n3.ok("export") == latest);
     n3.kill();
     for lost in [n1, n2, witness] {
         lost.host().kill().unwrap();
@@ -50,16 +50,16 @@ fn of_two_survivors_the_one_with_the_newest_log_is_forced_and_the_other_follows(
     let force = "quorum force --lost n1,n2 --will-be-wiped n1,n2";
     n3.run("quorum force --lost n1,n2").refused(&["--will-be-wiped n1,n2"]);
     n3.run("quorum force --lost n1,n2,n4").refused(&["n4 is not lost"]);
-    eventually("n4 compares the logs", || {
+    eventually("n4 to compare the logs", || {
         n4.run(force).exited(1).stderr.contains("run the same command on n3")
     });
-    assert!(n3.run(force).exited(0).stderr.contains("goes on with n3, n4"));
+    assert!(n3.run(force).exited(0).stderr.contains("the cluster now consists of n3, n4"));
     cluster.settled(&[n3, n4]);
     assert_eq!(n4.ok("export"), latest);
     online_in([n3, n4]);
     n4.run(force).refused(&["there is nothing to force"]);
     boot(n1);
-    n1.until("it was evicted", |status| status.standing.phase == Phase::Evicted);
+    n1.until("evicted", |status| status.standing.phase == Phase::Evicted);
 }
 
 #[test]
@@ -74,7 +74,7 @@ fn with_a_witness_either_half_goes_on_when_the_other_is_lost() {
         cluster.settled(&[n1, n2, n3, n4]);
         wait_for_votes(rest[0], 5);
         let command = format!("group move web --to {}", lost[0].name());
-        eventually("the group can be moved", || rest[0].run(&command).code == Some(0));
+        eventually("the move to succeed", || rest[0].run(&command).code == Some(0));
         for node in lost {
             node.host().kill().unwrap();
         }

@@ -1,4 +1,4 @@
-//! Events: numbered, durable, from every node, each once.
+//! Events are numbered and durable, are collected from all nodes, and are shown once.
 
 use crate::e2e::cluster::{Node, eventually};
 use api::Phase;
@@ -8,7 +8,7 @@ use std::io::{BufRead, BufReader};
 use std::os::unix::net::UnixDatagram;
 use std::sync::mpsc;
 
-/// A node's own events, all of them.
+/// Returns all of a node's own events.
 fn own(node: Node<'_>) -> Vec<EventRecord> {
     node.events(&format!("--node {} --limit 10000", node.name()))
 }
@@ -19,8 +19,8 @@ fn the_events_of_all_nodes_are_merged_and_a_change_of_the_cluster_is_shown_once(
     let cluster = formed!(3);
     let nodes = cluster.all::<3>();
     cluster.settled(&nodes);
-    for asked in nodes {
-        let all = asked.events("");
+    for observer in nodes {
+        let all = observer.events("");
         let starts: Vec<_> = all
             .iter()
             .filter(|event| event.id == DaemonStarted::ENTRY.id)
@@ -29,12 +29,12 @@ fn the_events_of_all_nodes_are_merged_and_a_change_of_the_cluster_is_shown_once(
         assert_eq!(starts.len(), 3, "each node started once: {starts:?}");
         let joins =
             all.iter().filter(|event| event.id == NodeJoined::ENTRY.id && event.fields["node"] == "n2");
-        assert_eq!(joins.count(), 1, "told by every node, shown once");
+        assert_eq!(joins.count(), 1, "every node logs the join, but it is shown once");
         assert!(all.is_sorted_by_key(|event| event.time), "oldest first");
     }
     for node in nodes {
         let joins = node.events_with_id(NodeJoined::ENTRY.id);
-        assert!(joins.iter().any(|event| event.fields["node"] == "n3"), "each node has told it: {joins:?}");
+        assert!(joins.iter().any(|event| event.fields["node"] == "n3"), "every node logs the join: {joins:?}");
     }
 }
 
@@ -63,9 +63,9 @@ fn filters_choose_by_number_name_node_level_time_and_count() {
     n2.kill();
     n2.start();
     n2.tells(UncleanStop::ENTRY);
-    let grave = n1.events("--level warning");
-    assert!(grave.iter().any(|event| event.id == UncleanStop::ENTRY.id), "{grave:?}");
-    assert!(grave.iter().all(|event| event.level != "information"), "{grave:?}");
+    let warnings = n1.events("--level warning");
+    assert!(warnings.iter().any(|event| event.id == UncleanStop::ENTRY.id), "{warnings:?}");
+    assert!(warnings.iter().all(|event| event.level != "information"), "{warnings:?}");
     n1.run("events --level grave").exited(2);
     n1.run("events --since yesterday").exited(2);
 }
@@ -76,19 +76,19 @@ fn following_shows_what_happens_on_any_node_once() {
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
     let mut follow = n1.spawn("events --follow --json");
-    let (tell, told) = mpsc::channel();
+    let (sender, receiver) = mpsc::channel();
     let lines = BufReader::new(follow.stdout.take().unwrap()).lines();
     let reader = std::thread::spawn(move || {
         for line in lines.map_while(Result::ok) {
-            let event: EventRecord = serde_json::from_str(&line).expect("one document a line");
-            if tell.send(event).is_err() {
+            let event: EventRecord = serde_json::from_str(&line).expect("one document per line");
+            if sender.send(event).is_err() {
                 return;
             }
         }
     });
     let mut seen = Vec::new();
-    // It begins with the latest few, so from the first on it is known to follow.
-    seen.push(told.recv().unwrap());
+    // The stream starts with the most recent events, so the first line proves that it is connected.
+    seen.push(receiver.recv().unwrap());
     n2.token("--node n8");
     n3.kill();
     n3.start();
@@ -101,20 +101,20 @@ fn following_shows_what_happens_on_any_node_once() {
     let unclean =
         |seen: &[EventRecord]| seen.iter().filter(|event| event.id == UncleanStop::ENTRY.id).count();
     eventually("both tokens and the restart to be shown", || {
-        seen.extend(told.try_iter());
+        seen.extend(receiver.try_iter());
         tokens(&seen).len() >= 2 && unclean(&seen) >= 1
     });
-    // One more from elsewhere, after which everything before it has had its time.
+    // Wait for one more event from another node, so that duplicates of the earlier events have time to appear.
     n1.token("--node n7");
     eventually("the last token to be shown", || {
-        seen.extend(told.try_iter());
+        seen.extend(receiver.try_iter());
         tokens(&seen).contains(&"n7".to_owned())
     });
     assert_eq!(tokens(&seen), ["n8", "n9", "n7"]);
     assert_eq!(unclean(&seen), 1);
     follow.kill().unwrap();
     follow.wait().unwrap();
-    drop(told);
+    drop(receiver);
     reader.join().unwrap();
 }
 
@@ -125,14 +125,14 @@ fn numbers_have_no_gap_and_no_event_is_lost_over_kill_9() {
     let [n1] = cluster.all();
     let mut last = Vec::new();
     for round in 1..=6 {
-        // Killed while events are being written; those that were seen must be there afterwards.
+        // Kill the daemon while it writes events. Every event that was visible before must survive.
         std::thread::scope(|scope| {
             let busy = scope.spawn(move || {
                 for number in 0..8 {
                     drop(n1.run(&format!("credential create r{round}-{number}")));
                 }
             });
-            eventually("some of them", || n1.run("credential list").stdout.contains(&format!("r{round}-2")));
+            eventually("a few writes", || n1.run("credential list").stdout.contains(&format!("r{round}-2")));
             let seen = own(n1);
             n1.kill();
             busy.join().unwrap();
@@ -142,9 +142,9 @@ fn numbers_have_no_gap_and_no_event_is_lost_over_kill_9() {
         let now = own(n1);
         let numbers: Vec<u64> = now.iter().map(|event| event.seq).collect();
         assert_eq!(numbers, (1..=now.len() as u64).collect::<Vec<_>>(), "round {round}");
-        assert_eq!(now[..last.len()], last[..], "what was seen is as it was, round {round}");
+        assert_eq!(now[..last.len()], last[..], "earlier events are unchanged, round {round}");
         assert_eq!(now.iter().filter(|event| event.id == UncleanStop::ENTRY.id).count(), round);
-        // Told once, however often the change behind it was applied again at a start.
+        // A change is logged once, even if its log entry is applied again at each start.
         let changes: Vec<_> =
             now.iter().filter_map(|event| event.revision.map(|of| (of, event.id, &event.text))).collect();
         let mut once = changes.clone();
@@ -153,9 +153,9 @@ fn numbers_have_no_gap_and_no_event_is_lost_over_kill_9() {
     }
     n1.stop();
     n1.start();
-    let told: Vec<u32> = own(n1).iter().map(|event| event.id).collect();
-    let stopped = told.iter().rposition(|id| *id == DaemonStopped::ENTRY.id).expect("it was stopped");
-    assert_eq!(told[stopped + 1], DaemonStarted::ENTRY.id, "nothing is unclean: {told:?}");
+    let ids: Vec<u32> = own(n1).iter().map(|event| event.id).collect();
+    let stopped = ids.iter().rposition(|id| *id == DaemonStopped::ENTRY.id).expect("a stop event");
+    assert_eq!(ids[stopped + 1], DaemonStarted::ENTRY.id, "no unclean stop is logged: {ids:?}");
 }
 
 #[test]
@@ -189,7 +189,7 @@ fn events_reach_the_journal_with_their_fields() {
         "STEADFAST_FIELD_CLUSTER=shop".to_owned(),
         "STEADFAST_FIELD_NODE=n1".to_owned(),
     ] {
-        assert!(entry.lines().any(|there| there == line), "no {line} in\n{entry}");
+        assert!(entry.lines().any(|field| field == line), "no {line} in\n{entry}");
     }
 }
 

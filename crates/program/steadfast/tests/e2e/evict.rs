@@ -1,11 +1,11 @@
-//! Evicting a node: it is gone from everybody's sight, and nothing it holds opens a door again.
+//! Eviction: all members remove the node, and its certificate is no longer accepted.
 
 use super::witness::{FILE, online_on};
 use crate::e2e::cluster::{Cluster, Node, eventually};
 use api::{NodeState, Phase};
 use events::{EvictedCertificateRefused, NodeEvicted, NotAMember};
 
-/// The evicted node knows, answers, and takes no part.
+/// Asserts that the evicted node reports its eviction, responds to requests, and does not participate.
 fn takes_no_part(evicted: Node<'_>) {
     let status = evicted.until("evicted", |status| status.standing.phase == Phase::Evicted);
     assert!(!status.quorum.has, "{status:?}");
@@ -15,16 +15,16 @@ fn takes_no_part(evicted: Node<'_>) {
     evicted.run("token create").refused(&["evicted"]);
     evicted.run("export").refused(&["evicted"]);
     evicted.apply("[cluster]\nname = \"shop\"\n").refused(&["evicted"]);
-    assert!(evicted.daemon().is_running(), "it goes on answering");
+    assert!(evicted.daemon().is_running(), "the daemon keeps running");
 }
 
-/// The members know, and go on.
+/// Asserts that every member has logged the eviction once, and that the cluster accepts writes.
 fn gone_from(cluster: &Cluster, members: &[Node<'_>], evicted: Node<'_>) {
     cluster.settled(members);
     for member in members {
-        let told = member.events_with_id(NodeEvicted::ENTRY.id);
-        assert_eq!(told.len(), 1, "{}: {told:?}", member.name());
-        assert_eq!(told[0].fields["node"], evicted.name());
+        let evictions = member.events_with_id(NodeEvicted::ENTRY.id);
+        assert_eq!(evictions.len(), 1, "{}: {evictions:?}", member.name());
+        assert_eq!(evictions[0].fields["node"], evicted.name());
     }
     members[0].apply("[cluster]\nname = \"shop\"\n# life goes on\n").ok();
 }
@@ -36,8 +36,8 @@ fn an_evicted_follower_is_gone_everywhere_and_its_certificate_is_refused() {
     let leader = cluster.settled(&cluster.all::<3>());
     let others = cluster.others(leader);
     let (evicted, stays) = (others[0], others[1]);
-    let ran = stays.run(&format!("node evict {}", evicted.name())).exited(0);
-    assert!(ran.stderr.contains("its certificate is refused"), "{}", ran.stderr);
+    let output = stays.run(&format!("node evict {}", evicted.name())).exited(0);
+    assert!(output.stderr.contains("its certificate is no longer accepted"), "{}", output.stderr);
 
     gone_from(&cluster, &[leader, stays], evicted);
     takes_no_part(evicted);
@@ -46,7 +46,7 @@ fn an_evicted_follower_is_gone_everywhere_and_its_certificate_is_refused() {
             .iter()
             .any(|member| !member.events_with_id(EvictedCertificateRefused::ENTRY.id).is_empty())
     });
-    // Nor does it open the administrator's door.
+    // The certificate does not grant administrative access either.
     let identity = evicted.identity();
     evicted.write_file("/tmp/ca.pem", &identity.ca_certificate);
     evicted.write_file("/tmp/node.crt", &identity.certificate);
@@ -92,13 +92,13 @@ fn a_dead_node_is_evicted_and_learns_of_it_when_it_comes_back() {
 fn an_evicted_node_joins_anew_with_a_new_token_and_under_a_new_number() {
     let cluster = formed!(2);
     let [n1, n2] = cluster.all();
-    let number = |node: Node<'_>| node.status().nodes.iter().find(|shown| shown.name == "n2").map(|n| n.id);
-    let before = number(n1);
+    let id_of_n2 = |node: Node<'_>| node.status().nodes.iter().find(|member| member.name == "n2").map(|n| n.id);
+    let before = id_of_n2(n1);
     n1.ok("node evict n2");
     takes_no_part(n2);
     n2.join(n1);
     cluster.settled(&[n1, n2]);
-    assert!(number(n1) > before, "a number is never given twice");
+    assert!(id_of_n2(n1) > before, "a node ID is never reused");
     n2.apply(FILE).ok();
     n1.run("group move web --to n2").exited(0);
     online_on(n1, n2);
@@ -121,7 +121,7 @@ fn a_node_without_which_there_is_no_majority_is_not_evicted() {
     let [n1, n2, n3] = cluster.all();
     n3.host().kill().unwrap();
     n1.until("n3 is down", |status| status.nodes[2].state == NodeState::Down);
-    // Of n1 and n3, which would be left, one is not there.
+    // The eviction would leave n1 and n3, and n3 is down.
     n1.run("node evict n2").refused(&["n3"]);
     for node in [n1, n2] {
         node.apply(&format!("[cluster]\nname = \"shop\"\n# {} decides\n", node.name())).ok();

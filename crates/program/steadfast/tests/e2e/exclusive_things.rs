@@ -1,9 +1,10 @@
-//! Addresses and disks are known by what they are: whoever gets one waits until its former owner has ended.
+//! Virtual IPs and disks are identified by value, not by resource name. A group that takes one over from another group
+//! waits until that group has stopped.
 
 use crate::e2e::cluster::{Node, eventually, wait_for};
 use crate::e2e::failover::{ADDRESS, online_on};
 
-/// A group with an address and a program that takes three seconds to end.
+/// Returns a configuration whose group has a virtual IP and a program that takes three seconds to stop.
 fn slow_to_end(group: &str) -> String {
     format!(
         "[cluster]\nname = \"shop\"\n\n[[group]]\nname = \"{group}\"\n[[group.resource]]\nname = \"ip\"\n\
@@ -19,17 +20,17 @@ fn a_group_that_gets_the_address_of_another_waits_until_that_one_has_ended() {
     let [n1, n2, n3] = cluster.all();
     n1.apply(&slow_to_end("old")).ok();
     cluster.settled(&[n1, n2, n3]);
-    wait_for("the first one runs", || online_on(n2, "old"));
+    wait_for("the old group to be online", || online_on(n2, "old"));
     n1.apply(&slow_to_end("new")).ok();
-    eventually("it says what it waits for", || {
+    eventually("the new group to report what it waits for", || {
         let status = n2.try_status();
         let new = status.and_then(|all| all.groups.into_iter().find(|group| group.name == "new"));
-        new.is_some_and(|group| group.reason.contains("is still with group old"))
+        new.is_some_and(|group| group.reason.contains("is still held by group old"))
     });
-    let owner = wait_for("the other one runs", || online_on(n2, "new"));
-    let having: Vec<&str> =
+    let owner = wait_for("the new group to be online", || online_on(n2, "new"));
+    let holders: Vec<&str> =
         [n1, n2, n3].iter().filter(|node| has_address(**node)).map(|node| node.name()).collect();
-    assert_eq!(having, [owner]);
+    assert_eq!(holders, [owner]);
     for node in [n1, n2, n3] {
         let failed = node.events_with_id(events::ResourceFailed::ENTRY.id);
         assert!(!failed.iter().any(|event| event.text.contains("new/")), "{failed:?}");
@@ -47,20 +48,20 @@ fn an_address_that_somebody_gives_to_another_node_is_taken_away_there_and_nothin
     let [n1, n2, n3] = cluster.all();
     n1.apply(&slow_to_end("web")).ok();
     cluster.settled(&[n1, n2, n3]);
-    let owner = wait_for("it runs", || online_on(n2, "web"));
+    let owner = wait_for("web to be online", || online_on(n2, "web"));
     let generation = |node: Node<'_>| {
-        let shown = node.status().groups.into_iter().find(|group| group.name == "web").unwrap();
-        (shown.owner, shown.generation)
+        let web = node.status().groups.into_iter().find(|group| group.name == "web").unwrap();
+        (web.owner, web.generation)
     };
     let before = generation(n1);
     let other = [n1, n2, n3].into_iter().find(|node| node.name() != owner).unwrap();
     ip(other, &format!("address add {ADDRESS}/24 dev eth0"));
-    eventually("it is taken away", || !has_address(other));
-    let told = other.events_with_id(events::StrayAddress::ENTRY.id);
-    assert_eq!(told.len(), 1, "{told:?}");
+    eventually("the stray address to be removed", || !has_address(other));
+    let reports = other.events_with_id(events::StrayAddress::ENTRY.id);
+    assert_eq!(reports.len(), 1, "{reports:?}");
     assert!(
-        told[0].text.starts_with(&format!("{} has the address {ADDRESS} of web/ip", other.name())),
-        "{told:?}"
+        reports[0].text.starts_with(&format!("Node {} has the virtual IP {ADDRESS} of web/ip", other.name())),
+        "{reports:?}"
     );
     assert_eq!(generation(n1), before);
     let owner = [n1, n2, n3].into_iter().find(|node| node.name() == owner).unwrap();
@@ -72,19 +73,19 @@ fn an_address_that_somebody_gives_to_another_node_is_taken_away_there_and_nothin
 #[ignore = "cargo xtask test --full"]
 fn a_host_outside_the_cluster_that_has_the_address_is_reported_and_the_address_is_announced_again() {
     let cluster = formed!(3 of 4);
-    let [n1, n2, n3, stranger] = cluster.all();
+    let [n1, n2, n3, outsider] = cluster.all();
     n1.apply(&slow_to_end("web")).ok();
     cluster.settled(&[n1, n2, n3]);
-    let owner = wait_for("it runs", || online_on(n2, "web"));
+    let owner = wait_for("web to be online", || online_on(n2, "web"));
     let (owners, others): (Vec<_>, Vec<_>) = [n1, n2, n3].into_iter().partition(|node| node.name() == owner);
     let (owner, client) = (owners[0], others[0]);
-    ip(stranger, &format!("address add {ADDRESS}/24 dev eth0"));
-    // As a client that the stranger has answered.
-    ip(client, &format!("neighbour replace {ADDRESS} lladdr {} dev eth0 nud reachable", mac(stranger)));
-    let told = owner.tells(events::DuplicateAddress::ENTRY);
-    let begin = format!("Another host uses the address {ADDRESS} of web/ip");
-    assert!(told.text.starts_with(&begin) && told.text.contains(&mac(stranger)), "{}", told.text);
-    eventually("the client reaches the owner again", || {
+    ip(outsider, &format!("address add {ADDRESS}/24 dev eth0"));
+    // Simulate a client that received the ARP reply of the outside host.
+    ip(client, &format!("neighbour replace {ADDRESS} lladdr {} dev eth0 nud reachable", mac(outsider)));
+    let event = owner.tells(events::DuplicateAddress::ENTRY);
+    let prefix = format!("Another host uses the virtual IP {ADDRESS} of web/ip");
+    assert!(event.text.starts_with(&prefix) && event.text.contains(&mac(outsider)), "{}", event.text);
+    eventually("the client to resolve the owner again", || {
         ip(client, &format!("neighbour show {ADDRESS} dev eth0")).contains(&mac(owner))
     });
     let web = n1.status().groups.into_iter().find(|group| group.name == "web").unwrap();
@@ -94,13 +95,13 @@ fn a_host_outside_the_cluster_that_has_the_address_is_reported_and_the_address_i
 
 /// Runs `ip` on a host.
 fn ip(node: Node<'_>, arguments: &str) -> String {
-    let ran = node.host().command("ip").args(arguments.split(' ')).output().unwrap();
-    assert!(ran.status.success(), "ip {arguments}: {}", String::from_utf8_lossy(&ran.stderr));
-    String::from_utf8_lossy(&ran.stdout).into_owned()
+    let output = node.host().command("ip").args(arguments.split(' ')).output().unwrap();
+    assert!(output.status.success(), "ip {arguments}: {}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-/// The hardware address of a host.
+/// Returns the MAC address of a host.
 fn mac(node: Node<'_>) -> String {
-    let shown = ip(node, "-brief link show dev eth0");
-    shown.split_whitespace().nth(2).unwrap().to_owned()
+    let link = ip(node, "-brief link show dev eth0");
+    link.split_whitespace().nth(2).unwrap().to_owned()
 }

@@ -1,5 +1,4 @@
-//! What administrators and networks do to groups that they should not: refused or handled with the reason, and
-//! nothing half done.
+//! Administrator errors and network faults are rejected or handled with a reason, and never leave a change half done.
 
 use crate::e2e::cluster::{eventually, wait_for};
 use crate::e2e::failover::{ADDRESS, FILE, is_online_on, online_on, serving};
@@ -11,7 +10,7 @@ fn orders_that_contradict_each_other_at_the_same_time_all_end_and_one_of_them_ho
     let cluster = formed!(3 of 4);
     let referee = serving(&cluster, FILE);
     let [n1, n2, n3, _] = cluster.all();
-    let orders = [
+    let commands = [
         (n1, "group move web --to n1"),
         (n2, "group move web --to n2"),
         (n3, "group move web --to n3"),
@@ -20,15 +19,15 @@ fn orders_that_contradict_each_other_at_the_same_time_all_end_and_one_of_them_ho
         (n3, "node drain n1"),
         (n2, "node resume n1"),
     ];
-    let asked: Vec<_> = orders.iter().map(|(node, order)| (order, node.spawn(order))).collect();
-    for (order, child) in asked {
+    let children: Vec<_> = commands.iter().map(|(node, command)| (command, node.spawn(command))).collect();
+    for (command, child) in children {
         let output = child.wait_with_output().unwrap();
-        let said = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success() || !said.is_empty(), "{order}: {:?} without a word", output.status);
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success() || !stderr.is_empty(), "{command}: {:?} without a message", output.status);
     }
     n1.run("node resume n1").ok();
     n1.run("group online web").ok();
-    let owner = wait_for("it is online", || online_on(n1, "web"));
+    let owner = wait_for("web to be online", || online_on(n1, "web"));
     is_online_on(n2, "web", &owner);
     assert_eq!(referee.end().several(), []);
 }
@@ -40,12 +39,12 @@ fn a_group_is_not_moved_to_a_node_that_is_gone_and_the_refusal_says_so() {
     let referee = serving(&cluster, FILE);
     let [n1, n2, n3, _] = cluster.all();
     let victim = if cluster.settled(&[n1, n2, n3]).name() == "n1" { n2 } else { n1 };
-    let asked = if victim.name() == "n1" { n2 } else { n1 };
+    let observer = if victim.name() == "n1" { n2 } else { n1 };
     victim.host().kill().unwrap();
-    asked.until("it is seen", |status| {
+    observer.until("the node is down", |status| {
         status.nodes.iter().any(|node| node.name == victim.name() && node.state == api::NodeState::Down)
     });
-    asked.run(&format!("group move web --to {}", victim.name())).refused(&[victim.name(), "down"]);
+    observer.run(&format!("group move web --to {}", victim.name())).refused(&[victim.name(), "down"]);
     is_online_on(n3, "web", "n3");
     assert_eq!(referee.end().several(), []);
 }
@@ -54,25 +53,25 @@ fn a_group_is_not_moved_to_a_node_that_is_gone_and_the_refusal_says_so() {
 #[ignore = "cargo xtask test"]
 fn an_address_that_a_stranger_uses_is_left_to_him_and_taken_when_he_is_gone() {
     let cluster = formed!(3 of 4);
-    let [n1, n2, n3, stranger] = cluster.all();
+    let [n1, n2, n3, outsider] = cluster.all();
     let ip = |action: &str| {
         let address = format!("{ADDRESS}/24");
         let arguments = ["addr", action, &address, "dev", Network::First.interface()];
-        assert!(stranger.host().command("ip").args(arguments).status().unwrap().success());
+        assert!(outsider.host().command("ip").args(arguments).status().unwrap().success());
     };
     ip("add");
     n1.apply(FILE).ok();
     cluster.settled(&[n1, n2, n3]);
     let conflict = n1.tells(events::entry(1049).unwrap());
     assert!(conflict.text.contains(&ADDRESS.to_string()), "{}", conflict.text);
-    eventually("its reason is shown", || {
+    eventually("web to be reported as not online", || {
         n2.status().groups.iter().any(|group| group.name == "web" && group.state != "online")
     });
-    wait_for("the other one is not kept waiting", || online_on(n2, "batch"));
+    wait_for("the unaffected group to be online", || online_on(n2, "batch"));
     ip("del");
     n1.run("resource clear web/ip").ok();
-    wait_for("it is online", || online_on(n2, "web"));
-    // While it was tried elsewhere, nobody was told that nothing more was done.
+    wait_for("web to be online", || online_on(n2, "web"));
+    // Event 1205 (automatic recovery has stopped) must not be logged while other nodes are still being tried.
     assert!(n1.events_with_id(1205).len() <= 1, "{:?}", n1.events_with_id(1205));
 }
 
@@ -85,7 +84,7 @@ fn an_interface_that_is_set_down_costs_the_group_its_node_and_nothing_else() {
     let batch = online_on(n1, "batch");
     let arguments = ["link", "set", Network::First.interface(), "down"];
     assert!(n3.host().command("ip").args(arguments).status().unwrap().success());
-    let owner = wait_for("it moves", || online_on(n1, "web").filter(|owner| owner != "n3"));
+    let owner = wait_for("the failover", || online_on(n1, "web").filter(|owner| owner != "n3"));
     assert_eq!(online_on(n1, "batch"), batch);
     is_online_on(n1, "web", &owner);
     assert_eq!(referee.end().several(), []);
@@ -100,7 +99,7 @@ fn a_node_that_is_cut_off_lets_go_and_does_not_claim_to_know_what_became_of_the_
     let lost = online_on(n1, "web").unwrap();
     assert_eq!(lost, "n3");
     cluster.lab().isolate(n3.host()).unwrap();
-    let alone = n3.until("it has let go", |status| {
+    let alone = n3.until("web is not online", |status| {
         status.groups.iter().any(|group| group.name == "web" && group.state != "online")
     });
     let web = alone.groups.iter().find(|group| group.name == "web").unwrap();
@@ -108,7 +107,7 @@ fn a_node_that_is_cut_off_lets_go_and_does_not_claim_to_know_what_became_of_the_
     let id = events::GroupFailed::ENTRY.id;
     assert!(alone.alarms.iter().all(|alarm| alarm.event != id), "{:?}", alone.alarms);
     let others = [n1, n2];
-    let owner = wait_for("it is taken over", || {
+    let owner = wait_for("the takeover", || {
         others.iter().find_map(|node| online_on(*node, "web").filter(|owner| owner != "n3"))
     });
     cluster.lab().heal().unwrap();

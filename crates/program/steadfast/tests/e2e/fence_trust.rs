@@ -1,4 +1,4 @@
-//! Fences without a purpose, devices that do not reboot their node, and `steadfast node fence`.
+//! Deferred fencing, fence devices that do not reboot their node, and `steadfast node fence`.
 
 use crate::e2e::cluster::{Cluster, Node, eventually, wait_for};
 use crate::e2e::failover::online_on;
@@ -26,16 +26,16 @@ fn has_alarm(status: &Status, entry: &events::Entry) -> bool {
     status.alarms.iter().any(|alarm| alarm.event == entry.id)
 }
 
-/// Runs `node fence` on `by`, and plays the switch: `cut` runs instead of the power cut, and `restore` after `on`.
+/// Runs `node fence` on `by` and simulates the power switch: `cut` runs for `off`, and `restore` after `on`.
 /// Returns whether the command succeeded, and its messages.
 fn fence(by: Node<'_>, target: Node<'_>, cut: impl Fn(), restore: impl Fn()) -> (bool, String) {
     let command = by.spawn(&format!("node fence {}", target.name()));
-    eventually("the device is used", || has(by, "/root/wanted"));
+    eventually("the power-off request", || has(by, "/root/wanted"));
     let owner = online_on(by, "web");
     assert!(owner.is_some_and(|owner| owner != target.name()), "the node is drained first");
     cut();
     by.write_file("/root/pulled", "");
-    eventually("the power is restored", || !has(by, "/root/pulled"));
+    eventually("the power-on request", || !has(by, "/root/pulled"));
     restore();
     let output = command.wait_with_output().unwrap();
     (output.status.success(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
@@ -49,20 +49,20 @@ fn a_fence_waits_for_a_purpose_and_a_wrong_outlet_is_distrusted_until_a_verified
     let file = FILE.replace("\"/root/liar\", ", "");
     let [n1, n2, n3] = cluster.all();
     n1.apply(&file).ok();
-    wait_for("n3 has it", || online_on(n1, "web").filter(|owner| owner == "n3"));
+    wait_for("web to be online on n3", || online_on(n1, "web").filter(|owner| owner == "n3"));
     n1.ok("maintenance on");
-    n1.run("node fence n3").refused(&["no other node can take web", "maintenance"]);
+    n1.run("node fence n3").refused(&["no other node can take over web", "maintenance"]);
     stalled(&cluster, &file);
     let is_deferred = |node: &Node<'_>| !node.events_with_id(events::FenceDeferred::ENTRY.id).is_empty();
-    let leader = wait_for("the fence is deferred", || [n1, n2].into_iter().find(is_deferred));
+    let leader = wait_for("fencing to be deferred", || [n1, n2].into_iter().find(is_deferred));
     assert!(!has(leader, "/root/wanted"));
     n1.run("node fence n3").refused(&["n3 is down", "confirm-down"]);
     leader.ok("maintenance off");
-    eventually("the device is used", || has(leader, "/root/wanted"));
+    eventually("the power-off request", || has(leader, "/root/wanted"));
     leader.write_file("/root/pulled", "");
-    eventually("the power is restored", || !has(leader, "/root/pulled"));
+    eventually("the power-on request", || !has(leader, "/root/pulled"));
 
-    // The outlet was another one: the same daemon returns.
+    // Simulate a device that switched the wrong outlet: the same incarnation of the daemon returns.
     for process in ["monitor", "run"] {
         signal(n3, "CONT", process);
     }
@@ -71,13 +71,13 @@ fn a_fence_waits_for_a_purpose_and_a_wrong_outlet_is_distrusted_until_a_verified
     leader.stop();
     leader.start();
     cluster.settled(&[n1, n2, n3]);
-    leader.until("the distrust outlasts a restart", is_distrusted);
+    leader.until("the device is still distrusted after a restart", is_distrusted);
 
     let (succeeded, text) = fence(n1, n3, || n3.kill(), || drop(n3.start()));
     assert!(!succeeded && text.contains("did not reboot"), "only the daemon was restarted: {text}");
     let (succeeded, text) = fence(n1, n3, || n3.host().kill().unwrap(), || boot(n3));
     assert!(succeeded && text.contains("has rebooted"), "{text}");
-    n2.until("it is trusted and resumed", |status| {
+    n2.until("the device is trusted and n3 is resumed", |status| {
         !is_distrusted(status) && status.nodes.iter().all(|node| node.state == api::NodeState::Up)
     });
 }
@@ -92,7 +92,7 @@ fn the_only_voter_can_be_fenced_and_a_failed_power_on_raises_an_alarm() {
     let command = |options: &str| other.run(&format!("node fence {} {options}", leader.name()));
     command("").refused(&["has no fence device"]);
     other.apply(PAIR).ok();
-    wait_for("it runs", || online_on(other, "web"));
+    wait_for("web to be online", || online_on(other, "web"));
     other.run("node fence n9").refused(&["n9"]);
     other.run(&format!("node fence {}", other.name())).refused(&["cannot fence itself", "on another node"]);
     command("--device /root/liar").refused(&["not a fence device", "--device /root/plug"]);

@@ -1,6 +1,6 @@
-//! Fence devices: a lost node that nothing else ends is switched off, and what it had starts elsewhere.
+//! Fence devices: a lost node that no gate or watchdog stops is powered off, and its groups start on other nodes.
 //!
-//! The agent of these tests asks by a file on the node that runs it; the test is the one who pulls the plug.
+//! The fence agent requests a power-off by creating a file on the node that runs it. The test then kills the host.
 
 use crate::e2e::cluster::{Cluster, Node, eventually, wait_for};
 use crate::e2e::failover::online_on;
@@ -9,7 +9,7 @@ use crate::e2e::third_vote::three_votes;
 use crate::e2e::watchdog::signal;
 use crate::e2e::witness::boot;
 
-/// Runs the work of the test's fence agent: `off` returns once the plug was pulled, and `status` says so.
+/// The test's fence agent. `off` creates `/root/wanted` and waits for `/root/pulled`, after which `status` reports off.
 const AGENT: &str = r#"#!/bin/sh
 while read -r line; do case $line in action=*) action=${line#action=};; esac; done
 case $action in
@@ -19,15 +19,15 @@ on) touch /root/on;;
 esac
 "#;
 
-/// Says that it has switched the node off, and has not.
+/// A fence agent that reports success without powering the node off.
 const LIAR: &str = "#!/bin/sh\nexit 0\n";
 
-/// What the group runs has neither a gate nor a watchdog.
+/// A group that neither a gate nor a watchdog protects, with two fence devices for its preferred owner.
 pub(super) const FILE: &str = "[cluster]\nname = \"shop\"\n[[node]]\nname = \"n3\"\nfence = [\"/root/liar\", \"/root/plug\"]\n\
                     [[group]]\nname = \"web\"\npreferred_owners = [\"n3\"]\n[[group.resource]]\nname = \"app\"\n\
                     type = \"process\"\ncommand = [\"/bin/sleep\", \"1000\"]\nexclusive = \"process\"\n";
 
-/// Three nodes with the agents; only those that `have_files` know the devices.
+/// Installs the fence agents on all nodes, and the device files if `have_files` is set.
 pub(super) fn with_devices(cluster: &Cluster, have_files: bool) {
     for node in cluster.nodes() {
         for (agent, script) in [("fence_lab", AGENT), ("fence_liar", LIAR)] {
@@ -43,11 +43,11 @@ pub(super) fn with_devices(cluster: &Cluster, have_files: bool) {
     }
 }
 
-/// The group is on n3, whose daemon and monitor stand still while it goes on.
+/// Starts the group on n3, then stops the daemon and the monitor of n3 with SIGSTOP while the group keeps running.
 pub(super) fn stalled<'c>(cluster: &'c Cluster, file: &str) -> [Node<'c>; 3] {
     let [n1, n2, n3] = cluster.all();
     n1.apply(file).ok();
-    wait_for("n3 has it", || online_on(n1, "web").filter(|owner| owner == "n3"));
+    wait_for("web to be online on n3", || online_on(n1, "web").filter(|owner| owner == "n3"));
     for process in ["monitor", "run"] {
         signal(n3, "STOP", process);
     }
@@ -64,19 +64,19 @@ fn a_lost_node_is_switched_off_then_its_group_starts_elsewhere_and_it_comes_back
     let cluster = formed!(3);
     with_devices(&cluster, true);
     let [n1, n2, n3] = stalled(&cluster, FILE);
-    let leader = wait_for("the second device is asked", || {
+    let leader = wait_for("the power-off request of the second device", || {
         [n1, n2].into_iter().find(|node| has(*node, "/root/wanted"))
     });
-    assert_eq!(online_on(leader, "web"), None, "it is started before its node is off");
-    assert!(leader.ok("status").contains("asked to switch it off"));
+    assert_eq!(online_on(leader, "web"), None, "the group started before its previous owner was off");
+    assert!(leader.ok("status").contains("the node is being fenced"));
     n3.host().kill().unwrap();
     leader.write_file("/root/pulled", "");
-    wait_for("it is taken over", || online_on(n1, "web").filter(|owner| owner != "n3"));
-    let lied = leader.tells(events::FenceFailed::ENTRY);
-    assert!(lied.text.contains("says that the node is still on"), "{lied:?}");
+    wait_for("the takeover", || online_on(n1, "web").filter(|owner| owner != "n3"));
+    let failure = leader.tells(events::FenceFailed::ENTRY);
+    assert!(failure.text.contains("reports that the node is still on"), "{failure:?}");
     assert!(leader.tells(events::NodeFenced::ENTRY).text.contains("fence_lab"));
     assert!(leader.events_with_id(events::TakeoverNotSafe::ENTRY.id).is_empty());
-    eventually("it is switched on again", || has(leader, "/root/on"));
+    eventually("the power-on request", || has(leader, "/root/on"));
     n3.host().start().unwrap();
     n3.start();
     cluster.settled(&[n1, n2, n3]);
@@ -94,16 +94,16 @@ fn a_device_without_its_file_is_told_of_before_it_is_needed_and_then_a_person_is
     });
     let checked = n1.run("check");
     assert!(
-        !format!("{checked:?}").contains("loses its power"),
-        "nobody knows what device it is: {checked:?}"
+        !format!("{checked:?}").contains("loses power"),
+        "the kind of device is unknown without its file: {checked:?}"
     );
     let [n1, n2, n3] = stalled(&cluster, FILE);
-    eventually("it stays down", || {
+    eventually("the takeover to be reported as unsafe", || {
         [n1, n2].iter().any(|node| !node.events_with_id(events::TakeoverNotSafe::ENTRY.id).is_empty())
     });
     n3.host().kill().unwrap();
     n1.run("node confirm-down n3").exited(0);
-    wait_for("it is taken over", || online_on(n1, "web").filter(|owner| owner != "n3"));
+    wait_for("the takeover", || online_on(n1, "web").filter(|owner| owner != "n3"));
 }
 
 #[test]
@@ -118,17 +118,17 @@ fn a_device_that_said_off_of_a_running_node_is_not_believed_once_that_is_lost() 
     n1.apply(FILE).ok();
     for node in [n1, n2] {
         node.until("an alarm", |status| {
-            status.alarms.iter().any(|alarm| alarm.text.contains("its outlet may be another one"))
+            status.alarms.iter().any(|alarm| alarm.text.contains("may be configured for the wrong outlet"))
         });
     }
     stalled(&cluster, FILE);
-    eventually("it stays down", || {
+    eventually("the takeover to be reported as unsafe", || {
         [n1, n2].iter().any(|node| !node.events_with_id(events::TakeoverNotSafe::ENTRY.id).is_empty())
     });
-    assert!(![n1, n2].iter().any(|node| has(*node, "/root/wanted")), "another machine was switched off");
+    assert!(![n1, n2].iter().any(|node| has(*node, "/root/wanted")), "the wrong machine was powered off");
 }
 
-/// Its stop fails for as long as its node runs.
+/// An OCF agent whose stop fails until its node reboots.
 const UNSTOPPABLE: &str = r#"#!/bin/sh
 state=/run/unstoppable
 case "$1" in meta-data) cat <<'END'
@@ -161,25 +161,25 @@ fn a_node_on_which_a_resource_cannot_be_stopped_is_switched_off() {
                 name = \"web\"\npreferred_owners = [\"n3\"]\n[[group.resource]]\nname = \"app\"\n\
                 type = \"ocf:e2e:Unstoppable\"\n";
     n1.apply(file).ok();
-    wait_for("n3 has it", || online_on(n1, "web").filter(|owner| owner == "n3"));
+    wait_for("web to be online on n3", || online_on(n1, "web").filter(|owner| owner == "n3"));
     n1.run("group move web --to n1 --no-wait").ok();
     let leader =
-        wait_for("the device is asked", || [n1, n2].into_iter().find(|node| has(*node, "/root/wanted")));
-    assert_eq!(online_on(leader, "web"), None, "it is started before its node is off");
+        wait_for("the power-off request", || [n1, n2].into_iter().find(|node| has(*node, "/root/wanted")));
+    assert_eq!(online_on(leader, "web"), None, "the group started before its previous owner was off");
     n3.host().kill().unwrap();
     leader.write_file("/root/pulled", "");
-    wait_for("it is taken over", || online_on(n1, "web").filter(|owner| owner != "n3"));
+    wait_for("the takeover", || online_on(n1, "web").filter(|owner| owner != "n3"));
     let fenced = leader.tells(events::NodeFenced::ENTRY);
-    assert!(fenced.text.contains("web/app could not be stopped there"), "{fenced:?}");
+    assert!(fenced.text.contains("web/app could not be stopped on the node"), "{fenced:?}");
 }
 
-/// Two nodes that nobody else votes with, each with a device.
+/// Two nodes without a witness, each with a fence device.
 pub(super) const PAIR: &str = "[cluster]\nname = \"shop\"\n[[node]]\nname = \"n1\"\nfence = [\"/root/plug\"]\n[[node]]\n\
                     name = \"n2\"\nfence = [\"/root/plug\"]\n[[group]]\nname = \"web\"\n[[group.resource]]\n\
                     name = \"app\"\ntype = \"process\"\ncommand = [\"/bin/sleep\", \"1000\"]\n\
                     exclusive = \"process\"\n";
 
-/// The leader and the other node, whose fence devices have the third vote.
+/// Makes the fence devices the tiebreaker of a two-node cluster. Returns the leader and the other node.
 fn fenced_pair(cluster: &Cluster) -> [Node<'_>; 2] {
     with_devices(cluster, true);
     let [n1, n2] = cluster.all();
@@ -196,11 +196,11 @@ fn fenced_pair(cluster: &Cluster) -> [Node<'_>; 2] {
 fn of_two_nodes_the_leader_goes_on_once_the_other_is_switched_off() {
     let cluster = formed!(2);
     let [leader, other] = fenced_pair(&cluster);
-    wait_for("it runs somewhere", || online_on(leader, "web"));
+    wait_for("web to be online", || online_on(leader, "web"));
     leader.run(&format!("node fence {}", other.name())).refused(&["steadfast quorum clear"]);
     leader.ok(&format!("group move web --to {}", leader.name()));
-    let forecast = format!("if {0} is lost, it stops, and restarts once {0} is fenced", other.name());
-    eventually("the forecast has the interruption", || leader.ok("explain web").contains(&forecast));
+    let forecast = format!("if {0} is lost, the group stops, and restarts once {0} is fenced", other.name());
+    eventually("the interruption in the forecast", || leader.ok("explain web").contains(&forecast));
     let plan = leader.run(&format!("plan --if node:{}=down", other.name())).exited(3);
     assert!(
         plan.stdout.contains("start web/app") && plan.stderr.contains("all groups stop until"),
@@ -208,12 +208,12 @@ fn of_two_nodes_the_leader_goes_on_once_the_other_is_switched_off() {
         plan.stdout
     );
     other.host().kill().unwrap();
-    eventually("the device is asked", || has(leader, "/root/wanted"));
-    assert!(!leader.status().quorum.has, "it goes on before the other node is off");
+    eventually("the power-off request", || has(leader, "/root/wanted"));
+    assert!(!leader.status().quorum.has, "the leader has quorum before the other node is off");
     leader.write_file("/root/pulled", "");
-    leader.until("it votes alone", |status| status.quorum.has && status.quorum.votes == 1);
-    wait_for("it runs here", || online_on(leader, "web").filter(|owner| owner == leader.name()));
-    eventually("the other is switched on again", || has(leader, "/root/on"));
+    leader.until("quorum with one vote", |status| status.quorum.has && status.quorum.votes == 1);
+    wait_for("web on the leader", || online_on(leader, "web").filter(|owner| owner == leader.name()));
+    eventually("the power-on request", || has(leader, "/root/on"));
     assert!(leader.tells(events::NodeFenced::ENTRY).text.contains("fence_lab"));
 
     assert!(leader.host().command("rm").arg("/root/pulled").status().unwrap().success());
@@ -226,27 +226,27 @@ fn of_two_nodes_the_leader_goes_on_once_the_other_is_switched_off() {
 fn an_administrator_can_confirm_the_other_node_as_down_while_its_device_hangs() {
     let cluster = formed!(2);
     let [leader, other] = fenced_pair(&cluster);
-    wait_for("it runs somewhere", || online_on(leader, "web"));
+    wait_for("web to be online", || online_on(leader, "web"));
     other.host().kill().unwrap();
-    eventually("the device is asked", || has(leader, "/root/wanted"));
+    eventually("the power-off request", || has(leader, "/root/wanted"));
     leader.ok(&format!("node confirm-down {}", other.name()));
-    wait_for("it runs here", || online_on(leader, "web").filter(|owner| owner == leader.name()));
+    wait_for("web on the leader", || online_on(leader, "web").filter(|owner| owner == leader.name()));
     boot(other);
     leader.until("three votes again", three_votes);
     other.until("three votes again", three_votes);
-    eventually("its new incarnation is recorded", || {
+    eventually("the new incarnation to be recorded", || {
         let nodes =
             other.look(api::paths::UPGRADE).map(|text| serde_json::from_str::<Vec<api::NodeProgram>>(&text));
         nodes.is_some_and(|nodes| nodes.unwrap().iter().all(|node| node.ready))
     });
 
-    // The follower does not have to wait for its turn either.
+    // On the follower, the confirmation also skips the delay before it may fence.
     leader.host().kill().unwrap();
-    other.until("it misses the leader", |status| {
+    other.until("the leader is missing", |status| {
         status.quorum.missing.iter().any(|name| name == leader.name())
     });
     other.ok(&format!("node confirm-down {}", leader.name()));
-    wait_for("it runs there", || online_on(other, "web").filter(|owner| owner == other.name()));
+    wait_for("web on the follower", || online_on(other, "web").filter(|owner| owner == other.name()));
 }
 
 #[test]
@@ -257,7 +257,7 @@ fn after_a_power_cut_a_node_alone_waits_for_the_other_and_fences_nothing() {
     leader.host().kill().unwrap();
     other.host().kill().unwrap();
     boot(leader);
-    leader.until("it misses the other", |status| status.quorum.votes == 3 && status.quorum.present == 1);
+    leader.until("one of three votes", |status| status.quorum.votes == 3 && status.quorum.present == 1);
     for _ in 0..50 {
         assert!(!leader.status().quorum.has && !has(leader, "/root/wanted"));
     }
@@ -273,27 +273,28 @@ fn a_confirmed_fence_lets_the_quorum_be_forced_and_the_node_stays_off() {
     with_devices(&cluster, true);
     let [n1, n2] = cluster.all();
     n1.apply(PAIR).ok();
-    wait_for("it runs", || online_on(n2, "web"));
+    wait_for("web to be online", || online_on(n2, "web"));
     n1.host().kill().unwrap();
     n2.until("no quorum", |status| status.quorum.missing == ["n1"]);
     n2.run("quorum force --lost n1").refused(&["--lost n1 --fence"]);
     n2.write_file("/root/plug", "agent=fence_liar\n");
-    n2.run("quorum force --lost n1 --fence").refused(&["nothing was forced"]);
+    n2.run("quorum force --lost n1 --fence").refused(&["quorum was not forced"]);
     n2.write_file("/root/plug", "agent=fence_lab\n");
     n2.write_file("/root/pulled", "");
     n2.ok("quorum force --lost n1 --fence");
-    wait_for("it runs here", || online_on(n2, "web").filter(|owner| owner == "n2"));
+    wait_for("web to be online on n2", || online_on(n2, "web").filter(|owner| owner == "n2"));
     assert!(!has(n2, "/root/on"));
 }
 
-/// Stands in for a disk with registrations. Each node has its own copy of the key, which the test keeps in step.
+/// Simulates a disk with SCSI registrations. Each node has its own copy of the key, which the test keeps consistent.
 /// As with `fence_scsi`, only `on` writes the file below `/run` that a node needs to fence another.
 const REGISTRATIONS: &str = r#"#!/bin/sh
 while read -r line; do case $line in action=*) action=${line#action=};; esac; done
 case $action in off) rm /root/key;; on) touch /root/key /run/own-key;; status) [ -e /root/key ] || exit 2;; esac
 "#;
 
-/// Two nodes, of which n2 has the group and this agent as its device. The group's program notes a start without the key.
+/// Starts the group on n2, whose fence device is the simulated disk under the name `agent`. The group's program creates
+/// `/root/early` if it starts without the key.
 fn with_stand_in<'c>(cluster: &'c Cluster, agent: &str) -> [Node<'c>; 2] {
     with_devices(cluster, true);
     for node in cluster.nodes() {
@@ -308,7 +309,7 @@ fn with_stand_in<'c>(cluster: &'c Cluster, agent: &str) -> [Node<'c>; 2] {
         &FILE.replace("n3", "n2").replace("\"/root/liar\", ", "").replace(r#""/bin/sleep", "1000""#, command),
     )
     .ok();
-    wait_for("n2 has it", || online_on(n1, "web").filter(|owner| owner == "n2"));
+    wait_for("web to be online on n2", || online_on(n1, "web").filter(|owner| owner == "n2"));
     [n1, n2]
 }
 
@@ -318,7 +319,7 @@ fn a_node_is_cut_off_from_its_storage_and_unfences_itself_before_it_starts_a_gro
     let cluster = formed!(2);
     let [n1, n2] = with_stand_in(&cluster, "fence_scsi");
     cluster.lab().cut(lab::Traffic::of_host(n2.host())).unwrap();
-    wait_for("it is taken over", || online_on(n1, "web").filter(|owner| owner == "n1"));
+    wait_for("the takeover", || online_on(n1, "web").filter(|owner| owner == "n1"));
     n1.tells(events::StorageFenced::ENTRY);
     assert!(!has(n1, "/root/key"), "only the node itself may unfence");
     n2.within(|| std::fs::remove_file("/root/key")).unwrap();
@@ -329,13 +330,13 @@ fn a_node_is_cut_off_from_its_storage_and_unfences_itself_before_it_starts_a_gro
 
     n2.within(|| std::fs::remove_file("/run/own-key")).unwrap();
     n2.write_file("/root/plug", "agent=fence_scsi\ndevices=/dev/a,/dev/b\n");
-    // A start of a resource notices the change at once.
+    // Starting a resource detects the changed device file immediately.
     n1.ok("group move web --to n1");
     n1.ok("group move web --to n2");
-    eventually("`on` runs after a change of the file", || has(n2, "/run/own-key"));
+    eventually("`on` to run after a change of the file", || has(n2, "/run/own-key"));
     n2.host().kill().unwrap();
     boot(n2);
-    eventually("`on` runs after a boot, although the key is registered", || has(n2, "/run/own-key"));
+    eventually("`on` to run after a boot, although the key is registered", || has(n2, "/run/own-key"));
 }
 
 #[test]
@@ -344,11 +345,11 @@ fn fence_sbd_is_used_only_while_sbd_runs_on_the_target() {
     let cluster = formed!(2);
     let [n1, n2] = with_stand_in(&cluster, "fence_sbd");
     let is_refused =
-        |status: &api::Status| status.alarms.iter().any(|alarm| alarm.text.contains("sbd runs on n2"));
+        |status: &api::Status| status.alarms.iter().any(|alarm| alarm.text.contains("sbd to run on n2"));
     n1.until("an alarm", is_refused);
     let sbd = "cp /bin/sleep /root/sbd; echo $$ >/run/sbd.pid; exec /root/sbd 1000";
     n2.host().command("sh").args(["-c", sbd]).start_daemon("sbd").unwrap();
-    n1.until("n2 has reported it", |status| !is_refused(status));
+    n1.until("the alarm is cleared", |status| !is_refused(status));
     n2.host().kill().unwrap();
     assert!(n1.tells(events::NodeFenced::ENTRY).text.contains("fence_sbd"));
 }

@@ -7,11 +7,11 @@ use api::{Protection, ProtectionState, Status};
 use events::{GroupAlarmCleared, GroupUnprotected};
 
 fn protection<'s>(status: &'s Status, group: &str) -> Option<&'s Protection> {
-    status.groups.iter().find(|it| it.name == group)?.protection.as_ref()
+    status.groups.iter().find(|entry| entry.name == group)?.protection.as_ref()
 }
 
 fn has_forecast(status: &Status, state: ProtectionState, words: &str) -> bool {
-    protection(status, "web").is_some_and(|it| it.state == state && it.reason.contains(words))
+    protection(status, "web").is_some_and(|forecast| forecast.state == state && forecast.reason.contains(words))
 }
 
 #[test]
@@ -39,7 +39,7 @@ fn maintenance_mode_and_a_link_that_the_leader_does_not_use_cost_the_protection(
         has_forecast(status, ProtectionState::Unprotected, &cause)
     });
     leader.ok("maintenance off");
-    let alarm = |it: &api::Alarm| it.event == GroupUnprotected::ENTRY.id && it.text.contains(&cause);
+    let alarm = |alarm: &api::Alarm| alarm.event == GroupUnprotected::ENTRY.id && alarm.text.contains(&cause);
     leader.until("an alarm", |status| status.alarms.iter().any(alarm));
 
     cluster.lab().heal().unwrap();
@@ -54,7 +54,7 @@ fn maintenance_mode_and_a_link_that_the_leader_does_not_use_cost_the_protection(
 fn the_forecast_of_a_lost_node_is_what_happens() {
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
-    // One that the gate protects, one that tolerates a duplicate, and one that nothing protects.
+    // One group is protected by the gate, one tolerates running on two nodes, and one is unprotected.
     let file = format!(
         "[cluster]\nname = \"shop\"\n\n[[group]]\nname = \"gate\"\npreferred_owners = [\"n3\"]\n[[group.resource]]\n\
          name = \"ip\"\ntype = \"ip-address\"\naddress = \"{ADDRESS}/24\"\n\n[[group]]\nname = \"none\"\n\
@@ -62,16 +62,17 @@ fn the_forecast_of_a_lost_node_is_what_happens() {
          preferred_owners = [\"n3\"]\n[[group.resource]]\nname = \"app\"\ntype = \"process\"\ncommand = [\"/bin/sleep\", \"1000\"]\n\
          exclusive = \"process\"\n"
     );
-    let said = [
-        "none is protected: if n3 is lost, n2 takes over at once\n",
+    let expected = [
+        "none is protected: if n3 is lost, n2 takes over immediately\n",
         "gate is protected: if n3 is lost, n1 takes over after 1.4 s\n",
-        "process is unprotected by design: if n3 is lost, it stays down: app: `exclusive = \"process\"`",
+        "process is unprotected by design: if n3 is lost, the group stays down because of resource app: \
+         `exclusive = \"process\"`",
         "after that loss, run `steadfast node confirm-down n3`\n  remedy: ",
     ];
     n1.write_file("/root/next.toml", &file);
-    eventually("all nodes have said what protects their groups, and apply tells it", || {
-        let told = n1.run("apply --dry-run -f /root/next.toml").stderr;
-        said.iter().all(|said| told.contains(said))
+    eventually("apply to print the forecast once all nodes have reported their protection", || {
+        let stderr = n1.run("apply --dry-run -f /root/next.toml").stderr;
+        expected.iter().all(|line| stderr.contains(line))
     });
     n1.apply(&file).ok();
     cluster.settled(&[n1, n2, n3]);
@@ -87,14 +88,14 @@ fn the_forecast_of_a_lost_node_is_what_happens() {
     let check = n1.run("check").exited(3).stdout;
     assert!(check.contains("if n3 is lost") && check.contains("process would be down"), "{check}");
     let status = n2.status();
-    let successors = groups.map(|group| protection(&status, group).and_then(|it| it.successor.clone()));
+    let successors = groups.map(|group| protection(&status, group).and_then(|forecast| forecast.successor.clone()));
     assert_eq!(successors, groups.map(|group| plan["placement"][group]["node"].as_str().map(str::to_owned)));
     assert_eq!(status.alarms, []);
     n3.host().kill().unwrap();
     for (group, successor) in groups.iter().zip(successors.iter().flatten()) {
         is_online_on(n1, group, successor);
     }
-    eventually("the third waits for a person", || {
+    eventually("the unprotected group to wait for confirmation", || {
         let groups = n1.try_status().map(|all| all.groups).unwrap_or_default();
         groups.iter().any(|group| group.name == "process" && group.state != "online")
             && !n1.events_with_id(events::TakeoverNotSafe::ENTRY.id).is_empty()

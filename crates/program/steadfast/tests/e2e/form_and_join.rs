@@ -21,10 +21,10 @@ fn one_node_forms_a_cluster_and_two_more_join_as_voters() {
     assert_eq!(alone.cluster.as_deref(), Some("shop"));
     assert_eq!((alone.quorum.has, alone.quorum.votes, alone.quorum.needed), (true, 1, 1));
 
-    // What init prints is the very line to type on the next node.
+    // `init` prints the exact command to run on the next node.
     let line = line.trim().strip_prefix("steadfast ").expect("a whole command");
     n2.ok(line);
-    n2.until("it is up", |status| {
+    n2.until("n2 is up", |status| {
         status.nodes.iter().any(|node| node.name == "n2" && node.state == NodeState::Up)
     });
     let token = n1.token("--node n3");
@@ -35,20 +35,20 @@ fn one_node_forms_a_cluster_and_two_more_join_as_voters() {
         let status = node.until("all vote", |status| status.nodes.iter().all(|node| node.voter));
         assert_eq!((status.quorum.votes, status.quorum.needed), (3, 2));
     }
-    let about = |told: &[EventRecord], entry: &events::Entry, node: &str| {
-        told.iter().filter(|event| event.id == entry.id && event.fields["node"] == node).count()
+    let count_events = |logged: &[EventRecord], entry: &events::Entry, node: &str| {
+        logged.iter().filter(|event| event.id == entry.id && event.fields["node"] == node).count()
     };
-    // Events reach a new member behind what they tell of.
+    // A new member logs these events some time after the changes that they describe.
     for node in ["n2", "n3"] {
         for entry in [NodeAdmitted::ENTRY, NodeJoined::ENTRY, VoterPromoted::ENTRY] {
-            eventually(&format!("{} of {node}", entry.name), || about(&n3.events(""), entry, node) >= 1);
+            eventually(&format!("{} of {node}", entry.name), || count_events(&n3.events(""), entry, node) >= 1);
         }
     }
-    let told = n3.events("");
-    assert_eq!(about(&told, ClusterFormed::ENTRY, "n1"), 1, "{told:#?}");
+    let logged = n3.events("");
+    assert_eq!(count_events(&logged, ClusterFormed::ENTRY, "n1"), 1, "{logged:#?}");
     for node in ["n2", "n3"] {
-        let counts = [NodeAdmitted::ENTRY, NodeJoined::ENTRY].map(|entry| about(&told, entry, node));
-        assert_eq!(counts, [1, 1], "{node}: {told:#?}");
+        let counts = [NodeAdmitted::ENTRY, NodeJoined::ENTRY].map(|entry| count_events(&logged, entry, node));
+        assert_eq!(counts, [1, 1], "{node}: {logged:#?}");
     }
 }
 
@@ -93,8 +93,8 @@ fn a_member_neither_forms_nor_joins_another_cluster() {
 fn a_command_that_finds_no_daemon_exits_with_4() {
     let cluster = hosts!(1);
     let [n1] = cluster.all();
-    let ran = n1.run("status").exited(4);
-    assert!(ran.stderr.contains("/run/steadfast/steadfast.sock"), "{}", ran.stderr);
+    let output = n1.run("status").exited(4);
+    assert!(output.stderr.contains("/run/steadfast/steadfast.sock"), "{}", output.stderr);
     n1.start();
     n1.run("apply --file -").exited(1);
     n1.run("init").exited(2);
@@ -110,7 +110,7 @@ fn of_nine_nodes_seven_vote_and_a_learner_takes_an_evicted_voter_s_place() {
         status.nodes.into_iter().filter(|node| node.voter).map(|node| node.name).collect()
     };
     assert_eq!(voters().len(), 7, "the other two are members without a vote");
-    assert_eq!(nodes[8].status().quorum.votes, 7, "a learner knows");
+    assert_eq!(nodes[8].status().quorum.votes, 7, "a learner reports the same count");
     nodes[8].apply("[cluster]\nname = \"shop\"\n# by a learner\n").ok();
 
     let voter = *nodes[1..].iter().find(|node| voters().contains(&node.name().to_owned())).expect("a voter");

@@ -1,5 +1,5 @@
-//! A disk that fills up: said early, nothing acknowledged that is not on disk, and all well again
-//! when space returns.
+//! A disk that fills up is reported early, no write is acknowledged unless it is durable, and the node recovers when
+//! space is freed.
 
 use crate::e2e::cluster::{Cluster, Node, eventually};
 use api::Phase;
@@ -7,18 +7,18 @@ use events::{DatabaseResumed, DatabaseStopped, DiskNearlyFull, DiskSpaceBack};
 use lab::SmallDisk;
 use std::collections::BTreeSet;
 
-/// Room for the database several times over, so that the warning comes with space to spare.
+/// Several times the size of the database, so that the warning appears while space is still left.
 const DISK_BYTES: u64 = 96 << 20;
 
-/// What leaves less than the warning asks for, and more than enough to work with.
+/// The size of a file that leaves less free space than the warning threshold, but enough for the database to work.
 const MUCH_BYTES: usize = 60 << 20;
 
-/// Gives the node's data directory a small disk of its own; before its first start.
+/// Mounts a small disk on the node's data directory. Call it before the daemon's first start.
 fn with_small_disk(node: Node<'_>) -> SmallDisk<'_> {
     node.host().small_disk("/steadfast/data", DISK_BYTES).unwrap()
 }
 
-/// Makes one credential after another at `node` until one is refused. Returns those acknowledged.
+/// Creates credentials on `node` until a write is rejected. Returns the acknowledged names and the error output.
 fn write_until_refused(node: Node<'_>, prefix: &str) -> (BTreeSet<String>, String) {
     let mut acknowledged = BTreeSet::new();
     for number in 0..5_000 {
@@ -29,12 +29,12 @@ fn write_until_refused(node: Node<'_>, prefix: &str) -> (BTreeSet<String>, Strin
         }
         acknowledged.insert(name);
     }
-    panic!("5000 changes, and the disk is said to be full");
+    panic!("5000 writes succeeded although the disk is full");
 }
 
 fn there(node: Node<'_>) -> BTreeSet<String> {
-    let shown: Vec<api::CredentialInfo> = serde_json::from_str(&node.ok("credential list --json")).unwrap();
-    shown.into_iter().map(|shown| shown.name).collect()
+    let credentials: Vec<api::CredentialInfo> = serde_json::from_str(&node.ok("credential list --json")).unwrap();
+    credentials.into_iter().map(|credentials| credentials.name).collect()
 }
 
 #[test]
@@ -47,8 +47,8 @@ fn full_disks_of_a_majority_are_reported_early_acknowledge_nothing_and_recover_b
     cluster.form([1, 2, 3]);
 
     n2.write_file("/steadfast/data/much", vec![0; MUCH_BYTES]);
-    let told = n2.tells(DiskNearlyFull::ENTRY);
-    assert_eq!((told.id, &told.fields["path"]), (1021, &"/steadfast/data".into()));
+    let event = n2.tells(DiskNearlyFull::ENTRY);
+    assert_eq!((event.id, &event.fields["path"]), (1021, &"/steadfast/data".into()));
     assert!(n2.status().alarms.iter().any(|alarm| alarm.event == 1021));
     n2.run("credential create early").ok();
 
@@ -58,7 +58,7 @@ fn full_disks_of_a_majority_are_reported_early_acknowledge_nothing_and_recover_b
     let (acknowledged, refusal) = write_until_refused(n1, "full");
     assert!(refusal.contains("next: "), "{refusal}");
     for node in [n2, n3] {
-        node.until("stopped for its disk", |status| status.database.state == "stopped");
+        node.until("the database is stopped", |status| status.database.state == "stopped");
         assert!(node.daemon().is_running());
     }
     n1.until("no quorum", |status| !status.quorum.has);
@@ -76,7 +76,7 @@ fn full_disks_of_a_majority_are_reported_early_acknowledge_nothing_and_recover_b
         let lost: Vec<_> = acknowledged.difference(&there(node)).cloned().collect();
         assert!(lost.is_empty(), "{} lost {lost:?}", node.name());
     }
-    assert!(!there(n1).contains("none"), "what was refused at once was not done");
+    assert!(!there(n1).contains("none"), "a write that was rejected immediately must not be applied");
     n1.run("credential create after").ok();
 }
 
@@ -106,12 +106,12 @@ fn one_full_disk_of_three_stops_nobody_else() {
     assert_eq!(nodes[2].ok("export"), "[cluster]\nname = \"shop\"\n# in spite of it\n");
 }
 
-/// Writes at one node until the disk of another is not merely full but in the way.
+/// Writes through `at` until the full disk of `full` stops that node's database.
 fn stop_by_writing(cluster: &Cluster, at: Node<'_>, full: Node<'_>) {
     let mut number = 0;
     eventually("the full disk to stop the database", || {
         number += 1;
-        // Refused for a moment where the full one was the leader.
+        // Writes fail briefly if the node with the full disk was the leader.
         drop(at.run(&format!("credential create one-{number}")));
         full.status().standing.phase == Phase::DatabaseUnusable
     });

@@ -1,12 +1,12 @@
-//! Where eBPF is not permitted: a gate of nftables is enough, for groups behind an address.
+//! Where eBPF is not permitted, an nftables gate is sufficient to protect groups with a virtual IP.
 //!
-//! Every node here runs without the right to load programs into the kernel.
+//! All nodes in these tests run without the capabilities to load eBPF programs.
 
 use crate::e2e::cluster::{Cluster, NAME, Node, eventually, wait_for};
 use crate::e2e::failover::{ADDRESS, is_online_on, online_on};
 use lab::{Network, Referee};
 
-/// What loading a program into the kernel takes.
+/// The `setpriv` argument that drops the capabilities needed to load eBPF programs.
 const BPF: &str = "-bpf,-perfmon,-sys_admin";
 
 const FILE: &str = r#"
@@ -22,7 +22,7 @@ type = "ip-address"
 address = "10.99.0.200/24"
 "#;
 
-/// Three nodes whose group runs on n3, and a host from which it is watched.
+/// Forms a three-node cluster whose group runs on n3. Returns a referee that watches the virtual IP from a fourth host.
 fn serving(cluster: &Cluster) -> Referee {
     let [n1, n2, n3, _] = cluster.all();
     for node in [n1, n2, n3] {
@@ -34,18 +34,18 @@ fn serving(cluster: &Cluster) -> Referee {
     }
     cluster.settled(&[n1, n2, n3]);
     n1.apply(FILE).ok();
-    wait_for("it runs", || online_on(n2, "web"));
+    wait_for("web to be online", || online_on(n2, "web"));
     n1.run("group move web --to n3").ok();
-    eventually("what n3 has is told", || n1.ok("explain web").contains("nftables"));
+    eventually("n3 to report its nftables gate", || n1.ok("explain web").contains("nftables"));
     let explained = n1.ok("explain web");
-    assert!(explained.contains("2 × 1.4s lease"), "{explained}");
-    assert!(!explained.contains("never by itself"), "{explained}");
+    assert!(explained.contains("2 × 1.4 s lease"), "{explained}");
+    assert!(!explained.contains("no automatic takeover"), "{explained}");
     let referee = cluster.lab().hosts()[3].watch_address(ADDRESS, Network::First).unwrap();
-    eventually("n3 answers", || referee.latest() == Some(3));
+    eventually("n3 to answer for the virtual IP", || referee.latest() == Some(3));
     referee
 }
 
-/// Runs a line on a node's host; what it printed.
+/// Runs a shell command on a node's host, and returns its standard output.
 fn sh(node: Node<'_>, line: &str) -> String {
     let output = node.host().command("sh").args(["-c", line]).output().unwrap();
     assert!(output.status.success(), "{line} on {}: {output:?}", node.name());
@@ -56,9 +56,9 @@ fn generation(node: Node<'_>) -> u64 {
     node.status().groups.iter().find(|group| group.name == "web").unwrap().generation
 }
 
-/// The process that holds the table.
+/// Waits for exactly one gate keeper, the process that owns the nftables table, and returns its PID.
 fn keeper(node: Node<'_>) -> String {
-    // The brackets keep it from finding the shell.
+    // The brackets prevent pgrep from matching the shell's own command line.
     wait_for("a keeper", || {
         let found = sh(node, "pgrep -f 'gate-keepe[r] ' || true");
         let mut lines = found.lines().map(str::to_owned);
@@ -67,13 +67,13 @@ fn keeper(node: Node<'_>) -> String {
 }
 
 fn taken_over(node: Node<'_>) -> u8 {
-    let owner = wait_for("it is taken over", || online_on(node, "web").filter(|owner| owner != "n3"));
+    let owner = wait_for("the takeover", || online_on(node, "web").filter(|owner| owner != "n3"));
     owner.trim_start_matches('n').parse().unwrap()
 }
 
 fn judged(referee: Referee, owners: &[u8]) {
     let verdict = referee.end();
-    assert_eq!(verdict.several(), [], "several answered for one address");
+    assert_eq!(verdict.several(), [], "several hosts answered for the virtual IP");
     assert_eq!(verdict.owners(), owners, "{:?}", verdict.outages());
 }
 
@@ -96,10 +96,10 @@ fn a_frozen_owner_whose_rules_are_flushed_has_no_effect_after_its_lease_and_none
     let [n1, n2, n3, _] = cluster.all();
     keeper(n3);
     n3.kill();
-    // Monitors and keeper as well: nobody is left who could close anything.
+    // Stop the monitors and the keeper too, so that no process is left that could close the gate.
     sh(n3, "kill -STOP -1");
     sh(n3, "nft flush ruleset");
-    assert!(sh(n3, "nft list table netdev steadfast_n3").contains("drop"), "the table is somebody's");
+    assert!(sh(n3, "nft list table netdev steadfast_n3").contains("drop"), "an owned table survives a flush");
     let owner = taken_over(n1);
     sh(n3, "nft flush ruleset");
     sh(n3, "kill -CONT -1");
@@ -133,9 +133,9 @@ fn a_daemon_that_is_back_within_its_lease_finds_its_table_again_and_interrupts_n
     n3.kill();
     sh(n3, "nft flush ruleset");
     n3.start_without(BPF);
-    n3.until("it leads or follows again", |status| status.quorum.has);
+    n3.until("quorum", |status| status.quorum.has);
     is_online_on(n1, "web", "n3");
-    assert_eq!(generation(n1), generation_before, "the same ownership");
+    assert_eq!(generation(n1), generation_before, "the ownership is unchanged");
     assert_eq!(keeper(n3), before, "the same keeper");
     judged(referee, &[3]);
 }
@@ -149,11 +149,11 @@ fn a_keeper_that_is_killed_is_replaced_and_nothing_is_interrupted() {
     let (first, generation_before) = (keeper(n3), generation(n1));
     sh(n3, &format!("kill -KILL {first}"));
     let second = wait_for("another keeper", || Some(keeper(n3)).filter(|found| *found != first));
-    // It holds the same table, without the daemon too.
+    // The new keeper owns the same table, even without the daemon.
     n3.kill();
     sh(n3, "nft flush ruleset && nft list table netdev steadfast_n3");
     n3.start_without(BPF);
-    n3.until("it leads or follows again", |status| status.quorum.has);
+    n3.until("quorum", |status| status.quorum.has);
     is_online_on(n1, "web", "n3");
     assert_eq!((generation(n1), keeper(n3)), (generation_before, second));
     judged(referee, &[3]);
@@ -171,9 +171,9 @@ fn a_keeper_that_does_not_answer_is_replaced_by_the_next_daemon() {
     n3.start_without(BPF);
     wait_for("another keeper", || Some(keeper(n3)).filter(|found| *found != first));
     cluster.settled(&[n1, n2, n3]);
-    wait_for("it runs", || online_on(n1, "web"));
+    wait_for("web to be online", || online_on(n1, "web"));
     n1.run("group move web --to n3").ok();
-    eventually("what n3 has counts", || n1.ok("explain web").contains("2 × 1.4s lease"));
+    eventually("the gate of n3 to be used", || n1.ok("explain web").contains("2 × 1.4 s lease"));
     assert_eq!(referee.end().several(), []);
 }
 
@@ -186,6 +186,6 @@ fn a_daemon_that_stops_in_order_leaves_no_keeper_behind() {
     keeper(n3);
     n3.stop();
     let owner = taken_over(n1);
-    eventually("its keeper is gone", || sh(n3, "pgrep -f 'gate-keepe[r] ' || true").is_empty());
+    eventually("the keeper to exit", || sh(n3, "pgrep -f 'gate-keepe[r] ' || true").is_empty());
     judged(referee, &[3, owner]);
 }

@@ -1,4 +1,4 @@
-//! Package managers on guarded nodes: real dpkg, real apt, our package as it is built.
+//! The package guard with real dpkg and apt, and the Steadfast package as `packaging/build` creates it.
 
 use crate::e2e::cluster::{Cluster, Node, Ran, eventually};
 use crate::e2e::components::shelf::{LIBRARY, SHELF, Shelf, differs, not_ready, sh, validated};
@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-/// Our package, around a program that runs the one under test.
+/// Builds the Steadfast package with wrapper scripts that run the binaries under test.
 fn package(shelf: &Shelf) -> PathBuf {
     let binaries = shelf.path("binaries");
     std::fs::create_dir_all(&binaries).unwrap();
@@ -26,7 +26,7 @@ fn package(shelf: &Shelf) -> PathBuf {
     path
 }
 
-/// A validated cluster whose nodes have our package, as an installation has it.
+/// Sets up a cluster with a baseline, and installs the Steadfast package on all nodes.
 fn guarded(test: &str) -> Option<(Cluster, Shelf)> {
     let shelf = Shelf::or_skip(test)?;
     package(&shelf);
@@ -37,43 +37,43 @@ fn guarded(test: &str) -> Option<(Cluster, Shelf)> {
     }
     validated(&cluster, &shelf);
     for node in cluster.all::<3>() {
-        // An index of all man pages would take seconds on each host.
+        // Rebuilding the man page index would take seconds on each host.
         sh(node, "rm -f /var/lib/man-db/auto-update; dpkg -i steadfast.deb");
-        eventually("the guard to know the baseline", || {
+        eventually("the guard to use baseline 1", || {
             node.run("guard status").stdout.contains("baseline 1")
         });
     }
     Some((cluster, shelf))
 }
 
-/// Runs a line of shell on a host, in the folder of the packages, with nobody at the terminal.
+/// Runs a shell command non-interactively in the host's shelf directory.
 fn tried(node: Node<'_>, line: &str) -> Output {
     let line = format!("cd {SHELF}; {line} < /dev/null");
     node.host().command("sh").args(["-c", &line]).output().unwrap()
 }
 
-/// A line that is refused; what was said.
+/// Asserts that a shell command fails and leaves the library unchanged. Returns its output.
 #[track_caller]
 fn refused(node: Node<'_>, line: &str) -> String {
     let before = node.read_file(LIBRARY);
     let output = tried(node, line);
-    let said =
+    let text =
         format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
-    assert!(!output.status.success(), "{line} was not refused: {said}");
-    assert!(node.read_file(LIBRARY) == before, "{line} changed the file: {said}");
-    said
+    assert!(!output.status.success(), "{line} was not refused: {text}");
+    assert!(node.read_file(LIBRARY) == before, "{line} changed the file: {text}");
+    text
 }
 
 #[track_caller]
 fn done(node: Node<'_>, line: &str) -> String {
     let output = tried(node, line);
-    let said =
+    let text =
         format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
-    assert!(output.status.success(), "{line}: {said}");
-    said
+    assert!(output.status.success(), "{line}: {text}");
+    text
 }
 
-/// A repository on the host's own disk, of everything on the shelf, and `other` in two versions.
+/// Creates a local apt repository on the host, with all packages of the shelf and two versions of `other`.
 fn repository(shelf: &Shelf, node: Node<'_>) {
     for version in ["1.0", "2.0"] {
         let root = shelf.path("other");
@@ -99,33 +99,35 @@ fn repository(shelf: &Shelf, node: Node<'_>) {
 #[test]
 #[ignore = "cargo xtask test"]
 fn dpkg_is_kept_from_an_older_package_and_told_everything_that_helps() {
-    let Some((cluster, _shelf)) = guarded("dpkg_is_kept_from_an_older_package") else { return };
+    let Some((cluster, _shelf)) = guarded(test_name!()) else { return };
     let [n1, n2, _] = cluster.all();
-    let said = refused(n2, "dpkg -i helped-3.0-1.deb");
+    let text = refused(n2, "dpkg -i helped-3.0-1.deb");
     for part in [
-        "steadfast: refused: helped 3.0-1 is older than 4.0-1, which baseline 1 validated; installed is 4.0-1",
+        "steadfast: refused: helped 3.0-1 is older than 4.0-1, which baseline 1 validated; the installed version is \
+         4.0-1",
         "package    helped (helped-3.0-1.deb)",
         "offered    3.0-1",
         "validated  baseline 1 of cluster shop has helped 4.0-1",
         "override   root on n2: steadfast guard allow helped=3.0-1 --reason WHY",
     ] {
-        assert!(said.contains(part), "{part}: {said}");
+        assert!(text.contains(part), "{part}: {text}");
     }
-    assert!(said.contains("/usr/bin/helped") || said.contains("/usr/lib/helped"), "{said}");
-    // Among others, under another option, or from a folder.
+    assert!(text.contains("/usr/bin/helped") || text.contains("/usr/lib/helped"), "{text}");
+    // The package is also refused among other packages, with other options, and from a directory.
     refused(n2, "dpkg --force-all --install helped-5.0-1.deb ./helped-3.0-1.deb");
     refused(n2, "mkdir d; cp helped-3.0-1.deb d; dpkg --unpack -R d");
     let options = refused(n2, "dpkg -i option-pack-1.0.deb");
-    assert!(options.contains(&format!("option-pack 1.0 would put an older {LIBRARY} over")), "{options}");
-    let told = n2.tells(events::InstallationRefused::ENTRY);
-    assert_eq!((told.fields["installer"].as_str(), told.node.as_str()), (Some("dpkg"), "n2"));
-    eventually("it is known on every node", || {
-        n1.events("--id 21030").iter().any(|it| it.text.contains("option-pack"))
+    let expected = format!("option-pack 1.0 would replace the validated {LIBRARY} with an older file");
+    assert!(options.contains(&expected), "{options}");
+    let refusal = n2.tells(events::InstallationRefused::ENTRY);
+    assert_eq!((refusal.fields["installer"].as_str(), refusal.node.as_str()), (Some("dpkg"), "n2"));
+    eventually("the event to be visible on another node", || {
+        n1.events("--id 21030").iter().any(|event| event.text.contains("option-pack"))
     });
     assert_eq!(differs(n1, "n2"), [], "nothing was changed");
-    // What is newer flows, and so does what nobody stands on.
+    // An upgrade is allowed.
     done(n2, "dpkg -i helped-5.0-1.deb");
-    // Back to what was validated, too.
+    // So is a downgrade to the validated version.
     done(n2, "dpkg -i helped-4.0-1.deb");
     n2.run("guard check /steadfast/shelf/helped-3.0-1.deb").refused(&["helped 3.0-1 is older"]);
     n2.ok("guard check /steadfast/shelf/helped-5.0-1.deb");
@@ -134,7 +136,7 @@ fn dpkg_is_kept_from_an_older_package_and_told_everything_that_helps() {
 #[test]
 #[ignore = "cargo xtask test"]
 fn whoever_lets_something_through_is_known_everywhere_and_the_node_is_not_ready() {
-    let Some((cluster, _shelf)) = guarded("whoever_lets_something_through") else { return };
+    let Some((cluster, _shelf)) = guarded(test_name!()) else { return };
     let [n1, n2, _] = cluster.all();
     n2.run("guard allow helped=3.0-1").exited(2);
     let allow = |arguments: &[&str]| -> Ran {
@@ -145,8 +147,8 @@ fn whoever_lets_something_through_is_known_everywhere_and_the_node_is_not_ready(
     allow(&["helped=2.0-1", "--reason", "not this one"]).ok();
     refused(n2, "dpkg -i helped-3.0-1.deb");
     allow(&["helped=3.0-1", "--reason", "the vendor wants it"]).ok();
-    let said = done(n2, "dpkg -i helped-3.0-1.deb");
-    assert!(said.contains("is let through: root on n2 said so (the vendor wants it)"), "{said}");
+    let text = done(n2, "dpkg -i helped-3.0-1.deb");
+    assert!(text.contains("is allowed by a permit from root on n2 (the vendor wants it)"), "{text}");
     let allowed = n2.tells(events::InstallationAllowed::ENTRY);
     assert!(allowed.text.contains("root on n2"), "{}", allowed.text);
     n2.tells(events::InstallationLetThrough::ENTRY);
@@ -157,7 +159,7 @@ fn whoever_lets_something_through_is_known_everywhere_and_the_node_is_not_ready(
 #[test]
 #[ignore = "cargo xtask test"]
 fn a_daemon_that_is_dead_or_hangs_changes_nothing() {
-    let Some((cluster, _shelf)) = guarded("a_daemon_that_is_dead_or_hangs") else { return };
+    let Some((cluster, _shelf)) = guarded(test_name!()) else { return };
     let [_, n2, _] = cluster.all();
     n2.daemon().freeze().unwrap();
     refused(n2, "dpkg -i helped-3.0-1.deb");
@@ -167,13 +169,13 @@ fn a_daemon_that_is_dead_or_hangs_changes_nothing() {
     refused(n2, "dpkg -i helped-3.0-1.deb");
     done(n2, "dpkg -i helped-4.0-1.deb");
     n2.start();
-    eventually("both to be told", || n2.events_with_id(21030).len() >= 2);
+    eventually("both refusals to be logged", || n2.events_with_id(21030).len() >= 2);
 }
 
 #[test]
 #[ignore = "cargo xtask test --full"]
 fn a_package_of_ours_that_is_broken_or_gone_leaves_dpkg_and_apt_usable() {
-    let Some((cluster, shelf)) = guarded("a_package_of_ours_that_is_broken_or_gone") else { return };
+    let Some((cluster, shelf)) = guarded(test_name!()) else { return };
     let [_, n2, n3] = cluster.all();
     repository(&shelf, n2);
     let works = |node| {
@@ -183,7 +185,7 @@ fn a_package_of_ours_that_is_broken_or_gone_leaves_dpkg_and_apt_usable() {
         }
     };
     works(n2);
-    // Not one way in which a program can be broken stops them.
+    // dpkg and apt keep working, however the Steadfast binary is broken.
     for broken in ["printf 'no program' >", "chmod 644", "rm"] {
         sh(n2, &format!("{broken} /usr/lib/steadfast/steadfast"));
         works(n2);
@@ -194,28 +196,28 @@ fn a_package_of_ours_that_is_broken_or_gone_leaves_dpkg_and_apt_usable() {
     works(n2);
     done(n2, "dpkg -i helped-3.0-1.deb");
     sh(n2, "test ! -e /etc/dpkg/dpkg.cfg.d/steadfast; test ! -e /etc/apt/apt.conf.d/20steadfast");
-    // One that has nothing to go by lets everything through, and says so.
+    // With a damaged policy, the guard allows everything and prints a warning.
     sh(n3, "echo damaged > /steadfast/data/guard/policy.json");
-    assert!(done(n3, "dpkg -i helped-3.0-1.deb").contains("steadfast: not looked at"));
+    assert!(done(n3, "dpkg -i helped-3.0-1.deb").contains("steadfast: not checked"));
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
 fn apt_is_kept_from_an_older_package_and_goes_on_with_the_others() {
-    let Some((cluster, shelf)) = guarded("apt_is_kept_from_an_older_package") else { return };
+    let Some((cluster, shelf)) = guarded(test_name!()) else { return };
     let [_, n2, _] = cluster.all();
     repository(&shelf, n2);
-    let said = refused(n2, "apt-get install -y --allow-downgrades helped=3.0-1");
-    assert!(said.contains("steadfast: refused: helped 3.0-1 is older than 4.0-1"), "{said}");
-    let said = refused(n2, "apt-get install -y option-pack");
-    assert!(said.contains("option-pack 1.0 would put an older"), "{said}");
-    eventually("apt's run to be told", || {
-        n2.events_with_id(21030).iter().any(|it| it.fields["installer"] == "apt")
+    let text = refused(n2, "apt-get install -y --allow-downgrades helped=3.0-1");
+    assert!(text.contains("steadfast: refused: helped 3.0-1 is older than 4.0-1"), "{text}");
+    let text = refused(n2, "apt-get install -y option-pack");
+    assert!(text.contains("option-pack 1.0 would replace the validated"), "{text}");
+    eventually("the refusal of apt to be logged", || {
+        n2.events_with_id(21030).iter().any(|event| event.fields["installer"] == "apt")
     });
-    // Somebody at a terminal knows before they answer.
-    let said = refused(n2, "apt install helped=3.0-1");
-    assert!(said.contains("If you go on, it will be refused."), "{said}");
-    // A vendor's preference for its own repository, which is how this comes to pass.
+    // An interactive user is warned before the confirmation prompt.
+    let text = refused(n2, "apt install helped=3.0-1");
+    assert!(text.contains("If you continue, the installation will be blocked."), "{text}");
+    // The typical cause of a downgrade: a vendor pins the version from its own repository.
     done(n2, "apt-get install -y --allow-downgrades other=1.0");
     sh(
         n2,
@@ -230,22 +232,22 @@ fn apt_is_kept_from_an_older_package_and_goes_on_with_the_others() {
         n2,
         "echo 'APT::Default-Release \"\";' > /etc/apt/apt.conf.d/99x; dpkg --compare-versions 5.0-1 gt 4.0-1",
     );
-    let said = done(n2, "apt-get dist-upgrade -y --allow-downgrades -o APT::Get::Allow-Downgrades=true");
-    assert!(said.contains("other (2.0)"), "the rest of the run goes on: {said}");
-    assert!(!said.contains("steadfast: refused"), "{said}");
+    let text = done(n2, "apt-get dist-upgrade -y --allow-downgrades -o APT::Get::Allow-Downgrades=true");
+    assert!(text.contains("other (2.0)"), "the other packages are upgraded: {text}");
+    assert!(!text.contains("steadfast: refused"), "{text}");
     sh(n2, "dpkg -s helped | grep -q '^Version: 5.0-1'");
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
 fn the_shield_holds_where_the_hooks_are_gone() {
-    let Some((cluster, _shelf)) = guarded("the_shield_holds_where_the_hooks_are_gone") else { return };
+    let Some((cluster, _shelf)) = guarded(test_name!()) else { return };
     let [_, n2, _] = cluster.all();
     n2.ok("guard shield --install");
     sh(n2, "rm /etc/dpkg/dpkg.cfg.d/steadfast");
-    let said = refused(n2, "dpkg -i helped-3.0-1.deb");
-    assert!(said.contains("steadfast-shield conflicts with helped"), "{said}");
+    let text = refused(n2, "dpkg -i helped-3.0-1.deb");
+    assert!(text.contains("steadfast-shield conflicts with helped"), "{text}");
     refused(n2, "dpkg -r steadfast-shield");
     done(n2, "dpkg -i helped-5.0-1.deb");
-    assert!(n2.ok("guard status").contains("shield    of baseline 1"));
+    assert!(n2.ok("guard status").contains("shield    for baseline 1"));
 }

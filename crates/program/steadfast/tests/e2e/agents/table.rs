@@ -1,16 +1,16 @@
-//! The agents that live their whole life in a test: what each needs on a host, and how it is made to fail.
+//! The agents whose lifecycle is tested, with the setup that each needs and a way to make it fail.
 
-/// An agent.
+/// The test case of one agent.
 pub(super) struct Row {
-    /// Its name, below `ocf:heartbeat:`.
+    /// The agent's name, without `ocf:heartbeat:`.
     pub(super) agent: &'static str,
-    /// A program without which it cannot run.
+    /// A program that the agent requires.
     pub(super) program: &'static str,
-    /// Prepares a host.
+    /// The shell script that prepares a host.
     pub(super) prepare: &'static str,
-    /// The parameters in the file.
+    /// The resource parameters, in TOML.
     pub(super) parameters: &'static str,
-    /// Breaks what it runs, on its host; nothing: the failure is only said.
+    /// The shell script that breaks the running service. If empty, the test uses `steadfast resource fail`.
     pub(super) fails: &'static str,
 }
 
@@ -24,7 +24,7 @@ const fn row(
     Row { agent, program, prepare, parameters, fails }
 }
 
-/// In the order of their names.
+/// Sorted by name.
 pub(super) const AGENTS: [Row; 32] = [
     row(
         "Delay",
@@ -103,7 +103,7 @@ pub(super) const AGENTS: [Row; 32] = [
         "configfile = \"/srv/apache.conf\"\nhttpd = \"/usr/sbin/apache2\"\nport = 8080\nstatusurl = \"http://127.0.0.1:8080/server-status\"",
         "pkill -KILL apache2",
     ),
-    // Debian's server runs as root, and it has no user for it.
+    // Debian runs dhcpd as root and creates no user for it.
     row(
         "dhcpd",
         "/usr/sbin/dhcpd",
@@ -139,7 +139,7 @@ pub(super) const AGENTS: [Row; 32] = [
         "device = \"eth0\"\nname = \"mv7\"",
         "ip link del mv7",
     ),
-    // A kernel without VLANs has an interface of another kind in their place.
+    // If the kernel has no VLAN support, a wrapper of `ip` creates a macvlan interface instead.
     row(
         "iface-vlan",
         "/sbin/ip",
@@ -226,7 +226,7 @@ pub(super) const AGENTS: [Row; 32] = [
         "configfile = \"/srv/syslog-ng.conf\"",
         "pkill -KILL syslog-ng",
     ),
-    // Varnish does not know `-u` and `-g` any more. Its agent cannot stop what left its PID file behind.
+    // Varnish no longer accepts `-u` and `-g`. The agent's stop fails if a stale PID file is left.
     row(
         "varnish",
         "/usr/sbin/varnishd",

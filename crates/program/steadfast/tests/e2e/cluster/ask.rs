@@ -1,4 +1,4 @@
-//! Requests by hand, over the local socket and over TLS: those that no well-behaved client makes.
+//! Raw HTTP requests over the local socket and over TLS, including requests that no regular client sends.
 
 use super::Node;
 use api::Problem;
@@ -10,10 +10,10 @@ use std::net::TcpStream;
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 
-/// Longer than any answer takes; a server that says nothing at all fails the test.
+/// The read timeout. It is longer than any response takes, so only a server that hangs fails the test.
 const SILENCE: std::time::Duration = super::PATIENCE;
 
-/// What came back.
+/// An HTTP response.
 #[derive(Debug)]
 pub(crate) struct Answer {
     pub(crate) status: u16,
@@ -22,33 +22,33 @@ pub(crate) struct Answer {
 }
 
 impl Answer {
-    /// The problem that it tells.
+    /// Parses the body as a [`Problem`].
     #[track_caller]
     pub(crate) fn problem(&self) -> Problem {
-        serde_json::from_str(&self.body).unwrap_or_else(|_| panic!("no problem: {self:?}"))
+        serde_json::from_str(&self.body).unwrap_or_else(|_| panic!("the body is not a problem: {self:?}"))
     }
 }
 
-/// A certificate and its key, PEM.
+/// A client certificate and its key, in PEM format.
 pub(crate) struct Proof<'a> {
     pub(crate) certificate: &'a str,
     pub(crate) key: &'a str,
 }
 
-/// A daemon answers a question about itself within this, or is asked again.
+/// The read timeout of a poll. The caller polls again after it.
 const SOON: std::time::Duration = std::time::Duration::from_secs(10);
 
 impl Node<'_> {
-    /// What its daemon answers over the local socket, if it does. Where states are waited for, this is asked many times:
-    /// a process for each question would take more processor time than the daemons.
+    /// Sends a GET request over the local socket, and returns the body if the status is 200. Polling uses this instead
+    /// of the CLI, because a process for each poll would use more CPU time than the daemons.
     pub(crate) fn look(self, path: &str) -> Option<String> {
         let stream = self.within(|| UnixStream::connect("/run/steadfast/steadfast.sock")).ok()?;
         stream.set_read_timeout(Some(SOON)).unwrap();
-        let answer = exchange_in_time(stream, &request("GET", path, "", "")).ok()??;
-        (answer.status == 200).then_some(answer.body)
+        let response = exchange_in_time(stream, &request("GET", path, "", "")).ok()??;
+        (response.status == 200).then_some(response.body)
     }
 
-    /// Asks its daemon over the local socket.
+    /// Sends a request to the daemon over the local socket.
     pub(crate) fn ask_locally(self, method: &str, path: &str, body: &str) -> Answer {
         let stream = self.within(|| UnixStream::connect("/run/steadfast/steadfast.sock")).unwrap();
         stream.set_read_timeout(Some(SILENCE)).unwrap();
@@ -83,7 +83,7 @@ impl Node<'_> {
     }
 }
 
-/// The text of a request; `headers` are whole lines.
+/// Formats an HTTP request. Each line of `headers` must end in CRLF.
 pub(crate) fn request(method: &str, path: &str, headers: &str, body: &str) -> String {
     let length = body.len();
     format!(
@@ -92,39 +92,39 @@ pub(crate) fn request(method: &str, path: &str, headers: &str, body: &str) -> St
     )
 }
 
-/// Sends a request and reads the answer.
+/// Sends a request and reads the response.
 #[track_caller]
 pub(crate) fn exchange(stream: impl Read + Write, request: &str) -> Answer {
-    exchange_if_heard(stream, request).expect("an answer")
+    exchange_if_heard(stream, request).expect("a response")
 }
 
-/// The same for a request of which the server may have had enough before its end: it then answers
-/// and closes, and the answer is lost with the rest of the request.
+/// Like [`exchange`], for a request that the server may reject before it has read all of it. The server then closes the
+/// connection, which can discard the response; the result is `None` in that case.
 #[track_caller]
 pub(crate) fn exchange_if_heard(stream: impl Read + Write, request: &str) -> Option<Answer> {
-    exchange_in_time(stream, request).unwrap_or_else(|late| panic!("the server says nothing: {late}"))
+    exchange_in_time(stream, request).unwrap_or_else(|error| panic!("the server did not respond: {error}"))
 }
 
-/// The same; the error is that nothing came within the stream's time-out.
+/// Like [`try_exchange`], but returns an error instead of panicking if the stream's read timeout expires.
 pub(crate) fn exchange_in_time(
     mut stream: impl Read + Write,
     request: &str,
 ) -> std::io::Result<Option<Answer>> {
     let _ = stream.write_all(request.as_bytes());
-    let mut answer = Vec::new();
-    match stream.read_to_end(&mut answer) {
+    let mut response = Vec::new();
+    match stream.read_to_end(&mut response) {
         Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
             return Err(error);
         }
-        // Without the last words of TLS, or reset: what was read counts.
+        // After a reset or a missing TLS `close_notify`, use the bytes that were read.
         Ok(_) | Err(_) => {}
     }
-    if answer.is_empty() {
+    if response.is_empty() {
         return Ok(None);
     }
-    let answer = String::from_utf8(answer).unwrap();
-    let (head, body) = answer.split_once("\r\n\r\n").unwrap_or((&answer, ""));
+    let response = String::from_utf8(response).unwrap();
+    let (head, body) = response.split_once("\r\n\r\n").unwrap_or((&response, ""));
     let status = head.split(' ').nth(1).and_then(|code| code.parse().ok());
-    let status = status.unwrap_or_else(|| panic!("not an answer: {answer:?}"));
+    let status = status.unwrap_or_else(|| panic!("not an HTTP response: {response:?}"));
     Ok(Some(Answer { status, head: head.to_owned(), body: body.to_owned() }))
 }

@@ -1,10 +1,10 @@
-//! Nothing has moved: what a test says after it did something that must not disturb a cluster.
+//! Asserts that an action did not disturb the cluster: no election, no lost node and no loss of quorum.
 
 use super::{Cluster, Node};
 use events::{LeaderChanged, NodeDown, QuorumLost};
 use model::stored::EventRecord;
 
-/// The cluster as it was at one moment.
+/// The leader and the disruption events of a cluster at one moment.
 pub(crate) struct Calm<'c> {
     members: Vec<Node<'c>>,
     leader: Option<String>,
@@ -12,7 +12,7 @@ pub(crate) struct Calm<'c> {
 }
 
 impl Cluster {
-    /// Remembers who leads, and what has been told of leaders and of nodes that went down.
+    /// Records the current leader and the disruption events so far.
     pub(crate) fn calm(&self) -> Calm<'_> {
         let names: Vec<String> = self.node(1).status().nodes.into_iter().map(|node| node.name).collect();
         let members: Vec<_> =
@@ -24,22 +24,22 @@ impl Cluster {
 }
 
 impl Calm<'_> {
-    /// The same leader leads in the same term, and no node was ever thought to be down.
+    /// Asserts that the leader and its term are unchanged, and that no node was reported down since the snapshot.
     #[track_caller]
     pub(crate) fn held(&self) {
-        let fresh: Vec<_> = upsets(&self.members)
+        let new_events: Vec<_> = upsets(&self.members)
             .into_iter()
             .filter(|event| !self.told.contains(&(event.node.to_string(), event.seq)))
             .map(|event| format!("{} {} {}: {}", event.node, event.seq, event.id, event.text))
             .collect();
-        assert!(fresh.is_empty(), "the cluster was disturbed: {fresh:#?}");
+        assert!(new_events.is_empty(), "the cluster was disturbed: {new_events:#?}");
         for member in &self.members {
-            assert_eq!(member.status().leader, self.leader, "in the eyes of {}", member.name());
+            assert_eq!(member.status().leader, self.leader, "according to {}", member.name());
         }
     }
 }
 
-/// What each of them has told of leaders and of nodes that went down. A new term is told by its leader.
+/// Returns each member's own events about leader changes, lost nodes and lost quorum. A leader logs every new term.
 fn upsets(members: &[Node<'_>]) -> Vec<EventRecord> {
     let ids = [LeaderChanged::ENTRY, NodeDown::ENTRY, QuorumLost::ENTRY].map(|entry| entry.id);
     let own = |member: &Node<'_>| member.events(&format!("--node {}", member.name()));

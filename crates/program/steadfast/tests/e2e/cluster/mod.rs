@@ -1,4 +1,4 @@
-//! A cluster to test: hosts of a lab, each with a node's file, and the steps that tests share.
+//! The test cluster: lab hosts with a node configuration each, and the steps that tests share.
 
 pub(crate) mod ask;
 mod calm;
@@ -13,16 +13,16 @@ use std::collections::BTreeSet;
 use std::io::Write as _;
 use std::time::{Duration, Instant};
 
-/// How long a state is waited for. What takes longer on the slowest machine is a defect.
+/// How long a test waits for a state. A longer wait indicates a defect, even on the slowest machine.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Between two looks. Each look is a process or two, which the machine has better uses for.
+/// The interval between polls. A poll may start a process or two, which compete with the daemons for CPU time.
 const LOOK: Duration = Duration::from_millis(40);
 
-/// The name of the cluster that [`Cluster::formed`] forms.
+/// The name of the cluster that [`Cluster::form`] creates.
 pub(crate) const NAME: &str = "shop";
 
-/// The path of the test that this stands in.
+/// The path of the enclosing function, which is normally the test.
 macro_rules! test_name {
     () => {{
         fn here() {}
@@ -30,8 +30,8 @@ macro_rules! test_name {
     }};
 }
 
-/// `hosts!(3)`: three hosts with a node's file each, on which nothing runs yet. Leaves the test,
-/// with a word about it, where hosts cannot be made.
+/// `hosts!(3)` creates three hosts with a node configuration each, and starts no daemon. If this machine cannot create
+/// hosts, it records a skip and returns from the test.
 macro_rules! hosts {
     ($hosts:expr) => {{
         let Some(cluster) = crate::e2e::cluster::Cluster::prepared(test_name!(), $hosts) else { return };
@@ -39,7 +39,7 @@ macro_rules! hosts {
     }};
 }
 
-/// `formed!(3)`: three hosts whose nodes form one cluster; `formed!(3 of 4)`: with a host to spare.
+/// `formed!(3)` creates a cluster of three nodes. `formed!(3 of 4)` adds a host that is not a member.
 macro_rules! formed {
     ($members:literal) => {
         formed!($members of $members)
@@ -58,7 +58,7 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// Hosts on which nothing runs; see `hosts!`.
+    /// Creates hosts on which no daemon runs yet; see `hosts!`.
     pub(crate) fn prepared(test: &str, hosts: usize) -> Option<Self> {
         Some(Self::on(test, lab::or_skip(test, hosts)?))
     }
@@ -86,7 +86,7 @@ impl Cluster {
         self.settled(&nodes);
     }
 
-    /// The hosts and their faults.
+    /// The lab, for access to hosts and fault injection.
     pub(crate) fn lab(&self) -> &Lab {
         &self.lab
     }
@@ -96,10 +96,10 @@ impl Cluster {
         Node::new(&self.lab.hosts()[usize::from(number) - 1])
     }
 
-    /// All nodes, by name in the test.
+    /// Returns all nodes as an array, for destructuring.
     pub(crate) fn all<const N: usize>(&self) -> [Node<'_>; N] {
         let nodes: Vec<_> = self.nodes().collect();
-        nodes.try_into().unwrap_or_else(|nodes: Vec<_>| panic!("{} hosts are not {N}", nodes.len()))
+        nodes.try_into().unwrap_or_else(|nodes: Vec<_>| panic!("expected {N} hosts, found {}", nodes.len()))
     }
 
     /// Every host's node, member or not.
@@ -107,13 +107,13 @@ impl Cluster {
         self.lab.hosts().iter().map(Node::new)
     }
 
-    /// The nodes but for one.
+    /// Returns all nodes except `but`.
     pub(crate) fn others(&self, but: Node<'_>) -> Vec<Node<'_>> {
         self.nodes().filter(|node| node.name() != but.name()).collect()
     }
 
-    /// Waits until these nodes, and no others, are up in each other's eyes, under one leader and at
-    /// one revision. Returns the leader.
+    /// Waits until `members` have quorum, see exactly these nodes, all of them up, and agree on the leader and the
+    /// revision. Returns the leader.
     pub(crate) fn settled<'c>(&'c self, members: &[Node<'_>]) -> Node<'c> {
         let names: BTreeSet<_> = members.iter().map(|node| node.name()).collect();
         let leader = wait_for(&format!("{names:?} to agree"), || {
@@ -129,10 +129,11 @@ impl Cluster {
             });
             first.leader.clone().filter(|_| agree)
         });
-        self.nodes().find(|node| node.name() == leader).expect("it is one of them")
+        self.nodes().find(|node| node.name() == leader).expect("the leader is a lab host")
     }
 
-    /// Waits until one of these nodes leads, in the eyes of all of them, whoever else is missing.
+    /// Waits until `members` have quorum and agree that one of them is the leader, and returns it. Other nodes may be
+    /// down.
     pub(crate) fn led_by_one_of<'c>(&'c self, members: &[Node<'_>]) -> Node<'c> {
         let names: Vec<_> = members.iter().map(|node| node.name()).collect();
         let leader = wait_for(&format!("one of {names:?} to lead"), || {
@@ -141,38 +142,38 @@ impl Cluster {
             let agree = views.iter().all(|view| view.quorum.has && view.leader.as_ref() == Some(&leader));
             (agree && names.contains(&leader.as_str())).then_some(leader)
         });
-        self.nodes().find(|node| node.name() == leader).expect("it is one of them")
+        self.nodes().find(|node| node.name() == leader).expect("the leader is a lab host")
     }
 }
 
 impl Drop for Cluster {
-    /// The lab shows the daemons' logs; this shows what the nodes say while they still can.
+    /// Prints the status of every node if the test failed, while the daemons still run. The lab prints their logs.
     fn drop(&mut self) {
         if !std::thread::panicking() {
             return;
         }
         for node in self.nodes() {
-            let said = node.last_words();
-            // Standard error is all there is to report to.
-            let _ = writeln!(std::io::stderr(), "--- {}: {}, its status\n{said}", self.test, node.name());
+            let status = node.last_words();
+            // A failed write to standard error cannot be reported anywhere.
+            let _ = writeln!(std::io::stderr(), "--- {}: status of {}\n{status}", self.test, node.name());
         }
     }
 }
 
-/// Looks until there is something.
+/// Polls until `poll` returns a value. Panics after [`WAIT_TIMEOUT`].
 #[track_caller]
-pub(crate) fn wait_for<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
-    let begun = Instant::now();
+pub(crate) fn wait_for<T>(what: &str, mut poll: impl FnMut() -> Option<T>) -> T {
+    let started = Instant::now();
     loop {
-        if let Some(found) = look() {
+        if let Some(found) = poll() {
             return found;
         }
-        assert!(begun.elapsed() < PATIENCE, "still waiting for {what} after {PATIENCE:?}");
+        assert!(started.elapsed() < PATIENCE, "timed out after {} s waiting for {what}", PATIENCE.as_secs());
         std::thread::sleep(LOOK);
     }
 }
 
-/// Looks until it holds.
+/// Polls until `holds` returns `true`. Panics after [`WAIT_TIMEOUT`].
 #[track_caller]
 pub(crate) fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
     wait_for(what, || holds().then_some(()));

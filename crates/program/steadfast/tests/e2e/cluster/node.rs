@@ -1,4 +1,4 @@
-//! One node: its file, its daemon, and the command line on its host.
+//! One node of a test cluster: its configuration, its daemon, and the CLI on its host.
 
 use super::{PATIENCE, Ran, eventually, wait_for};
 use api::Status;
@@ -9,12 +9,12 @@ use std::io::Write as _;
 use std::path::Path;
 use std::process::{Child, Stdio};
 
-/// Where the files of a node lie. Not in the places of a real installation, which the machine that
-/// the tests run on may have: hosts see its disk.
+/// The paths of a node's files. They differ from the defaults, because lab hosts see the disk of the test machine,
+/// which may have a real installation.
 const CONFIG: &str = "/steadfast/steadfast.toml";
 const DATA: &str = "/steadfast/data";
 
-/// Today's program.
+/// The binary under test.
 const PROGRAM: &str = env!("CARGO_BIN_EXE_steadfast");
 
 /// The name under which the lab knows the daemon.
@@ -34,7 +34,7 @@ impl<'c> Node<'c> {
         Self { host }
     }
 
-    /// `n1`, …
+    /// The node name, such as `n1`.
     pub(crate) fn name(self) -> &'c str {
         self.host.name()
     }
@@ -43,12 +43,12 @@ impl<'c> Node<'c> {
         self.host
     }
 
-    /// Where it serves on the first network.
+    /// The node's listen address on the first network.
     pub(crate) fn address(self) -> String {
         format!("{}:{PORT}", self.host.ipv4(Network::First))
     }
 
-    /// The node's own file as a node of this host would have it.
+    /// Returns the default node configuration for this host.
     pub(crate) fn usual_config(self) -> String {
         let [first, second] = Network::ALL.map(|network| self.host.ipv4(network));
         let name = self.name();
@@ -58,16 +58,16 @@ impl<'c> Node<'c> {
         )
     }
 
-    /// Gives it another file of its own; read at the next start.
+    /// Replaces the node configuration. The daemon reads it at its next start.
     pub(crate) fn configure(self, text: &str) {
         self.write_file(CONFIG, text);
     }
 
     /// Writes a file on the host's disk.
     pub(crate) fn write_file(self, path: &str, content: impl AsRef<[u8]> + Sync) {
-        let folder = path.rsplit_once('/').map_or("/", |(folder, _)| folder);
+        let dir = path.rsplit_once('/').map_or("/", |(dir, _)| dir);
         self.within(|| {
-            fs::create_dir_all(folder).unwrap();
+            fs::create_dir_all(dir).unwrap();
             fs::write(path, content.as_ref()).unwrap();
         });
     }
@@ -77,48 +77,48 @@ impl<'c> Node<'c> {
         self.within(|| fs::read(path).unwrap())
     }
 
-    /// The path of a file in its data directory.
+    /// Returns the path of a file in the data directory.
     pub(crate) fn data(self, file: &str) -> String {
         format!("{DATA}/{file}")
     }
 
-    /// Who it is, with its certificate and key.
+    /// Reads the node's identity, including its certificate and key.
     pub(crate) fn identity(self) -> Identity {
         Versioned::decode(&self.read_file(&self.data("identity.json"))).unwrap()
     }
 
-    /// Does something inside the host.
+    /// Runs `work` in the host's namespaces.
     pub(crate) fn within<T: Send>(self, work: impl FnOnce() -> T + Send) -> T {
         self.host.within(work).unwrap()
     }
 
-    /// Starts its daemon, and waits until it answers.
+    /// Starts the daemon and waits until it responds.
     pub(crate) fn start(self) -> Daemon {
         self.start_program(Path::new(PROGRAM))
     }
 
-    /// Starts another version of its daemon, and waits until it answers.
+    /// Starts the daemon from `program`, such as an older release, and waits until it responds.
     pub(crate) fn start_program(self, program: &Path) -> Daemon {
         self.answering(self.host.command(program).args(["--config", CONFIG, "run"]))
     }
 
-    /// Starts its daemon.
+    /// Starts the daemon without waiting for it to respond.
     pub(crate) fn start_unwatched(self) -> Daemon {
         self.host.command(PROGRAM).args(["--config", CONFIG, "run"]).start_daemon(DAEMON).unwrap()
     }
 
-    /// Starts its daemon without these rights (`-bpf,-net_admin`), and waits until it answers.
+    /// Starts the daemon without some capabilities, such as `-bpf,-net_admin`, and waits until it responds.
     pub(crate) fn start_without(self, capabilities: &str) -> Daemon {
         let arguments = ["--bounding-set", capabilities, "--", PROGRAM, "--config", CONFIG, "run"];
         self.answering(self.host.command("setpriv").args(arguments))
     }
 
-    /// Starts a witness instead, as a user without rights, and waits until it answers.
+    /// Starts a witness as an unprivileged user, and waits until it responds.
     pub(crate) fn start_witness(self) -> Daemon {
         self.start_witness_program(Path::new(PROGRAM))
     }
 
-    /// Starts another version of the witness, and waits until it answers.
+    /// Starts a witness from `program`, such as an older release, and waits until it responds.
     pub(crate) fn start_witness_program(self, program: &Path) -> Daemon {
         let prepared = self
             .host
@@ -137,57 +137,57 @@ impl<'c> Node<'c> {
         self.answering(witness)
     }
 
-    /// Starts a daemon, and waits until it answers.
+    /// Starts `command` as the host's daemon, and waits until it responds.
     fn answering(self, command: HostCommand<'_>) -> Daemon {
         let daemon = command.start_daemon(DAEMON).unwrap();
-        eventually(&format!("{} to answer", self.name()), || {
-            assert!(daemon.is_running(), "the daemon of {} has ended:\n{}", self.name(), daemon.log());
+        eventually(&format!("{} to respond", self.name()), || {
+            assert!(daemon.is_running(), "the daemon of {} has exited:\n{}", self.name(), daemon.log());
             self.try_status().is_some()
         });
         daemon
     }
 
-    /// Its daemon, which was started.
+    /// Returns the daemon, which must have been started.
     pub(crate) fn daemon(self) -> Daemon {
-        self.host.daemon(DAEMON).expect("it was started")
+        self.host.daemon(DAEMON).expect("the daemon was started")
     }
 
-    /// `kill -9` of its daemon.
+    /// Kills the daemon with SIGKILL.
     pub(crate) fn kill(self) {
         self.daemon().kill().unwrap();
     }
 
-    /// Stops its daemon in order.
+    /// Shuts the daemon down gracefully, and asserts that it exits with code 0.
     #[track_caller]
     pub(crate) fn stop(self) {
         self.daemon().terminate().unwrap();
         assert_eq!(self.daemon().wait(PATIENCE).unwrap().code(), Some(0), "{}", self.daemon().log());
     }
 
-    /// Runs the command line on its host; arguments are separated by spaces.
+    /// Runs the CLI on the host. `arguments` is split at whitespace.
     pub(crate) fn run(self, arguments: &str) -> Ran {
         self.run_with(arguments, "")
     }
 
-    /// The same, with a text on its standard input.
+    /// Runs the CLI with `input` on its standard input.
     pub(crate) fn run_with(self, arguments: &str, input: &str) -> Ran {
         let mut child = self.spawn(arguments);
-        let mut stdin = child.stdin.take().expect("it is piped");
-        // A command that does not read its input may have ended already.
+        let mut stdin = child.stdin.take().expect("standard input is piped");
+        // A command that does not read its input may have exited already.
         let _ = stdin.write_all(input.as_bytes());
         drop(stdin);
         let what = format!("{}$ steadfast {arguments}", self.name());
         Ran::new(what, child.wait_with_output().unwrap())
     }
 
-    /// Starts the command line on its host, with all three streams piped.
+    /// Starts the CLI on the host, with all three standard streams piped.
     pub(crate) fn spawn(self, arguments: &str) -> Child {
         let command = self.host.command(PROGRAM).env("STEADFAST_CONFIG", CONFIG);
         let command = command.args(arguments.split_whitespace());
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
     }
 
-    /// Runs a command that succeeds, and returns what it prints.
+    /// Runs the CLI, asserts that it succeeds, and returns its standard output.
     #[track_caller]
     pub(crate) fn ok(self, arguments: &str) -> String {
         self.run(arguments).ok()
@@ -205,59 +205,59 @@ impl<'c> Node<'c> {
         self.run_with(&format!("join {} --token -", member.address()), token)
     }
 
-    /// A fresh join token; `options` are those of `token create`.
+    /// Creates a join token. `options` are passed to `token create`.
     #[track_caller]
     pub(crate) fn token(self, options: &str) -> String {
         self.ok(&format!("token create {options}")).trim().to_owned()
     }
 
-    /// What it says of the cluster, if it answers.
+    /// Returns the cluster status according to this node, or `None` if the node does not respond.
     pub(crate) fn try_status(self) -> Option<Status> {
-        let answer = self.host.is_up().then(|| self.look(api::paths::STATUS))??;
-        Some(serde_json::from_str(&answer).unwrap())
+        let body = self.host.is_up().then(|| self.look(api::paths::STATUS))??;
+        Some(serde_json::from_str(&body).unwrap())
     }
 
-    /// What it says of the cluster.
+    /// Returns the cluster status according to this node.
     #[track_caller]
     pub(crate) fn status(self) -> Status {
-        // Where there is no answer, the command says why.
+        // If the node does not respond, the CLI's error explains why.
         self.try_status().unwrap_or_else(|| serde_json::from_str(&self.ok("status --json")).unwrap())
     }
 
-    /// Waits until what it says of the cluster is so.
+    /// Waits until this node's status satisfies `holds`, and returns that status.
     #[track_caller]
     pub(crate) fn until(self, what: &str, mut holds: impl FnMut(&Status) -> bool) -> Status {
-        let what = format!("{} to say: {what}", self.name());
+        let what = format!("{} to report: {what}", self.name());
         wait_for(&what, || self.try_status().filter(|status| holds(status)))
     }
 
-    /// Applies a declarative file.
+    /// Applies a cluster configuration.
     pub(crate) fn apply(self, text: &str) -> Ran {
         self.run_with("apply --file -", text)
     }
 
-    /// The events that it shows; `options` are those of `events`.
+    /// Returns the events that `steadfast events` lists with `options`.
     #[track_caller]
     pub(crate) fn events(self, options: &str) -> Vec<EventRecord> {
         serde_json::from_str(&self.ok(&format!("events --json {options}"))).unwrap()
     }
 
-    /// The events of this node alone with this number.
+    /// Returns this node's own events with the given ID.
     #[track_caller]
     pub(crate) fn events_with_id(self, id: u32) -> Vec<EventRecord> {
-        let answer = self.look(&format!("{}?node={}&id={id}", api::paths::EVENTS, self.name()));
-        let found = answer.map(|answer| serde_json::from_str::<api::Events>(&answer).unwrap().events);
+        let body = self.look(&format!("{}?node={}&id={id}", api::paths::EVENTS, self.name()));
+        let found = body.map(|body| serde_json::from_str::<api::Events>(&body).unwrap().events);
         found.unwrap_or_else(|| self.events(&format!("--node {} --id {id}", self.name())))
     }
 
-    /// Waits until this node itself has told this event.
+    /// Waits until this node has logged the event, and returns its latest occurrence.
     #[track_caller]
     pub(crate) fn tells(self, entry: &events::Entry) -> EventRecord {
-        let what = format!("{} to tell {} ({})", self.name(), entry.name, entry.id);
+        let what = format!("{} to log {} ({})", self.name(), entry.name, entry.id);
         wait_for(&what, || self.events_with_id(entry.id).pop())
     }
 
-    /// For a failed test: its status, or why there is none.
+    /// Returns the output of `steadfast status`, or the reason why it is unavailable, for the report of a failed test.
     pub(super) fn last_words(self) -> String {
         if !self.host.is_up() || self.host.is_frozen() {
             return "the host is down or frozen\n".to_owned();

@@ -1,8 +1,8 @@
-//! What came of a command on a host.
+//! The result of a command that ran on a host.
 
 use std::process::Output;
 
-/// A command that has ended.
+/// The exit code and output of a command.
 #[derive(Debug)]
 pub(crate) struct Ran {
     /// Host and arguments, for the messages of failed tests.
@@ -14,11 +14,11 @@ pub(crate) struct Ran {
 
 impl Ran {
     pub(crate) fn new(what: String, output: Output) -> Self {
-        let text = |bytes| String::from_utf8(bytes).expect("the command line writes text");
+        let text = |bytes| String::from_utf8(bytes).expect("the CLI writes UTF-8");
         Self { what, code: output.status.code(), stdout: text(output.stdout), stderr: text(output.stderr) }
     }
 
-    /// It ended with this exit code.
+    /// Asserts that the command exited with `code`.
     #[track_caller]
     pub(crate) fn exited(self, code: i32) -> Self {
         let Self { what, stdout, stderr, .. } = &self;
@@ -26,19 +26,20 @@ impl Ran {
         self
     }
 
-    /// It succeeded; what it printed.
+    /// Asserts that the command succeeded, and returns its standard output.
     #[track_caller]
     pub(crate) fn ok(self) -> String {
         self.exited(0).stdout
     }
 
-    /// It was refused (exit code 1), with every one of these in its words.
+    /// Asserts that the command exited with code 1 and that its standard error contains all `words`. Returns the
+    /// standard error.
     #[track_caller]
     pub(crate) fn refused(self, words: &[&str]) -> String {
-        let ran = self.exited(1);
+        let output = self.exited(1);
         for word in words {
-            assert!(ran.stderr.contains(word), "{}: no {word:?} in\n{}", ran.what, ran.stderr);
+            assert!(output.stderr.contains(word), "{}: no {word:?} in\n{}", output.what, output.stderr);
         }
-        ran.stderr
+        output.stderr
     }
 }

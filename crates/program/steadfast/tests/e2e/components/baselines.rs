@@ -1,9 +1,9 @@
-//! Who signs baselines, and which are refused.
+//! Baseline signers, rejected baselines, and waivers.
 
 use super::shelf::{LIBRARY, PROGRAM, SHELF, Shelf, differs, not_ready, sh, validated};
 use crate::e2e::cluster::{Node, eventually};
 
-/// Makes a key on a host; its public half.
+/// Generates a signer key on a host, and returns the public key.
 fn key(node: Node<'_>, name: &str) -> String {
     node.ok(&format!("baseline signer new {name} --out {SHELF}"));
     String::from_utf8(node.read_file(&format!("{SHELF}/{name}.pub"))).unwrap().trim().to_owned()
@@ -15,7 +15,7 @@ fn what_takes_something_back_needs_two_once_there_are_two() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
-    // Before there is any baseline: the cluster signs the first one nevertheless.
+    // The cluster signs the first baseline even if another signer was enrolled before it.
     let alice = key(n1, "alice");
     n1.ok(&format!("baseline signer add alice --public-key {alice}"));
     validated(&cluster, &shelf);
@@ -25,25 +25,25 @@ fn what_takes_something_back_needs_two_once_there_are_two() {
     for node in [n1, n2, n3] {
         sh(node, "dpkg -i helped-3.0-1.deb");
     }
-    eventually("all to be older", || ["n1", "n2", "n3"].iter().all(|node| !differs(n1, node).is_empty()));
-    n1.run("baseline capture").refused(&["needs a reason"]);
-    n1.run("baseline capture --reason wanted").refused(&["2 of those who may sign", "alice"]);
-    // Signed elsewhere.
+    eventually("findings on all nodes", || ["n1", "n2", "n3"].iter().all(|node| !differs(n1, node).is_empty()));
+    n1.run("baseline capture").refused(&["a reason is required"]);
+    n1.run("baseline capture --reason wanted").refused(&["requires 2 of the signers", "alice"]);
+    // Write the baseline to a file and sign it offline.
     let file = format!("{SHELF}/lower.json");
     n1.ok(&format!("baseline capture --reason wanted --out {file}"));
-    n1.run(&format!("baseline raise --file {file}")).refused(&["2 of those who may sign"]);
+    n1.run(&format!("baseline raise --file {file}")).refused(&["requires 2 of the signers"]);
     let mallory = key(n1, "mallory");
     n1.ok(&format!("baseline sign {file} --key {SHELF}/mallory.key"));
-    n1.run(&format!("baseline raise --file {file}")).refused(&["`mallory` may not sign"]);
+    n1.run(&format!("baseline raise --file {file}")).refused(&["`mallory` is not an enrolled signer"]);
     n1.ok(&format!("baseline capture --reason wanted --out {file}"));
     n1.ok(&format!("baseline sign {file} --key {SHELF}/alice.key"));
     n1.ok(&format!("baseline raise --file {file}"));
-    eventually("nothing to differ", || ["n1", "n2", "n3"].iter().all(|node| differs(n1, node).is_empty()));
-    // Whose time is over does not count, and can be told from one who never could.
+    eventually("no findings", || ["n1", "n2", "n3"].iter().all(|node| differs(n1, node).is_empty()));
+    // An expired key is rejected with a different error than a key that was never enrolled.
     n1.ok(&format!("baseline signer add mallory --public-key {mallory} --ttl 1s"));
-    eventually("its time to be over", || n1.ok("baseline signer list").contains("expired"));
+    eventually("the key to expire", || n1.ok("baseline signer list").contains("expired"));
     n1.run(&format!("baseline waive {PROGRAM} --reason x --for 1d --key {SHELF}/mallory.key"))
-        .refused(&["`mallory` may not sign any more"]);
+        .refused(&["`mallory` has an expired key"]);
     n1.ok(&format!("baseline waive {PROGRAM} --reason x --for 1d --key {SHELF}/alice.key"));
     assert!(n2.ok("baseline show").contains(PROGRAM));
 }
@@ -58,8 +58,8 @@ fn a_baseline_that_is_none_of_this_cluster_or_of_this_program_is_refused_with_th
     let file = format!("{SHELF}/next.json");
     n1.ok(&format!("baseline capture --out {file}"));
     let text = String::from_utf8(n1.read_file(&file)).unwrap();
-    let told = n1.tells(events::ClusterFormed::ENTRY);
-    let id = told.fields["cluster_id"].as_str().unwrap().to_owned();
+    let event = n1.tells(events::ClusterFormed::ENTRY);
+    let id = event.fields["cluster_id"].as_str().unwrap().to_owned();
     let refused = |text: &str, words: &[&str]| {
         n1.write_file(&file, text);
         let ran = n1.run(&format!("baseline raise --file {file}"));
@@ -72,18 +72,18 @@ fn a_baseline_that_is_none_of_this_cluster_or_of_this_program_is_refused_with_th
     refused("{}", &[&file]);
     refused("no JSON", &[&file]);
     let newer = text.replace(r#"\"version\":1"#, r#"\"version\":9"#);
-    assert_ne!(newer, text, "the document says its version: {text}");
+    assert_ne!(newer, text, "the document contains its version: {text}");
     refused(&newer, &["version"]);
-    // What was signed is not what is there.
+    // The content is modified after it was signed.
     n1.write_file(&file, &text);
     n1.ok(&format!("baseline signer add bob --public-key {}", key(n1, "bob")));
     n1.ok(&format!("baseline sign {file} --key {SHELF}/bob.key"));
     let signed = String::from_utf8(n1.read_file(&file)).unwrap();
     refused(
         &signed.replace(LIBRARY, "/usr/lib/helped/another"),
-        &["signature is no good", "`bob` signed something else"],
+        &["invalid signature", "`bob` signed different content"],
     );
-    // Somebody was faster.
+    // Another baseline is installed in the meantime.
     n1.ok("baseline waive /usr/bin/helped --reason x --for 1d --key /steadfast/shelf/bob.key");
     refused(&signed, &["baseline"]);
 }
@@ -101,24 +101,24 @@ fn what_is_put_up_with_for_a_while_counts_again_afterwards() {
     sh(n2, &format!("cp libhelper.so.3.0 {LIBRARY}"));
     let program = ("permission-lost".to_owned(), PROGRAM.to_owned());
     let library = ("older".to_owned(), LIBRARY.to_owned());
-    eventually("all of it to be known", || {
+    eventually("all three findings", || {
         let on_n2 = differs(n1, "n2");
         on_n2.contains(&program) && on_n2.contains(&library) && differs(n1, "n3").contains(&program)
     });
-    n1.run(&format!("baseline waive {PROGRAM}")).refused(&["needs a reason", "--reason"]);
+    n1.run(&format!("baseline waive {PROGRAM}")).refused(&["a reason is required", "--reason"]);
     n1.ok(&format!("baseline waive {PROGRAM} --node n2 --reason vendor-case --for 1d"));
-    eventually("one to be put up with, on one node", || {
+    eventually("the waiver to apply only to n2", || {
         !differs(n1, "n2").contains(&program) && differs(n1, "n3").contains(&program)
     });
     n1.ok(&format!("baseline waive {LIBRARY} --reason until-tonight --for 1s"));
-    let told = n2.tells(events::LoweringExpired::ENTRY);
-    assert!(told.text.contains(LIBRARY) && told.text.contains("until-tonight"), "{}", told.text);
-    eventually("it to count again", || {
+    let event = n2.tells(events::LoweringExpired::ENTRY);
+    assert!(event.text.contains(LIBRARY) && event.text.contains("until-tonight"), "{}", event.text);
+    eventually("the finding to return", || {
         differs(n3, "n2").contains(&library) && !not_ready(n3, "n2").is_empty()
     });
-    assert!(!differs(n3, "n2").contains(&program), "the other one is put up with");
+    assert!(!differs(n3, "n2").contains(&program), "the other waiver still applies");
     let is_alarm = |alarm: &api::Alarm| alarm.event == events::LoweringExpired::ENTRY.id;
-    eventually("everybody to be told", || n3.status().alarms.iter().any(is_alarm));
+    eventually("the alarm", || n3.status().alarms.iter().any(is_alarm));
 }
 
 #[test]
@@ -126,5 +126,5 @@ fn what_is_put_up_with_for_a_while_counts_again_afterwards() {
 fn where_nothing_runs_there_is_nothing_to_validate_and_that_is_said_at_once() {
     let cluster = formed!(2);
     let [n1, _] = cluster.all();
-    n1.run("baseline capture").refused(&["nothing to validate", "steadfast apply -f FILE"]);
+    n1.run("baseline capture").refused(&["nothing to capture", "steadfast apply -f FILE"]);
 }

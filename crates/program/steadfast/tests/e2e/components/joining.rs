@@ -1,4 +1,4 @@
-//! A node that joins a cluster with a baseline runs nothing until it has what was validated.
+//! A node that joins a cluster with a baseline runs no groups until its components match the baseline.
 
 use super::shelf::{FILE, LIBRARY, Shelf, differs, sh};
 use crate::e2e::cluster::eventually;
@@ -20,9 +20,9 @@ fn a_node_that_differs_joins_in_maintenance_and_takes_part_when_it_is_mended() {
     sh(n3, "dpkg -i helped-3.0-1.deb");
     n3.start();
     n3.join(n1);
-    let told = n3.tells(events::NodeInMaintenance::ENTRY);
-    assert_eq!(told.fields["node"], "n3");
-    eventually("n1 to know in what it differs", || {
+    let event = n3.tells(events::NodeInMaintenance::ENTRY);
+    assert_eq!(event.fields["node"], "n3");
+    eventually("n1 to have the finding of n3", || {
         differs(n1, "n3").contains(&("older".to_owned(), LIBRARY.to_owned()))
     });
     let status = n1.ok("status");
@@ -33,8 +33,8 @@ fn a_node_that_differs_joins_in_maintenance_and_takes_part_when_it_is_mended() {
     is_online_on(n2, "db", "n2");
 
     sh(n3, "dpkg -i helped-4.0-1.deb");
-    let told = n3.tells(events::NodeMatchesBaseline::ENTRY);
-    assert_eq!(told.fields["node"], "n3");
+    let event = n3.tells(events::NodeMatchesBaseline::ENTRY);
+    assert_eq!(event.fields["node"], "n3");
     n1.ok("node drain n2");
     is_online_on(n1, "db", "n3");
 }

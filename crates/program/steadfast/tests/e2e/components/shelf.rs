@@ -1,4 +1,4 @@
-//! The packages that are installed on every host, and clusters that were validated with them.
+//! The shelf, a directory of test packages that is copied to every host, and clusters that have a baseline of them.
 
 use crate::e2e::cluster::{Cluster, Node, eventually};
 use crate::e2e::failover::is_online_on;
@@ -6,10 +6,10 @@ use api::NotReady;
 use std::path::PathBuf;
 use std::process::Command;
 
-/// Where the packages lie on every host.
+/// The directory of the test packages on every host.
 pub(crate) const SHELF: &str = "/steadfast/shelf";
 
-/// Where a program and its library are installed.
+/// The installed paths of the test program and its library.
 pub(crate) const PROGRAM: &str = "/usr/bin/helped";
 pub(crate) const FOLDER: &str = "/usr/lib/helped";
 pub(crate) const LIBRARY: &str = "/usr/lib/helped/libhelper.so.4.0";
@@ -17,14 +17,14 @@ pub(crate) const LIBRARY: &str = "/usr/lib/helped/libhelper.so.4.0";
 const HELPER: &str = "int helper_open(void) { return HELPER; }\n\
 #if HELPER > 3\nint helper_flush(void) { return 2; }\n#endif\n\
 #if HELPER > 4\nint helper_sync(void) { return 3; }\n#endif\n";
-/// It loads a module besides, whose name it makes up.
+/// The test program. It also loads a module whose path it builds at run time, so static analysis cannot find it.
 const HELPED: &str = "#include <dlfcn.h>\n#include <stdio.h>\n#include <unistd.h>\n\
                       int helper_open(void);\nint helper_flush(void);\n\
                       int main(void) { char name[64]; snprintf(name, 64, \"/usr/lib/helped/%s.so\", \"module\");\n\
                       dlopen(name, RTLD_NOW);\n\
                       for (;;) { helper_open(); helper_flush(); sleep(1); } }\n";
 const MODULE: &str = "int module(void) { return 1; }\n";
-/// It changes a byte of a file through a mapping, and goes on having it open: no write is ever told.
+/// Changes one byte of a file through a memory mapping and keeps the file open, so the kernel never reports the write.
 const MAPPED: &str = "#include <fcntl.h>\n#include <sys/mman.h>\n#include <unistd.h>\n\
                       int main(int count, char **words) {\n\
                       char *at = mmap(0, 4096, PROT_READ | PROT_WRITE, MAP_SHARED, open(words[1], O_RDWR), 0);\n\
@@ -34,16 +34,16 @@ pub(crate) const FILE: &str = "[cluster]\nname = \"shop\"\n[[group]]\nname = \"d
                     [[group.resource]]\nname = \"data\"\ntype = \"process\"\nexclusive = \"none\"\n\
                     command = [\"/usr/bin/helped\"]\n";
 
-/// Packages made on this machine: `helped` with its library in versions 4.0, 3.0 and 5.0, an `option-pack` that
-/// brings the old library too, and an `intruder` that does so without a word about it.
+/// Locally built packages: `helped` with its library in versions 3.0, 4.0 and 5.0; `option-pack`, which contains
+/// the old library and declares `Replaces: helped`; and `intruder`, which contains it without that declaration.
 pub(crate) struct Shelf(tempfile::TempDir);
 
 impl Shelf {
+    /// Builds the packages. Records a skip and returns `None` if a required program is not installed.
     pub(crate) fn or_skip(test: &str) -> Option<Self> {
         for program in ["cc", "dpkg-deb"] {
             if Command::new(program).arg("--version").output().is_err() {
-                use std::io::Write as _;
-                let _ = writeln!(std::io::stderr(), "SKIPPED {test}: it needs {program}");
+                lab::skip(test, &format!("{program} is not installed"));
                 return None;
             }
         }
@@ -80,12 +80,12 @@ impl Shelf {
         assert!(output.status.success(), "{program}: {}", String::from_utf8_lossy(&output.stderr));
     }
 
-    /// `NAME-VERSION.deb`
+    /// Builds `NAME-VERSION.deb` with the given version of the library. `more` contains additional control fields.
     pub(crate) fn package(&self, name: &str, version: &str, more: &str, library: &str) {
         let root = self.path("root");
         let at = |path: &str| root.join(path.trim_start_matches('/'));
-        for folder in [FOLDER, "/usr/bin", "/DEBIAN"] {
-            std::fs::create_dir_all(at(folder)).unwrap();
+        for dir in [FOLDER, "/usr/bin", "/DEBIAN"] {
+            std::fs::create_dir_all(at(dir)).unwrap();
         }
         let control = format!(
             "Package: {name}\nVersion: {version}\nArchitecture: all\nMaintainer: x <x@example.org>\n{more}\
@@ -107,9 +107,9 @@ impl Shelf {
         std::fs::remove_dir_all(&root).unwrap();
     }
 
-    /// Puts everything onto a host, and installs version 4.
+    /// Copies the shelf to a host, and installs version 4.0 of `helped`.
     pub(crate) fn install_on(&self, node: Node<'_>) {
-        for entry in std::fs::read_dir(self.0.path()).unwrap().flatten().filter(|it| it.path().is_file()) {
+        for entry in std::fs::read_dir(self.0.path()).unwrap().flatten().filter(|file| file.path().is_file()) {
             let name = entry.file_name().into_string().unwrap();
             node.write_file(&format!("{SHELF}/{name}"), std::fs::read(entry.path()).unwrap());
         }
@@ -117,24 +117,25 @@ impl Shelf {
     }
 }
 
-/// Runs a line of shell on a host, in the folder of the packages.
+/// Runs a shell command in the host's shelf directory, and asserts that it succeeds.
 pub(crate) fn sh(node: Node<'_>, line: &str) {
     let output = node.host().command("sh").args(["-ec", &format!("cd {SHELF}; {line}")]).output().unwrap();
     assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
 }
 
-/// What one node says of another: what it is not ready for.
-pub(crate) fn not_ready(asked: Node<'_>, of: &str) -> Vec<NotReady> {
-    let nodes = asked.try_status().map(|status| status.nodes).unwrap_or_default();
+/// Returns the resources for which node `of` is not ready, according to `observer`.
+pub(crate) fn not_ready(observer: Node<'_>, of: &str) -> Vec<NotReady> {
+    let nodes = observer.try_status().map(|status| status.nodes).unwrap_or_default();
     nodes.into_iter().find(|node| node.name == of).map(|node| node.not_ready).unwrap_or_default()
 }
 
-pub(crate) fn lowered(asked: Node<'_>, of: &str) -> Vec<NotReady> {
-    let nodes = asked.try_status().map(|status| status.nodes).unwrap_or_default();
+/// Returns the resources for which node `of` has lowered readiness, according to `observer`.
+pub(crate) fn lowered(observer: Node<'_>, of: &str) -> Vec<NotReady> {
+    let nodes = observer.try_status().map(|status| status.nodes).unwrap_or_default();
     nodes.into_iter().find(|node| node.name == of).map(|node| node.lowered).unwrap_or_default()
 }
 
-/// All nodes have the library, and the group that stands on it runs on n1.
+/// Installs the packages on three nodes, and starts the group that depends on them on n1.
 pub(crate) fn is_running(cluster: &Cluster, shelf: &Shelf) {
     let [n1, n2, n3] = cluster.all();
     for node in [n1, n2, n3] {
@@ -145,21 +146,21 @@ pub(crate) fn is_running(cluster: &Cluster, shelf: &Shelf) {
     is_online_on(n2, "db", "n1");
 }
 
-/// A cluster of three that is validated, and whose group runs on n1.
+/// Like [`set_up_running`], then captures a baseline and waits until all nodes match it.
 pub(crate) fn validated(cluster: &Cluster, shelf: &Shelf) {
     let [n1, n2, n3] = cluster.all();
     is_running(cluster, shelf);
     n1.ok("baseline capture");
-    eventually("n3 to go by it", || n3.status().baseline.generation == Some(1));
-    let has_looked =
+    eventually("n3 to use baseline 1", || n3.status().baseline.generation == Some(1));
+    let has_no_findings =
         |node: Node<'_>| n1.run(&format!("component diff {} --json", node.name())).stdout.contains("[]");
-    eventually("all to have what was validated", || [n1, n2, n3].into_iter().all(has_looked));
+    eventually("all nodes to match the baseline", || [n1, n2, n3].into_iter().all(has_no_findings));
 }
 
-/// What differs on a node, as another one knows it: class and path.
-pub(crate) fn differs(asked: Node<'_>, node: &str) -> Vec<(String, String)> {
-    let shown = asked.run(&format!("component diff {node} --json")).stdout;
-    let shown: std::collections::BTreeMap<String, Vec<api::FindingInfo>> =
-        serde_json::from_str(&shown).unwrap_or_default();
-    shown.into_values().flatten().map(|it| (it.class, it.what)).collect()
+/// Returns the class and path of every finding on `node`, according to `observer`.
+pub(crate) fn differs(observer: Node<'_>, node: &str) -> Vec<(String, String)> {
+    let findings = observer.run(&format!("component diff {node} --json")).stdout;
+    let findings: std::collections::BTreeMap<String, Vec<api::FindingInfo>> =
+        serde_json::from_str(&findings).unwrap_or_default();
+    findings.into_values().flatten().map(|finding| (finding.class, finding.what)).collect()
 }

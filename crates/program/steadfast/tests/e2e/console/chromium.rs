@@ -1,4 +1,5 @@
-//! The console in real Chromium, against three real nodes: by mouse, by keyboard, without script, narrow and dark.
+//! The console in Chromium on three nodes: by mouse, by keyboard, without JavaScript, and on a narrow screen in
+//! dark mode.
 
 // needs-packages: chromium
 
@@ -15,7 +16,7 @@ type Press = fn(&mut Browser, &str, &str);
 const VIOLATIONS: &str =
     "axe.run({preload: false}).then(it => it.violations.map(v => v.id + ': ' + v.nodes[0].html))";
 
-fn chromium_on(desk: Node<'_>, test: &str) -> Option<Browser> {
+fn chromium_on(client: Node<'_>, test: &str) -> Option<Browser> {
     if !browser::is_installed() {
         lab::machine_lacks(test, "chromium");
         return None;
@@ -23,28 +24,28 @@ fn chromium_on(desk: Node<'_>, test: &str) -> Option<Browser> {
     if std::env::var_os("STEADFAST_AXE").is_none() {
         lab::machine_lacks(&format!("the accessibility checks of {test}"), "axe-core (STEADFAST_AXE)");
     }
-    Some(Browser::start(desk.host()))
+    Some(Browser::start(client.host()))
 }
 
-/// Waits for a headline, and checks the page: it fits its window, its script has not failed, and axe finds nothing.
+/// Waits for a headline, then asserts that the page fits its window, has no script errors and has no axe violations.
 #[track_caller]
-fn inspect(browser: &mut Browser, picture: &str, headline: &str) {
+fn inspect(browser: &mut Browser, screenshot: &str, headline: &str) {
     browser.wait_for_text("h1", headline);
-    if let Some(folder) = std::env::var_os("STEADFAST_SCREENSHOTS") {
-        std::fs::write(std::path::Path::new(&folder).join(format!("{picture}.png")), browser.screenshot())
+    if let Some(dir) = std::env::var_os("STEADFAST_SCREENSHOTS") {
+        std::fs::write(std::path::Path::new(&dir).join(format!("{screenshot}.png")), browser.screenshot())
             .unwrap();
     }
     assert_eq!(
         browser.evaluate("document.documentElement.scrollWidth <= innerWidth"),
         true,
-        "{picture} is too wide"
+        "{screenshot} is too wide"
     );
-    assert_eq!(browser.script_errors, [""; 0], "{picture}");
+    assert_eq!(browser.script_errors, [""; 0], "{screenshot}");
     if let Some(axe) = std::env::var_os("STEADFAST_AXE") {
-        // The page holds still while axe reads it.
+        // Block live updates while axe inspects the page.
         browser.evaluate("window.liveFetch = fetch; window.fetch = () => Promise.reject()");
         browser.evaluate(&std::fs::read_to_string(axe).unwrap());
-        assert_eq!(browser.evaluate(VIOLATIONS), json!([]), "{picture}");
+        assert_eq!(browser.evaluate(VIOLATIONS), json!([]), "{screenshot}");
         browser.evaluate("window.fetch = liveFetch");
     }
 }
@@ -61,25 +62,25 @@ fn move_group(browser: &mut Browser, press: Press, group: &str, to: &str) {
     press(browser, "form", &format!("Move {group} to {to}"));
 }
 
-/// A group is moved, its owner is killed, and then the node of the page.
-fn bad_night(browser: &mut Browser, press: Press, [n1, n2, n3]: [Node<'_>; 3], look: &str) {
+/// Moves a group, kills its owner, kills the node that serves the page, and finally causes a loss of quorum.
+fn bad_night(browser: &mut Browser, press: Press, [n1, n2, n3]: [Node<'_>; 3], prefix: &str) {
     press(browser, "nav", "Overview");
     move_group(browser, press, "web", "n2");
     browser.wait_for_text("#group-web [data-label=n2]", "runs here");
-    inspect(browser, &format!("{look}-overview"), "Everything runs.");
+    inspect(browser, &format!("{prefix}-overview"), "All groups are online.");
     n2.host().kill().unwrap();
     browser.wait_for_text("#group-web td:not([data-label=n2])", "runs here");
-    inspect(browser, &format!("{look}-node-lost"), "Everything runs.");
+    inspect(browser, &format!("{prefix}-node-lost"), "All groups are online.");
     crate::e2e::witness::boot(n2);
     n3.until("n2 is back", |status| status.quorum.present == 3);
     n1.host().kill().unwrap();
-    browser.wait_for_text("#gone", "n1 has not answered since");
-    inspect(browser, &format!("{look}-own-node-gone"), "");
+    browser.wait_for_text("#gone", "n1 has not responded since");
+    inspect(browser, &format!("{prefix}-own-node-gone"), "");
     press(browser, "#gone", "n3");
-    browser.wait_for_text("header:has(nav)", "as n3 sees it");
-    browser.wait_for_text("h1", "Everything runs.");
+    browser.wait_for_text("header:has(nav)", "served by n3");
+    browser.wait_for_text("h1", "All groups are online.");
     n2.host().kill().unwrap();
-    inspect(browser, &format!("{look}-no-quorum"), "n3 sees 1 of 3 votes");
+    inspect(browser, &format!("{prefix}-no-quorum"), "n3 has no quorum (1 of 3 votes)");
     assert_eq!(browser.evaluate("document.querySelectorAll('.button').length"), 0);
 }
 
@@ -108,29 +109,29 @@ fn create_group_by_forms(browser: &mut Browser) {
 #[ignore = "cargo xtask test"]
 fn by_mouse_a_newcomer_creates_a_group_reads_every_page_and_gets_through_a_bad_night() {
     let cluster = hosts!(4);
-    let [n1, n2, n3, desk] = cluster.all();
-    let Some(browser) = &mut chromium_on(desk, test_name!()) else { return };
+    let [n1, n2, n3, client] = cluster.all();
+    let Some(browser) = &mut chromium_on(client, test_name!()) else { return };
     let address = format!("https://{}/console/", n1.address());
     cluster.form(1..=3);
     browser.open(&address);
     inspect(browser, "sign-in", "Sign in");
     sign_in_by_link(browser, n1);
-    inspect(browser, "no-groups", "Ready for the first group.");
+    inspect(browser, "no-groups", "No groups are configured yet.");
     create_group_by_forms(browser);
     online_on(n1, n1);
-    for (picture, path, headline) in [
+    for (screenshot, path, headline) in [
         ("group", "group/web", "web is online on n1."),
         ("node", "node/n1", "n1 is up."),
         ("what-if", "what-if?if=node:n1=down", "If n1 is lost, nothing would stay down."),
         ("preview", "do?verb=drain&subject=n1", "Drain n1?"),
-        ("text", "configuration/text", "The declarative file"),
+        ("text", "configuration/text", "Cluster configuration"),
         ("events", "events?group=web", "Events"),
     ] {
         browser.open(&format!("{address}{path}"));
-        inspect(browser, picture, headline);
+        inspect(browser, screenshot, headline);
     }
     browser.click("main", "20901");
-    browser.wait_for_text("h2", "The plan of that moment");
+    browser.wait_for_text("h2", "Plan at the time of the event");
     inspect(browser, "event", "Event 20901");
     browser.click("nav", "Access");
     browser.fill("name", "wall");
@@ -145,8 +146,8 @@ fn by_mouse_a_newcomer_creates_a_group_reads_every_page_and_gets_through_a_bad_n
 #[ignore = "cargo xtask test --full"]
 fn by_keyboard_on_a_dark_telephone_an_operator_gets_through_a_bad_night() {
     let cluster = formed!(3 of 4);
-    let [n1, n2, n3, desk] = cluster.all();
-    let Some(browser) = &mut chromium_on(desk, test_name!()) else { return };
+    let [n1, n2, n3, client] = cluster.all();
+    let Some(browser) = &mut chromium_on(client, test_name!()) else { return };
     n1.apply(FILE).ok();
     online_on(n1, n1);
     browser.set_screen(390, "dark");
@@ -179,9 +180,9 @@ fn a_broken_component_is_shown_and_repaired_to_the_end() {
     browser.click("nav", "Overview");
     broken(n3);
     browser.wait_for_text("#group-db [data-label=n3]", "not ready");
-    inspect(browser, "broken-overview", "Everything runs.");
+    inspect(browser, "broken-overview", "All groups are online.");
     browser.set_screen(1180, "dark");
-    browser.click(".notice", "Why, and what to do");
+    browser.click(".notice", "Cause and remedy");
     inspect(browser, "article", "");
     browser.click("nav", "Components");
     inspect(browser, "components", "n3 differs from the baseline.");
@@ -192,5 +193,5 @@ fn a_broken_component_is_shown_and_repaired_to_the_end() {
     browser.click("main", "Repair");
     inspect(browser, "rollout", "The repair");
     browser.wait_for_text("h1", "The repair is finished.");
-    eventually("nothing differs", || differs(n1, "n3").is_empty());
+    eventually("n3 to match the baseline", || differs(n1, "n3").is_empty());
 }

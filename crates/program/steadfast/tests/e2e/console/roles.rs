@@ -1,4 +1,5 @@
-//! The API below the console: roles, origins and hosts on every route, previews, `if_revision`, assessments and metrics.
+//! The API that the console uses: role, origin and host checks on every route, previews, `if_revision`, assessments and
+//! metrics.
 
 use super::Browser;
 use crate::e2e::cluster::Node;
@@ -7,7 +8,7 @@ use crate::e2e::witness::{FILE, online_on};
 use serde_json::Value;
 use std::io::{BufRead as _, BufReader, Write as _};
 
-/// The weakest role for a route, written down apart from the product: 0 viewer, 1 operator, 2 administrator.
+/// The minimum role for a route, specified independently of the product: 0 viewer, 1 operator, 2 administrator.
 fn needed_role(method: &str, path: &str) -> usize {
     let has_any = |parts: &[&str]| parts.iter().any(|part| path.contains(part));
     match method {
@@ -29,7 +30,7 @@ fn routes() -> Vec<(String, String)> {
     let paths = paths.filter(|(path, _)| !path.ends_with("stream") && !path.ends_with("changes"));
     paths
         .flat_map(|(path, methods)| {
-            methods.as_object().unwrap().keys().map(|it| (it.to_uppercase(), path.replace(['{', '}'], "")))
+            methods.as_object().unwrap().keys().map(|method| (method.to_uppercase(), path.replace(['{', '}'], "")))
         })
         .collect()
 }
@@ -53,17 +54,17 @@ fn every_route_obeys_role_origin_host_and_revision() {
                     "",
                 )
             };
-            let answer = send(n1, &text(""));
+            let response = send(n1, &text(""));
             assert_eq!(
-                answer.status == 403,
+                response.status == 403,
                 rank < needed_role(&method, &path),
-                "{role}: {method} {path}: {answer:?}"
+                "{role}: {method} {path}: {response:?}"
             );
-            assert!(rank == 2 || !answer.body.contains("open-sesame"), "{role} reads a parameter at {path}");
+            assert!(rank == 2 || !response.body.contains("open-sesame"), "{role} reads a parameter at {path}");
             if method != "GET" {
                 assert!(
-                    answer.status == 403 || answer.problem().message.contains("revision"),
-                    "{path}: {answer:?}"
+                    response.status == 403 || response.problem().message.contains("revision"),
+                    "{path}: {response:?}"
                 );
                 assert_eq!(send(n1, &text("origin: https://other.example\r\n")).status, 403, "{path}");
             }
@@ -85,12 +86,12 @@ fn every_route_obeys_role_origin_host_and_revision() {
             ("POST", "do?verb=evict&subject=n1", 2),
             ("POST", "do?verb=offline&subject=web", 1),
         ] {
-            let answer = browser.send(
+            let response = browser.send(
                 method,
                 &format!("/console/{path}"),
                 if method == "GET" { "" } else { "revision=0&text=" },
             );
-            assert_eq!(answer.status == 403, rank < needed, "{role}: {path}: {answer:?}");
+            assert_eq!(response.status == 403, rank < needed, "{role}: {path}: {response:?}");
         }
     }
 }
@@ -133,7 +134,7 @@ fn previews_and_assessments_agree_with_the_command_line_and_with_what_happens() 
     assert_eq!(get("/v1/check")["tried"], printed("check --json")["tried"]);
     assert_eq!(get("/v1/doctor")["matches"], printed("doctor --json")["matches"]);
     for (intent, words) in [
-        ("drain n1", "web moves to n2; it is down while it stops and starts, 4 min at most"),
+        ("drain n1", "web moves to n2, with at most 4 min of downtime"),
         ("evict n1", "to n2"),
         ("offline web", "web stops"),
         ("restart web/app", "web restarts on n1"),
@@ -142,14 +143,14 @@ fn previews_and_assessments_agree_with_the_command_line_and_with_what_happens() 
         let preview = n2.ok(&format!("preview {intent}"));
         assert!(preview.contains(words), "{intent}: {preview}");
     }
-    n2.run("preview confirm-down n1").refused(&["it is heard from"]);
+    n2.run("preview confirm-down n1").refused(&["it is sending heartbeats"]);
     n2.run("preview move none").refused(&["no group named `none`"]);
 
-    // Of two changes that were decided at one revision, only one is made, whichever nodes take them.
+    // Of two changes that require the same revision, only one succeeds, even if different nodes receive them.
     let preview = n2.ok("preview move web --to n3");
     let command = preview.lines().last().unwrap().trim_start_matches("steadfast ");
     let racing = [n2.spawn(command), n3.spawn(&command.replace("n3", "n2"))];
-    assert_eq!(racing.map(|mut it| u8::from(it.wait().unwrap().success())).iter().sum::<u8>(), 1);
+    assert_eq!(racing.map(|mut child| u8::from(child.wait().unwrap().success())).iter().sum::<u8>(), 1);
     assert!(
         n2.events("--group web").iter().all(|event| event.text.contains("web"))
             && n2.events("--group none").is_empty()
