@@ -1,159 +1,159 @@
-//! The command line of the benchmarks.
+//! Command-line arguments of the benchmarks.
 
 use clap::{Parser, ValueEnum};
 use std::fmt;
 use std::path::PathBuf;
 
-/// Measures the figures that Steadfast promises, and prints each beside its floor or target.
+/// Runs the Steadfast benchmarks and prints each result with its target.
 #[derive(Debug, Parser)]
 #[command(name = "bench")]
 pub(crate) struct Args {
-    /// What to measure; without, everything but `timers`, which takes about fifteen minutes,
-    /// and ten more where Pacemaker is installed
+    /// Benchmarks to run. Default: all except `timers`; this takes about 15 minutes,
+    /// or 25 if Pacemaker is installed
     #[arg(value_name = "FIGURE")]
     figures: Vec<FigureGroup>,
     /// Print one JSON document instead of a table
     #[arg(long)]
     pub(crate) json: bool,
-    /// The binary to measure; without, the workspace's own is built and used
+    /// Binary to measure. Default: build and use the workspace's binary
     #[arg(long, value_name = "FILE")]
     pub(crate) binary: Option<PathBuf>,
-    /// Where the daemons keep their data; without, the build folder. What a disk is fast at depends
-    /// on the disk: a folder in memory makes every fsync free
+    /// Data directory of the daemons. Default: the build directory. Results depend on the disk:
+    /// fsync costs nothing on an in-memory file system
     #[arg(long, value_name = "DIR")]
     pub(crate) dir: Option<PathBuf>,
-    /// How often each of the figures is taken that clients notice
+    /// Number of rounds for each failover benchmark
     #[arg(long, value_name = "NUMBER", default_value_t = 10, value_parser = clap::value_parser!(u8).range(1..))]
     pub(crate) rounds: u8,
-    /// For how many seconds `busy` and `timers` watch each cluster
+    /// Time in seconds for which `busy` and `timers` observe each cluster
     #[arg(long, value_name = "SECONDS", default_value_t = 60)]
     pub(crate) watch: u64,
-    /// Only make one plan, for so many nodes and groups, and tell the memory that it took
+    /// Compute one plan for this number of nodes and groups, and print its memory usage
     #[arg(long, value_name = "NODES,GROUPS", hide = true)]
     pub(crate) memory_of_a_plan: Option<String>,
 }
 
-/// A group of figures that are measured together.
+/// A benchmark: a group of figures that are measured together.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub(crate) enum FigureGroup {
-    /// The floor of this machine, and one writer's acknowledged writes
+    /// Commit latency of one writer, compared with the lower bound of this machine
     Commit,
-    /// Sixteen writers against one
+    /// Throughput of 16 concurrent writers, compared with one
     Writers,
-    /// From the end of the leader to the next acknowledged write
+    /// Time from killing the leader to the next acknowledged write
     LeaderLoss,
-    /// A thousand groups from one file, until all are online
+    /// Time to bring 1,000 groups online
     ManyGroups,
     /// The web console in Chromium: first page, live updates, 100 open pages, 700 groups on 8 nodes
     Console,
-    /// Imports of Pacemaker's scheduler cases, from the folder that STEADFAST_PACEMAKER_CASES names
+    /// Import of Pacemaker's scheduler test cases from the directory in STEADFAST_PACEMAKER_CASES
     Import,
-    /// Three nodes beside programs that leave no processor, and no disk, for others
+    /// Stability of three nodes under CPU and disk saturation
     Busy,
-    /// Clusters of 3, 9, 18 and 60 nodes on this machine that have nothing to do
+    /// Idle clusters of 3, 9, 18 and 60 nodes on this machine
     Sizes,
-    /// How short the timers of the profile `fast` may be before false alarms begin; only if it is named
+    /// Shortest timers of the `fast` profile without false alarms; runs only if selected by name
     Timers,
-    /// Memory and processor time of daemons that have nothing to do
+    /// Memory and CPU usage of idle daemons
     Idle,
-    /// From nothing to the first answer, and to a quorum
+    /// Time from a cold start to the first response and to quorum
     Start,
-    /// `steadfast status` as a process
+    /// Run time of `steadfast status`
     Status,
-    /// What a resource monitor costs, and how soon it notices
+    /// Overhead and failure detection latency of the resource monitor
     Resources,
-    /// Plans for thousands of resources, beside `crm_simulate` where that is installed
+    /// Planning time for thousands of resources, compared with `crm_simulate` if installed
     Planner,
-    /// A lost node, to its address answering from another
+    /// Failover time of a virtual IP after a node failure
     NodeLost,
-    /// A lost node, to a web server answering from another
+    /// Failover time of a web server after a node failure
     Services,
-    /// A lost node with a watchdog, to what writes to shared storage running on another
+    /// Failover time of a group on shared storage after the failure of a node with a watchdog
     SharedStorage,
-    /// What a confirmed fence adds to the time of its agent
+    /// Fencing overhead, excluding the run time of the fence agent
     Fence,
-    /// Whether an address ever has two owners
+    /// Check that a virtual IP never has two owners
     TwoOwners,
-    /// From nothing to all groups online
+    /// Time from a cold start until all groups are online
     AllOnline,
-    /// The outage of a planned move
+    /// Outage during a planned move
     Move,
-    /// From a failure to a restart
+    /// Time from a resource failure to its restart
     Restart,
-    /// The outage while a daemon is restarted
+    /// Outage during a daemon restart
     DaemonBack,
-    /// Failovers when machines stand still for a second
+    /// Failovers caused by one-second stalls
     Stall,
-    /// What a repair of all nodes does to a group that runs
+    /// Outage of a running group during a repair of all nodes
     Repair,
-    /// How soon a change of a component is known to all nodes, and what looking after them costs
+    /// Detection latency of component changes, and the CPU cost of monitoring them
     Components,
-    /// Whether a million files written elsewhere make a false alarm
+    /// False alarms while a million unrelated files are written
     Noise,
-    /// What a program stands on: found out, looked at and read
+    /// Time to resolve, stat and hash the dependencies of a program
     Closure,
-    /// Reading all of /usr, beside AIDE where it is installed
+    /// Cost of hashing all of /usr, compared with AIDE if installed
     Verify,
-    /// What the guard adds to a run of apt or dpkg
+    /// Overhead of the guard in apt and dpkg
     Guard,
-    /// When Pacemaker notices that a library on a standby got older, where it is installed
+    /// Time until Pacemaker detects a downgraded library on a standby; requires Pacemaker
     PacemakerComponents,
-    /// The outage of a switch from Pacemaker and from keepalived, and of the way back, where both are installed
+    /// Outage during migration from Pacemaker and keepalived, and during rollback; requires both
     Switch,
 }
 
 impl FigureGroup {
-    /// What stands above its figures.
+    /// Returns the heading that is printed above the results.
     pub(crate) fn title(self) -> &'static str {
         match self {
-            Self::Commit => "An acknowledged write, 3 nodes",
+            Self::Commit => "Commit latency, 3 nodes",
             Self::Writers => "Group commit",
-            Self::LeaderLoss => "Loss of the leader",
-            Self::ManyGroups => "Many groups at once",
-            Self::Console => "The web console",
-            Self::Import => "Imports from Pacemaker",
-            Self::Busy => "A busy machine",
-            Self::Sizes => "Clusters of several sizes",
-            Self::Timers => "Shorter timers than those of the profile `fast`",
-            Self::Idle => "An idle daemon",
+            Self::LeaderLoss => "Leader failure",
+            Self::ManyGroups => "Many groups",
+            Self::Console => "Web console",
+            Self::Import => "Import from Pacemaker",
+            Self::Busy => "CPU and disk saturation",
+            Self::Sizes => "Cluster sizes",
+            Self::Timers => "Timers shorter than the `fast` profile",
+            Self::Idle => "Idle daemon",
             Self::Start => "Cold start of 3 nodes",
-            Self::Status => "The command line",
-            Self::Resources => "A resource monitor",
-            Self::Planner => "The planner, nodes x resources",
-            Self::Switch => "Switching from another cluster, and back",
-            Self::Guard => "The guard of package managers",
-            Self::NodeLost => "A lost node",
-            Self::Services => "A lost web server",
-            Self::SharedStorage => "A lost node, and shared storage",
-            Self::Fence => "A lost node that is switched off",
-            Self::TwoOwners => "Two owners",
-            Self::AllOnline => "Everything off and on again",
-            Self::Move => "A planned move",
-            Self::Restart => "A failed resource",
-            Self::DaemonBack => "A daemon killed, and back within the lease",
-            Self::Repair => "A repair of all nodes",
-            Self::Stall => "Machines that stand still for a second",
+            Self::Status => "Command-line latency",
+            Self::Resources => "Resource monitor",
+            Self::Planner => "Planner, nodes x resources",
+            Self::Switch => "Migration from another cluster manager, and rollback",
+            Self::Guard => "Package manager guard",
+            Self::NodeLost => "Virtual IP failover",
+            Self::Services => "Web server failover",
+            Self::SharedStorage => "Failover with shared storage",
+            Self::Fence => "Failover with fencing",
+            Self::TwoOwners => "Split brain",
+            Self::AllOnline => "Recovery from a total power failure",
+            Self::Move => "Planned move",
+            Self::Restart => "Resource restart",
+            Self::DaemonBack => "Daemon restart within the lease",
+            Self::Repair => "Repair of all nodes",
+            Self::Stall => "One-second stalls",
             Self::Components => "Components",
-            Self::Noise => "Components, and a million files elsewhere",
-            Self::Closure => "What a program stands on",
-            Self::Verify => "Reading all of /usr",
-            Self::PacemakerComponents => "Pacemaker, and a library that got older on a standby",
+            Self::Noise => "Components under unrelated file activity",
+            Self::Closure => "Dependencies of a program",
+            Self::Verify => "Hashing all of /usr",
+            Self::PacemakerComponents => "Pacemaker with a downgraded library on a standby",
         }
     }
 }
 
 impl FigureGroup {
-    /// Whether it is measured on the binary; else it is measured on what is in this program.
+    /// Whether the benchmark runs the `steadfast` binary.
     pub(crate) fn needs_the_binary(self) -> bool {
         !matches!(self, Self::Planner | Self::PacemakerComponents | Self::Closure | Self::Verify)
     }
 
-    /// Whether it is measured on whole hosts.
+    /// Whether the benchmark needs lab hosts.
     pub(crate) fn needs_hosts(self) -> bool {
         self.is_noticed_by_clients() || matches!(self, Self::PacemakerComponents | Self::Guard | Self::Switch)
     }
 
-    /// Whether it is what clients notice, asked for from a host beside the members.
+    /// Whether the benchmark measures outages from a separate client host.
     pub(crate) fn is_noticed_by_clients(self) -> bool {
         use FigureGroup::{
             AllOnline, DaemonBack, Fence, Move, NodeLost, Repair, Restart, Services, SharedStorage, Stall,
@@ -184,10 +184,10 @@ impl fmt::Display for FigureGroup {
 }
 
 impl Args {
-    /// What to measure, in an order that leaves quiet measurements alone.
+    /// Returns the selected benchmarks, in an order that does not disturb those that need an idle machine.
     pub(crate) fn wanted(&self) -> Vec<FigureGroup> {
         let all = FigureGroup::value_variants();
-        let is_usual = |one: &FigureGroup| self.figures.is_empty() && *one != FigureGroup::Timers;
-        all.iter().copied().filter(|one| is_usual(one) || self.figures.contains(one)).collect()
+        let is_usual = |group: &FigureGroup| self.figures.is_empty() && *group != FigureGroup::Timers;
+        all.iter().copied().filter(|group| is_usual(group) || self.figures.contains(group)).collect()
     }
 }

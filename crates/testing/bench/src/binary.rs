@@ -1,4 +1,4 @@
-//! The binary that is measured, and the disk that it uses.
+//! Locates or builds the binary under test, and selects the data directory.
 
 use crate::args::Args;
 use crate::cluster::Place;
@@ -6,8 +6,8 @@ use crate::problem::{Doing as _, Problem};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// The binary to measure. The workspace's own is built first, because figures of yesterday's build
-/// would be worse than none; where cargo cannot be started, what is there is taken.
+/// Returns the binary to measure. The workspace's binary is rebuilt first, because results from a stale
+/// build would mislead. If cargo cannot be started, the existing binary is used.
 pub(crate) fn find(args: &Args) -> Result<PathBuf, Problem> {
     if let Some(named) = &args.binary {
         return there(named.clone());
@@ -15,8 +15,8 @@ pub(crate) fn find(args: &Args) -> Result<PathBuf, Problem> {
     build(&[])
 }
 
-/// The binary in which the timers of the profile `fast` can be set; no installed program is built so, because the nodes of
-/// a cluster must agree on them.
+/// Builds a binary in which the timers of the `fast` profile are adjustable. Releases are never built this way,
+/// because all nodes of a cluster must use the same timers.
 pub(crate) fn with_adjustable_timers(place: &Place) -> Result<PathBuf, Problem> {
     if place.is_named {
         return Ok(place.binary.clone());
@@ -24,7 +24,7 @@ pub(crate) fn with_adjustable_timers(place: &Place) -> Result<PathBuf, Problem> 
     let built = build(&["--package", "membership", "--features", "membership/adjustable-timers"])?;
     let own = built.with_file_name("steadfast-with-adjustable-timers");
     std::fs::copy(&built, &own).doing(|| format!("copy {}", built.display()))?;
-    // What lies there under the program's name is the one to install.
+    // Restore the regular build, because `target/release/steadfast` is the file that gets installed.
     build(&[])?;
     Ok(own)
 }
@@ -37,7 +37,7 @@ fn build(more: &[&str]) -> Result<PathBuf, Problem> {
         Ok(status) if status.success() => there(own),
         Ok(status) => Err(Problem::Build { command: format!("{cargo:?}"), outcome: status.to_string() }),
         Err(error) if own.is_file() && more.is_empty() => {
-            eprintln!("bench: cargo cannot be started ({error}); measuring {} as it is", own.display());
+            eprintln!("bench: could not start cargo ({error}); using the existing {}", own.display());
             there(own)
         }
         Err(error) => Err(Problem::Build { command: format!("{cargo:?}"), outcome: error.to_string() }),
@@ -45,14 +45,14 @@ fn build(more: &[&str]) -> Result<PathBuf, Problem> {
 }
 
 fn there(path: PathBuf) -> Result<PathBuf, Problem> {
-    // Daemons are started from other folders.
+    // The path must be absolute, because daemons start in other directories.
     match path.canonicalize() {
         Ok(path) if path.is_file() => Ok(path),
         _ => Err(Problem::NoBinary(path)),
     }
 }
 
-/// Where the daemons keep their data.
+/// Returns the parent of the daemons' data directories.
 pub(crate) fn folder(args: &Args) -> PathBuf {
     args.dir.clone().unwrap_or_else(target_dir)
 }
@@ -62,7 +62,7 @@ fn workspace() -> &'static Path {
     own.ancestors().nth(3).unwrap_or(own)
 }
 
-/// Where cargo builds: this program was built there too, as `TARGET/release/bench`.
+/// Returns cargo's target directory, derived from this program's path, `TARGET/release/bench`.
 fn target_dir() -> PathBuf {
     let own = std::env::current_exe().ok();
     let own = own.as_deref().and_then(|path| path.parent()?.parent()).map(PathBuf::from);

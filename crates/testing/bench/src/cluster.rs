@@ -1,4 +1,4 @@
-//! Real daemons on this machine, mostly three.
+//! A cluster of real daemons on the loopback network.
 
 use crate::daemon::Daemon;
 use crate::keeper::Keeper;
@@ -10,53 +10,53 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
-/// How long any state may take to come. Nothing is measured by it: it is for what is broken.
+/// Timeout for reaching a state. It only detects failures and does not affect results.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// A cluster has no more voters.
+/// Maximum number of voters in a cluster.
 const MOST_VOTERS: usize = 7;
 
-/// Between two looks where nothing is measured.
+/// Poll interval for waits that are not measured.
 const LOOK: Duration = Duration::from_millis(20);
 
-/// What is measured, and where.
+/// Settings shared by all benchmarks.
 pub(crate) struct Place {
-    /// The binary.
+    /// The binary under test.
     pub(crate) binary: PathBuf,
-    /// Where the data goes: the disk that is measured.
+    /// Data directory, on the disk that is measured.
     pub(crate) dir: PathBuf,
-    /// How often what clients notice is measured.
+    /// Number of rounds for failover benchmarks.
     pub(crate) rounds: usize,
-    /// For how long a cluster on a busy machine is watched.
+    /// Observation period of `busy` and `timers`.
     pub(crate) watch: Duration,
-    /// The binary was named on the command line, and is measured as it is.
+    /// The binary was given on the command line and is not rebuilt.
     pub(crate) is_named: bool,
-    /// Between two heartbeats of the profile `fast`, for a binary in which that can be set.
+    /// Heartbeat interval of the `fast` profile, for a binary with adjustable timers.
     pub(crate) fast_heartbeat_ms: Option<u64>,
 }
 
-/// Three daemons. When this is dropped they are gone, and their folders too.
+/// A set of daemons. Dropping it kills them and removes their directories.
 pub(crate) struct Cluster {
     /// `n1`, `n2`, `n3`.
     pub(crate) daemons: Vec<Daemon>,
     binary: PathBuf,
     fast_heartbeat_ms: Option<u64>,
-    /// Where the data is.
+    /// Parent of the nodes' directories.
     pub(crate) dir: PathBuf,
     keeper: Keeper,
 }
 
 impl Cluster {
-    /// Daemons that run and belong to no cluster yet.
+    /// Starts daemons that do not belong to a cluster yet.
     fn start(place: &Place, nodes: usize) -> Result<Self, Problem> {
         static NUMBER: AtomicU32 = AtomicU32::new(0);
         let own = format!("bench-{}-{}", std::process::id(), NUMBER.fetch_add(1, Ordering::Relaxed));
         let dir = place.dir.join(&own);
-        // The path of a socket may have 107 bytes, which a build folder may have used up by itself.
+        // A socket path is limited to 107 bytes, which the build directory alone may exceed.
         let sockets = std::env::temp_dir().join(format!("steadfast-{own}"));
         let keeper = Keeper::new([&dir, &sockets])?;
-        for folder in [&dir, &sockets] {
-            std::fs::create_dir_all(folder).doing(|| format!("make {}", folder.display()))?;
+        for path in [&dir, &sockets] {
+            std::fs::create_dir_all(path).doing(|| format!("make {}", path.display()))?;
         }
         let dir = dir.canonicalize().doing(|| format!("find {}", dir.display()))?;
         let port = free_port()?;
@@ -68,12 +68,12 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Three daemons that form one cluster, with a leader and all of them heard.
+    /// Forms a three-node cluster, and waits until it has a leader and all nodes are up.
     pub(crate) async fn form(place: &Place) -> Result<Self, Problem> {
         Self::form_of(place, 3, "default").await
     }
 
-    /// The same with so many nodes, 200 at most, and with this profile before the second one joins.
+    /// Forms a cluster of at most 200 nodes. The profile is applied before the second node joins.
     pub(crate) async fn form_of(place: &Place, nodes: usize, profile: &str) -> Result<Self, Problem> {
         let mut cluster = Self::start(place, nodes)?;
         for index in 0..nodes {
@@ -98,7 +98,7 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Starts every daemon that does not run.
+    /// Starts every daemon that is not running.
     pub(crate) fn spawn_all(&mut self) -> Result<(), Problem> {
         for index in 0..self.daemons.len() {
             if self.daemons[index].pid().is_none() {
@@ -108,19 +108,19 @@ impl Cluster {
         Ok(())
     }
 
-    /// Starts one.
+    /// Starts one daemon.
     pub(crate) fn spawn(&mut self, index: usize) -> Result<(), Problem> {
         let pid = self.daemons[index].spawn(&self.binary, self.fast_heartbeat_ms)?;
         self.keeper.born(pid)
     }
 
-    /// `kill -9`.
+    /// Kills one daemon with SIGKILL.
     pub(crate) fn kill(&mut self, index: usize) -> Result<(), Problem> {
         self.daemons[index].signal(Signal::KILL)?;
         self.bury(index)
     }
 
-    /// Stops all of them in order.
+    /// Shuts down all daemons gracefully.
     pub(crate) fn stop_all(&mut self) -> Result<(), Problem> {
         for daemon in &self.daemons {
             daemon.signal(Signal::TERM)?;
@@ -133,7 +133,7 @@ impl Cluster {
         buried.map_or(Ok(()), |pid| self.keeper.gone(pid))
     }
 
-    /// Asks one daemon until its status is as wanted.
+    /// Polls one daemon until its status satisfies `wanted`.
     pub(crate) async fn status(
         &mut self,
         index: usize,
@@ -150,14 +150,14 @@ impl Cluster {
             };
             self.daemons[index].check()?;
             if begun.elapsed() > PATIENCE {
-                let what = format!("{}: {what}", self.daemons[index].name);
+                let what = format!("{what} (polling {})", self.daemons[index].name);
                 return Err(Problem::Late { what, waited: PATIENCE, last });
             }
             tokio::time::sleep(LOOK).await;
         }
     }
 
-    /// Waits until all are there, those vote that are to, and all know one leader. Returns its index.
+    /// Waits until all nodes are up, all voters are present, and all agree on the leader. Returns its index.
     pub(crate) async fn whole(&mut self) -> Result<usize, Problem> {
         let begun = Instant::now();
         let nodes = self.daemons.len();
@@ -188,15 +188,15 @@ impl Cluster {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        // The keeper would do it, but it cannot take the exit status.
+        // The keeper would kill the daemons too, but it cannot reap them.
         for index in 0..self.daemons.len() {
             let _ = self.kill(index);
         }
     }
 }
 
-/// A port that is free on every address. Another program may take it meanwhile; then a daemon says
-/// so in its log, and the cluster does not form.
+/// Returns a port that is free on every address. If another program binds it first, the daemon logs
+/// the error and the cluster does not form.
 fn free_port() -> Result<u16, Problem> {
     let listener = TcpListener::bind("0.0.0.0:0").doing(|| "find a free port".to_owned())?;
     Ok(listener.local_addr().doing(|| "find a free port".to_owned())?.port())

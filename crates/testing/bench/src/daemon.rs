@@ -1,4 +1,4 @@
-//! One daemon: a process, its node's file, its local socket, what the kernel says of it.
+//! One daemon: its process, node configuration, local socket and `/proc` statistics.
 
 use crate::problem::{Doing as _, Problem};
 use api::client::Client;
@@ -10,17 +10,17 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-/// How many lines of a log explain why a daemon ended.
+/// Number of log lines reported when a daemon exits unexpectedly.
 const LOG_LINES: usize = 15;
 
-/// In what /proc counts processor time: 100 on every architecture that Debian has.
+/// Unit of CPU times in `/proc`: 100 on every Debian architecture.
 const TICKS_PER_SECOND: u32 = 100;
 
 /// One daemon, running or not.
 pub(crate) struct Daemon {
     /// `n1`, `n2`, `n3`.
     pub(crate) name: String,
-    /// Its first address, where others join it.
+    /// The address at which other nodes join.
     pub(crate) address: String,
     /// Its local socket.
     pub(crate) socket: PathBuf,
@@ -30,7 +30,7 @@ pub(crate) struct Daemon {
 }
 
 impl Daemon {
-    /// Writes the file of node `number`. Its two networks are two parts of the loopback network.
+    /// Writes the configuration of node `number`. Its two networks are subnets of the loopback network.
     pub(crate) fn prepare(dir: &Path, sockets: &Path, number: usize, port: u16) -> Result<Self, Problem> {
         let name = format!("n{number}");
         let own = dir.join(&name);
@@ -54,15 +54,15 @@ impl Daemon {
         Ok(daemon)
     }
 
-    /// Starts it; nothing is waited for.
+    /// Starts the daemon without waiting for it.
     pub(crate) fn spawn(&mut self, binary: &Path, fast_heartbeat_ms: Option<u64>) -> Result<u32, Problem> {
         let log = fs::OpenOptions::new().create(true).append(true).open(&self.log);
         let log = log.doing(|| format!("open {}", self.log.display()))?;
         let mut command = Command::new(binary);
         command.arg("run").arg("--config").arg(&self.config).env_clear();
-        // Read by `membership::timers`, if the program was built for that.
+        // Read by `membership::timers` if the binary has the `adjustable-timers` feature.
         command.envs(fast_heartbeat_ms.map(|ms| ("STEADFAST_FAST_HEARTBEAT_MS", ms.to_string())));
-        // A group of its own: the terminal's Ctrl-C is for the benchmark, which has a keeper.
+        // A separate process group keeps Ctrl-C from reaching the daemon; the keeper cleans up.
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log).process_group(0);
         let child = command.spawn().doing(|| format!("start {}", binary.display()))?;
         let pid = child.id();
@@ -78,19 +78,19 @@ impl Daemon {
             .doing(|| format!("send {signal:?} to {}", self.name))
     }
 
-    /// Waits for its end, and returns the number that it had.
+    /// Waits for the daemon to exit and returns its PID.
     pub(crate) fn bury(&mut self) -> Result<Option<u32>, Problem> {
         let Some(mut child) = self.child.take() else { return Ok(None) };
         child.wait().doing(|| format!("wait for {}", self.name))?;
         Ok(Some(child.id()))
     }
 
-    /// Its process.
+    /// Returns the PID, if the daemon was started.
     pub(crate) fn pid(&self) -> Option<u32> {
         self.child.as_ref().map(Child::id)
     }
 
-    /// An error, if it has ended by itself.
+    /// Returns an error if the daemon has exited unexpectedly.
     pub(crate) fn check(&mut self) -> Result<(), Problem> {
         let Some(Ok(Some(status))) = self.child.as_mut().map(Child::try_wait) else { return Ok(()) };
         let log = fs::read_to_string(&self.log).unwrap_or_default();
@@ -104,7 +104,7 @@ impl Daemon {
         Client::unix(&self.socket)
     }
 
-    /// Its memory: the proportional and the whole resident set, in MiB.
+    /// Returns the proportional and the resident set size, in MiB.
     pub(crate) fn memory_mib(&self) -> Result<(f64, f64), Problem> {
         let text = self.proc("smaps_rollup")?;
         let kib = |key: &str| -> f64 {
@@ -114,7 +114,7 @@ impl Daemon {
         Ok((kib("Pss:") / 1_024.0, kib("Rss:") / 1_024.0))
     }
 
-    /// The processor time that it has used.
+    /// Returns the CPU time used so far.
     pub(crate) fn cpu(&self) -> Result<Duration, Problem> {
         let text = self.proc("stat")?;
         // The name in parentheses may hold spaces; utime and stime are fields 14 and 15 (proc(5)).
@@ -123,7 +123,7 @@ impl Daemon {
         Ok(Duration::from_secs(ticks) / TICKS_PER_SECOND)
     }
 
-    /// How often its log tells of an event.
+    /// Counts the occurrences of an event in the daemon's log.
     pub(crate) fn count_events(&self, id: u32) -> Result<usize, Problem> {
         let log = fs::read_to_string(&self.log).doing(|| format!("read {}", self.log.display()))?;
         let event = format!("event: {id} ");

@@ -1,4 +1,4 @@
-//! The figures, one file per group of them.
+//! The benchmarks, one module each.
 
 pub(crate) mod busy;
 pub(crate) mod commit;

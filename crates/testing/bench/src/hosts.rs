@@ -1,10 +1,9 @@
-//! Three members and a client on whole hosts: for what a process on loopback cannot suffer.
+//! Three members and a client on lab hosts, for faults that cannot be simulated on the loopback network.
 //!
-//! A lost node is lost with its kernel's answers, a cut network is cut for one of them, an address is a
-//! client's to ask for. So these figures are taken in a [`Lab`], which needs root. `n1` to `n3` are the
-//! members; `n4` belongs to nobody, and the referee asks from there. Everything is told to the cluster by its
-//! command line, as an administrator does; how it stands is read over the local sockets, which costs the
-//! machine less than a process per look.
+//! The kernel of a failed node must stop replying, partitions affect single hosts, and a client must probe the
+//! virtual IP. These benchmarks therefore use a [`Lab`], which requires root. `n1` to `n3` are the members; the
+//! referee runs on `n4`. The cluster is controlled through its command line, as an administrator would do it.
+//! Status is read from the local sockets, which is cheaper than starting a process for each poll.
 
 use crate::problem::{Doing as _, Problem};
 use api::Status;
@@ -19,18 +18,18 @@ use std::time::{Duration, Instant};
 
 /// The address that clients use.
 pub(crate) const ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 99, 0, 200);
-/// The group behind that address, in every file of these figures.
+/// The group that owns the virtual IP in these benchmarks.
 pub(crate) const GROUP: &str = "web";
 /// How many members there are.
 pub(crate) const MEMBERS: usize = 3;
 
-/// As in `cluster`: nothing is measured by it.
+/// Only detects failures and does not affect results.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// Between two looks. Each is an answer of each daemon, on the machine that is measured.
+/// Poll interval. Each poll queries every daemon and adds load to the measured machine.
 const LOOK: Duration = Duration::from_millis(25);
-/// For so long nothing may change before something is done to the cluster.
+/// Time for which the cluster must be unchanged before the next action.
 const CALM: Duration = Duration::from_millis(700);
-/// A daemon that stands still does not answer, and is not waited for.
+/// Timeout of a status request, because a frozen daemon does not respond.
 const ANSWER: Duration = Duration::from_secs(1);
 
 const CONFIG: &str = "/steadfast/steadfast.toml";
@@ -38,7 +37,7 @@ const SOCKET: &str = "/run/steadfast/steadfast.sock";
 const WATCHDOG: &str = "/run/watchdog";
 const PORT: u16 = 7400;
 
-/// The third vote beside the first two nodes.
+/// The tiebreaker that joins the first two nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Third {
     /// A node like the others.
@@ -49,7 +48,7 @@ pub(crate) enum Third {
     Directory,
 }
 
-/// Four hosts. When this is dropped they are gone.
+/// The member hosts and a client host. Dropping this destroys them.
 pub(crate) struct Hosts {
     lab: Lab,
     binary: PathBuf,
@@ -58,17 +57,17 @@ pub(crate) struct Hosts {
 }
 
 impl Hosts {
-    /// Three nodes of one cluster whose groups are those of `file`, all online.
+    /// Forms a three-node cluster, applies `file`, and waits until all groups are online.
     pub(crate) async fn form(binary: &Path, file: &str) -> Result<Self, Problem> {
         Self::form_with(binary, file, Third::Node).await
     }
 
-    /// The same with this third vote.
+    /// Like [`Self::form`], with the given tiebreaker.
     pub(crate) async fn form_with(binary: &Path, file: &str, third: Third) -> Result<Self, Problem> {
         Self::form_members(binary, file, third, MEMBERS).await
     }
 
-    /// The same with so many members.
+    /// Like [`Self::form_with`], with the given number of members.
     pub(crate) async fn form_members(
         binary: &Path,
         file: &str,
@@ -89,7 +88,7 @@ impl Hosts {
             hosts.configure(index)?;
             hosts.start(index)?;
         }
-        hosts.until("every daemon answers", |all| all.iter().all(Option::is_some).then_some(())).await?;
+        hosts.until("all daemons to respond", |all| all.iter().all(Option::is_some).then_some(())).await?;
         hosts.run(0, &["init", "--name", "bench"], "")?;
         for index in 1..programs {
             let token = match index < hosts.nodes() {
@@ -133,7 +132,7 @@ impl Hosts {
         written?.doing(|| format!("write {CONFIG} on {}", host.name()))
     }
 
-    /// Gives a member that is up a watchdog, and has its next daemon arm it.
+    /// Adds a watchdog to a running host, and configures the daemon to arm it on its next start.
     pub(crate) fn use_watchdog(&self, index: usize) -> Result<(), Problem> {
         let host = self.host(index);
         host.watchdog(WATCHDOG, Breed::default())?;
@@ -145,7 +144,7 @@ impl Hosts {
         host.within(add)?.doing(|| format!("write {CONFIG} on {}", host.name()))
     }
 
-    /// Starts its daemon; nothing is waited for.
+    /// Starts a member's daemon without waiting for it.
     pub(crate) fn start(&self, index: usize) -> Result<(), Problem> {
         let command = self.host(index).command(&self.binary);
         let what: &[&str] = if index < self.nodes() { &["run"] } else { &["witness", "run"] };
@@ -180,7 +179,7 @@ impl Hosts {
         }
     }
 
-    /// Has the group on this member.
+    /// Moves the group to this member.
     pub(crate) async fn place(&self, index: usize) -> Result<(), Problem> {
         self.calm().await?;
         let name = self.host(index).name();
@@ -191,22 +190,22 @@ impl Hosts {
         Ok(())
     }
 
-    /// Who has the group, as the first that answers says.
+    /// Returns the group's owner, according to the first node that reports one.
     pub(crate) async fn owner(&self) -> Option<String> {
         self.look().await.iter().flatten().find_map(|status| owner(status, GROUP))
     }
 
-    /// Asks for [`ADDRESS`] from the client's host, from now on.
+    /// Starts probing [`ADDRESS`] from the client host.
     pub(crate) fn referee(&self) -> Result<Referee, Problem> {
         Ok(self.host(MEMBERS).watch_address(ADDRESS, Network::First)?)
     }
 
-    /// What is in a file of a member's disk, by a way that costs next to nothing; none if it is not there.
+    /// Reads a member's file without starting a process; `None` if it does not exist.
     pub(crate) fn peek(&self, index: usize, path: &str) -> Option<String> {
         fs::read_to_string(self.seen_from_here(index, path)?).ok()
     }
 
-    /// A path of a member, as this machine reaches it; none while that is down.
+    /// Translates a member's path into this mount namespace; `None` while the host is down.
     fn seen_from_here(&self, index: usize, path: &str) -> Option<String> {
         self.host(index).pid().map(|pid| format!("/proc/{pid}/root{path}"))
     }
@@ -216,17 +215,17 @@ impl Hosts {
         tokio::time::timeout(ANSWER, client.status()).await.ok()?.ok()
     }
 
-    /// Another node than this one; in turns, if there are two.
+    /// Returns a node other than `than`, alternating by round.
     pub(crate) fn another(&self, than: usize, round: usize) -> usize {
         (than + 1 + round % (self.nodes() - 1)) % self.nodes()
     }
 
-    /// What each node says; nothing of those that do not answer.
+    /// Returns the status of each node; `None` for nodes that do not respond.
     pub(crate) async fn look(&self) -> Vec<Option<Status>> {
         futures::future::join_all((0..self.nodes()).map(|index| self.status(index))).await
     }
 
-    /// Looks until there is something.
+    /// Polls until `wanted` returns a value.
     pub(crate) async fn until<T>(
         &self,
         what: &str,
@@ -263,13 +262,13 @@ impl Hosts {
             }
             first.leader.clone().filter(|_| began.elapsed() > CALM)
         };
-        let leader = self.until("a cluster at rest", leader).await?;
+        let leader = self.until("a stable cluster", leader).await?;
         let index = (0..self.members).find(|index| self.host(*index).name() == leader);
-        index.ok_or(Problem::Late { what: "one of three to lead".to_owned(), waited: PATIENCE, last: leader })
+        index.ok_or(Problem::Late { what: "a known leader".to_owned(), waited: PATIENCE, last: leader })
     }
 }
 
-/// All voters, of which there are seven at most, are there in the eyes of all nodes, under one leader and at one revision.
+/// Whether all nodes see all voters (at most seven), and agree on the leader and the revision.
 fn together(all: &[Option<Status>]) -> bool {
     let Some(Some(first)) = all.first() else { return false };
     let agrees = |status: &Status| {
@@ -283,12 +282,12 @@ fn together(all: &[Option<Status>]) -> bool {
     all.iter().all(|one| one.as_ref().is_some_and(agrees))
 }
 
-/// Every group is online, and all of it.
+/// Whether there are groups and all of them are online.
 pub(crate) fn is_online(status: &Status) -> bool {
     !status.groups.is_empty() && status.groups.iter().all(|group| group.state == "online")
 }
 
-/// Where a group is online.
+/// Returns the owner of a group if it is online.
 pub(crate) fn owner(status: &Status, group: &str) -> Option<String> {
     let shown = status.groups.iter().find(|shown| shown.name == group)?;
     shown.owner.clone().filter(|_| shown.state == "online")

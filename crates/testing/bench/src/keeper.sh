@@ -1,7 +1,7 @@
-# Ends the daemons of a benchmark and removes its folders. Waits first until its standard input ends,
-# which the kernel does for us when the benchmark is gone, however it went. Until then it is told
-# which daemons live: `+ PID` started, `- PID` ended and buried.
-#   sh -c THIS keeper FOLDER...
+# Kills the daemons of a benchmark and removes its directories once standard input is closed, which the
+# kernel does however the benchmark exits. Until then, it reads the running daemons from standard input:
+# `+ PID` (started) and `- PID` (exited and reaped).
+#   sh -c THIS keeper DIR...
 trap '' HUP INT QUIT TERM PIPE
 alive=' '
 while read -r sign pid; do
@@ -13,7 +13,7 @@ done
 for pid in $alive; do
     kill -9 "$pid"
 done
-# One that is still dying may still make a file.
+# A daemon that is still exiting may create another file.
 tries=0
 while ! rm -rf -- "$@" && [ "$tries" -lt 100 ]; do
     sleep 0.05

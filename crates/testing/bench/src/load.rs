@@ -1,4 +1,4 @@
-//! Programs that leave nothing for others: they compute, or write and sync, without end.
+//! Background processes that saturate the CPU or the disk.
 
 use crate::problem::{Doing as _, Problem};
 use std::fmt;
@@ -8,19 +8,19 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-/// The programs. They end when this is dropped, or this program ends: then their standard input is closed.
+/// The load processes. They exit when their standard input closes: on drop, or when this program exits.
 pub(crate) struct Load {
     kind: Kind,
     programs: Vec<Child>,
     files: Vec<PathBuf>,
 }
 
-/// Of what they leave nothing.
+/// The resource to saturate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// Twelve compute, each with ten times the weight of a daemon for the processor.
+    /// Twelve busy loops, each with ten times the scheduler weight of a daemon.
     Processor,
-    /// Three write 1 MiB and sync it, again and again.
+    /// Three processes that repeatedly write and sync 1 MiB.
     Disk,
 }
 
@@ -37,7 +37,7 @@ impl fmt::Display for Kind {
 const NICENESS: &str = "-11";
 
 impl Load {
-    /// Starts them; they write into `dir`.
+    /// Starts the processes. The disk load writes to `dir`.
     pub(crate) fn begin(kind: Kind, dir: &Path) -> Result<Self, Problem> {
         let mut load = Self { kind, programs: Vec::new(), files: Vec::new() };
         match kind {
@@ -86,7 +86,7 @@ impl Drop for Load {
     }
 }
 
-/// How long ten small writes take there, each synced.
+/// Times ten synced 4 KiB writes in `dir`.
 pub(crate) fn ten_syncs(dir: &Path) -> Result<Duration, Problem> {
     let path = dir.join(format!("floor-{}", std::process::id()));
     let measured = || -> std::io::Result<Duration> {

@@ -1,4 +1,4 @@
-//! What the figures were measured on.
+//! Describes the machine on which the benchmarks run.
 
 use rustix::fs::statfs;
 use std::path::Path;
@@ -9,24 +9,24 @@ pub(crate) fn load() -> String {
     text.split(' ').take(3).collect::<Vec<_>>().join(" ")
 }
 
-/// The load average, to stand behind a title: the reader has to know how busy the machine was.
+/// Formats the load average for a heading, because results depend on it.
 pub(crate) fn load_note() -> String {
     format!(" (load average {})", load())
 }
 
-/// How many processors there are.
+/// Returns the number of CPUs.
 pub(crate) fn processors() -> usize {
     std::thread::available_parallelism().map_or(1, std::num::NonZero::get)
 }
 
-/// The kind of a folder's file system.
+/// Returns the file system type of a directory.
 pub(crate) fn file_system(dir: &Path) -> String {
     // linux/magic.h
     match statfs(dir).map(|found| found.f_type) {
         Ok(0xEF53) => "ext4".to_owned(),
         Ok(0x5846_5342) => "xfs".to_owned(),
         Ok(0x9123_683E) => "btrfs".to_owned(),
-        Ok(0x0102_1994) => "tmpfs, which has no fsync to speak of".to_owned(),
+        Ok(0x0102_1994) => "tmpfs (fsync is a no-op)".to_owned(),
         Ok(0x794C_7630) => "overlayfs".to_owned(),
         Ok(other) => format!("file system {other:#x}"),
         Err(_) => "unknown file system".to_owned(),

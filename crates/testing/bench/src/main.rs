@@ -1,16 +1,15 @@
-//! The figures that Steadfast promises, each beside its floor or target.
+//! Runs the Steadfast benchmarks and prints each result with its target.
 //!
-//! The real binary runs as three daemons on loopback addresses, on two networks, with real fsync on
-//! the disk of the build folder. No root is needed for that and nothing is left behind, whichever way this
-//! program ends (`keeper`). What clients notice of a failover is measured on whole hosts (`hosts`), which
-//! only root can make; where they cannot be made, those figures are skipped with the reason. A figure that is not reached is a result, not an error: the exit code
-//! is 0 unless something could not be measured, and then it is said what.
+//! The real binary runs as three daemons on two loopback networks, with real fsync on the disk of the build
+//! directory. This needs no root and leaves nothing behind, however this program exits (`keeper`). Failover
+//! benchmarks need lab hosts (`hosts`) and therefore root; without them, they are skipped with the reason.
+//! A missed target is a result, not an error: the exit code is 0 unless a benchmark fails to run.
 //!
-//! Wall times are those of a machine that also runs the three daemons and their clients, and maybe
-//! a compiler, so each figure is a median or a percentile of many, and the load average stands
-//! beside it. No test is timed; this is the one place that looks at a clock.
+//! The machine also runs the daemons, their clients and possibly a compiler, so each figure is a median or a
+//! percentile of many samples and is printed with the load average. Tests make no timing assertions;
+//! performance is measured only here.
 //!
-//! Read next: `cluster` for what is measured on, one file of `figures` for how.
+//! Read next: `cluster` for the test setup, then any module of `figures`.
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "printing figures is all it does")]
 
 mod args;
@@ -75,11 +74,11 @@ fn failed(problem: &Problem) -> ExitCode {
     ExitCode::FAILURE
 }
 
-/// Each figure has daemons of its own, so that none inherits another's memory or backlog, and one
-/// that cannot be measured does not take the others with it.
+/// Runs the selected benchmarks. Each has its own daemons, so it inherits no memory or backlog, and a
+/// failure does not affect the others.
 async fn measure(args: &Args) -> Result<Report, Problem> {
-    let needs_it = args.wanted().into_iter().any(FigureGroup::needs_the_binary);
-    let binary = if needs_it { binary::find(args)? } else { PathBuf::new() };
+    let needs_binary = args.wanted().into_iter().any(FigureGroup::needs_the_binary);
+    let binary = if needs_binary { binary::find(args)? } else { PathBuf::new() };
     let place = cluster::Place {
         binary,
         dir: binary::folder(args),
@@ -109,7 +108,7 @@ async fn measure(args: &Args) -> Result<Report, Problem> {
     Ok(report)
 }
 
-/// Why it cannot be measured on this machine; nothing if it can.
+/// Returns the reason why a benchmark cannot run on this machine, if any.
 fn lacking(wanted: FigureGroup, no_hosts: Option<&String>) -> Option<String> {
     let no_hosts = no_hosts.filter(|_| wanted.needs_hosts()).cloned();
     let no_peer = || match wanted {

@@ -1,4 +1,4 @@
-//! A resource monitor, and the daemon's side of the conversation with it.
+//! Runs a resource monitor and implements the daemon's side of its protocol.
 
 use crate::problem::{Doing as _, Problem};
 use resource_api::frame::{Decoder, encode};
@@ -13,7 +13,7 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
 
-/// Long enough for whatever is measured, or it has failed.
+/// Timeout for a call or a message.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// A monitor that runs.
@@ -26,7 +26,7 @@ pub(crate) struct Monitor {
 }
 
 impl Monitor {
-    /// Starts one; `wrapped` comes before the binary and its argument, such as `ip netns exec NAME`.
+    /// Starts a monitor. `wrapped` is a command prefix, such as `ip netns exec NAME`.
     pub(crate) async fn start(binary: &Path, run_dir: &Path, wrapped: &[&str]) -> Result<Self, Problem> {
         let (ours, theirs) =
             std::os::unix::net::UnixStream::pair().doing(|| "make a socket pair".to_owned())?;
@@ -47,43 +47,43 @@ impl Monitor {
         let mut this = Self { child, socket, decoder: Decoder::default(), heard: Vec::new(), calls: 0 };
         let place = MonitorEnvironment { node: "n1".to_owned(), run_dir: run_dir.to_owned(), cgroup: None };
         this.say(&ToMonitor::Hello { hello: Hello::current("bench"), place }).await?;
-        this.hear(|said| matches!(said, FromMonitor::Hello { .. }).then_some(())).await?;
+        this.hear(|message| matches!(message, FromMonitor::Hello { .. }).then_some(())).await?;
         Ok(this)
     }
 
-    /// Its process.
+    /// Returns the monitor's PID.
     pub(crate) fn pid(&self) -> u32 {
         self.child.id()
     }
 
-    /// Says something.
+    /// Sends a message.
     pub(crate) async fn say(&mut self, message: &ToMonitor) -> Result<(), Problem> {
         let bytes = encode(message).map_err(io::Error::other).doing(|| "write a message".to_owned())?;
         self.socket.write_all(&bytes).await.doing(|| "talk to the monitor".to_owned())
     }
 
-    /// The first message that is meant; the others are kept.
-    pub(crate) async fn hear<T>(&mut self, meant: impl Fn(&FromMonitor) -> Option<T>) -> Result<T, Problem> {
-        let hearing = async {
+    /// Returns the first message that `select` accepts. Other messages stay buffered.
+    pub(crate) async fn hear<T>(&mut self, select: impl Fn(&FromMonitor) -> Option<T>) -> Result<T, Problem> {
+        let receiving = async {
             loop {
-                if let Some(at) = self.heard.iter().position(|said| meant(said).is_some()) {
-                    return meant(&self.heard.swap_remove(at)).ok_or_else(|| io::Error::other("it changed"));
+                if let Some(at) = self.heard.iter().position(|message| select(message).is_some()) {
+                    return select(&self.heard.swap_remove(at)).ok_or_else(|| io::Error::other("it changed"));
                 }
                 let mut buffer = vec![0; 16 << 10];
                 match self.socket.read(&mut buffer).await? {
-                    0 => return Err(io::Error::other("the monitor has ended")),
+                    0 => return Err(io::Error::other("the monitor has exited")),
                     count => self.decoder.feed(&buffer[..count]),
                 }
-                while let Some(said) = self.decoder.next_message().map_err(io::Error::other)? {
-                    self.heard.push(said);
+                while let Some(message) = self.decoder.next_message().map_err(io::Error::other)? {
+                    self.heard.push(message);
                 }
             }
         };
-        let late = || Err(io::Error::new(io::ErrorKind::TimedOut, "it said nothing"));
-        tokio::time::timeout(PATIENCE, hearing)
+        let late = || Err(io::Error::new(io::ErrorKind::TimedOut, "timed out"));
+        tokio::time::timeout(PATIENCE, receiving)
             .await
             .unwrap_or_else(|_| late())
-            .doing(|| "hear the monitor".to_owned())
+            .doing(|| "receive a message from the monitor".to_owned())
     }
 
     /// Opens a resource.
@@ -104,26 +104,26 @@ impl Monitor {
         .await
     }
 
-    /// Asks for something, and returns the number of the call.
+    /// Sends a call and returns its ID.
     pub(crate) async fn ask(&mut self, name: &str, verb: Verb) -> Result<u64, Problem> {
         self.calls += 1;
         let deadline_ms = u64::try_from(PATIENCE.as_millis()).unwrap_or(u64::MAX);
-        // A planned move: whoever had the address has let go of it.
+        // As in a planned move: the previous owner has released the address.
         let arguments = BTreeMap::from([("skip-probe".to_owned(), "true".to_owned())]);
         self.say(&ToMonitor::Call { call: self.calls, id: id(name)?, verb, deadline_ms, arguments }).await?;
         Ok(self.calls)
     }
 
-    /// What became of a call.
+    /// Waits for the outcome of a call.
     pub(crate) async fn answer(&mut self, wanted: u64) -> Result<Outcome, Problem> {
-        self.hear(|said| match said {
+        self.hear(|message| match message {
             FromMonitor::Answer { call, outcome, .. } if *call == wanted => Some(outcome.clone()),
             _ => None,
         })
         .await
     }
 
-    /// Asks, and waits for a good answer.
+    /// Sends a call and waits for it to succeed.
     pub(crate) async fn call(&mut self, name: &str, verb: Verb) -> Result<(), Problem> {
         let call = self.ask(name, verb).await?;
         let outcome = self.answer(call).await?;
@@ -133,15 +133,15 @@ impl Monitor {
         }
     }
 
-    /// From now on it is looked after.
+    /// Enables monitoring of a resource.
     pub(crate) async fn watch(&mut self, name: &str) -> Result<(), Problem> {
         self.say(&ToMonitor::Watch { id: id(name)?, on: true }).await
     }
 
-    /// Waits until it is told that this one is not any more as it was.
+    /// Waits for a state change notification for a resource.
     pub(crate) async fn changed(&mut self, name: &str) -> Result<(), Problem> {
         let wanted = id(name)?;
-        self.hear(|said| matches!(said, FromMonitor::Changed { id, .. } if *id == wanted).then_some(())).await
+        self.hear(|message| matches!(message, FromMonitor::Changed { id, .. } if *id == wanted).then_some(())).await
     }
 }
 

@@ -1,42 +1,42 @@
-//! Why something could not be measured.
+//! Errors that prevent a measurement.
 
 use api::client::ClientError;
 use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Why something could not be measured.
+/// An error that prevents a measurement.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Problem {
-    /// The operating system's refusal.
+    /// An I/O operation failed.
     #[error("cannot {doing}: {source}")]
     Io { doing: String, source: io::Error },
     /// Cargo did not build the binary.
     #[error("the binary could not be built (`{command}`: {outcome}); name one with --binary FILE")]
     Build { command: String, outcome: String },
     /// There is no such binary.
-    #[error("{} is not there; build it with `cargo build --release`, or name another with --binary FILE", .0.display())]
+    #[error("{} does not exist; build it with `cargo build --release`, or use --binary FILE", .0.display())]
     NoBinary(PathBuf),
-    /// A daemon ended by itself.
-    #[error("the daemon of {node} ended by itself ({status}); the end of its log:\n{log}")]
+    /// A daemon exited unexpectedly.
+    #[error("the daemon of {node} exited unexpectedly ({status}); last log lines:\n{log}")]
     Ended { node: String, status: String, log: String },
-    /// A state did not come.
-    #[error("{what} did not come within {waited:?}; the last that was seen: {last}")]
+    /// A wait timed out.
+    #[error("timed out after {:.1} s waiting for {what}; last state: {last}", .waited.as_secs_f64())]
     Late { what: String, waited: Duration, last: String },
-    /// A request that should have been answered well.
+    /// An API request failed.
     #[error("{doing}: {source}")]
     Asked { doing: String, source: ClientError },
-    /// What keeps a host from doing what it was told.
+    /// A lab operation failed.
     #[error(transparent)]
     Lab(#[from] lab::LabError),
-    /// A command that should have done well.
+    /// A command failed.
     #[error("`{command}` failed: {why}")]
     Command { command: String, why: String },
 }
 
-/// Names what was being done.
+/// Adds a description of the failed operation to an error.
 pub(crate) trait Doing<T> {
-    /// Only looked at where it failed.
+    /// Calls `what` only on failure.
     fn doing(self, what: impl FnOnce() -> String) -> Result<T, Problem>;
 }
 

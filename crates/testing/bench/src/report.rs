@@ -1,4 +1,4 @@
-//! Figures, for people and for programs.
+//! Formats results as a table or as JSON.
 
 use crate::args::FigureGroup;
 use crate::cluster::Place;
@@ -7,31 +7,31 @@ use serde_json::{Value, json};
 use std::fmt;
 use std::time::Duration;
 
-/// What a figure is held against.
+/// The target of a figure.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Target {
-    /// It is shown, and promised nowhere.
+    /// The figure is informational.
     None,
-    /// It should not be above.
+    /// Inclusive upper bound.
     AtMost(f64),
-    /// It should be below.
+    /// Exclusive upper bound.
     Below(f64),
-    /// It should not be below.
+    /// Inclusive lower bound.
     AtLeast(f64),
 }
 
-/// One number.
+/// One benchmark result.
 #[derive(Debug, Clone)]
 pub(crate) struct Figure {
     /// Name of the figure.
     pub(crate) name: String,
-    /// How much.
+    /// The measured value.
     pub(crate) measured: f64,
     /// Unit of the value.
     pub(crate) unit: &'static str,
-    /// What it is held against.
+    /// The target for the value.
     pub(crate) target: Target,
-    /// Where the target comes from, or what else to know.
+    /// The origin of the target, or other context.
     pub(crate) note: String,
 }
 
@@ -46,19 +46,19 @@ impl Figure {
         Self { name: name.into(), measured, unit, target: Target::None, note: String::new() }
     }
 
-    /// The same, held against a target.
+    /// Sets the target.
     pub(crate) fn against(mut self, target: Target) -> Self {
         self.target = target;
         self
     }
 
-    /// The same, with a remark.
+    /// Sets the note.
     pub(crate) fn note(mut self, note: impl Into<String>) -> Self {
         self.note = note.into();
         self
     }
 
-    /// Whether it reaches its target; nothing where there is none.
+    /// Whether the target is reached; `None` if there is no target.
     pub(crate) fn reached(&self) -> Option<bool> {
         match self.target {
             Target::None => None,
@@ -82,12 +82,12 @@ impl Figure {
     }
 }
 
-/// A duration as the unit of most figures.
+/// Converts a duration to milliseconds.
 pub(crate) fn in_ms(time: Duration) -> f64 {
     time.as_secs_f64() * 1_000.0
 }
 
-/// Three digits that matter.
+/// Formats a number with about three significant digits.
 fn rounded(number: f64) -> String {
     match number.abs() {
         size if size >= 100.0 => format!("{number:.0}"),
@@ -117,21 +117,21 @@ impl fmt::Display for Figure {
 
 /// Everything that was measured.
 pub(crate) struct Report {
-    /// It is printed as one document at the end.
+    /// Print one JSON document at the end instead of each figure.
     as_json: bool,
     machine: String,
     load_before: String,
-    /// In their order.
+    /// The results, in order of measurement.
     pub(crate) figures: Vec<Figure>,
-    /// What was not measured, and why.
+    /// Benchmarks that failed to run, with the reason.
     pub(crate) not_measured: Vec<(FigureGroup, String)>,
 }
 
 impl Report {
-    /// An empty one.
+    /// Creates an empty report.
     pub(crate) fn begin(place: &Place, as_json: bool) -> Self {
         let machine = format!(
-            "{} processors, {}; data in {}",
+            "{} CPUs, {}; data in {}",
             machine::processors(),
             machine::file_system(&place.dir),
             place.dir.display()
@@ -140,7 +140,7 @@ impl Report {
         Self { as_json, machine, load_before, figures: Vec::new(), not_measured: Vec::new() }
     }
 
-    /// One more figure, which is shown at once.
+    /// Adds a figure, and prints it unless the output is JSON.
     pub(crate) fn add(&mut self, figure: Figure) {
         if !self.as_json {
             println!("{figure}");
@@ -148,7 +148,7 @@ impl Report {
         self.figures.push(figure);
     }
 
-    /// The last lines: how many were reached, on what.
+    /// Returns the closing summary: the number of targets reached, and the machine.
     pub(crate) fn summary(&self) -> String {
         let held: Vec<_> = self.figures.iter().filter_map(Figure::reached).collect();
         let reached = held.iter().filter(|reached| **reached).count();
@@ -161,7 +161,7 @@ impl Report {
         )
     }
 
-    /// All of it.
+    /// Returns the whole report as JSON.
     pub(crate) fn json(&self) -> String {
         let not_measured = self.not_measured.iter();
         let not_measured = not_measured.map(|(what, why)| json!({ "what": what.to_string(), "why": why }));

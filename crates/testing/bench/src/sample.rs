@@ -1,4 +1,4 @@
-//! Many measurements of one thing.
+//! Statistics over repeated measurements.
 
 use std::time::Duration;
 
@@ -13,13 +13,13 @@ impl From<Vec<Duration>> for Sample {
 }
 
 impl Sample {
-    /// What `percent` of them are not above (nearest rank); zero if there are none.
+    /// Returns a percentile by the nearest-rank method; zero if the sample is empty.
     pub(crate) fn percentile(&self, percent: usize) -> Duration {
         let rank = (self.0.len() * percent).div_ceil(100).max(1);
         self.0.get(rank - 1).copied().unwrap_or_default()
     }
 
-    /// The one in the middle.
+    /// Returns the median.
     pub(crate) fn median(&self) -> Duration {
         self.percentile(50)
     }
@@ -40,7 +40,7 @@ impl Sample {
     }
 }
 
-/// The number in the middle; zero if there is none.
+/// Returns the median; zero if there are no values.
 pub(crate) fn median(mut all: Vec<f64>) -> f64 {
     all.sort_by(f64::total_cmp);
     all.get(all.len().saturating_sub(1) / 2).copied().unwrap_or_default()

@@ -1,4 +1,4 @@
-//! Acknowledged writes: a declaration that differs from the one before.
+//! Generates acknowledged writes by applying distinct cluster configurations.
 
 use crate::problem::{Doing as _, Problem};
 use api::ApplyRequest;
@@ -6,7 +6,7 @@ use api::client::Client;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-/// A declaration that no other call has written: what an administrator's `apply` sends.
+/// Returns a cluster configuration that differs from all previous ones.
 fn declaration() -> String {
     static NUMBER: AtomicU64 = AtomicU64::new(0);
     let number = NUMBER.fetch_add(1, Ordering::Relaxed);
@@ -17,15 +17,15 @@ fn declaration() -> String {
     )
 }
 
-/// One write, and how long it took until it was acknowledged.
+/// Performs one write and returns its latency.
 pub(crate) async fn write(client: &Client) -> Result<Duration, Problem> {
     let request = ApplyRequest { text: declaration(), dry_run: false, if_revision: None };
     let begun = Instant::now();
-    client.apply(&request).await.doing(|| "applying a declaration".to_owned())?;
+    client.apply(&request).await.doing(|| "applying a cluster configuration".to_owned())?;
     Ok(begun.elapsed())
 }
 
-/// Writes one after the other until `until`, and returns how many there were.
+/// Writes sequentially until `until`, and returns the number of writes.
 pub(crate) async fn write_until(client: &Client, until: Instant) -> Result<u64, Problem> {
     let mut count = 0;
     while Instant::now() < until {

@@ -1,4 +1,4 @@
-//! A cluster on machines that are busy with something else: three nodes form, and keep their leader and their leases.
+//! Checks that three nodes form a cluster and keep their leader and leases under CPU and disk saturation.
 
 use crate::cluster::{Cluster, Place};
 use crate::load::{Kind, Load, ten_syncs};
@@ -7,13 +7,13 @@ use crate::report::{Figure, Target, in_ms};
 use api::{ApplyRequest, Status};
 use std::time::{Duration, Instant};
 
-/// Three nodes form within this, in milliseconds.
+/// Target for forming a three-node cluster, in milliseconds.
 const FORMED_MS: f64 = 5_000.0;
 
-/// The event that tells of an election.
+/// ID of the event that reports an election.
 const LEADER_CHANGED: u32 = 20203;
 
-/// Measures.
+/// Runs the benchmark.
 pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
     let mut figures = Vec::new();
     for kind in [Kind::Processor, Kind::Disk] {
@@ -21,7 +21,7 @@ pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
         let floor = if kind == Kind::Disk { in_ms(ten_syncs(&place.dir)?) } else { 0.0 };
         let begun = Instant::now();
         let mut cluster = Cluster::form(place).await?;
-        let formed = Figure::time(format!("beside {kind}: three nodes form"), begun.elapsed());
+        let formed = Figure::time(format!("with {kind}: three nodes form"), begun.elapsed());
         let note = if kind == Kind::Disk {
             format!("ten plain syncs take {floor:.0} ms there")
         } else {
@@ -34,10 +34,10 @@ pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
     Ok(figures)
 }
 
-/// How often another leader is elected meanwhile, and how often a node loses what it has.
+/// Counts elections and lost leases during the observation period.
 async fn kept(cluster: &mut Cluster, watched: Duration) -> Result<Vec<Figure>, Problem> {
     let client = cluster.daemons[0].client();
-    // They are spread, so that each node has a lease to lose.
+    // The groups are spread across the nodes, so that each node holds a lease.
     let group = |number| {
         format!("[[group]]\nname = \"g{number}\"\n[[group.resource]]\nname = \"d\"\ntype = \"dummy\"\n")
     };

@@ -1,8 +1,8 @@
-//! One writer's acknowledged writes, beside the floor of this machine.
+//! Commit latency of one writer, compared with the lower bound of this machine.
 //!
-//! A write is acknowledged when a majority has it on disk, so its floor is one fsync at the leader,
-//! one at a follower, and a round trip between them. The promise is four times that. What the
-//! client adds by connecting and speaking HTTP is measured by a request that writes nothing.
+//! A write is acknowledged when a majority has it on disk, so the lower bound is one fsync on the leader,
+//! one on a follower, and a round trip between them. The target is four times that. A read-only request
+//! measures the overhead of connecting and of HTTP.
 
 use super::floor;
 use crate::cluster::{Cluster, Place};
@@ -12,14 +12,14 @@ use crate::sample::Sample;
 use crate::writer::write;
 use std::time::Instant;
 
-/// Writes before the measurement: connections are made, code is in memory.
+/// Unmeasured writes that establish connections and page in the code.
 const WARM_UP: usize = 50;
-/// Writes that are measured.
+/// Number of measured writes.
 const WRITES: usize = 500;
-/// How many times the floor a write may take.
+/// Target, as a multiple of the lower bound.
 const TIMES: u32 = 4;
 
-/// Measures.
+/// Runs the benchmark.
 pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
     let mut cluster = Cluster::form(place).await?;
     let leader = cluster.whole().await?;
@@ -29,7 +29,7 @@ pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
     for _ in 0..WARM_UP {
         write(&client).await?;
     }
-    // In turns: what a disk does in a millisecond or in four depends on who else uses it just then.
+    // Interleave the measurements, because disk latency varies with other activity on the machine.
     let (mut fsyncs, mut reads, mut writes) = (Vec::new(), Vec::new(), Vec::new());
     for _ in 0..WRITES {
         fsyncs.push(disk.write()?);
@@ -48,6 +48,6 @@ pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
         Figure::time("floor: loopback round trip, p50", round_trip.median()),
         Figure::time("acknowledged write, p50", writes.median()).against(target).note(from),
         Figure::time("acknowledged write, p99", writes.percentile(99)),
-        Figure::time("of it HTTP and client (a read), p50", reads.median()),
+        Figure::time("HTTP and client overhead (a read), p50", reads.median()),
     ])
 }

@@ -1,4 +1,4 @@
-//! Components: how soon a change is known everywhere, what looking after them costs, and how fast files are read.
+//! Component benchmarks: detection latency, monitoring cost and hashing speed.
 
 mod closed;
 mod detection;

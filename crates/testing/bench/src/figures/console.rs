@@ -1,4 +1,4 @@
-//! The web console in headless Chromium, over TLS, at a node that does not lead.
+//! The web console in headless Chromium, over TLS, on a follower.
 
 use super::many_groups::file;
 use crate::cluster::Place;
@@ -12,13 +12,13 @@ use std::time::{Duration, Instant};
 
 const ROUNDS: u64 = 11;
 
-/// Milliseconds from the time of the newest event to the moment at which it is in the page.
+/// Records the milliseconds from the timestamp of the newest event until it appears on the page.
 const WATCH_EVENTS: &str = "window.delay = null; new MutationObserver((_, observer) => {
     const time = Date.parse(document.querySelector('.events time').dateTime);
     if (time >= window.begun) { window.delay = Date.now() - time; observer.disconnect(); }
 }).observe(document.body, {subtree: true, childList: true}); window.begun = Date.now()";
 
-/// Measures.
+/// Runs the benchmark.
 pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
     let mut figures = Vec::new();
     if !browser::is_installed() {
@@ -31,7 +31,7 @@ pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
         let mut browser = Browser::start(hosts.host(nodes));
         let link = link(&hosts)?;
         browser.open(&link);
-        browser.wait_for_text("h1", "Everything runs.");
+        browser.wait_for_text("h1", "All groups are online.");
         let (kib, paint_ms) = first_page(&mut browser, link.split('#').next().unwrap_or_default());
         let target = |ms| if nodes == 3 { Target::AtMost(ms) } else { Target::None };
         let name = format!("{groups} groups on {nodes} nodes: first page");
@@ -44,9 +44,9 @@ pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
         figures.push(
             Figure::number("  from event to page", median(delays), "ms").against(target(200.0)).note(note),
         );
-        if let Some(folder) = std::env::var_os("STEADFAST_SCREENSHOTS") {
+        if let Some(dir) = std::env::var_os("STEADFAST_SCREENSHOTS") {
             let _ = std::fs::write(
-                std::path::Path::new(&folder).join(format!("{groups}-groups.png")),
+                std::path::Path::new(&dir).join(format!("{groups}-groups.png")),
                 browser.screenshot(),
             );
         }
@@ -81,7 +81,7 @@ fn toggle_pause(hosts: &Hosts, round: u64) -> Result<String, Problem> {
 fn event_delays(hosts: &Hosts, browser: &mut Browser) -> Result<Vec<f64>, Problem> {
     let mut delays = Vec::new();
     for round in 0..ROUNDS * 2 {
-        // Not in step with the daemon's looks.
+        // Vary the delay to avoid synchronizing with the daemon's polling.
         std::thread::sleep(Duration::from_millis(400 + round * 13));
         browser.evaluate(WATCH_EVENTS);
         toggle_pause(hosts, round)?;
@@ -100,12 +100,12 @@ async fn beside_open_pages(hosts: &Hosts) -> Result<Figure, Problem> {
         without.as_millis(),
         pages.log().matches("page").count()
     );
-    Ok(Figure::time("  longest gap of heartbeats beside 100 pages", beside)
+    Ok(Figure::time("  longest heartbeat gap with 100 open pages", beside)
         .against(Target::Below(150.0))
         .note(note))
 }
 
-/// The greatest age that a heartbeat of `n2` reaches at another node in 20 s, with a change every second.
+/// Returns the maximum heartbeat age of `n2` on other nodes over 20 s, with one change per second.
 async fn oldest_heartbeat(hosts: &Hosts) -> Result<Duration, Problem> {
     let mut oldest_ms = 0;
     for round in 0..20 {

@@ -1,15 +1,15 @@
-//! What clients notice: of a lost node, of a move, of a failure, of everything off and on again.
+//! Outages as seen by clients.
 //!
-//! A host that belongs to nobody asks every 5 ms who has the address (`lab`'s referee), so an outage is known
-//! to 5 ms, and two owners are seen as two answers to one question. Each figure is a median of
-//! ten, or of `--rounds`.
+//! A host outside the cluster (`lab`'s referee) probes the virtual IP every 5 ms. Outages therefore have a
+//! resolution of 5 ms, and two owners appear as two replies to one probe. Each figure is the median of
+//! `--rounds` rounds (default 10).
 //!
-//! * `lost`: a node is lost at once, with its cables. `services`: the same for a web server. `stored`: for shared storage.
-//!   `fenced`: with a fence device.
-//! * `owners`: cut off, or frozen and woken.
-//! * `moved`, `failed`, `daemon`, `stall`, `repaired`: nothing is lost.
-//! * `cold`: everything was off.
-//! * `switch`: from Pacemaker or keepalived, and back.
+//! * `lost`: a node fails abruptly. `services`, `stored`, `fenced`: the same with a web server, shared storage,
+//!   or a fence device.
+//! * `owners`: the owner is partitioned, or frozen and thawed.
+//! * `moved`, `failed`, `daemon`, `stall`, `repaired`: no node fails.
+//! * `cold`: all nodes lose power.
+//! * `switch`: migration from Pacemaker or keepalived, and rollback.
 
 pub(crate) mod cold;
 pub(crate) mod daemon;
@@ -32,17 +32,17 @@ use lab::Verdict;
 use std::path::Path;
 use std::time::Duration;
 
-/// Between two questions of the referee.
+/// Interval between the referee's probes.
 const QUESTION_MS: f64 = 5.0;
-/// The referee asks for so long before anything is done, and after all is well again.
+/// Time for which the referee probes before a fault and after recovery.
 const MARGIN: Duration = Duration::from_millis(200);
 
-/// Why there can be no hosts here, said in place of the figures; none if there can.
+/// Returns the reason why lab hosts cannot be created on this machine, if any.
 pub(crate) fn no_hosts() -> Option<String> {
     lab::Lab::supported().err()
 }
 
-/// What the peers do, from the measurement that the goals were set by: none of them is run here.
+/// Returns a note on the Pacemaker and keepalived figures, which come from the measurement that set the targets.
 pub(crate) fn peers_note() -> String {
     let there = |program: &&str| {
         ["/usr/sbin", "/usr/bin", "/sbin"].iter().any(|dir| Path::new(dir).join(program).exists())
@@ -55,7 +55,7 @@ pub(crate) fn peers_note() -> String {
     format!("  Pacemaker 2.1 and keepalived 2.2: as measured on such a machine on 2026-11-22; {here}.")
 }
 
-/// A file for the cluster: the group of an address and what depends on it.
+/// Returns a cluster configuration with one group: a virtual IP and a resource that depends on it.
 fn file(profile: &str, app: &str) -> String {
     format!(
         "[cluster]\nname = \"bench\"\nprofile = \"{profile}\"\n\n\
@@ -70,12 +70,12 @@ fn file(profile: &str, app: &str) -> String {
 /// A program that does nothing.
 const DUMMY: &str = "type = \"dummy\"";
 
-/// For how long nobody answered, all in all.
+/// Returns the total time without a reply.
 fn outage(verdict: &Verdict) -> Duration {
     verdict.outages().iter().map(|outage| outage.lasted).sum()
 }
 
-/// The middle of all, with the least and the most beside it.
+/// Reports the median, with the minimum and maximum in the note.
 fn outage_figure(name: &str, all: Vec<Duration>, limit: Duration, note: &str) -> Figure {
     let all = Sample::from(all);
     let (least, most) = (in_ms(all.least()), in_ms(all.most()));
@@ -83,23 +83,23 @@ fn outage_figure(name: &str, all: Vec<Duration>, limit: Duration, note: &str) ->
     Figure::time(name, all.median()).against(Target::AtMost(in_ms(limit))).note(note)
 }
 
-/// For how long two answered for one address, all in all: it should never be.
+/// Reports the total time for which two hosts answered for one address. The target is zero.
 fn two_owners(name: &str, verdicts: &[Verdict], note: &str) -> Figure {
     let questions: usize = verdicts.iter().map(|verdict| verdict.several().len()).sum();
-    let note = format!("{questions} questions with two answers, {} times; {note}", verdicts.len());
-    #[expect(clippy::cast_precision_loss, reason = "there are some thousands of questions")]
+    let note = format!("{questions} probes with two replies, {} rounds; {note}", verdicts.len());
+    #[expect(clippy::cast_precision_loss, reason = "there are only thousands of probes")]
     let time = questions as f64 * QUESTION_MS;
     Figure::number(name, time, "ms").against(Target::AtMost(0.0)).note(note)
 }
 
-/// How long the cluster itself says that a takeover of the group may wait.
+/// Returns the upper bound on the group's takeover delay, as reported by the cluster.
 fn takeover_bound(all: &[Option<api::Status>]) -> Option<Duration> {
     let shown = all.iter().flatten().flat_map(|status| &status.groups);
     let mut bounds = shown.filter(|shown| shown.name == crate::hosts::GROUP);
     bounds.find_map(|shown| shown.takeover_bound_ms).map(Duration::from_millis)
 }
 
-/// Lets the referee go on for a while, with the machine left alone.
+/// Lets the referee probe for [`MARGIN`] while the machine is otherwise idle.
 async fn pause() {
     tokio::time::sleep(MARGIN).await;
 }
@@ -111,5 +111,5 @@ async fn elsewhere(hosts: &Hosts, lost: usize) -> Result<(), Problem> {
         status.node != name
             && crate::hosts::owner(status, crate::hosts::GROUP).is_some_and(|owner| owner != name)
     };
-    hosts.until("the group elsewhere", |all| all.iter().flatten().any(taken).then_some(())).await
+    hosts.until("the group to fail over", |all| all.iter().flatten().any(taken).then_some(())).await
 }

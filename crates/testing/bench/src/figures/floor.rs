@@ -1,4 +1,4 @@
-//! What this machine can do at best: a page on its disk, a round trip on its loopback network.
+//! Lower bounds of this machine: the latency of a synced page write and of a loopback round trip.
 
 use crate::problem::{Doing as _, Problem};
 use crate::sample::Sample;
@@ -24,7 +24,7 @@ pub(crate) struct Disk {
 }
 
 impl Disk {
-    /// A new file in this folder, with room: a database does not grow its file at every write either.
+    /// Creates a preallocated file in `dir`, because a database does not grow its file on every write.
     pub(crate) fn in_folder(dir: &Path) -> Result<Self, Problem> {
         let path = dir.join("floor");
         let make = || -> io::Result<File> {
@@ -39,7 +39,7 @@ impl Disk {
         Ok(Self { path, file, page: 0 })
     }
 
-    /// Writes the next page, and returns how long it took until the disk had it.
+    /// Writes and syncs the next page, and returns the latency.
     pub(crate) fn write(&mut self) -> Result<Duration, Problem> {
         let begun = Instant::now();
         let at = self.page % PAGES * PAGE.len() as u64;
@@ -50,12 +50,12 @@ impl Disk {
     }
 }
 
-/// One byte there and back over TCP on the loopback network, between two threads.
+/// Measures one-byte TCP round trips between two threads on the loopback network.
 pub(crate) fn round_trip() -> Result<Sample, Problem> {
     let measured = || -> io::Result<Sample> {
         let listener = TcpListener::bind("127.0.0.1:0")?;
         let address = listener.local_addr()?;
-        // It ends when the other side closes.
+        // The thread exits when the peer closes the connection.
         let echo = std::thread::spawn(move || -> io::Result<()> {
             let (mut stream, _) = listener.accept()?;
             stream.set_nodelay(true)?;

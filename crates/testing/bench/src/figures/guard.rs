@@ -1,8 +1,7 @@
-//! What the guard adds to a run of apt or dpkg.
+//! Overhead of the guard in apt and dpkg.
 //!
-//! On a host of its own, with a baseline of 500 files of 100 packages. Each hook is run as apt and dpkg run it, with
-//! everything that it reads in memory; and `dpkg -i` of one small package is run whole, with the hook and without, in
-//! turn.
+//! Runs on a lab host with a baseline of 500 files from 100 packages. Each hook is invoked as apt and dpkg invoke
+//! it, with a warm page cache. `dpkg -i` of one small package is also run, alternately with and without the hook.
 
 use crate::cluster::Place;
 use crate::problem::{Doing as _, Problem};
@@ -32,7 +31,7 @@ const MANY: usize = 500;
 const CONFIG: &str = "/steadfast/steadfast.toml";
 const HOOK: &str = "/etc/dpkg/dpkg.cfg.d/steadfast";
 
-/// Measures.
+/// Runs the benchmark.
 pub(crate) fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
     let lab = Lab::new(1)?;
     let host = &lab.hosts()[0];
@@ -66,9 +65,9 @@ pub(crate) fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
             .note(format!("median of {ROUNDS}")),
     );
     figures.push(
-        Figure::time("added to it by the guard", with.saturating_sub(without))
+        Figure::time("overhead of the guard", with.saturating_sub(without))
             .against(Target::AtMost(LIMIT_MS))
-            .note("in turn with those before"),
+            .note("runs interleaved with those above"),
     );
     Ok(figures)
 }
@@ -78,7 +77,7 @@ fn median(mut all: Vec<Duration>) -> Duration {
     all.get(all.len() / 2).copied().unwrap_or_default()
 }
 
-/// A baseline, the node's own file, and packages to install.
+/// Writes a baseline, the node configuration, and the packages to install.
 fn prepare() -> std::io::Result<()> {
     std::fs::create_dir_all("/steadfast/debs")?;
     std::fs::create_dir_all("/etc/dpkg/dpkg.cfg.d")?;

@@ -1,8 +1,7 @@
-//! What daemons cost that have nothing to do: memory, processor time.
+//! Memory and CPU usage of idle daemons.
 //!
-//! The proportional set size shares pages that several processes map among them, here the binary
-//! among three daemons; the resident set counts them in full, and is what a machine with one daemon
-//! sees at most.
+//! The proportional set size divides shared pages, here the binary, among the three daemons. The resident
+//! set size counts them in full, and is the upper bound for a machine with one daemon.
 
 use crate::cluster::{Cluster, Place};
 use crate::problem::Problem;
@@ -10,20 +9,20 @@ use crate::report::{Figure, Target};
 use crate::writer::write;
 use std::time::{Duration, Instant};
 
-/// How long daemons are left alone before they are looked at.
+/// Settling time before the measurement.
 const SETTLE: Duration = Duration::from_secs(10);
-/// For how long processor time is counted: the kernel counts it in hundredths of a second.
+/// Observation period for CPU time, which the kernel counts in hundredths of a second.
 const SPAN: Duration = Duration::from_secs(30);
-/// Memory, in MiB.
+/// Memory target, in MiB.
 const PSS_MIB: f64 = 30.0;
-/// Processor time, in percent of one core.
+/// CPU target, in percent of one core.
 const CPU_PERCENT: f64 = 0.5;
-/// Writes after which memory is looked at once more.
+/// Number of writes after which memory is measured again.
 const WRITES: usize = 2_000;
 /// Measured on Debian 12 with its packages, per node; shown for comparison, not measured here.
 const PEERS: &str = "for comparison, Pacemaker + Corosync idle (8 daemons): 144 MB PSS, 0.9 % of a core";
 
-/// Measures.
+/// Runs the benchmark.
 pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
     let mut cluster = Cluster::form(place).await?;
     tokio::time::sleep(SETTLE).await;
@@ -39,7 +38,7 @@ pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
     for ((role, index), before) in roles.into_iter().zip(before) {
         let used = cluster.daemons[index].cpu()?.saturating_sub(before?);
         let percent = used.as_secs_f64() / elapsed.as_secs_f64() * 100.0;
-        let figure = Figure::number(format!("{role}: processor time"), percent, "%");
+        let figure = Figure::number(format!("{role}: CPU time"), percent, "%");
         let note = format!("of one core, over {} s", SPAN.as_secs());
         figures.push(figure.against(Target::Below(CPU_PERCENT)).note(note));
     }

@@ -1,6 +1,6 @@
 //! `import`: agreement with Pacemaker's own scheduler cases, and the time for a very large CIB.
 //!
-//! The cases are not part of the project. `STEADFAST_PACEMAKER_CASES` names the folder `cts/scheduler` of Pacemaker's
+//! The cases are not part of the project. `STEADFAST_PACEMAKER_CASES` names `cts/scheduler` in Pacemaker's
 //! sources. Each case that disagrees is printed to standard error, with the feature that it uses.
 
 use crate::problem::{Doing as _, Problem};
@@ -16,14 +16,14 @@ const NOW_MS: u64 = 1_767_225_600_000;
 /// Marks of remote nodes, guest nodes, bundles and tickets in a CIB.
 const OUT_OF_SCOPE: [&str; 4] = ["type=\"remote\"", "\"remote-node\"", "<bundle", "<rsc_ticket"];
 
-/// Features that Steadfast treats differently, with their marks in the CIB, the expected result or the report. The first
-/// that a disagreeing case has counts as its reason.
+/// Features that Steadfast treats differently, with substrings that identify them in the CIB, the expected result or
+/// the importer's findings. A disagreement is attributed to the first feature that matches.
 const FEATURES: [(&str, &[&str]); 7] = [
     ("unique clones", &["a node runs one"]),
     ("a part of a group stopped or bound", &["whole group", "while its group ran"]),
     (
         "a constraint refused or changed",
-        &["only a comment", "it is reversed", "a primary cannot", "replicas cannot", "not an attribute"],
+        &["only a comment", "is reversed", "a primary cannot", "replicas cannot", "not an attribute"],
     ),
     ("asymmetrical order", &["symmetrical now"]),
     ("failed or unmanaged resources", &["FAILED", "unmanaged", "blocked", "maintenance"]),
@@ -34,8 +34,8 @@ const FEATURES: [(&str, &[&str]); 7] = [
 pub(crate) fn measure() -> Result<Vec<Figure>, Problem> {
     let mut figures = vec![large_cib()];
     match std::env::var_os("STEADFAST_PACEMAKER_CASES") {
-        Some(folder) => figures.extend(agreement(Path::new(&folder))?),
-        None => eprintln!("Pacemaker's cases are not measured: STEADFAST_PACEMAKER_CASES names no folder"),
+        Some(dir) => figures.extend(agreement(Path::new(&dir))?),
+        None => eprintln!("Skipping Pacemaker's test cases: STEADFAST_PACEMAKER_CASES is not set"),
     }
     Ok(figures)
 }
@@ -56,15 +56,15 @@ fn large_cib() -> Figure {
     Figure::time("import of a CIB of 300,000 lines", started.elapsed()).note(format!("{findings} findings"))
 }
 
-fn agreement(folder: &Path) -> Result<Vec<Figure>, Problem> {
+fn agreement(dir: &Path) -> Result<Vec<Figure>, Problem> {
     let read = |path: &Path| std::fs::read_to_string(path).doing(|| format!("read {}", path.display()));
     let (mut all, mut eligible, mut unreported, mut accepted) = (0, 0.0, 0.0, 0.0);
     let mut reasons: BTreeMap<&str, f64> = BTreeMap::new();
     for entry in
-        std::fs::read_dir(folder.join("xml")).doing(|| format!("read {}/xml", folder.display()))?.flatten()
+        std::fs::read_dir(dir.join("xml")).doing(|| format!("read {}/xml", dir.display()))?.flatten()
     {
         let name = entry.file_name().to_string_lossy().trim_end_matches(".xml").to_owned();
-        let (cib, summary) = (read(&entry.path())?, read(&folder.join(format!("summary/{name}.summary")))?);
+        let (cib, summary) = (read(&entry.path())?, read(&dir.join(format!("summary/{name}.summary")))?);
         let import = importer::import(&cib).ok();
         all += 1;
         unreported += unreported_constraints(&cib, import.as_ref());
@@ -109,10 +109,10 @@ fn disagreement(
     let has = |mark: &&str| {
         summary.contains(mark)
             || (mark.starts_with('<') && cib.contains(mark))
-            || findings.iter().any(|it| it.text.contains(mark))
+            || findings.iter().any(|finding| finding.text.contains(mark))
     };
-    let otherwise = if found.iter().all(|it| it.old.len() == it.new.len()) {
-        "the same runs, on other nodes"
+    let otherwise = if found.iter().all(|difference| difference.old.len() == difference.new.len()) {
+        "same resources on different nodes"
     } else {
         "other"
     };
@@ -120,20 +120,20 @@ fn disagreement(
     (!found.is_empty()).then_some((reason, found))
 }
 
-/// Counts by the lines of the text, and so shares nothing with the importer's parser.
+/// Counts constraints without a finding. Works on lines of text, so it is independent of the importer's parser.
 fn unreported_constraints(cib: &str, import: Option<&importer::Import>) -> f64 {
     let is_constraint = |line: &str| {
-        ["<rsc_loc", "<rsc_col", "<rsc_ord", "<rsc_tic"].iter().any(|it| line.trim_start().starts_with(it))
+        ["<rsc_loc", "<rsc_col", "<rsc_ord", "<rsc_tic"].iter().any(|prefix| line.trim_start().starts_with(prefix))
     };
     let is_reported =
-        |number| import.is_some_and(|import| import.findings.iter().any(|it| it.line == number));
+        |number| import.is_some_and(|import| import.findings.iter().any(|finding| finding.line == number));
     (1..)
         .zip(cib.lines())
         .filter(|(number, line)| is_constraint(line) && !is_reported(*number))
         .fold(0.0, |count, _| count + 1.0)
 }
 
-/// Cuts a CIB at each eighth. It is also imported without the line there, which must not panic.
+/// Truncates a CIB at each eighth and counts accepted imports. Also omits the line there, which must not panic.
 fn accepted_truncations(cib: &str) -> f64 {
     let lines: Vec<&str> = cib.trim().lines().collect();
     let is_accepted = |eighth: &usize| {

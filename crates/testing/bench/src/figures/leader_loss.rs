@@ -1,4 +1,4 @@
-//! `kill -9` of the leader, to the next acknowledged write on another node.
+//! Time from killing the leader to the next acknowledged write on another node.
 
 use crate::cluster::{Cluster, Place};
 use crate::problem::Problem;
@@ -7,16 +7,16 @@ use crate::sample::Sample;
 use crate::writer::write;
 use std::time::{Duration, Instant};
 
-/// How many leaders are lost.
+/// Number of leader failures.
 const ROUNDS: usize = 10;
-/// The longest election time-out of the profile `default` (`membership::timers`).
+/// Maximum election timeout of the `default` profile (`membership::timers`).
 const ELECTION: Duration = Duration::from_millis(300);
-/// How many of them a loss may cost.
+/// Target, as a multiple of the election timeout.
 const TIMES: u32 = 3;
-/// For how long no write is asked for; then the loss has failed to heal.
+/// Writes are retried for this long before recovery is considered to have failed.
 const LOST_FOR_GOOD: Duration = Duration::from_secs(30);
 
-/// Measures.
+/// Runs the benchmark.
 pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
     let mut cluster = Cluster::form(place).await?;
     let mut losses = Vec::new();
@@ -28,11 +28,11 @@ pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
     }
     let losses = Sample::from(losses);
     let target = Target::AtMost(in_ms(ELECTION * TIMES));
-    let note = format!("{TIMES} x the election time-out of {} ms; {ROUNDS} losses", ELECTION.as_millis());
+    let note = format!("{TIMES} x the election timeout of {} ms; {ROUNDS} failures", ELECTION.as_millis());
     Ok(vec![
-        Figure::time("leader killed to next write, least", losses.least()),
+        Figure::time("leader killed to next write, min", losses.least()),
         Figure::time("leader killed to next write, median", losses.median()).against(target).note(note),
-        Figure::time("leader killed to next write, most", losses.most()).against(target),
+        Figure::time("leader killed to next write, max", losses.most()).against(target),
     ])
 }
 
@@ -45,7 +45,7 @@ async fn lose(cluster: &mut Cluster, leader: usize, survivor: usize) -> Result<D
         match write(&client).await {
             Ok(_) => return Ok(begun.elapsed()),
             Err(problem) if begun.elapsed() > LOST_FOR_GOOD => return Err(problem),
-            // Refused while there is no leader: what a client does then is to ask again.
+            // Writes are rejected while there is no leader. Retry, as a client would.
             Err(_) => tokio::time::sleep(Duration::from_millis(5)).await,
         }
     }

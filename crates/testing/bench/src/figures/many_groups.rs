@@ -1,5 +1,5 @@
-//! Many groups at once: from one `apply` until all are online, and whether the leader keeps its office meanwhile. Then a
-//! node is lost with its third of them.
+//! Time from one `apply` until many groups are online, and leader changes during that time. Then measures the
+//! failover of the third of the groups that one node owns.
 
 use crate::cluster::{Cluster, Place};
 use crate::problem::{Doing as _, Problem};
@@ -8,16 +8,16 @@ use api::{ApplyRequest, Status};
 use std::fmt::Write as _;
 use std::time::{Duration, Instant};
 
-/// The groups of each round; the first is what the others are held against.
+/// Number of groups in each round. The first is the reference for the others.
 const SIZES: [usize; 3] = [100, 400, 1_000];
 
-/// After this, not all groups will come online.
+/// Timeout for all groups to come online.
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// Between two looks. More of them would measure the looks.
+/// Poll interval. More frequent polling would distort the result.
 const LOOK: Duration = Duration::from_millis(100);
 
-/// Measures.
+/// Runs the benchmark.
 pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
     let mut figures = Vec::new();
     let mut least: Option<f64> = None;
@@ -46,15 +46,15 @@ pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
     Ok(figures)
 }
 
-/// A result, with how often another node led meanwhile.
+/// A result, with the number of leader changes.
 enum Measured {
-    /// After so long, all groups were online.
+    /// All groups were online after this time.
     Online(Duration, usize),
-    /// So many were when nobody waited any longer.
+    /// This many groups were online at the timeout.
     Late(usize, usize),
 }
 
-/// Applies a file with so many groups, and waits for them.
+/// Applies a configuration with `size` groups, and waits until they are online.
 async fn all_online(cluster: &mut Cluster, size: usize) -> Result<Measured, Problem> {
     let first = cluster.whole().await?;
     let mut leader = Some(cluster.daemons[first].name.clone());
@@ -65,7 +65,7 @@ async fn all_online(cluster: &mut Cluster, size: usize) -> Result<Measured, Prob
     let mut changes = 0;
     loop {
         tokio::time::sleep(LOOK).await;
-        // A daemon that is too busy to answer is asked again.
+        // Retry if the daemon is too busy to respond.
         let Ok(status) = client.status().await else { continue };
         if status.leader.is_some() && status.leader != leader {
             leader = status.leader.clone();
@@ -80,10 +80,10 @@ async fn all_online(cluster: &mut Cluster, size: usize) -> Result<Measured, Prob
     }
 }
 
-/// From the end of a node's lease until all that it had is online elsewhere.
+/// Measures the time from the expiry of a node's lease until all its groups are online elsewhere.
 async fn taken_over(cluster: &mut Cluster, size: usize) -> Result<Figure, Problem> {
     let client = cluster.daemons[0].client();
-    let before = client.status().await.doing(|| "asking how the groups are".to_owned())?;
+    let before = client.status().await.doing(|| "requesting the status".to_owned())?;
     let is_other = |name: &String| Some(name) != before.leader.as_ref();
     let lost = (1..3).find(|index| is_other(&cluster.daemons[*index].name)).unwrap_or(1);
     let name = cluster.daemons[lost].name.clone();
@@ -98,7 +98,7 @@ async fn taken_over(cluster: &mut Cluster, size: usize) -> Result<Figure, Proble
     while begun.elapsed() < PATIENCE && !client.status().await.is_ok_and(|status| moved(&status)) {
         tokio::time::sleep(LOOK).await;
     }
-    let note = format!("after the {} ms for which a successor waits", wait.as_millis());
+    let note = format!("after the takeover delay of {} ms", wait.as_millis());
     let time = begun.elapsed().saturating_sub(wait);
     let figure = Figure::time(format!("{} groups of a lost node online elsewhere", waits.len()), time);
     Ok(figure.against(Target::AtMost(3_000.0)).note(note))
@@ -111,7 +111,7 @@ fn online(status: &Status) -> usize {
 pub(crate) fn file(size: usize) -> String {
     let mut text = "[cluster]\nname = \"bench\"\n".to_owned();
     for number in 0..size {
-        // Writing into a text does not fail.
+        // Writing to a string cannot fail.
         let _ = write!(
             text,
             "[[group]]\nname = \"g{number}\"\n[[group.resource]]\nname = \"d\"\ntype = \"dummy\"\n"

@@ -1,13 +1,13 @@
-//! A component that got older on a standby: when does Pacemaker notice?
+//! Measures when Pacemaker detects a downgraded component on a standby.
 //!
-//! Three hosts, or two, run Corosync and Pacemaker (`pacemaker/peer.rs`). The service on `n1` needs a library
-//! at version 4. On standbys a tar unpacked by root puts version 3 in its place (`pacemaker/vendor.rs`). After
-//! a minute, in which monitors look at the service on every host, Pacemaker is asked what it knows
-//! (`pacemaker/said.rs`). Then `n1` is lost, and it is seen who gets the service, and when. The first case,
-//! in which nothing is lost before, tells what of that is the failover itself.
+//! Two or three hosts run Corosync and Pacemaker (`pacemaker/peer.rs`). The service on `n1` needs version 4 of
+//! a library. On standbys, root unpacks version 3 over it with tar (`pacemaker/vendor.rs`). After a minute of
+//! monitor operations on every host, Pacemaker's tools are queried (`pacemaker/answers.rs`). Then `n1` fails,
+//! and the benchmark records where and when the service starts. The first case downgrades nothing and gives
+//! the plain failover time.
 //!
-//! Nothing here is promised by anybody, so no figure has a target. Everything that Pacemaker said is
-//! written into a file of the data folder. docs/compare-components.md has a run of it, with the reasons.
+//! No figure has a target. All output of Pacemaker's tools is saved in the data directory.
+//! docs/compare-components.md discusses one run.
 
 mod answers;
 pub(super) mod peer;
@@ -22,22 +22,22 @@ use lab::Host;
 use peer::Peer;
 use std::time::{Duration, SystemTime};
 
-/// From the loss of the component to what Pacemaker says of it: twelve monitors of the service.
+/// Time from the downgrade until Pacemaker is queried: twelve monitor intervals.
 const WATCHED: Duration = Duration::from_secs(60);
-/// For so long nobody starts a service that is down, after Pacemaker has nothing left to do.
+/// Time for which a stopped service is observed after Pacemaker has become idle.
 const DOWN: Duration = Duration::from_secs(60);
-/// How often each failover is measured at most: every round takes half a minute.
+/// Maximum number of rounds for each failover. A round takes half a minute.
 const ROUNDS_MAX: usize = 3;
-/// What Pacemaker said, below the data folder.
+/// File in the data directory for the output of Pacemaker's tools.
 const RECORD: &str = "pacemaker-components.txt";
 
-/// Where a component is lost, and what becomes of the service.
+/// The hosts on which the component is downgraded, and the expected outcome.
 struct Case {
     name: &'static str,
     members: usize,
     /// Indices of hosts.
     lost: &'static [usize],
-    /// Who has the service in the end.
+    /// The final owner of the service.
     taken_by: Option<usize>,
 }
 
@@ -48,9 +48,9 @@ const CASES: [Case; 4] = [
     Case { name: "both standbys", members: 3, lost: &[1, 2], taken_by: None },
 ];
 
-/// What became of the service when `n1` was lost; times are since then.
+/// The outcome of the failure of `n1`. Times are relative to the failure.
 struct Failover {
-    /// When it was lost, since 1970.
+    /// Time of the failure, since the Unix epoch.
     lost_at: Duration,
     /// Starts that failed, in the order of their hosts.
     failed: Vec<Duration>,
@@ -58,24 +58,24 @@ struct Failover {
     back: Option<Duration>,
 }
 
-/// Why it cannot be measured here; nothing if it can.
+/// Returns the reason why the benchmark cannot run on this machine, if any.
 pub(crate) fn missing() -> Option<String> {
     Peer::missing()
 }
 
-/// Measures.
+/// Runs the benchmark.
 pub(crate) fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
     let versions = Peer::versions();
     let mut text = format!("{versions}\n\n");
     let mut figures = Vec::new();
     for case in &CASES {
         let measured = case.measure(place.rounds.min(ROUNDS_MAX), &mut text);
-        // What was said before something went wrong tells most about it.
+        // Save the output even on failure, when it is most useful.
         let path = place.dir.join(RECORD);
         std::fs::write(&path, &text).doing(|| format!("write {}", path.display()))?;
         figures.extend(measured?);
     }
-    eprintln!("  {versions}\n  what they said: {}", place.dir.join(RECORD).display());
+    eprintln!("  {versions}\n  tool output: {}", place.dir.join(RECORD).display());
     Ok(figures)
 }
 
@@ -97,13 +97,13 @@ impl Case {
             all.push(self.fail_over(&peer)?);
         }
         figures.extend(self.failed_starts(&all, &why.failure));
-        let back = Sample::from(all.iter().filter_map(|one| one.back).collect::<Vec<_>>());
+        let back = Sample::from(all.iter().filter_map(|failover| failover.back).collect::<Vec<_>>());
         let by = self.taken_by.map_or("nobody", |index| peer.host(index).name());
         figures.push(self.times("service again", &back, &format!("on {by}")));
         Ok(figures)
     }
 
-    /// Loses the components, and asks what is known of it.
+    /// Downgrades the components, and compares the output of Pacemaker's tools before and after.
     fn watch(&self, peer: &Peer, text: &mut String) -> Result<Vec<Figure>, Problem> {
         if self.lost.is_empty() {
             return Ok(Vec::new());
@@ -125,7 +125,7 @@ impl Case {
             WATCHED.as_secs(),
             if signs.is_empty() { "none has changed".to_owned() } else { signs.join(", ") },
             looks.join(", "),
-            answers::planned(&after).unwrap_or_else(|| "no plan was told".to_owned())
+            answers::planned(&after).unwrap_or_else(|| "no plan was reported".to_owned())
         );
         #[expect(clippy::cast_precision_loss, reason = "there are some questions")]
         Ok(vec![self.figure("signs before n1 is lost", signs.len() as f64, "").note(note)])
@@ -135,7 +135,7 @@ impl Case {
         self.lost.iter().try_for_each(|index| vendor::overwrite(peer.host(*index), 3))
     }
 
-    /// Loses `n1`, and waits until the service runs again or everybody has failed to start it.
+    /// Fails `n1`, and waits until the service runs again or has failed to start on every standby.
     fn fail_over(&self, peer: &Peer) -> Result<Failover, Problem> {
         let lost_at = now();
         peer.lose_the_first()?;
@@ -148,7 +148,7 @@ impl Case {
         Ok(seen)
     }
 
-    /// What Pacemaker says of it afterwards, and whether the service stays down where it is.
+    /// Queries Pacemaker after the failover, and checks whether a stopped service stays down.
     fn aftermath(&self, peer: &Peer, lost_at: Duration, text: &mut String) -> Result<Aftermath, Problem> {
         let asked = peer.host(1);
         peer.settled(asked)?;
@@ -158,19 +158,19 @@ impl Case {
             let back = outcome(peer, lost_at)?.back;
             still_down = back.is_none().then(|| now().saturating_sub(lost_at));
         }
-        let said = ask_afterwards(asked)?;
-        record(text, &format!("{}: after the loss of n1", self.name), &said);
-        let failure = answers::failure(&said).unwrap_or_default();
-        Ok(Aftermath { still_down, planned: answers::planned(&said).unwrap_or_default(), failure })
+        let outputs = ask_afterwards(asked)?;
+        record(text, &format!("{}: after the loss of n1", self.name), &outputs);
+        let failure = answers::failure(&outputs).unwrap_or_default();
+        Ok(Aftermath { still_down, planned: answers::planned(&outputs).unwrap_or_default(), failure })
     }
 
-    /// When starts failed: of every host that tried.
+    /// Reports the time of the failed start on each host that attempted one.
     fn failed_starts(&self, all: &[Failover], why: &str) -> Vec<Figure> {
         let of = |number: usize| {
-            let times = all.iter().filter_map(|one| one.failed.get(number).copied());
+            let times = all.iter().filter_map(|failover| failover.failed.get(number).copied());
             self.times(&format!("failed start {}", number + 1), &Sample::from(times.collect::<Vec<_>>()), why)
         };
-        let most = all.iter().map(|one| one.failed.len()).max().unwrap_or_default();
+        let most = all.iter().map(|failover| failover.failed.len()).max().unwrap_or_default();
         (0..most).map(of).collect()
     }
 
@@ -178,7 +178,7 @@ impl Case {
         Figure::number(format!("{}: {what}", self.name), measured, unit)
     }
 
-    /// The middle of all, in seconds since the loss of `n1`.
+    /// Reports the median, in seconds since the failure of `n1`.
     fn times(&self, what: &str, all: &Sample, note: &str) -> Figure {
         let [least, most] = [all.least(), all.most()].map(|time| time.as_secs_f64());
         let note = format!("after the loss of n1; {least:.1} to {most:.1}, {} times; {note}", all.count());
@@ -186,15 +186,15 @@ impl Case {
     }
 }
 
-/// What is left of a failover.
+/// The state after a failover.
 struct Aftermath {
-    /// For how long nobody has started the service since the loss of `n1`; nothing if it runs.
+    /// Downtime since the failure of `n1`; `None` if the service is running.
     still_down: Option<Duration>,
     planned: String,
     failure: String,
 }
 
-/// What the agents' journals tell of the starts since then.
+/// Reads the start attempts after `since` from the agents' journals.
 fn outcome(peer: &Peer, since: Duration) -> Result<Failover, Problem> {
     let mut found = Failover { lost_at: since, failed: Vec::new(), back: None };
     for host in peer.hosts().iter().filter(|host| host.is_up()) {
@@ -209,7 +209,7 @@ fn outcome(peer: &Peer, since: Duration) -> Result<Failover, Problem> {
     Ok(found)
 }
 
-/// How many monitors there were, and what they answered.
+/// Formats the number of monitor operations and their exit codes.
 fn monitors(calls: &[vendor::Call]) -> String {
     let mut answers: Vec<_> =
         calls.iter().filter(|call| call.action == "monitor").map(|call| call.answer).collect();
@@ -217,10 +217,10 @@ fn monitors(calls: &[vendor::Call]) -> String {
     answers.sort_unstable();
     answers.dedup();
     let answers: Vec<_> = answers.iter().map(u8::to_string).collect();
-    format!("{count} (answer {})", answers.join(" and "))
+    format!("{count} (exit code {})", answers.join(" and "))
 }
 
-/// Since 1970, as the agents' journals count.
+/// Returns the time since the Unix epoch, as used in the agents' journals.
 fn now() -> Duration {
     SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default()
 }

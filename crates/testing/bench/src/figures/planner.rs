@@ -1,9 +1,8 @@
-//! The planner, on clusters of the sizes that it is promised for.
+//! Planner performance at the supported cluster sizes.
 //!
-//! It is called in this process, as the daemon calls it: a function, with nothing around it. Times are
-//! those on the wall, of many runs; memory is measured in a process of its own, which does nothing else
-//! (`memory`). Where `crm_simulate` is installed, it plans the same plain cluster beside it
-//! (`pacemaker`).
+//! The planner is called in this process as a plain function, as in the daemon. Times are wall-clock times over
+//! many runs. Memory is measured in a separate process (`memory`). If `crm_simulate` is installed, it plans
+//! the same unconstrained cluster for comparison (`pacemaker`).
 
 mod cib;
 mod cluster;
@@ -20,23 +19,23 @@ use planner::{State, View};
 use rustix::time::{ClockId, clock_gettime};
 use std::time::{Duration, Instant};
 
-/// The cluster that most promises are about.
+/// Nodes and groups of the cluster to which most targets refer.
 const USUAL: (usize, usize) = (32, 1_000);
-/// The largest that is promised.
+/// The largest supported cluster.
 const LARGE: (usize, usize) = (200, 5_000);
-/// A plan for each, in milliseconds.
+/// Targets for one plan, in milliseconds.
 const USUAL_MS: f64 = 20.0;
 const LARGE_MS: f64 = 200.0;
-/// Memory for the former, in MiB, what is planned from included.
+/// Memory target for [`USUAL`], including the input, in MiB.
 const MEMORY_MIB: f64 = 100.0;
-/// After one resource's failure, in milliseconds.
+/// Target after one resource failure, in milliseconds.
 const FAILURE_MS: f64 = 5.0;
-/// For the loss of every node in turn, in milliseconds.
+/// Target for simulating the failure of every node in turn, in milliseconds.
 const WHAT_IF_MS: f64 = 1_000.0;
-/// How often each is done.
+/// Number of runs for each figure.
 const RUNS: usize = 25;
 
-/// Measures.
+/// Runs the benchmark.
 pub(crate) fn measure() -> Result<Vec<Figure>, Problem> {
     let usual = Cluster::placed(USUAL.0, USUAL.1, true);
     let large = Cluster::placed(LARGE.0, LARGE.1, true);
@@ -61,7 +60,7 @@ pub(crate) fn measure() -> Result<Vec<Figure>, Problem> {
     Ok(figures)
 }
 
-/// Many plans from the same knowledge.
+/// Times repeated plans from the same input.
 fn sample(spec: &ClusterSpec, view: &View) -> Sample {
     let once = |_| {
         let begun = Instant::now();
@@ -73,8 +72,8 @@ fn sample(spec: &ClusterSpec, view: &View) -> Sample {
     Sample::from((0..RUNS).map(once).collect::<Vec<Duration>>())
 }
 
-/// The processor time of a plan, in seconds: the mean of many, after one that is not counted. Unlike the
-/// time on the wall it does not hold what others did.
+/// Returns the mean CPU time of a plan in seconds, after one warm-up run. Unlike wall-clock time, it excludes
+/// other activity on the machine.
 fn cpu_seconds(spec: &ClusterSpec, view: &View) -> f64 {
     drop(planner::plan(spec, view));
     let before = cpu();
@@ -84,7 +83,7 @@ fn cpu_seconds(spec: &ClusterSpec, view: &View) -> f64 {
     (cpu() - before).as_secs_f64() / RUNS as f64
 }
 
-/// The processor time of this thread.
+/// Returns the CPU time of this thread.
 fn cpu() -> Duration {
     let time = clock_gettime(ClockId::ThreadCPUTime);
     let seconds = u64::try_from(time.tv_sec).unwrap_or_default();
@@ -97,13 +96,13 @@ fn time(what: &str, size: (usize, usize), spec: &ClusterSpec, view: &View) -> Fi
     let name = format!("plan, {what}: {} x {}", size.0, size.1 * OF_GROUP);
     let most = crate::report::in_ms(times.most());
     Figure::time(name, times.median())
-        .note(format!("median of {}; most {most:.1} ms; {steps} steps", times.count()))
+        .note(format!("median of {}; max {most:.1} ms; {steps} steps", times.count()))
 }
 
-/// What four times the resources cost: on as many nodes, and on four times as many, so that each has as
-/// much as before. N is the number of resources. Up to some 8,000 of them it is N log N; beyond, what grows
-/// more is looking names up (`problem::build`): the file and the view of 16,000 are some 15 MiB in small
-/// pieces, which the caches next to a processor do not hold.
+/// Measures the cost of four times the resources, on the same number of nodes and on four times as many.
+/// Up to about 8,000 resources, the cost is N log N. Beyond that, name lookups (`problem::build`) grow
+/// faster: the configuration and view of 16,000 resources take about 15 MiB in small allocations, which
+/// exceeds the CPU caches.
 fn growth(spec: &ClusterSpec, view: &View) -> [Figure; 2] {
     let few = (USUAL.1 * OF_GROUP) as f64;
     let limit = Target::AtMost(4.0 * (4.0 * few).ln() / few.ln());
@@ -116,14 +115,14 @@ fn growth(spec: &ClusterSpec, view: &View) -> [Figure; 2] {
     [
         Figure::number("plan: 4 x the resources cost", ratio(USUAL.0), "times")
             .against(limit)
-            .note("N log N; processor time, on as many nodes"),
+            .note("N log N; CPU time, same number of nodes"),
         Figure::number("plan: 4 x the resources and nodes cost", ratio(USUAL.0 * 4), "times")
             .against(limit)
-            .note("N log N; processor time, one node lost as before"),
+            .note("N log N; CPU time, one node lost as before"),
     ]
 }
 
-/// One resource of one group failed: restarted where it is, or its group moved.
+/// Times the plan after one resource failure: a local restart, and a failover of the group.
 fn failures(cluster: &Cluster) -> [Figure; 2] {
     let group = &cluster.spec.groups[USUAL.1 / 2];
     let resource = &group.resources[1].name;
@@ -135,11 +134,11 @@ fn failures(cluster: &Cluster) -> [Figure; 2] {
     let limit = Target::AtMost(FAILURE_MS);
     [
         time("a resource failed", USUAL, &cluster.spec, &once).against(limit),
-        time("it failed too often", USUAL, &cluster.spec, &often).against(limit),
+        time("restart limit reached", USUAL, &cluster.spec, &often).against(limit),
     ]
 }
 
-/// Every node lost in turn: the supposition, and a plan for each.
+/// Times applying the hypothesis and planning, for the failure of every node in turn.
 fn what_if(cluster: &Cluster) -> Figure {
     let all = |_| {
         let begun = Instant::now();
@@ -153,5 +152,5 @@ fn what_if(cluster: &Cluster) -> Figure {
     let most = crate::report::in_ms(times.most());
     Figure::time(format!("what if, each of {} nodes in turn", USUAL.0), times.median())
         .against(Target::AtMost(WHAT_IF_MS))
-        .note(format!("median of {}; most {most:.0} ms", times.count()))
+        .note(format!("median of {}; max {most:.0} ms", times.count()))
 }

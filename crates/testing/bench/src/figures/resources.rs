@@ -1,4 +1,4 @@
-//! What looking after resources costs, and how soon what happens to them is noticed.
+//! Overhead and failure detection latency of the resource monitor.
 
 use crate::cluster::Place;
 use crate::monitor::Monitor;
@@ -13,25 +13,25 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-/// Resources that are looked after, each ten seconds.
+/// Number of resources, each checked every ten seconds.
 const MANY: usize = 1_000;
-/// For how long.
+/// Observation period.
 const SPAN: Duration = Duration::from_secs(30);
-/// Processor time for that, in percent of one core.
+/// CPU target, in percent of one core.
 const CPU_PERCENT: f64 = 2.0;
-/// Memory for that, in MiB.
+/// Memory target, in MiB.
 const PSS_MIB: f64 = 60.0;
-/// How soon a killed process is noticed, in milliseconds.
+/// Target for detecting a killed process, in milliseconds.
 const NOTICED_MS: f64 = 20.0;
-/// How long adding and announcing an address may take, in milliseconds.
+/// Target for adding and announcing an address, in milliseconds.
 const ADDRESS_MS: f64 = 10.0;
-/// What a call of an agent may cost beside the agent itself, in milliseconds of processor time.
+/// Target for the overhead of an agent call, in milliseconds of CPU time.
 const CALL_MS: f64 = 1.0;
-/// How often both are measured, in turns.
+/// Number of interleaved rounds of monitored and direct agent calls.
 const ROUNDS: usize = 7;
-/// How often each of these is done.
+/// Number of repetitions of each operation.
 const TIMES: usize = 100;
-/// An agent that does next to nothing.
+/// An agent that does almost no work.
 const AGENT: &str = "/usr/lib/ocf/resource.d/heartbeat/Dummy";
 
 const NEVER: Checks = Checks {
@@ -41,32 +41,32 @@ const NEVER: Checks = Checks {
     is_alive_deadline_ms: 20_000,
 };
 
-/// Measures.
+/// Runs the benchmark.
 pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
-    let folder = place.dir.join(format!("bench-monitor-{}", std::process::id()));
-    fs::create_dir_all(&folder).doing(|| format!("make {}", folder.display()))?;
-    let measured = all(place, &folder).await;
-    let _ = fs::remove_dir_all(&folder);
+    let dir = place.dir.join(format!("bench-monitor-{}", std::process::id()));
+    fs::create_dir_all(&dir).doing(|| format!("make {}", dir.display()))?;
+    let measured = all(place, &dir).await;
+    let _ = fs::remove_dir_all(&dir);
     measured
 }
 
-async fn all(place: &Place, folder: &Path) -> Result<Vec<Figure>, Problem> {
-    let mut figures = many(place, folder).await?;
-    figures.push(killed(place, folder).await?);
+async fn all(place: &Place, dir: &Path) -> Result<Vec<Figure>, Problem> {
+    let mut figures = many(place, dir).await?;
+    figures.push(killed(place, dir).await?);
     match Path::new(AGENT).exists() {
-        true => figures.extend(agent(place, folder).await?),
+        true => figures.extend(agent(place, dir).await?),
         false => eprintln!("  SKIPPED the cost of an agent's call: no {AGENT}"),
     }
     match rustix::process::geteuid().is_root() {
-        true => figures.push(address(place, folder).await?),
-        false => eprintln!("  SKIPPED adding an address: only root may"),
+        true => figures.push(address(place, dir).await?),
+        false => eprintln!("  SKIPPED adding an address: requires root"),
     }
     Ok(figures)
 }
 
-/// A thousand dummies.
-async fn many(place: &Place, folder: &Path) -> Result<Vec<Figure>, Problem> {
-    let mut monitor = Monitor::start(&place.binary, folder, &[]).await?;
+/// Measures the cost of monitoring 1,000 dummy resources.
+async fn many(place: &Place, dir: &Path) -> Result<Vec<Figure>, Problem> {
+    let mut monitor = Monitor::start(&place.binary, dir, &[]).await?;
     let checks = Checks { looks_alive_ms: 10_000, is_alive_ms: 60_000, ..Checks::default() };
     for number in 0..MANY {
         let name = format!("d{number}");
@@ -81,26 +81,26 @@ async fn many(place: &Place, folder: &Path) -> Result<Vec<Figure>, Problem> {
     for number in 0..MANY {
         monitor.call(&format!("d{number}"), Verb::Offline).await?;
     }
-    let note = format!("{MANY} dummies, a look at each every 10 s");
+    let note = format!("{MANY} dummy resources, each checked every 10 s");
     Ok(vec![
-        Figure::number("monitor: processor time", percent, "%")
+        Figure::number("monitor: CPU time", percent, "%")
             .against(Target::AtMost(CPU_PERCENT))
             .note(note),
         Figure::number("monitor: memory (PSS)", pss, "MiB").against(Target::AtMost(PSS_MIB)),
     ])
 }
 
-/// From the kill of a process to the word of it.
-async fn killed(place: &Place, folder: &Path) -> Result<Figure, Problem> {
-    let mut monitor = Monitor::start(&place.binary, folder, &[]).await?;
-    // No other process of this machine sleeps for so long.
+/// Measures the time from killing a process to the monitor's notification.
+async fn killed(place: &Place, dir: &Path) -> Result<Figure, Problem> {
+    let mut monitor = Monitor::start(&place.binary, dir, &[]).await?;
+    // The unique argument identifies the process.
     let seconds = format!("{}", 1_000_000 + u64::from(std::process::id()));
     monitor.open("p", "process", json!({ "command": ["/bin/sleep", &seconds] }), NEVER).await?;
     let mut all = Vec::new();
     for _ in 0..TIMES {
         monitor.call("p", Verb::Online).await?;
         monitor.watch("p").await?;
-        // The answer to a call that comes after it shows that the order to watch has been taken.
+        // The response to a later call proves that the watch request has been processed.
         monitor.call("p", Verb::LooksAlive).await?;
         let pid = sleeping(&seconds).doing(|| "find the process".to_owned())?;
         let begun = Instant::now();
@@ -111,7 +111,7 @@ async fn killed(place: &Place, folder: &Path) -> Result<Figure, Problem> {
         all.push(begun.elapsed());
     }
     let all = Sample::from(all);
-    let note = format!("most of {} kills; median {:.2} ms", all.count(), all.median().as_secs_f64() * 1e3);
+    let note = format!("max of {} kills; median {:.2} ms", all.count(), all.median().as_secs_f64() * 1e3);
     Ok(Figure::time("a killed process is noticed after", all.most())
         .against(Target::AtMost(NOTICED_MS))
         .note(note))
@@ -122,21 +122,21 @@ fn sleeping(seconds: &str) -> std::io::Result<Pid> {
     for entry in fs::read_dir("/proc")?.flatten() {
         let Some(pid) = entry.file_name().to_str().and_then(|name| name.parse().ok()) else { continue };
         if fs::read(entry.path().join("cmdline")).is_ok_and(|line| line == wanted.as_bytes()) {
-            return Pid::from_raw(pid).ok_or_else(|| std::io::Error::other("it has no number"));
+            return Pid::from_raw(pid).ok_or_else(|| std::io::Error::other("invalid PID"));
         }
     }
-    Err(std::io::Error::other("nobody sleeps"))
+    Err(std::io::Error::other("no matching sleep process"))
 }
 
-/// An agent's `monitor`, through the monitor and by hand.
-async fn agent(place: &Place, folder: &Path) -> Result<Vec<Figure>, Problem> {
-    let mut monitor = Monitor::start(&place.binary, folder, &[]).await?;
+/// Compares an agent's `monitor` action through the resource monitor with a direct call.
+async fn agent(place: &Place, dir: &Path) -> Result<Vec<Figure>, Problem> {
+    let mut monitor = Monitor::start(&place.binary, dir, &[]).await?;
     monitor.open("a", "ocf:heartbeat:Dummy", json!({}), NEVER).await?;
     monitor.call("a", Verb::Online).await?;
     monitor.call("a", Verb::LooksAlive).await?;
     let mut beyond = Vec::new();
     let mut alone = Vec::new();
-    // In turns, so that what else this machine does meets both alike.
+    // Interleave the measurements, so that other load affects both equally.
     for _ in 0..ROUNDS {
         let before = cpu_of_the_whole(monitor.pid())?;
         for _ in 0..TIMES {
@@ -153,17 +153,17 @@ async fn agent(place: &Place, folder: &Path) -> Result<Vec<Figure>, Problem> {
         all[all.len() / 2] * 1e3 / f64::from(u32::try_from(TIMES).unwrap_or(u32::MAX))
     };
     let note = format!(
-        "median of {ROUNDS} times {TIMES} calls of {AGENT}; the agent by hand takes {:.1} ms",
+        "median of {ROUNDS} times {TIMES} calls of {AGENT}; a direct call takes {:.1} ms",
         each(alone)
     );
     Ok(vec![
-        Figure::number("an agent's call, beside the agent", each(beyond), "ms CPU")
+        Figure::number("overhead of an agent call", each(beyond), "ms CPU")
             .against(Target::AtMost(CALL_MS))
             .note(note),
     ])
 }
 
-/// What as many calls cost that nobody looks after, in seconds.
+/// Returns the CPU time of the same number of direct agent calls, in seconds.
 fn by_hand() -> Result<f64, Problem> {
     let before = cpu_of_the_whole(std::process::id())?;
     for _ in 0..TIMES {
@@ -181,11 +181,11 @@ fn by_hand() -> Result<f64, Problem> {
     Ok(cpu_of_the_whole(std::process::id())? - before)
 }
 
-/// An address is added and announced, in a network of its own.
-async fn address(place: &Place, folder: &Path) -> Result<Figure, Problem> {
+/// Measures adding and announcing an address in a separate network namespace.
+async fn address(place: &Place, dir: &Path) -> Result<Figure, Problem> {
     let space = Space::make(format!("steadfast-bench-{}", std::process::id()))?;
     let wrapped = ["ip", "netns", "exec", space.0.as_str()];
-    let mut monitor = Monitor::start(&place.binary, folder, &wrapped).await?;
+    let mut monitor = Monitor::start(&place.binary, dir, &wrapped).await?;
     monitor.open("ip", "ip-address", json!({ "address": "10.77.0.100/24" }), NEVER).await?;
     let mut all = Vec::new();
     for _ in 0..TIMES {
@@ -195,13 +195,13 @@ async fn address(place: &Place, folder: &Path) -> Result<Figure, Problem> {
         monitor.call("ip", Verb::Offline).await?;
     }
     let all = Sample::from(all);
-    let note = format!("median of {}; most {:.1} ms", all.count(), all.most().as_secs_f64() * 1e3);
+    let note = format!("median of {}; max {:.1} ms", all.count(), all.most().as_secs_f64() * 1e3);
     Ok(Figure::time("an address added and announced", all.median())
         .against(Target::AtMost(ADDRESS_MS))
         .note(note))
 }
 
-/// A network with one interface, removed with this value.
+/// A network namespace with a veth pair, deleted when dropped.
 struct Space(String);
 
 impl Space {
@@ -231,18 +231,18 @@ impl Drop for Space {
     }
 }
 
-/// The time that a process has run, to the nanosecond, all its threads together.
+/// Returns the CPU time of all threads of a process, with nanosecond resolution.
 fn cpu(pid: u32) -> Result<Duration, Problem> {
-    let folder = format!("/proc/{pid}/task");
+    let dir = format!("/proc/{pid}/task");
     let mut nanos = 0;
-    for task in fs::read_dir(&folder).doing(|| format!("read {folder}"))?.flatten() {
+    for task in fs::read_dir(&dir).doing(|| format!("read {dir}"))?.flatten() {
         let text = fs::read_to_string(task.path().join("schedstat")).unwrap_or_default();
         nanos += text.split(' ').next().and_then(|word| word.parse::<u64>().ok()).unwrap_or(0);
     }
     Ok(Duration::from_nanos(nanos))
 }
 
-/// The time that a process and the children that it has waited for have run, in seconds. The kernel
+/// Returns the CPU time of a process and its reaped children, in seconds. The kernel
 /// counts it in hundredths, which is why a hundred calls are measured at once.
 pub(super) fn cpu_of_the_whole(pid: u32) -> Result<f64, Problem> {
     let path = format!("/proc/{pid}/stat");

@@ -1,25 +1,24 @@
-//! Clusters of several sizes that have nothing to do, all on this machine: how long they take to form, and the processor
-//! time of each node.
+//! Formation time and idle CPU usage of clusters of several sizes, all on this machine.
 
 use crate::cluster::{Cluster, Place};
 use crate::problem::Problem;
 use crate::report::{Figure, Report, Target};
 use std::time::{Duration, Instant};
 
-/// The first is what the others are held against. Every node sends heartbeats to every other one: of 60 nodes those of the
-/// usual profile alone would keep two processors busy.
+/// The first size is the reference. Every node sends heartbeats to every other node: with 60 nodes, the heartbeats
+/// of the `default` profile alone would saturate two CPUs.
 const SIZES: [(usize, &str); 4] = [(3, "default"), (9, "default"), (18, "default"), (60, "patient")];
 
-/// How long daemons are left alone before they are looked at.
+/// Settling time before the measurement.
 const SETTLE: Duration = Duration::from_secs(10);
 
-/// For how long processor time is counted.
+/// Observation period for CPU time.
 const SPAN: Duration = Duration::from_secs(20);
 
-/// So many times the cost of 3 nodes may 18 have, for the leader and for each other node.
+/// Target ratio of CPU usage with 18 nodes to that with 3, for the leader and for another node.
 const GROWTH: [(&str, f64); 2] = [("leader", 3.35), ("another node", 1.5)];
 
-/// Measures, and reports each figure as it is known.
+/// Runs the benchmark, reporting each figure as soon as it is measured.
 pub(crate) async fn measure(place: &Place, report: &mut Report) -> Result<(), Problem> {
     let mut least = [None; 2];
     for (nodes, profile) in SIZES {
@@ -41,7 +40,7 @@ pub(crate) async fn measure(place: &Place, report: &mut Report) -> Result<(), Pr
                 _ => Target::None,
             };
             least[place].get_or_insert(percent);
-            report.add(Figure::number(format!("  {role}: processor time"), percent, "%").against(target));
+            report.add(Figure::number(format!("  {role}: CPU time"), percent, "%").against(target));
         }
     }
     Ok(())

@@ -1,4 +1,4 @@
-//! All three stopped, to the first answer of each, and to a quorum that each of them sees.
+//! Time from starting three stopped daemons until each responds, and until each reports quorum.
 
 use crate::cluster::{Cluster, Place};
 use crate::problem::Problem;
@@ -8,18 +8,18 @@ use api::client::Client;
 use futures::future::try_join_all;
 use std::time::{Duration, Instant};
 
-/// How many times.
+/// Number of cold starts.
 const ROUNDS: usize = 5;
-/// To a quorum.
+/// Target for reaching quorum.
 const QUORUM_MAX: Duration = Duration::from_secs(2);
-/// To the first answer, whatever the cluster does.
+/// Target for the first response, regardless of the cluster's state.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
-/// Between two looks; also the error of the measurement.
+/// Poll interval, and therefore the resolution of the measurement.
 const LOOK: Duration = Duration::from_millis(2);
 /// A daemon that has not seen a quorum by then has failed to start.
 const NEVER: Duration = Duration::from_secs(60);
 
-/// Measures.
+/// Runs the benchmark.
 pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
     let mut cluster = Cluster::form(place).await?;
     let (mut answers, mut quorums) = (Vec::new(), Vec::new());
@@ -40,16 +40,16 @@ pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
         Figure::time("a quorum seen by all three, median", quorums.median())
             .against(quorum_max)
             .note(format!("{ROUNDS} rounds")),
-        Figure::time("a quorum seen by all three, most", quorums.most()).against(quorum_max),
-        Figure::time("first answer of a node, median", answers.median()).against(answer_max),
-        Figure::time("first answer of a node, most", answers.most()).against(answer_max),
+        Figure::time("a quorum seen by all three, max", quorums.most()).against(quorum_max),
+        Figure::time("first response of a node, median", answers.median()).against(answer_max),
+        Figure::time("first response of a node, max", answers.most()).against(answer_max),
     ])
 }
 
-/// When it first answered, and when it first saw a quorum.
+/// Returns the times until the daemon first responded and first reported quorum.
 async fn watch(client: &Client, begun: Instant) -> Result<(Duration, Duration), Problem> {
     let mut answered = None;
-    let mut last = "no answer".to_owned();
+    let mut last = "no response".to_owned();
     while begun.elapsed() < NEVER {
         if let Ok(status) = client.status().await {
             let now = begun.elapsed();

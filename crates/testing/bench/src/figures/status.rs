@@ -1,4 +1,4 @@
-//! `steadfast status` as a process: what every script and every person waits for.
+//! Run time of `steadfast status`, including process startup.
 
 use crate::cluster::{Cluster, Place};
 use crate::problem::{Doing as _, Problem};
@@ -12,7 +12,7 @@ const RUNS: usize = 50;
 /// How long a run may take, in milliseconds.
 const MAX_MS: f64 = 20.0;
 
-/// Measures.
+/// Runs the benchmark.
 pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
     let mut cluster = Cluster::form(place).await?;
     cluster.whole().await?;

@@ -1,8 +1,8 @@
 //! How short the timers of the profile `fast` may be before false alarms begin.
 //!
-//! Every timer of a profile is a multiple of its heartbeat interval. So three nodes run a program whose interval can be set,
-//! with shorter and shorter ones, and nothing is done to them: whatever they report of lost nodes, networks and leaders is a
-//! false alarm. Once alone on the machine, once beside programs that leave no processor for others.
+//! Every timer of a profile is a multiple of its heartbeat interval. Three nodes run with decreasing intervals and
+//! no injected faults, so every reported loss of a node, network or leader is a false alarm. The series runs once
+//! on an idle machine and once under CPU saturation.
 
 use crate::binary;
 use crate::cluster::{Cluster, Place};
@@ -15,16 +15,16 @@ use std::time::Duration;
 /// The profile's own interval is the first.
 const HEARTBEATS_MS: [u64; 6] = [20, 10, 5, 3, 2, 1];
 
-/// A node counts as lost after so many heartbeats that did not come (`membership::timers`).
+/// A node is declared down after this many missed heartbeats (`membership::timers`).
 const SILENCE_BEATS: u64 = 15;
 
-/// The change of the profile is over, with its election.
+/// Time for the profile change and its election to complete.
 const SETTLE: Duration = Duration::from_secs(5);
 
-/// What nobody reports while nothing is wrong.
+/// Events that a healthy cluster does not report.
 const ALARMS: [(u32, &str); 3] = [(20203, "elections"), (1135, "nodes lost"), (1123, "networks lost")];
 
-/// Measures, and reports each figure as it is known.
+/// Runs the benchmark, reporting each figure as soon as it is measured.
 pub(crate) async fn measure(place: &Place, report: &mut Report) -> Result<(), Problem> {
     let program = binary::with_adjustable_timers(place)?;
     for kind in [None, Some(Kind::Processor)] {
@@ -39,19 +39,19 @@ pub(crate) async fn measure(place: &Place, report: &mut Report) -> Result<(), Pr
             let found = false_alarms(&place).await;
             drop(load);
             let (alarms, note) = match found {
-                // With timers that are far too short nobody is elected for long enough.
+                // With far too short timers, no leader stays elected for long enough.
                 Err(Problem::Late { what, .. }) if heartbeat_ms < HEARTBEATS_MS[0] => {
-                    (f64::INFINITY, format!("{what} did not come"))
+                    (f64::INFINITY, format!("timed out waiting for {what}"))
                 }
                 found => found?,
             };
-            let beside = kind.map_or_else(String::new, |kind| format!(", beside {kind}"));
+            let beside = kind.map_or_else(String::new, |kind| format!(", with {kind}"));
             let note = format!("{note}; a node is lost after {} ms{beside}", SILENCE_BEATS * heartbeat_ms);
             let figure =
                 Figure::number(format!("heartbeats every {heartbeat_ms} ms: false alarms"), alarms, "");
             let own = heartbeat_ms == HEARTBEATS_MS[0];
             report.add(figure.against(if own { Target::AtMost(0.0) } else { Target::None }).note(note));
-            // Shorter ones only raise more.
+            // Shorter intervals would only cause more false alarms.
             if alarms > 0.0 {
                 break;
             }
@@ -60,7 +60,7 @@ pub(crate) async fn measure(place: &Place, report: &mut Report) -> Result<(), Pr
     Ok(())
 }
 
-/// How many there are while a cluster is watched, and which.
+/// Observes a cluster, and returns the number of false alarms and a breakdown by kind.
 async fn false_alarms(place: &Place) -> Result<(f64, String), Problem> {
     let mut cluster = Cluster::form(place).await?;
     let group = |number| {
@@ -100,7 +100,7 @@ fn counted(cluster: &Cluster) -> Result<[u64; 3], Problem> {
     Ok(counts)
 }
 
-/// Grows whenever a group gets another owner, or the same one anew.
+/// Returns the sum of all generations, which increases whenever a group is assigned, even to the same owner.
 async fn generations(cluster: &mut Cluster) -> Result<u64, Problem> {
     let online = |status: &Status| {
         status.groups.len() == 3 && status.groups.iter().all(|group| group.state == "online")

@@ -1,4 +1,4 @@
-//! Sixteen writers at once against one: whether commits that meet share their fsync.
+//! Throughput of 16 writers compared with one, which shows whether concurrent commits share an fsync.
 
 use crate::cluster::{Cluster, Place};
 use crate::problem::Problem;
@@ -9,16 +9,16 @@ use api::client::Client;
 use futures::future::try_join_all;
 use std::time::{Duration, Instant};
 
-/// How many write at once.
+/// Number of concurrent writers.
 const MANY: usize = 16;
-/// How much more they get done, at least.
+/// Minimum speedup over one writer.
 const TIMES: f64 = 4.0;
-/// For how long a throughput is measured.
+/// Duration of one throughput measurement.
 const SPAN: Duration = Duration::from_secs(2);
-/// How many times each is measured, in turns, so that a busy moment hits both.
+/// Number of rounds. They are interleaved, so that other load affects both cases.
 const ROUNDS: usize = 3;
 
-/// Measures.
+/// Runs the benchmark.
 pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
     let mut cluster = Cluster::form(place).await?;
     let leader = cluster.whole().await?;
@@ -44,7 +44,7 @@ pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
     ])
 }
 
-/// Writes in a second, by so many at once.
+/// Returns the writes per second of `writers` concurrent writers.
 async fn throughput(client: &Client, writers: usize) -> Result<f64, Problem> {
     let begun = Instant::now();
     let counts = try_join_all((0..writers).map(|_| write_until(client, begun + SPAN))).await?;

@@ -1,4 +1,4 @@
-//! Finding out what a program stands on, and whether any of it has changed.
+//! Time to resolve the dependencies of a program and to check them for changes.
 
 use super::detection::Gone;
 use super::stand::Stand;
@@ -12,20 +12,20 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 const ROUNDS: usize = 50;
-/// A look at all files of the closure, of which none has changed, in milliseconds; and one that reads all of them.
+/// Targets in milliseconds: for an `lstat` of all unchanged dependencies, and for hashing all of them.
 const LOOK_MS: f64 = 1.0;
 const READ_MS: f64 = 20.0;
 
-/// Measures.
+/// Runs the benchmark.
 pub(crate) fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
     let dir = place.dir.join(format!("closure-{}", std::process::id()));
     let _gone = Gone(&dir);
     let stand = Stand::build(&dir)?;
     let root = [Root::Program(stand.server().display().to_string())];
-    let ground = SearchPaths::of_this_machine();
-    let files: Vec<PathBuf> = file_dependencies::collect_files(&ground, &root).files.into_keys().collect();
-    let mut looker = FileScanner::default();
-    files.iter().for_each(|path| drop(looker.scan(path)));
+    let search_paths = SearchPaths::of_this_machine();
+    let files: Vec<PathBuf> = file_dependencies::collect_files(&search_paths, &root).files.into_keys().collect();
+    let mut scanner = FileScanner::default();
+    files.iter().for_each(|path| drop(scanner.scan(path)));
     let times = |mut work: Box<dyn FnMut() + '_>| {
         let one = |_| {
             let begun = Instant::now();
@@ -34,11 +34,11 @@ pub(crate) fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
         };
         Sample::from((0..ROUNDS).map(one).collect::<Vec<_>>())
     };
-    let found = times(Box::new(|| drop(file_dependencies::collect_files(&ground, &root))));
-    let looked = times(Box::new(|| files.iter().for_each(|path| drop(looker.scan(path)))));
-    let mut looker = FileScanner::default();
-    let read = times(Box::new(|| files.iter().for_each(|path| drop(looker.scan_uncached(path)))));
-    let bytes: u64 = files.iter().map(|path| looker.size(path)).sum();
+    let found = times(Box::new(|| drop(file_dependencies::collect_files(&search_paths, &root))));
+    let looked = times(Box::new(|| files.iter().for_each(|path| drop(scanner.scan(path)))));
+    let mut scanner = FileScanner::default();
+    let read = times(Box::new(|| files.iter().for_each(|path| drop(scanner.scan_uncached(path)))));
+    let bytes: u64 = files.iter().map(|path| scanner.size(path)).sum();
     let note =
         format!("{} files, {:.1} MiB, median of {ROUNDS}", files.len(), bytes as f64 / f64::from(1 << 20));
     let figure = |name: &str, all: &Sample, target| {
@@ -46,22 +46,22 @@ pub(crate) fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
     };
     let large = large(&stand)?;
     Ok(vec![
-        figure("looked at (lstat)", &looked, LOOK_MS),
+        figure("metadata checked (lstat)", &looked, LOOK_MS),
         figure("read and hashed", &read, READ_MS),
-        Figure::time("found out", found.median()).note(note.clone()),
-        Figure::time("a file of 10 GiB, read and hashed", large).note("of zeros that are on no disk"),
+        Figure::time("dependencies resolved", found.median()).note(note.clone()),
+        Figure::time("a file of 10 GiB, read and hashed", large).note("sparse file; no disk I/O"),
     ])
 }
 
-/// A file with holes: reading it costs what reading from memory costs.
+/// Times the hashing of a sparse file, which needs no disk I/O.
 fn large(stand: &Stand) -> Result<Duration, Problem> {
     let path = stand.dir.join("large");
     let made = std::fs::File::create(&path).and_then(|file| file.set_len(10 << 30));
     made.doing(|| format!("make {}", path.display()))?;
     let begun = Instant::now();
-    let look = FileScanner::default().scan(&path);
+    let scan = FileScanner::default().scan(&path);
     let took = begun.elapsed();
-    let whole = if look.bytes == 10 << 30 { Ok(()) } else { Err(std::io::Error::other(format!("{look:?}"))) };
+    let whole = if scan.bytes == 10 << 30 { Ok(()) } else { Err(std::io::Error::other(format!("{scan:?}"))) };
     whole.doing(|| format!("read {}", path.display()))?;
     Ok(took)
 }

@@ -1,7 +1,7 @@
-//! From a change on a node's disk to the verdict that another node has in its copy of the database.
+//! Time from a file change on one node until the verdict is in another node's replica of the database.
 //!
-//! Three daemons share this machine and its disk. Meanwhile files are written beside those that are looked after, and
-//! declarations are applied.
+//! Three daemons share this machine and its disk. As background load, files are written next to the monitored
+//! ones, and cluster configurations are applied.
 
 use super::stand::{Stand, not_ready};
 use crate::cluster::{Cluster, Place};
@@ -15,26 +15,26 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-/// Changes that are measured.
+/// Number of measured changes.
 const CHANGES: usize = 150;
-/// From a change to the verdict on another node, in milliseconds.
+/// Target from a change to the verdict on another node, in milliseconds.
 const KNOWN_MS: f64 = 50.0;
-/// Between two looks at whether it is known. A look costs some 0.3 ms.
+/// Poll interval for the verdict. A poll takes about 0.3 ms.
 const LOOK: Duration = Duration::from_millis(1);
-/// How many files are written each second beside them, and how many declarations are applied.
+/// Background load per second: files written, and configurations applied.
 const FILES: u32 = 500;
 const WRITES: u32 = 5;
-/// From a write that the kernel does not tell of to the verdict, in seconds.
+/// Target from a write without a kernel notification to the verdict, in seconds.
 const MAPPED_S: f64 = 30.0;
 const MAPPED_ROUNDS: usize = 3;
-/// What looking after components may cost, in percent of one core; over so long.
+/// Target for idle monitoring, in percent of one core, and its observation period.
 const IDLE_PERCENT: f64 = 0.2;
 const IDLE: Duration = Duration::from_secs(40);
-/// Nothing is measured by it.
+/// Only detects failures and does not affect results.
 const PATIENCE: Duration = Duration::from_secs(90);
 
-/// Writes to a file through a mapping, and to a page that it has written to before: all the time what is there
-/// already, and, when the file of that name is there, something else.
+/// Keeps a mapped page of the first file dirty by rewriting a byte with its current value. Changes the byte
+/// once the second file exists.
 const MAPPER: &str = "#include <fcntl.h>\n#include <sys/mman.h>\n#include <unistd.h>\n\
     int main(int count, char **names) {\n\
     int file = open(names[1], O_RDWR);\n\
@@ -44,7 +44,7 @@ const MAPPER: &str = "#include <fcntl.h>\n#include <sys/mman.h>\n#include <unist
     bytes[900] = ~was;\n\
     for (;;) pause(); }\n";
 
-/// Measures.
+/// Runs the benchmark.
 pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
     let dir = place.dir.join(format!("components-{}", std::process::id()));
     let _gone = Gone(&dir);
@@ -56,12 +56,12 @@ pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
     Ok(figures)
 }
 
-/// A folder that goes with the measurement.
+/// Removes a directory when dropped.
 pub(super) struct Gone<'p>(pub(super) &'p Path);
 
 impl Drop for Gone<'_> {
     fn drop(&mut self) {
-        // What is left is in the build folder, and is no harm.
+        // Leftovers in the build directory are harmless.
         let _ = std::fs::remove_dir_all(self.0);
     }
 }
@@ -69,24 +69,24 @@ impl Drop for Gone<'_> {
 async fn idle(cluster: &Cluster) -> Result<Vec<Figure>, Problem> {
     // Everything was just read for the baseline.
     tokio::time::sleep(Duration::from_secs(10)).await;
-    let cost = || cluster.daemons.iter().map(|it| of_thread(it.pid().unwrap_or(0))).collect::<Vec<_>>();
+    let cost = || cluster.daemons.iter().map(|daemon| of_thread(daemon.pid().unwrap_or(0))).collect::<Vec<_>>();
     let (begun, before) = (Instant::now(), cost());
     tokio::time::sleep(IDLE).await;
     let (elapsed, after) = (begun.elapsed(), cost());
     let used = before.iter().zip(&after).map(|(before, after)| after.saturating_sub(*before)).max();
     let percent = used.unwrap_or_default().as_secs_f64() / elapsed.as_secs_f64() * 100.0;
-    let note = format!("of one core, over {} s; the daemon with the most", IDLE.as_secs());
-    let figure = Figure::number("components: processor time, idle", percent, "%");
+    let note = format!("of one core, over {} s; maximum of all daemons", IDLE.as_secs());
+    let figure = Figure::number("components: CPU time, idle", percent, "%");
     Ok(vec![figure.against(Target::Below(IDLE_PERCENT)).note(note)])
 }
 
-/// What the thread that looks after components has used: the kernel counts it in nanoseconds.
+/// Returns the CPU time of the `components` thread, with nanosecond resolution.
 fn of_thread(process: u32) -> Duration {
     let tasks = std::fs::read_dir(format!("/proc/{process}/task")).into_iter().flatten().flatten();
-    let is_it = |path: &Path| {
+    let is_components_thread = |path: &Path| {
         std::fs::read_to_string(path.join("comm")).is_ok_and(|name| name.trim() == "components")
     };
-    let used = tasks.map(|task| task.path()).filter(|path| is_it(path)).map(|path| {
+    let used = tasks.map(|task| task.path()).filter(|path| is_components_thread(path)).map(|path| {
         let text = std::fs::read_to_string(path.join("schedstat")).unwrap_or_default();
         text.split(' ').next().and_then(|number| number.parse().ok()).unwrap_or(0)
     });
@@ -101,12 +101,12 @@ async fn under_load(stand: &Stand, cluster: &mut Cluster) -> Result<Vec<Figure>,
     let applies = tokio::spawn(apply(cluster.daemons[2].client(), stand.declaration(0), stop.clone()));
     let measured = changes(stand, cluster).await;
     stop.store(true, Ordering::Relaxed);
-    // What became of the load is not measured.
+    // The outcome of the background load is irrelevant.
     let (_, _) = (applies.await, files.join());
-    let (found, mended) = measured?;
+    let (found, repaired) = measured?;
     let note = |what: &str, all: &Sample| {
         format!(
-            "{what}; median {:.1}, most {:.1}, {} times, with {FILES} files and {WRITES} writes a second beside it",
+            "{what}; median {:.1}, max {:.1}, {} samples, under a load of {FILES} files and {WRITES} writes per second",
             all.median().as_secs_f64() * 1e3,
             all.most().as_secs_f64() * 1e3,
             all.count()
@@ -117,33 +117,33 @@ async fn under_load(stand: &Stand, cluster: &mut Cluster) -> Result<Vec<Figure>,
         figure.against(Target::Below(KNOWN_MS)).note(note(what, all))
     };
     Ok(vec![
-        figure("change to verdict", &found, "known to another node"),
-        figure("mended to verdict", &mended, "known to another node"),
+        figure("change to verdict", &found, "as seen on another node"),
+        figure("repair to verdict", &repaired, "as seen on another node"),
     ])
 }
 
-/// Changes it and back, as different installers do.
+/// Repeatedly replaces and restores the library, using the methods of different installers.
 async fn changes(stand: &Stand, cluster: &mut Cluster) -> Result<(Sample, Sample), Problem> {
-    let (mut found, mut mended) = (Vec::new(), Vec::new());
+    let (mut found, mut repaired) = (Vec::new(), Vec::new());
     for number in 0..CHANGES {
         let (other, by_tar) = (1 + number % 2, number % 4 < 2);
         let change = |other| if by_tar { stand.unpack(other) } else { stand.put(other) };
         let begun = Instant::now();
         change(other)?;
         found.push(until(cluster, begun, false).await?);
-        cluster.status(1, "it to be not ready", |status| not_ready(status) == 1).await?;
-        // Nobody changes files faster than that, one by one.
+        cluster.status(1, "n1 to become not ready", |status| not_ready(status) == 1).await?;
+        // Individual changes are no more frequent than this in practice.
         tokio::time::sleep(Duration::from_millis(120)).await;
         let begun = Instant::now();
         change(0)?;
-        mended.push(until(cluster, begun, true).await?);
-        cluster.status(1, "it to be ready", |status| not_ready(status) == 0).await?;
+        repaired.push(until(cluster, begun, true).await?);
+        cluster.status(1, "n1 to become ready", |status| not_ready(status) == 0).await?;
         tokio::time::sleep(Duration::from_millis(120)).await;
     }
-    Ok((Sample::from(found), Sample::from(mended)))
+    Ok((Sample::from(found), Sample::from(repaired)))
 }
 
-/// How long it takes until `n2` knows it of `n1`.
+/// Returns the time from `begun` until `n2` reports the expected readiness of `n1`.
 async fn until(cluster: &Cluster, begun: Instant, ready: bool) -> Result<Duration, Problem> {
     let client = cluster.daemons[1].client();
     loop {
@@ -166,7 +166,7 @@ fn write_files(dir: &Path, end: &AtomicBool) {
         if end.load(Ordering::Relaxed) {
             return;
         }
-        // A load that fails is a smaller load, which the measurement shows by itself.
+        // A failed write only reduces the load.
         let _ = std::fs::write(dir.join(format!("{}", number % 1_000)), number.to_string());
         std::thread::sleep(Duration::from_secs(1) / FILES);
     }
@@ -178,13 +178,13 @@ async fn apply(client: api::client::Client, text: String, end: Arc<AtomicBool>) 
             return;
         }
         let request = ApplyRequest { text: format!("{text}# {number}\n"), dry_run: false, if_revision: None };
-        // As above.
+        // A failed request only reduces the load.
         let _ = client.apply(&request).await;
         tokio::time::sleep(Duration::from_secs(1) / WRITES).await;
     }
 }
 
-/// What is written through a mapping, to a page that was dirty already: nobody tells of it, and no time changes.
+/// Measures detection of a write to a dirty mapped page, which causes no notification and changes no timestamp.
 async fn mapped(stand: &Stand, cluster: &mut Cluster) -> Result<Figure, Problem> {
     stand.compile("mapper", MAPPER, false, &[])?;
     let go = stand.dir.join("go");
@@ -199,12 +199,12 @@ async fn mapped(stand: &Stand, cluster: &mut Cluster) -> Result<Figure, Problem>
             Ok(()) => until(cluster, begun, false).await,
             Err(problem) => Err(problem),
         };
-        // It is ours, and ends by nothing else.
+        // The mapper never exits by itself.
         let _ = mapper.kill().and_then(|()| mapper.wait());
         let _ = std::fs::remove_file(&go);
         all.push(found?);
         stand.put(0)?;
-        cluster.status(1, "it to be ready", |status| not_ready(status) == 0).await?;
+        cluster.status(1, "n1 to become ready", |status| not_ready(status) == 0).await?;
     }
     let all = Sample::from(all);
     let note = format!(
@@ -213,6 +213,6 @@ async fn mapped(stand: &Stand, cluster: &mut Cluster) -> Result<Figure, Problem>
         all.most().as_secs_f64(),
         all.count()
     );
-    let figure = Figure::number("write through a mapping to verdict, most", all.most().as_secs_f64(), "s");
+    let figure = Figure::number("write through a mapping to verdict, max", all.most().as_secs_f64(), "s");
     Ok(figure.against(Target::Below(MAPPED_S)).note(note))
 }

@@ -1,4 +1,4 @@
-//! A million files written elsewhere, and many in the very folder that is looked after: no alarm, and none missed.
+//! Checks that heavy file activity, elsewhere or in a monitored directory, causes no false or missed alarms.
 
 use super::detection::Gone;
 use super::stand::{Stand, not_ready};
@@ -9,13 +9,13 @@ use api::EventQuery;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// Files that are written elsewhere, and beside the components.
+/// Number of files written to an unmonitored directory, and to the monitored one.
 const ELSEWHERE: usize = 1_000_000;
 const BESIDE: usize = 100_000;
-/// So many are there at a time.
+/// Number of files that exist at a time.
 const AT_ONCE: usize = 2_000;
 
-/// Measures.
+/// Runs the benchmark.
 pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
     let dir = place.dir.join(format!("noise-{}", std::process::id()));
     let _gone = Gone(&dir);
@@ -24,22 +24,22 @@ pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
     std::fs::create_dir_all(&elsewhere).doing(|| format!("make {}", elsewhere.display()))?;
     let mut cluster = stand.validated(place).await?;
     let mut figures = Vec::new();
-    for (name, dir, count) in [("elsewhere", &elsewhere, ELSEWHERE), ("beside it", &stand.dir, BESIDE)] {
+    for (name, dir, count) in [("elsewhere", &elsewhere, ELSEWHERE), ("nearby", &stand.dir, BESIDE)] {
         let before = cpu(&cluster)?;
         let begun = Instant::now();
         let dir = dir.clone();
         let written = tokio::task::spawn_blocking(move || write(&dir, count)).await;
         written
             .map_err(|error| std::io::Error::other(error.to_string()))
-            .and_then(|it| it)
+            .and_then(|result| result)
             .doing(|| "write files".to_owned())?;
         let took = begun.elapsed();
-        // Whatever is told late is told by now.
+        // Wait for delayed notifications.
         tokio::time::sleep(Duration::from_secs(5)).await;
         let used = cpu(&cluster)?.saturating_sub(before);
         let alarms = alarms(&mut cluster).await?;
         let note = format!(
-            "while {count} files were written {name} in {:.0} s; three daemons used {:.1} s of processor time",
+            "while {count} files were written {name} in {:.0} s; three daemons used {:.1} s of CPU time",
             took.as_secs_f64(),
             used.as_secs_f64()
         );
@@ -49,8 +49,8 @@ pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
     }
     let begun = Instant::now();
     stand.put(1)?;
-    cluster.status(1, "it to be not ready", |status| not_ready(status) == 1).await?;
-    figures.push(Figure::time("found afterwards", begun.elapsed()));
+    cluster.status(1, "n1 to become not ready", |status| not_ready(status) == 1).await?;
+    figures.push(Figure::time("real change detected afterwards", begun.elapsed()));
     Ok(figures)
 }
 
@@ -69,11 +69,11 @@ fn cpu(cluster: &Cluster) -> Result<Duration, Problem> {
     cluster.daemons.iter().map(crate::daemon::Daemon::cpu).sum()
 }
 
-/// How many differences were told of, and nodes not ready.
+/// Returns the number of component events plus the number of nodes that are not ready.
 async fn alarms(cluster: &mut Cluster) -> Result<usize, Problem> {
     let status = cluster.status(1, "an answer", |_| true).await?;
-    let asked = EventQuery::default();
-    let told = cluster.daemons[1].client().events(&asked).await.doing(|| "asking for events".to_owned())?;
+    let query = EventQuery::default();
+    let response = cluster.daemons[1].client().events(&query).await.doing(|| "asking for events".to_owned())?;
     let of_components = |id: u32| (21_010..=21_012).contains(&id);
-    Ok(not_ready(&status) + told.events.iter().filter(|event| of_components(event.id)).count())
+    Ok(not_ready(&status) + response.events.iter().filter(|event| of_components(event.id)).count())
 }

@@ -1,4 +1,4 @@
-//! A program that stands on many libraries, and a cluster that was validated with it.
+//! Fixture: a program that depends on many libraries, and a cluster whose baseline includes it.
 
 use crate::cluster::{Cluster, Place};
 use crate::problem::{Doing as _, Problem};
@@ -8,19 +8,19 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// With the program, its loader and the libraries of C it stands on some 77 files.
+/// With the program, its loader and the C libraries, this gives about 77 files.
 const LIBRARIES: usize = 73;
 
-/// The library that is changed: what is validated, `1` and `2` are others.
+/// The library that is replaced. Variant 0 is in the baseline; variants 1 and 2 differ from it.
 const CHANGED: &str = "libpart0.so";
 
-/// A folder with the program in it.
+/// A directory that contains the program and its libraries.
 pub(super) struct Stand {
     pub(super) dir: PathBuf,
 }
 
 impl Stand {
-    /// Compiles all of it.
+    /// Compiles the program and its libraries.
     pub(super) fn build(dir: &Path) -> Result<Self, Problem> {
         std::fs::create_dir_all(dir).doing(|| format!("make {}", dir.display()))?;
         let stand = Self { dir: dir.to_owned() };
@@ -46,7 +46,7 @@ impl Stand {
         Ok(stand)
     }
 
-    /// Compiles a C program or library into the folder.
+    /// Compiles a C program or library into the directory.
     pub(super) fn compile(&self, name: &str, text: &str, shared: bool, more: &[&str]) -> Result<(), Problem> {
         let source = self.dir.join("source.c");
         std::fs::write(&source, text).doing(|| format!("write {}", source.display()))?;
@@ -71,7 +71,7 @@ impl Stand {
         self.dir.join(CHANGED)
     }
 
-    /// Puts another content in place, as a package manager does it: made beside it, and renamed over it.
+    /// Installs a variant as a package manager does: writes a temporary file and renames it.
     pub(super) fn put(&self, other: usize) -> Result<(), Problem> {
         let put = || {
             let new = self.dir.join("new");
@@ -81,7 +81,7 @@ impl Stand {
         put().doing(|| format!("change {}", self.changed().display()))
     }
 
-    /// Puts another content in place, as tar does it: the old one is removed, and the new one written.
+    /// Installs a variant as tar does: removes the old file and writes the new one.
     pub(super) fn unpack(&self, other: usize) -> Result<(), Problem> {
         let unpack = || {
             let bytes = std::fs::read(self.dir.join(format!("other{other}.so")))?;
@@ -92,16 +92,16 @@ impl Stand {
         unpack().doing(|| format!("change {}", self.changed().display()))
     }
 
-    /// Three daemons, one of which stands on these files, which were validated. They share a machine, so what is
-    /// changed would be changed for all of them otherwise.
+    /// Forms a three-node cluster and captures a baseline. Only `n1` depends on the files: the daemons share
+    /// a file system, so a change would otherwise affect all of them.
     pub(super) async fn validated(&self, place: &Place) -> Result<Cluster, Problem> {
         let mut cluster = Cluster::form(place).await?;
         let client = cluster.daemons[0].client();
         let text = self.declaration(0);
         let request = ApplyRequest { text, dry_run: false, if_revision: None };
         client.apply(&request).await.doing(|| "applying a declaration".to_owned())?;
-        let wish = BaselineDraftRequest::new(BaselineKind::Capture);
-        let draft = client.baseline_draft(&wish).await.doing(|| "capturing a baseline".to_owned())?;
+        let draft_request = BaselineDraftRequest::new(BaselineKind::Capture);
+        let draft = client.baseline_draft(&draft_request).await.doing(|| "capturing a baseline".to_owned())?;
         let install = BaselineInstall {
             signed: SignedText { text: draft.text, signatures: Vec::new() },
             cluster_signs: true,
@@ -113,7 +113,7 @@ impl Stand {
         Ok(cluster)
     }
 
-    /// The cluster's file; `number` makes it another one, which says the same.
+    /// Returns the cluster configuration. `number` changes only a comment.
     pub(super) fn declaration(&self, number: usize) -> String {
         format!(
             "# {number}\n[cluster]\nname = \"bench\"\n[[group]]\nname = \"g\"\n\
@@ -124,7 +124,7 @@ impl Stand {
     }
 }
 
-/// For how many of the nodes it is known that they are not ready.
+/// Counts the nodes that are reported as not ready.
 pub(super) fn not_ready(status: &Status) -> usize {
     status.nodes.iter().filter(|node| !node.not_ready.is_empty()).count()
 }

@@ -1,8 +1,7 @@
-//! Reading all of `/usr`: what it costs, beside AIDE, which looks after files on many machines.
+//! Cost of hashing all of `/usr`, compared with the file integrity checker AIDE.
 //!
-//! Both read the same files in the same run. AIDE is told to take the checks of its `NORMAL` group as Debian
-//! configures it (SHA-256 and SHA-512 among them); here each file's BLAKE3, mode, owner and group are taken, by two
-//! threads.
+//! Both read the same files in the same run. AIDE uses the checks of Debian's `NORMAL` group, which include
+//! SHA-256 and SHA-512. Steadfast records the BLAKE3 hash, mode, owner and group of each file, using two threads.
 
 use crate::cluster::Place;
 use crate::problem::{Doing as _, Problem};
@@ -12,35 +11,35 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-/// So many times less processor time.
+/// Target ratio of AIDE's CPU time to Steadfast's.
 const LESS: f64 = 6.0;
 const FOLDER: &str = "/usr";
 const THREADS: usize = 2;
 
-/// Why it cannot be measured here; nothing if it can.
+/// Returns the reason why the benchmark cannot run on this machine, if any.
 pub(crate) fn missing() -> Option<String> {
     let is_there = Command::new("aide").arg("--version").output().is_ok();
     (!is_there)
         .then(|| "not installed: aide (Debian: apt-get install --no-install-recommends aide)".to_owned())
 }
 
-/// Measures.
+/// Runs the benchmark.
 pub(crate) fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
     let mut files = Vec::new();
     walk(Path::new(FOLDER), &mut files);
-    // What a disk is fast at is another question: everything is in memory before anything is measured.
+    // Warm the page cache, so that disk speed is not measured.
     let _ = own(&files);
     let (ours, bytes) = own(&files);
     let aide = aide(&place.dir)?;
     let ratio = aide.cpu.as_secs_f64() / ours.cpu.as_secs_f64();
-    let note = |it: &Cost| {
-        format!("{} files, {} MiB; {:.1} s by the clock", files.len(), bytes >> 20, it.wall.as_secs_f64())
+    let note = |cost: &Cost| {
+        format!("{} files, {} MiB; {:.1} s elapsed", files.len(), bytes >> 20, cost.wall.as_secs_f64())
     };
-    let figure = |name: &str, it: &Cost| Figure::number(name, it.cpu.as_secs_f64(), "s").note(note(it));
+    let figure = |name: &str, cost: &Cost| Figure::number(name, cost.cpu.as_secs_f64(), "s").note(note(cost));
     Ok(vec![
-        figure("processor time, of this", &ours),
-        figure("processor time, of AIDE", &aide),
-        Figure::number("AIDE, to this", ratio, "times").against(Target::AtLeast(LESS)),
+        figure("CPU time, Steadfast", &ours),
+        figure("CPU time, AIDE", &aide),
+        Figure::number("ratio of AIDE to Steadfast", ratio, "times").against(Target::AtLeast(LESS)),
     ])
 }
 
@@ -49,9 +48,9 @@ struct Cost {
     wall: Duration,
 }
 
-/// Files and links below a folder, on the same file system.
-fn walk(folder: &Path, files: &mut Vec<PathBuf>) {
-    for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {
+/// Collects the files and symbolic links below a directory.
+fn walk(dir: &Path, files: &mut Vec<PathBuf>) {
+    for entry in std::fs::read_dir(dir).into_iter().flatten().flatten() {
         match entry.file_type() {
             Ok(kind) if kind.is_dir() => walk(&entry.path(), files),
             Ok(kind) if kind.is_file() || kind.is_symlink() => files.push(entry.path()),
@@ -66,10 +65,10 @@ fn own(files: &[PathBuf]) -> (Cost, u64) {
     let bytes = std::thread::scope(|scope| {
         let read = |part| {
             scope.spawn(move || {
-                let mut looker = FileScanner::default();
+                let mut scanner = FileScanner::default();
                 let read = |path: &PathBuf| {
-                    let look = looker.scan_uncached(path);
-                    matches!(look.state, ScannedState::Present { .. }).then_some(look.bytes).unwrap_or(0)
+                    let scan = scanner.scan_uncached(path);
+                    matches!(scan.state, ScannedState::Present { .. }).then_some(scan.bytes).unwrap_or(0)
                 };
                 <[PathBuf]>::iter(part).map(read).sum::<u64>()
             })
@@ -80,7 +79,7 @@ fn own(files: &[PathBuf]) -> (Cost, u64) {
     (Cost { cpu: cpu().saturating_sub(before), wall: begun.elapsed() }, bytes)
 }
 
-/// What this process has used.
+/// Returns the CPU time of this process.
 fn cpu() -> Duration {
     let used = rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime);
     let nanos = u32::try_from(used.tv_nsec).unwrap_or(0);
@@ -108,12 +107,12 @@ fn aide(dir: &Path) -> Result<Cost, Problem> {
     Err(Problem::Command { command: "aide --init".to_owned(), why })
 }
 
-/// What children that have ended have used: fields 16 and 17 of `/proc/self/stat`, in hundredths of a second.
+/// Returns the CPU time of reaped children: fields 16 and 17 of `/proc/self/stat`, in hundredths of a second.
 fn of_children() -> Duration {
     let text = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
     let after = text.rsplit(") ").next().unwrap_or_default();
     let fields: Vec<i64> = after.split(' ').filter_map(|field| field.parse().ok()).collect();
-    // The state, which is no number, comes before these: the first of them is field 4.
+    // The state field is not numeric and was skipped, so index 0 is field 4.
     let ticks = fields.get(12).zip(fields.get(13)).map_or(0, |(user, system)| user + system);
     Duration::from_millis(u64::try_from(ticks).unwrap_or(0) * 10)
 }

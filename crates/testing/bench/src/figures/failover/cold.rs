@@ -7,12 +7,12 @@ use crate::problem::Problem;
 use crate::report::Figure;
 use std::time::{Duration, Instant};
 
-/// From the start of the daemons.
+/// Target, measured from the start of the daemons.
 const ONLINE_MAX: Duration = Duration::from_secs(3);
-/// Groups beside the one with an address.
+/// Number of groups in addition to the one with the virtual IP.
 const MORE: usize = 9;
 
-/// Measures.
+/// Runs the benchmark.
 pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
     let mut text = file("default", super::DUMMY);
     for number in 0..MORE {
@@ -35,7 +35,7 @@ pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
             hosts.start(index)?;
         }
         let online = |all: &[Option<api::Status>]| {
-            all.iter().flatten().any(|one| one.quorum.has && is_online(one)).then_some(())
+            all.iter().flatten().any(|status| status.quorum.has && is_online(status)).then_some(())
         };
         hosts.until("all groups online", online).await?;
         all.push(begun.elapsed());

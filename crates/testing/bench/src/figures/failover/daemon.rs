@@ -1,4 +1,4 @@
-//! A daemon is killed, and one is back within the lease.
+//! Outage when a daemon is killed and restarted before its lease expires.
 
 use super::{DUMMY, MARGIN, file, outage, outage_figure, pause};
 use crate::cluster::Place;
@@ -7,10 +7,10 @@ use crate::problem::Problem;
 use crate::report::Figure;
 use std::time::Duration;
 
-/// Nobody notices.
+/// Clients must not see any outage.
 const OUTAGE_MAX: Duration = Duration::ZERO;
 
-/// Measures.
+/// Runs the benchmark.
 pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
     let hosts = Hosts::form(&place.binary, &file("default", DUMMY)).await?;
     let mut outages = Vec::new();
@@ -20,7 +20,7 @@ pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
         let referee = hosts.referee()?;
         pause().await;
         hosts.kill_daemon(victim)?;
-        // What restarts it, a service manager, waits as well.
+        // Simulate the restart delay of a service manager.
         tokio::time::sleep(MARGIN).await;
         hosts.start(victim)?;
         hosts.calm().await?;

@@ -1,4 +1,4 @@
-//! The time in which a failed resource is noticed and started again where it is.
+//! Time to detect a failed resource and restart it on the same node.
 
 use super::{file, outage, outage_figure, pause};
 use crate::cluster::Place;
@@ -10,18 +10,18 @@ use std::fs;
 use std::io::{self, ErrorKind};
 use std::time::{Duration, Instant};
 
-/// Beyond the interval of the monitor, which is none for what the kernel tells of.
+/// Target, excluding the health check interval, which does not apply to failures that the kernel reports.
 const RESTARTED_MAX: Duration = Duration::from_millis(100);
-/// Where the program writes which process it is.
+/// File to which the program writes its PID.
 const NUMBER: &str = "/run/steadfast/bench.pid";
-/// Between two looks at that.
+/// Poll interval for the PID file.
 const LOOK: Duration = Duration::from_millis(1);
-/// By then a restart has failed.
+/// A restart that takes longer has failed.
 const NEVER: Duration = Duration::from_secs(30);
 
-/// Measures.
+/// Runs the benchmark.
 pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
-    // No other process of this machine sleeps for so long.
+    // The unique argument identifies the process.
     let seconds = format!("{}", 2_000_000 + u64::from(std::process::id()));
     let script = format!("echo $$ > {NUMBER}; exec sleep {seconds}");
     let app = format!("type = \"process\"\ncommand = [\"/bin/sh\", \"-c\", \"{script}\"]");
@@ -39,18 +39,18 @@ pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
             "a killed process runs again after",
             killed,
             RESTARTED_MAX,
-            "the kernel tells of its end",
+            "detected by kernel notification",
         ),
         outage_figure(
             "an address removed by hand is back after",
             removed,
             RESTARTED_MAX,
-            "the kernel tells of it; Pacemaker 3400 (3000 to 9000), looking every 10 s",
+            "detected by kernel notification; Pacemaker 3400 (3000 to 9000), monitor interval 10 s",
         ),
     ])
 }
 
-/// From the kill of a process until there is another one.
+/// Kills the process and returns the time until it is replaced.
 async fn kill(hosts: &Hosts, seconds: &str) -> Result<Duration, Problem> {
     let before = hosts.peek(0, NUMBER);
     let pid = sleeping(seconds).doing(|| "find the process".to_owned())?;
@@ -66,7 +66,7 @@ async fn kill(hosts: &Hosts, seconds: &str) -> Result<Duration, Problem> {
     Ok(begun.elapsed())
 }
 
-/// The process that sleeps for so long, as this machine numbers it.
+/// Finds the `sleep` process with this argument, and returns its PID in this PID namespace.
 fn sleeping(seconds: &str) -> io::Result<Pid> {
     let wanted = format!("sleep\0{seconds}\0");
     for entry in fs::read_dir("/proc")?.flatten() {
@@ -78,7 +78,7 @@ fn sleeping(seconds: &str) -> io::Result<Pid> {
     Err(ErrorKind::NotFound.into())
 }
 
-/// For how long an address does not answer that somebody has removed.
+/// Removes the virtual IP from its interface and returns the outage.
 async fn remove_address(hosts: &Hosts) -> Result<Duration, Problem> {
     let referee = hosts.referee()?;
     pause().await;

@@ -1,4 +1,4 @@
-//! A lost node whose group waits for its fence device: how much time passes beside the agent's own.
+//! Fencing overhead during a failover, excluding the run time of the fence agent.
 
 use super::{elsewhere, file, pause};
 use crate::cluster::Place;
@@ -12,7 +12,7 @@ use std::time::Duration;
 /// What fencing may add to the time that the agent takes.
 const LIMIT: Duration = Duration::from_millis(50);
 
-/// Notes when it begins and ends, in nanoseconds. What is off stays off until `on`.
+/// A fence agent that logs its start and end times in nanoseconds. The status stays off until `on`.
 const AGENT: &str = r#"#!/bin/sh
 date +%s%N >> /steadfast/agent
 while read -r line; do case $line in action=*) action=${line#action=};; esac; done
@@ -26,11 +26,11 @@ date +%s%N >> /steadfast/agent
 exit $code
 "#;
 
-/// Notes when it starts. Nothing but the fence device keeps it from running twice.
+/// Logs its start time. Only fencing prevents it from running on two nodes.
 const APP: &str = "type = \"process\"\nexclusive = \"process\"\n\
                    command = [\"/bin/sh\", \"-c\", \"date +%s%N > /steadfast/started; exec sleep 100000\"]";
 
-/// Measures.
+/// Runs the benchmark.
 pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
     let devices = (1..=MEMBERS)
         .map(|number| format!("\n[[node]]\nname = \"n{number}\"\nfence = [\"/steadfast/fence\"]\n"));
@@ -61,7 +61,7 @@ pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
     Ok(vec![figure.against(Target::AtMost(in_ms(LIMIT))).note(note)])
 }
 
-/// The time between the agent's first start and that of the group elsewhere, without the time in which the agent ran.
+/// Returns the time from the agent's first start to the group's start on the new owner, minus the agent's run time.
 async fn lose(hosts: &Hosts, round: usize) -> Result<Duration, Problem> {
     let leader = hosts.calm().await?;
     let victim = hosts.another(leader, round);
@@ -69,7 +69,7 @@ async fn lose(hosts: &Hosts, round: usize) -> Result<Duration, Problem> {
     for index in 0..MEMBERS {
         let host = hosts.host(index);
         let forget = || ["agent", "started"].map(|file| fs::remove_file(format!("/steadfast/{file}")));
-        // They are there only where something ran.
+        // The files exist only on hosts where the agent or the program ran.
         let _ = host.within(forget)?;
     }
     hosts.lab().isolate(hosts.host(victim))?;

@@ -1,4 +1,4 @@
-//! A node is lost at once, and its address answers from another.
+//! Failover time of a virtual IP after an abrupt node failure.
 
 use super::{DUMMY, elsewhere, file, outage, outage_figure, pause, two_owners};
 use crate::cluster::Place;
@@ -8,7 +8,7 @@ use crate::report::Figure;
 use lab::Verdict;
 use std::time::Duration;
 
-/// A profile, and how soon an address has to answer again.
+/// A failure scenario and its target.
 struct Case {
     profile: &'static str,
     third: Third,
@@ -54,7 +54,7 @@ const CASES: [Case; 10] = [
     pair("default", Third::Directory, true, Duration::from_secs(3)),
 ];
 
-/// Two nodes and a third vote.
+/// Returns a scenario with two nodes and a tiebreaker.
 const fn pair(profile: &'static str, third: Third, leader: bool, limit: Duration) -> Case {
     Case { profile, third, leader, limit, peers: "Pacemaker with a quorum device: not measured" }
 }
@@ -68,7 +68,7 @@ const FORMS: [(Third, &str); 5] = [
     (Third::Directory, "default"),
 ];
 
-/// Measures.
+/// Runs the benchmark.
 pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
     let mut figures = Vec::new();
     let mut all_verdicts = Vec::new();
@@ -83,9 +83,9 @@ pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
             let beside = match third {
                 Third::Node => "",
                 Third::Witness => "two nodes and a witness, ",
-                Third::Directory => "two nodes and a directory, ",
+                Third::Directory => "two nodes and a file share witness, ",
             };
-            // Asked afterwards: just after a change of the profile, the longer lease of the one before counts.
+            // Queried afterwards: just after a profile change, the previous profile's longer lease still applies.
             let bound = bound(&hosts).await;
             let note = format!("bound {bound}; {}", case.peers);
             let outages = verdicts.iter().map(outage).collect();
@@ -102,7 +102,7 @@ pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
     Ok(figures)
 }
 
-/// What the cluster itself says how long a takeover may wait.
+/// Formats the upper bound on the takeover delay, as reported by the cluster.
 async fn bound(hosts: &Hosts) -> String {
     let bound = super::takeover_bound(&hosts.look().await);
     bound.map_or_else(|| "none".to_owned(), |bound| format!("{} ms", bound.as_millis()))
@@ -114,8 +114,8 @@ async fn lose(hosts: &Hosts, the_leader: bool, round: usize) -> Result<Verdict, 
     hosts.place(victim).await?;
     let referee = hosts.referee()?;
     pause().await;
-    // Its cables go one after the other. Before the second one is gone, it would tell the others of the first,
-    // which nothing does that loses its power.
+    // Isolate first: killing a host removes its links one at a time, so it could report the first loss over
+    // the second link, which a node that loses power cannot do.
     hosts.lab().isolate(hosts.host(victim))?;
     hosts.host(victim).kill()?;
     elsewhere(hosts, victim).await?;

@@ -1,4 +1,4 @@
-//! A group is moved by hand.
+//! Outage during a planned move.
 
 use super::{DUMMY, file, outage, outage_figure, pause};
 use crate::cluster::Place;
@@ -7,10 +7,10 @@ use crate::problem::Problem;
 use crate::report::Figure;
 use std::time::Duration;
 
-/// An address and what depends on it, from one node to another.
+/// Target for moving a virtual IP and a dependent resource.
 const OUTAGE_MAX: Duration = Duration::from_millis(60);
 
-/// Measures.
+/// Runs the benchmark.
 pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
     let hosts = Hosts::form(&place.binary, &file("default", DUMMY)).await?;
     let mut outages = Vec::new();

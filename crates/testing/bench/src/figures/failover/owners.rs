@@ -1,4 +1,4 @@
-//! Nobody has an address twice: an owner that is cut off, or frozen and woken, has it no more.
+//! Checks that a virtual IP never has two owners when its owner is partitioned, or frozen and thawed.
 
 use super::{DUMMY, elsewhere, file, pause, two_owners};
 use crate::cluster::Place;
@@ -7,7 +7,7 @@ use crate::problem::Problem;
 use crate::report::Figure;
 use lab::{Host, Verdict};
 
-/// Measures.
+/// Runs the benchmark.
 pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
     let hosts = Hosts::form(&place.binary, &file("default", DUMMY)).await?;
     let (mut cut, mut frozen) = (Vec::new(), Vec::new());
@@ -21,7 +21,7 @@ pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
     ])
 }
 
-/// Its clients still reach it: nothing but its lease ends what it does.
+/// Partitions the owner from its peers. Clients can still reach it, so only lease expiry stops it.
 async fn cut_off(hosts: &Hosts, victim: usize) -> Result<Verdict, Problem> {
     hosts.place(victim).await?;
     let referee = hosts.referee()?;

@@ -1,4 +1,4 @@
-//! All nodes are repaired while a group runs that stands on what is put right.
+//! Outage of a group while a file that it depends on is repaired on all nodes.
 
 use super::{DUMMY, file, pause};
 use crate::cluster::Place;
@@ -9,16 +9,16 @@ use crate::sample::Sample;
 use std::os::unix::fs::PermissionsExt as _;
 use std::time::{Duration, Instant};
 
-/// What the group runs, and what it is replaced by.
+/// The group's program, its baseline content, and its modified content.
 const PROGRAM: &str = "/usr/bin/bench-served";
 const RIGHT: &str = "#!/bin/sh\nwhile :; do sleep 1; done\n";
 const WRONG: &str = "#!/bin/sh\n# older\nwhile :; do sleep 2; done\n";
 
-/// A repair may do no more to a group than move it. A program takes longer to start than nothing does, which is what
-/// a planned move is measured with.
+/// A repair may at most move a group. The target exceeds that of a planned move, which is measured with a dummy
+/// resource, because a real program takes longer to start.
 const OUTAGE_MAX: Duration = Duration::from_millis(100);
 
-/// Measures.
+/// Runs the benchmark.
 pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
     let hosts = Hosts::form(&place.binary, &file("default", DUMMY)).await?;
     put(&hosts, RIGHT)?;
@@ -32,7 +32,7 @@ pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
         hosts.calm().await?;
         put(&hosts, WRONG)?;
         let wrong = |status: &api::Status| status.nodes.iter().all(|node| !node.not_ready.is_empty());
-        hosts.until("all to be known", |all| all.iter().flatten().all(wrong).then_some(())).await?;
+        hosts.until("no node to be ready", |all| all.iter().flatten().all(wrong).then_some(())).await?;
         let referee = hosts.referee()?;
         pause().await;
         let begun = Instant::now();
@@ -53,7 +53,7 @@ pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
     Ok(vec![figure.against(Target::AtMost(in_ms(OUTAGE_MAX))).note(note)])
 }
 
-/// Puts a program in place on every member, as tar does it.
+/// Installs the program on every member as tar does: removes the file, then writes it.
 fn put(hosts: &Hosts, text: &str) -> Result<(), Problem> {
     for index in 0..MEMBERS {
         let host = hosts.host(index);

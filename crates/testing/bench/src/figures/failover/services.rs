@@ -1,5 +1,5 @@
-//! A node is lost, and the web server on it answers again from another, in each way in which a file can have one. The
-//! files say nothing of takeovers.
+//! Failover time of a web server, for each resource type that can run one. The configurations use the default
+//! takeover settings.
 
 use super::{DUMMY, elsewhere, file, outage_figure, pause};
 use crate::cluster::Place;
@@ -13,7 +13,7 @@ use std::time::Duration;
 /// The web server of every service.
 const NGINX: &str = "/usr/sbin/nginx";
 
-/// From the loss to the next answer.
+/// Target from the node failure to the next response.
 const LIMIT: Duration = Duration::from_secs(2);
 
 /// The resource of each kind.
@@ -30,16 +30,16 @@ const SERVICES: [(&str, &str); 3] = [
     ),
 ];
 
-/// Furnishes a host.
+/// Installs the web page and the nginx configuration on a host.
 pub(super) const PREPARE: &str = "mkdir -p /srv/www && echo here >/srv/www/index.html && chmod -R a+rX /srv && printf '%s' \
     'pid /run/nginx.pid; error_log /dev/null; events { } http { access_log off; server { listen 80; root /srv/www; } }' \
     >/srv/nginx.conf";
 
-/// Prints the time of each good answer, in seconds.
+/// Prints the time of each successful response, in seconds.
 const ASK: &str = "while :; do timeout 0.1 bash -c 'exec 3<>/dev/tcp/$0/80; printf \"GET / HTTP/1.0\\r\\n\\r\\n\" >&3; \
     read -r line <&3; [[ $line == *\" 200 \"* ]]' $0 2>/dev/null && echo $EPOCHREALTIME; sleep 0.005; done";
 
-/// Measures.
+/// Runs the benchmark.
 pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
     if !Path::new(NGINX).exists() {
         return Err(Problem::Command { command: NGINX.to_owned(), why: "it is not installed".to_owned() });
@@ -50,7 +50,7 @@ pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
     }
     let mut figures = Vec::new();
     for (kind, resource) in SERVICES {
-        // Of a table in the file, nothing may follow.
+        // `depends_on` must not follow a TOML subtable.
         let of_group = file("default", "").replace("depends_on = [\"ip\"]\n", "");
         hosts.run(0, &["apply", "--file", "-"], &format!("{of_group}{resource}"))?;
         let mut outages = Vec::new();
@@ -61,7 +61,7 @@ pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
             &format!("node lost, nginx as {kind}"),
             outages,
             LIMIT,
-            "asked over HTTP",
+            "probed over HTTP",
         ));
     }
     Ok(figures)
@@ -86,22 +86,22 @@ async fn lose(hosts: &Hosts, round: usize) -> Result<Duration, Problem> {
     outage
 }
 
-/// Asks for the page from the client's host, until [`longest_silence`] ends it.
+/// Starts requesting the page from the client host, until [`longest_silence`] is called.
 pub(super) fn start_client(hosts: &Hosts) -> Result<Child, Problem> {
     let client = hosts.host(MEMBERS).command("bash").args(["-c", ASK, &ADDRESS.to_string()]);
     Ok(client.stdout(Stdio::piped()).spawn()?)
 }
 
-/// The longest time between two answers.
+/// Stops the client and returns the longest gap between two responses.
 pub(super) fn longest_silence(mut client: Child) -> Result<Duration, Problem> {
-    let doing = || "ask for the page".to_owned();
+    let doing = || "request the page".to_owned();
     client.kill().doing(doing)?;
     let printed = client.wait_with_output().doing(doing)?.stdout;
     let times: Vec<f64> =
         String::from_utf8_lossy(&printed).lines().filter_map(|at| at.parse().ok()).collect();
     let longest = times.windows(2).map(|pair| pair[1] - pair[0]).fold(0.0, f64::max);
     match times.len() {
-        0 | 1 => Err(Problem::Command { command: doing(), why: "nobody answered".to_owned() }),
+        0 | 1 => Err(Problem::Command { command: doing(), why: "fewer than two responses".to_owned() }),
         _ => Ok(Duration::from_secs_f64(longest)),
     }
 }

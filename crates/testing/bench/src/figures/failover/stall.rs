@@ -1,4 +1,4 @@
-//! A machine stands still for a second and goes on: its owner's, or all of them at once, as under one hypervisor.
+//! Failovers caused by a one-second stall of the owner, or of all nodes at once, as on a shared hypervisor.
 
 use super::{DUMMY, file, pause};
 use crate::cluster::Place;
@@ -7,10 +7,10 @@ use crate::problem::Problem;
 use crate::report::{Figure, Target};
 use std::time::Duration;
 
-/// What the profile `default` promises to survive.
+/// Stall that the `default` profile must tolerate.
 const STALL: Duration = Duration::from_secs(1);
 
-/// Measures.
+/// Runs the benchmark.
 pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
     let hosts = Hosts::form(&place.binary, &file("default", DUMMY)).await?;
     let (mut alone, mut all) = (0, 0);
@@ -22,8 +22,8 @@ pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
         all += usize::from(is_disturbed(&hosts, &(0..MEMBERS).collect::<Vec<_>>()).await?);
     }
     Ok(vec![
-        figure("failovers when the owner stands still for 1 s", alone, place.rounds),
-        figure("failovers when all nodes stand still for 1 s", all, place.rounds),
+        figure("failovers when the owner stalls for 1 s", alone, place.rounds),
+        figure("failovers when all nodes stall for 1 s", all, place.rounds),
     ])
 }
 
@@ -34,7 +34,7 @@ fn figure(name: &str, failovers: usize, rounds: usize) -> Figure {
     Figure::number(name, failovers, "").against(Target::AtMost(0.0)).note(note)
 }
 
-/// Whether the group was given to anybody anew.
+/// Stalls the hosts and returns whether the group's generation changed.
 async fn is_disturbed(hosts: &Hosts, still: &[usize]) -> Result<bool, Problem> {
     let before = generation(hosts).await;
     for index in still {

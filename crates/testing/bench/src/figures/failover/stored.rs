@@ -1,5 +1,5 @@
-//! A node with a watchdog is lost, and a group that writes to shared storage starts elsewhere: only once the watchdog has
-//! surely restarted its node.
+//! Failover time of a group that writes to shared storage. The group starts elsewhere only after the watchdog
+//! has certainly reset the failed node.
 
 use super::{elsewhere, file, outage_figure, pause, two_owners};
 use crate::cluster::Place;
@@ -9,16 +9,16 @@ use crate::report::Figure;
 use lab::Verdict;
 use std::time::Duration;
 
-/// From the loss to the next answer.
+/// Target from the node failure to the next reply.
 const LIMIT: Duration = Duration::from_secs(20);
 
 /// Each takes 20 s.
 const ROUNDS_MAX: usize = 3;
 
-/// A program that no gate keeps from its storage.
+/// A resource whose storage access the lease gate cannot block.
 const WRITER: &str = "type = \"dummy\"\nexclusive = \"process\"";
 
-/// Measures.
+/// Runs the benchmark.
 pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
     let hosts = Hosts::form(&place.binary, &file("default", WRITER)).await?;
     for index in 0..MEMBERS {
@@ -41,7 +41,7 @@ pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
     ])
 }
 
-/// The loss as the referee saw it, and how long the cluster said that it would wait at most.
+/// Fails a node. Returns the referee's observations and the takeover bound that the cluster reported.
 async fn lose(hosts: &Hosts, round: usize) -> Result<(Verdict, Duration), Problem> {
     let leader = hosts.calm().await?;
     let victim = hosts.another(leader, round);

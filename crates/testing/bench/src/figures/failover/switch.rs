@@ -1,7 +1,7 @@
-//! Follows docs/coming-from.md from a running Pacemaker and a running keepalived, and back, while a client asks nginx for
-//! a page. In the imported file only the cluster's name is changed.
+//! Migrates from a running Pacemaker or keepalived and back, following docs/coming-from.md, while a client requests
+//! a page from nginx. Only the cluster name is changed in the imported configuration.
 //!
-//! The hosts have no systemd, so daemons are started and ended directly where the guide uses `pcs`, `systemctl` or `apt`.
+//! The hosts have no systemd, so daemons are controlled directly where the guide uses `pcs`, `systemctl` or `apt`.
 
 use super::services::{PREPARE, longest_silence, start_client};
 use super::{outage_figure, pause, two_owners};
@@ -27,15 +27,15 @@ enum OldCluster {
     Keepalived,
 }
 
-/// Why it cannot be measured here; nothing if it can.
+/// Returns the reason why the benchmark cannot run on this machine, if any.
 pub(crate) fn missing() -> Option<String> {
     let absent = ["/usr/sbin/keepalived", "/usr/sbin/nginx", "/usr/bin/curl"]
         .into_iter()
-        .find(|it| !Path::new(it).exists());
+        .find(|path| !Path::new(path).exists());
     pacemaker::missing().or(absent.map(|program| format!("not installed: {program}")))
 }
 
-/// Measures.
+/// Runs the benchmark.
 pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
     let mut figures = Vec::new();
     for old in [OldCluster::Keepalived, OldCluster::Pacemaker] {
@@ -60,7 +60,7 @@ pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
             returns.push(outage_during(&hosts, way_back).await?);
             verdicts.push(referee.end());
         }
-        figures.push(outage_figure(&format!("from {old:?}"), switches, SWITCH_MAX, "asked over HTTP"));
+        figures.push(outage_figure(&format!("from {old:?}"), switches, SWITCH_MAX, "probed over HTTP"));
         figures.push(Figure::time(format!("back to {old:?}"), crate::sample::Sample::from(returns).median()));
         figures.push(two_owners(&format!("{old:?}: two owners"), &verdicts, "both ways"));
     }
@@ -88,7 +88,7 @@ fn shell(host: &Host, script: &str) -> Result<(), Problem> {
     peer::run(host, "sh", &["-ec", script]).map(drop)
 }
 
-/// Ends a daemon on all these hosts at once, and waits for them.
+/// Terminates a daemon on all these hosts concurrently, and waits for each to exit.
 fn stop_daemons(members: &[Host], name: &str) -> Result<(), Problem> {
     let daemons: Vec<_> = members.iter().filter_map(|host| host.daemon(name)).collect();
     daemons.iter().try_for_each(lab::Daemon::terminate)?;
@@ -96,7 +96,7 @@ fn stop_daemons(members: &[Host], name: &str) -> Result<(), Problem> {
 }
 
 impl OldCluster {
-    /// Has it serve the page, and leaves its configuration in [`OLD_FILE`].
+    /// Configures the old cluster to serve the page, and saves its configuration in [`OLD_FILE`].
     fn form(self, members: &[Host]) -> Result<(), Problem> {
         members.iter().try_for_each(|host| shell(host, PREPARE))?;
         match self {

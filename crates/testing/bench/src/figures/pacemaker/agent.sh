@@ -1,7 +1,7 @@
 #!/bin/sh
-# The OCF agent of the service, as agents usually are: `monitor` says whether it runs, `start` starts it,
-# `validate-all` and every probe look whether its files are there. Each call leaves a line in a journal:
-# seconds since 1970, the action, and what was answered.
+# A typical OCF agent: `monitor` reports whether the service runs, `start` starts it, and
+# `validate-all` and every probe check that its files exist. Each call appends a line to a journal:
+# the Unix time, the action, and the exit code.
 program=/opt/vendor/service
 library=/opt/vendor/libvendor.so
 pidfile=/run/vendor-service.pid

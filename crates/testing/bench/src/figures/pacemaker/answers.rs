@@ -1,16 +1,15 @@
-//! The answers of Pacemaker's tools, before anything is lost and after.
+//! Output of Pacemaker's tools before and after a downgrade.
 //!
-//! Whether it noticed something is not a matter of taste: each question is put twice, and an answer that is not
-//! word for word the same is a sign. Only the lines that tell the time of the answer are left out.
+//! To decide objectively whether Pacemaker detected anything, each query runs twice, and any difference in its
+//! output counts as a sign. Only lines with timestamps are ignored.
 
 use super::peer::{LOG, Peer};
 use crate::problem::Problem;
 use lab::Host;
 use std::fmt::Write as _;
 
-/// What an administrator can ask. The last but one is what would happen if `n1` were lost (that nothing is
-/// carried out of it but on paper), and the last has the agent look whether all that it needs is there, on the
-/// host where it is asked.
+/// Queries available to an administrator. The fourth simulates the failure of `n1`. The fifth makes the agent
+/// validate its prerequisites on the queried host.
 const QUESTIONS: [&[&str]; 5] = [
     &["crm_mon", "-1", "--inactive", "--failcounts"],
     &["crm_verify", "-L", "-V"],
@@ -19,17 +18,17 @@ const QUESTIONS: [&[&str]; 5] = [
     &["crm_resource", "--validate", "--resource", "service"],
 ];
 
-/// A question, and what was said.
+/// A query and its output.
 pub(super) struct Answer {
     question: String,
     answer: String,
 }
 
-/// What it can be asked when `n1` is gone. `-R` has it tell what it plans.
+/// Queries after the failure of `n1`. `-R` prints the planned actions.
 const QUESTIONS_AFTERWARDS: [&[&str]; 2] =
     [&["crm_mon", "-1", "--inactive", "--failcounts"], &["crm_simulate", "-RsL"]];
 
-/// Asks everything on this host, and looks for warnings and errors in the logs of all.
+/// Runs all queries on one host, and counts warnings and errors in the logs of all hosts.
 pub(super) fn ask(peer: &Peer, asked: &Host) -> Result<Vec<Answer>, Problem> {
     let mut all = QUESTIONS.iter().map(|question| ask_one(asked, question)).collect::<Result<Vec<_>, _>>()?;
     for host in peer.hosts() {
@@ -38,12 +37,12 @@ pub(super) fn ask(peer: &Peer, asked: &Host) -> Result<Vec<Answer>, Problem> {
     Ok(all)
 }
 
-/// Asks this host how things are after a failover.
+/// Runs the post-failover queries on one host.
 pub(super) fn ask_afterwards(asked: &Host) -> Result<Vec<Answer>, Problem> {
     QUESTIONS_AFTERWARDS.iter().map(|question| ask_one(asked, question)).collect()
 }
 
-/// Asks one thing.
+/// Runs one query.
 fn ask_one(host: &Host, question: &[&str]) -> Result<Answer, Problem> {
     let (program, arguments) = question.split_first().unwrap_or((&"true", &[]));
     let output = host.command(program).args(arguments).output()?;
@@ -55,14 +54,14 @@ fn ask_one(host: &Host, question: &[&str]) -> Result<Answer, Problem> {
     Ok(Answer { question: format!("{}$ {}", host.name(), question.join(" ")), answer })
 }
 
-/// The questions whose answers have changed.
+/// Returns the queries whose output has changed.
 pub(super) fn signs<'s>(before: &[Answer], after: &'s [Answer]) -> Vec<&'s str> {
     let pairs = before.iter().zip(after);
     let changed = pairs.filter(|(before, after)| lasting(&before.answer) != lasting(&after.answer));
     changed.map(|(_, after)| after.question.as_str()).collect()
 }
 
-/// What does not change from one minute to the next by itself.
+/// Returns the lines that contain no timestamp.
 fn lasting(answer: &str) -> Vec<&str> {
     let is_of_now = |line: &&str| {
         let line = line.to_lowercase();
@@ -71,7 +70,7 @@ fn lasting(answer: &str) -> Vec<&str> {
     answer.lines().filter(|line| !is_of_now(line)).collect()
 }
 
-/// What it plans: the actions on the service in these answers of `crm_simulate`; nothing if none told a plan.
+/// Returns the actions that `crm_simulate` plans for the service; `None` if no output contains a plan.
 pub(super) fn planned(all: &[Answer]) -> Option<String> {
     let summaries = all.iter().filter_map(|said| said.answer.split_once("Transition Summary:"));
     let summaries: Vec<_> =
@@ -88,7 +87,7 @@ fn action(line: &str) -> Option<String> {
     (done.contains(words.first()?) && words.get(1) == Some(&"service")).then(|| words.join(" "))
 }
 
-/// Why the first start failed, as `crm_mon` says.
+/// Returns the reason for the first failed start, as reported by `crm_mon`.
 pub(super) fn failure(all: &[Answer]) -> Option<String> {
     let lines = all.iter().flat_map(|said| said.answer.lines());
     let line = lines.map(str::trim).find(|line| line.starts_with("* service start on "))?;
@@ -96,7 +95,7 @@ pub(super) fn failure(all: &[Answer]) -> Option<String> {
     Some(reason.split_once(')').map_or(reason, |(reason, _)| reason).to_owned())
 }
 
-/// Adds all of it to a record, for people.
+/// Appends the queries and their output to a human-readable transcript.
 pub(super) fn record(record: &mut String, title: &str, all: &[Answer]) {
     // Ignoring: writing to a string cannot fail.
     let _ = writeln!(record, "== {title}\n");

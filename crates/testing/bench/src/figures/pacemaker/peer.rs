@@ -1,4 +1,4 @@
-//! Corosync and Pacemaker on whole hosts, as their packages bring them, with the service in their care.
+//! Runs the packaged Corosync and Pacemaker on lab hosts, managing the service.
 //!
 //! Each host runs `corosync -f` and `pacemakerd -f`; a lab's hosts have their own `/run` and `/dev/shm`, in
 //! which both keep their state. All values are the defaults, with two exceptions: nothing is encrypted, and
@@ -16,16 +16,16 @@ use std::time::{Duration, Instant};
 const DAEMONS: [&str; 2] = ["corosync", "pacemakerd"];
 /// One program of each package that is needed.
 const PROGRAMS: [&str; 3] = ["corosync", "pacemakerd", "crm_mon"];
-/// Nothing is measured by it. Pacemaker waits 20 s for others before it elects a coordinator.
+/// Only detects failures. Pacemaker waits 20 s for other nodes before it elects a coordinator.
 const PATIENCE: Duration = Duration::from_secs(120);
-/// Between two looks at a state that is not measured.
+/// Poll interval for waits that are not measured.
 const LOOK: Duration = Duration::from_millis(200);
 const COROSYNC_CONF: &str = "/etc/corosync/corosync.conf";
 /// Pacemaker's log, on every host.
 pub(super) const LOG: &str = "/var/log/pacemaker/pacemaker.log";
 
-/// The owner first, then by name: `n2` is preferred over `n3`. Both monitors run every few seconds: one looks
-/// whether the service runs where it should, one whether it runs where it should not, on the standbys.
+/// The service prefers `n1`, then `n2`, then `n3`. Two monitor operations run every few seconds: one checks that
+/// the service is running on its owner, the other that it is stopped on the standbys.
 const CIB: [(&str, &str); 3] = [
     (
         "crm_config",
@@ -47,13 +47,13 @@ const CIB: [(&str, &str); 3] = [
     ),
 ];
 
-/// The hosts of one such cluster. When this is dropped they are gone.
+/// A Pacemaker cluster. Dropping it destroys its hosts.
 pub(super) struct Peer {
     lab: Lab,
 }
 
 impl Peer {
-    /// What has to be installed for it; nothing if all is there.
+    /// Returns a message that names the missing programs, if any.
     pub(super) fn missing() -> Option<String> {
         let there = |program: &&str| {
             ["/usr/sbin", "/usr/bin", "/sbin"].iter().any(|dir| Path::new(dir).join(program).exists())
@@ -64,7 +64,7 @@ impl Peer {
         (!missing.is_empty()).then(|| format!("not installed: {} ({packages})", missing.join(", ")))
     }
 
-    /// Which versions they are.
+    /// Returns the versions of Pacemaker and Corosync.
     pub(super) fn versions() -> String {
         let first = |program: &str, option: &str| {
             let output = Command::new(program).arg(option).output().ok();
@@ -74,7 +74,7 @@ impl Peer {
         format!("{}; {}", first("pacemakerd", "--version"), first("corosync", "-v"))
     }
 
-    /// A cluster of so many members whose first has the service.
+    /// Forms a cluster with the service running on `n1`.
     pub(super) fn form(members: usize) -> Result<Self, Problem> {
         let peer = Self { lab: Lab::new(members)? };
         for host in peer.hosts() {
@@ -91,7 +91,7 @@ impl Peer {
         Ok(peer)
     }
 
-    /// All of them, `n1` first.
+    /// Returns all hosts, `n1` first.
     pub(super) fn hosts(&self) -> &[Host] {
         self.lab.hosts()
     }
@@ -101,14 +101,14 @@ impl Peer {
         &self.lab.hosts()[index]
     }
 
-    /// The first is gone at once, with its cables.
+    /// Disconnects and kills `n1`.
     pub(super) fn lose_the_first(&self) -> Result<(), Problem> {
         self.lab.isolate(self.host(0))?;
         self.host(0).kill()?;
         Ok(())
     }
 
-    /// As it was before anything was lost: version 4 everywhere, no failure remembered, and the service back.
+    /// Restores the initial state: version 4 everywhere, no recorded failures, and the service on `n1`.
     pub(super) fn restore(&self) -> Result<(), Problem> {
         self.lab.heal()?;
         self.host(0).start()?;
@@ -122,19 +122,19 @@ impl Peer {
         self.first_has_it()
     }
 
-    /// Until nothing is left to do, in the eyes of this host.
+    /// Waits until this host reports no pending actions.
     pub(super) fn settled(&self, asked: &Host) -> Result<(), Problem> {
-        let patience = PATIENCE.as_secs().to_string();
-        run(asked, "crm_resource", &["--wait", "--timeout", &patience]).map(drop)
+        let timeout = PATIENCE.as_secs().to_string();
+        run(asked, "crm_resource", &["--wait", "--timeout", &timeout]).map(drop)
     }
 
-    /// Looks until the service runs on the first, and nowhere else.
+    /// Waits until the service runs only on `n1`.
     fn first_has_it(&self) -> Result<(), Problem> {
         let running = |host: &Host| host.within(|| fs::exists("/run/vendor-service.pid").unwrap_or_default());
         until("the service on n1", || {
             let all = self.hosts().iter().map(running).collect::<Result<Vec<_>, _>>()?;
             let first_only = all.iter().enumerate().all(|(index, runs)| *runs == (index == 0));
-            Ok(if first_only { Ok(()) } else { Err(format!("it runs on each: {all:?}")) })
+            Ok(if first_only { Ok(()) } else { Err(format!("running, by host: {all:?}")) })
         })
     }
 }
@@ -150,20 +150,20 @@ pub(crate) fn start_daemons(host: &Host, members: &[Host]) -> Result<(), Problem
     Ok(())
 }
 
-/// Looks until every member is online in the eyes of the last.
+/// Waits until the last member reports every member as online.
 pub(crate) fn wait_until_online(members: &[Host]) -> Result<(), Problem> {
     let last = &members[members.len() - 1];
     let names: Vec<_> = members.iter().map(Host::name).collect();
     until("every member online", || {
         // It fails as long as Pacemaker starts.
-        let said = last.command("crm_mon").args(["--one-shot", "--output-as=xml"]).output()?;
-        let text = String::from_utf8_lossy(&said.stdout).into_owned();
+        let output = last.command("crm_mon").args(["--one-shot", "--output-as=xml"]).output()?;
+        let text = String::from_utf8_lossy(&output.stdout).into_owned();
         let all = names.iter().all(|name| is_online(&text, name));
-        Ok(if all { Ok(()) } else { Err(format!("{text}{}", String::from_utf8_lossy(&said.stderr))) })
+        Ok(if all { Ok(()) } else { Err(format!("{text}{}", String::from_utf8_lossy(&output.stderr))) })
     })
 }
 
-/// Runs a program on a host; what it wrote, if it did well.
+/// Runs a program on a host, and returns its standard output if it succeeds.
 pub(crate) fn run(host: &Host, program: &str, arguments: &[&str]) -> Result<String, Problem> {
     let output = host.command(program).args(arguments).output()?;
     let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
@@ -174,14 +174,14 @@ pub(crate) fn run(host: &Host, program: &str, arguments: &[&str]) -> Result<Stri
     Err(Problem::Command { command, why: format!("{}: {}", output.status, text(&output.stderr)) })
 }
 
-/// Looks until all is well; a look that says otherwise says what it saw.
+/// Polls until the condition holds. The closure's inner `Err` describes the current state for the timeout error.
 pub(crate) fn until(
     what: &str,
-    mut look: impl FnMut() -> Result<Result<(), String>, Problem>,
+    mut poll: impl FnMut() -> Result<Result<(), String>, Problem>,
 ) -> Result<(), Problem> {
     let begun = Instant::now();
     loop {
-        let Err(last) = look()? else { return Ok(()) };
+        let Err(last) = poll()? else { return Ok(()) };
         if begun.elapsed() > PATIENCE {
             return Err(Problem::Late { what: what.to_owned(), waited: PATIENCE, last });
         }

@@ -1,7 +1,7 @@
-/* The service: it claims its device through the vendor's library, and runs until it is told to end.
+/* The service claims its device through the vendor's library, and runs until it receives SIGTERM.
  *
- * It needs `vendor_is_claimed`, which the library has since version 4. On a node with version 3 it can be
- * looked at as much as one likes: only who starts it hears of it.
+ * It needs `vendor_is_claimed`, which was added in version 4 of the library. On a node with version 3,
+ * monitor operations detect nothing: only a start fails.
  */
 #include "vendor_helper.h"
 

@@ -1,9 +1,8 @@
 //! The service, the vendor's library that it needs, and the option pack that brings an older one.
 //!
-//! Every host compiles them on its own disk, so all of it goes with the lab. The library is that of the
-//! example plug-in (`examples/plugins/c`): version 3 differs from version 4 by a function that is missing, and
-//! by nothing else that could be seen. What the service's agent is asked, and when, is in its journal
-//! (`agent.sh`); all clocks of a lab are one, so journals of different hosts can be compared.
+//! Every host compiles them on its own disk, so they are removed with the lab. The library is that of the
+//! example plug-in (`examples/plugins/c`): version 3 differs from version 4 only by a missing function. The
+//! agent logs its calls in a journal (`agent.sh`). Lab hosts share a clock, so their journals are comparable.
 
 use crate::problem::{Doing as _, Problem};
 use lab::Host;
@@ -30,7 +29,7 @@ for version in 3 4; do
 done
 cc -o service src/service.c -L. -lvendor -Wl,-rpath,'$ORIGIN'";
 
-/// Has the service, its agent and version 4 of the library on this host.
+/// Installs the service, its agent and version 4 of the library on this host.
 pub(super) fn install(host: &Host) -> Result<(), Problem> {
     let write = || {
         for (path, text) in SOURCES {
@@ -52,15 +51,15 @@ pub(super) fn overwrite(host: &Host, version: u8) -> Result<(), Problem> {
 /// A call of the agent.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Call {
-    /// When it was answered, since 1970.
+    /// Completion time, since the Unix epoch.
     pub(super) at: Duration,
     /// `start`, `stop`, `monitor`, `validate-all`.
     pub(super) action: String,
-    /// What it answered; 0 is good.
+    /// Exit code; 0 is success.
     pub(super) answer: u8,
 }
 
-/// What the agent of this host was asked since then.
+/// Returns the calls of this host's agent after `since`.
 pub(super) fn calls(host: &Host, since: Duration) -> Result<Vec<Call>, Problem> {
     // There is no journal before the first call.
     let text = host.within(|| fs::read_to_string(JOURNAL).unwrap_or_default())?;

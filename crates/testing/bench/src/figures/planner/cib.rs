@@ -1,8 +1,8 @@
-//! A cluster as Pacemaker writes it down: a CIB, with the history that a cluster at work has.
+//! Generates a Pacemaker CIB with the operation history of a running cluster.
 //!
-//! The same nodes, the same groups of four `Dummy` resources where they run, and the first node lost.
-//! Every node remembers what it found out of every resource, as it does after the first minutes:
-//! without that, a plan would begin with a look at everything everywhere, which would be unfair.
+//! It has the same nodes and the same placed groups of four `Dummy` resources, and the first node is down.
+//! Every node has a probe result for every resource. Without them, Pacemaker would first schedule probes of
+//! all resources on all nodes, which would make the comparison unfair.
 
 use super::cluster::OF_GROUP;
 use std::fmt::{self, Write as _};
@@ -10,7 +10,7 @@ use std::fmt::{self, Write as _};
 /// The document, for the plain cluster of [`super::cluster`].
 pub(super) fn cib(nodes: usize, groups: usize) -> String {
     let mut out = String::new();
-    // Writing to a text does not fail.
+    // Writing to a string cannot fail.
     let _ = write(&mut out, nodes, groups);
     out
 }
@@ -41,7 +41,7 @@ fn write(out: &mut String, nodes: usize, groups: usize) -> fmt::Result {
         out.push_str("</group>\n");
     }
     out.push_str("</resources>\n<constraints/>\n</configuration>\n<status>\n");
-    // The first is gone and has left nothing: it was fenced, or left in good order.
+    // The first node is down and has no history: it was fenced or shut down gracefully.
     out.push_str(
         "<node_state id=\"1\" uname=\"n0\" in_ccm=\"false\" crmd=\"offline\" join=\"down\" expected=\"down\"/>\n",
     );
@@ -68,7 +68,7 @@ fn state(out: &mut String, node: usize, nodes: usize, groups: usize) -> fmt::Res
                 operation(out, &id, ("start", 0, 0), &mut call)?;
                 operation(out, &id, ("monitor", 10_000, 0), &mut call)?;
             }
-            // It does not run here, as the first look found.
+            // The probe found the resource stopped on this node.
             false => operation(out, &id, ("monitor", 0, 7), &mut call)?,
         }
         out.push_str("</lrm_resource>\n");

@@ -1,7 +1,7 @@
-//! Large clusters to plan: the file, and what is known of them.
+//! Generates large clusters as planner input.
 //!
-//! Groups of four dummies, each of which needs the one before it. `rich` ones also say where they would
-//! rather be, with whom, after whom, and how much they use, in a mixture that is always the same.
+//! Each group is a dependency chain of four dummy resources. `rich` clusters also have a fixed mix of preferred
+//! owners, colocation and order constraints, and capacity requirements.
 
 use model::desired::{AnyOf, ClusterSpec, Exclusive, GroupPolicy, GroupSpec, NodeSpec, ResourceSpec};
 use model::{GroupName, NodeName};
@@ -13,19 +13,19 @@ use std::str::FromStr;
 
 /// Resources of each group.
 pub(super) const OF_GROUP: usize = 4;
-/// What a group uses of a node's memory, if it says so.
+/// Memory used by each group that declares a requirement.
 const USES: u64 = 10;
 
-/// A file, and what is known.
+/// A cluster configuration and the planner's view of its state.
 pub(super) struct Cluster {
     pub(super) spec: ClusterSpec,
     pub(super) view: View,
 }
 
 impl Cluster {
-    /// So many nodes and groups, of which nothing runs yet.
+    /// Returns a cluster in which no group is running.
     pub(super) fn cold(nodes: usize, groups: usize, rich: bool) -> Self {
-        // Half as much again as is used, so that not everybody who prefers one node finds room there.
+        // Capacity is 1.5 times the average use, so not every group that prefers a node fits there.
         let capacity = USES * (groups / nodes / 2 + 1) as u64;
         let of_node = |number: usize| NodeSpec {
             name: node(number),
@@ -45,8 +45,8 @@ impl Cluster {
         Self { spec, view }
     }
 
-    /// The same, on nodes that have not even room for all: somebody finds no place, and everybody who came
-    /// before might have to go elsewhere for him.
+    /// Returns a cold cluster with insufficient capacity. Some groups cannot be placed, and the planner has to
+    /// consider displacing groups that were placed earlier.
     pub(super) fn too_small(nodes: usize, groups: usize) -> Self {
         let mut cluster = Self::cold(nodes, groups, true);
         for capacity in cluster.spec.nodes.iter_mut().flat_map(|node| node.capacity.values_mut()) {
@@ -55,8 +55,8 @@ impl Cluster {
         cluster
     }
 
-    /// The same, with everything online where it rests: on the nodes in turn, which is where those that
-    /// prefer a node prefer to be, and keeps apart what is never together.
+    /// Returns a cluster with all groups online, placed round-robin. This satisfies their preferred owners
+    /// and anti-affinity constraints.
     pub(super) fn placed(nodes: usize, groups: usize, rich: bool) -> Self {
         let mut cluster = Self::cold(nodes, groups, rich);
         for (number, group) in cluster.spec.groups.iter().enumerate() {
@@ -75,10 +75,10 @@ impl Cluster {
         cluster
     }
 
-    /// The same, and something happened.
+    /// Returns the view after applying a hypothesis.
     pub(super) fn after(&self, what: &Hypothesis) -> View {
         let mut view = self.view.clone();
-        // Only names of this very cluster are supposed anything of.
+        // Cannot fail: the hypotheses use only names from this cluster.
         let _ = what.apply(&self.spec, &mut view);
         view
     }
@@ -94,13 +94,13 @@ pub(super) fn lost(number: usize) -> Hypothesis {
     Hypothesis::Node(node(number), NodeAvailability::Down)
 }
 
-/// The number of the node where a group rests: one that runs with its neighbour is where that is.
+/// Returns a group's position in the round-robin placement. A colocated group shares its neighbor's position.
 pub(super) fn at(number: usize, rich: bool) -> usize {
     if rich && number % 10 == 7 { number - 1 } else { number }
 }
 
-/// A group. Everything that it says of others, it says of its nearest neighbours by number: so each
-/// constraint can be kept, and none of them forms a knot that a real file would not have.
+/// Returns a group whose constraints refer only to its neighbor by number. All constraints are therefore
+/// satisfiable, and they form no unrealistic chains.
 fn group(number: usize, nodes: usize, rich: bool) -> GroupSpec {
     let before: GroupName = named("g", number.saturating_sub(1));
     let mut policy = GroupPolicy::default();
@@ -152,5 +152,5 @@ pub(super) fn node(number: usize) -> NodeName {
 
 fn named<T: FromStr>(kind: &str, number: impl Display) -> T {
     let name = format!("{kind}{number}");
-    name.parse().unwrap_or_else(|_| panic!("{name} is a name of any kind"))
+    name.parse().unwrap_or_else(|_| panic!("{name} is not a valid name"))
 }

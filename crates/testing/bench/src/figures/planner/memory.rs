@@ -1,5 +1,5 @@
-//! How much memory a plan takes, measured in a process that does nothing else: what was allocated
-//! before, and given back, would be counted otherwise.
+//! Memory usage of one plan. It is measured in a separate process, because the peak would otherwise include
+//! earlier allocations.
 
 use super::cluster::Cluster;
 use crate::problem::{Doing as _, Problem};
@@ -10,30 +10,30 @@ use std::process::Command;
 /// The option that turns this program into that process.
 const OPTION: &str = "--memory-of-a-plan";
 
-/// The most memory that the process ever had, before the plan and after it; in KiB.
+/// Reports the peak memory of the child process before and after planning.
 pub(super) fn figures(size: (usize, usize), limit_mib: f64) -> Result<[Figure; 2], Problem> {
     let own = std::env::current_exe().doing(|| "find this program".to_owned())?;
     let sizes = format!("{},{}", size.0, size.1);
     let mut command = Command::new(own);
     let output = command.args([OPTION, &sizes]).output().doing(|| format!("run {command:?}"))?;
-    let said = String::from_utf8_lossy(&output.stdout).into_owned();
-    let numbers: Vec<f64> = said.split_whitespace().filter_map(|word| word.parse().ok()).collect();
+    let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
+    let numbers: Vec<f64> = stdout.split_whitespace().filter_map(|word| word.parse().ok()).collect();
     let [before, after] = numbers[..] else {
-        let why = format!("{}; it said `{}`", output.status, said.trim());
+        let why = format!("{}; output: `{}`", output.status, stdout.trim());
         return Err(Problem::Command { command: format!("{command:?}"), why });
     };
     let mib = |kib: f64| kib / 1024.0;
     let note =
-        format!("of these {:.1} MiB are for the plan, the rest is what it is made from", mib(after - before));
+        format!("{:.1} MiB of this is used for planning; the rest is the planner's input", mib(after - before));
     Ok([
         Figure::number("plan: memory, of the whole process", mib(after), "MiB")
             .against(Target::AtMost(limit_mib))
             .note(note),
-        Figure::number("of it the file, the view, the program", mib(before), "MiB"),
+        Figure::number("configuration, view and program only", mib(before), "MiB"),
     ])
 }
 
-/// What that process does: `NODES,GROUPS`.
+/// Entry point of the child process. `sizes` is `NODES,GROUPS`.
 pub(crate) fn child(sizes: &str) -> Result<String, Problem> {
     let wrong = || io::Error::other(format!("`{sizes}` is not NODES,GROUPS"));
     let numbers =
@@ -48,7 +48,7 @@ pub(crate) fn child(sizes: &str) -> Result<String, Problem> {
     Ok(format!("{before} {after}\n"))
 }
 
-/// The most memory that this process ever had, in KiB.
+/// Returns the peak resident set size of this process, in KiB.
 fn most() -> Result<u64, Problem> {
     let path = "/proc/self/status";
     let text = std::fs::read_to_string(path).doing(|| format!("read {path}"))?;

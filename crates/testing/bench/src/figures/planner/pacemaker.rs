@@ -1,8 +1,7 @@
 //! Pacemaker's `crm_simulate`, where it is installed, on the same plain cluster in the same run.
 //!
-//! It needs no daemon: it reads a CIB from a file and plans. What it costs is the processor time of that
-//! process and the most memory that it has; both hold reading the file too. Beside it stands the
-//! processor time of `planner::plan` for the same cluster.
+//! It needs no daemon: it reads a CIB from a file and plans. Its CPU time and peak memory, both of which
+//! include parsing the file, are compared with the CPU time of `planner::plan` for the same cluster.
 
 use super::cluster::{Cluster, OF_GROUP};
 use super::{cib, cpu_seconds};
@@ -19,7 +18,7 @@ const SIZES: [(usize, usize); 2] = [(32, 250), (32, 1_000)];
 /// The program.
 const PROGRAM: &str = "crm_simulate";
 
-/// Compares.
+/// Runs the comparison.
 pub(super) fn figures() -> Result<Vec<Figure>, Problem> {
     let version = Command::new(PROGRAM).arg("--version").output();
     let Ok(version) = version else {
@@ -73,7 +72,7 @@ fn simulate(file: &Path) -> Result<Theirs, Problem> {
     }
 }
 
-/// The most memory that a process had, in MiB: looked at until it has ended.
+/// Polls a process until it exits, and returns its peak resident set size in MiB.
 fn most_of(child: &mut Child) -> Result<f64, Problem> {
     let path = format!("/proc/{}/status", child.id());
     let mut most = 0.0;
