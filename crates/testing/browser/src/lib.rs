@@ -1,7 +1,7 @@
 //! Headless Chromium on a test host, driven with real mouse and key events.
 //!
-//! It speaks the DevTools protocol over a pipe, which crosses the host's network namespace; WebDriver would need a port
-//! there. This is a tool of tests: a step that fails panics, with the text of the page.
+//! Uses the DevTools protocol over a pipe, which crosses the host's network namespace; WebDriver would need a port
+//! there. This is a test tool: a failed step panics with the text of the page.
 
 use base64::Engine as _;
 use serde_json::{Value, json};
@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 const PATIENCE: Duration = Duration::from_secs(90);
 
-/// Hosts are root's, for whom Chromium has no sandbox. It reads commands from descriptor 3 and answers on 4.
+/// Runs as root, for which Chromium has no sandbox. Chromium reads commands from descriptor 3 and responds on 4.
 const START: &str = "exec chromium --headless --no-sandbox --disable-gpu --disable-dev-shm-usage --no-first-run \
     --disable-background-networking --disable-component-update --disable-sync --no-proxy-server \
     --ignore-certificate-errors --hide-scrollbars --user-data-dir=/run/chromium --remote-debugging-pipe \
@@ -22,10 +22,10 @@ const START: &str = "exec chromium --headless --no-sandbox --disable-gpu --disab
 #[must_use]
 pub fn is_installed() -> bool {
     std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default())
-        .any(|folder| folder.join("chromium").is_file())
+        .any(|dir| dir.join("chromium").is_file())
 }
 
-/// A browser with one tab. It ends with its host at the latest.
+/// A browser with one tab. It is killed when dropped or when its host is destroyed.
 pub struct Browser {
     process: Child,
     messages: Receiver<Value>,
@@ -36,7 +36,7 @@ pub struct Browser {
 }
 
 impl Browser {
-    /// Starts it with a light window of 1180 pixels.
+    /// Starts a browser with a window 1180 pixels wide and the light colour scheme.
     #[must_use]
     pub fn start(host: &lab::Host) -> Self {
         let command = host.command("sh").args(["-c", START]).env("HOME", "/run/chromium");
@@ -59,7 +59,7 @@ impl Browser {
         browser
     }
 
-    /// Calls a method of the protocol. Null if it fails, as it does while one page replaces another.
+    /// Calls a DevTools method. Returns null if the call fails, as it does during navigation.
     pub fn call(&mut self, method: &str, params: &Value) -> Value {
         self.last_id += 1;
         let mut request = json!({"id": self.last_id, "method": method, "params": params});
@@ -107,7 +107,7 @@ impl Browser {
         }
     }
 
-    /// Waits until a visible element of a CSS selector has a text in it.
+    /// Waits until a visible element that matches `selector` contains `text`.
     #[track_caller]
     pub fn wait_for_text(&mut self, selector: &str, text: &str) {
         self.wait_for(&format!("!!{}", element(selector, text)));
@@ -151,7 +151,7 @@ impl Browser {
         }
     }
 
-    /// As [`Self::click`], by the keys Tab and Enter alone.
+    /// Like [`Self::click`], using only the Tab and Enter keys.
     #[track_caller]
     pub fn tab_to_and_enter(&mut self, scope: &str, text: &str) {
         let target = element(&format!("{scope} :is(a, button)"), text);
@@ -201,7 +201,7 @@ impl Browser {
     }
 }
 
-/// JavaScript for the first visible element of a selector with a text in it.
+/// Returns JavaScript that finds the first visible element that matches `selector` and contains `text`.
 fn element(selector: &str, text: &str) -> String {
     format!(
         "[...document.querySelectorAll({selector:?})].find(it => it.checkVisibility() && it.innerText.includes({text:?}))"
