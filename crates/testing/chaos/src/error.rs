@@ -1,4 +1,4 @@
-//! Why a run ends early: the product violated a promise, or the test itself could not go on.
+//! Errors that end a run early: the product violated a guarantee, or the test itself could not continue.
 
 use std::fmt::Display;
 

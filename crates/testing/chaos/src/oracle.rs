@@ -1,4 +1,4 @@
-//! The oracles: pure functions and state machines that decide from observations whether a promise was broken.
+//! The oracles: pure functions and state machines that decide from observations whether a guarantee was violated.
 //!
 //! Times are durations since the start of the run.
 
@@ -8,7 +8,7 @@ pub(crate) mod owners;
 pub(crate) mod recovery;
 pub(crate) mod writes;
 
-/// A broken promise, with the evidence.
+/// A violated guarantee, with the evidence.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Violation {
     #[error("two owners: {0}")]

@@ -1,6 +1,6 @@
 //! Executes a schedule, and feeds the oracles while it waits.
 //!
-//! `actions` carries out the steps, `checks` waits for what the cluster owes. Nothing here repairs the cluster:
+//! `actions` carries out the steps, `checks` waits for the required reaction. Nothing here repairs the cluster:
 //! the end of a condition removes its cause and nothing else.
 
 mod actions;

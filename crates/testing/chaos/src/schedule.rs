@@ -66,7 +66,7 @@ pub(crate) struct Step {
     pub(crate) action: Action,
     /// The minimum time until the next step.
     pub(crate) pause: Duration,
-    /// Whether the next step waits for what the cluster owes in this state: recovery, service, or an alarm.
+    /// Whether the next step waits for the reaction that this state requires: recovery, service, or an alarm.
     /// Otherwise it hits the cluster in the middle of its reaction.
     pub(crate) settle: bool,
 }

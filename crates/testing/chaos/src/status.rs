@@ -153,7 +153,7 @@ impl fmt::Display for Loss {
 
 #[cfg(test)]
 impl Status {
-    /// What `node` reports in a healthy cluster of three nodes, in which `n1` leads and `n2` runs `web`.
+    /// The status that `node` reports in a healthy cluster of three nodes, in which `n1` leads and `n2` runs `web`.
     pub(crate) fn healthy(node: &str) -> Self {
         let nodes = ["n1", "n2", "n3"].map(|name| serde_json::json!({"name": name, "state": "up"}));
         let loss =

@@ -24,7 +24,7 @@ impl HostId {
         MEMBERS.into_iter().find(|member| member.to_string() == name)
     }
 
-    /// Its position in a list of all hosts.
+    /// The position of this host in a list of all hosts.
     pub(crate) fn index(self) -> usize {
         usize::from(self.0 - 1)
     }

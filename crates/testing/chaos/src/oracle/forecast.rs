@@ -13,7 +13,7 @@ const START_ALLOWANCE: Duration = Duration::from_secs(10);
 /// How long a prediction of "no change" is watched: several leases, so that delayed effects are seen.
 const WATCH_TIME: Duration = Duration::from_secs(7);
 
-/// What happened since the loss of a member.
+/// The events observed since the loss of a member.
 #[derive(Debug)]
 pub(crate) struct Observation<'a> {
     pub(crate) lost_at: Duration,

@@ -1,4 +1,4 @@
-//! Recovery: what the cluster owes once causes are gone, and by when.
+//! Recovery: the state that the cluster must reach once the causes of failure are gone, and the deadline for it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,7 +13,7 @@ const RECOVERY_DEADLINE: Duration = Duration::from_secs(60);
 /// The longest pause between restarts of a failing group (docs/policies.md, "After failures on every node").
 const MAX_BACKOFF: Duration = Duration::from_secs(300);
 
-/// What happened since the cluster was last seen fully recovered.
+/// The history since the cluster was last seen fully recovered.
 #[derive(Debug, Default)]
 pub(crate) struct Episode {
     /// Includes conditions that have ended. A restart of a member counts as a power loss.

@@ -34,7 +34,7 @@ impl Run<'_> {
         let (role, candidates) = match step.action {
             Action::End(number) => {
                 let Some(condition) = self.active.remove(&number) else {
-                    return skip(&format!("step {number} was"));
+                    return skip(&format!("step {number} was skipped"));
                 };
                 announce(format!("end the {condition}"));
                 return self.end(condition);
@@ -220,7 +220,7 @@ impl Run<'_> {
         Ok(!has_fault && leader.quorum.present == MEMBERS.len() && may_erase(member, &copies))
     }
 
-    /// Follows "A node is lost for good" in docs/operations.md.
+    /// Follows "A node is permanently lost" in docs/operations.md.
     fn replace(&mut self, member: HostId) -> Result<(), Error> {
         self.cluster.power_off(member)?;
         self.statuses.remove(&member);

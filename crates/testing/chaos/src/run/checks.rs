@@ -1,4 +1,4 @@
-//! Waits for what the cluster owes in its current state: recovery, service, an alarm, or its own forecast.
+//! Waits for the reaction that the current state requires: recovery, service, an alarm, or the forecast outcome.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
