@@ -1,7 +1,7 @@
-//! Running a target on many inputs, and telling which one it did not stand.
+//! Runs a target on many inputs and reports the first input that fails.
 //!
-//! A process that died without a word left the number of its input in
-//! `steadfast-fuzz-TARGET-died-PID`, in the folder for temporary files.
+//! If the process aborts, the number of the current input remains in `steadfast-fuzz-TARGET-died-PID`, in the
+//! temporary directory.
 
 use crate::targets::Target;
 use crate::{mutate, panics};
@@ -15,39 +15,39 @@ use std::sync::Mutex;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
-/// How much processor time one input may cost. The longest inputs take some milliseconds; whoever
-/// can cost a node seconds with a quarter of a megabyte can stop it.
+/// The CPU time limit for one input. The longest inputs take a few milliseconds; an input of 256 KiB that
+/// takes seconds allows a denial of service.
 pub const CPU_MAX: Duration = Duration::from_secs(5);
 
-/// After this long on one input, by the clock on the wall, it is taken for endless. Generous: the
-/// machine may be busy with a compiler.
+/// The wall-clock time after which an input counts as hung. It is generous because the machine may be busy
+/// compiling.
 const ENDLESS: Duration = Duration::from_secs(60);
 
-/// How much memory the process may ask for. The longest input has a quarter of a megabyte, and the
-/// rest of the process is small beside this: who asks for more would bring a node down.
+/// The address space limit of the process, in bytes. Inputs are at most 256 KiB and the process needs far less
+/// than this limit, so an input that exceeds it would exhaust the memory of a node.
 const MEMORY_MAX: u64 = 4 << 30;
 
-/// When to stop.
+/// The range of inputs and the time limit of a run.
 #[derive(Debug, Clone, Copy)]
 pub struct Limits {
     /// The number of the first input.
     pub first: u64,
-    /// At most so many.
+    /// The maximum number of inputs.
     pub inputs: u64,
-    /// At most so long.
+    /// The time after which no further input is started.
     pub time: Duration,
 }
 
-/// A target that stood all inputs.
+/// The statistics of a run in which all inputs passed.
 #[derive(Debug, Clone, Copy)]
 pub struct Stood {
     /// Number of inputs.
     pub inputs: u64,
-    /// The processor time of the slowest.
+    /// The CPU time of the slowest input.
     pub slowest: Duration,
 }
 
-/// An input that a target did not stand.
+/// An input on which a target failed.
 #[derive(Debug)]
 pub struct Failure {
     target: &'static str,
@@ -59,7 +59,7 @@ pub struct Failure {
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { target, number, file, why } = self;
-        writeln!(f, "{target}: {why}\nby input number {number}; to replay it:")?;
+        writeln!(f, "{target}: {why}\nInput {number} caused the failure. To replay it, run:")?;
         match file {
             Some(file) => write!(f, "  cargo run --release -p fuzz -- {target} --replay {}", file.display()),
             None => write!(f, "  cargo run --release -p fuzz -- {target} --first {number} --inputs 1"),
@@ -70,19 +70,19 @@ impl fmt::Display for Failure {
 /// Runs a target within `limits`.
 ///
 /// # Errors
-/// The first [`Failure`]. An input that does not end ends the process, after it was told.
+/// Returns the first [`Failure`]. If an input hangs, the failure is printed and the process exits.
 pub fn drive(target: &'static Target, limits: Limits) -> Result<Stood, Box<Failure>> {
     limit_memory();
     let mut mark = Mark::for_target(target);
     let seeds = (target.seeds)();
     let began = Instant::now();
-    let mut stood = Stood { inputs: 0, slowest: Duration::ZERO };
+    let mut stats = Stood { inputs: 0, slowest: Duration::ZERO };
     let now = Mutex::new((limits.first, Instant::now()));
     std::thread::scope(|scope| {
         let (running, ended) = channel::<()>();
         let (seeds, now) = (&seeds, &now);
         scope.spawn(move || watch(target, seeds, now, &ended));
-        // Dropped at the end of this block, which ends the watch.
+        // Dropped at the end of this block, which stops the hang detector.
         let _running = running;
         for number in limits.first..limits.first.saturating_add(limits.inputs) {
             if began.elapsed() >= limits.time {
@@ -94,37 +94,37 @@ pub fn drive(target: &'static Target, limits: Limits) -> Result<Stood, Box<Failu
             mark.note(number);
             let bytes = mutate::input(number, seeds, target.words);
             let cpu = once(target, &bytes).map_err(|why| Box::new(failure(target, number, &bytes, why)))?;
-            stood.inputs += 1;
-            stood.slowest = stood.slowest.max(cpu);
+            stats.inputs += 1;
+            stats.slowest = stats.slowest.max(cpu);
         }
-        Ok(stood)
+        Ok(stats)
     })
 }
 
-/// Runs a target on one input; returns the processor time.
+/// Runs a target on one input and returns the CPU time used.
 ///
 /// # Errors
-/// What did not hold.
+/// Describes the violated invariant, the panic, or the exceeded CPU time limit.
 pub fn once(target: &Target, bytes: &[u8]) -> Result<Duration, String> {
     let before = cpu();
     panics::caught(|| (target.run)(bytes))?;
     let took = cpu().saturating_sub(before);
     if took > CPU_MAX {
-        return Err(format!("it took {took:?} of processor time; at most {CPU_MAX:?} are accepted"));
+        return Err(format!("the input took {took:.1?} of CPU time; the limit is {CPU_MAX:?}"));
     }
     Ok(took)
 }
 
-/// Beyond [`MEMORY_MAX`] an allocation fails, which ends the process.
+/// Makes allocations beyond [`MEMORY_MAX`] fail, which aborts the process.
 fn limit_memory() {
     let limit = Rlimit { current: Some(MEMORY_MAX), maximum: getrlimit(Resource::As).maximum };
-    // It was lower already, or this system has no such limit: then that is what holds.
+    // This fails if the hard limit is lower or the system has no such limit. The existing setting then applies.
     let _ = setrlimit(Resource::As, limit);
 }
 
-/// Where the number of the present input is kept: in a file, because neither an allocation that
-/// fails nor a stack that overflows lets a process say its last word. It is removed at the end; what
-/// is found there after a process died is what killed it.
+/// A file that holds the number of the current input, because a process cannot report a failed allocation or a
+/// stack overflow itself. The file is removed on drop, so a leftover file identifies the input that crashed the
+/// process.
 struct Mark {
     path: PathBuf,
     file: Option<File>,
@@ -140,7 +140,7 @@ impl Mark {
 
     fn note(&mut self, number: u64) {
         if let Some(file) = &self.file {
-            // Without it, a violent end is only harder to understand.
+            // Best effort: the file only helps to diagnose a crash.
             let _ = file.write_all_at(format!("{number:<20}\n").as_bytes(), 0);
         }
     }
@@ -152,7 +152,7 @@ impl Drop for Mark {
     }
 }
 
-/// The processor time of this thread.
+/// The CPU time of this thread.
 fn cpu() -> Duration {
     let time = clock_gettime(ClockId::ThreadCPUTime);
     let seconds = u64::try_from(time.tv_sec).unwrap_or_default();
@@ -165,14 +165,14 @@ fn failure(target: &Target, number: u64, bytes: &[u8], why: String) -> Failure {
     Failure { target: target.name, number, file, why }
 }
 
-/// Ends the process when an input does not end: a thread cannot be interrupted.
-#[allow(clippy::print_stderr, reason = "the process ends here, and nobody else can say why")]
+/// Exits the process if an input hangs, because a thread cannot be interrupted.
+#[allow(clippy::print_stderr, reason = "the process exits here, so no caller can report the failure")]
 fn watch(target: &Target, seeds: &[Vec<u8>], now: &Mutex<(u64, Instant)>, ended: &Receiver<()>) {
     while ended.recv_timeout(Duration::from_secs(1)) == Err(RecvTimeoutError::Timeout) {
         let Ok((number, since)) = now.lock().map(|now| *now) else { return };
         if since.elapsed() > ENDLESS {
             let bytes = mutate::input(number, seeds, target.words);
-            eprintln!("{}", failure(target, number, &bytes, format!("no end within {ENDLESS:?}")));
+            eprintln!("{}", failure(target, number, &bytes, format!("timed out after {ENDLESS:?}")));
             std::process::exit(101);
         }
     }

@@ -1,19 +1,18 @@
-//! Fuzz targets on the stable compiler: every decoder that reads before authentication, and those
-//! that read the operator's files and the disk.
+//! Fuzz targets that build with the stable compiler. They cover every decoder of unauthenticated input, and the
+//! decoders of configuration files and stored data.
 //!
 //! ```text
-//!   corpus/TARGET/*, seeds in code --> mutate (a number chooses) --> Target::run --> holds, or not
+//!   corpus/TARGET/*, seeds in code --> mutate (by input number) --> Target::run --> pass or fail
 //! ```
 //!
-//! An input is a function of the corpus and of one number, so a failure is told by its number, and
-//! also kept as a file. What must hold for every input: no panic, an end within [`drive::CPU_MAX`],
-//! and what the target says about the result (what was decoded is encoded and decoded alike, what
-//! was refused was left alone, and so on).
+//! An input is a function of the corpus and the input number, so a failure is reported by number. The input is
+//! also saved to a file. Every input must complete without a panic within [`drive::CPU_MAX`], and must satisfy
+//! the invariants of the target: for example, decoded values round-trip, and rejected files are not modified.
 //!
-//! What it does not do: it is not guided by coverage, which would need a nightly compiler. The
-//! corpus takes that place: each file of it reaches another part of a decoder.
+//! Fuzzing is not coverage-guided, which would require a nightly compiler. Instead, each corpus file reaches a
+//! different part of a decoder.
 //!
-//! Read next: `targets` for the list, `drive` for what is observed, `mutate` for what is tried.
+//! `targets` lists the targets, `drive` runs and monitors them, and `mutate` generates the inputs.
 
 mod corpus;
 pub mod drive;

@@ -1,5 +1,5 @@
-//! Runs one target for as long as it is asked to, or on one file.
-#![allow(clippy::print_stdout, clippy::print_stderr, reason = "it is a command")]
+//! Runs one fuzz target for a given time, or replays one input file.
+#![allow(clippy::print_stdout, clippy::print_stderr, reason = "this is a command-line program")]
 
 use fuzz::drive::{Limits, drive, once};
 use fuzz::{TARGETS, Target, named};
@@ -43,10 +43,10 @@ fn run(arguments: &[String]) -> Result<String, String> {
             _ => return Err(USAGE.to_owned()),
         }
     }
-    let stood = drive(target, limits).map_err(|failure| failure.to_string())?;
-    let (inputs, slowest) = (stood.inputs, stood.slowest);
+    let stats = drive(target, limits).map_err(|failure| failure.to_string())?;
+    let (inputs, slowest) = (stats.inputs, stats.slowest);
     Ok(format!(
-        "{}: {inputs} inputs from number {} on, the slowest took {slowest:?}",
+        "{}: {inputs} inputs passed, starting at number {}; the slowest took {slowest:.1?}",
         target.name, limits.first
     ))
 }
@@ -54,5 +54,5 @@ fn run(arguments: &[String]) -> Result<String, String> {
 fn replay(target: &Target, file: &str) -> Result<String, String> {
     let bytes = std::fs::read(file).map_err(|error| format!("{file}: {error}"))?;
     let took = once(target, &bytes).map_err(|why| format!("{}: {why}", target.name))?;
-    Ok(format!("{}: nothing wrong with {file}, in {took:?}", target.name))
+    Ok(format!("{}: {file} passed in {took:.1?}", target.name))
 }

@@ -1,14 +1,14 @@
-//! Inputs: a seed, changed in a few ways that break decoders.
+//! Generates inputs by applying mutations that commonly break decoders to a seed.
 
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use std::ops::Range;
 
-/// The longest input, in bytes: four times what a stranger may send as a join request, and short
-/// enough that thousands are tried in a second.
+/// The maximum input length in bytes: four times the size limit of an unauthenticated join request, and short
+/// enough for thousands of inputs per second.
 const LENGTH_MAX: usize = 256 << 10;
 
-/// Numbers at which arithmetic goes wrong.
+/// Boundary values for integer arithmetic.
 const NUMBERS: [u64; 14] = [
     0,
     1,
@@ -26,63 +26,63 @@ const NUMBERS: [u64; 14] = [
     u64::MAX,
 ];
 
-/// Texts that are special to some format.
+/// Tokens that have a special meaning in some format.
 const WORDS: [&str; 16] = [
     "\0", "\r\n", "\n\n", "\"", "\\u0000", "\\ud800", "{", "[[", "]", "null", "-1", "1e999", "é", "\u{feff}",
     "\u{202e}", "../",
 ];
 
-/// Input number `number`: at first the seeds as they are, then changed ones.
+/// Generates input `number`. The first inputs are the unmodified seeds; later ones are mutations.
 pub(crate) fn input(number: u64, seeds: &[Vec<u8>], words: &[&str]) -> Vec<u8> {
     if let Some(seed) = usize::try_from(number).ok().and_then(|at| seeds.get(at)) {
         return seed.clone();
     }
-    let mut dice = SmallRng::seed_from_u64(number);
-    let mut bytes = one_of(&mut dice, seeds).cloned().unwrap_or_default();
-    if dice.random_range(0..50) == 0 {
-        bytes = (0..dice.random_range(0..512)).map(|_| dice.random()).collect();
+    let mut rng = SmallRng::seed_from_u64(number);
+    let mut bytes = one_of(&mut rng, seeds).cloned().unwrap_or_default();
+    if rng.random_range(0..50) == 0 {
+        bytes = (0..rng.random_range(0..512)).map(|_| rng.random()).collect();
     }
-    // Mostly one or two changes: many of them leave nothing that a decoder would look into.
-    for _ in 0..=dice.random_range(0..3) * dice.random_range(0..3) {
-        change(&mut dice, &mut bytes, seeds, words);
+    // Usually one or two mutations: after many, a decoder would reject the input at once.
+    for _ in 0..=rng.random_range(0..3) * rng.random_range(0..3) {
+        change(&mut rng, &mut bytes, seeds, words);
         bytes.truncate(LENGTH_MAX);
     }
     bytes
 }
 
-fn change(dice: &mut SmallRng, bytes: &mut Vec<u8>, seeds: &[Vec<u8>], words: &[&str]) {
-    let at = dice.random_range(0..=bytes.len());
-    match dice.random_range(0..12) {
-        0 => flip(bytes, at, 1 << dice.random_range(0..8)),
-        1 => flip(bytes, at, dice.random_range(1..=255)),
+fn change(rng: &mut SmallRng, bytes: &mut Vec<u8>, seeds: &[Vec<u8>], words: &[&str]) {
+    let at = rng.random_range(0..=bytes.len());
+    match rng.random_range(0..12) {
+        0 => flip(bytes, at, 1 << rng.random_range(0..8)),
+        1 => flip(bytes, at, rng.random_range(1..=255)),
         2 => bytes.truncate(at),
-        3 => drop(bytes.drain(part(dice, bytes.len()))),
+        3 => drop(bytes.drain(part(rng, bytes.len()))),
         4 => {
-            let copy = bytes[part(dice, bytes.len())].to_vec();
+            let copy = bytes[part(rng, bytes.len())].to_vec();
             insert(bytes, at, &copy);
         }
         5 => {
-            let copy = bytes[part(dice, bytes.len())].to_vec();
-            let times = 1 << dice.random_range(0..11);
+            let copy = bytes[part(rng, bytes.len())].to_vec();
+            let times = 1 << rng.random_range(0..11);
             insert(bytes, at, &copy.repeat(times.min(LENGTH_MAX / copy.len().max(1))));
         }
-        6 => splice(dice, bytes, at, seeds),
-        7 => insert(bytes, at, one_of(dice, &WORDS).map_or(b"", |word| word.as_bytes())),
-        8 | 9 => insert(bytes, at, one_of(dice, words).map_or(b"", |word| word.as_bytes())),
-        10 => binary_number(dice, bytes, at),
-        _ => decimal_number(dice, bytes, at),
+        6 => splice(rng, bytes, at, seeds),
+        7 => insert(bytes, at, one_of(rng, &WORDS).map_or(b"", |word| word.as_bytes())),
+        8 | 9 => insert(bytes, at, one_of(rng, words).map_or(b"", |word| word.as_bytes())),
+        10 => binary_number(rng, bytes, at),
+        _ => decimal_number(rng, bytes, at),
     }
 }
 
-fn one_of<'a, T>(dice: &mut SmallRng, of: &'a [T]) -> Option<&'a T> {
-    if of.is_empty() { None } else { of.get(dice.random_range(0..of.len())) }
+fn one_of<'a, T>(rng: &mut SmallRng, choices: &'a [T]) -> Option<&'a T> {
+    if choices.is_empty() { None } else { choices.get(rng.random_range(0..choices.len())) }
 }
 
-/// A part of `0..len`, mostly a short one.
-fn part(dice: &mut SmallRng, len: usize) -> Range<usize> {
-    let from = dice.random_range(0..=len);
-    let most = if dice.random_range(0..4) == 0 { len } else { 16 };
-    from..from + dice.random_range(0..=most.min(len - from))
+/// A random subrange of `0..len`, usually a short one.
+fn part(rng: &mut SmallRng, len: usize) -> Range<usize> {
+    let from = rng.random_range(0..=len);
+    let max_len = if rng.random_range(0..4) == 0 { len } else { 16 };
+    from..from + rng.random_range(0..=max_len.min(len - from))
 }
 
 fn flip(bytes: &mut [u8], at: usize, mask: u8) {
@@ -91,36 +91,36 @@ fn flip(bytes: &mut [u8], at: usize, mask: u8) {
     }
 }
 
-fn insert(bytes: &mut Vec<u8>, at: usize, what: &[u8]) {
-    drop(bytes.splice(at..at, what.iter().copied()));
+fn insert(bytes: &mut Vec<u8>, at: usize, inserted: &[u8]) {
+    drop(bytes.splice(at..at, inserted.iter().copied()));
 }
 
-/// Goes on from `at` as another seed does from somewhere.
-fn splice(dice: &mut SmallRng, bytes: &mut Vec<u8>, at: usize, seeds: &[Vec<u8>]) {
-    if let Some(other) = one_of(dice, seeds) {
+/// Replaces everything from `at` with a random suffix of another seed.
+fn splice(rng: &mut SmallRng, bytes: &mut Vec<u8>, at: usize, seeds: &[Vec<u8>]) {
+    if let Some(other) = one_of(rng, seeds) {
         bytes.truncate(at);
-        bytes.extend_from_slice(&other[dice.random_range(0..=other.len())..]);
+        bytes.extend_from_slice(&other[rng.random_range(0..=other.len())..]);
     }
 }
 
-fn binary_number(dice: &mut SmallRng, bytes: &mut [u8], at: usize) {
-    let number = one_of(dice, &NUMBERS).copied().unwrap_or_default();
-    let width = 1 << dice.random_range(0..4);
+fn binary_number(rng: &mut SmallRng, bytes: &mut [u8], at: usize) {
+    let number = one_of(rng, &NUMBERS).copied().unwrap_or_default();
+    let width = 1 << rng.random_range(0..4);
     let big = number.to_be_bytes();
     let little = number.to_le_bytes();
-    let written = if dice.random() { &big[8 - width..] } else { &little[..width] };
+    let written = if rng.random() { &big[8 - width..] } else { &little[..width] };
     for (byte, new) in bytes[at..].iter_mut().zip(written) {
         *byte = *new;
     }
 }
 
-/// Replaces a number written in digits, if one follows.
-fn decimal_number(dice: &mut SmallRng, bytes: &mut Vec<u8>, at: usize) {
+/// Replaces the first decimal number at or after `at`, if any, with a boundary value.
+fn decimal_number(rng: &mut SmallRng, bytes: &mut Vec<u8>, at: usize) {
     let Some(from) = bytes[at..].iter().position(u8::is_ascii_digit).map(|skipped| at + skipped) else {
         return;
     };
     let digits = bytes[from..].iter().take_while(|byte| byte.is_ascii_digit()).count();
-    let number = one_of(dice, &NUMBERS).copied().unwrap_or_default();
+    let number = one_of(rng, &NUMBERS).copied().unwrap_or_default();
     drop(bytes.splice(from..from + digits, number.to_string().into_bytes()));
 }
 

@@ -1,7 +1,7 @@
-//! Panics of the code under test, noted instead of printed.
+//! Records panics of the code under test instead of printing them.
 //!
-//! A panic inside of a spawned task is caught by the runtime and would go unnoticed, so the hook
-//! notes it for its thread; targets that spawn tasks run them on the driver's own thread.
+//! The runtime catches a panic in a spawned task, which would go unnoticed, so the panic hook records it per
+//! thread. Targets that spawn tasks must run them on the driver's thread.
 
 use std::cell::{Cell, RefCell};
 use std::panic::{AssertUnwindSafe, PanicHookInfo, catch_unwind, set_hook, take_hook};
@@ -12,34 +12,34 @@ thread_local! {
     static FIRST: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
-/// Runs `test`; a panic that unwinds out of it is an error with its message and place.
+/// Runs `test`, and converts a panic that unwinds out of it into an error with its message and location.
 pub(crate) fn caught(test: impl FnOnce() -> Result<(), String>) -> Result<(), String> {
     install();
     FIRST.set(None);
     WATCHED.set(true);
     let result = catch_unwind(AssertUnwindSafe(test));
     WATCHED.set(false);
-    result.unwrap_or_else(|_| Err(noted().unwrap_or_else(|| "it panicked".to_owned())))
+    result.unwrap_or_else(|_| Err(noted().unwrap_or_else(|| "the target panicked".to_owned())))
 }
 
-/// The first panic on this thread since the present input began, also one that something caught.
+/// Takes the first panic on this thread since the current input started, even if that panic was caught.
 pub(crate) fn noted() -> Option<String> {
     FIRST.take()
 }
 
-/// Other threads' panics, a failing test's for instance, are printed as ever.
+/// Installs the panic hook once. Panics outside a target, such as those of a failing test, are printed as usual.
 fn install() {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {
-        let before = take_hook();
-        set_hook(Box::new(move |panic| if WATCHED.get() { note(panic) } else { before(panic) }));
+        let previous_hook = take_hook();
+        set_hook(Box::new(move |panic| if WATCHED.get() { note(panic) } else { previous_hook(panic) }));
     });
 }
 
 fn note(panic: &PanicHookInfo<'_>) {
-    let what = panic.payload_as_str().unwrap_or("a payload that is no text");
-    let place = panic.location().map(|at| format!(" at {at}")).unwrap_or_default();
+    let message = panic.payload_as_str().unwrap_or("non-string payload");
+    let location = panic.location().map(|at| format!(" at {at}")).unwrap_or_default();
     FIRST.with_borrow_mut(|first| {
-        first.get_or_insert_with(|| format!("it panicked{place}: {what}"));
+        first.get_or_insert_with(|| format!("the target panicked{location}: {message}"));
     });
 }

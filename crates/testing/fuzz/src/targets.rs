@@ -1,4 +1,4 @@
-//! The targets: one per decoder, and the planner, whose input is a decision on everything.
+//! The fuzz targets: one per decoder, and one for the planner.
 
 mod answer;
 mod bundle;
@@ -22,18 +22,18 @@ mod talk;
 mod texts;
 mod tls;
 
-/// A decoder, and what must hold for whatever it is given.
+/// A decoder and the invariants that it must satisfy for any input.
 #[derive(Debug)]
 pub struct Target {
-    /// Its name on the command line, and of its folder in `corpus`.
+    /// The name of the target on the command line, and of its directory in `corpus`.
     pub name: &'static str,
-    /// Whose bytes it reads.
+    /// A description of the input, for the usage message.
     pub reads: &'static str,
-    /// Runs it on one input; says what did not hold.
+    /// Runs the target on one input. An error describes the violated invariant.
     pub run: fn(&[u8]) -> Result<(), String>,
-    /// What inputs are made of.
+    /// Returns the seed inputs from which mutations are derived.
     pub seeds: fn() -> Vec<Vec<u8>>,
-    /// What is inserted into them, beside what is special to every format.
+    /// Tokens that mutations insert, in addition to the tokens common to all targets.
     pub words: &'static [&'static str],
 }
 
@@ -73,13 +73,13 @@ pub static TARGETS: [Target; 32] = [
     texts::IMPORT,
 ];
 
-/// The target of this name.
+/// Looks up a target by name.
 #[must_use]
 pub fn named(name: &str) -> Option<&'static Target> {
     TARGETS.iter().find(|target| target.name == name)
 }
 
-/// Fails with `why` unless it `holds`.
-fn ensure(holds: bool, why: &str) -> Result<(), String> {
-    if holds { Ok(()) } else { Err(why.to_owned()) }
+/// Returns `message` as an error unless `condition` is true.
+fn ensure(condition: bool, message: &str) -> Result<(), String> {
+    if condition { Ok(()) } else { Err(message.to_owned()) }
 }

@@ -1,35 +1,49 @@
-//! Every target stands some seconds of inputs, always the same ones.
+//! Runs every fuzz target on its whole corpus, and then on a deterministic sequence of mutations.
 //!
-//! `STEADFAST_FUZZ_SECONDS` says how many seconds each (3 unless it is set).
-#![allow(clippy::print_stdout, reason = "how many inputs were tried is worth knowing")]
+//! Mutations run for 0.5 s per target, for 3 s if `STEADFAST_FULL_TESTS` is set, or for the number of seconds in
+//! `STEADFAST_FUZZ_SECONDS`. The speed of the machine determines how many are tried; no minimum is asserted.
+#![allow(clippy::print_stdout, reason = "the tests report how many inputs they tried")]
 
 use fuzz::drive::{Limits, drive};
 use fuzz::named;
 use std::time::Duration;
 
-/// As many as a fast target manages in some seconds: more are for `cargo run -p fuzz`.
+/// About as many mutations as a fast target runs in a few seconds. Use `cargo run -p fuzz` for more.
 const INPUTS_MAX: u64 = 200_000;
 
-fn stands(name: &str) {
+fn mutation_time() -> Duration {
+    match std::env::var("STEADFAST_FUZZ_SECONDS").ok().and_then(|text| text.parse().ok()) {
+        Some(seconds) => Duration::from_secs(seconds),
+        None if std::env::var_os("STEADFAST_FULL_TESTS").is_some() => Duration::from_secs(3),
+        None => Duration::from_millis(500),
+    }
+}
+
+fn fuzz_target(name: &str) {
     let target = named(name).unwrap_or_else(|| panic!("there is no target {name}"));
-    let seconds =
-        std::env::var("STEADFAST_FUZZ_SECONDS").ok().and_then(|text| text.parse().ok()).unwrap_or(3);
-    let limits = Limits { first: 0, inputs: INPUTS_MAX, time: Duration::from_secs(seconds) };
-    match drive(target, limits) {
-        Ok(stood) => {
-            println!("{name}: {} inputs, the slowest took {:?}", stood.inputs, stood.slowest);
-            assert!(stood.inputs > 0 || seconds == 0, "{name}: not a single input");
-        }
-        Err(failure) => panic!("{failure}"),
+    // The first inputs are the unmodified seeds.
+    let seed_count = (target.seeds)().len() as u64;
+    assert!(seed_count > 0, "{name}: the corpus is empty");
+    let corpus = Limits { first: 0, inputs: seed_count, time: Duration::MAX };
+    let mutations = Limits { first: seed_count, inputs: INPUTS_MAX, time: mutation_time() };
+    for (kind, limits) in [("seeds", corpus), ("mutations", mutations)] {
+        let stats = drive(target, limits).unwrap_or_else(|failure| panic!("{failure}"));
+        println!("{name}: {} {kind}, the slowest took {:.1?}", stats.inputs, stats.slowest);
     }
 }
 
 macro_rules! targets {
     ($($test:ident: $name:literal,)*) => {
-        $(#[test] fn $test() { stands($name); })*
+        $(
+            #[test]
+            #[ignore = "cargo xtask test"]
+            fn $test() {
+                fuzz_target($name);
+            }
+        )*
 
         #[test]
-        fn no_target_is_left_out() {
+        fn every_target_has_a_test() {
             let all: Vec<_> = fuzz::TARGETS.iter().map(|target| target.name).collect();
             assert_eq!(all, [$($name),*]);
         }
@@ -37,36 +51,36 @@ macro_rules! targets {
 }
 
 targets! {
-    heartbeat_datagrams_of_strangers_are_dropped: "datagram",
-    heartbeats_with_a_good_seal_are_read_as_written: "sealed-datagram",
-    damaged_join_tokens_are_refused: "join-token",
-    join_requests_of_strangers_are_read_safely: "join-request",
-    http_of_strangers_is_answered_or_refused: "http",
-    events_are_asked_for_or_the_question_is_refused: "event-query",
-    tls_handshakes_of_strangers_are_read_safely: "tls",
-    changed_certificates_of_clients_are_refused: "certificate",
-    declarations_are_accepted_or_refused_with_reasons: "declaration",
-    configurations_are_accepted_or_refused_with_their_place: "configuration",
-    messages_of_peers_are_read_safely: "peer",
-    damaged_databases_are_refused_and_left_alone: "database",
-    contradicting_databases_are_refused_and_left_alone: "records",
-    documents_are_read_as_written: "documents",
-    answers_of_hostile_nodes_have_no_power: "answer",
-    events_of_hostile_nodes_have_no_power: "event-stream",
-    credentials_are_refused_without_telling_them: "credential",
-    what_monitors_say_is_read_safely: "monitor",
-    whoever_waits_for_a_hostile_monitor_is_answered: "monitor-client",
-    metadata_of_agents_is_understood_or_refused: "metadata",
-    damaged_libraries_are_read_or_refused: "elf",
-    scripts_of_anybody_are_read_to_their_end: "script",
-    damaged_databases_of_packages_are_told_of: "packages",
-    baselines_that_nobody_signed_are_refused: "baseline",
-    bundles_of_anybody_are_read_or_refused: "bundle",
-    packages_of_anybody_are_read_or_refused: "deb",
-    packages_of_rpm_of_anybody_are_read_or_refused: "rpm",
-    what_apt_says_to_its_hook_is_read_safely: "guard-apt",
-    what_apts_command_line_says_is_read_safely: "guard-json",
-    every_cluster_gets_a_plan_that_leads_to_rest: "planner",
-    files_of_fence_devices_are_read_or_refused: "fence-device",
-    configurations_of_other_clusters_are_imported_or_refused: "import",
+    unauthenticated_heartbeats_are_dropped: "datagram",
+    authenticated_heartbeats_round_trip: "sealed-datagram",
+    damaged_join_tokens_are_rejected: "join-token",
+    unauthenticated_join_requests_are_parsed_safely: "join-request",
+    unauthenticated_http_requests_have_no_effect: "http",
+    event_queries_are_served_or_rejected: "event-query",
+    unauthenticated_tls_handshakes_are_parsed_safely: "tls",
+    modified_client_certificates_are_rejected: "certificate",
+    cluster_configurations_are_accepted_or_rejected_with_diagnostics: "declaration",
+    node_configurations_are_accepted_or_rejected_with_location: "configuration",
+    peer_messages_are_parsed_safely: "peer",
+    damaged_databases_open_or_remain_unmodified: "database",
+    inconsistent_databases_open_or_remain_unmodified: "records",
+    documents_round_trip: "documents",
+    hostile_responses_cannot_control_terminal: "answer",
+    hostile_events_cannot_control_terminal: "event-stream",
+    credential_errors_do_not_leak_secrets: "credential",
+    monitor_messages_are_parsed_safely: "monitor",
+    requests_to_hostile_monitor_complete: "monitor-client",
+    agent_metadata_is_parsed_or_rejected: "metadata",
+    damaged_libraries_are_parsed_or_rejected: "elf",
+    untrusted_scripts_are_parsed_safely: "script",
+    damaged_package_databases_are_reported: "packages",
+    unsigned_baselines_are_rejected: "baseline",
+    untrusted_bundles_are_parsed_or_rejected: "bundle",
+    untrusted_deb_packages_are_parsed_or_rejected: "deb",
+    untrusted_rpm_packages_are_parsed_or_rejected: "rpm",
+    apt_hook_input_is_parsed_safely: "guard-apt",
+    apt_json_hook_input_is_parsed_safely: "guard-json",
+    plans_are_valid_and_converge: "planner",
+    fence_device_files_are_parsed_or_rejected: "fence-device",
+    foreign_configurations_are_imported_or_rejected: "import",
 }

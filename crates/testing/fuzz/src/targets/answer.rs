@@ -1,4 +1,4 @@
-//! What the command line is answered, by something that only says that it is a node.
+//! Responses that the CLI receives from a server that impersonates a node.
 
 use super::talk::runtime;
 use super::{Target, ensure};
@@ -11,16 +11,16 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixListener;
 use tokio::runtime::Runtime;
 
-/// The answer to `status`.
+/// The response to `status`.
 pub(super) const ANSWER: Target = Target {
     name: "answer",
-    reads: "the answer of a hostile node to `status`",
+    reads: "the response of a hostile node to `status`",
     run: |bytes| {
         FakeNode::with(|fake_node| match fake_node.ask(&[bytes], async |client| client.status().await)? {
             Ok(status) => {
-                let again = serde_json::to_vec(&status).map_err(|error| error.to_string())?;
-                let same = serde_json::from_slice(&again).is_ok_and(|same: api::Status| same == status);
-                ensure(same, "a status is decoded otherwise the second time")?;
+                let encoded = serde_json::to_vec(&status).map_err(|error| error.to_string())?;
+                let same = serde_json::from_slice(&encoded).is_ok_and(|same: api::Status| same == status);
+                ensure(same, "the status does not round-trip")?;
                 shown(&cli::fuzzing::status(&status, Some(80)))?;
                 shown(&cli::fuzzing::status(&status, None))
             }
@@ -45,19 +45,19 @@ pub(super) const ANSWER: Target = Target {
     ],
 };
 
-/// The body of a stream of events.
+/// The body of an event stream.
 pub(super) const STREAM: Target = Target {
     name: "event-stream",
-    reads: "the events that a hostile node sends",
+    reads: "the event stream of a hostile node",
     run: |bytes| {
         FakeNode::with(|fake_node| {
             let (events, ended) = fake_node.stream(bytes)?;
-            // The least that makes one: `data:{}` and an empty line.
-            ensure(events.len() <= bytes.len() / 8, "more events came out than can be in there")?;
+            // The shortest event is `data:{}` followed by an empty line.
+            ensure(events.len() <= bytes.len() / 8, "more events were decoded than fit in the input")?;
             for event in &events {
-                let again = serde_json::to_vec(event).map_err(|error| error.to_string())?;
-                let same = serde_json::from_slice(&again).is_ok_and(|same: EventRecord| same == *event);
-                ensure(same, "an event is decoded otherwise the second time")?;
+                let encoded = serde_json::to_vec(event).map_err(|error| error.to_string())?;
+                let same = serde_json::from_slice(&encoded).is_ok_and(|same: EventRecord| same == *event);
+                ensure(same, "an event does not round-trip")?;
                 shown(&cli::fuzzing::event(event))?;
             }
             ended.map_or(Ok(()), |error| shown(&cli::fuzzing::failure(error)))
@@ -79,13 +79,13 @@ pub(super) const STREAM: Target = Target {
     ],
 };
 
-/// What reaches a terminal is text and line ends; anything else a terminal may obey.
+/// Rejects control characters other than newline, because a terminal may interpret them.
 fn shown(text: &str) -> Result<(), String> {
-    let obeyed = text.chars().find(|char| char.is_control() && *char != '\n');
-    obeyed.map_or(Ok(()), |char| Err(format!("{char:?} would reach the terminal in {text:?}")))
+    let control = text.chars().find(|char| char.is_control() && *char != '\n');
+    control.map_or(Ok(()), |char| Err(format!("{char:?} would reach the terminal in {text:?}")))
 }
 
-/// A socket at which whoever asks is answered with the next input.
+/// A Unix socket server that responds to each request with the fuzz input.
 struct FakeNode {
     runtime: Runtime,
     listener: UnixListener,
@@ -95,21 +95,21 @@ struct FakeNode {
 
 impl FakeNode {
     fn new() -> Self {
-        let dir = tempfile::tempdir().expect("the test needs a folder");
+        let dir = tempfile::tempdir().expect("create a temporary directory");
         let socket = dir.path().join("socket");
         let runtime = runtime();
-        let listener = runtime.block_on(async { UnixListener::bind(&socket) }).expect("the folder is empty");
+        let listener = runtime.block_on(async { UnixListener::bind(&socket) }).expect("bind the socket");
         Self { runtime, listener, client: Client::unix(socket), _dir: dir }
     }
 
-    /// One per thread, since all its tasks run on that thread.
-    fn with<R>(use_it: impl FnOnce(&Self) -> R) -> R {
-        thread_local! { static HOUSE: FakeNode = FakeNode::new(); }
-        HOUSE.with(use_it)
+    /// Calls `action` with this thread's instance. There is one per thread because its tasks run on that thread.
+    fn with<R>(action: impl FnOnce(&Self) -> R) -> R {
+        thread_local! { static NODE: FakeNode = FakeNode::new(); }
+        NODE.with(action)
     }
 
-    /// Follows events, and is answered with a stream of this body. Returns what came, and why it ended
-    /// early if it did.
+    /// Requests the event stream and responds with `body`. Returns the events received, and the error that ended
+    /// the stream, if any.
     fn stream(&self, body: &[u8]) -> Result<(Vec<EventRecord>, Option<ClientError>), String> {
         const HEAD: &[u8] = b"HTTP/1.1 200 OK\r\ncontent-type: text/event-stream\r\n\r\n";
         self.ask(&[HEAD, body], async |client| {
@@ -128,11 +128,11 @@ impl FakeNode {
         })
     }
 
-    /// Asks once, and is answered with `parts`.
-    fn ask<R>(&self, parts: &[&[u8]], ask: impl AsyncFnOnce(&Client) -> R) -> Result<R, String> {
-        let answer = async {
+    /// Runs one client request and responds with `parts`.
+    fn ask<R>(&self, parts: &[&[u8]], call: impl AsyncFnOnce(&Client) -> R) -> Result<R, String> {
+        let respond = async {
             let Ok((mut stream, _)) = self.listener.accept().await else { return };
-            // The whole request: what was left unread would break the connection instead of ending it.
+            // Read the whole request: closing a socket with unread data would reset the connection.
             let mut request = Vec::new();
             while !request.ends_with(b"\r\n\r\n") {
                 if !matches!(stream.read_buf(&mut request).await, Ok(read) if read > 0) {
@@ -140,14 +140,14 @@ impl FakeNode {
                 }
             }
             for part in parts {
-                // A client that has heard enough hangs up.
+                // The client may disconnect before the end of the response.
                 if stream.write_all(part).await.is_err() {
                     return;
                 }
             }
         };
-        let (asked, ()) = self.runtime.block_on(async { tokio::join!(ask(&self.client), answer) });
-        panics::noted().map_or(Ok(asked), Err)
+        let (result, ()) = self.runtime.block_on(async { tokio::join!(call(&self.client), respond) });
+        panics::noted().map_or(Ok(result), Err)
     }
 }
 
@@ -163,8 +163,8 @@ mod tests {
     fn the_seeds_are_understood() {
         FakeNode::with(|fake_node| {
             for name in ["status.txt", "chunked.txt", "closed.txt"] {
-                let answer = seed(&format!("answer/{name}"));
-                let status = fake_node.ask(&[&answer], async |client| client.status().await).unwrap();
+                let response = seed(&format!("answer/{name}"));
+                let status = fake_node.ask(&[&response], async |client| client.status().await).unwrap();
                 assert_eq!(status.unwrap().groups[0].name, "web", "{name}");
             }
             for (name, count) in [("events.txt", 3), ("comments.txt", 3), ("lines.txt", 1)] {

@@ -1,4 +1,4 @@
-//! The file of a bundle, and the manifest in it as if somebody who may had signed it.
+//! Bundle files, and their manifests as if a trusted signer had signed them.
 
 use super::{Target, ensure};
 use base64::Engine as _;
@@ -10,22 +10,22 @@ use model::{BaselineGeneration, ContentHash, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Cursor;
 
-/// A bundle of anybody's.
+/// An untrusted bundle.
 pub(super) const BUNDLE: Target = Target {
     name: "bundle",
-    reads: "a bundle of anybody's",
+    reads: "an untrusted bundle",
     run: |bytes| {
         let mut from = Cursor::new(bytes);
         let opened = match open(&mut from) {
             Ok(opened) => opened,
-            Err(error) => return ensure(!error.to_string().is_empty(), "an error without words"),
+            Err(error) => return ensure(!error.to_string().is_empty(), "the error message is empty"),
         };
-        let known = opened.verified_manifest(&BTreeMap::new(), Timestamp::from_unix_ms(1));
-        ensure(known.is_err(), "a bundle that nobody has signed who may")?;
-        // The same bytes by a signer who has made a mistake.
+        let verified = opened.verified_manifest(&BTreeMap::new(), Timestamp::from_unix_ms(1));
+        ensure(verified.is_err(), "a bundle without a trusted signature was accepted")?;
+        // Continue as if a trusted signer had signed this manifest by mistake.
         let bundle = match opened.unverified_manifest() {
             Ok(bundle) => bundle,
-            Err(error) => return ensure(!error.to_string().is_empty(), "an error without words"),
+            Err(error) => return ensure(!error.to_string().is_empty(), "the error message is empty"),
         };
         let wanted = bundle.blobs();
         let mut taken = Vec::new();
@@ -34,8 +34,8 @@ pub(super) const BUNDLE: Target = Target {
             taken.push((*hash, length));
             Ok(length)
         });
-        ensure(wanted.starts_with(&taken), "bytes were taken in that the manifest has not, or out of order")?;
-        ensure(done.is_err() || taken == wanted, "it was taken in, and not all of it")
+        ensure(wanted.starts_with(&taken), "a blob was read that is not in the manifest, or out of order")?;
+        ensure(done.is_err() || taken == wanted, "the bundle was accepted although blobs are missing")
     },
     seeds: || vec![seed()],
     words: &["blobs/", "manifest.json", "../", "\"link\":", "\"size\":", "\"version\":", "ustar", "\0\0\0\0"],
@@ -71,7 +71,7 @@ fn seed() -> Vec<u8> {
         let found = contents.into_iter().find(|bytes| hash(bytes) == *wanted);
         Ok(Box::new(Cursor::new(found.unwrap_or_default())) as Box<dyn std::io::Read>)
     };
-    // A seed that is cut off is one, too.
+    // A truncated bundle is a usable seed too.
     let _ = bundle::write::write(&SignedBundle { text, signatures }, &mut out, open);
     out
 }

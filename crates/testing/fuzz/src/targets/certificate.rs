@@ -1,8 +1,8 @@
-//! The certificate that a client shows in its handshake with a member: read before anybody knows
-//! whose it is.
+//! The certificate that a client presents in its TLS handshake with a member, which is parsed before
+//! authentication.
 //!
-//! A real client is at the other end, because certificates travel encrypted: changed bytes of a
-//! recorded handshake would never reach the reader of certificates.
+//! The target uses a real TLS client because certificates are sent encrypted: mutations of a recorded handshake
+//! would never reach the certificate parser.
 
 use super::{Target, ensure};
 use crate::corpus;
@@ -22,18 +22,18 @@ const AUTHORITY: &str = include_str!("../../cluster/ca.pem");
 const NODE: &str = include_str!("../../cluster/node.crt");
 const NODE_KEY: &str = include_str!("../../cluster/node.key");
 const CLIENT_KEY: &str = include_str!("../../cluster/client.key");
-/// The name that every node's certificate carries.
+/// The server name in every node certificate.
 const SERVER: &str = "node.steadfast.internal";
 
-/// The reader of client certificates.
+/// The parser of client certificates.
 pub(super) const CERTIFICATE: Target = Target {
     name: "certificate",
-    reads: "a certificate that a client shows",
+    reads: "a TLS client certificate",
     run: |bytes| {
-        let shown = CertificateDer::from(bytes.to_vec());
+        let presented = CertificateDer::from(bytes.to_vec());
         let mut server = ServerConnection::new(MEMBER.clone()).map_err(|error| error.to_string())?;
         let name = ServerName::try_from(SERVER).map_err(|error| error.to_string())?;
-        let config = client(shown);
+        let config = client(presented);
         let mut client = ClientConnection::new(config, name).map_err(|error| error.to_string())?;
         if !shake_hands(&mut client, &mut server) {
             return Ok(());
@@ -41,10 +41,10 @@ pub(super) const CERTIFICATE: Target = Target {
         let good = corpus::files(&["testing/fuzz/corpus/certificate"]);
         match server.peer_certificates() {
             None => Ok(()),
-            Some([one]) => {
-                ensure(good.iter().any(|good| good == one.as_ref()), "a changed certificate was accepted")
+            Some([accepted]) => {
+                ensure(good.iter().any(|good| good == accepted.as_ref()), "a modified certificate was accepted")
             }
-            Some(_) => Err("one certificate was shown, and several are seen".to_owned()),
+            Some(_) => Err("the client presented one certificate, but the server reports several".to_owned()),
         }
     },
     seeds: || corpus::files(&["testing/fuzz/corpus/certificate"]),
@@ -60,25 +60,25 @@ pub(super) const CERTIFICATE: Target = Target {
 
 static MEMBER: LazyLock<Arc<ServerConfig>> = LazyLock::new(|| {
     daemon::fuzzing::member_tls_config(NODE, NODE_KEY, AUTHORITY)
-        .expect("the fuzz targets' own cluster is good")
+        .expect("the test cluster's certificates are valid")
 });
 
-/// A client that shows this and signs with the client's key, whether or not the two fit.
-fn client(shown: CertificateDer<'static>) -> Arc<ClientConfig> {
-    let authority = CertificateDer::from_pem_slice(AUTHORITY.as_bytes()).expect("it is a certificate");
-    let key = PrivateKeyDer::from_pem_slice(CLIENT_KEY.as_bytes()).expect("it is a key");
-    let key = ring::sign::any_supported_type(&key).expect("the daemon makes keys that ring signs with");
+/// Configures a client that presents `presented` and signs with the client key, whether or not they match.
+fn client(presented: CertificateDer<'static>) -> Arc<ClientConfig> {
+    let authority = CertificateDer::from_pem_slice(AUTHORITY.as_bytes()).expect("valid PEM certificate");
+    let key = PrivateKeyDer::from_pem_slice(CLIENT_KEY.as_bytes()).expect("valid PEM key");
+    let key = ring::sign::any_supported_type(&key).expect("ring supports the daemon's key type");
     let mut roots = RootCertStore::empty();
-    roots.add(authority).expect("the authority is good");
+    roots.add(authority).expect("valid CA certificate");
     let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
         .with_protocol_versions(&[&TLS13])
-        .expect("ring speaks TLS 1.3")
+        .expect("ring supports TLS 1.3")
         .with_root_certificates(roots)
-        .with_client_cert_resolver(Arc::new(Always(Arc::new(CertifiedKey::new(vec![shown], key)))));
+        .with_client_cert_resolver(Arc::new(Always(Arc::new(CertifiedKey::new(vec![presented], key)))));
     Arc::new(config)
 }
 
-/// Shows one certificate, whatever is asked for.
+/// Presents the same certificate for every request.
 #[derive(Debug)]
 struct Always(Arc<CertifiedKey>);
 
@@ -92,9 +92,9 @@ impl ResolvesClientCert for Always {
     }
 }
 
-/// Whether the server is content in the end.
+/// Runs the handshake and returns whether the server completed it.
 fn shake_hands(client: &mut ClientConnection, server: &mut ServerConnection) -> bool {
-    // Two flights each way are the longest handshake; the rest finds nothing to carry.
+    // The longest handshake has two flights in each direction; further rounds transfer nothing.
     for _ in 0..4 {
         let sent = carry(|wire| client.write_tls(wire), |wire| server.read_tls(wire));
         if !sent || server.process_new_packets().is_err() {
@@ -108,7 +108,7 @@ fn shake_hands(client: &mut ClientConnection, server: &mut ServerConnection) -> 
     !server.is_handshaking()
 }
 
-/// Everything that one has to say reaches the other.
+/// Transfers all pending TLS data from one side to the other. Returns whether all of it was read.
 fn carry(
     mut from: impl FnMut(&mut dyn Write) -> std::io::Result<usize>,
     mut to: impl FnMut(&mut dyn Read) -> std::io::Result<usize>,

@@ -1,27 +1,27 @@
-//! What nodes read of components: scripts of anybody's, package databases that are damaged, baselines that somebody
-//! sends.
+//! Component data that nodes parse: libraries, untrusted scripts, damaged package databases and submitted
+//! baselines.
 
 use super::{Target, ensure};
 use model::stored::{BaselineSignature, SignedBaseline, SignerRecord};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-/// A library.
+/// An ELF shared library.
 pub(super) const ELF: Target = Target {
     name: "elf",
-    reads: "a library that is cut off or hostile",
+    reads: "a truncated or hostile shared library",
     run: |bytes| match elf::Image::parse(bytes) {
         Ok(image) => {
-            // As many definitions as there may be versions of each symbol.
-            let most = bytes.len().saturating_mul(bytes.len()) + 1;
+            // Each symbol can be defined once per version, so the bound is quadratic.
+            let max_symbols = bytes.len().saturating_mul(bytes.len()) + 1;
             ensure(
-                image.symbols().count() <= most && image.versions().len() <= bytes.len(),
-                "made out of nothing",
+                image.symbols().count() <= max_symbols && image.versions().len() <= bytes.len(),
+                "more symbols or versions were decoded than fit in the input",
             )
         }
-        Err(error) => ensure(!format!("{error:?}").is_empty(), "an error without words"),
+        Err(error) => ensure(!format!("{error:?}").is_empty(), "the error message is empty"),
     },
-    // The smallest libraries of the machine: a large one would be read, and not its parts.
+    // The smallest system libraries: in a large one, mutations would rarely hit the parsed structures.
     seeds: || {
         let search = elf::Search::of_this_machine();
         let names = ["libdl.so.2", "libutil.so.1", "libpthread.so.0", "librt.so.1"];
@@ -35,11 +35,11 @@ pub(super) const ELF: Target = Target {
 /// A shell script.
 pub(super) const SCRIPT: Target = Target {
     name: "script",
-    reads: "an agent that is to be found out about",
+    reads: "an agent script that is scanned for dependencies",
     run: |bytes| {
         let commands = file_dependencies::read_script(bytes);
         let words: usize = commands.iter().map(Vec::len).sum();
-        ensure(words <= bytes.len() + 1, "more words came out than there are bytes")
+        ensure(words <= bytes.len() + 1, "more words were parsed than the input has bytes")
     },
     seeds: || {
         vec![
@@ -54,10 +54,10 @@ pub(super) const SCRIPT: Target = Target {
     ],
 };
 
-/// The files of dpkg's database.
+/// The files of the dpkg database.
 pub(super) const PACKAGES: Target = Target {
     name: "packages",
-    reads: "a damaged database of packages",
+    reads: "a damaged package database",
     run: |bytes| {
         let root = tempfile::tempdir().map_err(|error| error.to_string())?;
         let info = root.path().join("var/lib/dpkg/info");
@@ -66,7 +66,7 @@ pub(super) const PACKAGES: Target = Target {
             std::fs::write(root.path().join("var/lib/dpkg").join(name), bytes)
                 .map_err(|error| error.to_string())
         };
-        // The first byte says which of its files is damaged.
+        // The first byte selects the file that is damaged.
         let (which, rest) = bytes.split_first().map_or((0, bytes), |(first, rest)| (*first % 4, rest));
         let file = |number: u8, good: &[u8]| if which == number { rest.to_vec() } else { good.to_vec() };
         put(
@@ -79,10 +79,10 @@ pub(super) const PACKAGES: Target = Target {
         let (packages, problems) = packages::Packages::read(root.path());
         let wanted = BTreeSet::from([PathBuf::from("/usr/x")]);
         match packages.file_owners(&wanted) {
-            Ok(known) => ensure(known.len() <= 1, "a file that was not asked for"),
-            Err(error) => ensure(!format!("{error:?}").is_empty(), "an error without words"),
+            Ok(owners) => ensure(owners.len() <= 1, "a file was returned that was not requested"),
+            Err(error) => ensure(!format!("{error:?}").is_empty(), "the error message is empty"),
         }?;
-        ensure(problems.iter().all(|problem| !problem.to_string().is_empty()), "a problem without words")
+        ensure(problems.iter().all(|problem| !problem.to_string().is_empty()), "a problem has no message")
     },
     seeds: || {
         vec![
@@ -95,10 +95,10 @@ pub(super) const PACKAGES: Target = Target {
     words: &["Package: ", "Version: ", "Status: ", "\n\n", "/", "..", "  ", "\n "],
 };
 
-/// A baseline, which is verified.
+/// Signature verification of a baseline.
 pub(super) const BASELINE: Target = Target {
     name: "baseline",
-    reads: "a baseline that somebody sends",
+    reads: "an untrusted baseline",
     run: |bytes| {
         let text = String::from_utf8_lossy(bytes).into_owned();
         let signature = BaselineSignature { signer: "alice".to_owned(), signature: "AAAA".to_owned() };
@@ -114,7 +114,7 @@ pub(super) const BASELINE: Target = Target {
         let signers = BTreeMap::from([("alice".to_owned(), record)]);
         ensure(
             baselines::signature::verify(&signed, &signers).is_err(),
-            "what nobody has signed was accepted",
+            "a baseline without a valid signature was accepted",
         )
     },
     seeds: || {

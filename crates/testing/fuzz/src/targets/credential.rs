@@ -1,4 +1,4 @@
-//! What an administrator gives the command line to prove who he is.
+//! The credential files that an administrator passes to the CLI.
 
 use super::{Target, ensure};
 use crate::corpus;
@@ -9,20 +9,20 @@ const AUTHORITY: &str = include_str!("../../cluster/ca.pem");
 const CERTIFICATE: &str = include_str!("../../cluster/client.crt");
 const KEY: &str = include_str!("../../cluster/client.key");
 
-/// So much of a secret in a message is not there by chance.
+/// A match of this many bytes between a secret and a message counts as a leak, not as a coincidence.
 const TELLING: usize = 16;
 
 /// The files of `--ca`, `--client-cert`, `--client-key` and `--api-token-file`.
 pub(super) const CREDENTIAL: Target = Target {
     name: "credential",
-    reads: "an authority, a certificate, a key or a token in a file",
+    reads: "a file with a CA certificate, client certificate, key or token",
     run: |bytes| {
         let text = String::from_utf8_lossy(bytes);
         let pair = |certificate: &str, key: &str| Auth::Certificate {
             certificate_pem: certificate.to_owned(),
             key_pem: Secret::new(key),
         };
-        // As each of them, beside good ones.
+        // Use the input as each credential in turn, with valid values for the others.
         for (authority, auth, secret) in [
             (&*text, pair(CERTIFICATE, KEY), false),
             (AUTHORITY, pair(&text, KEY), false),
@@ -32,10 +32,10 @@ pub(super) const CREDENTIAL: Target = Target {
             let addresses = vec![Endpoint(([127, 0, 0, 1], 7400).into())];
             let Err(why) = Client::tls(addresses, authority, auth) else { continue };
             let why = why.to_string();
-            ensure(!why.is_empty(), "it was refused without a reason")?;
-            let told = secret
-                && why.as_bytes().windows(TELLING).any(|part| bytes.windows(TELLING).any(|of| of == part));
-            ensure(!told, "a message holds a part of the secret")?;
+            ensure(!why.is_empty(), "the error message is empty")?;
+            let is_leaked = secret
+                && why.as_bytes().windows(TELLING).any(|part| bytes.windows(TELLING).any(|window| window == part));
+            ensure(!is_leaked, "the error message contains part of the secret")?;
         }
         Ok(())
     },

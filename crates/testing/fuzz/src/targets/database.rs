@@ -1,4 +1,4 @@
-//! The database file, after something happened to it.
+//! A corrupted cluster database file.
 
 use super::{Target, ensure};
 use model::NodeId;
@@ -7,14 +7,14 @@ use std::io;
 use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 use store::engine::{OpenStore, create_backend, open_backend};
 
-/// Whose file it is.
+/// The node that owns the file.
 const NODE: NodeId = NodeId(1);
 
-/// Opening a damaged file: refused and left alone, or opened. redb asserts where its pages
-/// contradict each other; the engine has to turn that into a refusal.
+/// A damaged file must either open, or be rejected and left unmodified. redb panics on inconsistent pages; the
+/// engine must convert that into an error.
 ///
-/// A file is a megabyte of zeros with some pages in it, so an input is not the file itself but a
-/// list of changes to it.
+/// A database file is a megabyte of mostly zeros, so an input is a list of changes to a valid file, not the
+/// file itself.
 pub(super) const DATABASE: Target = Target {
     name: "database",
     reads: "a database file",
@@ -24,12 +24,12 @@ pub(super) const DATABASE: Target = Target {
         match open_backend(memory.clone(), NODE, "cluster.redb") {
             Ok(store) => drop(store),
             Err(_) => {
-                return ensure(memory.bytes() == before, "a file was refused, and changed all the same");
+                return ensure(memory.bytes() == before, "a rejected file was modified");
             }
         }
         match open_backend(memory, NODE, "cluster.redb") {
             Ok(_) => Ok(()),
-            Err(error) => Err(format!("a file was opened once, and not a second time: {error}")),
+            Err(error) => Err(format!("the file opened once, but could not be reopened: {error}")),
         }
     },
     seeds: || {
@@ -44,41 +44,41 @@ pub(super) const DATABASE: Target = Target {
     words: &["redb", "steadfast"],
 };
 
-/// The good file, and where in it there is something.
+/// A valid file, and the offsets of its non-zero bytes.
 static GOOD: LazyLock<(Vec<u8>, Vec<usize>)> = LazyLock::new(|| {
     let memory = Memory::default();
-    create_backend(memory.clone(), NODE, "new").expect("empty memory takes a database");
+    create_backend(memory.clone(), NODE, "new").expect("create a database in memory");
     let bytes = memory.bytes();
     let used = (0..bytes.len()).filter(|at| bytes[*at] != 0).collect();
     (bytes, used)
 });
 
-/// A new database in memory, opened.
+/// Creates and opens a database in memory.
 ///
 /// # Panics
-/// A database that was just made does not open.
+/// Panics if the new database cannot be created or opened.
 pub(super) fn new_file(node: NodeId) -> OpenStore {
     let memory = Memory::default();
-    create_backend(memory.clone(), node, "new").expect("empty memory takes a database");
-    open_backend(memory, node, "new").unwrap_or_else(|error| panic!("a new database opens: {error}"))
+    create_backend(memory.clone(), node, "new").expect("create a database in memory");
+    open_backend(memory, node, "new").unwrap_or_else(|error| panic!("cannot open a new database: {error}"))
 }
 
-/// Applies changes of four bytes each: what, where (two bytes, among the places that are used), value.
+/// Applies changes of four bytes each: operation, position (two bytes, among the non-zero offsets), and value.
 fn changed(changes: &[u8]) -> Vec<u8> {
     let (good, used) = &*GOOD;
     let mut bytes = good.clone();
-    // More of them only cost time: nothing that redb could read is left.
+    // Further changes only cost time, because redb could no longer read the file.
     for change in changes.chunks_exact(4).take(256) {
-        let &[what, high, low, value] = change else { continue };
-        let place = usize::from(u16::from_be_bytes([high, low]));
-        let at = used[place % used.len()];
-        match what % 4 {
+        let &[operation, high, low, value] = change else { continue };
+        let position = usize::from(u16::from_be_bytes([high, low]));
+        let at = used[position % used.len()];
+        match operation % 4 {
             0 if at < bytes.len() => bytes[at] ^= value,
-            // Cut off or grown, in steps of a small page.
-            1 => bytes.resize((place * 512) % (2 * good.len()), value),
-            // Beside what is used.
+            // Truncate or extend the file to a multiple of 512 bytes.
+            1 => bytes.resize((position * 512) % (2 * good.len()), value),
+            // Overwrite a byte near a used offset.
             2 if at + usize::from(value) < bytes.len() => bytes[at + usize::from(value)] = high,
-            // What one place says, said at another.
+            // Copy 16 bytes from one used offset to another.
             3 => {
                 let from = used[usize::from(value) * 7 % used.len()];
                 if from + 16 <= bytes.len() && at + 16 <= bytes.len() {
@@ -91,22 +91,22 @@ fn changed(changes: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// A file in memory that outlives whoever opens it.
+/// An in-memory file. Clones share the contents, so the file outlives the database that opens it.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Memory(Arc<Mutex<Vec<u8>>>);
 
 impl Memory {
-    /// Everything that is in it.
+    /// Returns a copy of the contents.
     pub(super) fn bytes(&self) -> Vec<u8> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// The bytes from `offset` on, `len` of them.
-    fn with<R>(&self, offset: u64, len: usize, use_them: impl FnOnce(&mut [u8]) -> R) -> io::Result<R> {
+    /// Calls `action` with the `len` bytes at `offset`.
+    fn with<R>(&self, offset: u64, len: usize, action: impl FnOnce(&mut [u8]) -> R) -> io::Result<R> {
         let mut bytes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let from = usize::try_from(offset).unwrap_or(usize::MAX);
         let part = bytes.get_mut(from..from.saturating_add(len)).ok_or(io::ErrorKind::UnexpectedEof)?;
-        Ok(use_them(part))
+        Ok(action(part))
     }
 }
 
@@ -121,7 +121,7 @@ impl StorageBackend for Memory {
 
     fn set_len(&self, len: u64) -> io::Result<()> {
         let len = usize::try_from(len).map_err(io::Error::other)?;
-        // A damaged file may ask for any size; a disk would be full, and memory must not be.
+        // A damaged file may request any size. Simulate a full disk instead of exhausting memory.
         if len > 64 << 20 {
             return Err(io::ErrorKind::StorageFull.into());
         }

@@ -1,4 +1,4 @@
-//! Heartbeats: from anyone on the network, and from a member gone mad.
+//! Heartbeat datagrams from unauthenticated senders and from faulty members.
 
 use super::{Target, ensure};
 use membership::datagram::{Key, SEALED_LEN, open, seal};
@@ -8,33 +8,33 @@ use model::{Incarnation, Moment, NodeId, Timestamp};
 const KEY: Key = [7; 32];
 const FOREIGN: Key = [8; 32];
 
-/// Whatever arrives on the heartbeat port.
+/// Arbitrary data on the heartbeat port.
 pub(super) const DATAGRAM: Target = Target {
     name: "datagram",
-    reads: "a heartbeat datagram of anyone",
+    reads: "an unauthenticated heartbeat datagram",
     run: |bytes| {
-        ensure(open(&FOREIGN, bytes).is_err(), "a datagram was opened with a key that did not seal it")?;
+        ensure(open(&FOREIGN, bytes).is_err(), "a datagram was accepted with the wrong key")?;
         let Ok(beat) = open(&KEY, bytes) else { return Ok(()) };
-        ensure(seal(&KEY, &beat) == bytes, "what was opened is sealed otherwise")?;
-        // Two bits that undo each other would be a seed again; one is not.
-        ensure(seeds().iter().any(|seed| seed == bytes), "a changed datagram was opened")
+        ensure(seal(&KEY, &beat) == bytes, "the datagram does not round-trip")?;
+        // Mutations can cancel each other out, so an accepted input must be identical to a seed.
+        ensure(seeds().iter().any(|seed| seed == bytes), "a modified datagram was accepted")
     },
     seeds,
     words: &["SFHB", "\u{1}"],
 };
 
-/// Bodies that carry the right seal.
+/// Heartbeat bodies that are correctly authenticated.
 pub(super) const SEALED: Target = Target {
     name: "sealed-datagram",
-    reads: "a heartbeat of whoever has the cluster's key",
+    reads: "a heartbeat from a sender that has the cluster key",
     run: |body| {
         let decoded = Heartbeat::decode(body);
         let Ok(beat) = decoded else { return Ok(()) };
-        // Not the same bytes: a clock beyond what a timestamp holds is read as the latest one.
-        ensure(Heartbeat::decode(&beat.encode()) == Ok(beat), "a heartbeat is decoded otherwise again")?;
+        // Compare values, not bytes: a clock beyond the range of a timestamp is clamped to the maximum.
+        ensure(Heartbeat::decode(&beat.encode()) == Ok(beat), "the heartbeat does not round-trip")?;
         let sealed = seal(&KEY, &beat);
-        ensure(sealed.len() == SEALED_LEN, "a sealed heartbeat has another length")?;
-        ensure(open(&KEY, &sealed) == Ok(beat), "what was sealed is not opened")
+        ensure(sealed.len() == SEALED_LEN, "the sealed heartbeat has the wrong length")?;
+        ensure(open(&KEY, &sealed) == Ok(beat), "the sealed heartbeat does not round-trip")
     },
     seeds: || seeds().iter().map(|sealed| sealed[..HEARTBEAT_BODY_LEN].to_vec()).collect(),
     words: &["SFHB", "\u{1}", "\u{2}"],

@@ -1,4 +1,4 @@
-//! Documents out of files and from peers: what is decoded is encoded and decoded alike.
+//! Versioned documents from files and peers. Every decoded document must round-trip.
 
 use super::{Target, ensure};
 use crate::corpus;
@@ -43,8 +43,8 @@ fn round_trip<T: Serialize + DeserializeOwned + PartialEq>(bytes: &[u8]) -> Resu
     let encoded = Versioned::encode(&first);
     let kind = std::any::type_name::<T>();
     match Versioned::<T>::decode(&encoded) {
-        Ok(second) => ensure(second == first, &format!("a {kind} is decoded otherwise the second time")),
-        Err(error) => Err(format!("a {kind} was encoded and is not decoded: {error}")),
+        Ok(second) => ensure(second == first, &format!("a {kind} does not round-trip")),
+        Err(error) => Err(format!("an encoded {kind} cannot be decoded: {error}")),
     }
 }
 

@@ -1,34 +1,34 @@
-//! What a resource monitor says: it runs foreign code, and may say anything.
+//! Messages from a resource monitor, which runs third-party code and may send arbitrary data.
 
 use super::{Target, ensure};
 use resource_api::frame::{Decoder, encode};
 use resource_api::message::{Hello, LoadStage, NoticedBy, TypeAvailability};
 use resource_api::{Failure, FromMonitor, Note, Outcome, ResourceId};
 
-/// Frames, as the daemon reads them.
+/// The frame decoder that the daemon uses.
 pub(super) const MONITOR: Target = Target {
     name: "monitor",
-    reads: "what a resource monitor says",
+    reads: "the messages of a resource monitor",
     run: |bytes| {
-        // Cut where the first byte says, as a socket may cut them.
+        // Split the input as a socket might. The first byte selects the chunk size.
         let size = usize::from(bytes.first().copied().unwrap_or(0)) + 1;
         let whole = messages(&[bytes]);
         let pieces: Vec<&[u8]> = bytes.chunks(size).collect();
-        ensure(messages(&pieces) == whole, "how it was cut made a difference")?;
+        ensure(messages(&pieces) == whole, "the decoded messages depend on the chunk size")?;
         for message in whole {
-            let again = encode(&message).map_err(|error| error.to_string())?;
-            ensure(messages(&[&again]) == [message], "what was read is not what is written")?;
+            let encoded = encode(&message).map_err(|error| error.to_string())?;
+            ensure(messages(&[&encoded]) == [message], "a message does not round-trip")?;
         }
         Ok(())
     },
     seeds: || {
         let id = ResourceId {
-            group: "g".parse().expect("it is a name"),
-            resource: "r".parse().expect("it is a name"),
+            group: "g".parse().expect("valid name"),
+            resource: "r".parse().expect("valid name"),
         };
         let outcome = Outcome::failed(Failure::TimedOut, "`online` was ended").with_output("out\n");
-        let name = "dummy".parse().expect("it is a name");
-        let said = [
+        let name = "dummy".parse().expect("valid name");
+        let samples = [
             FromMonitor::Hello { hello: Hello::current("fuzz") },
             FromMonitor::Types { types: vec![TypeAvailability { name, problem: Some("broken".to_owned()) }] },
             FromMonitor::Answer { call: 7, outcome: outcome.clone(), took_us: 8 },
@@ -52,7 +52,7 @@ pub(super) const MONITOR: Target = Target {
             },
             FromMonitor::Pong { nonce: 9 },
         ];
-        said.iter().filter_map(|message| encode(message).ok()).collect()
+        samples.iter().filter_map(|message| encode(message).ok()).collect()
     },
     words: &[
         "\0\0\0\u{8}",
@@ -63,7 +63,7 @@ pub(super) const MONITOR: Target = Target {
     ],
 };
 
-/// The messages before the first nonsense.
+/// Decodes messages up to the first invalid frame.
 pub(super) fn messages(pieces: &[&[u8]]) -> Vec<FromMonitor> {
     let (mut decoder, mut out) = (Decoder::default(), Vec::new());
     for piece in pieces {

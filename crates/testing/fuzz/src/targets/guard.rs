@@ -1,4 +1,4 @@
-//! What package managers hand to the guard, and the packages themselves.
+//! The input that package managers pass to the guard, and Debian packages.
 
 use super::{Target, ensure};
 use packages::RootLinks;
@@ -10,17 +10,17 @@ use std::path::PathBuf;
 /// A package that is not installed yet.
 pub(super) const DEB: Target = Target {
     name: "deb",
-    reads: "a package of anybody's",
+    reads: "an untrusted Debian package",
     run: |bytes| {
-        const MOST: u64 = 1 << 20;
+        const UNPACKED_BYTES_MAX: u64 = 1 << 20;
         let deb = match Deb::read(&mut Cursor::new(bytes)) {
             Ok(deb) => deb,
-            Err(error) => return ensure(!error.to_string().is_empty(), "an error without words"),
+            Err(error) => return ensure(!error.to_string().is_empty(), "the error message is empty"),
         };
         let wanted = BTreeSet::from([PathBuf::from("/usr/lib/x.so"), PathBuf::from("/etc/passwd")]);
-        match deb.extract_files(&mut Cursor::new(bytes), &wanted, &RootLinks::default(), MOST) {
-            Ok(files) => ensure(files.keys().all(|path| path.is_absolute()), "a file that was not asked for"),
-            Err(error) => ensure(!error.to_string().is_empty(), "an error without words"),
+        match deb.extract_files(&mut Cursor::new(bytes), &wanted, &RootLinks::default(), UNPACKED_BYTES_MAX) {
+            Ok(files) => ensure(files.keys().all(|path| path.is_absolute()), "an extracted path is relative"),
+            Err(error) => ensure(!error.to_string().is_empty(), "the error message is empty"),
         }
     },
     seeds: || {
@@ -31,17 +31,17 @@ pub(super) const DEB: Target = Target {
     words: &["!<arch>\n", "debian-binary", "control.tar", "data.tar.xz", "`\n", "ustar", "../", "\u{1f}"],
 };
 
-/// What apt says before it runs dpkg.
+/// The hook input that apt sends before it runs dpkg.
 pub(super) const APT: Target = Target {
     name: "guard-apt",
-    reads: "what apt says to its hook",
+    reads: "the input of the apt hook",
     run: |bytes| {
         let request = package_guard::apt::read(bytes);
         let lines = bytes.split(|byte| *byte == b'\n').count();
-        ensure(request.changes.len() + request.problems.len() <= lines + 1, "more was read than was said")?;
+        ensure(request.changes.len() + request.problems.len() <= lines + 1, "more entries than input lines")?;
         let has_file =
             |change: &package_guard::Change| change.file.as_ref().is_some_and(|file| file.is_absolute());
-        ensure(request.changes.iter().all(has_file), "a package without a file")
+        ensure(request.changes.iter().all(has_file), "a package has no absolute file path")
     },
     seeds: || {
         vec![
@@ -53,19 +53,19 @@ pub(super) const APT: Target = Target {
     words: &["VERSION ", "**REMOVE**", "**CONFIGURE**", "Dir=", "RootDir=/mnt", " - ", "\n\n", "\0"],
 };
 
-/// What apt says before it asks.
+/// The JSON-RPC hook input that apt sends before it prompts for confirmation.
 pub(super) const APT_JSON: Target = Target {
     name: "guard-json",
-    reads: "what apt's command line says to its hook",
+    reads: "the input of the apt JSON hook",
     run: |bytes| {
-        let (mut out, mut most) = (Vec::new(), 0);
+        let (mut out, mut max_changes) = (Vec::new(), 0);
         let done = package_guard::apt_json::serve(&mut Cursor::new(bytes), &mut out, |changes| {
-            most = most.max(changes.len());
+            max_changes = max_changes.max(changes.len());
         });
-        ensure(most <= bytes.len(), "more packages than there are bytes")?;
+        ensure(max_changes <= bytes.len(), "more packages were decoded than the input has bytes")?;
         match done {
             Ok(()) => Ok(()),
-            Err(error) => ensure(!error.to_string().is_empty(), "an error without words"),
+            Err(error) => ensure(!error.to_string().is_empty(), "the error message is empty"),
         }
     },
     seeds: || {

@@ -1,4 +1,4 @@
-//! The API and the peers' paths, as somebody who shows no certificate reaches them.
+//! The API and peer routes, as a client without a certificate reaches them, and the event query parser.
 
 use super::talk::{runtime, talk};
 use super::{Target, ensure};
@@ -10,18 +10,18 @@ use tokio::runtime::Runtime;
 /// A daemon's routes behind the daemon's HTTP server.
 pub(super) const HTTP: Target = Target {
     name: "http",
-    reads: "HTTP/1 and HTTP/2 of an anonymous caller",
+    reads: "HTTP/1 and HTTP/2 requests of an unauthenticated client",
     run: |bytes| {
         TestNodes::with(|test_nodes| {
             let before = test_nodes.member.revision();
-            // A member has somebody to admit nodes to; one that is none has not.
+            // Test both kinds of node, because only a member can admit joining nodes.
             for node in [&test_nodes.alone, &test_nodes.member] {
-                let answer = test_nodes.ask(node.unauthenticated_routes(), bytes)?;
-                let says = |status: &[u8]| answer.windows(status.len()).any(|window| window == status);
-                ensure(!says(b"HTTP/1.1 500 "), "a stranger caused an internal error")?;
-                ensure(!says(b"HTTP/1.1 200 OK\r\n"), "a stranger was served")?;
+                let response = test_nodes.ask(node.unauthenticated_routes(), bytes)?;
+                let contains = |status: &[u8]| response.windows(status.len()).any(|window| window == status);
+                ensure(!contains(b"HTTP/1.1 500 "), "an unauthenticated request caused an internal error")?;
+                ensure(!contains(b"HTTP/1.1 200 OK\r\n"), "an unauthenticated request succeeded")?;
             }
-            ensure(test_nodes.member.revision() == before, "a stranger changed the cluster")
+            ensure(test_nodes.member.revision() == before, "an unauthenticated request changed the cluster")
         })
     },
     seeds: || corpus::files(&["testing/fuzz/corpus/http"]),
@@ -47,18 +47,18 @@ pub(super) const HTTP: Target = Target {
     ],
 };
 
-/// The query part of a request for events, on its way through the routes.
+/// The query string of a request for events, passed through the routes.
 pub(super) const QUERY: Target = Target {
     name: "event-query",
-    reads: "what an administrator asks events by",
+    reads: "the query string of a request for events",
     run: |bytes| {
         TestNodes::with(|test_nodes| {
             let request = format!("GET /v1/events?{} HTTP/1.1\r\nHost: x\r\n\r\n", in_a_path(bytes));
-            let answer = test_nodes.ask(test_nodes.member.root_routes(), request.as_bytes())?;
-            let status = answer.get(9..12).unwrap_or_default();
-            // 414: hyper's bound on the length of a path; 431: on that of the whole head.
-            let known = [b"200".as_slice(), b"400", b"414", b"431"];
-            ensure(known.contains(&status), &format!("the answer is {}", String::from_utf8_lossy(&answer)))
+            let response = test_nodes.ask(test_nodes.member.root_routes(), request.as_bytes())?;
+            let status = response.get(9..12).unwrap_or_default();
+            // hyper returns 414 if the URI is too long, and 431 if the request head is too large.
+            let expected = [b"200".as_slice(), b"400", b"414", b"431"];
+            ensure(expected.contains(&status), &format!("bad response: {}", String::from_utf8_lossy(&response)))
         })
     },
     seeds: || corpus::files(&["testing/fuzz/corpus/event-query"]),
@@ -82,7 +82,7 @@ pub(super) const QUERY: Target = Target {
     ],
 };
 
-/// As bytes of a path: what may stand there, and everything else percent-encoded.
+/// Percent-encodes `#` and every byte that is not a graphic ASCII character.
 fn in_a_path(bytes: &[u8]) -> String {
     let mut path = String::new();
     for byte in bytes {
@@ -95,8 +95,7 @@ fn in_a_path(bytes: &[u8]) -> String {
     path
 }
 
-/// Two nodes, one that is no member of anything and one that is all of its cluster, and a runtime
-/// for them.
+/// A node that is not a cluster member, the only member of a cluster, and the runtime for both.
 struct TestNodes {
     alone: InProcessNode,
     member: InProcessNode,
@@ -106,26 +105,26 @@ struct TestNodes {
 
 impl TestNodes {
     fn new() -> Self {
-        let dirs = [(); 2].map(|()| tempfile::tempdir().expect("the test needs a folder"));
+        let dirs = [(); 2].map(|()| tempfile::tempdir().expect("create a temporary directory"));
         let runtime = runtime();
         let (alone, member) = runtime.block_on(async {
             let [alone, member] =
-                [0, 1].map(|at| InProcessNode::new(dirs[at].path()).expect("an empty folder takes a node"));
-            member.form_cluster().await.unwrap_or_else(|why| panic!("a cluster is formed: {why}"));
+                [0, 1].map(|at| InProcessNode::new(dirs[at].path()).expect("create a node"));
+            member.form_cluster().await.unwrap_or_else(|error| panic!("cannot form a cluster: {error}"));
             (alone, member)
         });
         Self { alone, member, runtime, _dirs: dirs }
     }
 
-    /// One per thread, since all its tasks run on that thread.
-    fn with<R>(use_it: impl FnOnce(&Self) -> R) -> R {
-        thread_local! { static HOUSE: TestNodes = TestNodes::new(); }
-        HOUSE.with(use_it)
+    /// Calls `action` with this thread's instance. There is one per thread because its tasks run on that thread.
+    fn with<R>(action: impl FnOnce(&Self) -> R) -> R {
+        thread_local! { static NODES: TestNodes = TestNodes::new(); }
+        NODES.with(action)
     }
 
-    /// What is answered on a connection on which `bytes` are sent.
+    /// Sends `bytes` on a new connection and returns the response.
     fn ask(&self, routes: Routes, bytes: &[u8]) -> Result<Vec<u8>, String> {
-        let answer = self.runtime.block_on(talk(bytes, |stream| routes.serve(stream)));
-        panics::noted().map_or(Ok(answer), Err)
+        let response = self.runtime.block_on(talk(bytes, |stream| routes.serve(stream)));
+        panics::noted().map_or(Ok(response), Err)
     }
 }

@@ -1,4 +1,4 @@
-//! What a stranger may send to join: a token that somebody typed, and the request.
+//! Unauthenticated input for joining a cluster: the join token and the join request.
 
 use super::{Target, ensure};
 use crate::corpus;
@@ -10,11 +10,11 @@ use model::stored::{JoinRequest, JoinToken};
 /// The text of a token.
 pub(super) const TOKEN: Target = Target {
     name: "join-token",
-    reads: "a join token, as it was pasted",
+    reads: "a pasted join token",
     run: |bytes| {
         let text = String::from_utf8_lossy(bytes);
         let Ok(token) = text.parse::<JoinToken>() else { return Ok(()) };
-        ensure(token.to_string() == text.trim(), "a token has two texts")
+        ensure(token.to_string() == text.trim(), "a non-canonical token was accepted")
     },
     seeds: || {
         let token = |byte| JoinToken { id: TokenId([byte; 8]), secret: [2; 16], ca_pin: [3; 32] };
@@ -23,22 +23,22 @@ pub(super) const TOKEN: Target = Target {
     words: &["sfj1_", "sfj2_", "A", "=", "-", "_", " "],
 };
 
-/// The request in JSON, and in it the certificate request.
+/// The JSON join request, and the certificate signing request in it.
 pub(super) const REQUEST: Target = Target {
     name: "join-request",
-    reads: "a join request of a stranger, with its certificate request",
+    reads: "an unauthenticated join request, with its certificate signing request",
     run: |bytes| {
         let text = String::from_utf8_lossy(bytes);
         certificate_request(&text)?;
-        // What a stranger sends is PEM; damage that reaches the DER inside is made here.
+        // Clients send PEM. Wrap the input in valid PEM so that mutations also reach the DER parser.
         let der = STANDARD.encode(bytes);
         certificate_request(&format!(
             "-----BEGIN CERTIFICATE REQUEST-----\n{der}\n-----END CERTIFICATE REQUEST-----\n"
         ))?;
         let Ok(request) = serde_json::from_slice::<JoinRequest>(bytes) else { return Ok(()) };
-        let again = serde_json::to_vec(&request).map_err(|error| error.to_string())?;
-        let same = serde_json::from_slice::<JoinRequest>(&again).is_ok_and(|same| same == request);
-        ensure(same, "what was decoded is not decoded again")?;
+        let encoded = serde_json::to_vec(&request).map_err(|error| error.to_string())?;
+        let same = serde_json::from_slice::<JoinRequest>(&encoded).is_ok_and(|same| same == request);
+        ensure(same, "the join request does not round-trip")?;
         certificate_request(&request.certificate_request)
     },
     seeds: || corpus::files(&["testing/fuzz/corpus/join-request"]),
@@ -53,7 +53,7 @@ pub(super) const REQUEST: Target = Target {
     ],
 };
 
-/// Only a request whose signature holds is accepted, and then it has a key.
+/// Parses a certificate signing request, which verifies its signature. An accepted request must have a key.
 fn certificate_request(pem: &str) -> Result<(), String> {
     match daemon::fuzzing::parse_certificate_request(pem) {
         Ok(key) => ensure(!key.is_empty(), "an accepted certificate request has no key"),

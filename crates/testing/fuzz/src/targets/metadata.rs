@@ -1,4 +1,4 @@
-//! What an OCF agent prints about itself: agents are foreign, and so is what they print.
+//! The metadata that an OCF agent prints. Agents are third-party code, so their output is untrusted.
 
 use super::{Target, ensure};
 use crate::corpus;
@@ -12,29 +12,29 @@ pub(super) const METADATA: Target = Target {
     reads: "the metadata of an OCF agent",
     run: |bytes| {
         let text = String::from_utf8_lossy(bytes);
-        let understood = monitor::fuzzing::metadata("ocf:p:x", &text);
-        ensure(understood == monitor::fuzzing::metadata("ocf:p:x", &text), "the same text has two meanings")?;
-        let description = match understood {
+        let parsed = monitor::fuzzing::metadata("ocf:p:x", &text);
+        ensure(parsed == monitor::fuzzing::metadata("ocf:p:x", &text), "parsing is not deterministic")?;
+        let description = match parsed {
             Ok(description) => description,
             Err(why) => {
                 harmless(&why)?;
-                return ensure(!why.is_empty() && why.len() < 1000, &format!("the reason is {why:?}"));
+                return ensure(!why.is_empty() && why.len() < 1000, &format!("bad error length: {why:?}"));
             }
         };
-        let texts = description.parameters.iter().flat_map(|one| {
-            let more = [&one.default, &one.replaced_by].into_iter().flatten();
-            [&one.name, &one.summary].into_iter().chain(more)
+        let texts = description.parameters.iter().flat_map(|parameter| {
+            let more = [&parameter.default, &parameter.replaced_by].into_iter().flatten();
+            [&parameter.name, &parameter.summary].into_iter().chain(more)
         });
         let own = [&description.summary, &description.description, &description.version];
         texts.chain(own).try_for_each(|text| harmless(text))?;
-        // Whatever is given to it is judged, and does not stop anybody.
+        // Parameter validation must not panic or hang for any description.
         let _ = description.check(&BTreeMap::new());
         let written = serde_json::to_vec(&description).map_err(|error| error.to_string())?;
-        let again = serde_json::from_slice(&written).map_err(|error| error.to_string())?;
-        ensure(description == again, "it is read otherwise than it was written")?;
-        let (kind, reason) = ("ocf:p:x".parse().expect("it is a name"), String::new());
+        let decoded = serde_json::from_slice(&written).map_err(|error| error.to_string())?;
+        ensure(description == decoded, "the description does not round-trip")?;
+        let (kind, reason) = ("ocf:p:x".parse().expect("valid name"), String::new());
         let message = FromMonitor::Described { kind, description: Some(description), reason };
-        encode(&message).map(drop).map_err(|error| format!("it cannot be told: {error}"))
+        encode(&message).map(drop).map_err(|error| format!("cannot encode the description: {error}"))
     },
     seeds: || corpus::files(&["testing/fuzz/corpus/metadata"]),
     words: &[
@@ -60,8 +60,8 @@ pub(super) const METADATA: Target = Target {
     ],
 };
 
-/// What reaches a terminal is text and white space; anything else a terminal may obey.
+/// Rejects control characters other than newline and tab, because a terminal may interpret them.
 fn harmless(text: &str) -> Result<(), String> {
-    let obeyed = text.chars().find(|char| char.is_control() && !matches!(char, '\n' | '\t'));
-    obeyed.map_or(Ok(()), |char| Err(format!("{char:?} is left in {text:?}")))
+    let control = text.chars().find(|char| char.is_control() && !matches!(char, '\n' | '\t'));
+    control.map_or(Ok(()), |char| Err(format!("control character {char:?} remains in {text:?}")))
 }

@@ -1,5 +1,5 @@
-//! What a hostile monitor makes of those who wait for it: everybody is answered, with what it said to
-//! them or with its end, and with nothing else.
+//! The monitor client against a hostile monitor. Every caller must receive either the response that is addressed
+//! to it or the report that the monitor exited.
 
 use super::frames::messages;
 use super::talk::runtime;
@@ -18,20 +18,20 @@ use std::time::Duration;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::UnixStream;
 
-/// Far more than the time until the end of the input, at which everybody is answered.
+/// Far longer than it takes to reach the end of the input, at which point all requests complete.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// The monitor's client, with calls under way.
+/// The monitor client, with requests in flight.
 pub(super) const CLIENT: Target = Target {
     name: "monitor-client",
-    reads: "what a hostile resource monitor answers",
+    reads: "the responses of a hostile resource monitor",
     run: |bytes| {
-        let said = messages(&[bytes]);
-        let heard =
+        let sent = messages(&[bytes]);
+        let results =
             runtime().block_on(async { tokio::time::timeout(PATIENCE, Heard::after_input(bytes)).await });
-        let heard = heard.map_err(|_| "somebody waits in vain".to_owned())?;
+        let results = results.map_err(|_| "a request never completed".to_owned())?;
         panics::noted().map_or(Ok(()), Err)?;
-        heard.holds(&said)
+        results.holds(&sent)
     },
     seeds: || {
         let outcome = Outcome::failed(Failure::Generic, "why").with_output("out\n");
@@ -54,7 +54,7 @@ pub(super) const CLIENT: Target = Target {
             noticed_by: NoticedBy::Event,
             left_out: 0,
         };
-        let talks = [
+        let sessions = [
             vec![answer(1), answer(2), types(), described()],
             vec![answer(2), answer(2), answer(1), answer(0), answer(u64::MAX)],
             vec![types(), types(), described(), described(), FromMonitor::Pong { nonce: 9 }],
@@ -63,21 +63,21 @@ pub(super) const CLIENT: Target = Target {
             vec![changed(), note(1), changed(), note(2), note(1), changed()],
         ];
         let bytes =
-            |talk: &Vec<FromMonitor>| talk.iter().filter_map(|one| encode(one).ok()).flatten().collect();
-        talks.iter().map(bytes).collect()
+            |session: &Vec<FromMonitor>| session.iter().filter_map(|message| encode(message).ok()).flatten().collect();
+        sessions.iter().map(bytes).collect()
     },
     words: &["\"call\":1", "\"call\":2", "\"say\":\"answer\"", "\"type\":\"dummy\"", "null", "\\u001b[2J"],
 };
 
 fn id() -> ResourceId {
-    ResourceId { group: "g".parse().expect("it is a name"), resource: "r".parse().expect("it is a name") }
+    ResourceId { group: "g".parse().expect("valid name"), resource: "r".parse().expect("valid name") }
 }
 
 fn kind() -> TypeName {
-    "dummy".parse().expect("it is a name")
+    "dummy".parse().expect("valid name")
 }
 
-/// What those who waited got.
+/// The results that the callers received.
 struct Heard {
     calls: [Outcome; 2],
     types: Result<Vec<TypeAvailability>, MonitorLostError>,
@@ -87,11 +87,11 @@ struct Heard {
 }
 
 impl Heard {
-    /// Two calls and two questions are under way when the monitor says this.
-    async fn after_input(says: &[u8]) -> Self {
-        let (ours, mut theirs) = UnixStream::pair().expect("the test needs a socket");
-        let (tell, mut told) = monitor_client::event_channel();
-        let monitor = monitor_client::fuzzing::monitor(ours, tell);
+    /// Starts two calls and two queries, lets the monitor send `input` and exit, and collects the results.
+    async fn after_input(input: &[u8]) -> Self {
+        let (ours, mut theirs) = UnixStream::pair().expect("create a socket pair");
+        let (sender, mut receiver) = monitor_client::event_channel();
+        let monitor = monitor_client::fuzzing::monitor(ours, sender);
         let (id, kind) = (id(), kind());
         let checks = Checks::default();
         monitor.open(Instance {
@@ -101,50 +101,50 @@ impl Heard {
             checks,
             reserved: false,
         });
-        let speak = async {
-            // A client that has heard enough hangs up.
-            let _ = theirs.write_all(says).await;
+        let send_input = async {
+            // The client may disconnect before the end of the input.
+            let _ = theirs.write_all(input).await;
             drop(theirs);
         };
-        // In this order, and nothing is heard before all have asked: calls 1 and 2.
+        // Polled in order, so the calls get the ids 1 and 2, and all requests are sent before any input arrives.
         let (first, second, types, described, (), end) = tokio::join!(
             biased;
             monitor.call(&id, Verb::Online, PATIENCE, BTreeMap::new()),
             monitor.call(&id, Verb::IsAlive, PATIENCE, BTreeMap::new()),
             monitor.types(PATIENCE),
             monitor.describe(&kind, PATIENCE),
-            speak,
+            send_input,
             monitor.wait_for_exit(),
         );
-        let (news, _) = told.drain();
+        let (news, _) = receiver.drain();
         Self { calls: [first, second], types, described, news, end }
     }
 
-    /// Whether that is what was said, to whom it was said.
-    fn holds(&self, said: &[FromMonitor]) -> Result<(), String> {
+    /// Checks that each caller received exactly the message in `sent` that was addressed to it.
+    fn holds(&self, sent: &[FromMonitor]) -> Result<(), String> {
         for (number, got) in (1..).zip(&self.calls) {
-            let answer = said.iter().find_map(|one| match one {
+            let answer = sent.iter().find_map(|message| match message {
                 FromMonitor::Answer { call, outcome, .. } if *call == number => Some(outcome),
                 _ => None,
             });
             let crashed = got.verdict == Verdict::Failed { failure: Failure::Crashed };
-            ensure(answer.map_or(crashed, |answer| answer == got), "a call was answered otherwise")?;
+            ensure(answer.map_or(crashed, |answer| answer == got), "a call received the wrong response")?;
         }
-        let types = said.iter().find_map(|one| match one {
+        let types = sent.iter().find_map(|message| match message {
             FromMonitor::Types { types } => Some(types),
             _ => None,
         });
-        ensure(types == self.types.as_ref().ok(), "the types are others")?;
-        let described = said.iter().find_map(|one| match one {
+        ensure(types == self.types.as_ref().ok(), "the list of types differs")?;
+        let described = sent.iter().find_map(|message| match message {
             FromMonitor::Described { kind: named, description, reason } if *named == kind() => {
                 Some(description.clone().ok_or_else(|| reason.clone()))
             }
             _ => None,
         });
-        ensure(described.as_ref() == self.described.as_ref().ok(), "the type is described otherwise")?;
-        let news = news(said);
-        ensure(news == self.news, "the news are others")?;
-        let not_loaded = said.iter().rev().find_map(|one| match one {
+        ensure(described.as_ref() == self.described.as_ref().ok(), "the type description differs")?;
+        let news = news(sent);
+        ensure(news == self.news, "the monitor events differ")?;
+        let not_loaded = sent.iter().rev().find_map(|message| match message {
             FromMonitor::LoadFailed { library, stage, problems } => Some(PluginLoadFailure {
                 library: library.clone(),
                 stage: *stage,
@@ -152,39 +152,39 @@ impl Heard {
             }),
             _ => None,
         });
-        ensure(not_loaded == self.end.load_failure, "why it was not loaded is told otherwise")?;
-        let how = &self.end.reason;
+        ensure(not_loaded == self.end.load_failure, "the plug-in load failure differs")?;
+        let exit_reason = &self.end.reason;
         ensure(
-            how.chars().count() < 300 && !how.chars().any(char::is_control),
-            &format!("its end is told as {how:?}"),
+            exit_reason.chars().count() < 300 && !exit_reason.chars().any(char::is_control),
+            &format!("the exit reason is too long or has control characters: {exit_reason:?}"),
         )
     }
 }
 
-/// What is left of it for one who listens at the end: the latest of each, in the order of the latest.
-fn news(said: &[FromMonitor]) -> Vec<MonitorEvent> {
-    let mut news: Vec<MonitorEvent> = Vec::new();
-    for one in said {
-        match one.clone() {
+/// The events that a receiver gets if it reads only at the end: the latest for each key, in order of arrival.
+fn news(sent: &[FromMonitor]) -> Vec<MonitorEvent> {
+    let mut events: Vec<MonitorEvent> = Vec::new();
+    for message in sent {
+        match message.clone() {
             FromMonitor::Changed { id: of, outcome, noticed_by, left_out } if of == id() => {
-                let before = news.iter().position(|known| matches!(known, MonitorEvent::Changed { .. }));
-                let before = match before.map(|at| news.remove(at)) {
+                let before = events.iter().position(|known| matches!(known, MonitorEvent::Changed { .. }));
+                let before = match before.map(|at| events.remove(at)) {
                     Some(MonitorEvent::Changed { left_out, .. }) => left_out.saturating_add(1),
                     _ => 0,
                 };
                 let left_out = left_out.saturating_add(before);
-                news.push(MonitorEvent::Changed { id: of, outcome, noticed_by, left_out });
+                events.push(MonitorEvent::Changed { id: of, outcome, noticed_by, left_out });
             }
             FromMonitor::Note { note } if !note.is_too_long() => {
-                news.retain(|known| !matches!(known, MonitorEvent::Note(known) if known.key() == note.key()));
-                news.push(MonitorEvent::Note(note));
+                events.retain(|known| !matches!(known, MonitorEvent::Note(known) if known.key() == note.key()));
+                events.push(MonitorEvent::Note(note));
             }
             FromMonitor::DuplicateAddress { found } if found.id == id() => {
-                news.retain(|known| !matches!(known, MonitorEvent::DuplicateAddress(_)));
-                news.push(MonitorEvent::DuplicateAddress(found));
+                events.retain(|known| !matches!(known, MonitorEvent::DuplicateAddress(_)));
+                events.push(MonitorEvent::DuplicateAddress(found));
             }
             _ => {}
         }
     }
-    news
+    events
 }

@@ -1,4 +1,4 @@
-//! The engine's messages, from a member.
+//! Messages that the database engine receives from another member.
 
 use super::talk::runtime;
 use super::{Target, ensure};
@@ -16,25 +16,25 @@ use tokio::runtime::Runtime;
 /// The node that sends the messages.
 const MEMBER: NodeId = NodeId(2);
 
-/// How long an answer may take, on a machine that is busy with other things.
+/// The timeout for a response. It is generous because the machine may be busy.
 const ANSWER: Duration = Duration::from_secs(20);
 
-/// What a member's engine says to this one's. Its sender is known by then; what it says is not.
+/// A message from another member's engine. The sender is authenticated, but the content is untrusted.
 pub(super) const PEER: Target = Target {
     name: "peer",
-    reads: "a message of a member's engine",
+    reads: "a message from another member's database engine",
     run: |message| {
         Follower::with(|follower| {
             let before = follower.memory();
-            let Some(answer) = follower.ask(message) else { return Err("there was no answer".to_owned()) };
-            let Ok(answer) = answer else {
+            let Some(response) = follower.ask(message) else { return Err("the request timed out".to_owned()) };
+            let Ok(response) = response else {
                 return ensure(
                     follower.memory() == before,
-                    "a message was refused, and acted upon all the same",
+                    "a rejected message changed the state of the engine",
                 );
             };
             follower.renew();
-            let text = String::from_utf8_lossy(&answer);
+            let text = String::from_utf8_lossy(&response);
             ensure(!text.contains("\"stopped\""), &format!("one message stopped the engine: {text}"))
         })
     },
@@ -51,7 +51,7 @@ pub(super) const PEER: Target = Target {
     ],
 };
 
-/// A follower that has heard nothing yet.
+/// A follower that has not accepted any message yet.
 struct Follower {
     runtime: Runtime,
     engine: Engine<Tokio>,
@@ -64,21 +64,21 @@ impl Follower {
         Self { runtime, engine }
     }
 
-    /// What a message may change.
+    /// The state that a message can change.
     fn memory(&self) -> (u64, Option<u64>, Option<u64>, Revision) {
-        let standing = self.engine.raft_status();
-        (standing.term, standing.last_log, standing.applied, self.engine.state().revision)
+        let status = self.engine.raft_status();
+        (status.term, status.last_log, status.applied, self.engine.state().revision)
     }
 
     fn ask(&self, message: &[u8]) -> Option<Result<Vec<u8>, String>> {
         self.runtime.block_on(async {
-            let answer = tokio::time::timeout(ANSWER, self.engine.handle(MEMBER, message)).await.ok()?;
-            Some(answer.map_err(|refused| refused.to_string()))
+            let response = tokio::time::timeout(ANSWER, self.engine.handle(MEMBER, message)).await.ok()?;
+            Some(response.map_err(|refused| refused.to_string()))
         })
     }
 
-    /// A message that was acted upon may have changed the engine; the next gets one like the first,
-    /// so that a failure is the doing of one message alone.
+    /// Replaces the engine with a new one. An accepted message may have changed its state, and a failure must be
+    /// reproducible from a single message.
     fn renew(&mut self) {
         self.engine = self.runtime.block_on(async {
             self.engine.shutdown().await;
@@ -86,28 +86,28 @@ impl Follower {
         });
     }
 
-    fn with<R>(use_it: impl FnOnce(&mut Self) -> R) -> R {
-        thread_local! { static HOUSE: RefCell<Follower> = RefCell::new(Follower::new()); }
-        HOUSE.with_borrow_mut(use_it)
+    fn with<R>(action: impl FnOnce(&mut Self) -> R) -> R {
+        thread_local! { static FOLLOWER: RefCell<Follower> = RefCell::new(Follower::new()); }
+        FOLLOWER.with_borrow_mut(action)
     }
 }
 
 async fn fresh() -> Engine<Tokio> {
     let memory = crate::targets::database::new_file(NodeId(1));
     let ms = Duration::from_millis;
-    // It asks for votes only after a minute: nothing but the message happens to it.
+    // The election timeout is at least a minute, so only the message changes the state of the engine.
     let settings = EngineSettings::with_timers(ms(10_000), ms(60_000), ms(90_000));
     let started =
         Engine::start(settings, memory, Arc::new(DedicatedThread), Arc::new(Nobody), Arc::new(Nobody));
-    started.await.unwrap_or_else(|error| panic!("an empty database takes an engine: {error}"))
+    started.await.unwrap_or_else(|error| panic!("cannot start an engine on an empty database: {error}"))
 }
 
-/// Reaches nobody, tells nobody.
+/// A transport that reaches no peer, and a sink that discards all notices.
 struct Nobody;
 
 impl Transport for Nobody {
     fn send(&self, _: NodeId, _: Vec<u8>, _: Duration) -> BoxFuture<Result<Vec<u8>, TransportError>> {
-        Box::pin(async { Err(TransportError::Unreachable("there is nobody else".to_owned())) })
+        Box::pin(async { Err(TransportError::Unreachable("the test has no peers".to_owned())) })
     }
 }
 

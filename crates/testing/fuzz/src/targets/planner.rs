@@ -1,7 +1,7 @@
-//! The planner: any file that could be applied, and anything that may be known of a cluster.
+//! The planner, with arbitrary cluster configurations and cluster states.
 //!
-//! The bytes decide what is in the file and in the view (`draw`, `file`, `known`); they are not a text
-//! that somebody reads, for a text that a mutation broke would never reach the planner.
+//! The input bytes drive generators for the configuration and the view (`draw`, `file`, `view`). They are not
+//! parsed as text, because a text with a syntax error would never reach the planner.
 
 mod draw;
 mod file;
@@ -15,51 +15,51 @@ use planner::{State, Step, View};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
-/// Seeds: so many, of so many bytes; a small cluster takes some hundred.
+/// The number of seeds and the length of each. A small cluster consumes a few hundred bytes.
 const SEEDS: u64 = 256;
 const BYTES: usize = 600;
 
-/// Plans, and what they lead to.
+/// Plans must pass the checker, be deterministic, and converge.
 pub(super) const PLANNER: Target = Target {
     name: "planner",
-    reads: "decisions on what is in a file and what is known",
+    reads: "a generated cluster configuration and cluster state",
     run: |bytes| {
         let mut draw = Draw::from(bytes);
-        let wild = draw.one_in(8);
-        let spec = file::file(&mut draw, wild);
+        let allow_cycles = draw.one_in(8);
+        let spec = file::file(&mut draw, allow_cycles);
         let view = view::view(&mut draw, &spec);
-        match wild {
-            // What is refused at `apply` gets no good plan; it gets one.
+        match allow_cycles {
+            // A configuration that `apply` would reject need not get a valid plan, but planning must terminate.
             true => plan_again(&spec, &view).map(drop),
             false => holds(&spec, &view),
         }
     },
     seeds: || {
         let seed = |number| {
-            let mut dice = SmallRng::seed_from_u64(number);
-            (0..BYTES).map(|_| dice.random()).collect()
+            let mut rng = SmallRng::seed_from_u64(number);
+            (0..BYTES).map(|_| rng.random()).collect()
         };
         (0..SEEDS).map(seed).collect()
     },
     words: &[],
 };
 
-/// Plans, carries out and plans, until nothing is left to do or a few rounds have passed; the rounds that
-/// it took.
+/// Alternates planning and simulated execution until the plan is empty. Returns the number of rounds, or `None`
+/// if the plan is still not empty after `max_rounds`.
 fn plan_again(spec: &ClusterSpec, view: &View) -> Result<Option<usize>, String> {
-    let mut then = view.clone();
+    let mut simulated = view.clone();
     for round in 0..=rounds(spec) {
-        let plan = planner::plan(spec, &then);
+        let plan = planner::plan(spec, &simulated);
         if plan.steps.is_empty() {
             return Ok(Some(round));
         }
-        then = simulate_plan(spec, &then, &plan);
+        simulated = simulate_plan(spec, &simulated, &plan);
     }
     Ok(None)
 }
 
-/// One, and two for each group that has primaries: a copy that was started can be promoted, and what
-/// needs a primary can start after that.
+/// One round, plus two for each group that has primaries: one to promote a started instance, and one to start
+/// the groups that depend on the primary.
 fn rounds(spec: &ClusterSpec) -> usize {
     let has_primaries =
         |group: &&model::desired::GroupSpec| group.policy.clones.is_some_and(|clones| clones.primaries > 0);
@@ -71,27 +71,27 @@ fn holds(spec: &ClusterSpec, view: &View) -> Result<(), String> {
     let faults = check_plan(spec, view, &plan);
     ensure(
         faults.is_empty(),
-        &format!("the checker objects: {}\n{}", faults.join("\n"), describe_case(spec, view)),
+        &format!("the checker rejects the plan: {}\n{}", faults.join("\n"), describe_case(spec, view)),
     )?;
-    ensure(plan == planner::plan(spec, view), "the same knowledge leads to two plans")?;
+    ensure(plan == planner::plan(spec, view), "planning is not deterministic")?;
     let states =
         || view.groups.values().flat_map(|group| &group.copies).flat_map(|copy| copy.resources.values());
-    // What nobody knows is found out first, and only then planned with.
+    // A resource in an unknown state must be probed before planning can converge.
     if states().any(|state| *state == State::Unknown) {
         return Ok(());
     }
     match plan_again(spec, view)? {
         Some(_) => Ok(()),
-        None => Err(format!("planning again always finds something to do\n{}", describe_case(spec, view))),
+        None => Err(format!("planning does not converge\n{}", describe_case(spec, view))),
     }
 }
 
-/// A file and a view, and what is planned in each round.
+/// Formats the configuration, the view, and the plan of each round.
 fn describe_case(spec: &ClusterSpec, view: &View) -> String {
     let mut out = format!("{spec:#?}\n{view:#?}\n");
-    let mut then = view.clone();
+    let mut simulated = view.clone();
     for round in 0..=rounds(spec) {
-        let plan = planner::plan(spec, &then);
+        let plan = planner::plan(spec, &simulated);
         out.push_str(&format!("round {round}:\n"));
         for group in &plan.report.groups {
             let places: Vec<&str> = group.places.iter().map(|at| at.node.as_str()).collect();
@@ -102,7 +102,7 @@ fn describe_case(spec: &ClusterSpec, view: &View) -> String {
             let Step { id, action, group, node, after, .. } = step;
             out.push_str(&format!("  {id} {action} {group}/{resource} on {node} after {after:?}\n"));
         }
-        then = simulate_plan(spec, &then, &plan);
+        simulated = simulate_plan(spec, &simulated, &plan);
     }
     out
 }

@@ -1,7 +1,7 @@
-//! A database whose pages and checksums are good, and whose records say anything.
+//! A database with valid pages and checksums, but arbitrary records.
 //!
-//! Damage is caught by checksums before a record is read, so this is what a defect of ours would
-//! leave, and an older or a newer version of the software.
+//! Checksums detect corruption before a record is parsed. This target covers records written by a bug, or by an
+//! older or newer version of Steadfast.
 
 use super::database::Memory;
 use super::{Target, ensure};
@@ -14,24 +14,24 @@ use store::engine::open_backend;
 const LOG: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("log");
 const SINGLE: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("steadfast");
 
-/// Opening such a database. An input is a text, a record in each line: `NAME DOCUMENT`, or
+/// Opens such a database. An input is text with one record per line: `NAME DOCUMENT` or
 /// `entry INDEX DOCUMENT`.
 pub(super) const RECORDS: Target = Target {
     name: "records",
-    reads: "a database with good checksums",
+    reads: "a database with valid checksums",
     run: |bytes| {
         let memory = Memory::default();
         write(&memory, &String::from_utf8_lossy(bytes)).map_err(|error| error.to_string())?;
         let before = memory.bytes();
         match open_backend(memory.clone(), NodeId(1), "cluster.redb") {
-            Err(why) => {
-                ensure(why.to_string().contains("cluster.redb"), "the refusal does not name the file")?;
-                ensure(memory.bytes() == before, "a file was refused, and changed all the same")
+            Err(error) => {
+                ensure(error.to_string().contains("cluster.redb"), "the error does not name the file")?;
+                ensure(memory.bytes() == before, "a rejected file was modified")
             }
             Ok(store) => {
                 drop(store);
-                let again = open_backend(memory, NodeId(1), "cluster.redb");
-                again.map(drop).map_err(|error| format!("opened once, and not a second time: {error}"))
+                let reopened = open_backend(memory, NodeId(1), "cluster.redb");
+                reopened.map(drop).map_err(|error| format!("the file could not be reopened: {error}"))
             }
         }
     },
@@ -74,7 +74,7 @@ fn write(memory: &Memory, text: &str) -> Result<(), redb::Error> {
     Ok(database.close()?)
 }
 
-/// As the engine seals a record: see `store/src/engine/record.rs`.
+/// Prepends the checksum as the engine does: see `store/src/engine/record.rs`.
 fn sealed(name: &str, index: u64, document: &str) -> Vec<u8> {
     let mut hasher = Hasher::new();
     hasher.update(&[name.len() as u8]).update(name.as_bytes());

@@ -1,4 +1,4 @@
-//! Packages of rpm, which bundles bring.
+//! RPM packages, which bundles can contain.
 
 use super::{Target, ensure};
 use packages::System;
@@ -8,16 +8,16 @@ use std::io::Cursor;
 /// A package that is not installed yet.
 pub(super) const RPM: Target = Target {
     name: "rpm",
-    reads: "a package of rpm of anybody's",
+    reads: "an untrusted RPM package",
     run: |bytes| {
-        const MOST: u64 = 1 << 20;
+        const UNPACKED_BYTES_MAX: u64 = 1 << 20;
         let file = &mut Cursor::new(bytes);
         let (mut are_inside, mut unpacked) = (true, 0);
         let read = Archive::read(file).and_then(|archive| {
             let package = archive.package();
             let name = file_name(&package, archive.architecture());
             are_inside = !name.contains('/') && parse_file_name(&name) == Some(package);
-            archive.for_each_entry(file, &System::default(), MOST, |path, _, entry| {
+            archive.for_each_entry(file, &System::default(), UNPACKED_BYTES_MAX, |path, _, entry| {
                 let is_plain = path.is_absolute() && !path.components().any(|part| part.as_os_str() == "..");
                 are_inside &= is_plain;
                 if let Entry::File(from) = entry {
@@ -26,18 +26,19 @@ pub(super) const RPM: Target = Target {
                 Ok(())
             })
         });
-        ensure(are_inside, "a path that leads out of the system")?;
-        ensure(unpacked <= MOST, "more was unpacked than may be")?;
+        ensure(are_inside, "a file name or path allows directory traversal")?;
+        ensure(unpacked <= UNPACKED_BYTES_MAX, "the unpacked size exceeds the limit")?;
         match read {
             Ok(()) => Ok(()),
-            Err(error) => ensure(!error.to_string().is_empty(), "an error without words"),
+            Err(error) => ensure(!error.to_string().is_empty(), "the error message is empty"),
         }
     },
     seeds: || vec![seed(false), seed(true)],
     words: &["\u{1}\0\0\0", "070701", "07070X", "TRAILER!!!", "../", "\0\0\u{4}]", "gzip", "cpio", "mail"],
 };
 
-/// A package of two names of one file and a link, as rpmbuild writes it: with names in its payload, or in the short form.
+/// Builds a package with two hard links to one file and a symbolic link, as rpmbuild writes it. The payload has
+/// full cpio headers, or the stripped form without names if `is_short` is true.
 fn seed(is_short: bool) -> Vec<u8> {
     let texts = |all: &[&str]| all.iter().flat_map(|text| text.bytes().chain([0])).collect::<Vec<u8>>();
     let longs = |all: &[u32]| all.iter().flat_map(|number| number.to_be_bytes()).collect::<Vec<u8>>();
@@ -52,7 +53,7 @@ fn seed(is_short: bool) -> Vec<u8> {
         (1040, 8, 3, texts(&["root", "root", "root"])),
         (1036, 8, 3, texts(&["", "", "a"])),
         (1030, 3, 3, vec![0x81, 0xa4, 0x81, 0xa4, 0xa1, 0xff]),
-        // Numbers are aligned.
+        // Padding that aligns the integers that follow.
         (0, 2, 1, vec![0]),
         (1116, 4, 3, longs(&[0, 0, 0])),
         (1028, 4, 3, longs(&[4, 4, 1])),
@@ -83,11 +84,11 @@ fn header(values: &[(u32, u32, u32, Vec<u8>)]) -> Vec<u8> {
         list.extend([*tag, *kind, offset, *count].into_iter().flat_map(u32::to_be_bytes));
         bytes.extend_from_slice(value);
     }
-    let lengths = [values.len(), bytes.len()].map(|it| u32::try_from(it).unwrap_or_default().to_be_bytes());
+    let lengths = [values.len(), bytes.len()].map(|length| u32::try_from(length).unwrap_or_default().to_be_bytes());
     [&[0x8e, 0xad, 0xe8, 1, 0, 0, 0, 0][..], &lengths.concat(), &list, &bytes].concat()
 }
 
-/// The header of a member of cpio(5), with its name.
+/// Appends a cpio(5) member header and the member's name.
 fn member(out: &mut Vec<u8>, name: &str, length: usize) {
     let mut fields = [0; 13];
     (fields[6], fields[11]) = (length, name.len() + 1);

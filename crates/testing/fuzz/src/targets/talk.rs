@@ -1,44 +1,44 @@
-//! A connection in memory, and somebody who sends bytes into it.
+//! Sends input to a server over an in-memory connection.
 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, duplex};
 use tokio::runtime::{Builder, Runtime};
 
-/// How often everything else gets its turn until it is taken for idle. A request passes some ten
-/// tasks; nothing here waits for anything but the memory of this process.
+/// The number of yields after which the server counts as idle. A request passes through about ten tasks, which
+/// wait only for in-memory operations.
 const TURNS: usize = 200;
 
-/// A runtime whose tasks all run on the thread that asks, so that their panics are noted.
+/// Creates a runtime that runs all tasks on the calling thread, so that their panics are recorded.
 ///
 /// # Panics
-/// The operating system has no resources left; nothing can be tested then.
+/// Panics if the operating system is out of resources.
 pub(super) fn runtime() -> Runtime {
-    Builder::new_current_thread().enable_all().build().expect("a runtime needs an epoll, which is there")
+    Builder::new_current_thread().enable_all().build().expect("create a Tokio runtime")
 }
 
-/// Sends `bytes` to whoever `serve` serves, and returns what was answered until nothing moved.
+/// Sends `bytes` to the server that `serve` starts, and returns its output up to the point where it is idle.
 pub(super) async fn talk<F>(bytes: &[u8], serve: impl FnOnce(DuplexStream) -> F) -> Vec<u8>
 where
     F: Future<Output = ()> + 'static + Send,
 {
     let (client, server) = duplex(1 << 20);
     let serving = tokio::spawn(serve(server));
-    let (mut from, mut to) = tokio::io::split(client);
+    let (mut reader, mut writer) = tokio::io::split(client);
     let sent = bytes.to_vec();
     let sending = tokio::spawn(async move {
-        // A server that has hung up is an answer too.
-        let _ = to.write_all(&sent).await;
-        to
+        // The server may close the connection early.
+        let _ = writer.write_all(&sent).await;
+        writer
     });
-    let answered = tokio::spawn(async move {
-        let mut answer = Vec::new();
-        let _ = from.read_to_end(&mut answer).await;
-        answer
+    let receiving = tokio::spawn(async move {
+        let mut response = Vec::new();
+        let _ = reader.read_to_end(&mut response).await;
+        response
     });
     for _ in 0..TURNS {
         tokio::task::yield_now().await;
     }
-    // Dropping what is left of the server ends the client's reading.
+    // Dropping the server's end of the connection gives the reader end-of-file.
     serving.abort();
     sending.abort();
-    answered.await.unwrap_or_default()
+    receiving.await.unwrap_or_default()
 }

@@ -1,11 +1,11 @@
-//! The files that administrators write: the declaration, which also comes over the network, and
-//! the node's own.
+//! Files that administrators write: the cluster configuration, which is also received over the network, the node
+//! configuration, fence device files, and the input of `steadfast import`.
 
 use super::{Target, ensure};
 use crate::corpus;
 use declaration::{check_against, parse, render};
 
-/// The declaration.
+/// The cluster configuration.
 pub(super) const DECLARATION: Target = Target {
     name: "declaration",
     reads: "a cluster.toml",
@@ -13,16 +13,16 @@ pub(super) const DECLARATION: Target = Target {
         let text = String::from_utf8_lossy(bytes);
         match parse(&text) {
             Ok(parsed) => {
-                let met = check_against(&parsed, &parsed.cluster, &[]);
-                let said =
-                    parsed.warnings.iter().chain(&met).all(|one| !one.render("cluster.toml").is_empty());
-                ensure(said, "a finding has no text")?;
+                let diagnostics = check_against(&parsed, &parsed.cluster, &[]);
+                let mut findings = parsed.warnings.iter().chain(&diagnostics);
+                let have_text = findings.all(|finding| !finding.render("cluster.toml").is_empty());
+                ensure(have_text, "a diagnostic has no text")?;
                 let again = parse(&text).is_ok_and(|again| again.spec == parsed.spec);
-                ensure(again, "the same text has two meanings")
+                ensure(again, "parsing is not deterministic")
             }
             Err(findings) => {
-                ensure(!findings.is_empty(), "a declaration was refused without a reason")?;
-                ensure(!render(&findings, "cluster.toml").is_empty(), "the reason has no text")
+                ensure(!findings.is_empty(), "the configuration was rejected without a diagnostic")?;
+                ensure(!render(&findings, "cluster.toml").is_empty(), "the diagnostics have no text")
             }
         }
     },
@@ -57,28 +57,28 @@ pub(super) const DECLARATION: Target = Target {
     ],
 };
 
-/// The node's own file.
+/// The node configuration.
 pub(super) const CONFIGURATION: Target = Target {
     name: "configuration",
     reads: "a steadfast.toml",
     run: |bytes| match daemon::fuzzing::parse_configuration(&String::from_utf8_lossy(bytes)) {
-        Err(why) => ensure(why.starts_with("steadfast.toml:"), "the message does not begin with its place"),
+        Err(why) => ensure(why.starts_with("steadfast.toml:"), "the error does not start with its location"),
         Ok(()) => Ok(()),
     },
     seeds: || corpus::files(&["testing/fuzz/corpus/configuration"]),
     words: &["node = \"n1\"\n", "networks = [", "[::1]:7400", "127.0.0.1", "listen", "\"", "\\u", "'''", "="],
 };
 
-/// The file of a fence device.
+/// The configuration file of a fence device.
 pub(super) const FENCE_DEVICE: Target = Target {
     name: "fence-device",
-    reads: "the file of a fence device",
+    reads: "the configuration file of a fence device",
     run: |bytes| match fencing::Device::parse(&String::from_utf8_lossy(bytes)) {
         Ok(device) => ensure(
             device.agent().starts_with("fence_") && !device.agent().contains('/'),
-            "any program is run",
+            "a program that is not a fence agent was accepted",
         ),
-        Err(reason) => ensure(!reason.is_empty(), "a file was refused without a reason"),
+        Err(reason) => ensure(!reason.is_empty(), "the error message is empty"),
     },
     seeds: || {
         vec![b"# n1\nagent=fence_apc\nplug=1\npcmk_off_timeout=20s\nagent=fence_apc\nplug=2\n".to_vec()]
@@ -89,15 +89,15 @@ pub(super) const FENCE_DEVICE: Target = Target {
 /// The input of `steadfast import`.
 pub(super) const IMPORT: Target = Target {
     name: "import",
-    reads: "a configuration of Pacemaker or keepalived",
+    reads: "a Pacemaker or keepalived configuration",
     run: |bytes| match importer::import(&importer::decode(bytes)) {
         Ok(import) => {
             if let Some((state, spec)) = import.state.as_ref().zip(import.spec.as_ref()) {
                 drop(state.planned_placement(spec, planner::Now::at(0, 0)));
             }
-            ensure(import.findings.iter().all(|it| it.line > 0), "a finding has no line")
+            ensure(import.findings.iter().all(|finding| finding.line > 0), "a finding has no line")
         }
-        Err(unreadable) => ensure(unreadable.line > 0, "a refusal has no line"),
+        Err(unreadable) => ensure(unreadable.line > 0, "the error has no line number"),
     },
     seeds: || corpus::files(&["program/importer/tests/samples"]),
     words: &[

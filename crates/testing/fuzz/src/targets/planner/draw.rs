@@ -1,7 +1,7 @@
-//! Values out of bytes: each byte decides one thing, so that a changed byte changes one thing. Where the
-//! bytes have ended, everything is the first and plainest.
+//! Derives values from input bytes. Each byte makes one choice, so that mutating a byte changes one choice. After
+//! the end of the input, every choice is the first and simplest.
 
-/// The bytes that are left.
+/// The remaining input bytes.
 pub(super) struct Draw<'a>(&'a [u8]);
 
 impl<'a> Draw<'a> {
@@ -16,22 +16,22 @@ impl<'a> Draw<'a> {
         usize::from(*first) % end.max(1)
     }
 
-    /// Seldom: once in so many times.
-    pub(super) fn one_in(&mut self, many: usize) -> bool {
-        self.below(many) == many - 1
+    /// Returns true with a probability of about 1 in `odds`.
+    pub(super) fn one_in(&mut self, odds: usize) -> bool {
+        self.below(odds) == odds - 1
     }
 
     pub(super) fn one_of<T: Clone>(&mut self, all: &[T]) -> Option<T> {
         all.get(self.below(all.len())).cloned()
     }
 
-    /// Some of these, each seldom: once in so many times.
+    /// Selects each element with a probability of about 1 in `one_in`.
     pub(super) fn some_of<T: Clone>(&mut self, all: &[T], one_in: usize) -> Vec<T> {
         all.iter().filter(|_| self.one_in(one_in)).cloned().collect()
     }
 
-    /// Seldom something.
-    pub(super) fn perhaps<T>(&mut self, one_in: usize, what: impl FnOnce(&mut Self) -> T) -> Option<T> {
-        self.one_in(one_in).then(|| what(self))
+    /// Calls `generate` with a probability of about 1 in `one_in`.
+    pub(super) fn perhaps<T>(&mut self, one_in: usize, generate: impl FnOnce(&mut Self) -> T) -> Option<T> {
+        self.one_in(one_in).then(|| generate(self))
     }
 }

@@ -1,5 +1,5 @@
-//! Declarative files that could be applied, or, if they are `wild`, contradict themselves in ways that
-//! are refused at `apply`: circles of groups and resources.
+//! Generates valid cluster configurations. With `allow_cycles`, they may have dependency cycles between groups or
+//! resources, which `apply` rejects.
 
 use super::draw::Draw;
 use model::desired::{
@@ -11,23 +11,23 @@ use model::{GroupName, NodeName, ResourceName};
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
-/// Measures that nodes have and groups use.
+/// The kinds of capacity that nodes provide and groups use.
 const MEASURES: [&str; 2] = ["memory", "cpu"];
 /// Resource types.
 pub(super) const TYPES: [&str; 2] = ["dummy", "process"];
 
-/// A name of any kind: `n1`.
+/// Builds a name of any name type from a prefix and a number, such as `n1`.
 pub(super) fn name<T: FromStr>(kind: &str, number: usize) -> T {
-    format!("{kind}{number}").parse().unwrap_or_else(|_| panic!("{kind}{number} is a name of any kind"))
+    format!("{kind}{number}").parse().unwrap_or_else(|_| panic!("{kind}{number} is not a valid name"))
 }
 
-/// Nodes that the file may speak of; the last is no member.
+/// The nodes that the configuration may refer to. The last one is never a member.
 fn nodes() -> Vec<NodeName> {
     (1..=5).map(|number| name("n", number)).collect()
 }
 
-/// A file.
-pub(super) fn file(draw: &mut Draw<'_>, wild: bool) -> ClusterSpec {
+/// Generates a cluster configuration.
+pub(super) fn file(draw: &mut Draw<'_>, allow_cycles: bool) -> ClusterSpec {
     let mut spec = ClusterSpec { maintenance: draw.one_in(50), ..ClusterSpec::default() };
     for node in draw.some_of(&nodes(), 2) {
         spec.nodes.push(NodeSpec {
@@ -40,7 +40,7 @@ pub(super) fn file(draw: &mut Draw<'_>, wild: bool) -> ClusterSpec {
     }
     let count = 1 + draw.below(6);
     for number in 0..count {
-        let others = if wild { count } else { number };
+        let others = if allow_cycles { count } else { number };
         let group = group(draw, number, &spec.groups, others);
         spec.groups.push(group);
     }
@@ -59,10 +59,10 @@ fn amounts(draw: &mut Draw<'_>, below: usize) -> BTreeMap<String, u64> {
     measures.into_iter().map(|measure| (measure.to_owned(), draw.below(below) as u64)).collect()
 }
 
-/// Gives a policy relations to other groups; returns the groups that it refuses.
+/// Adds constraints on other groups to `policy`, and returns the anti-affinity groups.
 fn relate(draw: &mut Draw<'_>, targets: Vec<Target>, policy: &mut GroupPolicy) -> Vec<GroupName> {
     let mut anti_affinity = Vec::new();
-    // With one other group it has one thing to do at most: two could contradict each other.
+    // At most one constraint per other group, because two could contradict each other.
     for target in targets {
         match draw.below(16) {
             10 => policy.runs_with.push(target),
@@ -81,7 +81,7 @@ fn relate(draw: &mut Draw<'_>, targets: Vec<Target>, policy: &mut GroupPolicy) -
     anti_affinity
 }
 
-/// A group; it speaks of the first `others` groups, itself left out.
+/// Generates a group that may refer to the first `others` groups, except itself.
 fn group(draw: &mut Draw<'_>, number: usize, before: &[GroupSpec], others: usize) -> GroupSpec {
     let clones = draw.perhaps(4, clones);
     let nodes = nodes();
@@ -108,7 +108,7 @@ fn group(draw: &mut Draw<'_>, number: usize, before: &[GroupSpec], others: usize
         draw.some_of(&nodes, 5).into_iter().map(|node| (node, [100, -100][draw.below(2)])).collect();
     let anti_affinity = relate(draw, targets, &mut policy);
     let count = 1 + draw.below(3);
-    let wild = others > number;
+    let allow_cycles = others > number;
     GroupSpec {
         name: name("g", number),
         description: None,
@@ -118,13 +118,13 @@ fn group(draw: &mut Draw<'_>, number: usize, before: &[GroupSpec], others: usize
         failback: [Failback::Never, Failback::Immediate, Failback::Window { first: 22, until: 6 }]
             [draw.below(3)],
         resources: (0..count)
-            .map(|one| resource(draw, one, if wild { count } else { one }, clones))
+            .map(|index| resource(draw, index, if allow_cycles { count } else { index }, clones))
             .collect(),
         policy,
     }
 }
 
-/// Another group, which may not be in the file yet, or its primary.
+/// A reference to another group, which may not have been generated yet, or to its primary.
 fn target(draw: &mut Draw<'_>, before: &[GroupSpec], other: usize) -> Target {
     let clones = before.get(other).and_then(|group| group.policy.clones);
     let primary = clones.is_some_and(|clones| clones.primaries > 0) && draw.one_in(2);
@@ -133,13 +133,13 @@ fn target(draw: &mut Draw<'_>, before: &[GroupSpec], other: usize) -> Target {
 
 fn clones(draw: &mut Draw<'_>) -> Clones {
     let max = draw.perhaps(2, |draw| 1 + draw.below(3) as u32);
-    let most = max.unwrap_or(3) as usize;
+    let max_instances = max.unwrap_or(3) as usize;
     Clones {
         max,
-        min: 1 + draw.below(most) as u32,
+        min: 1 + draw.below(max_instances) as u32,
         interleave: draw.one_in(3),
         one_by_one: draw.one_in(3),
-        primaries: draw.below(most.min(2) + 1) as u32,
+        primaries: draw.below(max_instances.min(2) + 1) as u32,
     }
 }
 
@@ -196,6 +196,6 @@ fn resource(draw: &mut Draw<'_>, number: usize, others: usize, clones: Option<Cl
     }
 }
 
-pub(super) fn name_of_type(place: usize) -> model::TypeName {
-    TYPES[place].parse().unwrap_or_else(|_| panic!("{} is a type", TYPES[place]))
+pub(super) fn name_of_type(index: usize) -> model::TypeName {
+    TYPES[index].parse().unwrap_or_else(|_| panic!("{} is not a valid type name", TYPES[index]))
 }

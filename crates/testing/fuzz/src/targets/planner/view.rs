@@ -1,5 +1,5 @@
-//! Views of a cluster: some as one expects them, and some that are older or newer than the file, or speak
-//! of several owners, of strangers, and of what cannot be.
+//! Generates views of a cluster. Some are ordinary; others are older or newer than the configuration, or contain
+//! multiple owners, unknown nodes and resources, or impossible states.
 
 use super::draw::Draw;
 use super::file::{TYPES, attributes, name, name_of_type};
@@ -11,10 +11,10 @@ use planner::{
 };
 use std::collections::BTreeMap;
 
-/// The moment.
+/// The current time in every view, in Unix milliseconds.
 const NOW_MS: u64 = 100_000_000;
 
-/// What is known.
+/// Generates a view for `spec`.
 pub(super) fn view(draw: &mut Draw<'_>, spec: &ClusterSpec) -> View {
     let now = Now {
         unix_ms: NOW_MS,
@@ -39,7 +39,7 @@ pub(super) fn view(draw: &mut Draw<'_>, spec: &ClusterSpec) -> View {
         }
     }
     if let Some(first) = spec.groups.first().filter(|_| draw.one_in(10)) {
-        // One that the file does not have any more.
+        // A group that was removed from the configuration.
         view.groups.insert(name("gone", 1), group(draw, first, &names));
     }
     view
@@ -47,7 +47,7 @@ pub(super) fn view(draw: &mut Draw<'_>, spec: &ClusterSpec) -> View {
 
 fn node(draw: &mut Draw<'_>, name: &NodeName) -> NodeView {
     use NodeAvailability::{Down, Draining, Isolated, Joining, Maintenance, Paused, Up};
-    let standings = [Up, Up, Up, Up, Up, Up, Down, Down, Paused, Draining, Maintenance, Joining, Isolated];
+    let availabilities = [Up, Up, Up, Up, Up, Up, Down, Down, Paused, Draining, Maintenance, Joining, Isolated];
     let not_ready = |draw: &mut Draw<'_>| NotReady {
         kind: name_of_type(draw.below(TYPES.len())),
         resource: draw.perhaps(2, |draw| format!("g{}/r{}", draw.below(6), draw.below(3))),
@@ -55,7 +55,7 @@ fn node(draw: &mut Draw<'_>, name: &NodeName) -> NodeView {
         degree: [Degree::Unable, Degree::NotReady, Degree::Lowered][draw.below(3)],
     };
     NodeView {
-        standing: standings[draw.below(standings.len())],
+        standing: availabilities[draw.below(availabilities.len())],
         not_ready: draw.perhaps(8, not_ready).into_iter().collect(),
         attributes: attributes(draw),
         ..NodeView::new(name.clone(), NodeAvailability::Up)
@@ -63,45 +63,45 @@ fn node(draw: &mut Draw<'_>, name: &NodeName) -> NodeView {
 }
 
 fn group(draw: &mut Draw<'_>, spec: &GroupSpec, nodes: &[NodeName]) -> GroupView {
-    let mut known = GroupView {
+    let mut group_view = GroupView {
         wanted_offline: draw.one_in(12),
         maintenance: draw.one_in(20),
         asked: draw.perhaps(8, |draw| name("n", 1 + draw.below(5))),
         ..GroupView::default()
     };
-    let all = spec.policy.clones.is_some();
+    let is_clone = spec.policy.clones.is_some();
     let first = draw.below(nodes.len() + 1);
-    for (place, node) in nodes.iter().enumerate() {
-        if place + 1 == first || draw.one_in(if all { 2 } else { 8 }) {
-            known.copies.push(copy(draw, spec, node));
+    for (index, node) in nodes.iter().enumerate() {
+        if index + 1 == first || draw.one_in(if is_clone { 2 } else { 8 }) {
+            group_view.copies.push(copy(draw, spec, node));
         }
     }
     if draw.one_in(20) {
-        // A node that is no member any more.
-        known.copies.push(copy(draw, spec, &name("n", 9)));
+        // A node that is no longer a member.
+        group_view.copies.push(copy(draw, spec, &name("n", 9)));
     }
     for _ in 0..draw.below(6).saturating_sub(2) {
         let resource: ResourceName = name("r", draw.below(4));
-        let one = Failure {
+        let failure = Failure {
             resource,
             node: name("n", 1 + draw.below(5)),
             at_ms: NOW_MS.saturating_add_signed([-1_000, 0, -100_000_000, 1_000][draw.below(4)]),
             at_start: draw.one_in(3),
         };
-        known.failures.extend(std::iter::repeat_n(one, 1 + draw.below(5)));
+        group_view.failures.extend(std::iter::repeat_n(failure, 1 + draw.below(5)));
     }
-    known.failovers = vec![NOW_MS - 1_000; draw.below(8).saturating_sub(5)];
-    known
+    group_view.failovers = vec![NOW_MS - 1_000; draw.below(8).saturating_sub(5)];
+    group_view
 }
 
 fn copy(draw: &mut Draw<'_>, spec: &GroupSpec, node: &NodeName) -> InstanceView {
     use State::{Changed, Failed, Offline, Online, Starting, StopFailed, Stopping, Unknown};
     let states = [Online, Online, Offline, Starting, Changed, Stopping, Failed, StopFailed, Unknown];
-    let well = !draw.one_in(3);
+    let is_healthy = !draw.one_in(3);
     let mut resources = BTreeMap::new();
-    for one in &spec.resources {
-        let state = if well { Online } else { states[draw.below(states.len())] };
-        resources.insert(one.name.clone(), state);
+    for resource in &spec.resources {
+        let state = if is_healthy { Online } else { states[draw.below(states.len())] };
+        resources.insert(resource.name.clone(), state);
     }
     if draw.one_in(10) {
         resources.insert(name("stranger", 1), states[draw.below(states.len())]);
