@@ -16,10 +16,10 @@ pub(crate) mod syscall;
 
 use crate::error::{GateError, is_errno, system_error};
 use crate::gate::{Coverage, GateEntry, UncoveredInterface};
-use crate::interfaces::{self, Interface};
-use crate::netlink::Netlink;
 use attachment::TcAttachment;
 use cgroup::CgroupGates;
+use netlink::route::{Link, list_links};
+use netlink::{Protocol, Socket};
 use program::{Direction, Framing, address_gate};
 use rustix::io::Errno;
 use std::collections::HashMap;
@@ -58,7 +58,7 @@ pub(crate) struct BpfGate {
 pub(crate) struct InterfacePrograms {
     name: String,
     attachment: TcAttachment,
-    route: Netlink,
+    route: Socket,
     programs: Vec<AddressProgram>,
     /// The IDs of all programs on each hook (interface index and direction) when ours was last verified to be first.
     /// The kernel does not reuse IDs, so a scan that finds the same list need not inspect each program.
@@ -97,8 +97,8 @@ impl BpfGate {
     /// Loads the programs. Adopts the map of this node's previous daemon if there is one, or creates a new map.
     pub(crate) fn open_or_adopt(node: &str, without_tcx: bool) -> Result<Self, GateError> {
         let (name, handle) = name_and_handle(node);
-        let mut route = Netlink::open(None).map_err(system_error("open a netlink socket"))?;
-        let interfaces = interfaces::list(&mut route).map_err(system_error("list the network interfaces"))?;
+        let mut route = Socket::open(Protocol::Route).map_err(system_error("open a netlink socket"))?;
+        let interfaces = list_links(&mut route).map_err(system_error("list the network interfaces"))?;
         let attachment = if without_tcx {
             TcAttachment::Clsact(handle)
         } else {
@@ -210,8 +210,7 @@ impl InterfacePrograms {
     /// Attaches the programs where they are missing or no longer first: on new interfaces and after external changes.
     pub(crate) fn attach_missing(&mut self) -> Result<Coverage, GateError> {
         let mut coverage = Coverage::default();
-        let interfaces =
-            interfaces::list(&mut self.route).map_err(system_error("list the network interfaces"))?;
+        let interfaces = list_links(&mut self.route).map_err(system_error("list the network interfaces"))?;
         self.verified_ids
             .retain(|(index, _), _| interfaces.iter().any(|interface| interface.index == *index));
         for interface in interfaces {
@@ -238,7 +237,7 @@ impl InterfacePrograms {
     }
 
     /// Ensures that our program runs first in both directions. Returns whether a program had to be attached.
-    fn attach_to_interface(&mut self, interface: &Interface, framing: Framing) -> io::Result<bool> {
+    fn attach_to_interface(&mut self, interface: &Link, framing: Framing) -> io::Result<bool> {
         let (attachment, mut added) = (self.attachment, false);
         for own in self.programs.iter().filter(|own| own.framing == framing) {
             let hook = (interface.index, own.direction);
@@ -270,9 +269,7 @@ impl InterfacePrograms {
     }
 
     fn detach_all(&mut self) -> Result<(), GateError> {
-        for interface in
-            interfaces::list(&mut self.route).map_err(system_error("list the network interfaces"))?
-        {
+        for interface in list_links(&mut self.route).map_err(system_error("list the network interfaces"))? {
             for direction in Direction::BOTH {
                 let name = program_name(&self.name, direction);
                 let detached = self
@@ -300,8 +297,8 @@ impl InterfacePrograms {
 /// Returns the map of the first of this node's programs that is attached to any interface.
 fn find_existing_map(
     attachment: TcAttachment,
-    route: &mut Netlink,
-    interfaces: &[Interface],
+    route: &mut Socket,
+    interfaces: &[Link],
     name: &str,
 ) -> Result<Option<Map>, GateError> {
     for interface in interfaces {

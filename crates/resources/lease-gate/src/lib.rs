@@ -23,12 +23,11 @@
 //! | `nft.rs`, `nft/` | nftables backend, a weaker fallback where eBPF is not permitted |
 //! | `keeper.rs` | A process that owns the nftables table while no daemon runs |
 //! | `probe.rs` | Detection of the permitted backends, with reasons |
-//! | `interfaces.rs` | Interface listing and change notifications |
+//! | `interfaces.rs` | Notifications about changes of interfaces and addresses |
 //! | `scan.rs` | Detection of interfaces without the gate, without blocking renewals |
 //! | `sockets.rs` | Destruction of the connections of an address |
 //! | `lifetime.rs` | Address lifetimes, a backstop for traffic that no gate filters |
 //! | `guest.rs` | Detection of hypervisors, which can pause the clocks |
-//! | `netlink.rs` | Netlink messages and requests |
 //! | `watchdog.rs` | The watchdog, which resets the machine after the deadline, for effects other than packets |
 //!
 //! **Each direction checks one address.** After the deadline, outgoing packets *from* a gated address and incoming
@@ -50,7 +49,6 @@ mod guest;
 mod interfaces;
 mod keeper;
 mod lifetime;
-mod netlink;
 mod nft;
 mod probe;
 mod scan;

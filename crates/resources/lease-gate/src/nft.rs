@@ -30,11 +30,10 @@ mod rules;
 use crate::clock;
 use crate::error::{GateError, is_errno, system_error};
 use crate::gate::{Coverage, GateEntry, UncoveredInterface};
-use crate::interfaces::Interface;
-use crate::netlink::{Message, Netlink};
+use netlink::route::Link;
+use netlink::{Message, Protocol, Socket};
 use rules::{ANNOUNCED_SET, GUARDED_SET, OPEN_SET, Table};
 use rustix::io::Errno;
-use rustix::net::netlink::NETFILTER;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::IpAddr;
@@ -53,7 +52,7 @@ const BATCH_MESSAGES_MAX: usize = 100;
 #[derive(Debug)]
 pub(crate) struct NftGate {
     table: Table,
-    netfilter: Netlink,
+    netfilter: Socket,
     /// Whether the socket owns the table.
     owned: bool,
     gated: BTreeSet<IpAddr>,
@@ -65,8 +64,8 @@ impl NftGate {
     /// Creates the table or adopts the existing one. Uses `owner_socket` if a keeper preserved the table's owner.
     pub(crate) fn open_or_adopt(node: &str, owner_socket: Option<OwnedFd>) -> Result<Self, GateError> {
         let netfilter = match owner_socket {
-            Some(socket) => Netlink::with_socket(socket),
-            None => Netlink::open(Some(NETFILTER)),
+            Some(socket) => Socket::adopt(socket),
+            None => Socket::open(Protocol::Netfilter),
         };
         let mut gate = Self {
             table: Table::for_node(node),
@@ -91,7 +90,8 @@ impl NftGate {
         owner_socket: Option<OwnedFd>,
     ) -> Result<Option<Self>, GateError> {
         let table = Table::for_node(node);
-        let mut netfilter = Netlink::open(Some(NETFILTER)).map_err(system_error("open a netlink socket"))?;
+        let mut netfilter =
+            Socket::open(Protocol::Netfilter).map_err(system_error("open a netlink socket"))?;
         let replies =
             netfilter.dump(&table.get_chains()).map_err(system_error("list the nftables chains"))?;
         if replies.iter().any(|reply| table.parse_own_chain(reply).is_some()) {
@@ -131,14 +131,14 @@ impl NftGate {
 
     /// Creates or takes over the table, and replaces its rules in the same transaction.
     fn install(&mut self) -> Result<(), GateError> {
-        let mut result = self.transact(self.table.install_messages(true));
+        let mut result = self.transact(&self.table.install_messages(true));
         if result
             .as_ref()
             .is_err_and(|error| is_errno(error, Errno::OPNOTSUPP) || is_errno(error, Errno::INVAL))
         {
             // The kernel does not support owned tables, or tables that persist without their owner.
             self.owned = false;
-            result = self.transact(self.table.install_messages(false));
+            result = self.transact(&self.table.install_messages(false));
         }
         result.map_err(|error| {
             let name = self.table.name();
@@ -157,7 +157,7 @@ impl NftGate {
     ///
     /// A chain can outlive its interface, or keep the old name of a renamed interface. Such a chain does not cover the
     /// interface that now has that name, so it is recreated.
-    pub(crate) fn attach_missing(&mut self, interfaces: Vec<Interface>) -> Result<Coverage, GateError> {
+    pub(crate) fn attach_missing(&mut self, interfaces: Vec<Link>) -> Result<Coverage, GateError> {
         let mut existing = self.list_chains()?;
         if !existing.contains_key(rules::INGRESS_CHAIN) || !existing.contains_key(rules::EGRESS_CHAIN) {
             self.opened.clear();
@@ -168,7 +168,7 @@ impl NftGate {
                 .map(|address| self.table.add_element(GUARDED_SET, *address, None))
                 .collect();
             for batch in gated.chunks(BATCH_MESSAGES_MAX) {
-                self.transact(batch.to_vec()).map_err(system_error("restore the gated addresses"))?;
+                self.transact(batch).map_err(system_error("restore the gated addresses"))?;
             }
             existing = self.list_chains()?;
         }
@@ -186,7 +186,7 @@ impl NftGate {
         missing.sort_by_key(|(_, old)| !old.is_empty());
         let mut coverage = Coverage::default();
         for (name, old) in missing {
-            match self.transact(self.table.attach_messages(&name, &old.iter().collect::<Vec<_>>())) {
+            match self.transact(&self.table.attach_messages(&name, &old.iter().collect::<Vec<_>>())) {
                 Ok(()) => coverage.added.push(name),
                 // The interface was removed in the meantime.
                 Err(error) if is_errno(&error, Errno::NODEV) || is_errno(&error, Errno::NOENT) => {}
@@ -211,7 +211,7 @@ impl NftGate {
     /// Opens, renews or closes an address.
     pub(crate) fn set_deadline(&mut self, address: IpAddr, deadline_boot_ns: u64) -> Result<(), GateError> {
         if !self.gated.contains(&address) {
-            let gated = self.transact(vec![self.table.add_element(GUARDED_SET, address, None)]);
+            let gated = self.transact(&[self.table.add_element(GUARDED_SET, address, None)]);
             gated.map_err(system_error(format!("add {address} to the lease gate")))?;
             self.gated.insert(address);
         }
@@ -229,8 +229,7 @@ impl NftGate {
 
     /// The first step of an opening: adds the announcement.
     fn announce(&mut self, address: IpAddr, remaining_ms: u64) -> Result<(), GateError> {
-        let announced =
-            self.transact(vec![self.table.add_element(ANNOUNCED_SET, address, Some(remaining_ms))]);
+        let announced = self.transact(&[self.table.add_element(ANNOUNCED_SET, address, Some(remaining_ms))]);
         announced.map_err(system_error(format!("prepare to open the gate of {address}")))
     }
 
@@ -251,11 +250,11 @@ impl NftGate {
         address: IpAddr,
         remaining_ms: u64,
     ) -> Result<(), GateError> {
-        let messages = vec![
+        let messages = [
             self.table.delete_element(set, address),
             self.table.add_element(OPEN_SET, address, Some(remaining_ms)),
         ];
-        match self.transact(messages) {
+        match self.transact(&messages) {
             Err(error) if is_errno(&error, Errno::NOENT) => Err(GateError::Expired { address }),
             other => other.map_err(system_error(format!("set the deadline of {address}"))),
         }
@@ -263,7 +262,7 @@ impl NftGate {
 
     fn close(&mut self, address: IpAddr) -> Result<(), GateError> {
         for set in [ANNOUNCED_SET, OPEN_SET] {
-            match self.transact(vec![self.table.delete_element(set, address)]) {
+            match self.transact(&[self.table.delete_element(set, address)]) {
                 Err(error) if !is_errno(&error, Errno::NOENT) => {
                     return Err(system_error(format!("close the gate of {address}"))(error));
                 }
@@ -278,7 +277,7 @@ impl NftGate {
     pub(crate) fn remove(&mut self, address: IpAddr) -> Result<(), GateError> {
         self.close(address)?;
         if self.gated.remove(&address) {
-            match self.transact(vec![self.table.delete_element(GUARDED_SET, address)]) {
+            match self.transact(&[self.table.delete_element(GUARDED_SET, address)]) {
                 Err(error) if !is_errno(&error, Errno::NOENT) => {
                     return Err(system_error(format!("remove the gate of {address}"))(error));
                 }
@@ -318,7 +317,7 @@ impl NftGate {
 
     /// Removes the table.
     pub(crate) fn uninstall(mut self) -> Result<(), GateError> {
-        match self.transact(vec![self.table.delete()]) {
+        match self.transact(&[self.table.delete()]) {
             Err(error) if !is_errno(&error, Errno::NOENT) => {
                 Err(system_error("remove the nftables table")(error))
             }
@@ -326,11 +325,8 @@ impl NftGate {
         }
     }
 
-    fn transact(&mut self, messages: Vec<Message>) -> io::Result<()> {
-        if messages.is_empty() {
-            return Ok(());
-        }
-        self.netfilter.send_batch(encoding::batch_delimiters(), messages)
+    fn transact(&mut self, messages: &[Message]) -> io::Result<()> {
+        self.netfilter.send_batch(&encoding::batch_delimiters(), messages)
     }
 }
 
@@ -341,12 +337,12 @@ fn ms_until(deadline_boot_ns: u64) -> u64 {
 
 /// Tests whether a table with an egress chain can be created, by creating and deleting one in a single transaction.
 pub(crate) fn probe_support() -> io::Result<()> {
-    let mut netfilter = Netlink::open(Some(NETFILTER))?;
+    let mut netfilter = Socket::open(Protocol::Netfilter)?;
     let table = Table::named("steadfast_probe");
     let mut messages = table.install_messages(false);
     messages.extend(table.attach_messages("lo", &[]));
     messages.push(table.delete());
-    netfilter.send_batch(encoding::batch_delimiters(), messages)
+    netfilter.send_batch(&encoding::batch_delimiters(), &messages)
 }
 
 #[cfg(test)]

@@ -8,8 +8,8 @@
 use crate::bpf::InterfacePrograms;
 use crate::error::{GateError, system_error};
 use crate::gate::Coverage;
-use crate::interfaces::{self, Interface};
-use crate::netlink::Netlink;
+use netlink::route::{Link, list_links};
+use netlink::{Protocol, Socket};
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// Scans for interfaces that lack the gate. It can be reused for as long as the gate exists.
@@ -19,7 +19,7 @@ pub struct InterfaceScanner(ScannerBackend);
 #[derive(Debug)]
 enum ScannerBackend {
     Bpf(Arc<Mutex<InterfacePrograms>>),
-    Nftables(Netlink),
+    Nftables(Socket),
 }
 
 /// The result of a scan, to be passed to [`crate::Gate::apply_scan`].
@@ -32,7 +32,7 @@ pub(crate) enum ScanResult {
     /// The scan has already attached the missing programs.
     Bpf(Coverage),
     /// The existing interfaces. The gate still has to add their missing chains.
-    Nftables(Vec<Interface>),
+    Nftables(Vec<Link>),
 }
 
 impl InterfaceScanner {
@@ -41,7 +41,7 @@ impl InterfaceScanner {
     }
 
     pub(crate) fn for_nftables() -> Result<Self, GateError> {
-        let route = Netlink::open(None).map_err(system_error("open a netlink socket"))?;
+        let route = Socket::open(Protocol::Route).map_err(system_error("open a netlink socket"))?;
         Ok(Self(ScannerBackend::Nftables(route)))
     }
 
@@ -55,9 +55,9 @@ impl InterfaceScanner {
             ScannerBackend::Bpf(programs) => {
                 ScanResult::Bpf(programs.lock().unwrap_or_else(PoisonError::into_inner).attach_missing()?)
             }
-            ScannerBackend::Nftables(route) => ScanResult::Nftables(
-                interfaces::list(route).map_err(system_error("list the network interfaces"))?,
-            ),
+            ScannerBackend::Nftables(route) => {
+                ScanResult::Nftables(list_links(route).map_err(system_error("list the network interfaces"))?)
+            }
         }))
     }
 }

@@ -8,9 +8,8 @@
 //! namespace (a container) belong to that namespace, and end with its processes.
 
 use crate::error::{GateError, is_errno, system_error};
-use crate::netlink::{Message, Netlink, Reply, read_u32};
+use netlink::{Message, Protocol, Reply, Socket, read_u32};
 use rustix::io::Errno;
-use rustix::net::netlink::SOCK_DIAG;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -44,7 +43,7 @@ const ROUNDS_MAX: u32 = 10;
 /// connections appear as fast as they are destroyed. The gate must then stay closed.
 pub fn destroy_sockets(address: IpAddr) -> Result<usize, GateError> {
     let action = || format!("terminate the connections of {address}");
-    let diag = Netlink::open(Some(SOCK_DIAG)).map_err(system_error(action()))?;
+    let diag = Socket::open(Protocol::SockDiag).map_err(system_error(action()))?;
     destroy_all(&mut SockDiag(diag), address).map_err(system_error(action()))
 }
 
@@ -88,7 +87,7 @@ struct Connection {
     is_time_wait: bool,
 }
 
-struct SockDiag(Netlink);
+struct SockDiag(Socket);
 
 impl ConnectionTable for SockDiag {
     fn list(&mut self, address: IpAddr) -> io::Result<Vec<Connection>> {
@@ -96,7 +95,7 @@ impl ConnectionTable for SockDiag {
     }
 
     fn destroy(&mut self, connection: &Connection) -> io::Result<()> {
-        self.0.request(Message::new(
+        self.0.request(&Message::new(
             SOCK_DESTROY,
             0,
             &encode_request(connection.family, connection.protocol, &connection.id),
@@ -104,7 +103,7 @@ impl ConnectionTable for SockDiag {
     }
 }
 
-fn list_connections(diag: &mut Netlink, address: IpAddr) -> io::Result<Vec<Connection>> {
+fn list_connections(diag: &mut Socket, address: IpAddr) -> io::Result<Vec<Connection>> {
     let mut all = Vec::new();
     for protocol in [IPPROTO_TCP, IPPROTO_UDP] {
         // An IPv6 socket may have an IPv4-mapped address.

@@ -13,10 +13,8 @@ use super::NAME_PREFIX;
 use super::program::Direction;
 use super::syscall::{self, AttachPosition, Hook, Program};
 use crate::error::is_errno;
-use crate::interfaces::Interface;
-use crate::netlink::{
-    AttributeList, Message, NLM_F_CREATE, NLM_F_EXCL, Netlink, attributes, read_string, read_u32,
-};
+use netlink::route::Link;
+use netlink::{AttributeList, Message, NLM_F_CREATE, NLM_F_EXCL, Socket, attributes, read_string, read_u32};
 use rustix::io::Errno;
 use std::io;
 use std::os::fd::{AsFd as _, AsRawFd as _};
@@ -85,11 +83,7 @@ impl TcAttachment {
     }
 
     /// The IDs of all programs on the hook, in execution order. `None` for clsact, which has no such single query.
-    pub(crate) fn program_ids(
-        self,
-        interface: &Interface,
-        direction: Direction,
-    ) -> io::Result<Option<Vec<u32>>> {
+    pub(crate) fn program_ids(self, interface: &Link, direction: Direction) -> io::Result<Option<Vec<u32>>> {
         match self {
             Self::Tcx => syscall::query_program_ids(interface.index, tcx_hook(direction)).map(Some),
             Self::Clsact(_) => Ok(None),
@@ -99,8 +93,8 @@ impl TcAttachment {
     /// Our programs on the hook, in execution order.
     pub(crate) fn find_own_programs(
         self,
-        route: &mut Netlink,
-        interface: &Interface,
+        route: &mut Socket,
+        interface: &Link,
         direction: Direction,
         name: &str,
     ) -> io::Result<Vec<AttachedProgram>> {
@@ -128,8 +122,8 @@ impl TcAttachment {
     /// Attaches `program` in the first position, or atomically in place of our older program `replaced`.
     pub(crate) fn attach(
         self,
-        route: &mut Netlink,
-        interface: &Interface,
+        route: &mut Socket,
+        interface: &Link,
         direction: Direction,
         program: &Program,
         replaced: Option<&Program>,
@@ -153,7 +147,7 @@ impl TcAttachment {
                     flags,
                     &own_filter_tcmsg(interface.index, direction, handle),
                 );
-                route.request(message.with_string(TCA_KIND, "bpf").with_nested(TCA_OPTIONS, &options))
+                route.request(&message.with_string(TCA_KIND, "bpf").with_nested(TCA_OPTIONS, &options))
             }
         }
     }
@@ -161,8 +155,8 @@ impl TcAttachment {
     /// Detaches our program.
     pub(crate) fn detach(
         self,
-        route: &mut Netlink,
-        interface: &Interface,
+        route: &mut Socket,
+        interface: &Link,
         direction: Direction,
         program: &Program,
     ) -> io::Result<()> {
@@ -170,7 +164,7 @@ impl TcAttachment {
             Self::Tcx => syscall::detach(interface.index, tcx_hook(direction), program.descriptor.as_fd()),
             Self::Clsact(handle) => {
                 let filter = own_filter_tcmsg(interface.index, direction, handle);
-                route.request(Message::new(RTM_DELTFILTER, 0, &filter).with_string(TCA_KIND, "bpf"))?;
+                route.request(&Message::new(RTM_DELTFILTER, 0, &filter).with_string(TCA_KIND, "bpf"))?;
                 remove_clsact_if_empty(route, interface.index)
             }
         }
@@ -182,7 +176,7 @@ struct Filter {
     program: Option<u32>,
 }
 
-fn list_filters(route: &mut Netlink, index: u32, direction: Direction) -> io::Result<Vec<Filter>> {
+fn list_filters(route: &mut Socket, index: u32, direction: Direction) -> io::Result<Vec<Filter>> {
     let request = Message::new(RTM_GETTFILTER, 0, &encode_tcmsg(index, 0, filter_parent(direction), 0));
     let replies = match route.dump(&request) {
         // The interface has no such qdisc.
@@ -191,7 +185,7 @@ fn list_filters(route: &mut Netlink, index: u32, direction: Direction) -> io::Re
         }
         other => other?,
     };
-    let filter = |handle, reply: &crate::netlink::Reply| {
+    let filter = |handle, reply: &netlink::Reply| {
         let (mut program, mut is_bpf) = (None, false);
         for (kind, value) in reply.attributes(20) {
             match kind {
@@ -212,11 +206,11 @@ fn list_filters(route: &mut Netlink, index: u32, direction: Direction) -> io::Re
         .collect())
 }
 
-fn ensure_clsact(route: &mut Netlink, interface: &Interface, direction: Direction) -> io::Result<()> {
+fn ensure_clsact(route: &mut Socket, interface: &Link, direction: Direction) -> io::Result<()> {
     let body = encode_tcmsg(interface.index, CLSACT_HANDLE, TC_H_CLSACT, 0);
-    match route
-        .request(Message::new(RTM_NEWQDISC, NLM_F_CREATE | NLM_F_EXCL, &body).with_string(TCA_KIND, "clsact"))
-    {
+    match route.request(
+        &Message::new(RTM_NEWQDISC, NLM_F_CREATE | NLM_F_EXCL, &body).with_string(TCA_KIND, "clsact"),
+    ) {
         Err(error) if !is_errno(&error, Errno::EXIST) => Err(error),
         Err(_) if direction == Direction::Egress && has_plain_ingress(route, interface.index)? => {
             let name = &interface.name;
@@ -230,7 +224,7 @@ fn ensure_clsact(route: &mut Netlink, interface: &Interface, direction: Directio
 }
 
 /// Whether the interface has an `ingress` qdisc instead of `clsact`.
-fn has_plain_ingress(route: &mut Netlink, index: u32) -> io::Result<bool> {
+fn has_plain_ingress(route: &mut Socket, index: u32) -> io::Result<bool> {
     let all = route.dump(&Message::new(RTM_GETQDISC, 0, &encode_tcmsg(index, 0, 0, 0)))?;
     Ok(all.iter().any(|reply| {
         let is_clsact_parent =
@@ -241,14 +235,14 @@ fn has_plain_ingress(route: &mut Netlink, index: u32) -> io::Result<bool> {
 }
 
 /// Removes the qdisc if it has no filters. Its creator is unknown after a restart, but an empty qdisc has no effect.
-fn remove_clsact_if_empty(route: &mut Netlink, index: u32) -> io::Result<()> {
+fn remove_clsact_if_empty(route: &mut Socket, index: u32) -> io::Result<()> {
     for direction in Direction::BOTH {
         if !list_filters(route, index, direction)?.is_empty() {
             return Ok(());
         }
     }
     let body = encode_tcmsg(index, CLSACT_HANDLE, TC_H_CLSACT, 0);
-    match route.request(Message::new(RTM_DELQDISC, 0, &body).with_string(TCA_KIND, "clsact")) {
+    match route.request(&Message::new(RTM_DELQDISC, 0, &body).with_string(TCA_KIND, "clsact")) {
         Err(error) if !is_errno(&error, Errno::NOENT) && !is_errno(&error, Errno::INVAL) => Err(error),
         _ => Ok(()),
     }

@@ -25,6 +25,7 @@ fn loaded_objects(node: &str) -> BTreeSet<String> {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn uninstall_frees_kernel_objects_after_crash() {
     let Some(lab) = bpf_lab("uninstall_frees_kernel_objects_after_crash") else { return };
     let n1 = &lab.hosts()[0];
@@ -61,6 +62,7 @@ fn uninstall_frees_kernel_objects_after_crash() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn detached_or_displaced_programs_are_reattached_first() {
     let Some(lab) = bpf_lab("detached_or_displaced_programs_are_reattached_first") else { return };
     lab.hosts()[0].within(check_repair_after_interference).unwrap();
@@ -73,7 +75,7 @@ fn check_repair_after_interference() {
     let TcAttachment::Tcx = programs.attachment else {
         return lab::kernel_lacks("detached_or_displaced_programs_are_reattached_first", "tcx");
     };
-    let eth0 = interfaces::list(&mut programs.route)
+    let eth0 = list_links(&mut programs.route)
         .unwrap()
         .into_iter()
         .find(|interface| interface.name == "eth0")
@@ -122,6 +124,7 @@ fn check_repair_after_interference() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn full_map_reports_error() {
     let Some(lab) = bpf_lab("full_map_reports_error") else { return };
     let fill = || {

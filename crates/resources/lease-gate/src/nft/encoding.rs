@@ -2,7 +2,7 @@
 //!
 //! Integers are in network byte order. The attribute numbers are defined in `linux/netfilter/nf_tables.h`.
 
-use crate::netlink::{AttributeList, Message, Reply, attributes, read_string};
+use netlink::{AttributeList, Message, Reply, attributes, read_string};
 use std::net::IpAddr;
 
 /// The nfnetlink subsystem ID of nftables.
@@ -52,7 +52,7 @@ pub(super) struct Chain {
 
 /// Parses an `NFT_MSG_NEWCHAIN` message. Attributes: 1 is the table, 3 the name, and 4 the hook (with the device in 3).
 pub(super) fn parse_chain(reply: &Reply) -> Option<Chain> {
-    let value = |wanted| reply.attributes(4).find_map(|(kind, value)| (kind == wanted).then_some(value));
+    let value = |wanted| reply.find_attribute(4, wanted);
     (reply.kind == NFNL_SUBSYS_NFTABLES << 8 | MessageType::NewChain as u16).then_some(())?;
     let hook = value(4).unwrap_or_default();
     let interface = attributes(hook).find_map(|(kind, value)| (kind == 3).then(|| read_string(value)));

@@ -2,7 +2,7 @@
 //! and rationale in `bpf/program.rs`), except for frames that a raw socket sends with an embedded VLAN tag.
 
 use super::encoding::{self, MessageType, Rule, message};
-use crate::netlink::{AttributeList, Message, NLM_F_APPEND, NLM_F_CREATE, Reply};
+use netlink::{AttributeList, Message, NLM_F_APPEND, NLM_F_CREATE, Reply};
 use std::net::IpAddr;
 
 /// The sets of gated addresses, `guarded4` and `guarded6`.

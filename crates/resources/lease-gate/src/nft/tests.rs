@@ -1,10 +1,10 @@
 //! Tests that modify the table directly, which only its owner can do.
 
 use super::*;
-use crate::interfaces;
+use netlink::route::list_links;
 
 fn cover(gate: &mut NftGate) -> Coverage {
-    let interfaces = interfaces::list(&mut Netlink::open(None).unwrap()).unwrap();
+    let interfaces = list_links(&mut Socket::open(Protocol::Route).unwrap()).unwrap();
     gate.attach_missing(interfaces).unwrap()
 }
 
@@ -19,6 +19,7 @@ fn run_on_lab_host(test: &str, work: fn()) {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn deleted_table_is_restored_with_all_addresses_closed() {
     run_on_lab_host("deleted_table_is_restored_with_all_addresses_closed", || {
         let mut gate = NftGate::open_or_adopt("n1", None).unwrap();
@@ -26,7 +27,7 @@ fn deleted_table_is_restored_with_all_addresses_closed() {
         let addresses = ["10.99.0.100", "fd99::100"].map(|text| text.parse::<IpAddr>().unwrap());
         gate.set_deadline(addresses[0], u64::MAX / 2).unwrap();
         gate.set_deadline(addresses[1], 0).unwrap();
-        gate.transact(vec![gate.table.delete()]).unwrap();
+        gate.transact(&[gate.table.delete()]).unwrap();
 
         let added: BTreeSet<_> = cover(&mut gate).added.into_iter().collect();
         assert!(added.is_superset(&["eth0", "eth1", "lo"].map(str::to_owned).into()), "{added:?}");
@@ -39,6 +40,7 @@ fn deleted_table_is_restored_with_all_addresses_closed() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn chain_on_wrong_interface_is_recreated() {
     run_on_lab_host("chain_on_wrong_interface_is_recreated", || {
         let mut gate = NftGate::open_or_adopt("n1", None).unwrap();
@@ -46,16 +48,15 @@ fn chain_on_wrong_interface_is_recreated() {
         let expected = gate.list_chains().unwrap();
         // Reproduce the state that Linux 6.12 leaves when an interface is removed and another one takes its name.
         let [chain, _] = gate.table.base_chain_names("eth1");
-        let hook =
-            crate::netlink::AttributeList::default().with_be32(1, 0).with_be32(2, 0).with_string(3, "eth0");
+        let hook = netlink::AttributeList::default().with_be32(1, 0).with_be32(2, 0).with_string(3, "eth0");
         let of_table = |verb| {
-            encoding::message(verb, crate::netlink::NLM_F_CREATE)
+            encoding::message(verb, netlink::NLM_F_CREATE)
                 .with_string(1, gate.table.name())
                 .with_string(3, &chain)
         };
         let moved = of_table(encoding::MessageType::NewChain).with_nested(4, &hook).with_string(7, "filter");
-        let messages = vec![of_table(encoding::MessageType::DeleteChain), moved];
-        gate.transact(messages).unwrap();
+        let messages = [of_table(encoding::MessageType::DeleteChain), moved];
+        gate.transact(&messages).unwrap();
         assert_ne!(gate.list_chains().unwrap(), expected);
         assert_eq!(cover(&mut gate).added, ["eth1"]);
         assert_eq!(gate.list_chains().unwrap(), expected);
@@ -69,6 +70,7 @@ const LEASE_MS: u64 = 100;
 const LONG_MS: u64 = 600_000;
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn adoption_waits_for_exiting_owner_and_rejects_live_owner() {
     run_on_lab_host("adoption_waits_for_exiting_owner_and_rejects_live_owner", || {
         let first = NftGate::open_or_adopt("n1", None).unwrap();
@@ -88,6 +90,7 @@ fn adoption_waits_for_exiting_owner_and_rejects_live_owner() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn stall_after_announcement_does_not_open_gate() {
     run_on_lab_host("stall_after_announcement_does_not_open_gate", || {
         let mut gate = NftGate::open_or_adopt("n1", None).unwrap();

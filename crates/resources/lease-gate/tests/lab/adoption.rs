@@ -6,6 +6,7 @@ use lease_gate::{BackendChoice, Gate};
 use std::collections::BTreeSet;
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn successor_adopts_gate_of_killed_daemon() {
     for choice in CHOICES {
         let Some(lab) = two_host_lab("successor_adopts_gate_of_killed_daemon", choice) else {
@@ -45,6 +46,7 @@ fn successor_adopts_gate_of_killed_daemon() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn closed_gate_stays_closed_across_restarts() {
     for choice in CHOICES {
         let Some(lab) = two_host_lab("closed_gate_stays_closed_across_restarts", choice) else { return };
@@ -64,6 +66,7 @@ fn closed_gate_stays_closed_across_restarts() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn nftables_gate_is_migrated_to_bpf() {
     let name = "nftables_gate_is_migrated_to_bpf";
     let Some(lab) = two_host_lab(name, BackendChoice::Best) else { return };
@@ -83,6 +86,7 @@ fn nftables_gate_is_migrated_to_bpf() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn nodes_on_one_host_have_independent_gates() {
     for choice in CHOICES {
         let Some(lab) = two_host_lab("nodes_on_one_host_have_independent_gates", choice) else { return };

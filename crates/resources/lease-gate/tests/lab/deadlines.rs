@@ -5,6 +5,7 @@ use crate::roles::{Helper, Step};
 use lease_gate::{BackendChoice, GateError};
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn packets_pass_only_until_deadline() {
     // The cases run in parallel on separate hosts, because they mostly wait.
     std::thread::scope(|scope| {
@@ -43,6 +44,7 @@ fn check_deadline(choice: BackendChoice) {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn renewed_address_stays_open() {
     for choice in CHOICES {
         let Some(lab) = two_host_lab("renewed_address_stays_open", choice) else { return };
@@ -65,6 +67,7 @@ fn renewed_address_stays_open() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn late_write_does_not_open_gate() {
     for choice in CHOICES {
         let Some(lab) = two_host_lab("late_write_does_not_open_gate", choice) else { return };
@@ -81,6 +84,7 @@ fn late_write_does_not_open_gate() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn late_nftables_renewal_is_rejected() {
     let name = "late_nftables_renewal_is_rejected";
     let Some(lab) = two_host_lab(name, BackendChoice::Nftables) else { return };
@@ -104,6 +108,7 @@ fn late_nftables_renewal_is_rejected() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn writer_stalled_past_deadline_does_not_open_gate() {
     let name = "writer_stalled_past_deadline_does_not_open_gate";
     for choice in CHOICES {

@@ -7,6 +7,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn address_expires_unless_lifetime_is_renewed() {
     let Some(lab) = two_host_lab("address_expires_unless_lifetime_is_renewed", BackendChoice::Best) else {
         return;
@@ -32,6 +33,7 @@ fn address_expires_unless_lifetime_is_renewed() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn node_route_and_source_address_are_unchanged() {
     let name = "node_route_and_source_address_are_unchanged";
     let Some(lab) = two_host_lab(name, BackendChoice::Best) else { return };
@@ -57,6 +59,7 @@ fn node_route_and_source_address_are_unchanged() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn renewals_cause_few_address_notifications() {
     let name = "renewals_cause_few_address_notifications";
     let Some(lab) = two_host_lab(name, BackendChoice::Best) else { return };

@@ -5,6 +5,7 @@ use crate::roles::Helper;
 use lease_gate::{BackendChoice, BackendKind, Gate};
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn opened_backend_matches_probe() {
     let Some(lab) = lab::or_skip("opened_backend_matches_probe", 1) else { return };
     let n1 = &lab.hosts()[0];
@@ -27,6 +28,7 @@ fn opened_backend_matches_probe() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn unprivileged_container_gets_nftables_and_reason_for_no_bpf() {
     let name = "unprivileged_container_gets_nftables_and_reason_for_no_bpf";
     let Some(lab) = lab::or_skip(name, 1) else { return };

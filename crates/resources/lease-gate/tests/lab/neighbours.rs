@@ -73,6 +73,7 @@ fn frame_arrives(sender: &OwnedFd, receiver: &OwnedFd, frame: &[u8]) -> bool {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn raw_socket_announces_address_only_while_open() {
     for choice in CHOICES {
         let Some(lab) = two_host_lab("raw_socket_announces_address_only_while_open", choice) else { return };
@@ -108,6 +109,7 @@ fn raw_socket_announces_address_only_while_open() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn closed_address_cannot_be_resolved() {
     for choice in CHOICES {
         let Some(lab) = two_host_lab("closed_address_cannot_be_resolved", choice) else { return };
@@ -127,6 +129,7 @@ fn closed_address_cannot_be_resolved() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn node_with_closed_gate_reaches_new_owner() {
     let name = "node_with_closed_gate_reaches_new_owner";
     for choice in CHOICES {

@@ -20,6 +20,7 @@ fn list_foreign_rules(host: &Host) -> String {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn foreign_rules_and_filters_are_unchanged() {
     for choice in CHOICES {
         let Some(lab) = two_host_lab("foreign_rules_and_filters_are_unchanged", choice) else { return };
@@ -39,6 +40,7 @@ fn foreign_rules_and_filters_are_unchanged() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn uninstall_leaves_no_filter_qdisc_or_table() {
     for choice in CHOICES {
         let Some(lab) = two_host_lab("uninstall_leaves_no_filter_qdisc_or_table", choice) else {
@@ -60,6 +62,7 @@ fn uninstall_leaves_no_filter_qdisc_or_table() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn removed_filter_is_detected_and_restored() {
     let name = "removed_filter_is_detected_and_restored";
     let choice = BackendChoice::BpfClsact;
@@ -78,6 +81,7 @@ fn removed_filter_is_detected_and_restored() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn interface_with_foreign_priority_1_filter_is_reported() {
     let choice = BackendChoice::BpfClsact;
     let Some(lab) = two_host_lab("interface_with_foreign_priority_1_filter_is_reported", choice) else {
@@ -95,6 +99,7 @@ fn interface_with_foreign_priority_1_filter_is_reported() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn gate_works_with_ingress_qdisc_or_reports_it() {
     let name = "gate_works_with_ingress_qdisc_or_reports_it";
     for choice in CHOICES {

@@ -10,6 +10,7 @@ use std::os::fd::AsFd as _;
 use std::process::Command;
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn address_is_gated_on_every_interface() {
     for choice in CHOICES {
         let Some(lab) = two_host_lab("address_is_gated_on_every_interface", choice) else { return };
@@ -30,6 +31,7 @@ fn address_is_gated_on_every_interface() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn closed_address_is_unreachable_over_loopback() {
     for choice in CHOICES {
         let Some(lab) = two_host_lab("closed_address_is_unreachable_over_loopback", choice) else { return };
@@ -45,6 +47,7 @@ fn closed_address_is_unreachable_over_loopback() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn new_interface_is_detected_and_gated() {
     for choice in CHOICES {
         let Some(lab) = two_host_lab("new_interface_is_detected_and_gated", choice) else { return };
@@ -96,6 +99,7 @@ fn new_interface_is_detected_and_gated() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn dnat_to_container_is_gated() {
     for choice in CHOICES {
         let Some(lab) = two_host_lab("dnat_to_container_is_gated", choice) else { return };
@@ -151,6 +155,7 @@ fn dnat_to_container_is_gated() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn recreated_interface_with_same_name_is_gated() {
     for choice in CHOICES {
         let Some(lab) = two_host_lab("recreated_interface_with_same_name_is_gated", choice) else { return };

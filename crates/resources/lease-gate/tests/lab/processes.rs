@@ -38,6 +38,7 @@ fn assert_reachable(client: &Host, servers: [SocketAddr; 2], when: &str) {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn cgroup_gate_blocks_only_its_own_processes() {
     let name = "cgroup_gate_blocks_only_its_own_processes";
     let Some(lab) = two_host_lab(name, BackendChoice::Best) else { return };
@@ -69,6 +70,7 @@ fn cgroup_gate_blocks_only_its_own_processes() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn restarted_daemon_adopts_cgroup_gates() {
     let name = "restarted_daemon_adopts_cgroup_gates";
     let Some(lab) = two_host_lab(name, BackendChoice::Best) else { return };
@@ -97,6 +99,7 @@ fn restarted_daemon_adopts_cgroup_gates() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn recreated_cgroup_is_gated_again() {
     let name = "recreated_cgroup_is_gated_again";
     let Some(lab) = two_host_lab(name, BackendChoice::Best) else { return };
@@ -117,6 +120,7 @@ fn recreated_cgroup_is_gated_again() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn non_cgroup_path_is_rejected() {
     let Some(lab) = two_host_lab("non_cgroup_path_is_rejected", BackendChoice::Best) else { return };
     let n1 = &lab.hosts()[0];

@@ -53,7 +53,10 @@ impl Helper {
     /// Starts a helper through a shell, with `prefix` in front of its command line.
     pub(crate) fn start_with_prefix(host: &Host, prefix: &str, role: &str, choice: BackendChoice) -> Self {
         let own = std::env::current_exe().expect("the process is running");
-        let line = format!("{prefix} {} --exact roles::helper_process_main --nocapture", own.display());
+        let line = format!(
+            "{prefix} {} --exact roles::helper_process_main --include-ignored --nocapture",
+            own.display()
+        );
         let command = host.command("sh").args(["-c", &line]);
         let command = command.env(ROLE_ENV, role).env(CHOICE_ENV, format!("{choice:?}"));
         let mut child =
@@ -114,6 +117,7 @@ impl Helper {
 
 /// The entry point of a helper process. Does nothing if no role is set, as in a normal test run.
 #[test]
+#[ignore = "cargo xtask test"]
 fn helper_process_main() {
     let Ok(role) = std::env::var(ROLE_ENV) else { return };
     let choice = std::env::var(CHOICE_ENV).expect("the backend is set together with the role");

@@ -4,6 +4,7 @@ use crate::common::*;
 use lease_gate::{BackendChoice, Gate, GateError};
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn nft_flush_ruleset_does_not_open_gate() {
     for choice in CHOICES {
         let Some(lab) = two_host_lab("nft_flush_ruleset_does_not_open_gate", choice) else { return };
@@ -43,6 +44,7 @@ fn nft_flush_ruleset_does_not_open_gate() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn flushed_unowned_table_is_recreated_empty() {
     let name = "flushed_unowned_table_is_recreated_empty";
     let Some(lab) = two_host_lab(name, BackendChoice::Nftables) else { return };
@@ -62,6 +64,7 @@ fn flushed_unowned_table_is_recreated_empty() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn nft_lists_table_under_node_name() {
     let name = "nft_lists_table_under_node_name";
     let Some(lab) = two_host_lab(name, BackendChoice::Nftables) else { return };

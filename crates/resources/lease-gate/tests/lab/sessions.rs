@@ -46,6 +46,7 @@ fn bind_cases() -> [(IpAddr, IpAddr); 4] {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn connection_resumes_unless_destroyed() {
     let name = "connection_resumes_unless_destroyed";
     let Some(lab) = two_host_lab(name, BackendChoice::Best) else { return };
@@ -78,6 +79,7 @@ fn connection_resumes_unless_destroyed() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn only_connections_of_given_address_are_destroyed() {
     let Some(lab) = two_host_lab("only_connections_of_given_address_are_destroyed", BackendChoice::Best)
     else {

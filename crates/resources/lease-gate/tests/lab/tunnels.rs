@@ -95,6 +95,7 @@ fn assert_reachable(tunnel: &mut File, server: SocketAddr, when: &str) {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn tunnel_interface_is_gated() {
     for choice in CHOICES {
         let Some(lab) = two_host_lab("tunnel_interface_is_gated", choice) else { return };

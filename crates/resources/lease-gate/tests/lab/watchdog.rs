@@ -30,6 +30,7 @@ fn arm(lab: &Lab, timeout: Duration, deadline: &Arc<AtomicU64>) -> Result<Watchd
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn host_is_reset_only_after_watchdog_deadline() {
     let test = "host_is_reset_only_after_watchdog_deadline";
     let Some((lab, device)) = watchdog_lab(test, Breed::default()) else { return };
@@ -46,6 +47,7 @@ fn host_is_reset_only_after_watchdog_deadline() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn watchdog_stays_armed_for_successor_until_magic_close() {
     let test = "watchdog_stays_armed_for_successor_until_magic_close";
     let Some((lab, device)) = watchdog_lab(test, Breed::default()) else { return };
@@ -67,6 +69,7 @@ fn watchdog_stays_armed_for_successor_until_magic_close() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn unsuitable_watchdog_is_rejected_and_disarmed() {
     let test = "unsuitable_watchdog_is_rejected_and_disarmed";
     let deadline = Arc::new(AtomicU64::new(deadline_after(LONG_LEASE)));

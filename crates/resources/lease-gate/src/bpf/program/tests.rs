@@ -147,6 +147,7 @@ fn arp_frame(kind: u8, sender: &str, target: &str) -> Vec<u8> {
 const TAGS: [&[u16]; 5] = [&[], &[0x8100], &[0x88a8], &[0x88a8, 0x8100], &[0x8100, 0x8100]];
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn egress_checks_source_with_any_vlan_tags() {
     let Some(egress) = load_test_program("egress_checks_source_with_any_vlan_tags", Direction::Egress) else {
         return;
@@ -164,6 +165,7 @@ fn egress_checks_source_with_any_vlan_tags() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn ingress_checks_destination_with_any_vlan_tags() {
     let Some(ingress) =
         load_test_program("ingress_checks_destination_with_any_vlan_tags", Direction::Ingress)
@@ -183,6 +185,7 @@ fn ingress_checks_destination_with_any_vlan_tags() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn egress_drops_arp_and_ndp_only_for_closed_addresses() {
     let name = "egress_drops_arp_and_ndp_only_for_closed_addresses";
     let Some(egress) = load_test_program(name, Direction::Egress) else { return };
@@ -228,6 +231,7 @@ fn egress_drops_arp_and_ndp_only_for_closed_addresses() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn owner_announcements_pass_closed_ingress_gate() {
     let name = "owner_announcements_pass_closed_ingress_gate";
     let Some(ingress) = load_test_program(name, Direction::Ingress) else { return };
@@ -243,6 +247,7 @@ fn owner_announcements_pass_closed_ingress_gate() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn truncated_and_non_ip_packets_pass() {
     for direction in Direction::BOTH {
         let name = "truncated_and_non_ip_packets_pass";
