@@ -3,8 +3,8 @@
 //! * The state is queried from the kernel every time; nothing is cached.
 //! * Duplicate address detection runs before the address is added (`probe.rs`). Afterwards the address is announced
 //!   periodically, and another host that uses it is reported (`announce.rs`, `conflict.rs`).
-//! * Netlink notifications show immediately that the address was removed or its interface went down (`netlink.rs`,
-//!   encoded by `message.rs`). An address that another program removes during the lease is restored (`restore.rs`).
+//! * Netlink notifications show immediately that the address was removed or its interface went down (`rtnetlink.rs`,
+//!   parsed by `message.rs`). An address that another program removes during the lease is restored (`restore.rs`).
 //!
 //! Arguments of `online`: `skip-probe=true` skips duplicate address detection after a graceful release by the previous
 //! owner; `members` is a comma-separated list of MAC addresses whose responses do not count as conflicts.
@@ -19,9 +19,9 @@ mod conflict;
 mod frames;
 mod interfaces;
 mod message;
-mod netlink;
 mod probe;
 mod restore;
+mod rtnetlink;
 mod wire;
 
 use super::params::{self, parameter, required, with_default};
@@ -29,15 +29,16 @@ use crate::kind::{Future, MonitorContext, Request, Resource, ResourceType, unimp
 use announce::{AnnounceTask, start_announcing};
 use frames::Mac;
 use interfaces::{check_operational, format_cidr, has_own_address, select_interface};
-use message::{InterfaceAddress, Link, Message};
+use message::{InterfaceAddress, Notification};
 use model::address::Network;
-use netlink::{Netlink, Notifications};
+use netlink::route::Link;
 use probe::ConflictingHost;
 use resource_api::message::DuplicateAddress;
 use resource_api::{
     Failure, FromMonitor, Instance, Kind, Outcome, Parameter, ResourceId, TypeDescription, Verb,
 };
 use restore::RestoreTracker;
+use rtnetlink::{Notifications, RouteSocket};
 use rustix::io::Errno;
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -77,7 +78,7 @@ struct AddressResource {
 
 /// A snapshot of the kernel's interfaces and addresses.
 struct NetworkSnapshot {
-    netlink: Netlink,
+    netlink: RouteSocket,
     links: Vec<Link>,
     addresses: Vec<InterfaceAddress>,
 }
@@ -85,7 +86,7 @@ struct NetworkSnapshot {
 impl AddressResource {
     fn take_snapshot(&self) -> Result<NetworkSnapshot, Outcome> {
         let query = || -> io::Result<NetworkSnapshot> {
-            let mut netlink = Netlink::open()?;
+            let mut netlink = RouteSocket::open()?;
             let (links, addresses) = (netlink.links()?, netlink.addresses(self.network.address)?);
             Ok(NetworkSnapshot { netlink, links, addresses })
         };
@@ -245,18 +246,20 @@ impl AddressResource {
                 continue;
             };
             let mut of_interest = false;
-            for message in all {
-                match message {
-                    Message::Address(assigned) if assigned.network == self.network => {
-                        restore.on_renewed(&assigned)
+            for notification in all {
+                match notification {
+                    Notification::Address(assigned) if assigned.network == self.network => {
+                        restore.on_renewed(&assigned);
                     }
-                    Message::AddressRemoved(assigned) if assigned.network.address == self.network.address => {
+                    Notification::AddressRemoved(assigned)
+                        if assigned.network.address == self.network.address =>
+                    {
                         of_interest = true;
                         if let Some(assigned) = restore.on_removed(&assigned) {
                             self.restore_address(&assigned);
                         }
                     }
-                    Message::Link(_) | Message::LinkRemoved(_) => of_interest = true,
+                    Notification::Link => of_interest = true,
                     _ => {}
                 }
             }

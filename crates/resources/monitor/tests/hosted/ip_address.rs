@@ -36,6 +36,7 @@ fn check_failed(outcome: &Outcome, failure: Failure, expected: &[&str]) {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn address_completes_lifecycle() {
     let Some(lab) = lab::or_skip("address_completes_lifecycle", 1) else { return };
     let n1 = &lab.hosts()[0];
@@ -63,6 +64,7 @@ fn address_completes_lifecycle() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn node_connections_keep_source_address_and_route() {
     let name = "node_connections_keep_source_address_and_route";
     let Some(lab) = lab::or_skip(name, 1) else { return };
@@ -90,6 +92,7 @@ fn node_connections_keep_source_address_and_route() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn duplicate_address_is_rejected() {
     let Some(lab) = lab::or_skip("duplicate_address_is_rejected", 2) else { return };
     let [n1, n2] = lab.hosts() else { unreachable!("two were asked for") };
@@ -108,6 +111,28 @@ fn duplicate_address_is_rejected() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
+fn advertisement_on_another_link_is_not_a_duplicate() {
+    let Some(lab) = lab::or_skip("advertisement_on_another_link_is_not_a_duplicate", 2) else { return };
+    let [n1, n2] = lab.hosts() else { unreachable!("the lab has two hosts") };
+    let mut advertiser = Client::start(n2);
+    advertiser.open("ip-address", &[("address", text(V6)), ("interface", text("eth1"))]);
+    assert_eq!(advertiser.call_with(Verb::Online, PLANNED).0, Outcome::done());
+    let outcome = std::thread::scope(|scope| {
+        let probing = scope.spawn(|| start_monitor(n1, V6).call(Verb::Online));
+        // Each `online` sends an unsolicited neighbour advertisement on eth1, while n1 probes on eth0.
+        lab::eventually("the end of duplicate address detection", TEST_TIMEOUT, || {
+            assert_eq!(advertiser.call_with(Verb::Online, PLANNED).0, Outcome::done());
+            probing.is_finished()
+        });
+        probing.join().unwrap()
+    });
+    assert_eq!(outcome, Outcome::done());
+    assert!(has_address(n1, V6));
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
 fn announcement_updates_neighbours() {
     let Some(lab) = lab::or_skip("announcement_updates_neighbours", 3) else { return };
     let [n1, n2, n3] = lab.hosts() else { unreachable!("three were asked for") };
@@ -129,6 +154,7 @@ fn announcement_updates_neighbours() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn manual_deletion_is_detected_immediately() {
     let name = "manual_deletion_is_detected_immediately";
     let Some(lab) = lab::or_skip(name, 1) else { return };
@@ -144,6 +170,7 @@ fn manual_deletion_is_detected_immediately() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn removed_address_is_restored_while_lease_is_valid() {
     let name = "removed_address_is_restored_while_lease_is_valid";
     let Some(lab) = lab::or_skip(name, 1) else { return };
@@ -180,6 +207,7 @@ fn removed_address_is_restored_while_lease_is_valid() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn interface_down_is_detected_immediately() {
     let name = "interface_down_is_detected_immediately";
     let Some(lab) = lab::or_skip(name, 1) else { return };
@@ -198,6 +226,7 @@ fn interface_down_is_detected_immediately() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn carrier_loss_is_detected_immediately() {
     let name = "carrier_loss_is_detected_immediately";
     let Some(lab) = lab::or_skip(name, 1) else { return };
@@ -211,6 +240,7 @@ fn carrier_loss_is_detected_immediately() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn missing_interface_error_lists_available_interfaces() {
     let name = "missing_interface_error_lists_available_interfaces";
     let Some(lab) = lab::or_skip(name, 1) else { return };
@@ -233,6 +263,7 @@ fn missing_interface_error_lists_available_interfaces() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn invalid_address_is_rejected() {
     let Some(lab) = lab::or_skip("invalid_address_is_rejected", 1) else { return };
     let mut client = Client::start(&lab.hosts()[0]);
@@ -243,6 +274,7 @@ fn invalid_address_is_rejected() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn removing_primary_address_keeps_secondaries() {
     let name = "removing_primary_address_keeps_secondaries";
     let Some(lab) = lab::or_skip(name, 1) else { return };
@@ -260,6 +292,7 @@ fn removing_primary_address_keeps_secondaries() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn alternative_interface_names_are_accepted() {
     let name = "alternative_interface_names_are_accepted";
     let Some(lab) = lab::or_skip(name, 1) else { return };

@@ -6,9 +6,9 @@
 
 use super::conflict::ConflictTracker;
 use super::frames::{self, Mac};
-use super::message::Link;
 use super::probe::{self, ConflictingHost};
 use super::wire::FrameSender;
+use netlink::route::Link;
 use std::io;
 use std::net::IpAddr;
 use std::time::{Duration, Instant};

@@ -1,7 +1,8 @@
 //! Chooses the interface for an address.
 
-use super::message::{InterfaceAddress, Link};
+use super::message::InterfaceAddress;
 use model::address::Network;
+use netlink::route::Link;
 use std::net::IpAddr;
 
 /// Returns the interface named `wanted`, or else one with an address in the same network. Prefers the longest prefix,
@@ -117,7 +118,14 @@ mod tests {
                 let index = u32::try_from(links.len()).unwrap() + 1;
                 let name = (*name).to_owned();
                 let alternatives = vec![format!("{name}-also")];
-                links.push(Link { index, name, alternatives, is_up: *up, has_carrier: true, mac: None });
+                links.push(Link {
+                    index,
+                    name,
+                    alternatives,
+                    is_up: *up,
+                    has_carrier: true,
+                    ..Link::default()
+                });
                 index
             });
             let network = network.parse().unwrap();

@@ -6,8 +6,8 @@
 //! conflict.
 
 use super::frames::{self, Mac};
-use super::message::Link;
 use super::wire::{ConflictListener, FrameSender};
+use netlink::route::Link;
 use std::io;
 use std::net::IpAddr;
 use std::time::Duration;

@@ -4,8 +4,9 @@
 //! constructing it with `unsafe`.
 
 use super::frames::{self, Mac};
-use super::message::Link;
-use nix::sys::socket::SockaddrStorage;
+use netlink::route::Link;
+use nix::sys::socket::sockopt::BindToDevice;
+use nix::sys::socket::{SockaddrStorage, setsockopt};
 use rustix::net::{AddressFamily, Protocol, RecvFlags, SendFlags, SocketFlags, SocketType, eth, ipproto};
 use std::io;
 use std::net::IpAddr;
@@ -27,7 +28,7 @@ impl FrameSender {
     }
 }
 
-/// Receives the packets in which other hosts claim an address.
+/// Receives the packets in which other hosts claim an address on one interface.
 pub(super) struct ConflictListener {
     /// Wrapped as a pipe, which lets tokio poll any file descriptor without `unsafe`.
     socket: Receiver,
@@ -39,11 +40,7 @@ impl ConflictListener {
         let socket = match address {
             IpAddr::V4(_) => open_packet_socket(link, Some(eth::ARP))?,
             // A packet socket would receive all IPv6 traffic of the interface.
-            IpAddr::V6(_) => {
-                let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
-                let protocol = Some(ipproto::ICMPV6);
-                rustix::net::socket_with(AddressFamily::INET6, SocketType::RAW, flags, protocol)?
-            }
+            IpAddr::V6(_) => open_icmpv6_socket(link)?,
         };
         // Discard packets that arrived before the socket was bound: they may be from another interface.
         while rustix::net::recv(&socket, &mut [0; 1][..], RecvFlags::empty()).is_ok() {}
@@ -77,6 +74,17 @@ impl ConflictListener {
             Err(error) => Err(error),
         }
     }
+}
+
+/// Opens a raw ICMPv6 socket that receives only from `link`. An advertisement on another link is not a conflict.
+fn open_icmpv6_socket(link: &Link) -> io::Result<OwnedFd> {
+    let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
+    let socket =
+        rustix::net::socket_with(AddressFamily::INET6, SocketType::RAW, flags, Some(ipproto::ICMPV6))?;
+    // The interface may have been renamed since `link` was read.
+    let name = rustix::net::netdevice::index_to_name(&socket, link.index)?;
+    setsockopt(&socket, BindToDevice, &name.into())?;
+    Ok(socket)
 }
 
 fn open_packet_socket(link: &Link, protocol: Option<Protocol>) -> io::Result<OwnedFd> {
