@@ -1,11 +1,10 @@
-//! Parses XML into a tree of elements with line numbers.
+//! The elements of a CIB, parsed from XML or built from crmsh syntax.
 
 use crate::report::{Origin, ParseError};
-use quick_xml::Reader;
-use quick_xml::events::{BytesStart, Event};
+use xml::{ErrorKind, Limits};
 
 /// A CIB is about a dozen levels deep. The limit bounds every recursion over the tree.
-const DEPTH_MAX: usize = 48;
+const LIMITS: Limits = Limits::with_depth(48);
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Element {
@@ -50,43 +49,20 @@ impl Element {
     }
 }
 
-fn parse_element(start: &BytesStart<'_>, line: u32) -> Option<Element> {
-    let mut element = Element::new(start.name().as_ref(), line, &[]);
-    for attribute in start.attributes() {
-        let attribute = attribute.ok()?;
-        element.set(attribute.key.as_ref(), &quick_xml::escape::unescape(&attribute.value).ok()?);
+impl From<xml::Element> for Element {
+    fn from(xml::Element { name, line, attributes, children, .. }: xml::Element) -> Self {
+        Self { name, line, attributes, children: children.into_iter().map(Self::from).collect() }
     }
-    Some(element)
 }
 
 /// Parses a document, and returns its root element.
 pub(crate) fn parse(text: &str) -> Result<Element, ParseError> {
-    let (mut reader, mut open, mut root) = (Reader::from_str(text), Vec::<Element>::new(), None);
-    let (mut line, mut counted) = (1, 0);
-    loop {
-        let position = (reader.buffer_position() as usize).clamp(counted, text.len());
-        line += text.as_bytes()[counted..position].iter().filter(|byte| **byte == b'\n').count() as u32;
-        counted = position;
-        let malformed = || ParseError::new(line, "the XML is malformed or truncated here");
-        let closed = match reader.read_event().map_err(|_| malformed())? {
-            Event::Start(_) if open.len() == DEPTH_MAX => {
-                return Err(ParseError::new(line, "the XML is nested too deeply"));
-            }
-            Event::Start(start) => {
-                open.push(parse_element(&start, line).ok_or_else(malformed)?);
-                continue;
-            }
-            Event::Empty(start) => parse_element(&start, line).ok_or_else(malformed)?,
-            Event::End(_) => open.pop().ok_or_else(malformed)?,
-            // An element that has lost its `<` would pass as text.
-            Event::Text(stray) if stray.contains("/>") => return Err(malformed()),
-            Event::Eof => return root.filter(|_| open.is_empty()).ok_or_else(malformed),
-            _ => continue,
+    xml::parse_markup(text, LIMITS).map(Element::from).map_err(|error| {
+        let message = match error.kind {
+            ErrorKind::TooDeep(_) => "the XML is nested too deeply",
+            ErrorKind::MultipleRoots => "a second document begins here",
+            _ => "the XML is malformed or truncated here",
         };
-        match open.last_mut() {
-            Some(parent) => parent.children.push(closed),
-            None if root.is_none() => root = Some(closed),
-            None => return Err(ParseError::new(closed.line, "a second document begins here")),
-        }
-    }
+        ParseError::new(error.line, message)
+    })
 }

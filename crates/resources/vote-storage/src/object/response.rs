@@ -2,9 +2,10 @@
 
 use bytes::Bytes;
 use hyper::StatusCode;
-use quick_xml::Reader;
-use quick_xml::escape::resolve_predefined_entity;
-use quick_xml::events::Event;
+use xml::Limits;
+
+/// An error document is 2 elements deep, or a few more if the store adds details.
+const XML_LIMITS: Limits = Limits::with_depth(48);
 
 /// The maximum number of characters of a server's message that are shown.
 const MESSAGE_CHARS_MAX: usize = 200;
@@ -29,25 +30,9 @@ impl StoreResponse {
 
     /// A field of `<Error><Code>…</Code><Message>…</Message></Error>`, without control characters.
     fn error_field(&self, name: &str) -> Option<String> {
-        let text = std::str::from_utf8(&self.body).ok()?;
-        let mut reader = Reader::from_str(text);
-        let mut value = None::<String>;
-        loop {
-            match (reader.read_event().ok()?, &mut value) {
-                (Event::Start(tag), None) if tag.name().as_ref() == name => value = Some(String::new()),
-                (Event::Text(text), Some(value)) => *value += &text.xml10_content(),
-                (Event::GeneralRef(reference), Some(value)) => {
-                    value.extend(resolve_predefined_entity(&reference.xml10_content()));
-                }
-                (Event::End(_), Some(value)) => {
-                    return Some(
-                        value.chars().filter(|char| !char.is_control()).take(MESSAGE_CHARS_MAX).collect(),
-                    );
-                }
-                (Event::Eof, _) => return None,
-                _ => {}
-            }
-        }
+        let (document, _) = xml::parse_partial(std::str::from_utf8(&self.body).ok()?, XML_LIMITS);
+        let field = document.descendants().find(|element| element.name == name)?;
+        Some(field.text.chars().filter(|char| !char.is_control()).take(MESSAGE_CHARS_MAX).collect())
     }
 }
 
@@ -136,6 +121,8 @@ mod tests {
     fn only_no_such_key_means_missing_object() {
         assert!(make_response(404, None, "<Error><Code>NoSuchKey</Code></Error>").is_missing_object());
         assert!(!make_response(404, None, "<Error><Code>NoSuchBucket</Code></Error>").is_missing_object());
+        assert!(make_response(404, None, "<Error><Code>NoSuchKey</Code><Mess").is_missing_object());
+        assert!(!make_response(404, None, "<Error><Code>NoSuchKey").is_missing_object());
         assert!(!make_response(404, None, "").is_missing_object());
         assert!(!make_response(404, None, "<Error><Message>NoSuchKey</Message></Error>").is_missing_object());
     }

@@ -5,10 +5,8 @@
 //! finds no other node.
 
 use crate::kind::ClusterFacts;
-use crate::types::ocf::xml::Element;
-use quick_xml::escape::escape;
-use std::collections::BTreeMap;
 use std::fmt::Write as _;
+use xml::{Element, escape};
 
 /// The supported elements. Other Pacemaker elements, such as `primitive`, are not emulated.
 const ELEMENTS: [&str; 12] = [
@@ -27,7 +25,10 @@ const ELEMENTS: [&str; 12] = [
 ];
 
 fn element<'a>(name: &str, attributes: impl IntoIterator<Item = (&'a str, String)>) -> Element {
-    let attributes = attributes.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
+    let mut attributes: Vec<_> =
+        attributes.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
+    // Agents match the output with regular expressions, so the order of attributes must not change.
+    attributes.sort();
     Element { name: name.to_owned(), attributes, ..Element::default() }
 }
 
@@ -158,10 +159,10 @@ enum Predicate {
 }
 
 impl Predicate {
-    fn matches(&self, attributes: &BTreeMap<String, String>) -> bool {
+    fn matches(&self, element: &Element) -> bool {
         match self {
-            Self::Equals(name, value) => attributes.get(name) == Some(value),
-            Self::StartsWith(name, value) => attributes.get(name).is_some_and(|is| is.starts_with(value)),
+            Self::Equals(name, value) => element.attribute(name) == Some(value),
+            Self::StartsWith(name, value) => element.attribute(name).is_some_and(|is| is.starts_with(value)),
         }
     }
 }
@@ -169,7 +170,7 @@ impl Predicate {
 fn collect_matches<'a>(within: &'a Element, step: &Step, found: &mut Vec<&'a Element>) {
     for child in &within.children {
         let name_matches = step.element == "*" || step.element == child.name;
-        if name_matches && step.predicates.iter().all(|test| test.matches(&child.attributes)) {
+        if name_matches && step.predicates.iter().all(|test| test.matches(child)) {
             found.push(child);
         }
         if step.deep {

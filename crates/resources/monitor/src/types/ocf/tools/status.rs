@@ -3,9 +3,9 @@
 //! Agents search the output line by line with regular expressions instead of parsing it. The attributes are therefore
 //! in Pacemaker's order, and each element is on its own line.
 
-use quick_xml::escape::escape;
 use resource_api::{Cluster, Role};
 use std::fmt::Write as _;
+use xml::escape;
 
 /// Formats the cluster status as `crm_mon -1` does.
 pub(super) fn render_text(cluster: &Cluster) -> String {
