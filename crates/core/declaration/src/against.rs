@@ -3,6 +3,7 @@
 use crate::diagnostic::Diagnostic;
 use crate::findings::Findings;
 use crate::parse::Parsed;
+use model::desired::{ResourceSpec, Value};
 use model::{ClusterName, NodeName};
 use std::collections::BTreeSet;
 
@@ -30,7 +31,8 @@ pub fn check_against(parsed: &Parsed, cluster: &ClusterName, members: &[NodeName
     findings.into_list()
 }
 
-/// Returns a warning if the file uses features that the cluster's protocol version does not support.
+/// Reports features that the cluster's protocol version does not support: as a warning if older nodes ignore the
+/// feature, and as an error if they would fail on it.
 #[must_use]
 pub fn check_protocol(parsed: &Parsed, version: u32) -> Vec<Diagnostic> {
     let (spec, mut findings) = (&parsed.spec, Findings::new(&parsed.text));
@@ -40,5 +42,22 @@ pub fn check_protocol(parsed: &Parsed, version: u32) -> Vec<Diagnostic> {
             "`fence`, `[[notify]]` and `[[check]]` have no effect until you run `steadfast cluster upgrade`";
         findings.warning(&parsed.cluster_span, message);
     }
+    for group in spec.groups.iter().filter(|_| version < 3) {
+        for resource in group.resources.iter().filter(|resource| is_https_check(resource)) {
+            let message = format!(
+                "resource `{}/{}` checks an https:// URL, which requires protocol 3; upgrade all nodes, then run \
+                 `steadfast cluster upgrade`",
+                group.name, resource.name
+            );
+            findings.error(&parsed.cluster_span, message);
+        }
+    }
     findings.into_list()
+}
+
+/// Whether the resource is a `health-check` with an `https` URL, which monitors before protocol 3 reject. This also
+/// covers `ca_file` and `tls_verify`, which are valid only with such a URL.
+fn is_https_check(resource: &ResourceSpec) -> bool {
+    resource.kind.as_str() == "health-check"
+        && matches!(resource.parameters.get("url"), Some(Value::Text(url)) if url.starts_with("https://"))
 }

@@ -64,6 +64,9 @@ pub(super) fn read_builtin(
         }
     }
     check_exactly_one(section, kind, findings);
+    if kind.name == "health-check" {
+        check_tls_parameters(section, findings);
+    }
     parameters
 }
 
@@ -105,6 +108,23 @@ fn check_exactly_one(section: &Section<'_>, kind: &ResourceType, findings: &mut 
             kind.exactly_one.join(", ")
         );
         findings.error(&section.span, message);
+    }
+}
+
+/// Reports TLS parameters of a `health-check` that would have no effect.
+fn check_tls_parameters(section: &Section<'_>, findings: &mut Findings<'_>) {
+    let url = section.get("url").and_then(|url| url.get_ref().as_str());
+    let is_https = url.is_some_and(|url| url.starts_with("https://"));
+    let is_unverified =
+        section.get("tls_verify").and_then(|verify| verify.get_ref().as_bool()) == Some(false);
+    for name in ["ca_file", "tls_verify"] {
+        let Some(value) = section.get(name) else { continue };
+        let problem = match name {
+            _ if !is_https => "requires a `url` that starts with https://",
+            "ca_file" if is_unverified => "cannot be combined with `tls_verify = false`",
+            _ => continue,
+        };
+        findings.error(&value.span(), format!("`{name}` of {} {problem}", section.label));
     }
 }
 

@@ -55,6 +55,18 @@ pub(super) const TYPES: &[ResourceType] = &[
         summary: "Fails when a URL, TCP port or command stops responding.",
         parameters: &[
             optional_without_default("url", Kind::Url, "The URL to fetch; a status below 400 is a success."),
+            optional(
+                "ca_file",
+                Kind::Path,
+                "the system's CAs",
+                "The CA certificates for an https URL, in PEM format.",
+            ),
+            optional(
+                "tls_verify",
+                Kind::Flag,
+                "true",
+                "Whether the certificate of an https URL is verified.",
+            ),
             optional_without_default("tcp", Kind::Endpoint, "The address and port to connect to."),
             optional_without_default(
                 "command",

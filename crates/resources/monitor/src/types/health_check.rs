@@ -4,9 +4,10 @@
 //! fails only after `failures` consecutive failed checks. Between checks, `looks-alive` returns the cached result, so
 //! that the monitor's interval and this type's own do not add up.
 
-use super::http::{ExpectedResponse, Url};
+use super::http::{ExpectedResponse, Trust, Url};
 use super::params;
 use crate::kind::{Future, MonitorContext, Request, Resource, ResourceType, unimplemented};
+use model::desired::Value;
 use process::{Job, Termination, run};
 use resource_api::{Failure, Instance, Kind, Outcome, TypeDescription, Verb};
 use std::fs;
@@ -36,6 +37,14 @@ impl ResourceType for HealthCheck {
         use params::{parameter, with_default};
         let parameters = vec![
             parameter("url", Kind::Text, "The URL to fetch; a status below 400 is a success."),
+            with_default(
+                "the system's CAs",
+                parameter("ca_file", Kind::Text, "The CA certificates for an https URL, in PEM format."),
+            ),
+            with_default(
+                "true",
+                parameter("tls_verify", Kind::Flag, "Whether the certificate of an https URL is verified."),
+            ),
             parameter("tcp", Kind::Text, "The address and port to connect to."),
             parameter("command", Kind::Text, "The command to run; exit code 0 is a success."),
             with_default("10s", parameter("interval", Kind::Duration, "The interval between checks.")),
@@ -56,7 +65,7 @@ impl ResourceType for HealthCheck {
 
     fn open(&self, instance: &Instance, context: &Arc<MonitorContext>) -> Result<Arc<dyn Resource>, Outcome> {
         Ok(Arc::new(HealthCheckResource {
-            target: Target::from_instance(instance)?,
+            target: Target::from_instance(instance)?.with_tls_parameters(instance)?,
             interval: params::duration(instance, "interval", DEFAULT_INTERVAL)?,
             timeout: params::duration(instance, "timeout", DEFAULT_TIMEOUT)?,
             failures: match params::number(instance, "failures", DEFAULT_FAILURE_THRESHOLD)? {
@@ -100,6 +109,31 @@ impl Target {
                 Err(Outcome::failed(Failure::NotConfigured, why))
             }
         }
+    }
+
+    /// Applies `ca_file` and `tls_verify`, which are valid only with an `https` URL.
+    fn with_tls_parameters(mut self, instance: &Instance) -> Result<Self, Outcome> {
+        let invalid = |name, why| Err(params::invalid_parameter(name, why));
+        let verify = match instance.parameters.get("tls_verify") {
+            None => None,
+            Some(Value::Flag(verify)) => Some(*verify),
+            Some(_) => return invalid("tls_verify", "must be true or false"),
+        };
+        let (name, configured) = match (params::optional_string(instance, "ca_file")?, verify) {
+            (None, None) => return Ok(self),
+            (None, Some(true)) => ("tls_verify", Trust::SystemRoots),
+            (None, Some(false)) => ("tls_verify", Trust::Unverified),
+            (Some(_), Some(false)) => {
+                return invalid("ca_file", "cannot be combined with `tls_verify = false`");
+            }
+            (Some(path), _) if path.starts_with('/') => ("ca_file", Trust::CaFile(path.into())),
+            (Some(_), _) => return invalid("ca_file", "must be an absolute path"),
+        };
+        let Self::Url(Url { trust: Some(trust), .. }) = &mut self else {
+            return invalid(name, "requires a `url` that starts with https://");
+        };
+        *trust = configured;
+        Ok(self)
     }
 
     /// Runs one check. A command that exceeds the time limit is killed.
@@ -167,6 +201,10 @@ impl HealthCheckResource {
                     let text = format!("`{}` is not installed on this node", job.program.display());
                     Outcome::failed(Failure::NotInstalled, text)
                 }
+                Target::Url(Url { trust: Some(trust), .. }) => match trust.load().await {
+                    Ok(_) => Outcome::done(),
+                    Err(why) => Outcome::failed(Failure::NotInstalled, why),
+                },
                 _ => Outcome::done(),
             },
             Verb::Probe if self.is_online() => Outcome::running(),

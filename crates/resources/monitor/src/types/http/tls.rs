@@ -1,0 +1,175 @@
+//! TLS for `https` health checks: the trusted certificates and the handshake.
+//!
+//! Certificates are loaded for each check, and sessions are not resumed. A replaced CA file or an expired server
+//! certificate therefore affects the next check.
+
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::verify_server_cert_signed_by_trust_anchor;
+use rustls::crypto::{self, WebPkiSupportedAlgorithms};
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::ParsedCertificate;
+use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
+use std::error::Error;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
+
+/// Limit in bytes. A distribution's complete CA bundle has about 200 KiB.
+const CA_FILE_MAX: u64 = 4 << 20;
+
+/// The server certificates that a check accepts.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(in crate::types) enum Trust {
+    /// Certificates issued by the system's CAs.
+    SystemRoots,
+    /// Certificates issued by a CA in this PEM file, and the certificates in the file themselves.
+    CaFile(PathBuf),
+    /// Any certificate.
+    Unverified,
+}
+
+impl Trust {
+    /// Loads the trusted certificates on a blocking thread, so that a slow disk does not delay other resources.
+    pub(in crate::types) async fn load(&self) -> Result<TlsConnector, String> {
+        let trust = self.clone();
+        let loaded = tokio::task::spawn_blocking(move || trust.client_config()).await;
+        let config = loaded.map_err(|error| format!("cannot load the CA certificates: {error}"))??;
+        Ok(TlsConnector::from(Arc::new(config)))
+    }
+
+    fn client_config(&self) -> Result<ClientConfig, String> {
+        let (roots, pinned) = match self {
+            Self::SystemRoots => (Some(system_roots()?), Vec::new()),
+            Self::CaFile(path) => {
+                read_ca_file(path).map(|(roots, all)| (Some(roots), all)).map_err(|error| {
+                    let path = path.display();
+                    format!(
+                        "cannot use `ca_file` {path}: {error}; install the CA certificate there in PEM format"
+                    )
+                })?
+            }
+            Self::Unverified => (None, Vec::new()),
+        };
+        let provider = crypto::ring::default_provider();
+        let verifier = Verifier { roots, pinned, algorithms: provider.signature_verification_algorithms };
+        let builder = ClientConfig::builder_with_provider(Arc::new(provider))
+            .with_safe_default_protocol_versions()
+            .map_err(|error| format!("cannot configure TLS: {error}"))?;
+        Ok(builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier)).with_no_client_auth())
+    }
+}
+
+fn system_roots() -> Result<RootCertStore, String> {
+    let mut roots = RootCertStore::empty();
+    // Some systems list certificates that cannot be parsed. If one of them is needed, the handshake reports it.
+    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+    if roots.is_empty() {
+        return Err(
+            "this node has no CA certificates; install `ca-certificates`, or set `ca_file`".to_owned()
+        );
+    }
+    Ok(roots)
+}
+
+fn read_ca_file(path: &Path) -> Result<(RootCertStore, Vec<CertificateDer<'static>>), Box<dyn Error>> {
+    let metadata = path.metadata()?;
+    if !metadata.is_file() || metadata.len() > CA_FILE_MAX {
+        return Err(format!("it is not a regular file of at most {} MiB", CA_FILE_MAX >> 20).into());
+    }
+    let certificates: Vec<_> = CertificateDer::pem_file_iter(path)?.collect::<Result<_, _>>()?;
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(certificates.iter().cloned());
+    if roots.is_empty() {
+        return Err("it contains no valid certificate".into());
+    }
+    Ok((roots, certificates))
+}
+
+/// Whether a certificate can be issued for `host`.
+pub(super) fn is_server_name(host: &str) -> bool {
+    ServerName::try_from(host).is_ok()
+}
+
+/// Performs the handshake with `host`. The error includes a remedy if one is known.
+pub(super) async fn handshake(
+    connector: &TlsConnector,
+    host: &str,
+    stream: TcpStream,
+) -> Result<TlsStream<TcpStream>, String> {
+    let name = ServerName::try_from(host.to_owned()).map_err(|error| error.to_string())?;
+    connector.connect(name, stream).await.map_err(|error| {
+        let remedy = match error.get_ref().and_then(|cause| cause.downcast_ref()) {
+            Some(rustls::Error::InvalidCertificate(
+                CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
+            )) => "; use a name from the certificate in `url`",
+            Some(rustls::Error::InvalidCertificate(
+                CertificateError::UnknownIssuer | CertificateError::BadSignature | CertificateError::Other(_),
+            )) => "; set `ca_file` to the issuing CA, or to the certificate itself if it is self-signed",
+            Some(rustls::Error::InvalidMessage(_)) => "; if the server does not use TLS, use an http:// URL",
+            _ => "",
+        };
+        format!("{error}{remedy}")
+    })
+}
+
+/// Implements [`Trust`]. The handshake signature is always verified.
+#[derive(Debug)]
+struct Verifier {
+    /// The trusted CAs; `None` accepts any certificate.
+    roots: Option<RootCertStore>,
+    /// Certificates that are accepted regardless of their names and validity period. `openssl req -x509` marks a
+    /// self-signed certificate as a CA, which path validation rejects for a server.
+    pinned: Vec<CertificateDer<'static>>,
+    algorithms: WebPkiSupportedAlgorithms,
+}
+
+impl ServerCertVerifier for Verifier {
+    fn verify_server_cert(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        server_name: &ServerName<'_>,
+        _ocsp_response: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, rustls::Error> {
+        if let Some(roots) = &self.roots
+            && !self.pinned.iter().any(|pinned| pinned.as_ref() == end_entity.as_ref())
+        {
+            let certificate = ParsedCertificate::try_from(end_entity)?;
+            verify_server_cert_signed_by_trust_anchor(
+                &certificate,
+                roots,
+                intermediates,
+                now,
+                self.algorithms.all,
+            )?;
+            rustls::client::verify_server_name(&certificate, server_name)?;
+        }
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        crypto::verify_tls12_signature(message, certificate, signature, &self.algorithms)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        crypto::verify_tls13_signature(message, certificate, signature, &self.algorithms)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.algorithms.supported_schemes()
+    }
+}
