@@ -10,9 +10,9 @@ fn main() -> ExitCode {
     let mut arguments = std::env::args_os();
     if let Some(name) = arguments.next() {
         lease_gate::run_holder_if_requested(&name);
-        // Called by an agent, by the name of a tool of Pacemaker's?
-        if let Some(done) = monitor::shim::run(&name, arguments) {
-            return done;
+        // OCF agents call this program under the names of Pacemaker tools.
+        if let Some(exit_code) = monitor::shim::run(&name, arguments) {
+            return exit_code;
         }
     }
     cli::main(
@@ -25,21 +25,21 @@ fn main() -> ExitCode {
     )
 }
 
-/// The resource monitor. The daemon gives its lines a time.
+/// Runs the resource monitor. Its log lines have no timestamps, because the daemon adds them.
 fn resource_monitor() -> ExitCode {
     use tracing_subscriber::filter::{LevelFilter, Targets};
     use tracing_subscriber::prelude::*;
-    let usual = || Targets::new().with_default(LevelFilter::INFO);
-    let wanted = std::env::var("STEADFAST_LOG").ok().and_then(|levels| levels.parse().ok());
+    let default_filter = || Targets::new().with_default(LevelFilter::INFO);
+    let filter = std::env::var("STEADFAST_LOG").ok().and_then(|levels| levels.parse().ok());
     let lines = tracing_subscriber::fmt::layer().with_writer(std::io::stderr).with_ansi(false);
     let lines = lines.without_time().with_target(false);
-    let log = tracing_subscriber::registry().with(lines).with(wanted.unwrap_or_else(usual));
-    // Fails only if something has begun logging already, and nothing has.
+    let log = tracing_subscriber::registry().with(lines).with(filter.unwrap_or_else(default_filter));
+    // Fails only if a subscriber is already installed, and none is.
     let _ = log.try_init();
     monitor::run()
 }
 
-/// What holds the table of nftables when the daemon does not. Nobody hears what it says.
+/// Runs the process that owns the nftables table while the daemon does not. Its output is not read.
 fn gate_keeper(socket: &Path) -> ExitCode {
     match lease_gate::run_keeper(socket) {
         Ok(()) => ExitCode::SUCCESS,
@@ -47,39 +47,39 @@ fn gate_keeper(socket: &Path) -> ExitCode {
     }
 }
 
-/// What sees which files a process and its children read. It says so when it follows them; when nobody wants to know
-/// any more, which is when its input ends, it says what they have read, each path ended by a zero.
+/// Records the files that a process and its descendants read. Writes one NUL byte when tracing has started. When
+/// standard input is closed, writes the paths, each terminated by NUL, and exits.
 fn trace(process: u32) -> ExitCode {
     use std::io::{Read as _, Write as _};
     use std::os::unix::ffi::OsStrExt as _;
-    let read = inventory::trace::TracedFiles::default();
-    let seen = read.clone();
+    let traced = inventory::trace::TracedFiles::default();
+    let collected = traced.clone();
     std::thread::spawn(move || {
-        // Whatever becomes of the input, that is its end.
+        // A read error counts as the end of the input.
         let _ = std::io::stdin().read_to_end(&mut Vec::new());
         let mut out = std::io::stdout().lock();
-        let mut all = Vec::new();
-        for path in seen.files() {
-            all.extend_from_slice(path.as_os_str().as_bytes());
-            all.push(0);
+        let mut paths = Vec::new();
+        for path in collected.files() {
+            paths.extend_from_slice(path.as_os_str().as_bytes());
+            paths.push(0);
         }
-        let said = out.write_all(&all).and_then(|()| out.flush());
-        std::process::exit(i32::from(said.is_err()));
+        let written = out.write_all(&paths).and_then(|()| out.flush());
+        std::process::exit(i32::from(written.is_err()));
     });
-    let following = || {
+    let on_ready = || {
         let mut out = std::io::stdout().lock();
-        // If nobody hears it, nobody goes on.
+        // If the write fails, the caller has exited.
         let _ = out.write_all(b"\0").and_then(|()| out.flush());
     };
-    match inventory::trace::trace_descendants(process, &read, following) {
-        // What was followed has ended; somebody still wants to know.
+    match inventory::trace::trace_descendants(process, &traced, on_ready) {
+        // The traced process has exited. Wait until the caller requests the result.
         Ok(()) => loop {
             std::thread::park();
         },
         Err(error) => {
             use std::io::Write as _;
-            // If nobody hears it, the exit code says it too.
-            let _ = writeln!(std::io::stderr(), "process {process} cannot be followed: {error}");
+            // If standard error is closed, the exit code still reports the failure.
+            let _ = writeln!(std::io::stderr(), "could not trace process {process}: {error}");
             ExitCode::FAILURE
         }
     }

@@ -1,232 +1,118 @@
-//! A web site on an address: moved, killed, cut off, frozen and drained, while a client looks on.
+//! The scenario `failover`: a web service is moved, and its owner is powered off, partitioned, frozen and drained,
+//! while a client measures the outages.
 
-use super::Failed;
-use super::machines::{COUNT, name};
-use super::stage::Stage;
-use api::{NodeState, Status};
-use lab::{Host, Lab, Network, Referee};
-use std::io::{Read as _, Write as _};
-use std::net::{Ipv4Addr, SocketAddr, TcpStream};
-use std::time::{Duration, Instant};
+use super::machines::{next_node, node_name, other_nodes};
+use super::runner::Demo;
+use super::web::{self, GROUP};
+use super::{DemoError, disk};
+use api::ResourceState;
+use lab::Referee;
 
-/// The address that clients use.
-const ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 99, 0, 100);
-
-/// Where the site is, on each node.
-const SITE: &str = "/srv/demo-site";
-
-/// The file that has the site run.
-pub(super) const DECLARATION: &str = "\
-[cluster]
-name = \"demo\"
-
-[[group]]
-name = \"web\"
-[[group.resource]]
-name = \"ip\"
-type = \"ip-address\"
-address = \"10.99.0.100/24\"
-[[group.resource]]
-name = \"site\"
-type = \"web-site\"
-depends_on = [\"ip\"]
-root = \"/srv/demo-site\"
-listen = \"10.99.0.100:80\"
-";
-
-/// How long a client waits for an answer.
-const PATIENCE: Duration = Duration::from_secs(1);
-
-pub(super) fn run(stage: &mut Stage) -> Result<(), Failed> {
-    stage.teller.title("A web site that stays")?;
-    if !["/usr/sbin/nginx", "/usr/bin/nginx"].iter().any(|path| std::path::Path::new(path).exists()) {
-        return stage.teller.say(
-            "SKIPPED: nginx is not installed. `cargo xtask demo --scenario failover` installs it, or \
-             `apt-get install nginx-light`.",
-        );
+pub(super) fn run(demo: &mut Demo) -> Result<(), DemoError> {
+    demo.narrator.title("Failover of a web service")?;
+    if !web::is_nginx_installed() {
+        return demo
+            .narrator
+            .text("SKIPPED failover: nginx is not installed; run `apt-get install nginx-light`.");
     }
-    serve(stage)?;
-    let chapters = [moved, lost, cut_off, frozen, drained, super::disk::move_disk];
-    chapters.into_iter().try_for_each(|chapter| chapter(stage))?;
-    stage.teller.step("Why is it where it is, and how long would a takeover wait?")?;
-    stage.types(1, "steadfast explain web")?;
-    stage.types(1, "steadfast events --since 10m --level warning")?;
-    Ok(())
-}
-
-fn lab(stage: &Stage) -> Result<&Lab, Failed> {
-    stage.machines.lab().ok_or_else(|| Failed::Expectation("machines with networks of their own".to_owned()))
-}
-
-pub(super) fn host(stage: &Stage, node: u8) -> Result<&Host, Failed> {
-    Ok(&lab(stage)?.hosts()[usize::from(node) - 1])
-}
-
-/// The machine behind the nodes that belongs to no cluster.
-pub(super) fn client(stage: &Stage) -> Result<&Host, Failed> {
-    host(stage, COUNT + 1)
-}
-
-fn serve(stage: &mut Stage) -> Result<(), Failed> {
-    stage
-        .teller
-        .step("On each node there is a page, which says whose it is; the cluster shall serve one of them.")?;
-    for node in 1..=COUNT {
-        let page = format!("mkdir -p {SITE} && echo 'hello from {}' > {SITE}/index.html", name(node));
-        stage.machines.shell(node, &page, "")?;
+    start_service(demo)?;
+    for fault in [move_group, cut_power, partition_owner, freeze_owner, drain_owner] {
+        let owner = demo.wait_for_owner(GROUP, 1, None)?;
+        fault(demo, owner)?;
     }
-    stage.machines.write(1, "site.toml", DECLARATION)?;
-    stage.types(1, "cat site.toml")?;
-    stage.types(1, "steadfast apply -f site.toml")?;
-    let owner = online(stage, 1, None)?;
-    stage.types(2, "steadfast status")?;
-    let page = fetch(stage)?;
-    stage.teller.held(&format!("{} serves http://{ADDRESS}/: {page}", name(owner)))?;
-    stage.teller.step("What if that node were lost? Asked before it happens:")?;
-    // Something would be done, which its exit code says.
-    stage.types(1, &format!("steadfast plan --if node:{}=down || true", name(owner)))?;
-    Ok(())
+    disk::run(demo)?;
+    demo.narrator.step("The cluster explains the placement of the group and its takeover delay.")?;
+    demo.run(1, "steadfast explain web")?;
+    demo.run(1, "steadfast events --since 10m --level warning").map(drop)
 }
 
-fn moved(stage: &mut Stage) -> Result<(), Failed> {
-    let owner = online(stage, 1, None)?;
-    let to = owner % COUNT + 1;
-    stage.teller.step(&format!("It is moved to {} by hand.", name(to)))?;
-    let referee = watch(stage)?;
-    stage.types(1, &format!("steadfast group move web --to {}", name(to)))?;
-    judge(stage, referee, to)
+fn start_service(demo: &mut Demo) -> Result<(), DemoError> {
+    demo.narrator.step("Each node has a page with its own name. The owner of the group serves it.")?;
+    web::create_pages(demo)?;
+    demo.machines.write_file(1, "site.toml", &[web::ADDRESS_CONFIG, web::SITE_CONFIG].concat())?;
+    demo.run(1, "cat site.toml")?;
+    demo.run(1, "steadfast apply -f site.toml")?;
+    let owner = demo.wait_for_owner(GROUP, 1, None)?;
+    let page = web::wait_for_page(demo, |page| page == web::page_of(owner))?;
+    demo.run(2, "steadfast status")?;
+    demo.narrator.checked(&format!("http://{}/ returns \"{page}\"", web::ADDRESS))?;
+    demo.narrator.step("The planner predicts what happens if the owner fails.")?;
+    // `plan` exits with a non-zero code if the plan has steps.
+    demo.run(1, &format!("steadfast plan --if node:{}=down || true", node_name(owner))).map(drop)
 }
 
-fn lost(stage: &mut Stage) -> Result<(), Failed> {
-    let owner = online(stage, 1, None)?;
-    let other = owner % COUNT + 1;
-    stage.teller.step(&format!("{} loses its power, without a word.", name(owner)))?;
-    let referee = watch(stage)?;
-    host(stage, owner)?.kill()?;
-    let now = online(stage, other, Some(owner))?;
-    stage.types(other, "steadfast status")?;
-    judge(stage, referee, now)?;
-    stage.teller.step(&format!("{} is switched on again.", name(owner)))?;
-    host(stage, owner)?.start()?;
-    stage.starts(owner)?;
-    all_up(stage)
+fn move_group(demo: &mut Demo, owner: u8) -> Result<(), DemoError> {
+    let target = next_node(owner);
+    demo.narrator.step(&format!("An administrator moves the group to {}.", node_name(target)))?;
+    let referee = web::watch_address(demo)?;
+    demo.run(1, &format!("steadfast group move web --to {}", node_name(target)))?;
+    report_outage(demo, referee, target)
 }
 
-fn cut_off(stage: &mut Stage) -> Result<(), Failed> {
-    let owner = online(stage, 1, None)?;
-    let others: Vec<u8> = (1..=COUNT).filter(|node| *node != owner).collect();
-    stage.teller.step(&format!(
-        "{} is cut off from the other nodes, and not from its clients: it must stop by itself, before anybody \
-         takes over.",
-        name(owner)
+fn cut_power(demo: &mut Demo, owner: u8) -> Result<(), DemoError> {
+    demo.narrator.step(&format!("{} loses power.", node_name(owner)))?;
+    let referee = web::watch_address(demo)?;
+    demo.host(owner)?.kill()?;
+    let successor = demo.wait_for_owner(GROUP, next_node(owner), Some(owner))?;
+    demo.run(next_node(owner), "steadfast status")?;
+    report_outage(demo, referee, successor)?;
+    demo.narrator.step(&format!("{} is powered on again.", node_name(owner)))?;
+    demo.host(owner)?.start()?;
+    demo.start_daemon(owner)?;
+    demo.wait_for_all_nodes()
+}
+
+fn partition_owner(demo: &mut Demo, owner: u8) -> Result<(), DemoError> {
+    let [first, second] = other_nodes(owner);
+    demo.narrator.step(&format!(
+        "{} is partitioned from the other nodes, but not from the client. To prevent a split brain, it must stop \
+         serving before another node takes over.",
+        node_name(owner)
     ))?;
-    let referee = watch(stage)?;
-    let peers = [host(stage, others[0])?, host(stage, others[1])?];
-    lab(stage)?.split(&[host(stage, owner)?], &peers)?;
-    let now = online(stage, others[0], Some(owner))?;
-    stage.until(owner, "it runs nothing any more", |status| {
-        status.groups.iter().all(|group| group.resources.iter().all(|one| one.state == "offline"))
+    let referee = web::watch_address(demo)?;
+    demo.lab()?.split(&[demo.host(owner)?], &[demo.host(first)?, demo.host(second)?])?;
+    let successor = demo.wait_for_owner(GROUP, first, Some(owner))?;
+    demo.wait_for_status(owner, "all its resources are offline", |status| {
+        status
+            .groups
+            .iter()
+            .flat_map(|group| &group.resources)
+            .all(|resource| resource.state == ResourceState::Offline)
     })?;
-    stage.types(owner, "steadfast status")?;
-    judge(stage, referee, now)?;
-    lab(stage)?.heal()?;
-    all_up(stage)
+    demo.run(owner, "steadfast status")?;
+    report_outage(demo, referee, successor)?;
+    demo.lab()?.heal()?;
+    demo.wait_for_all_nodes()
 }
 
-fn frozen(stage: &mut Stage) -> Result<(), Failed> {
-    let owner = online(stage, 1, None)?;
-    let other = owner % COUNT + 1;
-    stage.teller.step(&format!(
-        "{} freezes, as a machine does whose disk has died or whose hypervisor swaps; the kernel's gate closes by \
-         itself. Then it wakes, and believes for a moment that it still owns the site.",
-        name(owner)
+fn freeze_owner(demo: &mut Demo, owner: u8) -> Result<(), DemoError> {
+    demo.narrator.step(&format!(
+        "{} hangs, as after a disk failure or on a swapping hypervisor. The lease gate in its kernel blocks the \
+         virtual IP. The node then resumes, unaware at first that it has lost the group.",
+        node_name(owner)
     ))?;
-    let referee = watch(stage)?;
-    host(stage, owner)?.freeze()?;
-    let now = online(stage, other, Some(owner))?;
-    host(stage, owner)?.thaw()?;
-    all_up(stage)?;
-    judge(stage, referee, now)
+    let referee = web::watch_address(demo)?;
+    demo.host(owner)?.freeze()?;
+    let successor = demo.wait_for_owner(GROUP, next_node(owner), Some(owner))?;
+    demo.host(owner)?.thaw()?;
+    demo.wait_for_all_nodes()?;
+    report_outage(demo, referee, successor)
 }
 
-fn drained(stage: &mut Stage) -> Result<(), Failed> {
-    let owner = online(stage, 1, None)?;
-    stage.teller.step(&format!("{} is to be repaired: everything leaves it.", name(owner)))?;
-    let referee = watch(stage)?;
-    stage.types(1, &format!("steadfast node drain {}", name(owner)))?;
-    let now = online(stage, 1, Some(owner))?;
-    judge(stage, referee, now)?;
-    stage.types(1, &format!("steadfast node resume {}", name(owner)))?;
-    Ok(())
+fn drain_owner(demo: &mut Demo, owner: u8) -> Result<(), DemoError> {
+    demo.narrator.step(&format!("{} is drained for maintenance.", node_name(owner)))?;
+    let referee = web::watch_address(demo)?;
+    demo.run(1, &format!("steadfast node drain {}", node_name(owner)))?;
+    let successor = demo.wait_for_owner(GROUP, 1, Some(owner))?;
+    report_outage(demo, referee, successor)?;
+    demo.run(1, &format!("steadfast node resume {}", node_name(owner))).map(drop)
 }
 
-/// Waits until the site is online, not on that node, in the eyes of this one; says where.
-fn online(stage: &Stage, asked: u8, not: Option<u8>) -> Result<u8, Failed> {
-    online_of(stage, "web", asked, not)
-}
-
-/// The same for any group.
-pub(super) fn online_of(stage: &Stage, group: &str, asked: u8, not: Option<u8>) -> Result<u8, Failed> {
-    let owner = |status: &Status| {
-        let shown = status.groups.iter().find(|shown| shown.name == group)?;
-        let owner = shown.owner.as_deref().filter(|_| shown.state == "online")?;
-        (1..=COUNT).find(|node| name(*node) == owner && Some(*node) != not)
-    };
-    let what = format!("`{group}` is online");
-    let status = stage.until(asked, &what, |status| owner(status).is_some())?;
-    owner(&status).ok_or(Failed::Expectation(what))
-}
-
-pub(super) fn all_up(stage: &Stage) -> Result<(), Failed> {
-    for node in 1..=COUNT {
-        stage.until(node, "all nodes are up", |status| {
-            status.quorum.has && status.nodes.iter().all(|node| node.state == NodeState::Up)
-        })?;
-    }
-    Ok(())
-}
-
-fn watch(stage: &Stage) -> Result<Referee, Failed> {
-    let referee = client(stage)?.watch_address(ADDRESS, Network::First)?;
-    // Something before it happens, to compare with.
-    std::thread::sleep(Duration::from_millis(300));
-    Ok(referee)
-}
-
-/// Says what the client saw; two that answer at once end the story.
-fn judge(stage: &mut Stage, referee: Referee, owner: u8) -> Result<(), Failed> {
-    let page = fetch(stage)?;
-    let verdict = referee.end();
-    let several = verdict.several();
-    stage.expects(several.is_empty(), || format!("one node at a time has the address, not {several:?}"))?;
-    let expected = format!("hello from {}", name(owner));
-    stage.expects(page == expected, || format!("the page says `{expected}`, not `{page}`"))?;
-    let outage = verdict.longest_outage().as_millis();
-    stage
-        .teller
-        .held(&format!("a client was without an answer for {outage} ms, and never had two; now: {page}"))
-}
-
-/// The page, as a client gets it.
-fn fetch(stage: &Stage) -> Result<String, Failed> {
-    let until = Instant::now() + Duration::from_secs(20);
-    loop {
-        match client(stage)?.within(get)? {
-            Ok(page) => return Ok(page),
-            Err(error) if Instant::now() >= until => {
-                return Err(Failed::Expectation(format!("http://{ADDRESS}/ answers: {error}")));
-            }
-            Err(_) => std::thread::sleep(Duration::from_millis(20)),
-        }
-    }
-}
-
-fn get() -> std::io::Result<String> {
-    let mut stream = TcpStream::connect_timeout(&SocketAddr::from((ADDRESS, 80)), PATIENCE)?;
-    stream.set_read_timeout(Some(PATIENCE))?;
-    stream.write_all(format!("GET / HTTP/1.0\r\nHost: {ADDRESS}\r\n\r\n").as_bytes())?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer)?;
-    let (_, body) = answer.split_once("\r\n\r\n").unwrap_or_default();
-    Ok(body.trim().to_owned())
+/// Checks that `owner` serves the page and that there was no split brain, and prints the outage.
+fn report_outage(demo: &Demo, referee: Referee, owner: u8) -> Result<(), DemoError> {
+    let page = web::wait_for_page(demo, |page| page == web::page_of(owner))?;
+    let outage_ms = web::finish_watch(demo, referee, owner)?.as_millis();
+    demo.narrator.checked(&format!(
+        "the virtual IP was unreachable for {outage_ms} ms and never on two nodes; the page is now \"{page}\""
+    ))
 }

@@ -1,73 +1,78 @@
-//! The start of every scenario: three nodes form a cluster.
+//! Forms the cluster step by step, at the start of the detailed scenarios.
 
-use super::Failed;
-use super::machines::{COUNT, name};
-use super::stage::Stage;
-use api::NodeState;
+use super::DemoError;
+use super::machines::{NODES, node_name};
+use super::narrator::TOKEN_PREFIX;
+use super::runner::Demo;
 
-/// The file that is applied first.
-pub(super) const DECLARATION: &str = "\
-[cluster]
-name = \"demo\"
+/// A cluster configuration with one placeholder resource.
+pub(super) const CONFIG: &str = r#"[cluster]
+name = "demo"
 
 [[group]]
-name = \"web\"
-preferred_owners = [\"n1\", \"n2\"]
+name = "web"
+preferred_owners = ["n1", "n2"]
 [[group.resource]]
-name = \"app\"
-type = \"dummy\"
-";
+name = "app"
+type = "dummy"
+"#;
 
-/// Starts three daemons; one forms a cluster, the others join, and a declaration is applied.
-pub(super) fn form_cluster(stage: &mut Stage) -> Result<(), Failed> {
-    stage.teller.step("On each machine, a file says what a node must know before the cluster does.")?;
-    for node in 1..=COUNT {
-        stage.machines.write(node, "steadfast.toml", &config(stage, node))?;
+/// Starts three daemons, forms a cluster of them, and applies [`CONFIG`].
+pub(super) fn form_cluster(demo: &mut Demo) -> Result<(), DemoError> {
+    demo.narrator.step("Each node has a node configuration with its name and addresses.")?;
+    write_node_configs(demo)?;
+    demo.run(1, "cat $STEADFAST_CONFIG")?;
+
+    demo.narrator.step("The daemons start. They respond to requests before a cluster exists.")?;
+    for node in NODES {
+        demo.start_daemon(node)?;
     }
-    stage.types(1, "cat $STEADFAST_CONFIG")?;
+    demo.run(1, "steadfast status")?;
 
-    stage.teller.step("The daemon is started. It answers at once, also without a cluster.")?;
-    for node in 1..=COUNT {
-        stage.starts(node)?;
-    }
-    stage.types(1, "steadfast status")?;
+    demo.narrator.step("n1 creates a cluster. (The demo abbreviates tokens.)")?;
+    demo.run(1, "steadfast init --name demo")?;
 
-    stage.teller.step("n1 forms a cluster. (Tokens are cut short here, and only here.)")?;
-    stage.types(1, "steadfast init --name demo")?;
-
-    stage.teller.step("n2 and n3 join, each with a token that is good once.")?;
-    let [address, _] = stage.machines.addresses(1);
-    let join = format!("steadfast join {address}:{} --token -", stage.machines.port());
-    for node in 2..=COUNT {
-        let made = stage.types(1, &format!("steadfast token create --node {}", name(node)))?;
-        let token = made.lines().find(|line| line.starts_with("sfj1_")).unwrap_or_default();
-        stage.types_with(node, &join, token)?;
+    demo.narrator.step("n2 and n3 join with single-use tokens.")?;
+    for node in [2, 3] {
+        let output = demo.run(1, &format!("steadfast token create --node {}", node_name(node)))?;
+        demo.run_with_input(node, &join_command(demo, "-"), find_token(&output)?)?;
     }
 
-    stage.teller.step("Any node answers for the cluster.")?;
-    for node in 1..=COUNT {
-        stage.until(node, "three nodes are up, and all vote", |status| {
-            let votes = status.nodes.iter().all(|node| node.voter && node.state == NodeState::Up);
-            votes && status.nodes.len() == usize::from(COUNT) && status.quorum.has
-        })?;
-    }
-    stage.types(3, "steadfast status")?;
-    stage.teller.held("each of the three sees three nodes that are up and vote")?;
+    demo.narrator.step("Any node reports the status of the whole cluster.")?;
+    demo.wait_for_all_nodes()?;
+    demo.run(3, "steadfast status")?;
+    demo.narrator.checked("every node reports three voters that are up")?;
 
-    stage.teller.step("What the cluster shall do is said in one file, on any node: all or nothing.")?;
-    stage.machines.write(2, "demo.toml", DECLARATION)?;
-    stage.types(2, "cat demo.toml")?;
-    stage.types(2, "steadfast apply -f demo.toml")?;
+    demo.narrator.step("The cluster configuration is one file. It is applied atomically, on any node.")?;
+    demo.machines.write_file(2, "demo.toml", CONFIG)?;
+    demo.run(2, "cat demo.toml")?;
+    demo.run(2, "steadfast apply -f demo.toml").map(drop)
+}
+
+/// Writes `steadfast.toml` on every node.
+pub(super) fn write_node_configs(demo: &Demo) -> Result<(), DemoError> {
+    for node in NODES {
+        let (dir, port) = (demo.machines.node_dir(node), demo.machines.port());
+        let socket = demo.machines.socket(node);
+        let [first, second] = demo.machines.addresses(node);
+        let config = format!(
+            "node     = \"{}\"\ndata_dir = \"{dir}/data\"\nsocket   = \"{socket}\"\n\
+             listen   = \"{first}:{port}\"\nnetworks = [\"{first}\", \"{second}\"]\n",
+            node_name(node)
+        );
+        demo.machines.write_file(node, "steadfast.toml", &config)?;
+    }
     Ok(())
 }
 
-fn config(stage: &Stage, node: u8) -> String {
-    let (folder, port) = (stage.machines.folder(node), stage.machines.port());
-    let socket = stage.machines.socket(node);
-    let [first, second] = stage.machines.addresses(node);
-    format!(
-        "node     = \"{}\"\ndata_dir = \"{folder}/data\"\nsocket   = \"{socket}\"\n\
-         listen   = \"{first}:{port}\"\nnetworks = [\"{first}\", \"{second}\"]\n",
-        name(node)
-    )
+/// Returns the command that joins the cluster through n1.
+pub(super) fn join_command(demo: &Demo, token: &str) -> String {
+    let [address, _] = demo.machines.addresses(1);
+    format!("steadfast join {address}:{} --token {token}", demo.machines.port())
+}
+
+/// Extracts the token from the output of `steadfast token create`.
+pub(super) fn find_token(output: &str) -> Result<&str, DemoError> {
+    let token = output.lines().find(|line| line.starts_with(TOKEN_PREFIX));
+    token.ok_or_else(|| DemoError::Check("`steadfast token create` prints a token".to_owned()))
 }

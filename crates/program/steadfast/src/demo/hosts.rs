@@ -1,40 +1,43 @@
-//! Three hosts of a lab.
+//! Runs the nodes and a client as hosts made of namespaces.
 
-use super::Failed;
-use super::machines::{COUNT, environment, program};
+use super::DemoError;
+use super::machines::{CLIENT, current_program, environment};
 use lab::{Host, HostCommand, Lab, Network};
 use std::process::{Child, Stdio};
 
 /// The port of every node.
 pub(super) const PORT: u16 = 7400;
 
-/// Where everything of a node lies. Not where an installation has it: the hosts see the disk of this
-/// machine, and must not take up the identity of a real node.
-pub(super) const FOLDER: &str = "/steadfast-demo";
+/// The directory with a node's files. It differs from the installation's directories, because the hosts see this
+/// machine's disk and must not use the identity of a real node.
+pub(super) const NODE_DIR: &str = "/steadfast-demo";
 
-/// The name under which the lab knows each daemon.
+/// The name of each daemon in the lab.
 const DAEMON: &str = "steadfast";
 
-/// Three hosts; they end with this value.
+/// The hosts. Dropping this value removes them.
 pub(super) struct Hosts {
     lab: Lab,
     program: std::path::PathBuf,
+    /// Open loop devices. Each is released when its handle is closed.
+    pub(super) devices: Vec<std::fs::File>,
 }
 
 impl Hosts {
-    /// Makes them.
-    pub(super) fn make() -> Result<Self, Failed> {
-        // And one for clients, behind the nodes.
-        let made = Self { lab: Lab::new(usize::from(COUNT) + 1)?, program: program()? };
-        for host in made.lab.hosts() {
+    /// Creates the hosts, with `steadfast` in their search path.
+    pub(super) fn create() -> Result<Self, DemoError> {
+        // The last host is the client.
+        let created =
+            Self { lab: Lab::new(usize::from(CLIENT))?, program: current_program()?, devices: Vec::new() };
+        for host in created.lab.hosts() {
             let link = || {
-                std::fs::create_dir(FOLDER)?;
-                std::fs::create_dir(format!("{FOLDER}/bin"))?;
-                std::os::unix::fs::symlink(&made.program, format!("{FOLDER}/bin/steadfast"))
+                std::fs::create_dir(NODE_DIR)?;
+                std::fs::create_dir(format!("{NODE_DIR}/bin"))?;
+                std::os::unix::fs::symlink(&created.program, format!("{NODE_DIR}/bin/steadfast"))
             };
-            host.within(link)?.map_err(Failed::system(format!("prepare {}", host.name())))?;
+            host.within(link)?.map_err(DemoError::system(format!("prepare {}", host.name())))?;
         }
-        Ok(made)
+        Ok(created)
     }
 
     pub(super) fn lab(&self) -> &Lab {
@@ -50,24 +53,24 @@ impl Hosts {
     }
 
     fn command(&self, node: u8, program: &std::ffi::OsStr) -> HostCommand<'_> {
-        let command = self.host(node).command(program).current_dir(FOLDER);
-        environment(FOLDER).into_iter().fold(command, |command, (name, value)| command.env(name, value))
+        let command = self.host(node).command(program).current_dir(NODE_DIR);
+        environment(NODE_DIR).into_iter().fold(command, |command, (name, value)| command.env(name, value))
     }
 
-    pub(super) fn write(&self, node: u8, name: &str, text: &str) -> Result<(), Failed> {
-        let path = format!("{FOLDER}/{name}");
+    pub(super) fn write_file(&self, node: u8, name: &str, text: &str) -> Result<(), DemoError> {
+        let path = format!("{NODE_DIR}/{name}");
         self.host(node)
             .within(|| std::fs::write(&path, text))?
-            .map_err(Failed::system(format!("write {path}")))
+            .map_err(DemoError::system(format!("write {path}")))
     }
 
-    pub(super) fn begin(&self, node: u8, line: &str) -> Result<Child, Failed> {
-        let line = format!("PATH={FOLDER}/bin:$PATH; exec 2>&1\n{line}");
+    pub(super) fn spawn_shell(&self, node: u8, line: &str) -> Result<Child, DemoError> {
+        let line = format!("PATH={NODE_DIR}/bin:$PATH; exec 2>&1\n{line}");
         let command = self.command(node, "sh".as_ref()).args(["-c", &line]);
         Ok(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?)
     }
 
-    pub(super) fn start(&self, node: u8) -> Result<(), Failed> {
+    pub(super) fn start_daemon(&self, node: u8) -> Result<(), DemoError> {
         self.command(node, self.program.as_os_str()).arg("run").start_daemon(DAEMON)?;
         Ok(())
     }

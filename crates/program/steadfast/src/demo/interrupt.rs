@@ -1,29 +1,28 @@
-//! Ctrl-C, as something to look at.
+//! Turns Ctrl-C into a flag.
 //!
-//! A signal that ended the process would leave what it made. So it only raises a flag, which every
-//! wait of the story looks at; the story then ends like any other, and cleans up. A second signal
-//! does not wait for that.
+//! A signal that terminated the process would skip the cleanup. The handler therefore only sets a flag, which every
+//! wait checks. A second signal exits immediately.
 
-use super::Failed;
+use super::DemoError;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Whether the story shall end.
+/// Whether the demo has been interrupted.
 #[derive(Clone)]
 pub(super) struct Interrupt(Arc<AtomicBool>);
 
 impl Interrupt {
-    /// From now on SIGINT, SIGTERM and SIGHUP raise the flag.
-    pub(super) fn watch() -> Result<Self, Failed> {
+    /// Installs handlers for SIGINT, SIGTERM and SIGHUP.
+    pub(super) fn install() -> Result<Self, DemoError> {
         let flag = Arc::new(AtomicBool::new(false));
         let raised = flag.clone();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build();
-        let runtime = runtime.map_err(Failed::system("watch for signals"))?;
+        let runtime = runtime.map_err(DemoError::system("install signal handlers"))?;
         let kinds = [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()];
         let guard = runtime.enter();
         let signals: Result<Vec<_>, _> = kinds.into_iter().map(signal).collect();
-        let mut signals = signals.map_err(Failed::system("watch for signals"))?;
+        let mut signals = signals.map_err(DemoError::system("install signal handlers"))?;
         drop(guard);
         let watch = move || {
             runtime.block_on(async {
@@ -39,12 +38,12 @@ impl Interrupt {
         std::thread::Builder::new()
             .name("signals".to_owned())
             .spawn(watch)
-            .map_err(Failed::system("watch for signals"))?;
+            .map_err(DemoError::system("install signal handlers"))?;
         Ok(Self(flag))
     }
 
-    /// An error once the story shall end.
-    pub(super) fn check(&self) -> Result<(), Failed> {
-        if self.0.load(Ordering::Relaxed) { Err(Failed::Interrupted) } else { Ok(()) }
+    /// Returns an error if a signal has been received.
+    pub(super) fn check(&self) -> Result<(), DemoError> {
+        if self.0.load(Ordering::Relaxed) { Err(DemoError::Interrupted) } else { Ok(()) }
     }
 }

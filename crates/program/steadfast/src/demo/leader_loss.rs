@@ -1,77 +1,60 @@
-//! The leader is killed. The cluster answers, and nothing is lost.
+//! The scenario `leader-loss`: the leader is killed, and the cluster continues without losing a change.
 
-use super::Failed;
-use super::form::DECLARATION;
-use super::machines::{COUNT, name};
-use super::stage::Stage;
-use api::{NodeState, Status};
+use super::machines::{NODES, node_name, other_nodes};
+use super::runner::{Demo, check, find_node};
+use super::{DemoError, form};
+use api::NodeState;
 
-/// The second version of the file, applied while the old leader is dead.
-const CHANGED: &str = "[cluster]\nname = \"demo\"\n# applied while the old leader was dead\n";
+/// The cluster configuration that is applied while the old leader is down.
+const CHANGED_CONFIG: &str = "[cluster]\nname = \"demo\"\n# applied while the old leader was down\n";
 
-/// The number of the event that says that a node is missing.
-const NODE_DOWN: &str = "1135";
-
-/// The number of the one that says, after a start, that the daemon's life before ended abruptly.
+/// The ID of the event that a daemon logs when it starts after an unclean shutdown.
 const UNCLEAN_STOP: &str = "20002";
 
-pub(super) fn run(stage: &mut Stage) -> Result<(), Failed> {
-    stage.teller.title("The leader is lost")?;
-    let all: Vec<u8> = (1..=COUNT).collect();
-    let old = stage.leader_of(&all)?;
-    let others: Vec<u8> = all.iter().copied().filter(|node| *node != old).collect();
-    let [one, other] = others[..] else { return Err(Failed::Expectation("two other nodes".to_owned())) };
-    let dead = name(old);
+pub(super) fn run(demo: &mut Demo) -> Result<(), DemoError> {
+    demo.narrator.title("Loss of the leader")?;
+    let old = demo.wait_for_leader(&NODES)?;
+    let [first, second] = other_nodes(old);
+    let old_name = node_name(old);
 
-    stage.teller.step(&format!("{dead} leads. Its daemon is killed, without a chance to say a word."))?;
-    stage.types(old, "kill -9 $(cat data/lock)")?;
+    demo.narrator.step(&format!("{old_name} is the leader. Its daemon is killed."))?;
+    demo.run(old, "kill -9 $(cat data/lock)")?;
 
-    stage.teller.step("The other two elect one of themselves, and see who is missing.")?;
-    let new = stage.leader_of(&others)?;
-    stage.until(one, &format!("{dead} is down"), |status| state(status, &dead) == Some(NodeState::Down))?;
-    stage.types(one, "steadfast status")?;
-    stage.teller.held(&format!("{} leads now, {dead} is down, and there is a quorum", name(new)))?;
+    demo.narrator.step("The other two nodes detect the failure and elect a new leader.")?;
+    let new = demo.wait_for_leader(&[first, second])?;
+    let new_name = node_name(new);
+    demo.wait_for_status(first, &format!("{old_name} is down"), |status| {
+        find_node(status, old).is_some_and(|node| node.state == NodeState::Down)
+    })?;
+    demo.run(first, "steadfast status")?;
+    demo.narrator.checked(&format!("{new_name} is the leader, {old_name} is down, and there is quorum"))?;
 
-    stage.teller.step("Nothing that was acknowledged is lost: the file is there, byte for byte.")?;
-    let exported = stage.types(other, "steadfast export")?;
-    stage.expects(exported == DECLARATION, || "the file is what was applied".to_owned())?;
-    stage.teller.held("it is what was applied, byte for byte")?;
+    demo.narrator.step("No acknowledged change is lost.")?;
+    check(demo.run(second, "steadfast export")? == form::CONFIG, "the export equals the applied file")?;
+    demo.narrator.checked("the export equals the applied file, byte for byte")?;
 
-    stage.teller.step("And the two go on deciding.")?;
-    stage.machines.write(other, "demo.toml", CHANGED)?;
-    stage.types(other, "steadfast apply -f demo.toml")?;
-    let revision = stage.until(new, "it leads", |status| status.quorum.has)?.revision;
+    demo.narrator.step("The two nodes continue to accept changes.")?;
+    demo.machines.write_file(second, "demo.toml", CHANGED_CONFIG)?;
+    demo.run(second, "steadfast apply -f demo.toml")?;
+    let revision = demo.wait_for_status(new, "it has quorum", |status| status.quorum.has)?.revision;
 
-    stage.teller.step(&format!("{dead} is started again. It learns by itself what it missed."))?;
-    stage.starts(old)?;
-    for node in &all {
-        stage.until(*node, "three nodes are up and have all changes", |status| {
-            let up = status.nodes.iter().all(|node| node.state == NodeState::Up);
-            up && status.quorum.has && status.revision >= revision
-        })?;
-    }
-    let leader = stage.leader_of(&all)?;
-    stage.expects(leader == new, || format!("{} goes on leading", name(new)))?;
-    stage.types(old, "steadfast status")?;
-    let exported = stage.types(old, "steadfast export")?;
-    stage.expects(exported == CHANGED, || format!("{dead} has what was applied while it was dead"))?;
-    stage.teller.held(&format!("{dead} has what was applied without it; {} goes on leading", name(new)))?;
+    demo.narrator.step(&format!("{old_name} is started again and catches up."))?;
+    demo.start_daemon(old)?;
+    demo.wait_for_all_nodes()?;
+    demo.wait_for_status(old, "it has caught up", |status| status.revision >= revision)?;
+    check(demo.wait_for_leader(&NODES)? == new, &format!("{new_name} remains the leader"))?;
+    demo.run(old, "steadfast status")?;
+    check(demo.run(old, "steadfast export")? == CHANGED_CONFIG, "the old leader has the change")?;
+    demo.narrator
+        .checked(&format!("{old_name} has the change that it missed; {new_name} remains the leader"))?;
 
-    show_events(stage, one)
+    show_events(demo, first)
 }
 
-/// Shows that the daemon's death is on record.
-fn show_events(stage: &mut Stage, node: u8) -> Result<(), Failed> {
-    stage
-        .teller
-        .step("What happened is on record, numbered, from every node; each number explains itself.")?;
-    let events = stage.types(node, "steadfast events --level warning --since 10m")?;
-    let told = events.contains(NODE_DOWN) && events.contains(UNCLEAN_STOP);
-    stage.expects(told, || "the death of a daemon is told".to_owned())?;
-    stage.types(node, &format!("steadfast explain {NODE_DOWN}"))?;
-    Ok(())
-}
-
-fn state(status: &Status, name: &str) -> Option<NodeState> {
-    status.nodes.iter().find(|node| node.name == name).map(|node| node.state)
+fn show_events(demo: &mut Demo, node: u8) -> Result<(), DemoError> {
+    demo.narrator.step("The event logs record the failure. Each event ID has an explanation.")?;
+    let node_down = events::NodeDown::ENTRY.id.to_string();
+    let log = demo.run(node, "steadfast events --level warning --since 10m")?;
+    check(log.contains(&node_down) && log.contains(UNCLEAN_STOP), "the failure of the daemon is logged")?;
+    demo.run(node, &format!("steadfast explain {node_down}")).map(drop)
 }

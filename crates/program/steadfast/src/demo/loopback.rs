@@ -1,11 +1,10 @@
-//! Three daemons on loopback addresses, for whoever may make no hosts.
+//! Runs the nodes as daemons on loopback addresses, for users who cannot create namespaces.
 //!
-//! Each node has two addresses below 127.0.0.0/8, which stand for two networks, and a folder of its
-//! own. The daemons are children of this process and end with it, also when it is killed: where
-//! `setpriv` is installed, the kernel sees to that.
+//! Each node has its own directory and two addresses in 127.0.0.0/8, which represent two networks. The daemons are
+//! children of this process. If `setpriv` is installed, the kernel kills them even when this process is killed.
 
-use super::Failed;
-use super::machines::{COUNT, environment, name, program};
+use super::DemoError;
+use super::machines::{NODES, create_private_dir, current_program, environment, node_name};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::ErrorKind;
@@ -15,9 +14,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use tempfile::TempDir;
 
-/// Three daemons; they and their files end with this value.
+/// The daemons. Dropping this value kills them and removes their files.
 pub(super) struct Loopback {
-    /// Nobody else may enter it: it will hold keys.
+    /// The parent of the nodes' directories. It is private, because it contains keys.
     home: TempDir,
     port: u16,
     program: PathBuf,
@@ -25,19 +24,19 @@ pub(super) struct Loopback {
 }
 
 impl Loopback {
-    /// Makes their folders.
-    pub(super) fn make() -> Result<Self, Failed> {
-        let home = tempfile::Builder::new().prefix("steadfast-demo-").tempdir();
-        let home = home.map_err(Failed::system("make a folder for temporary files"))?;
-        let made = Self { home, port: free_port()?, program: program()?, daemons: BTreeMap::new() };
+    /// Creates the nodes' directories.
+    pub(super) fn create() -> Result<Self, DemoError> {
+        let home = create_private_dir()?;
+        let created =
+            Self { home, port: free_port()?, program: current_program()?, daemons: BTreeMap::new() };
         let prepare = || {
-            let programs = made.home().join("bin");
+            let programs = created.home().join("bin");
             fs::create_dir(&programs)?;
-            std::os::unix::fs::symlink(&made.program, programs.join("steadfast"))?;
-            (1..=COUNT).try_for_each(|node| fs::create_dir(made.folder(node)))
+            std::os::unix::fs::symlink(&created.program, programs.join("steadfast"))?;
+            NODES.into_iter().try_for_each(|node| fs::create_dir(created.node_dir(node)))
         };
-        prepare().map_err(Failed::system(format!("prepare {}", made.home().display())))?;
-        Ok(made)
+        prepare().map_err(DemoError::system(format!("prepare {}", created.home().display())))?;
+        Ok(created)
     }
 
     pub(super) fn home(&self) -> &Path {
@@ -48,59 +47,59 @@ impl Loopback {
         self.port
     }
 
-    pub(super) fn folder(&self, node: u8) -> PathBuf {
-        self.home().join(name(node))
+    pub(super) fn node_dir(&self, node: u8) -> PathBuf {
+        self.home().join(node_name(node))
     }
 
     pub(super) fn addresses(node: u8) -> [String; 2] {
         [0, 1].map(|network| format!("127.99.{network}.{node}"))
     }
 
-    pub(super) fn write(&self, node: u8, name: &str, text: &str) -> Result<(), Failed> {
-        let path = self.folder(node).join(name);
-        fs::write(&path, text).map_err(Failed::system(format!("write {}", path.display())))
+    pub(super) fn write_file(&self, node: u8, name: &str, text: &str) -> Result<(), DemoError> {
+        let path = self.node_dir(node).join(name);
+        fs::write(&path, text).map_err(DemoError::system(format!("write {}", path.display())))
     }
 
-    fn prepared(&self, node: u8, mut command: Command) -> Command {
-        let folder = self.folder(node);
-        command.envs(environment(&folder.display().to_string())).current_dir(folder);
-        // Ctrl-C is for the story alone, which then ends everything in order.
+    fn configure(&self, node: u8, mut command: Command) -> Command {
+        let dir = self.node_dir(node);
+        command.envs(environment(&dir.display().to_string())).current_dir(dir);
+        // Only the demo must receive Ctrl-C; it then stops the daemons itself.
         command.process_group(0);
         command
     }
 
-    pub(super) fn begin(&self, node: u8, line: &str) -> Result<Child, Failed> {
+    pub(super) fn spawn_shell(&self, node: u8, line: &str) -> Result<Child, DemoError> {
         let mut command = Command::new("sh");
         command.args(["-c", &format!("PATH={}/bin:$PATH; exec 2>&1\n{line}", self.home().display())]);
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
-        self.prepared(node, command).spawn().map_err(Failed::system("start sh"))
+        self.configure(node, command).spawn().map_err(DemoError::system("start sh"))
     }
 
-    pub(super) fn start(&mut self, node: u8) -> Result<(), Failed> {
+    pub(super) fn start_daemon(&mut self, node: u8) -> Result<(), DemoError> {
         let path = self.log_path(node);
         let log = File::options().create(true).append(true).open(&path);
         let log = log.and_then(|log| Ok((log.try_clone()?, log)));
-        let (stdout, stderr) = log.map_err(Failed::system(format!("open {}", path.display())))?;
+        let (stdout, stderr) = log.map_err(DemoError::system(format!("open {}", path.display())))?;
         let start = |mut command: Command| -> std::io::Result<Child> {
             command.arg("run").stdin(Stdio::null()).stdout(stdout.try_clone()?).stderr(stderr.try_clone()?);
-            self.prepared(node, command).spawn()
+            self.configure(node, command).spawn()
         };
-        let mut bound = Command::new("setpriv");
-        bound.args(["--pdeathsig", "KILL", "--"]).arg(&self.program);
-        let daemon = match start(bound) {
+        let mut setpriv = Command::new("setpriv");
+        setpriv.args(["--pdeathsig", "KILL", "--"]).arg(&self.program);
+        let daemon = match start(setpriv) {
             Err(error) if error.kind() == ErrorKind::NotFound => start(Command::new(&self.program)),
             started => started,
         };
-        let daemon = daemon.map_err(Failed::system(format!("start the daemon of {}", name(node))))?;
-        if let Some(mut earlier) = self.daemons.insert(node, daemon) {
-            // It was killed in the story; this takes its exit status.
-            let _ = earlier.wait();
+        let daemon = daemon.map_err(DemoError::system(format!("start the daemon of {}", node_name(node))))?;
+        if let Some(mut previous) = self.daemons.insert(node, daemon) {
+            // The scenario has killed the previous daemon. Reap it.
+            let _ = previous.wait();
         }
         Ok(())
     }
 
     fn log_path(&self, node: u8) -> PathBuf {
-        self.folder(node).join("log")
+        self.node_dir(node).join("log")
     }
 
     pub(super) fn log(&self, node: u8) -> String {
@@ -111,15 +110,15 @@ impl Loopback {
 impl Drop for Loopback {
     fn drop(&mut self) {
         for daemon in self.daemons.values_mut() {
-            // One that has ended already is what is wanted.
+            // An error means that the daemon has already exited.
             let _ = daemon.kill().and_then(|()| daemon.wait());
         }
     }
 }
 
-/// A port that is free on one address is as good as free on the others: nobody else has them.
-fn free_port() -> Result<u16, Failed> {
+/// Returns a port that is free on n1's address. Other programs are unlikely to use the demo's other addresses.
+fn free_port() -> Result<u16, DemoError> {
     let [address, _] = Loopback::addresses(1);
     let bound = TcpListener::bind((address, 0)).and_then(|listener| listener.local_addr());
-    Ok(bound.map_err(Failed::system("find a free port"))?.port())
+    Ok(bound.map_err(DemoError::system("find a free port"))?.port())
 }

@@ -1,93 +1,77 @@
-//! One of two networks fails, which is no loss; then a whole node is cut off, which knows it.
+//! The scenario `network-cut`: one of two networks fails without effect; then the leader is isolated.
 
-use super::Failed;
-use super::machines::{COUNT, name};
-use super::stage::Stage;
-use api::{NodeState, Phase, UpDown};
-use lab::{Host, Lab, Network, Traffic};
+use super::DemoError;
+use super::machines::{NODES, node_name, other_nodes};
+use super::runner::{Demo, check};
+use api::{NodeState, NodeStatus, Phase, UpDown};
+use lab::{Network, Traffic};
 
-pub(super) fn run(stage: &mut Stage) -> Result<(), Failed> {
-    stage.teller.title("Networks fail")?;
-    let all: Vec<u8> = (1..=COUNT).collect();
-    let leader = stage.leader_of(&all)?;
-    one_of_two(stage, &all, leader)?;
-    cut_off(stage, &all, leader)
+pub(super) fn run(demo: &mut Demo) -> Result<(), DemoError> {
+    demo.narrator.title("Network failures")?;
+    let leader = demo.wait_for_leader(&NODES)?;
+    cut_first_network(demo, leader)?;
+    isolate_leader(demo, leader)
 }
 
-fn lab(stage: &Stage) -> Result<&Lab, Failed> {
-    stage.machines.lab().ok_or_else(|| Failed::Expectation("machines with networks of their own".to_owned()))
-}
-
-fn host(lab: &Lab, node: u8) -> &Host {
-    &lab.hosts()[usize::from(node) - 1]
-}
-
-fn one_of_two(stage: &mut Stage, all: &[u8], leader: u8) -> Result<(), Failed> {
-    stage
-        .teller
-        .step("The switch of the first network, 10.99.0.0/24, fails: no frame passes it any more.")?;
-    let lab = lab(stage)?;
-    for node in all {
-        lab.cut(Traffic::of_host(host(lab, *node)).on(Network::First))?;
+fn cut_first_network(demo: &mut Demo, leader: u8) -> Result<(), DemoError> {
+    demo.narrator.step("The switch of the first network, 10.99.0.0/24, fails and drops all frames.")?;
+    for node in NODES {
+        demo.lab()?.cut(Traffic::of_host(demo.host(node)?).on(Network::First))?;
     }
-    for node in all {
-        stage.until(*node, "the others are up on the second network alone", |status| {
-            status.nodes.iter().filter(|other| other.name != name(*node)).all(|other| {
-                let states: Vec<_> = other.networks.iter().map(|network| network.state).collect();
-                other.state == NodeState::Up && states == [UpDown::Down, UpDown::Up]
+    for node in NODES {
+        demo.wait_for_status(node, "its peers are up on the second network only", |status| {
+            status.nodes.iter().filter(|peer| peer.name != node_name(node)).all(|peer| {
+                let states: Vec<_> = peer.networks.iter().map(|network| network.state).collect();
+                peer.state == NodeState::Up && states == [UpDown::Down, UpDown::Up]
             })
         })?;
     }
-    stage.types(1, "steadfast status")?;
-    stage.types(1, "steadfast token create --node n8")?;
-    let after = stage.leader_of(all)?;
-    stage.expects(after == leader, || format!("{} goes on leading", name(leader)))?;
-    stage.teller.held(&format!("all nodes are up, {} goes on leading, nothing has moved", name(leader)))?;
-    heal(stage, all, "The switch works again.")
+    demo.run(1, "steadfast status")?;
+    demo.run(1, "steadfast token create --node n8")?;
+    let unchanged = format!("{} remains the leader", node_name(leader));
+    check(demo.wait_for_leader(&NODES)? == leader, &unchanged)?;
+    demo.narrator.checked(&format!("all nodes are up, changes are accepted, and {unchanged}"))?;
+    restore_networks(demo, "The switch is repaired.")
 }
 
-fn cut_off(stage: &mut Stage, all: &[u8], leader: u8) -> Result<(), Failed> {
-    let others: Vec<u8> = all.iter().copied().filter(|node| *node != leader).collect();
-    let cut = name(leader);
-    stage.teller.step(&format!("{cut}, which leads, is cut off from both networks."))?;
-    let lab = lab(stage)?;
-    lab.isolate(host(lab, leader))?;
-    let new = stage.leader_of(&others)?;
-    stage.until(leader, "it has no quorum, and misses the others", |status| {
+fn isolate_leader(demo: &mut Demo, old: u8) -> Result<(), DemoError> {
+    let (old_name, others) = (node_name(old), other_nodes(old));
+    demo.narrator.step(&format!("The leader, {old_name}, is disconnected from both networks."))?;
+    demo.lab()?.isolate(demo.host(old)?)?;
+    let new = demo.wait_for_leader(&others)?;
+    let new_name = node_name(new);
+    demo.wait_for_status(old, "it has no quorum and both peers are missing", |status| {
         status.standing.phase == Phase::NoQuorum && status.quorum.missing.len() == others.len()
     })?;
-    stage.types(leader, "steadfast status")?;
-    let refusal = stage.is_refused(leader, "steadfast token create")?;
-    let named = refusal.contains("no quorum") && others.iter().all(|node| refusal.contains(&name(*node)));
-    stage.expects(named, || "the refusal names who is missing".to_owned())?;
-    stage.teller.held(&format!("{cut} knows that it is alone: it answers, and changes nothing"))?;
+    demo.run(old, "steadfast status")?;
+    let error = demo.run_rejected(old, "steadfast token create")?;
+    let names_peers = others.iter().all(|node| error.contains(&node_name(*node)));
+    check(error.contains("quorum") && names_peers, "the error names the missing nodes")?;
+    demo.narrator
+        .checked(&format!("{old_name} has no quorum; it responds to queries and rejects changes"))?;
 
-    stage.teller.step("The other two have a majority, and go on.")?;
-    stage.types(new, "steadfast token create --node n9")?;
-    stage.teller.held(&format!("{} leads them", name(new)))?;
+    demo.narrator.step("The other two nodes have a majority and continue to accept changes.")?;
+    demo.run(new, "steadfast token create --node n9")?;
+    demo.narrator.checked(&format!("{new_name} is the new leader"))?;
 
-    let revision = stage.until(new, "it leads", |status| status.quorum.has)?.revision;
-    heal(stage, all, &format!("{cut} is connected again, and follows."))?;
-    stage.until(leader, "it has caught up", |status| status.revision >= revision)?;
-    let after = stage.leader_of(all)?;
-    stage.expects(after == new, || format!("{} goes on leading", name(new)))?;
-    let tokens = stage.types(leader, "steadfast token list")?;
-    stage.expects(tokens.contains("n9"), || format!("{cut} has what was changed without it"))?;
-    stage.teller.held(&format!("{cut} has what was changed without it; {} goes on leading", name(new)))
+    let revision = demo.wait_for_status(new, "it has quorum", |status| status.quorum.has)?.revision;
+    restore_networks(demo, &format!("{old_name} is reconnected and becomes a follower."))?;
+    demo.wait_for_status(old, "it has caught up", |status| status.revision >= revision)?;
+    check(demo.wait_for_leader(&NODES)? == new, &format!("{new_name} remains the leader"))?;
+    check(demo.run(old, "steadfast token list")?.contains("n9"), "the old leader has the change")?;
+    demo.narrator.checked(&format!("{old_name} has the change that it missed; {new_name} remains the leader"))
 }
 
-fn heal(stage: &mut Stage, all: &[u8], what: &str) -> Result<(), Failed> {
-    stage.teller.step(what)?;
-    lab(stage)?.heal()?;
-    for node in all {
-        stage.until(*node, "all nodes are up on all networks", |status| {
-            let up = |node: &api::NodeStatus| {
-                let networks = node.networks.iter().all(|network| network.state == UpDown::Up);
-                networks && node.state == NodeState::Up
-            };
-            status.quorum.has && status.nodes.iter().all(up)
+fn restore_networks(demo: &mut Demo, step: &str) -> Result<(), DemoError> {
+    demo.narrator.step(step)?;
+    demo.lab()?.heal()?;
+    let is_fully_up = |node: &NodeStatus| {
+        node.state == NodeState::Up && node.networks.iter().all(|network| network.state == UpDown::Up)
+    };
+    for node in NODES {
+        demo.wait_for_status(node, "all nodes are up on all networks", |status| {
+            status.quorum.has && status.nodes.iter().all(is_fully_up)
         })?;
     }
-    stage.types(1, "steadfast node list")?;
-    Ok(())
+    demo.run(1, "steadfast node list").map(drop)
 }

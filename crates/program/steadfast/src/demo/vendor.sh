@@ -1,13 +1,12 @@
-# What a vendor and the maker of an option pack do on their own machines; `sh vendor.sh`, in a folder with
-# the sources of examples/plugins/c and steadfast_plugin.h. It makes three packages, and a tar with what is in
-# the last one:
+# Builds the demo's third-party packages. Run `sh vendor.sh` in a directory with the sources of
+# examples/plugins/c and steadfast_plugin.h. It creates three packages, and a tar archive of the last one:
 #
 #   libvendor     the helper library, version 4
-#   vendor-disk   the plug-in, which needs it
-#   option-pack   another product, which brings the helper library too: version 3, as its makers had it
+#   vendor-disk   the plug-in, which depends on the library
+#   option-pack   another product, which includes version 3 of the library
 set -eu
 
-helper() { # VERSION: into a folder of that name, for programs know no more than `libvendor.so`
+helper() { # VERSION: builds VERSION/libvendor.so; the soname has no version
     mkdir "$1"
     cc -shared -fPIC "-DVENDOR_VERSION=$1" -Wl,-soname,libvendor.so "-Wl,--version-script=versions.$1" \
         -o "$1/libvendor.so" vendor_helper.c
@@ -23,7 +22,7 @@ Version: $2
 Architecture: $(dpkg --print-architecture)
 Maintainer: The vendor <support@example.org>
 $3
-Description: made for a demonstration
+Description: package for the Steadfast demo
 END
     dpkg-deb --root-owner-group --build tree "$1.deb" >/dev/null
     rm -r tree
@@ -38,6 +37,6 @@ cc -shared -fPIC -I. -o vendor_disk.so vendor_disk.c -L4 -lvendor -Wl,-rpath,/us
 
 package libvendor 4.0-1 'Priority: optional' 4/libvendor.so
 package vendor-disk 4.0-1 'Depends: libvendor (>= 4.0)' vendor_disk.so
-# Without this line dpkg itself would say no. It is there because somebody wanted the installation to go on.
+# Without `Replaces`, dpkg itself would refuse to overwrite the library.
 package option-pack 1.0-1 'Replaces: libvendor' 3/libvendor.so
 dpkg-deb --fsys-tarfile option-pack.deb >option-pack.tar

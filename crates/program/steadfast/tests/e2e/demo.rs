@@ -1,149 +1,253 @@
-//! The demonstration: it ends with 0 only if everything that it says of the cluster was so.
+//! `steadfast demo`. The demo checks its own statements and exits with 0 only if all checks passed.
 
-// needs-packages: nginx-light, e2fsprogs
+// needs-packages: nginx-light
+// needs-packages-full: e2fsprogs
 
-use crate::e2e::cluster::PATIENCE;
-use lab::Lab;
-use lab::Slot;
+use crate::e2e::cluster::ask::{exchange, request};
+use lab::{Lab, Slot};
+use model::stored::{Identity, Versioned};
 use rustix::process::{Pid, Signal, kill_process};
-use std::io::{BufRead, BufReader, Read};
-use std::os::unix::fs::PermissionsExt;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
+use std::io::{BufRead as _, BufReader, Read as _};
+use std::net::{SocketAddr, TcpStream};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::{Child, ChildStdout, Command, Stdio};
+use std::sync::Arc;
+use std::time::Duration;
 
-/// `steadfast demo`, as whoever runs the tests.
-fn demo() -> Command {
+const LAST_LINE: &str = "The nodes and all their files have been removed.\n";
+
+/// The tour has about 100 lines. The number of progress lines from `steadfast repair` varies.
+const TOUR_LINES_MAX: usize = 130;
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A running demo and its output so far. Dropping it kills the demo.
+struct RunningDemo {
+    child: Child,
+    stdout: BufReader<ChildStdout>,
+    output: String,
+}
+
+impl RunningDemo {
+    fn spawn(command: &mut Command) -> Self {
+        let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().unwrap();
+        let stdout = BufReader::new(child.stdout.take().unwrap());
+        Self { child, stdout, output: String::new() }
+    }
+
+    fn read_until(&mut self, text: &str) {
+        while !self.output.contains(text) {
+            assert!(self.stdout.read_line(&mut self.output).unwrap() > 0, "no {text:?} in\n{}", self.output);
+        }
+    }
+
+    fn interrupt(&self) {
+        kill_process(Pid::from_child(&self.child), Signal::INT).unwrap();
+    }
+
+    /// Waits for the exit, and checks the exit code and that the lab is gone.
+    fn finish(&mut self, exit_code: i32) {
+        self.stdout.read_to_string(&mut self.output).unwrap();
+        assert_eq!(self.child.wait().unwrap().code(), Some(exit_code), "{}", self.output);
+        assert!(self.output.ends_with(LAST_LINE), "{}", self.output);
+        // The name of a lab's directory starts with the ID of the process that created it.
+        let base = std::env::var_os("STEADFAST_LAB_DIR").unwrap_or("/var/lib/steadfast-lab".into());
+        let prefix = format!("{}-", self.child.id());
+        lab::eventually("the lab is removed", TIMEOUT, || {
+            let mut entries = std::fs::read_dir(&base).into_iter().flatten().flatten();
+            entries.all(|entry| !entry.file_name().to_string_lossy().starts_with(&prefix))
+        });
+    }
+
+    /// Asserts that the output contains these phrases, regardless of line breaks.
+    #[track_caller]
+    fn assert_contains(&self, phrases: &[&str]) {
+        let unwrapped = self.output.split_whitespace().collect::<Vec<_>>().join(" ");
+        for phrase in phrases {
+            assert!(unwrapped.contains(phrase), "no {phrase:?} in\n{}", self.output);
+        }
+    }
+
+    /// Returns the first word of the output that satisfies `predicate`.
+    #[track_caller]
+    fn find_word(&self, predicate: impl Fn(&str) -> bool) -> String {
+        self.output.split_whitespace().find(|word| predicate(word)).expect(&self.output).to_owned()
+    }
+
+    /// Checks the size of the tour, then uses the kept cluster as a visitor would. Returns the path of n1's script.
+    fn visit_kept_cluster(&mut self) -> String {
+        self.read_until("Press Ctrl-C");
+        let (tour, _) = self.output.split_once("The cluster is still running").unwrap();
+        assert!(tour.lines().count() <= TOUR_LINES_MAX, "{} lines:\n{tour}", tour.lines().count());
+        assert!(tour.lines().all(|line| line.chars().count() <= 80), "wider than 80 columns:\n{tour}");
+
+        let script = self.find_word(|word| word.ends_with("/n1"));
+        assert!(run_script(&script, &["steadfast", "node", "list"]).contains("n3"));
+        let identity = run_script(&script, &["cat", "data/identity.json"]);
+        let identity: Identity = Versioned::decode(identity.as_bytes()).unwrap();
+        let link = self.find_word(|word| word.starts_with("https://"));
+        let (_, code) = link.split_once('#').unwrap();
+        let send = |request: String| exchange(connect_tls(&link, &identity.ca_certificate), &request);
+        assert_eq!(send(request("GET", "/console/", "", "")).status, 401);
+        let form = "content-type: application/x-www-form-urlencoded\r\n";
+        let response = send(request("POST", "/console/sign-in", form, &format!("secret={code}")));
+        let cookie = response.head.lines().find_map(|line| line.strip_prefix("set-cookie: "));
+        let cookie = cookie.and_then(|cookie| cookie.split(';').next()).expect("a session cookie");
+        let overview = send(request("GET", "/console/", &format!("cookie: {cookie}\r\n"), ""));
+        assert!(overview.status == 200 && overview.body.contains("group/web"), "{overview:?}");
+        script
+    }
+}
+
+impl Drop for RunningDemo {
+    fn drop(&mut self) {
+        let _ = self.child.kill().and_then(|()| self.child.wait());
+    }
+}
+
+fn demo_command(args: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_steadfast"));
-    command.arg("demo").stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    command.arg("demo").args(args);
     command
 }
 
-/// From the beginning of every story, and from the first one.
-const LEADER_LOSS: [&str; 2] = ["kill -9 $(cat data/lock)", "-> checked: it is what was applied"];
-
-/// Tells a story in which there are these words.
-#[track_caller]
-fn tells(mut command: Command, words: &[&str]) -> String {
-    let output = command.output().unwrap();
-    let [story, complaint] = [output.stdout, output.stderr].map(|text| String::from_utf8(text).unwrap());
-    assert_eq!(output.status.code(), Some(0), "{story}{complaint}");
-    assert!(story.lines().all(|line| line.chars().count() <= 80), "wider than 80 columns:\n{story}");
-    has(&story, &["n1# steadfast init --name demo"]);
-    has(&story, words);
-    assert!(story.ends_with("The machines and all their files have been removed.\n"), "{story}");
-    story
+/// Returns whether hosts can be created here. Otherwise records the test as skipped.
+fn has_hosts(test: &str) -> bool {
+    Lab::supported().map_err(|reason| lab::skip(test, &reason)).is_ok()
 }
 
-/// There are these words, wherever lines are folded.
-#[track_caller]
-fn has(story: &str, words: &[&str]) {
-    let unfolded = story.split_whitespace().collect::<Vec<_>>().join(" ");
-    for words in words {
-        assert!(unfolded.contains(words), "no {words:?} in\n{story}");
+fn run_script(script: &str, args: &[&str]) -> String {
+    let output = Command::new(script).args(args).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
+/// Returns the address in a URL, which must be a loopback address.
+fn loopback_address(url: &str) -> SocketAddr {
+    let address: SocketAddr = url.split('/').nth(2).unwrap().parse().unwrap();
+    assert!(address.ip().is_loopback(), "{url}");
+    address
+}
+
+fn connect(url: &str) -> TcpStream {
+    let stream = TcpStream::connect(loopback_address(url)).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+    stream
+}
+
+fn connect_tls(url: &str, ca: &str) -> StreamOwned<ClientConnection, TcpStream> {
+    let mut roots = RootCertStore::empty();
+    roots.add(CertificateDer::from_pem_slice(ca.as_bytes()).unwrap()).unwrap();
+    let config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+    let config = config.with_safe_default_protocol_versions().unwrap().with_root_certificates(roots);
+    let name = ServerName::try_from(api::client::SERVER_NAME).unwrap();
+    let connection = ClientConnection::new(Arc::new(config.with_no_client_auth()), name).unwrap();
+    StreamOwned::new(connection, connect(url))
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn tour_is_short_and_keeps_cluster_with_console() {
+    if !has_hosts("tour_is_short_and_keeps_cluster_with_console") {
+        return;
     }
+    let _slot = Slot::shared().unwrap();
+    let mut demo = RunningDemo::spawn(&mut demo_command(&["--keep"]));
+    let script = demo.visit_kept_cluster();
+    demo.assert_contains(&[
+        "n1# steadfast init --name demo",
+        "-> checked: http://10.99.0.100/ was down for",
+        "has the validated library again, and every node is ready",
+    ]);
+    let site = demo.find_word(|word| word.starts_with("http://127."));
+    assert!(exchange(connect(&site), &request("GET", "/", "", "")).body.contains("hello from n"));
+    demo.interrupt();
+    demo.finish(0);
+    assert!(!Path::new(&script).exists());
 }
 
-/// Where the daemons on loopback addresses had their files, as the story says.
-fn files(story: &str) -> String {
-    let unfolded = story.split_whitespace().collect::<Vec<_>>().join(" ");
-    let (_, after) = unfolded.split_once("Their files are in ").expect("it says where");
-    after.split(' ').next().expect("a word").trim_end_matches('.').to_owned()
+#[test]
+#[ignore = "cargo xtask test"]
+fn unprivileged_tour_runs_on_loopback_and_reports_omissions() {
+    let _slot = Slot::shared().unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let mut command = demo_command(&["--keep"]);
+    if rustix::process::geteuid().is_root() {
+        // Other users may have no access to the build directory.
+        std::fs::set_permissions(dir.path(), std::fs::Permissions::from_mode(0o755)).unwrap();
+        let program = dir.path().join("steadfast");
+        std::fs::copy(env!("CARGO_BIN_EXE_steadfast"), &program).unwrap();
+        command = Command::new("setpriv");
+        command.args(["--reuid=65534", "--regid=65534", "--clear-groups"]).arg(program);
+        command.args(["demo", "--keep"]).current_dir("/");
+    }
+    let mut demo = RunningDemo::spawn(&mut command);
+    demo.visit_kept_cluster();
+    demo.assert_contains(&["-> checked: web was online on n", "Left out: the web server"]);
+    let files = demo.find_word(|word| word.contains("/steadfast-demo-"));
+    let files = Path::new(files.trim_end_matches('.'));
+    assert!(files.exists());
+    demo.interrupt();
+    demo.finish(0);
+    assert!(!files.exists());
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn interrupted_demo_removes_everything() {
+    let _slot = Slot::shared().unwrap();
+    let mut demo = RunningDemo::spawn(&mut demo_command(&[]));
+    demo.read_until("n2# steadfast join");
+    demo.interrupt();
+    demo.finish(130);
 }
 
 #[test]
 #[ignore = "cargo xtask test --full"]
-fn the_demo_tells_its_whole_story_without_a_terminal_and_every_expectation_holds() {
-    let _slot = Slot::shared().unwrap();
-    let story = tells(demo(), &LEADER_LOSS);
-    if Lab::supported().is_ok() {
-        assert!(story.contains("is cut off from both networks"), "{story}");
-    } else {
-        assert!(story.contains("SKIPPED network-cut"), "{story}");
+fn all_scenarios_pass_their_checks() {
+    if !has_hosts("all_scenarios_pass_their_checks") {
+        return;
     }
+    let _slot = Slot::shared().unwrap();
+    let mut demo = RunningDemo::spawn(&mut demo_command(&["--scenario", "all"]));
+    demo.finish(0);
+    assert!(demo.output.lines().all(|line| line.chars().count() <= 80), "{}", demo.output);
+    demo.assert_contains(&[
+        "has the validated library again",
+        "-> checked: the export equals the applied file",
+        "is disconnected from both networks",
+        "-> checked: the disk was taken over after the confirmation",
+        "every node is ready and has the validated library",
+    ]);
 }
 
-/// What is checked in the replay of the article, one step after the other.
-const TOLD: [&str; 6] = [
-    "-> checked: dpkg ended with an error, and the library is as it was",
-    "-> checked: the group is on n3; n2 was never tried",
-    "only `vendor-disk` is lost, and event 1009 never came",
-    "has its power again.)",
-    "every node is ready, and has the library that was validated",
-    "Microsoft Cluster Server 1.0 then: event 1009",
-];
-
-/// The article that all this began with. Nothing of it is left out, and the demo ends with 0 only if it was so.
 #[test]
 #[ignore = "cargo xtask test --full"]
-fn the_article_is_replayed_from_the_older_library_to_the_repaired_cluster() {
-    let _slot = Slot::shared().unwrap();
-    let mut command = demo();
-    command.args(["--scenario", "q218922"]);
-    let story = tells(command, &[]);
-    // Without a C compiler or the program that loads plug-ins, and where there can be no hosts.
-    if let Some(skipped) = story.lines().find(|line| line.starts_with("SKIPPED q218922")) {
-        use std::io::Write as _;
-        let _ = writeln!(std::io::stderr(), "{skipped}");
+fn q218922_is_replayed_from_downgrade_to_repair() {
+    if !has_hosts("q218922_is_replayed_from_downgrade_to_repair") {
         return;
     }
-    has(&story, &TOLD);
+    let _slot = Slot::shared().unwrap();
+    let mut demo = RunningDemo::spawn(&mut demo_command(&["--scenario", "q218922"]));
+    demo.finish(0);
+    demo.assert_contains(&[
+        "-> checked: dpkg failed, and the library is unchanged",
+        "-> checked: the group is on n3; n2 was never tried",
+        "only `vendor-disk` is unavailable, and event 1009 was not logged",
+        "is powered on again.)",
+        "every node is ready and has the validated library",
+    ]);
 }
 
 #[test]
-#[ignore = "cargo xtask test"]
-fn whoever_is_not_root_sees_the_demo_on_loopback_addresses() {
-    let _slot = Slot::shared().unwrap();
-    if !rustix::process::geteuid().is_root() {
-        assert!(!Path::new(&files(&tells(demo(), &LEADER_LOSS))).exists());
-        return;
-    }
-    // The build may lie in a folder that nobody else can enter.
-    let folder = tempfile::tempdir().unwrap();
-    std::fs::set_permissions(folder.path(), std::fs::Permissions::from_mode(0o755)).unwrap();
-    let program = folder.path().join("steadfast");
-    std::fs::copy(env!("CARGO_BIN_EXE_steadfast"), &program).unwrap();
-    let mut command = Command::new("setpriv");
-    command.args(["--reuid=65534", "--regid=65534", "--clear-groups"]).arg(program);
-    command.arg("demo").current_dir("/").stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let story = tells(command, &LEADER_LOSS);
-    assert!(story.contains("SKIPPED network-cut"), "{story}");
-    assert!(!Path::new(&files(&story)).exists(), "its files are gone");
-}
-
-#[test]
-#[ignore = "cargo xtask test"]
-fn an_interrupted_demo_removes_everything_and_says_so() {
-    let _slot = Slot::shared().unwrap();
-    let mut demo = demo().spawn().unwrap();
-    let mut lines = BufReader::new(demo.stdout.take().unwrap());
-    let mut told = String::new();
-    while !told.contains("The leader is lost") {
-        assert!(lines.read_line(&mut told).unwrap() > 0, "it ended before its middle:\n{told}");
-    }
-    let pid = Pid::from_raw(i32::try_from(demo.id()).unwrap()).unwrap();
-    kill_process(pid, Signal::INT).unwrap();
-    lines.read_to_string(&mut told).unwrap();
-    assert_eq!(demo.wait().unwrap().code(), Some(130), "{told}");
-    assert!(told.ends_with("The machines and all their files have been removed.\n"), "{told}");
-    if Lab::supported().is_err() {
-        assert!(!Path::new(&files(&told)).exists());
-        return;
-    }
-    // The lab's folder is named after the process that made it.
-    let base = std::env::var_os("STEADFAST_LAB_DIR").unwrap_or("/var/lib/steadfast-lab".into());
-    let mark = format!("{}-", demo.id());
-    let gone = || {
-        let entries = std::fs::read_dir(&base).into_iter().flatten().flatten();
-        entries.into_iter().all(|entry| !entry.file_name().to_string_lossy().starts_with(&mark))
-    };
-    lab::eventually("the lab to be gone", PATIENCE, gone);
-}
-
-#[test]
-#[ignore = "cargo xtask test"]
-fn an_unknown_scenario_is_a_usage_error_that_names_those_there_are() {
-    let output = demo().args(["--scenario", "leader-los"]).output().unwrap();
+fn unknown_scenario_is_usage_error_that_lists_scenarios() {
+    let output = demo_command(&["--scenario", "leader-los"]).output().unwrap();
     assert_eq!(output.status.code(), Some(2));
-    let said = String::from_utf8(output.stderr).unwrap();
-    assert!(said.contains("leader-loss, network-cut") && output.stdout.is_empty(), "{said}");
+    let error = String::from_utf8(output.stderr).unwrap();
+    assert!(error.contains("tour, leader-loss, network-cut, failover, q218922, all"), "{error}");
+    assert!(output.stdout.is_empty());
 }
