@@ -34,7 +34,7 @@ pub use job::{ChildProcess, Job, SpawnError, User};
 pub use marker::EnvironmentMarker;
 pub use output::Output;
 pub use own_program::{installed_program, is_program_replaced};
-pub use run::{RunResult, Termination, run};
+pub use run::{KILL_TIMEOUT, RunResult, Termination, run, run_until};
 pub use watched::{ProcessIdentity, WatchedProcess};
 
 #[cfg(test)]

@@ -34,6 +34,9 @@ pub struct RunResult {
 /// children behind that hold a pipe open.
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(20);
 
+/// How long after its deadline a run waits for the killed program to exit and for the rest of its output.
+pub const KILL_TIMEOUT: Duration = Duration::from_millis(40);
+
 /// Runs a program until it exits or `deadline` has elapsed. Dropping the future kills the program, its process group
 /// and all its descendants.
 ///
@@ -42,11 +45,30 @@ const DRAIN_TIMEOUT: Duration = Duration::from_millis(20);
 /// # Errors
 /// Fails if the program cannot be started.
 pub async fn run(job: &Job, deadline: Duration) -> Result<RunResult, SpawnError> {
+    kill_orphan(job, deadline).await?;
+    start_and_wait(job, Instant::now() + deadline).await
+}
+
+/// Like [`run`], with an absolute deadline that also covers killing an orphaned run.
+///
+/// After a timeout, this function awaits nothing beyond `until` + [`KILL_TIMEOUT`], however long the kill takes. An
+/// enclosing timeout that expires later therefore never discards the result and its output.
+///
+/// # Errors
+/// Fails if the program cannot be started.
+pub async fn run_until(job: &Job, until: Instant) -> Result<RunResult, SpawnError> {
+    kill_orphan(job, until.saturating_duration_since(Instant::now())).await?;
+    start_and_wait(job, until).await
+}
+
+async fn kill_orphan(job: &Job, timeout: Duration) -> Result<(), SpawnError> {
+    let Some(record) = job.pid_file.as_deref().map(PidFile) else { return Ok(()) };
+    record.kill_orphan(timeout).await.map_err(|pid| SpawnError::OrphanStillRunning { pid })
+}
+
+async fn start_and_wait(job: &Job, until: Instant) -> Result<RunResult, SpawnError> {
     let record = job.pid_file.as_deref().map(PidFile);
-    if let Some(record) = record {
-        record.kill_orphan(deadline).await.map_err(|pid| SpawnError::OrphanStillRunning { pid })?;
-    }
-    let until = Instant::now() + deadline;
+    let deadline = until.saturating_duration_since(Instant::now());
     let Ok(started) = timeout_at(until, job.clone().start()).await else {
         return Ok(start_timeout_result(job, deadline));
     };
@@ -63,11 +85,15 @@ pub async fn run(job: &Job, deadline: Duration) -> Result<RunResult, SpawnError>
         Err(_) => {
             running.0.kill_tree();
             // SIGKILL cannot be ignored, but a process in an uninterruptible system call exits only later.
-            let _ = tokio::time::timeout(DRAIN_TIMEOUT, running.0.wait()).await;
+            let _ = timeout_at(until + KILL_TIMEOUT / 2, running.0.wait()).await;
             Termination::TimedOut
         }
     };
-    running.0.drain_output(DRAIN_TIMEOUT).await;
+    if how == Termination::TimedOut {
+        let _ = timeout_at(until + KILL_TIMEOUT, running.0.drain_output(DRAIN_TIMEOUT)).await;
+    } else {
+        running.0.drain_output(DRAIN_TIMEOUT).await;
+    }
     let (output, errors) = (running.0.output(), running.0.errors());
     Ok(RunResult {
         termination: how,

@@ -17,6 +17,10 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
+use tokio::time::Instant;
+
+/// An action is killed this long before the deadline of its call, so that its output can still be reported.
+const REPORT_MARGIN: Duration = process::KILL_TIMEOUT.saturating_add(Duration::from_millis(10));
 
 /// State that is shared by all agents of a monitor.
 pub(super) struct SharedState {
@@ -70,11 +74,13 @@ struct AgentResource {
 
 impl Resource for AgentResource {
     fn call(self: Arc<Self>, request: Request) -> Future<Outcome> {
+        // The caller's timeout starts now, so it includes the time for fetching the metadata.
+        let until = Instant::now() + request.deadline;
         Box::pin(async move {
             let outcome = match request.verb {
                 Verb::Terminate => self.terminate(&request).await,
-                Verb::Validate => self.validate(&request).await,
-                _ => self.run_verb(&request).await,
+                Verb::Validate => self.validate(&request, until).await,
+                _ => self.run_verb(&request, until).await,
             };
             match filesystem::find_remaining_use(&self.instance, request.verb, &outcome).await {
                 Some(why) => Outcome::failed(Failure::Generic, why).with_output(&outcome.output),
@@ -103,7 +109,7 @@ impl AgentResource {
     }
 
     /// Runs the agent action that corresponds to the request's verb.
-    async fn run_verb(&self, request: &Request) -> Outcome {
+    async fn run_verb(&self, request: &Request, until: Instant) -> Outcome {
         let verb = request.verb;
         let metadata = self.metadata().await;
         let Some(action) = action_for_verb(verb, metadata.as_deref()) else { return unimplemented(verb) };
@@ -116,13 +122,13 @@ impl AgentResource {
         match verb {
             // An interval of zero would indicate a probe.
             Verb::LooksAlive => {
-                self.run_action(request, action, 0, checks.looks_alive_ms.max(1), promotable).await
+                self.run_action(request, until, action, 0, checks.looks_alive_ms.max(1), promotable).await
             }
             Verb::IsAlive => {
                 let levels = metadata.map_or_else(|| vec![0], |known| known.levels.clone());
-                self.run_deep_check(request, &levels, promotable).await
+                self.run_deep_check(request, until, &levels, promotable).await
             }
-            _ => self.run_action(request, action, 0, 0, promotable).await,
+            _ => self.run_action(request, until, action, 0, 0, promotable).await,
         }
     }
 
@@ -132,9 +138,14 @@ impl AgentResource {
     /// misconfigured (level 30) or failed (level 20). A failure at a level that has never succeeded is therefore
     /// ignored if a lower level succeeds, and that level is skipped from then on. Once a level has succeeded, its
     /// failures count.
-    async fn run_deep_check(&self, request: &Request, levels: &[u32], promotable: bool) -> Outcome {
+    async fn run_deep_check(
+        &self,
+        request: &Request,
+        until: Instant,
+        levels: &[u32],
+        promotable: bool,
+    ) -> Outcome {
         let interval_ms = self.instance.checks.is_alive_ms.max(1);
-        let until = tokio::time::Instant::now() + request.deadline;
         let (mut at, proven) = match *self.working_level_index.lock().unwrap_or_else(PoisonError::into_inner)
         {
             Some(at) => (at, true),
@@ -143,10 +154,13 @@ impl AgentResource {
         loop {
             let level = levels.get(at).copied().unwrap_or(0);
             let last = proven || level == 0;
-            let left = until.saturating_duration_since(tokio::time::Instant::now());
+            let now = Instant::now();
+            let left = until.saturating_duration_since(now);
             // Leave time for the next level in case this one hangs.
             let request = Request { deadline: if last { left } else { left / 2 }, ..request.clone() };
-            let outcome = self.run_action(&request, "monitor", level, interval_ms, promotable).await;
+            let outcome = self
+                .run_action(&request, now + request.deadline, "monitor", level, interval_ms, promotable)
+                .await;
             if outcome.is_success() {
                 *self.working_level_index.lock().unwrap_or_else(PoisonError::into_inner) = Some(at);
             }
@@ -160,15 +174,15 @@ impl AgentResource {
     async fn run_action(
         &self,
         request: &Request,
+        until: Instant,
         action: &str,
         level: u32,
         interval_ms: u64,
         promotable: bool,
     ) -> Outcome {
         let paths = self.shared.catalogue.paths();
-        if let Some(why) =
-            find_invalid_parameter(request.arguments.iter().map(|(name, value)| (name, value.clone())))
-        {
+        let arguments = request.arguments.iter().map(|(name, value)| (name, value.clone()));
+        if let Some(why) = find_invalid_parameter(arguments) {
             return Outcome::failed(Failure::NotConfigured, why);
         }
         let runs = tools::runs_dir(&self.context.place.run_dir);
@@ -180,11 +194,8 @@ impl AgentResource {
             Err(why) => return why,
         };
         let deadline = request.deadline;
-        let clone = clones::meta_attributes(
-            &self.context.cluster_facts().cluster,
-            &self.instance.id,
-            &self.context.place.node,
-        );
+        let (context, id) = (&self.context, &self.instance.id);
+        let clone = clones::meta_attributes(&context.cluster_facts().cluster, id, &context.place.node);
         let call = ActionCall {
             action,
             level,
@@ -196,12 +207,10 @@ impl AgentResource {
         let job = Job {
             environment: paths.build_environment(&self.named, &call),
             cgroup: cgroup.clone(),
-            pid_file: Some(runs.join(self.instance.id.file_name())),
+            pid_file: Some(runs.join(id.file_name())),
             ..Job::new(&self.named.file).arg(action)
         };
-        // Time out slightly before the caller's deadline, so that the agent's output can be reported.
-        let earlier = deadline.saturating_sub((deadline / 10).min(Duration::from_millis(50)));
-        let outcome = match process::run(&job, earlier).await {
+        let outcome = match process::run_until(&job, until - REPORT_MARGIN.min(deadline / 10)).await {
             Ok(ended) => code::action_outcome(request.verb, action, promotable, &ended),
             Err(error @ SpawnError::Run { .. }) => Outcome::failed(Failure::NotInstalled, error.to_string()),
             Err(error) => Outcome::failed(Failure::Generic, error.to_string()),
@@ -214,7 +223,7 @@ impl AgentResource {
     }
 
     /// Checks the parameters against the metadata first: agents ignore unknown ones and rarely name an invalid one.
-    async fn validate(&self, request: &Request) -> Outcome {
+    async fn validate(&self, request: &Request, until: Instant) -> Outcome {
         let metadata = match self.shared.catalogue.metadata(&self.named).await {
             Ok(metadata) => metadata,
             Err(why) => return Outcome::failed(Failure::NotInstalled, why),
@@ -225,7 +234,7 @@ impl AgentResource {
             return Outcome::failed(Failure::NotConfigured, all.join("; "));
         }
         match metadata.has_action("validate-all") {
-            true => self.run_action(request, "validate-all", 0, 0, false).await,
+            true => self.run_action(request, until, "validate-all", 0, 0, false).await,
             false => Outcome::done(),
         }
     }
@@ -251,7 +260,7 @@ impl AgentResource {
             return Outcome::failed(Failure::Generic, text);
         }
         let probe = Request { verb: Verb::Probe, deadline: time_limit, arguments: BTreeMap::new() };
-        let found = self.run_verb(&probe).await;
+        let found = self.run_verb(&probe, Instant::now() + time_limit).await;
         if let Some(cgroup) = cgroup {
             // Removal fails while the cgroup still contains processes.
             let _ = cgroup.remove();
@@ -268,10 +277,10 @@ impl AgentResource {
     }
 
     async fn kill_marked(&self, time_limit: Duration) -> bool {
-        let (mark, until) = (process_mark(self.agent_instance()), tokio::time::Instant::now() + time_limit);
+        let (mark, until) = (process_mark(self.agent_instance()), Instant::now() + time_limit);
         // Processes that are forked in the meantime are killed in the next iteration.
         while mark.signal(Signal::KILL) > 0 {
-            if tokio::time::Instant::now() >= until {
+            if Instant::now() >= until {
                 return false;
             }
             tokio::time::sleep(Duration::from_millis(2)).await;
