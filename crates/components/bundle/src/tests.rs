@@ -1,6 +1,6 @@
 //! Tests that a valid bundle is accepted, and that a malformed or modified one is rejected.
 
-// needs-packages: rpm
+// needs-packages-full: rpm
 
 use crate::contents::{contents_with_limit, store_packaged_files};
 use crate::header::{BLOCK, MANIFEST, blob_name, header, padding};
@@ -160,12 +160,8 @@ fn contents_include_packaged_files() {
     assert!(store.has(&hash), "the file is stored for later repairs");
 }
 
-/// Builds an RPM package. Prints SKIPPED and returns `None` if rpmbuild is not installed.
-fn rpm(version: &str) -> Option<Vec<u8>> {
-    if Command::new("rpmbuild").arg("--version").stdout(Stdio::null()).status().is_err() {
-        eprintln!("SKIPPED: rpmbuild is not installed");
-        return None;
-    }
+/// Builds an RPM package with rpmbuild.
+fn rpm(version: &str) -> Vec<u8> {
     let work = tempfile::tempdir().unwrap();
     let spec = format!(
         "Name: tool\nEpoch: 1\nVersion: {version}\nRelease: 1\nSummary: x\nLicense: x\nBuildArch: noarch\n\
@@ -177,12 +173,16 @@ fn rpm(version: &str) -> Option<Vec<u8>> {
     let mut build = Command::new("rpmbuild");
     build.args(["--quiet", "-bb", "--define", &top]).arg(work.path().join("tool.spec"));
     assert!(build.status().unwrap().success());
-    Some(std::fs::read(work.path().join(format!("RPMS/noarch/tool-{version}-1.noarch.rpm"))).unwrap())
+    std::fs::read(work.path().join(format!("RPMS/noarch/tool-{version}-1.noarch.rpm"))).unwrap()
 }
 
 #[test]
+#[ignore = "cargo xtask test --full"]
 fn rpm_and_deb_packages_can_be_mixed() {
-    let Some(rpm) = rpm("4.1") else { return };
+    if Command::new("rpmbuild").arg("--version").stdout(Stdio::null()).status().is_err() {
+        return lab::skip("rpm_and_deb_packages_can_be_mixed", "rpmbuild is not installed");
+    }
+    let rpm = rpm("4.1");
     let config = format!(
         "{BUNDLE_TOML}packages = [\"tool.rpm\"]\n[floors]\ntool = \"1:4.0-1\"\nhelper = \"4.0\"\nother = \"4.0\"\n\
          third = {{ version = \"4.0\", scheme = \"rpm\" }}\n"
@@ -224,7 +224,10 @@ fn oversized_package_returns_error() {
     let store = Store::open(&dir.path().join("store")).unwrap();
     open(Cursor::new(&bytes)).unwrap().read_blobs(&bundle, &mut |hash, from| store.put(hash, from)).unwrap();
     let error = contents_with_limit(&bundle, &store, &System::default(), 1 << 20).unwrap_err().to_string();
-    assert!(error.contains("the package helper: it has files of more than 1048576 bytes"), "{error}");
+    assert!(
+        error.contains("the package helper: the package contains files of more than 1048576 bytes"),
+        "{error}"
+    );
 }
 
 #[test]
@@ -236,15 +239,15 @@ fn invalid_signature_is_rejected_before_blobs_are_read() {
         let manifest = Versioned::encode(SignedBundle { text: text.clone(), signatures });
         build_archive(&[(header(MANIFEST, manifest.len() as u64), &manifest)])
     };
-    assert_rejected(&by("mallory", 2), "`mallory` may not sign");
-    assert_rejected(&by("alice", 2), "with another key");
+    assert_rejected(&by("mallory", 2), "`mallory` is not an enrolled signer");
+    assert_rejected(&by("alice", 2), "used a different key");
     let late =
         open(Cursor::new(&bytes)).unwrap().verified_manifest(&signers(), at(9_000)).unwrap_err().to_string();
-    assert!(late.contains("the key has expired"), "{late}");
+    assert!(late.contains("has an expired key"), "{late}");
     let at = bytes.windows(5).position(|window| window == b"loses").unwrap();
     let mut changed = bytes;
     changed[at] = b'L';
-    assert_rejected(&changed, "signed something else");
+    assert_rejected(&changed, "signed different content");
 }
 
 #[test]
@@ -363,7 +366,10 @@ fn source_dir_errors_include_line_number() {
     let dir = create_source_dir(BUNDLE_TOML);
     write_file(dir.path(), "packages/helper.rpm", b"x");
     let error = source_dir::read(dir.path(), None, at(0)).unwrap_err().to_string();
-    assert!(error.contains("packages/helper.rpm: it is no package"), "{error}");
+    assert!(
+        error.contains("packages/helper.rpm: the file is neither a Debian package nor an RPM package"),
+        "{error}"
+    );
     std::fs::remove_file(dir.path().join("packages/helper.rpm")).unwrap();
     std::os::unix::net::UnixListener::bind(dir.path().join("files/socket")).unwrap();
     let error = source_dir::read(dir.path(), None, at(0)).unwrap_err().to_string();

@@ -59,10 +59,11 @@ mod tests {
     use super::*;
 
     #[test]
+    #[ignore = "cargo xtask test"]
     fn system_cache_lists_libc_and_corrupt_cache_does_not_panic() {
         let Ok(whole) = std::fs::read("/etc/ld.so.cache") else {
-            eprintln!("SKIPPED this_machines_cache_names_its_c_library: there is no cache here");
-            return;
+            let test = "system_cache_lists_libc_and_corrupt_cache_does_not_panic";
+            return lab::machine_lacks(test, "/etc/ld.so.cache");
         };
         let cache = Cache::parse(&whole).unwrap();
         assert!(cache.files("libc.so.6").any(Path::exists));

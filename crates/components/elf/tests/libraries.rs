@@ -280,12 +280,15 @@ fn corrupt_library_does_not_panic() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn system_libraries_are_loadable() {
     for library in ["libc.so.6", "libgcc_s.so.1", "libstdc++.so.6", "libcrypto.so.3", "libsystemd.so.0"] {
         let path = Path::new("/usr/lib").join(format!("{}-linux-gnu", std::env::consts::ARCH)).join(library);
         if path.exists() {
             let check = check(&path);
             assert!(check.is_loadable(), "{library}: {:?}", check.problems);
+        } else {
+            lab::machine_lacks("system_libraries_are_loadable", &path.display().to_string());
         }
     }
 }

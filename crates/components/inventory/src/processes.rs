@@ -131,7 +131,8 @@ mod tests {
     fn replaced_running_program_is_stale() {
         let dir = tempfile::tempdir().unwrap();
         let program = dir.path().join("sleeper");
-        std::fs::copy("/bin/sleep", &program).unwrap();
+        // A child of another test could inherit a descriptor that is open for writing, and the spawn would fail.
+        assert!(std::process::Command::new("cp").arg("/bin/sleep").arg(&program).status().unwrap().success());
         let mut child = std::process::Command::new(&program).arg("1000").spawn().unwrap();
         let is_program = |path: &Path| path == program;
         // `spawn` may return before the kernel has mapped the program.

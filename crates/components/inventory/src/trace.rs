@@ -155,6 +155,7 @@ mod tests {
 
     /// The shell waits on its standard input until the tracer has attached.
     #[test]
+    #[ignore = "cargo xtask test"]
     fn trace_records_files_with_computed_names() {
         let mut shell = Command::new("/bin/sh")
             .args(["-c", "read go; name=ca; /bin/${name}t /usr/share/common-licenses/GPL-3 /etc/hostname"])

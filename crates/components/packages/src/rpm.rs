@@ -240,16 +240,18 @@ fn run_query(mut command: Command) -> Result<String, DatabaseError> {
     }
 }
 
+// needs-packages-full: rpm
 #[cfg(test)]
 mod tests {
     //! Tests against a real rpm database: packages are built and installed under a temporary root.
 
     use super::*;
 
-    fn rpm_is_installed() -> bool {
+    /// Returns whether rpm is installed. If not, records the test as skipped.
+    fn rpm_is_installed(test: &str) -> bool {
         let is_installed = Command::new("rpmbuild").arg("--version").stdout(Stdio::null()).status().is_ok();
         if !is_installed {
-            eprintln!("SKIPPED: rpm is not installed");
+            lab::skip(test, "rpmbuild is not installed");
         }
         is_installed
     }
@@ -290,8 +292,9 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "cargo xtask test --full"]
     fn file_owners_match_rpm_database() {
-        if !rpm_is_installed() {
+        if !rpm_is_installed("file_owners_match_rpm_database") {
             return;
         }
         let root = tempfile::tempdir().unwrap();
@@ -315,8 +318,9 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "cargo xtask test --full"]
     fn kernels_are_installed_side_by_side() {
-        if !rpm_is_installed() {
+        if !rpm_is_installed("kernels_are_installed_side_by_side") {
             return;
         }
         let root = tempfile::tempdir().unwrap();
@@ -337,8 +341,9 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "cargo xtask test --full"]
     fn unsigned_package_is_installed_despite_strict_policy() {
-        if !rpm_is_installed() {
+        if !rpm_is_installed("unsigned_package_is_installed_despite_strict_policy") {
             return;
         }
         let (root, work) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
@@ -356,8 +361,9 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "cargo xtask test --full"]
     fn unmet_dependency_is_reported_and_changes_nothing() {
-        if !rpm_is_installed() {
+        if !rpm_is_installed("unmet_dependency_is_reported_and_changes_nothing") {
             return;
         }
         let root = tempfile::tempdir().unwrap();
@@ -375,8 +381,9 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "cargo xtask test --full"]
     fn rpm_lock_holder_is_identified() {
-        if !rpm_is_installed() {
+        if !rpm_is_installed("rpm_lock_holder_is_identified") {
             return;
         }
         let root = tempfile::tempdir().unwrap();
@@ -401,8 +408,9 @@ mod tests {
     }
 
     #[test]
-    fn damaged_database_is_reported() {
-        if !rpm_is_installed() {
+    #[ignore = "cargo xtask test --full"]
+    fn damaged_rpm_database_is_reported() {
+        if !rpm_is_installed("damaged_rpm_database_is_reported") {
             return;
         }
         let root = tempfile::tempdir().unwrap();

@@ -67,7 +67,7 @@ fn invalid_parameters_are_reported_with_location_and_suggestion() {
             "unknown parameter `cidr_netmsk` in resource `vip` (type `ocf:heartbeat:IPaddr2`)",
             Some("cidr_netmask"),
         ),
-        (11, 13, "`arp_count` of resource `vip` must be a whole number, not `many`", None),
+        (11, 13, "`arp_count` of resource `vip` must be an integer, not `many`", None),
     ];
     assert_eq!(actual, expected);
     assert!(found.iter().all(|finding| finding.severity == Severity::Error));

@@ -33,11 +33,20 @@ fn deep_nesting_does_not_overflow_the_stack() {
     assert!(parse(&deep).is_err());
 }
 
+const GARBAGE: [&str; 10] = ["=\n", "\0", "a", "\"", "a=[,,", "[[x]]\n", "a=1\n", "'''", "\\", "é=\n"];
+
 #[test]
 fn garbage_produces_bounded_diagnostics() {
-    for garbage in ["=\n", "\0", "a", "\"", "a=[,,", "[[x]]\n", "a=1\n", "'''", "\\", "é=\n"] {
-        first_error(&garbage.repeat(TEXT_BYTES_MAX / garbage.len()));
+    for garbage in GARBAGE {
         first_error(&garbage.repeat(10_000));
+    }
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn garbage_of_maximum_size_produces_bounded_diagnostics() {
+    for garbage in GARBAGE {
+        first_error(&garbage.repeat(TEXT_BYTES_MAX / garbage.len()));
     }
 }
 
@@ -89,12 +98,13 @@ fn groups(count: usize, keys: impl Fn(usize) -> String) -> String {
 
 #[test]
 fn long_group_chains_are_accepted_and_long_cycles_rejected() {
+    let count = if std::env::var_os("STEADFAST_FULL_TESTS").is_some() { GROUPS_MAX } else { GROUPS_MAX / 5 };
     for key in ["start_after", "prefer_after", "runs_with"] {
         let chain = |i: usize| if i == 0 { String::new() } else { format!("{key}=[\"{}\"]", i - 1) };
-        let parsed = parse(&groups(GROUPS_MAX, chain)).expect("a chain is not a cycle");
-        assert_eq!(parsed.spec.groups.len(), GROUPS_MAX);
-        let cycle = |i: usize| format!("{key}=[\"{}\"]", (i + GROUPS_MAX - 1) % GROUPS_MAX);
-        let message = first_error(&groups(GROUPS_MAX, cycle));
+        let parsed = parse(&groups(count, chain)).expect("a chain is not a cycle");
+        assert_eq!(parsed.spec.groups.len(), count);
+        let cycle = |i: usize| format!("{key}=[\"{}\"]", (i + count - 1) % count);
+        let message = first_error(&groups(count, cycle));
         assert!(message.contains("cycle between groups: ") && message.len() < 1_000, "{message}");
     }
 }

@@ -75,8 +75,12 @@ fn hostile_value() -> impl Strategy<Value = Value> {
     ]
 }
 
+fn case_count() -> u32 {
+    if std::env::var_os("STEADFAST_FULL_TESTS").is_some() { 64 } else { 6 }
+}
+
 proptest! {
-    #![proptest_config(ProptestConfig { failure_persistence: None, cases: 64, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { failure_persistence: None, cases: case_count(), ..ProptestConfig::default() })]
 
     #[test]
     fn every_message_stays_one_short_line_without_control_characters(value in hostile_value()) {

@@ -1,18 +1,25 @@
 //! Tests of fence devices, with shell scripts as agents and with Debian's fence agents.
 
-// needs-packages: fence-agents
+// needs-packages-full: fence-agents
 
 use super::*;
 use crate::file::parse;
 use std::os::unix::fs::PermissionsExt as _;
+
+/// Writes a file through a shell. A child of another test could inherit a descriptor of this process, and a file that
+/// is open for writing cannot be executed.
+fn write_file(path: &Path, text: &str, mode: u32) {
+    let script = format!(r#"printf %s "$1" >"$0" && chmod {mode:o} "$0""#);
+    let status = std::process::Command::new("/bin/sh").args(["-c", &script]).arg(path).arg(text).status();
+    assert!(status.unwrap().success());
+}
 
 /// Creates a device whose agent is `script`. In the script, `$action` is the requested action and `$state` is the path
 /// of a scratch file.
 fn device(dir: &Path, script: &str) -> Device {
     let write = |name: &str, text: String, mode| {
         let path = dir.join(name);
-        std::fs::write(&path, text).unwrap();
-        std::fs::set_permissions(&path, std::fs::Permissions::from_mode(mode)).unwrap();
+        write_file(&path, &text, mode);
         path
     };
     let state = dir.join("state");
@@ -119,9 +126,13 @@ async fn password_in_agent_output_is_redacted() {
 }
 
 #[tokio::test]
+#[ignore = "cargo xtask test --full"]
 async fn debian_agents_work_unmodified_and_metadata_is_used() {
     if !Path::new("/usr/sbin/fence_dummy").exists() {
-        return lab::machine_lacks("the_agents_of_debian_work_unmodified", "fence-agents");
+        return lab::skip(
+            "debian_agents_work_unmodified_and_metadata_is_used",
+            "fence-agents is not installed",
+        );
     }
     let dir = tempfile::tempdir().unwrap();
     let text = format!("agent=fence_dummy\nstatus-file={}/plug\ndelay=0", dir.path().display());
@@ -205,15 +216,15 @@ fn real_fence_sbd(dir: &Path, options: &str) -> Device {
     let script = format!(
         "#!/bin/sh\ncase $3 in list) echo 0 n2 clear;; message) echo $4 $5 >>{dir_text}/log;; esac\n"
     );
-    std::fs::write(&sbd, script).unwrap();
-    std::fs::set_permissions(&sbd, std::fs::Permissions::from_mode(0o700)).unwrap();
+    write_file(&sbd, &script, 0o700);
     Device::parse(&format!("agent=fence_sbd\nplug=n2\nsbd_path={dir_text}/sbd\n{options}")).unwrap()
 }
 
 #[tokio::test]
+#[ignore = "cargo xtask test --full"]
 async fn real_fence_sbd_resets_node() {
     if !Path::new("/usr/sbin/fence_sbd").exists() {
-        return lab::machine_lacks("real_fence_sbd_resets_node", "fence-agents");
+        return lab::skip("real_fence_sbd_resets_node", "fence-agents is not installed");
     }
     let dir = tempfile::tempdir().unwrap();
     let device = real_fence_sbd(dir.path(), "devices=/dev/null\nmethod=onoff");
@@ -223,9 +234,13 @@ async fn real_fence_sbd_resets_node() {
 }
 
 #[tokio::test]
+#[ignore = "cargo xtask test --full"]
 async fn real_agent_obeys_device_timeout_and_reports_cause() {
     if !Path::new("/usr/sbin/fence_sbd").exists() {
-        return lab::machine_lacks("a_real_agent_is_limited_by_our_timeout", "fence-agents");
+        return lab::skip(
+            "real_agent_obeys_device_timeout_and_reports_cause",
+            "fence-agents is not installed",
+        );
     }
     let dir = tempfile::tempdir().unwrap();
     let error =

@@ -61,6 +61,7 @@ fn own_namespaces(lab: &Lab) -> BTreeSet<PathBuf> {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_lab_that_ends_in_order_leaves_nothing() {
     let Some(lab) = lab::or_skip("a_lab_that_ends_in_order_leaves_nothing", 2) else { return };
     // Something that does not want to go: in a session of its own, deaf to signals, frozen.
@@ -78,6 +79,7 @@ fn a_lab_that_ends_in_order_leaves_nothing() {
 
 /// This test starts itself once more: the second process makes a lab and is killed in the middle.
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_lab_whose_process_is_killed_leaves_nothing() {
     const DOOMED: &str = "STEADFAST_LAB_TEST_DOOMED";
     let name = "a_lab_whose_process_is_killed_leaves_nothing";
@@ -94,7 +96,7 @@ fn a_lab_whose_process_is_killed_leaves_nothing() {
     }
 
     let mut doomed = Command::new(env::current_exe().expect("it has a path"))
-        .args(["--exact", &format!("cleanup::{name}"), "--nocapture"])
+        .args(["--exact", &format!("cleanup::{name}"), "--ignored", "--nocapture"])
         .env(DOOMED, "1")
         .stdout(Stdio::piped())
         .spawn()
@@ -120,6 +122,7 @@ fn a_lab_whose_process_is_killed_leaves_nothing() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn sweeping_removes_what_a_killed_reaper_left_and_spares_the_living() {
     let name = "sweeping_removes_what_a_killed_reaper_left_and_spares_the_living";
     let Some(lab) = lab::or_skip(name, 1) else { return };

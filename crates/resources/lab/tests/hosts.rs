@@ -12,6 +12,7 @@ use lab::{LabError, Network};
 const COUNT: &str = "i=0; while :; do i=$((i+1)); echo $i; echo $i >/tmp/count; sleep 0.01; done";
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_host_is_a_machine_of_its_own() {
     let Some(lab) = lab::or_skip("a_host_is_a_machine_of_its_own", 2) else { return };
     let [n1, n2] = lab.hosts() else { unreachable!("two were asked for") };
@@ -39,6 +40,7 @@ fn a_host_is_a_machine_of_its_own() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_command_behaves_like_a_child_of_this_process() {
     let Some(lab) = lab::or_skip("a_command_behaves_like_a_child_of_this_process", 1) else { return };
     let n1 = &lab.hosts()[0];
@@ -55,6 +57,7 @@ fn a_command_behaves_like_a_child_of_this_process() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn orphans_that_have_ended_are_in_no_list_of_processes() {
     let Some(lab) = lab::or_skip("orphans_that_have_ended_are_in_no_list_of_processes", 1) else { return };
     let n1 = &lab.hosts()[0];
@@ -71,6 +74,7 @@ fn orphans_that_have_ended_are_in_no_list_of_processes() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_daemon_is_found_by_name_and_ends_when_told() {
     let Some(lab) = lab::or_skip("a_daemon_is_found_by_name_and_ends_when_told", 1) else { return };
     let n1 = &lab.hosts()[0];
@@ -93,6 +97,7 @@ fn a_daemon_is_found_by_name_and_ends_when_told() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_frozen_host_and_a_frozen_daemon_stand_still_and_go_on() {
     let Some(lab) = lab::or_skip("a_frozen_host_and_a_frozen_daemon_stand_still_and_go_on", 2) else {
         return;
@@ -135,6 +140,7 @@ fn a_frozen_host_and_a_frozen_daemon_stand_still_and_go_on() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_killed_host_keeps_its_disk_and_starts_again() {
     let Some(lab) = lab::or_skip("a_killed_host_keeps_its_disk_and_starts_again", 2) else { return };
     let [n1, n2] = lab.hosts() else { unreachable!("two were asked for") };
@@ -159,6 +165,7 @@ fn a_killed_host_keeps_its_disk_and_starts_again() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn peers_of_a_killed_host_hear_silence_not_a_closed_connection() {
     let Some(lab) = lab::or_skip("peers_of_a_killed_host_hear_silence_not_a_closed_connection", 2) else {
         return;
@@ -183,6 +190,7 @@ fn peers_of_a_killed_host_hear_silence_not_a_closed_connection() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_small_disk_fills_and_empties() {
     let Some(lab) = lab::or_skip("a_small_disk_fills_and_empties", 1) else { return };
     let n1 = &lab.hosts()[0];
@@ -202,6 +210,7 @@ fn fs_remove(host: &lab::Host, path: &str) {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_clock_is_off_and_jumps_under_a_running_program() {
     let name = "a_clock_is_off_and_jumps_under_a_running_program";
     let Some(lab) = lab::or_skip(name, 1) else { return };
@@ -231,6 +240,7 @@ fn a_clock_is_off_and_jumps_under_a_running_program() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn sixteen_hosts_fit() {
     let Some(lab) = lab::or_skip("sixteen_hosts_fit", 16) else { return };
     let (first, last) = (&lab.hosts()[0], &lab.hosts()[15]);
@@ -239,6 +249,7 @@ fn sixteen_hosts_fit() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn an_attached_disk_survives_a_power_loss() {
     let Some(lab) = lab::or_skip("an_attached_disk_survives_a_power_loss", 2) else { return };
     let [n1, n2] = lab.hosts() else { unreachable!("two were asked for") };

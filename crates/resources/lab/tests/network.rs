@@ -16,6 +16,7 @@ fn everywhere(from: &Host, to: &Host, check: fn(&Host, &Host, std::net::IpAddr))
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn hosts_hear_each_other_on_both_networks_in_both_families() {
     let Some(lab) = lab::or_skip("hosts_hear_each_other_on_both_networks_in_both_families", 3) else {
         return;
@@ -28,6 +29,7 @@ fn hosts_hear_each_other_on_both_networks_in_both_families() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_cut_acts_on_its_direction_and_its_network_only_and_heals() {
     let Some(lab) = lab::or_skip("a_cut_acts_on_its_direction_and_its_network_only_and_heals", 3) else {
         return;
@@ -53,6 +55,7 @@ fn a_cut_acts_on_its_direction_and_its_network_only_and_heals() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn an_isolated_host_is_alone_and_a_split_has_two_sides() {
     let Some(lab) = lab::or_skip("an_isolated_host_is_alone_and_a_split_has_two_sides", 4) else { return };
     let [n1, n2, n3, n4] = lab.hosts() else { unreachable!("four were asked for") };
@@ -70,6 +73,7 @@ fn an_isolated_host_is_alone_and_a_split_has_two_sides() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn some_frames_get_lost_and_some_arrive() {
     let Some(lab) = lab::or_skip("some_frames_get_lost_and_some_arrive", 2) else { return };
     let [n1, n2] = lab.hosts() else { unreachable!("two were asked for") };
@@ -83,6 +87,7 @@ fn some_frames_get_lost_and_some_arrive() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_pulled_cable_takes_the_carrier_and_one_network_only() {
     let Some(lab) = lab::or_skip("a_pulled_cable_takes_the_carrier_and_one_network_only", 2) else { return };
     let [n1, n2] = lab.hosts() else { unreachable!("two were asked for") };
@@ -101,6 +106,7 @@ fn a_pulled_cable_takes_the_carrier_and_one_network_only() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn the_machine_s_own_network_is_untouched() {
     let before = fs::read_to_string("/proc/net/dev").expect("readable").lines().count();
     let Some(_lab) = lab::or_skip("the_machine_s_own_network_is_untouched", 2) else { return };
@@ -109,6 +115,7 @@ fn the_machine_s_own_network_is_untouched() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_cut_of_one_protocol_spares_the_other_and_is_restored_alone() {
     let Some(lab) = lab::or_skip("a_cut_of_one_protocol_spares_the_other_and_is_restored_alone", 2) else {
         return;

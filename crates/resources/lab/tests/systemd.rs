@@ -1,5 +1,7 @@
 //! A host whose process 1 is a real systemd.
 
+// needs-packages: systemd
+
 use lab::{Host, Init, Lab};
 
 /// A lab of one such host, or nothing where that cannot be.
@@ -22,6 +24,7 @@ fn systemctl(host: &Host, args: &[&str]) -> String {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_host_boots_systemd_and_loses_it_with_its_power() {
     let Some(lab) = lab("a_host_boots_systemd_and_loses_it_with_its_power") else { return };
     let n1 = &lab.hosts()[0];

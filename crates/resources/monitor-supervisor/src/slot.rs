@@ -352,7 +352,7 @@ impl Slot {
             // The same reason was reported already, perhaps for other types.
             (Availability::Unavailable(before), Availability::Unavailable(now)) if before.why == now.why => {}
             (_, Availability::Unavailable(UnavailableError { event: Some(event), .. })) => {
-                (self.shared.raise)(event.clone())
+                (self.shared.raise)(event.clone());
             }
             (
                 Availability::Unavailable(UnavailableError { event: Some(_), .. }),

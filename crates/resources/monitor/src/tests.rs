@@ -7,6 +7,7 @@ mod health_check;
 mod network_name;
 mod ocf;
 mod periodic_checks;
+mod ports;
 mod process;
 mod scripted;
 mod tables;

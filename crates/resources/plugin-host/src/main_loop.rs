@@ -264,7 +264,7 @@ impl MainLoop {
     fn route_call(&mut self, call: u64, id: &ResourceId, request: Request) {
         match self.resources.get_mut(id) {
             Some(resource) if !resource.is_closing() => {
-                resource.enqueue_call(call, request, &mut self.context)
+                resource.enqueue_call(call, request, &mut self.context);
             }
             _ => {
                 let outcome = Outcome::failed(Failure::Undefined, format!("{id} was not opened"));

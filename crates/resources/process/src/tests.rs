@@ -50,7 +50,8 @@ fn arguments_are_passed_verbatim() {
 
 #[test]
 fn timeout_kills_process_group_that_ignores_sigterm() {
-    let (how, output) = run_script("trap '' TERM; sleep 1000 & echo $!; wait", Duration::from_millis(200));
+    // Long enough for a busy machine to start the shell, which prints the PID of its child.
+    let (how, output) = run_script("trap '' TERM; sleep 1000 & echo $!; wait", Duration::from_secs(2));
     assert_eq!(how, Termination::TimedOut);
     let child: i32 = output.trim().parse().unwrap();
     let deadline = std::time::Instant::now() + TEST_TIMEOUT;
@@ -68,9 +69,10 @@ fn output_is_bounded_and_child_holding_pipe_is_not_awaited() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn child_does_not_inherit_oom_protection() {
     if std::fs::write("/proc/self/oom_score_adj", "-900").is_err() {
-        return eprintln!("SKIPPED: it takes root to protect a process from the end of memory");
+        return lab::machine_lacks("child_does_not_inherit_oom_protection", "CAP_SYS_RESOURCE for tests");
     }
     // The parent may reset the value shortly after the program has started.
     let script =
@@ -105,11 +107,14 @@ fn exit_is_detected_and_reused_pid_does_not_match() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn cgroup_tracks_process_that_leaves_process_group() {
     let configured = std::env::var_os("STEADFAST_TEST_CGROUP").map(std::path::PathBuf::from);
     let Some(base) = configured.or_else(Cgroup::writable_base) else {
-        eprintln!("SKIPPED cgroup_tracks_process_that_leaves_process_group: no writable cgroup of version 2");
-        return;
+        return lab::skip(
+            "cgroup_tracks_process_that_leaves_process_group",
+            "no writable cgroup v2 hierarchy",
+        );
     };
     with_runtime(async {
         let cgroup =

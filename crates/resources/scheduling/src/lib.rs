@@ -91,13 +91,21 @@ impl Drop for LoweredPriorityGuard {
 mod tests {
     use super::*;
 
-    /// Whether this process may use real-time scheduling.
-    fn is_permitted() -> bool {
-        std::thread::spawn(|| make_real_time().is_ok()).join().unwrap()
+    /// Whether this process may use real-time scheduling. If not, records the test as skipped.
+    fn is_permitted(test: &str) -> bool {
+        let is_permitted = std::thread::spawn(|| make_real_time().is_ok()).join().unwrap();
+        if !is_permitted {
+            lab::machine_lacks(test, "permission for real-time scheduling");
+        }
+        is_permitted
     }
 
     #[test]
+    #[ignore = "cargo xtask test"]
     fn children_of_real_time_thread_have_normal_priority() {
+        if !is_permitted("children_of_real_time_thread_have_normal_priority") {
+            return;
+        }
         let (own, threads, program) = std::thread::spawn(|| {
             let _ = make_real_time();
             let thread = std::thread::spawn(is_real_time).join().unwrap();
@@ -108,13 +116,17 @@ mod tests {
         })
         .join()
         .unwrap();
-        assert_eq!(own, is_permitted());
+        assert!(own);
         assert!(!threads);
         assert_eq!(program, "0");
     }
 
     #[test]
+    #[ignore = "cargo xtask test"]
     fn priority_is_lowered_for_long_work_and_restored() {
+        if !is_permitted("priority_is_lowered_for_long_work_and_restored") {
+            return;
+        }
         let start = || {
             let _ = make_real_time();
         };
@@ -126,6 +138,6 @@ mod tests {
             (work, failed, tokio::task::spawn_blocking(is_real_time).await.unwrap())
         });
         assert!(!work && failed);
-        assert_eq!(after, is_permitted());
+        assert!(after);
     }
 }

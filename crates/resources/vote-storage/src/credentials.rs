@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn file_with_wrong_type_mode_size_or_owner_is_rejected() {
+    fn file_with_wrong_type_mode_or_size_is_rejected() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("s3");
         let problem = |path: &Path| read_credentials(path).map(drop).unwrap_err();
@@ -126,9 +126,19 @@ mod tests {
         assert!(read_credentials(&path).is_ok());
         std::fs::write(&path, "#".repeat(16 * 1024 + 1)).unwrap();
         assert!(problem(&path).0.contains("larger than 16384 bytes"));
-        if geteuid().is_root() {
-            std::os::unix::fs::chown(&path, Some(65534), None).unwrap();
-            assert!(problem(&path).1.contains("chown 0"));
+    }
+
+    #[test]
+    #[ignore = "cargo xtask test"]
+    fn file_of_another_user_is_rejected() {
+        if !geteuid().is_root() {
+            return lab::skip("file_of_another_user_is_rejected", "changing a file's owner requires root");
         }
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, "access_key = a\nsecret_key = b\n").unwrap();
+        assert!(read_credentials(file.path()).is_ok());
+        std::os::unix::fs::chown(&file, Some(65534), None).unwrap();
+        let (text, remedy) = read_credentials(file.path()).map(drop).unwrap_err();
+        assert!(remedy.contains("chown 0"), "{text}; {remedy}");
     }
 }

@@ -90,7 +90,7 @@ fn node_with_irreplaceable_group_is_postponed_or_waits() {
     let keeps = |ids: &[u64]| {
         let mut members = members();
         ids.iter().for_each(|id| {
-            members.get_mut(&NodeId(*id)).unwrap().irreplaceable_groups = vec!["db".to_owned()]
+            members.get_mut(&NodeId(*id)).unwrap().irreplaceable_groups = vec!["db".to_owned()];
         });
         members
     };

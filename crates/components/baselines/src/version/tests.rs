@@ -169,8 +169,12 @@ fn assert_total_order(order: impl Fn(&str, &str) -> Ordering, [a, b, c]: [&str; 
     }
 }
 
+fn case_count() -> u32 {
+    if std::env::var_os("STEADFAST_FULL_TESTS").is_some() { 20_000 } else { 1_000 }
+}
+
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(20_000))]
+    #![proptest_config(ProptestConfig::with_cases(case_count()))]
 
     #[test]
     fn comparison_is_total_order(a in text(), b in text(), c in text()) {

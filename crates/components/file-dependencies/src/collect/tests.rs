@@ -1,6 +1,7 @@
 //! Tests of dependency collection, with generated files and with the files of this machine.
 
-// needs-packages: resource-agents
+// needs-packages: iproute2, nginx-light
+// needs-packages-full: resource-agents
 
 use crate::{Closure, Reason, Root, SearchPaths, collect_files};
 use std::collections::BTreeMap;
@@ -148,11 +149,12 @@ fn unit_depends_on_its_files_and_programs() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn system_programs_resolve_without_problems() {
     let machine = Machine::new();
     for name in ["sh", "ls", "ip", "nginx"] {
         if !["/usr/bin", "/usr/sbin", "/bin", "/sbin"].iter().any(|dir| Path::new(dir).join(name).exists()) {
-            eprintln!("SKIPPED: no {name}");
+            lab::skip("system_programs_resolve_without_problems", &format!("{name} is not installed"));
             continue;
         }
         let mut places = machine.places();
@@ -165,12 +167,12 @@ fn system_programs_resolve_without_problems() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --full"]
 fn installed_agents_are_analyzed() {
     let places = SearchPaths::of_this_machine();
     let dir = places.ocf_root.join("resource.d/heartbeat");
     let Ok(entries) = std::fs::read_dir(&dir) else {
-        eprintln!("SKIPPED: no agents in {}", dir.display());
-        return;
+        return lab::skip("installed_agents_are_analyzed", "resource-agents is not installed");
     };
     let names: Vec<String> =
         entries.flatten().filter_map(|entry| entry.file_name().into_string().ok()).collect();
@@ -187,5 +189,4 @@ fn installed_agents_are_analyzed() {
     for part in ["ocf-shellfuncs", "findif.sh", "bin/ip", "resource.d/heartbeat/IPaddr2"] {
         assert!(has(part), "{part}: {:#?}", closure.files.keys());
     }
-    eprintln!("IPaddr2: {} files", closure.files.len());
 }

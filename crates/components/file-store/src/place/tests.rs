@@ -127,12 +127,17 @@ fn directory_at_target_is_reported_with_remedy() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn xattrs_are_preserved_unless_specified() {
     let fixture = Fixture::new();
     let path = fixture.path("x");
     std::fs::write(&path, b"old").unwrap();
-    if setxattr(&path, "user.label", b"kept", XattrFlags::empty()).is_err() {
-        return; // The file system does not support extended attributes.
+    match setxattr(&path, "user.label", b"kept", XattrFlags::empty()) {
+        Err(rustix::io::Errno::NOTSUP) => {
+            let requirement = "extended attributes in its temporary directory";
+            return lab::machine_lacks("xattrs_are_preserved_unless_specified", requirement);
+        }
+        result => result.unwrap(),
     }
     let mut state = fixture.file(b"new", 0o644);
     apply_path_state(&path, &state, &fixture.store).unwrap();

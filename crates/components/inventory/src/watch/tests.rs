@@ -1,17 +1,17 @@
 //! Tests of fanotify notifications on this machine's file system.
 
-// needs-packages: btrfs-progs
+// needs-packages-full: btrfs-progs
 
 use super::*;
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 
 /// Creates a watch, or reports the test as skipped, for example in a container without the required privileges.
-fn watch() -> Option<Watch> {
+fn watch_or_skip(test: &str) -> Option<Watch> {
     match Watch::new() {
         Ok(watch) => Some(watch),
         Err(error) => {
-            eprintln!("SKIPPED: {error}");
+            lab::skip(test, &error.to_string());
             None
         }
     }
@@ -48,8 +48,9 @@ fn changed_names(watch: &mut Watch, act: impl FnOnce()) -> BTreeSet<String> {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn directory_changes_are_reported_by_name() {
-    let Some(mut watch) = watch() else { return };
+    let Some(mut watch) = watch_or_skip("directory_changes_are_reported_by_name") else { return };
     let dir = tempfile::tempdir().unwrap();
     let at = |name: &str| dir.path().join(name);
     fs::write(at("there"), "1").unwrap();
@@ -65,12 +66,21 @@ fn directory_changes_are_reported_by_name() {
 }
 
 #[test]
-fn unsupported_file_system_makes_watch_partial() {
-    let Some(mut watch) = watch() else { return };
+#[ignore = "cargo xtask test"]
+fn missing_paths_do_not_make_watch_partial() {
+    let Some(mut watch) = watch_or_skip("missing_paths_do_not_make_watch_partial") else { return };
     let dir = tempfile::tempdir().unwrap();
     watch.add([dir.path(), Path::new("/nowhere")], [dir.path().join("none").as_path()]);
-    assert!(!watch.is_partial(), "missing paths do not make the watch partial");
-    let Some(disk) = Subvolume::new() else { return };
+    assert!(!watch.is_partial());
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn unsupported_file_system_makes_watch_partial() {
+    let Some(mut watch) = watch_or_skip("unsupported_file_system_makes_watch_partial") else { return };
+    let Some(disk) = Subvolume::or_skip("unsupported_file_system_makes_watch_partial") else { return };
+    // Since Linux 6.8, the kernel refuses a subvolume only if another file system is watched as well.
+    watch.add([disk.0.path()], []);
     watch.add([disk.0.path().join("mounted/inner").as_path()], []);
     assert!(watch.is_partial());
 }
@@ -80,13 +90,21 @@ struct Subvolume(tempfile::TempDir);
 
 impl Subvolume {
     /// Creates the file system, or reports the test as skipped without root, btrfs-progs or kernel support.
-    fn new() -> Option<Self> {
+    fn or_skip(test: &str) -> Option<Self> {
+        if !rustix::process::geteuid().is_root() {
+            lab::skip(test, "mounting a file system requires root");
+            return None;
+        }
         let disk = Self(tempfile::tempdir().unwrap());
         let script = "truncate -s 200M image && mkfs.btrfs -q image && mkdir mounted && \
                       mount -o loop image mounted && btrfs subvolume create mounted/inner";
         let output = disk.sh(script);
         if !output.status.success() {
-            eprintln!("SKIPPED: no btrfs: {}", String::from_utf8_lossy(&output.stderr));
+            if fs::read_to_string("/proc/filesystems").unwrap().contains("btrfs") {
+                lab::skip(test, &String::from_utf8_lossy(&output.stderr));
+            } else {
+                lab::kernel_lacks(test, "btrfs");
+            }
             return None;
         }
         Some(disk)
@@ -105,8 +123,9 @@ impl Drop for Subvolume {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn write_through_hard_link_is_reported() {
-    let Some(mut watch) = watch() else { return };
+    let Some(mut watch) = watch_or_skip("write_through_hard_link_is_reported") else { return };
     let (dir, elsewhere) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (file, link) = (dir.path().join("file"), elsewhere.path().join("link"));
     fs::write(&file, "1").unwrap();
@@ -119,8 +138,9 @@ fn write_through_hard_link_is_reported() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn events_carry_pid_and_exclude_unwatched_paths() {
-    let Some(mut watch) = watch() else { return };
+    let Some(mut watch) = watch_or_skip("events_carry_pid_and_exclude_unwatched_paths") else { return };
     let (dir, elsewhere) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     watch.add([dir.path()], []);
     for number in 0..1_000 {
@@ -135,13 +155,13 @@ fn events_carry_pid_and_exclude_unwatched_paths() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn queue_overflow_is_reported() {
-    let Some(mut watch) = watch() else { return };
+    let Some(mut watch) = watch_or_skip("queue_overflow_is_reported") else { return };
     let limit = fs::read_to_string("/proc/sys/fs/fanotify/max_queued_events").unwrap();
     let limit: usize = limit.trim().parse().unwrap();
     if limit > 100_000 {
-        eprintln!("SKIPPED: this machine remembers {limit} events");
-        return;
+        return lab::machine_lacks("queue_overflow_is_reported", "fanotify queue of at most 100,000 events");
     }
     let dir = tempfile::tempdir().unwrap();
     watch.add([dir.path()], []);

@@ -104,7 +104,7 @@ fn downgrade_is_refused_with_details() {
     let decision = node.check_package(&old);
     let text = decision.text();
     let expected = "\
-steadfast: refused: helper 3.0-1 is older than 4.0-1, which baseline 3 validated; installed is 4.0-1
+steadfast: refused: helper 3.0-1 is older than 4.0-1, which baseline 3 validated; the installed version is 4.0-1
   package    helper (helper_3.0-1_all.deb)
   file       /usr/lib/libhelper.so.4 (plug-in /opt/tape/libtape.so depends on it)
   installed  4.0-1
@@ -136,7 +136,7 @@ fn other_package_with_older_file_is_refused() {
     let options = node.build_package("option-pack", "1.0", &[new_file("opt/tape/libtape.so", b"old tape")]);
     let text = node.check_package(&options).text();
     assert!(
-        text.contains("option-pack 1.0 would put an older /opt/tape/libtape.so over the validated one"),
+        text.contains("option-pack 1.0 would replace the validated /opt/tape/libtape.so with an older file"),
         "{text}"
     );
     assert!(text.contains("steadfast guard allow option-pack=1.0"), "{text}");
@@ -184,7 +184,7 @@ fn undecidable_package_is_reported_and_allowed() {
     let cut = node.root.path().join("cut.deb");
     std::fs::write(&cut, b"!<arch>\n").unwrap();
     let decision = node.check_package(&cut);
-    assert!(decision.refused.is_empty() && decision.text().contains("cut.deb: it is no Debian package"));
+    assert!(decision.refused.is_empty() && decision.text().contains("cut.deb: not a valid Debian package"));
     std::fs::write(node.dir.path().join("policy.json"), b"{").unwrap();
     let decision = node.check_package(&node.build_package("helper", "3.0-1", &[]));
     assert!(decision.refused.is_empty() && decision.text().contains("not checked"), "{}", decision.text());

@@ -54,7 +54,7 @@ fn modified_or_truncated_policy_is_rejected() {
     let mut changed = policy;
     changed.baseline.text = changed.baseline.text.replace("4.0-1", "1.0-1");
     guard_dir.set_policy(Some(&changed)).unwrap();
-    assert!(guard_dir.policy().unwrap_err().to_string().contains("signed something else"));
+    assert!(guard_dir.policy().unwrap_err().to_string().contains("signed different content"));
     let whole = std::fs::read(guard_dir.path().join("policy.json")).unwrap();
     for length in [0, 1, whole.len() / 2, whole.len() - 1] {
         std::fs::write(guard_dir.path().join("policy.json"), &whole[..length]).unwrap();

@@ -72,6 +72,7 @@ fn written_package_round_trips() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn reads_dpkg_deb_output_in_every_compression() {
     let dir = tempfile::tempdir().unwrap();
     let root = dir.path().join("root");
@@ -91,7 +92,7 @@ fn reads_dpkg_deb_output_in_every_compression() {
             .output();
         match made {
             Ok(made) => assert!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr)),
-            Err(error) => return eprintln!("SKIPPED: dpkg-deb is not there: {error}"),
+            Err(_) => return lab::machine_lacks("reads_dpkg_deb_output_in_every_compression", "dpkg-deb"),
         }
         let mut file = std::fs::File::open(&out).unwrap();
         let deb = Deb::read(&mut file).unwrap();

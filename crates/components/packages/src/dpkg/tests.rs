@@ -157,10 +157,10 @@ fn errors_name_unreadable_or_damaged_file() {
 
 /// Compares the results with those of `dpkg-query`.
 #[test]
-fn this_machine_s_dpkg_says_the_same() {
+#[ignore = "cargo xtask test --full"]
+fn file_owners_match_dpkg_query() {
     let Some(dpkg) = Dpkg::read(Path::new("/")).unwrap() else {
-        println!("SKIPPED this_machine_s_dpkg_says_the_same: there is no dpkg here");
-        return;
+        return lab::machine_lacks("file_owners_match_dpkg_query", "dpkg database");
     };
     let all = std::fs::read_dir("/usr/bin").unwrap().flatten().map(|entry| entry.path());
     let paths: BTreeSet<PathBuf> = all.take(60).collect();

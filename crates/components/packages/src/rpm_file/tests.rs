@@ -1,6 +1,6 @@
 //! Tests with packages built by rpmbuild, corrupted copies of them, and synthetic packages.
 
-// needs-packages: rpm
+// needs-packages-full: rpm
 
 use super::*;
 use std::io::Cursor;
@@ -13,10 +13,10 @@ const SPEC: &str = "Name: helper\nEpoch: 2\nVersion: 4.0\nRelease: 1\nSummary: x
                     %attr(4755,mail,mail) /opt/helper/empty\n/opt/helper/same\n%config(noreplace) /etc/helper.conf\n\
                     %ghost /var/log/helper\n";
 
-/// Builds a package with the given `%_binary_payload`. Prints SKIPPED and returns `None` if rpmbuild is missing.
-fn build_package(compression: &str) -> Option<Vec<u8>> {
+/// Builds a package with the given `%_binary_payload`. Skips the test if rpmbuild is not installed.
+fn build_package(test: &str, compression: &str) -> Option<Vec<u8>> {
     if Command::new("rpmbuild").arg("--version").stdout(Stdio::null()).status().is_err() {
-        eprintln!("SKIPPED: rpmbuild is not installed");
+        lab::skip(test, "rpmbuild is not installed");
         return None;
     }
     let work = tempfile::tempdir().unwrap();
@@ -78,9 +78,12 @@ const FILES: [&str; 5] = [
 ];
 
 #[test]
+#[ignore = "cargo xtask test --full"]
 fn reads_rpmbuild_output_in_every_compression() {
     for compression in ["w.ufdio", "w9.gzdio", "w2.xzdio", "w19.zstdio"] {
-        let Some(bytes) = build_package(compression) else { return };
+        let Some(bytes) = build_package("reads_rpmbuild_output_in_every_compression", compression) else {
+            return;
+        };
         let rpm = RpmFile::read(&mut Cursor::new(&bytes)).unwrap();
         let metadata = (rpm.name.as_str(), rpm.version.as_str(), rpm.architecture.as_str());
         assert_eq!(metadata, ("helper", "2:4.0-1", "noarch"), "{compression}");
@@ -91,8 +94,9 @@ fn reads_rpmbuild_output_in_every_compression() {
 }
 
 #[test]
-fn unknown_owner_is_reported() {
-    let Some(bytes) = build_package("w.ufdio") else { return };
+#[ignore = "cargo xtask test --full"]
+fn unknown_owner_of_rpm_file_is_reported() {
+    let Some(bytes) = build_package("unknown_owner_of_rpm_file_is_reported", "w.ufdio") else { return };
     let error = list_files(&bytes, &System::default()).unwrap_err().to_string();
     assert!(error.contains("/opt/helper/empty belongs to the user `mail`"), "{error}");
     assert!(error.contains("useradd --system mail"), "{error}");
@@ -120,8 +124,9 @@ fn members(bytes: &[u8]) -> Vec<(String, usize, usize)> {
 
 /// Packages with a file of 4 GiB or more, and all rpm 6 packages, have no names in their payload.
 #[test]
+#[ignore = "cargo xtask test --full"]
 fn reads_stripped_payload_format() {
-    let Some(bytes) = build_package("w.ufdio") else { return };
+    let Some(bytes) = build_package("reads_stripped_payload_format", "w.ufdio") else { return };
     let rpm = RpmFile::read(&mut Cursor::new(&bytes)).unwrap();
     let number = |name: &str| {
         let path = normalize_path(Path::new(name));
@@ -139,8 +144,9 @@ fn reads_stripped_payload_format() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --full"]
 fn payload_that_differs_from_header_is_refused() {
-    let Some(bytes) = build_package("w.ufdio") else { return };
+    let Some(bytes) = build_package("payload_that_differs_from_header_is_refused", "w.ufdio") else { return };
     let refused = |old: &[u8], new: &[u8]| {
         let mut changed = bytes.clone();
         let at = changed.windows(old.len()).rposition(|window| window == old).unwrap();
@@ -159,18 +165,23 @@ fn payload_that_differs_from_header_is_refused() {
 }
 
 #[test]
-fn decompression_bomb_stops_at_limit() {
-    let Some(bytes) = build_package("w9.gzdio") else { return };
+#[ignore = "cargo xtask test --full"]
+fn rpm_decompression_bomb_stops_at_limit() {
+    let Some(bytes) = build_package("rpm_decompression_bomb_stops_at_limit", "w9.gzdio") else { return };
     let rpm = RpmFile::read(&mut Cursor::new(&bytes)).unwrap();
     let all = rpm.for_each_entry(&mut Cursor::new(&bytes), &system(), 300, |_, _, _| Ok(()));
     assert!(matches!(all, Err(ArchiveError::TooLarge { .. })), "{all:?}");
 }
 
 #[test]
+#[ignore = "cargo xtask test --full"]
 fn truncation_is_refused_and_bit_flips_do_not_panic() {
     let system = system();
     for compression in ["w.ufdio", "w9.gzdio", "w2.xzdio", "w19.zstdio"] {
-        let Some(bytes) = build_package(compression) else { return };
+        let Some(bytes) = build_package("truncation_is_refused_and_bit_flips_do_not_panic", compression)
+        else {
+            return;
+        };
         // Only a checksum follows the last file, and the bundle's own checksum makes it redundant.
         for length in (0..bytes.len() - 200).step_by(7) {
             assert!(

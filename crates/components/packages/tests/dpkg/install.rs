@@ -12,6 +12,7 @@ const FILES: &[(&str, &str, u32)] =
     &[("/usr/bin/helped", "four", 0o755), ("/etc/helped.conf", "as it came", 0o644)];
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn reinstall_restores_files_and_keeps_configuration() {
     let Some(root) = Root::or_skip("reinstall_restores_files_and_keeps_configuration") else { return };
     let configuration = "/etc/helped.conf";
@@ -32,6 +33,7 @@ fn reinstall_restores_files_and_keeps_configuration() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn error_quotes_failing_script() {
     let Some(root) = Root::or_skip("error_quotes_failing_script") else { return };
     let postinst = "echo no licence for this host >&2; exit 3";
@@ -47,6 +49,7 @@ fn error_quotes_failing_script() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn hung_maintainer_script_is_killed_and_recorded() {
     let Some(root) = Root::or_skip("hung_maintainer_script_is_killed_and_recorded") else { return };
     let postinst = "echo waiting for an answer; echo $$ > /pid; sleep 1000";
@@ -67,6 +70,7 @@ fn hung_maintainer_script_is_killed_and_recorded() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn background_service_does_not_block_install() {
     let Some(root) = Root::or_skip("background_service_does_not_block_install") else { return };
     let postinst = "(while test ! -e /enough; do echo words; sleep 0.05; done; echo > /ended) &";

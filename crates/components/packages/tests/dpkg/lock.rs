@@ -5,6 +5,7 @@ use packages::lock::{find_holder, try_lock, unfinished_packages};
 use std::path::Path;
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn lock_holder_is_identified() {
     let Some(root) = Root::or_skip("lock_holder_is_identified") else { return };
     let postinst = "echo > /waits; while test -e /waits; do sleep 0.05; done";
@@ -24,6 +25,7 @@ fn lock_holder_is_identified() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn lock_excludes_installers_and_survives_reopening() {
     let Some(root) = Root::or_skip("lock_excludes_installers_and_survives_reopening") else { return };
     let file = root.make(&Package::default());

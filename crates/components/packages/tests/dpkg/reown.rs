@@ -11,6 +11,7 @@ use std::path::PathBuf;
 const LIBRARY: &str = "/usr/lib/helped/libhelper.so.4";
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn replaced_file_returns_to_original_owner() {
     let Some(root) = Root::or_skip("replaced_file_returns_to_original_owner") else { return };
     let other = ("/usr/share/helped", "x", 0o644);
@@ -42,6 +43,7 @@ fn replaced_file_returns_to_original_owner() {
 
 /// Shows why `reown` must precede the installation.
 #[test]
+#[ignore = "cargo xtask test"]
 fn without_reown_dpkg_silently_skips_file() {
     let Some(root) = Root::or_skip("without_reown_dpkg_silently_skips_file") else { return };
     let file = root.install(&Package { files: &[(LIBRARY, "four", 0o644)], ..Package::default() });
@@ -53,6 +55,7 @@ fn without_reown_dpkg_silently_skips_file() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn diversions_are_reported_and_kept() {
     let Some(root) = Root::or_skip("diversions_are_reported_and_kept") else { return };
     root.install(&Package { files: &[(LIBRARY, "four", 0o644)], ..Package::default() });

@@ -35,6 +35,7 @@ const THREE: Package<'_> = Package {
 };
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn repacked_package_is_restored_exactly() {
     let Some(root) = Root::or_skip("repacked_package_is_restored_exactly") else { return };
     root.install(&FOUR);
@@ -54,6 +55,7 @@ fn repacked_package_is_restored_exactly() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn repacked_versions_downgrade_and_upgrade() {
     let Some(root) = Root::or_skip("repacked_versions_downgrade_and_upgrade") else { return };
     let keep = || repack(root.root(), "helped", &root.path("out")).unwrap().file;
@@ -73,6 +75,7 @@ fn repacked_versions_downgrade_and_upgrade() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn damaged_package_is_not_repacked() {
     let Some(root) = Root::or_skip("damaged_package_is_not_repacked") else { return };
     root.install(&FOUR);
@@ -93,6 +96,7 @@ fn damaged_package_is_not_repacked() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn modified_configuration_survives_later_upgrade() {
     let Some(root) = Root::or_skip("modified_configuration_survives_later_upgrade") else { return };
     root.install(&FOUR);
@@ -108,6 +112,7 @@ fn modified_configuration_survives_later_upgrade() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn diverted_file_is_packed_from_its_destination() {
     let Some(root) = Root::or_skip("diverted_file_is_packed_from_its_destination") else { return };
     root.install(&FOUR);

@@ -1,7 +1,6 @@
 //! A minimal test system: a dpkg database, a shell for maintainer scripts, and a package builder.
 
 use std::collections::BTreeMap;
-use std::io::Write as _;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -32,10 +31,12 @@ impl Default for Package<'_> {
 impl Root {
     pub(crate) fn or_skip(test: &str) -> Option<Self> {
         let has = |program: &str| Command::new(program).arg("--version").output().is_ok();
-        // The owner of `/proc/self` gives the user ID without a libc call.
-        let is_root = std::fs::metadata("/proc/self").is_ok_and(|found| found.uid() == 0);
-        if !has("dpkg") || !has("dpkg-deb") || !is_root {
-            let _ = writeln!(std::io::stderr(), "SKIPPED {test}: it needs dpkg, and to be root");
+        if !has("dpkg") || !has("dpkg-deb") {
+            lab::machine_lacks(test, "dpkg");
+            return None;
+        }
+        if !rustix::process::geteuid().is_root() {
+            lab::skip(test, "dpkg requires root");
             return None;
         }
         let root = Self(tempfile::tempdir().unwrap());

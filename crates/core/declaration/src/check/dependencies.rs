@@ -26,7 +26,7 @@ pub(super) fn check(group: &LocatedGroup, groups: &[LocatedGroup], findings: &mu
                 }
                 Some(other) => found.push(*other),
                 None if all_names_known => {
-                    report_unknown_dependency(group, groups, needed, &index_of, findings)
+                    report_unknown_dependency(group, groups, needed, &index_of, findings);
                 }
                 None => {}
             }

@@ -1,11 +1,9 @@
 //! `file-share`, tested with real servers and real clients.
-//!
-//! A test is skipped if a program is missing. On Debian, install all of them with
-//! `apt-get install --no-install-recommends nfs-ganesha nfs-ganesha-vfs libnfs-utils samba smbclient`.
 
-// needs-packages: nfs-ganesha, nfs-ganesha-vfs, libnfs-utils, samba, smbclient
+// needs-packages-full: nfs-ganesha, nfs-ganesha-vfs, libnfs-utils, samba, smbclient
 
 use super::client::{Client, id, with_monitor_at};
+use super::ports::ReservedPort;
 use crate::types::Registry;
 use model::desired::Value;
 use resource_api::message::MonitorEnvironment;
@@ -25,20 +23,21 @@ struct Fixture {
     dir: tempfile::TempDir,
     path: PathBuf,
     listen: SocketAddr,
+    _port: ReservedPort,
     protocol: &'static str,
     name: String,
 }
 
 impl Fixture {
-    /// `None` if a program is missing or the test is not running as root.
-    fn new(test: &str, protocol: &'static str) -> Option<Self> {
+    /// Skips the test without root or if a program is missing. `name` is the prefix of the resource name.
+    fn new(test: &str, name: &str, protocol: &'static str) -> Option<Self> {
         let programs = if protocol == "nfs" { NFS } else { SMB };
         if let Some(missing) = programs.into_iter().find(|path| !Path::new(path).exists()) {
-            eprintln!("SKIPPED file_share::{test}: no {missing}");
+            lab::skip(test, &format!("{missing} is not installed"));
             return None;
         }
         if !rustix::process::geteuid().is_root() {
-            eprintln!("SKIPPED file_share::{test}: needs root");
+            lab::skip(test, "file servers require root");
             return None;
         }
         let dir = tempfile::tempdir().unwrap();
@@ -48,9 +47,9 @@ impl Fixture {
         for (path, mode) in [(dir.path(), 0o755), (&path, 0o777)] {
             fs::set_permissions(path, fs::Permissions::from_mode(mode)).unwrap();
         }
-        let listen = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-        let name = format!("{test}-{}", std::process::id());
-        Some(Self { dir, path, listen, protocol, name })
+        let port = ReservedPort::new();
+        let name = format!("{name}-{}", std::process::id());
+        Some(Self { dir, path, listen: port.on_loopback(), _port: port, protocol, name })
     }
 
     /// Runs a test against a monitor of the named node.
@@ -137,7 +136,11 @@ fn text(text: &str) -> Value {
 }
 
 fn kill(pid: i32) {
-    assert!(Command::new("/bin/kill").args(["-KILL", &pid.to_string()]).status().unwrap().success());
+    rustix::process::kill_process(
+        rustix::process::Pid::from_raw(pid).unwrap(),
+        rustix::process::Signal::KILL,
+    )
+    .unwrap();
 }
 
 fn check_lifecycle(fixture: &Fixture) {
@@ -185,8 +188,9 @@ fn check_move(fixture: &Fixture) {
 }
 
 #[test]
+#[ignore = "cargo xtask test --full"]
 fn nfs_share_completes_lifecycle() {
-    let Some(fixture) = Fixture::new("nfs", "nfs") else { return };
+    let Some(fixture) = Fixture::new("nfs_share_completes_lifecycle", "nfs", "nfs") else { return };
     check_lifecycle(&fixture);
     assert!(fixture.run_nfs_client("/usr/bin/nfs-ls", &[], "").is_some_and(|list| list.contains("greeting")));
     assert_eq!(fixture.run_nfs_client("/usr/bin/nfs-cat", &[], "greeting").as_deref(), Some("hello\n"));
@@ -229,8 +233,12 @@ fn list(texts: &[&str]) -> Value {
 }
 
 #[test]
+#[ignore = "cargo xtask test --full"]
 fn smb_share_completes_lifecycle_and_requires_password() {
-    let Some(fixture) = Fixture::new("smb", "smb") else { return };
+    let Some(fixture) = Fixture::new("smb_share_completes_lifecycle_and_requires_password", "smb", "smb")
+    else {
+        return;
+    };
     check_lifecycle(&fixture);
     for credentials in ["nobody%secret", "%", "root%"] {
         let output = fixture.run_smbclient(credentials, "ls");
@@ -260,9 +268,12 @@ fn smb_share_completes_lifecycle_and_requires_password() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --full"]
 fn invalid_share_is_rejected_with_remedy() {
     for protocol in ["nfs", "smb"] {
-        let Some(fixture) = Fixture::new("refused", protocol) else { return };
+        let Some(fixture) = Fixture::new("invalid_share_is_rejected_with_remedy", "refused", protocol) else {
+            continue;
+        };
         let taken = TcpListener::bind("127.0.0.1:0").unwrap();
         let inside = fixture.path.join("state");
         let cases = [
@@ -310,9 +321,12 @@ fn invalid_share_is_rejected_with_remedy() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --full"]
 fn custom_state_directory_is_used() {
     for protocol in ["nfs", "smb"] {
-        let Some(fixture) = Fixture::new("state", protocol) else { return };
+        let Some(fixture) = Fixture::new("custom_state_directory_is_used", "state", protocol) else {
+            continue;
+        };
         let state = fixture.dir.path().join("state of it");
         let at = [("state_directory", text(state.to_str().unwrap()))];
         let name = fixture.name.as_str();

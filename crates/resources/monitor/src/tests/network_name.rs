@@ -1,14 +1,15 @@
 //! `network-name`, tested against a real BIND.
 
-// needs-packages: bind9, bind9-dnsutils
+// needs-packages-full: bind9, bind9-dnsutils, libfaketime
 
 use super::client::{Client, TEST_TIMEOUT, id, with_monitor_at, with_process};
+use super::ports::ReservedPort;
 use crate::types::Registry;
 use model::desired::Value;
 use resource_api::message::MonitorEnvironment;
 use resource_api::{Checks, Failure, Outcome, ToMonitor, Verb, Verdict};
 use std::fs;
-use std::net::{SocketAddr, TcpListener, UdpSocket};
+use std::net::{SocketAddr, UdpSocket};
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::net::UnixStream;
@@ -23,6 +24,7 @@ struct Bind {
     dir: tempfile::TempDir,
     address: SocketAddr,
     named: Child,
+    _port: ReservedPort,
 }
 
 impl Drop for Bind {
@@ -39,20 +41,16 @@ fn faketime_library() -> Option<PathBuf> {
 }
 
 impl Bind {
-    /// `None` if BIND is not installed.
+    /// Skips the test if BIND is not installed.
     fn start(test: &str) -> Option<Self> {
         let programs = ["/usr/sbin/named", "/usr/bin/dig", "/usr/bin/nsupdate", "/usr/sbin/tsig-keygen"];
         if let Some(missing) = programs.into_iter().find(|path| !Path::new(path).exists()) {
-            eprintln!("SKIPPED {test}: no {missing}; on Debian: bind9, bind9-dnsutils");
+            lab::skip(test, &format!("{missing} is not installed"));
             return None;
         }
         let dir = tempfile::tempdir().unwrap();
-        // Find a port that is free for both TCP and UDP.
-        let free = || {
-            let address = TcpListener::bind("127.0.0.1:0").ok()?.local_addr().ok()?;
-            UdpSocket::bind(address).is_ok().then_some(address)
-        };
-        let address = std::iter::repeat_with(free).flatten().next().unwrap();
+        let port = ReservedPort::new();
+        let address = port.on_loopback();
         let at = |name: &str| dir.path().join(name);
         for (key, algorithm) in [("ha", "hmac-sha256"), ("weak", "hmac-sha512"), ("stranger", "hmac-sha256")]
         {
@@ -81,7 +79,7 @@ impl Bind {
         let mut command = Command::new("/usr/sbin/named");
         command.arg("-g").arg("-c").arg(at("named.conf")).stdin(Stdio::null());
         command.stdout(Stdio::null()).stderr(fs::File::create(at("log")).unwrap());
-        let bind = Self { named: command.spawn().unwrap(), dir, address };
+        let bind = Self { named: command.spawn().unwrap(), dir, address, _port: port };
         let until = Instant::now() + TEST_TIMEOUT;
         while bind.dig("ns.example.test", "A").is_empty() {
             assert!(Instant::now() < until, "{}", fs::read_to_string(bind.path("log")).unwrap());
@@ -152,8 +150,9 @@ fn check_failed(outcome: &Outcome, failure: Failure, expected: &[&str]) {
 }
 
 #[test]
+#[ignore = "cargo xtask test --full"]
 fn name_is_published_and_record_stays_after_offline() {
-    let Some(bind) = Bind::start("network_name::a_name_is_published") else { return };
+    let Some(bind) = Bind::start("name_is_published_and_record_stays_after_offline") else { return };
     for (address, rtype) in [("127.0.0.1", "A"), ("::1", "AAAA")] {
         let with = [("address", address), ("ttl", "7s")];
         bind.with_monitor("n1", async |mut daemon| {
@@ -182,8 +181,11 @@ fn name_is_published_and_record_stays_after_offline() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --full"]
 fn update_replaces_address_family_and_manual_change_fails_check() {
-    let Some(bind) = Bind::start("network_name::all_addresses_are_replaced") else { return };
+    let Some(bind) = Bind::start("update_replaces_address_family_and_manual_change_fails_check") else {
+        return;
+    };
     bind.with_monitor("n1", async |mut daemon| {
         bind.open(&mut daemon, &[("host_name", "old.example.test"), ("zone", "example.test")]).await;
         assert_eq!(daemon.call(NAME, Verb::Online).await, Outcome::done());
@@ -211,8 +213,9 @@ fn update_replaces_address_family_and_manual_change_fails_check() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --full"]
 fn unresponsive_server_fails_update_but_not_check() {
-    let Some(mut bind) = Bind::start("network_name::a_server_that_is_silent") else { return };
+    let Some(mut bind) = Bind::start("unresponsive_server_fails_update_but_not_check") else { return };
     bind.named.kill().unwrap();
     bind.named.wait().unwrap();
     let online = async |daemon: &mut Client| {
@@ -240,8 +243,9 @@ fn unresponsive_server_fails_update_but_not_check() {
 }
 
 #[test]
-fn each_rejection_is_reported_with_remedy() {
-    let Some(bind) = Bind::start("network_name::each_refusal_is_told") else { return };
+#[ignore = "cargo xtask test --full"]
+fn each_dns_rejection_is_reported_with_remedy() {
+    let Some(bind) = Bind::start("each_dns_rejection_is_reported_with_remedy") else { return };
     let key = |name: &str| bind.path(name).display().to_string();
     let (weak, stranger, other, open) = (key("weak"), key("stranger"), key("other"), key("open"));
     fs::copy(&weak, &open).unwrap();
@@ -280,8 +284,9 @@ fn each_rejection_is_reported_with_remedy() {
 }
 
 #[test]
-fn unsigned_response_is_rejected() {
-    let Some(bind) = Bind::start("network_name::what_nobody_has_signed") else { return };
+#[ignore = "cargo xtask test --full"]
+fn unsigned_dns_response_is_rejected() {
+    let Some(bind) = Bind::start("unsigned_dns_response_is_rejected") else { return };
     let forger = UdpSocket::bind("127.0.0.1:0").unwrap();
     forger.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
     let address = forger.local_addr().unwrap().to_string();
@@ -304,21 +309,21 @@ fn unsigned_response_is_rejected() {
 /// Not a test: runs this executable as a monitor, with the daemon on its standard input.
 #[test]
 #[ignore = "started by the clock skew test below, with a fake clock"]
-fn as_monitor() {
+fn monitor_process_with_fake_clock() {
     let _ = crate::run();
 }
 
 #[test]
-fn clock_skew_is_reported() {
+#[ignore = "cargo xtask test --full"]
+fn clock_skew_to_dns_server_is_reported() {
     let Some(library) = faketime_library() else {
-        eprintln!("SKIPPED network_name::clocks_that_are_apart: no libfaketime");
-        return;
+        return lab::skip("clock_skew_to_dns_server_is_reported", "libfaketime is not installed");
     };
-    let Some(bind) = Bind::start("network_name::clocks_that_are_apart") else { return };
+    let Some(bind) = Bind::start("clock_skew_to_dns_server_is_reported") else { return };
     // Skew the monitor's clock rather than BIND's, whose memory allocator is incompatible with libfaketime.
     let (socket, theirs) = UnixStream::pair().unwrap();
     let mut monitor = Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", "tests::network_name::as_monitor", "--ignored", "--nocapture"])
+        .args(["--exact", "tests::network_name::monitor_process_with_fake_clock", "--ignored", "--nocapture"])
         .env("LD_PRELOAD", library)
         .envs([("FAKETIME", "-1h"), ("FAKETIME_DONT_FAKE_MONOTONIC", "1")])
         .stdin(OwnedFd::from(theirs))

@@ -28,6 +28,12 @@ fn tools_executable() -> PathBuf {
     tests.parent().and_then(Path::parent).unwrap().join("examples/monitor")
 }
 
+/// `cargo test` builds examples unless it is restricted to some targets, as with `--lib`.
+fn assert_tools_are_built() {
+    let path = tools_executable();
+    assert!(path.exists(), "{} is missing; run `cargo build -p monitor --examples`", path.display());
+}
+
 async fn open(daemon: &mut Client, name: &str, kind: &str, parameters: &[(&str, &str)]) {
     let parameters: BTreeMap<_, _> = parameters
         .iter()

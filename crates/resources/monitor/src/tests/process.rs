@@ -8,6 +8,7 @@ use ::process::{Cgroup, EnvironmentMarker, ProcessIdentity};
 use model::desired::Value;
 use resource_api::message::{MonitorEnvironment, NoticedBy};
 use resource_api::{Checks, Failure, FromMonitor, Outcome, ToMonitor, Verb, Verdict};
+use rustix::process::Signal;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -33,18 +34,15 @@ impl Fixture {
         Self { dir: tempfile::tempdir().unwrap(), cgroup: None, name }
     }
 
-    /// One fixture that tracks processes by marks, and one that uses cgroups if they are available.
-    fn variants(name: &str) -> Vec<Self> {
-        let mut fixtures = vec![Self::new(name)];
-        match Cgroup::writable_base() {
-            Some(base) => {
-                let mut fixture = Self::new(&format!("{name}-c"));
-                fixture.cgroup = Some(base);
-                fixtures.push(fixture);
-            }
-            None => eprintln!("SKIPPED {name} with a cgroup: none of version 2 is writable"),
-        }
-        fixtures
+    /// A fixture that tracks processes with cgroups instead of marks. Skips the test if cgroups are unavailable.
+    fn with_cgroup(test: &str, name: &str) -> Option<Self> {
+        let Some(base) = Cgroup::writable_base() else {
+            lab::skip(test, "no writable cgroup v2 hierarchy");
+            return None;
+        };
+        let mut fixture = Self::new(&format!("{name}-c"));
+        fixture.cgroup = Some(base);
+        Some(fixture)
     }
 
     fn with_monitor<F: Future<Output = ()>>(&self, test: impl FnOnce(Client) -> F) {
@@ -67,7 +65,7 @@ impl Drop for Fixture {
     /// Kills any process left by a failed test.
     fn drop(&mut self) {
         let mark = EnvironmentMarker::new([("STEADFAST_RUN_DIR".into(), self.dir.path().into())]);
-        mark.signal(rustix::process::Signal::KILL);
+        mark.signal(Signal::KILL);
     }
 }
 
@@ -97,9 +95,8 @@ async fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
         .unwrap_or_else(|_| panic!("timed out waiting until {what}"));
 }
 
-fn kill(pid: i32, signal: &str) {
-    let killed = std::process::Command::new("/bin/kill").args([signal, &pid.to_string()]).status();
-    assert!(killed.unwrap().success());
+fn kill(pid: i32, signal: Signal) {
+    rustix::process::kill_process(rustix::process::Pid::from_raw(pid).unwrap(), signal).unwrap();
 }
 
 /// The PIDs that a script wrote to a file, one per line.
@@ -110,32 +107,47 @@ fn read_pids(file: &Path) -> Vec<i32> {
 
 #[test]
 fn process_completes_lifecycle() {
-    for fixture in Fixture::variants("life") {
-        fixture.with_monitor(async |mut daemon| {
-            let name = fixture.name.as_str();
-            let settings = [script("echo hello; exec sleep 1000")];
-            daemon.open_with(name, "process", settings, NO_CHECKS).await;
-            assert_eq!(daemon.call(name, Verb::Validate).await, Outcome::done());
-            assert_eq!(daemon.call(name, Verb::Probe).await, Outcome::not_running());
-            assert_eq!(daemon.call(name, Verb::Offline).await, Outcome::done(), "it does not run");
-            assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done());
-            let pid = fixture.pid();
-            assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done());
-            assert_eq!(fixture.pid(), pid, "a running process is not started again");
-            for verb in [Verb::Probe, Verb::LooksAlive, Verb::IsAlive] {
-                assert_eq!(daemon.call(name, verb).await, Outcome::running());
-            }
-            assert_eq!(std::fs::read_to_string(fixture.log_path()).unwrap(), "hello\n");
-            assert_eq!(daemon.call(name, Verb::Offline).await, Outcome::done());
-            assert_eq!(ProcessIdentity::from_pid(pid), None);
-            assert_eq!(daemon.call(name, Verb::Probe).await, Outcome::not_running());
-            assert_eq!(failure(&daemon.call(name, Verb::Promote).await), Some(Failure::Unimplemented));
-        });
-    }
+    check_lifecycle(&Fixture::new("life"));
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
+fn process_completes_lifecycle_with_cgroup() {
+    let test = "process_completes_lifecycle_with_cgroup";
+    let Some(fixture) = Fixture::with_cgroup(test, "life") else { return };
+    check_lifecycle(&fixture);
+}
+
+fn check_lifecycle(fixture: &Fixture) {
+    fixture.with_monitor(async |mut daemon| {
+        let name = fixture.name.as_str();
+        let settings = [script("echo hello; exec sleep 1000")];
+        daemon.open_with(name, "process", settings, NO_CHECKS).await;
+        assert_eq!(daemon.call(name, Verb::Validate).await, Outcome::done());
+        assert_eq!(daemon.call(name, Verb::Probe).await, Outcome::not_running());
+        assert_eq!(daemon.call(name, Verb::Offline).await, Outcome::done(), "it does not run");
+        assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done());
+        let pid = fixture.pid();
+        assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done());
+        assert_eq!(fixture.pid(), pid, "a running process is not started again");
+        for verb in [Verb::Probe, Verb::LooksAlive, Verb::IsAlive] {
+            assert_eq!(daemon.call(name, verb).await, Outcome::running());
+        }
+        assert_eq!(std::fs::read_to_string(fixture.log_path()).unwrap(), "hello\n");
+        assert_eq!(daemon.call(name, Verb::Offline).await, Outcome::done());
+        assert_eq!(ProcessIdentity::from_pid(pid), None);
+        assert_eq!(daemon.call(name, Verb::Probe).await, Outcome::not_running());
+        assert_eq!(failure(&daemon.call(name, Verb::Promote).await), Some(Failure::Unimplemented));
+    });
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
 fn arguments_environment_directory_and_user_are_passed_verbatim() {
+    if !rustix::process::geteuid().is_root() {
+        let test = "arguments_environment_directory_and_user_are_passed_verbatim";
+        return lab::skip(test, "switching users requires root");
+    }
     let fixture = Fixture::new("given");
     let odd = "a b;$(id)\n`id`\\'\"*";
     fixture.with_monitor(async |mut daemon| {
@@ -147,11 +159,6 @@ fn arguments_environment_directory_and_user_are_passed_verbatim() {
             ("working_directory", Value::Text("/usr".to_owned())),
             ("user", Value::Text("nobody".to_owned())),
         ];
-        // Only root can switch users.
-        if !rustix::process::geteuid().is_root() {
-            eprintln!("SKIPPED its_arguments_variables_folder_and_user: not root");
-            return;
-        }
         daemon.open_with(name, "process", settings, NO_CHECKS).await;
         assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done());
         let expected = format!("{odd}||--|{odd}|/usr|nobody|/elsewhere|none|");
@@ -164,11 +171,15 @@ fn arguments_environment_directory_and_user_are_passed_verbatim() {
 fn unrunnable_command_is_rejected_with_reason() {
     let fixture = Fixture::new("cannot");
     let dir = fixture.dir.path().to_owned();
+    // A shell writes the files: a child of another test could inherit our descriptor, which causes `ETXTBSY`.
     let write = |name: &str, text: &str, mode: u32| {
-        use std::os::unix::fs::PermissionsExt as _;
         let path = dir.join(name);
-        std::fs::write(&path, text).unwrap();
-        std::fs::set_permissions(&path, std::fs::Permissions::from_mode(mode)).unwrap();
+        let mut shell = std::process::Command::new("/bin/sh");
+        shell
+            .args(["-c", &format!("printf %s \"$1\" >\"$0\" && chmod {mode:o} \"$0\"")])
+            .arg(&path)
+            .arg(text);
+        assert!(shell.status().unwrap().success());
         path.to_str().unwrap().to_owned()
     };
     let text = |text: &str| Value::Text(text.to_owned());
@@ -209,11 +220,14 @@ fn unrunnable_command_is_rejected_with_reason() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn permission_error_names_user_and_path() {
     use std::os::unix::fs::PermissionsExt as _;
     if !rustix::process::geteuid().is_root() || !Path::new("/usr/bin/setpriv").exists() {
-        eprintln!("SKIPPED permission_error_names_user_and_path: not root, or no setpriv");
-        return;
+        return lab::skip(
+            "permission_error_names_user_and_path",
+            "switching users requires root and setpriv",
+        );
     }
     let fixture = Fixture::new("denied");
     let (name, dir) = (fixture.name.as_str(), fixture.dir.path());
@@ -263,66 +277,96 @@ fn immediate_exit_fails_start_with_output() {
 
 #[test]
 fn daemonizing_program_fails_start_and_children_are_killed() {
-    for fixture in Fixture::variants("forget") {
-        let file = fixture.dir.path().join("child");
-        fixture.with_monitor(async |mut daemon| {
-            let name = fixture.name.as_str();
-            let text = format!(
-                "setsid sh -c 'echo $$ > {0}; exec sleep 1000' & while [ ! -s {0} ]; do :; done",
-                file.display()
-            );
-            daemon.open_with(name, "process", [script(&text)], NO_CHECKS).await;
-            let outcome = daemon.call(name, Verb::Online).await;
-            assert!(outcome.text.contains("stay in the foreground"), "{outcome}");
-            let child = read_pids(&file)[0];
-            wait_until("its child is gone", || ProcessIdentity::from_pid(child).is_none()).await;
-            assert_eq!(daemon.call(name, Verb::Probe).await, Outcome::not_running());
-        });
-    }
+    check_daemonizing_program(&Fixture::new("forget"));
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn daemonizing_program_fails_start_and_children_are_killed_with_cgroup() {
+    let test = "daemonizing_program_fails_start_and_children_are_killed_with_cgroup";
+    let Some(fixture) = Fixture::with_cgroup(test, "forget") else { return };
+    check_daemonizing_program(&fixture);
+}
+
+fn check_daemonizing_program(fixture: &Fixture) {
+    let file = fixture.dir.path().join("child");
+    fixture.with_monitor(async |mut daemon| {
+        let name = fixture.name.as_str();
+        let text = format!(
+            "setsid sh -c 'echo $$ > {0}; exec sleep 1000' & while [ ! -s {0} ]; do :; done",
+            file.display()
+        );
+        daemon.open_with(name, "process", [script(&text)], NO_CHECKS).await;
+        let outcome = daemon.call(name, Verb::Online).await;
+        assert!(outcome.text.contains("stay in the foreground"), "{outcome}");
+        let child = read_pids(&file)[0];
+        wait_until("its child is gone", || ProcessIdentity::from_pid(child).is_none()).await;
+        assert_eq!(daemon.call(name, Verb::Probe).await, Outcome::not_running());
+    });
 }
 
 #[test]
 fn child_outside_process_group_that_ignores_sigterm_is_killed() {
-    for fixture in Fixture::variants("stubborn") {
-        let file = fixture.dir.path().join("pids");
-        fixture.with_monitor(async |mut daemon| {
-            let name = fixture.name.as_str();
-            let text = format!(
-                "trap '' TERM; echo $$ >> {0}; setsid sh -c 'echo $$ >> {0}; while :; do sleep 1000; done' & while :; do sleep 1000; done",
-                file.display()
-            );
-            let settings = [script(&text), ("stop_timeout", Value::Text("300ms".to_owned()))];
-            daemon.open_with(name, "process", settings, NO_CHECKS).await;
-            assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done());
-            wait_until("both run", || read_pids(&file).len() == 2).await;
-            assert_eq!(daemon.call(name, Verb::Offline).await, Outcome::done());
-            for pid in read_pids(&file) {
-                assert_eq!(ProcessIdentity::from_pid(pid), None, "{pid} is still running");
-            }
-        });
-    }
+    check_child_that_ignores_sigterm(&Fixture::new("stubborn"));
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn child_outside_process_group_that_ignores_sigterm_is_killed_with_cgroup() {
+    let test = "child_outside_process_group_that_ignores_sigterm_is_killed_with_cgroup";
+    let Some(fixture) = Fixture::with_cgroup(test, "stubborn") else { return };
+    check_child_that_ignores_sigterm(&fixture);
+}
+
+fn check_child_that_ignores_sigterm(fixture: &Fixture) {
+    let file = fixture.dir.path().join("pids");
+    fixture.with_monitor(async |mut daemon| {
+        let name = fixture.name.as_str();
+        let text = format!(
+            "trap '' TERM; echo $$ >> {0}; setsid sh -c 'echo $$ >> {0}; while :; do sleep 1000; done' & while :; do sleep 1000; done",
+            file.display()
+        );
+        let settings = [script(&text), ("stop_timeout", Value::Text("300ms".to_owned()))];
+        daemon.open_with(name, "process", settings, NO_CHECKS).await;
+        assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done());
+        wait_until("both run", || read_pids(&file).len() == 2).await;
+        assert_eq!(daemon.call(name, Verb::Offline).await, Outcome::done());
+        for pid in read_pids(&file) {
+            assert_eq!(ProcessIdentity::from_pid(pid), None, "{pid} is still running");
+        }
+    });
 }
 
 #[test]
 fn leftover_children_fail_probe_until_offline() {
-    for fixture in Fixture::variants("behind") {
-        let file = fixture.dir.path().join("child");
-        fixture.with_monitor(async |mut daemon| {
-            let name = fixture.name.as_str();
-            let text = format!("setsid sh -c 'echo $$ > {}; exec sleep 1000' & wait", file.display());
-            daemon.open_with(name, "process", [script(&text)], NO_CHECKS).await;
-            assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done());
-            wait_until("its child runs", || read_pids(&file).len() == 1).await;
-            kill(fixture.pid(), "-KILL");
-            wait_until("it is gone", || ProcessIdentity::from_pid(fixture.pid()).is_none()).await;
-            let outcome = daemon.call(name, Verb::Probe).await;
-            assert_eq!(failure(&outcome), Some(Failure::Generic));
-            assert!(outcome.text.contains(&read_pids(&file)[0].to_string()), "{outcome}");
-            assert_eq!(daemon.call(name, Verb::Offline).await, Outcome::done());
-            assert_eq!(ProcessIdentity::from_pid(read_pids(&file)[0]), None);
-            assert_eq!(daemon.call(name, Verb::Probe).await, Outcome::not_running());
-        });
-    }
+    check_leftover_children(&Fixture::new("behind"));
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn leftover_children_fail_probe_until_offline_with_cgroup() {
+    let test = "leftover_children_fail_probe_until_offline_with_cgroup";
+    let Some(fixture) = Fixture::with_cgroup(test, "behind") else { return };
+    check_leftover_children(&fixture);
+}
+
+fn check_leftover_children(fixture: &Fixture) {
+    let file = fixture.dir.path().join("child");
+    fixture.with_monitor(async |mut daemon| {
+        let name = fixture.name.as_str();
+        let text = format!("setsid sh -c 'echo $$ > {}; exec sleep 1000' & wait", file.display());
+        daemon.open_with(name, "process", [script(&text)], NO_CHECKS).await;
+        assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done());
+        wait_until("its child runs", || read_pids(&file).len() == 1).await;
+        kill(fixture.pid(), Signal::KILL);
+        wait_until("it is gone", || ProcessIdentity::from_pid(fixture.pid()).is_none()).await;
+        let outcome = daemon.call(name, Verb::Probe).await;
+        assert_eq!(failure(&outcome), Some(Failure::Generic));
+        assert!(outcome.text.contains(&read_pids(&file)[0].to_string()), "{outcome}");
+        assert_eq!(daemon.call(name, Verb::Offline).await, Outcome::done());
+        assert_eq!(ProcessIdentity::from_pid(read_pids(&file)[0]), None);
+        assert_eq!(daemon.call(name, Verb::Probe).await, Outcome::not_running());
+    });
 }
 
 #[test]
@@ -333,7 +377,7 @@ fn exit_is_detected_immediately_with_signal_and_output() {
         daemon.open_with(name, "process", [script("echo last; exec sleep 1000")], NO_CHECKS).await;
         assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done());
         daemon.send(&ToMonitor::Watch { id: id(name), on: true }).await;
-        kill(fixture.pid(), "-KILL");
+        kill(fixture.pid(), Signal::KILL);
         let (outcome, noticed_by) = daemon
             .recv_matching(|message| match message {
                 FromMonitor::Changed { outcome, noticed_by, .. } => Some((outcome.clone(), *noticed_by)),
@@ -345,41 +389,50 @@ fn exit_is_detected_immediately_with_signal_and_output() {
         assert_eq!(outcome.output, "last\n");
         assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done(), "and it can be started again");
         daemon.send(&ToMonitor::Watch { id: id(name), on: true }).await;
-        kill(fixture.pid(), "-SEGV");
+        kill(fixture.pid(), Signal::SEGV);
         assert!(daemon.wait_for_change(name).await.text.contains("SIGSEGV"));
     });
 }
 
 #[test]
 fn restarted_monitor_adopts_watches_and_stops_process() {
-    for fixture in Fixture::variants("again") {
-        let name = fixture.name.as_str();
-        let settings = || [script("while :; do echo tick; sleep 0.01; done")];
-        fixture.with_monitor(async |mut daemon| {
-            daemon.open_with(name, "process", settings(), NO_CHECKS).await;
-            assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done());
-        });
-        let pid = fixture.pid();
-        fixture.with_monitor(async |mut daemon| {
-            daemon.open_with(name, "process", settings(), NO_CHECKS).await;
-            assert_eq!(daemon.call(name, Verb::Probe).await, Outcome::running());
-            assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done());
-            assert_eq!(fixture.pid(), pid, "it is the same process");
-            let before = std::fs::metadata(fixture.log_path()).unwrap().len();
-            wait_until("it still prints", || std::fs::metadata(fixture.log_path()).unwrap().len() > before)
-                .await;
-            daemon.send(&ToMonitor::Watch { id: id(name), on: true }).await;
-            kill(pid, "-KILL");
-            let outcome = daemon.wait_for_change(name).await;
-            assert!(outcome.text.contains("the exit status is unknown"), "{outcome}");
-            assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done());
-        });
-        fixture.with_monitor(async |mut daemon| {
-            daemon.open_with(name, "process", settings(), NO_CHECKS).await;
-            assert_eq!(daemon.call(name, Verb::Offline).await, Outcome::done());
-            assert_eq!(daemon.call(name, Verb::Probe).await, Outcome::not_running());
-        });
-    }
+    check_monitor_restart(&Fixture::new("again"));
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn restarted_monitor_adopts_watches_and_stops_process_with_cgroup() {
+    let test = "restarted_monitor_adopts_watches_and_stops_process_with_cgroup";
+    let Some(fixture) = Fixture::with_cgroup(test, "again") else { return };
+    check_monitor_restart(&fixture);
+}
+
+fn check_monitor_restart(fixture: &Fixture) {
+    let name = fixture.name.as_str();
+    let settings = || [script("while :; do echo tick; sleep 0.01; done")];
+    fixture.with_monitor(async |mut daemon| {
+        daemon.open_with(name, "process", settings(), NO_CHECKS).await;
+        assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done());
+    });
+    let pid = fixture.pid();
+    fixture.with_monitor(async |mut daemon| {
+        daemon.open_with(name, "process", settings(), NO_CHECKS).await;
+        assert_eq!(daemon.call(name, Verb::Probe).await, Outcome::running());
+        assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done());
+        assert_eq!(fixture.pid(), pid, "it is the same process");
+        let before = std::fs::metadata(fixture.log_path()).unwrap().len();
+        wait_until("it still prints", || std::fs::metadata(fixture.log_path()).unwrap().len() > before).await;
+        daemon.send(&ToMonitor::Watch { id: id(name), on: true }).await;
+        kill(pid, Signal::KILL);
+        let outcome = daemon.wait_for_change(name).await;
+        assert!(outcome.text.contains("the exit status is unknown"), "{outcome}");
+        assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done());
+    });
+    fixture.with_monitor(async |mut daemon| {
+        daemon.open_with(name, "process", settings(), NO_CHECKS).await;
+        assert_eq!(daemon.call(name, Verb::Offline).await, Outcome::done());
+        assert_eq!(daemon.call(name, Verb::Probe).await, Outcome::not_running());
+    });
 }
 
 #[test]
@@ -408,21 +461,32 @@ fn large_log_is_rotated_while_process_runs() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn stop_waits_until_exiting_child_has_closed_its_files() {
-    for fixture in Fixture::variants("dying") {
-        let [lock, ready] = ["lock", "ready"].map(|name| fixture.dir.path().join(name));
-        // The first thread exits immediately. The last one frees the memory, and only then closes the files.
-        let child = "import sys, threading, time; memory = b'x' * (256 << 20); \
-            [threading.Thread(target=time.sleep, args=[1000]).start() for _ in range(16)]; open(sys.argv[1], 'w')";
-        let text =
-            format!("(flock 9; exec python3 -c \"{child}\" {}) 9>{} & wait", ready.display(), lock.display());
-        fixture.with_monitor(async |mut daemon| {
-            let name = fixture.name.as_str();
-            daemon.open_with(name, "process", [script(&text)], NO_CHECKS).await;
-            assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done());
-            wait_until("the child has its memory", || ready.exists()).await;
-            assert_eq!(daemon.call(name, Verb::Offline).await, Outcome::done());
-            assert!(std::fs::File::open(&lock).unwrap().try_lock().is_ok(), "{name}: it is still open");
-        });
-    }
+    check_slowly_exiting_child(&Fixture::new("dying"));
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn stop_waits_until_exiting_child_has_closed_its_files_with_cgroup() {
+    let test = "stop_waits_until_exiting_child_has_closed_its_files_with_cgroup";
+    let Some(fixture) = Fixture::with_cgroup(test, "dying") else { return };
+    check_slowly_exiting_child(&fixture);
+}
+
+fn check_slowly_exiting_child(fixture: &Fixture) {
+    let [lock, ready] = ["lock", "ready"].map(|name| fixture.dir.path().join(name));
+    // The first thread exits immediately. The last one frees the memory, and only then closes the files.
+    let child = "import sys, threading, time; memory = b'x' * (256 << 20); \
+        [threading.Thread(target=time.sleep, args=[1000]).start() for _ in range(16)]; open(sys.argv[1], 'w')";
+    let text =
+        format!("(flock 9; exec python3 -c \"{child}\" {}) 9>{} & wait", ready.display(), lock.display());
+    fixture.with_monitor(async |mut daemon| {
+        let name = fixture.name.as_str();
+        daemon.open_with(name, "process", [script(&text)], NO_CHECKS).await;
+        assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done());
+        wait_until("the child has its memory", || ready.exists()).await;
+        assert_eq!(daemon.call(name, Verb::Offline).await, Outcome::done());
+        assert!(std::fs::File::open(&lock).unwrap().try_lock().is_ok(), "{name}: it is still open");
+    });
 }

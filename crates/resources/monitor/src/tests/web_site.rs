@@ -3,13 +3,13 @@
 // needs-packages: nginx-light
 
 use super::client::{Client, TEST_TIMEOUT, id, with_monitor_at};
+use super::ports::ReservedPort;
 use crate::types::Registry;
 use model::desired::Value;
 use resource_api::message::MonitorEnvironment;
 use resource_api::{Checks, Failure, Outcome, ToMonitor, Verb, Verdict};
 use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 const NO_CHECKS: Checks = Checks {
     looks_alive_ms: 0,
@@ -23,15 +23,16 @@ struct Fixture {
     dir: tempfile::TempDir,
     root: PathBuf,
     listen: SocketAddr,
+    _port: ReservedPort,
     name: String,
     cgroup: Option<PathBuf>,
 }
 
 impl Fixture {
-    /// `None` if nginx is not installed.
-    fn new(name: &str) -> Option<Self> {
+    /// Skips the test if nginx is not installed. `name` is the prefix of the resource name.
+    fn new(test: &str, name: &str) -> Option<Self> {
         if !Path::new("/usr/sbin/nginx").exists() {
-            eprintln!("SKIPPED {name}: no nginx");
+            lab::skip(test, "nginx is not installed");
             return None;
         }
         let dir = tempfile::tempdir().unwrap();
@@ -39,9 +40,9 @@ impl Fixture {
         let root = dir.path().join("my site;{}'\"\\#");
         std::fs::create_dir(&root).unwrap();
         std::fs::write(root.join("index.html"), "hello\n").unwrap();
-        // The kernel does not normally reuse a port that was just released; it assigns the next one.
-        let listen = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-        Some(Self { dir, root, listen, name: format!("{name}-{}", std::process::id()), cgroup: None })
+        let port = ReservedPort::new();
+        let name = format!("{name}-{}", std::process::id());
+        Some(Self { dir, root, listen: port.on_loopback(), _port: port, name, cgroup: None })
     }
 
     fn with_monitor<F: Future<Output = ()>>(&self, test: impl FnOnce(Client) -> F) {
@@ -130,12 +131,18 @@ impl Drop for Fixture {
 }
 
 fn kill(pid: i32) {
-    assert!(Command::new("/bin/kill").args(["-KILL", &pid.to_string()]).status().unwrap().success());
+    rustix::process::kill_process(
+        rustix::process::Pid::from_raw(pid).unwrap(),
+        rustix::process::Signal::KILL,
+    )
+    .unwrap();
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn site_completes_lifecycle_and_exit_is_detected() {
-    let Some(fixture) = Fixture::new("served") else { return };
+    let test = "site_completes_lifecycle_and_exit_is_detected";
+    let Some(fixture) = Fixture::new(test, "served") else { return };
     let name = fixture.name.as_str();
     fixture.with_monitor(async |mut daemon| {
         fixture.open(&mut daemon, [("server_name", "shop.example.org")]).await;
@@ -163,8 +170,10 @@ fn site_completes_lifecycle_and_exit_is_detected() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn site_with_error_status_fails_start_and_is_cleaned_up() {
-    let Some(fixture) = Fixture::new("error") else { return };
+    let test = "site_with_error_status_fails_start_and_is_cleaned_up";
+    let Some(fixture) = Fixture::new(test, "error") else { return };
     let name = fixture.name.as_str();
     fixture.with_monitor(async |mut daemon| {
         fixture.open(&mut daemon, [("health_path", "/no/such?page")]).await;
@@ -183,8 +192,10 @@ fn site_with_error_status_fails_start_and_is_cleaned_up() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn invalid_site_is_rejected_with_remedy() {
-    let Some(fixture) = Fixture::new("cannot") else { return };
+    let test = "invalid_site_is_rejected_with_remedy";
+    let Some(fixture) = Fixture::new(test, "cannot") else { return };
     let name = fixture.name.as_str();
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let taken = (taken.local_addr().unwrap().to_string(), taken);
@@ -214,8 +225,10 @@ fn invalid_site_is_rejected_with_remedy() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn cancelled_start_is_cleaned_up() {
-    let Some(fixture) = Fixture::new("late") else { return };
+    let test = "cancelled_start_is_cleaned_up";
+    let Some(fixture) = Fixture::new(test, "late") else { return };
     let name = fixture.name.as_str();
     fixture.with_monitor(async |mut daemon| {
         for superseded in [false, true] {
@@ -254,11 +267,14 @@ async fn fetch_page(at: SocketAddr) -> String {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn reload_applies_new_parameters_without_restart() {
-    let Some(fixture) = Fixture::new("reload") else { return };
+    let test = "reload_applies_new_parameters_without_restart";
+    let Some(fixture) = Fixture::new(test, "reload") else { return };
     let name = fixture.name.as_str();
     let new = fixture.create_root("new");
-    let free = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let other_port = ReservedPort::new();
+    let free = other_port.on_loopback();
     fixture.with_monitor(async |mut daemon| {
         fixture.open(&mut daemon, []).await;
         assert!(daemon.call(name, Verb::Reload).await.text.contains("is not running"));
@@ -279,8 +295,10 @@ fn reload_applies_new_parameters_without_restart() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn failed_reload_keeps_site_and_reports_reason() {
-    let Some(fixture) = Fixture::new("refused") else { return };
+    let test = "failed_reload_keeps_site_and_reports_reason";
+    let Some(fixture) = Fixture::new(test, "refused") else { return };
     let name = fixture.name.as_str();
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let taken = (taken.local_addr().unwrap(), taken);
@@ -313,8 +331,10 @@ fn failed_reload_keeps_site_and_reports_reason() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn health_check_requires_expected_status_and_text() {
-    let Some(fixture) = Fixture::new("expected") else { return };
+    let test = "health_check_requires_expected_status_and_text";
+    let Some(fixture) = Fixture::new(test, "expected") else { return };
     let name = fixture.name.as_str();
     fixture.with_monitor(async |mut daemon| {
         fixture.open(&mut daemon, [("health_status", "200"), ("health_text", "ell")]).await;
@@ -339,16 +359,19 @@ fn health_check_requires_expected_status_and_text() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn site_listens_on_ipv6_and_wildcard_addresses() {
-    let Some(fixture) = Fixture::new("addresses") else { return };
+    let test = "site_listens_on_ipv6_and_wildcard_addresses";
+    let Some(fixture) = Fixture::new(test, "addresses") else { return };
     let name = fixture.name.as_str();
-    for (at, from) in [("[::1]:0", "::1"), ("[::]:0", "::1"), ("0.0.0.0:0", "127.0.0.1")] {
-        let Ok(listener) = TcpListener::bind(at) else {
-            eprintln!("SKIPPED site_listens_on_ipv6_and_wildcard_addresses, {at}: not on this machine");
-            continue;
-        };
-        let listen = listener.local_addr().unwrap();
-        drop(listener);
+    let mut cases = vec![("0.0.0.0", "127.0.0.1")];
+    match TcpListener::bind("[::1]:0") {
+        Ok(_) => cases.extend([("::1", "::1"), ("::", "::1")]),
+        Err(_) => lab::machine_lacks(test, "IPv6 loopback address"),
+    }
+    for (at, from) in cases {
+        let port = ReservedPort::new();
+        let listen = SocketAddr::new(at.parse().unwrap(), port.number);
         fixture.with_monitor(async |mut daemon| {
             fixture.open_at(&mut daemon, listen, [("server_name", "shop")]).await;
             assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done());
@@ -361,8 +384,10 @@ fn site_listens_on_ipv6_and_wildcard_addresses() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn killed_worker_is_not_a_failure() {
-    let Some(fixture) = Fixture::new("worker") else { return };
+    let test = "killed_worker_is_not_a_failure";
+    let Some(fixture) = Fixture::new(test, "worker") else { return };
     let name = fixture.name.as_str();
     fixture.with_monitor(async |mut daemon| {
         fixture.open(&mut daemon, []).await;
@@ -377,13 +402,12 @@ fn killed_worker_is_not_a_failure() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn nginx_processes_run_in_cgroup_and_are_killed_with_it() {
-    let Some(mut fixture) = Fixture::new("held") else { return };
+    let test = "nginx_processes_run_in_cgroup_and_are_killed_with_it";
+    let Some(mut fixture) = Fixture::new(test, "held") else { return };
     let Some(base) = ::process::Cgroup::writable_base() else {
-        eprintln!(
-            "SKIPPED nginx_processes_run_in_cgroup_and_are_killed_with_it: no cgroup of version 2 is writable"
-        );
-        return;
+        return lab::skip(test, "no writable cgroup v2 hierarchy");
     };
     let name = fixture.name.clone();
     let cgroup = base.join(id(&name).file_name());
@@ -403,11 +427,12 @@ fn nginx_processes_run_in_cgroup_and_are_killed_with_it() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn inaccessible_root_is_reported_with_worker_user() {
-    let Some(fixture) = Fixture::new("locked") else { return };
+    let test = "inaccessible_root_is_reported_with_worker_user";
+    let Some(fixture) = Fixture::new(test, "locked") else { return };
     if !rustix::process::geteuid().is_root() || !Path::new("/usr/bin/setpriv").exists() {
-        eprintln!("SKIPPED a_folder_that_its_workers_may_not_enter: not root, or no setpriv");
-        return;
+        return lab::skip(test, "switching users requires root and setpriv");
     }
     let name = fixture.name.as_str();
     let locked = fixture.dir.path().join("locked");

@@ -100,10 +100,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn listener_is_identified_for_ipv4_and_ipv6() {
+    fn ipv4_listener_is_identified() {
+        check_listeners(["127.0.0.1:0", "0.0.0.0:0"]);
+    }
+
+    #[test]
+    #[ignore = "cargo xtask test"]
+    fn ipv6_listener_is_identified() {
+        if TcpListener::bind("[::1]:0").is_err() {
+            return lab::machine_lacks("ipv6_listener_is_identified", "IPv6 loopback address");
+        }
+        check_listeners(["[::1]:0", "[::]:0"]);
+    }
+
+    fn check_listeners(addresses: [&str; 2]) {
         let own = i32::try_from(std::process::id()).unwrap();
-        for address in ["127.0.0.1:0", "[::1]:0", "0.0.0.0:0", "[::]:0"] {
-            let Ok(listener) = TcpListener::bind(address) else { continue };
+        for address in addresses {
+            let listener = TcpListener::bind(address).unwrap();
             let address = listener.local_addr().unwrap();
             assert!(find_listeners(address).iter().any(|(pid, _)| *pid == own), "{address}");
             assert!(

@@ -18,7 +18,7 @@ pub(crate) const TEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// Not a test: runs this executable as the monitor of a host, with the daemon on its standard input.
 #[test]
 #[ignore = "started by the other tests on their hosts"]
-fn as_monitor() {
+fn monitor_process_on_lab_host() {
     let _ = monitor::run();
 }
 
@@ -43,7 +43,7 @@ impl Client {
         socket.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
         let child = host
             .command(std::env::current_exe().unwrap())
-            .args(["--exact", "client::as_monitor", "--ignored", "--nocapture"])
+            .args(["--exact", "client::monitor_process_on_lab_host", "--ignored", "--nocapture"])
             .stdin(OwnedFd::from(theirs))
             .stdout(std::process::Stdio::null())
             .spawn()

@@ -1,6 +1,7 @@
 //! `physical-disk` under faults: manual unmounts, I/O errors, hangs and corruption.
 
 // needs-packages: bindfs, e2fsprogs
+// needs-packages-full: xfsprogs, btrfs-progs
 
 use crate::client::{Client, TEST_TIMEOUT, run_on, text};
 use crate::physical_disk::{
@@ -13,6 +14,7 @@ use resource_api::{Failure, Outcome, Verb, Verdict};
 use std::time::Duration;
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn manual_unmount_or_overmount_is_detected_immediately() {
     let name = "manual_unmount_or_overmount_is_detected_immediately";
     let Some(lab) = lab(name, 1, &["mkfs.ext4", "losetup"]) else { return };
@@ -37,6 +39,7 @@ fn manual_unmount_or_overmount_is_detected_immediately() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn read_only_remount_is_detected_immediately() {
     let name = "read_only_remount_is_detected_immediately";
     let Some(lab) = lab(name, 1, &["mkfs.ext4", "losetup"]) else { return };
@@ -61,35 +64,58 @@ fn read_only_remount_is_detected_immediately() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn io_errors_are_detected_by_is_alive() {
-    let name = "io_errors_are_detected_by_is_alive";
-    for mkfs in ["mkfs.ext4", "mkfs.xfs", "mkfs.btrfs"] {
-        let Some(lab) = lab(name, 1, &[mkfs, "losetup"]) else { continue };
-        let n1 = &lab.hosts()[0];
-        make_image(n1, 320, &[mkfs, "-q"]);
-        let mut client = start_monitor(n1);
-        check_done(&client.call(Verb::Online));
-        assert_eq!(client.call(Verb::IsAlive), Outcome::running());
-        // A loop device returns I/O errors beyond the end of its file.
-        run_on(n1, "truncate", &["-s", "0", IMAGE]);
-        check_failed(&client.call(Verb::IsAlive), Failure::Generic, &["/srv/data", "failed"]);
-        check_done(&client.call(Verb::Offline));
-    }
+    check_io_errors("io_errors_are_detected_by_is_alive", "mkfs.ext4");
 }
 
 #[test]
+#[ignore = "cargo xtask test --full"]
+fn io_errors_of_xfs_and_btrfs_are_detected() {
+    for mkfs in ["mkfs.xfs", "mkfs.btrfs"] {
+        check_io_errors("io_errors_of_xfs_and_btrfs_are_detected", mkfs);
+    }
+}
+
+fn check_io_errors(name: &str, mkfs: &str) {
+    let Some(lab) = lab(name, 1, &[mkfs, "losetup"]) else { return };
+    let n1 = &lab.hosts()[0];
+    make_image(n1, 320, &[mkfs, "-q"]);
+    let mut client = start_monitor(n1);
+    check_done(&client.call(Verb::Online));
+    assert_eq!(client.call(Verb::IsAlive), Outcome::running());
+    // A loop device returns I/O errors beyond the end of its file.
+    run_on(n1, "truncate", &["-s", "0", IMAGE]);
+    check_failed(&client.call(Verb::IsAlive), Failure::Generic, &["/srv/data", "failed"]);
+    check_done(&client.call(Verb::Offline));
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
 fn corrupt_file_system_is_reported_and_not_mounted() {
-    let name = "corrupt_file_system_is_reported_and_not_mounted";
-    // Corrupt checksummed bytes of the superblock, the whole superblock, or the structures that it points to.
-    let cases = [
-        ("ext4", "printf zzzz | dd of=IMAGE bs=1 seek=1200 conv=notrunc", "e2fsck"),
-        ("ext4", "dd if=/dev/zero of=IMAGE bs=1024 seek=1 count=1 conv=notrunc", "e2fsck"),
-        ("xfs", "printf zzzz | dd of=IMAGE bs=1 seek=120 conv=notrunc", "xfs_repair"),
-        ("xfs", "dd if=/dev/zero of=IMAGE bs=512 seek=1 count=3 conv=notrunc", "xfs_repair"),
+    // Corrupt checksummed bytes of the superblock, or the whole superblock.
+    let damages = [
+        "printf zzzz | dd of=IMAGE bs=1 seek=1200 conv=notrunc",
+        "dd if=/dev/zero of=IMAGE bs=1024 seek=1 count=1 conv=notrunc",
     ];
-    for (kind, damage, repair_tool) in cases {
+    check_corruption("corrupt_file_system_is_reported_and_not_mounted", "ext4", damages, "e2fsck");
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn corrupt_xfs_is_reported_and_not_mounted() {
+    // Corrupt checksummed bytes of the superblock, or the structures that it points to.
+    let damages = [
+        "printf zzzz | dd of=IMAGE bs=1 seek=120 conv=notrunc",
+        "dd if=/dev/zero of=IMAGE bs=512 seek=1 count=3 conv=notrunc",
+    ];
+    check_corruption("corrupt_xfs_is_reported_and_not_mounted", "xfs", damages, "xfs_repair");
+}
+
+fn check_corruption(name: &str, kind: &str, damages: [&str; 2], repair_tool: &str) {
+    for damage in damages {
         let mkfs = format!("mkfs.{kind}");
-        let Some(lab) = lab(name, 1, &[&mkfs, "losetup"]) else { continue };
+        let Some(lab) = lab(name, 1, &[&mkfs, "losetup"]) else { return };
         let n1 = &lab.hosts()[0];
         make_image(n1, 320, &[&mkfs, "-q"]);
         run_on(n1, "sh", &["-c", &damage.replace("IMAGE", IMAGE)]);
@@ -125,6 +151,7 @@ impl Drop for FuseMirror<'_> {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn hung_disk_does_not_affect_other_resources() {
     let name = "hung_disk_does_not_affect_other_resources";
     let Some(lab) = lab(name, 1, &["mkfs.ext4", "losetup"]) else { return };
@@ -161,6 +188,7 @@ fn hung_disk_does_not_affect_other_resources() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn invalid_mount_option_is_not_reported_as_corruption() {
     let name = "invalid_mount_option_is_not_reported_as_corruption";
     let Some(lab) = lab(name, 1, &["mkfs.ext4", "losetup"]) else { return };
@@ -176,6 +204,7 @@ fn invalid_mount_option_is_not_reported_as_corruption() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn file_as_mount_point_is_rejected() {
     let Some(lab) = lab("file_as_mount_point_is_rejected", 1, &["mkfs.ext4", "losetup"]) else {
         return;
@@ -192,6 +221,7 @@ fn file_as_mount_point_is_rejected() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn paths_with_spaces_and_newlines_work() {
     let name = "paths_with_spaces_and_newlines_work";
     let Some(lab) = lab(name, 1, &["mkfs.ext4", "losetup"]) else { return };

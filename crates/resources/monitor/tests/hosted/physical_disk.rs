@@ -1,6 +1,7 @@
 //! `physical-disk`, tested with real file systems on loop devices.
 
-// needs-packages: resource-agents, e2fsprogs, xfsprogs, btrfs-progs, dosfstools
+// needs-packages: e2fsprogs
+// needs-packages-full: resource-agents, kmod, xfsprogs, btrfs-progs, dosfstools
 
 use crate::client::{Client, TEST_TIMEOUT, run_on, text};
 use lab::{Host, Lab};
@@ -83,41 +84,48 @@ fn list_loop_devices(host: &Host) -> String {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn disk_completes_lifecycle() {
-    let name = "disk_completes_lifecycle";
-    let all = ["ext4", "xfs", "btrfs", "vfat"].map(|kind| format!("mkfs.{kind}"));
-    for program in &all {
-        // `mkfs.vfat` is quiet by default and has no `-q` option.
-        let mkfs = if program == "mkfs.vfat" { vec![program.as_str()] } else { vec![program, "-q"] };
-        let mkfs = mkfs.as_slice();
-        let Some(lab) = lab(name, 1, &[mkfs[0], "losetup"]) else { continue };
-        let n1 = &lab.hosts()[0];
-        make_image(n1, 320, mkfs);
-        let mut client = start_monitor(n1);
-        assert_eq!(client.call(Verb::Validate), Outcome::done());
-        assert_eq!(client.call(Verb::Probe), Outcome::not_running());
-        assert_eq!(client.call(Verb::Offline), Outcome::done());
-        let outcome = client.call(Verb::Online);
-        check_done(&outcome);
-        assert!(outcome.text.contains("another machine"), "the limitation is reported: {outcome:?}");
-        run_on(n1, "sh", &["-c", "echo kept >/srv/data/file"]);
-        check_done(&client.call(Verb::Online));
-        assert_eq!(list_loop_devices(n1).lines().count(), 1, "online is idempotent");
-        drop(client);
-        let mut client = start_monitor(n1);
-        for verb in [Verb::Probe, Verb::LooksAlive, Verb::IsAlive] {
-            assert_eq!(client.call(verb), Outcome::running(), "{verb}");
-        }
-        assert_eq!(client.call(Verb::Offline), Outcome::done());
-        assert_eq!(client.call(Verb::Probe), Outcome::not_running());
-        assert_eq!(list_loop_devices(n1), "", "the loop device is detached");
-        check_done(&client.call(Verb::Online));
-        assert_eq!(run_on(n1, "cat", &["/srv/data/file"]), "kept");
-        assert_eq!(client.call(Verb::Terminate), Outcome::done());
-    }
+    check_lifecycle("disk_completes_lifecycle", &["mkfs.ext4", "-q"]);
 }
 
 #[test]
+#[ignore = "cargo xtask test --full"]
+fn xfs_btrfs_and_vfat_complete_lifecycle() {
+    for mkfs in [&["mkfs.xfs", "-q"][..], &["mkfs.btrfs", "-q"], &["mkfs.vfat"]] {
+        check_lifecycle("xfs_btrfs_and_vfat_complete_lifecycle", mkfs);
+    }
+}
+
+fn check_lifecycle(name: &str, mkfs: &[&str]) {
+    let Some(lab) = lab(name, 1, &[mkfs[0], "losetup"]) else { return };
+    let n1 = &lab.hosts()[0];
+    make_image(n1, 320, mkfs);
+    let mut client = start_monitor(n1);
+    assert_eq!(client.call(Verb::Validate), Outcome::done());
+    assert_eq!(client.call(Verb::Probe), Outcome::not_running());
+    assert_eq!(client.call(Verb::Offline), Outcome::done());
+    let outcome = client.call(Verb::Online);
+    check_done(&outcome);
+    assert!(outcome.text.contains("another machine"), "the limitation is reported: {outcome:?}");
+    run_on(n1, "sh", &["-c", "echo kept >/srv/data/file"]);
+    check_done(&client.call(Verb::Online));
+    assert_eq!(list_loop_devices(n1).lines().count(), 1, "online is idempotent");
+    drop(client);
+    let mut client = start_monitor(n1);
+    for verb in [Verb::Probe, Verb::LooksAlive, Verb::IsAlive] {
+        assert_eq!(client.call(verb), Outcome::running(), "{verb}");
+    }
+    assert_eq!(client.call(Verb::Offline), Outcome::done());
+    assert_eq!(client.call(Verb::Probe), Outcome::not_running());
+    assert_eq!(list_loop_devices(n1), "", "the loop device is detached");
+    check_done(&client.call(Verb::Online));
+    assert_eq!(run_on(n1, "cat", &["/srv/data/file"]), "kept");
+    assert_eq!(client.call(Verb::Terminate), Outcome::done());
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
 fn mount_options_are_applied() {
     let name = "mount_options_are_applied";
     let Some(lab) = lab(name, 1, &["mkfs.ext4", "losetup"]) else { return };
@@ -143,6 +151,7 @@ fn mount_options_are_applied() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn invalid_device_file_system_or_mount_point_is_rejected() {
     let name = "invalid_device_file_system_or_mount_point_is_rejected";
     let Some(lab) = lab(name, 1, &["mkfs.ext4", "losetup"]) else { return };
@@ -172,6 +181,7 @@ fn invalid_device_file_system_or_mount_point_is_rejected() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn dirty_file_system_is_repaired_and_corrupt_one_rejected() {
     let name = "dirty_file_system_is_repaired_and_corrupt_one_rejected";
     let Some(lab) = lab(name, 1, &["mkfs.ext4", "debugfs", "losetup"]) else { return };
@@ -195,6 +205,7 @@ fn dirty_file_system_is_repaired_and_corrupt_one_rejected() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn disk_mounted_elsewhere_is_rejected() {
     let name = "disk_mounted_elsewhere_is_rejected";
     let Some(lab) = lab(name, 1, &["mkfs.ext4", "losetup"]) else { return };
@@ -234,6 +245,7 @@ impl Drop for KillOnDrop {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn processes_using_disk_are_killed_and_reported() {
     let Some(lab) = lab("processes_using_disk_are_killed_and_reported", 1, &["mkfs.ext4", "losetup"]) else {
         return;
@@ -276,6 +288,7 @@ fn start_sleeper(host: &Host, script: &str) -> KillOnDrop {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_disk_that_was_detached_while_in_use_is_stopped_only_when_its_users_have_ended() {
     let name = "a_disk_that_was_detached_while_in_use_is_stopped_only_when_its_users_have_ended";
     let Some(lab) = lab(name, 1, &["mkfs.ext4", "losetup"]) else { return };
@@ -299,6 +312,7 @@ fn a_disk_that_was_detached_while_in_use_is_stopped_only_when_its_users_have_end
 }
 
 #[test]
+#[ignore = "cargo xtask test --full"]
 fn filesystem_agent_stop_fails_while_container_has_disk_mounted() {
     let name = "filesystem_agent_stop_fails_while_container_has_disk_mounted";
     let Some(lab) = lab(name, 1, &["mkfs.ext4", "losetup"]) else { return };
@@ -324,6 +338,7 @@ fn filesystem_agent_stop_fails_while_container_has_disk_mounted() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_disk_that_a_container_still_has_mounted_is_not_stopped_at_any_try() {
     let name = "a_disk_that_a_container_still_has_mounted_is_not_stopped_at_any_try";
     let Some(lab) = lab(name, 1, &["mkfs.ext4", "losetup"]) else { return };
@@ -343,6 +358,7 @@ fn a_disk_that_a_container_still_has_mounted_is_not_stopped_at_any_try() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn a_disk_that_a_program_writes_to_directly_is_not_stopped() {
     let name = "a_disk_that_a_program_writes_to_directly_is_not_stopped";
     let Some(lab) = lab(name, 1, &["mkfs.ext4", "losetup"]) else { return };
@@ -363,6 +379,7 @@ fn a_disk_that_a_program_writes_to_directly_is_not_stopped() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn nested_mount_is_reported_and_left_mounted() {
     let name = "nested_mount_is_reported_and_left_mounted";
     let Some(lab) = lab(name, 1, &["mkfs.ext4", "losetup"]) else { return };
@@ -382,6 +399,7 @@ fn nested_mount_is_reported_and_left_mounted() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn mmp_rejects_file_system_mounted_by_another_machine() {
     let name = "mmp_rejects_file_system_mounted_by_another_machine";
     let Some(lab) = lab(name, 2, &["mkfs.ext4", "losetup"]) else { return };

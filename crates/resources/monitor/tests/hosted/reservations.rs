@@ -47,6 +47,7 @@ fn check_reserved(client: &mut Client) {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn unreservable_disk_is_mounted_with_notice() {
     let name = "unreservable_disk_is_mounted_with_notice";
     let Some(lab) = lab(name, 1, &["mkfs.ext4", "losetup"]) else { return };

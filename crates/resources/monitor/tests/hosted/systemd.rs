@@ -1,5 +1,7 @@
 //! `systemd:UNIT`, with a real systemd.
 
+// needs-packages: systemd
+
 use crate::client::{Client, TEST_TIMEOUT, run_on};
 use lab::{Host, Init, Lab};
 use resource_api::message::NoticedBy;
@@ -42,6 +44,7 @@ fn check_failed(outcome: &Outcome, failure: Failure, expected: &[&str]) {
 const SLEEPER: &str = "[Service]\nExecStart=/bin/sleep infinity\n";
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn unit_completes_lifecycle_across_monitor_restart() {
     let name = "unit_completes_lifecycle_across_monitor_restart";
     let oneshot = "[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=/bin/true\n";
@@ -70,6 +73,7 @@ fn unit_completes_lifecycle_across_monitor_restart() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn unusable_unit_is_reported_with_name_and_reason() {
     let name = "unusable_unit_is_reported_with_name_and_reason";
     let units = [
@@ -104,6 +108,7 @@ fn unusable_unit_is_reported_with_name_and_reason() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn other_activators_are_reported_without_failing_validation() {
     let name = "other_activators_are_reported_without_failing_validation";
     let puller = "[Unit]\nWants=pulled.service\n[Service]\nExecStart=/bin/sleep infinity\n";
@@ -132,6 +137,7 @@ fn other_activators_are_reported_without_failing_validation() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn clean_exit_of_unit_is_detected_immediately() {
     let name = "clean_exit_of_unit_is_detected_immediately";
     let until = "[Service]\nExecStart=/bin/sh -c 'until test -e /run/enough; do sleep 0.02; done'\n";
@@ -148,6 +154,7 @@ fn clean_exit_of_unit_is_detected_immediately() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn killed_unit_is_detected_after_systemd_reexec() {
     let name = "killed_unit_is_detected_after_systemd_reexec";
     let again = "[Service]\nExecStart=/bin/sleep infinity\nRestart=always\nRestartSec=1h\n";
@@ -170,6 +177,7 @@ fn killed_unit_is_detected_after_systemd_reexec() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn hung_unit_times_out_and_is_killed_by_terminate() {
     let name = "hung_unit_times_out_and_is_killed_by_terminate";
     let stuck = "[Service]\nExecStart=/bin/sh -c 'trap \"\" TERM; while :; do sleep 1; done'\n";
@@ -196,6 +204,7 @@ fn hung_unit_times_out_and_is_killed_by_terminate() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn only_cluster_starts_unit_until_resource_is_closed() {
     let name = "only_cluster_starts_unit_until_resource_is_closed";
     let puller = "[Unit]\nWants=sleeper.service\n[Service]\nExecStart=/bin/sleep infinity\n";

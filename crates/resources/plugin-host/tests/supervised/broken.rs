@@ -29,7 +29,7 @@ fn helper_downgrade_and_repair_are_reported_with_missing_symbol() {
             "Missing symbol: vendor_is_claimed",
             "Expected: a version that defines vendor_is_claimed",
             "libvendor.so.3 (libvendor.so)",
-            "To mend it: ",
+            "Fix: ",
         ] {
             assert!(event.contains(part), "{part}: {event}");
         }
@@ -136,6 +136,6 @@ fn startup_crash_is_reported_as_startup_failure() {
     with_harness(async |harness| {
         harness.register(&[("unruly", &library)]);
         let event = harness.wait_for_event(events::PluginStartupFailed::ENTRY, 1).await;
-        assert!(event.contains("was ended by signal 11 during its start-up"), "{event}");
+        assert!(event.contains("was killed by signal 11 during startup"), "{event}");
     });
 }

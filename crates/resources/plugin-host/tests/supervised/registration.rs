@@ -33,7 +33,10 @@ fn unknown_type_is_unavailable_without_affecting_others() {
     with_harness(async |harness| {
         harness.register(&[("flag-file", &library), ("flag-pole", &library)]);
         let reason = harness.wait_until_unavailable("flag-pole").await;
-        assert!(reason.ends_with("has no type `flag-pole`; it has: flag-file, flag-folder"), "{reason}");
+        assert!(
+            reason.ends_with("has no type `flag-pole`; available types: flag-file, flag-folder"),
+            "{reason}"
+        );
         harness.wait_until_available("flag-file").await;
         assert!(harness.monitors.describe(&kind("flag-pole")).await.unwrap_err().contains("no type"));
     });

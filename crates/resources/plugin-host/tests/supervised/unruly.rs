@@ -25,10 +25,10 @@ fn crashed_host_is_restarted_and_adopts_resources_without_affecting_others() {
         let outcome = harness.call("bad", Verb::Online).await;
         assert_eq!(failure(&outcome), Some(Failure::Crashed), "{outcome}");
         let event = harness.wait_for_event(events::MonitorDied::ENTRY, 1).await;
-        assert!(event.contains("was ended by signal 11"), "{event}");
-        assert!(event.contains("It looked after: g/bad, g/runs."), "only this host's resources: {event}");
+        assert!(event.contains("was killed by signal 11"), "{event}");
+        assert!(event.contains("Affected resources: g/bad, g/runs."), "only this host's resources: {event}");
         let event = harness.wait_for_event(events::ResourceFailed::ENTRY, 1).await;
-        assert!(event.contains("g/bad of type unruly failed (online): its code crashed"), "{event}");
+        assert!(event.contains("g/bad of type unruly failed (online): the operation crashed"), "{event}");
 
         let is_adoption = |change: &Change| matches!(change, Change::Adopted { id: resource, .. } if *resource == id("runs"));
         let adopted = wait_for_change(&mut changes, is_adoption).await;
@@ -54,7 +54,7 @@ fn hung_call_restarts_host_which_adopts_running_resources() {
         let outcome = harness.call_within("bad", Verb::Online, Duration::from_millis(200)).await;
         assert_eq!(failure(&outcome), Some(Failure::TimedOut), "{outcome}");
         let event = harness.wait_for_event(events::MonitorDied::ENTRY, 1).await;
-        assert!(event.contains("ended with exit code 5"), "{event}");
+        assert!(event.contains("exited with code 5"), "{event}");
         assert!(event.contains("`online` of g/bad did not return"), "the hung call must be named: {event}");
         let is_adoption = |change: &Change| matches!(change, Change::Adopted { id: resource, .. } if *resource == id("runs"));
         let adopted = wait_for_change(&mut changes, is_adoption).await;
@@ -73,10 +73,10 @@ fn crash_looping_plugin_is_reported_as_temporarily_unavailable() {
         harness.open("bad", "unruly", &[("crash", "open")]);
         harness.call("bad", Verb::Probe).await;
         let reason = harness.wait_until_unavailable("unruly").await;
-        assert!(reason.contains("keeps ending; the last one was ended by signal 11"), "{reason}");
+        assert!(reason.contains("keeps exiting; the last process was killed by signal 11"), "{reason}");
         let outcome = harness.call("bad", Verb::Probe).await;
         assert_eq!(failure(&outcome), Some(Failure::NotLoadable), "the call must not wait: {outcome}");
-        assert!(harness.wait_until_unavailable("unruly").await.contains("keeps ending"));
+        assert!(harness.wait_until_unavailable("unruly").await.contains("keeps exiting"));
         // A changed library file is retried immediately.
         harness.monitors.close(&id("bad"));
         libraries.build_unruly(&["-DANOTHER"]);

@@ -60,13 +60,12 @@ async fn assert_start_hangs(job: &Job) {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn hung_disk_blocks_no_other_job_and_retries_share_one_thread() {
     let dead = match HungMount::new() {
         Ok(dead) => dead,
-        Err(why) => {
-            let name = "a_program_on_a_dead_disk_holds_up_nobody_else";
-            eprintln!("SKIPPED {name}_and_takes_one_thread_however_often_it_is_asked_for: {why}");
-            return;
+        Err(reason) => {
+            return lab::skip("hung_disk_blocks_no_other_job_and_retries_share_one_thread", &reason);
         }
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();

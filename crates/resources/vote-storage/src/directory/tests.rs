@@ -106,11 +106,11 @@ async fn exactly_one_racing_writer_wins_each_version() {
     }
 }
 
-/// A helper process, not a test: updates the record in `$VOTE_STORAGE_FOLDER` until it is killed.
+/// A helper process, not a test: updates the record in `$VOTE_STORAGE_DIR` until it is killed.
 #[tokio::test]
 #[ignore = "started as a child process by the next test"]
 async fn endless_writer() {
-    let Some(dir) = std::env::var_os("VOTE_STORAGE_FOLDER") else { return };
+    let dir = std::env::var_os("VOTE_STORAGE_DIR").expect("the parent test sets VOTE_STORAGE_DIR");
     // Exit even if the parent test is killed.
     rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL)).unwrap();
     let storage = open(Path::new(&dir));
@@ -128,7 +128,7 @@ async fn killed_writer_leaves_intact_record() {
         let before = read(&storage).await.version;
         let mut writer = Command::new(std::env::current_exe().unwrap())
             .args(["--exact", "directory::tests::endless_writer", "--ignored"])
-            .env("VOTE_STORAGE_FOLDER", dir.path())
+            .env("VOTE_STORAGE_DIR", dir.path())
             .stdout(std::process::Stdio::null())
             .spawn()
             .unwrap();
@@ -253,6 +253,7 @@ async fn missing_directory_and_non_directory_are_reported() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn read_only_and_full_file_systems_are_reported() {
     let Some(lab) = lab::or_skip("read_only_and_full_file_systems_are_reported", 1) else { return };
     let host = &lab.hosts()[0];

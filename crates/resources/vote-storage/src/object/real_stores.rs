@@ -1,7 +1,7 @@
 //! Tests the crate's guarantees against real object stores. `STEADFAST_S3_SERVER=/path/to/minio` or `…/weed` selects
 //! one; otherwise they are searched for on PATH.
 
-// needs-packages: iproute2, nftables
+// needs-packages-full: iproute2, nftables
 
 use crate::storage::Backend;
 use crate::{ReplaceOutcome, VoteLocation, VoteStorage};
@@ -109,6 +109,7 @@ async fn check_guarantees() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --full"]
 fn real_stores_provide_compare_and_swap() {
     let test = "real_stores_provide_compare_and_swap";
     let servers = find_servers();

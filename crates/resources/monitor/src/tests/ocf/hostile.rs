@@ -20,6 +20,7 @@ fn with_agent<F: Future<Output = ()>>(name: &str, script: &str, test: impl FnOnc
 }
 
 async fn wait_for_exit(pid: &str) {
+    let pid: u32 = pid.trim().parse().unwrap_or_else(|_| panic!("expected a PID, found {pid:?}"));
     let gone = async {
         while std::fs::read(format!("/proc/{pid}/cmdline")).is_ok_and(|line| !line.is_empty()) {
             tokio::time::sleep(Duration::from_millis(5)).await;
@@ -30,14 +31,25 @@ async fn wait_for_exit(pid: &str) {
 
 #[test]
 fn hung_agent_is_killed_with_children_and_output_is_kept() {
-    let script = "trap '' TERM HUP INT; sleep 1000 & echo $!; wait; sleep 1000";
-    with_agent("hangs", script, async |mut daemon| {
-        for verb in [Verb::Online, Verb::Probe, Verb::Offline] {
+    let scripts = Scripts::new();
+    // Fetching the metadata takes part of the first call's time.
+    let script = format!(
+        "#!/bin/sh\nif [ $1 = meta-data ]; then sleep 0.2; cat <<'END'\n{}\nEND\nexit 0; fi\n\
+         trap '' TERM HUP INT; sleep 1000 & echo $!; wait; sleep 1000\n",
+        metadata(&["start", "stop"])
+    );
+    scripts.add_program("x", script.as_bytes());
+    with_monitor(registry(scripts.root(), &scripts.state_dir()), async |mut daemon| {
+        let mut calls = Vec::new();
+        for (name, verb) in [("start", Verb::Online), ("probe", Verb::Probe), ("stop", Verb::Offline)] {
+            open(&mut daemon, name, "ocf:test:x", &[]).await;
             // Long enough for a busy machine to start a shell, which prints the PID of its child.
-            let call = daemon.start_call("hangs", verb, Duration::from_secs(2)).await;
+            calls.push(daemon.start_call(name, verb, Duration::from_millis(2_500)).await);
+        }
+        for call in calls {
             let outcome = daemon.wait_for_outcome(call).await;
             assert_eq!(failure(&outcome), Some(Failure::TimedOut));
-            wait_for_exit(outcome.output.trim()).await;
+            wait_for_exit(&outcome.output).await;
         }
     });
 }
@@ -268,10 +280,7 @@ fn only_executables_with_valid_names_are_listed() {
 
 #[test]
 fn agents_set_scores_and_query_node_name_through_tools() {
-    if !super::tools_executable().exists() {
-        eprintln!("SKIPPED agents_set_scores_and_query_node_name_through_tools: no example program");
-        return;
-    }
+    super::assert_tools_are_built();
     let script = "PATH=$PATH:/nowhere; case $1 in \
                 start) $HA_SBIN_DIR/crm_master -l reboot -v 7 && crm_attribute -l reboot -n mood -v 'good; $(x)';; \
                 promote) crm_attribute -p -v INFINITY;; \
@@ -295,10 +304,7 @@ fn agents_set_scores_and_query_node_name_through_tools() {
 
 #[test]
 fn notes_of_agents_are_restored_in_next_monitor() {
-    let name = "notes_of_agents_are_restored_in_next_monitor";
-    if !super::tools_executable().exists() {
-        return lab::skip(name, "no example program beside the tests");
-    }
+    super::assert_tools_are_built();
     let script = "case $1 in start) crm_attribute -l reboot -n mood -v good && crm_master -v 7;; \
                 monitor) [ \"$(crm_attribute -l reboot -n mood -G -q)\" = good ] && [ \"$(crm_master -G -q)\" = 7 ] && \
                 crm_mon -1 --output-as=xml | grep -q '<node name=\"n2\" .* online=\"false\"' || exit 7;; esac";
@@ -338,10 +344,11 @@ fn notes_of_agents_are_restored_in_next_monitor() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn agent_processes_run_in_resource_cgroup_and_are_killed_with_it() {
     let name = "agent_processes_run_in_resource_cgroup_and_are_killed_with_it";
     let Some(base) = ::process::Cgroup::writable_base() else {
-        return lab::skip(name, "no writable cgroup of version 2");
+        return lab::skip(name, "no writable cgroup v2 hierarchy");
     };
     // A properly daemonized process, without the environment variables that could otherwise identify it.
     let script = "case $1 in start) env -i setsid sh -c 'setsid sleep 1000 & echo $! >\"$0\"' $F;; \

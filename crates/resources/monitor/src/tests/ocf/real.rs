@@ -17,14 +17,16 @@ fn root() -> PathBuf {
 
 /// Whether the agents are installed. If not, records the test as skipped.
 pub(super) fn installed(test: &str) -> bool {
-    let installed = root().join("resource.d/heartbeat/Dummy").exists() && tools_executable().exists();
+    super::assert_tools_are_built();
+    let installed = root().join("resource.d/heartbeat/Dummy").exists();
     if !installed {
-        lab::skip(test, "no resource-agents here, or no example program beside the tests");
+        lab::skip(test, "resource-agents is not installed");
     }
     installed
 }
 
 #[test]
+#[ignore = "cargo xtask test --full"]
 fn all_debian_types_are_listed_and_their_metadata_parses() {
     if !installed("all_debian_types_are_listed_and_their_metadata_parses") {
         return;
@@ -66,6 +68,7 @@ fn all_debian_types_are_listed_and_their_metadata_parses() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn descriptions_of_well_known_agents_match_their_metadata() {
     if !installed("descriptions_of_well_known_agents_match_their_metadata") {
         return;
@@ -94,6 +97,7 @@ fn descriptions_of_well_known_agents_match_their_metadata() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn dummy_completes_lifecycle() {
     if !installed("dummy_completes_lifecycle") {
         return;
@@ -122,6 +126,7 @@ fn dummy_completes_lifecycle() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn stateful_is_promoted_and_demoted_and_sets_score() {
     if !installed("stateful_is_promoted_and_demoted_and_sets_score") {
         return;
@@ -148,6 +153,7 @@ fn stateful_is_promoted_and_demoted_and_sets_score() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn delay_honours_parameters_and_is_killed_at_deadline() {
     if !installed("delay_honours_parameters_and_is_killed_at_deadline") {
         return;
@@ -166,6 +172,7 @@ fn delay_honours_parameters_and_is_killed_at_deadline() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn agent_of_killed_monitor_is_killed_before_next_call() {
     if !installed("agent_of_killed_monitor_is_killed_before_next_call") {
         return;

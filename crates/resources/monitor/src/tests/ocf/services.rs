@@ -1,6 +1,7 @@
 //! Real agents that manage real services on a lab host: an IP address, a file system, web servers and a database.
 
-// needs-packages: resource-agents, nginx-light, apache2-bin, postgresql, kmod, e2fsprogs
+// needs-packages: resource-agents, nginx-light, curl
+// needs-packages-full: apache2-bin, postgresql, kmod, e2fsprogs
 
 use super::real::installed;
 use super::{call_with, open, tools_executable, wait_for_score};
@@ -22,7 +23,7 @@ fn on_lab_host(name: &str, programs: &[&str], test: impl AsyncFnOnce(Client, &Ho
         !["/usr/sbin", "/sbin", "/usr/bin", "/bin"].iter().any(|dir| Path::new(dir).join(program).exists())
     };
     if let Some(missing) = programs.iter().find(missing) {
-        return lab::skip(name, &format!("no {missing} here"));
+        return lab::skip(name, &format!("{missing} is not installed"));
     }
     let Some(lab) = lab::or_skip(name, 1) else { return };
     let host = &lab.hosts()[0];
@@ -65,6 +66,7 @@ fn stdout_of(host: &Host, program: &str, args: &[&str]) -> String {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn ipaddr2_adds_and_removes_address() {
     on_lab_host("ipaddr2_adds_and_removes_address", &["ip"], async |mut daemon, host| {
         let parameters = [("ip", "10.99.0.100"), ("cidr_netmask", "24")];
@@ -76,6 +78,7 @@ fn ipaddr2_adds_and_removes_address() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --full"]
 fn filesystem_mounts_and_unmounts_loop_device() {
     let name = "filesystem_mounts_and_unmounts_loop_device";
     on_lab_host(name, &["mkfs.ext4", "losetup", "modprobe"], async |mut daemon, host| {
@@ -83,7 +86,7 @@ fn filesystem_mounts_and_unmounts_loop_device() {
         stdout_of(host, "mkfs.ext4", &["-q", "-F", "/tmp/image"]);
         let device = stdout_of(host, "losetup", &["--find", "--show", "/tmp/image"]).trim().to_owned();
         if device.is_empty() {
-            return lab::skip(name, "no loop device to be had");
+            return lab::skip(name, "no loop device is available");
         }
         let parameters = [("device", device.as_str()), ("directory", "/tmp/mounted"), ("fstype", "ext4")];
         open(&mut daemon, "fs", "ocf:heartbeat:Filesystem", &parameters).await;
@@ -95,6 +98,7 @@ fn filesystem_mounts_and_unmounts_loop_device() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn nginx_serves_and_stops() {
     on_lab_host("nginx_serves_and_stops", &["nginx", "curl"], async |mut daemon, host| {
         let configuration = "pid /run/nginx.pid; error_log /tmp/error.log; events {}\n\
@@ -111,6 +115,7 @@ fn nginx_serves_and_stops() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --full"]
 fn apache_serves_and_stops() {
     on_lab_host("apache_serves_and_stops", &["apache2", "curl", "pgrep"], async |mut daemon, host| {
         let configuration = "ServerRoot /usr/lib/apache2\nServerName localhost\nPidFile /run/apache.pid\n\
@@ -135,7 +140,7 @@ fn create_database(name: &str, host: &Host) -> Option<Vec<(&'static str, String)
     let dirs = std::fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
     let mut programs = dirs.map(|entry| entry.path().join("bin"));
     let Some(bin) = programs.find(|bin| bin.join("initdb").exists() && bin.join("pg_ctl").exists()) else {
-        lab::skip(name, "no PostgreSQL here");
+        lab::skip(name, "PostgreSQL is not installed");
         return None;
     };
     let make = format!(
@@ -164,6 +169,7 @@ async fn open_database(daemon: &mut Client, parameters: &[(&'static str, String)
 }
 
 #[test]
+#[ignore = "cargo xtask test --full"]
 fn pgsql_serves_and_stops() {
     let name = "pgsql_serves_and_stops";
     on_lab_host(name, &DATABASE_PROGRAMS, async |mut daemon, host| {
@@ -179,6 +185,7 @@ fn pgsql_serves_and_stops() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --full"]
 fn pgsql_raises_its_score_and_is_promoted() {
     let name = "pgsql_raises_its_score_and_is_promoted";
     on_lab_host(name, &DATABASE_PROGRAMS, async |mut daemon, host| {

@@ -156,7 +156,7 @@ mod tests {
         let path = dir.path().join("dns.key");
         assert!(read(&path).unwrap_err().to_string().contains("tsig-keygen"));
         std::fs::write(&path, format!("key k {{ algorithm hmac-sha256; secret {SECRET}; }};")).unwrap();
-        for (mode, good) in [(0o644, false), (0o640, false), (0o604, false), (0o600, true), (0o400, true)] {
+        for (mode, good) in [(0o644, false), (0o640, false), (0o604, false), (0o400, true), (0o600, true)] {
             std::fs::set_permissions(&path, std::fs::Permissions::from_mode(mode)).unwrap();
             match read(&path) {
                 Ok(_) => assert!(good, "{mode:o}"),

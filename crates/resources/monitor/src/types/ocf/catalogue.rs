@@ -167,8 +167,11 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let file = root.path().join("resource.d/test/hangs");
         fs::create_dir_all(file.parent().unwrap()).unwrap();
-        fs::write(&file, "#!/bin/sh\nexec yes\n").unwrap();
-        fs::set_permissions(&file, fs::Permissions::from_mode(0o755)).unwrap();
+        // A shell writes the file: a child of another test could inherit our descriptor, which causes `ETXTBSY`.
+        let write = r#"printf '#!/bin/sh\nexec yes\n' >"$0" && chmod 755 "$0""#;
+        assert!(
+            std::process::Command::new("/bin/sh").args(["-c", write]).arg(&file).status().unwrap().success()
+        );
         let dir = || root.path().to_owned();
         let surroundings = AgentPaths { ocf_root: dir(), state: dir(), tools: dir() };
         let deadline = Duration::from_millis(100);

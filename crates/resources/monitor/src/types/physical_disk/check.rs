@@ -3,7 +3,7 @@
 //! The exit code of `e2fsck` shows whether it repaired everything. `fsck.vfat` exits with code 1 in both cases, so it
 //! is run a second time.
 
-// needs-packages: dosfstools
+// needs-packages-full: dosfstools
 
 use super::online::run_system_program;
 use process::Termination;
@@ -70,16 +70,16 @@ mod tests {
 
     const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
 
-    /// Creates an 8 MiB FAT image, or returns `None` if dosfstools is not installed.
-    fn fat_image() -> Option<tempfile::NamedTempFile> {
+    /// Creates an 8 MiB FAT image, or skips the test if dosfstools is not installed.
+    fn fat_image(test: &str) -> Option<tempfile::NamedTempFile> {
         let disk = tempfile::NamedTempFile::new().unwrap();
         disk.as_file().set_len(8 << 20).unwrap();
-        let made = std::process::Command::new("/usr/sbin/mkfs.vfat").arg(disk.path()).output();
-        if made.is_ok_and(|made| made.status.success()) {
-            return Some(disk);
-        }
-        eprintln!("SKIPPED: dosfstools is not installed");
-        None
+        let Ok(made) = std::process::Command::new("/usr/sbin/mkfs.vfat").arg(disk.path()).output() else {
+            lab::skip(test, "dosfstools is not installed");
+            return None;
+        };
+        assert!(made.status.success(), "{made:?}");
+        Some(disk)
     }
 
     fn run_check(disk: &tempfile::NamedTempFile) -> Result<Option<Outcome>, Outcome> {
@@ -88,8 +88,9 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "cargo xtask test --full"]
     fn repaired_fat_is_distinguished_from_unrepairable() {
-        let Some(mut disk) = fat_image() else { return };
+        let Some(mut disk) = fat_image("repaired_fat_is_distinguished_from_unrepairable") else { return };
         assert_eq!(run_check(&disk), Ok(None));
         // Write orphaned cluster chains into the first FAT, which follows four reserved sectors.
         disk.seek(SeekFrom::Start(4 * 512 + 8)).unwrap();
@@ -103,8 +104,9 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "cargo xtask test --full"]
     fn missing_disk_is_not_reported_as_corrupt() {
-        let Some(disk) = fat_image() else { return };
+        let Some(disk) = fat_image("missing_disk_is_not_reported_as_corrupt") else { return };
         fs::remove_file(disk.path()).unwrap();
         assert!(run_check(&disk).unwrap_err().text.contains("exited with code 6"), "the image is missing");
     }
