@@ -9,14 +9,18 @@
 //! (`docs/contract.md`). They are deliberately separate from the stored types, because the API and the
 //! storage format change for different reasons.
 //!
+//! States and other closed sets of words are enums. Each enum has a variant `Other` for the words of other versions.
+//!
 //! [`OPENAPI`] describes the same interface for programs. A test in the daemon checks it against the routes.
 
 pub mod client;
 pub mod paths;
 pub mod types;
 pub mod verb;
+mod word;
 
 pub use types::*;
+pub use word::UnknownWord;
 
 /// The OpenAPI document.
 pub const OPENAPI: &str = include_str!("../openapi.json");

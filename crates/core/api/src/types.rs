@@ -17,30 +17,33 @@ mod verdicts;
 
 pub use admin::{
     Attribute, Changed, ConsoleLink, CredentialForm, CredentialInfo, CredentialRequest, CredentialResponse,
-    InitRequest, InitResponse, JoinCommand, JoinResponse, NodeProgram, RestartRequest, SessionInfo,
-    TokenInfo, TokenRequest, TokenResponse, Upgraded,
+    CredentialRole, InitRequest, InitResponse, JoinCommand, JoinResponse, NodeProgram, RestartRequest,
+    SessionInfo, TokenInfo, TokenRequest, TokenResponse, TokenState, Upgraded,
 };
 pub use apply::{ApplyRequest, ApplyResponse, Diagnostic, ExpectedTakeover, Export};
 pub use bundles::{BundleInfo, BundleInstall};
 pub use components::{
     BaselineDiff, BaselineDiffQuery, BaselineDraft, BaselineDraftRequest, BaselineInfo, BaselineInstall,
-    BaselineKind, BaselineQuery, BaselineSummary, ComponentChange, ComponentInfo, Components,
-    ComponentsQuery, FileInfo, FindingInfo, FloorInfo, NodeComponents, ObservedUsage, OrderInfo,
-    SignatureInfo, SignedText, SignerInfo, SignerRequest, SubjectInfo, WaiverInfo,
+    BaselineKind, BaselineQuery, BaselineSummary, ChangeDirection, ComponentChange, ComponentInfo,
+    ComponentState, Components, ComponentsQuery, FileInfo, FindingInfo, FloorInfo, NodeComponents,
+    ObservedUsage, OrderInfo, SignatureInfo, SignedText, SignerInfo, SignerRequest, SubjectInfo, WaiverInfo,
 };
 pub use events::{EventQuery, Events, UnresponsiveNode};
 pub use plan::{PlanHistory, PlanInputs, PlanInputsQuery, PlanQuery, PlanSummary, PlansQuery};
-pub use preview::{Destination, GroupEffect, Intent, Preview};
+pub use preview::{Destination, GroupEffect, GroupOutcome, Intent, Preview};
 pub use problem::{Problem, ProblemKind};
-pub use protection::{LossOutcome, NodeLoss, Protection, ProtectionState};
+pub use protection::{LossOutcome, NodeLoss, Protection, ProtectionMechanism, ProtectionState};
 pub use resource_types::{ParameterInfo, ResourceTypeInfo, TypeOnNode, TypeQuery, Types};
-pub use rollouts::{RolloutNode, RolloutRequest, RolloutStarted, RolloutStatus};
+pub use rollouts::{
+    RolloutNode, RolloutNodeState, RolloutRequest, RolloutStarted, RolloutState, RolloutStatus,
+};
 pub use status::{
-    Alarm, Baseline, Database, GroupStatus, MembershipStatus, NetworkStatus, NodeState, NodeStatus, NotReady,
-    Phase, Quorum, ReadinessLevel, ResourceStatus, Status, UpDown,
+    Alarm, Baseline, Database, DatabaseState, GroupState, GroupStatus, MembershipStatus, NetworkStatus,
+    NodeState, NodeStatus, NotReady, Phase, Quorum, ReadinessLevel, ResourceState, ResourceStatus, Status,
+    TimerProfile, UpDown,
 };
 pub use verbs::{
     FenceRequest, MaintenanceRequest, MoveRequest, QuorumForce, ResourceVerb, TiebreakerRequest,
     TiebreakerStatus,
 };
-pub use verdicts::{GroupOutlook, ResourceWait, WaitTerm};
+pub use verdicts::{GroupOutlook, ResourceWait, WaitTerm, WaitTermKind};

@@ -21,15 +21,42 @@ pub(crate) mod types;
 
 use crate::paint::{Tone, paint, sanitize, tone};
 
-/// Colours the state of a node, network, group or resource.
-fn colour_state(word: &str) -> String {
-    let emphasis = match word {
-        "up" | "online" => Tone::Good,
-        "down" | "failed" | "isolated" => Tone::Bad,
-        "offline" => return sanitize(word),
-        _ => Tone::Warning,
-    };
-    tone(&sanitize(word), emphasis)
+/// A state that is coloured in tables and details.
+trait StateTone: std::fmt::Display {
+    /// Returns the tone of the state, or `None` for plain text.
+    fn tone(&self) -> Option<Tone>;
+}
+
+/// Implements [`StateTone`]. States that are not listed, including unknown ones, are warnings.
+macro_rules! state_tones {
+    ($($state:ty { $($variants:pat => $tone:expr),+ })+) => {$(
+        impl StateTone for $state {
+            fn tone(&self) -> Option<Tone> {
+                match self {
+                    $($variants => $tone,)+
+                    _ => Some(Tone::Warning),
+                }
+            }
+        }
+    )+};
+}
+
+state_tones! {
+    api::NodeState { Self::Up => Some(Tone::Good), Self::Down | Self::Isolated => Some(Tone::Bad) }
+    api::UpDown { Self::Up => Some(Tone::Good), Self::Down => Some(Tone::Bad) }
+    api::GroupState { Self::Online => Some(Tone::Good), Self::Failed => Some(Tone::Bad), Self::Offline => None }
+    api::ResourceState { Self::Online => Some(Tone::Good), Self::Failed => Some(Tone::Bad), Self::Offline => None }
+    api::RolloutState { Self::Failed => Some(Tone::Bad) }
+    api::RolloutNodeState { Self::Failed => Some(Tone::Bad) }
+}
+
+/// Colours the state of a node, network, group, resource or rollout.
+fn colour_state(state: &impl StateTone) -> String {
+    let word = sanitize(&state.to_string());
+    match state.tone() {
+        Some(emphasis) => tone(&word, emphasis),
+        None => word,
+    }
 }
 
 /// Returns the JSON name of an API enum value.

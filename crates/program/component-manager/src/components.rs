@@ -220,7 +220,7 @@ impl Observation {
                     drop(inventory.components.insert(path.clone(), seen.component.clone()));
                 }
                 PathContent::Missing => {
-                    drop(inventory.absent.insert(path.clone(), "file not found".to_owned()))
+                    drop(inventory.absent.insert(path.clone(), "file not found".to_owned()));
                 }
                 PathContent::Unreadable(why) => drop(inventory.absent.insert(path.clone(), why.clone())),
             }

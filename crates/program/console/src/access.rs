@@ -56,8 +56,8 @@ fn credentials_section(frame: &Frame, credentials: &[CredentialInfo]) -> Markup 
     let row = |credential: &CredentialInfo| {
         let expires = credential.expires.as_deref().map_or_else(|| "never".to_owned(), date_and_time);
         let mut row = text_cells([
-            &credential.name,
-            &credential.role,
+            credential.name.as_str(),
+            credential.role.as_str(),
             &api::json_name(credential.form),
             &expires,
             &credential.by,
@@ -88,7 +88,7 @@ fn tokens_section(frame: &Frame, tokens: &[TokenInfo]) -> Markup {
         } else {
             "any node"
         });
-        text_cells([holder, &token.state, &date_and_time(&token.expires), &token.by])
+        text_cells([holder, token.state.as_str(), &date_and_time(&token.expires), &token.by])
     };
     html! {
         (table(&["For", "State", "Expires", "Created by"], tokens.iter().map(row)))

@@ -6,15 +6,12 @@ use crate::marks::Mark;
 use crate::node::{degree_state, resource_path};
 use crate::words::{date_and_time, join_names, render_inline_code};
 use api::verb::Verb;
-use api::{Components, FindingInfo, NodeComponents, NodeStatus, NotReady};
+use api::{ComponentState, Components, FindingInfo, NodeComponents, NodeStatus, NotReady};
 use maud::{Markup, html};
 use model::stored::EventRecord;
 
 /// The maximum number of rows in a table. The command line shows all of them.
 const ROWS_MAX: usize = 30;
-
-/// Difference classes that only lower a node's preference: it can still take over groups.
-const NON_BLOCKING_CLASSES: [&str; 4] = ["newer", "permission-changed", "out-of-order", "installing"];
 
 /// Renders the Components page.
 #[must_use]
@@ -28,7 +25,9 @@ pub fn page(frame: &Frame, snapshot: &Snapshot, found: &Components) -> Markup {
             p .lead { "Compared with baseline " (baseline) ", the most recently validated set of files." }
             p .verbs {
                 @if findings().next().is_some() { (frame.button(Verb::Repair, "", "Repair all nodes")) }
-                @if findings().any(|finding| finding.class == "newer") { (frame.button(Verb::Raise, "", "Raise the baseline")) }
+                @if findings().any(|finding| finding.class == ComponentState::Newer) {
+                    (frame.button(Verb::Raise, "", "Raise the baseline"))
+                }
                 @if baseline > 1 { (frame.button(Verb::Rollback, "", "Roll back")) }
                 a href="/console/rollout" { "Latest rollout" }
             }
@@ -78,7 +77,7 @@ fn node_card(frame: &Frame, snapshot: &Snapshot, node: &NodeComponents) -> Marku
 }
 
 fn finding_row(frame: &Frame, snapshot: &Snapshot, node: &str, finding: &FindingInfo) -> Vec<Markup> {
-    let mark = if NON_BLOCKING_CLASSES.contains(&finding.class.as_str()) { Mark::Warning } else { Mark::Bad };
+    let mark = if finding.class.is_non_blocking_difference() { Mark::Warning } else { Mark::Bad };
     // Strip the path and the class, which the row already shows.
     let reason = finding
         .text
@@ -93,7 +92,7 @@ fn finding_row(frame: &Frame, snapshot: &Snapshot, node: &str, finding: &Finding
     } };
     vec![
         html! { code { (finding.what) } },
-        html! { (mark.with_label(&finding.class)) span .quiet { (render_inline_code(reason)) } },
+        html! { (mark.with_label(finding.class.as_str())) span .quiet { (render_inline_code(reason)) } },
         since,
         html! { @if finding.what.starts_with('/') { (frame.button(Verb::Waive, &finding.what, "Waive")) } },
     ]

@@ -7,7 +7,9 @@ use crate::marks::Mark;
 use crate::matrix::role_label;
 use crate::words::{build_url, format_max_delay, render_inline_code};
 use api::verb::Verb;
-use api::{GroupOutlook, GroupStatus, ProtectionState, ResourceStatus, ResourceWait};
+use api::{
+    GroupOutlook, GroupState, GroupStatus, ProtectionState, ResourceState, ResourceStatus, ResourceWait,
+};
 use maud::{Markup, html};
 use planner::verdicts::NodeVerdict;
 
@@ -24,7 +26,7 @@ pub fn page(frame: &Frame, snapshot: &Snapshot, group: &GroupStatus, outlook: &G
         @if let Some(reason) = &group.degraded { p { (Mark::Warning.with_label("degraded")) " " (render_inline_code(reason)) } }
         p .verbs {
             (frame.button(Verb::Move, name, "Move"))
-            @if group.state != "online" { (frame.button(Verb::Online, name, "Start")) }
+            @if group.state != GroupState::Online { (frame.button(Verb::Online, name, "Start")) }
             @if !snapshot.is_wanted_offline(group) { (frame.button(Verb::Offline, name, "Stop")) }
             @if snapshot.group_view(group).is_some_and(|view| view.maintenance) {
                 (frame.button(Verb::MaintenanceOff, if snapshot.in_maintenance { "" } else { name }, "End maintenance"))
@@ -86,17 +88,17 @@ fn resource_row(
     group: &GroupStatus,
     resource: &ResourceStatus,
 ) -> Vec<Markup> {
-    let mark = match resource.state.as_str() {
-        "online" => Mark::Good,
-        "pending" => Mark::Next,
-        "failed" => Mark::Bad,
+    let mark = match resource.state {
+        ResourceState::Online => Mark::Good,
+        ResourceState::Pending => Mark::Next,
+        ResourceState::Failed => Mark::Bad,
         _ => Mark::Ready,
     };
     let path = format!("{}/{}", group.name, resource.name);
     let failures = snapshot.group_view(group).into_iter().flat_map(|view| &view.failures);
     let failures = failures.filter(|failure| failure.resource.as_str() == resource.name).count();
     let state = html! {
-        (mark.with_label(&resource.state))
+        (mark.with_label(resource.state.as_str()))
         @if let Some(reason) = &resource.reason { span .quiet { (render_inline_code(reason)) } }
         @if failures > 0 { span .quiet { "recent failures: " (failures) } }
     };

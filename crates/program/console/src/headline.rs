@@ -2,7 +2,7 @@
 
 use crate::Snapshot;
 use crate::words::{format_max_delay, join_names};
-use api::{GroupStatus, LossOutcome, NodeLoss, Phase, ProtectionState, Status};
+use api::{GroupState, GroupStatus, LossOutcome, NodeLoss, Phase, ProtectionState, Status};
 use planner::Takeover;
 use std::collections::BTreeMap;
 
@@ -35,7 +35,8 @@ fn describe_groups(
 
 fn takeover_headline(snapshot: &Snapshot) -> Option<(String, String)> {
     let status = &snapshot.status;
-    let lost = |group: &GroupStatus| snapshot.lost_instance(group).filter(|_| group.state != "online");
+    let lost =
+        |group: &GroupStatus| snapshot.lost_instance(group).filter(|_| group.state != GroupState::Online);
     let needs_confirmation = |group: &GroupStatus| {
         let about = format!("group {} ", group.name);
         status
@@ -53,7 +54,7 @@ fn takeover_headline(snapshot: &Snapshot) -> Option<(String, String)> {
     }
     let is_moving = |group: &GroupStatus| {
         lost(group).is_some()
-            && (group.state == "pending" || group.if_lost.as_ref().is_some_and(|loss| loss.fenced))
+            && (group.state == GroupState::Pending || group.if_lost.as_ref().is_some_and(|loss| loss.fenced))
     };
     let headline = describe_groups(status, is_moving, ["is being taken over", "are being taken over"])?;
     let free_at = |group| match lost(group)?.takeover {
@@ -76,12 +77,12 @@ fn takeover_headline(snapshot: &Snapshot) -> Option<(String, String)> {
 fn groups_headline(snapshot: &Snapshot) -> String {
     let status = &snapshot.status;
     let is_down = |group: &GroupStatus| {
-        !["online", "pending"].contains(&group.state.as_str()) && !snapshot.is_wanted_offline(group)
+        !matches!(group.state, GroupState::Online | GroupState::Pending) && !snapshot.is_wanted_offline(group)
     };
     let stopped = || {
         describe_groups(
             status,
-            |group| group.state != "online",
+            |group| group.state != GroupState::Online,
             ["was stopped on request", "were stopped on request"],
         )
     };
@@ -89,7 +90,7 @@ fn groups_headline(snapshot: &Snapshot) -> String {
         .or_else(|| {
             describe_groups(
                 status,
-                |group| group.state == "pending" && !snapshot.is_wanted_offline(group),
+                |group| group.state == GroupState::Pending && !snapshot.is_wanted_offline(group),
                 ["is starting", "are starting"],
             )
         })

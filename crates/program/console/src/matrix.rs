@@ -6,7 +6,7 @@ use crate::marks::Mark;
 use crate::what_if::url_with_failure;
 use crate::words::{format_max_delay, join_names, node_state_label, protection_label};
 use api::verb::Verb;
-use api::{GroupStatus, NodeState, NodeStatus, ProtectionState, UpDown};
+use api::{GroupState, GroupStatus, NodeState, NodeStatus, ProtectionState, UpDown};
 use maud::{Markup, html};
 use planner::verdicts::{GroupVerdicts, NodeVerdict, PlacementRole};
 
@@ -68,7 +68,9 @@ fn group_heading(snapshot: &Snapshot, group: &GroupStatus) -> Markup {
     html! {
         (name_link("group", &group.name)) " "
         @if snapshot.is_wanted_offline(group) { span .tag { "stopped" } }
-        @else if ["offline", "failed", "partial"].contains(&group.state.as_str()) { (Mark::Bad.with_label("down")) }
+        @else if group.state == GroupState::Offline || group.state.is_failed_or_partial() {
+            (Mark::Bad.with_label("down"))
+        }
         @else if group.degraded.is_some() { (Mark::Warning.with_label("degraded")) }
         @if snapshot.group_view(group).is_some_and(|view| view.maintenance) { " " span .tag { "maintenance" } }
         span .quiet { (resources.join(", ")) }
@@ -79,7 +81,7 @@ fn takeover_wait(group: &GroupStatus) -> Markup {
     let Some(forecast) = &group.protection else { return html! {} };
     html! {
         @match (forecast.state, forecast.after_ms) {
-            (ProtectionState::Inactive, _) => {}
+            (ProtectionState::Inactive | ProtectionState::Other(_), _) => {}
             (ProtectionState::Unprotected, _) => (Mark::Warning.with_label("unprotected")),
             (ProtectionState::ByDesign, _) => {
                 @if forecast.next.is_some() { "until " strong { "confirmed" } } @else { "no automatic takeover" }
@@ -106,8 +108,8 @@ fn node_heading(frame: &Frame, snapshot: &Snapshot, node: &NodeStatus, supposed:
         NodeState::Up if all > 1 => (Mark::Good, format!("up, {all} networks")),
         NodeState::Up => (Mark::Good, "up".to_owned()),
         NodeState::Down if !frame.has_quorum => (Mark::Bad, "unreachable".to_owned()),
-        NodeState::Down | NodeState::Isolated => (Mark::Bad, node_state_label(node.state).to_owned()),
-        other => (Mark::Warning, node_state_label(other).to_owned()),
+        NodeState::Down | NodeState::Isolated => (Mark::Bad, node_state_label(&node.state).to_owned()),
+        other => (Mark::Warning, node_state_label(&other).to_owned()),
     };
     let question = if supposed.is_empty() { "What if it fails?" } else { "What if it also fails?" };
     html! {
@@ -140,11 +142,10 @@ pub(crate) fn role_label(
     group: &GroupStatus,
     verdict: &NodeVerdict,
 ) -> (Mark, &'static str) {
-    let owns =
-        group.owner.iter().flat_map(|owners| owners.split(", ")).any(|owner| owner == verdict.node.as_str());
+    let owns = group.is_owned_by(verdict.node.as_str());
     let is_own = verdict.node.as_str() == snapshot.status.node;
     let mut instances = snapshot.group_view(group).into_iter().flat_map(|view| &view.copies);
-    match (verdict.part, group.state.as_str()) {
+    match (verdict.part, group.state) {
         _ if !snapshot.inputs.leads && !is_own => {
             (Mark::Neutral, if owns { "last known here" } else { "unknown" })
         }
@@ -155,13 +156,15 @@ pub(crate) fn role_label(
                 (Mark::Neutral, "lost")
             }
         }
-        (_, "online") if instances.any(|instance| instance.primary && instance.node == verdict.node) => {
+        (_, GroupState::Online)
+            if instances.any(|instance| instance.primary && instance.node == verdict.node) =>
+        {
             (Mark::Good, "primary here")
         }
-        (_, "online") if owns => (Mark::Good, "runs here"),
+        (_, GroupState::Online) if owns => (Mark::Good, "runs here"),
         _ if !snapshot.inputs.leads => (Mark::Neutral, "not here"),
-        (PlacementRole::Has, "online" | "pending") => (Mark::Next, "starts here"),
-        (PlacementRole::Has, "offline") => (Mark::Ready, "assigned here"),
+        (PlacementRole::Has, GroupState::Online | GroupState::Pending) => (Mark::Next, "starts here"),
+        (PlacementRole::Has, GroupState::Offline) => (Mark::Ready, "assigned here"),
         (PlacementRole::Has, _) => (Mark::Bad, "failed here"),
         (PlacementRole::TakesOver, _) => (Mark::Next, "takes over"),
         (PlacementRole::Ready, _) => (Mark::Ready, "ready"),

@@ -1,14 +1,11 @@
 //! Metrics in the Prometheus text format. All are gauges that reflect one node's view of the cluster.
 
-use api::{RolloutStatus, Status, UpDown, json_name};
+use api::{
+    GroupState, NodeState, ProtectionState, RolloutNodeState, RolloutState, RolloutStatus, Status, UpDown,
+};
 use model::stored::ClusterState;
 use std::collections::BTreeMap;
 use std::fmt::{Display, Write as _};
-
-const GROUP_STATES: [&str; 5] = ["online", "offline", "pending", "partial", "failed"];
-const PROTECTION_STATES: [&str; 4] = ["protected", "unprotected", "by-design", "inactive"];
-const NODE_STATES: [&str; 7] = ["up", "down", "joining", "paused", "draining", "maintenance", "isolated"];
-const ROLLOUT_STATES: [&str; 6] = ["running", "paused", "aborting", "failed", "aborted", "finished"];
 
 /// The output so far, and the metric to which samples are currently added.
 struct Exposition<'s> {
@@ -34,9 +31,9 @@ impl Exposition<'_> {
     }
 
     /// Adds one sample per state: 1 for the current state, and 0 for the others.
-    fn states(&mut self, label: (&str, &str), all: &[&str], current: &str) {
+    fn states<S: Copy + PartialEq + Display>(&mut self, label: (&str, &str), all: &[S], current: S) {
         for state in all {
-            self.sample(&[label, ("state", state)], u8::from(*state == current));
+            self.sample(&[label, ("state", &state.to_string())], u8::from(*state == current));
         }
     }
 }
@@ -81,10 +78,7 @@ fn add_cluster(out: &mut Exposition<'_>, status: &Status) {
 
 fn add_nodes(out: &mut Exposition<'_>, status: &Status) {
     out.gauge("node_state", "1 for the current state of each node.");
-    status
-        .nodes
-        .iter()
-        .for_each(|node| out.states(("node", &node.name), &NODE_STATES, &json_name(node.state)));
+    status.nodes.iter().for_each(|node| out.states(("node", &node.name), NodeState::ALL, node.state));
     out.gauge("node_network_up", "1 if heartbeats arrive from this address of a node.");
     for node in &status.nodes {
         for network in &node.networks {
@@ -106,7 +100,7 @@ fn add_nodes(out: &mut Exposition<'_>, status: &Status) {
 
 fn add_groups(out: &mut Exposition<'_>, status: &Status, state: &ClusterState) {
     out.gauge("group_state", "1 for the current state of each group.");
-    status.groups.iter().for_each(|group| out.states(("group", &group.name), &GROUP_STATES, &group.state));
+    status.groups.iter().for_each(|group| out.states(("group", &group.name), GroupState::ALL, group.state));
     out.gauge("group_wanted_online", "0 if a group was stopped on request.");
     for group in &state.spec.groups {
         let is_wanted = state.groups.get(&group.name).is_none_or(|record| !record.wanted_offline);
@@ -119,7 +113,7 @@ fn add_groups(out: &mut Exposition<'_>, status: &Status, state: &ClusterState) {
         .for_each(|(name, record)| out.sample(&[("group", name.as_str())], record.failures.len()));
     out.gauge("group_owner", "1 for each node that owns a group.");
     for group in &status.groups {
-        for owner in group.owner.iter().flat_map(|owners| owners.split(", ")) {
+        for owner in &group.owners {
             out.sample(&[("group", &group.name), ("node", owner)], 1);
         }
     }
@@ -149,7 +143,7 @@ fn add_forecast(out: &mut Exposition<'_>, status: &Status, state: &ClusterState)
         "1 for the forecast of each group: whether it would survive the loss of any one node.",
     );
     for (group, protection) in forecasts() {
-        out.states(("group", &group.name), &PROTECTION_STATES, &json_name(protection.state));
+        out.states(("group", &group.name), ProtectionState::ALL, protection.state);
     }
     out.gauge("group_successor_wait_seconds", "Delay before the successor node may start a group.");
     for (group, protection) in forecasts() {
@@ -177,9 +171,9 @@ fn add_components(
     out.gauge("rollout_state", "1 for the current state of the latest rollout.");
     rollout
         .into_iter()
-        .for_each(|latest| out.states(("purpose", &latest.purpose), &ROLLOUT_STATES, &latest.state));
+        .for_each(|latest| out.states(("purpose", &latest.purpose), RolloutState::ALL, latest.state));
     let nodes = rollout.map_or(&[][..], |latest| &latest.nodes);
     out.gauge("rollout_nodes", "Nodes of the latest rollout.").sample(&[], nodes.len());
     out.gauge("rollout_nodes_done", "Nodes that the latest rollout has finished.")
-        .sample(&[], nodes.iter().filter(|node| node.state == "done").count());
+        .sample(&[], nodes.iter().filter(|node| node.state == RolloutNodeState::Done).count());
 }

@@ -13,9 +13,7 @@ use maud::{Markup, html};
 #[must_use]
 pub fn page(frame: &Frame, snapshot: &Snapshot, node: &NodeStatus) -> Markup {
     let name = &node.name;
-    let is_here = |group: &&GroupStatus| {
-        group.owner.iter().flat_map(|owners| owners.split(", ")).any(|owner| owner == name)
-    };
+    let is_here = |group: &&GroupStatus| group.is_owned_by(name);
     let groups = snapshot.status.groups.iter().filter(is_here);
     let groups = groups.map(|group| {
         vec![
@@ -25,7 +23,7 @@ pub fn page(frame: &Frame, snapshot: &Snapshot, node: &NodeStatus) -> Markup {
         ]
     });
     let main = html! {
-        h1 { (name) " is " (node_state_label(node.state)) "." }
+        h1 { (name) " is " (node_state_label(&node.state)) "." }
         p .lead {
             "Steadfast " (node.version) ", member since " (date_and_time(&node.joined))
             @if node.voter { ", voter" }
@@ -76,7 +74,7 @@ pub(crate) fn degree_state(entry: &NotReady) -> Markup {
     match entry.degree {
         api::ReadinessLevel::Lowered => Mark::Ready.with_label("less preferred"),
         api::ReadinessLevel::NotReady => Mark::Warning.with_label("not ready"),
-        api::ReadinessLevel::Unable => Mark::Bad.with_label("cannot run"),
+        api::ReadinessLevel::Unable | api::ReadinessLevel::Other(_) => Mark::Bad.with_label("cannot run"),
     }
 }
 

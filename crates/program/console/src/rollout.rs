@@ -4,7 +4,7 @@ use crate::frame::{Frame, Section, card, name_link, notice, table};
 use crate::marks::Mark;
 use crate::words::{date_and_time, render_inline_code};
 use api::verb::Verb;
-use api::{RolloutNode, RolloutStatus};
+use api::{RolloutNode, RolloutNodeState, RolloutState, RolloutStatus};
 use maud::{Markup, html};
 
 /// Renders the rollout in progress, or else the most recent one.
@@ -18,16 +18,18 @@ pub fn page(frame: &Frame, rollout: Option<&RolloutStatus>) -> Markup {
 }
 
 fn details(frame: &Frame, rollout: &RolloutStatus) -> Markup {
-    let state = rollout.state.as_str();
+    let state = rollout.state;
     let row = |node: &RolloutNode| {
         vec![
             name_link("node", &node.name),
-            stage_mark(node).with_label(&node.state),
+            stage_mark(node).with_label(node.state.as_str()),
             html! { (node.differ.unwrap_or(0)) },
         ]
     };
     html! {
-        h1 aria-live="polite" { "The " (rollout.purpose) @if state == "failed" { " has " } @else { " is " } (state) "." }
+        h1 aria-live="polite" {
+            "The " (rollout.purpose) @if state == RolloutState::Failed { " has " } @else { " is " } (state) "."
+        }
         p .lead { "Rollout " (rollout.id) ", started " (date_and_time(&rollout.started)) " by " (rollout.by) "." }
         div {
             @if let Some(reason) = &rollout.reason { (notice(Mark::Warning, "Rollout stopped", reason, &html! {})) }
@@ -35,19 +37,23 @@ fn details(frame: &Frame, rollout: &RolloutStatus) -> Markup {
             @if let Some(at) = &rollout.at { p { (render_inline_code(at)) } }
         }
         p .verbs {
-            @if state == "running" { (frame.button(Verb::RolloutPause, "", "Pause")) }
-            @if ["paused", "failed"].contains(&state) { (frame.button(Verb::RolloutResume, "", "Resume")) }
-            @if ["running", "paused", "failed"].contains(&state) { (frame.button(Verb::RolloutAbort, "", "Abort")) }
+            @if state == RolloutState::Running { (frame.button(Verb::RolloutPause, "", "Pause")) }
+            @if [RolloutState::Paused, RolloutState::Failed].contains(&state) {
+                (frame.button(Verb::RolloutResume, "", "Resume"))
+            }
+            @if [RolloutState::Running, RolloutState::Paused, RolloutState::Failed].contains(&state) {
+                (frame.button(Verb::RolloutAbort, "", "Abort"))
+            }
         }
         (card("Nodes in rollout order", &table(&["Node", "Stage", "Differences"], rollout.nodes.iter().map(row))))
     }
 }
 
 fn stage_mark(node: &RolloutNode) -> Mark {
-    match node.state.as_str() {
-        "done" => Mark::Good,
-        "failed" => Mark::Bad,
-        "waiting" => Mark::Ready,
+    match node.state {
+        RolloutNodeState::Done => Mark::Good,
+        RolloutNodeState::Failed => Mark::Bad,
+        RolloutNodeState::Waiting => Mark::Ready,
         _ => Mark::Next,
     }
 }

@@ -1,6 +1,6 @@
 //! The state of the cluster at one point in time, with the planner's verdicts.
 
-use api::{Components, GroupStatus, PlanInputs, Status};
+use api::{Components, GroupState, GroupStatus, PlanInputs, Status};
 use articles::Diagnosis;
 use model::stored::EventRecord;
 use planner::verdicts::{GroupVerdicts, verdicts};
@@ -33,9 +33,15 @@ impl Snapshot {
     #[must_use]
     pub fn new(mut status: Status, inputs: PlanInputs, components: Components) -> Self {
         let rank = |group: &GroupStatus| {
-            ["failed", "partial", "pending", "offline", "online"]
-                .iter()
-                .position(|state| *state == group.state)
+            [
+                GroupState::Failed,
+                GroupState::Partial,
+                GroupState::Pending,
+                GroupState::Offline,
+                GroupState::Online,
+            ]
+            .iter()
+            .position(|state| *state == group.state)
         };
         status.groups.sort_by(|a, b| (rank(a), &a.name).cmp(&(rank(b), &b.name)));
         let (verdicts, events, diagnoses) = Default::default();

@@ -91,7 +91,7 @@ fn lose_protection(status: &mut Status, state: api::ProtectionState) {
 }
 
 fn lose_owner(status: &mut Status, inputs: &mut PlanInputs, takeover: Takeover) {
-    (status.nodes[1].state, status.groups[0].state) = (NodeState::Down, "pending".to_owned());
+    (status.nodes[1].state, status.groups[0].state) = (NodeState::Down, api::GroupState::Pending);
     status.groups[0].protection.as_mut().unwrap().state = api::ProtectionState::Inactive;
     inputs.view.nodes[1].standing = NodeAvailability::Down;
     inputs.view.groups.values_mut().next().unwrap().copies[0].takeover = takeover;
@@ -144,10 +144,10 @@ fn overview_shows_group_states_and_forecast() {
         status.groups[0].degraded = Some("1 of 2 instances run".to_owned());
     });
     check_overview("failed", &["web is down.", "failed here"], |status, _| {
-        status.groups[0].state = "failed".to_owned();
+        status.groups[0].state = api::GroupState::Failed;
     });
     check_overview("stopped", &["web was stopped on request.", "Start…"], |status, inputs| {
-        status.groups[0].state = "offline".to_owned();
+        status.groups[0].state = api::GroupState::Offline;
         inputs.view.groups.values_mut().for_each(|group| group.wanted_offline = true);
     });
     check_overview("no-groups", &["No groups are configured yet.", "steadfast apply"], |status, _| {

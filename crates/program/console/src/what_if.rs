@@ -5,7 +5,7 @@ use crate::frame::{Frame, Section, card, notice, table};
 use crate::marks::Mark;
 use crate::matrix::matrix;
 use crate::words::{join_names, render_inline_code};
-use api::NodeState;
+use api::{GroupState, NodeState};
 use maud::{Markup, html};
 use planner::NodeAvailability;
 use planner::foresight::{self, FailureLoss};
@@ -56,10 +56,11 @@ fn simulate_failures(snapshot: &Snapshot, supposed: &[String]) -> Result<Snapsho
         let is_available =
             |name| view.nodes.iter().any(|node| node.name == name && node.standing.is_available());
         let places = report.places.iter().filter(|place| is_available(place.node.clone()));
-        let places: Vec<&str> = places.map(|place| place.node.as_str()).collect();
+        let places: Vec<String> = places.map(|place| place.node.to_string()).collect();
         (group.protection, group.degraded) = (None, None);
-        group.state = if places.is_empty() { "offline" } else { "online" }.to_owned();
-        (group.owner, group.reason) = ((!places.is_empty()).then(|| places.join(", ")), report.reason);
+        group.state = if places.is_empty() { GroupState::Offline } else { GroupState::Online };
+        group.set_owners(places);
+        group.reason = report.reason;
     }
     for (node, simulated) in status.nodes.iter_mut().zip(&view.nodes) {
         node.state = match simulated.standing {

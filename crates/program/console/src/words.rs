@@ -1,6 +1,6 @@
 //! Text formatting helpers shared by several pages.
 
-use api::{GroupStatus, NodeState};
+use api::{GroupStatus, NodeState, ProtectionMechanism};
 use maud::{Markup, html};
 
 /// Renders text, with the parts between backticks as `<code>`.
@@ -48,28 +48,24 @@ pub(crate) fn join_names(names: &[&str]) -> String {
 
 /// Describes the mechanism that prevents a group from running on two nodes after its owner is lost.
 pub(crate) fn protection_label(group: &GroupStatus) -> &str {
-    match group.protected_by.as_deref() {
-        Some("gate" | "gate-nftables") => "lease gate",
-        Some("watchdog") => "watchdog",
-        Some("reservation") => "disk reservation",
-        Some("none-needed") => "may briefly run on two nodes",
-        Some("assumption") => "assumed maximum stall time",
-        Some("nothing") => "no split-brain protection",
-        Some(other) => other,
+    match &group.protected_by {
+        Some(ProtectionMechanism::Gate | ProtectionMechanism::GateNftables) => "lease gate",
+        Some(ProtectionMechanism::Watchdog) => "watchdog",
+        Some(ProtectionMechanism::Reservation) => "disk reservation",
+        Some(ProtectionMechanism::NoneNeeded) => "may briefly run on two nodes",
+        Some(ProtectionMechanism::Assumption) => "assumed maximum stall time",
+        Some(ProtectionMechanism::Nothing) => "no split-brain protection",
+        Some(ProtectionMechanism::Other(word)) => word.as_str(),
         None => "",
     }
 }
 
 /// Returns the label for a node state.
-pub(crate) fn node_state_label(state: NodeState) -> &'static str {
+pub(crate) fn node_state_label(state: &NodeState) -> &str {
     match state {
-        NodeState::Up => "up",
-        NodeState::Down => "down",
-        NodeState::Joining => "joining",
-        NodeState::Paused => "paused",
         NodeState::Draining => "drained",
         NodeState::Maintenance => "in maintenance mode",
-        NodeState::Isolated => "isolated",
+        other => other.as_str(),
     }
 }
 

@@ -63,7 +63,11 @@ impl Cluster for ComponentHost {
 
     fn write(&self, actor: Actor, command: Command) -> BoxFuture<'_, Result<Revision, WriteError>> {
         Box::pin(async move {
-            self.0.write(actor, command).await.map(|written| written.revision).map_err(WriteError)
+            self.0
+                .write(actor, command)
+                .await
+                .map(|written| written.revision)
+                .map_err(|error| WriteError(error.into()))
         })
     }
 

@@ -1,7 +1,7 @@
 //! Converts a node's API responses into facts for the rules of articles.
 
 use api::client::ClientError;
-use api::{Components, Events, GroupStatus, NodeStatus, PlanInputs, Status, json_name};
+use api::{Components, Events, GroupStatus, NodeStatus, PlanInputs, ResourceState, Status, json_name};
 use articles::{Fact, Facts, Kind};
 use model::Timestamp;
 use model::stored::EventRecord;
@@ -134,7 +134,7 @@ fn cluster_fact(status: &Status) -> Fact {
 }
 
 fn node_facts(node: &NodeStatus, history: &EventHistory<'_>) -> Vec<Fact> {
-    let state = json_name(node.state);
+    let state = node.state.to_string();
     let intent = events::NodeIntentChanged::ENTRY.id;
     let since = history.condition_start(intent, |event| field_equals(event, "node", &node.name));
     let text = format!("the node is {state} and runs version {}", node.version);
@@ -171,20 +171,20 @@ fn group_facts(group: &GroupStatus, inputs: Option<&PlanInputs>, history: &Event
     );
     let group_fact = Fact::new(Kind::Group, group.owner.as_deref(), text)
         .with_field("group", &group.name)
-        .with_field("state", &group.state)
+        .with_field("state", group.state.as_str())
         .with_field("maintenance", maintenance)
         .with_since(since);
     let failures: BTreeSet<&str> =
         known.iter().flat_map(|known| &known.failures).map(|failure| failure.resource.as_str()).collect();
     let resources = group.resources.iter().map(|resource| {
-        let failed = resource.state == "failed" || failures.contains(resource.name.as_str());
+        let failed = resource.state == ResourceState::Failed || failures.contains(resource.name.as_str());
         let path = format!("{}/{}", group.name, resource.name);
         let why = resource.reason.as_deref().unwrap_or(&group.reason);
         Fact::new(Kind::Resource, group.owner.as_deref(), format!("{path} is {}: {why}", resource.state))
             .with_field("resource", path)
             .with_field("type", &resource.kind)
             .with_field("failed", failed)
-            .with_field("group_state", &group.state)
+            .with_field("group_state", group.state.as_str())
     });
     std::iter::once(group_fact).chain(resources).collect()
 }
@@ -206,7 +206,7 @@ fn component_facts(found: &Components, history: &EventHistory<'_>) -> Vec<Fact> 
             let by = by.map_or_else(String::new, |process| format!(". Changed by {process}."));
             let text = if by.is_empty() { &finding.text } else { finding.text.trim_end_matches('.') };
             let fact = Fact::new(Kind::Finding, name, format!("{text}{by}"))
-                .with_field("class", &finding.class)
+                .with_field("class", finding.class.as_str())
                 .with_field("file", &finding.what);
             all.push(fact.with_since(event.map(|event| event.time).or(history.fallback_since)));
         }

@@ -69,17 +69,25 @@ enum WatchdogChoice {
     Device(AbsolutePath),
 }
 
-impl TryFrom<String> for WatchdogChoice {
-    type Error = String;
+/// An invalid value in the node configuration.
+#[derive(Debug, thiserror::Error)]
+enum ValueError {
+    #[error("{0}; or use `auto` to detect a watchdog, or `off` for none")]
+    Watchdog(<AbsolutePath as std::str::FromStr>::Err),
+    #[error("`{0}` is not a DNS name such as n1.example.org")]
+    DnsName(String),
+    #[error("`{0}` is not a timeout in whole seconds, `1s` to `600s`")]
+    Seconds(String),
+}
 
-    fn try_from(text: String) -> Result<Self, String> {
+impl TryFrom<String> for WatchdogChoice {
+    type Error = ValueError;
+
+    fn try_from(text: String) -> Result<Self, ValueError> {
         match text.as_str() {
             "off" => Ok(Self::Off),
             "auto" => Ok(Self::Auto),
-            path => path
-                .parse()
-                .map(Self::Device)
-                .map_err(|error| format!("{error}; or use `auto` to detect a watchdog, or `off` for none")),
+            path => path.parse().map(Self::Device).map_err(ValueError::Watchdog),
         }
     }
 }
@@ -134,12 +142,12 @@ struct ConfigFile {
 struct DnsName(String);
 
 impl TryFrom<String> for DnsName {
-    type Error = String;
+    type Error = ValueError;
 
-    fn try_from(text: String) -> Result<Self, String> {
+    fn try_from(text: String) -> Result<Self, ValueError> {
         match rustls::pki_types::DnsName::try_from(text.as_str()) {
             Ok(_) => Ok(Self(text.to_lowercase())),
-            Err(_) => Err(format!("`{text}` is not a DNS name such as n1.example.org")),
+            Err(_) => Err(ValueError::DnsName(text)),
         }
     }
 }
@@ -150,12 +158,12 @@ impl TryFrom<String> for DnsName {
 struct Seconds(Duration);
 
 impl TryFrom<String> for Seconds {
-    type Error = String;
+    type Error = ValueError;
 
-    fn try_from(text: String) -> Result<Self, String> {
+    fn try_from(text: String) -> Result<Self, ValueError> {
         let is_valid = |span: &Duration| span.subsec_nanos() == 0 && (1..=600).contains(&span.as_secs());
         let span = parse_duration(&text).filter(is_valid);
-        span.map(Self).ok_or_else(|| format!("`{text}` is not a timeout in whole seconds, `1s` to `600s`"))
+        span.map(Self).ok_or(ValueError::Seconds(text))
     }
 }
 
@@ -249,8 +257,8 @@ impl Config {
 mod tests {
     use super::*;
 
-    fn parse(text: &str) -> Result<Config, String> {
-        Config::parse(text, Path::new("steadfast.toml")).map_err(|error| error.to_string())
+    fn parse(text: &str) -> Result<Config, ConfigError> {
+        Config::parse(text, Path::new("steadfast.toml"))
     }
 
     #[test]
@@ -281,12 +289,12 @@ mod tests {
         assert_eq!(with("watchdog = \"auto\"").unwrap().watchdog, Some(Watchdog::default()));
         for bad in ["1500ms", "0s", "soon", "11m"] {
             let error = with(&format!("watchdog = \"/dev/watchdog\"\nwatchdog_timeout = \"{bad}\"\n"));
-            let error = error.unwrap_err();
+            let error = error.unwrap_err().to_string();
             assert!(error.starts_with("steadfast.toml:4:20:") && error.contains("whole seconds"), "{error}");
         }
-        let error = with("watchdog_timeout = \"5s\"\n").unwrap_err();
+        let error = with("watchdog_timeout = \"5s\"\n").unwrap_err().to_string();
         assert!(error.starts_with("steadfast.toml:3:1:"), "{error}");
-        let error = with("watchdog = \"dev/watchdog\"\n").unwrap_err();
+        let error = with("watchdog = \"dev/watchdog\"\n").unwrap_err().to_string();
         assert!(error.contains("absolute path") && error.contains("`auto`"), "{error}");
     }
 
@@ -304,13 +312,15 @@ mod tests {
 
     #[test]
     fn errors_give_position_and_expected_value() {
-        let error = parse("node = \"Bad_Name\"\nlisten = \"127.0.0.1:7400\"\n").unwrap_err();
+        let error = parse("node = \"Bad_Name\"\nlisten = \"127.0.0.1:7400\"\n").unwrap_err().to_string();
         assert!(error.starts_with("steadfast.toml:1:8: `Bad_Name` is not a node name"), "{error}");
-        let error = parse("node = \"n1\"\nlisten = \"n1:7400\"\n").unwrap_err();
+        let error = parse("node = \"n1\"\nlisten = \"n1:7400\"\n").unwrap_err().to_string();
         assert!(error.starts_with("steadfast.toml:2:10: `n1:7400` is not an address"), "{error}");
-        let error = parse("node = \"n1\"\nlissten = \"x\"\n").unwrap_err();
+        let error = parse("node = \"n1\"\nlissten = \"x\"\n").unwrap_err().to_string();
         assert!(error.contains("lissten"), "{error}");
-        let error = parse("node = \"n1\"\nlisten = \"10.0.0.1:1\"\nnetworks = [\"10.0.1.1\"]\n").unwrap_err();
+        let error = parse("node = \"n1\"\nlisten = \"10.0.0.1:1\"\nnetworks = [\"10.0.1.1\"]\n")
+            .unwrap_err()
+            .to_string();
         assert!(error.starts_with("steadfast.toml:3:1: `networks` must include"), "{error}");
     }
 }

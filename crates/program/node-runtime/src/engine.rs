@@ -132,7 +132,7 @@ async fn start(node: &Arc<Node>, identity: &Identity) -> Result<NodeEngine, Engi
     match AcknowledgedFile::open(&ack_path) {
         Ok(file) => store = store.with_position_note(Arc::new(file)),
         Err(error) => {
-            tracing::warn!(file = %ack_path.display(), %error, "cannot record acknowledged entries")
+            tracing::warn!(file = %ack_path.display(), %error, "cannot record acknowledged entries");
         }
     }
     store = store.with_vote_places(node.tiebreaker.locations.clone());

@@ -119,7 +119,7 @@ async fn evict_lost_members(
         fenced.chain(witnesses.chain(lost()).map(|node| Command::Evict { node })).collect();
     let mut revision = node.state().revision;
     for command in commands {
-        match node.write(actor.clone(), command).await {
+        match node.write(actor.clone(), command).await.map_err(Problem::from) {
             Ok(written) => revision = written.revision,
             // The member was evicted by an entry that this node had not applied before quorum was forced.
             Err(problem) if problem.kind == ProblemKind::NotFound => {}
@@ -171,11 +171,12 @@ async fn retire_tiebreaker(node: &Node, state: &ClusterState) -> (WitnessLog, bo
         // A request to a powered-off machine would otherwise hang for the timeout that a large log needs.
         let limit = if node.is_up(*id) { Duration::MAX } else { SILENT_WITNESS_TIMEOUT };
         let log = tokio::time::timeout(limit, engine.fetch_witness_log(*id)).await;
-        match log.unwrap_or_else(|elapsed| Err(elapsed.to_string())) {
-            Ok(log) => {
+        match log {
+            Ok(Ok(log)) => {
                 let retired = node.call_json::<()>(*id, paths::RETIRE, &(), RETIRE_TIMEOUT).await;
                 return (log, retired.is_ok());
             }
+            Ok(Err(error)) => tracing::warn!(%error, "could not fetch the log of the witness"),
             Err(error) => tracing::warn!(%error, "could not fetch the log of the witness"),
         }
         tokio::time::sleep(Duration::from_millis(500)).await;
@@ -229,9 +230,9 @@ async fn rewrite_database(node: &Arc<Node>, log: WitnessLog) -> Result<(), Probl
     let (path, backup) =
         (node.dir.database(), node.dir.path().join(format!("before-force-{}.redb", clock::wall().unix_ms())));
     let opened = tokio::task::spawn_blocking(move || {
-        std::fs::copy(&path, backup).map_err(|error| error.to_string())?;
-        open_file(&path, own, IfMissing::Refuse).map_err(|error| error.to_string())
+        std::fs::copy(&path, backup).map_err(|error| failed(&error))?;
+        open_file(&path, own, IfMissing::Refuse).map_err(|error| failed(&error))
     });
-    let store = opened.await.map_err(|error| failed(&error))?.map_err(|error| failed(&error))?;
+    let store = opened.await.map_err(|error| failed(&error))??;
     force_quorum(store, log, Arc::new(DedicatedThread)).await.map_err(|error| failed(&error))
 }

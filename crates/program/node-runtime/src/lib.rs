@@ -42,3 +42,4 @@ pub mod upgrade;
 mod write;
 
 pub use node::Node;
+pub use write::{NoQuorumError, WriteError};

@@ -45,20 +45,33 @@ pub fn start_tasks(node: &Arc<Node>) {
     tasks::keep_running(node, "link states", running::link_watch::watch_links);
 }
 
+/// The reason why the stored identity cannot be used.
+#[derive(Debug, thiserror::Error)]
+enum UnusableIdentityError {
+    #[error(
+        "{} belongs to node {owner}, but steadfast.toml names this node {configured}; correct `node` or `data_dir`",
+        .path.display()
+    )]
+    OtherNode { path: std::path::PathBuf, owner: model::NodeName, configured: model::NodeName },
+    #[error(transparent)]
+    Load(#[from] identity::IdentityError),
+    #[error(transparent)]
+    Tls(#[from] peer_network::tls::TlsError),
+}
+
+fn activate_identity(node: &Arc<Node>) -> Result<(), UnusableIdentityError> {
+    let Some(identity) = identity::load(&node.dir)? else { return Ok(()) };
+    if identity.node_name != *node.name() {
+        let (path, configured) = (node.dir.identity(), node.name().clone());
+        return Err(UnusableIdentityError::OtherNode { path, owner: identity.node_name, configured });
+    }
+    Ok(node.become_member(identity)?)
+}
+
 /// Loads and activates the stored identity, if there is one. An unusable identity becomes an obstacle.
 pub fn load_identity(node: &Arc<Node>) {
-    let identity = match identity::load(&node.dir) {
-        Ok(None) => return,
-        Ok(Some(identity)) if identity.node_name != *node.name() => Err(format!(
-            "{} belongs to node {}, but steadfast.toml names this node {}; correct `node` or `data_dir`",
-            node.dir.identity().display(),
-            identity.node_name,
-            node.name()
-        )),
-        Ok(Some(identity)) => node.become_member(identity).map_err(|error| error.to_string()),
-        Err(error) => Err(error.to_string()),
-    };
-    if let Err(cause) = identity {
+    if let Err(error) = activate_identity(node) {
+        let cause = error.to_string();
         let name = node.name();
         let next = format!(
             "on a healthy member: `steadfast node evict {name}` and `steadfast token create --node {name}`; \

@@ -29,6 +29,7 @@ pub mod lifetimes;
 pub mod link_watch;
 pub mod notes;
 pub mod notify;
+pub mod orders;
 pub mod reporting;
 mod restarts;
 pub mod shutdown;
@@ -39,16 +40,17 @@ pub mod strays;
 mod units;
 pub mod watchdog;
 
+use crate::WriteError;
 use crate::config::Config;
 use crate::leading::fencing::target::{FenceTarget, unfence};
 use crate::leases::renewal as lease;
 use crate::node::Node;
-use api::Problem;
-use execution::{Clock, Effect, Notice, ObservedFailure, Order, Report, Runner};
+
+use execution::{Clock, Effect, Notice, ObservedFailure, Report, Runner};
 use gates::Gates;
 use lifetimes::Lifetimes;
 use model::stored::{Actor, ClusterState, Command, NodeMeans, Outcome, Proposal};
-use model::{ClusterId, GroupName, Incarnation, Moment, NodeId, RequestId, Revision};
+use model::{ClusterId, GroupName, Moment, NodeId, RequestId, Revision};
 use monitor_supervisor::Change;
 use node_data::clock;
 use resource_api::{ResourceId, Verb};
@@ -116,7 +118,7 @@ impl LocalResources {
         }
     }
 
-    async fn propose_with_permit(&self, node: &Node, proposal: Proposal) -> Result<Outcome, Problem> {
+    async fn propose_with_permit(&self, node: &Node, proposal: Proposal) -> Result<Outcome, WriteError> {
         let _permit = self.write_permits.acquire().await;
         node.propose(proposal).await
     }
@@ -238,46 +240,6 @@ fn follow_membership(node: &Node, cluster: ClusterId, id: NodeId) {
     }
 }
 
-/// Executes an order of the leader. Returns the incarnation, and the number of the first report that reflects the
-/// order.
-pub fn execute_order(node: &Arc<Node>, order: &Order) -> Result<(Incarnation, u64), String> {
-    if let Some(reason) = unusable_type_reason(node, order) {
-        return Err(reason);
-    }
-    let done = with_runner(node, |runner| runner.execute_order(now(), order));
-    tracing::debug!(?order, ?done, "order received");
-    match done {
-        None => Err("this node is not a member of a cluster".to_owned()),
-        Some(Ok(number)) => Ok((node.incarnation(), number)),
-        Some(Err(refused)) => Err(refused.to_string()),
-    }
-}
-
-/// As [`execute_order`], for several orders. Yields to other tasks after each.
-pub async fn execute_orders(node: &Arc<Node>, orders: &[&Order]) -> Vec<Result<(Incarnation, u64), String>> {
-    let mut results = Vec::new();
-    for next_order in orders {
-        results.push(execute_order(node, next_order));
-        tokio::task::yield_now().await;
-    }
-    results
-}
-
-/// The reason why a start order must be rejected because its plug-in is unusable on this node. The status in the
-/// database may be outdated, and a start that cannot be attempted leaves a resource that can neither start nor stop.
-fn unusable_type_reason(node: &Node, order: &Order) -> Option<String> {
-    let resource = order.resource.as_ref().filter(|_| order.action == planner::Action::Start)?;
-    let state = node.state();
-    let group = state.spec.group(&order.group)?;
-    let kind = &group.resources.iter().find(|spec| spec.name == *resource)?.kind;
-    state.spec.library(kind)?;
-    match node.monitors.type_availability().remove(kind) {
-        Some(Ok(())) => None,
-        Some(Err(problem)) => Some(format!("type {kind} is unusable on this node: {}", problem.reason)),
-        None => Some(format!("type {kind} is still being loaded")),
-    }
-}
-
 /// Passes the events of the monitors to the runner, until their channel closes.
 pub async fn handle_monitor_events(node: Arc<Node>) {
     let mut events = node.monitors.subscribe();
@@ -338,7 +300,7 @@ fn apply_effect(
         }
         Effect::OpenGate { ownership, targets, until, found_running: found, stop_order: order } => {
             node.monitors.set_lease(&ownership.group, until, &order);
-            let opened = gates.open_targets(&targets, until, found);
+            let opened = gates.open_targets(&targets, until, found).map_err(|error| error.to_string());
             runner.on_gate_opened(now(), &ownership, opened);
         }
         Effect::ExtendDeadline { group, targets, addresses_up: up, until } => {
@@ -351,7 +313,7 @@ fn apply_effect(
             node.monitors.remove_lease(&group);
         }
         Effect::UpdateStopOrder { group, until, stop_order: stops } => {
-            node.monitors.set_lease(&group, until, &stops)
+            node.monitors.set_lease(&group, until, &stops);
         }
         Effect::RemoveGates(targets) => gates.remove(&targets),
         Effect::Release(ownership) => release_ownership(node, ownership),
@@ -372,7 +334,7 @@ async fn call_monitor(
     let unfenced = if verb == Verb::Online { unfence(node).await } else { Ok(()) };
     let outcome = match unfenced {
         Ok(()) => notify::call_with_notifications(node, id, verb, within, arguments).await,
-        Err(problem) => resource_api::Outcome::failed(resource_api::Failure::Generic, problem),
+        Err(error) => resource_api::Outcome::failed(resource_api::Failure::Generic, error.to_string()),
     };
     tracing::debug!(%id, %verb, %outcome, "monitor call finished");
     node.running.lock().calls.remove(&call);

@@ -12,7 +12,7 @@ use crate::node::Node;
 use crate::node::obstacle::Obstacle;
 use crate::planning::view;
 use crate::third_vote::fence_vote::is_fence;
-use api::{Baseline, Database, NetworkStatus, NodeState, NodeStatus, Quorum, Status, UpDown};
+use api::{Baseline, Database, DatabaseState, NetworkStatus, NodeState, NodeStatus, Quorum, Status, UpDown};
 use model::NodeId;
 use model::stored::{ClusterState, NodeRecord, RolloutState, SoftwareVersion};
 use node_data::{clock, disk_space};
@@ -40,7 +40,7 @@ pub fn status_with_groups(node: &Arc<Node>, known: groups::ClusterGroups) -> Sta
         node: node.name().to_string(),
         leader: quorum.leader.map(name),
         as_of: clock::wall().to_string(),
-        profile: state.spec.profile.to_string(),
+        profile: state.spec.profile.to_string().as_str().into(),
         version: SoftwareVersion::current().to_string(),
         standing: standing::membership_status(node, &quorum),
         database: database_status(node),
@@ -105,14 +105,18 @@ fn rollout_summary(state: &ClusterState) -> Option<String> {
 fn database_status(node: &Node) -> Database {
     let free_bytes = disk_space::free_bytes(node.dir.path());
     let (state, reason) = match &*node.obstacle.borrow() {
-        Obstacle::Unusable { problem, .. } => ("unusable", Some(problem.clone())),
-        Obstacle::Diverged { .. } => ("unusable", Some(EngineStopReason::Diverged.to_string())),
-        Obstacle::Stopped { problem } => ("stopped", Some(problem.clone())),
-        _ if node.id().is_none() => ("none", Some("this node is not a member of a cluster".to_owned())),
-        _ if node.engine().is_none() => ("stopped", Some("the database is being opened".to_owned())),
-        _ => ("ok", None),
+        Obstacle::Unusable { problem, .. } => (DatabaseState::Unusable, Some(problem.clone())),
+        Obstacle::Diverged { .. } => (DatabaseState::Unusable, Some(EngineStopReason::Diverged.to_string())),
+        Obstacle::Stopped { problem } => (DatabaseState::Stopped, Some(problem.clone())),
+        _ if node.id().is_none() => {
+            (DatabaseState::None, Some("this node is not a member of a cluster".to_owned()))
+        }
+        _ if node.engine().is_none() => {
+            (DatabaseState::Stopped, Some("the database is being opened".to_owned()))
+        }
+        _ => (DatabaseState::Ok, None),
     };
-    Database { state: state.to_owned(), reason, free_bytes }
+    Database { state, reason, free_bytes }
 }
 
 fn node_status(

@@ -19,7 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use store::engine::{BoxFuture, RaftStatus, Role, VotePlaces};
+use store::engine::{BoxFuture, RaftStatus, Role, VotePlaceError, VotePlaces};
 use tokio::time::Instant;
 use vote_storage::{Probe, ReplaceOutcome, StorageError, Version, VoteLocation, VoteStorage};
 
@@ -58,15 +58,15 @@ pub struct VoteLocations {
 }
 
 impl VoteLocations {
-    fn open(&self, place: &VotePlace) -> Result<Arc<OpenLocation>, String> {
+    fn open(&self, place: &VotePlace) -> Result<Arc<OpenLocation>, VotePlaceError> {
         let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
         let key = (place.at.clone(), place.credentials.clone());
         if let Some(known) = open.get(&key) {
             return Ok(Arc::clone(known));
         }
-        let parsed = VoteLocation::parse(&place.at).map_err(|error| error.to_string())?;
+        let parsed = VoteLocation::parse(&place.at).map_err(VotePlaceError::storage)?;
         let credentials = place.credentials.as_ref().map(model::AbsolutePath::as_path);
-        let storage = parsed.open(credentials).map_err(|error| error.to_string())?;
+        let storage = parsed.open(credentials).map_err(VotePlaceError::storage)?;
         let opened = Arc::new(OpenLocation { storage, version: Mutex::default() });
         if open.len() >= OPEN_LOCATIONS_MAX {
             open.clear();
@@ -80,24 +80,28 @@ impl VoteLocations {
         &self,
         place: &VotePlace,
         reload: fn(&VoteStorage) -> Result<(), StorageError>,
-    ) -> Result<(), String> {
+    ) -> Result<(), VotePlaceError> {
         let opened = self.open(place)?;
         let reloaded = tokio::task::spawn_blocking(move || reload(&opened.storage)).await;
-        reloaded.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
+        reloaded.map_err(VotePlaceError::storage)?.map_err(VotePlaceError::storage)
     }
 
     /// Tests that this node can write to the location, and measures the latency.
-    async fn probe(&self, place: &VotePlace) -> Result<Probe, String> {
+    async fn probe(&self, place: &VotePlace) -> Result<Probe, VotePlaceError> {
         self.open(place)?
             .storage
             .probe(Instant::now() + ACCESS_TIMEOUT)
             .await
-            .map_err(|error| error.to_string())
+            .map_err(VotePlaceError::storage)
     }
 }
 
 impl VotePlaces for VoteLocations {
-    fn read(&self, place: &VotePlace, within: Duration) -> BoxFuture<Result<Option<Vec<u8>>, String>> {
+    fn read(
+        &self,
+        place: &VotePlace,
+        within: Duration,
+    ) -> BoxFuture<Result<Option<Vec<u8>>, VotePlaceError>> {
         if is_fence(place) {
             return Box::pin(std::future::ready(self.fence.read()));
         }
@@ -105,7 +109,7 @@ impl VotePlaces for VoteLocations {
         Box::pin(async move {
             let opened = opened?;
             let found = opened.storage.read(Instant::now() + within).await;
-            let found = found.map_err(|error| error.to_string())?;
+            let found = found.map_err(VotePlaceError::storage)?;
             *opened.version.lock().unwrap_or_else(PoisonError::into_inner) = Some(found.version);
             Ok(found.record)
         })
@@ -116,7 +120,7 @@ impl VotePlaces for VoteLocations {
         place: &VotePlace,
         record: Vec<u8>,
         within: Duration,
-    ) -> BoxFuture<Result<bool, String>> {
+    ) -> BoxFuture<Result<bool, VotePlaceError>> {
         if is_fence(place) {
             return Box::pin(std::future::ready(self.fence.replace(record)));
         }
@@ -126,7 +130,7 @@ impl VotePlaces for VoteLocations {
             let expected = opened.version.lock().unwrap_or_else(PoisonError::into_inner).take();
             let Some(expected) = expected else { return Ok(false) };
             let replaced = opened.storage.replace(&expected, &record, Instant::now() + within).await;
-            let ReplaceOutcome::Replaced(version) = replaced.map_err(|error| error.to_string())? else {
+            let ReplaceOutcome::Replaced(version) = replaced.map_err(VotePlaceError::storage)? else {
                 return Ok(false);
             };
             *opened.version.lock().unwrap_or_else(PoisonError::into_inner) = Some(version);
@@ -272,9 +276,12 @@ async fn check_once(node: &Node, engine: &NodeEngine, (voter, place): (NodeId, &
     if is_readable {
         // Forcing quorum replaces the record first, so a valid record confirms that this node was not replaced.
         node.confirmation.is_given.store(true, Ordering::Relaxed);
-        let probe = places.probe(place).await.map_err(|error| strip_location(place, &error));
+        let probe = places.probe(place).await;
         let (has_succeeded, timers) = (probe.is_ok(), node.timers());
-        update_health(node, (voter, place), |health| health.record_probe(probe, &timers));
+        update_health(node, (voter, place), |health| match probe {
+            Ok(probe) => health.record_probe(probe, &timers),
+            Err(error) => health.record_failed_probe(strip_location(place, &error)),
+        });
         if has_succeeded {
             return;
         }
@@ -296,12 +303,22 @@ async fn check_readable(node: &Node, engine: &NodeEngine, place: &VotePlace) -> 
 }
 
 /// Removes the location from the start of an error message, for callers that print the location themselves.
-fn strip_location(place: &VotePlace, message: &str) -> String {
+fn strip_location(place: &VotePlace, error: &VotePlaceError) -> String {
+    let message = error.to_string();
     let rest = message.strip_prefix(place.at.as_str());
     rest.map_or_else(
-        || message.to_owned(),
+        || message.clone(),
         |rest| rest.strip_prefix(": ").map_or_else(|| format!("it{rest}"), str::to_owned),
     )
+}
+
+/// A failure to raise the sequence number, in the record or in the database.
+#[derive(Debug, thiserror::Error)]
+enum RenumberError {
+    #[error(transparent)]
+    Record(#[from] VotePlaceError),
+    #[error(transparent)]
+    Database(#[from] crate::WriteError),
 }
 
 /// Raises the sequence number in the record, and then in the database. Returns whether both were raised.
@@ -309,14 +326,12 @@ async fn renumber(node: &Node, engine: &NodeEngine, (voter, place): (NodeId, &Vo
     let number = engine.raise_vote_number(place, ACCESS_TIMEOUT).await;
     let error = number.as_ref().err().map(|error| strip_location(place, error));
     update_health(node, (voter, place), |health| health.renumber_error = error);
-    let raised = match number {
-        Ok(number) => {
-            let command = Command::NumberVotePlace { node: voter, number };
-            let written = node.write(Actor::Node(node.name().clone()), command).await;
-            written.map(drop).map_err(|problem| problem.to_string())
-        }
-        Err(problem) => Err(problem),
-    };
+    let raised: Result<(), RenumberError> = async {
+        let command = Command::NumberVotePlace { node: voter, number: number? };
+        node.write(Actor::Node(node.name().clone()), command).await?;
+        Ok(())
+    }
+    .await;
     if let Err(problem) = &raised {
         tracing::info!(%problem, "could not raise the sequence number of the tiebreaker's record; retrying");
     }
@@ -362,7 +377,7 @@ mod tests {
             ("dir:/votes: permission denied", "permission denied"),
             ("its record is gone", "its record is gone"),
         ] {
-            assert_eq!(strip_location(&place, message), expect);
+            assert_eq!(strip_location(&place, &VotePlaceError::storage(message)), expect);
         }
     }
 }

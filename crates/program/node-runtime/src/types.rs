@@ -46,6 +46,16 @@ pub async fn description(
     None
 }
 
+/// The reason why no node can describe a type.
+#[derive(Debug, thiserror::Error)]
+enum DescribeError {
+    #[error("not found on any node")]
+    NotFound,
+    /// No node could load the library. Each entry is `NODE: REASON`.
+    #[error("{}", .0.join("; "))]
+    NotLoaded(Vec<String>),
+}
+
 /// The description of each type from any node, or the reason why no node has it. Plug-in types come with their library.
 pub async fn descriptions(
     node: &Arc<Node>,
@@ -55,11 +65,9 @@ pub async fn descriptions(
     let requests = requests.map(|(kind, library)| async move {
         let described = match library {
             Some(library) => description_from_library(node, &kind, &library).await,
-            None => {
-                description(node, &kind, |_| true).await.ok_or_else(|| "not found on any node".to_owned())
-            }
+            None => description(node, &kind, |_| true).await.ok_or(DescribeError::NotFound),
         };
-        (kind, described)
+        (kind, described.map_err(|error| error.to_string()))
     });
     let requests: Vec<_> = requests.collect();
     futures::stream::iter(requests).buffer_unordered(CONCURRENT_DESCRIBES_MAX).collect().await
@@ -70,7 +78,7 @@ async fn description_from_library(
     node: &Arc<Node>,
     kind: &TypeName,
     library: &AbsolutePath,
-) -> Result<TypeDescription, String> {
+) -> Result<TypeDescription, DescribeError> {
     let mut reasons = Vec::new();
     match node.monitors.describe_in(kind, library).await {
         Ok(described) => return Ok(described),
@@ -90,7 +98,7 @@ async fn description_from_library(
             Err(error) => reasons.push(format!("{}: {error}", other.name)),
         }
     }
-    Err(reasons.join("; "))
+    Err(DescribeError::NotLoaded(reasons))
 }
 
 /// A request for the description of a type in a library.

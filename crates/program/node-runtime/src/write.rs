@@ -1,10 +1,13 @@
 //! Database writes from any node. They are forwarded to the leader, applied at most once, and fail fast without quorum.
 
+mod error;
+
+pub use error::{NoQuorumError, WriteError};
+
 use crate::expected_revision;
 use crate::node::obstacle::Obstacle;
 use crate::node::quorum::Quorum;
 use crate::node::{Node, NodeEngine};
-use crate::problems::{internal, rejected};
 use api::{Problem, ProblemKind};
 use model::stored::{Actor, Command, Outcome, Proposal};
 use model::{NodeId, RequestId, Revision};
@@ -39,7 +42,7 @@ impl Node {
     ///
     /// # Errors
     /// Fails if the command is rejected, there is no quorum, or the outcome is unknown.
-    pub async fn write(&self, actor: Actor, command: Command) -> Result<Written, Problem> {
+    pub async fn write(&self, actor: Actor, command: Command) -> Result<Written, WriteError> {
         let command = expected_revision::make_conditional(&self.state(), command);
         let proposal = Proposal { request: RequestId(clock::random()), at: clock::wall(), actor, command };
         match self.propose(proposal).await? {
@@ -47,8 +50,8 @@ impl Node {
                 expected_revision::advance(revision);
                 Ok(Written { revision, node })
             }
-            Outcome::Refused(rejection) => Err(rejected(&rejection)),
-            Outcome::Nothing => Err(internal("the write failed", &"the database returned no outcome")),
+            Outcome::Refused(rejection) => Err(WriteError::Rejected(rejection)),
+            Outcome::Nothing => Err(WriteError::NoOutcome),
         }
     }
 
@@ -66,11 +69,9 @@ impl Node {
     ///
     /// # Errors
     /// Fails if no outcome is obtained. A rejection by the state machine is an outcome, not an error.
-    pub async fn propose(&self, proposal: Proposal) -> Result<Outcome, Problem> {
+    pub async fn propose(&self, proposal: Proposal) -> Result<Outcome, WriteError> {
         if !self.state().supports_protocol(proposal.command.since_version()) {
-            let text =
-                format!("the cluster cannot {} until all its nodes are upgraded", proposal.command.verb());
-            return Err(Problem::new(ProblemKind::Conflict, text).next("steadfast cluster upgrade"));
+            return Err(WriteError::NeedsUpgrade { verb: proposal.command.verb() });
         }
         let started = Instant::now();
         // Set once an attempt may have been written somewhere.
@@ -79,15 +80,13 @@ impl Node {
             let engine = self.require_engine()?;
             let quorum = self.quorum();
             if !quorum.is_reachable() {
-                return Err(self.no_quorum(&quorum, undecided));
+                return Err(self.no_quorum_error(&quorum, undecided).into());
             }
             match quorum.leader {
                 Some(leader) if Some(leader) == self.id() => {
                     match self.propose_locally(&engine, proposal.clone()).await {
                         Ok(outcome) => return Ok(outcome),
-                        Err(error @ ProposeError::TooLong(_)) => {
-                            return Err(Problem::new(ProblemKind::BadRequest, error.to_string()));
-                        }
+                        Err(error @ ProposeError::TooLong(_)) => return Err(WriteError::TooLong(error)),
                         Err(ProposeError::NotLeader { .. } | ProposeError::NoQuorum) => {}
                         Err(ProposeError::Undecided | ProposeError::Stopped(_)) => undecided = true,
                     }
@@ -102,7 +101,7 @@ impl Node {
                             undecided = true;
                         }
                         Err(CallError::Refused(problem)) if problem.kind == ProblemKind::BadRequest => {
-                            return Err(problem);
+                            return Err(WriteError::RejectedByLeader(problem));
                         }
                         Err(_) => {}
                     }
@@ -113,7 +112,7 @@ impl Node {
             let limit =
                 if undecided { WRITE_TIMEOUT } else { WRITE_TIMEOUT.min(self.timers().leader_wait * 2) };
             if waited >= limit {
-                return Err(self.timeout_problem(waited, undecided));
+                return Err(self.timeout_error(waited, undecided));
             }
             tokio::time::sleep(RETRY_DELAY).await;
         }
@@ -163,59 +162,46 @@ impl Node {
     ///
     /// # Errors
     /// Fails if this node is not a member, or its engine is not running.
-    pub(crate) fn member_id(&self) -> Result<NodeId, Problem> {
+    pub(crate) fn member_id(&self) -> Result<NodeId, WriteError> {
         self.require_engine()?;
-        self.id()
-            .ok_or_else(|| Problem::new(ProblemKind::NoCluster, crate::status::unavailable_reason(self).0))
+        self.id().ok_or_else(|| WriteError::NotMember {
+            reason: crate::status::unavailable_reason(self).0,
+            next: None,
+        })
     }
 
-    fn require_engine(&self) -> Result<NodeEngine, Problem> {
-        if let Some(engine) = self.engine() {
-            return Ok(engine);
-        }
-        let (text, next) = crate::status::unavailable_reason(self);
-        let kind = if self.id().is_none() { ProblemKind::NoCluster } else { ProblemKind::Unavailable };
-        let problem = Problem::new(kind, text);
-        Err(match next {
-            Some(next) => problem.next(next),
-            None => problem,
+    fn require_engine(&self) -> Result<NodeEngine, WriteError> {
+        self.engine().ok_or_else(|| {
+            let (reason, next) = crate::status::unavailable_reason(self);
+            match self.id() {
+                None => WriteError::NotMember { reason, next },
+                Some(_) => WriteError::NoEngine { reason, next },
+            }
         })
     }
 
     /// The problem for a write that failed for lack of quorum. `undecided`: an earlier attempt may have been committed.
     #[must_use]
     pub fn no_quorum(&self, quorum: &Quorum, undecided: bool) -> Problem {
-        let missing: Vec<String> = quorum.missing.iter().map(|id| self.members.name(*id)).collect();
-        let mut text = format!(
-            "no quorum: {} of {} voters are up, {} are needed",
-            quorum.present, quorum.votes, quorum.needed,
-        );
-        if !missing.is_empty() {
-            text.push_str(&format!("; missing: {}", missing.join(", ")));
-        }
-        if undecided {
-            text.push_str("; the change may or may not have been applied");
-        }
-        let kind = if undecided { ProblemKind::Unknown } else { ProblemKind::NoQuorum };
-        let mut problem = Problem::new(kind, text).next("steadfast status");
-        problem.missing = missing;
-        problem
+        self.no_quorum_error(quorum, undecided).into()
     }
 
-    fn timeout_problem(&self, waited: Duration, undecided: bool) -> Problem {
-        let waited = model::HumanDuration(waited);
-        if undecided {
-            let text = format!(
-                "no response from the leader for {waited}; the change may or may not have been applied"
-            );
-            return Problem::new(ProblemKind::Unknown, text).next("steadfast status");
+    fn no_quorum_error(&self, quorum: &Quorum, undecided: bool) -> NoQuorumError {
+        let missing = quorum.missing.iter().map(|id| self.members.name(*id)).collect();
+        NoQuorumError {
+            present: quorum.present,
+            votes: quorum.votes,
+            needed: quorum.needed,
+            missing,
+            undecided,
         }
-        let stopped = matches!(*self.obstacle.borrow(), Obstacle::Stopped { .. });
-        let text = if stopped {
-            "this node's cluster database has stopped".to_owned()
-        } else {
-            format!("a majority of voters is up, but no leader was found within {waited}")
-        };
-        Problem::new(ProblemKind::Unavailable, text).next("steadfast status")
+    }
+
+    fn timeout_error(&self, waited: Duration, undecided: bool) -> WriteError {
+        match *self.obstacle.borrow() {
+            _ if undecided => WriteError::Undecided(waited),
+            Obstacle::Stopped { .. } => WriteError::Stopped,
+            _ => WriteError::NoLeader(waited),
+        }
     }
 }

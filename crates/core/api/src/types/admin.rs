@@ -1,5 +1,6 @@
 //! Types for creating and joining a cluster, and for tokens, credentials, sessions and nodes.
 
+use crate::word::word_enum;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -90,8 +91,8 @@ pub struct TokenInfo {
     pub id: String,
     /// The node that may use the token.
     pub node: Option<String>,
-    /// `open`, `used` or `expired`.
-    pub state: String,
+    /// The state of the token.
+    pub state: TokenState,
     /// The user who created the token.
     pub by: String,
     /// The expiry time (RFC 3339).
@@ -106,9 +107,9 @@ pub struct TokenInfo {
 /// A request to create a credential for remote access to the API.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CredentialRequest {
-    /// `viewer`, `operator` or `administrator` (the default).
+    /// The role. The default is `administrator`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub role: Option<String>,
+    pub role: Option<CredentialRole>,
     /// The credential name.
     pub name: String,
     /// The credential type.
@@ -153,8 +154,8 @@ pub struct CredentialInfo {
     pub name: String,
     /// The credential type.
     pub form: CredentialForm,
-    /// `viewer`, `operator` or `administrator`.
-    pub role: String,
+    /// The role.
+    pub role: CredentialRole,
     /// The user who created the credential.
     pub by: String,
     /// The creation time (RFC 3339).
@@ -229,4 +230,28 @@ pub struct Attribute {
     pub value: Option<String>,
     /// The node that the attribute belongs to; null for a cluster-wide attribute.
     pub node: Option<String>,
+}
+
+word_enum! {
+    /// The state of a join token.
+    pub enum TokenState {
+        /// The token can be used.
+        Open = "open",
+        /// A node has joined with the token.
+        Used = "used",
+        /// The token expired before it was used.
+        Expired = "expired",
+    }
+}
+
+word_enum! {
+    /// The privileges of a credential.
+    pub enum CredentialRole {
+        /// Read-only access.
+        Viewer = "viewer",
+        /// Access to routine operations, such as moving groups and draining nodes.
+        Operator = "operator",
+        /// Full access.
+        Administrator = "administrator",
+    }
 }

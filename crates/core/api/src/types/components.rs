@@ -1,6 +1,7 @@
 //! Components (the files that resources depend on) and baselines.
 
 use super::UnresponsiveNode;
+use crate::word::word_enum;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use utoipa::ToSchema;
@@ -76,8 +77,8 @@ pub struct FileInfo {
 pub struct ComponentInfo {
     /// The file path.
     pub path: String,
-    /// `validated`, `unvalidated` (not in a baseline), or the class of difference: `older`, `foreign`, `missing`, …
-    pub state: String,
+    /// The result of the comparison with the baseline.
+    pub state: ComponentState,
     /// The BLAKE3 hash of the content in hexadecimal, or `-> TARGET` for a symbolic link; empty if the file is missing.
     pub content: String,
     /// The permission bits in octal, as in chmod(1).
@@ -98,8 +99,8 @@ pub struct ComponentInfo {
 pub struct FindingInfo {
     /// The file path or, if files are inconsistent with each other, the subject that they belong to.
     pub what: String,
-    /// The class of difference.
-    pub class: String,
+    /// The class of difference; never `validated`, `unvalidated` or `differs`.
+    pub class: ComponentState,
     /// A human-readable description of the difference.
     pub text: String,
 }
@@ -238,8 +239,8 @@ pub struct BaselineDiff {
 pub struct ComponentChange {
     /// The file path.
     pub path: String,
-    /// `older`, `newer`, `replaced` (direction unknown), `added`, `removed` or `permissions`.
-    pub direction: String,
+    /// The direction of the change.
+    pub direction: ChangeDirection,
     /// The previous state of the file; empty if there was none.
     pub from: String,
     /// The new state of the file; empty if there is none.
@@ -394,4 +395,68 @@ pub struct ObservedUsage {
     pub parameters: serde_json::Map<String, serde_json::Value>,
     /// The files.
     pub files: Vec<String>,
+}
+
+word_enum! {
+    /// The result of comparing a component with the baseline: a match, or a class of difference.
+    pub enum ComponentState {
+        /// The file matches the baseline.
+        Validated = "validated",
+        /// The file is not in a baseline.
+        Unvalidated = "unvalidated",
+        /// The file differs, and the node has not reported the class of difference.
+        Differs = "differs",
+        /// The file does not exist.
+        Missing = "missing",
+        /// The file cannot be read.
+        Unreadable = "unreadable",
+        /// The file is older than the validated one.
+        Older = "older",
+        /// The file's package is older than its floor.
+        BelowFloor = "below-floor",
+        /// The file is from an earlier baseline that was rolled back.
+        Withdrawn = "withdrawn",
+        /// Another file with the same name is found first.
+        Shadowed = "shadowed",
+        /// The file differs and cannot be ordered, or is not in the baseline.
+        Foreign = "foreign",
+        /// A library or a symbol is missing.
+        Broken = "broken",
+        /// The file has lost a permission.
+        PermissionLost = "permission-lost",
+        /// A package manager is replacing the file.
+        Installing = "installing",
+        /// A package was installed before another package that must come first.
+        OutOfOrder = "out-of-order",
+        /// The file has a different owner or an additional permission.
+        PermissionChanged = "permission-changed",
+        /// The file is newer than the validated one.
+        Newer = "newer",
+    }
+}
+
+impl ComponentState {
+    /// Returns whether this is a difference with which the node can still take over groups.
+    #[must_use]
+    pub fn is_non_blocking_difference(self) -> bool {
+        matches!(self, Self::Newer | Self::PermissionChanged | Self::OutOfOrder | Self::Installing)
+    }
+}
+
+word_enum! {
+    /// The direction of a change to a file.
+    pub enum ChangeDirection {
+        /// The file was downgraded.
+        Older = "older",
+        /// The file was upgraded.
+        Newer = "newer",
+        /// The content differs, and the two versions cannot be ordered.
+        Replaced = "replaced",
+        /// The file was added.
+        Added = "added",
+        /// The file was removed.
+        Removed = "removed",
+        /// Only the permissions or the owner differ.
+        Permissions = "permissions",
+    }
 }

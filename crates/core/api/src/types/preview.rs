@@ -1,6 +1,7 @@
 //! Previews of changes.
 
 use crate::verb::Verb;
+use crate::word::word_enum;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -60,8 +61,8 @@ pub struct Destination {
 pub struct GroupEffect {
     /// The group name.
     pub group: String,
-    /// `moves`, `starts`, `recovers`, `stops` or `down`.
-    pub outcome: String,
+    /// The outcome for the group.
+    pub outcome: GroupOutcome,
     /// The nodes that would run the group afterwards.
     pub nodes: Vec<String>,
     /// The planner's reason.
@@ -75,12 +76,12 @@ impl GroupEffect {
     #[must_use]
     pub fn describe(&self) -> String {
         let nodes = self.nodes.join(", ");
-        let effect = match self.outcome.as_str() {
-            "moves" => format!("moves to {nodes}"),
-            "starts" => format!("starts on {nodes}"),
-            "recovers" if self.interruption_limit_ms.is_some() => format!("restarts on {nodes}"),
-            "recovers" => format!("is updated while running on {nodes}"),
-            "stops" => "stops and stays down".to_owned(),
+        let effect = match self.outcome {
+            GroupOutcome::Moves => format!("moves to {nodes}"),
+            GroupOutcome::Starts => format!("starts on {nodes}"),
+            GroupOutcome::Recovers if self.interruption_limit_ms.is_some() => format!("restarts on {nodes}"),
+            GroupOutcome::Recovers => format!("is updated while running on {nodes}"),
+            GroupOutcome::Stops => "stops and stays down".to_owned(),
             _ => "stays down".to_owned(),
         };
         let limit = match self.interruption_limit_ms {
@@ -89,5 +90,21 @@ impl GroupEffect {
             Some(ms) => format!("{} min", ms.div_ceil(60_000)),
         };
         format!("{effect}, with at most {limit} of downtime")
+    }
+}
+
+word_enum! {
+    /// The outcome of a change for a group.
+    pub enum GroupOutcome {
+        /// The group moves to other nodes.
+        Moves = "moves",
+        /// The group is started.
+        Starts = "starts",
+        /// The group is restarted or updated on the same nodes.
+        Recovers = "recovers",
+        /// The group is stopped.
+        Stops = "stops",
+        /// The group cannot run on any node.
+        Down = "down",
     }
 }

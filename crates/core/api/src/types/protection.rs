@@ -1,5 +1,6 @@
 //! The forecast for a group: whether it survives the loss of a node.
 
+use crate::word::word_enum;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -22,18 +23,18 @@ pub struct Protection {
     pub losses: Vec<NodeLoss>,
 }
 
-/// Whether a group survives the loss of any one node.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "kebab-case")]
-pub enum ProtectionState {
-    /// The group survives without administrator action.
-    Protected,
-    /// The group does not survive, because of a fault or an administrator's action. This raises an alarm.
-    Unprotected,
-    /// The group cannot survive with this configuration and equipment. This raises no alarm.
-    ByDesign,
-    /// The group is not running.
-    Inactive,
+word_enum! {
+    /// Whether a group survives the loss of any one node.
+    pub enum ProtectionState {
+        /// The group survives without administrator action.
+        Protected = "protected",
+        /// The group does not survive, because of a fault or an administrator's action. This raises an alarm.
+        Unprotected = "unprotected",
+        /// The group cannot survive with this configuration and equipment. This raises no alarm.
+        ByDesign = "by-design",
+        /// The group is not running.
+        Inactive = "inactive",
+    }
 }
 
 /// The effect of the loss of one node on a group.
@@ -51,16 +52,36 @@ pub struct NodeLoss {
     pub reason: String,
 }
 
-/// The outcome of a node's loss for a group.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "kebab-case")]
-pub enum LossOutcome {
-    /// Another node starts the group or becomes its primary.
-    Takeover,
-    /// A clone loses an instance, and its service continues.
-    Continues,
-    /// The group is stopped and started again on the same node.
-    Interrupted,
-    /// The group stays down, or without a primary, until an administrator acts or the node returns.
-    Down,
+word_enum! {
+    /// The outcome of a node's loss for a group.
+    pub enum LossOutcome {
+        /// Another node starts the group or becomes its primary.
+        Takeover = "takeover",
+        /// A clone loses an instance, and its service continues.
+        Continues = "continues",
+        /// The group is stopped and started again on the same node.
+        Interrupted = "interrupted",
+        /// The group stays down, or without a primary, until an administrator acts or the node returns.
+        Down = "down",
+    }
+}
+
+word_enum! {
+    /// The mechanism that prevents a resource from running on two nodes at once.
+    pub enum ProtectionMechanism {
+        /// The lease gate.
+        Gate = "gate",
+        /// The lease gate, implemented with nftables.
+        GateNftables = "gate-nftables",
+        /// The watchdog of the owner.
+        Watchdog = "watchdog",
+        /// A disk reservation.
+        Reservation = "reservation",
+        /// The resource may briefly run on two nodes.
+        NoneNeeded = "none-needed",
+        /// An assumed maximum stall time of the owner.
+        Assumption = "assumption",
+        /// No mechanism protects the resource.
+        Nothing = "nothing",
+    }
 }

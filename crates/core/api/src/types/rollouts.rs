@@ -1,6 +1,7 @@
 //! Rollouts, which bring nodes to a baseline one at a time.
 
 use super::BaselineInstall;
+use crate::word::word_enum;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -45,8 +46,8 @@ pub struct RolloutStatus {
     pub by: String,
     /// The start time (RFC 3339).
     pub started: String,
-    /// `running`, `paused`, `aborting`, `failed`, `aborted` or `finished`.
-    pub state: String,
+    /// The state of the rollout.
+    pub state: RolloutState,
     /// The reason why the rollout is not progressing, or the user who stopped it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
@@ -65,10 +66,53 @@ pub struct RolloutStatus {
 pub struct RolloutNode {
     /// The node name.
     pub name: String,
-    /// `waiting`, `done`, `failed`, or the current stage: `preparing`, `draining`, `applying`, `restarting`, `probing`,
-    /// `soaking`, `rolling back`.
-    pub state: String,
+    /// The progress of the node.
+    pub state: RolloutNodeState,
     /// The number of files that differ on the node, if known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub differ: Option<u64>,
+}
+
+word_enum! {
+    /// The state of a rollout.
+    pub enum RolloutState {
+        /// Nodes are being updated.
+        Running = "running",
+        /// No further node is updated until the rollout is resumed.
+        Paused = "paused",
+        /// An abort was requested and is in progress.
+        Aborting = "aborting",
+        /// The update of a node failed. The rollout can be resumed or aborted.
+        Failed = "failed",
+        /// The rollout was aborted.
+        Aborted = "aborted",
+        /// All nodes were updated.
+        Finished = "finished",
+    }
+}
+
+word_enum! {
+    /// The progress of a node in a rollout.
+    pub enum RolloutNodeState {
+        /// The update has not started.
+        Waiting = "waiting",
+        /// The node fetches the files.
+        Preparing = "preparing",
+        /// The node's groups are being moved.
+        Draining = "draining",
+        /// The files are being installed.
+        Applying = "applying",
+        /// The node or its daemon is restarting.
+        Restarting = "restarting",
+        /// The components are being verified.
+        Probing = "probing",
+        /// The node is observed for the soak time.
+        Soaking = "soaking",
+        /// The previous files are being restored.
+        RollingBack = "rolling back",
+        /// The node was updated.
+        Done = "done",
+        /// The update failed.
+        Failed = "failed",
+    }
 }

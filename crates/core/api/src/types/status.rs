@@ -1,6 +1,8 @@
 //! `GET /v1/status`: the cluster status as seen by one node. It is available without quorum.
 
-use serde::{Deserialize, Serialize};
+use super::ProtectionMechanism;
+use crate::word::word_enum;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::collections::BTreeMap;
 use utoipa::ToSchema;
 
@@ -17,8 +19,8 @@ pub struct Status {
     pub leader: Option<String>,
     /// The time of this status according to the responding node's clock (RFC 3339).
     pub as_of: String,
-    /// The timer profile: `default`, `fast` or `patient`.
-    pub profile: String,
+    /// The timer profile; empty in the status of a witness.
+    pub profile: TimerProfile,
     /// The software version of the responding node.
     pub version: String,
     /// The membership status of the responding node.
@@ -49,28 +51,28 @@ pub struct MembershipStatus {
     pub next: Option<String>,
 }
 
-/// The membership phase of a node.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "kebab-case")]
-pub enum Phase {
-    /// The node is not a member of a cluster yet.
-    NoCluster,
-    /// The node is joining or rejoining the cluster.
-    Joining,
-    /// The node is a member, and the cluster has quorum.
-    Member,
-    /// The node is a member but sees no quorum.
-    NoQuorum,
-    /// The node is a witness: it votes but runs no resources.
-    Witness,
-    /// The node was evicted from the cluster.
-    Evicted,
-    /// Another process with the same node identity was started earlier and is still running.
-    Duplicate,
-    /// The node's copy of the cluster database is unusable.
-    DatabaseUnusable,
-    /// The node and the cluster have no protocol version in common.
-    Incompatible,
+word_enum! {
+    /// The membership phase of a node.
+    pub enum Phase {
+        /// The node is not a member of a cluster yet.
+        NoCluster = "no-cluster",
+        /// The node is joining or rejoining the cluster.
+        Joining = "joining",
+        /// The node is a member, and the cluster has quorum.
+        Member = "member",
+        /// The node is a member but sees no quorum.
+        NoQuorum = "no-quorum",
+        /// The node is a witness: it votes but runs no resources.
+        Witness = "witness",
+        /// The node was evicted from the cluster.
+        Evicted = "evicted",
+        /// Another process with the same node identity was started earlier and is still running.
+        Duplicate = "duplicate",
+        /// The node's copy of the cluster database is unusable.
+        DatabaseUnusable = "database-unusable",
+        /// The node and the cluster have no protocol version in common.
+        Incompatible = "incompatible",
+    }
 }
 
 /// The quorum status.
@@ -93,8 +95,8 @@ pub struct Quorum {
 /// The state of the responding node's copy of the cluster database.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Database {
-    /// `ok`, `none`, `stopped` or `unusable`.
-    pub state: String,
+    /// The state of the database.
+    pub state: DatabaseState,
     /// The reason why the state is not `ok`.
     pub reason: Option<String>,
     /// The free space on the database's file system, in bytes.
@@ -144,24 +146,24 @@ pub struct NodeStatus {
     pub joined: String,
 }
 
-/// The state of a node.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "kebab-case")]
-pub enum NodeState {
-    /// Heartbeats from the node are arriving.
-    Up,
-    /// No heartbeats from the node are arriving.
-    Down,
-    /// The node was admitted but is not a full member yet.
-    Joining,
-    /// The node keeps its groups but receives no new ones.
-    Paused,
-    /// The node's groups are moved to other nodes.
-    Draining,
-    /// The node is a member but runs nothing until it is repaired.
-    Maintenance,
-    /// The node is the responding node and cannot reach a majority.
-    Isolated,
+word_enum! {
+    /// The state of a node.
+    pub enum NodeState {
+        /// Heartbeats from the node are arriving.
+        Up = "up",
+        /// No heartbeats from the node are arriving.
+        Down = "down",
+        /// The node was admitted but is not a full member yet.
+        Joining = "joining",
+        /// The node keeps its groups but receives no new ones.
+        Paused = "paused",
+        /// The node's groups are moved to other nodes.
+        Draining = "draining",
+        /// The node is a member but runs nothing until it is repaired.
+        Maintenance = "maintenance",
+        /// The node is the responding node and cannot reach a majority.
+        Isolated = "isolated",
+    }
 }
 
 /// One address of a node.
@@ -174,14 +176,14 @@ pub struct NetworkStatus {
     pub state: UpDown,
 }
 
-/// The state of a network address.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "kebab-case")]
-pub enum UpDown {
-    /// Heartbeats are arriving.
-    Up,
-    /// No heartbeats are arriving.
-    Down,
+word_enum! {
+    /// The state of a network address.
+    pub enum UpDown {
+        /// Heartbeats are arriving.
+        Up = "up",
+        /// No heartbeats are arriving.
+        Down = "down",
+    }
 }
 
 /// A resource or resource type that a node is not ready to run.
@@ -202,36 +204,46 @@ pub struct NotReady {
     pub reason: String,
 }
 
-/// The severity of a readiness restriction on a node.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "kebab-case")]
-#[schema(as = Degree)]
-pub enum ReadinessLevel {
-    /// The resource can run on the node, but other nodes are preferred.
-    Lowered,
-    /// The resource's components differ from the baseline. It is not started here while another node is ready.
-    NotReady,
-    /// The resource cannot run on the node.
-    #[default]
-    Unable,
+word_enum! {
+    /// The severity of a readiness restriction on a node.
+    pub enum ReadinessLevel as Degree {
+        /// The resource can run on the node, but other nodes are preferred.
+        Lowered = "lowered",
+        /// The resource's components differ from the baseline. It is not started here while another node is ready.
+        NotReady = "not-ready",
+        /// The resource cannot run on the node.
+        Unable = "unable",
+    }
+}
+
+#[expect(clippy::derivable_impls, reason = "`word_enum!` does not derive `Default`")]
+impl Default for ReadinessLevel {
+    fn default() -> Self {
+        Self::Unable
+    }
 }
 
 /// The status of a group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(remote = "Self")]
 #[schema(as = GroupShown)]
 pub struct GroupStatus {
     /// The group name.
     pub name: String,
-    /// `online`, `offline`, `pending`, `partial` or `failed`.
-    pub state: String,
-    /// The node that owns the group.
+    /// The state of the group.
+    pub state: GroupState,
+    /// The entries of `owners`, separated by a comma and a space; null if the group has no owner.
     pub owner: Option<String>,
+    /// The nodes that own the group: one node, or for a clone one per instance, with the primaries first. Version 0.2.0
+    /// sends only `owner`.
+    #[serde(default)]
+    pub owners: Vec<String>,
     /// The ownership generation.
     pub generation: u64,
     /// The reason for the current placement.
     pub reason: String,
     /// The mechanism that prevents the group from running on two nodes at once.
-    pub protected_by: Option<String>,
+    pub protected_by: Option<ProtectionMechanism>,
     /// The upper bound of the takeover time, in milliseconds.
     pub takeover_bound_ms: Option<u64>,
     /// A human-readable breakdown of the takeover time and of the protection of each resource, on several lines.
@@ -254,6 +266,49 @@ pub struct GroupStatus {
     pub primaries: Option<Vec<String>>,
 }
 
+impl GroupStatus {
+    /// Sets `owners`, and `owner` to match.
+    pub fn set_owners(&mut self, owners: Vec<String>) {
+        self.owner = Self::join_owners(&owners);
+        self.owners = owners;
+    }
+
+    /// Returns whether `node` is one of the owners.
+    #[must_use]
+    pub fn is_owned_by(&self, node: &str) -> bool {
+        self.owners.iter().any(|owner| owner == node)
+    }
+
+    /// Returns the value of `owner` for these owners.
+    #[must_use]
+    pub fn join_owners(owners: &[String]) -> Option<String> {
+        (!owners.is_empty()).then(|| owners.join(", "))
+    }
+
+    /// Returns the node names in a value of `owner`.
+    pub fn split_owner(owner: &str) -> impl Iterator<Item = &str> {
+        owner.split(", ").filter(|name| !name.is_empty())
+    }
+}
+
+// `remote = "Self"` turns the derived implementations into inherent functions, which these implementations call.
+impl Serialize for GroupStatus {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        Self::serialize(self, serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for GroupStatus {
+    /// Derives `owners` from `owner` if the daemon did not send it.
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let mut group = Self::deserialize(deserializer)?;
+        if let Some(owner) = group.owner.as_deref().filter(|_| group.owners.is_empty()) {
+            group.owners = Self::split_owner(owner).map(str::to_owned).collect();
+        }
+        Ok(group)
+    }
+}
+
 /// The status of a resource.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(as = ResourceShown)]
@@ -263,8 +318,8 @@ pub struct ResourceStatus {
     /// The resource type.
     #[serde(rename = "type")]
     pub kind: String,
-    /// `online`, `offline`, `pending` or `failed`.
-    pub state: String,
+    /// The state of the resource.
+    pub state: ResourceState,
     /// The cause of the failure, or the latest status message from the resource type.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
@@ -279,4 +334,98 @@ pub struct Alarm {
     pub node: String,
     /// A description of the problem.
     pub text: String,
+}
+
+word_enum! {
+    /// A set of timer values.
+    pub enum TimerProfile {
+        /// The values for a typical local network.
+        Default = "default",
+        /// Shorter timers, for faster failover.
+        Fast = "fast",
+        /// Longer timers, for slow networks and disks.
+        Patient = "patient",
+    }
+}
+
+word_enum! {
+    /// The state of a node's copy of the cluster database.
+    pub enum DatabaseState {
+        /// The database is running.
+        Ok = "ok",
+        /// The node is not a member of a cluster.
+        None = "none",
+        /// The database has stopped, or is being opened.
+        Stopped = "stopped",
+        /// The database is damaged or has diverged from the cluster.
+        Unusable = "unusable",
+    }
+}
+
+word_enum! {
+    /// The state of a group.
+    pub enum GroupState {
+        /// All required resources are online.
+        Online = "online",
+        /// No resource is online or has failed.
+        Offline = "offline",
+        /// The group is starting, stopping, moving or recovering.
+        Pending = "pending",
+        /// Only some of the required resources are online.
+        Partial = "partial",
+        /// No resource is online because of a failure.
+        Failed = "failed",
+    }
+}
+
+impl GroupState {
+    /// Returns whether the group has failed completely or in part.
+    #[must_use]
+    pub fn is_failed_or_partial(self) -> bool {
+        matches!(self, Self::Failed | Self::Partial)
+    }
+}
+
+word_enum! {
+    /// The state of a resource.
+    pub enum ResourceState {
+        /// The resource is running.
+        Online = "online",
+        /// The resource is stopped.
+        Offline = "offline",
+        /// The resource is starting or stopping, or has not been probed yet.
+        Pending = "pending",
+        /// The resource has failed, or could not be started or stopped.
+        Failed = "failed",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::{from_value, json, to_value};
+
+    fn group(state: &str, owner: Option<&str>) -> GroupStatus {
+        let resources = json!([{ "name": "ip", "type": "ip-address", "state": state }]);
+        let group = json!({
+            "name": "web", "state": state, "owner": owner, "generation": 1, "reason": "", "resources": resources,
+        });
+        from_value(group).unwrap()
+    }
+
+    #[test]
+    fn owners_are_derived_if_response_has_only_owner() {
+        let clone = group("online", Some("n10, n2"));
+        assert!(clone.is_owned_by("n10") && !clone.is_owned_by("n1"));
+        let sent = to_value(&clone).unwrap();
+        assert_eq!((&sent["owner"], &sent["owners"]), (&json!("n10, n2"), &json!(["n10", "n2"])));
+        assert_eq!(from_value::<GroupStatus>(sent).unwrap(), clone);
+        assert!(group("offline", None).owners.is_empty());
+    }
+
+    #[test]
+    fn unknown_state_does_not_fail_response() {
+        let group = group("resting", None);
+        assert_eq!((group.state.as_str(), group.resources[0].state.as_str()), ("resting", "resting"));
+    }
 }

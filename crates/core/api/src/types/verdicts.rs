@@ -1,5 +1,7 @@
 //! The verdict of every node for every group, and the breakdown of takeover delays.
 
+use super::ProtectionMechanism;
+use crate::word::word_enum;
 use planner::verdicts::NodeVerdict;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -22,7 +24,7 @@ pub struct ResourceWait {
     /// The resource name.
     pub resource: String,
     /// The protection mechanism, as in `protected_by` of a group.
-    pub protected_by: String,
+    pub protected_by: ProtectionMechanism,
     /// A human-readable description of that mechanism.
     pub protection: String,
     /// The sum of the terms plus clock drift, rounded up; null if the start waits for fencing or manual confirmation.
@@ -36,10 +38,28 @@ pub struct ResourceWait {
 /// One term of a takeover delay.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct WaitTerm {
-    /// `lease`, `restart-grace`, `watchdog`, `stall`, `pause` or `in-flight`.
-    pub name: String,
+    /// The quantity that the term accounts for.
+    pub name: WaitTermKind,
     /// The multiplier of the term.
     pub times: u32,
     /// The duration in milliseconds.
     pub ms: u64,
+}
+
+word_enum! {
+    /// The quantity that a term of a takeover delay accounts for.
+    pub enum WaitTermKind {
+        /// The lease of the previous owner.
+        Lease = "lease",
+        /// The restart grace period of a group in maintenance mode.
+        RestartGrace = "restart-grace",
+        /// The watchdog timeout.
+        Watchdog = "watchdog",
+        /// The assumed maximum stall time.
+        Stall = "stall",
+        /// The assumed maximum pause of a virtual machine.
+        Pause = "pause",
+        /// Packets and writes that are still in flight.
+        InFlight = "in-flight",
+    }
 }

@@ -8,9 +8,11 @@ use super::committer;
 use super::disk::Write;
 use super::executor::DiskExecutor;
 use super::handle::{Engine, StartError};
-use super::message::{Answer, PeerReply, PeerRequest, decode, encode};
+use super::message::{Answer, PeerReply, PeerRequest, RefusedMessage, decode, encode};
+use super::network::TransportError;
 use super::open::OpenStore;
 use super::record::{self, RecordName};
+use super::sealing::SealingError;
 use super::types::{Entry, LeaderId, LogId, Payload, Vote};
 use super::verify::StoredSnapshot;
 use model::NodeId;
@@ -26,6 +28,32 @@ use std::time::Duration;
 
 /// The time that the witness has to send its log.
 const WITNESS_LOG_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// A failure to fetch the log of a witness.
+#[derive(Debug, thiserror::Error)]
+pub enum FetchLogError {
+    /// The witness did not respond.
+    #[error(transparent)]
+    Transport(#[from] TransportError),
+    /// The request or the response is not a valid message.
+    #[error(transparent)]
+    Message(#[from] RefusedMessage),
+    /// The entries in the response cannot be decoded.
+    #[error(transparent)]
+    Entries(#[from] serde_json::Error),
+    /// The entries or the snapshot cannot be decrypted.
+    #[error(transparent)]
+    Sealing(#[from] SealingError),
+    /// The engine of the witness has stopped, for the reason that it sent.
+    #[error("{0}")]
+    Stopped(String),
+    /// The witness sent a response to another kind of request.
+    #[error("the response type does not match the request")]
+    UnexpectedResponse,
+    /// Both the request for the log and the request for the snapshot failed.
+    #[error("the witness sent neither its log nor a snapshot")]
+    NoSnapshot,
+}
 
 /// The decrypted log of a witness, following the last entry that is committed on this node.
 #[derive(Default)]
@@ -62,41 +90,30 @@ impl<R: AsyncRuntime> Engine<R> {
     /// Fetches the entries of `witness` that follow the last entry that is committed on this node.
     ///
     /// # Errors
-    /// A description of the problem if the witness returns no usable response.
-    pub async fn fetch_witness_log(&self, witness: NodeId) -> Result<WitnessLog, String> {
+    /// Fails if the witness returns no usable response.
+    pub async fn fetch_witness_log(&self, witness: NodeId) -> Result<WitnessLog, FetchLogError> {
         let after = self.with_metrics(|metrics| metrics.last_applied);
         if let Ok(entries) = self.fetch_log(witness, after).await {
             return Ok(WitnessLog { snapshot: None, after, entries });
         }
         // The witness's log starts later, so the earlier entries must come from its snapshot.
-        let mut snapshot =
-            self.fetch_snapshot(witness).await.ok_or("the witness sent neither its log nor a snapshot")?;
+        let mut snapshot = self.fetch_snapshot(witness).await.ok_or(FetchLogError::NoSnapshot)?;
         let after = snapshot.meta.last_log_id;
         let decrypted = self.0.peers.audience.sealing.unseal_state(after, Arc::new(snapshot.state));
-        snapshot.state = Arc::unwrap_or_clone(decrypted.map_err(|error| error.to_string())?);
+        snapshot.state = Arc::unwrap_or_clone(decrypted?);
         let entries = self.fetch_log(witness, after).await?;
         Ok(WitnessLog { snapshot: Some(snapshot), after, entries })
     }
 
-    async fn fetch_log(&self, from: NodeId, after: Option<LogId>) -> Result<Vec<Entry>, String> {
-        let describe = |error: &dyn std::fmt::Display| error.to_string();
-        let request =
-            encode(&PeerRequest::<R>::Log { from: self.0.node, after }).map_err(|error| describe(&error))?;
-        let answer = self
-            .0
-            .peers
-            .transport
-            .send(from, request, WITNESS_LOG_TIMEOUT)
-            .await
-            .map_err(|error| describe(&error))?;
-        let mut entries: Vec<Entry> = match decode(&answer).map_err(|error| describe(&error))? {
-            Answer { reply: PeerReply::<R>::Log(entries), .. } => {
-                serde_json::from_str(&entries).map_err(|error| describe(&error))?
-            }
-            Answer { reply: PeerReply::Stopped(reason), .. } => return Err(reason),
-            _ => return Err("the response type does not match the request".to_owned()),
+    async fn fetch_log(&self, from: NodeId, after: Option<LogId>) -> Result<Vec<Entry>, FetchLogError> {
+        let request = encode(&PeerRequest::<R>::Log { from: self.0.node, after })?;
+        let answer = self.0.peers.transport.send(from, request, WITNESS_LOG_TIMEOUT).await?;
+        let mut entries: Vec<Entry> = match decode(&answer)? {
+            Answer { reply: PeerReply::<R>::Log(entries), .. } => serde_json::from_str(&entries)?,
+            Answer { reply: PeerReply::Stopped(reason), .. } => return Err(FetchLogError::Stopped(reason)),
+            _ => return Err(FetchLogError::UnexpectedResponse),
         };
-        self.0.peers.audience.sealing.unseal_entries(&mut entries).map_err(|error| describe(&error))?;
+        self.0.peers.audience.sealing.unseal_entries(&mut entries)?;
         Ok(entries)
     }
 

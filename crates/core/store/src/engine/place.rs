@@ -6,7 +6,7 @@
 
 use super::types::{LogId, Vote};
 use model::NodeId;
-use model::stored::{Versioned, VotePlace};
+use model::stored::{DocumentError, Versioned, VotePlace};
 use serde::{Deserialize, Serialize};
 
 /// The persistent Raft state of a passive tiebreaker.
@@ -21,6 +21,32 @@ pub(crate) struct VoteRecord {
     /// The last entry that the tiebreaker is considered to have. A leader records only entries that are durable on its
     /// own disk.
     pub(crate) last: Option<LogId>,
+}
+
+/// The reason why a stored vote record cannot vote.
+#[derive(Debug, thiserror::Error)]
+pub enum VoteRecordError {
+    /// The location holds no record.
+    #[error(
+        "the vote record is missing; the location was emptied, or refers to different storage on this node"
+    )]
+    Missing,
+    /// The record cannot be decoded.
+    #[error("the vote record is {0}")]
+    Unreadable(#[from] DocumentError),
+    /// The record has a different identity.
+    #[error("the vote record was replaced; the tiebreaker was set again, or quorum was forced on a node")]
+    Replaced,
+    /// The record is older than the cluster database requires.
+    #[error(
+        "the vote record is stale (number {found}, expected at least {expected}); it was restored from a backup"
+    )]
+    Stale {
+        /// The sequence number in the record.
+        found: u64,
+        /// The sequence number in the cluster database.
+        expected: u64,
+    },
 }
 
 /// Returns the encoded initial record of a tiebreaker, which has not voted yet.
@@ -40,24 +66,14 @@ impl VoteRecord {
     /// Decodes and validates the record of `place`.
     ///
     /// # Errors
-    /// A description of the problem if the record is missing, unreadable, replaced or stale, and so cannot vote.
-    pub(crate) fn decode(place: &VotePlace, stored: Option<&[u8]>) -> Result<Self, String> {
-        let stored = stored.ok_or(
-            "the vote record is missing; the location was emptied, or refers to different storage on this node",
-        )?;
-        let record: Self =
-            Versioned::decode(stored).map_err(|error| format!("the vote record is {error}"))?;
+    /// Fails if the record is missing, unreadable, replaced or stale, and so cannot vote.
+    pub(crate) fn decode(place: &VotePlace, stored: Option<&[u8]>) -> Result<Self, VoteRecordError> {
+        let record: Self = Versioned::decode(stored.ok_or(VoteRecordError::Missing)?)?;
         if record.name != place.record {
-            return Err(
-                "the vote record was replaced; the tiebreaker was set again, or quorum was forced on a node"
-                    .to_owned(),
-            );
+            return Err(VoteRecordError::Replaced);
         }
         if record.number < place.number {
-            let (found, known) = (record.number, place.number);
-            return Err(format!(
-                "the vote record is stale (number {found}, expected at least {known}); it was restored from a backup"
-            ));
+            return Err(VoteRecordError::Stale { found: record.number, expected: place.number });
         }
         Ok(record)
     }
@@ -169,7 +185,7 @@ mod tests {
     fn missing_replaced_or_stale_record_cannot_vote() {
         let stored = first().with_number_above(6).encode();
         assert_eq!(VoteRecord::decode(&place(7), Some(&stored)).unwrap().number, 7);
-        let problem = |place: &VotePlace, stored| VoteRecord::decode(place, stored).unwrap_err();
+        let problem = |place: &VotePlace, stored| VoteRecord::decode(place, stored).unwrap_err().to_string();
         assert!(problem(&place(8), Some(&stored)).contains("number 7, expected at least 8"));
         assert!(problem(&place(1), None).contains("emptied"));
         assert!(problem(&place(1), Some(b"{\"version\":9,\"body\":{}}")).contains("newer Steadfast"));

@@ -17,7 +17,7 @@ use super::handle::Engine;
 use super::log::LogStore;
 use super::machine_store::AppliedState;
 use super::network::network_error;
-use super::place::VoteRecord;
+use super::place::{VoteRecord, VoteRecordError};
 use super::quorum::QuorumTracker;
 use super::types::{LogId, Types, Vote};
 use model::NodeId;
@@ -36,10 +36,41 @@ const DURABILITY_POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// The minimum timeout of an append with entries, which may wait for a disk. Heartbeats use the heartbeat interval.
 const APPEND_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
+/// A failed access to a passive tiebreaker.
+#[derive(Debug, thiserror::Error)]
+pub enum VotePlaceError {
+    /// The engine was started without an implementation of [`VotePlaces`].
+    #[error("this program cannot access tiebreaker storage")]
+    Unsupported,
+    /// The access did not finish within its timeout.
+    #[error("the tiebreaker did not respond in time")]
+    Timeout,
+    /// Fence devices are the tiebreaker, and they vote only while the other node is powered off.
+    #[error("the other node is not powered off")]
+    NotPoweredOff,
+    /// The storage could not be opened, read or written.
+    #[error(transparent)]
+    Storage(Box<dyn std::error::Error + Send + Sync>),
+    /// The storage is accessible, but its record cannot vote.
+    #[error(transparent)]
+    Record(#[from] VoteRecordError),
+}
+
+impl VotePlaceError {
+    /// Wraps an error of the storage backend.
+    pub fn storage(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Self {
+        Self::Storage(error.into())
+    }
+}
+
 /// Reads and updates the vote records of passive tiebreakers.
 pub trait VotePlaces: Send + Sync + 'static {
     /// Reads the record with an access that starts now. Returns `None` if the record does not exist.
-    fn read(&self, place: &VotePlace, timeout: Duration) -> BoxFuture<Result<Option<Vec<u8>>, String>>;
+    fn read(
+        &self,
+        place: &VotePlace,
+        timeout: Duration,
+    ) -> BoxFuture<Result<Option<Vec<u8>>, VotePlaceError>>;
 
     /// Replaces the record if it has not changed since this process last read or replaced it (compare-and-swap).
     /// Returns whether the record was replaced.
@@ -48,19 +79,19 @@ pub trait VotePlaces: Send + Sync + 'static {
         place: &VotePlace,
         record: Vec<u8>,
         timeout: Duration,
-    ) -> BoxFuture<Result<bool, String>>;
+    ) -> BoxFuture<Result<bool, VotePlaceError>>;
 }
 
 /// The default for an engine without a passive tiebreaker. Every access fails.
 pub(crate) struct NoPlaces;
 
 impl VotePlaces for NoPlaces {
-    fn read(&self, _: &VotePlace, _: Duration) -> BoxFuture<Result<Option<Vec<u8>>, String>> {
-        Box::pin(std::future::ready(Err("this program cannot access tiebreaker storage".to_owned())))
+    fn read(&self, _: &VotePlace, _: Duration) -> BoxFuture<Result<Option<Vec<u8>>, VotePlaceError>> {
+        Box::pin(std::future::ready(Err(VotePlaceError::Unsupported)))
     }
 
-    fn replace(&self, _: &VotePlace, _: Vec<u8>, _: Duration) -> BoxFuture<Result<bool, String>> {
-        Box::pin(std::future::ready(Err("this program cannot access tiebreaker storage".to_owned())))
+    fn replace(&self, _: &VotePlace, _: Vec<u8>, _: Duration) -> BoxFuture<Result<bool, VotePlaceError>> {
+        Box::pin(std::future::ready(Err(VotePlaceError::Unsupported)))
     }
 }
 
@@ -164,7 +195,7 @@ impl<R: AsyncRuntime> PlaceVoter<R> {
         }
     }
 
-    async fn read(&self, place: &VotePlace, timeout: Duration) -> Result<VoteRecord, String> {
+    async fn read(&self, place: &VotePlace, timeout: Duration) -> Result<VoteRecord, VotePlaceError> {
         let mut known = self.cached_record.lock().await;
         *known = None;
         let stored = self.places.read(place, timeout).await?;
@@ -180,7 +211,7 @@ impl<R: AsyncRuntime> PlaceVoter<R> {
         place: &VotePlace,
         timeout: Duration,
         decide: impl Fn(&VoteRecord) -> Result<VoteRecord, E> + Send + Sync,
-    ) -> Result<Result<VoteRecord, E>, String> {
+    ) -> Result<Result<VoteRecord, E>, VotePlaceError> {
         let mut known = self.cached_record.lock().await;
         loop {
             // Take the cached record, so that a cancelled or failed access cannot leave a stale one behind.
@@ -208,11 +239,9 @@ impl<R: AsyncRuntime> PlaceVoter<R> {
 
 async fn with_timeout<R: AsyncRuntime, T: Send>(
     timeout: Duration,
-    access: impl Future<Output = Result<T, String>> + Send,
-) -> Result<T, String> {
-    R::timeout(timeout, access)
-        .await
-        .unwrap_or_else(|_| Err("the tiebreaker did not respond in time".to_owned()))
+    access: impl Future<Output = Result<T, VotePlaceError>> + Send,
+) -> Result<T, VotePlaceError> {
+    R::timeout(timeout, access).await.unwrap_or(Err(VotePlaceError::Timeout))
 }
 
 fn unreachable_error<R: AsyncRuntime>(reason: &str) -> RPCError<Types<R>> {
@@ -224,7 +253,7 @@ impl<R: AsyncRuntime> Engine<R> {
     ///
     /// # Errors
     /// The reason why the tiebreaker cannot vote.
-    pub async fn check_vote_place(&self, place: &VotePlace, timeout: Duration) -> Result<(), String> {
+    pub async fn check_vote_place(&self, place: &VotePlace, timeout: Duration) -> Result<(), VotePlaceError> {
         with_timeout::<R, _>(timeout, self.0.peers.places.read(place, timeout)).await.map(drop)
     }
 
@@ -233,7 +262,11 @@ impl<R: AsyncRuntime> Engine<R> {
     ///
     /// # Errors
     /// The reason why the record could not be updated.
-    pub async fn raise_vote_number(&self, place: &VotePlace, timeout: Duration) -> Result<u64, String> {
+    pub async fn raise_vote_number(
+        &self,
+        place: &VotePlace,
+        timeout: Duration,
+    ) -> Result<u64, VotePlaceError> {
         let raise = |record: &VoteRecord| Ok::<_, ()>(record.with_number_above(place.number));
         let raised =
             with_timeout::<R, _>(timeout, self.0.peers.places.update_record(place, timeout, raise)).await?;
@@ -244,7 +277,11 @@ impl<R: AsyncRuntime> Engine<R> {
     ///
     /// # Errors
     /// The reason why the record could not be updated.
-    pub async fn retire_vote_place(&self, place: &VotePlace, timeout: Duration) -> Result<(), String> {
+    pub async fn retire_vote_place(
+        &self,
+        place: &VotePlace,
+        timeout: Duration,
+    ) -> Result<(), VotePlaceError> {
         let retire = |record: &VoteRecord| Ok::<_, ()>(record.with_retired_name());
         with_timeout::<R, _>(timeout, self.0.peers.places.update_record(place, timeout, retire))
             .await

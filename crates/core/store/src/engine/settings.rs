@@ -37,7 +37,7 @@ impl EngineSettings {
     }
 
     /// Builds openraft's configuration. If `elects` is `false`, the node does not campaign until elections are enabled.
-    pub(crate) fn to_raft_config(&self, elects: bool) -> Result<Config, ConfigError> {
+    pub(crate) fn to_raft_config(self, elects: bool) -> Result<Config, ConfigError> {
         let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         let heartbeat = ms(self.heartbeat);
         let lease = ms(self.election_max);

@@ -8,7 +8,7 @@ use crate::files::NewFiles;
 use crate::paint::sanitize;
 use crate::table::table;
 use api::client::{Client, ClientError};
-use api::{CredentialForm, CredentialInfo, CredentialRequest, CredentialResponse};
+use api::{CredentialForm, CredentialInfo, CredentialRequest, CredentialResponse, CredentialRole};
 use model::CredentialName;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -82,10 +82,11 @@ async fn create(args: Create, context: &mut Context<'_>) -> Result<Exit, CliErro
     let files = args.out.as_ref().map(|dir| NewFiles::create(dir, &names)).transpose()?;
     let ttl_s = args.ttl.map(|ttl| ttl.as_secs());
     let name = args.name.to_string();
-    if args.role.as_ref().is_some_and(|role| role != "administrator") {
+    let role = args.role.as_deref().map(CredentialRole::from);
+    if role.is_some_and(|role| role != CredentialRole::Administrator) {
         require_roles(&client).await?;
     }
-    let created = client.credential_create(&CredentialRequest { role: args.role, name, form, ttl_s }).await?;
+    let created = client.credential_create(&CredentialRequest { role, name, form, ttl_s }).await?;
     let contents = file_contents(&created, form)?;
     let out = &mut *context.out;
     match files {
@@ -154,7 +155,9 @@ fn render_credentials(credentials: &[CredentialInfo], width: Option<u16>) -> Str
             CredentialForm::Certificate => "certificate",
         };
         let expires = credential.expires.as_deref().unwrap_or("never");
-        [&credential.name, form, &credential.role, expires, &credential.by].map(sanitize).to_vec()
+        [credential.name.as_str(), form, credential.role.as_str(), expires, &credential.by]
+            .map(sanitize)
+            .to_vec()
     };
     table(&["NAME", "KIND", "ROLE", "EXPIRES", "CREATED BY"], credentials.iter().map(row).collect(), width)
 }

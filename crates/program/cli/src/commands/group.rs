@@ -6,7 +6,7 @@ use crate::context::Context;
 use crate::exit::Exit;
 use crate::failure::CliError;
 use crate::render::groups;
-use api::{Changed, GroupStatus, MoveRequest};
+use api::{Changed, GroupState, GroupStatus, MoveRequest};
 use model::{GroupName, NodeName};
 
 /// The `group` subcommands.
@@ -99,8 +99,7 @@ async fn move_group(
         find_group(groups, name).is_some_and(|group| {
             let is_primary =
                 group.primaries.as_ref().is_none_or(|all| all.iter().any(|node| node == to.as_str()));
-            let mut owners = group.owner.iter().flat_map(|owners| owners.split(", "));
-            is_primary && owners.any(|node| node == to.as_str()) && group.state == "online"
+            is_primary && group.is_owned_by(to.as_str()) && group.state == GroupState::Online
         })
     };
     let undo = format!("steadfast group move {name} --cancel");
@@ -124,7 +123,7 @@ async fn set_desired_state(
     if options.no_wait {
         return Ok(Exit::Done);
     }
-    let wanted = if online { "online" } else { "offline" };
+    let wanted = if online { GroupState::Online } else { GroupState::Offline };
     let has_wanted_state = |groups: &[GroupStatus]| {
         find_group(groups, name)
             .is_some_and(|group| group.state == wanted && (online || group.owner.is_none()))

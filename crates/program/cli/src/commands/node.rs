@@ -6,7 +6,7 @@ use crate::context::Context;
 use crate::exit::Exit;
 use crate::failure::CliError;
 use crate::render::nodes;
-use api::GroupStatus;
+use api::{GroupState, GroupStatus};
 use model::NodeName;
 
 /// The `node` subcommands.
@@ -151,16 +151,15 @@ async fn change_availability(
     if options.no_wait || verb != "drain" {
         return Ok(Exit::Done);
     }
-    let is_on_node = |group: &GroupStatus| {
-        group.owner.as_deref().is_some_and(|owners| owners.split(", ").any(|owner| owner == name.as_str()))
-    };
+    let is_on_node = |group: &GroupStatus| group.is_owned_by(name.as_str());
     // Groups that left the node must also have finished starting elsewhere.
-    let is_drained =
-        |groups: &[GroupStatus]| !groups.iter().any(|group| is_on_node(group) || group.state == "pending");
+    let is_drained = |groups: &[GroupStatus]| {
+        !groups.iter().any(|group| is_on_node(group) || group.state == GroupState::Pending)
+    };
     wait(
         context,
         &changed,
-        |group| is_on_node(group) || group.state == "pending",
+        |group| is_on_node(group) || group.state == GroupState::Pending,
         is_drained,
         &format!("steadfast node resume {name}"),
     )

@@ -61,13 +61,13 @@ pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<E
         Command::List(Format { json: true }) => context.out.json(&all)?,
         Command::List(_) => context.out.data(&groups::resources(&all, width))?,
         Command::Fail { name } => {
-            send_action(find_resource(&all, &name)?, ResourceVerb::Fail, context).await?
+            send_action(find_resource(&all, &name)?, ResourceVerb::Fail, context).await?;
         }
         Command::Clear { name } => {
-            send_action(find_resource(&all, &name)?, ResourceVerb::Clear, context).await?
+            send_action(find_resource(&all, &name)?, ResourceVerb::Clear, context).await?;
         }
         Command::Restart { name } => {
-            send_action(find_resource(&all, &name)?, ResourceVerb::Restart, context).await?
+            send_action(find_resource(&all, &name)?, ResourceVerb::Restart, context).await?;
         }
         Command::Show { name, format } => {
             let found = find_resource(&all, &name)?;

@@ -7,7 +7,7 @@ use crate::exit::Exit;
 use crate::failure::CliError;
 use crate::paint::sanitize;
 use crate::render::rollout as render;
-use api::RolloutStatus;
+use api::{RolloutState, RolloutStatus};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -124,12 +124,12 @@ pub(crate) async fn follow(context: &mut Context<'_>) -> Result<Exit, CliError> 
 
 fn final_result(rollout: &RolloutStatus) -> Option<Result<Exit, CliError>> {
     let reason = || sanitize(rollout.reason.as_deref().unwrap_or("no reason was recorded"));
-    match rollout.state.as_str() {
-        "finished" => Some(Ok(Exit::Done)),
-        "aborted" => {
+    match rollout.state {
+        RolloutState::Finished => Some(Ok(Exit::Done)),
+        RolloutState::Aborted => {
             Some(Err(CliError::new(format!("rollout {} was aborted", rollout.id)).because(reason())))
         }
-        "failed" => Some(Err(CliError::new(format!(
+        RolloutState::Failed => Some(Err(CliError::new(format!(
             "rollout {} stopped; no further nodes will be changed",
             rollout.id
         ))

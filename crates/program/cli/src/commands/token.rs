@@ -63,7 +63,7 @@ fn render_tokens(tokens: &[TokenInfo], width: Option<u16>) -> String {
     let row = |token: &TokenInfo| {
         let state = match &token.used_by {
             Some(node) => format!("used by {node}"),
-            None => token.state.clone(),
+            None => token.state.to_string(),
         };
         let any = if token.witness { "any witness" } else { "any" };
         let node = token.node.clone().unwrap_or_else(|| any.to_owned());

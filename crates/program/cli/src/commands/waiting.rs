@@ -12,7 +12,7 @@ use crate::offline::{InitialState, Scenario};
 use crate::render::groups::owners_with_roles;
 use crate::render::plan::plans as render;
 use api::client::Client;
-use api::{Changed, EventQuery, GroupStatus, PlanInputsQuery};
+use api::{Changed, EventQuery, GroupState, GroupStatus, PlanInputsQuery};
 use model::desired::GroupSpec;
 use model::stored::EventRecord;
 use model::{GroupName, NodeName};
@@ -91,7 +91,7 @@ pub(crate) async fn wait(
                     changed_at = Instant::now();
                 }
             }
-            let pending = groups.iter().any(|group| watched(group) && group.state == "pending");
+            let pending = groups.iter().any(|group| watched(group) && group.state == GroupState::Pending);
             if done(&groups) {
                 return Ok(Exit::Done);
             }

@@ -5,6 +5,7 @@
 //! are reported in notes rather than guessed.
 
 use crate::failure::CliError;
+use api::{GroupStatus, NodeState};
 use model::desired::{ClusterSpec, GroupSpec};
 use model::{GroupName, NodeName, ResourceName};
 use planner::{Degree, GroupView, InstanceView, NodeAvailability, NodeView, NotReady, State, Takeover, View};
@@ -42,7 +43,7 @@ struct Quorum {
 struct Node {
     name: NodeName,
     #[serde(default)]
-    state: Option<String>,
+    state: Option<NodeState>,
     #[serde(default)]
     lease_remaining_ms: Option<u64>,
     #[serde(default)]
@@ -82,13 +83,22 @@ struct Group {
     name: String,
     #[serde(default)]
     state: Option<String>,
-    /// A clone has several owners, with the primary first.
-    #[serde(default, deserialize_with = "owners")]
-    owner: Vec<NodeName>,
+    /// The nodes in `owner`; `None` if the field is absent.
+    #[serde(default, deserialize_with = "split_owner")]
+    owner: Option<Vec<NodeName>>,
+    #[serde(default)]
+    owners: Vec<NodeName>,
     #[serde(default)]
     primaries: Option<Vec<NodeName>>,
     #[serde(default)]
     resources: Option<Vec<Resource>>,
+}
+
+impl Group {
+    /// The owners, with the primary first. `owner` takes precedence: every version writes it, and a user may edit it.
+    fn owners(&self) -> &[NodeName] {
+        self.owner.as_ref().unwrap_or(&self.owners)
+    }
 }
 
 #[derive(Debug, Deserialize)]
@@ -99,10 +109,9 @@ struct Resource {
 }
 
 /// Deserializes `n1` or `n1, n2` as a list of nodes.
-fn owners<'de, D: Deserializer<'de>>(given: D) -> Result<Vec<NodeName>, D::Error> {
+fn split_owner<'de, D: Deserializer<'de>>(given: D) -> Result<Option<Vec<NodeName>>, D::Error> {
     let text = Option::<String>::deserialize(given)?.unwrap_or_default();
-    let names = text.split(", ").filter(|name| !name.is_empty());
-    names.map(|name| name.parse().map_err(D::Error::custom)).collect()
+    GroupStatus::split_owner(&text).map(|name| name.parse().map(Some).map_err(D::Error::custom)).collect()
 }
 
 /// Parses a status. `name` is the file name for use in messages.
@@ -207,14 +216,14 @@ impl Snapshot {
         as_of_ms: u64,
         notes: &mut Vec<String>,
     ) -> GroupView {
-        if group.owner.is_empty() {
+        if group.owners().is_empty() {
             return GroupView::default();
         }
         let resources = resource_states(group, name, spec, notes);
         // A status of the first release names no roles: there the first owner is the primary.
         let has_primary = spec.group(name).is_some_and(GroupSpec::has_primaries)
             && resources.values().all(|state| state.is_serving());
-        let copies = group.owner.iter().enumerate().map(|(index, owner)| {
+        let copies = group.owners().iter().enumerate().map(|(index, owner)| {
             let primary =
                 has_primary && group.primaries.as_ref().map_or(index == 0, |all| all.contains(owner));
             InstanceView {
@@ -241,15 +250,15 @@ impl Snapshot {
 }
 
 fn parse_node_state(node: &Node, notes: &mut Vec<String>) -> NodeAvailability {
-    match node.state.as_deref() {
-        None | Some("up") => NodeAvailability::Up,
-        Some("down") => NodeAvailability::Down,
-        Some("joining") => NodeAvailability::Joining,
-        Some("paused") => NodeAvailability::Paused,
-        Some("draining") => NodeAvailability::Draining,
-        Some("maintenance") => NodeAvailability::Maintenance,
-        Some("isolated") => NodeAvailability::Isolated,
-        Some(other) => {
+    match node.state {
+        None | Some(NodeState::Up) => NodeAvailability::Up,
+        Some(NodeState::Down) => NodeAvailability::Down,
+        Some(NodeState::Joining) => NodeAvailability::Joining,
+        Some(NodeState::Paused) => NodeAvailability::Paused,
+        Some(NodeState::Draining) => NodeAvailability::Draining,
+        Some(NodeState::Maintenance) => NodeAvailability::Maintenance,
+        Some(NodeState::Isolated) => NodeAvailability::Isolated,
+        Some(NodeState::Other(other)) => {
             notes.push(format!("node {} has unknown state `{other}`; treating it as down", node.name));
             NodeAvailability::Down
         }
@@ -290,7 +299,7 @@ fn to_planner_degree(shown: api::ReadinessLevel) -> Degree {
     match shown {
         api::ReadinessLevel::Lowered => Degree::Lowered,
         api::ReadinessLevel::NotReady => Degree::NotReady,
-        api::ReadinessLevel::Unable => Degree::Unable,
+        api::ReadinessLevel::Unable | api::ReadinessLevel::Other(_) => Degree::Unable,
     }
 }
 
@@ -311,4 +320,19 @@ fn to_planner_not_ready(entry: &NotReadyEntry, spec: &ClusterSpec) -> Vec<NotRea
     let matching = named
         .filter(|(resource, path)| resource.kind == kind && (resource.name.as_str() == name || path == name));
     matching.map(|(_, path)| not_ready_for(Some(path))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::{from_value, json};
+
+    #[test]
+    fn owner_takes_precedence_over_owners() {
+        let owners = |group| from_value::<Group>(group).map(|group| json!(group.owners()));
+        assert_eq!(owners(json!({ "name": "g", "owners": ["n2", "n1"] })).unwrap(), json!(["n2", "n1"]));
+        assert_eq!(owners(json!({ "name": "g", "owner": "n3", "owners": ["n2"] })).unwrap(), json!(["n3"]));
+        assert_eq!(owners(json!({ "name": "g", "owner": null, "owners": ["n2"] })).unwrap(), json!([]));
+        assert!(owners(json!({ "name": "g", "owners": ["Bad Name"] })).is_err());
+    }
 }

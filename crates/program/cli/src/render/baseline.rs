@@ -3,7 +3,7 @@
 use super::{labelled_lines, wrap};
 use crate::paint::{Tone, sanitize, tone};
 use crate::table::table;
-use api::{BaselineDiff, BaselineDraft, BaselineInfo, BaselineSummary, ComponentChange};
+use api::{BaselineDiff, BaselineDraft, BaselineInfo, BaselineSummary, ChangeDirection, ComponentChange};
 
 /// The maximum number of changes listed. `--json` lists all of them.
 const CHANGES_MAX: usize = 40;
@@ -98,9 +98,9 @@ pub(crate) fn draft(draft: &BaselineDraft, width: Option<u16>) -> String {
 /// Renders changes as lines. A table would split long paths, which could then not be copied.
 fn changes(changes: &[ComponentChange], width: Option<u16>) -> String {
     let line = |change: &ComponentChange| {
-        let direction = match change.direction.as_str() {
-            "newer" | "added" => sanitize(&change.direction),
-            _ => tone(&sanitize(&change.direction), Tone::Warning),
+        let direction = match change.direction {
+            ChangeDirection::Newer | ChangeDirection::Added => sanitize(change.direction.as_str()),
+            _ => tone(&sanitize(change.direction.as_str()), Tone::Warning),
         };
         let arrow = if change.from.is_empty() || change.to.is_empty() { "" } else { " -> " };
         let line = format!(

@@ -3,7 +3,7 @@
 use super::{labelled_lines, wrap};
 use crate::paint::{Tone, sanitize, tone};
 use crate::table::table;
-use api::{ComponentInfo, Components, NodeComponents};
+use api::{ComponentInfo, ComponentState, Components, NodeComponents};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,7 +21,9 @@ pub(crate) fn scan(found: &Components, width: Option<u16>) -> String {
                 components.iter().filter_map(|component| component.package.as_ref()).collect();
             let differ = components
                 .iter()
-                .filter(|component| !matches!(component.state.as_str(), "validated" | "unvalidated"))
+                .filter(|component| {
+                    !matches!(component.state, ComponentState::Validated | ComponentState::Unvalidated)
+                })
                 .count();
             rows.push(vec![
                 sanitize(&node.node),
@@ -62,7 +64,7 @@ pub(crate) fn list(found: &Components, width: Option<u16>) -> String {
         vec![
             sanitize(&node.node),
             sanitize(&component.path),
-            colour_component_state(&component.state),
+            colour_component_state(component.state),
             package,
         ]
     };
@@ -77,15 +79,14 @@ pub(crate) fn list(found: &Components, width: Option<u16>) -> String {
     table(&["NODE", "PATH", "STATE", "PACKAGE"], rows, width)
 }
 
-fn colour_component_state(state: &str) -> String {
-    match state {
-        "validated" => tone(state, Tone::Good),
-        "unvalidated" => tone(state, Tone::Faint),
-        "newer" | "installing" | "permission-changed" | "out-of-order" => {
-            tone(&sanitize(state), Tone::Warning)
-        }
-        _ => tone(&sanitize(state), Tone::Bad),
-    }
+fn colour_component_state(state: ComponentState) -> String {
+    let emphasis = match state {
+        ComponentState::Validated => Tone::Good,
+        ComponentState::Unvalidated => Tone::Faint,
+        _ if state.is_non_blocking_difference() => Tone::Warning,
+        _ => Tone::Bad,
+    };
+    tone(&sanitize(state.as_str()), emphasis)
 }
 
 /// The state of one component on one node.
@@ -124,7 +125,7 @@ pub(crate) fn show(found: &Components, path: &str, width: Option<u16>) -> String
     let blocks = collect_component(found, path).into_iter().map(|entry| {
         let component = &entry.component;
         let mut lines =
-            vec![("node", sanitize(&entry.node)), ("state", colour_component_state(&component.state))];
+            vec![("node", sanitize(&entry.node)), ("state", colour_component_state(component.state))];
         if let (Some(package), Some(version)) = (&component.package, &component.version) {
             lines.push(("package", sanitize(&format!("{package} {version}"))));
         }

@@ -4,7 +4,7 @@ use super::{colour_state, format_duration, labelled_lines, or_dash, protection, 
 use crate::commands::resource::ResourceEntry;
 use crate::paint::{Tone, sanitize, tone};
 use crate::table::table;
-use api::{GroupStatus, ResourceStatus};
+use api::{GroupState, GroupStatus, ResourceStatus};
 
 /// Renders the groups, one per row.
 pub(crate) fn list(groups: &[GroupStatus], width: Option<u16>) -> String {
@@ -22,7 +22,7 @@ pub(crate) fn list(groups: &[GroupStatus], width: Option<u16>) -> String {
 
 fn group_state(group: &GroupStatus) -> String {
     match group.degraded {
-        Some(_) if group.state == "online" => tone("degraded", Tone::Warning),
+        Some(_) if group.state == GroupState::Online => tone("degraded", Tone::Warning),
         _ => colour_state(&group.state),
     }
 }
@@ -40,7 +40,7 @@ pub(crate) fn show(group: &GroupStatus, width: Option<u16>) -> String {
         lines.push(("degraded", tone(&sanitize(reason), Tone::Warning)));
     }
     if let Some(guard) = &group.protected_by {
-        lines.push(("protected by", sanitize(guard)));
+        lines.push(("protected by", sanitize(guard.as_str())));
     }
     if let Some(ms) = group.takeover_bound_ms {
         lines.push(("takeover", format!("within {}", format_duration(ms))));
@@ -105,11 +105,11 @@ pub(crate) fn resource(entry: &ResourceEntry<'_>, width: Option<u16>) -> String 
 
 /// Formats the owners: `n1`, or `n2 (primary), n1` for a clone with roles.
 pub(crate) fn owners_with_roles(group: &GroupStatus) -> Option<String> {
-    let with_role = |node: &str| match group.primaries.iter().flatten().any(|primary| primary == node) {
+    let with_role = |node: &String| match group.primaries.iter().flatten().any(|primary| primary == node) {
         true => format!("{node} (primary)"),
-        false => node.to_owned(),
+        false => node.clone(),
     };
-    Some(group.owner.as_ref()?.split(", ").map(with_role).collect::<Vec<_>>().join(", "))
+    GroupStatus::join_owners(&group.owners.iter().map(with_role).collect::<Vec<_>>())
 }
 
 #[cfg(test)]
@@ -120,7 +120,8 @@ mod tests {
     #[test]
     fn primaries_are_marked_among_the_owners() {
         let mut group = samples::three_nodes().groups.remove(0);
-        (group.owner, group.primaries) = (Some("n10, n1".to_owned()), Some(Vec::new()));
+        group.set_owners(vec!["n10".to_owned(), "n1".to_owned()]);
+        group.primaries = Some(Vec::new());
         assert_eq!(owners_with_roles(&group).unwrap(), "n10, n1");
         group.primaries = Some(vec!["n10".to_owned()]);
         assert!(list(&[group], None).contains("n10 (primary), n1 "));

@@ -1,6 +1,6 @@
 //! Renders nodes.
 
-use super::{colour_state, format_age, format_duration, json_name, labelled_lines, or_dash};
+use super::{colour_state, format_age, format_duration, labelled_lines, or_dash};
 use crate::paint::sanitize;
 use crate::table::table;
 use api::{NetworkStatus, NodeStatus};
@@ -14,8 +14,7 @@ pub(crate) fn list(nodes: &[NodeStatus], here: Option<&str>, width: Option<u16>)
             None if here == Some(node.name.as_str()) => "here".to_owned(),
             None => "-".to_owned(),
         };
-        let mut row =
-            vec![sanitize(&node.name), colour_state(&json_name(node.state)), votes(node).to_owned(), seen];
+        let mut row = vec![sanitize(&node.name), colour_state(&node.state), votes(node).to_owned(), seen];
         if here.is_none() {
             row.push(sanitize(&node.version));
         }
@@ -34,7 +33,7 @@ pub(crate) fn show(node: &NodeStatus, width: Option<u16>) -> String {
     let mut lines = vec![
         ("node", sanitize(&node.name)),
         ("number", node.id.to_string()),
-        ("state", colour_state(&json_name(node.state))),
+        ("state", colour_state(&node.state)),
         ("votes", votes(node).to_owned()),
         ("seen", node.last_seen_ms.map_or_else(|| "-".to_owned(), format_age)),
     ];
@@ -85,5 +84,5 @@ fn networks(networks: &[NetworkStatus]) -> String {
 }
 
 fn format_network(network: &NetworkStatus) -> String {
-    format!("{} {}", sanitize(&network.address), colour_state(&json_name(network.state)))
+    format!("{} {}", sanitize(&network.address), colour_state(&network.state))
 }

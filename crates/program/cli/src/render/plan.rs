@@ -137,7 +137,8 @@ fn nodes(scenario: &Scenario) -> String {
     let name = |node: &planner::NodeView| match node.standing {
         planner::NodeAvailability::Up => sanitize(node.name.as_str()),
         other => {
-            format!("{} ({})", sanitize(node.name.as_str()), super::colour_state(&super::json_name(other)))
+            let state = api::NodeState::from(super::json_name(other).as_str());
+            format!("{} ({})", sanitize(node.name.as_str()), super::colour_state(&state))
         }
     };
     let shown: Vec<_> = all.iter().take(NODES_MAX).map(name).collect();

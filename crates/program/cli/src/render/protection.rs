@@ -84,6 +84,7 @@ fn verdict(state: ProtectionState) -> String {
         ProtectionState::Unprotected => tone("unprotected", Tone::Bad),
         ProtectionState::ByDesign => tone("unprotected by design", Tone::Warning),
         ProtectionState::Inactive => "not running".to_owned(),
+        ProtectionState::Other(word) => tone(&sanitize(word.as_str()), Tone::Warning),
     }
 }
 

@@ -3,7 +3,7 @@
 use super::{colour_state, labelled_lines};
 use crate::paint::sanitize;
 use crate::table::table;
-use api::{RolloutNode, RolloutStatus};
+use api::{RolloutNode, RolloutNodeState, RolloutStatus};
 
 /// Renders the details of a rollout.
 pub(crate) fn show(rollout: &RolloutStatus, width: Option<u16>) -> String {
@@ -32,14 +32,21 @@ pub(crate) fn nodes(nodes: &[RolloutNode], width: Option<u16>) -> String {
 
 /// Formats the current progress as one line.
 pub(crate) fn progress_line(rollout: &RolloutStatus) -> String {
-    let is_active = |node: &&RolloutNode| !matches!(node.state.as_str(), "done" | "waiting" | "failed");
-    let done = rollout.nodes.iter().filter(|node| node.state == "done").count();
+    let is_active = |node: &&RolloutNode| {
+        !matches!(node.state, RolloutNodeState::Done | RolloutNodeState::Waiting | RolloutNodeState::Failed)
+    };
+    let done = rollout.nodes.iter().filter(|node| node.state == RolloutNodeState::Done).count();
     let activity =
         rollout.at.as_ref().map_or_else(String::new, |activity| format!(": {}", sanitize(activity)));
     match rollout.nodes.iter().find(is_active) {
-        Some(node) => format!("{}: {}{activity}", sanitize(&node.name), sanitize(&node.state)),
+        Some(node) => format!("{}: {}{activity}", sanitize(&node.name), sanitize(node.state.as_str())),
         None => {
-            format!("{} of {} nodes done, {}{activity}", done, rollout.nodes.len(), sanitize(&rollout.state))
+            format!(
+                "{} of {} nodes done, {}{activity}",
+                done,
+                rollout.nodes.len(),
+                sanitize(rollout.state.as_str())
+            )
         }
     }
 }
@@ -52,7 +59,7 @@ mod tests {
     fn rollout(state: &str, at: Option<&str>, nodes: [(&str, Option<u64>); 3]) -> RolloutStatus {
         let node = |(index, (state, differ)): (usize, (&str, Option<u64>))| RolloutNode {
             name: format!("n{}", index + 1),
-            state: state.to_owned(),
+            state: state.into(),
             differ,
         };
         RolloutStatus {
@@ -60,7 +67,7 @@ mod tests {
             purpose: "bundle helped 4.0.17".to_owned(),
             by: "root on n1".to_owned(),
             started: "2026-11-22T18:30:00Z".to_owned(),
-            state: state.to_owned(),
+            state: state.into(),
             reason: None,
             at: at.map(str::to_owned),
             nodes: nodes.into_iter().enumerate().map(node).collect(),

@@ -22,12 +22,12 @@ pub(crate) fn no_cluster() -> Status {
         node: "n1".to_owned(),
         leader: None,
         as_of: "2026-11-22T18:30:00.000Z".to_owned(),
-        profile: "default".to_owned(),
+        profile: api::TimerProfile::Default,
         version: "0.1.0".to_owned(),
         standing,
         quorum,
         database: Database {
-            state: "none".to_owned(),
+            state: api::DatabaseState::None,
             reason: Some("no cluster".to_owned()),
             free_bytes: Some(1 << 30),
         },
@@ -44,13 +44,14 @@ pub(crate) fn three_nodes() -> Status {
         name: name.to_owned(),
         kind: kind.to_owned(),
         reason: None,
-        state: "offline".to_owned(),
+        state: api::ResourceState::Offline,
     };
     let group = GroupStatus {
         primaries: None,
         name: "web".to_owned(),
-        state: "offline".to_owned(),
+        state: api::GroupState::Offline,
         owner: None,
+        owners: Vec::new(),
         generation: 0,
         reason: "not run by this version".to_owned(),
         protected_by: None,
@@ -71,7 +72,7 @@ pub(crate) fn three_nodes() -> Status {
             next: None,
         },
         quorum: Quorum { has: true, votes: 3, needed: 2, present: 3, missing: Vec::new(), witness: None },
-        database: Database { state: "ok".to_owned(), reason: None, free_bytes: Some(1 << 30) },
+        database: Database { state: api::DatabaseState::Ok, reason: None, free_bytes: Some(1 << 30) },
         nodes: vec![node(1, None), node(2, Some(80)), node(3, Some(30))],
         groups: vec![group],
         ..no_cluster()
@@ -108,7 +109,7 @@ pub(crate) fn alarms() -> Status {
         degree: api::ReadinessLevel::NotReady,
         reason: "libhelper.so.4 is older than the baseline".to_owned(),
     });
-    status.database.state = "stopped".to_owned();
+    status.database.state = api::DatabaseState::Stopped;
     status.database.reason = Some("no space left on /var/lib/steadfast".to_owned());
     let alarm = |event, node: &str, text: &str| Alarm { event, node: node.to_owned(), text: text.to_owned() };
     status.alarms = vec![

@@ -46,8 +46,10 @@ fn heading_lines(status: &Status) -> Vec<(&'static str, String)> {
         lines.push(("witness", sanitize(witness)));
     }
     // `none` means that the node has no cluster, which the node line already states.
-    if let Some(reason) = status.database.reason.as_ref().filter(|_| status.database.state != "none") {
-        let state = tone(&sanitize(&status.database.state), Tone::Bad);
+    if let Some(reason) =
+        status.database.reason.as_ref().filter(|_| status.database.state != api::DatabaseState::None)
+    {
+        let state = tone(&sanitize(status.database.state.as_str()), Tone::Bad);
         lines.push(("database", format!("{state}: {}", sanitize(reason))));
     }
     if let Some(generation) = status.baseline.generation {
@@ -61,7 +63,7 @@ fn heading_lines(status: &Status) -> Vec<(&'static str, String)> {
 fn phase_tone(phase: Phase) -> Tone {
     match phase {
         Phase::Member | Phase::Witness => Tone::Good,
-        Phase::NoCluster | Phase::Joining => Tone::Warning,
+        Phase::NoCluster | Phase::Joining | Phase::Other(_) => Tone::Warning,
         Phase::NoQuorum
         | Phase::Evicted
         | Phase::Duplicate

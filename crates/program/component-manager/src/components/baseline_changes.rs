@@ -7,7 +7,7 @@ use api::{BaselineDraftRequest, BaselineKind, ComponentChange, UnresponsiveNode}
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use baselines::capture::{self, Provenance};
-use baselines::change::{self, RequiredApproval};
+use baselines::change::{self, Direction, RequiredApproval};
 use model::stored::{
     Actor, Baseline, BaselineSignature, ClusterState, Command, Component, Floor, OrderRule, PackageScheme,
     SignedBaseline, SignerRecord, Versioned, Waiver,
@@ -386,7 +386,14 @@ pub fn changed_components(
 ) -> Vec<ComponentChange> {
     let to_api = |difference: change::Change| ComponentChange {
         path: difference.path.to_string(),
-        direction: difference.direction.to_string(),
+        direction: match difference.direction {
+            Direction::Lowered => api::ChangeDirection::Older,
+            Direction::Raised => api::ChangeDirection::Newer,
+            Direction::Replaced => api::ChangeDirection::Replaced,
+            Direction::Added => api::ChangeDirection::Added,
+            Direction::Removed => api::ChangeDirection::Removed,
+            Direction::Access => api::ChangeDirection::Permissions,
+        },
         from: difference.from,
         to: difference.to,
     };

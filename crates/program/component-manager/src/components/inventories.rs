@@ -55,7 +55,7 @@ pub async fn cluster_inventories(
         match response {
             Ok(inventory) => drop(nodes.insert(name, inventory)),
             Err(error) => {
-                unresponsive.push(UnresponsiveNode { node: name.to_string(), reason: error.to_string() })
+                unresponsive.push(UnresponsiveNode { node: name.to_string(), reason: error.to_string() });
             }
         }
     }

@@ -34,7 +34,7 @@ pub async fn begin(
     let order = baselines::rollout::order_nodes(&chosen, node.leader());
     let planned = |id: &NodeId| {
         let record = state.nodes.get(id)?;
-        let (name, state) = (record.name.to_string(), "waiting".to_owned());
+        let (name, state) = (record.name.to_string(), api::RolloutNodeState::Waiting);
         Some(RolloutNode { name, state, differ: difference_count(record) })
     };
     let nodes: Vec<RolloutNode> = order.iter().filter_map(planned).collect();

@@ -5,6 +5,7 @@ use axum::Json;
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use component_manager::RequestError;
+use node_runtime::WriteError;
 
 /// A [`Problem`] that is sent as an HTTP response.
 #[derive(Debug)]
@@ -16,6 +17,12 @@ pub type ApiResult<T> = Result<Json<T>, ApiError>;
 impl From<Problem> for ApiError {
     fn from(problem: Problem) -> Self {
         Self(problem)
+    }
+}
+
+impl From<WriteError> for ApiError {
+    fn from(error: WriteError) -> Self {
+        Self(error.into())
     }
 }
 

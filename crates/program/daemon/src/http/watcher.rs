@@ -7,7 +7,7 @@ mod snapshot;
 
 use super::event_tails::EventTails;
 use super::routes::status::with_baseline;
-use api::{NodeState, Problem, Status};
+use api::{GroupState, NodeState, Problem, Status};
 use axum::response::sse::{Event, Sse};
 use console::Snapshot;
 use futures::Stream;
@@ -137,7 +137,7 @@ async fn unless_leader_is_silent<T>(node: &Node, request: impl Future<Output = T
 /// Removes the fields that change with time alone, so that two statuses can be compared.
 fn without_volatile_fields(mut status: Status) -> Status {
     let counts_down = status.nodes.iter().any(|node| node.state == NodeState::Down)
-        && status.groups.iter().any(|group| group.state == "pending");
+        && status.groups.iter().any(|group| group.state == GroupState::Pending);
     // The countdown to a takeover must be refreshed every second, so keep the timestamp to the second.
     status.as_of.truncate(if counts_down { "2026-01-01T00:00:00".len() } else { 0 });
     status.database.free_bytes = None;

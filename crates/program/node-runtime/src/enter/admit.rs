@@ -147,7 +147,8 @@ async fn check_reachability(
     let own: Vec<IpAddr> = node.config.endpoints.iter().map(|endpoint| endpoint.0.ip()).collect();
     let attempts = request.endpoints.iter().map(|endpoint| call_back(&own, *endpoint, csr.public_key()));
     let results = futures::future::join_all(attempts).await;
-    let failures: Vec<String> = results.iter().filter_map(|result| result.as_ref().err().cloned()).collect();
+    let failures: Vec<String> =
+        results.iter().filter_map(|result| result.as_ref().err().map(ToString::to_string)).collect();
     if failures.len() < request.endpoints.len() {
         let warn = |failure: &String| format!("the cluster cannot reach this node at {failure}");
         return Ok(failures.iter().map(warn).collect());
@@ -164,13 +165,22 @@ async fn check_reachability(
     ))
 }
 
-async fn call_back(own: &[IpAddr], endpoint: Endpoint, public_key: Vec<u8>) -> Result<(), String> {
-    let client = connect::pinned_config(Pin::PublicKey(public_key)).map_err(|error| error.to_string())?;
+/// A failure to connect back to a joining node.
+#[derive(Debug, thiserror::Error)]
+enum CallBackError {
+    #[error(transparent)]
+    Tls(#[from] tls::TlsError),
+    #[error("{endpoint} ({})", verify::describe_error(.source))]
+    Connect { endpoint: Endpoint, source: std::io::Error },
+}
+
+async fn call_back(own: &[IpAddr], endpoint: Endpoint, public_key: Vec<u8>) -> Result<(), CallBackError> {
+    let client = connect::pinned_config(Pin::PublicKey(public_key))?;
     let from = source_address_for(own, endpoint.0.ip());
     connect::open(client, endpoint, tls::SERVER_NAME, from, CALLBACK_TIMEOUT)
         .await
         .map(drop)
-        .map_err(|error| format!("{endpoint} ({})", verify::describe_error(&error)))
+        .map_err(|source| CallBackError::Connect { endpoint, source })
 }
 
 fn reject_malformed(node: &Node, from: SocketAddr, problem: &str) -> Problem {

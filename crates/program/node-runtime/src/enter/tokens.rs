@@ -2,7 +2,7 @@
 
 use crate::node::Node;
 use crate::problems::internal;
-use api::{Problem, ProblemKind, TokenInfo, TokenResponse};
+use api::{Problem, ProblemKind, TokenInfo, TokenResponse, TokenState};
 use model::stored::{Actor, Command, JoinToken};
 use model::{NodeName, TokenId};
 use node_data::clock;
@@ -77,11 +77,10 @@ pub fn list(node: &Node) -> Vec<TokenInfo> {
         id: id.to_string(),
         node: token.node.as_ref().map(ToString::to_string),
         state: match &token.used {
-            Some(_) => "used",
-            None if now >= token.expires => "expired",
-            None => "open",
-        }
-        .to_owned(),
+            Some(_) => TokenState::Used,
+            None if now >= token.expires => TokenState::Expired,
+            None => TokenState::Open,
+        },
         witness: token.witness,
         by: token.by.clone(),
         expires: token.expires.to_string(),

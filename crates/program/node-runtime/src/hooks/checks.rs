@@ -59,7 +59,8 @@ async fn run_check_loop(node: Arc<Node>, check: CheckSpec) {
         if verdict.record(result.is_ok(), if result.is_ok() { check.rise } else { check.fall }) {
             publish_result(&node, &check, Some(if result.is_ok() { "ok" } else { "failed" }));
             match result {
-                Err(problem) => {
+                Err(error) => {
+                    let problem = error.to_string();
                     node.log.raise(events::NodeCheckFailed { check: check.name.to_string(), problem });
                 }
                 Ok(()) if is_first => {}

@@ -2,7 +2,7 @@
 //!
 //! Email uses `sendmail` and webhooks use `curl`, so the site's relays, CA certificates and name resolution apply.
 
-use super::{job, run_to_success};
+use super::{HookError, job, run_to_success};
 use crate::node::Node;
 use model::desired::Channel;
 use model::stored::{Actor, EventRecord};
@@ -15,12 +15,12 @@ const DELIVERY_TIMEOUT: Duration = Duration::from_secs(20);
 ///
 /// # Errors
 /// Fails if the delivering program fails, with its exit status and last line of output.
-pub async fn deliver_test(node: &Node, channel: &Channel, by: &Actor) -> Result<(), String> {
+pub async fn deliver_test(node: &Node, channel: &Channel, by: &Actor) -> Result<(), HookError> {
     let draft = events::Draft::from(events::NotificationTest { by: by.to_string() });
     deliver(node, channel, &draft.into_record(0, node.name().clone(), node_data::clock::wall())).await
 }
 
-pub(super) async fn deliver(node: &Node, channel: &Channel, event: &EventRecord) -> Result<(), String> {
+pub(super) async fn deliver(node: &Node, channel: &Channel, event: &EventRecord) -> Result<(), HookError> {
     let cluster =
         node.identity.borrow().as_ref().map(|identity| identity.cluster_name.to_string()).unwrap_or_default();
     let about = event.fields.get("node").and_then(|name| name.as_str()).unwrap_or(event.node.as_str());

@@ -23,10 +23,10 @@ impl ReportedConcerns {
     pub(super) fn report_new(&mut self, node: &Node, state: &ClusterState) {
         let mut current = BTreeSet::new();
         for (group, state, reason) in crate::status::groups::group_states(node) {
-            if matches!(state, "failed" | "partial") {
+            if state.is_failed_or_partial() {
                 let concern = Concern::Failed(group.clone());
                 if !self.0.contains(&concern) {
-                    node.log.raise(events::GroupFailed { group, state: state.to_owned(), reason });
+                    node.log.raise(events::GroupFailed { group, state: state.to_string(), reason });
                 }
                 current.insert(concern);
             }

@@ -6,8 +6,10 @@
 //! * `records`: the devices' state in the database, and the alarms that follow from it.
 //! * `target`: this node as the target of its own devices.
 //! * `manual`: `steadfast node fence`.
+//! * `error`: the errors of these modules.
 
 pub mod devices;
+mod error;
 pub mod manual;
 pub(crate) mod power;
 pub(crate) mod records;
@@ -16,6 +18,7 @@ pub mod target;
 
 use crate::node::Node;
 use crate::planning::{self, view};
+use error::FencingError;
 use execution::fencing::{Cause, Effect, Fencer, Operation, Outcome, POLL_INTERVAL, Target};
 use execution::fencing::{has_purpose, lost_cause, stop_failed_cause};
 use fencing::Device;
@@ -151,8 +154,8 @@ async fn run_operation(
     let succeeded = match operation {
         Operation::CheckPurpose(cause) => check_purpose(node.clone(), id, cause).await,
         Operation::Fence(path) => {
-            return fence_with_device(node, id, &name, &path).await.unwrap_or_else(|problem| {
-                node.log.raise(events::FenceFailed { node: name, problem });
+            return fence_with_device(node, id, &name, &path).await.unwrap_or_else(|error| {
+                node.log.raise(events::FenceFailed { node: name, problem: error.to_string() });
                 (Outcome::Failed, None)
             });
         }
@@ -179,12 +182,12 @@ async fn fence_with_device(
     id: NodeId,
     name: &NodeName,
     path: &AbsolutePath,
-) -> Result<(Outcome, Option<PoweredOff>), String> {
-    let device = Device::read(path.as_path()).await.map_err(|error| error.to_string())?;
+) -> Result<(Outcome, Option<PoweredOff>), FencingError> {
+    let device = Device::read(path.as_path()).await?;
     if device.needs_unfencing().await {
         storage::fence_storage(node, id, name, &device)
             .await
-            .map_err(|problem| format!("{path}: {problem}"))?;
+            .map_err(|source| FencingError::Storage { path: path.clone(), source: Box::new(source) })?;
         return Ok((Outcome::StorageFenced, None));
     }
     power::require_trust(node, id, path)?;

@@ -2,12 +2,14 @@
 
 use super::queue_step_results;
 use crate::node::Node;
+use crate::running::orders::{OrderResult, execute_orders};
 use execution::executor::Request;
 use execution::leader::{ORDER_TIMEOUT, StepResult};
 use execution::{Dispatch, Order, RequestKey};
 use model::stored::{Actor, Command, NewOwner, Outcome, Proposal};
 use model::{GroupName, Incarnation, NodeId, RequestId};
 use node_data::clock;
+use peer_network::links::CallError;
 use peer_network::paths;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -91,17 +93,31 @@ async fn assign_groups(node: Arc<Node>, owners: Vec<(RequestKey, NewOwner)>) {
 }
 
 async fn dispatch_orders(node: Arc<Node>, whom: NodeId, orders: Vec<(RequestKey, Order)>) {
-    let responses = send_orders(&node, whom, &orders).await;
-    let results = orders.into_iter().zip(responses).map(|((key, order), response)| match response {
-        Ok((incarnation, number)) => (key, StepResult::Ordered(incarnation, number)),
-        Err(why) => {
-            let whom = node.members.name(whom);
-            tracing::info!(%whom, action = %order.action, group = %order.group, why, "order rejected");
-            (key, StepResult::Refused)
+    let refused = |order: &Order, why: &dyn std::fmt::Display| {
+        let (whom, why) = (node.members.name(whom), why.to_string());
+        tracing::info!(%whom, action = %order.action, group = %order.group, why, "order rejected");
+        StepResult::Refused
+    };
+    let results = match send_orders(&node, whom, &orders).await {
+        Ok(responses) => {
+            let results = orders.into_iter().zip(responses).map(|((key, order), response)| match response {
+                Ok((incarnation, number)) => (key, StepResult::Ordered(incarnation, number)),
+                Err(error) => (key, refused(&order, &error)),
+            });
+            results.collect()
         }
-    });
-    let results = results.collect();
+        Err(error) => orders.into_iter().map(|(key, order)| (key, refused(&order, &error))).collect(),
+    };
     queue_step_results(&node, results);
+}
+
+/// A failure that affects all orders of one request.
+#[derive(Debug, thiserror::Error)]
+enum SendOrdersError {
+    #[error(transparent)]
+    Call(#[from] CallError),
+    #[error("received {responses} responses to {orders} orders")]
+    ResponseCount { responses: usize, orders: usize },
 }
 
 /// Sends orders to a node, and returns its response to each.
@@ -109,12 +125,12 @@ async fn send_orders(
     node: &Arc<Node>,
     target: NodeId,
     orders: &[(RequestKey, Order)],
-) -> Vec<Result<(Incarnation, u64), String>> {
+) -> Result<Vec<OrderResult>, SendOrdersError> {
     let permits = node.leading.order_semaphore(target);
     let _permit = permits.acquire().await;
     let all: Vec<&Order> = orders.iter().map(|(_, order)| order).collect();
     if Some(target) == node.id() {
-        return crate::running::execute_orders(node, &all).await;
+        return Ok(execute_orders(node, &all).await);
     }
     let responses = match orders {
         [(_, order)] => {
@@ -123,15 +139,11 @@ async fn send_orders(
             response.map(|response| vec![Ok(response)])
         }
         _ => node.call_json::<Vec<_>>(target, paths::ORDERS, &all, ORDER_TIMEOUT).await,
-    };
-    let fail_all = |why: String| vec![Err(why); orders.len()];
-    match responses {
-        Ok(responses) if responses.len() == orders.len() => responses,
-        Ok(responses) => {
-            fail_all(format!("received {} responses to {} orders", responses.len(), orders.len()))
-        }
-        Err(error) => fail_all(error.to_string()),
+    }?;
+    if responses.len() != orders.len() {
+        return Err(SendOrdersError::ResponseCount { responses: responses.len(), orders: orders.len() });
     }
+    Ok(responses)
 }
 
 /// Proposes a command locally. It is never forwarded, because another leader would have its own plan.

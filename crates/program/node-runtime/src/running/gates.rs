@@ -134,13 +134,13 @@ impl Gates {
 
     /// Opens the gates of `targets` until the deadline, after resetting the connections of earlier generations. If the
     /// group was `found` running, addresses whose gates are still open keep their connections.
-    pub fn open_targets(&mut self, targets: &[Target], until: Moment, found: bool) -> Result<(), String> {
+    pub fn open_targets(&mut self, targets: &[Target], until: Moment, found: bool) -> Result<(), GateError> {
         let still_open = if found { self.open_addresses() } else { Vec::new() };
         for target in targets {
             if let Target::Address(address) = target
                 && !still_open.contains(address)
             {
-                self.close_and_reset(target, *address).map_err(|error| error.to_string())?;
+                self.close_and_reset(target, *address)?;
             }
         }
         for target in targets {
@@ -148,7 +148,7 @@ impl Gates {
                 // A previous daemon may have gated an adopted cgroup, and that gate is about to close.
                 units.read_note(id);
             }
-            self.set_deadline(target, to_boot_ns(until)).map_err(|error| error.to_string())?;
+            self.set_deadline(target, to_boot_ns(until))?;
         }
         Ok(())
     }

@@ -57,7 +57,7 @@ pub(crate) fn share(node: &Arc<Node>, note: &Note) {
     match note {
         Note::ClusterAttribute { name, value } => return write_cluster_attribute(node, name, value),
         Note::Attribute { node: target, name, value, lasting: true } => {
-            write_node_attribute(node, target, name, value)
+            write_node_attribute(node, target, name, value);
         }
         Note::Ban { id, node: target, on } => record_ban(node, id, target, *on),
         Note::Score { .. } | Note::Attribute { .. } => {}
@@ -97,7 +97,7 @@ fn write_cluster_attribute(node: &Arc<Node>, name: &str, value: &Option<String>)
         match tokio::time::timeout(ATTRIBUTE_WRITE_TIMEOUT, written).await {
             Ok(Ok(written)) => node.catch_up(written.revision).await,
             Ok(Err(why)) => {
-                tracing::warn!(name, why = why.message, "could not write a cluster attribute");
+                tracing::warn!(name, why = why.to_string(), "could not write a cluster attribute");
             }
             Err(_) => tracing::warn!(name, "timed out writing a cluster attribute"),
         }

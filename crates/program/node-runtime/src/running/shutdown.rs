@@ -8,6 +8,7 @@
 //! adopts them.
 
 use super::{now, watchdog, with_runner};
+use crate::WriteError;
 use crate::node::Node;
 use model::stored::{Actor, Command, RestartGrace};
 use model::{Generation, GroupName};
@@ -48,6 +49,22 @@ pub enum LeftRunning {
     GroupsInMaintenance,
 }
 
+/// The reason why groups in maintenance mode cannot be left running.
+#[derive(Debug, thiserror::Error)]
+enum RestartGraceError {
+    #[error("the machine is shutting down")]
+    SystemStopping,
+    #[error("the grace period was not recorded within {}", model::HumanDuration(GRACE_REQUEST_TIMEOUT))]
+    Timeout,
+    #[error(transparent)]
+    Write(#[from] WriteError),
+    #[error("the lease of this node has expired")]
+    LeaseExpired,
+    /// The monitor supervisor could not detach, for the reason that it gave.
+    #[error("{0}")]
+    Detach(String),
+}
+
 /// Moves or stops the groups of this node, except those in maintenance mode.
 pub async fn evacuate_groups(node: &Arc<Node>) -> LeftRunning {
     node.is_leaving.store(true, Ordering::Relaxed);
@@ -67,7 +84,8 @@ pub async fn evacuate_groups(node: &Arc<Node>) -> LeftRunning {
             node.log.raise(events::GroupsLeftRunning { groups: join_names(&running), grace_s });
             LeftRunning::GroupsInMaintenance
         }
-        Err(reason) => {
+        Err(error) => {
+            let reason = error.to_string();
             node.log.raise(events::GroupsNotLeftRunning { groups: join_names(&kept), reason });
             stop_all_except(node, &Ownerships::new()).await;
             LeftRunning::Nothing
@@ -76,20 +94,18 @@ pub async fn evacuate_groups(node: &Arc<Node>) -> LeftRunning {
 }
 
 /// Gives these groups a restart grace period, and returns those that received it. An error means that none did.
-async fn leave_running(node: &Arc<Node>, copies: &Ownerships) -> Result<Ownerships, String> {
+async fn leave_running(node: &Arc<Node>, copies: &Ownerships) -> Result<Ownerships, RestartGraceError> {
     if is_system_stopping().await {
-        return Err("the machine is shutting down".to_owned());
+        return Err(RestartGraceError::SystemStopping);
     }
     let requested = now().boot;
     let recorded = timeout(GRACE_REQUEST_TIMEOUT, record_grace(node, copies)).await;
-    recorded.map_err(|_| {
-        format!("the grace period was not recorded within {}", model::HumanDuration(GRACE_REQUEST_TIMEOUT))
-    })??;
+    recorded.map_err(|_| RestartGraceError::Timeout)??;
     let running = with_runner(node, |runner| runner.extend_for_restart(now(), requested)).unwrap_or_default();
     if running.is_empty() {
-        return Err("the lease of this node has expired".to_owned());
+        return Err(RestartGraceError::LeaseExpired);
     }
-    node.monitors.detach().await?;
+    node.monitors.detach().await.map_err(RestartGraceError::Detach)?;
     // If the lifetimes are not set in time, the addresses expire early, which is safe.
     let _ = timeout(GRACE_REQUEST_TIMEOUT, node.running.lifetimes().flush()).await;
     // A group that could not be stopped still needs the watchdog.
@@ -100,8 +116,8 @@ async fn leave_running(node: &Arc<Node>, copies: &Ownerships) -> Result<Ownershi
 }
 
 /// Writes the grace period, and waits until the runner has applied it.
-async fn record_grace(node: &Arc<Node>, copies: &Ownerships) -> Result<(), String> {
-    let (id, incarnation) = (node.member_id().map_err(|problem| problem.to_string())?, node.incarnation());
+async fn record_grace(node: &Arc<Node>, copies: &Ownerships) -> Result<(), WriteError> {
+    let (id, incarnation) = (node.member_id()?, node.incarnation());
     // The database accepts the command only from the recorded incarnation, and this daemon may have just started.
     while node.state().supports_protocol(3)
         && node.state().nodes.get(&id).is_some_and(|record| record.incarnation != Some(incarnation))
@@ -111,7 +127,7 @@ async fn record_grace(node: &Arc<Node>, copies: &Ownerships) -> Result<(), Strin
     let command =
         Command::BeginRestartGrace { node: id, incarnation, copies: copies.clone().into_iter().collect() };
     let written = node.write(Actor::Node(node.name().clone()), command).await;
-    let revision = written.map_err(|problem| problem.to_string())?.revision;
+    let revision = written?.revision;
     wait_until(node, GRACE_REQUEST_TIMEOUT, || node.running.has_applied(revision)).await;
     Ok(())
 }

@@ -156,14 +156,17 @@ impl Watchdog {
     }
 }
 
+/// A watchdog timeout that contradicts the lease settings.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}; set `watchdog_timeout` in steadfast.toml")]
+struct WatchdogTimeoutError(#[from] ::lease::LeaseConfigError);
+
 /// The configured or default timeout, validated against the lease settings.
-fn desired_record(node: &Node, config: &config::Watchdog) -> Result<WatchdogRecord, String> {
+fn desired_record(node: &Node, config: &config::Watchdog) -> Result<WatchdogRecord, WatchdogTimeoutError> {
     let timeout = config.timeout.unwrap_or_else(|| default_timeout(&node.timers()));
     let ms = |span: Duration| u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
-    match lease::settings(node).validate_watchdog(timeout, GRANULARITY) {
-        Ok(_) => Ok(WatchdogRecord { timeout_ms: ms(timeout), granularity_ms: ms(GRANULARITY) }),
-        Err(contradiction) => Err(format!("{contradiction}; set `watchdog_timeout` in steadfast.toml")),
-    }
+    lease::settings(node).validate_watchdog(timeout, GRANULARITY)?;
+    Ok(WatchdogRecord { timeout_ms: ms(timeout), granularity_ms: ms(GRANULARITY) })
 }
 
 /// The default timeout, rounded up to whole seconds.
@@ -190,8 +193,8 @@ pub async fn maintain(node: Arc<Node>) {
                 }
                 POLL_INTERVAL
             }
-            (None, Err(reason)) => {
-                report_problem(&node, &config, Some(reason));
+            (None, Err(error)) => {
+                report_problem(&node, &config, Some(error.to_string()));
                 ARM_RETRY_DELAY
             }
             (Some(record), Ok(wanted)) if record == wanted => {

@@ -4,7 +4,7 @@ use super::groups::ClusterGroups;
 use crate::leading::concerns;
 use crate::node::obstacle::Obstacle;
 use crate::node::{Node, quorum::Quorum};
-use api::Alarm;
+use api::{Alarm, ResourceState};
 use model::stored::{ClusterState, NodeRecord, RolloutState};
 use model::{GroupName, NodeId};
 use node_data::disk_space;
@@ -100,9 +100,9 @@ pub(super) fn alarms(
     alarms.extend(crate::running::watchdog::alarms(node));
     alarms.extend(crate::third_vote::alarms(node));
     crate::leading::reachability::merge_alarms(&mut alarms, &known.alarms);
-    for group in known.groups.iter().filter(|group| matches!(group.state.as_str(), "failed" | "partial")) {
+    for group in known.groups.iter().filter(|group| group.state.is_failed_or_partial()) {
         let about = group.owner.clone().unwrap_or_else(|| node.name().to_string());
-        let failed = group.resources.iter().filter(|resource| resource.state == "failed");
+        let failed = group.resources.iter().filter(|resource| resource.state == ResourceState::Failed);
         let causes = failed.filter_map(|res| Some(format!("; {}: {}", res.name, res.reason.as_ref()?)));
         let causes: String = causes.collect();
         let text = format!("group {} is {}: {}{causes}", group.name, group.state, group.reason);

@@ -7,7 +7,7 @@ use crate::forecast::{self, to_api};
 use crate::leading::concerns;
 use crate::node::Node;
 use crate::planning::view;
-use api::{Alarm, GroupStatus, ResourceStatus};
+use api::{Alarm, GroupState, GroupStatus, ResourceState, ResourceStatus};
 use execution::forecast::{Forecast, GroupForecast};
 use execution::{CopyReport, Report, Reports, ResourceReport, protection, takeover_wait};
 use lease::bound::Protection;
@@ -119,14 +119,14 @@ fn group_statuses(node: &Node, forecast: &Forecast) -> Vec<GroupStatus> {
 /// The alarms from the forecast. A group that has failed, or waits for a confirmation, has a more specific one already.
 fn forecast_alarms(node: &Node, forecast: &Forecast, groups: &[GroupStatus]) -> Vec<Alarm> {
     let waiting = concerns::unsafe_takeovers(node, &node.state());
-    let failed = groups.iter().filter(|group| matches!(group.state.as_str(), "failed" | "partial"));
+    let failed = groups.iter().filter(|group| group.state.is_failed_or_partial());
     let with_alarm: BTreeSet<&str> =
         failed.map(|group| group.name.as_str()).chain(waiting.iter().map(|entry| entry.0.as_str())).collect();
     forecast::alarms(node, forecast, |group| with_alarm.contains(group.as_str()))
 }
 
 /// The state of each group, and the planner's reason for its placement.
-pub fn group_states(node: &Node) -> Vec<(GroupName, &'static str, String)> {
+pub fn group_states(node: &Node) -> Vec<(GroupName, GroupState, String)> {
     map_groups(node, |known, spec, record| {
         let resources = known.resources(spec);
         (spec.name.clone(), known.group_state(spec, record, &resources), known.reason(spec))
@@ -146,7 +146,7 @@ impl GroupInputs<'_> {
         spec: &GroupSpec,
         record: &GroupRecord,
         resources: &[ResourceStatus],
-    ) -> &'static str {
+    ) -> GroupState {
         // Without a plan, further steps cannot be ruled out.
         let is_moving = self.plan.map_or(!record.wanted_offline, |_| self.moving.contains(&spec.name));
         group_state(spec, record, resources, is_moving)
@@ -157,12 +157,12 @@ impl GroupInputs<'_> {
             self.reports.iter().filter_map(|report| report.groups.get(&spec.name)).collect();
         let shown = spec.resources.iter().map(|resource| {
             let reported = copies.iter().filter_map(|copy| copy.resources.get(&resource.name));
-            let reported = reported.max_by_key(|report| severity(resource_state_name(report)));
-            let state = reported.map_or("offline", resource_state_name);
+            let reported = reported.max_by_key(|report| severity(resource_state(report)));
+            let state = reported.map_or(ResourceState::Offline, resource_state);
             ResourceStatus {
                 name: resource.name.to_string(),
                 kind: resource.kind.to_string(),
-                state: state.to_owned(),
+                state,
                 reason: reported.map(|report| report.text.clone()).filter(|text| !text.is_empty()),
             }
         });
@@ -180,10 +180,12 @@ impl GroupInputs<'_> {
         let wait = wait
             .and_then(|(id, copy)| protection::wait_ms(takeover_wait::wait(state, &spec.name, *id, copy)));
         let generation = record.copies.values().map(|copy| copy.generation.0).max();
+        let owners = owners(state, spec, record);
         GroupStatus {
-            name: spec.name.to_string(),
-            state: self.group_state(spec, record, &resources).to_owned(),
-            owner: owners(state, spec, record),
+name: spec.name.to_string(),
+            state: self.group_state(spec, record, &resources),
+owner: GroupStatus::join_owners(&owners),
+owners,
             generation: generation.unwrap_or(record.generation.0),
             reason: self.reason(spec),
             protected_by: bound.as_ref().map(protected_by),
@@ -231,16 +233,13 @@ fn local_data_explanation(spec: &GroupSpec, home: &model::NodeName) -> String {
     )
 }
 
-/// The owner of a group. For a clone, all owners separated by commas, with the primaries first.
-fn owners(state: &ClusterState, spec: &GroupSpec, record: &GroupRecord) -> Option<String> {
+/// The owner of a group. For a clone, all owners, with the primaries first.
+fn owners(state: &ClusterState, spec: &GroupSpec, record: &GroupRecord) -> Vec<String> {
     let mut owners: Vec<(&NodeId, &CopyRecord)> = record.copies.iter().collect();
     owners.sort_by_key(|(id, copy)| (!copy.primary, **id));
     let names = owners.iter().filter_map(|(id, _)| execution::overview::node_name(state, **id));
-    let names: Vec<String> = names.map(|name| name.to_string()).collect();
-    match spec.policy.clones {
-        None => names.into_iter().next(),
-        Some(_) => (!names.is_empty()).then(|| names.join(", ")),
-    }
+    let limit = if spec.policy.clones.is_some() { usize::MAX } else { 1 };
+    names.take(limit).map(|name| name.to_string()).collect()
 }
 
 /// Whether a step starts a resource that has failed to start and is waiting for its retry delay.
@@ -251,22 +250,22 @@ fn waits_to_start(reports: &Reports, step: &Step) -> bool {
     step.action == Action::Start && copies.filter_map(of_step).any(|resource| resource.awaits_start_retry())
 }
 
-fn resource_state_name(report: &ResourceReport) -> &'static str {
+fn resource_state(report: &ResourceReport) -> ResourceState {
     match report.state {
-        State::Starting if report.awaits_start_retry() => "failed",
-        State::Offline => "offline",
-        State::Online | State::Changed => "online",
-        State::Starting | State::Stopping | State::Unknown => "pending",
-        State::Failed | State::StopFailed => "failed",
+        State::Starting if report.awaits_start_retry() => ResourceState::Failed,
+        State::Offline => ResourceState::Offline,
+        State::Online | State::Changed => ResourceState::Online,
+        State::Starting | State::Stopping | State::Unknown => ResourceState::Pending,
+        State::Failed | State::StopFailed => ResourceState::Failed,
     }
 }
 
 /// The severity of a resource state. For a clone, the most severe state of any instance is shown.
-fn severity(state: &str) -> u8 {
+fn severity(state: ResourceState) -> u8 {
     match state {
-        "failed" => 3,
-        "pending" => 2,
-        "online" => 1,
+        ResourceState::Failed => 3,
+        ResourceState::Pending => 2,
+        ResourceState::Online => 1,
         _ => 0,
     }
 }
@@ -276,29 +275,30 @@ fn group_state(
     record: &GroupRecord,
     resources: &[ResourceStatus],
     is_moving: bool,
-) -> &'static str {
-    let count = |state: &str| resources.iter().filter(|resource| resource.state == state).count();
+) -> GroupState {
+    let count = |state: ResourceState| resources.iter().filter(|resource| resource.state == state).count();
     let optional = |resource: &ResourceStatus| {
         spec.resources
             .iter()
             .any(|declared| declared.name.as_str() == resource.name && declared.policy.optional)
     };
     let needed = resources.iter().filter(|resource| !optional(resource));
-    let all_online = needed.clone().all(|resource| resource.state == "online") && count("online") > 0;
+    let all_online = needed.clone().all(|resource| resource.state == ResourceState::Online)
+        && count(ResourceState::Online) > 0;
     match () {
-        () if all_online || (resources.is_empty() && !record.copies.is_empty()) => "online",
+        () if all_online || (resources.is_empty() && !record.copies.is_empty()) => GroupState::Online,
         // Failures are not shown while recovery is in progress.
-        () if count("pending") > 0 || is_moving => "pending",
-        () if count("online") > 0 => "partial",
-        () if count("failed") > 0 => "failed",
+        () if count(ResourceState::Pending) > 0 || is_moving => GroupState::Pending,
+        () if count(ResourceState::Online) > 0 => GroupState::Partial,
+        () if count(ResourceState::Failed) > 0 => GroupState::Failed,
         // The group should be online, but is not running anywhere after earlier failures.
-        () if !record.wanted_offline && !record.failures.is_empty() => "failed",
-        () => "offline",
+        () if !record.wanted_offline && !record.failures.is_empty() => GroupState::Failed,
+        () => GroupState::Offline,
     }
 }
 
 /// The name of the protection that determines the takeover delay.
-fn protected_by(bound: &lease::Bound) -> String {
+fn protected_by(bound: &lease::Bound) -> api::ProtectionMechanism {
     let decisive = bound.decisive_resource().map(|resource| resource.protection);
-    decisive.unwrap_or(Protection::NotNeeded).as_str().to_owned()
+    decisive.unwrap_or(Protection::NotNeeded).as_str().into()
 }

@@ -13,7 +13,7 @@ use model::{NodeId, NodeName};
 use node_data::clock;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use store::engine::{RaftStatus, Role, first_vote_record};
+use store::engine::{RaftStatus, Role, VotePlaceError, first_vote_record};
 
 /// The tiebreaker location that selects the fence devices.
 pub(crate) const FENCE_LOCATION: &str = "fence";
@@ -48,17 +48,13 @@ impl SharedVote {
         }
     }
 
-    pub(super) fn read(&self) -> Result<Option<Vec<u8>>, String> {
-        self.lock().record().map(|record| Some(record.to_vec())).ok_or_else(not_powered_off_error)
+    pub(super) fn read(&self) -> Result<Option<Vec<u8>>, VotePlaceError> {
+        self.lock().record().map(|record| Some(record.to_vec())).ok_or(VotePlaceError::NotPoweredOff)
     }
 
-    pub(super) fn replace(&self, record: Vec<u8>) -> Result<bool, String> {
-        if self.lock().replace_record(record) { Ok(true) } else { Err(not_powered_off_error()) }
+    pub(super) fn replace(&self, record: Vec<u8>) -> Result<bool, VotePlaceError> {
+        if self.lock().replace_record(record) { Ok(true) } else { Err(VotePlaceError::NotPoweredOff) }
     }
-}
-
-fn not_powered_off_error() -> String {
-    "the other node is not powered off".to_owned()
 }
 
 /// The other node of a two-node cluster.
@@ -210,7 +206,7 @@ async fn fence_with_any_device(
     for path in state.spec.fence_devices(name) {
         let attempt = async {
             power::require_trust(node, id, path)?;
-            let device = Device::read(path.as_path()).await.map_err(|error| error.to_string())?;
+            let device = Device::read(path.as_path()).await?;
             power::power_off(node, id, path, device, after).await
         };
         match attempt.await {
@@ -218,7 +214,9 @@ async fn fence_with_any_device(
                 powered_off.log_fenced(node, "the node was lost");
                 return Some(powered_off);
             }
-            Err(problem) => node.log.raise(events::FenceFailed { node: name.clone(), problem }),
+            Err(error) => {
+                node.log.raise(events::FenceFailed { node: name.clone(), problem: error.to_string() });
+            }
         }
     }
     None

@@ -50,14 +50,11 @@ pub(super) struct Health {
 }
 
 impl Health {
-    pub(super) fn record_probe(&mut self, probe: Result<Probe, String>, timers: &Timers) {
-        let probe = match probe {
-            Ok(probe) => probe,
-            Err(error) => {
-                self.probe_error = Some(error);
-                return;
-            }
-        };
+    pub(super) fn record_failed_probe(&mut self, message: String) {
+        self.probe_error = Some(message);
+    }
+
+    pub(super) fn record_probe(&mut self, probe: Probe, timers: &Timers) {
         self.probe_error = None;
         self.shares_disk = probe.shares_disk;
         if self.slow_probes.len() == PROBES_KEPT {
@@ -106,8 +103,11 @@ mod tests {
     }
 
     fn record(health: &mut Health, probe: Result<Latency, &str>) {
-        let probe = probe.map(|latency| Probe { latency, shares_disk: false }).map_err(str::to_owned);
-        health.record_probe(probe, &Timers::for_profile(Profile::Default));
+        let timers = Timers::for_profile(Profile::Default);
+        match probe {
+            Ok(latency) => health.record_probe(Probe { latency, shares_disk: false }, &timers),
+            Err(message) => health.record_failed_probe(message.to_owned()),
+        }
     }
 
     #[test]

@@ -29,8 +29,8 @@ pub struct MeasuredLatency {
     pub cold_ms: u64,
 }
 
-fn conflict(text: impl Into<String>) -> Problem {
-    Problem::new(ProblemKind::Conflict, text)
+fn conflict(text: impl std::fmt::Display) -> Problem {
+    Problem::new(ProblemKind::Conflict, text.to_string())
 }
 
 /// Tests a location on every node that is up, and makes it the tiebreaker. Returns the revision and a summary.
@@ -162,7 +162,7 @@ fn new_location(
 /// # Errors
 /// Fails if the location is invalid, unreachable or unsuitable.
 async fn measure_latency(place: &VotePlace) -> Result<MeasuredLatency, Problem> {
-    let refused = |error: &dyn std::fmt::Display| conflict(error.to_string());
+    let refused = |error: &dyn std::fmt::Display| conflict(error);
     let parsed = VoteLocation::parse(&place.at).map_err(|error| refused(&error))?;
     let credentials = place.credentials.as_ref().map(model::AbsolutePath::as_path);
     let storage = parsed.open(credentials).map_err(|error| refused(&error))?;

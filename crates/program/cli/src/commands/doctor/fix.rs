@@ -11,6 +11,7 @@ use crate::failure::CliError;
 use crate::render::doctor as render;
 use ::articles::Command;
 use ::doctor::report::ExecutedCommand;
+use api::{GroupState, RolloutState};
 use clap::Parser;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -91,7 +92,7 @@ async fn wait_until_settled(
             .client()?
             .rollout()
             .await
-            .is_ok_and(|rollout| rollout.is_some_and(|current| current.state == "running"))
+            .is_ok_and(|rollout| rollout.is_some_and(|current| current.state == RolloutState::Running))
         {
             started = Instant::now();
             sleep(POLL_INTERVAL).await;
@@ -99,7 +100,7 @@ async fn wait_until_settled(
         }
         let found = examine(args.only, context).await?;
         let groups = found.status.iter().flat_map(|status| &status.groups);
-        let is_moving = groups.into_iter().any(|group| group.state == "pending");
+        let is_moving = groups.into_iter().any(|group| group.state == GroupState::Pending);
         let treated = |id: &str| ran.iter().any(|done| done.exit == Exit::Done.code() && done.article == id);
         let still_matches = found.matches.iter().any(|diagnosis| treated(&diagnosis.article.id));
         if !(is_moving || still_matches) || started.elapsed() > SETTLE_TIMEOUT {

@@ -31,7 +31,7 @@ fn node(name: &str, findings: Vec<FindingInfo>) -> NodeComponents {
 
 fn older_library_finding() -> FindingInfo {
     let text = format!("{LIBRARY} is older: found is 3.0-1 of helped, baseline 1 has 4.0-1 of helped.");
-    FindingInfo { what: LIBRARY.to_owned(), class: "older".to_owned(), text }
+    FindingInfo { what: LIBRARY.to_owned(), class: api::ComponentState::Older, text }
 }
 
 fn event(node: &str, id: u32, fields: &serde_json::Value) -> EventRecord {

@@ -15,7 +15,7 @@ const TYPE: &str = "ocf:heartbeat:helped";
 fn component(path: &str, state: &str, version: &str, byte: &str) -> ComponentInfo {
     ComponentInfo {
         path: path.to_owned(),
-        state: state.to_owned(),
+        state: state.into(),
         content: byte.repeat(32),
         mode: "0644".to_owned(),
         uid: 0,
@@ -30,7 +30,7 @@ fn node(name: &str, older: bool) -> NodeComponents {
         "{LIBRARY} is older: baseline 3 has libhelper4 4.0.17-2+deb13u1 (a1a1a1a1a1a1), found is libhelper4 \
          3.0.2-1 (b2b2b2b2b2b2)"
     );
-    let finding = FindingInfo { what: LIBRARY.to_owned(), class: "older".to_owned(), text };
+    let finding = FindingInfo { what: LIBRARY.to_owned(), class: api::ComponentState::Older, text };
     let file = |path: &str, why: &str| FileInfo { path: path.to_owned(), why: why.to_owned() };
     let subject = SubjectInfo {
         name: TYPE.to_owned(),
@@ -92,7 +92,7 @@ fn components_fit_into_80_columns() {
 fn baselines_fit_into_80_columns() {
     let change = ComponentChange {
         path: LIBRARY.to_owned(),
-        direction: "older".to_owned(),
+        direction: api::ChangeDirection::Older,
         from: "libhelper4 4.0.17-2+deb13u1 (a1a1a1a1a1a1)".to_owned(),
         to: "libhelper4 3.0.2-1 (b2b2b2b2b2b2)".to_owned(),
     };

@@ -6,7 +6,9 @@ use crate::http::caller::{Viewer, role_of};
 use crate::http::compute;
 use crate::http::problem::ApiResult;
 use crate::http::watcher::Watcher;
-use api::{ComponentsQuery, EventQuery, GroupOutlook, PlanInputs, Problem, ResourceWait, WaitTerm};
+use api::{
+    ComponentsQuery, EventQuery, GroupOutlook, PlanInputs, Problem, ResourceWait, WaitTerm, WaitTermKind,
+};
 use axum::extract::State;
 use axum::response::IntoResponse;
 use axum::{Extension, Json};
@@ -61,18 +63,18 @@ pub(super) fn group_outlooks(
 fn resource_wait(bound: &ResourceBound) -> ResourceWait {
     let term = |term: &BoundTerm| {
         let name = match term.kind {
-            TermKind::Lease => "lease",
-            TermKind::Watchdog => "watchdog",
-            TermKind::Stall => "stall",
-            TermKind::Pause => "pause",
-            TermKind::InFlight => "in-flight",
-            TermKind::RestartGrace => "restart-grace",
+            TermKind::Lease => WaitTermKind::Lease,
+            TermKind::Watchdog => WaitTermKind::Watchdog,
+            TermKind::Stall => WaitTermKind::Stall,
+            TermKind::Pause => WaitTermKind::Pause,
+            TermKind::InFlight => WaitTermKind::InFlight,
+            TermKind::RestartGrace => WaitTermKind::RestartGrace,
         };
-        WaitTerm { name: name.to_owned(), times: term.factor, ms: term.duration.as_millis() as u64 }
+        WaitTerm { name, times: term.factor, ms: term.duration.as_millis() as u64 }
     };
     ResourceWait {
         resource: bound.resource.to_string(),
-        protected_by: bound.protection.as_str().to_owned(),
+        protected_by: bound.protection.as_str().into(),
         protection: bound.protection.to_string(),
         wait_ms: execution::protection::wait_ms(bound.wait),
         terms: bound.terms.iter().map(term).collect(),

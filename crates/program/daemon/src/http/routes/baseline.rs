@@ -77,8 +77,10 @@ pub async fn show(
         package: package.clone(),
         version: floor.version.clone(),
     };
-    let files =
-        baseline.components.iter().map(|(path, file)| component_to_api(path, file, "validated".to_owned()));
+    let files = baseline
+        .components
+        .iter()
+        .map(|(path, file)| component_to_api(path, file, api::ComponentState::Validated));
     Ok(Json(BaselineInfo {
         summary: summarize(&state, &signed, &baseline),
         components: files.collect(),

@@ -4,8 +4,8 @@ use crate::http::body::{Body, Query};
 use crate::http::caller::{Administrator, Viewer};
 use crate::http::problem::ApiResult;
 use api::{
-    Changed, ComponentInfo, Components, ComponentsQuery, FileInfo, FindingInfo, NodeComponents,
-    ObservedUsage, Problem, SubjectInfo,
+    Changed, ComponentInfo, ComponentState, Components, ComponentsQuery, FileInfo, FindingInfo,
+    NodeComponents, ObservedUsage, Problem, SubjectInfo,
 };
 use axum::extract::State;
 use axum::{Extension, Json};
@@ -55,12 +55,12 @@ fn node_components(node: &str, inventory: NodeInventory, baseline: Option<&Basel
     let state = |path: &AbsolutePath, component: Option<&Component>| match classes
         .get(path.to_string().as_str())
     {
-        Some(class) => (*class).to_owned(),
+        Some(class) => ComponentState::from(*class),
         None => match (baseline.and_then(|baseline| baseline.components.get(path)), component) {
-            (Some(expected), Some(actual)) if expected.content == actual.content => "validated".to_owned(),
-            (Some(_), Some(_)) => "differs".to_owned(),
-            (Some(_), None) => "missing".to_owned(),
-            (None, _) => "unvalidated".to_owned(),
+            (Some(expected), Some(actual)) if expected.content == actual.content => ComponentState::Validated,
+            (Some(_), Some(_)) => ComponentState::Differs,
+            (Some(_), None) => ComponentState::Missing,
+            (None, _) => ComponentState::Unvalidated,
         },
     };
     let mut components: Vec<ComponentInfo> = inventory
@@ -72,7 +72,7 @@ fn node_components(node: &str, inventory: NodeInventory, baseline: Option<&Basel
     components.sort_by(|left, right| left.path.cmp(&right.path));
     let finding = |record: &model::stored::FindingRecord| FindingInfo {
         what: record.what.clone(),
-        class: record.class.clone(),
+        class: record.class.as_str().into(),
         text: record.text.clone(),
     };
     NodeComponents {
@@ -101,7 +101,7 @@ fn subject_to_api((name, subject): (String, model::stored::NodeSubject)) -> Subj
     }
 }
 
-fn absent_component(path: &AbsolutePath, state: String) -> ComponentInfo {
+fn absent_component(path: &AbsolutePath, state: ComponentState) -> ComponentInfo {
     let (content, mode) = (String::new(), String::new());
     ComponentInfo {
         path: path.to_string(),
@@ -116,7 +116,11 @@ fn absent_component(path: &AbsolutePath, state: String) -> ComponentInfo {
 }
 
 /// Converts a component to its API representation.
-pub(super) fn component_to_api(path: &AbsolutePath, file: &Component, state: String) -> ComponentInfo {
+pub(super) fn component_to_api(
+    path: &AbsolutePath,
+    file: &Component,
+    state: ComponentState,
+) -> ComponentInfo {
     ComponentInfo {
         path: path.to_string(),
         state,

@@ -31,7 +31,7 @@ pub async fn create(
     Body(request): Body<CredentialRequest>,
 ) -> ApiResult<CredentialResponse> {
     let name: CredentialName = parse(&request.name)?;
-    let role = request.role.as_deref().map_or(Ok(Role::Administrator), parse_role)?;
+    let role = request.role.map_or(Ok(Role::Administrator), |role| parse_role(role.as_str()))?;
     let expires = request.ttl_s.map(|seconds| clock::wall().plus(Duration::from_secs(seconds)));
     let state = node.state();
     let Some(cluster) = &state.cluster else {
@@ -95,7 +95,7 @@ fn credential_to_api(name: &CredentialName, record: &CredentialRecord) -> Creden
             CredentialKind::Token { .. } => CredentialForm::Token,
             CredentialKind::Certificate { .. } => CredentialForm::Certificate,
         },
-        role: record.role.as_str().to_owned(),
+        role: record.role.as_str().into(),
         by: record.by.clone(),
         created: record.created.to_string(),
         expires: record.expires.map(|at| at.to_string()),

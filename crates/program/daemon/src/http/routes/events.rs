@@ -130,7 +130,7 @@ pub(super) async fn query_all_nodes(node: &Node, query: EventQuery) -> Result<Ev
                 // Nodes of the first release ignore `group`.
                 Ok(events) => all.extend(events.into_iter().filter(|event| filter.matches(event))),
                 Err(error) => {
-                    silent.push(UnresponsiveNode { node: name.to_string(), reason: error.to_string() })
+                    silent.push(UnresponsiveNode { node: name.to_string(), reason: error.to_string() });
                 }
             }
         }

@@ -17,6 +17,7 @@ use node_runtime::Node;
 use node_runtime::forecast::probe;
 use node_runtime::running::notes::{self, OwnNotes};
 use node_runtime::running::notify::{self, CloneNotification};
+use node_runtime::running::orders::{OrderResult, execute_order, execute_orders};
 use node_runtime::status::groups::ClusterGroups;
 use resource_api::Note;
 use std::sync::Arc;
@@ -71,9 +72,9 @@ pub(super) async fn handle_order(
 ) -> ApiResult<(Incarnation, u64)> {
     require_leader(&node, &peer)?;
     wait_for_revision(&node, order.revision).await;
-    node_runtime::running::execute_order(&node, &order)
+    execute_order(&node, &order)
         .map(Json)
-        .map_err(|why| Problem::new(ProblemKind::Conflict, why).into())
+        .map_err(|error| Problem::new(ProblemKind::Conflict, error.to_string()).into())
 }
 
 /// Executes a batch of orders, as [`handle_order`] does for one.
@@ -81,13 +82,13 @@ pub(super) async fn handle_orders(
     State(node): State<Arc<Node>>,
     peer: Peer,
     Body(orders): Body<Vec<Order>>,
-) -> ApiResult<Vec<Result<(Incarnation, u64), String>>> {
+) -> ApiResult<Vec<OrderResult>> {
     require_leader(&node, &peer)?;
     if let Some(latest) = orders.iter().map(|order| order.revision).max() {
         wait_for_revision(&node, latest).await;
     }
     let orders: Vec<&Order> = orders.iter().collect();
-    Ok(Json(node_runtime::running::execute_orders(&node, &orders).await))
+    Ok(Json(execute_orders(&node, &orders).await))
 }
 
 fn require_leader(node: &Node, peer: &Peer) -> Result<(), Problem> {

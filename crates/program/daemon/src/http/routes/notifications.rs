@@ -46,7 +46,7 @@ pub async fn test_notification(
     let request = (name.clone(), actor, state.revision);
     let deliveries = state.nodes.iter().filter(|(id, _)| node.is_up(**id)).map(|(id, member)| async {
         let result = match Some(*id) == node.id() {
-            true => deliver_test(&node, &channel, &request.1).await,
+            true => deliver_test(&node, &channel, &request.1).await.map_err(|error| error.to_string()),
             false => node
                 .call_json(*id, paths::TEST_NOTIFICATION, &request, PEER_TIMEOUT)
                 .await
@@ -76,5 +76,5 @@ pub(super) async fn test_from_this_node(
 ) -> ApiResult<()> {
     node.catch_up(revision).await;
     let delivered = deliver_test(&node, &find_channel(&node, &name)?, &by).await;
-    Ok(Json(delivered.map_err(|why| Problem::new(ProblemKind::Conflict, why))?))
+    Ok(Json(delivered.map_err(|error| Problem::new(ProblemKind::Conflict, error.to_string()))?))
 }

@@ -3,7 +3,7 @@
 use crate::http::body::{Body, parse};
 use crate::http::caller::{Administrator, Peer, Viewer};
 use crate::http::problem::ApiResult;
-use api::{Changed, NodeProgram, Problem, ProblemKind, RestartRequest};
+use api::{Changed, GroupState, NodeProgram, Problem, ProblemKind, RestartRequest};
 use axum::Json;
 use axum::extract::{Path, State};
 use model::NodeName;
@@ -116,7 +116,7 @@ pub(super) async fn require_settled(node: &Arc<Node>) -> Result<(), Problem> {
     let groups = node_runtime::status::groups::cluster_groups(node).await.groups;
     groups
         .iter()
-        .find(|group| group.state == "pending")
+        .find(|group| group.state == GroupState::Pending)
         .map_or(Ok(()), |group| not_yet(format!("group {} is pending", group.name)))
 }
 

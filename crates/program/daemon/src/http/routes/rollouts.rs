@@ -3,7 +3,10 @@
 use crate::http::body::Body;
 use crate::http::caller::{Operator, Viewer, require_role};
 use crate::http::problem::ApiResult;
-use api::{Changed, Problem, ProblemKind, RolloutNode, RolloutRequest, RolloutStarted, RolloutStatus};
+use api::{
+    Changed, Problem, ProblemKind, RolloutNode, RolloutNodeState, RolloutRequest, RolloutStarted,
+    RolloutStatus,
+};
 use axum::extract::{Path, State};
 use axum::{Extension, Json};
 use component_manager::components::{check_signed, signed_baseline};
@@ -11,7 +14,7 @@ use component_manager::rollouts::{begin, node_progress};
 use model::NodeId;
 use model::stored::{
     BaselineOrigin, ClusterState, Command, NodeRecord, RolloutControl, RolloutPurpose, RolloutRecord,
-    RolloutState,
+    RolloutStage, RolloutState,
 };
 use node_runtime::Node;
 use std::sync::Arc;
@@ -36,15 +39,15 @@ pub(super) fn rollout_to_api(
     at: Option<String>,
 ) -> RolloutStatus {
     let (word, reason) = match &rollout.state {
-        RolloutState::Running => ("running", None),
-        RolloutState::Paused { by } => ("paused", Some(format!("by {by}"))),
-        RolloutState::Aborting { by } => ("aborting", Some(format!("by {by}"))),
-        RolloutState::Aborted { by, .. } => ("aborted", Some(format!("by {by}"))),
-        RolloutState::Finished { .. } => ("finished", None),
+        RolloutState::Running => (api::RolloutState::Running, None),
+        RolloutState::Paused { by } => (api::RolloutState::Paused, Some(format!("by {by}"))),
+        RolloutState::Aborting { by } => (api::RolloutState::Aborting, Some(format!("by {by}"))),
+        RolloutState::Aborted { by, .. } => (api::RolloutState::Aborted, Some(format!("by {by}"))),
+        RolloutState::Finished { .. } => (api::RolloutState::Finished, None),
         RolloutState::Failed { node, failure, .. } => {
             let name =
                 state.nodes.get(node).map_or_else(|| "a node".to_owned(), |record| record.name.to_string());
-            ("failed", Some(format!("{name}, {}: {}", failure.stage, failure.reason)))
+            (api::RolloutState::Failed, Some(format!("{name}, {}: {}", failure.stage, failure.reason)))
         }
     };
     let node = |id: &NodeId| {
@@ -52,10 +55,10 @@ pub(super) fn rollout_to_api(
         let turn = rollout.turn.as_ref().filter(|turn| turn.node == *id);
         let failed = matches!(&rollout.state, RolloutState::Failed { node, .. } if node == id);
         let word = match turn {
-            _ if rollout.done.contains(id) => "done".to_owned(),
-            Some(turn) => turn.stage.to_string(),
-            None if failed => "failed".to_owned(),
-            None => "waiting".to_owned(),
+            _ if rollout.done.contains(id) => RolloutNodeState::Done,
+            Some(turn) => stage_to_api(turn.stage),
+            None if failed => RolloutNodeState::Failed,
+            None => RolloutNodeState::Waiting,
         };
         Some(RolloutNode { name: record.name.to_string(), state: word, differ: difference_count(record) })
     };
@@ -64,11 +67,23 @@ pub(super) fn rollout_to_api(
         purpose: rollout.purpose.to_string(),
         by: rollout.by.clone(),
         started: rollout.started.to_string(),
-        state: word.to_owned(),
+        state: word,
         reason,
         at,
         nodes: rollout.order.iter().filter_map(node).collect(),
         remarks: rollout.remarks.iter().cloned().collect(),
+    }
+}
+
+fn stage_to_api(stage: RolloutStage) -> RolloutNodeState {
+    match stage {
+        RolloutStage::Preparing => RolloutNodeState::Preparing,
+        RolloutStage::Draining => RolloutNodeState::Draining,
+        RolloutStage::Applying => RolloutNodeState::Applying,
+        RolloutStage::Restarting => RolloutNodeState::Restarting,
+        RolloutStage::Probing => RolloutNodeState::Probing,
+        RolloutStage::Soaking => RolloutNodeState::Soaking,
+        RolloutStage::RollingBack => RolloutNodeState::RollingBack,
     }
 }
 

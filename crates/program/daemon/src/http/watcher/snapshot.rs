@@ -45,7 +45,7 @@ pub(super) async fn collect(watcher: &Watcher) -> Result<Snapshot, Problem> {
 fn reported_components(state: &ClusterState) -> Components {
     let finding = |record: &FindingRecord| FindingInfo {
         what: record.what.clone(),
-        class: record.class.clone(),
+        class: record.class.as_str().into(),
         text: record.text.clone(),
     };
     let of_node = |record: &NodeRecord| NodeComponents {

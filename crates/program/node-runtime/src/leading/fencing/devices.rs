@@ -1,6 +1,7 @@
 //! Health checks of the fence devices. Every node periodically checks the devices of all other nodes, so that a failed
 //! device, or one that controls the wrong machine, is detected before it is needed.
 
+use super::error::FencingError;
 use super::records;
 use crate::node::Node;
 use execution::fencing::{Obstacle, POLL_INTERVAL};
@@ -22,7 +23,7 @@ const FAILED_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// The delay after startup or a device change, by which the other nodes are up and have unfenced themselves.
 const FIRST_CHECK_DELAY: Duration = Duration::from_secs(4);
 
-const WRONG_OUTLET: &str =
+pub(super) const WRONG_OUTLET: &str =
     "the device reports \"off\" although the node is up; it may be configured for the wrong outlet";
 
 /// The node that a device fences, and the device's file. Nodes may use the same path for different devices.
@@ -165,14 +166,14 @@ async fn check_all(node: &Node, state: &ClusterState) -> bool {
     let checks = others.map(|(id, record)| async move {
         let (mut is_healthy, mut shares_power) = (true, Vec::new());
         for path in state.spec.fence_devices(&record.name) {
-            let device = Device::read(path.as_path()).await.map_err(|error| error.to_string());
+            let device = Device::read(path.as_path()).await;
             let timeout_ms =
                 device.as_ref().ok().and_then(|opened| u64::try_from(opened.timeout().as_millis()).ok());
             let checked = async { check_device(node, *id, path, device?).await }.await;
             shares_power.extend(checked.as_ref().map(Device::shares_power));
             is_healthy &= checked.is_ok();
-            is_healthy &=
-                record_check(node, *id, path, FenceDeviceCheck { timeout_ms, problem: checked.err() }).await;
+            let problem = checked.err().map(|error| error.to_string());
+            is_healthy &= record_check(node, *id, path, FenceDeviceCheck { timeout_ms, problem }).await;
         }
         let is_dependent = !shares_power.is_empty() && shares_power.iter().all(|shares| *shares);
         (is_healthy, is_dependent.then(|| record.name.clone()))
@@ -220,9 +221,10 @@ pub(crate) async fn load_and_check(
     node: &Node,
     of: &NodeName,
     path: &AbsolutePath,
-) -> Result<Device, String> {
-    let id = node.state().node_named(of).map(|(id, _)| id).ok_or_else(|| format!("{of} is not a member"))?;
-    let device = Device::read(path.as_path()).await.map_err(|error| error.to_string())?;
+) -> Result<Device, FencingError> {
+    let id =
+        node.state().node_named(of).map(|(id, _)| id).ok_or_else(|| FencingError::UnknownNode(of.clone()))?;
+    let device = Device::read(path.as_path()).await?;
     check_device(node, id, path, device).await
 }
 
@@ -233,29 +235,25 @@ async fn check_device(
     id: NodeId,
     path: &AbsolutePath,
     device: Device,
-) -> Result<Device, String> {
+) -> Result<Device, FencingError> {
     let (state, was_up, key) = (node.state(), node.is_up(id), (id, path.clone()));
-    if let Some(problem) = state.nodes.get(&id).and_then(|record| missing_sbd(record, &device)) {
-        return Err(format!("{path}: {problem}"));
+    if let Some(reason) = state.nodes.get(&id).and_then(|record| missing_sbd(record, &device)) {
+        return Err(FencingError::MissingSbd { path: path.clone(), reason });
     }
+    let agent_error = |source| FencingError::Agent { path: path.clone(), source };
     let options = device.check_options().await;
     // If the query fails, an invalid option is reported in preference, as the more likely cause.
-    let power = device
-        .query_power()
-        .await
-        .map_err(|error| format!("{path}: {}", options.clone().err().unwrap_or(error)))?;
+    let power =
+        device.query_power().await.map_err(|error| agent_error(options.clone().err().unwrap_or(error)))?;
     if power == Power::On {
         node.leading.fences.lock().wrong_outlet.remove(&key);
     } else if was_up && device.needs_unfencing().await {
-        let of = node.members.name(id);
-        return Err(format!(
-            "{path}: {of} is not registered with its storage; it needs a copy of this file to unfence itself"
-        ));
+        return Err(FencingError::NotRegistered { path: path.clone(), node: node.members.name(id) });
     } else if was_up && confirm_still_up(node, id).await {
         node.leading.fences.lock().wrong_outlet.insert(key);
-        return Err(format!("{path}: {WRONG_OUTLET}"));
+        return Err(FencingError::WrongOutlet(path.clone()));
     }
-    options.map(|()| device).map_err(|error| format!("{path}: {error}"))
+    options.map(|()| device).map_err(agent_error)
 }
 
 /// Waits until a node counts as down, or has sent a heartbeat after this call. Returns whether it has sent one.

@@ -9,7 +9,7 @@ use crate::node::Node;
 use crate::problems::rejected;
 use crate::status::groups::cluster_groups;
 use crate::third_vote::fence_vote::is_fence;
-use api::{Changed, Problem, ProblemKind};
+use api::{Changed, GroupState, Problem, ProblemKind};
 use execution::fencing::{POLL_INTERVAL, POWER_OFF_CONFIRM_TIMEOUT};
 use fencing::Device;
 use model::stored::{Actor, ClusterState, Command, FencingChange, NodeIntent, Rejection};
@@ -112,8 +112,9 @@ impl ManualFence {
         }
         let next =
             format!("correct the device or its file on {}, then: steadfast node fence {name}", node.name());
-        let device =
-            devices::load_and_check(node, &name, &path).await.map_err(|problem| conflict(problem, next))?;
+        let device = devices::load_and_check(node, &name, &path)
+            .await
+            .map_err(|error| conflict(error.to_string(), next))?;
         if device.needs_unfencing().await {
             return Err(conflict(
                 format!("{path}: {STORAGE_ONLY}"),
@@ -130,7 +131,8 @@ impl ManualFence {
     pub async fn start(&mut self, node: &Arc<Node>, actor: Actor) -> Result<(), Problem> {
         self.require_majority(node).await?;
         let groups = cluster_groups(node).await.groups.into_iter();
-        self.online = groups.filter(|group| group.state == "online").map(|group| group.name).collect();
+        self.online =
+            groups.filter(|group| group.state == GroupState::Online).map(|group| group.name).collect();
         self.set_intent(node, actor, NodeIntent::Draining).await
     }
 
@@ -191,12 +193,13 @@ impl ManualFence {
         loop {
             let (groups, state) = (cluster_groups(node).await.groups, node.state());
             let remaining = state.groups.iter().find(|(_, record)| record.copies.contains_key(&self.id));
-            let not_back =
-                groups.iter().find(|group| self.online.contains(&group.name) && group.state != "online");
+            let not_back = groups
+                .iter()
+                .find(|group| self.online.contains(&group.name) && group.state != GroupState::Online);
             let blocker =
                 remaining.map(|(name, _)| name.to_string()).or(not_back.map(|group| group.name.clone()));
             let Some(group) = blocker else { return Ok(()) };
-            if groups.iter().any(|group| group.state == "pending") {
+            if groups.iter().any(|group| group.state == GroupState::Pending) {
                 last_pending = Instant::now();
             }
             if last_pending.elapsed() > DRAIN_IDLE_TIMEOUT || started.elapsed() > DRAIN_TIMEOUT {
@@ -241,7 +244,7 @@ impl ManualFence {
         let before = live_incarnation(node, *id);
         let off = power::power_off(node, *id, path, self.device.clone(), AfterFence::Boot).await.map_err(
             |problem| {
-                node.log.raise(events::FenceFailed { node: name.clone(), problem: problem.clone() });
+                node.log.raise(events::FenceFailed { node: name.clone(), problem: problem.to_string() });
                 conflict(format!("{name} was not fenced: {problem}"), self.retry_advice())
             },
         )?;

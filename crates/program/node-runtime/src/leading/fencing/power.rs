@@ -1,8 +1,9 @@
 //! Powers a node off and on again with one power fence device.
 
-use super::{STORAGE_ONLY, devices, records};
+use super::error::FencingError;
+use super::{devices, records};
 use crate::node::Node;
-use fencing::Device;
+use fencing::{Device, FenceError};
 use model::stored::{BootRecord, FencingChange};
 use model::{AbsolutePath, NodeId, NodeName};
 use std::sync::Arc;
@@ -31,9 +32,9 @@ pub(crate) struct PoweredOff {
 }
 
 /// Rejects a device that is known not to control this node.
-pub(crate) fn require_trust(node: &Node, id: NodeId, path: &AbsolutePath) -> Result<(), String> {
+pub(crate) fn require_trust(node: &Node, id: NodeId, path: &AbsolutePath) -> Result<(), FencingError> {
     match node.leading.fences.distrust_reason(&node.state(), id, path) {
-        Some(reason) => Err(format!("{path} was not used: {reason}")),
+        Some(reason) => Err(FencingError::Distrusted { path: path.clone(), reason }),
         None => Ok(()),
     }
 }
@@ -45,14 +46,14 @@ pub(crate) async fn power_off(
     path: &AbsolutePath,
     device: Device,
     after: AfterFence,
-) -> Result<PoweredOff, String> {
+) -> Result<PoweredOff, FencingError> {
     if device.needs_unfencing().await {
-        return Err(format!("{path}: {STORAGE_ONLY}"));
+        return Err(FencingError::StorageOnly(path.clone()));
     }
     let state = node.state();
-    let record = state.nodes.get(&id).ok_or("the node is no longer a member")?;
-    if let Some(problem) = devices::missing_sbd(record, &device) {
-        return Err(format!("{path}: {problem}"));
+    let record = state.nodes.get(&id).ok_or(FencingError::Evicted)?;
+    if let Some(reason) = devices::missing_sbd(record, &device) {
+        return Err(FencingError::MissingSbd { path: path.clone(), reason });
     }
     let boot_id = state.fencing.get(&id).and_then(|fencing| fencing.boot.as_ref()?.boot_id.clone());
     let boot = record.incarnation.map(|incarnation| BootRecord { incarnation, boot_id });
@@ -61,7 +62,7 @@ pub(crate) async fn power_off(
         AfterFence::Boot => device.fence().await,
         AfterFence::Off => device.switch_off().await,
     };
-    result.map_err(|error| format!("{path}: {error}"))?;
+    result.map_err(|source| FencingError::Agent { path: path.clone(), source })?;
     Ok(PoweredOff {
         id,
         name: record.name.clone(),
@@ -89,10 +90,10 @@ impl PoweredOff {
     }
 
     /// Powers the node on. A failure raises an alarm.
-    pub(crate) async fn restore_power(self, node: &Arc<Node>) -> Result<(), String> {
+    pub(crate) async fn restore_power(self, node: &Arc<Node>) -> Result<(), FenceError> {
         let Err(error) = self.device.restore_power().await else { return Ok(()) };
         let change = FencingChange::PowerOnFailed { device: self.path, problem: error.to_string() };
         records::record_eventually(node, self.id, change);
-        Err(error.to_string())
+        Err(error)
     }
 }

@@ -3,8 +3,9 @@
 //! Below protocol 3 the same records are kept in the memory of the daemon that fenced.
 
 use super::live_incarnation;
+use crate::WriteError;
 use crate::node::Node;
-use api::{Alarm, Problem};
+use api::Alarm;
 use model::NodeId;
 use model::stored::{Actor, BootRecord, ClusterState, Command, FencingChange, FencingRecord};
 use node_data::clock;
@@ -17,7 +18,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const WRITE_ATTEMPTS: u32 = 600;
 
 /// Applies a change to the record of node `id`.
-pub(super) async fn record_change(node: &Node, id: NodeId, change: FencingChange) -> Result<(), Problem> {
+pub(super) async fn record_change(node: &Node, id: NodeId, change: FencingChange) -> Result<(), WriteError> {
     let state = node.state();
     if state.supports_protocol(3) {
         let written =

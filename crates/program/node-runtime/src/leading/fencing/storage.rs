@@ -10,7 +10,7 @@
 //! 3. The device cuts the node off, and confirms it.
 //! 4. Exactly the ownerships of step 1 are released, because the node may have returned and received new ones.
 
-use super::STORAGE_ONLY;
+use super::error::StorageFenceError;
 use crate::node::Node;
 use crate::planning::view;
 use execution::fencing::{POLL_INTERVAL, POWER_OFF_CONFIRM_TIMEOUT};
@@ -31,27 +31,25 @@ pub(super) async fn fence_storage(
     id: NodeId,
     name: &NodeName,
     device: &Device,
-) -> Result<(), String> {
+) -> Result<(), StorageFenceError> {
     let copies = wait_for_expired_ownerships(node, id).await?;
     if node.state().fencing.get(&id).is_some_and(|record| record.unfencing) {
-        return Err("the node was lost while registering with its storage, and may still register".to_owned());
+        return Err(StorageFenceError::Registering);
     }
-    if device.query_power().await.map_err(|error| error.to_string())? == Power::Off {
-        return Err(
-            "the node is not registered with its storage, so removing its key would prove nothing".to_owned()
-        );
+    if device.query_power().await? == Power::Off {
+        return Err(StorageFenceError::NotRegistered);
     }
-    device.switch_off().await.map_err(|error| error.to_string())?;
+    device.switch_off().await?;
     node.log.raise(events::StorageFenced { node: name.clone(), agent: device.agent().to_owned() });
-    let released = node.write(Actor::Node(node.name().clone()), Command::Release { node: id, copies }).await;
-    released.map(drop).map_err(|problem| problem.to_string())
+    node.write(Actor::Node(node.name().clone()), Command::Release { node: id, copies }).await?;
+    Ok(())
 }
 
 /// Waits until the gates of all ownerships of a lost node have closed. Returns these ownerships.
 async fn wait_for_expired_ownerships(
     node: &Node,
     id: NodeId,
-) -> Result<Vec<(GroupName, Generation)>, String> {
+) -> Result<Vec<(GroupName, Generation)>, StorageFenceError> {
     let deadline = Instant::now() + POWER_OFF_CONFIRM_TIMEOUT + node.timers().lease * 3;
     while !view::observations(node, &node.state()).is_available(id) && Instant::now() < deadline {
         let state = node.state();
@@ -67,11 +65,16 @@ async fn wait_for_expired_ownerships(
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
-    Err(format!("the node still owns its groups; {STORAGE_ONLY}"))
+    Err(StorageFenceError::StillOwner)
 }
 
 /// The time until the lease of an ownership has expired and its gates have closed.
-fn gate_wait(state: &ClusterState, group: &GroupName, id: NodeId, copy: &CopyRecord) -> Result<Wait, String> {
+fn gate_wait(
+    state: &ClusterState,
+    group: &GroupName,
+    id: NodeId,
+    copy: &CopyRecord,
+) -> Result<Wait, StorageFenceError> {
     let profile = state.longest_profile.unwrap_or(state.spec.profile);
     let grace = state.groups.get(group).and_then(|record| record.restart_grace_of(id, copy.generation));
     let grace = grace.map_or(std::time::Duration::ZERO, |_| model::stored::RestartGrace::PERIOD);
@@ -80,7 +83,10 @@ fn gate_wait(state: &ClusterState, group: &GroupName, id: NodeId, copy: &CopyRec
         match resource.protection {
             Protection::Gate | Protection::NftablesGate => wait = wait.max(resource.wait),
             _ if need.exclusive == Exclusive::Gate => {
-                return Err(format!("no gate protects {group}/{}; {STORAGE_ONLY}", need.resource));
+                return Err(StorageFenceError::NoGate {
+                    group: group.clone(),
+                    resource: need.resource.clone(),
+                });
             }
             _ => {}
         }

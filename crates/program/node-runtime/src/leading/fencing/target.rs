@@ -5,6 +5,7 @@
 //! not registered. `on` therefore runs once after each start of the daemon and each change of the file. The `storage`
 //! module explains why this cannot undo a fence.
 
+use super::error::{RegisterError, UnfenceError};
 use super::{devices, records};
 use crate::node::Node;
 use crate::running::{now, with_runner};
@@ -36,8 +37,6 @@ const ALARM_DELAY: Duration = Duration::from_secs(15);
 /// How long unfencing waits for the resources of former ownerships to stop.
 const CLEAN_UP_TIMEOUT: Duration = Duration::from_secs(10);
 
-const UNLEASED_RESOURCES: &str = "resources may be running here without a lease";
-
 /// The state of this node as a target.
 #[derive(Debug, Default)]
 pub struct FenceTarget {
@@ -54,15 +53,6 @@ struct Registration {
     modified: Option<SystemTime>,
     /// The time at which the device last reported "on".
     checked_at: Instant,
-}
-
-/// A failure to unfence.
-#[derive(Debug)]
-enum UnfenceError {
-    /// This node has no access to its storage, so no resource may start.
-    Fenced(String),
-    /// This node has access, but `on` has not run since the daemon started or the file changed.
-    Outdated(String),
 }
 
 /// Keeps this node unfenced, and its `sbd` status current. Never returns.
@@ -82,7 +72,7 @@ pub async fn maintain(node: Arc<Node>) {
         }
         let mut has_failed = false;
         for path in &paths {
-            let problem = unfence_with_device(&node, me, path).await.err().map(|error| error.describe(path));
+            let problem = unfence_with_device(&node, me, path).await.err().map(|error| error.to_string());
             has_failed |= problem.is_some();
             if problem.is_none() || failing_since.is_some_and(|since: Instant| since.elapsed() > ALARM_DELAY)
             {
@@ -102,28 +92,14 @@ async fn runs_sbd() -> bool {
 }
 
 /// Ensures that this node has access to its storage. Called before every start of a resource.
-pub(crate) async fn unfence(node: &Arc<Node>) -> Result<(), String> {
+pub(crate) async fn unfence(node: &Arc<Node>) -> Result<(), UnfenceError> {
     let (state, Some(me)) = (node.state(), node.id()) else { return Ok(()) };
     for path in state.spec.fence_devices(node.name()) {
-        if let Err(error @ UnfenceError::Fenced(_)) = unfence_with_device(node, me, path).await {
-            return Err(error.describe(path));
+        if let Err(error @ UnfenceError::Fenced(..)) = unfence_with_device(node, me, path).await {
+            return Err(error);
         }
     }
     Ok(())
-}
-
-impl UnfenceError {
-    fn describe(&self, path: &AbsolutePath) -> String {
-        match self {
-            Self::Fenced(reason) => format!("could not unfence this node with {path}: {reason}"),
-            Self::Outdated(reason) => {
-                format!(
-                    "the node may be unable to fence with {path}, because the `on` action has not run since the daemon \
-                     started or the file changed: {reason}"
-                )
-            }
-        }
-    }
 }
 
 /// Runs `on` of a storage fence if that is needed. Does nothing for other devices, whose files need not be on this
@@ -141,17 +117,17 @@ async fn unfence_with_device(node: &Arc<Node>, me: NodeId, path: &AbsolutePath) 
     if current.is_some_and(|known| known.checked_at.elapsed() < POLL_INTERVAL) {
         return Ok(());
     }
-    match device.query_power().await.map_err(|error| UnfenceError::Fenced(error.to_string()))? {
+    let fenced = |error| UnfenceError::Fenced(path.clone(), error);
+    let outdated = |error| UnfenceError::Outdated(path.clone(), error);
+    match device.query_power().await.map_err(|error| fenced(error.into()))? {
         Power::On if current.is_some() => {}
         Power::On if !node.state().supports_protocol(3) && !is_idle(node) => {
-            return Err(UnfenceError::Outdated(
-                "drain the node, or run `steadfast cluster upgrade`".to_owned(),
-            ));
+            return Err(outdated(RegisterError::NotIdle));
         }
-        Power::On => register(node, me, &device).await.map_err(UnfenceError::Outdated)?,
+        Power::On => register(node, me, &device).await.map_err(outdated)?,
         Power::Off => {
             wait_for_clean_up(node).await;
-            register(node, me, &device).await.map_err(UnfenceError::Fenced)?;
+            register(node, me, &device).await.map_err(fenced)?;
         }
     }
     registrations
@@ -160,14 +136,14 @@ async fn unfence_with_device(node: &Arc<Node>, me: NodeId, path: &AbsolutePath) 
 }
 
 /// Announces `on` in the database, and runs it unless a group that was revoked before the announcement still runs here.
-async fn register(node: &Arc<Node>, me: NodeId, device: &Device) -> Result<(), String> {
+async fn register(node: &Arc<Node>, me: NodeId, device: &Device) -> Result<(), RegisterError> {
     let announce = async |in_progress| {
         records::record_change(node, me, FencingChange::Unfencing { in_progress })
             .await
-            .map_err(|problem| problem.to_string())
+            .map_err(RegisterError::from)
     };
     if !runs_only_under_lease(node) {
-        return Err(UNLEASED_RESOURCES.to_owned());
+        return Err(RegisterError::UnleasedResources);
     }
     announce(true).await?;
     let (state, deadline) = (node.state(), Instant::now() + CLEAN_UP_TIMEOUT);
@@ -177,8 +153,8 @@ async fn register(node: &Arc<Node>, me: NodeId, device: &Device) -> Result<(), S
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     let result = match is_visible && node.running.has_applied(state.revision) && runs_only_under_lease(node) {
-        true => device.switch_on().await.map_err(|error| error.to_string()),
-        false => Err(UNLEASED_RESOURCES.to_owned()),
+        true => device.switch_on().await.map_err(RegisterError::from),
+        false => Err(RegisterError::UnleasedResources),
     };
     result.and(announce(false).await)
 }

@@ -31,8 +31,12 @@ pub(super) struct NewCredential {
 
 pub(super) async fn create_credential(visitor: Visitor, Form(form): Form<NewCredential>) -> Page {
     let ttl_s = (form.days > 0).then(|| u64::from(form.days) * 86_400);
-    let request =
-        CredentialRequest { name: form.name, role: Some(form.role), form: CredentialForm::Token, ttl_s };
+    let request = CredentialRequest {
+        name: form.name,
+        role: Some(form.role.as_str().into()),
+        form: CredentialForm::Token,
+        ttl_s,
+    };
     let Json(created) =
         credentials::create(visitor.state(), visitor.as_administrator(PAGE)?, Body(request)).await?;
     let usage = "Use this token to sign in to the console. API clients also need the cluster CA certificate:";

@@ -205,7 +205,7 @@ fn file_effects(PlanInputs { spec: before, mut view, .. }: PlanInputs, text: &st
     let removed =
         before.groups.iter().filter(|group| after.group(&group.name).is_none()).map(|group| GroupEffect {
             group: group.name.to_string(),
-            outcome: api::json_name(planner::Outcome::Stops),
+            outcome: api::GroupOutcome::Stops,
             nodes: Vec::new(),
             reason: "the group was removed from the configuration".to_owned(),
             interruption_limit_ms: None,

@@ -147,7 +147,7 @@ pub(crate) fn group_effects(
     };
     let effect = |report: &GroupReport| GroupEffect {
         group: report.group.to_string(),
-        outcome: api::json_name(report.outcome),
+        outcome: report.outcome.as_str().into(),
         nodes: report.places.iter().map(|place| place.node.to_string()).collect(),
         reason: report.reason.clone(),
         interruption_limit_ms: interruption_limit_ms(spec, &plan, &report.group),
