@@ -1,4 +1,4 @@
-//! Clients: they write, ask again when they got no answer, and remember what they were told.
+//! Simulated clients. They submit writes, retry unanswered ones, and record the responses in the history.
 
 use crate::history::{Answer, Operation};
 use crate::node::request_of;
@@ -9,13 +9,13 @@ use model::{CredentialName, NodeId, Timestamp, TokenId};
 use std::time::Duration;
 use store::engine::ProposeError;
 
-/// How long a client waits for an answer before it asks elsewhere.
+/// How long a client waits for a response before it tries another node.
 const PATIENCE: Duration = Duration::from_millis(400);
 
-/// How often it asks before it gives up, never to learn what became of it.
+/// The number of attempts after which a client abandons a write, whose outcome then remains unknown.
 const ATTEMPTS: u32 = 12;
 
-/// Writes until it is told to stop.
+/// Submits writes until `clients_stop` is set.
 pub(crate) async fn client(simulation: Simulation) {
     while !simulation.lock().clients_stop {
         write(&simulation, ATTEMPTS).await;
@@ -24,14 +24,14 @@ pub(crate) async fn client(simulation: Simulation) {
     }
 }
 
-/// One operation, tried so often. Whether it was answered.
+/// Submits one write, with at most `attempts` attempts. Returns whether it got a response.
 pub(crate) async fn write(simulation: &Simulation, attempts: u32) -> bool {
     let (number, what, command) = draw(simulation);
     let proposal = proposal(number, command);
     simulation.lock().history.operations.insert(number, Operation { what, invoked: now(), answered: None });
-    let mut guess = None;
+    let mut leader_hint = None;
     for attempt in 0..attempts {
-        let Some(node) = guess.take().or_else(|| anybody(simulation)) else {
+        let Some(node) = leader_hint.take().or_else(|| anybody(simulation)) else {
             sleep(simulation.dice.millis(10, 50)).await;
             continue;
         };
@@ -40,20 +40,20 @@ pub(crate) async fn write(simulation: &Simulation, attempts: u32) -> bool {
                 answered(simulation, number, node, &outcome);
                 return true;
             }
-            Err(leader) => guess = leader,
+            Err(leader) => leader_hint = leader,
         }
-        // A retry reaches whoever leads by then; the first ones come fast, to race with the change itself.
+        // A retry goes to the current leader. The first retries are quick, so that they race with the original write.
         sleep(simulation.dice.millis(1, 20 * u64::from(attempt) + 2)).await;
     }
-    simulation.note(format_args!("operation {number} is given up"));
+    simulation.note(format_args!("operation {number} abandoned"));
     false
 }
 
-/// Asks one node: an outcome, or whom to ask next.
+/// Sends a proposal to one node. The error is the node to try next, if known.
 async fn ask(simulation: &Simulation, node: NodeId, proposal: &Proposal) -> Result<Outcome, Option<NodeId>> {
     let Some(process) = simulation.process(node) else { return Err(None) };
     let result = process.engine.propose(proposal.clone(), PATIENCE).await;
-    // An answer from a machine without power does not arrive.
+    // A machine that has lost power cannot send its response.
     if !process.power.is_on() {
         return Err(None);
     }
@@ -83,7 +83,7 @@ fn anybody(simulation: &Simulation) -> Option<NodeId> {
     simulation.dice.pick(&running).copied()
 }
 
-/// Draws an operation that no other can be mistaken for.
+/// Generates a random operation with a unique number. Returns the number, the kind and the command.
 fn draw(simulation: &Simulation) -> (u64, &'static str, Command) {
     let number = {
         let mut inner = simulation.lock();
@@ -114,15 +114,15 @@ fn credential(number: u64) -> Command {
 }
 
 fn configure(number: u64) -> Command {
-    // Of a size that fills pages and tears well.
+    // The size varies so that writes fill pages and are likely to be torn.
     let text = format!("# {number}\n{}", "#".repeat((number as usize * 97) % 3_000));
-    let cluster = "sim".parse().expect("a cluster's name");
+    let cluster = "sim".parse().expect("valid cluster name");
     Command::Configure { cluster, spec: ClusterSpec::default(), text, if_revision: None }
 }
 
-/// The credential that proposes an operation, and the one that it makes.
+/// Returns the name of the credential that proposes an operation. An operation that creates a credential uses it too.
 pub(crate) fn name(number: u64) -> CredentialName {
-    CredentialName::new(format!("o{number}")).expect("a credential's name")
+    CredentialName::new(format!("o{number}")).expect("valid credential name")
 }
 
 pub(crate) fn proposal(number: u64, command: Command) -> Proposal {

@@ -1,47 +1,47 @@
-//! The one source of chance.
+//! The seeded random number generator of a simulation.
 
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-/// Dice that all parts of a simulation share. One thread throws them, so the order of throws, and
-/// with it everything else, follows from the seed.
+/// A random number generator shared by all parts of a simulation. The simulation is single-threaded, so the seed
+/// determines the order of draws, and therefore the whole run.
 #[derive(Debug, Clone)]
 pub struct Dice(Arc<Mutex<SmallRng>>);
 
 impl Dice {
-    /// Dice for a seed.
+    /// Creates a generator from a seed.
     #[must_use]
     pub fn new(seed: u64) -> Self {
         Self(Arc::new(Mutex::new(SmallRng::seed_from_u64(seed))))
     }
 
-    /// A number of `from..end`.
+    /// Returns a number in `from..end`, or `from` if that range is empty.
     #[must_use]
     pub fn between(&self, from: u64, end: u64) -> u64 {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).random_range(from..end.max(from + 1))
     }
 
-    /// Whether it happens, with this chance in a hundred.
+    /// Returns `true` with a probability of `chance` percent.
     #[must_use]
     pub fn percent(&self, chance: u64) -> bool {
         self.between(0, 100) < chance
     }
 
-    /// One of several; none of none.
+    /// Returns a random element, or `None` if the slice is empty.
     #[must_use]
-    pub fn pick<'a, T>(&self, of: &'a [T]) -> Option<&'a T> {
-        if of.is_empty() { None } else { of.get(self.between(0, of.len() as u64) as usize) }
+    pub fn pick<'a, T>(&self, items: &'a [T]) -> Option<&'a T> {
+        if items.is_empty() { None } else { items.get(self.between(0, items.len() as u64) as usize) }
     }
 
-    /// A time of `from..end` microseconds.
+    /// Returns a duration in `from..end` microseconds.
     #[must_use]
     pub fn micros(&self, from: u64, end: u64) -> Duration {
         Duration::from_micros(self.between(from, end))
     }
 
-    /// A time of `from..end` milliseconds.
+    /// Returns a duration in `from..end` milliseconds.
     #[must_use]
     pub fn millis(&self, from: u64, end: u64) -> Duration {
         Duration::from_millis(self.between(from, end))

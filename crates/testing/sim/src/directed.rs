@@ -1,4 +1,4 @@
-//! Single situations, played on purpose.
+//! Directed tests: each constructs one specific situation and checks its known outcome.
 
 use crate::client::write;
 use crate::nemesis::leader;
@@ -18,10 +18,10 @@ mod restored;
 mod stalls;
 mod witness;
 
-/// Longer than everything that must happen "soon": leases, elections, a leader's silence.
+/// The timeout of `wait_until`. Longer than a lease, an election, or the detection of an unresponsive leader.
 const SOON: Duration = Duration::from_secs(5);
 
-/// Three nodes that vote, on a fair network; then `situation`, with ten seeds.
+/// Forms a cluster of three voters on a healthy network and runs `situation`, once for each of ten seeds.
 fn play<F: Future<Output = ()>>(situation: impl Fn(Simulation) -> F) {
     play_with(settings(), 10, situation);
 }
@@ -36,21 +36,21 @@ fn play_with<F: Future<Output = ()>>(
         simulation.lock().settings = settings;
         SimRuntime::with_seed(seed).block_on(async {
             form(&simulation, Third::Node).await;
-            until("a leader with a quorum", || leader(&simulation).is_some_and(|it| has_quorum(&it))).await;
+            until("a leader with a quorum", || leader(&simulation).is_some_and(|engine| has_quorum(&engine))).await;
             situation(simulation.clone()).await;
         });
         assert_eq!(simulation.take_results().history.alarms, Vec::<String>::new(), "seed {seed}");
     }
 }
 
-async fn until(what: &str, is: impl Fn() -> bool) {
+async fn until(description: &str, condition: impl Fn() -> bool) {
     for _ in 0..SOON.as_millis() / 10 {
-        if is() {
+        if condition() {
             return;
         }
         sleep(Duration::from_millis(10)).await;
     }
-    panic!("not soon: {what}");
+    panic!("timed out waiting for: {description}");
 }
 
 fn lease() -> Duration {
@@ -62,7 +62,7 @@ fn has_quorum(engine: &SimEngine) -> bool {
 }
 
 fn engine(simulation: &Simulation, node: NodeId) -> SimEngine {
-    simulation.process(node).expect("it runs").engine
+    simulation.process(node).expect("the node is running").engine
 }
 
 fn cut(simulation: &Simulation, pairs: impl Fn(NodeId, NodeId) -> bool) {
@@ -72,15 +72,15 @@ fn cut(simulation: &Simulation, pairs: impl Fn(NodeId, NodeId) -> bool) {
     simulation.lock().weather.cuts = cuts;
 }
 
-/// Who leads with a quorum, apart from one.
-fn another_leads(simulation: &Simulation, than: NodeId) -> bool {
+/// Returns whether a node other than `except` is the leader and has quorum.
+fn another_leads(simulation: &Simulation, except: NodeId) -> bool {
     simulation.processes().iter().any(|(node, process)| {
-        *node != than && process.engine.raft_status().role == Role::Leader && has_quorum(&process.engine)
+        *node != except && process.engine.raft_status().role == Role::Leader && has_quorum(&process.engine)
     })
 }
 
 #[test]
-fn a_leader_that_is_cut_off_knows_it_within_its_lease_and_the_others_elect_another() {
+fn isolated_leader_loses_quorum_and_is_replaced() {
     play(|simulation| async move {
         let old = leader(&simulation).unwrap();
         let node = old.raft_status().node;
@@ -89,27 +89,28 @@ fn a_leader_that_is_cut_off_knows_it_within_its_lease_and_the_others_elect_anoth
         assert_eq!(
             old.raft_status().role,
             Role::Leader,
-            "and still says that it leads: never ask that alone"
+            "an isolated leader keeps its role, so the role alone does not prove quorum"
         );
-        until("another leads", || another_leads(&simulation, node)).await;
+        until("a new leader", || another_leads(&simulation, node)).await;
         let refused = old.propose(crate::client::proposal(1, crate::client::token(1)), SOON).await;
         assert!(matches!(refused, Err(ProposeError::NoQuorum)), "{refused:?}");
         cut(&simulation, |_, _| false);
-        until("it follows", || has_quorum(&old) && old.raft_status().role == Role::Follower).await;
+        until("the old leader follows", || has_quorum(&old) && old.raft_status().role == Role::Follower).await;
     });
 }
 
 #[test]
-fn a_leader_that_is_heard_and_hears_nobody_is_replaced() {
+fn leader_that_can_send_but_not_receive_is_replaced() {
     play(|simulation| async move {
         let node = leader(&simulation).unwrap().raft_status().node;
         cut(&simulation, |_, b| b == node);
-        until("another leads", || another_leads(&simulation, node)).await;
+        until("a new leader", || another_leads(&simulation, node)).await;
     });
 }
 
 #[test]
-fn a_minority_around_a_leader_does_not_think_that_it_has_a_quorum() {
+#[ignore = "cargo xtask test"]
+fn minority_partition_with_leader_has_no_quorum() {
     play(|simulation| async move {
         let first = leader(&simulation).unwrap();
         let mut voters = first.raft_status().voters;
@@ -117,27 +118,28 @@ fn a_minority_around_a_leader_does_not_think_that_it_has_a_quorum() {
             let node = simulation.add_machine();
             simulation.start(node).await;
             first.add_learner(node, SOON).await.unwrap();
-            until("it has the log", || first.raft_status().is_caught_up(node)).await;
+            until("the learner is caught up", || first.raft_status().is_caught_up(node)).await;
             voters.insert(node);
         }
         first.change_voters(voters.clone(), SOON).await.unwrap();
         let old = first.raft_status().node;
-        let friend = *voters.iter().find(|node| **node != old).unwrap();
-        let inside = move |node| node == old || node == friend;
+        let follower = *voters.iter().find(|node| **node != old).unwrap();
+        let inside = move |node| node == old || node == follower;
         cut(&simulation, |a, b| inside(a) != inside(b));
-        let friend = engine(&simulation, friend);
-        until("the friend knows", || !has_quorum(&friend)).await;
-        // Its leader falls silent and speaks up in turns; that must not look like a quorum.
+        let follower = engine(&simulation, follower);
+        until("the follower loses quorum", || !has_quorum(&follower)).await;
+        // The old leader alternates between silence and sending. Its follower must not mistake that for a quorum.
         for _ in 0..300 {
             sleep(Duration::from_millis(10)).await;
-            assert!(!has_quorum(&friend) && !has_quorum(&first));
+            assert!(!has_quorum(&follower) && !has_quorum(&first));
         }
         assert!(another_leads(&simulation, old));
     });
 }
 
 #[test]
-fn a_disk_that_takes_long_for_every_fsync_costs_no_leader() {
+#[ignore = "cargo xtask test"]
+fn slow_fsync_causes_no_election() {
     play(|simulation| async move {
         let before = leader(&simulation).unwrap().raft_status();
         for machine in simulation.lock().machines.values() {
@@ -147,29 +149,29 @@ fn a_disk_that_takes_long_for_every_fsync_costs_no_leader() {
             write(&simulation, 20).await;
         }
         let after = leader(&simulation).unwrap().raft_status();
-        assert_eq!((before.node, before.term), (after.node, after.term), "longer than a lease, each of them");
+        assert_eq!((before.node, before.term), (after.node, after.term), "slow syncs caused an election");
     });
 }
 
 #[test]
-fn leadership_goes_to_another_voter_and_to_nobody_else() {
+fn leadership_is_transferred_only_to_another_responsive_voter() {
     play(|simulation| async move {
         let old = leader(&simulation).unwrap();
-        let standing = old.raft_status();
-        let to = *standing.voters.iter().find(|node| **node != standing.node).unwrap();
-        let stranger = NodeId(99);
+        let status = old.raft_status();
+        let to = *status.voters.iter().find(|node| **node != status.node).unwrap();
+        let unknown = NodeId(99);
         assert_eq!(
-            old.transfer_leadership(standing.node).await,
-            Err(TransferError::NotAVoter(standing.node))
+            old.transfer_leadership(status.node).await,
+            Err(TransferError::NotAVoter(status.node))
         );
-        assert_eq!(old.transfer_leadership(stranger).await, Err(TransferError::NotAVoter(stranger)));
+        assert_eq!(old.transfer_leadership(unknown).await, Err(TransferError::NotAVoter(unknown)));
         assert_eq!(engine(&simulation, to).transfer_leadership(to).await, Err(TransferError::NotLeader));
         old.transfer_leadership(to).await.unwrap();
-        until("it leads", || engine(&simulation, to).raft_status().role == Role::Leader).await;
+        until("the target leads", || engine(&simulation, to).raft_status().role == Role::Leader).await;
         assert!(write(&simulation, 10).await);
 
-        // A voter that is down is not handed anything.
-        let dead = *standing.voters.iter().find(|node| ![standing.node, to].contains(node)).unwrap();
+        // A transfer to a voter that is down is rejected.
+        let dead = *status.voters.iter().find(|node| ![status.node, to].contains(node)).unwrap();
         simulation.process(dead).unwrap().power.cut();
         sleep(lease() * 2).await;
         assert_eq!(
@@ -180,58 +182,59 @@ fn leadership_goes_to_another_voter_and_to_nobody_else() {
 }
 
 #[test]
-fn a_removed_leader_steps_down_and_a_removed_node_disturbs_nobody() {
+fn removed_leader_steps_down_and_does_not_disrupt_cluster() {
     play(|simulation| async move {
         let old = leader(&simulation).unwrap();
         let node = old.raft_status().node;
         old.remove_member(node, SOON).await.unwrap();
-        until("another leads", || another_leads(&simulation, node)).await;
+        until("a new leader", || another_leads(&simulation, node)).await;
         let after = leader_except(&simulation, node).raft_status();
         assert!(!after.voters.contains(&node) && !after.learners.contains(&node));
 
-        // It was not told to stop, and cannot know; it must not raise terms or win votes.
+        // The removed node is still running and is not notified. It must not raise the term or win votes.
         sleep(SOON).await;
         let later = leader_except(&simulation, node).raft_status();
         assert_eq!((after.node, after.term), (later.node, later.term));
 
-        // Removing it again is done already, and the last voter cannot go.
+        // Removal is idempotent, and the last voter cannot be removed.
         let leads = leader_except(&simulation, node);
         leads.remove_member(node, SOON).await.unwrap();
         leads.change_voters(BTreeSet::from([later.node]), SOON).await.unwrap();
         let refused = leads.remove_member(later.node, SOON).await;
         assert!(matches!(refused, Err(MembershipChangeError::Impossible(_))), "{refused:?}");
-        assert!(has_quorum(&leads), "alone it is its own quorum");
+        assert!(has_quorum(&leads), "a single voter is its own quorum");
     });
 }
 
 fn leader_except(simulation: &Simulation, node: NodeId) -> SimEngine {
     let leads = |engine: &SimEngine| engine.raft_status().role == Role::Leader;
     let mut others = simulation.processes().into_iter().filter(|(other, _)| *other != node);
-    others.find_map(|(_, process)| Some(process.engine).filter(leads)).expect("another leads")
+    others.find_map(|(_, process)| Some(process.engine).filter(leads)).expect("another node leads")
 }
 
 #[test]
-fn a_node_that_was_away_for_long_gets_a_snapshot_and_agrees() {
+#[ignore = "cargo xtask test"]
+fn lagging_node_catches_up_from_snapshot() {
     play(|simulation| async move {
         let leads = leader(&simulation).unwrap();
-        let away =
+        let lagging =
             *leads.raft_status().voters.iter().find(|node| **node != leads.raft_status().node).unwrap();
-        simulation.process(away).unwrap().power.cut();
+        simulation.process(lagging).unwrap().power.cut();
         simulation.bury_the_dead();
         for _ in 0..60 {
             assert!(write(&simulation, 20).await);
         }
-        simulation.start(away).await;
-        until("it agrees", || engine(&simulation, away).state() == leads.state()).await;
+        simulation.start(lagging).await;
+        until("the node has the leader's state", || engine(&simulation, lagging).state() == leads.state()).await;
         assert!(
             simulation.take_results().counts.contains_key("snapshots sent"),
-            "its part of the log was gone"
+            "the entries that the node needs were compacted"
         );
     });
 }
 
 #[test]
-fn all_nodes_killed_at_once_come_back_with_everything() {
+fn state_survives_power_loss_of_all_nodes() {
     play(|simulation| async move {
         for _ in 0..10 {
             assert!(write(&simulation, 20).await);
@@ -245,6 +248,6 @@ fn all_nodes_killed_at_once_come_back_with_everything() {
             simulation.start(node).await;
         }
         until("a leader", || leader(&simulation).is_some_and(|leader| has_quorum(&leader))).await;
-        until("everything", || leader(&simulation).is_some_and(|leader| leader.state() == before)).await;
+        until("the previous state", || leader(&simulation).is_some_and(|leader| leader.state() == before)).await;
     });
 }

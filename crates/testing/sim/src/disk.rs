@@ -1,10 +1,9 @@
-//! A disk that can lose power.
+//! A simulated disk with power loss and sync failures.
 //!
-//! What is written goes to a cache; a sync makes the cache's dirty sectors durable. When the power
-//! is cut, each unit of unsynced data is kept, lost or torn, by the dice: a unit is a sector of 512
-//! bytes, or a block of 4096 of which only the first sectors may have arrived. A *killed process*
-//! leaves the cache as it is. A *failed sync* leaves the cache readable and forgets that it was
-//! dirty, which is what a kernel does.
+//! Writes go to a cache, and a sync makes the dirty sectors durable. On power loss, each unit of unsynced data is
+//! randomly kept, lost or torn. A unit is either a 512-byte sector, or a 4096-byte block of which only the first
+//! sectors may have been written. Killing the process leaves the cache intact. A failed sync leaves the data readable
+//! in the cache but marks it clean, as the kernel does.
 
 use crate::dice::Dice;
 use redb::StorageBackend;
@@ -17,8 +16,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 const SECTOR: usize = 512;
 const SECTORS_OF_A_BLOCK: usize = 8;
 
-/// Whether a node's process still runs. Everything that belongs to one life of it holds a clone,
-/// and does nothing any more once it is off.
+/// A flag that is set while a node's process is running. Every component of that incarnation holds a clone, and stops
+/// having effects once the flag is cleared.
 #[derive(Debug, Clone)]
 pub struct Power(Arc<AtomicBool>);
 
@@ -27,31 +26,31 @@ impl Power {
         Self(Arc::new(AtomicBool::new(true)))
     }
 
-    /// Ends this life.
+    /// Terminates this incarnation.
     pub fn cut(&self) {
         self.0.store(false, Ordering::Relaxed);
     }
 
-    /// Whether it is on.
+    /// Returns whether this incarnation is still running.
     #[must_use]
     pub fn is_on(&self) -> bool {
         self.0.load(Ordering::Relaxed)
     }
 }
 
-/// What a sync does.
+/// The behavior of a sync.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Sync {
-    /// What it should.
+    /// Makes all written data durable.
     #[default]
     Honest,
-    /// It says that all is well, and every other time does nothing: a known defect of cheap disks.
-    /// What it has not written is lost as a whole, so the file is an older one and no damaged one:
-    /// damage would be refused, and that is another test.
+    /// Always reports success, but every other sync does nothing, a known defect of cheap disks. Unsynced data is lost
+    /// as a whole, so the file is stale but not corrupt. The store would reject a corrupt file, which is tested
+    /// separately.
     Lies,
-    /// It says that all is well, and the data follows some syncs later: a write cache without a battery.
+    /// Reports success, but the data becomes durable only with the next sync, like a write cache without a battery.
     Late,
-    /// What it should, but writes that change nothing are not written at all.
+    /// Syncs correctly, but discards writes that do not change the cached data.
     OfChanges,
 }
 
@@ -61,13 +60,13 @@ struct Platter {
     durable: Vec<u8>,
     dirty: BTreeSet<usize>,
     sync: Sync,
-    /// For [`Sync::Lies`]: whether the last one did nothing.
+    /// For [`SyncMode::SkipsEveryOther`]: whether the last sync was skipped.
     lied: bool,
-    /// For [`Sync::Late`]: what the last sync should have made durable.
+    /// For [`SyncMode::Delayed`]: the contents that the last sync should have made durable.
     late: Option<Vec<u8>>,
     full: bool,
     fail_next_sync: bool,
-    /// After so many more writes and syncs the power is cut.
+    /// The number of further writes and syncs after which the power is cut.
     fuse: Option<u64>,
     life: Option<Power>,
 }
@@ -80,70 +79,70 @@ pub struct SimDisk {
 }
 
 impl SimDisk {
-    /// An empty disk.
+    /// Creates an empty disk.
     #[must_use]
-    pub fn new(dice: Dice, sync: Sync) -> Self {
-        let platter = Platter { sync, ..Platter::default() };
-        Self { platter: Arc::new(Mutex::new(platter)), dice }
+    pub fn new(rng: Dice, sync: Sync) -> Self {
+        let state = Platter { sync, ..Platter::default() };
+        Self { platter: Arc::new(Mutex::new(state)), dice: rng }
     }
 
-    /// A new life of the node's process: the file as its process sees it.
+    /// Opens the file for a new incarnation of the node's process.
     #[must_use]
     pub fn open(&self) -> (SimFile, Power) {
-        let life = Power::on();
-        self.platter().life = Some(life.clone());
-        (SimFile { disk: self.clone(), life: life.clone() }, life)
+        let power = Power::on();
+        self.platter().life = Some(power.clone());
+        (SimFile { disk: self.clone(), life: power.clone() }, power)
     }
 
-    /// Cuts the power, now.
+    /// Cuts the power immediately.
     pub fn cut_power(&self) {
         self.platter().cut_power(&self.dice);
     }
 
-    /// Cuts the power after so many more writes and syncs, which most likely is inside a transaction.
+    /// Cuts the power after the given number of further writes and syncs, which is usually inside a transaction.
     pub fn cut_power_after(&self, operations: u64) {
         self.platter().fuse = Some(operations);
     }
 
-    /// Kills the process; what it wrote is still written.
+    /// Kills the process. Its writes remain in the cache.
     pub fn kill(&self) {
-        let mut platter = self.platter();
-        platter.fuse = None;
-        if let Some(life) = platter.life.take() {
-            life.cut();
+        let mut state = self.platter();
+        state.fuse = None;
+        if let Some(power) = state.life.take() {
+            power.cut();
         }
     }
 
-    /// Fills the disk, or empties it.
+    /// Sets whether writes fail because the disk is full.
     pub fn set_full(&self, full: bool) {
         self.platter().full = full;
     }
 
-    /// Lets the next sync fail.
+    /// Makes the next sync fail.
     pub fn fail_next_sync(&self) {
         self.platter().fail_next_sync = true;
     }
 
-    /// The faults end.
+    /// Clears all injected faults.
     pub fn heal(&self) {
-        let mut platter = self.platter();
-        platter.full = false;
-        platter.fail_next_sync = false;
-        platter.fuse = None;
+        let mut state = self.platter();
+        state.full = false;
+        state.fail_next_sync = false;
+        state.fuse = None;
     }
 
-    /// What a process would read now.
+    /// Returns the contents that a process would read now.
     #[must_use]
     pub fn content(&self) -> Vec<u8> {
         self.platter().cache.clone()
     }
 
-    /// Replaces everything: the disk comes back as something else. A defect, for mutations.
+    /// Replaces the cached and durable contents, as a restore from a backup does.
     pub fn replace(&self, content: Vec<u8>) {
-        let mut platter = self.platter();
-        platter.durable.clone_from(&content);
-        platter.cache = content;
-        platter.dirty.clear();
+        let mut state = self.platter();
+        state.durable.clone_from(&content);
+        state.cache = content;
+        state.dirty.clear();
     }
 
     fn platter(&self) -> MutexGuard<'_, Platter> {
@@ -152,11 +151,11 @@ impl SimDisk {
 }
 
 impl Platter {
-    /// Counts towards the fuse.
-    fn operate(&mut self, dice: &Dice) -> io::Result<()> {
+    /// Counts one write or sync, and cuts the power if that is due.
+    fn operate(&mut self, rng: &Dice) -> io::Result<()> {
         match self.fuse.as_mut() {
             Some(0) => {
-                self.cut_power(dice);
+                self.cut_power(rng);
                 Err(io::Error::other("the power is cut"))
             }
             Some(left) => {
@@ -167,30 +166,30 @@ impl Platter {
         }
     }
 
-    fn cut_power(&mut self, dice: &Dice) {
+    fn cut_power(&mut self, rng: &Dice) {
         self.fuse = None;
         self.late = None;
-        if let Some(life) = self.life.take() {
-            life.cut();
+        if let Some(power) = self.life.take() {
+            power.cut();
         }
         if self.sync == Sync::Lies {
             self.dirty.clear();
             self.cache.clone_from(&self.durable);
             return;
         }
-        // The new length may have arrived or not; where it has, unwritten parts read as zeroes.
-        if dice.percent(50) {
+        // A length change may or may not be durable. If it is, unwritten parts read as zeros.
+        if rng.percent(50) {
             self.durable.resize(self.cache.len(), 0);
         }
-        let in_blocks = dice.percent(50);
+        let in_blocks = rng.percent(50);
         let unit = if in_blocks { SECTORS_OF_A_BLOCK } else { 1 };
         let units: BTreeSet<usize> = self.dirty.iter().map(|sector| sector / unit).collect();
         for number in units {
-            // How many sectors of it arrived.
-            let arrived = match dice.between(0, 3) {
+            // The number of sectors of this unit that reached the disk.
+            let arrived = match rng.between(0, 3) {
                 0 => 0,
                 1 => unit,
-                _ => dice.between(0, unit as u64 + 1) as usize,
+                _ => rng.between(0, unit as u64 + 1) as usize,
             };
             for sector in number * unit..number * unit + arrived {
                 self.persist(sector);
@@ -236,7 +235,7 @@ impl Platter {
     }
 }
 
-/// The file, as one life of the process sees it.
+/// The database file, as opened by one incarnation of the process.
 pub struct SimFile {
     disk: SimDisk,
     life: Power,
@@ -244,13 +243,13 @@ pub struct SimFile {
 
 impl SimFile {
     fn alive(&self) -> io::Result<MutexGuard<'_, Platter>> {
-        if self.life.is_on() { Ok(self.disk.platter()) } else { Err(io::Error::other("the process is gone")) }
+        if self.life.is_on() { Ok(self.disk.platter()) } else { Err(io::Error::other("the process exited")) }
     }
 
     fn changing(&self) -> io::Result<MutexGuard<'_, Platter>> {
-        let mut platter = self.alive()?;
-        platter.operate(&self.disk.dice)?;
-        if platter.full { Err(io::ErrorKind::StorageFull.into()) } else { Ok(platter) }
+        let mut state = self.alive()?;
+        state.operate(&self.disk.dice)?;
+        if state.full { Err(io::ErrorKind::StorageFull.into()) } else { Ok(state) }
     }
 }
 
@@ -266,36 +265,36 @@ impl StorageBackend for SimFile {
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        let platter = self.alive()?;
+        let state = self.alive()?;
         let from = offset as usize;
-        let bytes = platter.cache.get(from..from + out.len()).ok_or(io::ErrorKind::UnexpectedEof)?;
+        let bytes = state.cache.get(from..from + out.len()).ok_or(io::ErrorKind::UnexpectedEof)?;
         out.copy_from_slice(bytes);
         Ok(())
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        let mut platter = self.changing()?;
-        platter.cache.resize(len as usize, 0);
+        let mut state = self.changing()?;
+        state.cache.resize(len as usize, 0);
         Ok(())
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        let mut platter = self.alive()?;
-        platter.operate(&self.disk.dice)?;
-        platter.sync()
+        let mut state = self.alive()?;
+        state.operate(&self.disk.dice)?;
+        state.sync()
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        let mut platter = self.changing()?;
+        let mut state = self.changing()?;
         let from = offset as usize;
         let end = from + data.len();
-        let place = platter.cache.get(from..end).ok_or(io::ErrorKind::UnexpectedEof)?;
-        if platter.sync == Sync::OfChanges && place == data {
+        let existing = state.cache.get(from..end).ok_or(io::ErrorKind::UnexpectedEof)?;
+        if state.sync == Sync::OfChanges && existing == data {
             return Ok(());
         }
-        platter.cache[from..end].copy_from_slice(data);
+        state.cache[from..end].copy_from_slice(data);
         if !data.is_empty() {
-            platter.dirty.extend(from / SECTOR..=(end - 1) / SECTOR);
+            state.dirty.extend(from / SECTOR..=(end - 1) / SECTOR);
         }
         Ok(())
     }
@@ -313,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_synced_survives_a_power_cut_and_what_was_not_is_torn_at_sectors() {
+    fn power_loss_keeps_synced_data_and_tears_unsynced_data_at_sectors() {
         let mut torn = 0;
         for seed in 0..50 {
             let disk = SimDisk::new(Dice::new(seed), Sync::Honest);
@@ -321,7 +320,7 @@ mod tests {
             file.sync_data().unwrap();
             file.write(0, &[2; 8192]).unwrap();
             disk.cut_power();
-            assert!(file.read(0, &mut [0]).is_err(), "the process is gone");
+            assert!(file.read(0, &mut [0]).is_err(), "the process must not survive a power loss");
             let content = disk.content();
             assert!(content.chunks(SECTOR).all(|sector| sector == [1; SECTOR] || sector == [2; SECTOR]));
             torn += usize::from(content.contains(&1) && content.contains(&2));
@@ -330,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn a_killed_process_leaves_the_cache_and_a_failed_sync_leaves_a_trap() {
+    fn kill_keeps_cache_and_failed_sync_marks_it_clean() {
         let disk = SimDisk::new(Dice::new(1), Sync::Honest);
         let file = written(&disk, &[1; 512]);
         file.sync_data().unwrap();
@@ -341,14 +340,14 @@ mod tests {
         file.write(0, &[3; 512]).unwrap();
         disk.fail_next_sync();
         assert!(file.sync_data().is_err());
-        assert_eq!(disk.content(), [3; 512], "it reads well");
+        assert_eq!(disk.content(), [3; 512], "the data is readable from the cache");
         file.sync_data().unwrap();
         disk.cut_power();
-        assert_eq!(disk.content(), [1; 512], "and was never there");
+        assert_eq!(disk.content(), [1; 512], "the data never became durable");
     }
 
     #[test]
-    fn a_fuse_cuts_the_power_inside_a_transaction() {
+    fn scheduled_power_cut_interrupts_transaction() {
         let disk = SimDisk::new(Dice::new(1), Sync::Honest);
         let file = written(&disk, &[1; 512]);
         disk.cut_power_after(1);

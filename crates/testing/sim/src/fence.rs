@@ -1,4 +1,4 @@
-//! Two nodes whose fence devices have the third vote: the devices with their faults, and what each life of a node does.
+//! Two nodes that use their fence devices as the tiebreaker: the devices with their faults, and the daemon's logic.
 
 use crate::client::proposal;
 use crate::network::pass;
@@ -15,16 +15,16 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use store::engine::{BoxFuture, RaftStatus, Role, VotePlaces, first_vote_record};
 
-/// A node that was not heard of for so long counts as down.
+/// A node that has sent nothing for this long is considered down.
 const SILENCE: Duration = Duration::from_millis(900);
 
-/// Between two looks.
+/// The interval between two evaluations of the fence vote.
 const LOOK: Duration = Duration::from_millis(50);
 
-/// How long a node waits for its new life to be written, before it asks again.
+/// How long a node waits for its new incarnation to be committed before it retries.
 const LIFE: Duration = Duration::from_millis(400);
 
-/// As in the daemon, but shorter: a device takes 300 ms at most.
+/// Shorter than the daemon's delays, because a simulated device responds within 300 ms.
 const PATIENCE: FenceDelays = FenceDelays {
     leader: Duration::from_millis(100),
     follower: Duration::from_millis(1_000),
@@ -32,10 +32,10 @@ const PATIENCE: FenceDelays = FenceDelays {
     stall: Duration::from_secs(5),
 };
 
-/// What one life of a node knows of the other node.
+/// The fence vote of one incarnation of a node, and its knowledge of the peer.
 pub(crate) struct Fence {
     vote: Mutex<FenceVote>,
-    /// When the other node was heard of last, in nanoseconds of the simulation.
+    /// The time of the last contact with the peer, in nanoseconds of simulated time.
     heard: AtomicU64,
     node: NodeId,
     simulation: Simulation,
@@ -54,12 +54,12 @@ impl Fence {
         self.vote.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The other node has answered.
+    /// Records a response from the peer.
     pub(crate) fn note_answer(&self) {
         self.heard.store(now(), Ordering::Relaxed);
     }
 
-    /// The other node asks for something.
+    /// Records a request from the peer, which ends the fence vote.
     pub(crate) fn note_contact(&self) {
         self.note_answer();
         if !self.outlasts_contact {
@@ -71,7 +71,7 @@ impl Fence {
 impl VotePlaces for Fence {
     fn read(&self, _: &VotePlace, _: Duration) -> BoxFuture<Result<Option<Vec<u8>>, String>> {
         let record = self.vote().record().map(|record| Some(record.to_vec()));
-        Box::pin(std::future::ready(record.ok_or_else(|| "the other node is not off".to_owned())))
+        Box::pin(std::future::ready(record.ok_or_else(|| "the peer is not fenced".to_owned())))
     }
 
     fn replace(&self, place: &VotePlace, record: Vec<u8>, _: Duration) -> BoxFuture<Result<bool, String>> {
@@ -79,29 +79,29 @@ impl VotePlaces for Fence {
         if replaced {
             note_exchange(&self.simulation, self.node, place, (now(), now()), &record);
         }
-        let replaced = if replaced { Ok(true) } else { Err("the other node is not off".to_owned()) };
+        let replaced = if replaced { Ok(true) } else { Err("the peer is not fenced".to_owned()) };
         Box::pin(std::future::ready(replaced))
     }
 }
 
-/// Does what the daemon does about the other node, as long as this life goes on.
+/// Drives the fence vote as the daemon does, until this incarnation ends.
 pub(crate) async fn keep(simulation: Simulation, node: NodeId, process: Process) {
     let other = NodeId(3 - node.0);
-    let life = Incarnation(u64::from(process.life).to_be_bytes());
+    let incarnation = Incarnation(u64::from(process.life).to_be_bytes());
     while process.power.is_on() {
         sleep(LOOK).await;
-        let (state, standing) = (process.engine.state(), process.engine.raft_status());
+        let (state, status) = (process.engine.state(), process.engine.raft_status());
         let own = state.nodes.get(&node);
-        let is_known = own.is_some_and(|own| own.incarnation == Some(life));
+        let is_known = own.is_some_and(|own| own.incarnation == Some(incarnation));
         if own.is_some() && !is_known {
-            let _ = Machines::timeout(LIFE, tell_life(&simulation, &process, (node, life), &state)).await;
+            let _ = Machines::timeout(LIFE, tell_life(&simulation, &process, (node, incarnation), &state)).await;
         }
         let Some((voter, place)) = state.vote_place() else { continue };
-        let seen = FenceVoteView {
+        let view = FenceVoteView {
             is_incarnation_known: is_known || simulation.mutation == Some(Mutation::FenceOfUnknownLife),
-            ..seen(&process, &standing, voter, other)
+            ..seen(&process, &status, voter, other)
         };
-        let step = process.fence.vote().step(&seen);
+        let step = process.fence.vote().step(&view);
         match step {
             FenceVoteAction::Wait => {}
             FenceVoteAction::PowerOff(attempt) => {
@@ -109,33 +109,33 @@ pub(crate) async fn keep(simulation: Simulation, node: NodeId, process: Process)
                 let record = is_off.then(|| first_vote_record(place));
                 process.fence.vote().finish_attempt(Moment(Duration::from_nanos(now())), attempt, record);
             }
-            // Whoever is down is switched on by the dice.
+            // The nemesis restarts nodes that are down, at a random time.
             FenceVoteAction::PowerOn => process.fence.vote().end(),
         }
     }
 }
 
-fn seen(process: &Process, standing: &RaftStatus, voter: NodeId, other: NodeId) -> FenceVoteView {
+fn seen(process: &Process, status: &RaftStatus, voter: NodeId, other: NodeId) -> FenceVoteView {
     let silence = now().saturating_sub(process.fence.heard.load(Ordering::Relaxed));
-    let is_first = standing.leader == Some(other) || standing.node < other;
+    let is_first = status.leader == Some(other) || status.node < other;
     FenceVoteView {
         now: Moment(Duration::from_nanos(now())),
         peer_is_up: Duration::from_nanos(silence) < SILENCE && !process.fence.outlasts_contact,
-        votes_alone: standing.voters.len() == 1 && !standing.changing,
-        is_voter: standing.voters.contains(&voter),
-        turn: if standing.role == Role::Leader { 0 } else { 2 - u32::from(is_first) },
+        votes_alone: status.voters.len() == 1 && !status.changing,
+        is_voter: status.voters.contains(&voter),
+        turn: if status.role == Role::Leader { 0 } else { 2 - u32::from(is_first) },
         is_incarnation_known: false,
     }
 }
 
-/// Asks the leader to write down the life of a node.
+/// Asks the leader to record a node's incarnation in the database.
 async fn tell_life(
     simulation: &Simulation,
     process: &Process,
-    (node, life): (NodeId, Incarnation),
+    (node, incarnation): (NodeId, Incarnation),
     state: &ClusterState,
 ) {
-    /// Numbers that no client's operation has.
+    /// The start of a range of operation numbers that clients never use.
     const NUMBERS: u64 = u64::MAX / 4;
     let (Some(leader), Some(own)) = (process.engine.raft_status().leader, state.nodes.get(&node)) else {
         return;
@@ -145,26 +145,26 @@ async fn tell_life(
         endpoints: own.endpoints.clone(),
         protocol: own.protocol,
         software: own.software.clone(),
-        incarnation: life,
+        incarnation,
     };
     if leader != node {
         pass(simulation, node, leader).await;
     }
-    let Some(there) = simulation.process(leader) else { return };
+    let Some(leader_process) = simulation.process(leader) else { return };
     if leader != node {
-        there.fence.note_contact();
+        leader_process.fence.note_contact();
     }
     let number = NUMBERS + node.0 * 1_000 + u64::from(process.life);
-    // It is asked for again until the state shows it.
-    let _ = there.engine.propose(proposal(number, command), LIFE).await;
+    // The caller retries until the state contains the incarnation.
+    let _ = leader_process.engine.propose(proposal(number, command), LIFE).await;
 }
 
-/// Switches a node off. Returns whether its device says so; the answer may be lost, and the order as well.
+/// Powers a node off, and returns whether the device confirmed it. The command or the response may be lost.
 async fn switch_off(simulation: &Simulation, node: NodeId) -> bool {
     sleep(simulation.dice.millis(5, 250)).await;
     let is_answer_lost = simulation.dice.percent(25);
     if !is_answer_lost || simulation.dice.percent(50) {
-        simulation.note(format_args!("{node} is switched off"));
+        simulation.note(format_args!("{node} is powered off"));
         simulation.count("nodes fenced");
         simulation.bury(node);
     }

@@ -1,4 +1,4 @@
-//! What was seen, for the oracles.
+//! The recorded history of a run, which is the only input of the oracles.
 
 use model::{NodeId, Revision};
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,57 +9,57 @@ pub type Nanos = u64;
 /// A client's operation.
 #[derive(Debug, Clone)]
 pub struct Operation {
-    /// What it was, in a word.
+    /// The kind of operation: `token`, `credential` or `configure`.
     pub what: &'static str,
-    /// When it was proposed first.
+    /// The time of the first attempt.
     pub invoked: Nanos,
-    /// When the client was told, and what. Absent where the client never learnt.
+    /// The time and content of the response. `None` if the client never received one.
     pub answered: Option<(Nanos, Answer)>,
 }
 
-/// What a client was told.
+/// The response to a client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Answer {
-    /// The change was made.
+    /// The change was committed at this revision.
     Done(Revision),
-    /// It was refused by the state that it met.
+    /// The state machine rejected the change.
     Refused,
 }
 
-/// A node told its event log that a change was made.
+/// A committed change that a node reported to its event log.
 #[derive(Debug, Clone, Copy)]
 pub struct LoggedChange {
     /// The node that logged it.
     pub node: NodeId,
-    /// Which life of it.
+    /// The incarnation of that node.
     pub life: u32,
-    /// The revision that the change made.
+    /// The revision that the change created.
     pub revision: Revision,
-    /// Which operation the change was.
+    /// The number of the operation that caused the change.
     pub operation: u64,
 }
 
-/// A state that a node showed.
+/// A database state that a node published.
 #[derive(Debug, Clone, Copy)]
 pub struct Seen {
-    /// The node that showed it.
+    /// The node that published the state.
     pub node: NodeId,
-    /// Which life of it.
+    /// The incarnation of that node.
     pub life: u32,
-    /// Its revision.
+    /// The revision of the state.
     pub revision: Revision,
-    /// The operation that was decided last, as the state remembers; no two states have the same.
+    /// The last operation that the state records as decided. It identifies the state uniquely.
     pub last: u64,
-    /// Hash of its bytes.
+    /// The hash of the serialized state.
     pub hash: [u8; 32],
 }
 
-/// The end: everything healed, everybody asked.
+/// The final state, after all faults have been repaired.
 #[derive(Debug, Clone)]
 pub struct End {
-    /// Whether the cluster took a write again, and all members caught up.
+    /// Whether the cluster accepted a new write and all members caught up.
     pub converged: Result<(), String>,
-    /// What each member holds.
+    /// The final state of each member.
     pub members: BTreeMap<NodeId, Held>,
 }
 
@@ -69,99 +69,99 @@ impl Default for End {
     }
 }
 
-/// What a member holds in the end.
+/// The final state of one member.
 #[derive(Debug, Clone)]
 pub struct Held {
-    /// Its revision.
+    /// The revision of the state.
     pub revision: Revision,
-    /// Hash of its state.
+    /// The hash of the serialized state.
     pub hash: [u8; 32],
-    /// The operations whose traces are in it (tokens and credentials that were made).
+    /// The operations whose effects (tokens and credentials) the state contains.
     pub traces: Vec<u64>,
 }
 
-/// A message of a leader, and what became of it, as it was read off the wire.
+/// A leader's message and its response, as observed on the network.
 #[derive(Debug, Clone, Copy)]
 pub struct Exchange {
     /// The leader.
     pub from: NodeId,
-    /// Who was asked.
+    /// The recipient.
     pub to: NodeId,
     /// The leader's term.
     pub term: u64,
-    /// When it was sent.
+    /// The time at which the leader sent the message.
     pub sent: Nanos,
-    /// When it arrived.
+    /// The time at which the message arrived.
     pub arrived: Nanos,
-    /// When the answer had come back; absent where it was lost, or nobody waited for it.
+    /// The time at which the response reached the leader. `None` if it was lost or the leader no longer waited for it.
     pub back: Option<Nanos>,
-    /// Whether the answer was one that a quorum may count on, when it was given, and how long before that
-    /// an older leader had been answered, as it said.
+    /// `Some` if the response counts toward a quorum. Holds the time of the response and the voter's evidence: the time
+    /// since it last responded to an older leader.
     pub answer: Option<(Nanos, Option<Nanos>)>,
 }
 
-/// A lease that was granted, in true time.
+/// A granted lease, in true time.
 #[derive(Debug, Clone)]
 pub struct Renewal {
     /// The leader's term.
     pub term: u64,
     /// The leader that granted it.
     pub leader: NodeId,
-    /// When it was asked for.
+    /// The time of the request.
     pub asked: Nanos,
-    /// When it was granted.
+    /// The time of the grant.
     pub granted: Nanos,
-    /// When it ends.
+    /// The expiry time.
     pub until: Nanos,
     /// The voters at that time.
     pub electorates: Vec<BTreeSet<NodeId>>,
 }
 
-/// What a leader says of the leases of its predecessors, in true time.
+/// A leader's computed wait for the leases of its predecessors, in true time.
 #[derive(Debug, Clone, Copy)]
 pub struct Wait {
     /// The leader's term.
     pub term: u64,
-    /// Who says so.
+    /// The leader.
     pub leader: NodeId,
-    /// When whoever waits for their end may start.
+    /// The earliest time at which a takeover may start.
     pub over: Nanos,
 }
 
-/// A leader had committed its first entry.
+/// The commit of a leader's first entry.
 #[derive(Debug, Clone)]
 pub struct Began {
     /// The leader's term.
     pub term: u64,
     /// The leader.
     pub node: NodeId,
-    /// Who had told it by then when it last answered an older leader.
+    /// The voters whose evidence about older leaders had arrived by then.
     pub told: BTreeSet<NodeId>,
     /// The voters at that time.
     pub electorates: Vec<BTreeSet<NodeId>>,
 }
 
-/// Everything that was seen.
+/// All observations of a run.
 #[derive(Debug, Default)]
 pub struct History {
-    /// By number.
+    /// Client operations, by number.
     pub operations: BTreeMap<u64, Operation>,
-    /// In order.
+    /// Logged changes, in chronological order.
     pub told: Vec<LoggedChange>,
-    /// In order.
+    /// Published states, in chronological order.
     pub seen: Vec<Seen>,
-    /// Who said that it leads, by term.
+    /// Each term and node for which the node reported the leader role.
     pub leaders: Vec<(u64, NodeId)>,
-    /// In the order of their answers.
+    /// Leader messages, in the order of their responses.
     pub exchanges: Vec<Exchange>,
-    /// In order.
+    /// Granted leases, in chronological order.
     pub renewals: Vec<Renewal>,
-    /// In order.
+    /// Computed waits, in chronological order.
     pub waits: Vec<Wait>,
-    /// In order.
+    /// The first commit of each leader, in chronological order.
     pub began: Vec<Began>,
-    /// What must never happen and needs no oracle: a file refused, an internal check failed.
+    /// Errors that are violations by themselves, such as a rejected database file or a failed internal check.
     pub alarms: Vec<String>,
-    /// The end.
+    /// The final state.
     pub end: End,
 }

@@ -1,21 +1,21 @@
-//! What must hold, each in a file of its own.
+//! The invariants of the store. Each has an oracle in its own file.
 //!
-//! | Property | Promise | File |
+//! | Invariant | Guarantee | File |
 //! |---|---|---|
-//! | an acknowledged write is there in the end, on every member | S2 | `no_lost_write.rs` |
-//! | no write happens twice, whatever was retried | S2 | `at_most_once.rs` |
-//! | replicas that applied the same show the same | S2 | `replicas_agree.rs` |
-//! | a term has one leader at most | S1 | `one_leader.rs` |
-//! | what is acknowledged before another begins comes before it | S2 | `real_time_order.rs` |
-//! | a running node never goes back | S2 | `revision_grows.rs` |
-//! | after faults heal, the cluster works and its members are equal | L1 | `convergence.rs` |
-//! | a new leader's first commit brings it what a majority remembers of older leaders | S1 | `evidence_with_first_commit.rs` |
-//! | a lease has a majority behind it that answered after it was asked for | S1 | `quorum_behind_leases.rs` |
-//! | voters tell the truth about whom they answered, and keep to it | S1 | `voters_tell_the_truth.rs` |
-//! | a successor's wait ends after every lease of an older leader | S1 | `waits_outlast_leases.rs` |
-//! | no file is refused and no internal check fails | S6 | `no_alarm.rs` |
+//! | Every acknowledged write is in the final state of every member. | S2 | `no_lost_write.rs` |
+//! | No write is applied twice, despite retries. | S2 | `at_most_once.rs` |
+//! | Replicas that applied the same entries have the same state. | S2 | `replicas_agree.rs` |
+//! | A term has at most one leader. | S1 | `one_leader.rs` |
+//! | A write acknowledged before another one starts is ordered before it. | S2 | `real_time_order.rs` |
+//! | The revision of a running node never decreases. | S2 | `revision_grows.rs` |
+//! | After all faults are repaired, writes succeed and members converge. | L1 | `convergence.rs` |
+//! | At its first commit, a leader has lease evidence from a majority. | S1 | `evidence_with_first_commit.rs` |
+//! | A majority confirms the leader between each lease request and its grant. | S1 | `quorum_behind_leases.rs` |
+//! | A voter's evidence about older leaders is true and remains true. | S1 | `voters_tell_the_truth.rs` |
+//! | A new leader's wait ends after every lease of an older leader. | S1 | `waits_outlast_leases.rs` |
+//! | No database file is rejected and no internal check fails. | S6 | `no_alarm.rs` |
 //!
-//! They judge a [`History`] alone and share no code with the store.
+//! The oracles read only a [`History`] and share no code with the store.
 
 mod at_most_once;
 mod convergence;
@@ -32,7 +32,7 @@ mod waits_outlast_leases;
 
 use crate::history::History;
 
-/// An oracle: nothing, or what it saw.
+/// Checks one invariant. The error describes the violation.
 pub type Oracle = fn(&History) -> Result<(), String>;
 
 /// Every oracle with its name.
@@ -44,18 +44,18 @@ pub const ALL: [(&str, Oracle); 12] = [
     ("real-time order", real_time_order::check),
     ("revision grows", revision_grows::check),
     ("convergence", convergence::check),
-    ("evidence with the first commit", evidence_with_first_commit::check),
-    ("a quorum behind leases", quorum_behind_leases::check),
-    ("voters tell the truth", voters_tell_the_truth::check),
+    ("evidence at first commit", evidence_with_first_commit::check),
+    ("lease quorum", quorum_behind_leases::check),
+    ("truthful evidence", voters_tell_the_truth::check),
     ("waits outlast leases", waits_outlast_leases::check),
     ("no alarm", no_alarm::check),
 ];
 
-/// What does not hold.
+/// Runs all oracles. Each violation starts with the name of its oracle.
 #[must_use]
 pub fn violations(history: &History) -> Vec<String> {
-    let judge = |(name, oracle): &(&str, Oracle)| oracle(history).err().map(|what| format!("{name}: {what}"));
-    ALL.iter().filter_map(judge).collect()
+    let evaluate = |(name, oracle): &(&str, Oracle)| oracle(history).err().map(|error| format!("{name}: {error}"));
+    ALL.iter().filter_map(evaluate).collect()
 }
 
 #[cfg(test)]
@@ -65,7 +65,7 @@ mod tests {
     use model::{NodeId, Revision};
     use std::collections::BTreeSet;
 
-    /// Two nodes, three writes, all well.
+    /// Returns a history of two nodes and three writes that satisfies all invariants.
     fn good() -> History {
         let mut history = History::default();
         for number in 1..=3 {
@@ -92,7 +92,7 @@ mod tests {
         history
     }
 
-    /// Node 1 grants in term 1, and is answered for the last time at 52; node 2 succeeds it.
+    /// Node 1 grants a lease in term 1 and gets its last response at time 52. Node 2 then succeeds it.
     fn leases(history: &mut History) {
         let electorates = vec![BTreeSet::from([NodeId(1), NodeId(2), NodeId(3)])];
         let (one, two, three) = (NodeId(1), NodeId(2), NodeId(3));
@@ -111,7 +111,7 @@ mod tests {
             sent: 80,
             arrived: 81,
             back: None,
-            // It heard the older leader at 51.
+            // The voter last received a message from the older leader at time 51.
             answer: Some((82, Some(31))),
             ..exchange
         };
@@ -129,23 +129,23 @@ mod tests {
         history.began = vec![Began { term: 2, node: two, told: BTreeSet::from([two, three]), electorates }];
     }
 
-    fn check(spoil: impl FnOnce(&mut History), expect: &str) {
+    fn check(corrupt: impl FnOnce(&mut History), oracle: &str) {
         let mut history = good();
-        spoil(&mut history);
+        corrupt(&mut history);
         let found = violations(&history);
-        assert!(found.iter().any(|violation| violation.starts_with(expect)), "{expect}: {found:?}");
+        assert!(found.iter().any(|violation| violation.starts_with(oracle)), "{oracle}: {found:?}");
     }
 
     #[test]
-    fn a_good_history_is_not_blamed() {
+    fn valid_history_has_no_violations() {
         assert_eq!(violations(&good()), Vec::<String>::new());
     }
 
     #[test]
-    fn every_oracle_notices_what_it_is_there_for() {
+    fn each_oracle_detects_its_violation() {
         check(|h| h.end.members.values_mut().for_each(|m| m.traces = vec![1, 3]), "no lost write");
         check(|h| h.end.members.values_mut().for_each(|m| m.revision = Revision(2)), "no lost write");
-        check(|h| h.told.retain(|told| told.operation != 2), "no lost write");
+        check(|h| h.told.retain(|change| change.operation != 2), "no lost write");
         check(|h| h.told[0].operation = 3, "at most once");
         check(|h| h.end.members.values_mut().for_each(|m| m.traces.push(2)), "at most once");
         check(|h| h.told[5].operation = 9, "replicas agree");
@@ -157,11 +157,11 @@ mod tests {
         check(|h| h.seen.push(Seen { revision: Revision(1), ..h.seen[4] }), "revision grows");
         check(|h| h.end.converged = Err("no leader".to_owned()), "convergence");
         check(|h| h.end.members.get_mut(&NodeId(2)).unwrap().hash = [9; 32], "convergence");
-        check(|h| h.began[0].told = BTreeSet::from([NodeId(2)]), "evidence with");
-        check(|h| h.exchanges[0].sent = 49, "a quorum behind");
-        check(|h| h.exchanges[0].back = Some(54), "a quorum behind");
-        check(|h| h.exchanges[1].answer = Some((82, Some(32))), "voters tell");
-        check(|h| h.exchanges[0].arrived = 83, "voters tell");
+        check(|h| h.began[0].told = BTreeSet::from([NodeId(2)]), "evidence at first commit");
+        check(|h| h.exchanges[0].sent = 49, "lease quorum");
+        check(|h| h.exchanges[0].back = Some(54), "lease quorum");
+        check(|h| h.exchanges[1].answer = Some((82, Some(32))), "truthful evidence");
+        check(|h| h.exchanges[0].arrived = 83, "truthful evidence");
         check(|h| h.renewals[0].until = 152, "waits outlast");
         check(|h| h.alarms.push("refused".to_owned()), "no alarm");
     }

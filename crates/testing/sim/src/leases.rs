@@ -1,9 +1,10 @@
-//! Leases beside the engines: what each life of a node remembers of leaders, and grants while it leads.
+//! Drives the lease protocol on top of the engines: each incarnation of a node is a voter, and grants leases while it
+//! is the leader.
 //!
-//! Done as the daemon does it, with crate `lease`'s own voter and authority, on a clock that no two nodes
-//! share. There is one holder, who is nobody: its requests arrive at whoever leads, every few milliseconds,
-//! and what it owns was revoked before. So every leader says when its successor's wait would be over, and
-//! every older one may still renew: what is granted, and what is said, goes into the history, in true time.
+//! Like the daemon, this uses the `Voter` and `Authority` of the `lease` crate, with a different clock on each node.
+//! There is a single fictitious holder. Its requests reach every leader every few milliseconds, and its ownership is
+//! already revoked. Each leader therefore computes the end of a takeover wait while older leaders may still renew the
+//! lease. Grants and waits are recorded in the history, in true time.
 
 use crate::disk::Power;
 use crate::history::{Began, Nanos, Renewal, Wait};
@@ -20,13 +21,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use store::engine::{LeadingTerm, LeaseHooks};
 
-/// How long a lease lasts. Which length it is changes nothing: a successor waits for the same.
+/// The lease duration. Its value does not matter, because a successor waits for the same duration.
 const LEASE: Duration = Duration::from_millis(700);
 
-/// Who asks for leases. It is no machine.
+/// The lease holder. No simulated machine has this ID.
 const HOLDER: NodeId = NodeId(1_000);
 
-/// What a life of a node remembers.
+/// The lease state of one incarnation of a node.
 pub(crate) struct Keeper {
     simulation: Simulation,
     node: NodeId,
@@ -37,22 +38,22 @@ pub(crate) struct Keeper {
 
 #[derive(Default)]
 struct Leads {
-    /// The term that this node leads, with what it grants in it.
+    /// The term that this node leads, and its authority for that term.
     authority: Option<(u64, Authority<()>)>,
     electorates: Vec<BTreeSet<NodeId>>,
-    /// Who has said when it last answered an older leader, by the term that it said it in.
+    /// For each term, the voters that have sent evidence about older leaders.
     told: BTreeMap<u64, BTreeSet<NodeId>>,
-    /// When requests arrived, by their number.
+    /// The arrival time of each request, by request number.
     asked: BTreeMap<u64, Nanos>,
     number: u64,
-    /// The quorum's mark as the engine says, and when it was seen first.
+    /// The engine's quorum mark, and the mark clock's reading when that value was first observed.
     mark: (u64, u64),
-    /// The earliest end of a successor's wait that was said in this term.
+    /// The earliest end of the takeover wait that was recorded in this term.
     over: Option<Nanos>,
 }
 
 impl Keeper {
-    /// Made before the engine starts: it remembers nothing of earlier lives.
+    /// Must be called before the engine starts. Nothing is carried over from earlier incarnations.
     pub(crate) fn new(simulation: &Simulation, node: NodeId, power: Power) -> Arc<Self> {
         let voter = Mutex::new(Voter::new(moment(node)));
         Arc::new(Self { simulation: simulation.clone(), node, power, voter, leads: Mutex::default() })
@@ -66,90 +67,90 @@ impl Keeper {
         self.leads.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Grants as long as this life goes on.
+    /// Grants leases until this incarnation ends.
     pub(crate) async fn keep(self: Arc<Self>, engine: SimEngine) {
-        let mut moves = engine.watch_quorum();
+        let mut quorum_changes = engine.watch_quorum();
         while self.power.is_on() {
             let pause = if self.look(&engine) { self.simulation.dice_aside.millis(2, 12) } else { LEASE };
-            match select(pin!(moves.next()), pin!(sleep(pause))).await {
+            match select(pin!(quorum_changes.next()), pin!(sleep(pause))).await {
                 Either::Left((None, _)) => return,
                 Either::Left((Some(()), _)) | Either::Right(_) => {}
             }
         }
     }
 
-    /// Whether this node leads.
+    /// Submits a request, issues grants and records the wait. Returns whether this node is the leader.
     fn look(&self, engine: &SimEngine) -> bool {
         let mut guard = self.leads();
-        let leads = &mut *guard;
+        let state = &mut *guard;
         let Some(LeadingTerm { term, electorates }) = engine.leading_term() else {
-            leads.authority = None;
+            state.authority = None;
             return false;
         };
-        if leads.authority.as_ref().is_none_or(|(known, _)| *known != term) {
+        if state.authority.as_ref().is_none_or(|(known, _)| *known != term) {
             if term > 1 {
                 self.simulation.count("leaders replaced");
             }
-            self.begin(leads, term, electorates.clone());
+            self.begin(state, term, electorates.clone());
         }
-        leads.electorates = electorates;
-        let Some((_, authority)) = &mut leads.authority else { return false };
+        state.electorates = electorates;
+        let Some((_, authority)) = &mut state.authority else { return false };
         if engine.applied_state_and_term().1 == Some(term) && !authority.knows_ownerships() {
             authority.apply_ownerships(revoked(term));
-            let told = leads.told.get(&term).cloned().unwrap_or_default();
-            let began = Began { term, node: self.node, told, electorates: leads.electorates.clone() };
-            self.simulation.count("terms with evidence of the older ones");
-            // A place gives no evidence: a wait runs from the victory then.
+            let evidence_from = state.told.get(&term).cloned().unwrap_or_default();
+            let began = Began { term, node: self.node, told: evidence_from, electorates: state.electorates.clone() };
+            self.simulation.count("first commits of a term");
+            // Vote storage provides no evidence. In that case the wait starts at the election.
             if !crate::place::is_there(&self.simulation) {
                 self.simulation.lock().history.began.push(began);
             }
         }
-        leads.number += 1;
-        let request = LeaseRequest { node: HOLDER, incarnation: Incarnation([1; 8]), number: leads.number };
+        state.number += 1;
+        let request = LeaseRequest { node: HOLDER, incarnation: Incarnation([1; 8]), number: state.number };
         authority.enqueue_request(moment(self.node), RoundMark(engine.mark_now()), request);
-        leads.asked.insert(leads.number, now());
-        self.grant(leads, engine, term);
-        self.note_wait(leads);
+        state.asked.insert(state.number, now());
+        self.grant(state, engine, term);
+        self.note_wait(state);
         true
     }
 
-    fn begin(&self, leads: &mut Leads, term: u64, electorates: Vec<BTreeSet<NodeId>>) {
+    fn begin(&self, state: &mut Leads, term: u64, electorates: Vec<BTreeSet<NodeId>>) {
         let authority = Authority::new(moment(self.node), self.node, term, electorates, &mut self.voter());
-        let mut told = std::mem::take(&mut leads.told);
-        // Its own memory is evidence as well as the others'.
+        let mut evidence_from = std::mem::take(&mut state.told);
+        // The leader's own voter provides evidence too.
         if self.voter().report_evidence(moment(self.node), term).is_some() {
-            told.entry(term).or_default().insert(self.node);
+            evidence_from.entry(term).or_default().insert(self.node);
         }
-        told.retain(|known, _| *known >= term);
-        *leads = Leads { authority: Some((term, authority)), told, ..Leads::default() };
+        evidence_from.retain(|known, _| *known >= term);
+        *state = Leads { authority: Some((term, authority)), told: evidence_from, ..Leads::default() };
     }
 
-    /// Grants what a majority stands behind, and notes it.
-    fn grant(&self, leads: &mut Leads, engine: &SimEngine, term: u64) {
+    /// Grants the requests that a majority has confirmed, and records the grants.
+    fn grant(&self, state: &mut Leads, engine: &SimEngine, term: u64) {
         let Some(sent) = engine.quorum_mark(term) else { return };
-        if leads.mark.0 != sent {
-            leads.mark = (sent, engine.mark_now());
+        if state.mark.0 != sent {
+            state.mark = (sent, engine.mark_now());
         }
         let at_arrival = self.simulation.mutation == Some(Mutation::MarkAtArrival);
-        let mark = RoundMark(if at_arrival { leads.mark.1 } else { sent });
-        let Some((_, authority)) = &mut leads.authority else { return };
+        let mark = RoundMark(if at_arrival { state.mark.1 } else { sent });
+        let Some((_, authority)) = &mut state.authority else { return };
         for grant in authority.issue_grants(moment(self.node), mark, &mut self.voter()) {
-            let Some(asked) = leads.asked.remove(&grant.request.number) else { continue };
-            leads.asked.retain(|number, _| *number > grant.request.number);
-            let until = asked + LEASE.as_nanos() as Nanos;
-            let electorates = leads.electorates.clone();
-            let renewal = Renewal { term, leader: self.node, asked, granted: now(), until, electorates };
+            let Some(requested) = state.asked.remove(&grant.request.number) else { continue };
+            state.asked.retain(|number, _| *number > grant.request.number);
+            let until = requested + LEASE.as_nanos() as Nanos;
+            let electorates = state.electorates.clone();
+            let renewal = Renewal { term, leader: self.node, asked: requested, granted: now(), until, electorates };
             self.simulation.count("leases renewed");
             self.simulation.lock().history.renewals.push(renewal);
         }
     }
 
-    /// Notes when a successor of what older leaders may have granted would start, if it is earlier than
-    /// was said before.
-    fn note_wait(&self, leads: &mut Leads) {
-        let Some((term, authority)) = &leads.authority else { return };
+    /// Records when a group leased by an older leader could be taken over, if that is earlier than the time recorded
+    /// before in this term.
+    fn note_wait(&self, state: &mut Leads) {
+        let Some((term, authority)) = &state.authority else { return };
         let clock = moment(self.node);
-        let over = match authority.earliest_takeover(
+        let ends = match authority.earliest_takeover(
             clock,
             &(),
             lease::Wait::For(LEASE),
@@ -160,9 +161,9 @@ impl Keeper {
             Takeover::Now => now(),
             Takeover::At(at) => now() + at.since(clock).as_nanos() as Nanos,
         };
-        if leads.over.is_none_or(|known| over < known) {
-            leads.over = Some(over);
-            self.simulation.lock().history.waits.push(Wait { term: *term, leader: self.node, over });
+        if state.over.is_none_or(|known| ends < known) {
+            state.over = Some(ends);
+            self.simulation.lock().history.waits.push(Wait { term: *term, leader: self.node, over: ends });
         }
     }
 }
@@ -179,18 +180,18 @@ impl LeaseHooks for Keeper {
 
     fn record_voter_evidence(&self, term: u64, voter: NodeId, age: Duration) {
         let mut guard = self.leads();
-        let leads = &mut *guard;
-        leads.told.entry(term).or_default().insert(voter);
-        if let Some((known, authority)) = &mut leads.authority
+        let state = &mut *guard;
+        state.told.entry(term).or_default().insert(voter);
+        if let Some((known, authority)) = &mut state.authority
             && *known == term
         {
             authority.record_evidence(moment(self.node), voter, age);
-            self.note_wait(leads);
+            self.note_wait(state);
         }
     }
 }
 
-/// What every leader finds in its database: it was somebody's, and is revoked.
+/// Returns the ownerships that every leader finds in its database: one group, revoked from the holder.
 fn revoked(term: u64) -> AppliedOwnerships<'static, ()> {
     static GROUPS: std::sync::LazyLock<BTreeMap<(), Ownership>> = std::sync::LazyLock::new(|| {
         let ownership = Ownership { owner: HOLDER, generation: Generation(1), stage: Stage::Revoked };
@@ -199,7 +200,7 @@ fn revoked(term: u64) -> AppliedOwnerships<'static, ()> {
     AppliedOwnerships { entry_term: term, as_of: Revision(1), lease: LEASE, groups: &GROUPS }
 }
 
-/// A node's own clock: hours from that of any other.
+/// Returns the reading of a node's clock, which differs from every other node's clock by more than an hour.
 fn moment(node: NodeId) -> Moment {
     Moment(Duration::from_nanos(now()) + Duration::from_secs(5_000) * node.0 as u32)
 }

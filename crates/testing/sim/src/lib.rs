@@ -1,25 +1,24 @@
-//! The real store under a simulated network, clock and disk, judged by independent oracles.
+//! Deterministic simulation of the store with network, clock and disk faults, checked by independent oracles.
 //!
-//! Several nodes run in one thread on openraft's simulation runtime: the real machine, the real
-//! engine, real redb, and the voters' and leaders' side of leases as the daemon has it (`leases.rs`).
-//! Simulated are only what is injected: the clock and machines that stand still (`runtime.rs`), the
-//! network ([`network`]), the disk beneath redb ([`disk`]) and the clients ([`client`]). A [`nemesis`]
-//! breaks things, by the dice; then everything is healed, and the [`invariants`] judge what was seen.
+//! Several nodes run in one thread on openraft's simulation runtime. They use the production state machine, engine and
+//! redb, and the voter and leader sides of the lease protocol (`leases.rs`). Only the injected dependencies are
+//! simulated: the clock and machine stalls ([`runtime`]), the [`network`], the [`disk`] beneath redb, and the clients
+//! ([`client`]). A [`nemesis`] injects random faults. All faults are then repaired, and the [`invariants`] are checked
+//! against the recorded history.
 //!
-//! * Everything follows from the seed: the same seed gives the same [`Report::trace`], in every
-//!   process. A failing seed can be run again alone (`tests::one_seed`).
-//! * The oracles share no code with the product: they look at what clients were told, at what the
-//!   nodes told their event logs, at the states as bytes, at messages as JSON, and at who was granted
-//!   what when, in true time.
-//! * `tests::mutations` re-introduces known defects (a disk that lies about a sync, a vote that
-//!   is forgotten) and expects the oracles to notice. An oracle that has never failed proves nothing.
+//! * A run is determined by its seed: the same seed gives the same [`Report::trace`] in every process.
+//!   [`Report::replay_command`] returns the command that reruns a failing seed.
+//! * The oracles share no code with the product. Their inputs are the responses to clients, the nodes' event logs, the
+//!   serialized states, the messages parsed as JSON, and the lease grants in true time.
+//! * `tests::mutations` injects known defects, such as a skipped sync or a lost vote, and expects the oracles to detect
+//!   them. This shows that the oracles can fail.
 //!
-//! Here only clients write. `tests::cluster` runs the same store under everything else that is real:
-//! planner, executor, runners, leases and membership.
+//! In this simulation only clients write. `tests::cluster` runs the same store together with the production planner,
+//! executor, runners, leases and membership.
 //!
-//! Beside the dice, `directed.rs` plays single situations whose outcome is known.
+//! In addition to the randomized runs, `directed.rs` tests specific situations with a known outcome.
 //!
-//! Read next: [`scenario`] for what is tried, then one file of [`invariants`].
+//! Read [`scenario`] next for the injected faults, then one of the files in [`invariants`].
 
 pub mod client;
 pub mod dice;

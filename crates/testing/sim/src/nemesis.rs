@@ -1,4 +1,4 @@
-//! Breaks things, one at a time, by the dice.
+//! Injects random faults, one at a time.
 
 use crate::network::Weather;
 use crate::node::DISK_MICROS;
@@ -12,13 +12,13 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use store::engine::Role;
 
-/// How long a change of the members may take before its proposer gives up.
+/// The timeout of a membership change.
 const CHANGE_PATIENCE: Duration = Duration::from_millis(1_500);
 
-/// Machines there may be at once: three founders, and two that come and go.
+/// The maximum number of machines: the three initial members, and two more that join and leave.
 const MACHINES_MAX: usize = 5;
 
-/// One scenario's faults, from the first to the last.
+/// Injects all faults of a scenario.
 pub(crate) async fn rage(simulation: &Simulation, scenario: &Scenario) {
     for _ in 0..scenario.steps {
         sleep(simulation.dice.millis(20, scenario.pause_ms)).await;
@@ -49,7 +49,7 @@ pub(crate) async fn rage(simulation: &Simulation, scenario: &Scenario) {
             7 => place::break_place(simulation),
             _ => {}
         }
-        // Whoever is down comes back sooner or later.
+        // Every node that is down is eventually restarted.
         for node in down(simulation) {
             if simulation.dice.percent(35) {
                 simulation.start(node).await;
@@ -58,14 +58,14 @@ pub(crate) async fn rage(simulation: &Simulation, scenario: &Scenario) {
     }
 }
 
-/// An index, in proportion to its weight.
+/// Returns a random index, with a probability proportional to its weight.
 fn draw(simulation: &Simulation, weights: &[u64]) -> usize {
-    let mut thrown = simulation.dice.between(0, weights.iter().sum());
+    let mut remaining = simulation.dice.between(0, weights.iter().sum());
     for (index, weight) in weights.iter().enumerate() {
-        if thrown < *weight {
+        if remaining < *weight {
             return index;
         }
-        thrown -= weight;
+        remaining -= weight;
     }
     weights.len()
 }
@@ -89,16 +89,16 @@ fn with_somebody(simulation: &Simulation, fault: impl Fn(&crate::disk::SimDisk, 
 fn cut_network(simulation: &Simulation) {
     let mut all = nodes(simulation);
     all.extend(place::is_there(simulation).then_some(place::SHORE));
-    let Some(one) = simulation.dice.pick(&all).copied() else { return };
+    let Some(target) = simulation.dice.pick(&all).copied() else { return };
     let half: BTreeSet<NodeId> = all.iter().copied().filter(|_| simulation.dice.percent(50)).collect();
     let between = |a: &NodeId, b: &NodeId| half.contains(a) != half.contains(b);
     let pairs = || all.iter().flat_map(|a| all.iter().map(move |b| (*a, *b)));
     let cuts: BTreeSet<(NodeId, NodeId)> = match simulation.dice.between(0, 6) {
-        0 => pairs().filter(|(a, b)| (*a == one) != (*b == one)).collect(),
+        0 => pairs().filter(|(a, b)| (*a == target) != (*b == target)).collect(),
         1 => pairs().filter(|(a, b)| between(a, b)).collect(),
-        // One direction: it is heard and hears nothing, or the reverse.
-        2 => pairs().filter(|(a, b)| *a == one && *b != one).collect(),
-        3 => pairs().filter(|(a, b)| *b == one && *a != one).collect(),
+        // Asymmetric partitions: the node cannot send, or cannot receive.
+        2 => pairs().filter(|(a, b)| *a == target && *b != target).collect(),
+        3 => pairs().filter(|(a, b)| *b == target && *a != target).collect(),
         4 => pairs().filter(|(a, b)| a != b && simulation.dice.percent(25)).collect(),
         _ => BTreeSet::new(),
     };
@@ -109,10 +109,10 @@ fn cut_network(simulation: &Simulation) {
 fn change_weather(simulation: &Simulation) {
     let delay_micros = *simulation.dice.pick(&[500, 5_000, 40_000, 120_000]).unwrap_or(&500);
     let loss = *simulation.dice.pick(&[0, 0, 3, 15]).unwrap_or(&0);
-    let repeats = *simulation.dice.pick(&[0, 2, 10]).unwrap_or(&0);
-    simulation.note(format_args!("delay {delay_micros} us, loss {loss} %, repeats {repeats} %"));
+    let duplicates = *simulation.dice.pick(&[0, 2, 10]).unwrap_or(&0);
+    simulation.note(format_args!("delay {delay_micros} us, loss {loss} %, duplicates {duplicates} %"));
     let mut inner = simulation.lock();
-    inner.weather = Weather { cuts: inner.weather.cuts.clone(), loss, repeats, delay_micros };
+    inner.weather = Weather { cuts: inner.weather.cuts.clone(), loss, repeats: duplicates, delay_micros };
 }
 
 fn break_disk(simulation: &Simulation) {
@@ -130,16 +130,16 @@ fn break_disk(simulation: &Simulation) {
     }
 }
 
-/// All machines will stand still: not before the timers that are set by now have fired.
+/// Schedules a stall of all machines, late enough for the pending timers to fire first.
 fn stall(simulation: &Simulation) {
     let from = Duration::from_nanos(now()) + CHANGE_PATIENCE;
     let span = simulation.dice.millis(100, 1_500);
-    simulation.note(format_args!("all stand still for {span:?} from {from:?}"));
-    simulation.count("machines stood still");
+    simulation.note(format_args!("all machines stall for {span:?} from {from:?}"));
+    simulation.count("machine stalls");
     stand_still(from, from + span);
 }
 
-/// Whoever says that it leads.
+/// Returns the first node that considers itself the leader.
 pub(crate) fn leader(simulation: &Simulation) -> Option<SimEngine> {
     let leads = |engine: &SimEngine| engine.raft_status().role == Role::Leader;
     simulation.processes().into_iter().map(|(_, process)| process.engine).find(leads)
@@ -147,15 +147,15 @@ pub(crate) fn leader(simulation: &Simulation) -> Option<SimEngine> {
 
 async fn change_members(simulation: &Simulation) {
     let Some(leader) = leader(simulation) else { return };
-    let standing = leader.raft_status();
+    let status = leader.raft_status();
     let all: Vec<NodeId> = nodes(simulation);
-    let voters: Vec<NodeId> = standing.voters.iter().copied().collect();
-    let learners: Vec<NodeId> = standing.learners.iter().copied().collect();
+    let voters: Vec<NodeId> = status.voters.iter().copied().collect();
+    let learners: Vec<NodeId> = status.learners.iter().copied().collect();
     match simulation.dice.between(0, 6) {
         0 if all.len() < MACHINES_MAX => {
             let node = simulation.add_machine();
             simulation.start(node).await;
-            simulation.note(format_args!("{node} is to join"));
+            simulation.note(format_args!("adding {node}"));
             let simulation = simulation.clone();
             spawn(async move {
                 if leader.add_learner(node, CHANGE_PATIENCE).await.is_ok() {
@@ -176,10 +176,10 @@ async fn change_members(simulation: &Simulation) {
         4 if all.len() > 3 => remove(simulation, leader),
         _ => {
             let Some(to) = simulation.dice.pick(&voters).copied() else { return };
-            let handed = leader.transfer_leadership(to).await;
-            simulation.note(format_args!("leadership to {to}: {handed:?}"));
-            if handed.is_ok() {
-                simulation.count("leadership handed over");
+            let result = leader.transfer_leadership(to).await;
+            simulation.note(format_args!("leadership to {to}: {result:?}"));
+            if result.is_ok() {
+                simulation.count("leadership transfers");
             }
         }
     }
@@ -195,14 +195,14 @@ fn vote(simulation: &Simulation, leader: SimEngine, set: BTreeSet<NodeId>) {
     });
 }
 
-/// Removes a node, and once that is certain switches it off and wipes its disk, as an eviction does.
+/// Removes a node. Once the removal is confirmed, powers the node off and discards its disk, as an eviction does.
 fn remove(simulation: &Simulation, leader: SimEngine) {
     let Some(node) = simulation.dice.pick(&nodes(simulation)).copied() else { return };
-    simulation.note(format_args!("{node} is to leave"));
+    simulation.note(format_args!("removing {node}"));
     let simulation = simulation.clone();
     spawn(async move {
         let removed = leader.remove_member(node, CHANGE_PATIENCE).await;
-        simulation.note(format_args!("removing {node}: {removed:?}"));
+        simulation.note(format_args!("removal of {node}: {removed:?}"));
         if removed.is_ok() {
             simulation.note(format_args!("{node} has left"));
             simulation.count("members removed");
@@ -212,9 +212,9 @@ fn remove(simulation: &Simulation, leader: SimEngine) {
     });
 }
 
-/// Ends every fault, and starts whoever is down.
+/// Repairs all faults, and starts every node that is down.
 pub(crate) async fn heal(simulation: &Simulation) {
-    simulation.note(format_args!("everything heals"));
+    simulation.note(format_args!("all faults are repaired"));
     {
         let mut inner = simulation.lock();
         inner.weather = Weather::fair();

@@ -1,4 +1,4 @@
-//! A network that delays, loses, repeats and cuts, in each direction for itself.
+//! A simulated network that delays, drops and duplicates messages. Each direction of a link can be cut separately.
 
 use crate::disk::Power;
 use crate::exchange;
@@ -12,28 +12,28 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use store::engine::{BoxFuture, Transport, TransportError};
 
-/// How the network is.
+/// The current faults of the network.
 #[derive(Debug, Clone)]
 pub struct Weather {
-    /// From whom to whom nothing passes.
+    /// The (sender, recipient) pairs whose messages are dropped.
     pub cuts: BTreeSet<(NodeId, NodeId)>,
-    /// Messages lost, of a hundred.
+    /// The percentage of messages that are lost.
     pub loss: u64,
-    /// Requests that arrive a second time, later, of a hundred.
+    /// The percentage of requests that are delivered again later.
     pub repeats: u64,
-    /// The longest delay of one way, in microseconds.
+    /// The maximum one-way delay in microseconds.
     pub delay_micros: u64,
 }
 
 impl Weather {
-    /// A network as in a data centre.
+    /// Returns the conditions of a healthy data center network.
     #[must_use]
     pub fn fair() -> Self {
         Self { cuts: BTreeSet::new(), loss: 0, repeats: 0, delay_micros: 500 }
     }
 }
 
-/// A node's way to the others, for one life of its process.
+/// The transport of one incarnation of a node.
 pub(crate) struct Wire {
     pub(crate) simulation: Simulation,
     pub(crate) from: NodeId,
@@ -45,14 +45,14 @@ impl Transport for Wire {
         &self,
         to: NodeId,
         message: Vec<u8>,
-        within: Duration,
+        timeout: Duration,
     ) -> BoxFuture<Result<Vec<u8>, TransportError>> {
         let (simulation, from, power) = (self.simulation.clone(), self.from, self.power.clone());
         Box::pin(async move {
             let exchange = exchange(&simulation, from, &power, to, message);
-            Machines::timeout(within, exchange)
+            Machines::timeout(timeout, exchange)
                 .await
-                .unwrap_or_else(|_| Err(TransportError::Interrupted("no answer in time".to_owned())))
+                .unwrap_or_else(|_| Err(TransportError::Interrupted("request timed out".to_owned())))
         })
     }
 }
@@ -77,61 +77,61 @@ async fn exchange(
     }
     let sent = now();
     pass(simulation, from, to).await;
-    let repeats = simulation.lock().weather.repeats;
-    if simulation.dice.percent(repeats) {
+    let duplicate_percent = simulation.lock().weather.repeats;
+    if simulation.dice.percent(duplicate_percent) {
         repeat(simulation, from, to, message.clone(), sent);
     }
-    let Some(there) = simulation.process(to) else {
+    let Some(recipient) = simulation.process(to) else {
         return Err(TransportError::Unreachable("connection refused".to_owned()));
     };
     let arrived = now();
-    there.fence.note_contact();
-    let answer = there.engine.handle(from, &message).await;
-    if !there.power.is_on() {
+    recipient.fence.note_contact();
+    let response = recipient.engine.handle(from, &message).await;
+    if !recipient.power.is_on() {
         return pending().await;
     }
-    let noted = exchange::note(simulation, (from, to), (sent, arrived), &message, answer.as_deref());
+    let recorded = exchange::note(simulation, (from, to), (sent, arrived), &message, response.as_deref());
     pass(simulation, to, from).await;
-    if let Some(here) = simulation.process(from) {
-        here.fence.note_answer();
+    if let Some(sender) = simulation.process(from) {
+        sender.fence.note_answer();
     }
-    match answer {
-        Ok(answer) => {
-            exchange::came_back(simulation, noted);
-            Ok(answer)
+    match response {
+        Ok(response) => {
+            exchange::came_back(simulation, recorded);
+            Ok(response)
         }
         Err(refused) => {
-            simulation.alarm(format!("{to:?} refused a message of {from:?}: {refused}"));
+            simulation.alarm(format!("{to:?} rejected a message from {from:?}: {refused}"));
             Err(TransportError::Interrupted(refused.to_string()))
         }
     }
 }
 
-/// How a message with a snapshot begins.
+/// The prefix of a snapshot message.
 const SNAPSHOT: &[u8] = b"{\"version\":1,\"body\":{\"snapshot\"";
 
-/// One way of a message. One that is lost never arrives, and its sender waits in vain.
+/// Simulates the one-way transit of a message. Never returns if the message is lost.
 pub(crate) async fn pass(simulation: &Simulation, from: NodeId, to: NodeId) {
-    let weather = simulation.lock().weather.clone();
-    sleep(simulation.dice.micros(50, weather.delay_micros)).await;
+    let conditions = simulation.lock().weather.clone();
+    sleep(simulation.dice.micros(50, conditions.delay_micros)).await;
     let cut = simulation.lock().weather.cuts.contains(&(from, to));
-    if cut || simulation.dice.percent(weather.loss) {
+    if cut || simulation.dice.percent(conditions.loss) {
         pending::<()>().await;
     }
 }
 
-/// The same request arrives again, when it may mean nothing any more.
+/// Delivers a request a second time after a delay, when it may be obsolete.
 fn repeat(simulation: &Simulation, from: NodeId, to: NodeId, message: Vec<u8>, sent: Nanos) {
     let simulation = simulation.clone();
     spawn(async move {
         sleep(simulation.dice.millis(0, 400)).await;
-        if let Some(there) = simulation.process(to) {
+        if let Some(recipient) = simulation.process(to) {
             let arrived = now();
-            there.fence.note_contact();
-            // Whatever the answer: nobody waits for it.
-            let answer = there.engine.handle(from, &message).await;
-            if there.power.is_on() {
-                exchange::note(&simulation, (from, to), (sent, arrived), &message, answer.as_deref());
+            recipient.fence.note_contact();
+            // The response to a duplicate is recorded but not delivered.
+            let response = recipient.engine.handle(from, &message).await;
+            if recipient.power.is_on() {
+                exchange::note(&simulation, (from, to), (sent, arrived), &message, response.as_deref());
             }
         }
     });

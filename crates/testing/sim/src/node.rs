@@ -1,4 +1,4 @@
-//! A node: starting its process on its disk, and watching what it shows.
+//! Starts and stops the process of a simulated node, and records the states that it publishes.
 
 use crate::disk::{Power, SimDisk, SimFile, Sync};
 use crate::fence::{self, Fence};
@@ -19,11 +19,11 @@ use store::engine::{
     VotePlaces, create_backend, open_backend,
 };
 
-/// How long a transaction takes on a healthy disk, in microseconds at most.
+/// The maximum latency of a transaction on a healthy disk, in microseconds.
 pub const DISK_MICROS: u64 = 2_000;
 
 impl Simulation {
-    /// A new machine with an empty database, of a node number never used before.
+    /// Adds a machine with an empty database and a new node ID.
     pub(crate) fn add_machine(&self) -> NodeId {
         let sync = match self.mutation {
             Some(Mutation::SyncLies) => Sync::Lies,
@@ -36,7 +36,7 @@ impl Simulation {
         let node = NodeId(inner.next_node);
         inner.next_node += 1;
         let (file, power) = disk.open();
-        create_backend(file, node, "new").expect("an empty disk takes a database");
+        create_backend(file, node, "new").expect("a database can be created on an empty disk");
         power.cut();
         let disk_micros = Arc::new(AtomicU64::new(DISK_MICROS));
         let note = Note::default();
@@ -46,16 +46,16 @@ impl Simulation {
         node
     }
 
-    /// Starts the process of a node. Whether it runs then: a disk may be full.
+    /// Starts the process of a node, and returns whether that succeeded. It fails if the disk is full, for example.
     pub(crate) async fn start(&self, node: NodeId) -> bool {
-        let (file, power, disk_micros, life, note, is_witness) = {
+        let (file, power, disk_micros, incarnation, note, is_witness) = {
             let mut inner = self.lock();
             let Some(machine) = inner.machines.get_mut(&node) else { return false };
             if self.mutation == Some(Mutation::VoteForgotten) {
                 crate::scenario::forget_vote(&machine.disk, &mut machine.old_vote);
             }
             if self.mutation.is_some() {
-                // Defects are to be noticed without it.
+                // The oracles must detect a mutation without the help of the position note.
                 machine.note.forget();
             }
             machine.lives += 1;
@@ -67,37 +67,37 @@ impl Simulation {
         let places = self.vote_places(node, &power, &fence);
         let Some(store) = self.open(node, file, note, (is_witness, places)) else { return false };
         let executor = Spindle { simulation: self.clone(), disk_micros };
-        let wire = Wire { simulation: self.clone(), from: node, power: power.clone() };
-        let log = EventLog { simulation: self.clone(), node, life, power: power.clone() };
+        let transport = Wire { simulation: self.clone(), from: node, power: power.clone() };
+        let log = EventLog { simulation: self.clone(), node, life: incarnation, power: power.clone() };
         let settings = self.lock().settings;
-        let keeper = Keeper::new(self, node, power.clone());
-        let hooks: Arc<Keeper> = Arc::clone(&keeper);
-        let (executor, wire, log) = (Arc::new(executor), Arc::new(wire), Arc::new(log));
-        let started = SimEngine::start_with_leases(settings, store, executor, wire, log, hooks).await;
+        let lease_driver = Keeper::new(self, node, power.clone());
+        let hooks: Arc<Keeper> = Arc::clone(&lease_driver);
+        let (executor, transport, log) = (Arc::new(executor), Arc::new(transport), Arc::new(log));
+        let started = SimEngine::start_with_leases(settings, store, executor, transport, log, hooks).await;
         let engine = match started {
             Ok(engine) => engine,
-            // The disk failed meanwhile, or the power.
+            // The power was cut during startup.
             Err(StartError::Storage(_)) if !power.is_on() => return false,
             Err(error) => {
-                self.note(format_args!("{node} does not start: {error}"));
+                self.note(format_args!("{node} could not start: {error}"));
                 return false;
             }
         };
-        let process = Process { engine, power, life, fence };
+        let process = Process { engine, power, life: incarnation, fence };
         self.watch(node, &process);
-        spawn(keeper.keep(process.engine.clone()));
+        spawn(lease_driver.keep(process.engine.clone()));
         if self.lock().has_fences {
             spawn(fence::keep(self.clone(), node, process.clone()));
         }
-        self.note(format_args!("{node} runs, life {life}"));
-        self.count(if life > 1 { "restarts" } else { "starts" });
+        self.note(format_args!("{node} started, incarnation {incarnation}"));
+        self.count(if incarnation > 1 { "restarts" } else { "starts" });
         if let Some(machine) = self.lock().machines.get_mut(&node) {
             machine.process = Some(process);
         }
         true
     }
 
-    /// A node's way to the third vote.
+    /// Returns a node's access to the tiebreaker.
     fn vote_places(&self, node: NodeId, power: &Power, fence: &Arc<Fence>) -> Arc<dyn VotePlaces> {
         if self.lock().has_fences {
             return fence.clone();
@@ -106,7 +106,7 @@ impl Simulation {
         Arc::new(Path { simulation, from: node, power, known: Arc::default() })
     }
 
-    /// Opens the database of a node; nothing if its disk does not permit that now.
+    /// Opens the database of a node. Returns `None` on failure; any error other than an I/O error raises an alarm.
     fn open(
         &self,
         node: NodeId,
@@ -119,24 +119,24 @@ impl Simulation {
             Ok(store) => Some(store.with_position_note(Arc::new(note)).with_vote_places(places)),
             Err(OpenError::Io { .. }) => None,
             Err(error) => {
-                self.alarm(format!("{node:?} does not open: {error}"));
+                self.alarm(format!("{node:?} could not open its database: {error}"));
                 None
             }
         }
     }
 
-    /// Takes a process off its machine. Its tasks end in the background.
+    /// Removes the process from its machine. Its tasks shut down in the background.
     pub(crate) fn bury(&self, node: NodeId) {
         let process = self.lock().machines.get_mut(&node).and_then(|machine| machine.process.take());
         let Some(process) = process else { return };
-        self.note(format_args!("{node} is down, life {}", process.life));
+        self.note(format_args!("{node} is down, incarnation {}", process.life));
         if process.power.is_on() {
             process.power.cut();
         }
         spawn(async move { process.engine.shutdown().await });
     }
 
-    /// Buries whoever has lost power, and whoever has stopped by itself.
+    /// Removes the processes that have lost power or were killed, and those whose engine has stopped.
     pub(crate) fn bury_the_dead(&self) {
         let machines: Vec<(NodeId, Process)> = {
             let inner = self.lock();
@@ -147,23 +147,23 @@ impl Simulation {
                 .collect()
         };
         for (node, process) in machines {
-            let standing = process.engine.raft_status();
-            if let Some(what @ (EngineStopReason::Internal(_) | EngineStopReason::Diverged)) =
-                &standing.stopped
+            let status = process.engine.raft_status();
+            if let Some(reason @ (EngineStopReason::Internal(_) | EngineStopReason::Diverged)) =
+                &status.stopped
             {
-                self.alarm(format!("{node:?} stopped: {what}"));
+                self.alarm(format!("{node:?} stopped: {reason}"));
             }
             if !process.power.is_on() {
                 self.count("power lost or processes killed");
                 self.bury(node);
-            } else if standing.stopped.is_some() {
-                self.count("engines stopped by their disk");
+            } else if status.stopped.is_some() {
+                self.count("engines stopped by disk errors");
                 self.bury(node);
             }
         }
     }
 
-    /// Notes every state that a process shows, as long as it lives.
+    /// Records every state that a process publishes, until the process ends.
     fn watch(&self, node: NodeId, process: &Process) {
         let (simulation, process) = (self.clone(), process.clone());
         spawn(async move {
@@ -178,38 +178,38 @@ impl Simulation {
         });
     }
 
-    fn see(&self, node: NodeId, life: u32, state: &ClusterState) {
+    fn see(&self, node: NodeId, incarnation: u32, state: &ClusterState) {
         let Some((last, _)) = state.recent.back() else { return };
         let (last, hash) = (number_of(*last), hash(state));
-        self.note(format_args!("{node} shows {} after {last}", state.revision));
-        self.lock().history.seen.push(Seen { node, life, revision: state.revision, last, hash });
+        self.note(format_args!("{node} published revision {} after operation {last}", state.revision));
+        self.lock().history.seen.push(Seen { node, life: incarnation, revision: state.revision, last, hash });
     }
 
-    /// Notes who says that it leads.
+    /// Records the nodes that consider themselves the leader.
     pub(crate) fn note_leaders(&self) {
         for (node, process) in self.processes() {
-            let standing = process.engine.raft_status();
-            if standing.role == Role::Leader {
-                self.lock().history.leaders.push((standing.term, node));
+            let status = process.engine.raft_status();
+            if status.role == Role::Leader {
+                self.lock().history.leaders.push((status.term, node));
             }
         }
     }
 
-    /// Honest disks lose nothing that was acknowledged, so nobody may say so.
+    /// Raises an alarm if a node reports lost writes. Without a mutation, disks never lose acknowledged writes.
     pub(crate) fn expect_no_losses(&self) {
         for (node, process) in self.processes() {
-            let standing = process.engine.raft_status();
-            let is_lost = standing.lost.is_some() || standing.peers.values().any(|peer| peer.lost.is_some());
+            let status = process.engine.raft_status();
+            let is_lost = status.lost.is_some() || status.peers.values().any(|peer| peer.lost.is_some());
             if is_lost && self.mutation.is_none() {
-                self.alarm(format!("{node:?} says that something was lost which had been acknowledged"));
+                self.alarm(format!("{node:?} reports that acknowledged writes were lost"));
             }
         }
     }
 }
 
-/// Hash of a state's bytes.
+/// Returns the hash of the serialized state.
 pub(crate) fn hash(state: &ClusterState) -> [u8; 32] {
-    *blake3::hash(&serde_json::to_vec(state).expect("a state is JSON")).as_bytes()
+    *blake3::hash(&serde_json::to_vec(state).expect("a state serializes to JSON")).as_bytes()
 }
 
 pub(crate) fn request_of(operation: u64) -> RequestId {
@@ -224,7 +224,7 @@ pub(crate) fn number_of(request: RequestId) -> u64 {
     u64::from_be_bytes(number)
 }
 
-/// The disk's time.
+/// Runs the committer as a simulated task, and adds the disk's latency.
 struct Spindle {
     simulation: Simulation,
     disk_micros: Arc<AtomicU64>,
@@ -242,7 +242,7 @@ impl DiskExecutor for Spindle {
     }
 }
 
-/// A node's event log: notes what it is told.
+/// A node's event log, which records each change in the history.
 struct EventLog {
     simulation: Simulation,
     node: NodeId,
@@ -256,14 +256,14 @@ impl NoticeSink for EventLog {
             return;
         }
         for notice in notices {
-            // Every operation is proposed by a credential of its own, `o17`, and every notice says by whom.
+            // Each operation is proposed by its own credential, such as `o17`, which the notice names in `by`.
             let by = notice.fields.get("by").and_then(|by| by.as_str()).unwrap_or_default();
-            // Those of a join name nobody, and get numbers that no operation has.
-            let of_forming = u64::MAX / 2 + revision.0;
+            // Notices about a join name no credential. They get numbers that no operation uses.
+            let fallback = u64::MAX / 2 + revision.0;
             let operation =
-                by.rsplit('o').next().and_then(|number| number.parse().ok()).unwrap_or(of_forming);
-            let told = LoggedChange { node: self.node, life: self.life, revision, operation };
-            self.simulation.lock().history.told.push(told);
+                by.rsplit('o').next().and_then(|number| number.parse().ok()).unwrap_or(fallback);
+            let change = LoggedChange { node: self.node, life: self.life, revision, operation };
+            self.simulation.lock().history.told.push(change);
         }
     }
 

@@ -1,4 +1,4 @@
-//! Two nodes and a third vote in a place that runs no code: the place with its faults, and what a leader does about voters.
+//! Two nodes with passive vote storage as the tiebreaker: the storage, its faults, and the leader's voter selection.
 
 use crate::disk::Power;
 use crate::history::Exchange;
@@ -16,24 +16,24 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use store::engine::{BoxFuture, RaftStatus, Role, VotePlaces, first_vote_record};
 
-/// Where the place is on the network.
+/// The address of the vote storage on the simulated network.
 pub(crate) const SHORE: NodeId = NodeId(900);
 
-/// A node that has not answered its leader for so long is left out: the longest wait for an election.
+/// A node that has not responded to the leader for this long loses its vote. Equals the maximum election timeout.
 const SILENCE: Duration = Duration::from_millis(300);
 
-/// Between two looks.
+/// The interval between two reconciliations of the voters.
 const LOOK: Duration = Duration::from_millis(50);
 
-/// How long one step may take.
+/// The timeout of each reconciliation step.
 const STEP: Duration = Duration::from_millis(500);
 
-/// The record and its version.
+/// The vote record and its version.
 #[derive(Default)]
 pub(crate) struct Shelf {
     version: u64,
     record: Option<Vec<u8>>,
-    /// As it was before its number was raised last.
+    /// The record as it was before its sequence number was last incremented.
     old_copy: Option<Vec<u8>>,
 }
 
@@ -52,28 +52,28 @@ fn number(record: Option<&[u8]>, pointer: &str) -> u64 {
     document.and_then(|document| document.pointer(pointer)?.as_u64()).unwrap_or(0)
 }
 
-/// Whether the third vote is in a place.
+/// Returns whether the cluster has a vote record.
 pub(crate) fn is_there(simulation: &Simulation) -> bool {
     simulation.lock().shelf.is_some()
 }
 
-/// Loses the record, or puts an old copy in its place.
+/// Deletes the record, or replaces it with a stale copy.
 pub(crate) fn break_place(simulation: &Simulation) {
     let is_lost = simulation.dice.percent(50);
-    simulation.note(format_args!("the place's record is {}", if is_lost { "lost" } else { "an old copy" }));
+    simulation.note(format_args!("the vote record is {}", if is_lost { "lost" } else { "stale" }));
     let mut inner = simulation.lock();
-    let Some(shelf) = &mut inner.shelf else { return };
-    let record = if is_lost { None } else { shelf.old_copy.clone() };
-    shelf.version += 1;
-    shelf.record = record;
+    let Some(storage) = &mut inner.shelf else { return };
+    let record = if is_lost { None } else { storage.old_copy.clone() };
+    storage.version += 1;
+    storage.record = record;
 }
 
-/// A node's way to the place, for one life of its process.
+/// The access of one incarnation of a node to the vote storage.
 pub(crate) struct Path {
     pub(crate) simulation: Simulation,
     pub(crate) from: NodeId,
     pub(crate) power: Power,
-    /// The version that this life has seen last.
+    /// The version of the record that this incarnation saw last.
     pub(crate) known: Arc<Mutex<Option<u64>>>,
 }
 
@@ -82,9 +82,9 @@ impl VotePlaces for Path {
         let (simulation, from, known) = (self.simulation.clone(), self.from, Arc::clone(&self.known));
         Box::pin(async move {
             pass(&simulation, from, SHORE).await;
-            let found = simulation.lock().shelf.as_ref().map(|shelf| (shelf.version, shelf.record.clone()));
+            let found = simulation.lock().shelf.as_ref().map(|storage| (storage.version, storage.record.clone()));
             pass(&simulation, SHORE, from).await;
-            let (version, record) = found.ok_or("there is no place")?;
+            let (version, record) = found.ok_or("there is no vote storage")?;
             *known.lock().unwrap_or_else(PoisonError::into_inner) = Some(version);
             Ok(record)
         })
@@ -99,16 +99,16 @@ impl VotePlaces for Path {
                 *known.lock().unwrap_or_else(PoisonError::into_inner) = expected;
                 return Ok(true);
             }
-            let (sent, (tell, told)) = (now(), oneshot::channel());
-            let there = simulation.clone();
-            // Once it is under way it arrives, also if its sender has given up.
+            let (sent, (sender, receiver)) = (now(), oneshot::channel());
+            let task_simulation = simulation.clone();
+            // A request in transit is still executed after its sender has timed out.
             spawn(async move {
                 if power.is_on() {
-                    pass(&there, from, SHORE).await;
-                    let _ = tell.send((now(), arrive(&there, expected, record.clone()), record));
+                    pass(&task_simulation, from, SHORE).await;
+                    let _ = sender.send((now(), arrive(&task_simulation, expected, record.clone()), record));
                 }
             });
-            let Ok((arrived, version, record)) = told.await else { return std::future::pending().await };
+            let Ok((arrived, version, record)) = receiver.await else { return std::future::pending().await };
             pass(&simulation, SHORE, from).await;
             if version.is_some() {
                 note_exchange(&simulation, from, &place, (sent, arrived), &record);
@@ -123,15 +123,15 @@ impl VotePlaces for Path {
 fn arrive(simulation: &Simulation, expected: Option<u64>, record: Vec<u8>) -> Option<u64> {
     let ignores_conditions = simulation.mutation == Some(Mutation::PlaceIgnoresConditions);
     let mut inner = simulation.lock();
-    let shelf = inner.shelf.as_mut()?;
-    if expected != Some(shelf.version) && !ignores_conditions {
+    let storage = inner.shelf.as_mut()?;
+    if expected != Some(storage.version) && !ignores_conditions {
         return None;
     }
-    shelf.put(Some(record));
-    Some(shelf.version)
+    storage.put(Some(record));
+    Some(storage.version)
 }
 
-/// Notes the word that the place has given to a leader, as of any voter.
+/// Records a leader's successful update of the vote record as an acknowledged message, as for any other voter.
 pub(crate) fn note_exchange(
     simulation: &Simulation,
     from: NodeId,
@@ -143,9 +143,9 @@ pub(crate) fn note_exchange(
     let leads = document.pointer("/body/vote/committed").and_then(Value::as_bool) == Some(true);
     let state = simulation.process(from).map(|process| process.engine.state());
     let voter =
-        state.and_then(|state| Some(state.vote_place().filter(|(_, it)| it.record == place.record)?.0));
+        state.and_then(|state| Some(state.vote_place().filter(|(_, known)| known.record == place.record)?.0));
     if let Some(to) = voter.filter(|_| leads) {
-        simulation.count("the place's word counted");
+        simulation.count("tiebreaker acknowledgements");
         let term = number(Some(record), "/body/vote/leader_id/term");
         let answer = Some((arrived, None));
         let exchange = Exchange { from, to, term, sent, arrived, back: Some(now()), answer };
@@ -153,37 +153,37 @@ pub(crate) fn note_exchange(
     }
 }
 
-/// A new record, and the command that gives its place the third vote.
+/// Creates a new vote record, and returns the command that makes it the tiebreaker.
 pub(crate) fn new_place(simulation: &Simulation) -> Command {
     let mut inner = simulation.lock();
-    let shelf = inner.shelf.get_or_insert_default();
-    let record = format!("record {}", shelf.version);
+    let storage = inner.shelf.get_or_insert_default();
+    let record = format!("record {}", storage.version);
     let place = VotePlace { at: "dir:/votes".to_owned(), credentials: None, record, number: 1 };
-    shelf.put(Some(first_vote_record(&place)));
+    storage.put(Some(first_vote_record(&place)));
     Command::SetVotePlace { place }
 }
 
-/// Does what leaders do about voters, for as long as the simulation runs.
+/// Reconciles the voters as the daemon's leader does, until the simulation ends.
 pub(crate) async fn choose_voters(simulation: Simulation) {
     let mut next_request = u64::MAX / 2;
     loop {
         sleep(LOOK).await;
         let Some(engine) = leader(&simulation) else { continue };
-        let standing = engine.raft_status();
-        if standing.has_quorum_within(SILENCE * 2) {
+        let status = engine.raft_status();
+        if status.has_quorum_within(SILENCE * 2) {
             next_request += 1;
-            step(&simulation, &engine, &standing, next_request).await;
+            step(&simulation, &engine, &status, next_request).await;
         }
     }
 }
 
-async fn step(simulation: &Simulation, engine: &SimEngine, standing: &RaftStatus, request: u64) {
+async fn step(simulation: &Simulation, engine: &SimEngine, status: &RaftStatus, request: u64) {
     let state = engine.state();
     let wanted: BTreeSet<NodeId> = state.members().map(|(id, _)| id).collect();
-    let present: BTreeSet<NodeId> = standing.voters.union(&standing.learners).copied().collect();
-    // Each is asked for again at the next look.
-    if let Some(stranger) = present.difference(&wanted).next() {
-        let _ = engine.remove_member(*stranger, STEP).await;
+    let present: BTreeSet<NodeId> = status.voters.union(&status.learners).copied().collect();
+    // A failed step is retried at the next poll.
+    if let Some(removed) = present.difference(&wanted).next() {
+        let _ = engine.remove_member(*removed, STEP).await;
         return;
     }
     if let Some(missing) = wanted.difference(&present).next() {
@@ -192,19 +192,20 @@ async fn step(simulation: &Simulation, engine: &SimEngine, standing: &RaftStatus
     }
     let Some((id, place)) = state.vote_place() else { return };
     let has_fences = simulation.lock().has_fences;
-    let is_well = if has_fences { Ok(()) } else { engine.check_vote_place(place, STEP).await };
-    let chosen = chosen(standing, &state, id, is_well.is_ok());
-    let is_lost = is_well.is_err_and(|problem| problem.contains("record"));
-    if is_lost && answers(standing, NodeId(1)) && answers(standing, NodeId(2)) {
-        simulation.count("the place was set anew");
-        let anew = crate::client::proposal(request, new_place(simulation));
-        let _ = engine.propose(anew, STEP).await;
+    let health = if has_fences { Ok(()) } else { engine.check_vote_place(place, STEP).await };
+    let chosen = chosen(status, &state, id, health.is_ok());
+    // Every error about a missing, replaced, stale or undecodable vote record contains this word.
+    let is_lost = health.is_err_and(|problem| problem.contains("record"));
+    if is_lost && answers(status, NodeId(1)) && answers(status, NodeId(2)) {
+        simulation.count("vote records recreated");
+        let recreate = crate::client::proposal(request, new_place(simulation));
+        let _ = engine.propose(recreate, STEP).await;
         return;
     }
-    if chosen == standing.voters && !standing.changing {
+    if chosen == status.voters && !status.changing {
         return;
     }
-    if chosen.contains(&id) && !standing.voters.contains(&id) && !has_fences {
+    if chosen.contains(&id) && !status.voters.contains(&id) && !has_fences {
         let Ok(number) = engine.raise_vote_number(place, STEP).await else { return };
         let raised = crate::client::proposal(request, Command::NumberVotePlace { node: id, number });
         if engine.propose(raised, STEP).await.is_err() {
@@ -212,27 +213,27 @@ async fn step(simulation: &Simulation, engine: &SimEngine, standing: &RaftStatus
         }
     }
     let count = chosen.len();
-    simulation.note(format_args!("{} wants the voters {chosen:?}", standing.node));
+    simulation.note(format_args!("{} proposes the voters {chosen:?}", status.node));
     if engine.change_voters(chosen, STEP).await.is_ok() {
-        simulation.count(if count == 1 { "a node left to vote alone" } else { "three voters again" });
+        simulation.count(if count == 1 { "changes to one voter" } else { "changes to three voters" });
     }
 }
 
-fn answers(standing: &RaftStatus, id: NodeId) -> bool {
-    let age = standing.peers.get(&id).and_then(|peer| peer.response_age);
-    id == standing.node || age.is_some_and(|age| age < SILENCE)
+fn answers(status: &RaftStatus, id: NodeId) -> bool {
+    let age = status.peers.get(&id).and_then(|peer| peer.response_age);
+    id == status.node || age.is_some_and(|age| age < SILENCE)
 }
 
-fn chosen(standing: &RaftStatus, state: &ClusterState, place: NodeId, is_well: bool) -> BTreeSet<NodeId> {
+fn chosen(status: &RaftStatus, state: &ClusterState, place: NodeId, is_healthy: bool) -> BTreeSet<NodeId> {
     let member = |id: NodeId| Member {
         id,
         domain: None,
-        votes: standing.voters.contains(&id),
-        ready: if id == place { is_well } else { answers(standing, id) && standing.is_caught_up(id) },
-        up: if id == place { is_well } else { answers(standing, id) },
+        votes: status.voters.contains(&id),
+        ready: if id == place { is_healthy } else { answers(status, id) && status.is_caught_up(id) },
+        up: if id == place { is_healthy } else { answers(status, id) },
         witness: id == place,
     };
     let members: Vec<Member> = state.members().map(|(id, _)| member(id)).collect();
-    debug_assert_eq!(standing.role, Role::Leader);
-    choose(&members, standing.node, Tiebreaker::Storage)
+    debug_assert_eq!(status.role, Role::Leader);
+    choose(&members, status.node, Tiebreaker::Storage)
 }

@@ -1,4 +1,4 @@
-//! One run: form a cluster, break it, heal it, judge it.
+//! One run: forms a cluster, injects faults, repairs them, and checks the invariants.
 
 use crate::client::{client, proposal, token, write};
 use crate::history::Held;
@@ -19,37 +19,37 @@ use openraft_rt_sim::SimRuntime;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// Clients that write at the same time.
+/// The number of concurrent clients.
 const CLIENTS: usize = 3;
 
-/// After so long without a fault the cluster must work again: some elections' time, a leader that
-/// falls silent, peers that are tried anew, a snapshot; generous, because a bound that is met by
-/// chance would be noise.
+/// The cluster must work again this long after the last fault. This covers several elections, the detection of an
+/// unresponsive leader, reconnections and a snapshot transfer. It is generous, because a tight bound would cause
+/// spurious failures.
 const CONVERGENCE_MAX: Duration = Duration::from_secs(20);
 
-/// What came of a run.
+/// The result of a run.
 #[derive(Debug)]
 pub struct Report {
-    /// The seed that everything followed from.
+    /// The seed of the run.
     pub seed: u64,
     /// The scenario's name.
     pub scenario: &'static str,
-    /// Hash of everything that happened, in its order.
+    /// The hash of all events, in order.
     pub trace: String,
-    /// What does not hold.
+    /// The violated invariants.
     pub violations: Vec<String>,
-    /// How often what happened.
+    /// The number of occurrences of each kind of event.
     pub counts: BTreeMap<&'static str, u64>,
-    /// What happened, line by line, where it was asked for.
+    /// The event log, one line per event. Empty unless it was requested.
     pub story: Vec<String>,
 }
 
 impl Report {
-    /// How to see it again.
+    /// Returns the shell command that reruns this seed and prints its event log.
     #[must_use]
     pub fn replay(&self) -> String {
         format!(
-            "STEADFAST_SEED={} STEADFAST_SCENARIO='{}' cargo xtask test -p sim tests::one_seed --no-capture",
+            "STEADFAST_SEED={} STEADFAST_SCENARIO='{}' cargo test -p sim replay_store_seed -- --ignored --nocapture",
             self.seed, self.scenario
         )
     }
@@ -57,24 +57,24 @@ impl Report {
 
 /// Runs a scenario with a seed.
 #[must_use]
-pub fn run(scenario: &Scenario, seed: u64, mutation: Option<Mutation>, tell_story: bool) -> Report {
-    let simulation = Simulation::new(seed, mutation, tell_story);
+pub fn run(scenario: &Scenario, seed: u64, mutation: Option<Mutation>, keep_log: bool) -> Report {
+    let simulation = Simulation::new(seed, mutation, keep_log);
     let mut runtime = SimRuntime::with_seed(seed);
     runtime.block_on(live(simulation.clone(), *scenario));
-    // The tasks that are left end here, before the history is read.
+    // Drop the remaining tasks before the history is read.
     drop(runtime);
     report(scenario, seed, simulation.take_results())
 }
 
 fn report(scenario: &Scenario, seed: u64, results: Results) -> Report {
-    let Results { history, mut counts, trace, story } = results;
+    let Results { history, mut counts, trace, story: log } = results;
     let terms: BTreeSet<u64> = history.leaders.iter().map(|(term, _)| *term).collect();
     let acknowledged = history.operations.values().filter(|operation| operation.answered.is_some());
     counts.insert("writes acknowledged", acknowledged.count() as u64);
     counts.insert("writes", history.operations.len() as u64);
     counts.insert("terms with a leader", terms.len() as u64);
     let violations = invariants::violations(&history);
-    Report { seed, scenario: scenario.name, trace, violations, counts, story }
+    Report { seed, scenario: scenario.name, trace, violations, counts, story: log }
 }
 
 async fn live(simulation: Simulation, scenario: Scenario) {
@@ -100,7 +100,7 @@ async fn live(simulation: Simulation, scenario: Scenario) {
     }
 }
 
-/// Three voters, before anything breaks. The third may be a witness, or no machine.
+/// Forms the cluster before any fault is injected. `third` selects the kind of the third voter.
 pub(crate) async fn form(simulation: &Simulation, third: Third) {
     let (with_witness, with_place) = (third == Third::Witness, matches!(third, Third::Place | Third::Fence));
     simulation.lock().has_fences = third == Third::Fence;
@@ -119,7 +119,7 @@ pub(crate) async fn form(simulation: &Simulation, third: Third) {
             sleep(Duration::from_millis(20)).await;
         }
         if third != Third::Node {
-            // Those whom the database does not list get everything sealed, as the third machine should.
+            // Members that the database does not list as nodes receive sealed entries. Only the third voter should.
             for admission in admission_of_second() {
                 first.engine.propose(admission, Duration::from_secs(5)).await.ok()?;
             }
@@ -146,20 +146,20 @@ pub(crate) async fn form(simulation: &Simulation, third: Third) {
 fn founding(has_third_vote: bool) -> Proposal {
     let cluster = ClusterRecord {
         id: ClusterId([1; 16]),
-        name: "sim".parse().expect("a cluster's name"),
+        name: "sim".parse().expect("valid cluster name"),
         formed: Timestamp::from_unix_ms(1),
         ca_certificate: String::new(),
         ca_key: Secret::new(""),
         heartbeat_key: Secret::new(""),
     };
-    // Third votes are of the newest version.
+    // Tiebreakers require the newest protocol version.
     let protocol = if has_third_vote { PROTOCOL.newest() } else { PROTOCOL };
     proposal(0, Command::Form { cluster, node: new_node("n1", protocol) })
 }
 
 fn new_node(name: &str, protocol: ProtocolRange) -> NewNode {
     NewNode {
-        name: name.parse().expect("a node's name"),
+        name: name.parse().expect("valid node name"),
         endpoints: Vec::new(),
         certificate: name.to_owned(),
         protocol,
@@ -168,7 +168,7 @@ fn new_node(name: &str, protocol: ProtocolRange) -> NewNode {
 }
 
 fn admission_of_second() -> [Proposal; 2] {
-    /// Numbers that no client's operation has.
+    /// Operation numbers that clients never use.
     const NUMBERS: [u64; 2] = [u64::MAX - 1, u64::MAX];
     let create = token(NUMBERS[0]);
     let Command::CreateToken { token, secret_hash, .. } = create.clone() else { unreachable!("a token") };
@@ -176,9 +176,9 @@ fn admission_of_second() -> [Proposal; 2] {
     [proposal(NUMBERS[0], create), proposal(NUMBERS[1], admit)]
 }
 
-/// Until the clients were stopped, a new write was taken, and every member shows it.
+/// Stops the clients, and waits until a new write is accepted and every member has applied it.
 async fn converge(simulation: &Simulation) {
-    // For a while beside the clients, then alone.
+    // Let the clients continue for a while after the repair.
     sleep(Duration::from_millis(500)).await;
     simulation.lock().clients_stop = true;
     loop {
@@ -198,14 +198,13 @@ async fn converge(simulation: &Simulation) {
     }
 }
 
-/// A change of voters whose proposer died half-way is completed by asking for it again: what the
-/// daemon's reconciler does.
+/// Completes a voter change whose proposer died midway by requesting it again, as the daemon's reconciler does.
 async fn complete_change(simulation: &Simulation) {
     let Some(leader) = leader(simulation) else { return };
-    let standing = leader.raft_status();
-    if standing.changing {
-        // Asked for again until it is done, so nothing depends on this one.
-        let _ = leader.change_voters(standing.voters, Duration::from_secs(1)).await;
+    let status = leader.raft_status();
+    if status.changing {
+        // The caller repeats this until the change is complete, so an error can be ignored.
+        let _ = leader.change_voters(status.voters, Duration::from_secs(1)).await;
     }
 }
 
@@ -213,9 +212,9 @@ async fn caught_up(simulation: &Simulation) -> bool {
     for _ in 0..20 {
         let states = members(simulation);
         let complete = leader(simulation).is_some_and(|leader| {
-            let standing = leader.raft_status();
+            let status = leader.raft_status();
             let witnesses = usize::from(witness::is_there(simulation) || place::is_there(simulation));
-            !standing.changing && states.len() + witnesses == standing.voters.len() + standing.learners.len()
+            !status.changing && states.len() + witnesses == status.voters.len() + status.learners.len()
         });
         if complete && states.windows(2).all(|pair| pair[0].1 == pair[1].1) {
             return true;
@@ -225,31 +224,31 @@ async fn caught_up(simulation: &Simulation) -> bool {
     false
 }
 
-/// The states of all members that run and read them.
+/// Returns the states of all running members except the witness.
 fn members(simulation: &Simulation) -> Vec<(NodeId, std::sync::Arc<ClusterState>)> {
-    let Some(standing) = leader(simulation).map(|leader| leader.raft_status()) else { return Vec::new() };
-    let member = |node: &NodeId| standing.voters.contains(node) || standing.learners.contains(node);
-    let reads = |node: &NodeId| !witness::is_one(simulation, *node);
-    let running = simulation.processes().into_iter().filter(|(node, _)| member(node) && reads(node));
+    let Some(status) = leader(simulation).map(|leader| leader.raft_status()) else { return Vec::new() };
+    let member = |node: &NodeId| status.voters.contains(node) || status.learners.contains(node);
+    let has_state = |node: &NodeId| !witness::is_one(simulation, *node);
+    let running = simulation.processes().into_iter().filter(|(node, _)| member(node) && has_state(node));
     running.map(|(node, process)| (node, process.engine.state())).collect()
 }
 
 fn why_not(simulation: &Simulation) -> String {
-    let standings = simulation.processes().into_iter().map(|(node, process)| {
-        let standing = process.engine.raft_status();
+    let statuses = simulation.processes().into_iter().map(|(node, process)| {
+        let status = process.engine.raft_status();
         format!(
             "{node:?}: {:?} term {} leader {:?} voters {:?} learners {:?} changing {} last {:?} applied {:?}",
-            standing.role,
-            standing.term,
-            standing.leader,
-            standing.voters,
-            standing.learners,
-            standing.changing,
-            standing.last_log,
-            standing.applied
+            status.role,
+            status.term,
+            status.leader,
+            status.voters,
+            status.learners,
+            status.changing,
+            status.last_log,
+            status.applied
         )
     });
-    format!("not within {CONVERGENCE_MAX:?}: {}", standings.collect::<Vec<_>>().join("; "))
+    format!("no convergence within {CONVERGENCE_MAX:?}: {}", statuses.collect::<Vec<_>>().join("; "))
 }
 
 fn held(state: &ClusterState) -> Held {

@@ -1,13 +1,13 @@
-//! The runtime of the simulation: openraft's, on machines that may stand still, and processes that may freeze
-//! and die.
+//! The async runtime of the simulation: openraft's, extended with machine stalls and with processes that can be frozen
+//! or killed.
 //!
-//! All machines at once (`stand_still`): everything that a simulated node does follows from a timer, messages
-//! included. So while a machine stands still its timers do not fire; those that would have, fire when it
-//! wakes, in any order.
+//! A stall (`stall_all_machines`) affects all machines. Every action of a simulated node, including message delivery,
+//! is triggered by a timer, so a stall is implemented by deferring timers. Timers that were due during the stall fire
+//! after it, in random order.
 //!
-//! One process alone ([`Process`]): a task that is spawned while a task of a process is polled, or by
-//! [`Process::enter`], belongs to that process. Nothing of a frozen process is polled until it thaws, and
-//! nothing of one that has ended, ever again: it is dropped where it stands, as `kill -9` leaves it.
+//! A freeze or kill affects one [`Process`]. A task belongs to a process if it is spawned by another task of that
+//! process, or inside [`Process::enter`]. The tasks of a frozen process are not polled until it resumes. The tasks of a
+//! killed process are dropped at their current await point, as with `kill -9`.
 
 use openraft::OptionalSend;
 use openraft::async_runtime::{AsyncRuntime, Instant};
@@ -21,24 +21,24 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-/// The longest time, in microseconds, from waking until what was due in the sleep runs: machines do not wake
-/// at one moment, nor does all that is on them.
+/// The maximum delay in microseconds between the end of a stall and a deferred timer. Machines and their tasks do not
+/// all resume at the same instant.
 const WAKING_MICROS: u64 = 20_000;
 
 thread_local! {
-    /// When the machines stand still: spans since the beginning of the simulation that this thread runs.
+    /// The scheduled stalls, as time ranges since the start of this thread's simulation.
     static STALLS: RefCell<Vec<Range<Duration>>> = const { RefCell::new(Vec::new()) };
 }
 
-/// A new simulation begins on this thread: no machine stands still, and there is no process.
+/// Clears this thread's stalls and processes. Must be called before each simulation.
 pub fn forget() {
     STALLS.with_borrow_mut(Vec::clear);
     ALIVE.with_borrow_mut(BTreeMap::clear);
     POLLED.set(None);
 }
 
-/// All machines will stand still. Timers that are set already do not know of it, so it must not begin before
-/// those that run now have fired.
+/// Schedules a stall of all machines. Timers that are already set are not deferred, so the stall must start after they
+/// have fired.
 pub(crate) fn stand_still(from: Duration, until: Duration) {
     STALLS.with_borrow_mut(|stalls| stalls.push(from..until));
 }
@@ -54,53 +54,53 @@ fn awake(mut deadline: SimInstant) -> SimInstant {
 }
 
 thread_local! {
-    /// Which process each machine has, and until when it is frozen.
+    /// For each machine: the incarnation of its process, and the time until which that process is frozen.
     static ALIVE: RefCell<BTreeMap<u64, (u64, Duration)>> = const { RefCell::new(BTreeMap::new()) };
-    /// Whose task is being polled.
+    /// The process whose task is being polled.
     static POLLED: Cell<Option<Process>> = const { Cell::new(None) };
 }
 
-/// A process on a machine. There is one at a time on each.
+/// A simulated process. Each machine runs at most one at a time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Process {
     /// The machine.
     pub machine: u64,
-    /// Which of its processes, by number.
+    /// The sequence number of this process on its machine.
     pub life: u64,
 }
 
 impl Process {
-    /// It is the one that runs on its machine from now on.
+    /// Makes this the running process of its machine.
     pub fn begin(self) {
         ALIVE.with_borrow_mut(|alive| alive.insert(self.machine, (self.life, Duration::ZERO)));
     }
 
-    /// No process runs on a machine any more.
+    /// Kills the process of a machine.
     pub fn end(machine: u64) {
         ALIVE.with_borrow_mut(|alive| alive.remove(&machine));
     }
 
-    /// Whatever runs on a machine does nothing before that moment, since the beginning of the simulation.
+    /// Freezes the process of a machine until the given time since the start of the simulation.
     pub fn freeze(machine: u64, until: Duration) {
         ALIVE.with_borrow_mut(|alive| {
-            if let Some((_, thaws)) = alive.get_mut(&machine) {
-                *thaws = until.max(*thaws);
+            if let Some((_, frozen_until)) = alive.get_mut(&machine) {
+                *frozen_until = until.max(*frozen_until);
             }
         });
     }
 
-    /// What is spawned in there belongs to it.
-    pub fn enter<T>(self, what: impl FnOnce() -> T) -> T {
+    /// Calls `body`. Tasks that it spawns belong to this process.
+    pub fn enter<T>(self, body: impl FnOnce() -> T) -> T {
         let before = POLLED.replace(Some(self));
-        let result = what();
+        let result = body();
         POLLED.set(before);
         result
     }
 
-    /// Nothing: it has ended. Otherwise until when it is frozen.
+    /// Returns the time until which this process is frozen, or `None` if it was killed.
     fn thaws(self) -> Option<Duration> {
         ALIVE.with_borrow(|alive| {
-            alive.get(&self.machine).filter(|(life, _)| *life == self.life).map(|(_, thaws)| *thaws)
+            alive.get(&self.machine).filter(|(incarnation, _)| *incarnation == self.life).map(|(_, frozen_until)| *frozen_until)
         })
     }
 }
@@ -118,13 +118,13 @@ impl<F: Future> Future for OfProcess<F> {
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<F::Output> {
         let this = self.get_mut();
         loop {
-            let Some(thaws) = this.process.thaws() else {
+            let Some(frozen_until) = this.process.thaws() else {
                 this.thaw = None;
                 this.process.enter(|| this.task = None);
                 return Poll::Pending;
             };
             let now = SimInstant::now();
-            let left = thaws.saturating_sub(now.elapsed_since_start());
+            let left = frozen_until.saturating_sub(now.elapsed_since_start());
             if left.is_zero() && this.thaw.is_none() {
                 break;
             }
@@ -144,7 +144,7 @@ impl<F: Future> Future for OfProcess<F> {
     }
 }
 
-/// The runtime. openraft's in everything but its timers, and whose task is polled when.
+/// openraft's simulation runtime, except that timers respect stalls and tasks respect the state of their process.
 #[derive(Debug)]
 pub struct Machines(SimRuntime);
 
@@ -212,11 +212,11 @@ impl AsyncRuntime for Machines {
         self.0.block_on(future)
     }
 
-    fn spawn_blocking<F, T>(what: F) -> impl Future<Output = Result<T, std::io::Error>> + Send
+    fn spawn_blocking<F, T>(task: F) -> impl Future<Output = Result<T, std::io::Error>> + Send
     where
         F: FnOnce() -> T + Send + 'static,
         T: Send + 'static,
     {
-        SimRuntime::spawn_blocking(what)
+        SimRuntime::spawn_blocking(task)
     }
 }

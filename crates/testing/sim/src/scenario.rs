@@ -1,37 +1,37 @@
-//! What is tried, and the defects that are re-introduced to try the oracles.
+//! The fault scenarios, and the mutations that test the oracles.
 
 use crate::disk::SimDisk;
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
 use std::time::Duration;
 use store::engine::EngineSettings;
 
-/// The third voter of a simulation. Beside two nodes, who votes is chosen as in the daemon, and not by the dice.
+/// The kind of the third voter. In two-node clusters, voters are selected as in the daemon instead of at random.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Third {
-    /// A node like the others.
+    /// An ordinary node.
     Node,
     /// A witness.
     Witness,
-    /// A record in a place that runs no code.
+    /// A vote record in passive storage.
     Place,
     /// The fence devices of the two nodes.
     Fence,
-    /// Nobody: one of the two nodes votes, and hands its vote over.
+    /// No tiebreaker: one of the two nodes is the only voter, and can hand its vote over.
     Absent,
 }
 
-/// A kind of trouble: how likely each fault is in a step, in proportion.
+/// A mix of faults. Each fault field is the relative weight of that fault in a step.
 #[derive(Debug, Clone, Copy)]
 pub struct Scenario {
-    /// What happens.
+    /// The name, by which `STEADFAST_SCENARIO` selects the scenario.
     pub name: &'static str,
-    /// Faults, one after the other.
+    /// The number of steps. Each injects at most one fault.
     pub steps: u64,
-    /// The longest time between two, in milliseconds.
+    /// The maximum time between two steps, in milliseconds.
     pub pause_ms: u64,
-    /// Cuts of the network: one node, two halves, one direction; and healing.
+    /// Network partitions (one node, two halves, or one direction) and their repair.
     pub network: u64,
-    /// Losses, delays and repeated messages.
+    /// Lost, delayed and duplicated messages.
     pub weather: u64,
     /// Power cuts inside transactions.
     pub power: u64,
@@ -39,17 +39,17 @@ pub struct Scenario {
     pub kills: u64,
     /// Disks that are slow, full, or fail a sync.
     pub disks: u64,
-    /// Members that join, vote, lose their vote and are removed; leadership that is handed over.
+    /// Membership changes (joins, promotions, demotions and removals) and leadership transfers.
     pub members: u64,
-    /// All machines standing still at once.
+    /// Simultaneous stalls of all machines.
     pub stalls: u64,
-    /// Nothing: the cluster works for a while.
+    /// Steps without a fault.
     pub calm: u64,
-    /// Losses of the record that is the third vote.
+    /// Loss or rollback of the vote record.
     pub places: u64,
     /// The third voter.
     pub third: Third,
-    /// What its runs must have met, all together, to be worth anything.
+    /// The events that must occur across all seeds. Without them the scenario would not test what it is meant to.
     pub meets: &'static [&'static str],
 }
 
@@ -70,11 +70,11 @@ const NOTHING: Scenario = Scenario {
     meets: &[],
 };
 
-/// Every kind of trouble.
+/// All scenarios.
 pub const SCENARIOS: [Scenario; 11] = [
     Scenario {
-        name: "network: cut in halves, one way, lossy, late and repeating",
-        // Long enough for a cut to cost the leader its lease, and the others an election.
+        name: "network: partitions, one-way cuts, loss, delay and duplication",
+        // Long enough for a partition to expire the leader's lease and for the other nodes to hold an election.
         pause_ms: 900,
         network: 8,
         weather: 4,
@@ -82,30 +82,30 @@ pub const SCENARIOS: [Scenario; 11] = [
         ..NOTHING
     },
     Scenario {
-        name: "power: cut in the middle of transactions, processes killed",
+        name: "power: power loss during transactions, and killed processes",
         power: 6,
         kills: 4,
         meets: &["power lost or processes killed", "restarts", "snapshots sent"],
         ..NOTHING
     },
     Scenario {
-        name: "disks: slow, full, failing a sync, and then losing power",
+        name: "disks: slow, full or failing syncs, followed by power loss",
         disks: 8,
         power: 2,
-        meets: &["engines stopped by their disk", "power lost or processes killed", "restarts"],
+        meets: &["engines stopped by disk errors", "power lost or processes killed", "restarts"],
         ..NOTHING
     },
     Scenario {
-        name: "members: joining, voting, leaving, handing over, while nodes die",
+        name: "members: membership changes and leadership transfers while nodes crash",
         members: 8,
         kills: 2,
         power: 1,
-        meets: &["learners added", "voters changed", "members removed", "leadership handed over", "restarts"],
+        meets: &["learners added", "voters changed", "members removed", "leadership transfers", "restarts"],
         ..NOTHING
     },
     Scenario {
-        // What a forgotten vote needs to do harm: candidates that meet, and voters that restart.
-        name: "elections: voters die while they vote",
+        // A lost vote is harmful only with competing candidates and voters that restart.
+        name: "elections: voters crash during elections",
         steps: 50,
         pause_ms: 120,
         network: 2,
@@ -115,7 +115,7 @@ pub const SCENARIOS: [Scenario; 11] = [
         ..NOTHING
     },
     Scenario {
-        name: "everything at once",
+        name: "all faults",
         network: 4,
         weather: 2,
         power: 2,
@@ -123,12 +123,12 @@ pub const SCENARIOS: [Scenario; 11] = [
         disks: 3,
         members: 6,
         steps: 26,
-        meets: &["engines stopped by their disk", "power lost or processes killed", "members removed"],
+        meets: &["engines stopped by disk errors", "power lost or processes killed", "members removed"],
         ..NOTHING
     },
     Scenario {
-        // What a lease granted too long, or a wait that ends too early, needs to be seen.
-        name: "leases: leaders cut off while answers are under way, replaced, and restarted",
+        // These faults expose a lease that lasts too long, or a wait that ends too early.
+        name: "leases: leaders are partitioned with responses in flight, replaced and restarted",
         pause_ms: 900,
         network: 8,
         weather: 6,
@@ -138,15 +138,15 @@ pub const SCENARIOS: [Scenario; 11] = [
         calm: 1,
         meets: &[
             "leases renewed",
-            "terms with evidence of the older ones",
+            "first commits of a term",
             "leaders replaced",
             "restarts",
-            "machines stood still",
+            "machine stalls",
         ],
         ..NOTHING
     },
     Scenario {
-        name: "two nodes and a witness: cut off, restarted, without power, one after the other",
+        name: "two nodes and a witness: partitions, restarts and power loss",
         steps: 26,
         pause_ms: 1_200,
         network: 6,
@@ -155,8 +155,8 @@ pub const SCENARIOS: [Scenario; 11] = [
         kills: 6,
         third: Third::Witness,
         meets: &[
-            "a node left to vote alone",
-            "three voters again",
+            "changes to one voter",
+            "changes to three voters",
             "the witness led",
             "power lost or processes killed",
             "restarts",
@@ -165,7 +165,7 @@ pub const SCENARIOS: [Scenario; 11] = [
         ..NOTHING
     },
     Scenario {
-        name: "two nodes and a record: cut off, restarted, without power, the record slow, lost or restored",
+        name: "two nodes and vote storage: partitions, restarts, power loss, and a slow, lost or stale record",
         steps: 26,
         pause_ms: 1_200,
         network: 6,
@@ -175,17 +175,17 @@ pub const SCENARIOS: [Scenario; 11] = [
         places: 1,
         third: Third::Place,
         meets: &[
-            "a node left to vote alone",
-            "three voters again",
-            "the place's word counted",
-            "the place was set anew",
+            "changes to one voter",
+            "changes to three voters",
+            "tiebreaker acknowledgements",
+            "vote records recreated",
             "power lost or processes killed",
             "restarts",
         ],
         ..NOTHING
     },
     Scenario {
-        name: "two nodes and fence devices: cut off, restarted, without power, fences whose answer is lost",
+        name: "two nodes and fence devices: partitions, restarts, power loss and lost fence responses",
         steps: 26,
         pause_ms: 1_200,
         network: 6,
@@ -194,11 +194,11 @@ pub const SCENARIOS: [Scenario; 11] = [
         kills: 6,
         calm: 4,
         third: Third::Fence,
-        meets: &["a node left to vote alone", "three voters again", "nodes fenced", "restarts"],
+        meets: &["changes to one voter", "changes to three voters", "nodes fenced", "restarts"],
         ..NOTHING
     },
     Scenario {
-        name: "two nodes and nothing else: the vote is handed over while they are cut off and restarted",
+        name: "two nodes without a tiebreaker: vote handovers during partitions and restarts",
         steps: 14,
         pause_ms: 700,
         network: 3,
@@ -207,40 +207,40 @@ pub const SCENARIOS: [Scenario; 11] = [
         kills: 2,
         calm: 5,
         third: Third::Absent,
-        meets: &["a node left to vote alone", "the only vote was handed over", "leases renewed", "restarts"],
+        meets: &["changes to one voter", "vote handovers", "leases renewed", "restarts"],
         ..NOTHING
     },
 ];
 
-/// A known defect, put into a simulated part.
+/// A known defect, injected into a simulated component.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mutation {
     /// Every other sync does nothing.
     SyncLies,
     /// Syncs return before the data is durable.
     AcknowledgeBeforeFlush,
-    /// Writing what is there already writes nothing: what the store writes back when it opens a file
-    /// would then not make durable what a failed sync left in the cache alone.
+    /// The disk discards writes of unchanged data. The store's write-back on open then fails to persist data that a
+    /// failed sync left only in the cache.
     WriteBackSkipped,
-    /// A restarted node has forgotten the vote that it gave last.
+    /// A restarted node loses its last vote.
     VoteForgotten,
-    /// A leader dates its quorum by when the answers arrived, not by when what they answer was sent.
+    /// A leader timestamps its quorum with the arrival of the responses instead of the sending of the requests.
     MarkAtArrival,
-    /// Voters do not note whom they answered when.
+    /// Voters do not record their responses to leaders.
     AnswersUnnoted,
-    /// The place with the third vote replaces its record whatever it is by then.
+    /// The vote storage ignores the expected version when it replaces the record.
     PlaceIgnoresConditions,
-    /// A cache answers for that place without asking it.
+    /// A cache acknowledges writes without forwarding them to the vote storage.
     PlaceAnswersFromCache,
-    /// A fence counts although its device has not answered.
+    /// A fence counts as successful although the device did not respond.
     UnknownFenceCounts,
-    /// A node fences before its database knows its present life.
+    /// A node fences its peer before the database contains its current incarnation.
     FenceOfUnknownLife,
-    /// A fence goes on counting when the other node is heard of again.
+    /// A fence remains valid after the fenced node has made contact again.
     FenceOutlastsContact,
 }
 
-/// Timers as on a fast network, and snapshots so often that every run has many.
+/// Returns timers for a fast network, and a snapshot interval short enough that every run takes many snapshots.
 #[must_use]
 pub fn settings() -> EngineSettings {
     let ms = Duration::from_millis;
@@ -251,32 +251,31 @@ pub fn settings() -> EngineSettings {
     }
 }
 
-/// Puts the vote back that the file held when it was looked at the last time: the node starts as if
-/// it had never given its last vote. Only where that contradicts nothing else in the file, or the
-/// store would refuse the file, which is no test of the oracles.
+/// Restores the vote that the file contained at the previous call, so that the node starts without its last vote. Does
+/// nothing if the old vote contradicts the log: the store would reject such a file, which would not test the oracles.
 pub(crate) fn forget_vote(disk: &SimDisk, old_vote: &mut Option<Vec<u8>>) {
     const SINGLE: TableDefinition<&str, &[u8]> = TableDefinition::new("steadfast");
     const LOG: TableDefinition<u64, &[u8]> = TableDefinition::new("log");
     let (file, power) = disk.open();
     let Ok(database) = Database::builder().create_with_backend(file) else { return };
-    let look = || -> Result<_, redb::Error> {
+    let read_vote = || -> Result<_, redb::Error> {
         let transaction = database.begin_read()?;
         let vote = transaction.open_table(SINGLE)?.get("vote")?.map(|record| record.value().to_vec());
         let last = transaction.open_table(LOG)?.last()?.map(|(_, record)| record.value().to_vec());
         Ok((vote, last))
     };
-    let put = |vote: &[u8]| -> Result<(), redb::Error> {
+    let write_vote = |vote: &[u8]| -> Result<(), redb::Error> {
         let transaction = database.begin_write()?;
         transaction.open_table(SINGLE)?.insert("vote", vote)?;
         Ok(transaction.commit()?)
     };
-    if let Ok((Some(vote), last)) = look() {
+    if let Ok((Some(vote), last)) = read_vote() {
         let log_term = last.map_or(0, |entry| number(&entry, "/body/log_id/leader_id"));
         if let Some(old) = old_vote.as_deref()
             && number(old, "/body/leader_id/term") >= log_term
         {
-            // A disk that fails meanwhile fails the start as well.
-            let _ = put(old);
+            // If the disk fails here, the subsequent start fails too.
+            let _ = write_vote(old);
         }
         *old_vote = Some(vote);
     }
@@ -284,7 +283,7 @@ pub(crate) fn forget_vote(disk: &SimDisk, old_vote: &mut Option<Vec<u8>>) {
     power.cut();
 }
 
-/// A number in a record, behind its checksum of 16 bytes.
+/// Reads a number from a stored record, which is a 16-byte checksum followed by JSON.
 fn number(record: &[u8], pointer: &str) -> u64 {
     let document: Option<serde_json::Value> =
         record.get(16..).and_then(|json| serde_json::from_slice(json).ok());

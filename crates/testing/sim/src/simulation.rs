@@ -21,58 +21,58 @@ use store::engine::{Engine, EngineSettings, PositionNote};
 
 pub(crate) type SimEngine = Engine<Machines>;
 
-/// One simulation. Clones are the same one.
+/// A handle to a simulation. Clones share the same state.
 #[derive(Clone)]
 pub(crate) struct Simulation {
     pub(crate) dice: Dice,
-    /// For what only looks on, and must not change what is thrown for the rest.
+    /// A separate generator for observers, whose draws must not affect the rest of the run.
     pub(crate) dice_aside: Dice,
     pub(crate) mutation: Option<Mutation>,
     inner: Arc<Mutex<Inner>>,
 }
 
-/// The lock is never held across an await, and there is one thread: it is there for the types.
+/// The mutable state. The mutex only satisfies trait bounds: there is one thread, and it is never held across an await.
 pub(crate) struct Inner {
     pub(crate) machines: BTreeMap<NodeId, Machine>,
     pub(crate) weather: Weather,
-    /// The place with the third vote, if that runs no code.
+    /// The vote storage, if the tiebreaker has a vote record.
     pub(crate) shelf: Option<Shelf>,
-    /// Whether fence devices have the third vote, and not that place.
+    /// Whether the fence devices are the tiebreaker instead of the vote storage.
     pub(crate) has_fences: bool,
-    /// What engines are started with.
+    /// The settings for newly started engines.
     pub(crate) settings: EngineSettings,
     pub(crate) history: History,
     pub(crate) next_operation: u64,
     pub(crate) next_node: u64,
-    /// Clients go on until this is set.
+    /// Clients stop writing when this is set.
     pub(crate) clients_stop: bool,
-    /// How often what happened.
+    /// The number of occurrences of each kind of event.
     pub(crate) counts: BTreeMap<&'static str, u64>,
     trace: Hasher,
-    /// Kept only where somebody reads it.
+    /// The event log. Kept only on request.
     story: Option<Vec<String>>,
 }
 
-/// A node's hardware, and the process that runs on it, if one does.
+/// A node's hardware, and its process if one is running.
 pub(crate) struct Machine {
     pub(crate) disk: SimDisk,
-    /// How long a transaction takes, in microseconds at most.
+    /// The maximum latency of a transaction, in microseconds.
     pub(crate) disk_micros: Arc<AtomicU64>,
     pub(crate) lives: u32,
     pub(crate) is_witness: bool,
     pub(crate) process: Option<Process>,
-    /// What the node has noted of what it acknowledged; it outlives the process.
+    /// The node's record of its last acknowledged position. It survives a restart of the process.
     pub(crate) note: Note,
-    /// An older vote, for the mutation that forgets one.
+    /// An earlier vote, for the `VoteForgotten` mutation.
     pub(crate) old_vote: Option<Vec<u8>>,
 }
 
-/// A place beside the disk.
+/// A position note, which is stored separately from the disk.
 #[derive(Clone, Default)]
 pub(crate) struct Note(Arc<Mutex<Option<Vec<u8>>>>);
 
 impl Note {
-    /// The machine has started anew.
+    /// Clears the note, as a reboot does.
     pub(crate) fn forget(&self) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).take();
     }
@@ -98,7 +98,7 @@ pub(crate) struct Process {
 }
 
 impl Simulation {
-    pub(crate) fn new(seed: u64, mutation: Option<Mutation>, tell_story: bool) -> Self {
+    pub(crate) fn new(seed: u64, mutation: Option<Mutation>, keep_log: bool) -> Self {
         runtime::forget();
         let inner = Inner {
             machines: BTreeMap::new(),
@@ -112,43 +112,43 @@ impl Simulation {
             clients_stop: false,
             counts: BTreeMap::new(),
             trace: Hasher::new(),
-            story: tell_story.then(Vec::new),
+            story: keep_log.then(Vec::new),
         };
-        let (dice, dice_aside) = (Dice::new(seed), Dice::new(!seed));
-        Self { dice, dice_aside, mutation, inner: Arc::new(Mutex::new(inner)) }
+        let (rng, observer_rng) = (Dice::new(seed), Dice::new(!seed));
+        Self { dice: rng, dice_aside: observer_rng, mutation, inner: Arc::new(Mutex::new(inner)) }
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, Inner> {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Notes an event in the trace, by which two runs are compared.
+    /// Adds an event to the trace hash, by which runs are compared, and to the event log if one is kept.
     pub(crate) fn note(&self, event: fmt::Arguments) {
         let at = now();
         let mut inner = self.lock();
         inner.trace.update(&at.to_be_bytes()).update(event.to_string().as_bytes());
-        if let Some(story) = &mut inner.story {
-            story.push(format!("{:>9.3} ms  {event}", at as f64 / 1e6));
+        if let Some(log) = &mut inner.story {
+            log.push(format!("{:>9.3} ms  {event}", at as f64 / 1e6));
         }
     }
 
-    /// Counts something that a simulation must have met to be worth anything.
-    pub(crate) fn count(&self, what: &'static str) {
-        *self.lock().counts.entry(what).or_default() += 1;
+    /// Counts an event for the check of [`crate::Scenario::required_events`].
+    pub(crate) fn count(&self, event: &'static str) {
+        *self.lock().counts.entry(event).or_default() += 1;
     }
 
-    pub(crate) fn alarm(&self, what: String) {
-        self.note(format_args!("ALARM {what}"));
-        self.lock().history.alarms.push(what);
+    pub(crate) fn alarm(&self, message: String) {
+        self.note(format_args!("ALARM {message}"));
+        self.lock().history.alarms.push(message);
     }
 
-    /// The process on a node, while its power is on.
+    /// Returns the process of a node, if it is running.
     pub(crate) fn process(&self, node: NodeId) -> Option<Process> {
         let inner = self.lock();
         inner.machines.get(&node)?.process.clone().filter(|process| process.power.is_on())
     }
 
-    /// Every running process.
+    /// Returns all running processes.
     pub(crate) fn processes(&self) -> Vec<(NodeId, Process)> {
         let nodes: Vec<NodeId> = self.lock().machines.keys().copied().collect();
         nodes.into_iter().filter_map(|node| Some((node, self.process(node)?))).collect()
@@ -165,7 +165,7 @@ impl Simulation {
     }
 }
 
-/// What is left when a simulation has ended.
+/// The data that remains after a simulation has ended.
 pub(crate) struct Results {
     pub(crate) history: History,
     pub(crate) counts: BTreeMap<&'static str, u64>,
@@ -173,7 +173,7 @@ pub(crate) struct Results {
     pub(crate) story: Vec<String>,
 }
 
-/// Nanoseconds since the simulation began.
+/// Returns the nanoseconds since the start of the simulation.
 pub(crate) fn now() -> Nanos {
     SimInstant::now().elapsed_since_start().as_nanos() as Nanos
 }
@@ -182,7 +182,7 @@ pub(crate) async fn sleep(time: Duration) {
     Machines::sleep(time).await;
 }
 
-/// Runs a task that ends by itself.
+/// Spawns a detached task.
 pub(crate) fn spawn(task: impl Future<Output = ()> + Send + 'static) {
     drop(Machines::spawn(task));
 }

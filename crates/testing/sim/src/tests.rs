@@ -1,13 +1,14 @@
-//! The simulations, and the defects that they have to notice.
+//! The simulation tests, and the mutation tests that check their oracles.
 //!
-//! One binary with the library: what the store and openraft compile to for the simulated runtime is large.
+//! They are compiled into the library's test binary, because instantiating the store and openraft for the simulated
+//! runtime generates a large amount of code.
 
-#![allow(clippy::unwrap_used, reason = "a helper of a test fails its test")]
+#![allow(clippy::unwrap_used, reason = "a panic in a test helper fails the test")]
 #![allow(
     clippy::disallowed_methods,
     clippy::print_stdout,
     clippy::print_stderr,
-    reason = "seeds come from the environment, and what they showed is printed"
+    reason = "seeds are read from the environment, and results are printed"
 )]
 
 mod cluster;

@@ -1,4 +1,4 @@
-//! Two nodes and a witness: who votes is chosen as in the daemon, and the witness does what its process does.
+//! Two nodes and a witness: selects voters as the daemon does, and runs the election logic of the witness process.
 
 use crate::simulation::{SimEngine, Simulation, sleep};
 use membership::voters::{Member, Tiebreaker, choose};
@@ -6,26 +6,26 @@ use model::NodeId;
 use std::time::Duration;
 use store::engine::Role;
 
-/// A node that has not answered its leader for so long counts as down.
+/// A node that has not responded to the leader for this long is considered down.
 const SILENCE: Duration = Duration::from_millis(900);
 
-/// Between two looks.
+/// The interval between two reconciliations of the voters.
 const LOOK: Duration = Duration::from_millis(50);
 
-/// How long a change of voters may take before it is asked for again.
+/// The timeout of a voter change, after which it is retried.
 const CHANGE: Duration = Duration::from_millis(500);
 
-/// Whether a machine is a witness.
+/// Returns whether a machine is a witness.
 pub(crate) fn is_one(simulation: &Simulation, node: NodeId) -> bool {
     simulation.lock().machines.get(&node).is_some_and(|machine| machine.is_witness)
 }
 
-/// Whether there is a witness.
+/// Returns whether the cluster has a witness.
 pub(crate) fn is_there(simulation: &Simulation) -> bool {
     simulation.lock().machines.values().any(|machine| machine.is_witness)
 }
 
-/// Does what leaders and the witness do about voters, for as long as the simulation runs.
+/// Runs the voter management of the leader and the witness until the simulation ends.
 pub(crate) async fn choose_voters(simulation: Simulation) {
     loop {
         sleep(LOOK).await;
@@ -39,7 +39,8 @@ pub(crate) async fn choose_voters(simulation: Simulation) {
     }
 }
 
-/// Two nodes without a third vote: the leader votes alone, and now and then hands over as a daemon does that stops.
+/// For two nodes without a tiebreaker: the leader is the only voter, and occasionally hands its vote over, as a daemon
+/// does when it shuts down.
 pub(crate) async fn move_only_vote(simulation: Simulation) {
     loop {
         sleep(LOOK).await;
@@ -51,7 +52,7 @@ pub(crate) async fn move_only_vote(simulation: Simulation) {
                 continue;
             };
             if engine.promote_partner(CHANGE).await && engine.transfer_leadership(partner).await.is_ok() {
-                simulation.count("the only vote was handed over");
+                simulation.count("vote handovers");
             }
         }
     }
@@ -65,30 +66,30 @@ async fn attend(simulation: &Simulation, witness: &SimEngine) {
 }
 
 async fn lead(simulation: &Simulation, leader: &SimEngine) {
-    let standing = leader.raft_status();
-    if standing.role != Role::Leader || !standing.has_quorum_within(SILENCE) {
+    let status = leader.raft_status();
+    if status.role != Role::Leader || !status.has_quorum_within(SILENCE) {
         return;
     }
-    let answers = |id: NodeId| {
-        let age = standing.peers.get(&id).and_then(|peer| peer.response_age);
-        id == standing.node || age.is_some_and(|age| age < SILENCE)
+    let is_responsive = |id: NodeId| {
+        let age = status.peers.get(&id).and_then(|peer| peer.response_age);
+        id == status.node || age.is_some_and(|age| age < SILENCE)
     };
     let member = |id: &NodeId| Member {
         id: *id,
         domain: None,
-        votes: standing.voters.contains(id),
-        ready: answers(*id) && standing.is_caught_up(*id),
-        up: answers(*id),
+        votes: status.voters.contains(id),
+        ready: is_responsive(*id) && status.is_caught_up(*id),
+        up: is_responsive(*id),
         witness: is_one(simulation, *id),
     };
-    let members: Vec<Member> = standing.voters.union(&standing.learners).map(member).collect();
-    let chosen = choose(&members, standing.node, Tiebreaker::Witness);
-    if chosen == standing.voters && !standing.changing {
+    let members: Vec<Member> = status.voters.union(&status.learners).map(member).collect();
+    let chosen = choose(&members, status.node, Tiebreaker::Witness);
+    if chosen == status.voters && !status.changing {
         return;
     }
     let count = chosen.len();
-    simulation.note(format_args!("{} wants the voters {chosen:?}", standing.node));
+    simulation.note(format_args!("{} proposes the voters {chosen:?}", status.node));
     if leader.change_voters(chosen, CHANGE).await.is_ok() {
-        simulation.count(if count == 1 { "a node left to vote alone" } else { "three voters again" });
+        simulation.count(if count == 1 { "changes to one voter" } else { "changes to three voters" });
     }
 }

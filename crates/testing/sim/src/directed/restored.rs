@@ -1,4 +1,5 @@
-//! A disk that goes back: restored from a backup, or one that had reported writes too early.
+//! Tests with a disk that reverts to an older state, because it was restored from a backup or acknowledged writes
+//! before they were durable.
 
 use super::{SOON, engine, has_quorum, play, until};
 use crate::client::write;
@@ -8,33 +9,33 @@ use model::NodeId;
 use std::time::Duration;
 use store::engine::EngineStopReason;
 
-/// What is on a node's disk, while nothing is written.
+/// Returns the contents of a node's disk. No write may be in progress.
 fn backup(simulation: &Simulation, node: NodeId) -> Vec<u8> {
     simulation.lock().machines[&node].disk.content()
 }
 
 fn kill(simulation: &Simulation, nodes: &[NodeId]) {
     for node in nodes {
-        simulation.process(*node).expect("it runs").power.cut();
+        simulation.process(*node).expect("the node is running").power.cut();
     }
     simulation.bury_the_dead();
 }
 
-/// Changes that the leader and one follower have, while the other one is away; then the leader is lost, and the follower's
-/// disk goes back to before the changes. Returns the leader, and how far it was.
+/// Commits changes on the leader and one follower while the other follower is down. Then kills the leader, reverts the
+/// first follower's disk to before the changes, and starts both followers. Returns the old leader and its revision.
 async fn lose_changes(simulation: &Simulation, is_rebooted: bool) -> (NodeId, model::Revision) {
     let leads = leader(simulation).unwrap();
-    let standing = leads.raft_status();
-    let others: Vec<NodeId> = standing.voters.iter().copied().filter(|node| *node != standing.node).collect();
-    let [follower, away] = others[..] else { panic!("three nodes vote") };
-    kill(simulation, &[away]);
+    let status = leads.raft_status();
+    let others: Vec<NodeId> = status.voters.iter().copied().filter(|node| *node != status.node).collect();
+    let [follower, offline] = others[..] else { panic!("expected three voters") };
+    kill(simulation, &[offline]);
     sleep(Duration::from_millis(500)).await;
     let before = backup(simulation, follower);
     for _ in 0..5 {
         assert!(write(simulation, 20).await);
     }
     let revision = leads.state().revision;
-    kill(simulation, &[standing.node, follower]);
+    kill(simulation, &[status.node, follower]);
     {
         let inner = simulation.lock();
         let machine = &inner.machines[&follower];
@@ -44,26 +45,26 @@ async fn lose_changes(simulation: &Simulation, is_rebooted: bool) -> (NodeId, mo
         }
     }
     simulation.start(follower).await;
-    simulation.start(away).await;
-    (standing.node, revision)
+    simulation.start(offline).await;
+    (status.node, revision)
 }
 
 #[test]
-fn a_restored_node_elects_nobody_who_lacks_what_it_had_acknowledged() {
+fn restored_node_does_not_elect_candidate_without_acknowledged_writes() {
     play(|simulation| async move {
-        let (has_all, revision) = lose_changes(&simulation, false).await;
+        let (old_leader, revision) = lose_changes(&simulation, false).await;
         for _ in 0..SOON.as_millis() / 10 {
             sleep(Duration::from_millis(10)).await;
-            assert!(leader(&simulation).is_none(), "it would lack the changes");
+            assert!(leader(&simulation).is_none(), "this leader would lack the changes");
         }
         let lost =
-            simulation.processes().iter().filter(|(_, it)| it.engine.raft_status().lost.is_some()).count();
-        assert_eq!(lost, 1, "the restored one says so");
-        simulation.start(has_all).await;
-        until("the one that has them leads", || leader(&simulation).is_some_and(|it| has_quorum(&it))).await;
-        until("all have them", || {
-            simulation.processes().iter().all(|(_, it)| {
-                it.engine.state().revision >= revision && it.engine.raft_status().lost.is_none()
+            simulation.processes().iter().filter(|(_, process)| process.engine.raft_status().lost.is_some()).count();
+        assert_eq!(lost, 1, "the restored node must report the loss");
+        simulation.start(old_leader).await;
+        until("a leader with the changes", || leader(&simulation).is_some_and(|engine| has_quorum(&engine))).await;
+        until("all nodes have the changes", || {
+            simulation.processes().iter().all(|(_, process)| {
+                process.engine.state().revision >= revision && process.engine.raft_status().lost.is_none()
             })
         })
         .await;
@@ -71,20 +72,21 @@ fn a_restored_node_elects_nobody_who_lacks_what_it_had_acknowledged() {
     });
 }
 
-/// The limit: where the machine was started anew as well, nobody who is there can know. Whoever has the changes does.
+/// A known limit: if the machine was also rebooted, no running node can detect the loss. The node that has the changes
+/// detects it when it returns.
 #[test]
-fn changes_are_lost_if_a_machine_with_a_disk_that_went_back_was_rebooted_and_the_others_were_away() {
+fn writes_are_lost_if_restored_node_was_rebooted_and_only_other_holder_is_down() {
     play(|simulation| async move {
-        let (had_all, revision) = lose_changes(&simulation, true).await;
-        until("they elect a leader", || leader(&simulation).is_some_and(|it| has_quorum(&it))).await;
+        let (old_leader, revision) = lose_changes(&simulation, true).await;
+        until("a new leader", || leader(&simulation).is_some_and(|engine| has_quorum(&engine))).await;
         assert!(leader(&simulation).unwrap().state().revision < revision);
-        // It cannot follow them, and must not act as if it could.
-        simulation.start(had_all).await;
+        // The old leader's log has diverged, so it must stop instead of following.
+        simulation.start(old_leader).await;
         for _ in 0..8 {
             assert!(write(&simulation, 20).await);
         }
-        until("the one that had them notices it", || {
-            matches!(engine(&simulation, had_all).raft_status().stopped, Some(EngineStopReason::Diverged))
+        until("the old leader detects the divergence", || {
+            matches!(engine(&simulation, old_leader).raft_status().stopped, Some(EngineStopReason::Diverged))
         })
         .await;
         assert!(write(&simulation, 20).await);
@@ -92,16 +94,16 @@ fn changes_are_lost_if_a_machine_with_a_disk_that_went_back_was_rebooted_and_the
 }
 
 #[test]
-fn a_leader_notices_a_follower_whose_disk_went_back_and_sends_it_what_it_lacks() {
+fn leader_detects_restored_follower_and_resends_entries() {
     play(|simulation| async move {
         let leads = leader(&simulation).unwrap();
-        let standing = leads.raft_status();
-        let follower = *standing.voters.iter().find(|node| **node != standing.node).unwrap();
+        let status = leads.raft_status();
+        let follower = *status.voters.iter().find(|node| **node != status.node).unwrap();
         let before = backup(&simulation, follower);
         for _ in 0..4 {
             assert!(write(&simulation, 20).await);
         }
-        until("the follower has them", || engine(&simulation, follower).state() == leads.state()).await;
+        until("the follower is caught up", || engine(&simulation, follower).state() == leads.state()).await;
         kill(&simulation, &[follower]);
         {
             let inner = simulation.lock();
@@ -110,20 +112,20 @@ fn a_leader_notices_a_follower_whose_disk_went_back_and_sends_it_what_it_lacks()
         }
         simulation.start(follower).await;
         assert!(write(&simulation, 20).await);
-        until("the follower has them again", || engine(&simulation, follower).state() == leads.state()).await;
+        until("the follower is repaired", || engine(&simulation, follower).state() == leads.state()).await;
         assert!(leads.raft_status().peers[&follower].lost.is_some());
     });
 }
 
 #[test]
-fn a_vote_that_a_restored_disk_has_forgotten_is_put_back() {
+fn vote_lost_by_restore_is_recovered() {
     play(|simulation| async move {
         let old = leader(&simulation).unwrap().raft_status();
         let voter = *old.voters.iter().find(|node| **node != old.node).unwrap();
         let before = backup(&simulation, voter);
         let next = *old.voters.iter().find(|node| ![old.node, voter].contains(node)).unwrap();
         engine(&simulation, old.node).transfer_leadership(next).await.unwrap();
-        until("another term", || engine(&simulation, voter).raft_status().leader == Some(next)).await;
+        until("the next leader", || engine(&simulation, voter).raft_status().leader == Some(next)).await;
         let term = engine(&simulation, voter).raft_status().term;
         assert!(term > old.term);
         kill(&simulation, &[old.node, voter, next]);

@@ -1,4 +1,4 @@
-//! Machines that stand still, all at once, in the default profile.
+//! Tests in which all machines stall at the same time, with the timers of the default profile.
 
 use super::{another_leads, engine, play_with, until};
 use crate::client::write;
@@ -23,10 +23,10 @@ fn default() -> EngineSettings {
     }
 }
 
-/// Long enough that every timer which is set now has fired, and that the nodes were punctual before.
+/// The time before a stall. Long enough for all pending timers to fire, and for the nodes to have run without delays.
 const BEFORE: Duration = Duration::from_secs(3);
 
-/// Lets all machines stand still once, and returns when they wake.
+/// Stalls all machines once, and returns when they resume.
 async fn freeze(span: Duration) {
     let from = Duration::from_nanos(now()) + BEFORE;
     stand_still(from, from + span);
@@ -35,14 +35,14 @@ async fn freeze(span: Duration) {
     }
 }
 
-/// Who leads what, as every node has it.
+/// Returns the term and the leader according to each node.
 fn beliefs(simulation: &Simulation) -> Vec<(u64, Option<NodeId>)> {
-    let standing = |(_, process): (NodeId, crate::simulation::Process)| process.engine.raft_status();
+    let status = |(_, process): (NodeId, crate::simulation::Process)| process.engine.raft_status();
     simulation
         .processes()
         .into_iter()
-        .map(standing)
-        .map(|standing| (standing.term, standing.leader))
+        .map(status)
+        .map(|status| (status.term, status.leader))
         .collect()
 }
 
@@ -51,7 +51,8 @@ fn has_quorum(engine: &SimEngine) -> bool {
 }
 
 #[test]
-fn nodes_that_stand_still_all_at_once_elect_nobody_when_they_wake() {
+#[ignore = "cargo xtask test"]
+fn simultaneous_stall_causes_no_election() {
     for span in [150, 250, 350, 450, 600, 750, 900, 1_000, 1_150, 1_300, 2_500] {
         play_with(default(), 20, |simulation| async move {
             let before = beliefs(&simulation);
@@ -68,7 +69,7 @@ fn nodes_that_stand_still_all_at_once_elect_nobody_when_they_wake() {
 }
 
 #[test]
-fn a_leader_that_does_not_wake_with_the_others_is_replaced() {
+fn leader_that_does_not_resume_after_stall_is_replaced() {
     play_with(default(), 20, |simulation| async move {
         let node = leader(&simulation).unwrap().raft_status().node;
         let from = Duration::from_nanos(now()) + BEFORE;
@@ -77,43 +78,44 @@ fn a_leader_that_does_not_wake_with_the_others_is_replaced() {
         simulation.process(node).unwrap().power.cut();
         simulation.bury_the_dead();
         sleep(ms(10)).await;
-        let woke = now();
-        until("another leads", || another_leads(&simulation, node)).await;
-        // Elections are held for two heartbeats, and then one is called after the longest time-out.
-        let usual = default().election_max * 2 + default().heartbeat * 2;
-        assert!(Duration::from_nanos(now() - woke) < usual, "{} ns", now() - woke);
+        let resumed_at = now();
+        until("a new leader", || another_leads(&simulation, node)).await;
+        // Elections are suppressed for two heartbeats. One then starts within the maximum election timeout.
+        let limit = default().election_max * 2 + default().heartbeat * 2;
+        assert!(Duration::from_nanos(now() - resumed_at) < limit, "{} ns", now() - resumed_at);
     });
 }
 
 #[test]
-fn a_leader_that_is_lost_is_replaced_in_the_usual_time() {
+#[ignore = "cargo xtask test"]
+fn earlier_stall_does_not_delay_replacement_of_lost_leader() {
     let split = AtomicU64::new(0);
     play_with(default(), 50, |simulation| {
         let split = &split;
         async move {
             let old = leader(&simulation).unwrap().raft_status();
-            // They have stood still before, and are held to be awake.
+            // The nodes stall once, and then run long enough to count as recovered.
             freeze(ms(900)).await;
             sleep(BEFORE).await;
             simulation.process(old.node).unwrap().power.cut();
             simulation.bury_the_dead();
             let lost = now();
-            until("another leads", || another_leads(&simulation, old.node)).await;
-            // Two that ask for votes in the same moment elect nobody, and one asks again.
+            until("a new leader", || another_leads(&simulation, old.node)).await;
+            // Two simultaneous candidates split the vote, which requires another election.
             let term = beliefs(&simulation).into_iter().map(|(term, _)| term).max().unwrap();
             let elections = u32::try_from(term - old.term).unwrap();
             split.fetch_add(u64::from(elections - 1), Ordering::Relaxed);
-            // A follower that heard it just before, and then the elections; a message or two, and a look.
-            let usual = default().election_max * (1 + elections) + ms(50);
-            assert!(Duration::from_nanos(now() - lost) < usual, "{} ns", now() - lost);
+            // One timeout since the last contact with the leader, one per election, and slack for messages and polling.
+            let limit = default().election_max * (1 + elections) + ms(50);
+            assert!(Duration::from_nanos(now() - lost) < limit, "{} ns", now() - lost);
         }
     });
-    // One in a hundred.
+    // About 1 % of elections end in a split vote.
     assert!(split.into_inner() <= 2);
 }
 
 #[test]
-fn nodes_that_stand_still_again_and_again_elect_all_the_same() {
+fn repeated_stalls_do_not_prevent_election() {
     play_with(default(), 20, |simulation| async move {
         let node = leader(&simulation).unwrap().raft_status().node;
         let from = Duration::from_nanos(now()) + BEFORE;
@@ -123,20 +125,20 @@ fn nodes_that_stand_still_again_and_again_elect_all_the_same() {
         sleep(BEFORE).await;
         simulation.process(node).unwrap().power.cut();
         simulation.bury_the_dead();
-        until("another leads", || another_leads(&simulation, node)).await;
+        until("a new leader", || another_leads(&simulation, node)).await;
     });
 }
 
 #[test]
-fn leadership_is_handed_over_right_after_a_stall() {
+fn leadership_transfer_works_immediately_after_stall() {
     play_with(default(), 10, |simulation| async move {
         freeze(ms(900)).await;
-        let (old, woke) = (leader(&simulation).unwrap(), now());
+        let (old, resumed_at) = (leader(&simulation).unwrap(), now());
         until("a quorum again", || has_quorum(&old)).await;
         let (node, voters) = (old.raft_status().node, old.raft_status().voters);
         let to = *voters.iter().find(|voter| **voter != node).unwrap();
         old.transfer_leadership(to).await.unwrap();
-        until("it leads", || engine(&simulation, to).leading_term().is_some()).await;
-        assert!(Duration::from_nanos(now() - woke) < default().heartbeat * 2, "while elections are held");
+        until("the target leads", || engine(&simulation, to).leading_term().is_some()).await;
+        assert!(Duration::from_nanos(now() - resumed_at) < default().heartbeat * 2, "the transfer was delayed");
     });
 }

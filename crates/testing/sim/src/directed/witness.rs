@@ -1,4 +1,4 @@
-//! A witness alone has what was acknowledged: it leads until a node has it too.
+//! If only the witness has an acknowledged write, it leads until a node has that write too.
 
 use super::{SOON, cut, engine, until};
 use crate::client::{proposal, token};
@@ -15,12 +15,12 @@ use store::engine::Role;
 const WITNESS: NodeId = NodeId(3);
 
 #[test]
-fn a_change_that_only_the_witness_has_reaches_the_other_node_through_it() {
+fn witness_relays_write_to_surviving_node() {
     for seed in 0..10 {
         let simulation = Simulation::new(seed, None, false);
         SimRuntime::with_seed(seed).block_on(async {
             form(&simulation, Third::Witness).await;
-            until("a node leads", || leader(&simulation).is_some_and(|it| it.raft_status().node != WITNESS))
+            until("a node leads", || leader(&simulation).is_some_and(|leader| leader.raft_status().node != WITNESS))
                 .await;
             let first = leader(&simulation).unwrap();
             let lost = first.raft_status().node;
@@ -34,12 +34,12 @@ fn a_change_that_only_the_witness_has_reaches_the_other_node_through_it() {
             cut(&simulation, |_, _| false);
 
             spawn(witness::choose_voters(simulation.clone()));
-            let leads = || leader(&simulation).map(|it| it.raft_status().node);
+            let leads = || leader(&simulation).map(|leader| leader.raft_status().node);
             until("the other node leads", || leads() == Some(other)).await;
-            let has_it = || engine(&simulation, other).state().tokens.len() == 2;
-            until("it has the change", has_it).await;
+            let has_write = || engine(&simulation, other).state().tokens.len() == 2;
+            until("the other node has the write", has_write).await;
             assert_eq!(engine(&simulation, WITNESS).raft_status().role, Role::Follower, "seed {seed}");
-            assert!(engine(&simulation, WITNESS).state().tokens.is_empty(), "a witness reads nothing");
+            assert!(engine(&simulation, WITNESS).state().tokens.is_empty(), "a witness cannot read the data");
         });
         let results = simulation.take_results();
         assert!(results.counts["the witness led"] > 0, "seed {seed}");

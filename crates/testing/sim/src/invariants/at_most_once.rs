@@ -1,21 +1,22 @@
-//! No write happens twice, whatever was retried: a change has one revision, and leaves one trace.
+//! No write is applied twice, despite retries: each operation has one revision and one effect.
 
 use crate::history::History;
 use std::collections::BTreeMap;
 
 pub(super) fn check(history: &History) -> Result<(), String> {
-    let mut made = BTreeMap::new();
-    for told in &history.told {
-        let revision = *made.entry(told.operation).or_insert(told.revision);
-        if revision != told.revision {
-            return Err(format!("{} was made at {revision:?} and at {:?}", told.operation, told.revision));
+    let mut revisions = BTreeMap::new();
+    for change in &history.told {
+        let revision = *revisions.entry(change.operation).or_insert(change.revision);
+        if revision != change.revision {
+            let (operation, second) = (change.operation, change.revision);
+            return Err(format!("operation {operation} was applied at {revision:?} and at {second:?}"));
         }
     }
-    for (node, held) in &history.end.members {
-        let mut traces = held.traces.clone();
-        traces.sort_unstable();
-        if let Some(twice) = traces.windows(2).find(|pair| pair[0] == pair[1]) {
-            return Err(format!("{} left two traces on {node:?}", twice[0]));
+    for (node, member) in &history.end.members {
+        let mut applied = member.traces.clone();
+        applied.sort_unstable();
+        if let Some(twice) = applied.windows(2).find(|pair| pair[0] == pair[1]) {
+            return Err(format!("operation {} has two effects on {node:?}", twice[0]));
         }
     }
     Ok(())

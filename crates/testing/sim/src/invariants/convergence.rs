@@ -1,5 +1,5 @@
-//! After faults heal, the cluster takes writes again within the time that the run allows, and its
-//! members hold the same state.
+//! After all faults are repaired, the cluster accepts writes again within the run's timeout, and all members have the
+//! same state.
 
 use crate::history::History;
 
@@ -7,11 +7,11 @@ pub(super) fn check(history: &History) -> Result<(), String> {
     history.end.converged.clone()?;
     let mut members = history.end.members.iter();
     let Some((first, expected)) = members.next() else { return Err("there are no members".to_owned()) };
-    for (node, held) in members {
-        if held.hash != expected.hash {
+    for (node, member) in members {
+        if member.hash != expected.hash {
             return Err(format!(
                 "{first:?} ({:?}) and {node:?} ({:?}) differ",
-                expected.revision, held.revision
+                expected.revision, member.revision
             ));
         }
     }

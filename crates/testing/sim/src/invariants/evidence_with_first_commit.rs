@@ -1,12 +1,12 @@
-//! Once a leader has committed an entry of its term, a majority has told it when it last answered an older one.
+//! When a leader commits the first entry of its term, it has evidence about older leaders from a majority of voters.
 
 use crate::history::History;
 
 pub(super) fn check(history: &History) -> Result<(), String> {
-    for began in &history.began {
-        for voters in &began.electorates {
-            if voters.intersection(&began.told).count() * 2 <= voters.len() {
-                return Err(format!("no majority of {voters:?} has told: {began:?}"));
+    for commit in &history.began {
+        for voters in &commit.electorates {
+            if voters.intersection(&commit.told).count() * 2 <= voters.len() {
+                return Err(format!("no majority of {voters:?} has sent evidence: {commit:?}"));
             }
         }
     }

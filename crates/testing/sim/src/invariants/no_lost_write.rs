@@ -1,27 +1,27 @@
-//! An acknowledged write is there in the end, on every member.
+//! Every acknowledged write is in the final state of every member.
 
 use crate::history::{Answer, History};
 use std::collections::BTreeSet;
 
 pub(super) fn check(history: &History) -> Result<(), String> {
-    let told: BTreeSet<_> = history.told.iter().map(|told| (told.revision, told.operation)).collect();
+    let logged: BTreeSet<_> = history.told.iter().map(|change| (change.revision, change.operation)).collect();
     for (number, operation) in &history.operations {
         let Some((_, Answer::Done(revision))) = operation.answered else { continue };
-        // Some node told its event log of it, at that revision: at least the one that answered.
-        if !told.contains(&(revision, *number)) {
+        // At least the node that responded must have logged the change at that revision.
+        if !logged.contains(&(revision, *number)) {
             return Err(format!(
-                "{} {number} was acknowledged at {revision:?}, and nobody knows of it",
+                "{} {number} was acknowledged at {revision:?}, but no node logged it",
                 operation.what
             ));
         }
-        for (node, held) in &history.end.members {
-            if held.revision < revision {
+        for (node, member) in &history.end.members {
+            if member.revision < revision {
                 return Err(format!(
-                    "{number} was acknowledged at {revision:?}, {node:?} is at {:?}",
-                    held.revision
+                    "operation {number} was acknowledged at {revision:?}, but {node:?} is at {:?}",
+                    member.revision
                 ));
             }
-            if operation.what != "configure" && !held.traces.contains(number) {
+            if operation.what != "configure" && !member.traces.contains(number) {
                 return Err(format!(
                     "{} {number}, acknowledged at {revision:?}, is not on {node:?}",
                     operation.what

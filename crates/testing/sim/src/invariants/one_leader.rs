@@ -1,4 +1,4 @@
-//! A term has one leader at most.
+//! A term has at most one leader.
 
 use crate::history::History;
 use std::collections::BTreeMap;

@@ -1,4 +1,4 @@
-//! What is acknowledged before another begins comes before it; and no two changes share a revision.
+//! A write that is acknowledged before another one starts has a lower revision, and no two writes share a revision.
 
 use crate::history::{Answer, History};
 
@@ -14,16 +14,16 @@ pub(super) fn check(history: &History) -> Result<(), String> {
         })
         .collect();
     done.sort_unstable();
-    // Going up the revisions, the latest beginning so far: nothing further up may have been
-    // acknowledged before that.
+    // The latest start time among the lower revisions. No write with a higher revision may have been acknowledged
+    // before that time.
     let mut latest = (0, 0);
     for (at, (revision, invoked, answered, number)) in done.iter().enumerate() {
         if at > 0 && done[at - 1].0 == *revision {
-            return Err(format!("{number} and {} are both {revision:?}", done[at - 1].3));
+            return Err(format!("operations {number} and {} both have {revision:?}", done[at - 1].3));
         }
         if *answered < latest.0 {
             return Err(format!(
-                "{number} ({revision:?}) was acknowledged before {} began, which is before it",
+                "operation {number} ({revision:?}) was acknowledged before {} started, but is ordered after it",
                 latest.1
             ));
         }

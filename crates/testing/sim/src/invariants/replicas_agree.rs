@@ -1,29 +1,29 @@
-//! Replicas that applied the same show the same: at one revision there is one change, and after one
-//! last decision there is one state, byte for byte.
+//! Replicas that applied the same entries have the same state: each revision has one change, and states with the same
+//! last operation are identical byte for byte.
 
 use crate::history::History;
 use std::collections::BTreeMap;
 
 pub(super) fn check(history: &History) -> Result<(), String> {
     let mut changes = BTreeMap::new();
-    for told in &history.told {
-        let (operation, first) = *changes.entry(told.revision).or_insert((told.operation, told.node));
-        if operation != told.operation {
-            let (revision, node) = (told.revision, told.node);
+    for change in &history.told {
+        let (operation, first) = *changes.entry(change.revision).or_insert((change.operation, change.node));
+        if operation != change.operation {
+            let (revision, node) = (change.revision, change.node);
             return Err(format!(
-                "{revision:?} is {operation} on {first:?} and {} on {node:?}",
-                told.operation
+                "{revision:?} is operation {operation} on {first:?}, but {} on {node:?}",
+                change.operation
             ));
         }
     }
     let mut states = BTreeMap::new();
-    for seen in &history.seen {
+    for observed in &history.seen {
         let (hash, revision, first) =
-            *states.entry(seen.last).or_insert((seen.hash, seen.revision, seen.node));
-        if hash != seen.hash {
+            *states.entry(observed.last).or_insert((observed.hash, observed.revision, observed.node));
+        if hash != observed.hash {
             return Err(format!(
-                "after {} the state of {first:?} ({revision:?}) and of {:?} ({:?}) differ",
-                seen.last, seen.node, seen.revision
+                "after operation {}, the states of {first:?} ({revision:?}) and {:?} ({:?}) differ",
+                observed.last, observed.node, observed.revision
             ));
         }
     }

@@ -1,10 +1,10 @@
-//! When a leader says that the leases of its predecessors have ended, they have, whenever they were granted.
+//! A leader's wait for the leases of its predecessors ends after all of them expire, including those granted later.
 
 use crate::history::{History, Renewal};
 use std::collections::BTreeMap;
 
 pub(super) fn check(history: &History) -> Result<(), String> {
-    // By term: the lease that ends last.
+    // For each term: the lease that expires last.
     let mut last: BTreeMap<u64, &Renewal> = BTreeMap::new();
     for renewal in &history.renewals {
         let latest = last.entry(renewal.term).or_insert(renewal);
@@ -14,7 +14,7 @@ pub(super) fn check(history: &History) -> Result<(), String> {
     }
     for wait in &history.waits {
         if let Some((_, lease)) = last.range(..wait.term).find(|(_, lease)| lease.until > wait.over) {
-            return Err(format!("{wait:?}, and there was {lease:?}"));
+            return Err(format!("{wait:?} ends before {lease:?}"));
         }
     }
     Ok(())

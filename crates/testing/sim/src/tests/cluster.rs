@@ -1,26 +1,26 @@
-//! Everything real in a bad world: planner, executor, runners, leases, membership and the whole database
-//! (openraft, the machine, redb), on nodes whose daemons freeze and die, whose machines stall and lose power,
-//! whose clocks drift and jump, whose disks are slow, fail and fill up, on a network that loses, delays and is
-//! cut in every way, with resources that fail, hang, crash and cannot be stopped.
+//! A simulation of the whole cluster: the production planner, executor, runners, leases, membership and database
+//! (openraft, the state machine and redb) under faults. Daemons freeze and are killed; machines stall and lose power;
+//! clocks drift and jump; disks are slow, fail and fill up; the network loses and delays messages and is partitioned;
+//! resources fail, hang, crash and cannot be stopped. Meanwhile, an administrator moves and stops groups, drains nodes,
+//! and edits the cluster configuration (`Fault::Edit`).
 //!
-//! Everything follows from a seed. The code under test is the real one. Around it, imitated as small as they
-//! can be and still go wrong like the real ones: two networks (`net`), disks (`crate::disk`), the kernel's gates,
-//! watchdogs and the monitors (`machine`, `watchdog`, `monitor`), and the daemon's I/O (`shell` and `leading` drive the
-//! state machines of `execution`; `database` opens and closes the engine as the daemon does). A node's tasks run in a
-//! [`crate::runtime::Process`], which can stand still or die between any two steps. `faults` is everything that
-//! is done to them. The `oracle` stands outside.
+//! Each run is determined by its seed. The environment of the production code is simulated as simply as possible while
+//! keeping its failure modes: two networks (`net`), disks (`crate::disk`), lease gates, watchdogs and resource monitors
+//! (`machine`, `watchdog`, `monitor`), and the daemon's I/O. `daemon` and `leading` drive the state machines of
+//! `execution`, and `database` opens and closes the engine as the daemon does. A node's tasks run in a
+//! [`crate::runtime::Process`], which can be frozen or killed between any two steps. `faults` injects the faults. The
+//! `oracle` is independent of the code under test.
 //!
-//! In a quarter of the worlds the gates are of nftables (`timeouts`). In an eighth, the file sets no option, and nodes
-//! report gates, watchdogs and shared storage that differ (`equipment`). `writers` judges which nodes write to that
-//! storage, and `losses` how long a group is away after the loss of its node. `link_faults` checks liveness and alarms
-//! under lasting faults of one direction or one protocol. `forecast` compares the forecast with what then happens.
-//! `fencing` gives the nodes fence devices, and a group that only a fence frees.
+//! A quarter of the seeds use nftables gates (`nftables`). In an eighth, the cluster configuration sets no options, and
+//! nodes report differing gates, watchdogs and shared storage (`equipment`). `writers` checks which nodes write to that
+//! storage, and `losses` checks a group's downtime after the loss of its node. `link_faults` checks liveness and alarms
+//! under permanent faults of one direction or one protocol. `forecast` compares the forecast with the actual outcome.
+//! `fencing` adds fence devices, and a group that can be taken over only after fencing.
 //!
-//! `cases` runs thousands of seeds. `broken` puts known bugs back in, one at a time, and asks how many seeds
-//! the oracle needs to see each.
+//! `cases` runs the seeds. `mutations` injects known bugs, one at a time, and expects the oracle to detect each.
 //!
-//! What it does not have: joining and leaving members, clones with primaries, more than
-//! one failure of the guards at once (a monitor dies only while nothing else keeps its successor away).
+//! Not simulated: members that join or leave, clones with primaries, and the simultaneous failure of several protection
+//! mechanisms (a monitor crashes only while nothing else delays its replacement).
 
 mod broken;
 mod cases;

@@ -3,7 +3,7 @@
 use crate::{SCENARIOS, run};
 use std::process::Command;
 
-/// Asks a child for its traces instead of testing.
+/// Set for the child process, which prints its traces instead of comparing them.
 const CHILD: &str = "STEADFAST_SIM_PRINT_TRACES";
 
 fn traces() -> Vec<String> {
@@ -12,19 +12,21 @@ fn traces() -> Vec<String> {
 }
 
 #[test]
-fn the_same_seed_gives_the_same_trace_in_every_process() {
+#[ignore = "cargo xtask test"]
+fn same_seed_gives_same_trace_in_every_process() {
     let here = traces();
     if std::env::var_os(CHILD).is_some() {
         println!("traces: {}", here.join(" "));
         return;
     }
-    assert_eq!(here, traces(), "within one process");
-    // Another process has other addresses, another hash seed, other threads.
-    let me = std::env::current_exe().unwrap();
-    let test = "tests::determinism::the_same_seed_gives_the_same_trace_in_every_process";
-    let child = Command::new(me).args(["--exact", test, "--nocapture"]).env(CHILD, "1").output().unwrap();
+    assert_eq!(here, traces(), "the traces differ within one process");
+    // Another process has different addresses, hash seeds and threads.
+    let program = std::env::current_exe().unwrap();
+    let test = "tests::determinism::same_seed_gives_same_trace_in_every_process";
+    let args = ["--exact", test, "--include-ignored", "--nocapture"];
+    let child = Command::new(program).args(args).env(CHILD, "1").output().unwrap();
     let printed = String::from_utf8_lossy(&child.stdout);
     assert!(printed.contains(&format!("traces: {}", here.join(" "))), "{here:?} and {printed}");
-    // Different seeds differ, or the trace would prove nothing.
+    // Different seeds must give different traces, or equal traces would prove nothing.
     assert_ne!(here[5], run(&SCENARIOS[5], 7, None, false).trace);
 }

@@ -1,7 +1,7 @@
-//! Known defects, re-introduced in a simulated part: the oracles must notice, within some seeds.
+//! Mutation tests: each injects a known defect into a simulated component, and expects the oracles to detect it.
 //!
-//! Each is noticed by the oracle that is there for its harm, not by any: a cluster that merely
-//! stops would hide a defect as well as show it.
+//! Each test names the oracles that cover the specific harm of its defect. Accepting any violation would be too weak,
+//! because a cluster that merely stops making progress does not show that harm.
 
 use crate::{Mutation, SCENARIOS, run};
 
@@ -12,82 +12,93 @@ const LEASES: usize = 6;
 const PLACE: usize = 8;
 const FENCE: usize = 9;
 
-/// What a client or a neighbour sees of a disk that forgets.
+/// The oracles that detect a disk which loses acknowledged writes.
 const FORGETTING: &[&str] = &["no lost write", "replicas agree"];
 
-/// A change of the code can make it another seed that shows a defect; none needs more than these.
+/// The limit of the search. A code change can alter which seed detects a mutation.
 const SEEDS_MAX: u64 = 600;
 
-/// Runs seeds until one of these oracles notices: the one that last showed it first, then others.
-fn caught(mutation: Mutation, scenario: usize, oracles: &[&str], last: u64) {
-    for seed in std::iter::once(last).chain(0..SEEDS_MAX) {
+/// Asserts that one of `oracles` detects the mutation. `known_seed` detected it most recently, and is tried first.
+fn caught(mutation: Mutation, scenario: usize, oracles: &[&str], known_seed: u64) {
+    for seed in std::iter::once(known_seed).chain(0..SEEDS_MAX) {
         let report = run(&SCENARIOS[scenario], seed, Some(mutation), false);
-        let noticed = |violation: &&String| oracles.iter().any(|oracle| violation.starts_with(oracle));
-        if let Some(violation) = report.violations.iter().find(noticed) {
+        let is_expected = |violation: &&String| oracles.iter().any(|oracle| violation.starts_with(oracle));
+        if let Some(violation) = report.violations.iter().find(is_expected) {
             println!("{mutation:?}: seed {seed}: {violation}");
             return;
         }
     }
-    panic!("{mutation:?}: {SEEDS_MAX} seeds, and none of {oracles:?} noticed");
+    panic!("{mutation:?} was not detected by any of {oracles:?} in {SEEDS_MAX} seeds");
 }
 
 #[test]
-fn a_disk_whose_sync_does_nothing_at_times_is_noticed() {
+#[ignore = "cargo xtask test"]
+fn skipped_sync_is_detected() {
     caught(Mutation::SyncLies, POWER, FORGETTING, 21);
 }
 
 #[test]
-fn an_acknowledgement_before_the_flush_is_noticed() {
+#[ignore = "cargo xtask test"]
+fn acknowledgement_before_flush_is_detected() {
     caught(Mutation::AcknowledgeBeforeFlush, DISKS, FORGETTING, 37);
 }
 
 #[test]
-fn a_failed_sync_that_is_not_made_good_before_the_file_is_trusted_is_noticed() {
+#[ignore = "cargo xtask test"]
+fn missing_write_back_after_failed_sync_is_detected() {
     caught(Mutation::WriteBackSkipped, DISKS, &["no alarm"], 4);
 }
 
 #[test]
-fn a_vote_that_is_forgotten_at_a_restart_is_noticed() {
-    caught(Mutation::VoteForgotten, ELECTIONS, &["one leader"], 59);
+#[ignore = "cargo xtask test"]
+fn vote_lost_at_restart_is_detected() {
+    caught(Mutation::VoteForgotten, ELECTIONS, &["one leader"], 72);
 }
 
 #[test]
-fn a_quorum_dated_by_the_arrival_of_its_answers_is_noticed() {
-    caught(Mutation::MarkAtArrival, LEASES, &["a quorum behind leases"], 0);
+#[ignore = "cargo xtask test"]
+fn quorum_timestamped_at_response_arrival_is_detected() {
+    caught(Mutation::MarkAtArrival, LEASES, &["lease quorum"], 0);
     caught(Mutation::MarkAtArrival, LEASES, &["waits outlast leases"], 3);
 }
 
 #[test]
-fn a_voter_that_does_not_note_whom_it_answered_is_noticed() {
-    caught(Mutation::AnswersUnnoted, LEASES, &["voters tell the truth"], 0);
+#[ignore = "cargo xtask test"]
+fn voter_that_does_not_record_responses_is_detected() {
+    caught(Mutation::AnswersUnnoted, LEASES, &["truthful evidence"], 0);
     caught(Mutation::AnswersUnnoted, LEASES, &["waits outlast leases"], 0);
 }
 
 #[test]
-fn a_place_that_replaces_a_record_which_another_has_changed_is_noticed() {
+#[ignore = "cargo xtask test"]
+fn vote_storage_without_conditional_writes_is_detected() {
     // An overwritten vote keeps a replaced leader in office, or elects two in one term. The latter is much rarer.
     caught(Mutation::PlaceIgnoresConditions, PLACE, SPLIT, 37);
 }
 
 #[test]
-fn a_cache_that_answers_for_the_place_is_noticed() {
-    caught(Mutation::PlaceAnswersFromCache, PLACE, &["a quorum behind leases"], 0);
+#[ignore = "cargo xtask test"]
+fn cache_in_front_of_vote_storage_is_detected() {
+    caught(Mutation::PlaceAnswersFromCache, PLACE, &["lease quorum"], 0);
 }
 
-/// What a node does harm with that has a vote which it should not have.
+/// The oracles that detect a split brain, which results if a node obtains a vote that it must not have.
 const SPLIT: &[&str] = &["no lost write", "replicas agree", "one leader", "real-time order", "no alarm"];
 
 #[test]
-fn a_fence_that_counts_without_an_answer_is_noticed() {
-    caught(Mutation::UnknownFenceCounts, FENCE, SPLIT, 0);
+#[ignore = "cargo xtask test"]
+fn unconfirmed_fence_is_detected() {
+    caught(Mutation::UnknownFenceCounts, FENCE, SPLIT, 29);
 }
 
 #[test]
-fn a_node_that_fences_before_it_has_met_the_other_is_noticed() {
+#[ignore = "cargo xtask test"]
+fn fence_by_unrecorded_incarnation_is_detected() {
     caught(Mutation::FenceOfUnknownLife, FENCE, SPLIT, 0);
 }
 
 #[test]
-fn a_fence_that_counts_after_the_other_node_is_back_is_noticed() {
-    caught(Mutation::FenceOutlastsContact, FENCE, SPLIT, 0);
+#[ignore = "cargo xtask test"]
+fn fence_that_counts_after_peer_returns_is_detected() {
+    caught(Mutation::FenceOutlastsContact, FENCE, SPLIT, 39);
 }

@@ -1,8 +1,8 @@
-//! Known bugs, put back in one at a time: each in the imitated shells, none in the product. What the oracle
-//! does not see within so many seeds, it would not see in the product either.
+//! Mutation tests: known bugs are injected, one at a time, into the simulated daemon and never into the product. A bug
+//! that the oracle misses here would also be missed in the product.
 //!
-//! Bugs that need several rare things at once are put back in where a search is exhaustive or narrower: the model
-//! and the simulation of `lease`, and the tests of `lease::bound` and `execution::runner`.
+//! Bugs that need several rare events to coincide are covered by exhaustive or narrower searches: the model check and
+//! the simulation of `lease`, and the tests of `lease::bound` and `execution::runner`.
 
 use crate::tests::cluster::faults::Fault;
 use crate::tests::cluster::specification::index;
@@ -15,95 +15,95 @@ use model::{GroupName, NodeId};
 use planner::Takeover;
 use resource_api::ResourceId;
 
-/// What is done wrong.
+/// An injected bug.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Broken {
     Nothing,
-    /// A lease counts from the moment at which its grant is received.
+    /// A lease starts when its grant is received.
     FromReceipt,
-    /// The bound has no ε.
+    /// The bound omits the in-flight time ε.
     NoInFlight,
-    /// A watchdog is fed whatever could not be stopped in time.
+    /// The watchdog is fed although a group was not stopped by its deadline.
     FedWhatIsOverdue,
-    /// A leader takes the gates of programs for enough, whatever storage nodes report.
+    /// The leader relies on process gates regardless of the shared storage that nodes report.
     SharedStorageIgnored,
-    /// A leader relies on gates of programs that nodes do not have.
+    /// The leader relies on process gates that nodes do not have.
     MissingGateIgnored,
     /// A group is started when its ownership is proposed.
     StartBeforeCommit,
-    /// The authority grants without a majority behind it.
+    /// The authority grants leases without a quorum.
     NoQuorum,
-    /// A group is given to somebody else while it is held.
+    /// A group is assigned to another node without being revoked first.
     RevocationSkipped,
-    /// A node releases when it begins to stop.
+    /// A node releases a group when it begins to stop it.
     ReleasedBeforeStopped,
-    /// Monitors do nothing when a deadline has passed, and start what is late.
+    /// Monitors neither stop resources at the lease deadline nor reject starts after it.
     MonitorIgnoresDeadline,
-    /// What is written into a gate is how much is left, not until when.
+    /// The gate gets a relative timeout instead of an absolute deadline.
     RelativeDeadline,
-    /// A takeover is timed on the wall clock.
+    /// The takeover wait is measured on the wall clock.
     TakeoverByWallClock,
-    /// A new leader does not wait for what older ones have granted.
+    /// A new leader does not wait for the leases of its predecessors.
     EvidenceIgnored,
-    /// It believes itself alone.
+    /// A new leader uses only its own evidence.
     EvidenceOfOne,
-    /// A voter answers an older leader after it has told a new one.
+    /// A voter keeps responding to the old leader after it has reported to the new one.
     VoterAnswersBoth,
-    /// A restarted daemon numbers its requests as if it were still the same life.
+    /// A restarted daemon reuses its previous incarnation in lease requests.
     SameLife,
-    /// A node follows orders for any ownership of a group that it has.
+    /// A node executes orders for any generation of a group that it owns.
     OrdersOfAnyGeneration,
-    /// A leader uses every node whose heartbeats arrive. Only a lasting fault shows it: see `link_faults`.
+    /// The leader uses every node whose heartbeats arrive. Only a permanent fault exposes this; see `link_faults`.
     HeartbeatsTrusted,
 }
 
 impl Broken {
-    /// Each with a seed that shows it.
+    /// Each mutation with the seed that detected it most recently, which is tried first.
     const ALL: [(Self, u64); 17] = [
-        (Self::FromReceipt, 2),
-        (Self::NoInFlight, 257),
-        (Self::FedWhatIsOverdue, 40),
+        (Self::FromReceipt, 0),
+        (Self::NoInFlight, 400),
+        (Self::FedWhatIsOverdue, 0),
         (Self::SharedStorageIgnored, 15),
-        (Self::MissingGateIgnored, 14),
-        (Self::StartBeforeCommit, 4),
-        (Self::NoQuorum, 4),
-        (Self::RevocationSkipped, 104),
-        (Self::ReleasedBeforeStopped, 41),
-        (Self::MonitorIgnoresDeadline, 98),
-        (Self::RelativeDeadline, 4),
+        (Self::MissingGateIgnored, 46),
+        (Self::StartBeforeCommit, 0),
+        (Self::NoQuorum, 16),
+        (Self::RevocationSkipped, 176),
+        (Self::ReleasedBeforeStopped, 217),
+        (Self::MonitorIgnoresDeadline, 16),
+        (Self::RelativeDeadline, 10),
         (Self::TakeoverByWallClock, 0),
         (Self::EvidenceIgnored, 13),
-        (Self::EvidenceOfOne, 14),
-        (Self::VoterAnswersBoth, 13),
-        (Self::SameLife, 28),
+        (Self::EvidenceOfOne, 13),
+        (Self::VoterAnswersBoth, 17),
+        (Self::SameLife, 23),
         (Self::OrdersOfAnyGeneration, 2),
     ];
 }
 
 impl Broken {
-    /// Only where there are watchdogs does it matter.
+    /// Returns whether this mutation has an effect only on nodes with a watchdog.
     pub(crate) fn is_of_watchdogs(self) -> bool {
         self == Self::FedWhatIsOverdue
     }
 
-    /// Only where groups leave it to the nodes' reports whether their gates are enough does it matter.
+    /// Returns whether this mutation has an effect only if the nodes' reports decide whether a gate is sufficient.
     pub(crate) fn is_of_default_gate(self) -> bool {
         matches!(self, Self::SharedStorageIgnored | Self::MissingGateIgnored)
     }
 
-    /// Whether something runs twice for it. Otherwise something may not run at all.
+    /// Returns whether this mutation violates safety (a group runs twice), as opposed to liveness.
     pub(crate) fn is_about_safety(self) -> bool {
         !matches!(self, Self::Nothing | Self::SameLife | Self::HeartbeatsTrusted)
     }
 
-    /// The faults that such a bug is about; all of them, where nothing is broken. Among all others it would take
-    /// thousands of seeds until the right ones meet.
+    /// Returns the faults that expose this mutation, or all faults without a mutation. With all faults enabled, the
+    /// required combination would take thousands of seeds to occur.
     pub(crate) fn faults(self) -> &'static [Fault] {
         use Fault::{Administrator, Clock, Cut, Freeze, Heal, KillDaemon, KillMachine, Stall};
         match self {
             Self::Nothing | Self::HeartbeatsTrusted => &Fault::ALL,
             Self::FromReceipt | Self::NoInFlight | Self::NoQuorum => &[Cut, Freeze, Heal],
-            // The cut must outlast the whole wait for a watchdog.
+            // The partition must outlast the whole watchdog wait.
             Self::FedWhatIsOverdue => &[Fault::Isolate],
             Self::MonitorIgnoresDeadline | Self::SharedStorageIgnored | Self::MissingGateIgnored => {
                 &[Cut, Freeze, KillDaemon, Heal]
@@ -120,7 +120,7 @@ impl Broken {
 }
 
 impl World {
-    /// A broken leader's answer to when a copy may be taken over; `None` where it answers correctly.
+    /// Returns the mutated takeover time of an instance, or `None` if the mutation does not affect it.
     pub(crate) fn broken_takeover(
         &self,
         node: usize,
@@ -129,7 +129,7 @@ impl World {
         wait: Wait,
     ) -> Option<Takeover> {
         let daemon = &self.daemons[node];
-        let copy = daemon.state.groups.get(group)?.copies.get(&owner)?;
+        let instance = daemon.state.groups.get(group)?.copies.get(&owner)?;
         match (self.broken, wait) {
             (Broken::NoInFlight, Wait::For(span)) => Some(self.takeover_after(
                 node,
@@ -138,25 +138,25 @@ impl World {
                 Wait::For(span.saturating_sub(self.timers.in_flight)),
             )),
             (Broken::TakeoverByWallClock, _) => {
-                let due_ms = *daemon.leading.due_ms.get(&(group.clone(), owner, copy.generation))?;
+                let due_ms = *daemon.leading.due_ms.get(&(group.clone(), owner, instance.generation))?;
                 Some(if due_ms <= self.clock(node).wall.unix_ms() {
                     Takeover::Now
                 } else {
                     Takeover::At(due_ms)
                 })
             }
-            (Broken::RevocationSkipped, _) if copy.stage == CopyStage::Held => {
-                let seen = daemon.peers.last_seen(self.now(node), owner);
-                let is_over = index(owner) != node && seen.is_some_and(|seen| Wait::For(seen) >= wait);
+            (Broken::RevocationSkipped, _) if instance.stage == CopyStage::Held => {
+                let silence = daemon.peers.last_seen(self.now(node), owner);
+                let is_over = index(owner) != node && silence.is_some_and(|silence| Wait::For(silence) >= wait);
                 Some(if is_over { Takeover::Now } else { Takeover::Never("held".to_owned()) })
             }
             _ => {
-                let believed = state_with_better_means(self.broken, &daemon.state)?;
+                let assumed_state = state_with_better_means(self.broken, &daemon.state)?;
                 Some(self.takeover_after(
                     node,
                     group,
                     owner,
-                    takeover_wait::wait(&believed, group, owner, copy),
+                    takeover_wait::wait(&assumed_state, group, owner, instance),
                 ))
             }
         }
@@ -169,13 +169,13 @@ impl World {
         }
         let state = self.daemons[node].state.clone();
         for (group, record) in &state.groups {
-            for (owner, copy) in record.copies.iter().filter(|(_, copy)| copy.stage == CopyStage::Revoked) {
-                let wait = takeover_wait::wait(&state, group, *owner, copy);
+            for (owner, instance) in record.copies.iter().filter(|(_, instance)| instance.stage == CopyStage::Revoked) {
+                let wait = takeover_wait::wait(&state, group, *owner, instance);
                 if let Takeover::At(at_ms) = self.takeover_after(node, group, *owner, wait) {
                     self.daemons[node]
                         .leading
                         .due_ms
-                        .entry((group.clone(), *owner, copy.generation))
+                        .entry((group.clone(), *owner, instance.generation))
                         .or_insert(at_ms);
                 }
             }
@@ -183,66 +183,70 @@ impl World {
     }
 }
 
-/// The state on which a leader bases its waits, if it ignores a part of what nodes report.
-fn state_with_better_means(broken: Broken, state: &ClusterState) -> Option<ClusterState> {
-    let improve = |means: &mut NodeMeans| match broken {
-        Broken::SharedStorageIgnored => means.storage = Some(StorageReach::default()),
-        _ => (means.gate, means.cgroup_gate) = (Some(GateKind::Bpf), true),
+/// Returns the state from which a leader computes its waits if it ignores part of the nodes' reports.
+fn state_with_better_means(mutation: Broken, state: &ClusterState) -> Option<ClusterState> {
+    let improve = |capabilities: &mut NodeMeans| match mutation {
+        Broken::SharedStorageIgnored => capabilities.storage = Some(StorageReach::default()),
+        _ => (capabilities.gate, capabilities.cgroup_gate) = (Some(GateKind::Bpf), true),
     };
-    broken.is_of_default_gate().then(|| {
+    mutation.is_of_default_gate().then(|| {
         let mut state = state.clone();
         state.nodes.values_mut().for_each(|member| improve(&mut member.means));
         state
     })
 }
 
-/// What the gates of a group are in front of, as the product names it.
+/// Returns the gate targets of a group, as the product would compute them.
 pub(crate) fn targets(spec: &ClusterSpec, group: &GroupName) -> Vec<Target> {
     let all = spec.group(group).map(|group| &group.resources[..]).unwrap_or_default();
-    let gated = all.iter().filter(|one| one.exclusive == Exclusive::Gate);
+    let gated = all.iter().filter(|resource| resource.exclusive == Exclusive::Gate);
     gated
-        .map(|one| match one.kind.as_str() {
+        .map(|resource| match resource.kind.as_str() {
             "ip-address" => Target::Address("10.0.0.9".parse().unwrap()),
-            _ => Target::Processes(ResourceId { group: group.clone(), resource: one.name.clone() }),
+            _ => Target::Processes(ResourceId { group: group.clone(), resource: resource.name.clone() }),
         })
         .collect()
 }
 
-/// A change of the code can make it another seed that shows a bug; none needs more than these.
+/// The limit of the search. A code change can alter which seed detects a mutation.
 const SEEDS_MAX: u64 = 4_000;
 
-/// The first of these seeds in which the oracle sees the bug, and what it sees.
-fn first_seen(broken: Broken, mut seeds: impl Iterator<Item = u64>) -> Option<(u64, String)> {
-    seeds.find_map(|seed| Some((seed, run(seed, broken).violations.into_iter().next()?)))
+/// Returns the first of `seeds` in which the oracle detects the mutation, with the violation.
+fn first_seen(mutation: Broken, mut seeds: impl Iterator<Item = u64>) -> Option<(u64, String)> {
+    seeds.find_map(|seed| Some((seed, run(seed, mutation).violations.into_iter().next()?)))
 }
 
-/// Each part is a test of its own, so that they run beside each other.
+/// Checks every `PARTS`-th mutation, starting at index `part`. Each part is a separate test, so they run in parallel.
 fn every_bug_of_part_is_seen(part: usize) {
-    for (broken, last) in Broken::ALL.into_iter().skip(part).step_by(PARTS) {
-        let found = first_seen(broken, std::iter::once(last).chain(0..SEEDS_MAX));
-        let (seed, violation) = found.unwrap_or_else(|| panic!("{broken:?}: not seen in {SEEDS_MAX} seeds"));
-        println!("{broken:?}: seen in seed {seed}: {violation}");
+    for (mutation, known_seed) in Broken::ALL.into_iter().skip(part).step_by(PARTS) {
+        let found = first_seen(mutation, std::iter::once(known_seed).chain(0..SEEDS_MAX));
+        let (seed, violation) = found.unwrap_or_else(|| panic!("{mutation:?} was not detected in {SEEDS_MAX} seeds"));
+        println!("{mutation:?}: detected in seed {seed}: {violation}");
     }
 }
 
 const PARTS: usize = 4;
 
 #[test]
-fn every_known_bug_of_the_first_part_is_seen() {
+#[ignore = "cargo xtask test"]
+fn mutations_are_detected_part_1() {
     every_bug_of_part_is_seen(0);
 }
 
 #[test]
-fn every_known_bug_of_the_second_part_is_seen() {
+#[ignore = "cargo xtask test"]
+fn mutations_are_detected_part_2() {
     every_bug_of_part_is_seen(1);
 }
 
 #[test]
-fn every_known_bug_of_the_third_part_is_seen() {
+#[ignore = "cargo xtask test"]
+fn mutations_are_detected_part_3() {
     every_bug_of_part_is_seen(2);
 }
 
 #[test]
-fn every_known_bug_of_the_fourth_part_is_seen() {
+#[ignore = "cargo xtask test"]
+fn mutations_are_detected_part_4() {
     every_bug_of_part_is_seen(3);
 }

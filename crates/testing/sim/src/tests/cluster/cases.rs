@@ -1,65 +1,73 @@
-//! The cases: thousands of seeds in which nothing may happen that must not, and the same seed twice.
+//! Runs many seeds that must be free of violations, and checks that runs are deterministic.
 //!
-//! `STEADFAST_SEED=17 cargo xtask test -p sim cluster::cases::one_seed --no-capture` runs one seed and prints what
-//! it shows.
+//! `STEADFAST_SEED=17 cargo test -p sim replay_cluster_seed -- --ignored --nocapture` runs one seed and prints its
+//! result. Set `TELL=1` to print every event as well.
 
 use crate::tests::cluster::broken::Broken;
 use crate::tests::cluster::world::{Kind, Shown, run, run_quietly};
 use crate::tests::seed_range::seeds;
 
-/// The seeds of every test run.
+/// The number of seeds in a full run.
 const SEEDS: u64 = 1_000;
 
-/// Two of the cases run beside each other.
+/// The seeds are divided among this many tests, which run in parallel.
 const PARTS: u64 = 2;
 
-fn check(seed: u64, shown: &Shown) {
-    let how = format!("STEADFAST_SEED={seed} cargo xtask test -p sim cluster::cases::one_seed --no-capture");
-    assert!(shown.violations.is_empty(), "seed {seed}: {:?}\n{how}", shown.violations);
+/// The number of seeds without faults in a full run.
+const QUIET_SEEDS: u64 = 48;
+
+fn check(seed: u64, result: &Shown) {
+    let command = format!("STEADFAST_SEED={seed} cargo test -p sim replay_cluster_seed -- --ignored --nocapture");
+    assert!(result.violations.is_empty(), "seed {seed}: {:?}\nto reproduce: {command}", result.violations);
 }
 
-/// The seeds of one part: what has moved, and the longest time until all was online.
+/// Runs the seeds of one part, and prints the number of moves and the longest recovery time.
 fn part(part: u64) {
-    let (mut moves, mut bites, mut slowest_us, mut count) = (0, 0, 0, 0);
+    let (mut moves, mut watchdog_resets, mut slowest_us, mut count) = (0, 0, 0, 0);
     for seed in seeds(SEEDS).filter(|seed| seed % PARTS == part) {
-        let shown = run(seed, Broken::Nothing);
-        check(seed, &shown);
-        bites += shown.bites;
-        slowest_us = slowest_us.max(shown.online_after_us);
-        // A group that only its own node may run again seldom moves.
+        let result = run(seed, Broken::Nothing);
+        check(seed, &result);
+        watchdog_resets += result.bites;
+        slowest_us = slowest_us.max(result.online_after_us);
+        // Without options, a group can often restart only on its own node, so it seldom moves.
         if !Kind::new(seed, Broken::Nothing).default_gate {
-            moves += shown.moves;
+            moves += result.moves;
             count += 1;
         }
     }
     eprintln!(
-        "{moves} moves in {count} seeds with options, {bites} bites, all online {slowest_us} us after the healing at the latest"
+        "{moves} moves in {count} seeds with options, {watchdog_resets} watchdog resets, \
+         slowest recovery {slowest_us} us"
     );
-    assert!(moves > 2 * count, "{moves} moves in {count} seeds: the world is too quiet");
+    assert!(moves > 2 * count, "{moves} moves in {count} seeds are too few to exercise takeovers");
 }
 
 #[test]
-fn no_group_is_ever_effective_on_two_nodes_and_all_run_in_the_end_in_even_seeds() {
+#[ignore = "cargo xtask test"]
+fn groups_stay_exclusive_and_recover_in_even_seeds() {
     part(0);
 }
 
 #[test]
-fn no_group_is_ever_effective_on_two_nodes_and_all_run_in_the_end_in_odd_seeds() {
+#[ignore = "cargo xtask test"]
+fn groups_stay_exclusive_and_recover_in_odd_seeds() {
     part(1);
 }
 
 #[test]
-fn in_a_cluster_without_faults_nothing_is_touched_once_all_is_online() {
-    for seed in 0..48 {
-        let shown = run_quietly(seed, 60_000_000);
-        check(seed, &shown);
-        assert_eq!(shown.bites, 0, "seed {seed}");
-        assert!(shown.moves < 8, "seed {seed}: {} moves at the start", shown.moves);
+#[ignore = "cargo xtask test"]
+fn healthy_cluster_leaves_online_resources_alone() {
+    for seed in seeds(QUIET_SEEDS) {
+        let result = run_quietly(seed, 60_000_000);
+        check(seed, &result);
+        assert_eq!(result.bites, 0, "seed {seed}");
+        assert!(result.moves < 8, "seed {seed}: {} moves during startup", result.moves);
     }
 }
 
 #[test]
-fn the_same_seed_gives_the_same_trace_and_another_one_another() {
+#[ignore = "cargo xtask test"]
+fn trace_is_determined_by_seed() {
     for seed in 0..8 {
         let first = run(seed, Broken::Nothing);
         assert_eq!(first, run(seed, Broken::Nothing), "seed {seed}");
@@ -68,11 +76,11 @@ fn the_same_seed_gives_the_same_trace_and_another_one_another() {
 }
 
 #[test]
-fn one_seed() {
+#[ignore = "replays the seed in STEADFAST_SEED"]
+fn replay_cluster_seed() {
     let seed = std::env::var("STEADFAST_SEED").ok().and_then(|seed| seed.parse().ok());
-    if let Some(seed) = seed {
-        let shown = run(seed, Broken::Nothing);
-        eprintln!("{shown:?}");
-        check(seed, &shown);
-    }
+    let seed = seed.expect("set STEADFAST_SEED to the number of the seed to replay");
+    let result = run(seed, Broken::Nothing);
+    eprintln!("{result:?}");
+    check(seed, &result);
 }

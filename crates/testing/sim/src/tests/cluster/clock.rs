@@ -1,29 +1,29 @@
-//! A node's clocks, and dice.
+//! The clocks of a machine, and a deterministic random number generator.
 
 use execution::Clock as Read;
 use model::{Moment, Timestamp};
 use std::time::Duration;
 
-/// In the middle of November 2023, which no test is about.
+/// The initial wall-clock time, an arbitrary instant in November 2023.
 const WALL_MS: u64 = 1_700_000_000_000;
 
-/// A machine's clocks: one that counts since boot at a constant rate, and one for people, which jumps.
+/// A machine's boot clock, which runs at a constant rate, and its wall clock, which can jump.
 #[derive(Debug, Clone)]
 pub(crate) struct Clock {
-    /// True time in microseconds, and what the clock since boot said then, in nanoseconds.
+    /// A reference point: the true time in microseconds, and the boot clock's reading at that time in nanoseconds.
     set: (u64, u64),
-    /// Nanoseconds that it goes on in a millisecond.
+    /// The number of nanoseconds that the boot clock advances per true millisecond.
     rate: u64,
-    /// How far the wall clock is off, in milliseconds.
+    /// The offset of the wall clock, in milliseconds.
     off_ms: i64,
 }
 
 impl Clock {
-    pub(crate) fn new(says_ns: u64, rate: u64, off_ms: i64) -> Self {
-        Self { set: (0, says_ns), rate, off_ms }
+    pub(crate) fn new(reading_ns: u64, rate: u64, offset_ms: i64) -> Self {
+        Self { set: (0, reading_ns), rate, off_ms: offset_ms }
     }
 
-    /// Nanoseconds since boot.
+    /// Returns the nanoseconds since boot.
     pub(crate) fn ns(&self, at_us: u64) -> u64 {
         self.set.1 + at_us.saturating_sub(self.set.0) * self.rate / 1_000
     }
@@ -40,7 +40,7 @@ impl Clock {
         Read { boot: self.now(at_us), wall: Timestamp::from_unix_ms(self.wall_ms(at_us)) }
     }
 
-    /// The true time at which it says this, or has said it.
+    /// Returns the true time at which the boot clock reads `moment`, but no earlier than the reference point.
     pub(crate) fn when(&self, moment: Moment) -> u64 {
         let ns = u64::try_from(moment.0.as_nanos()).unwrap();
         if ns <= self.set.1 {
@@ -50,18 +50,18 @@ impl Clock {
         }
     }
 
-    /// The machine starts again, and its clock at nothing.
+    /// Resets the boot clock to zero, as a reboot does.
     pub(crate) fn reset(&mut self, at_us: u64) {
         self.set = (at_us, 0);
     }
 
-    /// Somebody sets the wall clock.
+    /// Steps the wall clock.
     pub(crate) fn jump(&mut self, by_ms: i64) {
         self.off_ms += by_ms;
     }
 }
 
-/// Numbers out of a seed (splitmix64).
+/// A seeded pseudorandom number generator (splitmix64).
 #[derive(Debug, Clone)]
 pub(crate) struct Dice(pub(crate) u64);
 
@@ -74,17 +74,17 @@ impl Dice {
         z ^ (z >> 31)
     }
 
-    /// From `least` to before `end`.
-    pub(crate) fn within(&mut self, least: u64, end: u64) -> u64 {
-        least + self.next() % (end - least)
+    /// Returns a number in `min..end`.
+    pub(crate) fn within(&mut self, min: u64, end: u64) -> u64 {
+        min + self.next() % (end - min)
     }
 
-    /// One of so many.
+    /// Returns an index in `0..count`.
     pub(crate) fn one_of(&mut self, count: usize) -> usize {
         usize::try_from(self.within(0, count as u64)).unwrap()
     }
 
-    /// True in so many of a thousand cases.
+    /// Returns `true` with a probability of `per_mille` / 1000.
     pub(crate) fn per_mille(&mut self, per_mille: u64) -> bool {
         self.next() % 1_000 < per_mille
     }

@@ -1,8 +1,7 @@
-//! A node's database: the real engine with the real machine and redb, on a simulated disk, with the hooks of
-//! leases as the daemon has them.
+//! A node's database: the production engine, state machine and redb on a simulated disk, with the daemon's lease hooks.
 //!
-//! Its tasks belong to the daemon's process: they freeze and die with it. A killed daemon leaves what it has
-//! written to the disk's cache, a machine without power what was synced, and of the rest what the dice leave.
+//! Its tasks belong to the daemon's process, and freeze and die with it. After a daemon is killed, its writes remain in
+//! the disk cache. After a power loss, the synced data and a random part of the unsynced data remain.
 
 use crate::disk::{Power, SimFile};
 use crate::runtime::{Machines, Process};
@@ -27,13 +26,13 @@ use store::engine::{
 
 pub(crate) type SimEngine = Engine<Machines>;
 
-/// By what proposals are told apart that wait for their outcome.
+/// The origin of each proposal whose outcome is pending, by request ID.
 pub(crate) type Waiting = BTreeMap<RequestId, crate::tests::cluster::shell::Asker>;
 
-/// How long a daemon waits before it opens a database again whose disk failed.
+/// The range of the delay before a daemon reopens its database after a disk error.
 const REOPEN_US: (u64, u64) = (100_000, 600_000);
 
-/// Runs a task that ends by itself, or with its process.
+/// Spawns a detached task, which belongs to the current process.
 pub(crate) fn spawn(task: impl Future<Output = ()> + Send + 'static) {
     drop(Machines::spawn(task));
 }
@@ -47,7 +46,7 @@ impl World {
         Process { machine: node as u64, life: self.daemons[node].life }
     }
 
-    /// A daemon opens its database.
+    /// Starts the task that opens and follows a daemon's database.
     pub(crate) fn start_database(&mut self, node: usize) {
         let (handle, process) = (self.handle(), self.process(node));
         process.begin();
@@ -58,39 +57,39 @@ impl World {
         self.daemons[node].engine.as_ref()
     }
 
-    /// Who leads, as far as this node knows.
+    /// Returns the leader according to this node.
     pub(crate) fn leader(&self, node: usize) -> Option<usize> {
         self.engine(node)?.raft_status().leader.map(index)
     }
 
-    /// The term that this node leads, as far as it knows.
+    /// Returns the term that this node believes it leads.
     pub(crate) fn leads(&self, node: usize) -> Option<u64> {
         Some(self.engine(node)?.leading_term()?.term)
     }
 
-    /// Whether a majority stands behind the leader that this node is, or hears.
+    /// Returns whether this node is, or follows, a leader with a quorum.
     pub(crate) fn has_quorum(&self, node: usize) -> bool {
-        let most = self.timers.election_max * 2;
-        self.engine(node).is_some_and(|engine| engine.raft_status().has_quorum_within(most))
+        let max_age = self.timers.election_max * 2;
+        self.engine(node).is_some_and(|engine| engine.raft_status().has_quorum_within(max_age))
     }
 
-    /// A reading of the clock that dates rounds.
+    /// Returns the current reading of the clock that timestamps replication rounds.
     pub(crate) fn mark(&self, node: usize) -> u64 {
         self.engine(node).map_or(0, SimEngine::mark_now)
     }
 
-    /// As the leader of that term: what was sent at this reading a majority has answered.
+    /// For the leader of `term`: returns the latest send time that a majority has acknowledged.
     pub(crate) fn quorum_mark(&self, node: usize, term: u64) -> Option<u64> {
         self.engine(node)?.quorum_mark(term)
     }
 
-    /// The state as it is applied here, and the term of its latest entry.
+    /// Returns the locally applied state, and the term of its last entry.
     pub(crate) fn applied_here(&self, node: usize) -> (Arc<ClusterState>, u64) {
         let (state, term) = self.engine(node).map(SimEngine::applied_state_and_term).unwrap_or_default();
         (state, term.unwrap_or(0))
     }
 
-    /// Who votes.
+    /// Returns the voter sets; there are two during a membership change.
     pub(crate) fn electorates(&self, node: usize) -> Vec<BTreeSet<NodeId>> {
         match self.broken {
             Broken::EvidenceOfOne => vec![BTreeSet::from([id(node)])],
@@ -101,8 +100,8 @@ impl World {
         }
     }
 
-    /// As the leader: into the log. What becomes of it is told to whoever waits for it.
-    pub(crate) fn propose(&mut self, node: usize, proposal: Arc<Proposal>, within: Duration) -> bool {
+    /// Appends a proposal to the log, and later reports its outcome. Returns `false` if this node is not the leader.
+    pub(crate) fn propose(&mut self, node: usize, proposal: Arc<Proposal>, timeout: Duration) -> bool {
         let Some(engine) = self.engine(node).cloned().filter(|engine| engine.leading_term().is_some()) else {
             return false;
         };
@@ -110,35 +109,35 @@ impl World {
         self.process(node).enter(|| {
             spawn(async move {
                 let request = proposal.request;
-                let became = engine.propose((*proposal).clone(), within).await.ok();
+                let outcome = engine.propose((*proposal).clone(), timeout).await.ok();
                 let Some(handle) = handle.get() else { return };
-                handle.lock().decided_here(node, request, became.as_ref());
-                // The others learn at once what is committed, not with the next heartbeat.
+                handle.lock().decided_here(node, request, outcome.as_ref());
+                // Notify the followers of the commit immediately instead of with the next heartbeat.
                 engine.send_heartbeat_now().await;
             });
         });
         true
     }
 
-    /// What a node shows of its database goes to the oracle.
+    /// Passes a node's published state to the oracle.
     fn shows(&mut self, node: usize, state: &ClusterState) {
         self.oracle.applied(state);
         self.tell_people(node, || {
-            let copy = |(owner, copy): (&NodeId, &model::stored::CopyRecord)| {
-                let stage = if copy.stage == CopyStage::Held { "" } else { "-" };
-                format!("{stage}{owner}:{}", copy.generation)
+            let describe_instance = |(owner, describe_instance): (&NodeId, &model::stored::CopyRecord)| {
+                let stage = if describe_instance.stage == CopyStage::Held { "" } else { "-" };
+                format!("{stage}{owner}:{}", describe_instance.generation)
             };
-            let of = |(group, record): (&model::GroupName, &model::stored::GroupRecord)| {
-                let copies: Vec<String> = record.copies.iter().map(copy).collect();
-                format!("{group} {}", copies.join(" "))
+            let describe_group = |(group, record): (&model::GroupName, &model::stored::GroupRecord)| {
+                let instances: Vec<String> = record.copies.iter().map(describe_instance).collect();
+                format!("{group} {}", instances.join(" "))
             };
-            let groups: Vec<String> = state.groups.iter().map(of).collect();
-            format!("shows {}: {}", state.revision, groups.join(", "))
+            let groups: Vec<String> = state.groups.iter().map(describe_group).collect();
+            format!("applied revision {}: {}", state.revision, groups.join(", "))
         });
     }
 }
 
-/// The database of one life of a daemon. One that its disk has stopped is opened again.
+/// Runs the database of one daemon incarnation, and reopens it whenever a disk error stops it.
 async fn run(handle: Handle, node: usize) {
     loop {
         let Some((engine, power)) = start(&handle, node).await else { return };
@@ -148,7 +147,7 @@ async fn run(handle: Handle, node: usize) {
             let mut world = world.lock();
             world.daemons[node].engine = None;
             world.reopened += 1;
-            world.tell_people(node, || "its database stopped".to_owned());
+            world.tell_people(node, || "database stopped".to_owned());
             world.dice.within(REOPEN_US.0, REOPEN_US.1)
         };
         power.cut();
@@ -159,7 +158,7 @@ async fn run(handle: Handle, node: usize) {
     }
 }
 
-/// Opens the database as soon as its disk lets it.
+/// Opens the database, and retries for as long as the disk fails.
 async fn start(handle: &Handle, node: usize) -> Option<(SimEngine, Power)> {
     loop {
         let (file, power, settings) = {
@@ -176,13 +175,13 @@ async fn start(handle: &Handle, node: usize) -> Option<(SimEngine, Power)> {
                 world.wakes_up(node);
                 return Some((engine, power));
             }
-            // The disk is full, or fails.
+            // The disk is full or failing.
             Err(None) => sleep_us(200_000).await,
-            Err(Some(why)) => {
+            Err(Some(reason)) => {
                 let world = handle.get()?;
                 let mut world = world.lock();
                 let at_us = world.now_us;
-                world.oracle.violations.push(format!("at {at_us} us node {node} does not open: {why}"));
+                world.oracle.violations.push(format!("at {at_us} us: node {node} cannot open its database: {reason}"));
                 return None;
             }
         }
@@ -200,20 +199,20 @@ async fn open(
         error => Some(error.to_string()),
     })?;
     let executor = Arc::new(Spindle { handle: handle.clone(), node });
-    let wire = Arc::new(Wire { handle: handle.clone(), node });
+    let transport = Arc::new(Wire { handle: handle.clone(), node });
     let hooks = Arc::new(Hooks { handle: handle.clone(), node });
     let started =
-        SimEngine::start_with_leases(settings, store, executor, wire, Arc::new(Nobody), hooks).await;
+        SimEngine::start_with_leases(settings, store, executor, transport, Arc::new(Nobody), hooks).await;
     started.map_err(|error| match error {
         StartError::Storage(_) => None,
         error => Some(error.to_string()),
     })
 }
 
-/// Follows what the engine shows, until it stops: what the daemon's engine and leases do.
+/// Forwards the engine's state and quorum changes to the daemon, until the engine stops.
 async fn follow(handle: &Handle, node: usize, engine: &SimEngine) {
-    let (mut changes, mut moves) = (engine.changes(), engine.watch_quorum());
-    let beat = {
+    let (mut changes, mut quorum_changes) = (engine.changes(), engine.watch_quorum());
+    let heartbeat = {
         let Some(world) = handle.get() else { return };
         let mut world = world.lock();
         world.leading_moves(node);
@@ -221,7 +220,7 @@ async fn follow(handle: &Handle, node: usize, engine: &SimEngine) {
     };
     loop {
         let moved = {
-            let (change, moved, late) = (changes.next(), moves.next(), Machines::sleep(beat));
+            let (change, moved, late) = (changes.next(), quorum_changes.next(), Machines::sleep(heartbeat));
             let (change, moved, late) = (pin!(change), pin!(moved), pin!(late));
             match select(change, select(moved, late)).await {
                 Either::Left((None, _)) | Either::Right((Either::Left((None, _)), _)) => return,
@@ -242,7 +241,7 @@ async fn follow(handle: &Handle, node: usize, engine: &SimEngine) {
     }
 }
 
-/// The disk's time.
+/// Runs the committer as a simulated task, and adds the disk's latency.
 struct Spindle {
     handle: Handle,
     node: usize,
@@ -257,12 +256,12 @@ impl DiskExecutor for Spindle {
     fn latency(&self) -> BoxFuture<()> {
         let Some(world) = self.handle.get() else { return Box::pin(pending()) };
         let mut world = world.lock();
-        let (least, most) = world.machines[self.node].disk_us;
-        Box::pin(sleep_us(world.dice.within(least, most)))
+        let (min_us, max_us) = world.machines[self.node].disk_us;
+        Box::pin(sleep_us(world.dice.within(min_us, max_us)))
     }
 }
 
-/// Nobody reads the events here.
+/// A sink that discards all events.
 struct Nobody;
 
 impl NoticeSink for Nobody {
@@ -273,7 +272,7 @@ impl NoticeSink for Nobody {
     }
 }
 
-/// What the engine tells of its messages.
+/// Connects the engine's messages to the daemon's lease voter and grantor.
 struct Hooks {
     handle: Handle,
     node: usize,
@@ -284,7 +283,7 @@ impl LeaseHooks for Hooks {
         let Some(world) = self.handle.get() else { return false };
         let mut world = world.lock();
         let now = world.now(self.node);
-        // Where it is broken, it notes nothing.
+        // The mutated voter admits every message and records nothing.
         world.broken == Broken::VoterAnswersBoth
             || world.daemons[self.node].voter.record_leader_message(now, term).is_ok()
     }
@@ -303,7 +302,7 @@ impl LeaseHooks for Hooks {
     }
 }
 
-/// A node's way to the others' databases.
+/// The transport from one node's engine to the others.
 struct Wire {
     handle: Handle,
     node: usize,
@@ -314,13 +313,13 @@ impl Transport for Wire {
         &self,
         to: NodeId,
         message: Vec<u8>,
-        within: Duration,
+        timeout: Duration,
     ) -> BoxFuture<Result<Vec<u8>, TransportError>> {
         let (handle, from, to) = (self.handle.clone(), self.node, index(to));
         Box::pin(async move {
-            Machines::timeout(within, exchange(handle, from, to, message))
+            Machines::timeout(timeout, exchange(handle, from, to, message))
                 .await
-                .unwrap_or_else(|_| Err(TransportError::Interrupted("no answer in time".to_owned())))
+                .unwrap_or_else(|_| Err(TransportError::Interrupted("request timed out".to_owned())))
         })
     }
 }
@@ -335,7 +334,7 @@ async fn exchange(
         return pending().await;
     }
     pass(&handle, from, to).await;
-    let answer = {
+    let response = {
         let Some(world) = handle.get() else { return pending().await };
         let mut world = world.lock();
         if world.is_bad() && world.dice.per_mille(10) {
@@ -344,25 +343,25 @@ async fn exchange(
         }
         world.deliver(from, to, message)
     };
-    let Some(answer) = answer else {
+    let Some(response) = response else {
         return Err(TransportError::Unreachable("connection refused".to_owned()));
     };
-    // It dies before it has answered, or is silent.
-    let Ok(answer) = answer.await else { return pending().await };
+    // The recipient died before it responded, so the sender waits until its timeout.
+    let Ok(response) = response.await else { return pending().await };
     pass(&handle, to, from).await;
-    answer.map_err(TransportError::Interrupted)
+    response.map_err(TransportError::Interrupted)
 }
 
-/// The same request arrives again, when it may mean nothing any more.
+/// Delivers a request a second time after a delay, when it may be obsolete.
 async fn again(handle: Handle, (from, to): (usize, usize), message: Vec<u8>, later_us: u64) {
     sleep_us(later_us).await;
     if let Some(world) = handle.get() {
-        // Whatever the answer: nobody waits for it.
+        // The response to a duplicate is discarded.
         drop(world.lock().deliver(from, to, message));
     }
 }
 
-/// One way of a message. One that is cut off never arrives, and its sender waits in vain.
+/// Simulates the one-way transit of a message. Never returns if the link is cut.
 async fn pass(handle: &Handle, from: usize, to: usize) {
     let delay_us = handle.get().and_then(|world| world.lock().delay_us(from, to));
     match delay_us {
@@ -372,7 +371,7 @@ async fn pass(handle: &Handle, from: usize, to: usize) {
 }
 
 impl World {
-    /// A message reaches a process, which reads it when it is not frozen. Nothing: nobody is there.
+    /// Delivers a message to a daemon, which handles it once it is not frozen. Returns `None` if no engine is running.
     fn deliver(
         &mut self,
         from: usize,
@@ -381,21 +380,21 @@ impl World {
     ) -> Option<oneshot::Receiver<Result<Vec<u8>, String>>> {
         let daemon = &self.daemons[to];
         let engine = daemon.engine.clone().filter(|_| daemon.up)?;
-        let (says, hears) = oneshot::channel();
+        let (sender, receiver) = oneshot::channel();
         self.process(to).enter(|| {
             spawn(async move {
-                let answer = engine.handle(id(from), &message).await;
-                // Whoever asked may have gone.
-                let _ = says.send(answer.map_err(|refused| refused.to_string()));
+                let response = engine.handle(id(from), &message).await;
+                // The sender may no longer be waiting.
+                let _ = sender.send(response.map_err(|refused| refused.to_string()));
             });
         });
-        Some(hears)
+        Some(receiver)
     }
 
     fn engine_settings(&self) -> EngineSettings {
         let timers = &self.timers;
         EngineSettings {
-            // So often that every run has some.
+            // Frequent enough that every run takes snapshots.
             snapshot_every: 60,
             log_kept: 15,
             ..EngineSettings::with_timers(timers.heartbeat, timers.election_min, timers.election_max)
@@ -403,13 +402,13 @@ impl World {
     }
 }
 
-/// Everybody has the database with which all begins: formed, joined, and with the file in it. By the
-/// administrator's commands, before anything else happens.
+/// Forms the cluster, joins all nodes and applies the cluster configuration, with the commands that an administrator
+/// would use. Runs before anything else.
 pub(crate) async fn found(handle: &Handle) {
     let engines = loop {
         let Some(world) = handle.get() else { return };
         let engines: Option<Vec<SimEngine>> =
-            world.lock().daemons.iter().map(|one| one.engine.clone()).collect();
+            world.lock().daemons.iter().map(|daemon| daemon.engine.clone()).collect();
         if let Some(engines) = engines {
             break engines;
         }
@@ -417,13 +416,13 @@ pub(crate) async fn found(handle: &Handle) {
         sleep_us(1_000).await;
     };
     let first = &engines[0];
-    first.initialize().await.expect("a first node forms a cluster");
+    first.initialize().await.expect("the first node forms a cluster");
     let commands = {
-        let world = handle.get().expect("the world goes on");
+        let world = handle.get().expect("the world still exists");
         let mut world = world.lock();
         let spec = (*world.spec).clone();
-        let means: Vec<_> = (0..engines.len()).map(|node| world.means(node)).collect();
-        let commands = crate::tests::cluster::specification::founding(spec, &means);
+        let capabilities: Vec<_> = (0..engines.len()).map(|node| world.means(node)).collect();
+        let commands = crate::tests::cluster::specification::founding(spec, &capabilities);
         let at = Timestamp::from_unix_ms(1_000);
         commands.into_iter().map(|command| world.proposal(0, command, at)).collect::<Vec<Arc<Proposal>>>()
     };
@@ -438,21 +437,21 @@ pub(crate) async fn found(handle: &Handle) {
     }
     let all: BTreeSet<NodeId> = (0..engines.len()).map(id).collect();
     for node in 1..engines.len() {
-        first.add_learner(id(node), Duration::from_secs(5)).await.expect("a node learns");
+        first.add_learner(id(node), Duration::from_secs(5)).await.expect("a learner can be added");
     }
-    first.change_voters(all, Duration::from_secs(5)).await.expect("all vote");
+    first.change_voters(all, Duration::from_secs(5)).await.expect("all nodes become voters");
     let revision = first.state().revision;
     while engines.iter().any(|engine| engine.state().revision < revision || engine.raft_status().changing) {
         sleep_us(5_000).await;
     }
 }
 
-/// Commands that a broken leader gives out before it may.
+/// For the `RevocationSkipped` mutation: returns the revocations that the database requires before `command`.
 pub(crate) fn revoked_first(state: &ClusterState, command: &Command) -> Vec<Command> {
     let Command::Own { group, node, .. } = command else { return Vec::new() };
     let Some(record) = state.groups.get(group) else { return Vec::new() };
     let others = record.copies.iter().filter(|(owner, _)| *owner != node);
     others
-        .map(|(owner, copy)| Command::Revoke { node: *owner, copies: vec![(group.clone(), copy.generation)] })
+        .map(|(owner, instance)| Command::Revoke { node: *owner, copies: vec![(group.clone(), instance.generation)] })
         .collect()
 }

@@ -1,4 +1,4 @@
-//! Everything that is done to the nodes, and what their administrator does meanwhile.
+//! Injects faults, and the actions that an administrator takes in the meantime.
 
 use crate::runtime::Process;
 use crate::tests::cluster::machine::DISK_US;
@@ -10,48 +10,48 @@ use model::desired::ClusterSpec;
 use model::stored::{Command, GroupChange, NodeIntent};
 use std::time::Duration;
 
-/// What may happen to a node.
+/// A fault or an administrator action.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Fault {
-    /// The daemon does nothing for a while.
+    /// The daemon freezes for a while.
     Freeze,
-    /// The whole machine does nothing for a while.
+    /// The whole machine stalls for a while.
     Stall,
-    /// The network is cut.
+    /// The network is partitioned.
     Cut,
     /// A link fails in one direction, or for one protocol.
     Block,
-    /// A node is cut off, unless a link is cut already.
+    /// A node is isolated, unless a link is already cut.
     Isolate,
-    /// The network is whole again.
+    /// All network faults are repaired.
     Heal,
     KillDaemon,
     KillMachine,
-    /// All machines at once.
+    /// All machines lose power at once.
     KillAll,
     SlowDisk,
-    /// The wall clock is set.
+    /// The wall clock is stepped.
     Clock,
-    /// A service ends by itself.
+    /// A resource crashes.
     Service,
-    /// The monitors' process ends.
+    /// The resource monitor crashes.
     Monitor,
     FailedSync,
     FullDisk,
-    /// Somebody asks for something.
+    /// An administrator moves, stops or starts a group, or drains or reactivates a node.
     Administrator,
-    /// Somebody applies another file.
+    /// An administrator applies a different cluster configuration.
     Edit,
-    /// Shared storage is lost, or returns. Only where nodes report theirs.
+    /// Shared storage is detached or reattached. Used only if nodes report their storage.
     Storage,
 }
 
 impl Fault {
-    /// As often as each stands here, it happens.
+    /// The distribution of faults: each occurs in proportion to its number of entries.
     pub(crate) const ALL: [Self; 59] = {
         use Fault::{Administrator, Cut, Freeze, Heal, KillDaemon, KillMachine, Service, SlowDisk, Stall};
         let mut all = [Administrator; 59];
-        let often = [
+        let weights = [
             (Freeze, 4),
             (Stall, 4),
             (Cut, 8),
@@ -69,10 +69,10 @@ impl Fault {
             (Fault::Edit, 3),
         ];
         let (mut at, mut kind) = (0, 0);
-        while kind < often.len() {
-            let mut left = often[kind].1;
+        while kind < weights.len() {
+            let mut left = weights[kind].1;
             while left > 0 {
-                all[at] = often[kind].0;
+                all[at] = weights[kind].0;
                 at += 1;
                 left -= 1;
             }
@@ -117,8 +117,8 @@ impl World {
             Fault::KillMachine => self.kill_machine(node),
             Fault::KillAll => (0..self.daemons.len()).for_each(|node| self.kill_machine(node)),
             Fault::SlowDisk => {
-                let most = [10_000, 100_000, 1_500_000][self.dice.one_of(3)];
-                self.machines[node].disk_us = (200, most);
+                let max_us = [10_000, 100_000, 1_500_000][self.dice.one_of(3)];
+                self.machines[node].disk_us = (200, max_us);
             }
             Fault::Clock => self.set_clock(node),
             Fault::Service => {
@@ -141,21 +141,21 @@ impl World {
         }
     }
 
-    /// The wall clock, by people or by NTP.
+    /// Steps the wall clock, as an administrator or NTP would.
     pub(crate) fn set_clock(&mut self, node: usize) {
         let by_ms = [-3_600_000, -2_000, -300, 300, 2_000, 20_000, 3_600_000][self.dice.one_of(7)];
         self.machines[node].clock.jump(by_ms);
     }
 
-    /// The whole machine does nothing but what its kernel does by itself.
+    /// Stalls the whole machine. Only the kernel's gates and the watchdog keep working.
     pub(crate) fn stall(&mut self, node: usize) {
-        let most_us = u64::try_from(STALL.as_micros()).unwrap();
-        let most_us = if self.assumed { most_us * 8 / 10 } else { most_us * 4 };
+        let max_us = u64::try_from(STALL.as_micros()).unwrap();
+        let max_us = if self.assumed { max_us * 8 / 10 } else { max_us * 4 };
         let machine = &mut self.machines[node];
         if self.now_us >= machine.stall_from_us {
-            let until = self.now_us + self.dice.within(10_000, most_us);
-            // Two stalls in one wait would be more than what the administrator vouches for.
-            machine.stall_from_us = until + most_us * 4;
+            let until = self.now_us + self.dice.within(10_000, max_us);
+            // Two stalls within one takeover wait would exceed the configured maximum stall.
+            machine.stall_from_us = until + max_us * 4;
             self.stall_until(node, until);
         }
     }
@@ -169,7 +169,7 @@ impl World {
         let nodes = self.daemons.len();
         let networks = self.net.cut.len();
         match self.dice.within(0, 6) {
-            // Nobody hears it, and it hears nobody.
+            // The node can neither send nor receive.
             0 | 1 => self.isolate(node, true, true),
             2 => self.isolate(node, true, false),
             3 => self.isolate(node, false, true),
@@ -178,7 +178,7 @@ impl World {
                     *cut = self.dice.per_mille(300);
                 }
             }
-            // One network of two.
+            // Only one of the two networks.
             _ => {
                 let network = self.dice.one_of(networks);
                 for other in 0..nodes {
@@ -188,7 +188,7 @@ impl World {
             }
         }
         if self.dice.per_mille(300) {
-            // It flaps: soon it is over, and soon after that something else comes.
+            // A flapping link: all earlier network faults end, and this node is isolated instead.
             self.net.heal();
             self.isolate(node, true, true);
         }
@@ -204,11 +204,11 @@ impl World {
         }
     }
 
-    pub(crate) fn isolate(&mut self, node: usize, out: bool, back: bool) {
+    pub(crate) fn isolate(&mut self, node: usize, outbound: bool, inbound: bool) {
         for cut in &mut self.net.cut {
             for other in (0..cut.len()).filter(|other| *other != node) {
-                cut[node][other] |= out;
-                cut[other][node] |= back;
+                cut[node][other] |= outbound;
+                cut[other][node] |= inbound;
             }
         }
     }
@@ -227,11 +227,11 @@ impl World {
         self.machines[node].disk.kill();
         self.machines[node].monitor.orphan();
         if self.may_outlast_monitors(node) && self.dice.per_mille(300) {
-            // Its monitor with it: what runs there runs on.
+            // The monitor dies too, so its resources keep running without a deadline.
             self.machines[node].monitor.forget_deadlines();
         }
-        let back = self.now_us + self.dice.within(5_000, 2_500_000);
-        self.push_daemon_start(back, node);
+        let restart_us = self.now_us + self.dice.within(5_000, 2_500_000);
+        self.push_daemon_start(restart_us, node);
     }
 
     fn push_daemon_start(&mut self, at_us: u64, node: usize) {
@@ -242,12 +242,12 @@ impl World {
     pub(crate) fn kill_machine(&mut self, node: usize) {
         if self.machines[node].up {
             self.cut_power(node);
-            let back = self.now_us + self.dice.within(300_000, 4_000_000);
-            self.push(back, node, Of::World, Event::StartMachine);
+            let restart_us = self.now_us + self.dice.within(300_000, 4_000_000);
+            self.push(restart_us, node, Of::World, Event::StartMachine);
         }
     }
 
-    /// A machine is without power until it is started.
+    /// Powers a machine off until it is explicitly started.
     pub(crate) fn cut_power(&mut self, node: usize) {
         self.daemons[node].up = false;
         self.daemons[node].life += 1;
@@ -260,7 +260,7 @@ impl World {
 
     pub(crate) fn start_machine(&mut self, node: usize) {
         if self.machines[node].up {
-            // Its fence device was faster.
+            // Its fence device has already powered it on.
             return;
         }
         self.machines[node].up = true;
@@ -281,7 +281,7 @@ impl World {
         self.begin_life(node);
     }
 
-    /// Somebody asks for something, at any node.
+    /// Submits a random administrator command on a random node.
     fn administer(&mut self) {
         let group = self.dice.one_of(self.spec.groups.len());
         let group = self.spec.groups[group].name.clone();
@@ -297,13 +297,13 @@ impl World {
         self.ask_for(node, command);
     }
 
-    /// Somebody applies a file that lacks a group or a member, or has all of them again.
+    /// Applies a cluster configuration that lacks one group or one resource, or is complete again.
     fn edit(&mut self) {
         let mut spec = ClusterSpec::clone(&self.spec);
         let group = self.dice.one_of(spec.groups.len());
         match self.dice.within(0, 3) {
             0 => drop(spec.groups.remove(group)),
-            // Nothing needs the last one.
+            // No resource depends on the last one.
             1 if spec.groups[group].resources.len() > 1 => drop(spec.groups[group].resources.pop()),
             _ => {}
         }
@@ -317,24 +317,24 @@ impl World {
         }
     }
 
-    /// Nothing is broken any more; whoever is down comes back, and what was asked for is taken back.
+    /// Repairs all faults and reverts the administrator's commands. Nodes that are down restart as scheduled.
     pub(crate) fn heal(&mut self) {
         self.net.heal();
         for node in 0..self.daemons.len() {
             self.machines[node].disk_us = DISK_US;
             self.machines[node].disk.heal();
             self.machines[node].monitor.units.iter_mut().for_each(|unit| unit.stubborn = false);
-            // Who is frozen or stalled thaws when it was to: what it had decided before comes first, then what
-            // was sent to it meanwhile.
+            // A frozen or stalled node resumes as scheduled. It first executes the effects that it had already decided,
+            // and then handles the messages that arrived in the meantime.
         }
         self.take_back();
-        // Who was down then is there now.
+        // Revert the commands again once all nodes that are down now have restarted.
         self.push(self.healed_us + 4_500_000, 0, Of::World, Event::Fault);
     }
 
     fn take_back(&mut self) {
         let names: Vec<_> = self.spec.groups.iter().map(|group| group.name.clone()).collect();
-        // Whoever still waits for an order of his own gives up: it might come after what takes it back.
+        // Abandon pending administrator commands, which could otherwise be committed after their reversal.
         for daemon in &mut self.daemons {
             daemon.gives_up();
         }

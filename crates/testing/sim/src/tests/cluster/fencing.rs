@@ -1,10 +1,11 @@
-//! Worlds with fence devices: drives `execution::fencing` as the daemon does, with a group that only a fence frees.
+//! Runs with fence devices: drives `execution::fencing` as the daemon does, with a group that can be taken over only
+//! after fencing.
 //!
-//! Devices are slow, fail, lose their responses and hang. Several leaders may fence at once, and a leader may freeze or die
-//! in the middle of a fence. Left out: storage fences, and the records by which a device is distrusted.
+//! Devices are slow, fail, lose their responses and hang. Several leaders may fence at once, and a leader may freeze or
+//! die during a fence operation. Not simulated: storage fencing, and the records that mark a device as untrusted.
 
 use crate::tests::cluster::broken::Broken;
-use crate::tests::cluster::shell::incarnation;
+use crate::tests::cluster::shell::incarnation_id;
 use crate::tests::cluster::specification::{self, id, index};
 use crate::tests::cluster::world::{Event, Kind, Of, Shown, World, run_as};
 use crate::tests::seed_range::seeds;
@@ -21,12 +22,12 @@ const TIMEOUT_US: u64 = 8_000_000;
 /// An administrator powers a node on after this time, if the leader that fenced it has not.
 const ADMINISTRATOR_DELAY_US: u64 = 6_000_000;
 
-/// The behaviour of all fence devices of a world.
+/// The behavior of all fence devices in a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum FenceDevices {
     /// They confirm a fence only if they have cut the power.
     Honest,
-    /// They control another outlet. The oracle must notice the result.
+    /// They control the wrong outlet. The oracle must detect the resulting split brain.
     WrongOutlet,
 }
 
@@ -40,7 +41,8 @@ pub(crate) enum FenceEvent {
     AwaitWrite(NodeId),
 }
 
-/// Two devices for each node, and a group with a disk that neither a watchdog nor an assumption protects.
+/// Returns a configuration with two devices per node, and a group with a disk that is protected by neither a watchdog
+/// nor a stall assumption.
 pub(crate) fn spec(kind: &Kind) -> ClusterSpec {
     let node = |node: usize| NodeSpec {
         name: format!("n{}", node + 1).parse().unwrap(),
@@ -70,7 +72,7 @@ impl World {
         }
     }
 
-    /// The usual faults seldom outlast a fence. This one stalls the owner of the disk for long, or breaks its links.
+    /// Stalls the disk's owner for a long time, or cuts its links. The other faults seldom outlast a fence operation.
     pub(crate) fn lose_owner_of_disk(&mut self) {
         let owner = self.oracle.online(self.now_us, self.oracle.groups() - 1);
         let Some(owner) = owner.filter(|owner| self.machines[*owner].stalled_until_us <= self.now_us) else {
@@ -84,10 +86,10 @@ impl World {
         }
     }
 
-    /// Keeps the node's incarnation in the database. Like the daemon, it takes up to half a second to notice.
+    /// Keeps the node's incarnation up to date in the database, with a delay like the daemon's (up to half a second).
     fn record_incarnation(&mut self, node: usize) {
         let (daemon, has_quorum) = (&self.daemons[node], self.has_quorum(node));
-        let (state, incarnation) = (daemon.state.clone(), incarnation(daemon.life));
+        let (state, incarnation) = (daemon.state.clone(), incarnation_id(daemon.life));
         let Some(NodeRecord { endpoints, protocol, software, incarnation: recorded, .. }) =
             state.nodes.get(&id(node)).cloned()
         else {
@@ -101,7 +103,7 @@ impl World {
     }
 
     fn fence_targets(&self, node: usize, inputs: &Inputs<'_>) -> BTreeMap<NodeId, Target> {
-        let (daemon, leads) = (&self.daemons[node], self.is_established_leader(node));
+        let (daemon, is_leader) = (&self.daemons[node], self.is_established_leader(node));
         let cause = |target: NodeId| match inputs.observed.is_available(target) {
             true => stop_failed_cause(inputs.reports.latest(target)?),
             false => {
@@ -112,13 +114,13 @@ impl World {
         let target = |target: NodeId, record: &NodeRecord| {
             let is_self = target == id(node);
             let last =
-                if is_self { Some(incarnation(daemon.life)) } else { daemon.last_heard(index(target)) };
+                if is_self { Some(incarnation_id(daemon.life)) } else { daemon.last_heard(index(target)) };
             Target {
                 devices: inputs.state.spec.fence_devices(&record.name).to_vec(),
                 recorded: record.incarnation,
                 heard: last.filter(|_| is_self || daemon.peers.is_up(target)),
                 was_seen: last.is_some(),
-                cause: leads.then(|| cause(target)).flatten(),
+                cause: is_leader.then(|| cause(target)).flatten(),
             }
         };
         inputs.state.nodes.iter().map(|(id, record)| (*id, target(*id, record))).collect()
@@ -176,7 +178,7 @@ impl World {
     pub(crate) fn fence_event(&mut self, node: usize, event: FenceEvent) {
         match event {
             FenceEvent::PowerOff if self.machines[node].up => {
-                self.tell_people(node, || "is powered off by its fence device".to_owned());
+                self.tell_people(node, || "powered off by its fence device".to_owned());
                 self.cut_power(node);
                 let back_us = (self.now_us + ADMINISTRATOR_DELAY_US).min(self.healed_us + 3_000_000);
                 self.push(back_us, node, Of::World, Event::StartMachine);
@@ -188,8 +190,8 @@ impl World {
             }
             FenceEvent::AwaitWrite(target) => {
                 let name = format!("n{target}");
-                let is_meant = |command: &Command| matches!(command, Command::ConfirmDown { node, .. } if node.as_str() == name);
-                match self.daemons[node].is_writing(is_meant) {
+                let is_confirmation = |command: &Command| matches!(command, Command::ConfirmDown { node, .. } if node.as_str() == name);
+                match self.daemons[node].is_writing(is_confirmation) {
                     true => self.push_daemon(self.now_us + 20_000, node, Event::Fence(event)),
                     false => self.finish_after(0, node, target, true),
                 }
@@ -199,28 +201,29 @@ impl World {
 }
 
 fn run(seed: u64, devices: FenceDevices) -> Shown {
-    let usual = Kind::new(seed, Broken::Nothing);
+    let base = Kind::new(seed, Broken::Nothing);
     let kind =
-        Kind { assumed: false, watched: false, default_gate: false, fence_devices: Some(devices), ..usual };
+        Kind { assumed: false, watched: false, default_gate: false, fence_devices: Some(devices), ..base };
     run_as(seed, kind, Broken::Nothing)
 }
 
 #[test]
-fn with_fence_devices_no_group_is_ever_effective_on_two_nodes_in_any_seeds() {
+#[ignore = "cargo xtask test"]
+fn groups_stay_exclusive_with_fence_devices_in_all_seeds() {
     let (mut fences, mut count) = (0, 0);
     for seed in seeds(60) {
-        let shown = run(seed, FenceDevices::Honest);
-        let how = format!("STEADFAST_SEEDS={seed}..{} cargo xtask test -p sim cluster::fencing", seed + 1);
-        assert!(shown.violations.is_empty(), "seed {seed}: {:?}\n{how}", shown.violations);
-        (fences, count) = (fences + shown.fences, count + 1);
+        let result = run(seed, FenceDevices::Honest);
+        let command = format!("STEADFAST_SEEDS={seed}..{} cargo xtask test -p sim cluster::fencing", seed + 1);
+        assert!(result.violations.is_empty(), "seed {seed}: {:?}\nto reproduce: {command}", result.violations);
+        (fences, count) = (fences + result.fences, count + 1);
     }
     eprintln!("{fences} fences in {count} seeds");
-    assert!(fences >= count / 4, "{fences} fences in {count} seeds: the world is too quiet");
+    assert!(fences >= count / 4, "{fences} fences in {count} seeds are too few to exercise fencing");
 }
 
 #[test]
-fn the_oracle_notices_a_device_with_the_wrong_outlet() {
+fn device_with_wrong_outlet_is_detected() {
     let has_two_owners =
-        |seed| run(seed, FenceDevices::WrongOutlet).violations.iter().any(|it| it.starts_with("S1"));
+        |seed| run(seed, FenceDevices::WrongOutlet).violations.iter().any(|violation| violation.starts_with("S1"));
     assert!((0..30).any(has_two_owners));
 }

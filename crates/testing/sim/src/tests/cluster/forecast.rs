@@ -1,7 +1,8 @@
-//! The forecast oracle: in a state that has been stable for 30 s, the forecast for the loss of a node matches what happens
-//! when that node is lost.
+//! The forecast oracle: in a state that has been stable for 30 s, the forecast for the loss of a node must match the
+//! actual outcome of that loss.
 //!
-//! The state is what a seed's random faults leave behind, or a quiet cluster, plus lasting faults and administrator actions.
+//! The state results from a seed's random faults, or from a healthy cluster, plus permanent faults and administrator
+//! commands.
 
 use crate::tests::cluster::broken::Broken;
 use crate::tests::cluster::machine::DISK_US;
@@ -17,6 +18,7 @@ use model::stored::{Command, GroupChange, NodeIntent};
 use planner::FailoverConditions;
 use std::collections::{BTreeMap, BTreeSet};
 
+/// The number of seeds in a full run.
 const SEEDS: u64 = 96;
 
 const SECOND_US: u64 = 1_000_000;
@@ -26,18 +28,18 @@ const SETTLING_US: u64 = 10 * SECOND_US;
 
 const STABLE_US: u64 = 30 * SECOND_US;
 
-/// An election, if the lost node led, the start of two resources, and messages.
+/// The time allowed for an election (if the leader was lost), the start of two resources, and message delays.
 const ELECTION_AND_START_US: u64 = 2_500_000;
 
-/// Longer than any takeover in these worlds.
+/// The observation time after the loss. Longer than any takeover in this simulation.
 const OBSERVED_US: u64 = 10 * SECOND_US;
 
 const POLL_US: u64 = 50_000;
 
-/// Changes the conditions before the forecast is made, to show that the oracle notices a wrong one.
+/// Falsifies the inputs of the forecast, to show that the oracle detects a wrong forecast.
 type Distortion = fn(&mut FailoverConditions, &mut planner::View);
 
-/// Makes a lasting change to a world.
+/// Makes a permanent change to a world.
 type Change = fn(&mut World);
 
 fn name(node: usize) -> NodeName {
@@ -49,11 +51,11 @@ impl World {
         (0..self.daemons.len()).find(|node| {
             self.daemons[*node].up
                 && self.leads(*node).is_some()
-                && self.with_inputs(*node, |it| it.observed.has_quorum)
+                && self.with_inputs(*node, |inputs| inputs.observed.has_quorum)
         })
     }
 
-    /// A fault that is not repaired, or an administrator's action that is not taken back.
+    /// Injects a fault that is never repaired, or submits an administrator command that is never reverted.
     fn make_lasting_change(&mut self) {
         let nodes = self.daemons.len();
         let (node, other, leader) = (self.dice.one_of(nodes), self.dice.one_of(nodes), self.current_leader());
@@ -84,7 +86,7 @@ impl World {
         }
     }
 
-    /// The leader's forecast, and whether it knows of a broken link.
+    /// Returns the leader's forecast, and whether the leader knows of a broken link.
     fn forecast(&self, leader: usize, distort: Distortion) -> (Forecast, bool) {
         let link_faults = self.daemons[leader].leading.reachability.link_faults();
         let forecast = self.with_inputs(leader, |inputs| {
@@ -104,7 +106,7 @@ impl World {
         (forecast, !link_faults.is_empty() || (0..self.daemons.len()).any(is_cut_off))
     }
 
-    /// For each group, a node on which it works as seen from outside.
+    /// Returns, for each group, a node that serves it according to the oracle.
     fn serving_nodes(&self) -> Vec<Option<usize>> {
         let serving =
             |group| (0..self.daemons.len()).find(|node| self.oracle.works(self.now_us, group, *node));
@@ -112,37 +114,37 @@ impl World {
     }
 }
 
-async fn run_for(world: &Shared, sooner: &mut UnboundedReceiver<()>, span_us: u64) {
+async fn run_for(world: &Shared, wakeups: &mut UnboundedReceiver<()>, span_us: u64) {
     let end_us = world.lock().now_us + span_us;
-    world.until(sooner, end_us).await;
+    world.until(wakeups, end_us).await;
 }
 
-/// Brings a world into a lasting state. Returns its leader, if that state has one and is stable.
-async fn stabilize(world: &Shared, sooner: &mut UnboundedReceiver<()>, change: Change) -> Option<usize> {
+/// Runs a world until it has settled. Returns its leader, or `None` if there is none or the state is not stable.
+async fn stabilize(world: &Shared, wakeups: &mut UnboundedReceiver<()>, change: Change) -> Option<usize> {
     let faults_end_us = world.lock().healed_us;
-    world.until(sooner, faults_end_us).await;
-    // Network faults stay. A disk that fails or a resource that cannot be stopped is no stable state.
+    world.until(wakeups, faults_end_us).await;
+    // Network faults remain. A failing disk or a resource that cannot be stopped would prevent a stable state.
     for machine in &mut world.lock().machines {
         machine.disk_us = DISK_US;
         machine.disk.heal();
         machine.monitor.units.iter_mut().for_each(|unit| unit.stubborn = false);
     }
-    run_for(world, sooner, SETTLING_US).await;
+    run_for(world, wakeups, SETTLING_US).await;
     let changes = 1 + world.lock().dice.one_of(2);
     for _ in 0..changes {
         change(&mut world.lock());
-        run_for(world, sooner, SETTLING_US / 2).await;
+        run_for(world, wakeups, SETTLING_US / 2).await;
     }
-    run_for(world, sooner, SETTLING_US).await;
+    run_for(world, wakeups, SETTLING_US).await;
     let fingerprint =
         |world: &World| (world.oracle.touched, world.current_leader().map(|node| (node, world.leads(node))));
     let before = fingerprint(&world.lock());
-    run_for(world, sooner, STABLE_US).await;
+    run_for(world, wakeups, STABLE_US).await;
     let world = world.lock();
     world.current_leader().filter(|_| fingerprint(&world) == before)
 }
 
-/// Compares one group's forecast with where it worked at each poll after the loss. Returns the kind of outcome.
+/// Compares a group's forecast with the node that served it at each poll after the loss. Returns the kind of outcome.
 fn compare(
     forecast: &GroupForecast,
     lost: usize,
@@ -179,12 +181,12 @@ fn compare(
     }
 }
 
-/// Runs a seed. Returns the result for each group; none if the state was not stable, or had no quorum.
+/// Runs a seed. Returns the result for each group, or no results if the state was unstable or had no quorum.
 fn run(seed: u64, change: Change, distort: Distortion) -> Vec<Result<&'static str, String>> {
     simulate(seed, async move {
         let kind = Kind { quiet: !seed.is_multiple_of(3), ..Kind::new(seed, Broken::Nothing) };
-        let (world, mut sooner) = World::begin(seed, kind, Broken::Nothing).await;
-        let leader = stabilize(&world, &mut sooner, change).await;
+        let (world, mut wakeups) = World::begin(seed, kind, Broken::Nothing).await;
+        let leader = stabilize(&world, &mut wakeups, change).await;
         assert_eq!(world.lock().oracle.violations, Vec::<String>::new(), "seed {seed}");
         let Some(leader) = leader else { return Vec::new() };
         let ((forecast, has_broken_link), before, lost) = {
@@ -197,7 +199,7 @@ fn run(seed: u64, change: Change, distort: Distortion) -> Vec<Result<&'static st
         };
         let mut timelines = vec![Vec::new(); before.len()];
         for _ in 0..OBSERVED_US / POLL_US {
-            run_for(&world, &mut sooner, POLL_US).await;
+            run_for(&world, &mut wakeups, POLL_US).await;
             timelines
                 .iter_mut()
                 .zip(world.lock().serving_nodes())
@@ -218,7 +220,8 @@ fn run(seed: u64, change: Change, distort: Distortion) -> Vec<Result<&'static st
 }
 
 #[test]
-fn the_forecast_of_a_stable_cluster_is_what_happens_in_all_seeds() {
+#[ignore = "cargo xtask test"]
+fn forecast_matches_outcome_in_all_seeds() {
     let (mut kinds, mut errors) = (BTreeMap::<_, usize>::new(), Vec::new());
     for result in seeds(SEEDS).flat_map(|seed| run(seed, World::make_lasting_change, |_, _| {})) {
         match result {
@@ -228,13 +231,16 @@ fn the_forecast_of_a_stable_cluster_is_what_happens_in_all_seeds() {
     }
     eprintln!("forecasts compared: {kinds:?}");
     assert!(errors.is_empty(), "{}", errors.join("\n"));
-    for kind in ["unaffected", "takeover", "down"] {
+    // Takeovers are the rarest kind, so a partial run may contain none.
+    let is_full_run = seeds(SEEDS).count() as u64 >= SEEDS;
+    for kind in ["unaffected", "down"].into_iter().chain(is_full_run.then_some("takeover")) {
         assert!(kinds.contains_key(kind), "no forecast of the kind `{kind}`: {kinds:?}");
     }
 }
 
 #[test]
-fn a_forecast_that_ignores_maintenance_mode_or_a_broken_link_is_noticed() {
+#[ignore = "cargo xtask test"]
+fn forecast_that_ignores_maintenance_mode_or_broken_link_is_detected() {
     let ignore_maintenance: Distortion =
         |_, view| view.groups.values_mut().for_each(|group| group.maintenance = false);
     let ignore_links: Distortion = |conditions, _| conditions.broken_links.clear();
@@ -242,7 +248,7 @@ fn a_forecast_that_ignores_maintenance_mode_or_a_broken_link_is_noticed() {
         [(World::make_lasting_change, ignore_maintenance), (World::separate_followers, ignore_links)];
     for (change, distort) in cases {
         let is_wrong = |seed, distort| run(seed, change, distort).iter().any(Result::is_err);
-        let seed = (0..SEEDS).find(|seed| is_wrong(*seed, distort)).expect("a seed that notices it");
+        let seed = (0..SEEDS).find(|seed| is_wrong(*seed, distort)).expect("no seed detects the distortion");
         assert!(!is_wrong(seed, |_, _| {}), "seed {seed} fails without the distortion");
     }
 }

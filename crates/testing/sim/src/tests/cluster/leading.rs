@@ -42,7 +42,7 @@ enum InFlight {
     Proposal(RequestId),
 }
 
-/// The world as one daemon can query it.
+/// The environment of one daemon's leader loop.
 struct NodeEnvironment<'w> {
     world: &'w World,
     node: usize,
@@ -58,8 +58,8 @@ impl Environment for NodeEnvironment<'_> {
     }
 
     fn takeover_after(&self, group: &GroupName, owner: NodeId, wait: Wait) -> Takeover {
-        let broken = self.world.broken_takeover(self.node, group, owner, wait);
-        broken.unwrap_or_else(|| self.world.takeover_after(self.node, group, owner, wait))
+        let mutated = self.world.broken_takeover(self.node, group, owner, wait);
+        mutated.unwrap_or_else(|| self.world.takeover_after(self.node, group, owner, wait))
     }
 
     fn will_fence(&self, _: &ClusterState, _: NodeId) -> bool {
@@ -76,7 +76,7 @@ impl Environment for NodeEnvironment<'_> {
 }
 
 impl World {
-    /// The term, the quorum mark or the database has changed.
+    /// Updates the grantor after a change of the term, the quorum mark or the database.
     pub(crate) fn leading_moves(&mut self, node: usize) {
         let won = if self.broken == Broken::EvidenceIgnored { Moment::default() } else { self.now(node) };
         let (term, electorates) = (self.leads(node), self.electorates(node));
@@ -101,7 +101,7 @@ impl World {
         self.daemons[node].leading.grantor.apply_database(&state, entry_term);
     }
 
-    /// A lease request has arrived.
+    /// Handles a lease request.
     pub(crate) fn requested(&mut self, node: usize, request: LeaseRequest) {
         let (now, mark) = (self.now(node), RoundMark(self.mark(node)));
         let leading = &mut self.daemons[node].leading;
@@ -136,12 +136,12 @@ impl World {
         daemon.leading.grantor.takeover(self.clock(node), (group, owner), wait, &daemon.clocks, &peers)
     }
 
-    /// A report has arrived.
+    /// Handles a node's report.
     pub(crate) fn reported(&mut self, node: usize, from: usize, report: Report, number: u64) {
         let leading = &mut self.daemons[node].leading;
         leading.reachability.record_report(report.node, report.revision);
-        let sequel = leading.inbox.receive(report);
-        self.say(node, from, Message::Reported { sequel, number });
+        let ack = leading.inbox.receive(report);
+        self.say(node, from, Message::Reported { sequel: ack, number });
         self.wake(node);
     }
 
@@ -153,16 +153,16 @@ impl World {
         let Some(engine) = daemon.engine.clone().filter(|_| is_enabled) else {
             return daemon.leading.reachability.step_down();
         };
-        let standing = engine.raft_status();
-        let ages = standing.peers.iter().filter_map(|(id, peer)| Some((*id, peer.response_age?)));
+        let status = engine.raft_status();
+        let ages = status.peers.iter().filter_map(|(id, peer)| Some((*id, peer.response_age?)));
         let actions = daemon.leading.reachability.tick(&Tick {
             now,
             me: id(node),
-            term: standing.term,
+            term: status.term,
             has_raft_quorum,
             timers: &self.timers,
             state: &daemon.state,
-            voters: &standing.voters,
+            voters: &status.voters,
             heard: &daemon.peers.up_nodes().collect(),
             response_ages: &ages.collect(),
         });
@@ -182,7 +182,8 @@ impl World {
         }
     }
 
-    /// Answers the leader's probe. The daemon learns of failing connections from its greetings, which are not simulated.
+    /// Responds to the leader's probe. The real daemon detects failing connections through its greetings, which are not
+    /// simulated.
     pub(crate) fn probed(&mut self, node: usize, from: usize) {
         let others = || (0..self.daemons.len()).filter(|other| *other != node);
         let links = BrokenLinks {
@@ -192,7 +193,7 @@ impl World {
         self.say(node, from, Message::ProbeAnswer(links));
     }
 
-    /// An input of the leader's loop has changed.
+    /// Schedules a poll of the leader's loop because one of its inputs has changed.
     pub(crate) fn wake(&mut self, node: usize) {
         if self.leads(node).is_some() {
             let delay_us = self.dice.within(20, 400);
@@ -208,7 +209,7 @@ impl World {
         }
     }
 
-    /// Calls `query` with the inputs that the leader's loop of this node has now. `inputs.view()` is the planner's view.
+    /// Calls `query` with the current inputs of this node's leader loop. `inputs.view()` is the planner's view.
     pub(crate) fn with_inputs<R>(&self, node: usize, query: impl FnOnce(&Inputs<'_>) -> R) -> R {
         let daemon = &self.daemons[node];
         let networks =
@@ -224,7 +225,7 @@ impl World {
         query(&Inputs { state: &daemon.state, reports: &daemon.leading.inbox.reports, observed, environment })
     }
 
-    /// Whether this node leads with a majority, and knows all ownerships.
+    /// Returns whether this node is the leader, has a majority, and knows all ownerships.
     pub(crate) fn is_established_leader(&self, node: usize) -> bool {
         let term = self.leads(node).filter(|_| self.has_majority(node));
         term.is_some() && self.daemons[node].leading.grantor.known_term() == term
@@ -267,24 +268,24 @@ impl World {
             self.may_disturb_the_wait(node);
             planned.dispatches.into_iter().for_each(|(key, dispatch)| self.dispatch(node, key, dispatch));
         }
-        // Every heartbeat polls, too.
+        // Every heartbeat also polls, so only shorter delays need a timer.
         let delay = self.daemons[node].leading.leader.poll_delay(clock);
         if delay < POLL_INTERVAL {
             self.schedule_poll(node, u64::try_from(delay.as_micros()).unwrap());
         }
     }
 
-    /// Faults matter most while a leader waits for a lease to end.
+    /// Sometimes injects a fault while the leader waits for a lease to expire, which is when faults matter most.
     fn may_disturb_the_wait(&mut self, node: usize) {
-        let copies = self.daemons[node].state.groups.values().flat_map(|record| &record.copies);
+        let instances = self.daemons[node].state.groups.values().flat_map(|record| &record.copies);
         let waits_for =
-            copies.filter(|(_, copy)| copy.stage == CopyStage::Revoked).map(|(owner, _)| *owner).next_back();
+            instances.filter(|(_, instance)| instance.stage == CopyStage::Revoked).map(|(owner, _)| *owner).next_back();
         let Some(owner) = waits_for.map(index).filter(|owner| *owner != node && self.is_bad()) else {
             return;
         };
         match self.dice.within(0, 1_000) {
             0..50 => self.set_clock(node),
-            // Only there does it count for how long a machine stands still.
+            // The length of a stall matters only if the configuration assumes a maximum, so stall more often then.
             50..200 if self.assumed => self.stall(owner),
             50..70 => self.stall(owner),
             70..80 => self.kill_daemon(owner),
@@ -293,7 +294,7 @@ impl World {
     }
 
     fn dispatch(&mut self, node: usize, key: RequestKey, dispatch: Dispatch) {
-        self.tell_people(node, || format!("asks {dispatch:?}"));
+        self.tell_people(node, || format!("dispatches {dispatch:?}"));
         let Clock { boot: now, wall } = self.clock(node);
         let command = match Request::from(dispatch) {
             Request::Write(command) => *command,
@@ -338,13 +339,13 @@ impl World {
         }
     }
 
-    pub(crate) fn answered_order(&mut self, node: usize, number: u64, answer: Option<(Incarnation, u64)>) {
-        let result = answer
+    pub(crate) fn answered_order(&mut self, node: usize, number: u64, response: Option<(Incarnation, u64)>) {
+        let result = response
             .map_or(StepResult::Refused, |(incarnation, report)| StepResult::Ordered(incarnation, report));
         self.step_finished(node, &InFlight::Order(number), result);
     }
 
-    /// A proposal has ended on this node; without an outcome, its fate is unknown.
+    /// Handles the end of a proposal on this node. `None` means that its outcome is unknown.
     pub(crate) fn decided_here(&mut self, node: usize, request: RequestId, outcome: Option<&Outcome>) {
         match self.daemons[node].waiting.remove(&request) {
             None => {}

@@ -1,4 +1,4 @@
-//! Liveness under one lasting fault of a link, in one direction or of one protocol, in a cluster without other faults.
+//! Checks liveness under a single permanent link fault, in one direction or of one protocol, without other faults.
 
 use crate::tests::cluster::broken::Broken;
 use crate::tests::cluster::net::Protocol;
@@ -29,7 +29,7 @@ enum LinkFault {
     Packets(Role, Role),
     /// One protocol is blocked in one direction.
     Blocked(Protocol, Role, Role),
-    /// A firewall on a node blocks one protocol from all others.
+    /// A firewall on one node blocks a protocol from all other nodes.
     Inbound(Protocol, Role),
 }
 
@@ -42,7 +42,7 @@ struct Cluster {
 }
 
 impl Cluster {
-    async fn start(seed: u64, broken: Broken) -> Self {
+    async fn start(seed: u64, mutation: Broken) -> Self {
         let kind = Kind {
             nodes: 3,
             profile: Profile::Default,
@@ -53,10 +53,10 @@ impl Cluster {
             fence_devices: None,
             quiet: true,
         };
-        let (world, sooner) = World::begin(seed, kind, broken).await;
-        let mut cluster = Self { world, sooner, nodes: [0; 3] };
+        let (world, wakeups) = World::begin(seed, kind, mutation).await;
+        let mut cluster = Self { world, sooner: wakeups, nodes: [0; 3] };
         cluster.run(3 * SECOND_US).await;
-        let leader = cluster.world.lock().leader(0).expect("a quiet cluster has a leader");
+        let leader = cluster.world.lock().leader(0).expect("a healthy cluster has a leader");
         let step = 1 + usize::from(seed % 2 == 1);
         cluster.nodes = [leader, (leader + step) % 3, (leader + 2 * step) % 3];
         let change = GroupChange::Move(Some(cluster.name(Role::Owner)));
@@ -92,7 +92,7 @@ impl Cluster {
         world.oracle.online(world.now_us, GROUP)
     }
 
-    /// Runs for `span_us`. Returns the end of the last outage of `web` from the start of the span; zero without one.
+    /// Runs for `span_us`. Returns the time into the span at which the last outage of `web` ended, or zero if none.
     async fn run(&mut self, span_us: u64) -> u64 {
         let start_us = self.world.lock().now_us;
         let mut outage_end_us = 0;
@@ -106,7 +106,7 @@ impl Cluster {
         outage_end_us
     }
 
-    /// Whether a leader knows of a fault: a node is down or unreachable, or a link is broken.
+    /// Returns whether a leader knows of a fault: a node is down or unreachable, or a link is broken.
     fn has_alarm(&self) -> bool {
         let world = self.world.lock();
         (0..3).filter(|node| world.leads(*node).is_some()).any(|node| {
@@ -119,17 +119,17 @@ impl Cluster {
     }
 }
 
-/// The end of the outage that a fault causes, within 10 s.
-fn outage_end_us(seed: u64, broken: Broken, fault: LinkFault) -> u64 {
+/// Runs for 10 s after a fault, and returns the time at which the outage ended.
+fn outage_end_us(seed: u64, mutation: Broken, fault: LinkFault) -> u64 {
     simulate(seed, async {
-        let mut cluster = Cluster::start(seed, broken).await;
+        let mut cluster = Cluster::start(seed, mutation).await;
         cluster.inject(fault);
         cluster.run(10 * SECOND_US).await
     })
 }
 
 #[test]
-fn the_group_of_a_follower_that_does_not_hear_the_leader_moves_within_5_s() {
+fn group_moves_within_5_s_if_owner_cannot_receive_from_leader() {
     let fault = LinkFault::Packets(Role::Leader, Role::Owner);
     for seed in 0..4 {
         let end_us = outage_end_us(seed, Broken::Nothing, fault);
@@ -138,14 +138,14 @@ fn the_group_of_a_follower_that_does_not_hear_the_leader_moves_within_5_s() {
     assert_eq!(
         outage_end_us(0, Broken::HeartbeatsTrusted, fault),
         10 * SECOND_US,
-        "it stays down without the check"
+        "without the reachability check, the group must stay down"
     );
 }
 
-/// Blocks inbound TCP on the standby, drains the owner, and requests a move to the standby. Returns where `web` runs then.
-fn drain_onto_blocked_standby(seed: u64, broken: Broken) -> Option<Role> {
+/// Blocks inbound TCP on the standby, drains the owner, and requests a move to the standby. Returns where `web` runs.
+fn drain_onto_blocked_standby(seed: u64, mutation: Broken) -> Option<Role> {
     simulate(seed, async {
-        let mut cluster = Cluster::start(seed, broken).await;
+        let mut cluster = Cluster::start(seed, mutation).await;
         cluster.inject(LinkFault::Inbound(Protocol::Requests, Role::Standby));
         cluster.run(4 * SECOND_US).await;
         let change = GroupChange::Move(Some(cluster.name(Role::Standby)));
@@ -161,19 +161,19 @@ fn drain_onto_blocked_standby(seed: u64, broken: Broken) -> Option<Role> {
 }
 
 #[test]
-fn a_standby_with_inbound_tcp_blocked_is_no_target() {
+fn standby_with_inbound_tcp_blocked_gets_no_group() {
     for seed in 0..2 {
         assert_eq!(drain_onto_blocked_standby(seed, Broken::Nothing), Some(Role::Leader), "seed {seed}");
     }
     assert_eq!(
         drain_onto_blocked_standby(0, Broken::HeartbeatsTrusted),
         None,
-        "it stays down without the check"
+        "without the reachability check, the group must stay down"
     );
 }
 
 #[test]
-fn an_owner_with_inbound_tcp_blocked_keeps_serving_and_can_be_drained() {
+fn owner_with_inbound_tcp_blocked_keeps_serving_and_can_be_drained() {
     simulate(0, async {
         let mut cluster = Cluster::start(0, Broken::Nothing).await;
         cluster.inject(LinkFault::Inbound(Protocol::Requests, Role::Owner));
@@ -182,7 +182,7 @@ fn an_owner_with_inbound_tcp_blocked_keeps_serving_and_can_be_drained() {
         let verdicts = cluster.world.lock().daemons[leader].leading.reachability.verdicts();
         assert!(matches!(verdicts[&id(owner)], Reach::Impaired(_)), "{verdicts:?}");
         let view = cluster.world.lock().with_inputs(leader, |inputs| inputs.view());
-        assert!(view.nodes[owner].not_ready.iter().any(|it| it.reason.contains("TCP")), "{view:?}");
+        assert!(view.nodes[owner].not_ready.iter().any(|problem| problem.reason.contains("TCP")), "{view:?}");
         cluster
             .submit(Command::SetNodeIntent { node: cluster.name(Role::Owner), intent: NodeIntent::Draining });
         assert!(cluster.run(6 * SECOND_US).await < 5 * SECOND_US);
@@ -190,8 +190,8 @@ fn an_owner_with_inbound_tcp_blocked_keeps_serving_and_can_be_drained() {
     });
 }
 
-/// For every fault on the links of one node: the group runs within 5 s and stays up, the leader knows of the
-/// fault within 30 s, and the alarm clears after the repair.
+/// Checks every fault on the links of one node: the group is online again within 5 s and stays online, the leader
+/// detects the fault within 30 s, and the alarm clears after the repair.
 fn every_fault_is_survived(from: Role) {
     let protocols = [Protocol::Heartbeats, Protocol::Requests];
     let mut faults: Vec<LinkFault> = protocols.map(|protocol| LinkFault::Inbound(protocol, from)).into();
@@ -214,16 +214,19 @@ fn every_fault_is_survived(from: Role) {
 }
 
 #[test]
-fn every_fault_at_the_leader_is_survived_and_reported() {
+#[ignore = "cargo xtask test"]
+fn every_fault_at_leader_is_survived_and_reported() {
     every_fault_is_survived(Role::Leader);
 }
 
 #[test]
-fn every_fault_at_the_owner_is_survived_and_reported() {
+#[ignore = "cargo xtask test"]
+fn every_fault_at_owner_is_survived_and_reported() {
     every_fault_is_survived(Role::Owner);
 }
 
 #[test]
-fn every_fault_at_the_standby_is_survived_and_reported() {
+#[ignore = "cargo xtask test"]
+fn every_fault_at_standby_is_survived_and_reported() {
     every_fault_is_survived(Role::Standby);
 }

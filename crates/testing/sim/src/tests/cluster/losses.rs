@@ -1,8 +1,8 @@
-//! The loss of one node in a cluster without any other fault: when its group runs again.
+//! Measures a group's downtime after the loss of its node, in a cluster without other faults.
 //!
-//! The file sets no option. SPECIFICATION.md promises a takeover after one lease where the gate is enough, after the lease and
-//! three times the time-out of the watchdog where only that protects the group, and otherwise none before the node is back.
-//! The limits are computed from the machines as they are, not from what their nodes report.
+//! The cluster configuration sets no options. SPECIFICATION.md guarantees a takeover after one lease if the gate is
+//! sufficient, and after the lease plus three watchdog timeouts if only a watchdog protects the group. Otherwise there
+//! is no takeover until the node returns. The limits are computed from the actual machines, not from their reports.
 
 use crate::tests::cluster::broken::Broken;
 use crate::tests::cluster::equipment::SharedStorage;
@@ -15,19 +15,19 @@ use std::time::Duration;
 /// The lease of the default profile.
 const LEASE: Duration = Duration::from_millis(1_400);
 
-/// An election, if the lost node led, the start of two resources, and messages.
+/// The time allowed for an election (if the leader was lost), the start of two resources, and message delays.
 const ELECTION_AND_START: Duration = Duration::from_millis(2_500);
 
-/// A node is lost for so long. Longer than any takeover takes.
+/// The duration of the loss. Longer than any takeover.
 const LOST_US: u64 = 9_000_000;
 
-/// So long after the return of its node a group runs that nobody has taken over.
+/// A group that was not taken over must be online this long after its node returns.
 const BACK_WITHIN_US: u64 = 6_000_000;
 
-/// A group that runs for so long has returned.
+/// A group counts as recovered once it has been online for this long.
 const SETTLED_AGAIN_US: u64 = 1_000_000;
 
-/// Everything is online and reported after that.
+/// The time after which all groups are online and all capabilities are reported.
 const SETTLED_US: u64 = 8_000_000;
 
 const LOOK_US: u64 = 50_000;
@@ -39,7 +39,7 @@ enum Loss {
     Network,
 }
 
-/// What lets another node take a group over.
+/// The mechanism that allows another node to take a group over.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Protection {
     Gate,
@@ -48,7 +48,7 @@ enum Protection {
 }
 
 impl Protection {
-    /// After the loss of the owner, its group runs elsewhere within this time.
+    /// Returns the maximum time from the loss of the owner until the group runs elsewhere.
     fn limit(self) -> Option<Duration> {
         match self {
             Self::Gate => Some(LEASE + ELECTION_AND_START),
@@ -85,29 +85,30 @@ impl World {
     }
 }
 
-/// Loses the owner of a group. What it had lost, and how long the group was away after the loss, or after the return.
+/// Causes the loss of a group's owner. Returns the run's result, the owner's protection, and the group's downtime,
+/// measured from the loss or, without a takeover, from the owner's return.
 fn lose_an_owner(seed: u64, loss: Loss) -> (Shown, Protection, Duration) {
-    let (shown, protection, since) = simulate(seed, async {
+    let (result, protection, since) = simulate(seed, async {
         let kind = Kind { profile: Profile::Default, quiet: true, ..Kind::with_default_gate(seed) };
-        let (world, mut sooner) = World::begin(seed, kind, Broken::Nothing).await;
+        let (world, mut wakeups) = World::begin(seed, kind, Broken::Nothing).await;
         let settled_us = world.lock().now_us + SETTLED_US;
-        world.until(&mut sooner, settled_us).await;
+        world.until(&mut wakeups, settled_us).await;
         let group = usize::from(seed % 2 == 1);
         let (owner, boot, protection) = {
             let mut world = world.lock();
-            let owner = world.oracle.online(world.now_us, group).expect("a quiet cluster is online");
+            let owner = world.oracle.online(world.now_us, group).expect("a healthy cluster is online");
             let (boot, protection) = (world.machines[owner].boot, world.protection(owner));
             world.lose(owner, loss);
             (owner, boot, protection)
         };
         let mut since = None;
-        for after_us in (1..=(LOST_US + 2 * BACK_WITHIN_US) / LOOK_US).map(|look| look * LOOK_US) {
-            world.until(&mut sooner, settled_us + after_us).await;
+        for after_us in (1..=(LOST_US + 2 * BACK_WITHIN_US) / LOOK_US).map(|poll| poll * LOOK_US) {
+            world.until(&mut wakeups, settled_us + after_us).await;
             let mut world = world.lock();
             if after_us == LOST_US {
                 world.net.heal();
             }
-            // What goes on where nobody hears of it has not returned. A watchdog may have restarted its node.
+            // An instance on the lost node counts only once that node is back, possibly after a watchdog reset.
             let is_back =
                 after_us > LOST_US || world.machines[owner].boot > boot + u64::from(loss == Loss::Power);
             let mut nodes = (0..kind.nodes).filter(|node| *node != owner || is_back);
@@ -119,28 +120,29 @@ fn lose_an_owner(seed: u64, loss: Loss) -> (Shown, Protection, Duration) {
         }
         (world.shown(0), protection, since)
     });
-    let Some(since_us) = since else { panic!("seed {seed}, {loss:?}: not online again: {shown:?}") };
+    let Some(since_us) = since else { panic!("seed {seed}, {loss:?}: not online again: {result:?}") };
     let is_back = since_us > LOST_US;
     assert_eq!(
         is_back,
         protection == Protection::Nothing,
         "seed {seed}, {loss:?}, {protection:?}: {since_us} us"
     );
-    let away_us = if is_back { since_us - LOST_US } else { since_us };
-    (shown, protection, Duration::from_micros(away_us))
+    let downtime_us = if is_back { since_us - LOST_US } else { since_us };
+    (result, protection, Duration::from_micros(downtime_us))
 }
 
 #[test]
-fn a_group_without_options_runs_again_in_time_after_each_loss_of_its_node() {
+#[ignore = "cargo xtask test"]
+fn group_without_options_recovers_in_time_after_node_loss() {
     let mut slowest = BTreeMap::new();
     for seed in 0..36 {
         let loss = [Loss::Power, Loss::Freeze, Loss::Network][seed as usize % 3];
-        let (shown, protection, away) = lose_an_owner(seed, loss);
-        assert!(shown.violations.is_empty(), "seed {seed}, {loss:?}: {:?}", shown.violations);
+        let (result, protection, downtime) = lose_an_owner(seed, loss);
+        assert!(result.violations.is_empty(), "seed {seed}, {loss:?}: {:?}", result.violations);
         let limit = protection.limit().unwrap_or(Duration::from_micros(BACK_WITHIN_US));
-        assert!(away <= limit, "seed {seed}, {loss:?}, {protection:?}: {away:?} of {limit:?}");
-        let known = slowest.entry((protection, loss)).or_insert(away);
-        *known = away.max(*known);
+        assert!(downtime <= limit, "seed {seed}, {loss:?}, {protection:?}: {downtime:?} of {limit:?}");
+        let known = slowest.entry((protection, loss)).or_insert(downtime);
+        *known = downtime.max(*known);
     }
     eprintln!("slowest: {slowest:?}");
     for protection in [Protection::Gate, Protection::Watchdog, Protection::Nothing] {

@@ -1,4 +1,5 @@
-//! A machine: its clocks, its kernel's gates, and what runs on it. It outlives daemons, and not its power.
+//! A machine: its clocks, its kernel's gates, and its running resources. These survive a restart of the daemon, but not
+//! a power loss.
 
 use crate::disk::{SimDisk, Sync};
 use crate::tests::cluster::clock::{Clock, Dice};
@@ -13,47 +14,47 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use store::engine::create_backend;
 
-/// How far clocks drift here, in millionths: NTP slews by no more.
+/// The maximum clock drift in parts per million, which is NTP's maximum slew rate.
 const DRIFT_PPM: u64 = 500;
 
 pub(crate) struct Machine {
     pub(crate) up: bool,
-    /// Counts its boots.
+    /// The boot counter.
     pub(crate) boot: u64,
     pub(crate) clock: Clock,
-    /// Nothing but the kernel does anything until then.
+    /// Until this time, only the kernel's gates and the watchdog work.
     pub(crate) stalled_until_us: u64,
-    /// When it may stall again, so that two stalls are not one.
+    /// The earliest time of the next stall, so that two stalls do not merge.
     pub(crate) stall_from_us: u64,
     pub(crate) equipment: Equipment,
     pub(crate) monitor: Monitor,
-    /// The starts that daemons have noted since it booted, with their parameters.
+    /// The start notes that daemons have saved since boot, with the parameters of each resource.
     pub(crate) notes: BTreeMap<ResourceId, ResourceSpec>,
-    /// How often its watchdog was fed.
+    /// The number of times that the watchdog was fed.
     pub(crate) fed: u64,
-    /// By resource: until when its gate is open.
+    /// The gate deadline of each resource.
     gates: Vec<Option<Moment>>,
     pub(crate) disk: SimDisk,
-    /// How long it takes for a write, in microseconds at the least and before.
+    /// The range of the write latency in microseconds; the upper bound is exclusive.
     pub(crate) disk_us: (u64, u64),
 }
 
 pub(crate) const DISK_US: (u64, u64) = (200, 4_000);
 
 impl Machine {
-    pub(crate) fn new(dice: &mut Dice, disks: &crate::dice::Dice, node: usize, spec: &ClusterSpec) -> Self {
-        // As fast or as slow as may be, or right.
-        let rate = 1_000_000 + DRIFT_PPM - DRIFT_PPM * dice.within(0, 3);
-        let off_ms = i64::try_from(dice.within(0, 3_000)).unwrap();
+    pub(crate) fn new(rng: &mut Dice, disk_rng: &crate::dice::Dice, node: usize, spec: &ClusterSpec) -> Self {
+        // The clock is exact, or has the maximum drift in either direction.
+        let rate = 1_000_000 + DRIFT_PPM - DRIFT_PPM * rng.within(0, 3);
+        let offset_ms = i64::try_from(rng.within(0, 3_000)).unwrap();
         let resources = spec.groups.iter().map(|group| group.resources.len()).sum();
-        let disk = SimDisk::new(disks.clone(), Sync::Honest);
+        let disk = SimDisk::new(disk_rng.clone(), Sync::Honest);
         let (file, power) = disk.open();
         create_backend(file, crate::tests::cluster::specification::id(node), "new").unwrap();
         power.cut();
         Self {
             up: true,
             boot: 1,
-            clock: Clock::new(dice.within(1, 100) * 1_000_000_000, rate, off_ms),
+            clock: Clock::new(rng.within(1, 100) * 1_000_000_000, rate, offset_ms),
             stalled_until_us: 0,
             stall_from_us: 0,
             equipment: Equipment::default(),
@@ -66,7 +67,7 @@ impl Machine {
         }
     }
 
-    /// It is without power: nothing is left but its disk.
+    /// Cuts the power. Only the contents of the disk survive.
     pub(crate) fn lose_power(&mut self) {
         self.up = false;
         self.boot += 1;
@@ -87,11 +88,11 @@ impl World {
         self.machines[node].clock.read(self.now_us)
     }
 
-    /// The number of a resource, in the order of the file.
+    /// Returns the index of a resource, in configuration order.
     pub(crate) fn resource(&self, id: &ResourceId) -> usize {
         let all =
-            self.spec.groups.iter().flat_map(|group| group.resources.iter().map(move |one| (group, one)));
-        all.into_iter().position(|(group, one)| group.name == id.group && one.name == id.resource).unwrap()
+            self.spec.groups.iter().flat_map(|group| group.resources.iter().map(move |resource| (group, resource)));
+        all.into_iter().position(|(group, resource)| group.name == id.group && resource.name == id.resource).unwrap()
     }
 
     fn gate_of(&self, target: &Target) -> usize {
@@ -104,7 +105,7 @@ impl World {
         }
     }
 
-    /// The kernel gets a deadline; one that has passed opens nothing.
+    /// Writes a deadline to a gate. A deadline in the past closes the gate.
     pub(crate) fn open_gate(&mut self, node: usize, target: &Target, until: Moment) {
         let gate = self.gate_of(target);
         let now = self.now(node);
@@ -122,13 +123,13 @@ impl World {
 
     pub(crate) fn close_gate(&mut self, node: usize, target: &Target) {
         let gate = self.gate_of(target);
-        // What had closed by itself has been closed before.
+        // A gate that has already expired is not reported as closed explicitly.
         if self.machines[node].gates[gate].take().is_some_and(|until| until > self.now(node)) {
             self.oracle.gate(self.now_us, node, gate, None);
         }
     }
 
-    /// Until when it is open, or was.
+    /// Returns the deadline of a gate, which may be in the past.
     pub(crate) fn gate_until(&self, node: usize, target: &Target) -> Option<Moment> {
         self.machines[node].gates[self.gate_of(target)]
     }

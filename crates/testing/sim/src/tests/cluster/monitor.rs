@@ -1,10 +1,11 @@
-//! The monitors of a machine: what they are asked, what they do by themselves at a deadline, and the
-//! resources that they look after.
+//! The simulated resource monitor of a machine: its calls, its enforcement of lease deadlines, and its resources.
 //!
-//! A resource counts as running from the moment at which its start begins until its stop has ended. Starts
-//! and stops take random times, fail, or hang until the deadline of the call. What is `stubborn` cannot be
-//! ended at any price; only what a gate is in front of ever is, or what a watchdog ends, since nothing else would be
-//! safe from it.
+//! A resource counts as running from the beginning of its start until the end of its stop. Starts and stops take a
+//! random time, fail, or hang until the call times out. An `unkillable` resource cannot be stopped by any means. A
+//! resource becomes unkillable only if a gate or a watchdog protects it, because nothing else could keep it exclusive.
+//!
+//! Failure reasons can be written to the simulated disk, where their length affects torn writes. Changing their text
+//! can therefore change the course of a seed.
 
 use crate::tests::cluster::broken::Broken;
 use crate::tests::cluster::world::{Event, World};
@@ -14,28 +15,28 @@ use resource_api::{Failure, Outcome, ResourceId, Verb};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Between two looks at the clock.
+/// The maximum delay with which the monitor notices a lease deadline.
 const LOOK_US: u64 = 100_000;
 
-/// How long all of a group may take to stop in order once its lease has ended.
+/// The time allowed for the graceful stop of a group after its lease has expired.
 const IN_ORDER_US: u64 = 500_000;
 
-/// Something in a monitor.
+/// An event inside a monitor.
 #[derive(Debug, Clone)]
 pub(crate) enum Work {
-    /// A call comes to its end, as it was going to.
+    /// A call finishes with its predetermined result.
     Ends(u64, End),
-    /// It looks at its clock, for this lease.
+    /// The monitor checks the deadline of this lease.
     Deadline(GroupName, u64),
-    /// What ran under that lease has been stopped.
+    /// The resources of this lease have been stopped.
     Stopped(GroupName, u64),
-    /// Somebody looks at whether a resource is alive.
+    /// A health check of this resource runs.
     Look(usize),
-    /// A successor has begun.
+    /// A new monitor process has started.
     Replaced,
 }
 
-/// How a call will end.
+/// The predetermined result of a call.
 #[derive(Debug, Clone)]
 pub(crate) struct End {
     runs: bool,
@@ -53,7 +54,7 @@ pub(crate) struct Unit {
 struct Lease {
     until: Moment,
     passed: bool,
-    /// Tells it from a later one of the same group.
+    /// Distinguishes this lease from later leases of the same group.
     number: u64,
 }
 
@@ -63,7 +64,7 @@ pub(crate) struct Monitor {
     pub(crate) units: Vec<Unit>,
     leases: BTreeMap<GroupName, Lease>,
     calls: BTreeMap<u64, (ResourceId, Verb)>,
-    /// Asked while it was down.
+    /// The calls that arrived while the monitor was down.
     later: Vec<(u64, ResourceId, Verb, Duration)>,
     last: u64,
 }
@@ -75,22 +76,22 @@ impl Monitor {
         Self { up: true, units, leases, calls, later: Vec::new(), last: 0 }
     }
 
-    /// Its daemon is gone: nobody waits for answers, and what was being done is cut short.
+    /// Handles the exit of the daemon: pending calls are aborted, and health checks stop.
     pub(crate) fn orphan(&mut self) {
         self.calls.clear();
         self.later.clear();
         self.units.iter_mut().for_each(|unit| unit.watched = false);
     }
 
-    /// Its successor knows of none.
+    /// Drops all lease deadlines, which a new monitor process would not know.
     pub(crate) fn forget_deadlines(&mut self) {
         self.leases.clear();
     }
 
-    /// Nobody wants the answer any more.
+    /// Cancels a call.
     pub(crate) fn cancel(&mut self, call: u64) {
         self.calls.remove(&call);
-        self.later.retain(|(later, ..)| *later != call);
+        self.later.retain(|(queued, ..)| *queued != call);
     }
 
     pub(crate) fn unlease(&mut self, group: &GroupName) {
@@ -99,7 +100,7 @@ impl Monitor {
 }
 
 impl World {
-    /// What is watched is looked at: it may have ended since it was asked for.
+    /// Turns health checks on or off. Turning them on schedules a check, because the resource may already have exited.
     pub(crate) fn watch(&mut self, node: usize, resource: usize, on: bool) {
         self.machines[node].monitor.units[resource].watched = on;
         if on {
@@ -108,8 +109,8 @@ impl World {
     }
 
     fn look_soon(&mut self, node: usize, resource: usize) {
-        let later = self.now_us + self.dice.within(10_000, 500_000);
-        self.push_machine(later, node, Event::Work(Work::Look(resource)));
+        let at_us = self.now_us + self.dice.within(10_000, 500_000);
+        self.push_machine(at_us, node, Event::Work(Work::Look(resource)));
     }
 
     pub(crate) fn lease(&mut self, node: usize, group: &GroupName, until: Moment) {
@@ -128,7 +129,7 @@ impl World {
         self.push_machine(at_us, node, Event::Work(Work::Deadline(group.clone(), number)));
     }
 
-    /// Later deadlines, unless the time is up already.
+    /// Extends the deadline of a lease, unless it has already expired.
     pub(crate) fn prolong(&mut self, node: usize, group: &GroupName, until: Moment) {
         let lease = self.machines[node].monitor.leases.get_mut(group);
         if let Some(lease) = lease.filter(|lease| !lease.passed) {
@@ -136,14 +137,14 @@ impl World {
         }
     }
 
-    /// Asks for something.
-    pub(crate) fn call(&mut self, node: usize, call: u64, id: ResourceId, verb: Verb, within: Duration) {
+    /// Starts a call on a resource.
+    pub(crate) fn call(&mut self, node: usize, call: u64, id: ResourceId, verb: Verb, timeout: Duration) {
         let now = self.now(node);
         let resource = self.resource(&id);
         let monitor = &mut self.machines[node].monitor;
         if !monitor.up {
-            // As in the daemon: it waits for the successor.
-            monitor.later.push((call, id, verb, within));
+            // As in the daemon, the call waits for the next monitor process.
+            monitor.later.push((call, id, verb, timeout));
             return;
         }
         let passed = monitor.leases.get(&id.group).is_some_and(|lease| lease.passed || lease.until <= now);
@@ -160,28 +161,28 @@ impl World {
                 (End { runs, outcome }, self.dice.within(500, 30_000))
             }
         };
-        let most_us = u64::try_from(within.as_micros()).unwrap();
-        let end = match takes_us < most_us {
+        let timeout_us = u64::try_from(timeout.as_micros()).unwrap();
+        let end = match takes_us < timeout_us {
             true => end,
             false => End { outcome: Outcome::failed(Failure::TimedOut, "it hangs"), ..end },
         };
         self.machines[node].monitor.calls.insert(call, (id, verb));
-        let at_us = self.now_us + takes_us.min(most_us);
+        let at_us = self.now_us + takes_us.min(timeout_us);
         self.push_machine(at_us, node, Event::Work(Work::Ends(call, end)));
     }
 
     fn online(&mut self, node: usize, resource: usize) -> (End, u64) {
         self.oracle.touched += 1;
         self.set_runs(node, resource, true);
-        let bad = self.is_bad();
+        let is_faulty = self.is_bad();
         match self.dice.within(0, 1_000) {
-            0..40 if bad => {
+            0..40 if is_faulty => {
                 let runs = self.dice.per_mille(500);
                 let outcome = Outcome::failed(Failure::Generic, "it does not start");
                 (End { runs, outcome }, self.dice.within(5_000, 400_000))
             }
-            40..70 if bad => (End { runs: true, outcome: Outcome::done() }, u64::MAX),
-            70..150 if bad => {
+            40..70 if is_faulty => (End { runs: true, outcome: Outcome::done() }, u64::MAX),
+            70..150 if is_faulty => {
                 (End { runs: true, outcome: Outcome::done() }, self.dice.within(400_000, 2_400_000))
             }
             _ => (End { runs: true, outcome: Outcome::done() }, self.dice.within(3_000, 200_000)),
@@ -190,31 +191,31 @@ impl World {
 
     fn offline(&mut self, node: usize, resource: usize, verb: Verb) -> (End, u64) {
         self.oracle.touched += 1;
-        let bad = self.is_bad();
+        let is_faulty = self.is_bad();
         let exclusive = self.exclusive(resource);
-        let ends_otherwise = exclusive == Exclusive::Gate
+        let is_protected = exclusive == Exclusive::Gate
             || (exclusive == Exclusive::Process && self.may_outlast_monitors(node));
         let unit = &mut self.machines[node].monitor.units[resource];
         if !unit.runs {
             return (End { runs: false, outcome: Outcome::done() }, self.dice.within(500, 5_000));
         }
-        if bad && ends_otherwise && self.dice.per_mille(10) {
+        if is_faulty && is_protected && self.dice.per_mille(10) {
             unit.stubborn = true;
         }
-        let still = End { runs: true, outcome: Outcome::failed(Failure::Generic, "it does not stop") };
+        let still_running = End { runs: true, outcome: Outcome::failed(Failure::Generic, "it does not stop") };
         let stopped = End { runs: false, outcome: Outcome::done() };
         match (unit.stubborn, verb, self.dice.within(0, 1_000)) {
-            (true, Verb::Terminate, _) => (still, self.dice.within(5_000, 50_000)),
-            (true, _, _) => (still, u64::MAX),
-            (false, Verb::Offline, 0..30) if bad => (End { runs: true, ..stopped }, u64::MAX),
-            (false, Verb::Offline, 30..60) if bad => (still, self.dice.within(5_000, 300_000)),
+            (true, Verb::Terminate, _) => (still_running, self.dice.within(5_000, 50_000)),
+            (true, _, _) => (still_running, u64::MAX),
+            (false, Verb::Offline, 0..30) if is_faulty => (End { runs: true, ..stopped }, u64::MAX),
+            (false, Verb::Offline, 30..60) if is_faulty => (still_running, self.dice.within(5_000, 300_000)),
             (false, Verb::Offline, _) => (stopped, self.dice.within(3_000, 200_000)),
             (false, ..) => (stopped, self.dice.within(5_000, 50_000)),
         }
     }
 
-    /// Whether programs may go on although their monitor should have ended them: a watchdog ends them, or a gate is
-    /// enough, or nobody takes them over.
+    /// Returns whether processes may safely outlive the monitor's attempt to stop them: a watchdog terminates them, a
+    /// gate is sufficient, or they are never taken over.
     pub(crate) fn may_outlast_monitors(&self, node: usize) -> bool {
         self.default_gate || self.machines[node].equipment.has_watchdog
     }
@@ -247,10 +248,10 @@ impl World {
         let Some((id, verb)) = self.machines[node].monitor.calls.remove(&call) else { return };
         let resource = self.resource(&id);
         let outcome = match verb {
-            // It is what it is now, not what it was when the look began.
+            // A probe reports the state at its end, not at its beginning.
             Verb::Probe if self.machines[node].monitor.units[resource].runs => Outcome::running(),
             Verb::Probe => Outcome::not_running(),
-            // It ended meanwhile.
+            // The resource exited during its start.
             Verb::Online if !self.machines[node].monitor.units[resource].runs => {
                 Outcome::failed(Failure::Generic, "it ended at once")
             }
@@ -263,7 +264,7 @@ impl World {
         self.answer(node, call, outcome);
     }
 
-    /// The dead-man's switch.
+    /// The dead man's switch: if the lease has expired, cancels pending starts and stops the group.
     fn deadline(&mut self, node: usize, group: &GroupName, number: u64) {
         let now = self.now(node);
         let monitor = &mut self.machines[node].monitor;
@@ -282,13 +283,13 @@ impl World {
         lease.passed = true;
         self.may_hang(node, group);
         let monitor = &mut self.machines[node].monitor;
-        let cut: Vec<u64> = monitor
+        let cancelled: Vec<u64> = monitor
             .calls
             .iter()
             .filter(|(_, (id, verb))| id.group == *group && *verb == Verb::Online)
             .map(|(call, _)| *call)
             .collect();
-        for call in cut {
+        for call in cancelled {
             self.machines[node].monitor.calls.remove(&call);
             self.answer(node, call, Outcome::failed(Failure::Cancelled, "its lease has ended"));
         }
@@ -301,25 +302,25 @@ impl World {
         self.push_machine(self.now_us + takes_us, node, Event::Work(work));
     }
 
-    /// What a watchdog ends may outlast everybody who would stop it.
+    /// Sometimes makes a group's processes unkillable, if another mechanism such as a watchdog keeps them exclusive.
     fn may_hang(&mut self, node: usize, group: &GroupName) {
         if !(self.may_outlast_monitors(node) && self.is_bad() && self.dice.per_mille(500)) {
             return;
         }
         let all = self.spec.clone();
-        for one in all.group(group).into_iter().flat_map(|spec| &spec.resources) {
-            let id = ResourceId { group: group.clone(), resource: one.name.clone() };
+        for resource_spec in all.group(group).into_iter().flat_map(|spec| &spec.resources) {
+            let id = ResourceId { group: group.clone(), resource: resource_spec.name.clone() };
             let resource = self.resource(&id);
             let unit = &mut self.machines[node].monitor.units[resource];
-            unit.stubborn |= unit.runs && one.exclusive == Exclusive::Process;
+            unit.stubborn |= unit.runs && resource_spec.exclusive == Exclusive::Process;
         }
     }
 
     fn end_group(&mut self, node: usize, group: &GroupName) {
         let all = self.spec.clone();
         let Some(spec) = all.group(group) else { return };
-        for one in &spec.resources {
-            let id = ResourceId { group: group.clone(), resource: one.name.clone() };
+        for resource_spec in &spec.resources {
+            let id = ResourceId { group: group.clone(), resource: resource_spec.name.clone() };
             let resource = self.resource(&id);
             if !self.machines[node].monitor.units[resource].stubborn {
                 self.set_runs(node, resource, false);
@@ -327,7 +328,7 @@ impl World {
         }
     }
 
-    /// Processes begin or end.
+    /// Records that the processes of a resource have started or exited.
     pub(crate) fn set_runs(&mut self, node: usize, resource: usize, runs: bool) {
         let unit = &mut self.machines[node].monitor.units[resource];
         let before = std::mem::replace(&mut unit.runs, runs);
@@ -337,7 +338,7 @@ impl World {
         self.oracle.runs(self.now_us, node, resource, runs);
         if before != runs {
             self.tell_people(node, || {
-                format!("resource {resource} {}", if runs { "begins" } else { "ends" })
+                format!("resource {resource} {}", if runs { "started" } else { "exited" })
             });
         }
         if before && !runs {
@@ -355,25 +356,25 @@ impl World {
 
     fn notice(&mut self, node: usize, resource: usize, outcome: Outcome) {
         let all =
-            self.spec.groups.iter().flat_map(|group| group.resources.iter().map(move |one| (group, one)));
-        let (group, one) = all.into_iter().nth(resource).unwrap();
-        let id = ResourceId { group: group.name.clone(), resource: one.name.clone() };
+            self.spec.groups.iter().flat_map(|group| group.resources.iter().map(move |resource_spec| (group, resource_spec)));
+        let (group, resource_spec) = all.into_iter().nth(resource).unwrap();
+        let id = ResourceId { group: group.name.clone(), resource: resource_spec.name.clone() };
         let soon = self.now_us + self.dice.within(20, 500);
         self.push_daemon(soon, node, Event::Noticed(id, outcome));
     }
 
-    /// A monitor ends; what it was asked is answered for it.
+    /// Crashes the monitor. Its pending calls fail.
     pub(crate) fn monitor_ends(&mut self, node: usize) {
         let monitor = &mut self.machines[node].monitor;
         monitor.up = false;
         for call in std::mem::take(&mut monitor.calls).into_keys() {
             self.answer(node, call, Outcome::failed(Failure::Crashed, "its monitor ended"));
         }
-        let back = self.now_us + self.dice.within(10_000, 300_000);
-        self.push_machine(back, node, Event::Work(Work::Replaced));
+        let restart_us = self.now_us + self.dice.within(10_000, 300_000);
+        self.push_machine(restart_us, node, Event::Work(Work::Replaced));
     }
 
-    /// A successor is told everything, and looks at everything.
+    /// Starts a new monitor process, which receives all leases and queued calls, and checks every resource.
     fn replaced(&mut self, node: usize) {
         let monitor = &mut self.machines[node].monitor;
         monitor.up = true;
@@ -387,8 +388,8 @@ impl World {
             let outcome = if runs { Outcome::running() } else { Outcome::not_running() };
             self.notice(node, resource, outcome);
         }
-        for (call, id, verb, within) in std::mem::take(&mut self.machines[node].monitor.later) {
-            self.call(node, call, id, verb, within);
+        for (call, id, verb, timeout) in std::mem::take(&mut self.machines[node].monitor.later) {
+            self.call(node, call, id, verb, timeout);
         }
     }
 }

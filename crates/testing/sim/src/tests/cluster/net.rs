@@ -1,5 +1,6 @@
-//! Two networks. What goes over connections takes whichever is open, and is late rather than lost; heartbeats
-//! are datagrams, go over each, and are lost. A link can be cut in one direction, or blocked for one protocol.
+//! Two simulated networks. Messages on connections use any open network, and are delayed instead of lost. Heartbeats
+//! are datagrams, are sent on both networks, and can be lost. A link can be cut in one direction, or blocked for one
+//! protocol.
 
 use crate::tests::cluster::world::{Event, Of, World};
 use execution::leader::reachability::BrokenLinks;
@@ -34,19 +35,19 @@ pub(crate) enum Message {
         number: u64,
     },
     Propose(Arc<Proposal>),
-    /// Nothing: it was not taken.
+    /// The response to `Propose`. Without an outcome, the proposal must be retried.
     Decided {
         request: RequestId,
         outcome: Option<Outcome>,
     },
     Probe,
     ProbeAnswer(BrokenLinks),
-    /// Only where something is broken: start, before anything is committed.
+    /// Starts a group before its ownership is committed. Sent only by the `StartBeforeCommit` mutation.
     StartEarly(GroupName),
 }
 
 impl Message {
-    /// Whether it answers something that one life of a daemon has asked over its connection.
+    /// Returns whether this is a response on a connection of one particular daemon incarnation.
     fn is_answer(&self) -> bool {
         matches!(
             self,
@@ -54,30 +55,30 @@ impl Message {
         )
     }
 
-    /// Whether it travels on a connection that its sender opened.
+    /// Returns whether this message travels on a connection that its sender opened.
     fn is_request(&self) -> bool {
         !self.is_answer() && !matches!(self, Self::Grant(_))
     }
 
-    /// Whether it is nothing new to whoever gets it twice.
+    /// Returns whether this message is idempotent, so that the network may duplicate it.
     fn may_repeat(&self) -> bool {
         matches!(self, Self::Request(_) | Self::Grant(_))
     }
 }
 
-/// What a firewall rule blocks.
+/// A protocol that a firewall rule can block.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Protocol {
     /// UDP.
     Heartbeats,
-    /// TCP connections that the sender opens. Its answers on connections of the other node pass.
+    /// TCP connections that the sender opens. Its responses on the other node's connections still pass.
     Requests,
 }
 
 pub(crate) struct Network {
-    /// What is blocked on all networks: protocol, from, to.
+    /// The (protocol, sender, recipient) triples that are blocked on all networks.
     blocked: BTreeSet<(Protocol, usize, usize)>,
-    /// Who hears nothing from whom: by network, from, to.
+    /// `cut[network][from][to]` is set if messages in that direction are dropped.
     pub(crate) cut: Vec<Vec<Vec<bool>>>,
 }
 
@@ -101,8 +102,8 @@ impl Network {
         (0..self.cut[0].len()).for_each(|from| self.block(protocol, from, to));
     }
 
-    /// Drops all packets in one direction. Without acknowledgements, TCP fails in the other direction too. A plain `cut`
-    /// is harsher for safety: there, requests arrive whose answers do not.
+    /// Drops all packets in one direction. Without acknowledgements, TCP fails in the other direction too. A plain
+    /// `cut` is the harder case for safety, because requests arrive although their responses are lost.
     pub(crate) fn drop_packets(&mut self, from: usize, to: usize) {
         self.block(Protocol::Heartbeats, from, to);
         self.block(Protocol::Requests, from, to);
@@ -113,7 +114,7 @@ impl Network {
         self.blocked.contains(&(protocol, from, to))
     }
 
-    /// Whether a request would be answered, as far as the network goes.
+    /// Returns whether the network would deliver both a request and its response.
     pub(crate) fn can_request(&self, from: usize, to: usize) -> bool {
         !self.is_blocked(Protocol::Requests, from, to) && self.is_open(from, to) && self.is_open(to, from)
     }
@@ -124,56 +125,56 @@ impl Network {
 }
 
 impl World {
-    /// Says something to a node, or to oneself.
+    /// Sends a message to a node, which may be the sender itself.
     pub(crate) fn say(&mut self, from: usize, to: usize, message: Message) {
         if message.is_request() && self.net.is_blocked(Protocol::Requests, from, to) {
             return;
         }
-        let to_life = message.is_answer().then_some(self.daemons[from].asked_by[to]);
-        let event = Event::Receive { from, life: self.daemons[from].life, to_life, message };
+        let to_incarnation = message.is_answer().then_some(self.daemons[from].asked_by[to]);
+        let event = Event::Receive { from, life: self.daemons[from].life, to_life: to_incarnation, message };
         if from == to {
             let soon = self.now_us + self.dice.within(5, 50);
             self.push(soon, to, Of::Daemon(0), event);
             return;
         }
         let Some(delay) = self.delay_us(from, to) else { return };
-        let bad = self.is_bad();
+        let is_faulty = self.is_bad();
         let Event::Receive { message, .. } = &event else { return };
-        if bad && message.may_repeat() && self.dice.per_mille(10) {
-            let again = self.now_us + self.dice.within(100, 1_000_000);
-            self.push(again, to, Of::Daemon(0), event.clone());
+        if is_faulty && message.may_repeat() && self.dice.per_mille(10) {
+            let duplicate_us = self.now_us + self.dice.within(100, 1_000_000);
+            self.push(duplicate_us, to, Of::Daemon(0), event.clone());
         }
         self.push(self.now_us + delay, to, Of::Daemon(0), event);
     }
 
-    /// How long something is under way; nothing: it never arrives.
+    /// Returns a random transit time, or `None` if the link is cut on all networks.
     pub(crate) fn delay_us(&mut self, from: usize, to: usize) -> Option<u64> {
         if !self.net.is_open(from, to) {
             return None;
         }
-        let bad = self.is_bad();
+        let is_faulty = self.is_bad();
         Some(match self.dice.within(0, 1_000) {
-            0..15 if bad => self.dice.within(1_000, 2_000_000),
-            15..45 if bad => self.dice.within(200_000, 400_000),
+            0..15 if is_faulty => self.dice.within(1_000, 2_000_000),
+            15..45 if is_faulty => self.dice.within(200_000, 400_000),
             45..150 => self.dice.within(500, 30_000),
             _ => self.dice.within(50, 1_000),
         })
     }
 
-    /// Sends heartbeats to everybody on every network.
-    pub(crate) fn send_beats(&mut self, node: usize, beat: Heartbeat) {
-        let (bad, life) = (self.is_bad(), self.daemons[node].life);
+    /// Sends a heartbeat to every other node on every network.
+    pub(crate) fn send_beats(&mut self, node: usize, heartbeat: Heartbeat) {
+        let (is_faulty, incarnation) = (self.is_bad(), self.daemons[node].life);
         for network in 0..NETWORKS {
             for to in (0..self.daemons.len()).filter(|to| *to != node) {
                 let is_lost =
                     self.net.cut[network][node][to] || self.net.is_blocked(Protocol::Heartbeats, node, to);
-                if is_lost || bad && self.dice.per_mille(30) {
+                if is_lost || is_faulty && self.dice.per_mille(30) {
                     continue;
                 }
-                let late = if bad && self.dice.per_mille(10) { 500_000 } else { 1_000 };
-                let delay = self.dice.within(50, late);
-                let beat = Heartbeat { network: u8::try_from(network).unwrap(), ..beat };
-                let event = Event::Receive { from: node, life, to_life: None, message: Message::Beat(beat) };
+                let max_delay_us = if is_faulty && self.dice.per_mille(10) { 500_000 } else { 1_000 };
+                let delay = self.dice.within(50, max_delay_us);
+                let heartbeat = Heartbeat { network: u8::try_from(network).unwrap(), ..heartbeat };
+                let event = Event::Receive { from: node, life: incarnation, to_life: None, message: Message::Beat(heartbeat) };
                 self.push(self.now_us + delay, to, Of::Daemon(0), event);
             }
         }

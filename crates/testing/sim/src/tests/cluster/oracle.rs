@@ -1,13 +1,15 @@
-//! The oracle: who is effective, on true time, and what the log says of ownerships.
+//! The oracle: tracks in true time where each resource is effective, and checks the ownerships in the database.
 //!
-//! It shares nothing with the product but the names of things. It is told what the machines do (a process
-//! begins or ends, a kernel's gate gets a deadline, already turned into true time by the world) and every
-//! state that a database shows; it is never told what a daemon believes.
+//! It shares only type definitions with the product. Its inputs are machine events (a process starts or exits, or a
+//! gate gets a deadline, already converted to true time) and every published database state. It never sees the internal
+//! state of a daemon.
 //!
-//! * S1: no two nodes are effective for one exclusive group at the same time, nor write to one shared storage (`writers`).
-//! * No group is held by two in a database; a group's generation strictly grows; all nodes show the same.
-//! * A node follows no order for another ownership than the one that it has.
-//! * L1 and L2 are asked of it: what is online, and how often anything was started or stopped.
+//! * S1: an exclusive group is never effective on two nodes at once, and never writes to the same shared storage from
+//!   two nodes (`writers`).
+//! * No database state has two holders of a group, generations strictly increase, and all nodes have the same
+//!   ownerships at the same revision.
+//! * A node executes orders only for the generation that it holds.
+//! * For L1 and L2, it reports which groups are online and how often resources were started or stopped.
 
 use crate::tests::cluster::equipment::SharedStorage;
 use crate::tests::cluster::writers::Writers;
@@ -16,16 +18,16 @@ use model::stored::{ClusterState, CopyStage};
 use model::{Generation, GroupName, NodeId};
 use std::collections::BTreeMap;
 
-/// What was sent through a gate just before it closed by itself may have an effect for so long.
+/// Packets sent just before a gate's deadline can have an effect for this long.
 pub(crate) const IN_FLIGHT_US: u64 = 50_000;
 
-/// A resource on a node.
+/// The state of a resource on one node.
 #[derive(Debug, Clone, Copy, Default)]
 struct Seen {
     runs: bool,
-    /// When its gate closes by itself, in true time.
+    /// The deadline of its gate, in true time.
     gate_us: Option<u64>,
-    /// Until when it has effects, if nothing happens before.
+    /// The time until which it is effective, unless something changes before then.
     until_us: u64,
 }
 
@@ -33,31 +35,31 @@ struct Seen {
 struct Watched {
     group: usize,
     exclusive: Exclusive,
-    /// It may write to any storage of its node.
+    /// Whether the resource may write to any storage of its node.
     is_program: bool,
-    /// By node.
+    /// The state on each node.
     seen: Vec<Seen>,
 }
 
-/// What ends the effects of a resource on the network. The gate of a program is enough for that where the file says
-/// nothing else; its effects on storage are judged apart.
-fn exclusive_on_network(one: &ResourceSpec) -> Exclusive {
-    if one.policy.default_exclusive { Exclusive::Gate } else { one.exclusive }
+/// Returns the mechanism that ends a resource's effects on the network. Unless the configuration says otherwise, the
+/// gate of a program is sufficient for that; its effects on storage are checked separately.
+fn exclusive_on_network(entry: &ResourceSpec) -> Exclusive {
+    if entry.policy.default_exclusive { Exclusive::Gate } else { entry.exclusive }
 }
 
 #[derive(Debug)]
 pub(crate) struct Oracle {
     resources: Vec<Watched>,
-    /// By node: whether its kernel has gates. Without one, effects last as long as processes.
+    /// Whether each node's kernel has gates. Without a gate, a resource is effective for as long as it runs.
     has_gate: Vec<bool>,
     writers: Writers,
     pub(crate) violations: Vec<String>,
-    /// How often each group became effective on another node than before.
+    /// The number of times that a group became effective on a different node.
     pub(crate) moves: usize,
-    /// How often anything was started or stopped.
+    /// The number of starts and stops of resources.
     pub(crate) touched: u64,
     last: Vec<Option<usize>>,
-    /// Of each revision, in a number, what the ownerships are in it.
+    /// A hash of the ownerships at each revision.
     log: BTreeMap<u64, u64>,
     generations: BTreeMap<GroupName, Generation>,
     owners: BTreeMap<(GroupName, Generation), NodeId>,
@@ -66,11 +68,11 @@ pub(crate) struct Oracle {
 impl Oracle {
     pub(crate) fn new(spec: &ClusterSpec, has_gate: Vec<bool>) -> Self {
         let nodes = has_gate.len();
-        let all = spec.groups.iter().enumerate().flat_map(|(group, of)| {
-            of.resources.iter().map(move |one| Watched {
+        let all = spec.groups.iter().enumerate().flat_map(|(group, group_spec)| {
+            group_spec.resources.iter().map(move |entry| Watched {
                 group,
-                exclusive: exclusive_on_network(one),
-                is_program: one.exclusive == Exclusive::Process,
+                exclusive: exclusive_on_network(entry),
+                is_program: entry.exclusive == Exclusive::Process,
                 seen: vec![Seen::default(); nodes],
             })
         });
@@ -88,7 +90,7 @@ impl Oracle {
         }
     }
 
-    /// Processes of a resource begin, or the last of them has ended.
+    /// Records that the processes of a resource have started, or that the last one has exited.
     pub(crate) fn runs(&mut self, at_us: u64, node: usize, resource: usize, runs: bool) {
         if std::mem::replace(&mut self.resources[resource].seen[node].runs, runs) != runs {
             self.judge(at_us, node, resource, !runs);
@@ -96,14 +98,14 @@ impl Oracle {
             if !runs {
                 self.writers.ends(node, resource);
             } else if is_program {
-                let beside = self.writers.begins(node, group, resource);
-                self.note_writers(at_us, beside);
+                let violation = self.writers.begins(node, group, resource);
+                self.note_writers(at_us, violation);
             }
         }
     }
 
-    fn note_writers(&mut self, at_us: u64, beside: Option<String>) {
-        self.violations.extend(beside.map(|beside| format!("S1: at {at_us} us {beside}")));
+    fn note_writers(&mut self, at_us: u64, violation: Option<String>) {
+        self.violations.extend(violation.map(|violation| format!("S1: at {at_us} us {violation}")));
     }
 
     pub(crate) fn storage_attached(&mut self, node: usize, storage: SharedStorage) {
@@ -114,111 +116,111 @@ impl Oracle {
         self.writers.detached(node, storage);
     }
 
-    /// Programs that run on a node begin to use storage that was attached after their start.
+    /// Records that the running programs of a node begin to use storage that was attached after they started.
     pub(crate) fn puts_storage_to_use(&mut self, at_us: u64, node: usize) {
-        let beside = self.writers.puts_to_use(node);
-        self.note_writers(at_us, beside);
+        let violation = self.writers.puts_to_use(node);
+        self.note_writers(at_us, violation);
     }
 
-    /// A gate is open until then, unless it is written again; nothing: it is closed.
+    /// Records a gate's new deadline, or with `None` that the gate was closed.
     pub(crate) fn gate(&mut self, at_us: u64, node: usize, resource: usize, closes_us: Option<u64>) {
         self.resources[resource].seen[node].gate_us = closes_us;
         self.judge(at_us, node, resource, closes_us.is_none());
     }
 
-    /// A machine is gone, with what it had sent.
+    /// Records the power loss of a machine. No in-flight time applies.
     pub(crate) fn gone(&mut self, node: usize) {
-        for one in &mut self.resources {
-            one.seen[node] = Seen::default();
+        for entry in &mut self.resources {
+            entry.seen[node] = Seen::default();
         }
         self.writers.gone(node);
     }
 
     fn judge(&mut self, at_us: u64, node: usize, resource: usize, ended: bool) {
-        let Watched { group, exclusive, ref mut seen, .. } = self.resources[resource];
-        let seen = &mut seen[node];
+        let Watched { group, exclusive, seen: ref mut state, .. } = self.resources[resource];
+        let state = &mut state[node];
         let open_us = match exclusive {
-            Exclusive::Process | Exclusive::None => seen.runs.then_some(u64::MAX),
-            Exclusive::Gate if !self.has_gate[node] => seen.runs.then_some(u64::MAX),
-            Exclusive::Gate => seen.gate_us.filter(|closes| seen.runs && *closes > at_us),
+            Exclusive::Process | Exclusive::None => state.runs.then_some(u64::MAX),
+            Exclusive::Gate if !self.has_gate[node] => state.runs.then_some(u64::MAX),
+            Exclusive::Gate => state.gate_us.filter(|closes| state.runs && *closes > at_us),
         };
         match open_us {
-            Some(closes_us) => seen.until_us = closes_us.saturating_add(IN_FLIGHT_US),
-            // What a node has closed or stopped itself is over (design, section 5: "released: at once").
-            None if ended => seen.until_us = seen.until_us.min(at_us),
-            // Its gate had closed by itself before.
+            Some(closes_us) => state.until_us = closes_us.saturating_add(IN_FLIGHT_US),
+            // By design, a resource that its node has closed or stopped explicitly may be taken over immediately.
+            None if ended => state.until_us = state.until_us.min(at_us),
+            // The gate had already expired, so its in-flight time still applies.
             None => {}
         }
         if open_us.is_none() || exclusive == Exclusive::None {
             return;
         }
-        let beside = |one: &&Watched| one.group == group && one.exclusive != Exclusive::None;
-        let others = self.resources.iter().filter(beside).flat_map(|one| one.seen.iter().enumerate());
+        let is_exclusive_in_group = |entry: &&Watched| entry.group == group && entry.exclusive != Exclusive::None;
+        let others = self.resources.iter().filter(is_exclusive_in_group).flat_map(|entry| entry.seen.iter().enumerate());
         if let Some((other, _)) =
-            others.into_iter().find(|(other, seen)| *other != node && seen.until_us > at_us)
+            others.into_iter().find(|(other, state)| *other != node && state.until_us > at_us)
         {
-            self.violations.push(format!("S1: at {at_us} us group {group}: node {node} beside node {other}"));
+            self.violations.push(format!("S1: at {at_us} us: group {group} is on nodes {node} and {other}"));
         }
         if self.last[group].replace(node).is_some_and(|last| last != node) {
             self.moves += 1;
         }
     }
 
-    /// The only node on which all of a group works, as seen from outside.
+    /// Returns the node that serves a group, provided that no part of the group runs on another node.
     pub(crate) fn online(&self, at_us: u64, group: usize) -> Option<usize> {
         let nodes = self.has_gate.len();
-        let runs = |node: usize| self.of_group(group).any(|one| one.seen[node].runs);
+        let runs = |node: usize| self.of_group(group).any(|entry| entry.seen[node].runs);
         let found = (0..nodes).find(|node| self.works(at_us, group, *node))?;
         (0..nodes).all(|node| node == found || !runs(node)).then_some(found)
     }
 
-    /// Whether all of a group works on a node, whatever runs elsewhere.
+    /// Returns whether all resources of a group run on a node and their gates are open, regardless of other nodes.
     pub(crate) fn works(&self, at_us: u64, group: usize, node: usize) -> bool {
-        self.of_group(group).all(|one| {
-            let open = one.seen[node].gate_us.is_some_and(|closes| closes > at_us);
-            one.seen[node].runs && (one.exclusive != Exclusive::Gate || !self.has_gate[node] || open)
+        self.of_group(group).all(|entry| {
+            let open = entry.seen[node].gate_us.is_some_and(|closes| closes > at_us);
+            entry.seen[node].runs && (entry.exclusive != Exclusive::Gate || !self.has_gate[node] || open)
         })
     }
 
     fn of_group(&self, group: usize) -> impl Iterator<Item = &Watched> {
-        self.resources.iter().filter(move |one| one.group == group)
+        self.resources.iter().filter(move |entry| entry.group == group)
     }
 
     pub(crate) fn groups(&self) -> usize {
         self.last.len()
     }
 
-    /// Somebody shows the database like this.
+    /// Checks a database state that a node has published.
     pub(crate) fn applied(&mut self, state: &ClusterState) {
         let revision = state.revision.0;
         let is_newest = self.log.keys().next_back().is_none_or(|newest| *newest < revision);
-        let mut sum = 0xcbf2_9ce4_8422_2325;
+        let mut hash = 0xcbf2_9ce4_8422_2325;
         for (group, record) in &state.groups {
             let mut held = 0;
-            for (node, copy) in &record.copies {
-                held += usize::from(copy.stage == CopyStage::Held);
-                for part in [node.0, copy.generation.0, u64::from(copy.stage == CopyStage::Held)] {
-                    sum = (sum ^ part).wrapping_mul(0x0000_0100_0000_01b3);
+            for (node, instance) in &record.copies {
+                held += usize::from(instance.stage == CopyStage::Held);
+                for part in [node.0, instance.generation.0, u64::from(instance.stage == CopyStage::Held)] {
+                    hash = (hash ^ part).wrapping_mul(0x0000_0100_0000_01b3);
                 }
-                self.owned(group, *node, copy.generation, is_newest);
+                self.owned(group, *node, instance.generation, is_newest);
             }
             if held > 1 {
-                self.violations.push(format!("revision {revision}: {group} is held by {held}"));
+                self.violations.push(format!("revision {revision}: {group} is held by {held} nodes"));
             }
         }
-        if *self.log.entry(revision).or_insert(sum) != sum {
-            self.violations.push(format!("revision {revision}: nodes differ in what they make of it"));
+        if *self.log.entry(revision).or_insert(hash) != hash {
+            self.violations.push(format!("revision {revision}: nodes have different ownerships"));
         }
     }
 
-    /// An ownership is in the database. One that is new there has a generation above all before.
+    /// Checks one ownership in the database. A new ownership must have a higher generation than all earlier ones.
     fn owned(&mut self, group: &GroupName, node: NodeId, generation: Generation, is_newest: bool) {
         let key = (group.clone(), generation);
         let latest = self.generations.entry(group.clone()).or_default();
         match self.owners.get(&key) {
             Some(owner) if *owner != node => {
-                let what = format!("{group}: generation {generation} is of {owner} and of {node}");
-                self.violations.push(what);
+                let violation = format!("{group}: generation {generation} is owned by both {owner} and {node}");
+                self.violations.push(violation);
             }
             Some(_) => {}
             None if is_newest && generation <= *latest => {
@@ -231,7 +233,7 @@ impl Oracle {
         *latest = generation.max(*latest);
     }
 
-    /// A node follows an order, while its own database says that it has the group so.
+    /// Checks an order that a node has executed. `held` is the generation that the node holds in its own database.
     pub(crate) fn followed(
         &mut self,
         at_us: u64,
@@ -241,7 +243,7 @@ impl Oracle {
     ) {
         if held != Some(ordered) && !(stops && held.is_none()) {
             self.violations.push(format!(
-                "at {at_us} us an order for generation {ordered} was followed by a node that has {held:?}"
+                "at {at_us} us: a node that holds {held:?} executed an order for generation {ordered}"
             ));
         }
     }

@@ -19,25 +19,25 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// As in the daemon: how long one attempt at a write may take, and when it is tried again.
+/// The timeout of one write attempt, and the delay before a failed one is retried, as in the daemon.
 pub(crate) const ATTEMPT: Duration = Duration::from_secs(5);
 const AGAIN: Duration = Duration::from_millis(500);
 
-/// Who waits for the outcome of a proposal.
+/// The origin of a proposal, which waits for its outcome.
 #[derive(Debug, Clone)]
 pub(crate) enum Asker {
     Executor,
     Node(usize),
 }
 
-/// Something that a node writes about itself, until it is written.
+/// A write that a node retries until it is decided.
 struct Write {
     proposal: Arc<Proposal>,
     failure: Option<(GroupName, execution::ObservedFailure)>,
     again: Moment,
 }
 
-/// An order that waits for the database.
+/// An order that waits until the local database has reached its revision.
 struct Ordered {
     until: Moment,
     from: usize,
@@ -45,31 +45,31 @@ struct Ordered {
     number: u64,
 }
 
-/// A daemon in one life.
+/// One incarnation of a daemon.
 pub(crate) struct Daemon {
     pub(crate) life: u64,
     pub(crate) up: bool,
     pub(crate) frozen_until_us: u64,
-    /// While it is open.
+    /// The database engine, while the database is open.
     pub(crate) engine: Option<SimEngine>,
-    /// What the database shows, and the term of its latest entry.
+    /// The applied state, and the term of its last entry.
     pub(crate) state: Arc<ClusterState>,
     pub(crate) entry_term: u64,
-    /// What this node has, as of the latest revision that was shown to this life. A database that is opened
-    /// again shows older ones at first.
+    /// The groups that this node holds, as of the highest revision that this incarnation has seen. A reopened database
+    /// initially publishes older revisions.
     held: (Revision, BTreeMap<GroupName, Generation>),
     pub(crate) voter: Voter,
     pub(crate) runner: Runner,
-    /// Until when this life feeds the watchdog, and whether it has.
+    /// The time until which this incarnation feeds the watchdog, and whether it has fed it at all.
     pub(crate) fed_until: Moment,
     pub(crate) has_fed: bool,
-    /// When it looks at the means of its node next.
+    /// The time of the next scan of the node's capabilities.
     pub(crate) looks_at_means: Moment,
     pub(crate) peers: PeerTable,
     pub(crate) clocks: lease::PeerClocks,
     pub(crate) leading: Leading,
     pub(crate) waiting: Waiting,
-    /// The latest life that was heard of, by node; and that asked for something.
+    /// For each node: the latest incarnation heard from, and the incarnation to which responses are addressed.
     lives: Vec<u64>,
     pub(crate) asked_by: Vec<u64>,
     sequence: u64,
@@ -80,27 +80,28 @@ pub(crate) struct Daemon {
     orders: Vec<Ordered>,
 }
 
-pub(crate) fn incarnation(life: u64) -> Incarnation {
-    Incarnation(life.to_be_bytes())
+/// Converts the sequence number of an incarnation to its ID.
+pub(crate) fn incarnation_id(incarnation: u64) -> Incarnation {
+    Incarnation(incarnation.to_be_bytes())
 }
 
 impl Daemon {
-    /// Whoever asked for something here, and has no answer yet, goes home.
+    /// Abandons all pending administrator commands.
     pub(crate) fn gives_up(&mut self) {
         self.writes.retain(|write| !matches!(write.proposal.actor, Actor::Local { .. }));
     }
 
-    /// Whether a write of such a command is not decided yet.
-    pub(crate) fn is_writing(&self, is_meant: impl Fn(&Command) -> bool) -> bool {
-        self.writes.iter().any(|write| is_meant(&write.proposal.command))
+    /// Returns whether a write whose command matches the predicate is pending.
+    pub(crate) fn is_writing(&self, predicate: impl Fn(&Command) -> bool) -> bool {
+        self.writes.iter().any(|write| predicate(&write.proposal.command))
     }
 
-    /// The latest incarnation of another node that this daemon has heard.
+    /// Returns the latest incarnation of another node from which this daemon has received a message.
     pub(crate) fn last_heard(&self, other: usize) -> Option<Incarnation> {
-        (self.lives[other] > 0).then(|| incarnation(self.lives[other]))
+        (self.lives[other] > 0).then(|| incarnation_id(self.lives[other]))
     }
 
-    /// Whether a report of its means is not decided yet.
+    /// Returns whether a report of the node's capabilities is pending.
     pub(crate) fn writes_its_means(&self) -> bool {
         self.is_writing(|command| matches!(command, Command::ReportMeans { .. }))
     }
@@ -119,7 +120,7 @@ impl Daemon {
             entry_term: 0,
             held: Default::default(),
             voter: Voter::new(now),
-            runner: Runner::new(id(node), incarnation(1), world.settings, now),
+            runner: Runner::new(id(node), incarnation_id(1), world.settings, now),
             fed_until: Moment::default(),
             has_fed: false,
             looks_at_means: now,
@@ -140,13 +141,13 @@ impl Daemon {
 }
 
 impl World {
-    /// A daemon starts, with what is on its disk.
+    /// Starts a daemon incarnation from the state on its machine.
     pub(crate) fn begin_life(&mut self, node: usize) {
         let now = self.now(node);
-        let (broken, lives) = (self.broken, self.daemons[node].life);
-        let life = if broken == Broken::SameLife { 1 } else { lives };
+        let (mutation, current) = (self.broken, self.daemons[node].life);
+        let incarnation = if mutation == Broken::SameLife { 1 } else { current };
         let daemon = &mut self.daemons[node];
-        daemon.runner = Runner::new(id(node), incarnation(life), self.settings, now);
+        daemon.runner = Runner::new(id(node), incarnation_id(incarnation), self.settings, now);
         daemon.runner.load_start_notes(self.machines[node].notes.clone());
         daemon.ticked = now;
         self.begin_reports(node);
@@ -156,30 +157,30 @@ impl World {
         self.push_daemon(first, node, Event::Tick);
     }
 
-    /// The loop of heartbeats.
+    /// Runs one iteration of the heartbeat loop.
     pub(crate) fn tick(&mut self, node: usize) {
         let now = self.now(node);
-        let beat_us = u64::try_from(self.timers.heartbeat.as_micros()).unwrap();
-        let next = self.now_us + beat_us + self.dice.within(0, beat_us / 50);
+        let heartbeat_us = u64::try_from(self.timers.heartbeat.as_micros()).unwrap();
+        let next = self.now_us + heartbeat_us + self.dice.within(0, heartbeat_us / 50);
         self.push_daemon(next, node, Event::Tick);
         let daemon = &mut self.daemons[node];
         if now.since(daemon.ticked) > self.timers.heartbeat * 2 {
-            // We were stalled, not they.
+            // This daemon was stalled, so the silence does not mean that its peers are down.
             daemon.peers.restart_timeouts(now);
         }
         daemon.ticked = now;
         daemon.sequence += 1;
-        let (sequence, life) = (daemon.sequence, daemon.life);
+        let (sequence, incarnation) = (daemon.sequence, daemon.life);
         let clock = self.clock(node);
-        let beat = Heartbeat {
+        let heartbeat = Heartbeat {
             node: id(node),
-            incarnation: incarnation(life),
+            incarnation: incarnation_id(incarnation),
             network: 0,
             sequence,
             clock: clock.wall,
             boot: now,
         };
-        self.send_beats(node, beat);
+        self.send_beats(node, heartbeat);
         self.renew_lease(node);
         self.daemons[node].peers.tick(now);
         self.authority_applies(node);
@@ -201,9 +202,9 @@ impl World {
         }
     }
 
-    /// Gives news to the runner, and carries out what follows; it may be frozen between the two.
-    pub(crate) fn with<R>(&mut self, node: usize, news: impl FnOnce(&mut Runner) -> R) -> R {
-        let result = news(&mut self.daemons[node].runner);
+    /// Calls `update` on the runner and executes the resulting effects. The daemon may freeze between the two.
+    pub(crate) fn with<R>(&mut self, node: usize, update: impl FnOnce(&mut Runner) -> R) -> R {
+        let result = update(&mut self.daemons[node].runner);
         self.follow(node);
         let effects = self.daemons[node].runner.take_effects();
         let now = self.now(node);
@@ -211,17 +212,17 @@ impl World {
             let freeze = self.dice.within(1_000, 3_000_000);
             self.freeze(node, freeze);
         }
-        let thaws = self.daemons[node].frozen_until_us;
-        if thaws > self.now_us {
-            // All that is decided before the freeze is felt comes after it, in its order.
-            self.push_daemon(thaws, node, Event::CarryOut(now, effects));
+        let resumes_us = self.daemons[node].frozen_until_us;
+        if resumes_us > self.now_us {
+            // Effects decided before the freeze are executed after it, in order.
+            self.push_daemon(resumes_us, node, Event::CarryOut(now, effects));
         } else {
             self.carry_out(node, now, effects);
         }
         result
     }
 
-    /// The daemon does nothing for so long; its machine goes on.
+    /// Freezes the daemon for `for_us`. Its machine keeps running.
     pub(crate) fn freeze(&mut self, node: usize, for_us: u64) {
         let until = &mut self.daemons[node].frozen_until_us;
         *until = (self.now_us + for_us).max(*until);
@@ -234,10 +235,10 @@ impl World {
             let mut left = effects.into_iter();
             while let Some(effect) = left.next() {
                 self.carry_out_one(node, effect);
-                let thaws = self.daemons[node].frozen_until_us;
-                if thaws > self.now_us {
-                    // In the middle of it: the rest comes after it.
-                    self.push_daemon(thaws, node, Event::CarryOut(decided, left.collect()));
+                let resumes_us = self.daemons[node].frozen_until_us;
+                if resumes_us > self.now_us {
+                    // The daemon froze partway through. The remaining effects are executed when it resumes.
+                    self.push_daemon(resumes_us, node, Event::CarryOut(decided, left.collect()));
                     return;
                 }
             }
@@ -265,30 +266,30 @@ impl World {
                 let resource = self.resource(&id);
                 self.watch(node, resource, on);
             }
-            Effect::Call { call, id, verb, timeout: within, .. } => {
+            Effect::Call { call, id, verb, timeout, .. } => {
                 if verb == Verb::Offline && self.broken == Broken::ReleasedBeforeStopped {
                     self.release_early(node, &id.group);
                 }
-                self.call(node, call, id, verb, within);
+                self.call(node, call, id, verb, timeout);
             }
             Effect::CancelCall(call) => self.machines[node].monitor.cancel(call),
-            Effect::OpenGate { ownership: pair, targets, until, found_running: found, .. }
+            Effect::OpenGate { ownership, targets, until, found_running, .. }
                 if self.timeouts && !targets.is_empty() =>
             {
-                self.lease(node, &pair.group, until);
+                self.lease(node, &ownership.group, until);
                 for target in &targets {
-                    self.opens_in_time(node, &pair, target, until, found);
+                    self.opens_in_time(node, &ownership, target, until, found_running);
                 }
             }
             Effect::ExtendDeadline { group, targets, until, .. } if self.timeouts => {
                 targets.iter().for_each(|target| self.renews_in_time(node, target, until));
                 self.prolong(node, &group, until);
             }
-            Effect::OpenGate { ownership: pair, targets, until, found_running: found, .. } => {
+            Effect::OpenGate { ownership, targets, until, found_running, .. } => {
                 let until = self.written(node, until);
-                self.lease(node, &pair.group, until);
+                self.lease(node, &ownership.group, until);
                 for target in &targets {
-                    if !(found && self.is_gate_open(node, target)) {
+                    if !(found_running && self.is_gate_open(node, target)) {
                         self.close_gate(node, target);
                     }
                     self.open_gate(node, target, until);
@@ -296,7 +297,7 @@ impl World {
                 let fails = self.is_bad() && self.dice.per_mille(10);
                 let opened = if fails { Err("no room".to_owned()) } else { Ok(()) };
                 let clock = self.clock(node);
-                self.daemons[node].runner.on_gate_opened(clock, &pair, opened);
+                self.daemons[node].runner.on_gate_opened(clock, &ownership, opened);
             }
             Effect::ExtendDeadline { group, targets, until, .. } => {
                 let until = self.written(node, until);
@@ -308,9 +309,9 @@ impl World {
                 targets.iter().for_each(|target| self.close_gate(node, target));
                 self.machines[node].monitor.unlease(&group);
             }
-            Effect::Release(pair) => {
+            Effect::Release(ownership) => {
                 let command =
-                    Command::Release { node: id(node), copies: vec![(pair.group, pair.generation)] };
+                    Command::Release { node: id(node), copies: vec![(ownership.group, ownership.generation)] };
                 self.write_soon(node, command, None);
             }
             Effect::RecordFailure(group, failure) => {
@@ -327,7 +328,7 @@ impl World {
         }
     }
 
-    /// What is written for a deadline; where something is broken, not what was decided.
+    /// Returns the deadline to write to a gate, which differs from `until` only under a mutation.
     fn written(&self, node: usize, until: Moment) -> Moment {
         let now = self.now(node);
         match self.broken {
@@ -365,7 +366,7 @@ impl World {
         self.write_down(node);
     }
 
-    /// What an administrator has asked of this node.
+    /// Submits an administrator's command on this node.
     pub(crate) fn write_of_somebody(&mut self, node: usize, command: Command) {
         let at = self.clock(node).wall;
         let mut proposal = (*self.proposal(node, command, at)).clone();
@@ -375,7 +376,7 @@ impl World {
         self.write_down(node);
     }
 
-    /// What is not written yet is proposed, to whoever leads.
+    /// Sends the pending writes that are due to the leader.
     fn write_down(&mut self, node: usize) {
         let now = self.now(node);
         let Some(leader) = self.leader(node) else { return };
@@ -393,24 +394,24 @@ impl World {
     fn decided(&mut self, node: usize, request: RequestId, outcome: Option<&Outcome>) {
         let now = self.now(node);
         let writes = &mut self.daemons[node].writes;
-        let Some(place) = writes.iter().position(|write| write.proposal.request == request) else { return };
+        let Some(position) = writes.iter().position(|write| write.proposal.request == request) else { return };
         if outcome.is_none() {
-            writes[place].again = now.plus(AGAIN);
+            writes[position].again = now.plus(AGAIN);
             return;
         }
-        if let Some((group, failure)) = writes.remove(place).failure {
+        if let Some((group, failure)) = writes.remove(position).failure {
             self.with(node, |runner| runner.on_failure_recorded(&group, &failure));
         }
     }
 
-    /// A database has been opened, or a daemon begins to live with one that is open.
+    /// Applies the current state after the database was opened, or when a daemon starts with an open database.
     pub(crate) fn wakes_up(&mut self, node: usize) {
         if self.applied_here(node).0.cluster.is_some() {
             self.database_changed(node);
         }
     }
 
-    /// The database has changed here.
+    /// Handles a change of the local database.
     pub(crate) fn database_changed(&mut self, node: usize) {
         if !self.founded {
             return;
@@ -439,7 +440,7 @@ impl World {
 
     pub(crate) fn heard_of(&mut self, node: usize, id: &ResourceId, outcome: &resource_api::Outcome) {
         let clock = self.clock(node);
-        self.tell_people(node, || format!("noticed {id}: {outcome}"));
+        self.tell_people(node, || format!("monitor event for {id}: {outcome}"));
         self.with(node, |runner| runner.on_monitor_event(clock, id, outcome));
     }
 
@@ -448,7 +449,7 @@ impl World {
         self.with(node, |runner| runner.on_lease_granted(clock, grant));
     }
 
-    /// An order has come. It waits for what its leader had applied.
+    /// Handles an order. It is executed once the local database has reached the leader's revision.
     fn ordered(&mut self, node: usize, from: usize, order: Order, number: u64) {
         let until = self.now(node).plus(ORDER_REVISION_TIMEOUT);
         if self.leader(node).is_some_and(|leader| leader != from) {
@@ -462,12 +463,12 @@ impl World {
     fn follow_orders(&mut self, node: usize) {
         let now = self.now(node);
         let daemon = &mut self.daemons[node];
-        let is_due = |one: &Ordered| one.order.revision <= daemon.state.revision || one.until <= now;
+        let is_due = |pending: &Ordered| pending.order.revision <= daemon.state.revision || pending.until <= now;
         let (due, later) = std::mem::take(&mut daemon.orders).into_iter().partition(is_due);
         daemon.orders = later;
         for Ordered { from, order, number, .. } in due {
-            let answer = self.follow_order(node, order);
-            self.say(node, from, Message::Ordered { answer, number });
+            let response = self.follow_order(node, order);
+            self.say(node, from, Message::Ordered { answer: response, number });
         }
     }
 
@@ -480,14 +481,14 @@ impl World {
             _ => order,
         };
         let clock = self.clock(node);
-        let answer = self.with(node, |runner| runner.execute_order(clock, &order));
-        self.tell_people(node, || format!("order {order:?}: {answer:?}"));
-        let report = answer.ok()?;
+        let response = self.with(node, |runner| runner.execute_order(clock, &order));
+        self.tell_people(node, || format!("order {order:?}: {response:?}"));
+        let report = response.ok()?;
         self.oracle.followed(self.now_us, ordered, held, stops);
-        Some((incarnation(self.daemons[node].life), report))
+        Some((incarnation_id(self.daemons[node].life), report))
     }
 
-    /// Sends the report that is due.
+    /// Sends a report if one is due.
     fn report(&mut self, node: usize) {
         let (now, leader) = (self.now(node), self.leader(node).map(id));
         let Daemon { reporter, runner, .. } = &mut self.daemons[node];
@@ -497,40 +498,40 @@ impl World {
         }
     }
 
-    fn report_known(&mut self, node: usize, sequel: ReportAck, attempt: u64) {
+    fn report_known(&mut self, node: usize, ack: ReportAck, attempt: u64) {
         let now = self.now(node);
-        self.daemons[node].reporter.record_response(now, attempt, Some(sequel));
+        self.daemons[node].reporter.record_response(now, attempt, Some(ack));
         self.report(node);
     }
 
-    /// Whether a message of that life is listened to.
-    fn listens(&mut self, node: usize, from: usize, life: u64) -> bool {
+    /// Records the sender's incarnation, and returns `false` if a later incarnation is already known.
+    fn listens(&mut self, node: usize, from: usize, incarnation: u64) -> bool {
         let known = &mut self.daemons[node].lives[from];
-        *known = life.max(*known);
-        *known == life
+        *known = incarnation.max(*known);
+        *known == incarnation
     }
 
     pub(crate) fn receive(
         &mut self,
         node: usize,
         from: usize,
-        life: u64,
-        to_life: Option<u64>,
+        incarnation: u64,
+        to_incarnation: Option<u64>,
         message: Message,
     ) {
-        let for_another = to_life.is_some_and(|life| life != self.daemons[node].life);
-        if for_another || !self.listens(node, from, life) {
+        let is_misaddressed = to_incarnation.is_some_and(|incarnation| incarnation != self.daemons[node].life);
+        if is_misaddressed || !self.listens(node, from, incarnation) {
             return;
         }
-        self.daemons[node].asked_by[from] = life;
+        self.daemons[node].asked_by[from] = incarnation;
         match message {
-            Message::Beat(beat) => self.heard(node, &beat),
+            Message::Beat(heartbeat) => self.heard(node, &heartbeat),
             Message::Request(request) => self.requested(node, request),
             Message::Grant(grant) => self.granted(node, &grant),
             Message::Report { report, number } => self.reported(node, from, report, number),
-            Message::Reported { sequel, number } => self.report_known(node, sequel, number),
+            Message::Reported { sequel: ack, number } => self.report_known(node, ack, number),
             Message::Order { order, number } => self.ordered(node, from, order, number),
-            Message::Ordered { answer, number } => self.answered_order(node, number, answer),
+            Message::Ordered { answer: response, number } => self.answered_order(node, number, response),
             Message::Propose(proposal) => self.proposed(node, from, proposal),
             Message::Decided { request, outcome } => self.decided(node, request, outcome.as_ref()),
             Message::Probe => self.probed(node, from),
@@ -550,22 +551,22 @@ impl World {
         }
     }
 
-    fn heard(&mut self, node: usize, beat: &Heartbeat) {
+    fn heard(&mut self, node: usize, heartbeat: &Heartbeat) {
         let clock = self.clock(node);
-        self.daemons[node].clocks.record_heartbeat(clock.boot, beat.node, beat.incarnation, beat.boot);
-        let changes = self.daemons[node].peers.record_heartbeat(clock.boot, clock.wall, beat);
+        self.daemons[node].clocks.record_heartbeat(clock.boot, heartbeat.node, heartbeat.incarnation, heartbeat.boot);
+        let changes = self.daemons[node].peers.record_heartbeat(clock.boot, clock.wall, heartbeat);
         if !changes.is_empty() {
             self.wake(node);
         }
-        debug_assert_ne!(index(beat.node), node);
+        debug_assert_ne!(index(heartbeat.node), node);
     }
 
-    /// Only where something is broken: everything of a group is started, before anything is committed.
+    /// For the `StartBeforeCommit` mutation: starts all resources of a group before its ownership is committed.
     fn start_early(&mut self, node: usize, group: &GroupName) {
         let spec = self.spec.clone();
         let until = self.now(node).plus(self.timers.lease);
-        for one in &spec.group(group).unwrap().resources {
-            let id = ResourceId { group: group.clone(), resource: one.name.clone() };
+        for resource_spec in &spec.group(group).unwrap().resources {
+            let id = ResourceId { group: group.clone(), resource: resource_spec.name.clone() };
             let resource = self.resource(&id);
             self.set_runs(node, resource, true);
         }

@@ -1,9 +1,8 @@
-//! The cluster that is simulated: who is in it, and what it is to run.
+//! The members and the cluster configuration of the simulated cluster.
 //!
-//! One group behind the gate of an address, one behind the gate of its processes (where gates are not of
-//! nftables, which has none of those), one that nothing but an
-//! assumption or a watchdog protects, and one that tolerates a
-//! duplicate. Where nodes report their means, there are programs of which the file does not say what is exclusive.
+//! There are up to four groups: one behind an address gate, one behind a process gate (except with nftables, which has
+//! no process gates), one that only a stall assumption or a watchdog protects, and one that tolerates running twice. If
+//! nodes report their capabilities, the groups contain programs for which the configuration does not set `exclusive`.
 
 use model::desired::{
     AnyOf, ClusterSpec, Exclusive, FailureLimit, GroupSpec, Profile, ResourcePolicy, ResourceSpec,
@@ -14,10 +13,10 @@ use model::{ClusterId, GroupName, NodeId, ResourceName, Secret, Timestamp, Token
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// What the administrator vouches for: no machine stalls for longer, and goes on.
+/// The configured stall assumption: no machine resumes after a longer stall.
 pub(crate) const STALL: Duration = Duration::from_secs(1);
 
-/// What the file lets a start and a stop take. Shorter than most people have it, for short worlds.
+/// The start and stop timeouts. Shorter than typical values, to keep runs short.
 pub(crate) const ONLINE_MS: u64 = 2_500;
 pub(crate) const OFFLINE_MS: u64 = 1_500;
 
@@ -33,8 +32,8 @@ pub(crate) fn group_name(name: &str) -> GroupName {
     GroupName::new(name).unwrap()
 }
 
-fn resource(name: &str, kind: &str, exclusive: Exclusive, needs: Option<&str>) -> ResourceSpec {
-    let depends_on = needs.into_iter().map(|name| AnyOf::One(ResourceName::new(name).unwrap())).collect();
+fn resource(name: &str, kind: &str, exclusive: Exclusive, dependency: Option<&str>) -> ResourceSpec {
+    let depends_on = dependency.into_iter().map(|name| AnyOf::One(ResourceName::new(name).unwrap())).collect();
     let policy = ResourcePolicy {
         online_within_ms: Some(ONLINE_MS),
         offline_within_ms: Some(OFFLINE_MS),
@@ -62,15 +61,15 @@ fn group(name: &str, resources: Vec<ResourceSpec>) -> GroupSpec {
     }
 }
 
-/// A program of which the file does not say what must be exclusive about it.
-fn default_program(name: &str, needs: Option<&str>) -> ResourceSpec {
-    let mut program = resource(name, "process", Exclusive::Process, needs);
+/// Returns a program for which the configuration does not set `exclusive`.
+fn default_program(name: &str, dependency: Option<&str>) -> ResourceSpec {
+    let mut program = resource(name, "process", Exclusive::Process, dependency);
     program.policy.default_exclusive = true;
     program.parameters.insert("command".to_owned(), Value::List(vec!["/usr/bin/shop".to_owned()]));
     program
 }
 
-/// What a file says that sets no option at all.
+/// Returns a cluster configuration that sets no options.
 pub(crate) fn spec_without_options(profile: Profile) -> ClusterSpec {
     let ip = resource("ip", "ip-address", Exclusive::Gate, None);
     let groups = vec![
@@ -81,15 +80,15 @@ pub(crate) fn spec_without_options(profile: Profile) -> ClusterSpec {
     ClusterSpec { profile, groups, ..ClusterSpec::default() }
 }
 
-/// What is to run. `ungated`: also what no gate protects. `timeouts`: gates are of nftables.
-pub(crate) fn spec(profile: Profile, ungated: bool, timeouts: bool) -> ClusterSpec {
+/// Returns the cluster configuration. `ungated` adds a group that no gate protects. `nftables` omits process gates.
+pub(crate) fn spec(profile: Profile, ungated: bool, nftables: bool) -> ClusterSpec {
     use Exclusive::{Gate, None as Tolerant, Process};
     let site = resource("site", "web-site", Tolerant, Some("ip"));
     let mut groups = vec![
         group("web", vec![resource("ip", "ip-address", Gate, None), site]),
         group("tool", vec![resource("job", "dummy", Tolerant, None)]),
     ];
-    if !timeouts {
+    if !nftables {
         groups.insert(1, group("app", vec![resource("server", "process", Gate, None)]));
     }
     if ungated {
@@ -99,13 +98,13 @@ pub(crate) fn spec(profile: Profile, ungated: bool, timeouts: bool) -> ClusterSp
     ClusterSpec { profile, stall_policy: StallPolicy::AssumeBelow(STALL), groups, ..ClusterSpec::default() }
 }
 
-/// The command of somebody who applies a file that means `spec`.
+/// Returns the command that applies a cluster configuration.
 pub(crate) fn applied_file(spec: ClusterSpec) -> Command {
     Command::Configure { cluster: "c".parse().unwrap(), spec, text: String::new(), if_revision: None }
 }
 
-/// What founds the cluster: formed, joined by all, each with its means, and with the file in it.
-pub(crate) fn founding(spec: ClusterSpec, means: &[NodeMeans]) -> Vec<Command> {
+/// Returns the commands that form the cluster, join all nodes, report their capabilities and apply the configuration.
+pub(crate) fn founding(spec: ClusterSpec, capabilities: &[NodeMeans]) -> Vec<Command> {
     let cluster = ClusterRecord {
         id: ClusterId([7; 16]),
         name: "c".parse().unwrap(),
@@ -124,7 +123,7 @@ pub(crate) fn founding(spec: ClusterSpec, means: &[NodeMeans]) -> Vec<Command> {
         software: SoftwareVersion::current(),
     };
     let mut commands = vec![Command::Form { cluster, node: new_node(0) }];
-    for node in 1..means.len() {
+    for node in 1..capabilities.len() {
         let token = TokenId([u8::try_from(node).unwrap(); 8]);
         let expires = Timestamp::from_unix_ms(u64::MAX / 2);
         let secret_hash = "00".to_owned();
@@ -138,8 +137,8 @@ pub(crate) fn founding(spec: ClusterSpec, means: &[NodeMeans]) -> Vec<Command> {
         commands.push(Command::Admit { token, secret_hash, node: new_node(node) });
         commands.push(Command::Confirm { node: id(node) });
     }
-    for (node, means) in means.iter().enumerate() {
-        commands.push(Command::ReportMeans { node: id(node), means: means.clone() });
+    for (node, capabilities) in capabilities.iter().enumerate() {
+        commands.push(Command::ReportMeans { node: id(node), means: capabilities.clone() });
     }
     commands.push(applied_file(spec));
     commands

@@ -1,7 +1,7 @@
-//! A gate of nftables: its times count from the write, and its writer may be frozen just before it.
+//! The nftables gate. Its timeouts are relative to the time of the write, and its writer may freeze just before it.
 //!
-//! What is written takes the place of something that times out: a renewal that of the element before, an opening
-//! that of its announcement. If that is over when the write comes, nothing is written (`lease_gate::nft`).
+//! Each write replaces an element that has its own timeout: a renewal replaces the previous element, and an opening
+//! replaces its announcement. If that element has already expired, nothing is written (`lease_gate::nft`).
 
 use crate::tests::cluster::world::{Event, World};
 use execution::Target;
@@ -9,84 +9,84 @@ use lease::GroupGeneration;
 use model::Moment;
 use std::time::Duration;
 
-/// Something that is about to be written.
+/// A prepared write to a gate.
 #[derive(Debug, Clone)]
 pub(crate) struct Write {
     target: Target,
-    /// The deadline that it is for,
+    /// The intended deadline.
     until: Moment,
-    /// and how much was left of it when the clock was read.
+    /// The time that remained until the deadline when the clock was read.
     left: Duration,
-    /// When that is over in whose place it comes.
+    /// The expiry time of the element that this write replaces.
     over: Moment,
-    /// An opening, which is answered.
+    /// Set for an opening, whose result is reported to the runner.
     opens: Option<GroupGeneration>,
 }
 
 impl World {
-    /// Opens a gate, or takes over one that stands.
+    /// Opens a gate, or adopts one that is still open.
     pub(crate) fn opens_in_time(
         &mut self,
         node: usize,
-        pair: &GroupGeneration,
+        ownership: &GroupGeneration,
         target: &Target,
         until: Moment,
-        found: bool,
+        found_running: bool,
     ) {
         let now = self.now(node);
-        let stands = self.gate_until(node, target).filter(|over| found && *over > now);
-        if stands.is_none() {
+        let open_until = self.gate_until(node, target).filter(|replaced_expires| found_running && *replaced_expires > now);
+        if open_until.is_none() {
             self.close_gate(node, target);
         }
-        let left = until.since(now);
-        let over = stands.unwrap_or(now.plus(left));
-        let write = Write { target: target.clone(), until, left, over, opens: Some(pair.clone()) };
-        // One of what was found running, and had closed, matters most: what is behind it may still run.
-        let per_mille = if found && stands.is_none() { 500 } else { 60 };
+        let remaining = until.since(now);
+        let replaced_expires = open_until.unwrap_or(now.plus(remaining));
+        let write = Write { target: target.clone(), until, left: remaining, over: replaced_expires, opens: Some(ownership.clone()) };
+        // The most critical case is a group found running behind an expired gate, because its resources may still run.
+        let per_mille = if found_running && open_until.is_none() { 500 } else { 60 };
         self.writes_in_time(node, write, per_mille);
     }
 
     pub(crate) fn renews_in_time(&mut self, node: usize, target: &Target, until: Moment) {
         let now = self.now(node);
-        let over = self.gate_until(node, target).unwrap_or(now);
-        let write = Write { target: target.clone(), until, left: until.since(now), over, opens: None };
+        let replaced_expires = self.gate_until(node, target).unwrap_or(now);
+        let write = Write { target: target.clone(), until, left: until.since(now), over: replaced_expires, opens: None };
         self.writes_in_time(node, write, 2);
     }
 
-    /// It may be frozen before.
+    /// Executes a write, or freezes the daemon first with a probability of `per_mille` / 1000.
     fn writes_in_time(&mut self, node: usize, write: Write, per_mille: u64) {
         if self.is_bad() && self.dice.per_mille(per_mille) {
-            let most = self.healed_us.saturating_sub(self.now_us).clamp(10_000, 6_000_000);
-            let freeze = self.dice.within(1_000, most);
+            let max_us = self.healed_us.saturating_sub(self.now_us).clamp(10_000, 6_000_000);
+            let freeze = self.dice.within(1_000, max_us);
             self.freeze(node, freeze);
-            let thaws = self.daemons[node].frozen_until_us;
-            self.push_daemon(thaws, node, Event::Written(write));
-        } else if let Some((pair, opened)) = self.write(node, write) {
+            let resumes_us = self.daemons[node].frozen_until_us;
+            self.push_daemon(resumes_us, node, Event::Written(write));
+        } else if let Some((ownership, opened)) = self.write(node, write) {
             let clock = self.clock(node);
-            self.daemons[node].runner.on_gate_opened(clock, &pair, opened);
+            self.daemons[node].runner.on_gate_opened(clock, &ownership, opened);
         }
     }
 
-    /// It goes on, and writes.
+    /// Executes a write after the daemon has resumed.
     pub(crate) fn written_late(&mut self, node: usize, write: Write) {
-        if let Some((pair, opened)) = self.write(node, write) {
+        if let Some((ownership, opened)) = self.write(node, write) {
             let clock = self.clock(node);
-            self.with(node, |runner| runner.on_gate_opened(clock, &pair, opened));
+            self.with(node, |runner| runner.on_gate_opened(clock, &ownership, opened));
         }
     }
 
-    /// What an opening is answered.
+    /// Writes to the gate. For an opening, returns the result for the runner.
     fn write(&mut self, node: usize, write: Write) -> Option<(GroupGeneration, Result<(), String>)> {
-        let Write { target, until, left, over, opens } = write;
+        let Write { target, until, left: remaining, over: replaced_expires, opens } = write;
         let now = self.now(node);
-        let in_time = over > now && !left.is_zero();
+        let in_time = replaced_expires > now && !remaining.is_zero();
         if in_time {
-            self.open_gate(node, &target, now.plus(left));
+            self.open_gate(node, &target, now.plus(remaining));
         } else if opens.is_none() {
-            // A renewal that is late is an opening.
+            // A late renewal is handled as a new opening.
             self.open_gate(node, &target, until);
         }
         let opened = if in_time { Ok(()) } else { Err("it had closed before that was written".to_owned()) };
-        opens.map(|pair| (pair, opened))
+        opens.map(|ownership| (ownership, opened))
     }
 }

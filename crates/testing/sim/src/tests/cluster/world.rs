@@ -1,4 +1,4 @@
-//! Everything that can happen, in the order of true time.
+//! The state of a simulated cluster, and its event queue ordered by true time.
 
 use crate::runtime;
 use crate::tests::cluster::broken::Broken;
@@ -28,17 +28,17 @@ use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
-/// So long everything that can happen to a cluster happens. From then on nothing is done to anybody any more.
+/// The duration of the fault phase. No faults are injected after it.
 const BAD_US: u64 = 20_000_000;
 
-/// So long after that everything that can run has to run (L1). It is the sum of the longest things that may
-/// have just begun: a start that hangs (2.5 s) and is then stopped (1.5 s, and ended at any price), what
-/// could not be stopped and is looked at every 10 s, the bound of what only an assumption protects (3.5 s)
-/// after 1.4 s of silence, an election or two (1 s), one lost write (5 s) and one lost order (3 s); and all
-/// of that at the same time is rarer than any number of seeds would show.
+/// The time after the fault phase within which all groups must be online (L1). It allows for the longest delays that
+/// may just have begun: a hanging start (2.5 s) and the subsequent stop (1.5 s, then a kill), the 10 s recheck of a
+/// resource that could not be stopped, 1.4 s of silence plus the bound of a group that only the stall assumption
+/// protects (3.5 s), one or two elections (1 s), a lost write (5 s) and a lost order (3 s). Their sum is slightly
+/// higher, but all of them together are too rare to occur in any practical number of seeds.
 pub(crate) const ONLINE_WITHIN_US: u64 = 25_000_000;
 
-/// So long everything has to stay as it is, in the end.
+/// The time for which all groups must stay online at the end of a run.
 const SETTLED_US: u64 = 1_000_000;
 
 const LOOK_US: u64 = 250_000;
@@ -47,7 +47,7 @@ const LOOK_US: u64 = 250_000;
 pub(crate) enum Event {
     /// The daemon's heartbeat.
     Tick,
-    /// The leader looks at what there is to do.
+    /// The leader's loop is polled.
     Look,
     Receive {
         from: usize,
@@ -57,19 +57,19 @@ pub(crate) enum Event {
     },
     /// Effects that were decided before a freeze.
     CarryOut(Moment, Vec<Effect>),
-    /// What was to be written into a gate of nftables before a freeze.
+    /// A write to an nftables gate that was prepared before a freeze.
     Written(Write),
-    /// A monitor has answered a call.
+    /// The monitor has finished a call.
     Answer(u64, Outcome),
-    /// A monitor has noticed something.
+    /// The monitor reports the state of a resource.
     Noticed(ResourceId, Outcome),
-    /// In a monitor.
+    /// An event inside the monitor.
     Work(Work),
-    /// The thread that feeds the watchdog looks at the clock.
+    /// The watchdog thread checks its deadline.
     Feed,
-    /// And feeds it.
+    /// The watchdog thread feeds the watchdog.
     Fed,
-    /// The watchdog was not fed since then.
+    /// The timeout that started with this feeding has elapsed.
     Bite {
         boot: u64,
         fed: u64,
@@ -80,14 +80,14 @@ pub(crate) enum Event {
     Fence(FenceEvent),
 }
 
-/// Who has to be awake for an event.
+/// The component that must be running for an event to be delivered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Of {
-    /// The daemon, in this life.
+    /// The daemon with this incarnation number.
     Daemon(u64),
-    /// Its machine, in this boot.
+    /// The machine with this boot number.
     Machine(u64),
-    /// Nobody.
+    /// None; the event is always delivered.
     World,
 }
 
@@ -102,52 +102,53 @@ pub(crate) struct World {
     pub(crate) daemons: Vec<Daemon>,
     pub(crate) net: Network,
     pub(crate) oracle: Oracle,
-    /// Whether a group is in it that nothing but an assumption protects: then no machine stalls for longer.
+    /// Whether a group relies on the stall assumption alone. If so, no machine stalls for longer than assumed.
     pub(crate) assumed: bool,
-    /// The file sets no option, and nodes report their gates, watchdogs and storage, which differ.
+    /// Whether the configuration sets no options, and nodes report differing gates, watchdogs and storage.
     pub(crate) default_gate: bool,
-    /// How often watchdogs have restarted a machine.
+    /// The number of machine resets by watchdogs.
     pub(crate) bites: usize,
-    /// How often a leader has raised an alarm about an unreachable node or a broken link.
+    /// The number of alarms that leaders raised about an unreachable node or a broken link.
     pub(crate) link_alarms: usize,
     pub(crate) fence_devices: Option<FenceDevices>,
-    /// How often a leader has released the groups of a node that it had fenced.
+    /// The number of times that a leader released the groups of a node that it had fenced.
     pub(crate) fences: usize,
-    /// The gates are of nftables.
+    /// Whether the gates use nftables.
     pub(crate) timeouts: bool,
-    /// Nothing is done to anybody, ever.
+    /// Whether the run has no fault phase.
     pub(crate) quiet: bool,
-    /// The longest time between two faults. Where it is short, hardly anything runs that could be hurt; where it
-    /// is long, hardly anything happens.
+    /// The maximum time between two faults. With a short interval, few resources run long enough to be affected; with a
+    /// long one, few faults occur.
     pub(crate) pause_us: u64,
-    /// All have the database with which everything begins.
+    /// Whether the cluster is formed and all nodes have the initial database.
     pub(crate) founded: bool,
-    /// From then on nothing is done to anybody any more.
+    /// The end of the fault phase.
     pub(crate) healed_us: u64,
-    /// How often a database was stopped by its disk.
+    /// The number of times that a disk error stopped a database.
     pub(crate) reopened: u64,
-    /// What happens is told.
+    /// Whether events are printed. Set by the environment variable `TELL`.
     loud: bool,
     events: BTreeMap<(u64, u64), (usize, Of, Event)>,
     last_event: u64,
     pub(crate) trace: u64,
     handle: Handle,
-    /// Something is to happen earlier than what is waited for.
+    /// Wakes the event loop when an event is scheduled before the one that it is waiting for.
     sooner: UnboundedSender<()>,
 }
 
-/// A world, for those who do not keep it alive: everything in it.
+/// A weak reference to a world, held by the tasks that run inside it.
 #[derive(Clone)]
 pub(crate) struct Handle(Weak<Mutex<World>>);
 
 impl Handle {
-    /// Nothing: it has ended.
+    /// Returns the world, or `None` if the run has ended.
     pub(crate) fn get(&self) -> Option<Shared> {
         self.0.upgrade().map(Shared)
     }
 }
 
-/// A world. The lock is never held across an await, and there is one thread: it is there for the types.
+/// A strong reference to a world. The mutex only satisfies trait bounds: there is one thread, and it is never held
+/// across an await.
 pub(crate) struct Shared(Arc<Mutex<World>>);
 
 impl Shared {
@@ -158,34 +159,34 @@ impl Shared {
     }
 }
 
-/// True time: microseconds since the simulation began.
+/// Returns the true time, in microseconds since the start of the simulation.
 fn true_us() -> u64 {
     u64::try_from(SimInstant::now().elapsed_since_start().as_micros()).unwrap()
 }
 
-/// What a run showed.
+/// The result of a run.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Shown {
     pub(crate) violations: Vec<String>,
     pub(crate) moves: usize,
-    /// How often a database was stopped by its disk.
+    /// The number of times that a disk error stopped a database.
     pub(crate) reopened: u64,
     pub(crate) bites: usize,
     pub(crate) fences: usize,
-    /// How long after the healing all was online.
+    /// The time from the end of the fault phase until all groups were online.
     pub(crate) online_after_us: u64,
-    /// A number that differs as soon as anything happened otherwise.
+    /// A hash of all delivered events.
     pub(crate) trace: u64,
     pub(crate) events: u64,
 }
 
-/// What kind of world a seed is.
+/// The parameters of a run, derived from its seed.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Kind {
     pub(crate) nodes: usize,
     pub(crate) profile: Profile,
     pub(crate) assumed: bool,
-    /// A group is in it that a watchdog protects, which each machine has.
+    /// Whether every machine has a watchdog, and one group relies on it.
     pub(crate) watched: bool,
     pub(crate) timeouts: bool,
     pub(crate) default_gate: bool,
@@ -194,11 +195,11 @@ pub(crate) struct Kind {
 }
 
 impl Kind {
-    /// The kind in which a defect shows; without one, any.
-    pub(crate) fn new(seed: u64, broken: Broken) -> Self {
-        if broken.is_of_default_gate() || (broken == Broken::Nothing && seed % 8 == 6) {
+    /// Derives the parameters from the seed, and adjusts them so that the mutation can have an effect.
+    pub(crate) fn new(seed: u64, mutation: Broken) -> Self {
+        if mutation.is_of_default_gate() || (mutation == Broken::Nothing && seed % 8 == 6) {
             Self::with_default_gate(seed)
-        } else if broken.is_of_watchdogs() {
+        } else if mutation.is_of_watchdogs() {
             Self { assumed: false, watched: true, timeouts: false, ..Self::from_seed(seed) }
         } else {
             Self::from_seed(seed)
@@ -210,7 +211,7 @@ impl Kind {
         Self { assumed: false, watched: false, timeouts: false, default_gate: true, ..kind }
     }
 
-    /// The file that is applied.
+    /// Returns the cluster configuration.
     fn spec(&self) -> ClusterSpec {
         if self.fence_devices.is_some() {
             fencing::spec(self)
@@ -224,13 +225,13 @@ impl Kind {
     fn from_seed(seed: u64) -> Self {
         let nodes = if seed % 8 == 7 { 5 } else { 3 };
         let profile = if matches!(seed % 16, 3 | 9) { Profile::Fast } else { Profile::Default };
-        let (assumed, watched, timeouts) = (seed.is_multiple_of(2), seed % 4 == 1, seed % 4 == 3);
+        let (assumes_stall_max, has_watchdog, nftables) = (seed.is_multiple_of(2), seed % 4 == 1, seed % 4 == 3);
         Self {
             nodes,
             profile,
-            assumed,
-            watched,
-            timeouts,
+            assumed: assumes_stall_max,
+            watched: has_watchdog,
+            timeouts: nftables,
             default_gate: false,
             fence_devices: None,
             quiet: false,
@@ -238,9 +239,9 @@ impl Kind {
     }
 }
 
-/// Gives each machine its equipment. The oracle that knows of it.
+/// Assigns the equipment to the machines, and returns an oracle that is initialized with it.
 fn equip(machines: &mut [Machine], equipment: Vec<Equipment>, spec: &ClusterSpec) -> Oracle {
-    let mut oracle = Oracle::new(spec, equipment.iter().map(|one| one.has_gate).collect());
+    let mut oracle = Oracle::new(spec, equipment.iter().map(|machine_equipment| machine_equipment.has_gate).collect());
     for (node, (machine, equipment)) in machines.iter_mut().zip(equipment).enumerate() {
         equipment.attached.iter().for_each(|storage| oracle.storage_attached(node, *storage));
         machine.equipment = equipment;
@@ -249,26 +250,26 @@ fn equip(machines: &mut [Machine], equipment: Vec<Equipment>, spec: &ClusterSpec
 }
 
 /// Runs a seed.
-pub(crate) fn run(seed: u64, broken: Broken) -> Shown {
-    run_as(seed, Kind::new(seed, broken), broken)
+pub(crate) fn run(seed: u64, mutation: Broken) -> Shown {
+    run_as(seed, Kind::new(seed, mutation), mutation)
 }
 
-/// Runs a seed in a world of this kind.
-pub(crate) fn run_as(seed: u64, kind: Kind, broken: Broken) -> Shown {
+/// Runs a seed with the given parameters.
+pub(crate) fn run_as(seed: u64, kind: Kind, mutation: Broken) -> Shown {
     simulate(seed, async move {
-        let (world, mut sooner) = World::begin(seed, kind, broken).await;
+        let (world, mut wakeups) = World::begin(seed, kind, mutation).await;
         let healed_us = world.lock().healed_us;
-        world.until(&mut sooner, healed_us).await;
-        if broken.is_about_safety() {
-            // Two at once are sought, not whether all come back.
+        world.until(&mut wakeups, healed_us).await;
+        if mutation.is_about_safety() {
+            // A safety mutation needs only the fault phase; recovery is not checked.
             return world.shown(0);
         }
         world.lock().heal();
         let limit = healed_us + ONLINE_WITHIN_US;
         let mut online_us = None;
         while world.lock().goes_on() {
-            let look_us = world.lock().now_us + LOOK_US;
-            world.until(&mut sooner, look_us).await;
+            let poll_us = world.lock().now_us + LOOK_US;
+            world.until(&mut wakeups, poll_us).await;
             let mut inner = world.lock();
             match online_us {
                 _ if !inner.all_online() => online_us = None,
@@ -278,7 +279,7 @@ pub(crate) fn run_as(seed: u64, kind: Kind, broken: Broken) -> Shown {
             }
             if inner.now_us >= limit {
                 let missing = inner.what_is_missing();
-                inner.oracle.violations.push(format!("L1: not all online: {missing}"));
+                inner.oracle.violations.push(format!("L1: groups are not online: {missing}"));
                 break;
             }
         }
@@ -286,39 +287,39 @@ pub(crate) fn run_as(seed: u64, kind: Kind, broken: Broken) -> Shown {
     })
 }
 
-/// Runs a seed in which nothing goes wrong, and nothing may be touched once everything is online.
+/// Runs a seed without faults. Once all groups are online, no resource may be started or stopped for `for_us`.
 pub(crate) fn run_quietly(seed: u64, for_us: u64) -> Shown {
     simulate(seed, async move {
         let kind = Kind { quiet: true, ..Kind::new(seed, Broken::Nothing) };
-        let (world, mut sooner) = World::begin(seed, kind, Broken::Nothing).await;
+        let (world, mut wakeups) = World::begin(seed, kind, Broken::Nothing).await;
         let online_us = world.lock().now_us + 15_000_000;
-        world.until(&mut sooner, online_us).await;
+        world.until(&mut wakeups, online_us).await;
         if !world.lock().all_online() {
-            world.lock().oracle.violations.push("L1: a quiet cluster is not online".to_owned());
+            world.lock().oracle.violations.push("L1: a healthy cluster is not online".to_owned());
         }
-        let touched = world.lock().oracle.touched;
-        world.until(&mut sooner, online_us + for_us).await;
-        let needless = world.lock().oracle.touched - touched;
-        if needless > 0 {
-            world.lock().oracle.violations.push(format!("L2: {needless} needless steps"));
+        let operations = world.lock().oracle.touched;
+        world.until(&mut wakeups, online_us + for_us).await;
+        let unnecessary = world.lock().oracle.touched - operations;
+        if unnecessary > 0 {
+            world.lock().oracle.violations.push(format!("L2: {unnecessary} unnecessary starts or stops"));
         }
         if world.lock().link_alarms > 0 {
-            world.lock().oracle.violations.push("a false alarm about a link".to_owned());
+            world.lock().oracle.violations.push("false link alarm".to_owned());
         }
         world.shown(0)
     })
 }
 
-pub(crate) fn simulate<T: Send>(seed: u64, what: impl Future<Output = T>) -> T {
+pub(crate) fn simulate<T: Send>(seed: u64, future: impl Future<Output = T>) -> T {
     use openraft::async_runtime::AsyncRuntime as _;
     runtime::forget();
     let mut simulation = SimRuntime::with_seed(seed);
-    simulation.block_on(what)
+    simulation.block_on(future)
 }
 
 impl Shared {
-    /// Everything until then happens, or until something that must not.
-    pub(crate) async fn until(&self, sooner: &mut UnboundedReceiver<()>, end_us: u64) {
+    /// Processes events until `end_us` or the first violation.
+    pub(crate) async fn until(&self, wakeups: &mut UnboundedReceiver<()>, end_us: u64) {
         loop {
             let wait_us = {
                 let mut world = self.lock();
@@ -329,7 +330,7 @@ impl Shared {
                 let next = world.events.keys().next().map_or(end_us, |(at_us, _)| *at_us);
                 next.min(end_us) - world.now_us
             };
-            select(pin!(sleep_us(wait_us)), sooner.next()).await;
+            select(pin!(sleep_us(wait_us)), wakeups.next()).await;
         }
     }
 
@@ -349,11 +350,11 @@ impl Shared {
 }
 
 impl World {
-    /// A cluster that is founded, and begins to live.
-    pub(crate) async fn begin(seed: u64, kind: Kind, broken: Broken) -> (Shared, UnboundedReceiver<()>) {
-        let (sooner, receiver) = unbounded();
+    /// Forms a cluster, starts its daemons, and schedules the first fault.
+    pub(crate) async fn begin(seed: u64, kind: Kind, mutation: Broken) -> (Shared, UnboundedReceiver<()>) {
+        let (wakeups, receiver) = unbounded();
         let world =
-            Arc::new_cyclic(|me| Mutex::new(Self::new(seed, kind, broken, Handle(me.clone()), sooner)));
+            Arc::new_cyclic(|me| Mutex::new(Self::new(seed, kind, mutation, Handle(me.clone()), wakeups)));
         let shared = Shared(world);
         for node in 0..kind.nodes {
             shared.lock().start_database(node);
@@ -374,11 +375,11 @@ impl World {
         (shared, receiver)
     }
 
-    fn new(seed: u64, kind: Kind, broken: Broken, handle: Handle, sooner: UnboundedSender<()>) -> Self {
-        let Kind { nodes, assumed, timeouts, default_gate, quiet, .. } = kind;
+    fn new(seed: u64, kind: Kind, mutation: Broken, handle: Handle, wakeups: UnboundedSender<()>) -> Self {
+        let Kind { nodes, assumed: assumes_stall_max, timeouts: nftables, default_gate, quiet, .. } = kind;
         let spec = Arc::new(kind.spec());
         let timers = Timers::for_profile(kind.profile);
-        let figures = execution::protection::lease_config(
+        let config = execution::protection::lease_config(
             timers.heartbeat,
             timers.election_max,
             timers.lease,
@@ -386,29 +387,29 @@ impl World {
             spec.stall_policy,
             None,
         );
-        let mut dice = Dice(seed);
-        let disks = crate::dice::Dice::new(seed);
+        let mut rng = Dice(seed);
+        let disk_rng = crate::dice::Dice::new(seed);
         let mut machines: Vec<Machine> =
-            (0..nodes).map(|node| Machine::new(&mut dice, &disks, node, &spec)).collect();
-        let oracle = equip(&mut machines, Equipment::of_machines(&mut dice, &kind), &spec);
+            (0..nodes).map(|node| Machine::new(&mut rng, &disk_rng, node, &spec)).collect();
+        let oracle = equip(&mut machines, Equipment::of_machines(&mut rng, &kind), &spec);
         let mut world = Self {
-            broken,
-            dice,
+            broken: mutation,
+            dice: rng,
             now_us: 0,
             timers,
-            settings: Settings::new(figures).unwrap(),
+            settings: Settings::new(config).unwrap(),
             machines,
             daemons: Vec::new(),
             net: Network::new(nodes),
             oracle,
             spec,
-            assumed,
+            assumed: assumes_stall_max,
             default_gate,
             bites: 0,
             fence_devices: kind.fence_devices,
             fences: 0,
             link_alarms: 0,
-            timeouts,
+            timeouts: nftables,
             quiet,
             pause_us: [900_000, 1_800_000, 3_600_000][seed as usize / 2 % 3],
             founded: false,
@@ -419,7 +420,7 @@ impl World {
             last_event: 0,
             trace: 0xcbf2_9ce4_8422_2325,
             handle,
-            sooner,
+            sooner: wakeups,
         };
         for node in 0..nodes {
             let daemon = Daemon::new(node, nodes, &world);
@@ -436,21 +437,21 @@ impl World {
         self.now_us < self.healed_us && !self.quiet
     }
 
-    pub(crate) fn push(&mut self, at_us: u64, node: usize, of: Of, event: Event) {
+    pub(crate) fn push(&mut self, at_us: u64, node: usize, scope: Of, event: Event) {
         self.last_event += 1;
         if self.events.keys().next().is_none_or(|(next_us, _)| at_us < *next_us) {
-            // Nobody waits for it once the world has ended.
+            // The receiver is gone once the run has ended.
             let _ = self.sooner.unbounded_send(());
         }
-        self.events.insert((at_us, self.last_event), (node, of, event));
+        self.events.insert((at_us, self.last_event), (node, scope, event));
     }
 
-    /// Something for a daemon in its present life.
+    /// Schedules an event for the current incarnation of a daemon.
     pub(crate) fn push_daemon(&mut self, at_us: u64, node: usize, event: Event) {
         self.push(at_us, node, Of::Daemon(self.daemons[node].life), event);
     }
 
-    /// Something on a machine in its present boot.
+    /// Schedules an event for the current boot of a machine.
     pub(crate) fn push_machine(&mut self, at_us: u64, node: usize, event: Event) {
         self.push(at_us, node, Of::Machine(self.machines[node].boot), event);
     }
@@ -459,35 +460,35 @@ impl World {
         self.oracle.violations.is_empty()
     }
 
-    /// What is due happens.
+    /// Processes all events that are due.
     fn take_turns(&mut self) {
         while self.goes_on() {
             let Some(entry) = self.events.first_entry() else { break };
             if entry.key().0 > self.now_us {
                 break;
             }
-            let (node, of, event) = entry.remove();
-            self.turn(node, of, event);
+            let (node, scope, event) = entry.remove();
+            self.turn(node, scope, event);
         }
     }
 
-    fn turn(&mut self, node: usize, of: Of, event: Event) {
+    fn turn(&mut self, node: usize, scope: Of, event: Event) {
         let machine = &self.machines[node];
-        let (is_there, thaws_us) = match of {
+        let (is_running, resumes_us) = match scope {
             Of::World => (true, 0),
             Of::Machine(boot) => (machine.up && machine.boot == boot, machine.stalled_until_us),
-            Of::Daemon(life) => {
+            Of::Daemon(incarnation) => {
                 let daemon = &self.daemons[node];
-                // Messages find whoever lives; whether they are for him he finds out himself.
-                let lives = daemon.life == life || matches!(event, Event::Receive { .. });
-                (daemon.up && lives, machine.stalled_until_us.max(daemon.frozen_until_us))
+                // A message reaches any running incarnation, which checks for itself whether it is the addressee.
+                let is_current = daemon.life == incarnation || matches!(event, Event::Receive { .. });
+                (daemon.up && is_current, machine.stalled_until_us.max(daemon.frozen_until_us))
             }
         };
-        if !is_there {
+        if !is_running {
             return;
         }
-        if thaws_us > self.now_us {
-            self.push(thaws_us, node, of, event);
+        if resumes_us > self.now_us {
+            self.push(resumes_us, node, scope, event);
             return;
         }
         self.note(node as u64 ^ self.now_us << 4 ^ kind(&event) << 56);
@@ -498,14 +499,14 @@ impl World {
         match event {
             Event::Tick => self.tick(node),
             Event::Look => self.look(node),
-            Event::Receive { from, life, to_life, message } => {
-                self.receive(node, from, life, to_life, message);
+            Event::Receive { from, life: incarnation, to_life: to_incarnation, message } => {
+                self.receive(node, from, incarnation, to_incarnation, message);
             }
             Event::CarryOut(decided, effects) => self.carry_out(node, decided, effects),
             Event::Written(write) => self.written_late(node, write),
             Event::Answer(call, outcome) => self.answered_call(node, call, &outcome),
             Event::Noticed(id, outcome) => self.heard_of(node, &id, &outcome),
-            Event::Work(work) => self.work(node, work),
+            Event::Work(monitor_event) => self.work(node, monitor_event),
             Event::Feed => self.feed(node),
             Event::Fed => self.fed(node),
             Event::Bite { boot, fed } => self.bite(node, boot, fed),
@@ -516,15 +517,15 @@ impl World {
         }
     }
 
-    /// For the number that tells traces apart.
-    pub(crate) fn note(&mut self, what: u64) {
-        self.trace = (self.trace ^ what).wrapping_mul(0x0000_0100_0000_01b3);
+    /// Adds a value to the trace hash.
+    pub(crate) fn note(&mut self, value: u64) {
+        self.trace = (self.trace ^ value).wrapping_mul(0x0000_0100_0000_01b3);
     }
 
-    /// Tells people, if somebody wants to hear it.
-    pub(crate) fn tell_people(&self, node: usize, what: impl FnOnce() -> String) {
+    /// Prints an event if `TELL` is set.
+    pub(crate) fn tell_people(&self, node: usize, message: impl FnOnce() -> String) {
         if self.loud {
-            eprintln!("{:>9} us n{} {}", self.now_us, node + 1, what());
+            eprintln!("{:>9} us n{} {}", self.now_us, node + 1, message());
         }
     }
 

@@ -1,13 +1,13 @@
-//! The oracle of shared storage: the nodes that write to it, in true time.
+//! The oracle for shared storage: tracks in true time which nodes write to it.
 //!
-//! It shares nothing with the product. A program counts as writing to all shared storage of its machine from the beginning
-//! of its start until nothing of it runs: whether its gate is open or closed, its machine cut off, its daemon frozen or
-//! gone. Two programs of one group must never do so on two nodes.
+//! It shares no code with the product. A program counts as writing to all shared storage of its machine from the
+//! beginning of its start until its last process has exited, even if its gate is closed, its machine is isolated, or
+//! its daemon is frozen or dead. Programs of one group must never write to the same storage from two nodes.
 
 use crate::tests::cluster::equipment::SharedStorage;
 use std::collections::BTreeSet;
 
-/// A resource that writes to storage. All but the storage are numbers in the order of the file.
+/// A resource that writes to shared storage. The group, node and resource are indexes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Writer {
     storage: SharedStorage,
@@ -19,7 +19,7 @@ struct Writer {
 #[derive(Debug, Default)]
 pub(crate) struct Writers {
     attached: BTreeSet<(usize, SharedStorage)>,
-    /// Node, group and resource.
+    /// The running programs, as (node, group, resource).
     running: BTreeSet<(usize, usize, usize)>,
     writing: BTreeSet<Writer>,
 }
@@ -31,30 +31,30 @@ impl Writers {
 
     pub(crate) fn detached(&mut self, node: usize, storage: SharedStorage) {
         self.attached.remove(&(node, storage));
-        self.writing.retain(|one| (one.node, one.storage) != (node, storage));
+        self.writing.retain(|writer| (writer.node, writer.storage) != (node, storage));
     }
 
-    /// Programs of a resource begin. The violation, if there is one.
+    /// Records the start of a program. Returns the violation, if any.
     pub(crate) fn begins(&mut self, node: usize, group: usize, resource: usize) -> Option<String> {
         self.running.insert((node, group, resource));
         self.writes_to_all(node, group, resource)
     }
 
     pub(crate) fn ends(&mut self, node: usize, resource: usize) {
-        self.running.retain(|(runs_on, _, one)| (*runs_on, *one) != (node, resource));
-        self.writing.retain(|one| (one.node, one.resource) != (node, resource));
+        self.running.retain(|(runs_on, _, running)| (*runs_on, *running) != (node, resource));
+        self.writing.retain(|writer| (writer.node, writer.resource) != (node, resource));
     }
 
-    /// Programs that ran before storage was attached begin to use it. The violation, if there is one.
+    /// Records that a node's running programs begin to use newly attached storage. Returns the violation, if any.
     pub(crate) fn puts_to_use(&mut self, node: usize) -> Option<String> {
         let running: Vec<_> = self.running.iter().filter(|(runs_on, ..)| *runs_on == node).copied().collect();
         running.into_iter().find_map(|(_, group, resource)| self.writes_to_all(node, group, resource))
     }
 
-    /// A machine has no power: nothing runs on it.
+    /// Records the power loss of a machine, which ends all of its programs.
     pub(crate) fn gone(&mut self, node: usize) {
         self.running.retain(|(runs_on, ..)| *runs_on != node);
-        self.writing.retain(|one| one.node != node);
+        self.writing.retain(|writer| writer.node != node);
     }
 
     fn writes_to_all(&mut self, node: usize, group: usize, resource: usize) -> Option<String> {
@@ -62,14 +62,14 @@ impl Writers {
         let writers: Vec<_> =
             reached.map(|(_, storage)| Writer { storage: *storage, group, node, resource }).collect();
         self.writing.extend(&writers);
-        let is_beside = |one: &Writer, other: &Writer| {
-            (one.storage, one.group) == (other.storage, other.group) && one.node != other.node
+        let conflicts = |writer: &Writer, other: &Writer| {
+            (writer.storage, writer.group) == (other.storage, other.group) && writer.node != other.node
         };
-        writers.iter().find_map(|one| {
-            let other = self.writing.iter().find(|other| is_beside(one, other))?;
-            let storage = one.storage;
+        writers.iter().find_map(|writer| {
+            let other = self.writing.iter().find(|other| conflicts(writer, other))?;
+            let storage = writer.storage;
             Some(format!(
-                "group {group}: node {node} writes to the shared {storage:?} beside node {}",
+                "group {group}: nodes {node} and {} both write to the shared {storage:?}",
                 other.node
             ))
         })
