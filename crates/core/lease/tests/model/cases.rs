@@ -45,16 +45,19 @@ fn assert_counterexample(mutation: Mutation, world: World) {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn ownership_is_exclusive_with_one_leader() {
     assert_safe(SINGLE_LEADER);
 }
 
 #[test]
-fn ownership_is_exclusive_across_leader_change() {
+#[ignore = "cargo xtask test --full"]
+fn ownership_is_exclusive_until_takeover_by_new_leader() {
     assert_safe(SUCCESSION);
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn ownership_is_exclusive_across_leader_change_and_voter_restart() {
     // The run ends before a successor that waits correctly can start, so only the safety property is checked.
     let world = World { restarts: true, end: 2, ..SUCCESSION };
@@ -62,6 +65,7 @@ fn ownership_is_exclusive_across_leader_change_and_voter_restart() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn ownership_is_exclusive_if_holder_regains_group() {
     assert_safe(World { may_regain: true, end: 5, requests: 1, last_request_tick: 4, ..SINGLE_LEADER });
 }
@@ -72,16 +76,19 @@ fn ownership_is_exclusive_with_paused_guest() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn ownership_is_exclusive_with_watchdog() {
     assert_safe(WITH_WATCHDOG);
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn bound_must_include_clock_drift() {
     assert_counterexample(Mutation::NoDrift, SINGLE_LEADER);
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn bound_must_include_in_flight_time() {
     assert_counterexample(Mutation::NoInFlight, SINGLE_LEADER);
 }
@@ -92,26 +99,31 @@ fn guest_bound_must_include_longest_pause() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn process_bound_must_include_three_watchdog_timeouts() {
     assert_counterexample(Mutation::WatchdogTwice, WITH_WATCHDOG);
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn lease_must_not_start_at_receipt() {
     assert_counterexample(Mutation::FromReceipt, SINGLE_LEADER);
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn renewal_must_not_be_dated_before_arrival() {
     assert_counterexample(Mutation::ArrivalDatedEarly, SINGLE_LEADER);
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn grant_requires_quorum() {
     assert_counterexample(Mutation::NoQuorum, SUCCESSION);
 }
 
 #[test]
+#[ignore = "cargo xtask test --full"]
 fn round_started_before_request_is_insufficient() {
     assert_counterexample(
         Mutation::RoundBefore,
@@ -120,16 +132,19 @@ fn round_started_before_request_is_insufficient() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn wait_must_not_start_before_revocation_is_applied() {
     assert_counterexample(Mutation::WaitBeforeRevocation, SINGLE_LEADER);
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn grant_must_not_take_effect_before_its_revision_is_applied() {
     assert_counterexample(Mutation::RenewedAfterRevocation, SINGLE_LEADER);
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn successor_must_not_start_before_ownership_is_committed() {
     assert_counterexample(
         Mutation::StartBeforeCommit,
@@ -138,21 +153,25 @@ fn successor_must_not_start_before_ownership_is_committed() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn new_leader_must_wait() {
     assert_counterexample(Mutation::NewLeaderDoesNotWait, SUCCESSION);
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn evidence_requires_majority() {
     assert_counterexample(Mutation::EvidenceOfOne, SUCCESSION);
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn restarted_voter_must_report_its_start_time() {
     assert_counterexample(Mutation::RestartedVoterForgets, World { restarts: true, end: 2, ..SUCCESSION });
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn voter_must_not_respond_to_old_leader_after_reporting() {
     assert_counterexample(Mutation::VoterAnswersBoth, SUCCESSION);
 }

@@ -1,15 +1,16 @@
-//! Runs thousands of seeds that must be free of violations, and checks that every mutation causes one.
+//! Runs many seeds that must be free of violations, and checks that every mutation causes one.
 
 use crate::seed_range::seeds;
 use crate::simulation::world::{Mutation, run};
 
-/// Each seed simulates three nodes for 24 s.
+/// The number of seeds in a full run. Each seed simulates three nodes for 24 s.
 const SEEDS: u64 = 2_500;
 
 /// Enough seeds to detect every mutation, including the rarest.
 const MUTATION_SEEDS: u64 = 5_000;
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn groups_stay_exclusive_and_recover_in_all_seeds() {
     let (mut moves, mut count) = (0, 0);
     for seed in seeds(SEEDS) {
@@ -24,10 +25,10 @@ fn groups_stay_exclusive_and_recover_in_all_seeds() {
 
 /// Asserts that some seed detects the mutation. `last` is the seed that detected it most recently and is tried first;
 /// after a code change another seed may be needed.
-fn assert_detected(broken: Mutation, last: u64) {
+fn assert_detected(mutation: Mutation, last: u64) {
     let mut seeds = std::iter::once(last).chain(0..MUTATION_SEEDS);
-    let found = seeds.find(|seed| !run(*seed, broken).violations.is_empty());
-    assert!(found.is_some(), "{broken:?} was not detected in {MUTATION_SEEDS} seeds");
+    let found = seeds.find(|seed| !run(*seed, mutation).violations.is_empty());
+    assert!(found.is_some(), "{mutation:?} was not detected in {MUTATION_SEEDS} seeds");
 }
 
 macro_rules! broken {

@@ -134,9 +134,9 @@ pub(crate) struct Outcome {
 }
 
 /// Runs the simulation for one seed.
-pub(crate) fn run(seed: u64, broken: Mutation) -> Outcome {
-    let mut world = World::new(seed, broken);
-    while let Some(((at_us, _), (node, life, event))) = world.events.pop_first() {
+pub(crate) fn run(seed: u64, mutation: Mutation) -> Outcome {
+    let mut world = World::new(seed, mutation);
+    while let Some(((at_us, _), (node, incarnation, event))) = world.events.pop_first() {
         if at_us > END_US || !world.referee.violations.is_empty() {
             break;
         }
@@ -145,8 +145,8 @@ pub(crate) fn run(seed: u64, broken: Mutation) -> Outcome {
             world.inject_fault();
         } else if world.frozen_until_us[node] > at_us {
             let resumes_at = world.frozen_until_us[node];
-            world.push(resumes_at, node, life, event);
-        } else if life == world.shells[node].incarnation || matches!(event, Event::Receive(..)) {
+            world.push(resumes_at, node, incarnation, event);
+        } else if incarnation == world.shells[node].incarnation || matches!(event, Event::Receive(..)) {
             world.handle_event(node, event);
         }
     }
@@ -155,20 +155,20 @@ pub(crate) fn run(seed: u64, broken: Mutation) -> Outcome {
 }
 
 impl World {
-    fn new(seed: u64, broken: Mutation) -> Self {
-        let mut dice = Rng(seed);
+    fn new(seed: u64, mutation: Mutation) -> Self {
+        let mut rng = Rng(seed);
         let clocks: Vec<_> = (0..NODES)
             .map(|_| {
                 // Each clock is exact, or has the maximum drift in either direction.
-                let rate = 1_000 - DRIFT_PPM / 1_000 * dice.within(0, 3) + DRIFT_PPM / 1_000;
-                Clock::new(0, dice.within(1, 100) * 1_000_000_000, rate)
+                let rate = 1_000 - DRIFT_PPM / 1_000 * rng.within(0, 3) + DRIFT_PPM / 1_000;
+                Clock::new(0, rng.within(1, 100) * 1_000_000_000, rate)
             })
             .collect();
         // In every fourth run, the nodes are virtual machines.
         let guests = seed.is_multiple_of(4);
         let settings = settings(u32::try_from(DRIFT_PPM).unwrap(), guests);
         let mut world = Self {
-            mutation: broken,
+            mutation,
             now_us: 0,
             referee: Referee::default(),
             shells: Vec::new(),
@@ -178,11 +178,11 @@ impl World {
             frozen_until_us: [0; NODES],
             cut: [[false; NODES]; NODES],
             paused_us: 0,
-            wait: wait(broken, guests),
+            wait: wait(mutation, guests),
             guests,
             faulty_clock_node: usize::try_from(seed / 4 % NODES as u64).unwrap(),
             settings,
-            rng: dice,
+            rng,
             clocks,
         };
         for node in 0..NODES {
@@ -194,9 +194,9 @@ impl World {
         world
     }
 
-    pub(crate) fn push(&mut self, at_us: u64, node: usize, life: u64, event: Event) {
+    pub(crate) fn push(&mut self, at_us: u64, node: usize, incarnation: u64, event: Event) {
         self.last_event += 1;
-        self.events.insert((at_us, self.last_event), (node, life, event));
+        self.events.insert((at_us, self.last_event), (node, incarnation, event));
     }
 
     /// Sends a message over the faulty network. A message from a node to itself always arrives promptly.
@@ -331,17 +331,17 @@ fn settings(drift_ppm: u32, guests: bool) -> Settings {
     .unwrap()
 }
 
-fn wait(broken: Mutation, guests: bool) -> Wait {
-    let drift = if broken == Mutation::NoDrift { 0 } else { u32::try_from(DRIFT_PPM).unwrap() };
+fn wait(mutation: Mutation, guests: bool) -> Wait {
+    let drift = if mutation == Mutation::NoDrift { 0 } else { u32::try_from(DRIFT_PPM).unwrap() };
     let capabilities =
-        lease::FencingCapabilities { watchdog: None, guest: guests && broken != Mutation::NoPause };
+        lease::FencingCapabilities { watchdog: None, guest: guests && mutation != Mutation::NoPause };
     let need = ProtectionNeed {
         resource: "ip".parse().unwrap(),
         exclusive: Exclusive::Gate,
         enforcement: Enforcement::Gate,
     };
     match Bound::new(&settings(drift, guests), capabilities, &[need]).wait() {
-        Wait::For(wait) if broken == Mutation::NoInFlight => Wait::For(wait - Duration::from_micros(52_500)),
+        Wait::For(wait) if mutation == Mutation::NoInFlight => Wait::For(wait - Duration::from_micros(52_500)),
         wait => wait,
     }
 }
