@@ -1,7 +1,7 @@
-//! Control groups (version 2), as far as killing and freezing goes; no controller is needed.
+//! Kills and freezes cgroups (version 2). No controller is required.
 //!
-//! A group holds every descendant of what was started in it, however it daemonised, which is why
-//! "the whole host, at once" is one write.
+//! A cgroup contains every descendant of the processes started in it, even those that daemonize, so a
+//! single write kills or freezes an entire host.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::ErrorKind;
@@ -11,7 +11,7 @@ use crate::LabError;
 use crate::error::Doing;
 use crate::wait::{KERNEL_PATIENCE, wait_for};
 
-/// One group. Copies name the same one; it is removed explicitly.
+/// A cgroup. Clones refer to the same cgroup, which must be removed explicitly.
 #[derive(Debug, Clone)]
 pub(crate) struct Cgroup(PathBuf);
 
@@ -28,31 +28,31 @@ impl Cgroup {
         Self(self.0.join(name))
     }
 
-    /// Makes the group, with its ancestors, unless it is there.
+    /// Creates the cgroup and its ancestors if they do not exist.
     pub(crate) fn create(&self) -> Result<(), LabError> {
-        fs::create_dir_all(&self.0).doing(|| format!("make the control group {}", self.0.display()))
+        fs::create_dir_all(&self.0).doing(|| format!("create cgroup {}", self.0.display()))
     }
 
-    /// The file to which a process that enters writes its number.
+    /// Opens `cgroup.procs`, to which a process writes its PID to join the cgroup.
     pub(crate) fn procs(&self) -> Result<File, LabError> {
         let path = self.0.join("cgroup.procs");
         OpenOptions::new().write(true).open(&path).doing(|| format!("open {}", path.display()))
     }
 
-    /// Kills everything in it, and returns when nothing runs any more.
+    /// Kills all processes in the cgroup and waits until none is running.
     pub(crate) fn kill(&self) -> Result<(), LabError> {
         self.write("cgroup.kill", "1")?;
-        let what = format!("the end of all processes in {}", self.0.display());
+        let what = format!("exit of all processes in {}", self.0.display());
         wait_for(&what, KERNEL_PATIENCE, || self.is_dead().then_some(()))
     }
 
-    /// Whether nothing runs in it. Process 1 of a host ends only when somebody has taken the exit statuses of all others,
-    /// and since Linux 7 its group counts as populated until then: it is the only one that may.
+    /// Returns whether no process is running. PID 1 of a host exits only after all other processes have been
+    /// reaped, and since Linux 7 its cgroup counts as populated until then. So one cgroup may stay populated.
     fn is_dead(&self) -> bool {
         self.populated_groups().is_some_and(|groups| groups <= 1)
     }
 
-    /// How many groups in it, or it alone, have tasks of their own; none if one of them has a process that is not dying.
+    /// Counts the populated cgroups in this subtree. Returns `None` if one has a process that is not exiting.
     fn populated_groups(&self) -> Option<usize> {
         if !self.has_event("populated 1") {
             return Some(0);
@@ -64,19 +64,19 @@ impl Cgroup {
         (!lists_processes).then_some(within.max(1))
     }
 
-    /// Stops everything in it, or lets it go on; returns when that is so.
+    /// Freezes or thaws the cgroup and waits until the change has taken effect.
     pub(crate) fn set_frozen(&self, frozen: bool) -> Result<(), LabError> {
         let digit = if frozen { "1" } else { "0" };
         self.write("cgroup.freeze", digit)?;
         self.wait_for_event(&format!("frozen {digit}"))
     }
 
-    /// Whether it, or a group around it, was told to freeze and has.
+    /// Returns whether the cgroup is frozen, directly or through an ancestor.
     pub(crate) fn is_frozen(&self) -> bool {
         self.has_event("frozen 1")
     }
 
-    /// Removes it with its children. Nothing may run in it.
+    /// Removes the cgroup and its children, which must have no running processes.
     pub(crate) fn remove(&self) -> Result<(), LabError> {
         let entries = match fs::read_dir(&self.0) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
@@ -85,7 +85,7 @@ impl Cgroup {
         for entry in entries.flatten().filter(|entry| entry.path().is_dir()) {
             Self(entry.path()).remove()?;
         }
-        // Some kernels (6.18) no longer list a process that is dying, but call its group busy until its last thread is gone.
+        // Some kernels (6.18) no longer list an exiting process but return EBUSY until its last thread is gone.
         let removed =
             wait_for(&format!("the last thread to leave {}", self.0.display()), KERNEL_PATIENCE, || {
                 match fs::remove_dir(&self.0) {
@@ -93,7 +93,7 @@ impl Cgroup {
                     result => Some(result),
                 }
             })?;
-        removed.doing(|| format!("remove the control group {}", self.0.display()))
+        removed.doing(|| format!("remove cgroup {}", self.0.display()))
     }
 
     fn write(&self, file: &str, text: &str) -> Result<(), LabError> {
@@ -112,9 +112,9 @@ impl Cgroup {
     }
 }
 
-/// Where cgroup v2 is mounted on this machine. With the older, hybrid layout it is not at
-/// /sys/fs/cgroup itself; on a machine with version 1 only, it is nowhere. Mounts below `lab_base`
-/// belong to other labs, and go with them.
+/// Returns the cgroup v2 mount point. In the hybrid layout it is not /sys/fs/cgroup itself, and a machine
+/// with only version 1 has none. Mounts below `lab_base` are ignored, because they belong to other labs
+/// and are removed with them.
 pub(crate) fn mount_point(lab_base: &Path) -> Option<PathBuf> {
     find_mount_point(&fs::read_to_string("/proc/self/mounts").unwrap_or_default(), lab_base)
 }

@@ -1,9 +1,8 @@
-//! A host whose clock is wrong.
+//! Offsets the wall clock of a host.
 //!
-//! Linux has one wall clock for all namespaces, so the lie is told per process, by Debian's
-//! `libfaketime`, preloaded into the programs of the host. It shifts the wall clock only; monotonic
-//! clocks run on, as they do when an administrator sets the time. A statically linked program
-//! cannot be lied to this way.
+//! Linux has one wall clock for all namespaces, so the offset is applied per process by preloading
+//! Debian's `libfaketime` into the host's programs. Monotonic clocks are unaffected, as when an
+//! administrator sets the time. This does not work for statically linked programs.
 
 // needs-packages: libfaketime
 
@@ -14,36 +13,36 @@ use std::sync::PoisonError;
 use crate::error::Doing;
 use crate::{Host, LabError};
 
-/// Read by the library at each look at the clock; on the host's disk, so it survives a restart.
+/// The library reads this file on every clock read. It is on the host's disk, so it survives a restart.
 const OFFSET_FILE: &str = "/etc/lab-clock-offset";
 
-/// The variant of the library for programs with threads.
+/// The thread-safe variant of the library.
 const LIBRARY: &str = "faketime/libfaketimeMT.so.1";
 
 impl Host {
-    /// Sets the wall clock `seconds` ahead (negative: behind). Programs started after the first
-    /// call see this and every later call, while they run too; programs from before see none.
+    /// Sets the wall clock ahead by `seconds` (back if negative). Programs started after the first call see
+    /// every change, even while running. Programs started earlier see none.
     ///
     /// # Errors
-    /// [`LabError::Missing`] without the library (a test says so with [`crate::skip()`]); the host is
-    /// down.
+    /// [`LabError::Missing`] if the library is not installed (a test reports that with [`crate::skip()`]).
+    /// Also fails if the host is down.
     pub fn set_clock_offset(&self, seconds: i64) -> Result<(), LabError> {
         let library = find_library(Path::new("/usr/lib")).ok_or_else(|| LabError::Missing {
             program: LIBRARY.to_owned(),
             package: "libfaketime".to_owned(),
         })?;
-        // Renamed into place: no reader sees half a number.
-        let fresh = format!("{OFFSET_FILE}.new");
+        // Write and rename, so that no reader sees a partial number.
+        let temp_path = format!("{OFFSET_FILE}.new");
         let what = || format!("set the clock of {}", self.name());
         self.within(|| {
-            fs::write(&fresh, format!("{seconds:+}\n")).doing(what)?;
-            fs::rename(&fresh, OFFSET_FILE).doing(what)
+            fs::write(&temp_path, format!("{seconds:+}\n")).doing(what)?;
+            fs::rename(&temp_path, OFFSET_FILE).doing(what)
         })??;
         *self.clock.lock().unwrap_or_else(PoisonError::into_inner) = Some(library);
         Ok(())
     }
 
-    /// What makes a program see the wrong clock.
+    /// Returns the environment variables that apply the clock offset to a program.
     pub(crate) fn clock_environment(&self) -> Vec<(&'static str, PathBuf)> {
         let library = self.clock.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let Some(library) = library else { return Vec::new() };
@@ -56,8 +55,8 @@ impl Host {
     }
 }
 
-/// Debian keeps it in the folder of the architecture.
+/// Searches the subdirectories of `lib`, because Debian installs the library in the multiarch directory.
 fn find_library(lib: &Path) -> Option<PathBuf> {
-    let folders = fs::read_dir(lib).ok()?.flatten().map(|entry| entry.path());
-    folders.map(|folder| folder.join(LIBRARY)).find(|path| path.exists())
+    let dirs = fs::read_dir(lib).ok()?.flatten().map(|entry| entry.path());
+    dirs.map(|dir| dir.join(LIBRARY)).find(|path| path.exists())
 }

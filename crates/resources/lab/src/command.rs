@@ -1,4 +1,4 @@
-//! A program to run inside a host: `std::process::Command` with a door.
+//! Runs a program inside a host: a wrapper around `std::process::Command`.
 
 use std::ffi::OsStr;
 use std::fs::OpenOptions;
@@ -8,13 +8,13 @@ use std::process::{Child, Command, ExitStatus, Output, Stdio};
 use crate::error::Doing;
 use crate::{Daemon, Host, LabError, tool};
 
-/// The control group of programs that are not daemons; process 1 is in it too.
+/// The cgroup of PID 1 and of all programs that are not daemons.
 const LEAF: &str = "init";
 
-/// Built like [`std::process::Command`]. The child is a direct child of this process, so its exit
-/// status, its pipes and [`Child::kill`] work as usual; inside, it has the host's process numbers.
-/// Standard input is empty unless said otherwise.
-#[must_use = "it does nothing until it is run"]
+/// A builder like [`std::process::Command`]. The program runs in the host's PID namespace but is a direct
+/// child of this process, so its exit status, its pipes and [`Child::kill`] work as usual.
+/// Standard input defaults to `/dev/null`.
+#[must_use = "a command does nothing until it is run"]
 pub struct HostCommand<'h> {
     host: &'h Host,
     command: Command,
@@ -46,7 +46,7 @@ impl<'h> HostCommand<'h> {
         self
     }
 
-    /// Sets the working directory, a path inside the host; `/` unless said otherwise.
+    /// Sets the working directory, a path inside the host. The default is `/`.
     pub fn current_dir(mut self, dir: impl AsRef<Path>) -> Self {
         self.command.current_dir(dir);
         self
@@ -70,7 +70,7 @@ impl<'h> HostCommand<'h> {
         self
     }
 
-    /// Starts it.
+    /// Starts the program.
     ///
     /// # Errors
     /// The host is down or frozen, or the program cannot be started.
@@ -78,29 +78,29 @@ impl<'h> HostCommand<'h> {
         self.host.spawn(self.command, LEAF)
     }
 
-    /// Runs it to its end.
+    /// Runs the program and waits for it to exit.
     ///
     /// # Errors
-    /// As [`HostCommand::spawn`]. A program that fails is no error here.
+    /// As [`HostCommand::spawn`]. A nonzero exit status is not an error.
     pub fn status(self) -> Result<ExitStatus, LabError> {
         let what = format!("wait for {:?} on {}", self.command.get_program(), self.host.name());
         self.spawn()?.wait().doing(|| what)
     }
 
-    /// Runs it to its end and collects what it writes.
+    /// Runs the program to completion and captures its output.
     ///
     /// # Errors
-    /// As [`HostCommand::spawn`]. A program that fails is no error here.
+    /// As [`HostCommand::spawn`]. A nonzero exit status is not an error.
     pub fn output(self) -> Result<Output, LabError> {
         let what = format!("wait for {:?} on {}", self.command.get_program(), self.host.name());
         self.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?.wait_with_output().doing(|| what)
     }
 
-    /// Starts it as a daemon: it runs on until it is told to end, is found by [`Host::daemon`], and
-    /// what it writes is appended to a log that outlives it.
+    /// Starts the program as a daemon that [`Host::daemon`] can look up by name. Its output is appended
+    /// to a log file, which is kept after it exits.
     ///
     /// # Errors
-    /// A daemon of that name runs already, or as [`HostCommand::spawn`].
+    /// If a daemon with that name is already running; otherwise as [`HostCommand::spawn`].
     pub fn start_daemon(mut self, name: &str) -> Result<Daemon, LabError> {
         if self.host.daemon(name).is_some_and(|earlier| earlier.is_running()) {
             let host = self.host.name().to_owned();
@@ -113,7 +113,7 @@ impl<'h> HostCommand<'h> {
 
         let leaf = format!("daemon-{name}");
         let cgroup = self.host.cgroup().child(&leaf);
-        // An earlier one of that name may have been killed while frozen.
+        // A previous daemon with this name may have been killed while frozen.
         cgroup.create()?;
         cgroup.set_frozen(false)?;
         let child = self.host.spawn(self.command, &leaf)?;

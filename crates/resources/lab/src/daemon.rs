@@ -1,4 +1,4 @@
-//! A daemon in a host: ends, freezes and logs of one process.
+//! A daemon on a host: signals, freezing and logs.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -13,7 +13,7 @@ use crate::cgroup::Cgroup;
 use crate::error::Doing;
 use crate::wait::{KERNEL_PATIENCE, wait_for};
 
-/// A running (or ended) daemon; copies are handles of the same one.
+/// A handle to a running or exited daemon. Clones refer to the same daemon.
 #[derive(Debug, Clone)]
 pub struct Daemon(Arc<Inner>);
 
@@ -32,76 +32,76 @@ impl Daemon {
         Self(Arc::new(Inner { name, pid, child, log, cgroup }))
     }
 
-    /// The name it was started under.
+    /// Returns the name given to `start_daemon`.
     pub fn name(&self) -> &str {
         &self.0.name
     }
 
-    /// Its process number on this machine (inside the host it has another).
+    /// Returns the PID as seen from this machine, which differs from the PID inside the host.
     pub fn pid(&self) -> u32 {
         self.0.pid
     }
 
-    /// Whether it has not ended yet (frozen counts as running).
+    /// Returns whether the daemon has not exited. A frozen daemon counts as running.
     pub fn is_running(&self) -> bool {
         matches!(self.child().try_wait(), Ok(None))
     }
 
-    /// `kill -9`: that process only, its children live on. Returns when it is gone.
+    /// Sends SIGKILL to the daemon, but not to its children, and waits for it to exit.
     ///
     /// # Errors
-    /// It cannot be killed. One that has ended already is no error.
+    /// If the daemon cannot be killed. It is not an error if it has already exited.
     pub fn kill(&self) -> Result<ExitStatus, LabError> {
         self.signal(Signal::KILL)?;
         self.wait(KERNEL_PATIENCE)
     }
 
-    /// SIGTERM. Returns at once; see [`Daemon::wait`].
+    /// Sends SIGTERM and returns immediately; see [`Daemon::wait`].
     ///
     /// # Errors
-    /// The signal cannot be sent. One that has ended already is no error.
+    /// If the signal cannot be sent. It is not an error if the daemon has already exited.
     pub fn terminate(&self) -> Result<(), LabError> {
         self.signal(Signal::TERM)
     }
 
-    /// Waits for its end, at most for `patience`.
+    /// Waits up to `timeout` for the daemon to exit.
     ///
     /// # Errors
-    /// [`LabError::Timeout`] when it is still running.
-    pub fn wait(&self, patience: Duration) -> Result<ExitStatus, LabError> {
-        let what = format!("the end of {} (process {})", self.0.name, self.0.pid);
-        wait_for(&what, patience, || self.child().try_wait().ok().flatten())
+    /// [`LabError::Timeout`] if the daemon is still running.
+    pub fn wait(&self, timeout: Duration) -> Result<ExitStatus, LabError> {
+        let what = format!("exit of {} (PID {})", self.0.name, self.0.pid);
+        wait_for(&what, timeout, || self.child().try_wait().ok().flatten())
     }
 
-    /// Stops it with all its children until [`Daemon::thaw`], as a machine does that is starved:
-    /// nobody is told, and no handler runs.
+    /// Freezes the daemon and its children until [`Daemon::thaw`], simulating CPU starvation.
+    /// No process is notified and no signal handler runs.
     ///
     /// # Errors
-    /// The freezer's refusal.
+    /// If the cgroup cannot be frozen.
     pub fn freeze(&self) -> Result<(), LabError> {
         self.0.cgroup.set_frozen(true)
     }
 
-    /// Lets it go on.
+    /// Resumes a frozen daemon.
     ///
     /// # Errors
-    /// The freezer's refusal.
+    /// If the cgroup cannot be thawed.
     pub fn thaw(&self) -> Result<(), LabError> {
         self.0.cgroup.set_frozen(false)
     }
 
-    /// What it, and those of the same name before it, wrote to standard output and error. Empty
-    /// when the log cannot be read.
+    /// Returns the standard output and standard error of this daemon and of earlier daemons with the same
+    /// name. The result is empty if the log cannot be read.
     pub fn log(&self) -> String {
         String::from_utf8_lossy(&fs::read(&self.0.log).unwrap_or_default()).into_owned()
     }
 
-    /// Where that is on this machine.
+    /// Returns the path of the log on this machine.
     pub fn log_path(&self) -> &Path {
         &self.0.log
     }
 
-    /// Takes the exit status of a process that was killed.
+    /// Reaps the process after it was killed.
     pub(crate) fn bury(&self) {
         let _ = self.child().wait();
     }
@@ -111,7 +111,7 @@ impl Daemon {
     }
 
     fn signal(&self, signal: Signal) -> Result<(), LabError> {
-        // While the lock is held nobody takes its exit status, so the number is still its own.
+        // The process cannot be reaped while the lock is held, so its PID cannot be reused.
         let mut child = self.child();
         if !matches!(child.try_wait(), Ok(None)) {
             return Ok(());

@@ -1,81 +1,81 @@
-//! What can go wrong in the lab itself (not in what it runs).
+//! Errors of the lab itself, as opposed to those of the programs that it runs.
 
 use std::io;
 use std::time::Duration;
 
-/// A lab could not do what was asked.
+/// A lab operation failed.
 #[derive(Debug, thiserror::Error)]
 pub enum LabError {
-    /// The operating system refused a step.
+    /// A system call failed.
     #[error("could not {what}: {source}")]
     System {
-        /// The step, as the end of "could not …".
+        /// The operation, worded to follow "could not".
         what: String,
-        /// The operating system's answer.
+        /// The operating system error.
         source: io::Error,
     },
     /// A helper program (`ip`, `nft`) ran and failed.
-    #[error("`{program}` failed ({status}): {said}; it was given:\n{given}")]
+    #[error("`{program}` failed ({status}): {stderr}; its input was:\n{stdin}")]
     Tool {
         /// The program.
         program: String,
-        /// How it ended.
+        /// The exit status.
         status: String,
-        /// What it wrote to its standard error.
-        said: String,
-        /// What it was given on its standard input.
-        given: String,
+        /// The program's standard error.
+        stderr: String,
+        /// The program's standard input.
+        stdin: String,
     },
     /// A helper program is not installed.
-    #[error("`{program}` is not installed; install the package `{package}` (`cargo xtask prereqs` does)")]
+    #[error("`{program}` is not installed; install the package `{package}` or run `cargo xtask prereqs`")]
     Missing {
         /// The program or library.
         program: String,
-        /// The Debian package that holds it.
+        /// The Debian package that provides it.
         package: String,
     },
-    /// Namespaces and mounts need root.
-    #[error("hosts are made of namespaces and mounts, which needs root; this is user {uid}")]
+    /// Namespaces and mounts require root privileges.
+    #[error("creating hosts requires root privileges for namespaces and mounts; the current UID is {uid}")]
     NotRoot {
-        /// The effective user.
+        /// The effective user ID.
         uid: u32,
     },
-    /// There are addresses for 1 to 250 hosts.
-    #[error("a lab has 1 to 250 hosts, not {0}")]
+    /// The number of hosts is outside the supported address range.
+    #[error("a lab must have 1 to 250 hosts, but {0} were requested")]
     HostCount(usize),
     /// The host is not running.
     #[error("host {host} is down; start it first")]
     Down {
-        /// Its name.
+        /// The host's name.
         host: String,
     },
-    /// Nothing can be started in a frozen host: it would freeze half-way.
+    /// No process can be started on a frozen host, because it would freeze during startup.
     #[error("host {host} is frozen; thaw it first")]
     Frozen {
-        /// Its name.
+        /// The host's name.
         host: String,
     },
-    /// Daemons are found by name, so a name runs once per host.
-    #[error("host {host} already runs a daemon named {daemon}; end that first")]
+    /// Daemons are looked up by name, so the running daemons of a host must have unique names.
+    #[error("host {host} is already running a daemon named {daemon}; stop that daemon first")]
     AlreadyRuns {
         /// The host's name.
         host: String,
         /// The daemon's name.
         daemon: String,
     },
-    /// Something that takes milliseconds did not happen at all.
-    #[error("{what}: still waiting after {after:?}")]
+    /// A condition was not met within its timeout.
+    #[error("timed out after {:.1} s waiting for: {what}", .after.as_secs_f64())]
     Timeout {
-        /// What was waited for.
+        /// The awaited condition.
         what: String,
-        /// The time that was waited.
+        /// The timeout.
         after: Duration,
     },
 }
 
-/// Says what was being done when the operating system refused.
+/// Adds the failed operation to an operating system error.
 pub(crate) trait Doing<T> {
-    /// `what` completes "could not …".
+    /// `what` returns the operation, worded to follow "could not".
     fn doing(self, what: impl FnOnce() -> String) -> Result<T, LabError>;
 }
 

@@ -1,14 +1,13 @@
-//! Which frames the switch drops, as a value, and its rendering as an nftables rule set.
+//! Describes the frames that the switch drops, and renders them as an nftables rule set.
 //!
-//! Faults act on frames in the bridge, so ARP and IPv6 are hit like everything else, and the hosts
-//! see nothing but silence. The table is replaced as a whole in one transaction: no moment exists
-//! in which a fault is half applied.
+//! Faults apply to frames in the bridge, so they also affect ARP and IPv6, and the hosts receive no
+//! error. The whole table is replaced in one transaction, so a fault is never partially applied.
 
 use crate::{Host, Network};
 
-/// Frames of some hosts on some networks: what a fault applies to.
+/// Selects the frames that a fault applies to, by host, network and protocol.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[must_use = "it is only a description; give it to Lab::cut or Lab::lose"]
+#[must_use = "this only selects traffic; pass it to Lab::cut or Lab::lose"]
 pub struct Traffic {
     from: Option<String>,
     to: Option<String>,
@@ -27,12 +26,12 @@ pub enum Protocol {
 }
 
 impl Traffic {
-    /// What two hosts send to each other.
+    /// Selects the traffic between two hosts, in both directions.
     pub fn between(a: &Host, b: &Host) -> Self {
         Self { both_ways: true, ..Self::one_way(a, b) }
     }
 
-    /// What `from` sends to `to`; the other direction is untouched.
+    /// Selects the traffic from `from` to `to`, but not the reverse direction.
     pub fn one_way(from: &Host, to: &Host) -> Self {
         Self {
             from: Some(from.name().to_owned()),
@@ -43,26 +42,26 @@ impl Traffic {
         }
     }
 
-    /// Everything a host sends and receives.
+    /// Selects all traffic to and from a host.
     pub fn of_host(host: &Host) -> Self {
         Self { from: Some(host.name().to_owned()), to: None, both_ways: true, network: None, protocol: None }
     }
 
-    /// Only on that network, not on both.
+    /// Restricts the selection to one network.
     pub fn on(self, network: Network) -> Self {
         Self { network: Some(network), ..self }
     }
 
-    /// Only packets of this protocol. ARP and all other protocols pass.
+    /// Restricts the selection to one protocol. ARP and all other protocols pass.
     pub fn only(self, protocol: Protocol) -> Self {
         Self { protocol: Some(protocol), ..self }
     }
 
     /// The nftables matches, one per direction.
     fn matches(&self) -> Vec<String> {
-        let forth = (&self.from, &self.to);
-        let back = (&self.to, &self.from);
-        let directions = if self.both_ways { vec![forth, back] } else { vec![forth] };
+        let forward = (&self.from, &self.to);
+        let reverse = (&self.to, &self.from);
+        let directions = if self.both_ways { vec![forward, reverse] } else { vec![forward] };
         let networks = match self.network {
             Some(network) => vec![network],
             None => Network::ALL.to_vec(),
@@ -85,19 +84,19 @@ impl Traffic {
     }
 }
 
-/// The switch's port of a host on a network: `n1.0`.
+/// Returns the name of a host's switch port on a network, such as `n1.0`.
 pub(crate) fn port(host: &str, network: Network) -> String {
     format!("{host}.{}", network.index())
 }
 
-/// All faults in force.
+/// All active faults.
 #[derive(Debug, Default)]
 pub(crate) struct Faults {
     losses: Vec<(Traffic, u16)>,
 }
 
 impl Faults {
-    /// Adds a fault: of the `traffic`, `permille` of 1000 frames get lost.
+    /// Adds a fault that drops `permille` of every 1000 frames of `traffic`.
     pub(crate) fn lose(&mut self, traffic: Traffic, permille: u16) {
         self.losses.push((traffic, permille.min(1000)));
     }
@@ -109,13 +108,13 @@ impl Faults {
         }
     }
 
-    /// Forgets every fault.
+    /// Removes all faults.
     pub(crate) fn heal(&mut self) {
         self.losses.clear();
     }
 
-    /// The rule set that makes the switch behave so. Adding the table before deleting it makes the
-    /// deletion succeed the first time too.
+    /// Renders the faults as a rule set. The table is added before it is deleted, so that the deletion
+    /// also succeeds the first time.
     pub(crate) fn to_nft(&self) -> String {
         let mut text = "table bridge lab\ndelete table bridge lab\ntable bridge lab {\n\
             chain faults {\ntype filter hook forward priority 0; policy accept;\n"

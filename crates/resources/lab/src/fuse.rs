@@ -1,7 +1,7 @@
-//! One file whose every use is answered by this process: as much of FUSE as that takes (linux/fuse.h).
+//! A minimal FUSE server (linux/fuse.h) that serves a single file from this process.
 //!
-//! The file system has no folder: its root is the file, and it is mounted over one. So there is nothing to look
-//! up, and seven messages are all that matter.
+//! The file system has no directories: its root is the file, and it is mounted over a regular file. No lookups
+//! are needed, so only seven request types are handled.
 
 use crate::error::Doing;
 use crate::{Host, LabError};
@@ -12,16 +12,16 @@ use std::io::{Read as _, Write as _};
 use std::os::fd::AsRawFd as _;
 use std::path::Path;
 
-/// What stands behind the file. An error is what the program that used it is told.
+/// Implements the operations on the file. Errors are returned to the calling program.
 pub(crate) trait Behind: Send + 'static {
     fn opened(&self) -> Result<(), Errno>;
     fn written(&self, data: &[u8]);
-    /// Closed by the last that had it open, or their end.
+    /// Called when the last descriptor is closed, including by process exit.
     fn released(&self);
-    /// The host is gone, and the file with it.
+    /// Called when the file is unmounted because its host went down.
     fn gone(&self);
-    /// The number of the request, and what comes with it; the answer is what goes back.
-    fn asked(&self, request: u32, given: &[u8]) -> Result<Vec<u8>, Errno>;
+    /// Handles an ioctl, given its request code and input, and returns its output.
+    fn asked(&self, request: u32, input: &[u8]) -> Result<Vec<u8>, Errno>;
 }
 
 const GETATTR: u32 = 3;
@@ -35,19 +35,19 @@ const INTERRUPT: u32 = 36;
 const IOCTL: u32 = 39;
 const BATCH_FORGET: u32 = 42;
 
-/// The version that is spoken: 7.31, whose answers the kernel has understood ever since.
+/// FUSE protocol version 7.31, which all later kernels support.
 const VERSION: [u32; 2] = [7, 31];
 const WRITE_MAX: u32 = 4096;
-/// `FOPEN_DIRECT_IO` and `FOPEN_NONSEEKABLE`: every write arrives, at once and alone.
+/// `FOPEN_DIRECT_IO` and `FOPEN_NONSEEKABLE`: each write is delivered immediately and separately.
 const DIRECT: u32 = 1 | 4;
 const REGULAR_0600: u32 = 0o100_600;
 
-/// The head of a question: length, what, its number, of which file, who.
+/// The size of `fuse_in_header`: length, opcode, request ID, node ID and caller.
 const HEAD: usize = 40;
 
 impl Host {
-    /// Puts such a file at `path`, until the host goes down.
-    pub(crate) fn answered_file(&self, path: &Path, behind: impl Behind) -> Result<(), LabError> {
+    /// Mounts a file served by `handler` at `path`, until the host goes down.
+    pub(crate) fn answered_file(&self, path: &Path, handler: impl Behind) -> Result<(), LabError> {
         let what = || format!("mount a FUSE file at {} on {}", path.display(), self.name());
         let kernel =
             File::options().read(true).write(true).open("/dev/fuse").doing(|| "open /dev/fuse".to_owned())?;
@@ -58,79 +58,79 @@ impl Host {
             mount("lab", path, "fuse", MountFlags::empty(), Some(options.as_c_str())).doing(what)
         })??;
         let serving =
-            std::thread::Builder::new().name("a file".to_owned()).spawn(move || serve(kernel, &behind));
+            std::thread::Builder::new().name("fuse".to_owned()).spawn(move || serve(kernel, &handler));
         serving.map(drop).doing(|| "start a thread".to_owned())
     }
 }
 
-/// Answers until the file is gone with its host.
-fn serve(mut kernel: File, behind: &impl Behind) {
+/// Serves requests until the file is unmounted with its host.
+fn serve(mut kernel: File, handler: &impl Behind) {
     let mut buffer = vec![0; 64 << 10];
     loop {
         let count = match kernel.read(&mut buffer) {
             Ok(count) => count,
-            // Whoever asked has taken the question back.
+            // The request was interrupted.
             Err(error) if Errno::from_io_error(&error) == Some(Errno::NOENT) => continue,
-            Err(_) => return behind.gone(),
+            Err(_) => return handler.gone(),
         };
-        let Some((what, number, body)) = question(&buffer[..count]) else { return behind.gone() };
-        if matches!(what, FORGET | BATCH_FORGET | INTERRUPT) {
+        let Some((opcode, request_id, body)) = question(&buffer[..count]) else { return handler.gone() };
+        if matches!(opcode, FORGET | BATCH_FORGET | INTERRUPT) {
             continue;
         }
-        let (error, answer) = match answer(what, body, behind) {
+        let (error, answer) = match answer(opcode, body, handler) {
             Ok(answer) => (0, answer),
             Err(errno) => (-errno.raw_os_error(), Vec::new()),
         };
         let length = u32::try_from(16 + answer.len()).unwrap_or(u32::MAX);
-        let head = [&length.to_ne_bytes()[..], &error.to_ne_bytes(), &number.to_ne_bytes()].concat();
-        // One that nobody waits for any more is refused, which changes nothing.
-        let _ = kernel.write(&[head, answer].concat());
+        let header = [&length.to_ne_bytes()[..], &error.to_ne_bytes(), &request_id.to_ne_bytes()].concat();
+        // The kernel rejects the response to an interrupted request, which is harmless.
+        let _ = kernel.write(&[header, answer].concat());
     }
 }
 
 fn question(bytes: &[u8]) -> Option<(u32, u64, &[u8])> {
-    let number = u64::from_ne_bytes(bytes.get(8..16)?.try_into().ok()?);
-    Some((word(bytes, 4)?, number, bytes.get(HEAD..)?))
+    let request_id = u64::from_ne_bytes(bytes.get(8..16)?.try_into().ok()?);
+    Some((word(bytes, 4)?, request_id, bytes.get(HEAD..)?))
 }
 
 fn word(bytes: &[u8], at: usize) -> Option<u32> {
     Some(u32::from_ne_bytes(bytes.get(at..at + 4)?.try_into().ok()?))
 }
 
-fn answer(what: u32, body: &[u8], behind: &impl Behind) -> Result<Vec<u8>, Errno> {
+fn answer(opcode: u32, body: &[u8], handler: &impl Behind) -> Result<Vec<u8>, Errno> {
     let field = |at| word(body, at).ok_or(Errno::INVAL);
-    match what {
-        // Version, read-ahead, flags, background, the longest write; the rest is not asked for.
+    match opcode {
+        // Version, read-ahead, flags, background limits and maximum write size. The other fields are zero.
         INIT => Ok(words(&[VERSION[0], VERSION[1], 0, 0, 0, WRITE_MAX], 64)),
-        // Valid for no time; of the attributes: the first file's number, mode, one link. Nothing can be set, and whoever
-        // cuts it off when he opens it is not told so: as with a device.
+        // The attributes are not cached: inode 1, the mode and one link. SETATTR succeeds but changes nothing,
+        // so `O_TRUNC` is silently ignored, as on a device.
         GETATTR | SETATTR => {
             let mut answer = words(&[0, 0, 0, 0, 1], 104);
             answer[16 + 60..16 + 64].copy_from_slice(&REGULAR_0600.to_ne_bytes());
             answer[16 + 64..16 + 68].copy_from_slice(&1_u32.to_ne_bytes());
             Ok(answer)
         }
-        OPEN => behind.opened().map(|()| words(&[0, 0, DIRECT], 16)),
+        OPEN => handler.opened().map(|()| words(&[0, 0, DIRECT], 16)),
         WRITE => {
             let size = field(16)?;
             let data = usize::try_from(size).ok().and_then(|size| body.get(40..40 + size));
-            behind.written(data.ok_or(Errno::INVAL)?);
+            handler.written(data.ok_or(Errno::INVAL)?);
             Ok(words(&[size], 8))
         }
         RELEASE => {
-            behind.released();
+            handler.released();
             Ok(Vec::new())
         }
         IOCTL => {
-            let given = body.get(32..).unwrap_or_default();
-            let answer = behind.asked(field(12)?, given)?;
+            let input = body.get(32..).unwrap_or_default();
+            let answer = handler.asked(field(12)?, input)?;
             Ok([words(&[], 16), answer].concat())
         }
         _ => Err(Errno::NOSYS),
     }
 }
 
-/// An answer of that length that begins with these.
+/// Encodes `first` and pads the result with zeros to `length` bytes.
 fn words(first: &[u32], length: usize) -> Vec<u8> {
     let mut answer: Vec<u8> = first.iter().flat_map(|word| word.to_ne_bytes()).collect();
     answer.resize(length, 0);

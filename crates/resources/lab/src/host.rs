@@ -1,4 +1,4 @@
-//! One host: its life, and the way into it.
+//! A host: booting, power loss, and running code in its namespaces.
 
 use std::fs;
 use std::io::Write;
@@ -27,80 +27,80 @@ pub struct Host {
     ground: Arc<LabContext>,
     running: Mutex<Option<Running>>,
     init: Mutex<Init>,
-    /// The library that shifts the clocks of programs, once an offset was asked for.
+    /// The path of `libfaketime`, once a clock offset has been set.
     pub(crate) clock: Mutex<Option<PathBuf>>,
 }
 
-/// What all hosts of a lab stand on.
+/// State shared by all hosts of a lab.
 pub(crate) struct LabContext {
     pub(crate) place: Place,
     pub(crate) switch: Switch,
     pub(crate) logs: PathBuf,
     pub(crate) names: Vec<String>,
-    /// First processes of hosts that lost power, as long as they are not quite dead.
+    /// The init processes of powered-off hosts that have not been reaped yet.
     pub(crate) dying: Mutex<Vec<Child>>,
 }
 
 struct Running {
-    /// Process 1 of the host: an [`Init`].
+    /// PID 1 of the host; see [`Init`].
     first: Child,
     handle: OwnedFd,
     daemons: Vec<Daemon>,
 }
 
 impl Host {
-    pub(crate) fn new(number: u8, ground: Arc<LabContext>) -> Self {
+    pub(crate) fn new(number: u8, context: Arc<LabContext>) -> Self {
         let name = host_name(number);
         let (running, init, clock) = (Mutex::default(), Mutex::default(), Mutex::default());
-        Self { name, number, ground, running, init, clock }
+        Self { name, number, ground: context, running, init, clock }
     }
 
-    /// `n1`, `n2`, …; also its host name, and in every host's /etc/hosts.
+    /// Returns `n1`, `n2`, …. This is also the host name, and is listed in every host's /etc/hosts.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// 1 for `n1`.
+    /// Returns the host number: 1 for `n1`.
     pub fn number(&self) -> u8 {
         self.number
     }
 
-    /// Its IPv4 address on that network.
+    /// Returns the host's IPv4 address on `network`.
     pub fn ipv4(&self, network: Network) -> Ipv4Addr {
         network.ipv4(self.number)
     }
 
-    /// Its IPv6 address on that network.
+    /// Returns the host's IPv6 address on `network`.
     pub fn ipv6(&self, network: Network) -> Ipv6Addr {
         network.ipv6(self.number)
     }
 
-    /// Whether it runs (frozen counts as running).
+    /// Returns whether the host is running. A frozen host counts as running.
     pub fn is_up(&self) -> bool {
         self.running().is_some()
     }
 
-    /// The number, on this machine, of its process 1: `nsenter --target PID --all` goes in by hand.
+    /// Returns the PID of the host's init on this machine. `nsenter --target PID --all` enters the host.
     pub fn pid(&self) -> Option<u32> {
         self.running().as_ref().map(|running| running.first.id())
     }
 
-    /// What its process 1 is, from the next boot on.
+    /// Sets the init process, with effect from the next boot.
     pub fn set_init(&self, init: Init) {
         *self.init.lock().unwrap_or_else(PoisonError::into_inner) = init;
     }
 
-    /// Boots it, on the disk it had. Does nothing when it runs already. Its cables are plugged in;
-    /// no daemon is started.
+    /// Boots the host from its existing disk, with its links up and no daemons. Does nothing if the host
+    /// is already running.
     ///
     /// # Errors
-    /// The step that the operating system refused; nothing of the host runs then.
+    /// If a boot step fails. No process of the host is left running.
     pub fn start(&self) -> Result<(), LabError> {
         let mut running = self.running();
         if running.is_none() {
             let booted = self.boot();
             if booted.is_err() {
-                // The boot's own error is the one to report.
+                // Report the boot error, not a cleanup error.
                 let _ = self.power_off();
             }
             *running = Some(booted?);
@@ -108,12 +108,12 @@ impl Host {
         Ok(())
     }
 
-    /// Power is lost: every process ends at once, and nobody on the network hears a word of it (no
-    /// connection is closed). What was written stays, synced or not; /run and small disks do not.
-    /// Does nothing when it is down already.
+    /// Simulates a power loss: all processes are killed at once, and peers see no connection close.
+    /// Written data survives, synced or not, except in /run and on small disks.
+    /// Does nothing if the host is already down.
     ///
     /// # Errors
-    /// Processes that cannot be killed within seconds.
+    /// If the processes cannot be killed within the timeout.
     pub fn kill(&self) -> Result<(), LabError> {
         let Some(running) = self.running().take() else { return Ok(()) };
         self.power_off()?;
@@ -121,51 +121,51 @@ impl Host {
         Ok(())
     }
 
-    /// Stops every process of the host, wherever it is, until [`Host::thaw`]. The kernel goes on:
-    /// addresses answer pings, connections are accepted.
+    /// Freezes all processes of the host until [`Host::thaw`]. The kernel keeps running, so it still
+    /// responds to pings and accepts connections.
     ///
     /// # Errors
-    /// [`LabError::Down`], or the freezer's refusal.
+    /// [`LabError::Down`], or if the cgroup cannot be frozen.
     pub fn freeze(&self) -> Result<(), LabError> {
         self.handle()?;
         self.cgroup().set_frozen(true)
     }
 
-    /// Lets a frozen host go on.
+    /// Resumes a frozen host.
     ///
     /// # Errors
-    /// [`LabError::Down`], or the freezer's refusal.
+    /// [`LabError::Down`], or if the cgroup cannot be thawed.
     pub fn thaw(&self) -> Result<(), LabError> {
         self.handle()?;
         self.cgroup().set_frozen(false)
     }
 
-    /// Whether it is frozen.
+    /// Returns whether the host is frozen.
     pub fn is_frozen(&self) -> bool {
         self.cgroup().is_frozen()
     }
 
-    /// A program to run inside. Its path is the host's; so is its environment, which starts as this
-    /// process's with a full search path.
+    /// Builds a command that runs on the host, where `program` is also resolved. The command inherits the
+    /// environment of this process, with a complete `PATH`.
     pub fn command(&self, program: impl AsRef<std::ffi::OsStr>) -> HostCommand<'_> {
         HostCommand::new(self, program.as_ref())
     }
 
-    /// The daemon that was started last under that name, running or not.
+    /// Returns the most recently started daemon with this name, whether or not it is running.
     pub fn daemon(&self, name: &str) -> Option<Daemon> {
         let running = self.running();
         running.as_ref()?.daemons.iter().rev().find(|daemon| daemon.name() == name).cloned()
     }
 
-    /// Runs `work` inside, on a thread of this process: it sees the host's files, networks and
-    /// name. Sockets made there stay the host's wherever they are used afterwards. It does not see
-    /// the host's process numbers and is not frozen or killed with it.
+    /// Runs `work` on a thread of this process that sees the host's files, networks and host name.
+    /// Sockets created there stay in the host's network namespace wherever they are used later. The thread
+    /// is not in the host's PID namespace and is not frozen or killed with the host.
     ///
     /// # Errors
-    /// [`LabError::Down`], or what refused the way in.
+    /// [`LabError::Down`], or if the namespaces cannot be entered.
     ///
     /// # Panics
-    /// When `work` does.
+    /// If `work` panics.
     pub fn within<T: Send>(&self, work: impl FnOnce() -> T + Send) -> Result<T, LabError> {
         let handle = self.handle()?;
         on_own_thread(|| {
@@ -174,7 +174,7 @@ impl Host {
         })
     }
 
-    /// Starts a process inside, in the control group `leaf` of this host.
+    /// Starts a process on the host, in its child cgroup `leaf`.
     pub(crate) fn spawn(&self, mut command: Command, leaf: &str) -> Result<Child, LabError> {
         let handle = self.handle()?;
         if self.is_frozen() {
@@ -182,22 +182,22 @@ impl Host {
         }
         let leaf = self.cgroup().child(leaf);
         leaf.create()?;
-        let first = handle.try_clone().doing(|| "copy a descriptor".to_owned())?;
-        Admission::Join { leaf: leaf.procs()?, first }.precede(&mut command);
+        let init_process = handle.try_clone().doing(|| "duplicate a pidfd".to_owned())?;
+        Admission::Join { leaf: leaf.procs()?, first: init_process }.precede(&mut command);
         on_own_thread(|| {
             self.move_in(&handle, ThreadNameSpaceType::PROCESS_ID)?;
             command.spawn().doing(|| format!("start {:?} on {}", command.get_program(), self.name))
         })
     }
 
-    /// Keeps a daemon, so that it is found by name and buried when the power goes.
+    /// Registers a daemon, so that it can be looked up by name and is reaped after a power loss.
     pub(crate) fn adopt(&self, daemon: &Daemon) {
         if let Some(running) = self.running().as_mut() {
             running.daemons.push(daemon.clone());
         }
     }
 
-    /// The control group that holds all of it.
+    /// Returns the cgroup that contains all processes of the host.
     pub(crate) fn cgroup(&self) -> Cgroup {
         self.ground.place.cgroup.child(&self.name)
     }
@@ -206,7 +206,7 @@ impl Host {
         self.ground.logs.join(format!("{}.{daemon}.log", self.name))
     }
 
-    /// After the reaper killed everything: takes the exit statuses, so that no zombie is left.
+    /// Reaps the host's processes after the reaper has killed them, so that no zombies remain.
     pub(crate) fn bury(&self) {
         if let Some(running) = self.running().take() {
             self.ground.bury(running);
@@ -220,24 +220,24 @@ impl Host {
     fn handle(&self) -> Result<OwnedFd, LabError> {
         let running = self.running();
         let running = running.as_ref().ok_or_else(|| LabError::Down { host: self.name.clone() })?;
-        running.handle.try_clone().doing(|| "copy a descriptor".to_owned())
+        running.handle.try_clone().doing(|| "duplicate a pidfd".to_owned())
     }
 
-    /// Moves the calling thread into the host. `more`: namespaces that only a child can enter.
-    fn move_in(&self, handle: &OwnedFd, more: ThreadNameSpaceType) -> Result<(), LabError> {
+    /// Moves the calling thread into the host's namespaces. `extra` adds those that only a child can enter.
+    fn move_in(&self, handle: &OwnedFd, extra: ThreadNameSpaceType) -> Result<(), LabError> {
         let what = || format!("enter host {}", self.name);
         // A thread that shares its working directory with others cannot change mount namespaces.
         unshare(UnshareFlags::FS).doing(what)?;
-        let spaces = ThreadNameSpaceType::MOUNT
+        let namespaces = ThreadNameSpaceType::MOUNT
             | ThreadNameSpaceType::NETWORK
             | ThreadNameSpaceType::HOST_NAME_AND_NIS_DOMAIN_NAME
             | ThreadNameSpaceType::INTER_PROCESS_COMMUNICATION;
-        move_into_thread_name_spaces(handle.as_fd(), spaces | more).doing(what)
+        move_into_thread_name_spaces(handle.as_fd(), namespaces | extra).doing(what)
     }
 
     fn power_off(&self) -> Result<(), LabError> {
-        // First the cables: dying processes close their connections politely, and the peers of a
-        // host without power hear nothing.
+        // Disconnect first: the kernel closes the connections of killed processes, but the peers of a
+        // host that lost power must receive nothing.
         self.ground.switch.unplug(&self.name);
         let cgroup = self.cgroup();
         if cgroup.path().exists() {
@@ -246,76 +246,76 @@ impl Host {
         cgroup.remove()
     }
 
-    /// What a watchdog does to this machine: everything ends at once, and nobody hears a word of it. It stays down.
+    /// Returns a closure that simulates a watchdog reset: it disconnects and kills the host, which stays down.
     pub(crate) fn reset(&self) -> impl Fn() + Send + 'static {
-        let (ground, name, cgroup) = (self.ground.clone(), self.name.clone(), self.cgroup());
+        let (context, name, cgroup) = (self.ground.clone(), self.name.clone(), self.cgroup());
         move || {
-            ground.switch.unplug(&name);
-            // A host that is down already has nothing to end.
+            context.switch.unplug(&name);
+            // This fails harmlessly if the host is already down.
             let _ = cgroup.kill();
         }
     }
 
     fn boot(&self) -> Result<Running, LabError> {
         let start = self.init.lock().unwrap_or_else(PoisonError::into_inner).start()?;
-        let mut first = self.spawn_first(&start)?;
-        let furnished = open_handle(&first).and_then(|handle| {
-            self.ground.switch.plug(&self.name, self.number, first.id())?;
+        let mut init_process = self.spawn_first(&start)?;
+        let configured = open_handle(&init_process).and_then(|handle| {
+            self.ground.switch.plug(&self.name, self.number, init_process.id())?;
             on_own_thread(|| {
-                let more = ThreadNameSpaceType::PROCESS_ID | ThreadNameSpaceType::CONTROL_GROUP;
-                self.move_in(&handle, more)?;
+                let extra = ThreadNameSpaceType::PROCESS_ID | ThreadNameSpaceType::CONTROL_GROUP;
+                self.move_in(&handle, extra)?;
                 self.furnish(&start)
             })?;
-            self.await_init(&mut first, &handle, &start)?;
+            self.await_init(&mut init_process, &handle, &start)?;
             Ok(handle)
         });
-        match furnished {
-            Ok(handle) => Ok(Running { first, handle, daemons: Vec::new() }),
+        match configured {
+            Ok(handle) => Ok(Running { first: init_process, handle, daemons: Vec::new() }),
             Err(error) => {
-                // Fails only when it is dead already; its group is killed by the caller in any case.
-                let _ = first.kill().and_then(|()| first.wait());
+                // Fails only if the process has already exited. The caller kills its cgroup in any case.
+                let _ = init_process.kill().and_then(|()| init_process.wait());
                 Err(error)
             }
         }
     }
 
-    /// Makes the namespaces, and process 1 to hold them.
+    /// Creates the namespaces and starts PID 1, which keeps them alive.
     fn spawn_first(&self, start: &Start) -> Result<Child, LabError> {
         let init = self.cgroup().child("init");
         init.create()?;
         let admission = Admission::Found { host: self.cgroup().procs()?, leaf: init.procs()? };
         let mut command = Command::new("sh");
-        // At the root, so that changing the root moves it too.
+        // Start in `/`, so that `pivot_root` also changes the working directory.
         command.args(["-c", start.script]).env("PATH", tool::SEARCH_PATH).current_dir("/");
         command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
         admission.precede(&mut command);
         on_own_thread(|| {
-            let spaces = UnshareFlags::NEWNS
+            let namespaces = UnshareFlags::NEWNS
                 | UnshareFlags::NEWNET
                 | UnshareFlags::NEWPID
                 | UnshareFlags::NEWUTS
                 | UnshareFlags::NEWIPC;
-            unshare(spaces).doing(|| format!("make the namespaces of {}", self.name))?;
+            unshare(namespaces).doing(|| format!("create the namespaces of {}", self.name))?;
             root::detach()?;
             quiet_ipv6()?;
             command.spawn().map_err(|error| tool::failed_to_start("sh", error))
         })
     }
 
-    /// Lets a process 1 that waits for its root become what it is to be, and waits until it is.
-    fn await_init(&self, first: &mut Child, handle: &OwnedFd, start: &Start) -> Result<(), LabError> {
-        let Some(sign) = start.ready else { return Ok(()) };
-        if let Some(mut input) = first.stdin.take() {
-            input.write_all(b"\n").doing(|| format!("start process 1 of {}", self.name))?;
+    /// Tells a PID 1 that is waiting for its root file system to exec init, and waits until init is ready.
+    fn await_init(&self, init_process: &mut Child, handle: &OwnedFd, start: &Start) -> Result<(), LabError> {
+        let Some(ready_path) = start.ready else { return Ok(()) };
+        if let Some(mut input) = init_process.stdin.take() {
+            input.write_all(b"\n").doing(|| format!("start PID 1 of {}", self.name))?;
         }
         on_own_thread(|| {
             self.move_in(handle, ThreadNameSpaceType::empty())?;
-            let what = format!("{sign} of {}", self.name);
-            wait_for(&what, KERNEL_PATIENCE, || fs::exists(sign).unwrap_or_default().then_some(()))
+            let what = format!("{ready_path} of {}", self.name);
+            wait_for(&what, KERNEL_PATIENCE, || fs::exists(ready_path).unwrap_or_default().then_some(()))
         })
     }
 
-    /// Gives the new namespaces, in which the calling thread is, all that makes them a host.
+    /// Configures the network, root file system and identity of a new host, from a thread in its namespaces.
     fn furnish(&self, start: &Start) -> Result<(), LabError> {
         tool::feed("ip", &["-batch", "-"], &network::host_batch(self.number))?;
         root::enter(&self.ground.place.dir.join(&self.name), &place::base())?;
@@ -339,26 +339,26 @@ impl Host {
 }
 
 impl LabContext {
-    /// Takes the exit statuses of a host's dead processes, so that no zombie is left.
+    /// Reaps the killed processes of a host, so that no zombies remain.
     fn bury(&self, running: Running) {
         for daemon in &running.daemons {
             daemon.bury();
         }
-        // Process 1 cannot finish before every process of its host is buried, and those that came
-        // from `HostCommand::spawn` are in other hands. So: whoever has finished by now.
+        // PID 1 cannot exit until all processes of its host are reaped, and the caller owns those from
+        // `HostCommand::spawn`. So do not block; reap only the init processes that have already exited.
         let mut dying = self.dying.lock().unwrap_or_else(PoisonError::into_inner);
         dying.push(running.first);
-        dying.retain_mut(|first| matches!(first.try_wait(), Ok(None)));
+        dying.retain_mut(|init_process| matches!(init_process.try_wait(), Ok(None)));
     }
 }
 
-/// The name of host number `number`.
+/// Returns the name of host number `number`.
 pub(crate) fn host_name(number: u8) -> String {
     format!("n{number}")
 }
 
-/// Addresses are usable at once, and none comes from outside. Written before an interface is there,
-/// so that it starts so.
+/// Enables IPv6 without duplicate address detection or router advertisements, so that addresses are usable
+/// immediately and none is autoconfigured. Must run before the interfaces are created, which inherit the settings.
 fn quiet_ipv6() -> Result<(), LabError> {
     for (setting, value) in [
         ("all/disable_ipv6", "0"),
@@ -367,7 +367,7 @@ fn quiet_ipv6() -> Result<(), LabError> {
         ("default/accept_ra", "0"),
     ] {
         let path = format!("/proc/sys/net/ipv6/conf/{setting}");
-        fs::write(&path, value).doing(|| format!("write {value} to {path} (has this kernel IPv6?)"))?;
+        fs::write(&path, value).doing(|| format!("write {value} to {path} (the kernel must support IPv6)"))?;
     }
     Ok(())
 }
@@ -375,8 +375,8 @@ fn quiet_ipv6() -> Result<(), LabError> {
 fn open_handle(child: &Child) -> Result<OwnedFd, LabError> {
     let pid = i32::try_from(child.id()).ok().and_then(Pid::from_raw);
     let pid = pid.ok_or_else(|| LabError::System {
-        what: "name the first process".to_owned(),
+        what: "get the PID of the init process".to_owned(),
         source: std::io::ErrorKind::InvalidData.into(),
     })?;
-    pidfd_open(pid, PidfdFlags::empty()).doing(|| "open a handle of the first process".to_owned())
+    pidfd_open(pid, PidfdFlags::empty()).doing(|| "open a pidfd for the init process".to_owned())
 }

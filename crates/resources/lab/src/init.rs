@@ -1,9 +1,9 @@
-//! Process 1 of a host: nothing much, or a real systemd.
+//! PID 1 of a host: an idle process or a real systemd.
 //!
-//! It begins as a shell. A systemd waits in it until its host is furnished, and gets a folder of units of
-//! its own, with the four targets that every service asks for, empty: so it boots in milliseconds and
-//! starts nothing that this machine has installed. There is no message bus and no journal; who wants to
-//! talk to it finds `/run/systemd/private`.
+//! PID 1 starts as a shell, which executes systemd only after the host is configured. systemd gets a private
+//! unit directory with empty versions of the four targets that services depend on, so it boots in milliseconds
+//! and starts nothing that is installed on this machine. There is no message bus and no journal; clients
+//! connect to `/run/systemd/private`.
 
 use std::fs;
 use std::path::Path;
@@ -11,47 +11,47 @@ use std::path::Path;
 use crate::LabError;
 use crate::error::Doing;
 
-/// What process 1 of a host is.
+/// The program that runs as PID 1 of a host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Init {
-    /// It holds the namespaces and buries orphans.
+    /// An idle process that keeps the namespaces alive and reaps orphans.
     #[default]
     Idle,
-    /// It is this machine's systemd. Its units are those in [`Init::UNITS`].
+    /// This machine's systemd, with the units in [`Init::UNITS`].
     Systemd,
 }
 
 /// How an [`Init`] is started.
 pub(crate) struct Start {
-    /// For a shell.
+    /// The shell script.
     pub(crate) script: &'static str,
-    /// The shell reads a line before it goes on, and this file is there when it can be talked to.
+    /// If set, the script waits for a line of input, and this file appears when init accepts connections.
     pub(crate) ready: Option<&'static str>,
 }
 
-/// Process 1 ignores SIGCHLD, and that outlives exec: so the kernel buries the orphans it inherits. It is
-/// not the shell that has it ignored: some catch this signal whatever they are told, and catching ends with
-/// exec. Orphans would stay in the list of processes then, for whoever looks there whether they have ended.
+/// PID 1 ignores SIGCHLD, which persists across exec, so the kernel reaps the orphans that it inherits.
+/// `env` sets this because some shells always install a SIGCHLD handler, which exec resets to the default.
+/// Orphans would then remain as zombies and mislead tests that check the process list.
 const IDLE: &str = "exec env --ignore-signal=CHLD sleep infinity </dev/null";
 
-/// With an environment that tells it that the kernel is not its own, and where its units are.
+/// The environment tells systemd that it runs in a container and where its units are.
 const SYSTEMD: &str = "read -r _ && exec env -i container=lab PATH=/usr/sbin:/usr/bin:/sbin:/bin \
 SYSTEMD_UNIT_PATH=/etc/systemd/lab:/run/systemd/system \
 /lib/systemd/systemd --system --unit=lab.target --log-target=null --show-status=0 </dev/null";
 
 const PROGRAM: &str = "/lib/systemd/systemd";
 
-/// Services require and follow the first three, and end before the last.
+/// Services require and start after the first three targets, and stop before the last.
 const TARGETS: [&str; 4] = ["lab.target", "sysinit.target", "basic.target", "shutdown.target"];
 
 impl Init {
-    /// The folder of a host in which its systemd finds units.
+    /// The directory on a host from which systemd loads units.
     pub const UNITS: &str = "/etc/systemd/lab";
 
-    /// Whether this machine has what it takes; the reason if not.
+    /// Checks that this init is installed on this machine.
     ///
     /// # Errors
-    /// The reason, in words.
+    /// A message that names the missing program.
     pub fn supported(self) -> Result<(), String> {
         match self {
             Self::Systemd if !Path::new(PROGRAM).exists() => Err(format!("{PROGRAM} is not installed")),
@@ -71,12 +71,12 @@ impl Init {
 }
 
 impl Start {
-    /// Writes what it needs, on the host that the calling thread is in.
+    /// Writes the unit files that init needs, on the host that the calling thread has entered.
     pub(crate) fn furnish(&self) -> Result<(), LabError> {
         if self.ready.is_none() {
             return Ok(());
         }
-        fs::create_dir_all(Init::UNITS).doing(|| format!("make {}", Init::UNITS))?;
+        fs::create_dir_all(Init::UNITS).doing(|| format!("create {}", Init::UNITS))?;
         for target in TARGETS {
             let path = Path::new(Init::UNITS).join(target);
             let text = format!("[Unit]\nDescription={target} of a lab\nDefaultDependencies=no\n");

@@ -1,9 +1,9 @@
-//! The calls that the compiler cannot check, each with the reason why it is sound.
+//! Unsafe system calls for namespaces and cgroups, each with its safety argument.
 //!
-//! Namespaces belong to threads, not to processes. So whatever the lab does in a host it does on a
-//! thread of its own ([`on_own_thread`]) that moves there, does it, and ends; the rest of the
-//! process never leaves home, and children started there are direct children with ordinary pids.
-//! Only the control group has to be changed between fork and exec ([`Admission`]).
+//! Namespaces are per thread, so every operation on a host runs on a dedicated thread ([`on_own_thread`])
+//! that enters the host and then exits. The rest of the process never changes namespaces, and children
+//! started on that thread are direct children with ordinary PIDs.
+//! Only the cgroup must be changed between fork and exec ([`CgroupEntry`]).
 #![allow(unsafe_code)]
 
 use std::fs::File;
@@ -14,7 +14,7 @@ use std::{io, panic, thread};
 
 use rustix::thread::{ThreadNameSpaceType, UnshareFlags};
 
-/// Runs `work` on a thread that ends with it, so that whatever namespaces it moved to are left.
+/// Runs `work` on a temporary thread, so that its namespace changes do not affect the caller.
 pub(crate) fn on_own_thread<T: Send>(work: impl FnOnce() -> T + Send) -> T {
     thread::scope(|scope| match scope.spawn(work).join() {
         Ok(value) => value,
@@ -25,32 +25,32 @@ pub(crate) fn on_own_thread<T: Send>(work: impl FnOnce() -> T + Send) -> T {
 /// Gives the calling thread new namespaces. Call it from [`on_own_thread`] only.
 pub(crate) fn unshare(flags: UnshareFlags) -> io::Result<()> {
     assert!(!flags.contains(UnshareFlags::FILES), "descriptors must stay valid on every thread");
-    // SAFETY: the call is unsafe only for CLONE_FILES, which would make descriptors that are open
-    // in one thread invalid in another; the line above excludes it.
+    // SAFETY: the call is unsafe only with CLONE_FILES, which would make descriptors that are open
+    // in one thread invalid in another. The assertion above excludes it.
     unsafe { rustix::thread::unshare_unsafe(flags)? };
     Ok(())
 }
 
-/// How a new process becomes part of a host before it runs its program.
+/// Describes how a new process enters the cgroup of a host before exec.
 pub(crate) enum Admission {
-    /// The first process: it founds the host's control group namespace, then sits down in `leaf`.
+    /// For PID 1: creates the host's cgroup namespace, then moves to `leaf`.
     Found {
-        /// `cgroup.procs` of the host's group, the root of the new namespace.
+        /// `cgroup.procs` of the host's cgroup, the root of the new namespace.
         host: File,
-        /// `cgroup.procs` of the group it stays in.
+        /// `cgroup.procs` of the process's final cgroup.
         leaf: File,
     },
-    /// Every later one.
+    /// For all other processes: moves to `leaf`, then joins the host's cgroup namespace.
     Join {
-        /// `cgroup.procs` of the group it stays in.
+        /// `cgroup.procs` of the process's final cgroup.
         leaf: File,
-        /// The host's first process, whose control group namespace is joined.
+        /// A pidfd for the host's PID 1, whose cgroup namespace is joined.
         first: OwnedFd,
     },
 }
 
 impl Admission {
-    /// Zero means "the writer": so the process is in its group before it can run or fork anything.
+    /// Writing `0` moves the calling process, so it is in its cgroup before it can exec or fork.
     fn admit(&self) -> rustix::io::Result<()> {
         match self {
             Self::Found { host, leaf } => {
@@ -59,7 +59,7 @@ impl Admission {
                 unsafe { rustix::thread::unshare_unsafe(UnshareFlags::NEWCGROUP)? };
                 rustix::io::write(leaf, b"0")?;
             }
-            // Entering the group before the namespace: from inside, its outside has no name.
+            // Join the cgroup first: cgroups outside a namespace cannot be addressed from within it.
             Self::Join { leaf, first } => {
                 rustix::io::write(leaf, b"0")?;
                 rustix::thread::move_into_thread_name_spaces(
@@ -71,10 +71,10 @@ impl Admission {
         Ok(())
     }
 
-    /// Makes `command`'s process go through this admission.
+    /// Installs this as the pre-exec hook of `command`.
     pub(crate) fn precede(self, command: &mut Command) {
         let admit = move || self.admit().map_err(io::Error::from);
-        // SAFETY: between fork and exec only async-signal-safe work is allowed. `admit` makes
+        // SAFETY: between fork and exec only async-signal-safe work is allowed. The hook makes
         // plain system calls on descriptors that were opened before the fork; it takes no lock and
         // allocates nothing (an errno becomes an io::Error without allocation).
         unsafe { command.pre_exec(admit) };

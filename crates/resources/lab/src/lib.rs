@@ -1,51 +1,51 @@
-//! Whole hosts on one machine, for the end-to-end tests and the demo.
+//! Simulates complete hosts on one machine, for the end-to-end tests and the demo.
 //!
-//! A [`Lab`] is a handful of hosts `n1`, `n2`, … that a program cannot tell from small machines:
-//! each has its own network, mount, pid, uts, ipc and control group namespace, and its own disk, a
-//! writable layer over what this machine's root shows. Two networks join them through two bridges
-//! that live in a namespace of their own, so the machine's own network is never touched.
+//! A [`Lab`] is a set of hosts `n1`, `n2`, … that appear to programs as separate machines. Each has its own
+//! network, mount, PID, UTS, IPC and cgroup namespaces, and its own disk, a writable overlay of this machine's
+//! root. Two networks connect the hosts through bridges in a separate namespace, so the machine's own network
+//! is never modified.
 //!
 //! ```text
 //! let lab = lab::Lab::new(3)?;
-//! let [n1, n2, _n3] = lab.hosts() else { unreachable!("three were asked for") };
+//! let [n1, n2, _n3] = lab.hosts() else { unreachable!("the lab has three hosts") };
 //! n1.command("hostname").output()?;
-//! lab.cut(lab::Traffic::between(n1, n2))?; //     nobody hears the other, on either network
+//! lab.cut(lab::Traffic::between(n1, n2))?; //     drops both directions on both networks
 //! lab.heal()?;
-//! n1.kill()?; //                                  power lost; the disk keeps what it holds
+//! n1.kill()?; //                                  power loss; the disk is preserved
 //! n1.start()?;
 //! ```
 //!
-//! Process 1 of a host does nothing, unless [`Host::set_init`] makes it systemd.
+//! PID 1 of a host is idle unless [`Host::set_init`] selects systemd.
 //!
-//! What can go wrong for a host, and where it is done:
+//! The following faults can be injected:
 //!
 //! | Fault | Call |
 //! |---|---|
-//! | frames lost between hosts: all, some, one way, one network, one protocol | [`Lab::cut`], [`Lab::lose`], [`Lab::isolate`], [`Lab::split`], [`Lab::restore`], [`Lab::heal`] |
-//! | a cable pulled (the host sees the carrier go) | [`Lab::link_down`], [`Lab::link_up`] |
-//! | power lost, booted again on the same disk | [`Host::kill`], [`Host::start`] |
-//! | the whole host, or one daemon, stops running for a while | [`Host::freeze`], [`Daemon::freeze`] |
-//! | a daemon dies | [`Daemon::kill`], [`Daemon::terminate`] |
-//! | somebody holds the lock of the kernel's network configuration | [`NetworkLock::hold`] |
+//! | frame loss: total or partial, by direction, network or protocol | [`Lab::cut`], [`Lab::lose`], [`Lab::isolate`], [`Lab::split`], [`Lab::restore`], [`Lab::heal`] |
+//! | link failure (the host sees carrier loss) | [`Lab::link_down`], [`Lab::link_up`] |
+//! | power loss and reboot from the same disk | [`Host::kill`], [`Host::start`] |
+//! | a stalled host or daemon | [`Host::freeze`], [`Daemon::freeze`] |
+//! | a killed daemon | [`Daemon::kill`], [`Daemon::terminate`] |
+//! | the kernel's RTNL lock held by another process | [`NetworkLock::hold`] |
 //! | a full disk | [`Host::small_disk`] |
-//! | a wrong clock | [`Host::set_clock_offset`] |
-//! | a watchdog that restarts the host | [`Host::watchdog`] |
+//! | a clock offset | [`Host::set_clock_offset`] |
+//! | a watchdog reset | [`Host::watchdog`] |
 //!
-//! A lab ends with its value, and also when its process is killed: a small shell that waits on a
-//! pipe removes everything then (`reaper.rs`). Any number of labs may live on a machine at once.
+//! A lab is removed when it is dropped or its process is killed: a shell that waits on a pipe cleans up in
+//! both cases (`reaper.rs`). Any number of labs can run on a machine at the same time.
 //!
-//! Deliberately absent: a container image (hosts see this machine's own programs), users (all is
-//! root), a power cut that loses what was not synced (the page cache survives [`Host::kill`]; the
-//! simulator tears writes), and delay (`tc netem` is not in every kernel).
+//! Deliberately not provided: container images (hosts run this machine's programs), users (everything runs
+//! as root), loss of unsynced data on power loss (the page cache survives [`Host::kill`]; the simulator
+//! covers torn writes), and network delay (not every kernel has `tc netem`).
 //!
 //! | Variable | Meaning |
 //! |---|---|
-//! | `STEADFAST_REQUIRE_LAB=1` | [`or_skip`] panics where it would skip |
+//! | `STEADFAST_REQUIRE_LAB=1` | [`or_skip`] panics instead of skipping |
 //! | `STEADFAST_SKIPPED_LOG=FILE` | skipped tests are appended to FILE; without it, a skip fails the test |
-//! | `STEADFAST_LAB_DIR=DIR` | where disks live; default `/var/lib/steadfast-lab` |
-//! | `STEADFAST_LAB_LOGS=DIR` | logs of daemons go to DIR and stay; by default they go with the lab |
+//! | `STEADFAST_LAB_DIR=DIR` | the directory for disks; default `/var/lib/steadfast-lab` |
+//! | `STEADFAST_LAB_LOGS=DIR` | daemon logs are kept in DIR; by default they are removed with the lab |
 //!
-//! Read next: `host.rs` (a host's life), `kernel.rs` (most of the unsafe code), `faults.rs`.
+//! Read next: `host.rs` (host lifecycle), `kernel.rs` (most of the unsafe code), `faults.rs`.
 
 // needs-packages: iproute2, nftables
 

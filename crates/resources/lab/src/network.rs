@@ -1,6 +1,6 @@
-//! The two networks, and who has which address on them.
+//! The two networks and their address plan.
 //!
-//! Everything is computed from the host's number, so that nobody has to look anything up:
+//! All addresses are derived from the host number, so no lookup is needed:
 //! host `n3` is `10.99.0.3` and `fd99:0::3` on `eth0`, `10.99.1.3` and `fd99:1::3` on `eth1`.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
@@ -18,7 +18,7 @@ impl Network {
     /// Both networks.
     pub const ALL: [Self; 2] = [Self::First, Self::Second];
 
-    /// 0 or 1.
+    /// Returns 0 or 1.
     pub(crate) fn index(self) -> u8 {
         match self {
             Self::First => 0,
@@ -26,7 +26,7 @@ impl Network {
         }
     }
 
-    /// The name of its interface inside a host: `eth0` or `eth1`.
+    /// Returns the interface name inside a host: `eth0` or `eth1`.
     pub fn interface(self) -> &'static str {
         match self {
             Self::First => "eth0",
@@ -44,8 +44,8 @@ impl Network {
         Ipv6Addr::new(0xfd99, u16::from(self.index()), 0, 0, 0, 0, 0, u16::from(host))
     }
 
-    /// The hardware address. It stays over restarts, as a real network card's does, so peers need
-    /// not forget what they learned.
+    /// Returns the MAC address. Like that of a real network card, it is stable across restarts, so the
+    /// neighbor caches of peers stay valid.
     pub(crate) fn mac(self, host: u8) -> String {
         format!("02:99:{:02x}:00:00:{host:02x}", self.index())
     }

@@ -1,13 +1,13 @@
-//! The kernel's lock of its network configuration (RTNL), held for as long as a test wants.
+//! Holds the kernel's network configuration lock (RTNL) for as long as a test requires.
 //!
-//! Who makes or removes containers, resets a network card, or runs into a fault of its driver holds it, on the
-//! whole machine, whatever the namespace; meanwhile nobody can list, add or remove interfaces and addresses,
-//! and packets flow as ever.
+//! In production, the lock is held while containers are created or removed, a network card is reset, or its
+//! driver hangs. It is global across namespaces. While it is held, interfaces and addresses cannot be listed,
+//! added or removed, but packets still flow.
 //!
-//! How: a request that the kernel carries out with the lock held (SIOCETHTOOL with ETHTOOL_SFEATURES, of the
-//! loopback, changing nothing) has its second half in a page that is not there, and a `userfaultfd` decides
-//! when it comes. It ends with the process that holds it, however that ends: without the descriptor the kernel
-//! brings the page by itself.
+//! The lock is taken with a request that the kernel executes under it: SIOCETHTOOL with ETHTOOL_SFEATURES on the
+//! loopback interface, changing nothing. The second half of the request lies in an unpopulated page, and a
+//! `userfaultfd` delays the page fault. The lock is always released when the process exits, because the kernel
+//! resolves the fault itself once the descriptor is closed.
 #![allow(unsafe_code, reason = "ioctl(2) reads and writes through addresses in its argument")]
 
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
@@ -23,7 +23,7 @@ pub struct NetworkLock {
     holder: Option<JoinHandle<()>>,
 }
 
-/// The second of two pages, and where it begins.
+/// The address range of the unpopulated second page.
 #[derive(Debug, Clone, Copy)]
 struct Missing {
     address: usize,
@@ -42,12 +42,12 @@ const ETHTOOL: libc::c_ulong = 0x8946;
 const SET_FEATURES: [u32; 2] = [0x3b, 2];
 
 impl NetworkLock {
-    /// Holds the lock, once whoever has it now lets it go.
+    /// Acquires the lock, waiting for the current holder to release it.
     ///
     /// # Errors
     /// If this kernel or its settings do not permit a `userfaultfd`.
     pub fn hold() -> io::Result<Self> {
-        // SAFETY: the call takes flags alone and returns a new descriptor or -1.
+        // SAFETY: the call takes only flags and returns a new descriptor or -1.
         let faults = unsafe {
             let number = libc::syscall(libc::SYS_userfaultfd, libc::O_CLOEXEC);
             let number = i32::try_from(number).ok().filter(|number| *number >= 0);
@@ -57,9 +57,9 @@ impl NetworkLock {
         let (first, missing) = pages()?;
         let range = [missing.address as u64, missing.length as u64];
         userfaultfd_ioctl(&faults, REGISTER, &mut [range[0], range[1], ON_MISSING, 0])?;
-        // The request: its head at the end of the first page, the rest in the second, which is missing.
+        // The request header is at the end of the first page, and the rest is in the unpopulated page.
         let request = missing.address - size_of_val(&SET_FEATURES);
-        // SAFETY: the first page is mapped, writable and this function's; the head fits before its end.
+        // SAFETY: the first page is mapped, writable and not shared yet, and the header fits before its end.
         unsafe { ptr::copy_nonoverlapping(SET_FEATURES.as_ptr().cast::<u8>(), request as *mut u8, 8) };
         debug_assert!(first <= request);
         let holder = std::thread::spawn(move || ask(request));
@@ -68,7 +68,7 @@ impl NetworkLock {
         Ok(held)
     }
 
-    /// Waits until the kernel asks for the page: the lock is held then.
+    /// Waits for the page fault, which indicates that the lock is held.
     fn wait(&self) -> io::Result<()> {
         let mut message = [0_u8; 32];
         rustix::io::read(&self.faults, &mut message)?;
@@ -79,11 +79,11 @@ impl NetworkLock {
 impl Drop for NetworkLock {
     fn drop(&mut self) {
         let range = [self.missing.address as u64, self.missing.length as u64];
-        let brought = userfaultfd_ioctl(&self.faults, ZERO_PAGE, &mut [range[0], range[1], 0, 0]);
-        if brought.is_ok()
+        let populated = userfaultfd_ioctl(&self.faults, ZERO_PAGE, &mut [range[0], range[1], 0, 0]);
+        if populated.is_ok()
             && let Some(holder) = self.holder.take()
         {
-            // It has nothing to tell.
+            // The thread returns no result.
             let _ = holder.join();
         }
     }
@@ -94,19 +94,19 @@ fn userfaultfd_ioctl<const N: usize>(
     what: libc::c_ulong,
     argument: &mut [u64; N],
 ) -> io::Result<()> {
-    // SAFETY: each of the three requests has an argument of as many words as its callers give, which the
-    // kernel reads and writes during the call.
-    let answer = unsafe { libc::ioctl(faults.as_raw_fd(), what, argument.as_mut_ptr()) };
-    if answer < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
+    // SAFETY: for each of the three requests, the caller passes an array of the size that the kernel
+    // expects. The kernel accesses it only during the call.
+    let result = unsafe { libc::ioctl(faults.as_raw_fd(), what, argument.as_mut_ptr()) };
+    if result < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
 }
 
-/// Two pages, kept for the rest of the process: a thread of the kernel may be reading them.
+/// Maps two pages. They are never unmapped, because the kernel may still be reading them.
 fn pages() -> io::Result<(usize, Missing)> {
-    // SAFETY: asks for a number.
+    // SAFETY: `sysconf` only returns a number.
     let length = usize::try_from(unsafe { libc::sysconf(libc::_SC_PAGESIZE) }).unwrap_or(4096);
-    let (access, sort) = (libc::PROT_READ | libc::PROT_WRITE, libc::MAP_PRIVATE | libc::MAP_ANONYMOUS);
-    // SAFETY: a new mapping wherever there is room, of nothing that anybody uses.
-    let first = unsafe { libc::mmap(ptr::null_mut(), length * 2, access, sort, -1, 0) };
+    let (access, flags) = (libc::PROT_READ | libc::PROT_WRITE, libc::MAP_PRIVATE | libc::MAP_ANONYMOUS);
+    // SAFETY: this creates an anonymous mapping at an address chosen by the kernel, so it affects no memory in use.
+    let first = unsafe { libc::mmap(ptr::null_mut(), length * 2, access, flags, -1, 0) };
     if first == libc::MAP_FAILED {
         return Err(io::Error::last_os_error());
     }
@@ -114,15 +114,15 @@ fn pages() -> io::Result<(usize, Missing)> {
     Ok((first, Missing { address: first + length, length }))
 }
 
-/// Asks for what cannot be answered without the page.
+/// Issues the ethtool request, which blocks with the lock held until the page is populated.
 fn ask(request: usize) {
     let Ok(socket) = std::net::UdpSocket::bind("127.0.0.1:0") else { return };
-    // SAFETY: the structure is plain numbers, for which zero is a value.
+    // SAFETY: `ifreq` is plain data, for which all zeros is a valid value.
     let mut interface: libc::ifreq = unsafe { std::mem::zeroed() };
     interface.ifr_name[0] = libc::c_char::from_ne_bytes(*b"l");
     interface.ifr_name[1] = libc::c_char::from_ne_bytes(*b"o");
     interface.ifr_ifru.ifru_data = request as *mut libc::c_char;
-    // SAFETY: the interface's name is ended by zeros, and the request lies in two pages that stay mapped.
+    // SAFETY: the interface name is NUL-terminated, and the request lies in two pages that stay mapped.
     unsafe { libc::ioctl(socket.as_raw_fd(), ETHTOOL, &raw mut interface) };
 }
 
@@ -134,8 +134,8 @@ mod tests {
 
     #[test]
     #[ignore = "cargo xtask test"]
-    fn while_it_is_held_interfaces_cannot_be_listed_and_afterwards_they_can() {
-        let name = "while_it_is_held_interfaces_cannot_be_listed_and_afterwards_they_can";
+    fn listing_interfaces_blocks_until_lock_is_released() {
+        let name = "listing_interfaces_blocks_until_lock_is_released";
         let _slot = crate::Slot::exclusive().unwrap();
         let held = match NetworkLock::hold() {
             Ok(held) => held,
@@ -143,7 +143,7 @@ mod tests {
         };
         let mut listing = Command::new("ip").args(["link", "show"]).stdout(Stdio::null()).spawn().unwrap();
         std::thread::sleep(Duration::from_millis(200));
-        assert!(listing.try_wait().unwrap().is_none(), "it waits");
+        assert!(listing.try_wait().unwrap().is_none(), "`ip link show` blocks while the lock is held");
         drop(held);
         assert!(listing.wait().unwrap().success());
     }

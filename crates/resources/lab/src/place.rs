@@ -1,7 +1,7 @@
-//! What a lab occupies outside its hosts: a folder, a control group, and a lock that says it lives.
+//! The resources of a lab outside its hosts: a directory, a cgroup, and a lock that marks the lab as in use.
 //!
-//! The lock is the kernel's (`flock`), held by the creator for its whole life. So whether a lab is
-//! still wanted needs no process numbers, which are reused and mean something else in a container.
+//! The creator holds the lock (`flock`) until it exits. Detecting an abandoned lab therefore needs no PIDs,
+//! which are reused and differ inside a container.
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::ErrorKind;
@@ -15,21 +15,21 @@ use crate::cgroup::{self, Cgroup};
 use crate::error::Doing;
 use crate::reaper::Remains;
 
-/// Not under /tmp: what root builds, nobody else should be able to prepare. Not under /run: the
-/// disks are to be disks, with a real fsync.
+/// Not under /tmp, where other users could plant files for root to use. Not under /run, because the hosts
+/// need real disks with a real fsync.
 const DEFAULT_BASE: &str = "/var/lib/steadfast-lab";
 
-/// `f_type` of overlayfs, from linux/magic.h; rustix does not name it.
+/// `f_type` of overlayfs, from linux/magic.h; rustix does not define it.
 const OVERLAYFS_SUPER_MAGIC: u64 = 0x794c_7630;
 
-/// The names that belong to one lab id.
+/// The paths and the lock that belong to one lab ID.
 pub(crate) struct Place {
     pub(crate) id: String,
     pub(crate) dir: PathBuf,
     lock: PathBuf,
     pub(crate) cgroup: Cgroup,
     cgroup_mount: Option<PathBuf>,
-    /// Held, never read.
+    /// The open lock file. It is never read.
     held: Option<File>,
 }
 
@@ -51,13 +51,13 @@ impl Place {
         }
     }
 
-    /// Takes the next free id of this process; leftovers of labs whose creators died go first.
+    /// Allocates the next free ID of this process, and removes abandoned labs before returning.
     pub(crate) fn new() -> Result<Self, LabError> {
         let base = base();
         let mut builder = DirBuilder::new();
-        builder.recursive(true).mode(0o700).create(&base).doing(|| format!("make {}", base.display()))?;
+        builder.recursive(true).mode(0o700).create(&base).doing(|| format!("create {}", base.display()))?;
         let guard = guard(&base)?;
-        let dead = dead(&base)?;
+        let abandoned = dead(&base)?;
         let mut number = 0_u32;
         let mut place = loop {
             number += 1;
@@ -65,7 +65,7 @@ impl Place {
             match OpenOptions::new().write(true).create_new(true).open(&place.lock) {
                 Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
                 opened => {
-                    place.held = Some(opened.doing(|| format!("make {}", place.lock.display()))?);
+                    place.held = Some(opened.doing(|| format!("create {}", place.lock.display()))?);
                     break place;
                 }
             }
@@ -74,22 +74,22 @@ impl Place {
             lock.lock().doing(|| format!("lock {}", place.lock.display()))?;
         }
         drop(guard);
-        clear(&dead)?;
+        clear(&abandoned)?;
         Ok(place)
     }
 
-    /// Makes folder and control group. From here on there is something to remove.
+    /// Creates the directory and the cgroup. From this point on, cleanup is required.
     pub(crate) fn occupy(&self) -> Result<(), LabError> {
-        fs::create_dir(&self.dir).doing(|| format!("make {}", self.dir.display()))?;
-        let kind = rustix::fs::statfs(&self.dir).doing(|| format!("look at {}", self.dir.display()))?;
-        // In a container even the disk is an overlay, and an overlay cannot hold the upper layer of
-        // another: memory then stands in for the disk.
+        fs::create_dir(&self.dir).doing(|| format!("create {}", self.dir.display()))?;
+        let kind = rustix::fs::statfs(&self.dir).doing(|| format!("inspect {}", self.dir.display()))?;
+        // In a container the disk is itself an overlay, which cannot hold the upper layer of another
+        // overlay. Use a tmpfs in that case.
         if u64::try_from(kind.f_type) == Ok(OVERLAYFS_SUPER_MAGIC) {
             let what = || format!("mount a tmpfs on {}", self.dir.display());
             mount("tmpfs", &self.dir, "tmpfs", MountFlags::empty(), None).doing(what)?;
         }
         if let Some(point) = &self.cgroup_mount {
-            fs::create_dir(point).doing(|| format!("make {}", point.display()))?;
+            fs::create_dir(point).doing(|| format!("create {}", point.display()))?;
             let what = || format!("mount cgroup2 on {}", point.display());
             mount("cgroup2", point, "cgroup2", MountFlags::empty(), None).doing(what)?;
         }
@@ -106,25 +106,25 @@ impl Place {
     }
 }
 
-/// Removes what labs left behind whose creator is gone; says how many there were.
+/// Removes the labs whose creator has exited, and returns their number.
 pub(crate) fn sweep() -> Result<usize, LabError> {
     let base = base();
     if !base.exists() {
         return Ok(0);
     }
     let guard = guard(&base)?;
-    let dead = dead(&base)?;
+    let abandoned = dead(&base)?;
     drop(guard);
-    clear(&dead)?;
-    Ok(dead.len())
+    clear(&abandoned)?;
+    Ok(abandoned.len())
 }
 
-/// Where labs live.
+/// Returns the base directory of all labs.
 pub(crate) fn base() -> PathBuf {
     std::env::var_os("STEADFAST_LAB_DIR").map_or_else(|| DEFAULT_BASE.into(), PathBuf::from)
 }
 
-/// Between the making of a lock file and its locking nobody may sweep: this lock is held meanwhile.
+/// Takes the lock that prevents a sweep between the creation of a lock file and its locking.
 fn guard(base: &Path) -> Result<File, LabError> {
     let path = base.join(".guard");
     let file = OpenOptions::new().create(true).truncate(false).write(true).open(&path);
@@ -133,21 +133,21 @@ fn guard(base: &Path) -> Result<File, LabError> {
     Ok(file)
 }
 
-/// The labs that nobody holds any more, now held by the caller.
+/// Finds the labs whose lock is free, and locks them for the caller.
 fn dead(base: &Path) -> Result<Vec<Place>, LabError> {
-    let mut dead = Vec::new();
+    let mut abandoned = Vec::new();
     for entry in fs::read_dir(base).doing(|| format!("list {}", base.display()))?.flatten() {
         let name = entry.file_name();
         let Some(id) = name.to_str().and_then(|name| name.strip_suffix(".lock")) else { continue };
-        // A file that vanishes here is the work of that lab's own reaper.
+        // If the file has disappeared, that lab's own reaper removed it.
         let Ok(file) = OpenOptions::new().write(true).open(entry.path()) else { continue };
         if file.try_lock().is_ok() {
-            dead.push(Place { held: Some(file), ..Place::named(id) });
+            abandoned.push(Place { held: Some(file), ..Place::named(id) });
         }
     }
-    Ok(dead)
+    Ok(abandoned)
 }
 
-fn clear(dead: &[Place]) -> Result<(), LabError> {
-    dead.iter().try_for_each(|place| place.remains().remove())
+fn clear(abandoned: &[Place]) -> Result<(), LabError> {
+    abandoned.iter().try_for_each(|place| place.remains().remove())
 }

@@ -1,10 +1,9 @@
-//! Cleaning up, in one way for every case.
+//! Removes a lab, with one code path for normal and abnormal exits.
 //!
-//! A small shell waits on a pipe whose other end only the lab holds. The end of the lab, a panic,
-//! `kill -9` of the test: each closes the pipe, and the shell does the rest. So the path that
-//! matters most, the one after a violent end, is the one that every ordinary end takes too.
-//! The shell has a session of its own and ignores signals, so what ends the tests (Ctrl-C, a test
-//! runner that kills a process group) does not end it.
+//! A shell waits on a pipe whose other end is held only by the lab. Dropping the lab, a panic and `kill -9`
+//! all close the pipe, and the shell then cleans up. Every normal exit therefore exercises the cleanup that
+//! follows a crash. The shell runs in its own session and ignores signals, so it survives Ctrl-C and a test
+//! runner that kills the process group.
 
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -14,13 +13,13 @@ use crate::{LabError, tool};
 
 const SCRIPT: &str = include_str!("reaper.sh");
 
-/// What there is to remove.
+/// The paths to remove.
 pub(crate) struct Remains<'a> {
-    /// The lab's folder.
+    /// The lab's directory.
     pub(crate) dir: &'a Path,
-    /// The file whose lock says that the lab lives; removed last.
+    /// The lock file that marks the lab as in use. It is removed last.
     pub(crate) lock: &'a Path,
-    /// The lab's control group.
+    /// The lab's cgroup.
     pub(crate) cgroup: &'a Path,
     /// Where the lab mounted cgroup v2 for itself, if it did.
     pub(crate) cgroup_mount: Option<&'a Path>,
@@ -28,7 +27,7 @@ pub(crate) struct Remains<'a> {
 
 impl Remains<'_> {
     fn command(&self) -> Command {
-        // `setsid` makes the session; the shell then is the same process.
+        // `setsid` creates the session and executes the shell in the same process.
         let mut command = Command::new("setsid");
         command.args(["sh", "-c", SCRIPT, "lab-reaper"]);
         command.args([self.dir, self.lock, self.cgroup]);
@@ -44,7 +43,7 @@ impl Remains<'_> {
         Ok(())
     }
 
-    /// Removes everything when the returned value, or this process, is gone.
+    /// Removes everything when the returned value is dropped or this process exits.
     pub(crate) fn remove_later(&self) -> Result<Reaper, LabError> {
         let child = self.command().stdin(Stdio::piped()).spawn();
         Ok(Reaper(child.map_err(|error| tool::failed_to_start("setsid", error))?))
@@ -55,7 +54,7 @@ impl Remains<'_> {
 pub(crate) struct Reaper(Child);
 
 impl Reaper {
-    /// Lets it work, and returns when all is gone.
+    /// Triggers the cleanup and waits for it to complete.
     pub(crate) fn finish(&mut self) -> Result<(), LabError> {
         // `wait` closes the pipe first.
         self.0.wait().doing(|| "wait for the lab's reaper".to_owned())?;

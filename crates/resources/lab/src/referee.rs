@@ -1,8 +1,8 @@
-//! Who answers for an address, as the network sees it: asked every few milliseconds, from a host of its own.
+//! Observes which host owns an IP address, by probing every few milliseconds from a separate host.
 //!
-//! Each question is an ARP request to everybody, and whoever is the effective owner of the address answers it,
-//! once. So an answer names an owner, two answers to one question name two, and no answer is an outage. The
-//! referee knows nothing of the cluster: only what any neighbour would learn.
+//! Each probe is a broadcast ARP request, to which every effective owner replies once. One reply identifies the
+//! owner, two replies to one probe reveal two owners, and no reply is an outage. The referee has no knowledge of
+//! the cluster: it sees only what any neighbor on the network would see.
 
 use crate::error::LabError;
 use crate::host::Host;
@@ -18,136 +18,136 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-/// Between two questions.
+/// The interval between probes.
 const EVERY: Duration = Duration::from_millis(5);
 
-/// Asks, until it is ended.
+/// Probes an address until it is stopped.
 pub struct Referee {
     ends: Arc<AtomicBool>,
-    /// Who answered last; zero: nobody yet.
+    /// The number of the host that replied last, or zero if none has replied.
     latest: Arc<AtomicU8>,
     began: Instant,
-    /// The questions whose time for answers is over, oldest first.
+    /// The completed probes, oldest first.
     questions: Arc<Mutex<Vec<Question>>>,
     thread: JoinHandle<()>,
 }
 
-/// A question, and who answered it: the numbers of hosts.
+/// A probe and the numbers of the hosts that replied to it.
 #[derive(Debug, Clone)]
 struct Question {
     at: Duration,
     answered: BTreeSet<u8>,
 }
 
-/// What a referee saw.
+/// The observations of a referee.
 #[derive(Debug, Clone)]
 pub struct Verdict {
     questions: Vec<Question>,
 }
 
-/// For so long nobody answered.
+/// A period in which no host replied.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Outage {
-    /// From the last answer before it, since the referee began.
+    /// The time of the last reply before the outage, relative to the start of the referee.
     pub from: Duration,
-    /// Until the first one after it.
+    /// The time from then until the next reply.
     pub lasted: Duration,
 }
 
 impl Host {
-    /// Watches from this host who answers for an address on a network.
+    /// Starts probing `address` on `network` from this host.
     ///
     /// # Errors
-    /// If there is no raw socket to be had.
+    /// If the raw socket cannot be opened.
     pub fn watch_address(&self, address: Ipv4Addr, network: Network) -> Result<Referee, LabError> {
         let failed = |what: &str, source: std::io::Error| LabError::System { what: what.to_owned(), source };
         let opened = self.within(|| open(network.interface()))?;
         let socket = opened.map_err(|error| failed("watch an address", error.into()))?;
-        let question = question(self.number(), network, self.ipv4(network), address);
-        let (ends, began) = (Arc::new(AtomicBool::new(false)), Instant::now());
+        let request = question(self.number(), network, self.ipv4(network), address);
+        let (stop, started) = (Arc::new(AtomicBool::new(false)), Instant::now());
         let latest = Arc::new(AtomicU8::new(0));
-        let heard = latest.clone();
-        let ended = ends.clone();
-        let questions = Arc::<Mutex<Vec<Question>>>::default();
-        let record = questions.clone();
+        let latest_writer = latest.clone();
+        let stopped = stop.clone();
+        let probes = Arc::<Mutex<Vec<Question>>>::default();
+        let record = probes.clone();
         let thread = std::thread::Builder::new()
             .name(format!("referee of {address}"))
-            .spawn(move || watch(&socket, &question, address, began, &ended, &heard, &record))
+            .spawn(move || watch(&socket, &request, address, started, &stopped, &latest_writer, &record))
             .map_err(|error| failed("start a referee", error))?;
-        Ok(Referee { ends, latest, began, questions, thread })
+        Ok(Referee { ends: stop, latest, began: started, questions: probes, thread })
     }
 }
 
 impl Referee {
-    /// Who answered last, by the number of the host; nothing: nobody has yet.
+    /// Returns the number of the host that replied last, or `None` if none has replied.
     #[must_use]
     pub fn latest(&self) -> Option<u8> {
         Some(self.latest.load(Ordering::Relaxed)).filter(|host| *host > 0)
     }
 
-    /// How long it has been watching.
+    /// Returns the time since the referee started.
     #[must_use]
     pub fn elapsed(&self) -> Duration {
         self.began.elapsed()
     }
 
-    /// What it has seen from `from` on (see [`Referee::elapsed`]). It goes on watching.
+    /// Returns the observations since `from` (see [`Referee::elapsed`]). Probing continues.
     #[must_use]
     pub fn since(&self, from: Duration) -> Verdict {
-        let questions = self.questions.lock().unwrap_or_else(PoisonError::into_inner);
-        let first = questions.partition_point(|question| question.at < from);
-        Verdict { questions: questions[first..].to_vec() }
+        let probes = self.questions.lock().unwrap_or_else(PoisonError::into_inner);
+        let first = probes.partition_point(|probe| probe.at < from);
+        Verdict { questions: probes[first..].to_vec() }
     }
 
-    /// Ends it.
+    /// Stops probing and returns all observations.
     ///
     /// # Panics
-    /// If its thread did.
+    /// If the probing thread panicked.
     #[must_use]
     pub fn end(self) -> Verdict {
         self.ends.store(true, Ordering::Relaxed);
         self.thread.join().expect("the referee's thread does not panic");
-        let mut questions = self.questions.lock().unwrap_or_else(PoisonError::into_inner);
-        Verdict { questions: std::mem::take(&mut questions) }
+        let mut probes = self.questions.lock().unwrap_or_else(PoisonError::into_inner);
+        Verdict { questions: std::mem::take(&mut probes) }
     }
 }
 
 impl Verdict {
-    /// When more than one answered, and who.
+    /// Returns the time and the host numbers of each probe to which more than one host replied.
     #[must_use]
     pub fn several(&self) -> Vec<(Duration, Vec<u8>)> {
-        let several = self.questions.iter().filter(|question| question.answered.len() > 1);
-        several.map(|question| (question.at, question.answered.iter().copied().collect())).collect()
+        let several = self.questions.iter().filter(|probe| probe.answered.len() > 1);
+        several.map(|probe| (probe.at, probe.answered.iter().copied().collect())).collect()
     }
 
-    /// The owners one after another, by the numbers of their hosts.
+    /// Returns the host numbers of the successive owners.
     #[must_use]
     pub fn owners(&self) -> Vec<u8> {
         let mut owners: Vec<u8> =
-            self.questions.iter().flat_map(|question| question.answered.iter().copied()).collect();
+            self.questions.iter().flat_map(|probe| probe.answered.iter().copied()).collect();
         owners.dedup();
         owners
     }
 
-    /// Every time for which several questions in a row had no answer, in their order.
+    /// Returns the periods in which consecutive probes got no reply, in chronological order.
     #[must_use]
     pub fn outages(&self) -> Vec<Outage> {
         let mut outages = Vec::new();
         let mut last: Option<(usize, Duration)> = None;
-        for (number, question) in
-            self.questions.iter().enumerate().filter(|(_, question)| !question.answered.is_empty())
+        for (number, probe) in
+            self.questions.iter().enumerate().filter(|(_, probe)| !probe.answered.is_empty())
         {
-            // One answer may be lost or late; two in a row are not.
+            // A single reply may be lost or late; two in a row count as an outage.
             if let Some((before, from)) = last.filter(|(before, _)| number > before + 2) {
                 let _ = before;
-                outages.push(Outage { from, lasted: question.at.saturating_sub(from) });
+                outages.push(Outage { from, lasted: probe.at.saturating_sub(from) });
             }
-            last = Some((number, question.at));
+            last = Some((number, probe.at));
         }
         outages
     }
 
-    /// The longest of them.
+    /// Returns the duration of the longest outage, or zero.
     #[must_use]
     pub fn longest_outage(&self) -> Duration {
         self.outages().iter().map(|outage| outage.lasted).max().unwrap_or_default()
@@ -169,28 +169,28 @@ fn mac(host: u8, network: Network) -> [u8; 6] {
     [2, 0x99, network.index(), 0, 0, host]
 }
 
-/// "Who has this address?"
-fn question(me: u8, network: Network, own: Ipv4Addr, wanted: Ipv4Addr) -> Vec<u8> {
-    let own_mac = mac(me, network);
+/// Builds a broadcast ARP request for `target`.
+fn question(host: u8, network: Network, own: Ipv4Addr, target: Ipv4Addr) -> Vec<u8> {
+    let own_mac = mac(host, network);
     let head = [0x08, 0x06, 0, 1, 8, 0, 6, 4, 0, 1];
-    [&[0xff; 6][..], &own_mac, &head, &own_mac, &own.octets(), &[0; 6], &wanted.octets()].concat()
+    [&[0xff; 6][..], &own_mac, &head, &own_mac, &own.octets(), &[0; 6], &target.octets()].concat()
 }
 
 fn watch(
     socket: &OwnedFd,
-    question: &[u8],
+    request: &[u8],
     address: Ipv4Addr,
-    began: Instant,
-    ended: &AtomicBool,
+    started: Instant,
+    stopped: &AtomicBool,
     latest: &AtomicU8,
-    questions: &Mutex<Vec<Question>>,
+    probes: &Mutex<Vec<Question>>,
 ) {
     let mut next = Instant::now();
     let mut buffer = [0; 256];
-    while !ended.load(Ordering::Relaxed) {
-        // What could not be sent is not answered, which is what is counted.
-        let _ = rustix::net::send(socket, question, SendFlags::empty());
-        let mut current = Question { at: began.elapsed(), answered: BTreeSet::new() };
+    while !stopped.load(Ordering::Relaxed) {
+        // A probe that cannot be sent gets no reply and is recorded as such.
+        let _ = rustix::net::send(socket, request, SendFlags::empty());
+        let mut current = Question { at: started.elapsed(), answered: BTreeSet::new() };
         next = (next + EVERY).max(Instant::now());
         loop {
             match rustix::net::recv(socket, &mut buffer[..], RecvFlags::empty()) {
@@ -204,15 +204,15 @@ fn watch(
                 Err(_) => std::thread::sleep(Duration::from_micros(500)),
             }
         }
-        questions.lock().unwrap_or_else(PoisonError::into_inner).push(current);
+        probes.lock().unwrap_or_else(PoisonError::into_inner).push(current);
     }
 }
 
-/// The host that says in this frame that it has the address.
+/// Returns the number of the sending host if `frame` is a unicast ARP reply for `address`.
 fn owner(frame: &[u8], address: Ipv4Addr) -> Option<u8> {
     let is_reply = frame.get(12..14)? == [0x08, 0x06] && frame.get(20..22)? == [0, 2];
-    let has_it = frame.get(28..32)? == address.octets();
-    // To us, not to everybody: what is announced without a question answers none.
-    let to_us = frame.first()? & 1 == 0;
-    (is_reply && has_it && to_us).then(|| frame.get(27).copied())?
+    let matches_address = frame.get(28..32)? == address.octets();
+    // A broadcast is a gratuitous announcement, not a reply to a probe.
+    let is_unicast = frame.first()? & 1 == 0;
+    (is_reply && matches_address && is_unicast).then(|| frame.get(27).copied())?
 }

@@ -1,8 +1,7 @@
-//! A host's view of the file system: this machine's disks, each under a writable layer of its own.
+//! The root file system of a host: a writable overlay on each of this machine's disks.
 //!
-//! Everything here happens in the host's mount namespace, in which nothing is shared with the
-//! machine, so it vanishes with the host; only the layers stay, in the lab's folder. That is the
-//! difference between a host that lost power and one that lost its disk.
+//! All mounts are made in the host's private mount namespace, so they disappear with the host. Only the upper
+//! layers remain, in the lab's directory, which is how a host keeps its disk across a power loss.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -14,56 +13,56 @@ use rustix::mount::{
 use crate::error::Doing;
 use crate::{LabError, tool};
 
-/// File systems that hold programs and data. All others (proc, cgroup, snap images, …) are
-/// interfaces of this machine, of which a host gets its own or none.
+/// File system types that hold programs and data. All others (proc, cgroup, snap images, …) are specific
+/// to this machine; a host gets its own instance or none.
 const DISKS: [&str; 14] = [
     "bcachefs", "btrfs", "ext2", "ext3", "ext4", "f2fs", "nfs", "nfs4", "overlay", "tmpfs", "virtiofs",
     "xfs", "zfs", "9p",
 ];
 
-/// Where every host of a lab sees the same folder, as it would over the network.
+/// The directory that all hosts of a lab share, like a network file system.
 const SHARED: &str = "srv/shared";
 
-/// Cuts the calling thread's new mount namespace off from the machine's: no mount made from now on
-/// is seen outside.
+/// Makes the calling thread's new mount namespace private, so that later mounts do not propagate to
+/// the machine.
 pub(crate) fn detach() -> Result<(), LabError> {
     mount_change("/", MountPropagationFlags::PRIVATE | MountPropagationFlags::REC)
         .doing(|| "make the mounts of a new host private".to_owned())
 }
 
 /// Builds the host's root in `dir` and makes it the root of the calling thread's mount namespace.
-/// The thread must be in all of the host's namespaces: sysfs and the control groups show those of
-/// who mounts them.
+/// The thread must be in all of the host's namespaces, because sysfs and cgroup2 reflect the namespaces
+/// of the thread that mounts them.
 pub(crate) fn enter(dir: &Path, lab_base: &Path) -> Result<(), LabError> {
     let root = dir.join("root");
-    fs::create_dir_all(&root).doing(|| format!("make {}", root.display()))?;
+    fs::create_dir_all(&root).doing(|| format!("create {}", root.display()))?;
     overlay(dir, &root, Path::new("/"))?;
     let table = "/proc/thread-self/mountinfo";
     let table = fs::read_to_string(table).doing(|| format!("read {table}"))?;
     for disk in disks(&table, lab_base) {
-        // One that cannot be a lower layer is left out; the host then sees an empty folder there,
-        // which is better than no host.
+        // Skip a disk that cannot be a lower layer. The host sees an empty directory there, which is
+        // better than failing to boot.
         let _ = overlay(dir, &root, &disk);
     }
 
     let at = |path: &str| root.join(path);
     let shared = dir.with_file_name("shared");
-    for folder in [shared.clone(), at(SHARED)] {
-        fs::create_dir_all(&folder).doing(|| format!("make {}", folder.display()))?;
+    for new_dir in [shared.clone(), at(SHARED)] {
+        fs::create_dir_all(&new_dir).doing(|| format!("create {}", new_dir.display()))?;
     }
     mount_bind_recursive(&shared, at(SHARED)).doing(|| format!("bind {}", shared.display()))?;
     mount_bind_recursive("/dev", at("dev")).doing(|| "bind /dev".to_owned())?;
     fresh("tmpfs", &at("dev/shm"), "mode=1777")?;
-    // Proc shows the process numbers of who mounts it, and only children of this thread are inside.
+    // procfs shows the PID namespace of the mounting process, and only children of this thread are in the host's.
     tool::feed("mount", &["-t", "proc", "proc", &at("proc").to_string_lossy()], "")?;
     fresh("sysfs", &at("sys"), "")?;
     fresh("cgroup2", &at("sys/fs/cgroup"), "")?;
     fresh("tmpfs", &at("run"), "mode=755")?;
 
-    // The old root is stacked under the new one for a moment, so no folder is needed to put it in.
+    // The old root is briefly stacked at the same mount point, so no directory is needed for it.
     std::env::set_current_dir(&root).doing(|| format!("enter {}", root.display()))?;
     rustix::process::pivot_root(".", ".").doing(|| format!("make {} the root", root.display()))?;
-    unmount(".", UnmountFlags::DETACH).doing(|| "let go of the old root".to_owned())?;
+    unmount(".", UnmountFlags::DETACH).doing(|| "unmount the old root".to_owned())?;
     std::env::set_current_dir("/").doing(|| "enter the new root".to_owned())
 }
 
@@ -73,41 +72,41 @@ fn fresh(kind: &str, point: &Path, options: &str) -> Result<(), LabError> {
         .doing(|| format!("mount {kind} on {}", point.display()))
 }
 
-/// Mounts a writable layer over the disk at `disk`, at the same place under `root`.
+/// Mounts a writable overlay of `disk` at the same path under `root`.
 fn overlay(dir: &Path, root: &Path, disk: &Path) -> Result<(), LabError> {
-    let shown = disk.display();
+    let disk_name = disk.display();
     let layer = dir.join("layers").join(disk.to_string_lossy().replace('/', "+"));
     let (upper, scratch) = (layer.join("upper"), layer.join("scratch"));
-    for folder in [&upper, &scratch] {
-        fs::create_dir_all(folder).doing(|| format!("make {}", folder.display()))?;
+    for new_dir in [&upper, &scratch] {
+        fs::create_dir_all(new_dir).doing(|| format!("create {}", new_dir.display()))?;
     }
-    // Without an index: that of the mount before a power loss may still be on its way out.
+    // Use `index=off`, because the index of the mount from before a power loss may still be in use.
     let options = format!(
         "lowerdir={},upperdir={},workdir={},index=off,metacopy=off",
         escaped(disk),
         escaped(&upper),
         escaped(&scratch)
     );
-    let options = std::ffi::CString::new(options).doing(|| format!("layer {shown}"))?;
+    let options = std::ffi::CString::new(options).doing(|| format!("build overlay options for {disk_name}"))?;
     let point = root.join(disk.strip_prefix("/").unwrap_or(disk));
     mount("overlay", &point, "overlay", MountFlags::empty(), Some(options.as_c_str()))
-        .doing(|| format!("mount a writable layer over {shown} (is {} on a real disk?)", dir.display()))
+        .doing(|| format!("mount an overlay on {disk_name} ({} must be on a real disk)", dir.display()))
 }
 
-/// Overlay's option syntax gives a meaning to commas and colons.
+/// Escapes the characters that are special in overlayfs options.
 fn escaped(path: &Path) -> String {
     path.to_string_lossy().replace('\\', r"\\").replace(',', r"\,").replace(':', r"\:")
 }
 
-/// The mount points, other than the root, of disks that a host should see too, outer ones first.
+/// Returns the mount points, other than the root, of the disks that a host should see, parents first.
 fn disks(mountinfo: &str, lab_base: &Path) -> Vec<PathBuf> {
     let mut disks = Vec::new();
     for line in mountinfo.lines() {
         let Some((left, right)) = line.split_once(" - ") else { continue };
         let (Some(point), Some(kind)) = (left.split(' ').nth(4), right.split(' ').next()) else { continue };
         let point = PathBuf::from(unescaped(point));
-        let ours = ["/dev", "/proc", "/run", "/sys"].iter().any(|top| point.starts_with(top));
-        let skipped = ours || point == Path::new("/") || point.starts_with(lab_base);
+        let is_system_mount = ["/dev", "/proc", "/run", "/sys"].iter().any(|top| point.starts_with(top));
+        let skipped = is_system_mount || point == Path::new("/") || point.starts_with(lab_base);
         if !skipped && DISKS.contains(&kind) && !disks.contains(&point) && point.is_dir() {
             disks.push(point);
         }

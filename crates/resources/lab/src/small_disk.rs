@@ -1,4 +1,4 @@
-//! A disk that can be full.
+//! A size-limited disk for testing out-of-space conditions.
 
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write};
@@ -10,19 +10,19 @@ use rustix::mount::{MountFlags, MoveMountFlags, OpenTreeFlags, mount, move_mount
 use crate::error::Doing;
 use crate::{Host, LabError};
 
-/// A tmpfs of a fixed size, mounted in a host. It outlives every process, but not a power loss
-/// ([`Host::kill`]): there is then a plain folder again, as it was before.
+/// A fixed-size tmpfs mounted on a host. It survives process exits but not a power loss ([`Host::kill`]),
+/// after which the mount point is a plain directory again.
 pub struct SmallDisk<'h> {
     host: &'h Host,
     path: PathBuf,
 }
 
 impl Host {
-    /// Mounts an empty disk of `bytes` (rounded up to whole pages) at `path`, which is made if it
-    /// is not there.
+    /// Mounts an empty disk of `bytes` (rounded up to whole pages) at `path`, which is created if it
+    /// does not exist.
     ///
     /// # Errors
-    /// The host is down, or the mount is refused.
+    /// If the host is down or the mount fails.
     pub fn small_disk(&self, path: impl AsRef<Path>, bytes: u64) -> Result<SmallDisk<'_>, LabError> {
         let path = path.as_ref().to_owned();
         let what = || format!("mount a small disk at {} on {}", path.display(), self.name());
@@ -40,7 +40,7 @@ impl SmallDisk<'_> {
     /// attach the disk again after each boot.
     ///
     /// # Errors
-    /// One of the hosts is down, or the mount is refused.
+    /// If one of the hosts is down or the mount fails.
     pub fn attach(&self, host: &Host, path: impl AsRef<Path>) -> Result<(), LabError> {
         let path = path.as_ref();
         let what = || format!("attach {} at {} on {}", self.path.display(), path.display(), host.name());
@@ -52,10 +52,10 @@ impl SmallDisk<'_> {
         })?
     }
 
-    /// Takes all space that is left, to the last byte.
+    /// Fills all remaining space.
     ///
     /// # Errors
-    /// The host is down, or writing fails for another reason than a full disk.
+    /// If the host is down, or a write fails for a reason other than a full disk.
     pub fn fill(&self) -> Result<(), LabError> {
         let what = || format!("fill {} on {}", self.path.display(), self.host.name());
         self.host.within(|| {
@@ -72,10 +72,10 @@ impl SmallDisk<'_> {
         })?
     }
 
-    /// Gives back what [`SmallDisk::fill`] took.
+    /// Frees the space used by [`SmallDisk::fill`].
     ///
     /// # Errors
-    /// The host is down, or the disk is gone.
+    /// If the host is down or the disk no longer exists.
     pub fn free(&self) -> Result<(), LabError> {
         let what = || format!("free {} on {}", self.path.display(), self.host.name());
         self.host.within(|| fs::remove_file(self.ballast()).doing(what))?

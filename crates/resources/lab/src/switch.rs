@@ -1,7 +1,7 @@
-//! The switch: two bridges in a network namespace that no process lives in.
+//! The switch: two bridges in a network namespace that has no processes.
 //!
-//! The namespace exists because this value holds a descriptor of it. When the process ends, in
-//! whatever way, the kernel removes the namespace with bridges, ports and rules: nothing can leak.
+//! Only a descriptor in this value keeps the namespace alive. However the process exits, the kernel removes
+//! the namespace with its bridges, ports and rules, so nothing can leak.
 
 use std::fs::{self, File};
 use std::os::fd::{AsFd, OwnedFd};
@@ -20,12 +20,12 @@ pub(crate) struct Switch {
 }
 
 impl Switch {
-    /// Two bridges, and an empty table of faults: so a kernel that cannot do one of them says so
-    /// now, not in the middle of a test.
+    /// Creates two bridges and an empty fault table, so that missing kernel support is reported now
+    /// instead of in the middle of a test.
     pub(crate) fn new() -> Result<Self, LabError> {
         let namespace = on_own_thread(|| -> Result<OwnedFd, LabError> {
-            unshare(UnshareFlags::NEWNET).doing(|| "make a network namespace".to_owned())?;
-            // The switch itself never speaks. Where the kernel has no IPv6 there is nothing to turn off.
+            unshare(UnshareFlags::NEWNET).doing(|| "create a network namespace".to_owned())?;
+            // The switch must not send packets itself. The write fails harmlessly on a kernel without IPv6.
             let _ = fs::write("/proc/sys/net/ipv6/conf/default/disable_ipv6", "1");
             let mut batch = String::new();
             for network in Network::ALL {
@@ -43,7 +43,7 @@ impl Switch {
         Ok(Self { namespace, faults: Mutex::default() })
     }
 
-    /// Plugs a host in: a cable per network, from a port here to an interface in the network
+    /// Connects a host with one veth pair per network, from a switch port to an interface in the network
     /// namespace of process `pid`.
     pub(crate) fn plug(&self, host: &str, number: u8, pid: u32) -> Result<(), LabError> {
         let mut batch = String::new();
@@ -58,15 +58,15 @@ impl Switch {
         self.ip(&["-batch", "-"], &batch)
     }
 
-    /// Pulls a host's cables and throws them away. That they are gone already is fine: a cable goes
-    /// with the namespace at its other end, some time after its last process.
+    /// Deletes a host's veth pairs. They may already be gone, because a pair is removed with the host's
+    /// namespace, some time after its last process exits.
     pub(crate) fn unplug(&self, host: &str) {
         let batch: String =
             Network::ALL.map(|network| format!("link del {}\n", port(host, network))).concat();
         let _ = self.ip(&["-force", "-batch", "-"], &batch);
     }
 
-    /// Pulls (`up` false) or plugs one cable: the host at its end sees the carrier go or come.
+    /// Sets one switch port up or down. The host sees the carrier change.
     pub(crate) fn set_link(&self, host: &str, network: Network, up: bool) -> Result<(), LabError> {
         let state = if up { "up" } else { "down" };
         self.ip(&["-batch", "-"], &format!("link set {} {state}\n", port(host, network)))

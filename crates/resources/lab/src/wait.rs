@@ -1,46 +1,46 @@
-//! Waiting for a state, never for a time.
+//! Polls for a condition, as an alternative to fixed sleeps.
 
 use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::LabError;
 
-/// How often a state is looked at: short against anything a test waits for, long enough to leave
-/// the machine to what is waited for.
+/// Short compared with anything that a test waits for, but long enough to leave CPU time for the
+/// programs under test.
 const INTERVAL: Duration = Duration::from_millis(5);
 
-/// Within this much time the kernel kills, freezes or removes what it was told to. It takes
-/// milliseconds; the rest is for a machine that does a hundred other things.
+/// The timeout for the kernel to kill, freeze or remove something. These operations take milliseconds;
+/// the margin is for heavily loaded machines.
 pub(crate) const KERNEL_PATIENCE: Duration = Duration::from_secs(20);
 
-/// Looks until `look` returns something, at most for `patience`.
+/// Calls `poll` until it returns `Some` or `timeout` expires.
 ///
 /// # Errors
-/// [`LabError::Timeout`] with `what`, which should say what was waited for.
+/// [`LabError::Timeout`] with `what`, which should describe the awaited condition.
 pub fn wait_for<T>(
     what: &str,
-    patience: Duration,
-    mut look: impl FnMut() -> Option<T>,
+    timeout: Duration,
+    mut poll: impl FnMut() -> Option<T>,
 ) -> Result<T, LabError> {
     let started = Instant::now();
     loop {
-        if let Some(found) = look() {
+        if let Some(found) = poll() {
             return Ok(found);
         }
-        if started.elapsed() > patience {
-            return Err(LabError::Timeout { what: what.to_owned(), after: patience });
+        if started.elapsed() > timeout {
+            return Err(LabError::Timeout { what: what.to_owned(), after: timeout });
         }
         thread::sleep(INTERVAL);
     }
 }
 
-/// Waits until `holds` is true, at most for `patience`; for tests, where giving up is a failure.
+/// Waits up to `timeout` for `condition` to become true. For tests, in which a timeout is a failure.
 ///
 /// # Panics
-/// With `what` when it did not become true in time.
+/// If the timeout expires. The message includes `what`.
 #[track_caller]
-pub fn eventually(what: &str, patience: Duration, mut holds: impl FnMut() -> bool) {
-    if let Err(error) = wait_for(what, patience, || holds().then_some(())) {
+pub fn eventually(what: &str, timeout: Duration, mut condition: impl FnMut() -> bool) {
+    if let Err(error) = wait_for(what, timeout, || condition().then_some(())) {
         panic!("{error}");
     }
 }

@@ -1,8 +1,8 @@
-//! A watchdog of a host: a file that behaves as `/dev/watchdog` does, and restarts its host where that would.
+//! An emulated watchdog: a file that behaves like `/dev/watchdog` and resets its host on expiry.
 //!
-//! It bites as late as a device may that counts in seconds, so whoever counts on it to be sooner is found out. A host
-//! that it has bitten is without power, as after [`Host::kill`], which has to be called before it is started again;
-//! the file is gone then.
+//! It fires as late as a device with one-second resolution may, which exposes code that relies on an earlier reset.
+//! After it fires, the host is powered off. Call [`Host::kill`] before starting the host again; the file no longer
+//! exists then.
 
 use crate::fuse::Behind;
 use crate::{Host, LabError};
@@ -11,12 +11,12 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-/// How a watchdog behaves, where there are differences.
+/// The properties in which watchdog devices differ.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Breed {
-    /// The longest time-out that it takes.
+    /// The longest supported timeout, in seconds.
     pub timeout_max_s: u32,
-    /// A `V` before it is closed disarms it. Without that, every close does.
+    /// If set, closing the device disarms it only after a `V` was written. Otherwise every close disarms it.
     pub magic_close: bool,
 }
 
@@ -26,7 +26,7 @@ impl Default for Breed {
     }
 }
 
-/// A watchdog, as its host's administrator cannot see it.
+/// A handle for inspecting the internal state of an emulated watchdog.
 #[derive(Debug, Clone)]
 pub struct Watchdog(Arc<Mutex<State>>);
 
@@ -35,15 +35,15 @@ struct State {
     breed: Breed,
     timeout_s: u32,
     is_open: bool,
-    /// The last thing that was written had the magic word.
+    /// Whether the last write contained the magic character `V`.
     magic: bool,
-    /// When it was fed last, while it is armed.
+    /// The time of the last keepalive, or `None` while disarmed.
     fed: Option<Instant>,
     feedings: u64,
     has_bitten: bool,
 }
 
-/// How late a device may be that counts in seconds.
+/// How late a device with one-second resolution may fire.
 const LATE: Duration = Duration::from_millis(900);
 
 /// `WDIOC_GETSUPPORT`, `WDIOC_KEEPALIVE`, `WDIOC_SETTIMEOUT`, `WDIOC_GETTIMEOUT`: as in linux/watchdog.h.
@@ -57,23 +57,23 @@ const OPTIONS: u32 = 0x8000 | 0x0080;
 const MAGIC_CLOSE: u32 = 0x0100;
 
 impl Host {
-    /// Gives it a watchdog at `path`, until it goes down.
+    /// Creates a watchdog at `path`, which exists until the host goes down.
     ///
     /// # Errors
     /// The host is down, or this machine has no FUSE.
-    pub fn watchdog(&self, path: impl AsRef<Path>, breed: Breed) -> Result<Watchdog, LabError> {
+    pub fn watchdog(&self, path: impl AsRef<Path>, model: Breed) -> Result<Watchdog, LabError> {
         let state = State {
-            breed,
-            timeout_s: 60.min(breed.timeout_max_s),
+            breed: model,
+            timeout_s: 60.min(model.timeout_max_s),
             is_open: false,
             magic: false,
             fed: None,
             feedings: 0,
             has_bitten: false,
         };
-        let dog = Watchdog(Arc::new(Mutex::new(state)));
-        self.answered_file(path.as_ref(), dog.clone())?;
-        let (watched, reset) = (Arc::downgrade(&dog.0), self.reset());
+        let watchdog = Watchdog(Arc::new(Mutex::new(state)));
+        self.answered_file(path.as_ref(), watchdog.clone())?;
+        let (watched, reset) = (Arc::downgrade(&watchdog.0), self.reset());
         std::thread::spawn(move || {
             while let Some(state) = watched.upgrade() {
                 if Watchdog(state).bites() {
@@ -82,22 +82,22 @@ impl Host {
                 std::thread::sleep(Duration::from_millis(10));
             }
         });
-        Ok(dog)
+        Ok(watchdog)
     }
 }
 
 impl Watchdog {
-    /// Whether it restarts its host unless it is fed.
+    /// Returns whether the watchdog will reset its host unless it is fed.
     pub fn is_armed(&self) -> bool {
         self.state().fed.is_some()
     }
 
-    /// Whether it has restarted its host.
+    /// Returns whether the watchdog has reset its host.
     pub fn has_bitten(&self) -> bool {
         self.state().has_bitten
     }
 
-    /// How often it was fed.
+    /// Returns the number of keepalives received.
     pub fn feedings(&self) -> u64 {
         self.state().feedings
     }
@@ -144,7 +144,7 @@ impl Behind for Watchdog {
         if state.magic || !state.breed.magic_close {
             state.fed = None;
         } else {
-            // As the kernel does: whoever closes it without a word has fed it once more.
+            // As in the kernel, closing without the magic character counts as one more keepalive.
             state.feed();
         }
     }
@@ -153,28 +153,28 @@ impl Behind for Watchdog {
         self.state().fed = None;
     }
 
-    fn asked(&self, request: u32, given: &[u8]) -> Result<Vec<u8>, Errno> {
+    fn asked(&self, request: u32, input: &[u8]) -> Result<Vec<u8>, Errno> {
         let mut state = self.state();
         match request {
             SUPPORT => {
                 let options = OPTIONS | if state.breed.magic_close { MAGIC_CLOSE } else { 0 };
-                let mut answer = [&options.to_ne_bytes()[..], &[0; 4], b"lab watchdog"].concat();
-                answer.resize(40, 0);
-                Ok(answer)
+                let mut response = [&options.to_ne_bytes()[..], &[0; 4], b"lab watchdog"].concat();
+                response.resize(40, 0);
+                Ok(response)
             }
             KEEP_ALIVE => {
                 state.feed();
                 Ok(0_u32.to_ne_bytes().to_vec())
             }
             SET_TIMEOUT => {
-                let asked =
-                    given.first_chunk().map(|bytes| u32::from_ne_bytes(*bytes)).ok_or(Errno::INVAL)?;
-                if !(1..=state.breed.timeout_max_s).contains(&asked) {
+                let requested =
+                    input.first_chunk().map(|bytes| u32::from_ne_bytes(*bytes)).ok_or(Errno::INVAL)?;
+                if !(1..=state.breed.timeout_max_s).contains(&requested) {
                     return Err(Errno::INVAL);
                 }
-                state.timeout_s = asked;
+                state.timeout_s = requested;
                 state.feed();
-                Ok(asked.to_ne_bytes().to_vec())
+                Ok(requested.to_ne_bytes().to_vec())
             }
             GET_TIMEOUT => Ok(state.timeout_s.to_ne_bytes().to_vec()),
             _ => Err(Errno::NOTTY),

@@ -1,4 +1,4 @@
-//! The lab as a whole: its hosts, its faults, its end.
+//! The [`Lab`] type: creation, network faults and cleanup.
 
 use std::fs;
 use std::io::Write;
@@ -13,13 +13,13 @@ use crate::reaper::Reaper;
 use crate::switch::Switch;
 use crate::{Host, LabError, Network, Slot, Traffic, skip};
 
-/// There is one address byte; the ends of its range stay free for clustered addresses.
+/// The host number is one address byte, and the top of its range is reserved for virtual IPs.
 const HOSTS_MAX: u8 = 250;
 
-/// How much of each log a failed test shows.
+/// The number of lines of each log that a failed test prints.
 const TAIL_LINES: usize = 40;
 
-/// Hosts `n1`, `n2`, … on two networks. All of it ends with this value; see the crate's description.
+/// Hosts `n1`, `n2`, … on two networks. Dropping the value removes them; see the crate documentation.
 pub struct Lab {
     hosts: Vec<Host>,
     ground: Arc<LabContext>,
@@ -29,11 +29,11 @@ pub struct Lab {
 }
 
 impl Lab {
-    /// Makes `hosts` hosts (1 to 250) and boots them, all at once.
+    /// Creates `hosts` hosts (1 to 250) and boots them in parallel.
     ///
     /// # Errors
-    /// What this machine refused; nothing is left then. [`Lab::supported`] tells whether labs can
-    /// be made here at all.
+    /// If a setup step fails, in which case everything is cleaned up. [`Lab::supported`] checks whether
+    /// this machine can create labs at all.
     pub fn new(hosts: usize) -> Result<Self, LabError> {
         let user = rustix::process::geteuid();
         if !user.is_root() {
@@ -45,14 +45,14 @@ impl Lab {
         let place = Place::new()?;
         let mut reaper = place.remains().remove_later()?;
         match Self::build(count, place) {
-            Ok((hosts, ground)) => {
+            Ok((hosts, context)) => {
                 // From here on, a failed boot is cleaned up by dropping the lab.
-                let lab = Self { hosts, ground, reaper, slot: None };
+                let lab = Self { hosts, ground: context, reaper, slot: None };
                 lab.boot()?;
                 Ok(lab)
             }
             Err(error) => {
-                // What kept it from being made is the error to report.
+                // Report the setup error, not a cleanup error.
                 let _ = reaper.finish();
                 Err(error)
             }
@@ -68,11 +68,11 @@ impl Lab {
         place.occupy()?;
         let logs =
             std::env::var_os("STEADFAST_LAB_LOGS").map_or_else(|| place.dir.join("logs"), PathBuf::from);
-        fs::create_dir_all(&logs).doing(|| format!("make {}", logs.display()))?;
+        fs::create_dir_all(&logs).doing(|| format!("create {}", logs.display()))?;
         let names = (1..=count).map(host_name).collect();
-        let ground = LabContext { place, switch: Switch::new()?, logs, names, dying: Mutex::default() };
-        let ground = Arc::new(ground);
-        Ok(((1..=count).map(|number| Host::new(number, Arc::clone(&ground))).collect(), ground))
+        let context = LabContext { place, switch: Switch::new()?, logs, names, dying: Mutex::default() };
+        let context = Arc::new(context);
+        Ok(((1..=count).map(|number| Host::new(number, Arc::clone(&context))).collect(), context))
     }
 
     fn boot(&self) -> Result<(), LabError> {
@@ -85,25 +85,25 @@ impl Lab {
         })
     }
 
-    /// Whether labs can be made here, tried out once per process; the reason if not.
+    /// Checks whether this machine can create labs, by creating one. The result is cached per process.
     ///
     /// # Errors
-    /// The reason, in words.
+    /// A message that gives the reason.
     pub fn supported() -> Result<(), String> {
         static TRIED: OnceLock<Result<(), String>> = OnceLock::new();
         TRIED.get_or_init(|| skip::try_out().map_err(|error| error.to_string())).clone()
     }
 
-    /// Removes what labs left behind whose process is gone and whose reaper was killed too; says
-    /// how many there were. [`Lab::new`] does it by itself.
+    /// Removes the labs whose process and reaper were both killed, and returns their number.
+    /// [`Lab::new`] does this automatically.
     ///
     /// # Errors
-    /// The folder of labs cannot be read.
+    /// If the base directory cannot be read.
     pub fn sweep() -> Result<usize, LabError> {
         place::sweep()
     }
 
-    /// Its name on this machine: folder and control group carry it.
+    /// Returns the lab's ID, which is part of the names of its directory and cgroup.
     pub fn id(&self) -> &str {
         &self.ground.place.id
     }
@@ -113,18 +113,18 @@ impl Lab {
         &self.hosts
     }
 
-    /// Drops the traffic, all of it.
+    /// Drops all frames of `traffic`.
     ///
     /// # Errors
-    /// The switch refuses the rules.
+    /// If the nftables rules cannot be applied.
     pub fn cut(&self, traffic: Traffic) -> Result<(), LabError> {
         self.ground.switch.change(|faults| faults.lose(traffic, 1000))
     }
 
-    /// Ends one [`Lab::cut`] or [`Lab::lose`] of exactly this traffic. All other faults stay in force.
+    /// Reverts one [`Lab::cut`] or [`Lab::lose`] of exactly this traffic. All other faults stay active.
     ///
     /// # Errors
-    /// The switch refuses the rules.
+    /// If the nftables rules cannot be applied.
     pub fn restore(&self, traffic: &Traffic) -> Result<(), LabError> {
         self.ground.switch.change(|faults| faults.restore(traffic))
     }
@@ -132,23 +132,23 @@ impl Lab {
     /// Drops frames of the traffic at random: `permille` of 1000, so 50 is 5 %.
     ///
     /// # Errors
-    /// The switch refuses the rules.
+    /// If the nftables rules cannot be applied.
     pub fn lose(&self, traffic: Traffic, permille: u16) -> Result<(), LabError> {
         self.ground.switch.change(|faults| faults.lose(traffic, permille))
     }
 
-    /// Nobody hears the host, and it hears nobody.
+    /// Drops all traffic to and from `host`.
     ///
     /// # Errors
-    /// The switch refuses the rules.
+    /// If the nftables rules cannot be applied.
     pub fn isolate(&self, host: &Host) -> Result<(), LabError> {
         self.cut(Traffic::of_host(host))
     }
 
-    /// Two sides that do not hear each other. Hosts on neither side hear both.
+    /// Partitions the network between two sets of hosts. Hosts in neither set can reach both.
     ///
     /// # Errors
-    /// The switch refuses the rules.
+    /// If the nftables rules cannot be applied.
     pub fn split(&self, side: &[&Host], other: &[&Host]) -> Result<(), LabError> {
         self.ground.switch.change(|faults| {
             for a in side {
@@ -159,8 +159,8 @@ impl Lab {
         })
     }
 
-    /// Pulls the cable of a host on one network: it sees the carrier go. A restarted host comes up
-    /// with its cables plugged in.
+    /// Takes down a host's link on one network, so that the host sees carrier loss. Restarting the host
+    /// restores its links.
     ///
     /// # Errors
     /// The host is down.
@@ -168,7 +168,7 @@ impl Lab {
         self.ground.switch.set_link(host.name(), network, false)
     }
 
-    /// Plugs the cable in again.
+    /// Restores the link.
     ///
     /// # Errors
     /// The host is down.
@@ -176,10 +176,10 @@ impl Lab {
         self.ground.switch.set_link(host.name(), network, true)
     }
 
-    /// Ends every fault of the networks: cuts, losses, pulled cables.
+    /// Reverts all network faults: cuts, frame loss and link failures.
     ///
     /// # Errors
-    /// The switch refuses.
+    /// If the switch cannot be reconfigured.
     pub fn heal(&self) -> Result<(), LabError> {
         self.ground.switch.change(crate::faults::Faults::heal)?;
         for host in self.hosts.iter().filter(|host| host.is_up()) {
@@ -190,7 +190,7 @@ impl Lab {
         Ok(())
     }
 
-    /// A failed test takes its lab with it, so the ends of the logs are shown while they are there.
+    /// Prints the tail of each log. Called when a test fails, before the logs are removed with the lab.
     fn show_logs(&self) {
         let mut err = io::stderr().lock();
         for entry in fs::read_dir(&self.ground.logs).into_iter().flatten().flatten() {
@@ -199,8 +199,8 @@ impl Lab {
             let lines: Vec<_> = text.lines().collect();
             let tail = &lines[lines.len().saturating_sub(TAIL_LINES)..];
             let name = entry.file_name();
-            // Standard error is all there is to report to.
-            let _ = writeln!(err, "--- {}, its last lines\n{}", name.to_string_lossy(), tail.join("\n"));
+            // A failure to write to standard error cannot be reported.
+            let _ = writeln!(err, "--- last lines of {}\n{}", name.to_string_lossy(), tail.join("\n"));
         }
     }
 }
@@ -210,8 +210,8 @@ impl Drop for Lab {
         if thread::panicking() {
             self.show_logs();
         }
-        // It kills all processes; their exit statuses are taken afterwards. An error leaves what
-        // the next sweep removes.
+        // The reaper kills all processes, which are then reaped below. If it fails, the next sweep
+        // removes the leftovers.
         let _ = self.reaper.finish();
         for host in &self.hosts {
             host.bury();

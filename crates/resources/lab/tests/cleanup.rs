@@ -1,4 +1,4 @@
-//! Nothing of a lab is left, however it ends.
+//! Tests that a lab is removed completely, however its process exits.
 
 use std::collections::BTreeSet;
 use std::env;
@@ -12,8 +12,8 @@ use lab::Lab;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// What this machine shows of the lab `id` that has these namespaces: processes in its control
-/// group or namespaces, groups, mounts, files.
+/// Lists what remains of lab `id`: processes in its cgroup or in `namespaces`, cgroups, mounts
+/// and files.
 fn remains(id: &str, namespaces: &BTreeSet<PathBuf>) -> Vec<String> {
     let mut found = Vec::new();
     let mark = format!("steadfast-lab-{id}");
@@ -35,10 +35,10 @@ fn remains(id: &str, namespaces: &BTreeSet<PathBuf>) -> Vec<String> {
         }
     }
     for process in fs::read_dir("/proc").expect("readable").flatten().map(|entry| entry.path()) {
-        // A zombie has no program any more; it only waits to be buried by its parent.
-        let lives = fs::read_link(process.join("exe")).is_ok();
+        // A zombie has no executable; it is only waiting to be reaped by its parent.
+        let is_alive = fs::read_link(process.join("exe")).is_ok();
         let group = fs::read_to_string(process.join("cgroup")).unwrap_or_default();
-        if lives && (group.contains(&mark) || !namespaces_of(&process).is_disjoint(namespaces)) {
+        if is_alive && (group.contains(&mark) || !namespaces_of(&process).is_disjoint(namespaces)) {
             found.push(format!("process {}", process.display()));
         }
     }
@@ -51,7 +51,7 @@ fn namespaces_of(process: &Path) -> BTreeSet<PathBuf> {
     kinds.iter().filter_map(|kind| fs::read_link(process.join("ns").join(kind)).ok()).collect()
 }
 
-/// The namespaces that the lab's hosts have and this process has not.
+/// Returns the namespaces of the lab's hosts that this process is not in.
 fn own_namespaces(lab: &Lab) -> BTreeSet<PathBuf> {
     let ours = namespaces_of(Path::new("/proc/self"));
     let pids = lab.hosts().iter().filter_map(lab::Host::pid);
@@ -62,22 +62,22 @@ fn own_namespaces(lab: &Lab) -> BTreeSet<PathBuf> {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_lab_that_ends_in_order_leaves_nothing() {
-    let Some(lab) = lab::or_skip("a_lab_that_ends_in_order_leaves_nothing", 2) else { return };
-    // Something that does not want to go: in a session of its own, deaf to signals, frozen.
+fn dropped_lab_leaves_nothing() {
+    let Some(lab) = lab::or_skip("dropped_lab_leaves_nothing", 2) else { return };
+    // A daemon that is hard to kill: it has its own session, ignores signals and is frozen.
     let stubborn = "trap '' HUP INT TERM; setsid sleep 1000 & sleep 1000";
-    lab.hosts()[0].command("sh").args(["-c", stubborn]).start_daemon("stubborn").expect("it starts");
+    lab.hosts()[0].command("sh").args(["-c", stubborn]).start_daemon("stubborn").expect("spawn");
     lab.hosts()[0].freeze().expect("freeze");
     let namespaces = own_namespaces(&lab);
     assert_eq!(namespaces.len(), 2 * 6, "two hosts with six namespaces each: {namespaces:?}");
     let id = lab.id().to_owned();
     assert!(!remains(&id, &namespaces).is_empty(), "the test can see a lab");
     drop(lab);
-    // A namespace's last traces go a moment after its last process.
+    // A namespace is destroyed shortly after its last process exits.
     lab::eventually("nothing left", PATIENCE, || remains(&id, &namespaces).is_empty());
 }
 
-/// This test starts itself once more: the second process makes a lab and is killed in the middle.
+/// The test re-executes itself. The child process creates a lab and is then killed.
 #[test]
 #[ignore = "cargo xtask test"]
 fn a_lab_whose_process_is_killed_leaves_nothing() {
@@ -85,7 +85,7 @@ fn a_lab_whose_process_is_killed_leaves_nothing() {
     let name = "a_lab_whose_process_is_killed_leaves_nothing";
     let Some(lab) = lab::or_skip(name, 2) else { return };
     if env::var_os(DOOMED).is_some() {
-        lab.hosts()[0].command("sleep").arg("1000").start_daemon("sleeper").expect("it starts");
+        lab.hosts()[0].command("sleep").arg("1000").start_daemon("sleeper").expect("spawn");
         for namespace in own_namespaces(&lab) {
             println!("namespace {}", namespace.display());
         }
@@ -95,43 +95,43 @@ fn a_lab_whose_process_is_killed_leaves_nothing() {
         }
     }
 
-    let mut doomed = Command::new(env::current_exe().expect("it has a path"))
+    let mut child = Command::new(env::current_exe().expect("test executable path"))
         .args(["--exact", &format!("cleanup::{name}"), "--ignored", "--nocapture"])
         .env(DOOMED, "1")
         .stdout(Stdio::piped())
         .spawn()
-        .expect("it starts");
+        .expect("spawn");
     let mut namespaces = BTreeSet::new();
     let mut id = None;
-    let mut lines = BufReader::new(doomed.stdout.take().expect("it is a pipe")).lines();
+    let mut lines = BufReader::new(child.stdout.take().expect("piped stdout")).lines();
     while id.is_none() {
-        let line = lines.next().expect("it says its id before it ends").expect("it is text");
+        let line = lines.next().expect("the child prints its lab ID").expect("valid UTF-8");
         namespaces.extend(line.strip_prefix("namespace ").map(PathBuf::from));
         id = line.strip_prefix("lab ").map(str::to_owned);
     }
-    let id = id.expect("the loop ends with one");
-    assert_eq!(namespaces.len(), 2 * 6, "the doomed process has a lab: {namespaces:?}");
-    assert!(!remains(&id, &namespaces).is_empty(), "the test can see it");
+    let id = id.expect("the loop sets the ID");
+    assert_eq!(namespaces.len(), 2 * 6, "the child process has a lab: {namespaces:?}");
+    assert!(!remains(&id, &namespaces).is_empty(), "the child's lab is visible");
 
-    doomed.kill().expect("it is our child");
-    doomed.wait().expect("it is our child");
-    lab::eventually("nothing left of the doomed", PATIENCE, || remains(&id, &namespaces).is_empty());
+    child.kill().expect("own child process");
+    child.wait().expect("own child process");
+    lab::eventually("removal of the child's lab", PATIENCE, || remains(&id, &namespaces).is_empty());
 
-    // The living one next to it was not harmed.
-    assert!(lab.hosts()[1].command("true").status().expect("it starts").success());
+    // The parent's lab is unaffected.
+    assert!(lab.hosts()[1].command("true").status().expect("spawn").success());
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn sweeping_removes_what_a_killed_reaper_left_and_spares_the_living() {
-    let name = "sweeping_removes_what_a_killed_reaper_left_and_spares_the_living";
+fn sweep_removes_only_abandoned_labs() {
+    let name = "sweep_removes_only_abandoned_labs";
     let Some(lab) = lab::or_skip(name, 1) else { return };
     let base = Path::new("/var/lib/steadfast-lab");
-    // As if creator and reaper had both been killed: files, and a lock that nobody holds.
+    // Simulate a killed creator and reaper: the files exist, but the lock is not held.
     let (dir, lock) = (base.join("0-1"), base.join("0-1.lock"));
-    fs::create_dir_all(dir.join("n1/layers")).expect("root may");
-    fs::write(&lock, "").expect("root may");
+    fs::create_dir_all(dir.join("n1/layers")).expect("running as root");
+    fs::write(&lock, "").expect("running as root");
     Lab::sweep().expect("sweep");
     lab::eventually("the leftovers are gone", PATIENCE, || !dir.exists() && !lock.exists());
-    assert!(lab.hosts()[0].command("true").status().expect("it starts").success());
+    assert!(lab.hosts()[0].command("true").status().expect("spawn").success());
 }

@@ -1,4 +1,4 @@
-//! A host's life: boot, programs, daemons, freezing, loss of power.
+//! Tests of the host lifecycle: boot, commands, daemons, freezing and power loss.
 
 use std::fs;
 use std::io::{ErrorKind, Read};
@@ -8,114 +8,114 @@ use std::time::Duration;
 use crate::common::{PATIENCE, hears};
 use lab::{LabError, Network};
 
-/// Counts on and on, into a file and to its output.
+/// Writes an increasing counter to a file and to standard output.
 const COUNT: &str = "i=0; while :; do i=$((i+1)); echo $i; echo $i >/tmp/count; sleep 0.01; done";
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_host_is_a_machine_of_its_own() {
-    let Some(lab) = lab::or_skip("a_host_is_a_machine_of_its_own", 2) else { return };
-    let [n1, n2] = lab.hosts() else { unreachable!("two were asked for") };
-    let says = |program: &str, args: &[&str]| {
-        let output = n1.command(program).args(args).output().expect("it starts");
+fn host_has_own_namespaces_and_disk() {
+    let Some(lab) = lab::or_skip("host_has_own_namespaces_and_disk", 2) else { return };
+    let [n1, n2] = lab.hosts() else { unreachable!("the lab has two hosts") };
+    let run = |program: &str, args: &[&str]| {
+        let output = n1.command(program).args(args).output().expect("spawn");
         assert!(output.status.success(), "{program} {args:?}: {output:?}");
         String::from_utf8_lossy(&output.stdout).trim().to_owned()
     };
-    assert_eq!(says("hostname", &[]), "n1");
-    assert_eq!(says("cat", &["/etc/hostname"]), "n1");
-    assert!(says("getent", &["ahostsv4", "n2"]).starts_with("10.99.0.2 "));
-    assert_eq!(says("cat", &["/proc/1/comm"]), "sleep", "its own process numbers");
+    assert_eq!(run("hostname", &[]), "n1");
+    assert_eq!(run("cat", &["/etc/hostname"]), "n1");
+    assert!(run("getent", &["ahostsv4", "n2"]).starts_with("10.99.0.2 "));
+    assert_eq!(run("cat", &["/proc/1/comm"]), "sleep", "the host has its own PID namespace");
     assert_eq!(
-        says("cat", &["/proc/self/cgroup"]).lines().last(),
+        run("cat", &["/proc/self/cgroup"]).lines().last(),
         Some("0::/init"),
-        "its own control groups"
+        "the host has its own cgroup namespace"
     );
-    assert!(says("ls", &["/sys/fs/cgroup"]).contains("cgroup.freeze"));
-    assert_eq!(says("ls", &["/run"]), "", "a fresh boot");
+    assert!(run("ls", &["/sys/fs/cgroup"]).contains("cgroup.freeze"));
+    assert_eq!(run("ls", &["/run"]), "", "a fresh boot");
 
-    // Its disk is its own: what it writes is seen neither by the other host nor by this machine.
-    says("sh", &["-c", "echo mine >/etc/mine"]);
+    // The disk is private: neither the other host nor this machine sees the write.
+    run("sh", &["-c", "echo mine >/etc/mine"]);
     assert!(!n2.within(|| fs::exists("/etc/mine").expect("readable")).expect("n2 is up"));
     assert!(!fs::exists("/etc/mine").expect("readable"));
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_command_behaves_like_a_child_of_this_process() {
-    let Some(lab) = lab::or_skip("a_command_behaves_like_a_child_of_this_process", 1) else { return };
+fn command_behaves_like_child_process() {
+    let Some(lab) = lab::or_skip("command_behaves_like_child_process", 1) else { return };
     let n1 = &lab.hosts()[0];
-    let status = n1.command("sh").args(["-c", "exit 7"]).status().expect("it starts");
+    let status = n1.command("sh").args(["-c", "exit 7"]).status().expect("spawn");
     assert_eq!(status.code(), Some(7));
     let output =
         n1.command("sh").args(["-c", "pwd; echo $HELLO"]).env("HELLO", "there").current_dir("/etc").output();
-    assert_eq!(output.expect("it starts").stdout, b"/etc\nthere\n");
-    let mut child = n1.command("sleep").arg("1000").spawn().expect("it starts");
-    child.kill().expect("it is our child");
-    assert!(!child.wait().expect("it is our child").success());
-    let error = n1.command("no-such-program").spawn().expect_err("it does not exist");
+    assert_eq!(output.expect("spawn").stdout, b"/etc\nthere\n");
+    let mut child = n1.command("sleep").arg("1000").spawn().expect("spawn");
+    child.kill().expect("own child process");
+    assert!(!child.wait().expect("own child process").success());
+    let error = n1.command("no-such-program").spawn().expect_err("missing program");
     assert!(error.to_string().contains("start \"no-such-program\" on n1"), "{error}");
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn orphans_that_have_ended_are_in_no_list_of_processes() {
-    let Some(lab) = lab::or_skip("orphans_that_have_ended_are_in_no_list_of_processes", 1) else { return };
+fn exited_orphans_are_reaped() {
+    let Some(lab) = lab::or_skip("exited_orphans_are_reaped", 1) else { return };
     let n1 = &lab.hosts()[0];
     let orphan = |script: &str| {
-        let output = n1.command("sh").args(["-c", script]).output().expect("it starts");
+        let output = n1.command("sh").args(["-c", script]).output().expect("spawn");
         String::from_utf8_lossy(&output.stdout).trim().to_owned()
     };
-    // One that its parent leaves behind, and one that has ended by then and was not waited for.
+    // An orphan that is still running when its parent exits, and one that is already a zombie.
     for script in ["sleep 0.1 >/dev/null & echo $!", "true & echo $!; exec sleep 0.1"] {
-        let place = format!("/proc/{}", orphan(script));
-        let gone = || !n1.within(|| fs::exists(&place).expect("readable")).expect("n1 is up");
-        lab::eventually(&format!("the end of `{script}`"), PATIENCE, gone);
+        let proc_path = format!("/proc/{}", orphan(script));
+        let gone = || !n1.within(|| fs::exists(&proc_path).expect("readable")).expect("n1 is up");
+        lab::eventually(&format!("exit of `{script}`"), PATIENCE, gone);
     }
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_daemon_is_found_by_name_and_ends_when_told() {
-    let Some(lab) = lab::or_skip("a_daemon_is_found_by_name_and_ends_when_told", 1) else { return };
+fn daemon_is_found_by_name_and_exits_on_signal() {
+    let Some(lab) = lab::or_skip("daemon_is_found_by_name_and_exits_on_signal", 1) else { return };
     let n1 = &lab.hosts()[0];
     let polite = "trap 'echo bye; exit 3' TERM; echo ready; while :; do sleep 0.01; done";
     let start = || n1.command("sh").args(["-c", polite]).start_daemon("polite");
-    let first = start().expect("it starts");
-    lab::eventually("its first words", PATIENCE, || first.log() == "ready\n");
+    let first = start().expect("spawn");
+    lab::eventually("the first log line", PATIENCE, || first.log() == "ready\n");
     assert!(matches!(start(), Err(LabError::AlreadyRuns { .. })));
     assert!(n1.daemon("polite").expect("it was started").is_running());
 
-    first.terminate().expect("it runs");
-    assert_eq!(first.wait(PATIENCE).expect("it ends").code(), Some(3));
+    first.terminate().expect("terminate");
+    assert_eq!(first.wait(PATIENCE).expect("daemon exits").code(), Some(3));
     assert_eq!(first.log(), "ready\nbye\n");
 
-    let second = start().expect("it starts again");
-    assert!(!second.kill().expect("it dies").success());
+    let second = start().expect("respawn");
+    assert!(!second.kill().expect("kill").success());
     assert!(!second.is_running());
-    second.terminate().expect("one that has ended is no error");
-    assert!(second.log().starts_with("ready\nbye\n"), "the log goes on: {}", second.log());
+    second.terminate().expect("terminating an exited daemon succeeds");
+    assert!(second.log().starts_with("ready\nbye\n"), "the log is appended to: {}", second.log());
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_frozen_host_and_a_frozen_daemon_stand_still_and_go_on() {
-    let Some(lab) = lab::or_skip("a_frozen_host_and_a_frozen_daemon_stand_still_and_go_on", 2) else {
+fn frozen_host_and_daemon_stall_until_thawed() {
+    let Some(lab) = lab::or_skip("frozen_host_and_daemon_stall_until_thawed", 2) else {
         return;
     };
-    let [n1, n2] = lab.hosts() else { unreachable!("two were asked for") };
-    let counting = |host: &lab::Host| {
-        let daemon = host.command("sh").args(["-c", COUNT]).start_daemon("counter").expect("it starts");
+    let [n1, n2] = lab.hosts() else { unreachable!("the lab has two hosts") };
+    let start_counter = |host: &lab::Host| {
+        let daemon = host.command("sh").args(["-c", COUNT]).start_daemon("counter").expect("spawn");
         lab::eventually("the first number", PATIENCE, || !daemon.log().is_empty());
         daemon
     };
-    let (one, two) = (counting(n1), counting(n2));
-    let stands_still = |daemon: &lab::Daemon| {
+    let (counter1, counter2) = (start_counter(n1), start_counter(n2));
+    let assert_stalled = |daemon: &lab::Daemon| {
         let before = daemon.log();
-        // A pause to let it move if it could, not a measurement.
+        // Give the daemon time to make progress if it can. The exact duration does not matter.
         std::thread::sleep(Duration::from_millis(200));
         assert_eq!(before, daemon.log());
     };
-    let goes_on = |daemon: &lab::Daemon| {
+    let assert_progresses = |daemon: &lab::Daemon| {
         let before = daemon.log().len();
         lab::eventually("the next number", PATIENCE, || daemon.log().len() > before);
     };
@@ -123,42 +123,42 @@ fn a_frozen_host_and_a_frozen_daemon_stand_still_and_go_on() {
     n1.freeze().expect("freeze");
     assert!(n1.is_frozen());
     assert!(matches!(n1.command("true").status(), Err(LabError::Frozen { .. })));
-    stands_still(&one);
-    goes_on(&two);
+    assert_stalled(&counter1);
+    assert_progresses(&counter2);
     hears(n2, n1, n1.ipv4(Network::First));
     n1.thaw().expect("thaw");
-    goes_on(&one);
+    assert_progresses(&counter1);
 
-    two.freeze().expect("freeze");
-    stands_still(&two);
+    counter2.freeze().expect("freeze");
+    assert_stalled(&counter2);
     assert!(n2.command("true").status().expect("the host itself runs").success());
-    two.thaw().expect("thaw");
-    goes_on(&two);
-    two.freeze().expect("freeze");
-    two.kill().expect("a frozen one can be killed");
-    goes_on(&counting(n2));
+    counter2.thaw().expect("thaw");
+    assert_progresses(&counter2);
+    counter2.freeze().expect("freeze");
+    counter2.kill().expect("a frozen daemon can be killed");
+    assert_progresses(&start_counter(n2));
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_killed_host_keeps_its_disk_and_starts_again() {
-    let Some(lab) = lab::or_skip("a_killed_host_keeps_its_disk_and_starts_again", 2) else { return };
-    let [n1, n2] = lab.hosts() else { unreachable!("two were asked for") };
-    let daemon = n1.command("sh").args(["-c", COUNT]).start_daemon("counter").expect("it starts");
+fn killed_host_keeps_disk_and_restarts() {
+    let Some(lab) = lab::or_skip("killed_host_keeps_disk_and_restarts", 2) else { return };
+    let [n1, n2] = lab.hosts() else { unreachable!("the lab has two hosts") };
+    let daemon = n1.command("sh").args(["-c", COUNT]).start_daemon("counter").expect("spawn");
     n1.within(|| fs::write("/etc/kept", "kept")).expect("n1 is up").expect("written");
     n1.within(|| fs::write("/run/lost", "lost")).expect("n1 is up").expect("written");
 
     for _ in 0..3 {
         n1.kill().expect("kill");
-        n1.kill().expect("killing the dead is nothing");
+        n1.kill().expect("kill is idempotent");
         assert!(!n1.is_up());
         assert!(!daemon.is_running());
         assert!(matches!(n1.command("true").status(), Err(LabError::Down { .. })));
         n1.start().expect("start");
-        n1.start().expect("starting the living is nothing");
+        n1.start().expect("start is idempotent");
         assert_eq!(n1.within(|| fs::read("/etc/kept")).expect("n1 is up").expect("kept"), b"kept");
         assert!(!n1.within(|| fs::exists("/run/lost").expect("readable")).expect("n1 is up"));
-        assert!(n1.daemon("counter").is_none(), "nothing starts by itself");
+        assert!(n1.daemon("counter").is_none(), "daemons are not restarted");
         hears(n2, n1, n1.ipv4(Network::First));
         hears(n1, n2, n2.ipv6(Network::Second));
     }
@@ -166,33 +166,33 @@ fn a_killed_host_keeps_its_disk_and_starts_again() {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn peers_of_a_killed_host_hear_silence_not_a_closed_connection() {
-    let Some(lab) = lab::or_skip("peers_of_a_killed_host_hear_silence_not_a_closed_connection", 2) else {
+fn peers_of_killed_host_see_no_connection_close() {
+    let Some(lab) = lab::or_skip("peers_of_killed_host_see_no_connection_close", 2) else {
         return;
     };
-    let [n1, n2] = lab.hosts() else { unreachable!("two were asked for") };
+    let [n1, n2] = lab.hosts() else { unreachable!("the lab has two hosts") };
     let listener = n1.within(|| TcpListener::bind((n1.ipv4(Network::First), 5000)).expect("free port"));
     let listener = listener.expect("n1 is up");
-    // A process of n1 holds the connection, so that it is the power loss that closes it.
+    // A process on n1 holds the connection, so that the power loss closes it.
     let mut client = n2
         .within(|| TcpStream::connect((n1.ipv4(Network::First), 5000)))
         .expect("n2 is up")
         .expect("connect");
     let (server, _) = listener.accept().expect("accept");
     let holder = n1.command("sleep").arg("1000").stdin(std::os::fd::OwnedFd::from(server)).spawn();
-    let mut holder = holder.expect("it starts");
+    let mut holder = holder.expect("spawn");
 
     n1.kill().expect("kill");
-    holder.wait().expect("it was killed");
+    holder.wait().expect("wait");
     client.set_read_timeout(Some(Duration::from_millis(300))).expect("not zero");
-    let error = client.read(&mut [0]).expect_err("an end of the stream would be an answer");
+    let error = client.read(&mut [0]).expect_err("the peer must not see EOF");
     assert!(matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut), "{error}");
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_small_disk_fills_and_empties() {
-    let Some(lab) = lab::or_skip("a_small_disk_fills_and_empties", 1) else { return };
+fn small_disk_can_be_filled_and_freed() {
+    let Some(lab) = lab::or_skip("small_disk_can_be_filled_and_freed", 1) else { return };
     let n1 = &lab.hosts()[0];
     let disk = n1.small_disk("/var/lib/small", 1 << 20).expect("mounted");
     let write = || n1.within(|| fs::write("/var/lib/small/data", [1; 8192])).expect("n1 is up");
@@ -202,17 +202,17 @@ fn a_small_disk_fills_and_empties() {
     assert_eq!(write().expect_err("there is no room").kind(), ErrorKind::StorageFull);
     disk.free().expect("free");
     write().expect("there is room again");
-    assert!(n1.command("test").args(["-s", "/var/lib/small/data"]).status().expect("it starts").success());
+    assert!(n1.command("test").args(["-s", "/var/lib/small/data"]).status().expect("spawn").success());
 }
 
 fn fs_remove(host: &lab::Host, path: &str) {
-    host.within(|| fs::remove_file(path)).expect("it is up").expect("removed");
+    host.within(|| fs::remove_file(path)).expect("host is up").expect("removed");
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_clock_is_off_and_jumps_under_a_running_program() {
-    let name = "a_clock_is_off_and_jumps_under_a_running_program";
+fn clock_offset_changes_for_running_program() {
+    let name = "clock_offset_changes_for_running_program";
     let Some(lab) = lab::or_skip(name, 1) else { return };
     let n1 = &lab.hosts()[0];
     let day = 86_400;
@@ -221,28 +221,28 @@ fn a_clock_is_off_and_jumps_under_a_running_program() {
         other => other.expect("n1 is up"),
     }
     let ticking = "while :; do date +%s; sleep 0.01; done";
-    let clock = n1.command("sh").args(["-c", ticking]).start_daemon("clock").expect("it starts");
+    let clock = n1.command("sh").args(["-c", ticking]).start_daemon("clock").expect("spawn");
     let now = || {
         let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).expect("after 1970");
         i64::try_from(since.as_secs()).expect("before the year 292277026596")
     };
-    // Within an hour of what was set; the test is not about seconds.
-    let shows = |offset: i64| {
+    // The tolerance is one hour, because precision is not under test.
+    let assert_offset = |offset: i64| {
         lab::eventually(&format!("an offset of {offset} s"), PATIENCE, || {
             let log = clock.log();
             let last = log.lines().last().and_then(|line| line.parse::<i64>().ok());
-            last.is_some_and(|shown| (shown - now() - offset).abs() < 3600)
+            last.is_some_and(|reported| (reported - now() - offset).abs() < 3600)
         });
     };
-    shows(day);
+    assert_offset(day);
     n1.set_clock_offset(-7 * day).expect("n1 is up");
-    shows(-7 * day);
+    assert_offset(-7 * day);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn sixteen_hosts_fit() {
-    let Some(lab) = lab::or_skip("sixteen_hosts_fit", 16) else { return };
+fn lab_supports_sixteen_hosts() {
+    let Some(lab) = lab::or_skip("lab_supports_sixteen_hosts", 16) else { return };
     let (first, last) = (&lab.hosts()[0], &lab.hosts()[15]);
     hears(first, last, last.ipv4(Network::Second));
     hears(last, first, first.ipv6(Network::First));
@@ -250,9 +250,9 @@ fn sixteen_hosts_fit() {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn an_attached_disk_survives_a_power_loss() {
-    let Some(lab) = lab::or_skip("an_attached_disk_survives_a_power_loss", 2) else { return };
-    let [n1, n2] = lab.hosts() else { unreachable!("two were asked for") };
+fn attached_disk_survives_power_loss() {
+    let Some(lab) = lab::or_skip("attached_disk_survives_power_loss", 2) else { return };
+    let [n1, n2] = lab.hosts() else { unreachable!("the lab has two hosts") };
     let disk = n2.small_disk("/srv/disk", 1 << 20).expect("mounted");
     disk.attach(n1, "/srv/data").expect("attached");
     n1.within(|| fs::write("/srv/data/file", "kept")).expect("n1 is up").expect("written");

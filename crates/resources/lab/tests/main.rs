@@ -1,4 +1,4 @@
-//! All integration tests of `lab`, in one binary: each more would be linked and loaded by itself.
+//! All integration tests of `lab`, in one binary to save link and load time.
 
 mod cleanup;
 mod common;

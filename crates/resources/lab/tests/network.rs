@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::common::{PATIENCE, hears, is_deaf};
 use lab::{Host, Network, Protocol, Traffic};
 
-/// Both addresses of a host on both networks.
+/// Runs `check` for the IPv4 and IPv6 addresses of `to` on both networks.
 fn everywhere(from: &Host, to: &Host, check: fn(&Host, &Host, std::net::IpAddr)) {
     for network in Network::ALL {
         check(from, to, to.ipv4(network).into());
@@ -17,8 +17,8 @@ fn everywhere(from: &Host, to: &Host, check: fn(&Host, &Host, std::net::IpAddr))
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn hosts_hear_each_other_on_both_networks_in_both_families() {
-    let Some(lab) = lab::or_skip("hosts_hear_each_other_on_both_networks_in_both_families", 3) else {
+fn hosts_are_reachable_on_both_networks_over_ipv4_and_ipv6() {
+    let Some(lab) = lab::or_skip("hosts_are_reachable_on_both_networks_over_ipv4_and_ipv6", 3) else {
         return;
     };
     for from in lab.hosts() {
@@ -30,12 +30,12 @@ fn hosts_hear_each_other_on_both_networks_in_both_families() {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_cut_acts_on_its_direction_and_its_network_only_and_heals() {
-    let Some(lab) = lab::or_skip("a_cut_acts_on_its_direction_and_its_network_only_and_heals", 3) else {
+fn cut_affects_only_its_direction_and_network_until_healed() {
+    let Some(lab) = lab::or_skip("cut_affects_only_its_direction_and_network_until_healed", 3) else {
         return;
     };
-    let [n1, n2, n3] = lab.hosts() else { unreachable!("three were asked for") };
-    // Addresses are resolved before, or a one-way cut would stop the resolution's answer too.
+    let [n1, n2, n3] = lab.hosts() else { unreachable!("the lab has three hosts") };
+    // Resolve the addresses first, because a one-way cut would also drop the ARP and NDP replies.
     everywhere(n1, n2, hears);
     everywhere(n2, n1, hears);
 
@@ -56,9 +56,9 @@ fn a_cut_acts_on_its_direction_and_its_network_only_and_heals() {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn an_isolated_host_is_alone_and_a_split_has_two_sides() {
-    let Some(lab) = lab::or_skip("an_isolated_host_is_alone_and_a_split_has_two_sides", 4) else { return };
-    let [n1, n2, n3, n4] = lab.hosts() else { unreachable!("four were asked for") };
+fn isolate_and_split_partition_network() {
+    let Some(lab) = lab::or_skip("isolate_and_split_partition_network", 4) else { return };
+    let [n1, n2, n3, n4] = lab.hosts() else { unreachable!("the lab has four hosts") };
     lab.isolate(n1).expect("isolate");
     everywhere(n1, n2, is_deaf);
     everywhere(n3, n1, is_deaf);
@@ -74,9 +74,9 @@ fn an_isolated_host_is_alone_and_a_split_has_two_sides() {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn some_frames_get_lost_and_some_arrive() {
-    let Some(lab) = lab::or_skip("some_frames_get_lost_and_some_arrive", 2) else { return };
-    let [n1, n2] = lab.hosts() else { unreachable!("two were asked for") };
+fn partial_loss_drops_some_frames() {
+    let Some(lab) = lab::or_skip("partial_loss_drops_some_frames", 2) else { return };
+    let [n1, n2] = lab.hosts() else { unreachable!("the lab has two hosts") };
     let to = n2.ipv4(Network::First);
     hears(n1, n2, to);
     lab.lose(Traffic::one_way(n1, n2), 500).expect("lose");
@@ -88,9 +88,9 @@ fn some_frames_get_lost_and_some_arrive() {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_pulled_cable_takes_the_carrier_and_one_network_only() {
-    let Some(lab) = lab::or_skip("a_pulled_cable_takes_the_carrier_and_one_network_only", 2) else { return };
-    let [n1, n2] = lab.hosts() else { unreachable!("two were asked for") };
+fn link_down_drops_carrier_on_one_network() {
+    let Some(lab) = lab::or_skip("link_down_drops_carrier_on_one_network", 2) else { return };
+    let [n1, n2] = lab.hosts() else { unreachable!("the lab has two hosts") };
     let carrier = || n1.within(|| fs::read_to_string("/sys/class/net/eth0/carrier").expect("eth0 is up"));
     let carrier_is = |state: &str| {
         lab::eventually(state, crate::common::PATIENCE, || carrier().expect("n1 is up").trim() == state);
@@ -107,20 +107,20 @@ fn a_pulled_cable_takes_the_carrier_and_one_network_only() {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn the_machine_s_own_network_is_untouched() {
+fn machine_network_is_unchanged() {
     let before = fs::read_to_string("/proc/net/dev").expect("readable").lines().count();
-    let Some(_lab) = lab::or_skip("the_machine_s_own_network_is_untouched", 2) else { return };
+    let Some(_lab) = lab::or_skip("machine_network_is_unchanged", 2) else { return };
     let after = fs::read_to_string("/proc/net/dev").expect("readable").lines().count();
     assert_eq!(before, after);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_cut_of_one_protocol_spares_the_other_and_is_restored_alone() {
-    let Some(lab) = lab::or_skip("a_cut_of_one_protocol_spares_the_other_and_is_restored_alone", 2) else {
+fn protocol_cuts_are_applied_and_restored_independently() {
+    let Some(lab) = lab::or_skip("protocol_cuts_are_applied_and_restored_independently", 2) else {
         return;
     };
-    let [n1, n2] = lab.hosts() else { unreachable!("two were asked for") };
+    let [n1, n2] = lab.hosts() else { unreachable!("the lab has two hosts") };
     let address = n2.ipv4(Network::First);
     let listener = n2.within(|| TcpListener::bind((address, 0))).expect("n2 is up").expect("bound");
     let target = listener.local_addr().expect("bound");
