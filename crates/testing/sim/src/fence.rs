@@ -13,7 +13,7 @@ use openraft::async_runtime::AsyncRuntime;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use store::engine::{BoxFuture, RaftStatus, Role, VotePlaces, first_vote_record};
+use store::engine::{BoxFuture, RaftStatus, Role, VotePlaceError, VotePlaces, first_vote_record};
 
 /// A node that has sent nothing for this long is considered down.
 const SILENCE: Duration = Duration::from_millis(900);
@@ -69,17 +69,17 @@ impl Fence {
 }
 
 impl VotePlaces for Fence {
-    fn read(&self, _: &VotePlace, _: Duration) -> BoxFuture<Result<Option<Vec<u8>>, String>> {
+    fn read(&self, _: &VotePlace, _: Duration) -> BoxFuture<Result<Option<Vec<u8>>, VotePlaceError>> {
         let record = self.vote().record().map(|record| Some(record.to_vec()));
-        Box::pin(std::future::ready(record.ok_or_else(|| "the peer is not fenced".to_owned())))
+        Box::pin(std::future::ready(record.ok_or(VotePlaceError::NotPoweredOff)))
     }
 
-    fn replace(&self, place: &VotePlace, record: Vec<u8>, _: Duration) -> BoxFuture<Result<bool, String>> {
+    fn replace(&self, place: &VotePlace, record: Vec<u8>, _: Duration) -> BoxFuture<Result<bool, VotePlaceError>> {
         let replaced = self.vote().replace_record(record.clone());
         if replaced {
             note_exchange(&self.simulation, self.node, place, (now(), now()), &record);
         }
-        let replaced = if replaced { Ok(true) } else { Err("the peer is not fenced".to_owned()) };
+        let replaced = if replaced { Ok(true) } else { Err(VotePlaceError::NotPoweredOff) };
         Box::pin(std::future::ready(replaced))
     }
 }

@@ -14,7 +14,7 @@ use serde_json::Value;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
-use store::engine::{BoxFuture, RaftStatus, Role, VotePlaces, first_vote_record};
+use store::engine::{BoxFuture, RaftStatus, Role, VotePlaceError, VotePlaces, first_vote_record};
 
 /// The address of the vote storage on the simulated network.
 pub(crate) const SHORE: NodeId = NodeId(900);
@@ -78,19 +78,19 @@ pub(crate) struct Path {
 }
 
 impl VotePlaces for Path {
-    fn read(&self, _: &VotePlace, _: Duration) -> BoxFuture<Result<Option<Vec<u8>>, String>> {
+    fn read(&self, _: &VotePlace, _: Duration) -> BoxFuture<Result<Option<Vec<u8>>, VotePlaceError>> {
         let (simulation, from, known) = (self.simulation.clone(), self.from, Arc::clone(&self.known));
         Box::pin(async move {
             pass(&simulation, from, SHORE).await;
             let found = simulation.lock().shelf.as_ref().map(|storage| (storage.version, storage.record.clone()));
             pass(&simulation, SHORE, from).await;
-            let (version, record) = found.ok_or("there is no vote storage")?;
+            let (version, record) = found.ok_or_else(|| VotePlaceError::storage("there is no vote storage"))?;
             *known.lock().unwrap_or_else(PoisonError::into_inner) = Some(version);
             Ok(record)
         })
     }
 
-    fn replace(&self, place: &VotePlace, record: Vec<u8>, _: Duration) -> BoxFuture<Result<bool, String>> {
+    fn replace(&self, place: &VotePlace, record: Vec<u8>, _: Duration) -> BoxFuture<Result<bool, VotePlaceError>> {
         let (simulation, from, known) = (self.simulation.clone(), self.from, Arc::clone(&self.known));
         let (power, place) = (self.power.clone(), place.clone());
         Box::pin(async move {
@@ -195,7 +195,7 @@ async fn step(simulation: &Simulation, engine: &SimEngine, status: &RaftStatus, 
     let health = if has_fences { Ok(()) } else { engine.check_vote_place(place, STEP).await };
     let chosen = chosen(status, &state, id, health.is_ok());
     // Every error about a missing, replaced, stale or undecodable vote record contains this word.
-    let is_lost = health.is_err_and(|problem| problem.contains("record"));
+    let is_lost = health.is_err_and(|problem| matches!(problem, VotePlaceError::Record(_)));
     if is_lost && answers(status, NodeId(1)) && answers(status, NodeId(2)) {
         simulation.count("vote records recreated");
         let recreate = crate::client::proposal(request, new_place(simulation));

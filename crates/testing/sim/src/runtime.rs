@@ -30,11 +30,35 @@ thread_local! {
     static STALLS: RefCell<Vec<Range<Duration>>> = const { RefCell::new(Vec::new()) };
 }
 
+thread_local! {
+    /// The number of tasks of this thread's simulation that have panicked.
+    static TASK_PANICS: Cell<u32> = const { Cell::new(0) };
+}
+
+/// Returns the number of tasks that have panicked in this thread's latest simulation. The executor catches panics, so a
+/// failed assertion in the product or in openraft would otherwise go unnoticed.
+#[must_use]
+pub fn task_panics() -> u32 {
+    TASK_PANICS.get()
+}
+
+/// Counts the panic of the task that holds it.
+struct PanicCounter;
+
+impl Drop for PanicCounter {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            TASK_PANICS.set(TASK_PANICS.get() + 1);
+        }
+    }
+}
+
 /// Clears this thread's stalls and processes. Must be called before each simulation.
 pub fn forget() {
     STALLS.with_borrow_mut(Vec::clear);
     ALIVE.with_borrow_mut(BTreeMap::clear);
     POLLED.set(None);
+    TASK_PANICS.set(0);
 }
 
 /// Schedules a stall of all machines. Timers that are already set are not deferred, so the stall must start after they
@@ -188,6 +212,10 @@ impl AsyncRuntime for Machines {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
+        let future = async move {
+            let _counter = PanicCounter;
+            future.await
+        };
         match POLLED.get() {
             None => SimRuntime::spawn(future),
             Some(process) => {

@@ -144,7 +144,13 @@ impl<R: AsyncRuntime> RaftLogReader<Types<R>> for LogStore {
             Bound::Excluded(end) => *end,
             Bound::Unbounded => u64::MAX,
         };
-        self.read(first, end)
+        let entries = self.read(first, end)?;
+        // Entries whose write failed are neither in the overlay nor in the file, although a majority may have committed
+        // them. openraft would skip them without noticing, and apply the later entries to an outdated state.
+        match self.disk.failure() {
+            Some(failure) if (entries.len() as u64) < end.saturating_sub(first) => Err(failure.into()),
+            _ => Ok(entries),
+        }
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {

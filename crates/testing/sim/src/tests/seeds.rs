@@ -13,6 +13,7 @@ fn check(scenario: &Scenario) {
     for seed in seeds.clone() {
         let report = run(scenario, seed, None, false);
         assert!(report.violations.is_empty(), "{:#?}\nto reproduce: {}", report.violations, report.replay());
+        assert_eq!(crate::runtime::task_panics(), 0, "a task panicked; to reproduce: {}", report.replay());
         for (event, count) in report.counts {
             *counts.entry(event).or_default() += count;
         }

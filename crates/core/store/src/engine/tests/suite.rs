@@ -5,12 +5,15 @@ use crate::engine::Tokio;
 use crate::engine::acknowledged::{AckTracker, Position};
 use crate::engine::disk::Disk;
 use crate::engine::executor::{DedicatedThread, DiskExecutor};
+use crate::engine::failure::DiskError;
 use crate::engine::log::{Log, LogStore};
 use crate::engine::machine_store::{AppliedState, MachineStore};
 use crate::engine::sealing::Sealing;
 use crate::engine::types::Types;
 use crate::engine::{committer, create_backend, open::builder};
-use openraft::StorageError;
+use openraft::storage::RaftLogStorageExt;
+use openraft::testing::blank_ent;
+use openraft::{RaftLogReader, StorageError};
 use openraft::alias::WatchOf;
 use openraft::async_runtime::{AsyncRuntime, Watch};
 use openraft::testing::log::{StoreBuilder, Suite};
@@ -18,10 +21,7 @@ use redb::backends::FileBackend;
 use std::sync::Arc;
 use tempfile::TempDir;
 
-struct FreshStoreBuilder;
-
-impl StoreBuilder<Types<Tokio>, LogStore, MachineStore<Tokio>, TempDir> for FreshStoreBuilder {
-    async fn build(&self) -> Result<(TempDir, LogStore, MachineStore<Tokio>), StorageError<Types<Tokio>>> {
+fn fresh_store() -> (TempDir, Arc<Disk>, LogStore, MachineStore<Tokio>) {
         let dir = TempDir::new().unwrap();
         let path = dir.path().join("db");
         let file = std::fs::File::create_new(&path).unwrap();
@@ -33,11 +33,33 @@ impl StoreBuilder<Types<Tokio>, LogStore, MachineStore<Tokio>, TempDir> for Fres
         let machine =
             MachineStore::new(NODE, Arc::clone(&disk), None, readers, Arc::new(RecordedNotices::default()));
         let acknowledged = AckTracker::new(None, Position::default());
-        Ok((dir, LogStore::new(disk, Log::default(), acknowledged, Sealing::default()), machine))
+    let log = LogStore::new(Arc::clone(&disk), Log::default(), acknowledged, Sealing::default());
+    (dir, disk, log, machine)
+}
+
+struct FreshStoreBuilder;
+
+impl StoreBuilder<Types<Tokio>, LogStore, MachineStore<Tokio>, TempDir> for FreshStoreBuilder {
+    async fn build(&self) -> Result<(TempDir, LogStore, MachineStore<Tokio>), StorageError<Types<Tokio>>> {
+        let (dir, _, log, machine) = fresh_store();
+        Ok((dir, log, machine))
     }
 }
 
 #[test]
 fn storage_passes_openraft_conformance_suite() {
     Tokio::new(2).block_on(Suite::test_all(FreshStoreBuilder)).unwrap();
+}
+
+#[test]
+fn entries_lost_by_a_failed_write_are_an_error_instead_of_a_gap() {
+    Tokio::new(2).block_on(async {
+        let (_dir, disk, mut log, _machine) = fresh_store();
+        let entry = |index| [blank_ent::<Types<Tokio>>(1, NODE, index)];
+        RaftLogStorageExt::<Types<Tokio>>::blocking_append(&mut log, entry(0)).await.unwrap();
+        disk.fail(DiskError::other("writing the database", "injected failure"));
+        RaftLogStorageExt::<Types<Tokio>>::blocking_append(&mut log, entry(1)).await.unwrap_err();
+        let error = RaftLogReader::<Types<Tokio>>::try_get_log_entries(&mut log, 0..2).await.unwrap_err();
+        assert!(error.to_string().contains("injected failure"), "{error}");
+    });
 }
