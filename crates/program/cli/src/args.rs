@@ -175,6 +175,12 @@ mod tests {
     }
 
     #[test]
+    fn baseline_file_cannot_be_combined_with_a_dry_run_that_would_install_it() {
+        let error = Cli::try_parse_from("steadfast baseline raise --file f --dry-run".split(' ')).unwrap_err();
+        assert_eq!(error.kind(), clap::error::ErrorKind::ArgumentConflict);
+    }
+
+    #[test]
     fn global_options_are_accepted_before_and_after_command() {
         for line in ["steadfast --socket /s status", "steadfast status --socket /s"] {
             let cli = Cli::try_parse_from(line.split(' ')).unwrap();

@@ -20,6 +20,7 @@ mod files;
 pub mod fuzzing;
 #[cfg(test)]
 mod golden;
+mod help;
 mod offline;
 mod out;
 mod paint;
@@ -33,7 +34,7 @@ pub use commands::demo::DemoArgs;
 pub use commands::run::RunArgs;
 
 use args::{Cli, Command};
-use clap::Parser;
+use clap::FromArgMatches;
 use context::Context;
 use exit::Exit;
 use failure::CliError;
@@ -55,7 +56,7 @@ pub fn main(
     gate_keeper: fn(&Path) -> ExitCode,
     trace: fn(u32) -> ExitCode,
 ) -> ExitCode {
-    let cli = match Cli::try_parse() {
+    let cli = match help::command().try_get_matches().and_then(|matches| Cli::from_arg_matches(&matches)) {
         Ok(cli) => cli,
         Err(error) => return args::print_usage(&error).into(),
     };

@@ -45,7 +45,7 @@ fn documented_commands_parse() {
 }
 
 fn generate_reference() -> String {
-    let mut command = Cli::command();
+    let mut command = crate::help::command();
     command.build();
     let mut out = String::from(INTRODUCTION);
     out.push_str("\n## Exit codes\n\n| Code | Meaning |\n|---|---|\n");
@@ -73,7 +73,7 @@ response of the HTTP API as one indented document. Streaming commands (`events -
 command to run next.
 
 No command asks for confirmation. Only two commands prompt for input, and only on a terminal: `demo`
-shows a menu if no scenario is given, and `join --token -` prompts for the token.
+offers to keep its cluster running, and `join --token -` prompts for the token.
 
 Secrets on the command line are visible in the process list. Pass the join token on standard input
 (`join --token -`), and keep API tokens in files (`--api-token-file`).
@@ -128,5 +128,9 @@ fn write_command(command: &Command, path: &str, out: &mut String) {
         // An unescaped `|`, as in `<on|off>`, would end the table cell.
         let arg = arg.to_string().replace('|', "\\|");
         let _ = writeln!(out, "| `{short}{arg}`{required} | {}{possible} |", meaning.replace('\n', " "));
+    }
+    let after_help = command.get_after_help().map(ToString::to_string).unwrap_or_default();
+    if let Some(examples) = after_help.strip_prefix("Examples:") {
+        let _ = writeln!(out, "\n```sh{}\n```", examples.replace("\n  ", "\n"));
     }
 }

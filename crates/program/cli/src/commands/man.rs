@@ -1,10 +1,8 @@
 //! `steadfast man`: generates the manual pages.
 
-use crate::args::Cli;
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::failure::CliError;
-use clap::CommandFactory;
 use std::path::PathBuf;
 
 /// Write the manual pages, one per command, to a directory
@@ -17,7 +15,7 @@ pub(crate) struct Args {
 
 pub(crate) fn run(args: &Args, context: &mut Context<'_>) -> Result<Exit, CliError> {
     std::fs::create_dir_all(&args.dir)
-        .and_then(|()| clap_mangen::generate_to(Cli::command(), &args.dir))
+        .and_then(|()| clap_mangen::generate_to(crate::help::command(), &args.dir))
         .map_err(|error| {
             CliError::new(format!("cannot write the manual pages to {}", args.dir.display())).because(error)
         })?;

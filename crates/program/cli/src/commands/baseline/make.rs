@@ -45,7 +45,7 @@ pub(crate) struct Capture {
 #[derive(Debug, clap::Args)]
 pub(crate) struct Raise {
     /// Install the baseline and the signatures from this file
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["nodes", "right", "out"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["nodes", "right", "out", "dry_run"])]
     file: Option<PathBuf>,
     #[command(flatten)]
     from: SourceNodes,
