@@ -25,7 +25,7 @@ enum Marker {
 
 /// Debian and Ubuntu have all these packages in their main archive (libfaketime in Ubuntu's universe).
 /// Programs of every installation (`sh`, `find`, `setsid`) are not listed.
-const PACKAGES: [(&str, Marker); 39] = [
+const PACKAGES: [(&str, Marker); 40] = [
     ("aide", Marker::Program("aide")),
     ("apache2-bin", Marker::Program("apache2")),
     ("bind9", Marker::Program("named")),
@@ -57,6 +57,7 @@ const PACKAGES: [(&str, Marker); 39] = [
     ("pacemaker-cli-utils", Marker::Program("crm_mon")),
     ("postgresql", Marker::Versioned("postgresql", "bin/initdb")),
     ("python3", Marker::Program("python3")),
+    ("python3-jsonschema", Marker::File("lib/python3/dist-packages/jsonschema/__init__.py")),
     ("redis-server", Marker::Program("redis-server")),
     ("resource-agents", Marker::File("lib/ocf/resource.d/heartbeat/Dummy")),
     ("resource-agents-paf", Marker::File("lib/ocf/resource.d/heartbeat/pgsqlms")),

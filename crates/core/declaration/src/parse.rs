@@ -126,7 +126,7 @@ fn parse_toml<'t>(text: &'t str, findings: &mut Findings<'t>) -> Option<DeTable<
 /// Reads and checks all sections. Returns `None` only if an error was reported.
 fn read_document(text: &str, table: &DeTable<'_>, findings: &mut Findings<'_>) -> Option<Parsed> {
     let root = Section::new(table, 0..0, "the file".to_owned());
-    root.check_keys(&["cluster", "node", "type", "group", "defaults", "notify", "check"], findings);
+    root.check_keys(&read::TOP_LEVEL, findings);
     let cluster = read::cluster(&root, findings);
     let nodes = read::nodes(&root, findings);
     let types = read::types(&root, findings);

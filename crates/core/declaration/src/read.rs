@@ -17,6 +17,8 @@ mod parameters;
 mod placing;
 mod resource;
 mod rule;
+#[cfg(test)]
+mod schema;
 mod section;
 mod types;
 mod values;
@@ -26,6 +28,7 @@ pub(crate) use cluster::{LocatedCluster, cluster};
 pub(crate) use defaults::apply_defaults;
 pub(crate) use group::{LocatedGroup, groups};
 pub(crate) use hooks::{checks, notify};
+pub(crate) use keys::TOP_LEVEL;
 pub(crate) use node::{LocatedNode, nodes};
 pub(crate) use parameters::report_key_under_parameters;
 pub(crate) use resource::{LocatedAgent, LocatedResource, common_keys};

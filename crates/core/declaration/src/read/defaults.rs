@@ -4,7 +4,7 @@ use super::Section;
 use crate::findings::Findings;
 use toml::de::{DeTable, DeValue};
 
-const GROUP_KEYS: [&str; 10] = [
+pub(super) const GROUP_KEYS: [&str; 10] = [
     "preferred_owners",
     "possible_owners",
     "scores",
@@ -17,7 +17,8 @@ const GROUP_KEYS: [&str; 10] = [
     "found_twice",
 ];
 
-const RESOURCE_KEYS: [&str; 5] = ["on_fail", "looks_alive", "is_alive", "online_within", "offline_within"];
+pub(super) const RESOURCE_KEYS: [&str; 5] =
+    ["on_fail", "looks_alive", "is_alive", "online_within", "offline_within"];
 
 /// Copies the defaults into each section. The copies keep their spans, so an error is reported at the default.
 pub(crate) fn apply_defaults(file: &mut DeTable<'_>, findings: &mut Findings<'_>) {

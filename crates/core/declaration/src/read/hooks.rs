@@ -14,6 +14,10 @@ const HOOKS_MAX: usize = 64;
 /// The ID of the event that reports a group's new owner.
 const GROUP_OWNED_EVENT: u32 = 20_901;
 
+pub(super) const CHECK_KEYS: [&str; 6] = ["name", "command", "interval", "timeout", "fall", "rise"];
+
+pub(super) const NOTIFY_KEYS: [&str; 7] = ["name", "command", "mail", "webhook", "level", "events", "groups"];
+
 const CHANNELS: [&str; 3] = ["command", "mail", "webhook"];
 
 /// Returns the sections of one kind that have a valid name, and reports unknown keys and duplicate names.
@@ -62,8 +66,7 @@ fn read_list(
 }
 
 pub(crate) fn checks(root: &Section<'_>, findings: &mut Findings<'_>) -> Vec<CheckSpec> {
-    let sections =
-        named_sections(root, "check", &["name", "command", "interval", "timeout", "fall", "rise"], findings);
+    let sections = named_sections(root, "check", &CHECK_KEYS, findings);
     let check = |(name, section): (HookName, Section<'_>)| {
         if section.get("command").is_none() {
             findings.error(&section.span, format!("{} requires `command`: {}", section.label, Kind::Command));
@@ -90,12 +93,7 @@ pub(crate) fn notify(
     groups: &[LocatedGroup],
     findings: &mut Findings<'_>,
 ) -> Vec<NotifySpec> {
-    let sections = named_sections(
-        root,
-        "notify",
-        &["name", "command", "mail", "webhook", "level", "events", "groups"],
-        findings,
-    );
+    let sections = named_sections(root, "notify", &NOTIFY_KEYS, findings);
     let known = || groups.iter().filter_map(|group| Some(group.name.as_ref()?.value.as_str()));
     let recipient = |(name, section): (HookName, Section<'_>)| {
         let levels = ["information", "warning", "error", "critical"].map(|word| (word, word));

@@ -6,6 +6,8 @@
 use super::resource::common_keys;
 use super::{group, placing};
 
+pub(crate) const TOP_LEVEL: [&str; 7] = ["cluster", "node", "type", "group", "defaults", "notify", "check"];
+
 pub(crate) const CLUSTER: [&str; 7] = [
     "name",
     "profile",
