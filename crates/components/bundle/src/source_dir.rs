@@ -223,7 +223,11 @@ fn unreadable(path: &Path) -> impl FnOnce(io::Error) -> SourceDirError + '_ {
 fn read_text(path: &Path) -> Result<String, SourceDirError> {
     let mut text = String::new();
     let file = File::open(path).map_err(unreadable(path))?;
-    file.take(TEXT_MAX).read_to_string(&mut text).map_err(unreadable(path))?;
+    file.take(TEXT_MAX + 1).read_to_string(&mut text).map_err(unreadable(path))?;
+    if text.len() as u64 > TEXT_MAX {
+        let why = format!("the file is longer than {TEXT_MAX} bytes");
+        return Err(SourceDirError::Invalid { path: path.to_owned(), line: None, why });
+    }
     Ok(text)
 }
 
@@ -318,4 +322,18 @@ fn read_packages(
         Ok(BundledArchive { package: BundledPackage { name, version, scheme, blake3 }, size })
     };
     ordered.into_iter().map(read_package).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn oversized_description_is_rejected_instead_of_truncated() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        file.as_file().set_len(TEXT_MAX).unwrap();
+        assert_eq!(read_text(file.path()).unwrap().len() as u64, TEXT_MAX);
+        file.as_file().set_len(TEXT_MAX + 1).unwrap();
+        assert!(read_text(file.path()).unwrap_err().to_string().contains("longer than 1048576 bytes"));
+    }
 }

@@ -10,7 +10,7 @@ use std::path::Path;
 use std::time::Duration;
 use tokio::sync::OnceCell;
 
-/// Maximum number of bytes read from the file.
+/// The maximum size of the file in bytes. A longer file is rejected, because a truncated one could lack an outlet.
 const FILE_BYTES_MAX: u64 = 16 << 10;
 
 pub(crate) fn read_device(path: &Path, agent_dir: &Path) -> Result<Device, FenceError> {
@@ -28,7 +28,10 @@ pub(crate) fn read_device(path: &Path, agent_dir: &Path) -> Result<Device, Fence
         ));
     }
     let mut text = String::new();
-    file.take(FILE_BYTES_MAX).read_to_string(&mut text).map_err(read_error)?;
+    file.take(FILE_BYTES_MAX + 1).read_to_string(&mut text).map_err(read_error)?;
+    if text.len() as u64 > FILE_BYTES_MAX {
+        return Err(file_error(format!("the file is longer than {FILE_BYTES_MAX} bytes; shorten it")));
+    }
     Ok(Device { modified: metadata.modified().ok(), ..parse(&text, agent_dir).map_err(file_error)? })
 }
 
@@ -93,4 +96,18 @@ fn parse_number(name: &str, value: &str, range: RangeInclusive<u32>) -> Result<u
     number.ok_or_else(|| {
         format!("`{}` must be a number from {} to {}", name.trim(), range.start(), range.end())
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io::Write as _;
+
+    #[test]
+    fn oversized_file_is_rejected_instead_of_losing_its_second_outlet() {
+        let mut file = tempfile::NamedTempFile::new().unwrap();
+        write!(file, "agent=fence_a\n#{}\nagent=fence_b\n", "-".repeat(16 << 10)).unwrap();
+        let error = read_device(file.path(), Path::new("/usr/sbin")).err().unwrap();
+        assert!(error.to_string().contains("longer than 16384 bytes"), "{error}");
+    }
 }
