@@ -91,7 +91,7 @@ fn run_tests(tier: Tier, args: &[&str], mut variables: Variables) -> Result<(), 
 
 fn runner() -> Vec<&'static str> {
     if !cargo::has_subcommand("nextest") {
-        return vec!["test", "--lib", "--bins", "--tests", "--no-fail-fast", "--config", BUILD_CONFIG];
+        return vec!["test", "--no-fail-fast", "--config", BUILD_CONFIG];
     }
     let mut runner = vec!["nextest", "run", "--no-fail-fast", "--config", BUILD_CONFIG];
     if std::thread::available_parallelism().is_ok_and(|count| count.get() == 2) {

@@ -1,7 +1,9 @@
-//! All integration tests of `xtask`, in one binary: each more would be linked and loaded by itself.
+//! All integration tests of `xtask` in one binary, to avoid linking several.
 
 mod common;
 mod edges;
 mod licences;
+mod links;
 mod packaging;
 mod tidy;
+mod vocabulary;
