@@ -20,16 +20,12 @@ const LONG_FUNCTION_LINES_MAX: usize = 100;
 
 /// Functions that are still longer than [`FUNCTION_LINES_MAX`]: the name of the file without its directory, and the
 /// function. Entries are only removed.
-const LONG_FUNCTIONS: [(&str, &str); 9] = [
-    ("alarms.rs", "alarms"),
-    ("bundles.rs", "offer"),
-    ("baseline_changes.rs", "check_signed_with"),
-    ("links.rs", "once"),
-    ("machine.rs", "decide"),
-    ("running.rs", "carry_out"),
-    ("standing.rs", "describe"),
-    ("within.rs", "down"),
-    ("within.rs", "up"),
+const LONG_FUNCTIONS: [(&str, &str); 5] = [
+    ("links.rs", "call_endpoint"),
+    ("machine.rs", "apply_command"),
+    ("running.rs", "apply_effect"),
+    ("within.rs", "add_start_steps"),
+    ("within.rs", "add_stop_steps"),
 ];
 
 /// Markers of unfinished work. Assembled at run time, so that this file does not contain them.
@@ -148,7 +144,7 @@ fn no_markers_of_unfinished_work() {
 }
 
 /// Whether the word occurs on its own, not as part of a longer word.
-fn has_word(line: &str, word: &str) -> bool {
+pub(crate) fn has_word(line: &str, word: &str) -> bool {
     let in_word = |char: Option<char>| char.is_some_and(char::is_alphanumeric);
     line.match_indices(word).any(|(at, _)| {
         let before = line[..at].chars().next_back();

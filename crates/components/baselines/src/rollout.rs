@@ -101,10 +101,8 @@ pub fn decide_next(
         // A node in maintenance mode runs no groups, so taking it out of service is always safe.
         Some((_, other)) if !member.maintenance => {
             let state = if other.up { "is drained" } else { "is down" };
-            RolloutDecision::Wait(format!(
-                "{} cannot be taken out of service while {} {state}",
-                member.name, other.name
-            ))
+            let (name, other) = (&member.name, &other.name);
+            RolloutDecision::Wait(format!("{name} cannot be taken out of service while {other} {state}"))
         }
         _ => RolloutDecision::Begin(id),
     }

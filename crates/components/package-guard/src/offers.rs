@@ -33,11 +33,8 @@ pub fn from_changes(baseline: &Baseline, changes: &[Change], root: &Path) -> (Ve
     let links = RootLinks::read(root);
     let wanted: BTreeMap<PathBuf, &AbsolutePath> =
         baseline.components.keys().map(|path| (links.resolve(path.as_path()), path)).collect();
-    let names: BTreeSet<&str> = baseline
-        .components
-        .values()
-        .filter_map(|entry| Some(entry.package.as_ref()?.name.as_str()))
-        .collect();
+    let packages = baseline.components.values().filter_map(|entry| entry.package.as_ref());
+    let names: BTreeSet<&str> = packages.map(|package| package.name.as_str()).collect();
     // Most packages are not in the baseline, so every baseline file is foreign to them.
     let all: BTreeSet<PathBuf> = wanted.keys().cloned().collect();
     // The dpkg database is read on first use.

@@ -215,15 +215,27 @@ pub fn bound<'s>(
         if is_outdated { Requirement { gap: Some(GateGap::Outdated), ..demand } } else { demand }
     });
     let demands: Vec<Requirement> = demands.collect();
-    let mut bound = bound_for_node(settings, means, demands.iter().cloned());
-    for (resource, demand) in bound.resources.iter_mut().zip(&demands) {
-        let remedy = remedy_for_instance(state, means, group, demand);
-        resource.remedies.splice(..0, remedy.filter(|_| resource.wait > Wait::For(Duration::ZERO)));
-    }
+    let bound = bound_with_remedies(settings, state, means, group, &demands);
     match record.and_then(|record| record.restart_grace_of(owner, copy.generation)) {
         Some(_) => bound.with_restart_grace(RestartGrace::PERIOD),
         None => bound,
     }
+}
+
+/// The bound for the requirements of an instance, with the remedies that are specific to the instance listed first.
+fn bound_with_remedies(
+    settings: &Settings,
+    state: &ClusterState,
+    means: &NodeMeans,
+    group: &GroupName,
+    demands: &[Requirement],
+) -> Bound {
+    let mut bound = bound_for_node(settings, means, demands.iter().cloned());
+    for (resource, demand) in bound.resources.iter_mut().zip(demands) {
+        let remedy = remedy_for_instance(state, means, group, demand);
+        resource.remedies.splice(..0, remedy.filter(|_| resource.wait > Wait::For(Duration::ZERO)));
+    }
+    bound
 }
 
 /// The action that gives a running instance the protection that a newly started one would have.

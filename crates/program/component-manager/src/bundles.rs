@@ -80,24 +80,9 @@ impl Read for BodyReader {
 pub async fn receive_bundle(
     node: &Node,
     actor: &Actor,
-    mut body: impl Stream<Item = io::Result<Bytes>> + Unpin,
+    body: impl Stream<Item = io::Result<Bytes>> + Unpin,
 ) -> Result<BundleInfo, RequestError> {
-    let (sender, receiver) = channel(4);
-    let here = node.clone();
-    let taken = scheduling::run_at_normal_priority(move || {
-        store_bundle(&here, BodyReader { chunks: receiver, chunk: Bytes::new() })
-    });
-    let mut is_receiving = true;
-    // Clients read the response only after sending the whole body, so a rejected bundle is drained and discarded.
-    while let Some(piece) = body.next().await {
-        let is_error = piece.is_err();
-        is_receiving = is_receiving && sender.send(piece).await.is_ok();
-        if is_error {
-            break;
-        }
-    }
-    drop(sender);
-    let taken = taken.await.map_err(|error| conflict(format!("internal error: {error}")))??;
+    let taken = store_upload(node, body).await?;
     let schemes: BTreeSet<PackageScheme> = package_schemes(&taken.bundle).collect();
     if !schemes.is_empty() {
         provision_all_nodes(node, &Provision { schemes, ..Provision::default() }).await?;
@@ -116,16 +101,13 @@ pub async fn receive_bundle(
     let StoredBundle { signed, bundle, signers, .. } = taken;
     let signature =
         |entry: BaselineSignature| SignatureInfo { signer: entry.signer, signature: entry.signature };
+    let packages = bundle.packages.iter().map(|bundled| &bundled.package);
     Ok(BundleInfo {
         name: bundle.name,
         version: bundle.version,
         reason: bundle.reason,
         files: bundle.files.len() as u64,
-        packages: bundle
-            .packages
-            .iter()
-            .map(|bundled| format!("{} {}", bundled.package.name, bundled.package.version))
-            .collect(),
+        packages: packages.map(|package| format!("{} {}", package.name, package.version)).collect(),
         signers: signers.into_iter().collect(),
         signed: SignedText {
             text: signed.text,
@@ -141,6 +123,29 @@ pub async fn receive_bundle(
             signers: may_sign.into_keys().collect(),
         },
     })
+}
+
+/// Streams a request body to [`store_bundle`], which runs on another thread.
+async fn store_upload(
+    node: &Node,
+    mut body: impl Stream<Item = io::Result<Bytes>> + Unpin,
+) -> Result<StoredBundle, RequestError> {
+    let (sender, receiver) = channel(4);
+    let here = node.clone();
+    let taken = scheduling::run_at_normal_priority(move || {
+        store_bundle(&here, BodyReader { chunks: receiver, chunk: Bytes::new() })
+    });
+    let mut is_receiving = true;
+    // Clients read the response only after sending the whole body, so a rejected bundle is drained and discarded.
+    while let Some(piece) = body.next().await {
+        let is_error = piece.is_err();
+        is_receiving = is_receiving && sender.send(piece).await.is_ok();
+        if is_error {
+            break;
+        }
+    }
+    drop(sender);
+    taken.await.map_err(|error| conflict(format!("internal error: {error}")))?
 }
 
 /// A bundle whose contents are in the local file store.

@@ -77,19 +77,11 @@ fn parse_statement(words: &[&str], line: u32) -> Option<(&'static str, Element)>
             ("resources", with_clauses(with_agent(named("template", id), agent), rest)?)
         }
         [kind @ ("group" | "clone" | "ms" | "master"), id, ref rest @ ..] => {
-            let (members, rest) = rest.split_at(
-                rest.iter()
-                    .position(|word| CLAUSE_KEYWORDS.contains(word) || word.contains('='))
-                    .unwrap_or(rest.len()),
-            );
+            let end = rest.iter().position(|word| CLAUSE_KEYWORDS.contains(word) || word.contains('='));
+            let (members, rest) = rest.split_at(end.unwrap_or(rest.len()));
             let children = members.iter().map(|member| named("reference", member)).collect();
-            (
-                "resources",
-                with_clauses(
-                    Element { children, ..named(if kind == "ms" { "master" } else { kind }, id) },
-                    rest,
-                )?,
-            )
+            let kind = if kind == "ms" { "master" } else { kind };
+            ("resources", with_clauses(Element { children, ..named(kind, id) }, rest)?)
         }
         ["property", ref rest @ ..] => ("crm_config", parse_pair_set("cluster_property_set", rest, line)?),
         ["rsc_defaults", ref rest @ ..] => ("rsc_defaults", parse_pair_set("meta_attributes", rest, line)?),
@@ -104,13 +96,10 @@ fn parse_statement(words: &[&str], line: u32) -> Option<(&'static str, Element)>
             ("constraints", constraints::parse_relation(named("rsc_order", id), rest)?)
         }
         ["rsc_ticket", id, ..] => ("constraints", named("rsc_ticket", id)),
-        ["tag", id, ref rest @ ..] => (
-            "tags",
-            Element {
-                children: rest.iter().map(|member| named("obj_ref", member)).collect(),
-                ..named("tag", id)
-            },
-        ),
+        ["tag", id, ref rest @ ..] => {
+            let children = rest.iter().map(|member| named("obj_ref", member)).collect();
+            ("tags", Element { children, ..named("tag", id) })
+        }
         ["bundle", id, ..] => ("resources", named("bundle", id)),
         ["alert", id, ..] => ("alerts", named("alert", id)),
         ["role" | "acl_target" | "acl_group" | "user", id, ..] => ("acls", named("acl", id)),

@@ -67,16 +67,16 @@ pub(crate) async fn supervise(membership: Arc<ClusterMembership>) {
         engine.run_witness_election().await;
         if compacted_at.elapsed() > COMPACTION_INTERVAL {
             compacted_at = Instant::now();
-            let nodes: Vec<NodeId> = membership
-                .member_directory
-                .members()
-                .iter()
-                .filter(|member| !member.witness)
-                .map(|member| member.id)
-                .collect();
+            let nodes = data_nodes(&membership);
             engine.compact_witness_log(&nodes).await;
         }
     }
+}
+
+/// The members that are not witnesses.
+fn data_nodes(membership: &ClusterMembership) -> Vec<NodeId> {
+    let members = membership.member_directory.members();
+    members.iter().filter(|member| !member.witness).map(|member| member.id).collect()
 }
 
 fn log_if_changed(membership: &ClusterMembership, last_reported: &mut String, problem: String) {

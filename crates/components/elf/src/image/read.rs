@@ -84,9 +84,7 @@ fn parse_image<Elf: FileHeader<Endian = Endianness>>(
     let value = |wanted| entries.iter().rev().find(|(tag, _)| *tag == wanted).map(|(_, value)| *value);
     let at = |tag| value(tag).and_then(|address| memory.from(address));
     let strings = at(elf::DT_STRTAB).ok_or("its table of names is not in it: it may be cut off")?;
-    let length = value(elf::DT_STRSZ).and_then(|size| usize::try_from(size).ok()).unwrap_or(0);
-    let strings = strings.get(..length).ok_or("its table of names is longer than the file")?;
-    let strings = Strings(StringTable::new(strings, 0, u64::try_from(length).unwrap_or(0)));
+    let strings = string_table(strings, value(elf::DT_STRSZ))?;
     let string_of = |wanted| value(wanted).and_then(|offset| strings.at(offset));
     let needed = entries.iter().filter(|(tag, _)| *tag == elf::DT_NEEDED).take(NEEDED_MAX);
     let needed = needed.map(|(_, offset)| strings.at(*offset).ok_or("the name of a library is not in it"));
@@ -103,10 +101,9 @@ fn parse_image<Elf: FileHeader<Endian = Endianness>>(
         undefined: Vec::new(),
         defined: std::collections::HashMap::new(),
     };
-    let distance = value(elf::DT_STRTAB).zip(value(elf::DT_SYMTAB)).and_then(|(a, b)| a.checked_sub(b));
     let tables = Tables {
         symbols: at(elf::DT_SYMTAB).ok_or("its table of symbols is not in it: it may be cut off")?,
-        to_strings: distance,
+        to_strings: value(elf::DT_STRTAB).zip(value(elf::DT_SYMTAB)).and_then(|(a, b)| a.checked_sub(b)),
         hash: at(elf::DT_HASH),
         gnu_hash: at(elf::DT_GNU_HASH),
         versym: at(elf::DT_VERSYM),
@@ -116,6 +113,13 @@ fn parse_image<Elf: FileHeader<Endian = Endianness>>(
     };
     symbols::read::<Elf>(&mut image, &tables, endian)?;
     Ok(image)
+}
+
+/// The string table at the start of `bytes`. `size` is the value of `DT_STRSZ`.
+fn string_table(bytes: &[u8], size: Option<u64>) -> Result<Strings<'_>, String> {
+    let length = size.and_then(|size| usize::try_from(size).ok()).unwrap_or(0);
+    let strings = bytes.get(..length).ok_or("its table of names is longer than the file")?;
+    Ok(Strings(StringTable::new(strings, 0, u64::try_from(length).unwrap_or(0))))
 }
 
 /// Returns the path in `PT_INTERP`.

@@ -96,23 +96,29 @@ impl Runner {
         resource.text.clear();
         if is_open {
             // Write the gates before the start, because a resource that is new in a running group needs its gate too.
-            if let Some((ownership, until)) =
-                self.holder.extend_deadlines(clock.boot).into_iter().find(|(other, _)| other == ownership)
-            {
-                let local = self.local_group(&ownership.group)?;
-                let (targets, up) = (local.gate_targets(), local.addresses_up());
-                self.effects.push(Effect::ExtendDeadline {
-                    group: ownership.group,
-                    targets,
-                    addresses_up: up,
-                    until,
-                });
-            }
+            self.extend_group_deadline(clock, ownership)?;
             self.start_or_probe(&ownership.group, name);
         } else {
             self.local_group(&ownership.group)?.pending_starts.push(name.clone());
         }
         self.mark_changed(&ownership.group);
+        Ok(())
+    }
+
+    /// Extends the deadline of an open group, which writes the gates of all its resources.
+    fn extend_group_deadline(&mut self, clock: Clock, ownership: &GroupGeneration) -> Result<(), OrderError> {
+        if let Some((ownership, until)) =
+            self.holder.extend_deadlines(clock.boot).into_iter().find(|(other, _)| other == ownership)
+        {
+            let local = self.local_group(&ownership.group)?;
+            let (targets, up) = (local.gate_targets(), local.addresses_up());
+            self.effects.push(Effect::ExtendDeadline {
+                group: ownership.group,
+                targets,
+                addresses_up: up,
+                until,
+            });
+        }
         Ok(())
     }
 

@@ -112,35 +112,23 @@ impl Runner {
         found_running: bool,
     ) -> Result<bool, OrderError> {
         let local = self.local_group(&ownership.group)?;
+        let current = ownership.generation;
         match local.opened {
             Some(OpenOwnership { generation, phase: Phase::Open })
-                if generation == ownership.generation && local.may_run() =>
+                if generation == current && local.may_run() =>
             {
                 Ok(true)
             }
-            Some(OpenOwnership { generation, phase: Phase::Opening })
-                if generation == ownership.generation =>
-            {
-                Ok(false)
-            }
-            Some(OpenOwnership { generation, phase })
-                if generation != ownership.generation || phase != Phase::Open =>
-            {
-                Err(OrderError::InvalidState(format!(
-                    "group {} is being stopped on this node",
-                    ownership.group
-                )))
+            Some(OpenOwnership { generation, phase: Phase::Opening }) if generation == current => Ok(false),
+            Some(OpenOwnership { generation, phase }) if generation != current || phase != Phase::Open => {
+                let group = &ownership.group;
+                Err(OrderError::InvalidState(format!("group {group} is being stopped on this node")))
             }
             // The group is closed, or open with nothing running. An open group is opened again, because its deadline
             // may have passed in the monitors while this process stalled, and an expired deadline cannot be extended.
             opened => {
                 let (targets, stop_order) = (local.gate_targets(), local.stop_order());
-                if !self.protection_matches_record {
-                    return Err(OrderError::InvalidState(
-                        "this node's current gate and watchdog are not recorded in the cluster database yet"
-                            .to_owned(),
-                    ));
-                }
+                self.ensure_protection_recorded()?;
                 if opened.is_none() {
                     self.ensure_not_released(ownership, found_running)?;
                 }
@@ -148,8 +136,7 @@ impl Runner {
                 let local = self.local_group(&ownership.group)?;
                 local.reset_newcomers(found_running);
                 local.is_stop_order_outdated = false;
-                local.opened =
-                    Some(OpenOwnership { generation: ownership.generation, phase: Phase::Opening });
+                local.opened = Some(OpenOwnership { generation: current, phase: Phase::Opening });
                 self.effects.push(Effect::OpenGate {
                     ownership: ownership.clone(),
                     targets,
@@ -161,6 +148,16 @@ impl Runner {
                 Ok(false)
             }
         }
+    }
+
+    fn ensure_protection_recorded(&self) -> Result<(), OrderError> {
+        if !self.protection_matches_record {
+            return Err(OrderError::InvalidState(
+                "this node's current gate and watchdog are not recorded in the cluster database yet"
+                    .to_owned(),
+            ));
+        }
+        Ok(())
     }
 
     /// Rejects a released generation, unless it was inherited from a previous incarnation and still runs.

@@ -2,7 +2,7 @@
 
 use super::{group_view, is_frozen, is_on_available_node, resource_state};
 use crate::plan::{Action, Plan, Step};
-use crate::view::{State, View};
+use crate::view::{GroupView, State, View};
 use model::desired::{AnyOf, ClusterSpec, GroupSpec, ResourceSpec};
 use model::{NodeName, ResourceName};
 use std::collections::BTreeSet;
@@ -137,16 +137,24 @@ fn check_start(
         violation("the node does not own the group");
     }
     if group.policy.clones.is_none() {
-        for instance in known
-            .copies
-            .iter()
-            .filter(|instance| instance.node != step.node && is_on_available_node(view, instance))
-        {
-            for (name, state) in instance.resources.iter().filter(|(_, state)| state.may_run()) {
-                if !before.iter().any(|earlier| ensures_stopped(earlier, group, &instance.node, name, *state))
-                {
-                    violation(&format!("{name} may still be running on {} ({state:?})", instance.node));
-                }
+        check_stopped_elsewhere(view, group, &known, step, before, violation);
+    }
+}
+
+/// Checks that no other available node may still run a resource of the group.
+fn check_stopped_elsewhere(
+    view: &View,
+    group: &GroupSpec,
+    known: &GroupView,
+    step: &Step,
+    before: &[&Step],
+    violation: &mut impl FnMut(&str),
+) {
+    let others = known.copies.iter().filter(|instance| instance.node != step.node);
+    for instance in others.filter(|instance| is_on_available_node(view, instance)) {
+        for (name, state) in instance.resources.iter().filter(|(_, state)| state.may_run()) {
+            if !before.iter().any(|earlier| ensures_stopped(earlier, group, &instance.node, name, *state)) {
+                violation(&format!("{name} may still be running on {} ({state:?})", instance.node));
             }
         }
     }
@@ -204,29 +212,23 @@ fn check_never_with(
             let same = |node: &NodeName| {
                 node == place || (by_domain && domain(node).is_some() && domain(node) == domain(place))
             };
-            for instance in group_view(view, other)
-                .copies
-                .iter()
-                .filter(|instance| same(&instance.node) && is_on_available_node(view, instance))
-            {
+            let known = group_view(view, other);
+            let nearby = known.copies.iter().filter(|instance| same(&instance.node));
+            for instance in nearby.filter(|instance| is_on_available_node(view, instance)) {
+                let node = &instance.node;
                 let only_primary = target.primary && target.group == *other;
                 let is_vacated = |resource: &ResourceName, state: State| {
                     let stops = |done: &&Step| {
-                        ensures_stopped(done, other_spec, &instance.node, resource, state)
-                            || step_matches(done, Action::Migrate, other_spec, &instance.node, Some(resource))
+                        ensures_stopped(done, other_spec, node, resource, state)
+                            || step_matches(done, Action::Migrate, other_spec, node, Some(resource))
                     };
-                    let demotes =
-                        |done: &&Step| step_matches(done, Action::Demote, other_spec, &instance.node, None);
+                    let demotes = |done: &&Step| step_matches(done, Action::Demote, other_spec, node, None);
                     before.iter().any(|done| stops(done) || (only_primary && demotes(done)))
                 };
                 let runs = instance.resources.iter().filter(|(_, state)| state.may_run());
-                for (name, _) in runs
-                    .filter(|(name, state)| (!only_primary || instance.primary) && !is_vacated(name, **state))
-                {
-                    violation(&format!(
-                        "{other}/{name} may still be running on {} (never_with)",
-                        instance.node
-                    ));
+                let conflicts = !only_primary || instance.primary;
+                for (name, _) in runs.filter(|(name, state)| conflicts && !is_vacated(name, **state)) {
+                    violation(&format!("{other}/{name} may still be running on {node} (never_with)"));
                 }
             }
         }

@@ -151,11 +151,9 @@ fn build_group<'a>(
     old_defaults: bool,
 ) -> Group<'a> {
     let policy = &spec.policy;
-    let copies = build_instances(names, spec, view);
-    let near = policy
-        .near
-        .iter()
-        .filter_map(|(to, score)| Some((names.resolve_target(to)?, *score, SeparationScope::Node)));
+    let near = policy.near.iter();
+    let near =
+        near.filter_map(|(to, score)| Some((names.resolve_target(to)?, *score, SeparationScope::Node)));
     let avoided = spec.anti_affinity.iter().filter_map(|name| names.group(name));
     let avoided =
         avoided.map(|group| (GroupTarget { group, primary: false }, ANTI_AFFINITY_SCORE, policy.apart_by));
@@ -185,7 +183,7 @@ fn build_group<'a>(
         move_target: view.asked.as_ref().and_then(|node| names.nodes.get(node).copied()),
         frozen: None,
         failover_limit: policy.failovers.map(with_default_window),
-        instances: copies,
+        instances: build_instances(names, spec, view),
     };
     group.frozen = freeze_reason(problem, &group);
     if group.instances.iter().any(|instance| is_unknown(problem, instance)) {

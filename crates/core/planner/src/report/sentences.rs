@@ -169,12 +169,8 @@ fn describe_exclusions(problem: &Problem<'_>, placement: &Placement, ix: GroupIx
     });
     let barred: Vec<(NodeIx, &Exclusion)> = barred.collect();
     let describe = |(node, exclusion): &(NodeIx, &Exclusion)| {
-        obstacle::with_remedy(
-            problem,
-            ix,
-            exclusion,
-            obstacle::describe_exclusion(problem, ix, *node, exclusion),
-        )
+        let text = obstacle::describe_exclusion(problem, ix, *node, exclusion);
+        obstacle::with_remedy(problem, ix, exclusion, text)
     };
     let required = barred.iter().find_map(|(_, exclusion)| match exclusion {
         Exclusion::RunsWith(other) => Some(*other),
@@ -199,11 +195,8 @@ fn describe_exclusions(problem: &Problem<'_>, placement: &Placement, ix: GroupIx
             format!("no node can run the group; {}", few.iter().map(describe).collect::<Vec<_>>().join("; "))
         }
         many => {
-            let was = problem.groups[ix]
-                .instances
-                .iter()
-                .find(|instance| instance.is_present())
-                .map(|instance| instance.node);
+            let present = problem.groups[ix].instances.iter().find(|instance| instance.is_present());
+            let was = present.map(|instance| instance.node);
             let first = many.iter().find(|(node, _)| Some(*node) == was).or(many.first());
             let first = first.map(describe).unwrap_or_default();
             let name = problem.groups[ix].name();

@@ -206,6 +206,27 @@ fn change_rules(
         let new = Floor { version: floor.version.clone(), scheme, reason: reason.clone() };
         baseline.floors.insert(floor.package.clone(), new);
     }
+    change_order(baseline, request)?;
+    let node = match &request.waive_on {
+        Some(name) => Some(name.parse::<NodeName>().map_err(|error| conflict(error.to_string()))?),
+        None => None,
+    };
+    for path in &request.waive {
+        let path =
+            path.parse().map_err(|error: model::address::ParseAddressError| conflict(error.to_string()))?;
+        baseline.waivers.push(Waiver {
+            path,
+            content: None,
+            node: node.clone(),
+            until,
+            reason: reason.clone(),
+        });
+    }
+    Ok(())
+}
+
+/// Drops and adds the ordering rules of a request.
+fn change_order(baseline: &mut Baseline, request: &BaselineDraftRequest) -> Result<(), RequestError> {
     let rule = |order: &api::OrderInfo| OrderRule { first: order.first.clone(), then: order.then.clone() };
     let dropped: Vec<OrderRule> = request.drop_order.iter().map(rule).collect();
     baseline.order.retain(|rule| !dropped.contains(rule));
@@ -221,21 +242,6 @@ fn change_rules(
         if !baseline.order.contains(&rule) {
             baseline.order.push(rule);
         }
-    }
-    let node = match &request.waive_on {
-        Some(name) => Some(name.parse::<NodeName>().map_err(|error| conflict(error.to_string()))?),
-        None => None,
-    };
-    for path in &request.waive {
-        let path =
-            path.parse().map_err(|error: model::address::ParseAddressError| conflict(error.to_string()))?;
-        baseline.waivers.push(Waiver {
-            path,
-            content: None,
-            node: node.clone(),
-            until,
-            reason: reason.clone(),
-        });
     }
     Ok(())
 }
@@ -285,10 +291,7 @@ pub(crate) async fn check_signed_with(
     cluster_signs: bool,
     extra_signers: &BTreeSet<String>,
 ) -> Result<(SignedBaseline, Baseline), RequestError> {
-    let read = |signed: &SignedBaseline| {
-        signed.baseline().map_err(|error| conflict(format!("invalid baseline: {error}")))
-    };
-    let baseline = read(&signed)?;
+    let baseline = signed.baseline().map_err(|error| conflict(format!("invalid baseline: {error}")))?;
     let state = node.state();
     let here = state.cluster.as_ref().map(|cluster| cluster.id);
     if here != Some(baseline.cluster) {

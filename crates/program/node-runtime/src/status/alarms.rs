@@ -23,54 +23,87 @@ pub(super) fn alarms(
     quorum: &Quorum,
     known: &ClusterGroups,
 ) -> Vec<Alarm> {
+    let mut alarms = local_alarms(node, quorum);
+    alarms.extend(member_alarms(node));
+    alarms.extend(crate::running::watchdog::alarms(node));
+    alarms.extend(crate::third_vote::alarms(node));
+    crate::leading::reachability::merge_alarms(&mut alarms, &known.alarms);
+    for group in known.groups.iter().filter(|group| group.state.is_failed_or_partial()) {
+        let about = group.owner.clone().unwrap_or_else(|| node.name().to_string());
+        let failed = group.resources.iter().filter(|resource| resource.state == ResourceState::Failed);
+        let causes = failed.filter_map(|res| Some(format!("; {}: {}", res.name, res.reason.as_ref()?)));
+        let causes: String = causes.collect();
+        let text = format!("group {} is {}: {}{causes}", group.name, group.state, group.reason);
+        alarms.push(Alarm { event: events::GroupFailed::ENTRY.id, node: about, text });
+    }
+    for record in state.nodes.values() {
+        alarms.extend(unusable_type_alarms(record));
+        alarms.extend(component_alarm(record));
+    }
+    alarms.extend(rollout_alarm(state));
+    alarms.extend(crate::leading::fencing::records::alarms(node, state));
+    alarms.extend(crate::running::alarms::unsafe_gates(state, node.name().as_str()));
+    alarms
+}
+
+/// The alarms about this node.
+fn local_alarms(node: &Node, quorum: &Quorum) -> Vec<Alarm> {
     let mut alarms = Vec::new();
-    let mut alarm = |event: u32, about: String, text: String| alarms.push(Alarm { event, node: about, text });
-    let here = node.name().to_string();
-    match &*node.obstacle.borrow() {
-        Obstacle::None => {}
-        Obstacle::Evicted { told_by } => {
-            alarm(events::NotAMember::ENTRY.id, here.clone(), format!("evicted, according to {told_by}"));
-        }
-        Obstacle::Duplicate { text, .. } => {
-            alarm(events::DuplicateIdentityHere::ENTRY.id, here.clone(), text.clone());
-        }
-        Obstacle::Incompatible { told_by, theirs, .. } => {
-            let text = format!("incompatible with {told_by}, which supports protocol {theirs}");
-            alarm(events::VersionIncompatible::ENTRY.id, here.clone(), text);
-        }
-        Obstacle::Unusable { problem, .. } => {
-            alarm(events::DatabaseUnreadable::ENTRY.id, here.clone(), problem.clone());
-        }
-        Obstacle::Diverged { .. } => {
-            alarm(events::DatabaseUnreadable::ENTRY.id, here.clone(), EngineStopReason::Diverged.to_string());
-        }
-        Obstacle::Stopped { problem } => {
-            alarm(events::DatabaseStopped::ENTRY.id, here.clone(), problem.clone());
-        }
+    let mut alarm =
+        |event: u32, text: String| alarms.push(Alarm { event, node: node.name().to_string(), text });
+    if let Some((event, text)) = obstacle_alarm(&node.obstacle.borrow()) {
+        alarm(event, text);
     }
     if node.raft_status().is_some_and(|standing| standing.lost.is_some()) {
-        alarm(events::AcknowledgedChangesLost::ENTRY.id, here.clone(), LOST_CHANGES_TEXT.to_owned());
+        alarm(events::AcknowledgedChangesLost::ENTRY.id, LOST_CHANGES_TEXT.to_owned());
     }
     if let Some(free) =
         disk_space::free_bytes(node.dir.path()).filter(|free| *free < disk_space::NEARLY_FULL_BYTES)
     {
         let text = format!("only {} MiB of disk space is free for {}", free >> 20, node.dir.path().display());
-        alarm(events::DiskNearlyFull::ENTRY.id, here.clone(), text);
+        alarm(events::DiskNearlyFull::ENTRY.id, text);
     }
     if let Some(problem) = node.running.watchdog.problem() {
-        alarm(events::WatchdogNotArmed::ENTRY.id, here.clone(), problem);
+        alarm(events::WatchdogNotArmed::ENTRY.id, problem);
     }
     if node.id().is_some() && quorum.votes > 0 && !quorum.has {
         let counts =
             format!("{} of {} voters are up, {} are needed", quorum.present, quorum.votes, quorum.needed);
         let text =
             quorum.obstacle().map_or_else(|| counts.clone(), |obstacle| format!("{counts}. {obstacle}"));
-        alarm(events::QuorumLost::ENTRY.id, here, text);
+        alarm(events::QuorumLost::ENTRY.id, text);
     }
     if let Some(problem) = node.tiebreaker.problem() {
         let text = format!("the tiebreaker is unreliable: {problem}");
-        alarm(events::ThirdVoteUnusable::ENTRY.id, node.name().to_string(), text);
+        alarm(events::ThirdVoteUnusable::ENTRY.id, text);
     }
+    alarms
+}
+
+/// The event ID and the text of the alarm for an obstacle.
+fn obstacle_alarm(obstacle: &Obstacle) -> Option<(u32, String)> {
+    Some(match obstacle {
+        Obstacle::None => return None,
+        Obstacle::Evicted { told_by } => {
+            (events::NotAMember::ENTRY.id, format!("evicted, according to {told_by}"))
+        }
+        Obstacle::Duplicate { text, .. } => (events::DuplicateIdentityHere::ENTRY.id, text.clone()),
+        Obstacle::Incompatible { told_by, theirs, .. } => {
+            let text = format!("incompatible with {told_by}, which supports protocol {theirs}");
+            (events::VersionIncompatible::ENTRY.id, text)
+        }
+        Obstacle::Unusable { problem, .. } => (events::DatabaseUnreadable::ENTRY.id, problem.clone()),
+        Obstacle::Diverged { .. } => {
+            (events::DatabaseUnreadable::ENTRY.id, EngineStopReason::Diverged.to_string())
+        }
+        Obstacle::Stopped { problem } => (events::DatabaseStopped::ENTRY.id, problem.clone()),
+    })
+}
+
+/// The alarms about the fence devices, heartbeats and clocks of members.
+fn member_alarms(node: &Node) -> Vec<Alarm> {
+    let mut alarms = Vec::new();
+    let mut alarm = |event: u32, about: String, text: String| alarms.push(Alarm { event, node: about, text });
     for (of, problem) in node.leading.fences.unusable() {
         let text = format!("the fence device check failed: {problem}");
         alarm(events::FenceDeviceUnusable::ENTRY.id, of.to_string(), text);
@@ -97,24 +130,6 @@ pub(super) fn alarms(
             alarm(events::ClockDiffers::ENTRY.id, name.clone(), text);
         }
     }
-    alarms.extend(crate::running::watchdog::alarms(node));
-    alarms.extend(crate::third_vote::alarms(node));
-    crate::leading::reachability::merge_alarms(&mut alarms, &known.alarms);
-    for group in known.groups.iter().filter(|group| group.state.is_failed_or_partial()) {
-        let about = group.owner.clone().unwrap_or_else(|| node.name().to_string());
-        let failed = group.resources.iter().filter(|resource| resource.state == ResourceState::Failed);
-        let causes = failed.filter_map(|res| Some(format!("; {}: {}", res.name, res.reason.as_ref()?)));
-        let causes: String = causes.collect();
-        let text = format!("group {} is {}: {}{causes}", group.name, group.state, group.reason);
-        alarms.push(Alarm { event: events::GroupFailed::ENTRY.id, node: about, text });
-    }
-    for record in state.nodes.values() {
-        alarms.extend(unusable_type_alarms(record));
-        alarms.extend(component_alarm(record));
-    }
-    alarms.extend(rollout_alarm(state));
-    alarms.extend(crate::leading::fencing::records::alarms(node, state));
-    alarms.extend(crate::running::alarms::unsafe_gates(state, node.name().as_str()));
     alarms
 }
 

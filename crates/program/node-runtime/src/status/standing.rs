@@ -22,52 +22,20 @@ pub fn unavailable_reason(node: &Node) -> (String, Option<String>) {
 }
 
 fn describe(node: &Node, quorum: &Quorum) -> (Phase, String, Option<String>) {
-    let command = |text: &str| Some(text.to_owned());
     let Some(identity) = node.identity.borrow().clone() else {
         if let Obstacle::Unusable { problem, next } = &*node.obstacle.borrow() {
             return (Phase::DatabaseUnusable, problem.clone(), Some(next.clone()));
         }
         let next = "steadfast init --name CLUSTER, or: steadfast join ADDRESS --token -";
-        return (Phase::NoCluster, "this node is not a member of a cluster yet".to_owned(), command(next));
+        return (
+            Phase::NoCluster,
+            "this node is not a member of a cluster yet".to_owned(),
+            Some(next.to_owned()),
+        );
     };
     let cluster = &identity.cluster_name;
-    match &*node.obstacle.borrow() {
-        Obstacle::Evicted { told_by } => {
-            let text = format!("this node was evicted from cluster {cluster}, according to {told_by}");
-            let next = "on a member: steadfast token create; on this node: steadfast join ADDRESS --token -";
-            return (Phase::Evicted, text, command(next));
-        }
-        Obstacle::Duplicate { told_by, text, .. } => {
-            let text = format!("this daemon was rejected by {told_by}: {text}");
-            let next = "stop this daemon, or give it another name and data directory";
-            return (Phase::Duplicate, text, command(next));
-        }
-        Obstacle::Incompatible { told_by, theirs, software } => {
-            let ours = model::stored::PROTOCOL;
-            let text = format!(
-                "incompatible versions: {told_by} ({software}) supports protocol {theirs}, this node supports {ours}"
-            );
-            return (
-                Phase::Incompatible,
-                text,
-                command("install the cluster's version of Steadfast on this node"),
-            );
-        }
-        Obstacle::Unusable { problem, next } => {
-            return (Phase::DatabaseUnusable, problem.clone(), Some(next.clone()));
-        }
-        Obstacle::Diverged { next } => {
-            let text =
-                format!("the cluster database on this node is unusable: {}", EngineStopReason::Diverged);
-            return (Phase::DatabaseUnusable, text, Some(next.clone()));
-        }
-        Obstacle::Stopped { problem } => {
-            let text = format!(
-                "the cluster database has stopped: {problem}; it restarts automatically when possible"
-            );
-            return (Phase::DatabaseUnusable, text, command("free space on the disk of `data_dir`"));
-        }
-        Obstacle::None => {}
+    if let Some(description) = describe_obstacle(&node.obstacle.borrow(), cluster) {
+        return description;
     }
     let state = node.state();
     let confirmed = state.nodes.get(&identity.node).is_some_and(|record| record.confirmed);
@@ -82,6 +50,45 @@ fn describe(node: &Node, quorum: &Quorum) -> (Phase, String, Option<String>) {
         return (Phase::Member, text, None);
     }
     describe_waiting(node, quorum, cluster)
+}
+
+/// The phase, its description and the next command for a member with an obstacle.
+fn describe_obstacle(obstacle: &Obstacle, cluster: &ClusterName) -> Option<(Phase, String, Option<String>)> {
+    let command = |text: &str| Some(text.to_owned());
+    Some(match obstacle {
+        Obstacle::Evicted { told_by } => {
+            let text = format!("this node was evicted from cluster {cluster}, according to {told_by}");
+            let next = "on a member: steadfast token create; on this node: steadfast join ADDRESS --token -";
+            (Phase::Evicted, text, command(next))
+        }
+        Obstacle::Duplicate { told_by, text, .. } => {
+            let text = format!("this daemon was rejected by {told_by}: {text}");
+            let next = "stop this daemon, or give it another name and data directory";
+            (Phase::Duplicate, text, command(next))
+        }
+        Obstacle::Incompatible { told_by, theirs, software } => {
+            let ours = model::stored::PROTOCOL;
+            let text = format!(
+                "incompatible versions: {told_by} ({software}) supports protocol {theirs}, this node supports {ours}"
+            );
+            (Phase::Incompatible, text, command("install the cluster's version of Steadfast on this node"))
+        }
+        Obstacle::Unusable { problem, next } => {
+            (Phase::DatabaseUnusable, problem.clone(), Some(next.clone()))
+        }
+        Obstacle::Diverged { next } => {
+            let text =
+                format!("the cluster database on this node is unusable: {}", EngineStopReason::Diverged);
+            (Phase::DatabaseUnusable, text, Some(next.clone()))
+        }
+        Obstacle::Stopped { problem } => {
+            let text = format!(
+                "the cluster database has stopped: {problem}; it restarts automatically when possible"
+            );
+            (Phase::DatabaseUnusable, text, command("free space on the disk of `data_dir`"))
+        }
+        Obstacle::None => return None,
+    })
 }
 
 /// The status of a member that has no obstacle but is not operational yet.

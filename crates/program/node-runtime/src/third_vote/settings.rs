@@ -7,7 +7,7 @@ use crate::leading::fencing::{STORAGE_ONLY, devices};
 use crate::node::Node;
 use api::{Problem, ProblemKind, TiebreakerRequest, TiebreakerStatus};
 use model::stored::{Actor, ClusterState, Command, VotePlace};
-use model::{NodeName, Revision};
+use model::{NodeId, NodeName, Revision};
 use node_data::clock;
 use peer_network::paths;
 use serde::{Deserialize, Serialize};
@@ -62,21 +62,7 @@ pub async fn set(
             absent.push(other.name.to_string());
             continue;
         }
-        let tried = node
-            .call_json::<MeasuredLatency>(
-                other.id,
-                paths::TRY_VOTE_PLACE,
-                &place,
-                TRIAL_TIMEOUT + ACCESS_TIMEOUT,
-            )
-            .await;
-        let tried = tried.map_err(|error| {
-            conflict(format!(
-                "{} cannot be the tiebreaker; the test on {} failed: {error}",
-                place.at, other.name
-            ))
-            .next("when all nodes can reach it: steadfast quorum set PLACE")
-        })?;
+        let tried = measure_latency_on(node, other.id, &other.name, &place).await?;
         require_low_latency(node, &state, &place, tried, &other.name)?;
         if tried.median_ms > slowest.0.median_ms {
             slowest = (tried, other.name);
@@ -91,6 +77,20 @@ pub async fn set(
     }
     let written = node.write(actor, Command::SetVotePlace { place }).await?;
     Ok((written.revision, text))
+}
+
+/// Asks another node to test a location.
+async fn measure_latency_on(
+    node: &Node,
+    id: NodeId,
+    name: &NodeName,
+    place: &VotePlace,
+) -> Result<MeasuredLatency, Problem> {
+    let timeout = TRIAL_TIMEOUT + ACCESS_TIMEOUT;
+    node.call_json(id, paths::TRY_VOTE_PLACE, place, timeout).await.map_err(|error| {
+        conflict(format!("{} cannot be the tiebreaker; the test on {name} failed: {error}", place.at))
+            .next("when all nodes can reach it: steadfast quorum set PLACE")
+    })
 }
 
 /// Makes the fence devices the tiebreaker, if they pass a check.

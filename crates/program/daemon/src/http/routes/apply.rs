@@ -39,29 +39,14 @@ pub async fn apply(
         let (state, here, text) = (state.clone(), cluster.name.clone(), request.text.clone());
         run_off_thread(move || Comparison::new(&state, &here, &agents, parsed, &text, view)).await?
     };
-    let Comparison {
-        cluster: given,
-        spec: asked,
-        changed,
-        cluster_diagnostics: against,
-        warnings,
-        diff,
-        interrupts,
-        forecast,
-    } = compared;
+    let Comparison { cluster, spec, changed, cluster_diagnostics: against, forecast, .. } = compared;
     if against.iter().any(|found| found.severity == Severity::Error) {
         return Err(reject_invalid(&node, &actor, &request, &against).into());
     }
-    let warnings = warnings.iter().chain(&against).map(diagnostic_to_api).collect();
+    let warnings = compared.warnings.iter().chain(&against).map(diagnostic_to_api).collect();
     let expected = request.if_revision.map(Revision);
-    // The local state may lag. It can show that the revision has moved, but only the write itself can confirm that it
-    // has not.
     let writes = changed && !request.dry_run;
-    let moved = |expected: &Revision| match writes {
-        true => *expected < state.requested,
-        false => !state.unchanged_since(*expected),
-    };
-    if let Some(expected) = expected.filter(moved) {
+    if let Some(expected) = expected.filter(|expected| has_revision_moved(&state, *expected, writes)) {
         let moved = Rejection::RevisionMoved { expected, current: state.revision };
         return Err(node_runtime::problems::rejected(&moved).into());
     }
@@ -69,23 +54,21 @@ pub async fn apply(
     if writes {
         // The diff refers to the state that was read above. If the state has changed since, the write applies to the
         // later revision, unless the caller has set `if_revision`.
-        let command =
-            Command::Configure { cluster: given, spec: asked, text: request.text, if_revision: expected };
+        let command = Command::Configure { cluster, spec, text: request.text, if_revision: expected };
         revision = node.write(actor, command).await?.revision;
     }
     let takeovers =
         forecast.iter().filter_map(|(name, group)| to_api::expected_takeover(name, group)).collect();
     let protection =
         forecast.iter().map(|(name, group)| (name.to_string(), to_api::protection(group))).collect();
-    Ok(Json(ApplyResponse {
-        revision: revision.0,
-        changed,
-        diff,
-        interrupts,
-        takeovers,
-        protection,
-        warnings,
-    }))
+    let (revision, diff, interrupts) = (revision.0, compared.diff, compared.interrupts);
+    Ok(Json(ApplyResponse { revision, changed, diff, interrupts, takeovers, protection, warnings }))
+}
+
+/// Whether the local state shows a change since revision `expected`. The local state may lag. It can show that the
+/// revision has moved, but only the write itself can confirm that it has not.
+fn has_revision_moved(state: &ClusterState, expected: Revision, writes: bool) -> bool {
+    if writes { expected < state.requested } else { !state.unchanged_since(expected) }
 }
 
 /// Stores the settings of the cluster configuration that were omitted because older members would have dropped them.

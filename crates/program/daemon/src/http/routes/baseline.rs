@@ -92,18 +92,16 @@ pub async fn show(
             .map(|rule| OrderInfo { first: rule.first.clone(), then: rule.then.clone() })
             .collect(),
         waivers: baseline.waivers.iter().map(waiver).collect(),
-        signed: SignedText {
-            text: signed.text.clone(),
-            signatures: signed
-                .signatures
-                .iter()
-                .map(|signature| SignatureInfo {
-                    signer: signature.signer.clone(),
-                    signature: signature.signature.clone(),
-                })
-                .collect(),
-        },
+        signed: signed_to_api(&signed),
     }))
+}
+
+fn signed_to_api(signed: &SignedBaseline) -> SignedText {
+    let signatures = signed
+        .signatures
+        .iter()
+        .map(|entry| SignatureInfo { signer: entry.signer.clone(), signature: entry.signature.clone() });
+    SignedText { text: signed.text.clone(), signatures: signatures.collect() }
 }
 
 fn summarize(state: &ClusterState, signed: &Arc<SignedBaseline>, baseline: &Baseline) -> BaselineSummary {

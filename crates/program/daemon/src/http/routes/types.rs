@@ -110,26 +110,27 @@ fn merge_responses(
             nodes.entry(name.clone()).or_insert_with(missing);
         }
         for UnresponsiveNode { node, reason } in &silent {
-            let before = reported.get(node).and_then(|types| types.get(kind));
-            let standing = match before {
-                None => TypeOnNode { loadable: None, reason: Some(reason.clone()) },
-                Some(None) => TypeOnNode {
-                    loadable: Some(true),
-                    reason: Some(format!("last reported status; the node is not responding: {reason}")),
-                },
-                Some(Some(problem)) => TypeOnNode {
-                    loadable: Some(false),
-                    reason: Some(format!(
-                        "{} (last reported status; the node is not responding)",
-                        problem.reason
-                    )),
-                },
-            };
-            nodes.insert(node.clone(), standing);
+            nodes.insert(node.clone(), last_reported_status(reported, node, kind, reason));
         }
     }
     let types = types.into_iter().map(|(name, nodes)| without_description(&name, nodes)).collect();
     Types { types, silent }
+}
+
+/// The status of a type on a node that did not respond. `reason` says why it did not.
+fn last_reported_status(reported: &ReportedTypes, node: &str, kind: &TypeName, reason: &str) -> TypeOnNode {
+    let before = reported.get(node).and_then(|types| types.get(kind));
+    match before {
+        None => TypeOnNode { loadable: None, reason: Some(reason.to_owned()) },
+        Some(None) => TypeOnNode {
+            loadable: Some(true),
+            reason: Some(format!("last reported status; the node is not responding: {reason}")),
+        },
+        Some(Some(problem)) => TypeOnNode {
+            loadable: Some(false),
+            reason: Some(format!("{} (last reported status; the node is not responding)", problem.reason)),
+        },
+    }
 }
 
 fn without_description(name: &TypeName, nodes: BTreeMap<String, TypeOnNode>) -> ResourceTypeInfo {

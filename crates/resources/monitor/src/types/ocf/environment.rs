@@ -6,7 +6,7 @@ use process::EnvironmentMarker;
 use resource_api::Instance;
 use resource_api::instance::as_text;
 use std::collections::BTreeMap;
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -95,10 +95,7 @@ impl AgentPaths {
             return variables;
         };
         let tools = tools::bin_dir(resource.run_dir);
-        let mut path = tools.clone().into_os_string();
-        path.push(":");
-        path.push(PATH);
-        add("PATH", path);
+        add("PATH", [tools.as_os_str(), PATH.as_ref()].join(OsStr::new(":")));
         add("HA_SBIN_DIR", tools.into());
         let name = resource.instance.id.agent_name();
         add("HA_LOGTAG", format!("{}({name})", named.agent).into());

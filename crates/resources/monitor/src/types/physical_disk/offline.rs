@@ -58,12 +58,7 @@ pub(super) async fn offline(
     let blocker = loop {
         let found = resource.run_blocking(try_unmount).await?;
         if let UnmountResult::Released = found {
-            let terminated = match terminated.as_slice() {
-                [] => String::new(),
-                terminated => {
-                    format!("terminated the processes that used the disk: {}", users::format_list(terminated))
-                }
-            };
+            let terminated = describe_terminated(&terminated);
             let left = release_reservation(resource, time_limit.saturating_sub(began.elapsed())).await;
             let messages: Vec<String> =
                 [terminated, left].into_iter().filter(|text| !text.is_empty()).collect();
@@ -95,6 +90,14 @@ pub(super) async fn offline(
         UnmountResult::Busy(mount, users) => (mount, users),
     };
     Err(fail_busy_mount(resource, mount, &users, force).await)
+}
+
+/// The message about terminated processes. Empty if there are none.
+fn describe_terminated(terminated: &[User]) -> String {
+    if terminated.is_empty() {
+        return String::new();
+    }
+    format!("terminated the processes that used the disk: {}", users::format_list(terminated))
 }
 
 /// Releases the reservation, and returns a message if it remains. That is not a failure: the disk is no longer in use

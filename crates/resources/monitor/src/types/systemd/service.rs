@@ -82,24 +82,15 @@ impl Service {
             permission.revoke();
             Ok(())
         };
-        let dirs = watch.connection.unit_dirs().await.map_err(|error| self.classify_error(error))?;
-        let triggers: Vec<String> = watch
-            .connection
-            .get_property(&watch.path, UNIT, "TriggeredBy")
-            .await
-            .map_err(|error| self.classify_error(error))?;
+        let refused = |error| self.classify_error(error);
+        let (bus, path) = (&watch.connection, &watch.path);
+        let dirs = bus.unit_dirs().await.map_err(refused)?;
+        let triggers: Vec<String> = bus.get_property(path, UNIT, "TriggeredBy").await.map_err(refused)?;
         match granted.and_then(|()| permission.install_drop_in(&dirs, &triggers)) {
             Ok(is_changed) => {
-                let refused = |error| self.classify_error(error);
                 // An earlier attempt may have written the drop-in, and failed to reload.
-                if is_changed
-                    || watch
-                        .connection
-                        .get_property(&watch.path, UNIT, "NeedDaemonReload")
-                        .await
-                        .map_err(refused)?
-                {
-                    watch.connection.call_manager("Reload", &[]).await.map_err(refused)?;
+                if is_changed || bus.get_property(path, UNIT, "NeedDaemonReload").await.map_err(refused)? {
+                    bus.call_manager("Reload", &[]).await.map_err(refused)?;
                 }
                 let cgroup: String =
                     watch.optional_property(SERVICE, "ControlGroup").await.map_err(refused)?;
