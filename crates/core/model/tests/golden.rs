@@ -135,7 +135,7 @@ fn to_kebab_case(name: &str) -> String {
     out
 }
 
-/// The commands that the first release can read. Any other command would halt its database.
+/// The commands that version 0.1.0 can read. Any other command would halt its database.
 const FIRST_COMMANDS: [&str; 30] = [
     "form",
     "configure",
@@ -174,7 +174,7 @@ fn new_commands_declare_their_protocol_version() {
     for command in <model::stored::Command as samples::Samples>::samples() {
         let json = serde_json::to_value(&command).unwrap();
         let name = json.as_object().and_then(|fields| fields.keys().next()).unwrap().clone();
-        // The first release would drop this field and admit a data node with the token.
+        // Version 0.1.0 would drop this field and admit a data node with the token.
         let has_new_field = json.pointer("/create-token/witness").is_some();
         let is_first = FIRST_COMMANDS.contains(&name.as_str()) && !has_new_field;
         assert_eq!(command.since_version() == 1, is_first, "{name}");

@@ -176,7 +176,8 @@ mod tests {
 
     #[test]
     fn baseline_file_cannot_be_combined_with_a_dry_run_that_would_install_it() {
-        let error = Cli::try_parse_from("steadfast baseline raise --file f --dry-run".split(' ')).unwrap_err();
+        let error =
+            Cli::try_parse_from("steadfast baseline raise --file f --dry-run".split(' ')).unwrap_err();
         assert_eq!(error.kind(), clap::error::ErrorKind::ArgumentConflict);
     }
 

@@ -139,8 +139,9 @@ mod tests {
         assert_eq!(error.exit(), Exit::NoResponse);
         assert_eq!(
             plain_text(&error),
-            "error: the Steadfast daemon of this machine cannot be reached\n  \
-             /nonexistent/s: no such socket: the daemon is not running, or its `socket` is another path\n  \
+            "error: the local Steadfast daemon cannot be reached\n  \
+             /nonexistent/s: no such socket: the daemon is not running, or its `socket` setting names a \
+             different path\n  \
              next: systemctl status steadfast; without systemd: steadfast run\n"
         );
     }

@@ -367,7 +367,8 @@ fn quiet_ipv6() -> Result<(), LabError> {
         ("default/accept_ra", "0"),
     ] {
         let path = format!("/proc/sys/net/ipv6/conf/{setting}");
-        fs::write(&path, value).doing(|| format!("write {value} to {path} (the kernel must support IPv6)"))?;
+        fs::write(&path, value)
+            .doing(|| format!("write {value} to {path} (the kernel must support IPv6)"))?;
     }
     Ok(())
 }

@@ -87,7 +87,8 @@ fn overlay(dir: &Path, root: &Path, disk: &Path) -> Result<(), LabError> {
         escaped(&upper),
         escaped(&scratch)
     );
-    let options = std::ffi::CString::new(options).doing(|| format!("build overlay options for {disk_name}"))?;
+    let options =
+        std::ffi::CString::new(options).doing(|| format!("build overlay options for {disk_name}"))?;
     let point = root.join(disk.strip_prefix("/").unwrap_or(disk));
     mount("overlay", &point, "overlay", MountFlags::empty(), Some(options.as_c_str()))
         .doing(|| format!("mount an overlay on {disk_name} ({} must be on a real disk)", dir.display()))

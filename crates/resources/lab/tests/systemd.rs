@@ -35,5 +35,9 @@ fn systemd_host_boots_and_units_stop_on_power_loss() {
     assert_eq!(systemctl(n1, &["is-active", "sleeper.service"]), "active");
     n1.kill().expect("kill");
     n1.start().expect("reboot");
-    assert_eq!(systemctl(n1, &["is-active", "sleeper.service"]), "inactive", "the unit stopped at power loss");
+    assert_eq!(
+        systemctl(n1, &["is-active", "sleeper.service"]),
+        "inactive",
+        "the unit stopped at power loss"
+    );
 }

@@ -284,11 +284,11 @@ fn together(all: &[Option<Status>]) -> bool {
 
 /// Whether there are groups and all of them are online.
 pub(crate) fn is_online(status: &Status) -> bool {
-    !status.groups.is_empty() && status.groups.iter().all(|group| group.state == "online")
+    !status.groups.is_empty() && status.groups.iter().all(|group| group.state == api::GroupState::Online)
 }
 
 /// Returns the owner of a group if it is online.
 pub(crate) fn owner(status: &Status, group: &str) -> Option<String> {
     let shown = status.groups.iter().find(|shown| shown.name == group)?;
-    shown.owner.clone().filter(|_| shown.state == "online")
+    shown.owner.clone().filter(|_| shown.state == api::GroupState::Online)
 }

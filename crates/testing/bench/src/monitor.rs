@@ -141,7 +141,8 @@ impl Monitor {
     /// Waits for a state change notification for a resource.
     pub(crate) async fn changed(&mut self, name: &str) -> Result<(), Problem> {
         let wanted = id(name)?;
-        self.hear(|message| matches!(message, FromMonitor::Changed { id, .. } if *id == wanted).then_some(())).await
+        self.hear(|message| matches!(message, FromMonitor::Changed { id, .. } if *id == wanted).then_some(()))
+            .await
     }
 }
 

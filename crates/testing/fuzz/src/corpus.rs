@@ -11,8 +11,7 @@ pub(crate) fn files(dirs: &[&str]) -> Vec<Vec<u8>> {
     let mut contents = Vec::new();
     for dir in dirs {
         let dir = crates.join(dir);
-        let entries =
-            std::fs::read_dir(&dir).unwrap_or_else(|error| panic!("{}: {error}", dir.display()));
+        let entries = std::fs::read_dir(&dir).unwrap_or_else(|error| panic!("{}: {error}", dir.display()));
         let mut paths: Vec<_> = entries.filter_map(|entry| entry.ok().map(|entry| entry.path())).collect();
         paths.sort();
         contents.extend(paths.iter().filter_map(|path| std::fs::read(path).ok()));

@@ -36,7 +36,8 @@ fn play_with<F: Future<Output = ()>>(
         simulation.lock().settings = settings;
         SimRuntime::with_seed(seed).block_on(async {
             form(&simulation, Third::Node).await;
-            until("a leader with a quorum", || leader(&simulation).is_some_and(|engine| has_quorum(&engine))).await;
+            until("a leader with a quorum", || leader(&simulation).is_some_and(|engine| has_quorum(&engine)))
+                .await;
             situation(simulation.clone()).await;
         });
         assert_eq!(simulation.take_results().history.alarms, Vec::<String>::new(), "seed {seed}");
@@ -95,7 +96,8 @@ fn isolated_leader_loses_quorum_and_is_replaced() {
         let refused = old.propose(crate::client::proposal(1, crate::client::token(1)), SOON).await;
         assert!(matches!(refused, Err(ProposeError::NoQuorum)), "{refused:?}");
         cut(&simulation, |_, _| false);
-        until("the old leader follows", || has_quorum(&old) && old.raft_status().role == Role::Follower).await;
+        until("the old leader follows", || has_quorum(&old) && old.raft_status().role == Role::Follower)
+            .await;
     });
 }
 
@@ -160,10 +162,7 @@ fn leadership_is_transferred_only_to_another_responsive_voter() {
         let status = old.raft_status();
         let to = *status.voters.iter().find(|node| **node != status.node).unwrap();
         let unknown = NodeId(99);
-        assert_eq!(
-            old.transfer_leadership(status.node).await,
-            Err(TransferError::NotAVoter(status.node))
-        );
+        assert_eq!(old.transfer_leadership(status.node).await, Err(TransferError::NotAVoter(status.node)));
         assert_eq!(old.transfer_leadership(unknown).await, Err(TransferError::NotAVoter(unknown)));
         assert_eq!(engine(&simulation, to).transfer_leadership(to).await, Err(TransferError::NotLeader));
         old.transfer_leadership(to).await.unwrap();
@@ -225,7 +224,8 @@ fn lagging_node_catches_up_from_snapshot() {
             assert!(write(&simulation, 20).await);
         }
         simulation.start(lagging).await;
-        until("the node has the leader's state", || engine(&simulation, lagging).state() == leads.state()).await;
+        until("the node has the leader's state", || engine(&simulation, lagging).state() == leads.state())
+            .await;
         assert!(
             simulation.take_results().counts.contains_key("snapshots sent"),
             "the entries that the node needs were compacted"
@@ -248,6 +248,7 @@ fn state_survives_power_loss_of_all_nodes() {
             simulation.start(node).await;
         }
         until("a leader", || leader(&simulation).is_some_and(|leader| has_quorum(&leader))).await;
-        until("the previous state", || leader(&simulation).is_some_and(|leader| leader.state() == before)).await;
+        until("the previous state", || leader(&simulation).is_some_and(|leader| leader.state() == before))
+            .await;
     });
 }

@@ -74,7 +74,12 @@ impl VotePlaces for Fence {
         Box::pin(std::future::ready(record.ok_or(VotePlaceError::NotPoweredOff)))
     }
 
-    fn replace(&self, place: &VotePlace, record: Vec<u8>, _: Duration) -> BoxFuture<Result<bool, VotePlaceError>> {
+    fn replace(
+        &self,
+        place: &VotePlace,
+        record: Vec<u8>,
+        _: Duration,
+    ) -> BoxFuture<Result<bool, VotePlaceError>> {
         let replaced = self.vote().replace_record(record.clone());
         if replaced {
             note_exchange(&self.simulation, self.node, place, (now(), now()), &record);
@@ -94,7 +99,8 @@ pub(crate) async fn keep(simulation: Simulation, node: NodeId, process: Process)
         let own = state.nodes.get(&node);
         let is_known = own.is_some_and(|own| own.incarnation == Some(incarnation));
         if own.is_some() && !is_known {
-            let _ = Machines::timeout(LIFE, tell_life(&simulation, &process, (node, incarnation), &state)).await;
+            let _ =
+                Machines::timeout(LIFE, tell_life(&simulation, &process, (node, incarnation), &state)).await;
         }
         let Some((voter, place)) = state.vote_place() else { continue };
         let view = FenceVoteView {

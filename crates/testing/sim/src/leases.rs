@@ -98,7 +98,8 @@ impl Keeper {
         if engine.applied_state_and_term().1 == Some(term) && !authority.knows_ownerships() {
             authority.apply_ownerships(revoked(term));
             let evidence_from = state.told.get(&term).cloned().unwrap_or_default();
-            let began = Began { term, node: self.node, told: evidence_from, electorates: state.electorates.clone() };
+            let began =
+                Began { term, node: self.node, told: evidence_from, electorates: state.electorates.clone() };
             self.simulation.count("first commits of a term");
             // Vote storage provides no evidence. In that case the wait starts at the election.
             if !crate::place::is_there(&self.simulation) {
@@ -139,7 +140,8 @@ impl Keeper {
             state.asked.retain(|number, _| *number > grant.request.number);
             let until = requested + LEASE.as_nanos() as Nanos;
             let electorates = state.electorates.clone();
-            let renewal = Renewal { term, leader: self.node, asked: requested, granted: now(), until, electorates };
+            let renewal =
+                Renewal { term, leader: self.node, asked: requested, granted: now(), until, electorates };
             self.simulation.count("leases renewed");
             self.simulation.lock().history.renewals.push(renewal);
         }

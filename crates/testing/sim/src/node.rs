@@ -260,8 +260,7 @@ impl NoticeSink for EventLog {
             let by = notice.fields.get("by").and_then(|by| by.as_str()).unwrap_or_default();
             // Notices about a join name no credential. They get numbers that no operation uses.
             let fallback = u64::MAX / 2 + revision.0;
-            let operation =
-                by.rsplit('o').next().and_then(|number| number.parse().ok()).unwrap_or(fallback);
+            let operation = by.rsplit('o').next().and_then(|number| number.parse().ok()).unwrap_or(fallback);
             let change = LoggedChange { node: self.node, life: self.life, revision, operation };
             self.simulation.lock().history.told.push(change);
         }

@@ -82,15 +82,22 @@ impl VotePlaces for Path {
         let (simulation, from, known) = (self.simulation.clone(), self.from, Arc::clone(&self.known));
         Box::pin(async move {
             pass(&simulation, from, SHORE).await;
-            let found = simulation.lock().shelf.as_ref().map(|storage| (storage.version, storage.record.clone()));
+            let found =
+                simulation.lock().shelf.as_ref().map(|storage| (storage.version, storage.record.clone()));
             pass(&simulation, SHORE, from).await;
-            let (version, record) = found.ok_or_else(|| VotePlaceError::storage("there is no vote storage"))?;
+            let (version, record) =
+                found.ok_or_else(|| VotePlaceError::storage("there is no vote storage"))?;
             *known.lock().unwrap_or_else(PoisonError::into_inner) = Some(version);
             Ok(record)
         })
     }
 
-    fn replace(&self, place: &VotePlace, record: Vec<u8>, _: Duration) -> BoxFuture<Result<bool, VotePlaceError>> {
+    fn replace(
+        &self,
+        place: &VotePlace,
+        record: Vec<u8>,
+        _: Duration,
+    ) -> BoxFuture<Result<bool, VotePlaceError>> {
         let (simulation, from, known) = (self.simulation.clone(), self.from, Arc::clone(&self.known));
         let (power, place) = (self.power.clone(), place.clone());
         Box::pin(async move {

@@ -124,7 +124,10 @@ impl Process {
     /// Returns the time until which this process is frozen, or `None` if it was killed.
     fn thaws(self) -> Option<Duration> {
         ALIVE.with_borrow(|alive| {
-            alive.get(&self.machine).filter(|(incarnation, _)| *incarnation == self.life).map(|(_, frozen_until)| *frozen_until)
+            alive
+                .get(&self.machine)
+                .filter(|(incarnation, _)| *incarnation == self.life)
+                .map(|(_, frozen_until)| *frozen_until)
         })
     }
 }

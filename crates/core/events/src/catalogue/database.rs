@@ -85,7 +85,7 @@ catalogue! {
             them in a power failure. A leader sends the node the missing changes. Until then, the node votes only for \
             members that have them.",
     remedy: "If `steadfast status` shows no quorum, start the members that are down: one of them has the changes. If \
-             all members that have them are permanently lost, reboot {node}, which discards the changes. If no backup \
+             all members that have them are permanently lost, reboot that node, which discards the changes. If no backup \
              was restored, replace the disk or disable its write cache; otherwise future changes may be lost on all \
              nodes.";
 }

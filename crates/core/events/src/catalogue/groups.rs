@@ -10,9 +10,10 @@ catalogue! {
         state: String,
         /// the reason for that state
         reason: String,
-    } => "Group {group} is {state}; automatic recovery has stopped: {reason}."
+    } => "Group {group} is {state} and has not recovered: {reason}."
     cause: "The group could not be started or stopped on any possible owner, it failed more often than its `failovers` \
-            limit allows, or a resource that could not be stopped prevents it from moving.",
+            limit allows, or a resource that could not be stopped prevents it from moving. Unless the \
+            configuration limits restarts or failovers, the cluster retries after a delay.",
     remedy: "`steadfast explain GROUP` shows the obstacle on each node, and `steadfast group show GROUP` shows why a \
              resource failed. After fixing the cause, run `steadfast resource clear RESOURCE`.";
 

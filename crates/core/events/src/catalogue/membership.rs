@@ -143,7 +143,7 @@ catalogue! {
         told_by: NodeName,
         /// the address of the other daemon
         seen_at: String,
-    } => "This daemon cannot participate in the cluster: node {told_by} reports that another daemon at {seen_at} has \
+    } => "This daemon cannot participate in the cluster: node {told_by} reports that another daemon ({seen_at}) has \
           this node's identity."
     cause: "This machine or its data_dir is a clone of a running node. The cluster keeps the daemon that connected \
             first and rejects this one, which keeps retrying.",

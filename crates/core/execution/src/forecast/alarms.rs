@@ -5,7 +5,6 @@ use model::stored::ClusterState;
 use model::{GroupName, Moment};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
-use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
 /// How long a condition must persist before it raises an alarm, so that a takeover or a move raises none. Including the
@@ -118,13 +117,17 @@ pub struct ProtectionHistory {
     groups: BTreeSet<GroupName>,
 }
 
+/// The 64-bit FNV-1a hash. Nodes exchange the value, so it must not depend on the Rust version, as `DefaultHasher` does.
+fn fnv1a(bytes: impl Iterator<Item = u8>) -> u64 {
+    bytes.fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3))
+}
+
 impl ProtectionHistory {
     /// The groups that have been protected under the current design. Clears the history if the design has changed.
     pub fn groups(&mut self, state: &ClusterState) -> &BTreeSet<GroupName> {
-        let mut hasher = DefaultHasher::new();
-        state.declaration.hash(&mut hasher);
-        state.members().for_each(|(id, _)| id.0.hash(&mut hasher));
-        if std::mem::replace(&mut self.design, hasher.finish()) != self.design {
+        let member_ids = state.members().flat_map(|(id, _)| id.0.to_le_bytes());
+        let design = fnv1a(state.declaration.bytes().chain(member_ids));
+        if std::mem::replace(&mut self.design, design) != design {
             self.groups.clear();
         }
         &self.groups
@@ -134,5 +137,13 @@ impl ProtectionHistory {
     pub fn record(&mut self, forecast: &Forecast) {
         let protected = forecast.iter().filter(|(_, group)| group.protection == ProtectionState::Protected);
         self.groups.extend(protected.map(|(name, _)| name.clone()));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn design_hash_matches_the_published_test_vector() {
+        assert_eq!(super::fnv1a("foobar".bytes()), 0x8594_4171_f739_67e8);
     }
 }

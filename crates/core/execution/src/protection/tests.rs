@@ -92,10 +92,10 @@ fn process_is_taken_over_after_lease_without_shared_storage() {
         assert_eq!(bound.resources[0].gate_gap.as_deref(), Some(why));
     };
     never([own(), own()], false, "`exclusive = \"process\"` requires all processes to have exited");
-    never([disk("a"), disk("a")], true, "n2 has the disk a too");
+    never([disk("a"), disk("a")], true, "n2 also has access to disk a");
     never([own(), None], true, "n2 has not reported its storage yet");
     let nfs = StorageReach { shared: ["/srv (nfs4)".to_owned()].into(), ..StorageReach::default() };
-    never([Some(nfs), own()], true, "other machines can write to /srv (nfs4) too");
+    never([Some(nfs), own()], true, "other machines can also write to /srv (nfs4)");
 }
 
 /// A resource `r` of the group `web`. `exclusive` is empty for the default.
@@ -193,7 +193,7 @@ fn restart_is_recommended_for_ungated_service_only_if_it_would_help() {
     for exclusive in ["", "gate"] {
         let mut state = cluster_running(&resource("systemd:haproxy", exclusive));
         let (wait, remedies) = wait_and_remedies(&state);
-        assert!(wait.is_none() && remedies[0].to_string().ends_with("`steadfast resource restart web/r`"));
+        assert!(wait.is_none() && remedies[0].to_string().ends_with("(`steadfast resource restart web/r`)"));
         assert!(!remedies.contains(&Remedy::DeclareGate));
         node(&mut state).means.socket_units.insert("web/r".to_owned());
         assert_eq!(wait_and_remedies(&state).1[0], Remedy::Watchdog);

@@ -341,7 +341,9 @@ fn wait(mutation: Mutation, guests: bool) -> Wait {
         enforcement: Enforcement::Gate,
     };
     match Bound::new(&settings(drift, guests), capabilities, &[need]).wait() {
-        Wait::For(wait) if mutation == Mutation::NoInFlight => Wait::For(wait - Duration::from_micros(52_500)),
+        Wait::For(wait) if mutation == Mutation::NoInFlight => {
+            Wait::For(wait - Duration::from_micros(52_500))
+        }
         wait => wait,
     }
 }

@@ -107,7 +107,7 @@ pub struct ClusterState {
 /// first release, which stores each member's protocol range and rejects members that share no version with all others.
 impl ClusterState {
     /// Whether every member understands and preserves the features of protocol `version`. Check this before storing,
-    /// sending or assuming anything that the first release lacks, including new defaults.
+    /// sending or assuming anything that version 0.1.0 lacks, including new defaults.
     #[must_use]
     pub fn supports_protocol(&self, version: u32) -> bool {
         version <= self.version()

@@ -31,7 +31,7 @@ pub fn simulate_plan(spec: &ClusterSpec, view: &View, plan: &Plan) -> View {
         match (step.action, resource) {
             (Action::Start, Some(name)) => drop(instance.resources.insert(name, State::Online)),
             (Action::Stop | Action::Migrate, Some(name)) => {
-                drop(instance.resources.insert(name, State::Offline))
+                instance.resources.insert(name, State::Offline);
             }
             (Action::Acquire, _) => instance.owned = true,
             (Action::Release, _) => instance.owned = false,

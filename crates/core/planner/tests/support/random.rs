@@ -94,7 +94,7 @@ fn add_cyclic_preferences(rng: &mut Rng, groups: &mut [GroupSpec]) {
         match rng.below(4) {
             _ if groups[index].name == other => {}
             0 => {
-                drop(policy.near.insert(Target { group: other, primary: false }, rng.below(200) as i32 - 100))
+                policy.near.insert(Target { group: other, primary: false }, rng.below(200) as i32 - 100);
             }
             1 => policy.prefer_after = vec![other],
             2 if !groups[index].anti_affinity.contains(&other) => groups[index].anti_affinity.push(other),

@@ -281,7 +281,7 @@ pub(super) fn control(
     control: RolloutControl,
 ) -> CommandResult {
     let rollout = state.rollout.as_mut().filter(|rollout| !rollout.has_ended());
-    let rollout = rollout.ok_or_else(|| rejection("no rollout is under way"))?;
+    let rollout = rollout.ok_or_else(|| rejection("no rollout is in progress"))?;
     let by = ctx.actor_name();
     let control_event =
         |what: &str, by: String| RolloutControlled { rollout: rollout.id.0, what: what.to_owned(), by };

@@ -42,8 +42,7 @@ pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<E
     let client = context.client()?;
     let programs = match client.node_programs().await {
         Err(ClientError::Problem(problem)) if problem.kind == ProblemKind::NotFound => {
-            let what =
-                "the connected daemon cannot restart itself: it is a witness or runs the first release";
+            let what = "the connected daemon cannot restart itself: it is a witness or runs version 0.1.0";
             let next = "run `systemctl restart steadfast` on one node at a time, then `steadfast cluster upgrade` \
                         on any node";
             return Err(CliError::new(what).next(next));
@@ -80,7 +79,7 @@ async fn report_unchecked_nodes(
             let name = sanitize(&node.name);
             context
                 .out
-                .message(&format!("{name} was not checked: it is not responding or runs the first release"));
+                .message(&format!("{name} was not checked: it is not responding or runs version 0.1.0"));
         }
     }
     Ok(())

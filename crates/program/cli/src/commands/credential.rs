@@ -109,7 +109,7 @@ async fn create(args: Create, context: &mut Context<'_>) -> Result<Exit, CliErro
     Ok(Exit::Done)
 }
 
-/// Fails if the node runs the first release, which would ignore the role and create an administrator.
+/// Fails if the node runs version 0.1.0, which would ignore the role and create an administrator.
 /// That release is detected by its lack of the sessions endpoint.
 async fn require_roles(client: &Client) -> Result<(), CliError> {
     match client.sessions().await {

@@ -38,8 +38,8 @@ pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, C
     let command = JoinCommand { address: args.address.to_string(), token };
     let done = wait_for_join(&client, &command, context).await?;
     let out = &mut *context.out;
-    let votes = if done.voter { "votes" } else { "does not vote; `steadfast status` shows the voters" };
-    out.message(&format!("{} is a member of {} and {votes}", done.node, done.cluster));
+    let role = if done.voter { "as a voter" } else { "as a learner; `steadfast status` shows when it votes" };
+    out.message(&format!("{} joined cluster {} {role}", done.node, done.cluster));
     for warning in &done.warnings {
         out.message(&format!("{} {}", tone("warning:", Tone::Warning), sanitize(warning)));
     }

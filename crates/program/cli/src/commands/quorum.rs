@@ -79,7 +79,7 @@ async fn show(context: &mut Context<'_>, Format { json }: Format) -> Result<Exit
             .message("no tiebreaker is configured; `steadfast status` shows the witness process, if any");
         return Ok(Exit::Done);
     };
-    let vote = if tiebreaker.votes { "votes when needed" } else { "idle (its vote is not currently needed)" };
+    let vote = if tiebreaker.votes { "votes when needed" } else { "standby (its vote is not needed now)" };
     let health = match (tiebreaker.answered_in_ms, tiebreaker.problem) {
         (Some(ms), _) => format!("responded in {ms} ms"),
         (None, problem) => format!("unreliable: {}", problem.unwrap_or_default()),

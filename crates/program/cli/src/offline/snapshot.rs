@@ -220,7 +220,7 @@ impl Snapshot {
             return GroupView::default();
         }
         let resources = resource_states(group, name, spec, notes);
-        // A status of the first release names no roles: there the first owner is the primary.
+        // A status of version 0.1.0 names no roles: there the first owner is the primary.
         let has_primary = spec.group(name).is_some_and(GroupSpec::has_primaries)
             && resources.values().all(|state| state.is_serving());
         let copies = group.owners().iter().enumerate().map(|(index, owner)| {

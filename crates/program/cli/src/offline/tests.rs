@@ -144,7 +144,7 @@ fn check_simulates_network_failures_from_status() {
     found.losses.retain(|loss| loss.leaves.is_some());
     check_screen("check_networks.txt", &render::check::check(&scenario, &found, Some(80)));
     let refused = fixture.rejection("plan --file shop.toml --state networks.json --if network:3=down");
-    assert!(refused.1.contains("there is no network `3`; there are: 1, 2"), "{}", refused.1);
+    assert!(refused.1.contains("network `3` does not exist (known networks: 1, 2"), "{}", refused.1);
     let scenario =
         fixture.load("plan --file shop.toml --state networks.json --if network:10.1.0.2=down").unwrap();
     assert!(scenario.view.nodes.iter().all(|node| !node.networks.contains_key("2")));
@@ -314,7 +314,7 @@ fn invalid_status_is_rejected_and_partial_status_is_accepted() {
     let scenario = fixture.load("plan --file shop.toml --state bare.json --nodes n1,n2").unwrap();
     assert_eq!(scenario.view.nodes.len(), 2, "one node from the status and one from --nodes");
     assert!(scenario.remarks.contains("group `old` is not in the file"), "{}", scenario.remarks);
-    assert!(scenario.remarks.contains("no node named `n3`"), "{}", scenario.remarks);
+    assert!(scenario.remarks.contains("node `n3` is not a member"), "{}", scenario.remarks);
 }
 
 #[test]

@@ -198,7 +198,7 @@ async fn exchange_now(node: &Arc<Node>, peer: NodeId) {
             return replace_peer_notes(node, peer, &reported);
         }
     }
-    // A node of the first release accepts only single notes, and sends its own unprompted.
+    // A node of version 0.1.0 accepts only single notes, and sends its own unprompted.
     own_notes(node).notes.into_iter().for_each(|note| send_note(node, peer, note));
 }
 

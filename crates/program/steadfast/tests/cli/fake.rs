@@ -105,7 +105,10 @@ fn serve(stream: &UnixStream, shared: &Shared) -> std::io::Result<()> {
     let response = match shared.answers.lock().unwrap().get_mut(&path) {
         Some(responses) if responses.len() > 1 => responses.remove(0),
         Some(responses) => responses[0].clone(),
-        None => http("404 Not Found", r#"{"kind":"not-found","message":"the test defines no response for this request"}"#),
+        None => http(
+            "404 Not Found",
+            r#"{"kind":"not-found","message":"the test defines no response for this request"}"#,
+        ),
     };
     let mut stream = stream;
     stream.write_all(&response)

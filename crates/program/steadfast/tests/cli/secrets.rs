@@ -35,7 +35,7 @@ fn join_takes_the_token_from_standard_input() {
     let fake = Fake::new().answer("POST /v1/join", JOINED);
     let done = run_with(asking(&fake, "join 10.99.0.1 --token -"), " sfj1_x\n");
     assert_eq!((done.code, done.stdout.as_str()), (Some(0), ""));
-    assert_eq!(done.stderr, "n2 is a member of shop and votes\nwarning: 10.99.1.2 does not answer\n");
+    assert_eq!(done.stderr, "n2 joined cluster shop as a voter\nwarning: 10.99.1.2 does not answer\n");
     assert_eq!(fake.asked()[0].body, r#"{"address":"10.99.0.1:7400","token":"sfj1_x"}"#);
     let done = run(asking(&fake, "join 10.99.0.1:7400 --token sfj1_y"));
     assert_eq!(done.code, Some(0));

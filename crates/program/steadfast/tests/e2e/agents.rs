@@ -29,7 +29,8 @@ fn file(row: &Row) -> String {
 }
 
 fn shell(node: Node<'_>, script: &str) -> Result<(), String> {
-    let output = node.host().command("sh").args(["-ec", script]).output().map_err(|error| error.to_string())?;
+    let output =
+        node.host().command("sh").args(["-ec", script]).output().map_err(|error| error.to_string())?;
     let stderr = String::from_utf8_lossy(&output.stderr).trim().to_owned();
     if output.status.success() { Ok(()) } else { Err(format!("{}: `{script}`: {stderr}", node.name())) }
 }
@@ -50,7 +51,7 @@ fn until(what: &str, mut holds: impl FnMut() -> Result<(), String>) -> Result<()
 fn is(node: Node<'_>, state: &str, owner: Option<&str>) -> Result<(), String> {
     let status = node.try_status().ok_or("no response")?;
     let group = status.groups.into_iter().find(|group| group.name == "life").ok_or("no such group")?;
-    let matches = group.state == state && (owner.is_none() || group.owner.as_deref() == owner);
+    let matches = group.state.as_str() == state && (owner.is_none() || group.owner.as_deref() == owner);
     if matches { Ok(()) } else { Err(format!("{} on {:?}: {:?}", group.state, group.owner, group.reason)) }
 }
 

@@ -62,7 +62,7 @@ fn has_agent(node: Node<'_>) {
 
 fn owner(node: Node<'_>) -> Option<String> {
     let group = node.try_status()?.groups.into_iter().find(|group| group.name == "vip")?;
-    group.owner.filter(|_| group.state == "online")
+    group.owner.filter(|_| group.state.as_str() == "online")
 }
 
 #[test]

@@ -129,7 +129,9 @@ fn a_bundle_is_given_to_any_node_from_elsewhere_and_reaches_one_that_was_away() 
     assert_eq!(n1.read_file(LIBRARY), n1.read_file("/steadfast/shelf/libhelper.so.4.0"));
     n3.host().start().unwrap();
     n3.start();
-    eventually("the rollout to finish", || rollout(n1).is_some_and(|rollout| rollout.state == "finished"));
+    eventually("the rollout to finish", || {
+        rollout(n1).is_some_and(|rollout| rollout.state.as_str() == "finished")
+    });
     let large = n1.read_file("/opt/pack/large");
     for node in [n2, n3] {
         assert!(node.read_file("/opt/pack/large") == large, "{}", node.name());
@@ -243,12 +245,15 @@ fn a_node_that_goes_back_has_all_files_again_that_a_package_of_rpm_had_replaced(
     rpm_says(first, "5.0");
     has_files(first, "5.0");
     n1.run("rollout abort").exited(0);
-    eventually("the rollout to abort", || rollout(n1).is_some_and(|rollout| rollout.state == "aborted"));
+    eventually("the rollout to abort", || {
+        rollout(n1).is_some_and(|rollout| rollout.state.as_str() == "aborted")
+    });
     let assert_rolled_back = |node: Node<'_>| {
         has_files(node, "4.0");
         rpm_says(node, "5.0");
         let remarks = rollout(n1).unwrap().remarks;
-        let by_hand = |remark: &String| remark.contains(node.name()) && remark.contains("`dnf downgrade tool-1:4.0-1`");
+        let by_hand =
+            |remark: &String| remark.contains(node.name()) && remark.contains("`dnf downgrade tool-1:4.0-1`");
         assert!(remarks.iter().any(by_hand), "{remarks:?}");
     };
     assert_rolled_back(first);

@@ -201,7 +201,9 @@ fn whatever_is_done_to_a_file_is_seen_and_named_and_gone_when_it_is_undone() {
         let excludes = class != "permission-changed";
         let verdicts = || if excludes { not_ready(n3, "n2") } else { lowered(n3, "n2") };
         eventually(&format!("{what} to affect the node's readiness"), || {
-            verdicts().iter().any(|entry| entry.resource.as_deref() == Some("data") && entry.reason.contains(path))
+            verdicts()
+                .iter()
+                .any(|entry| entry.resource.as_deref() == Some("data") && entry.reason.contains(path))
         });
         sh(n2, undone);
         eventually(&format!("{what} to be reverted; initial findings: {:?}", differs(n1, "n2")), || {
@@ -250,7 +252,8 @@ fn a_night_of_updates_on_all_nodes_leaves_every_node_able_to_take_over() {
     assert!(changed.contains(LIBRARY) && changed.contains("older"), "{changed}");
     assert!(n3.ok("baseline diff 1 3").contains("the same files"));
     // A second rollback does not restore the withdrawn version.
-    n3.run("baseline rollback --reason again").refused(&["cannot roll back", "no retained baseline before 3"]);
+    n3.run("baseline rollback --reason again")
+        .refused(&["cannot roll back", "no retained baseline before 3"]);
     n3.run("baseline rollback --to 3").refused(&["baseline 3 is the current baseline", "steadfast repair"]);
     n3.run("baseline diff 1 9").refused(&["baseline 9", "steadfast baseline history"]);
     let history = n3.ok("baseline history");

@@ -100,16 +100,16 @@ fn over_the_local_socket_a_browser_signs_in_too() {
         exchange(stream, &request(method, path, headers, form))
     };
     assert_eq!(
-        ask("GET", "/console/", "", "").status,
+        send("GET", "/console/", "", "").status,
         401,
         "access to a forwarded socket must not grant root privileges"
     );
     let form = "content-type: application/x-www-form-urlencoded\r\n";
-    let response = ask("POST", "/console/sign-in", form, &format!("secret={}", code(n1)));
+    let response = send("POST", "/console/sign-in", form, &format!("secret={}", code(n1)));
     let cookie = response.head.lines().find_map(|line| line.strip_prefix("set-cookie: ")).expect("a cookie");
     assert!(!cookie.contains("Secure"), "browsers drop such cookies on http://localhost: {cookie}");
     let headers = format!("cookie: {}\r\n", cookie.split(';').next().unwrap());
-    assert_eq!(ask("GET", "/console/", &headers, "").status, 200);
+    assert_eq!(send("GET", "/console/", &headers, "").status, 200);
 }
 
 #[test]

@@ -49,7 +49,10 @@ fn a_token_and_a_certificate_each_administer_the_cluster_from_elsewhere_through_
         }
     }
     let applied = n1.events(&format!("--id {}", events::ConfigurationApplied::ENTRY.id));
-    assert!(applied.iter().any(|event| event.text.contains("alice")), "the event names the actor: {applied:?}");
+    assert!(
+        applied.iter().any(|event| event.text.contains("alice")),
+        "the event names the actor: {applied:?}"
+    );
     assert!(applied.iter().any(|event| event.text.contains("bob")), "{applied:?}");
 
     // The CLI uses the first server that responds. An address on the second network works as well.
@@ -122,8 +125,8 @@ fn a_node_s_certificate_does_not_administer_and_an_administrator_s_is_no_node_s(
     assert!(n1.tells(CallerNotAuthorized::ENTRY).text.contains("a node certificate"));
 
     give(n1, client, "bob", "--certificate");
-    let [certificate, key] =
-        ["crt", "key"].map(|end| String::from_utf8(client.read_file(&format!("/tmp/bob/bob.{end}"))).unwrap());
+    let [certificate, key] = ["crt", "key"]
+        .map(|end| String::from_utf8(client.read_file(&format!("/tmp/bob/bob.{end}"))).unwrap());
     let proof = Proof { certificate: &certificate, key: &key };
     for path in ["/peer/v1/members", "/peer/v1/events", "/peer/v1/raft", "/peer/v1/propose", "/peer/v1/hello"]
     {
@@ -140,7 +143,9 @@ fn a_node_is_told_to_form_or_join_on_its_own_host_only() {
     let [n1, client] = cluster.all();
     give(n1, client, "alice", "");
     let server = format!("--server {} {}", n1.address(), token_of("alice"));
-    client.run(&format!("init --name other {server}")).refused(&["only permitted on the node's local socket"]);
+    client
+        .run(&format!("init --name other {server}"))
+        .refused(&["only permitted on the node's local socket"]);
 }
 
 #[test]
@@ -159,10 +164,7 @@ fn a_local_user_who_is_not_root_is_refused_by_number() {
         let output = as_nobody(arguments);
         let stderr = String::from_utf8(output.stderr).unwrap();
         assert_eq!(output.status.code(), Some(1), "{arguments:?}: {stderr}");
-        assert!(
-            stderr.contains("permission denied for uid 65534") && output.stdout.is_empty(),
-            "{stderr}"
-        );
+        assert!(stderr.contains("permission denied for uid 65534") && output.stdout.is_empty(), "{stderr}");
     }
     assert!(n1.tells(CallerNotAuthorized::ENTRY).text.contains("uid 65534"));
 }

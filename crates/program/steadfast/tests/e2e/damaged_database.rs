@@ -25,7 +25,7 @@ fn is_refused_and_repaired(entry: &Entry, damage: impl FnOnce(Vec<u8>, Vec<u8>) 
 
     n3.start();
     let status = n3.until("unusable database", |status| status.standing.phase == Phase::DatabaseUnusable);
-    assert_eq!(status.database.state, "unusable");
+    assert_eq!(status.database.state.as_str(), "unusable");
     let problem = status.database.reason.expect("a reason");
     assert!(problem.contains(&path), "{problem}");
     assert_eq!((status.cluster.as_deref(), status.quorum.has), (Some("shop"), false));

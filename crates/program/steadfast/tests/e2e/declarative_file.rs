@@ -57,7 +57,8 @@ fn groups_and_built_in_types_are_stored_and_shown() {
     let status = n1.status();
     let group = &status.groups[0];
     assert_eq!(group.name, "web");
-    let resources: Vec<_> = group.resources.iter().map(|resource| (&*resource.name, &*resource.kind)).collect();
+    let resources: Vec<_> =
+        group.resources.iter().map(|resource| (&*resource.name, &*resource.kind)).collect();
     assert_eq!(resources, [("ip", "ip-address"), ("site", "web-site")]);
     assert!(n1.ok("group list").contains("web"));
     assert!(n1.ok("group show web").contains("ip-address"));
@@ -86,9 +87,13 @@ fn what_the_file_omits_is_removed_and_the_difference_says_so() {
     let [n1] = cluster.all();
     n1.apply(FILE).ok();
     let output = n1.apply("[cluster]\nname = \"shop\"\nprofile = \"patient\"\n").ok();
-    assert!(output.contains("- group web") && output.contains("objects that the file omits are removed"), "{output}");
+    assert!(
+        output.contains("- group web") && output.contains("objects that the file omits are removed"),
+        "{output}"
+    );
     // The profile changes the timers, and the cluster keeps its quorum with them.
-    let status = n1.until("its new profile", |status| status.quorum.has && status.profile == "patient");
+    let status =
+        n1.until("its new profile", |status| status.quorum.has && status.profile.as_str() == "patient");
     assert!(status.groups.is_empty(), "{status:?}");
 }
 

@@ -18,7 +18,7 @@ fn online_in(nodes: [Node<'_>; 2]) {
         status
             .groups
             .iter()
-            .any(|group| group.state == "online" && group.owner.as_deref().is_some_and(is_here))
+            .any(|group| group.state.as_str() == "online" && group.owner.as_deref().is_some_and(is_here))
     });
 }
 

@@ -34,7 +34,10 @@ fn the_events_of_all_nodes_are_merged_and_a_change_of_the_cluster_is_shown_once(
     }
     for node in nodes {
         let joins = node.events_with_id(NodeJoined::ENTRY.id);
-        assert!(joins.iter().any(|event| event.fields["node"] == "n3"), "every node logs the join: {joins:?}");
+        assert!(
+            joins.iter().any(|event| event.fields["node"] == "n3"),
+            "every node logs the join: {joins:?}"
+        );
     }
 }
 

@@ -92,7 +92,8 @@ fn a_dead_node_is_evicted_and_learns_of_it_when_it_comes_back() {
 fn an_evicted_node_joins_anew_with_a_new_token_and_under_a_new_number() {
     let cluster = formed!(2);
     let [n1, n2] = cluster.all();
-    let id_of_n2 = |node: Node<'_>| node.status().nodes.iter().find(|member| member.name == "n2").map(|n| n.id);
+    let id_of_n2 =
+        |node: Node<'_>| node.status().nodes.iter().find(|member| member.name == "n2").map(|n| n.id);
     let before = id_of_n2(n1);
     n1.ok("node evict n2");
     takes_no_part(n2);

@@ -40,12 +40,14 @@ fn group(node: Node<'_>, name: &str) -> GroupStatus {
 pub(crate) fn online_on(node: Node<'_>, name: &str) -> Option<String> {
     let status = node.try_status()?;
     let group = status.groups.into_iter().find(|group| group.name == name)?;
-    group.owner.filter(|_| group.state == "online")
+    group.owner.filter(|_| group.state.as_str() == "online")
 }
 
 /// Waits until `observer` reports that the group is online on `node`.
 pub(crate) fn is_online_on(observer: Node<'_>, name: &str, node: &str) {
-    eventually(&format!("{name} to be online on {node}"), || online_on(observer, name).as_deref() == Some(node));
+    eventually(&format!("{name} to be online on {node}"), || {
+        online_on(observer, name).as_deref() == Some(node)
+    });
 }
 
 /// Applies `file` to a three-node cluster and moves `web` to n3. Returns a referee that watches the virtual IP from the
@@ -90,7 +92,7 @@ fn a_group_is_moved_stopped_and_started_by_hand() {
     let verdict = referee.end();
     assert_eq!(verdict.several(), []);
     n1.run("group offline web").ok();
-    assert_eq!((group(n2, "web").state, group(n2, "web").owner), ("offline".to_owned(), None));
+    assert_eq!((group(n2, "web").state.to_string(), group(n2, "web").owner), ("offline".to_owned(), None));
     n3.run("group online web").ok();
     wait_for("web to be online again", || online_on(n1, "web"));
     n1.run("group move web --to n9").refused(&["n9"]);
@@ -159,7 +161,8 @@ fn who_is_cut_off_stops_by_itself_before_anybody_takes_over() {
     cluster.lab().split(&[n3.host()], &members).unwrap();
     let owner = wait_for("the takeover", || online_on(n1, "web").filter(|owner| owner != "n3"));
     eventually("the isolated node to stop its groups", || {
-        n3.try_status().is_some_and(|status| status.groups.iter().all(|group| group.state != "online"))
+        n3.try_status()
+            .is_some_and(|status| status.groups.iter().all(|group| group.state.as_str() != "online"))
     });
     cluster.lab().heal().unwrap();
     cluster.settled(&[n1, n2, n3]);
@@ -259,7 +262,9 @@ fn a_resource_that_fails_is_restarted_where_it_is_and_too_often_elsewhere() {
     for _ in 0..2 {
         n2.run("resource fail web/app").ok();
         is_online_on(n1, "web", "n3");
-        eventually("the restart", || group(n1, "web").resources.iter().all(|resource| resource.state == "online"));
+        eventually("the restart", || {
+            group(n1, "web").resources.iter().all(|resource| resource.state.as_str() == "online")
+        });
     }
     n2.run("resource fail web/app").ok();
     let owner = wait_for("the failover", || online_on(n1, "web").filter(|owner| owner != "n3"));
@@ -279,7 +284,10 @@ fn in_maintenance_nothing_is_done() {
     n1.run("maintenance on").ok();
     n1.run("resource fail web/app").ok();
     n2.until("a failed resource", |status| {
-        status.groups.iter().any(|group| group.resources.iter().any(|resource| resource.state == "failed"))
+        status
+            .groups
+            .iter()
+            .any(|group| group.resources.iter().any(|resource| resource.state.as_str() == "failed"))
     });
     n2.run("maintenance off").ok();
     is_online_on(n1, "web", "n3");

@@ -23,7 +23,11 @@ fn orders_that_contradict_each_other_at_the_same_time_all_end_and_one_of_them_ho
     for (command, child) in children {
         let output = child.wait_with_output().unwrap();
         let stderr = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success() || !stderr.is_empty(), "{command}: {:?} without a message", output.status);
+        assert!(
+            output.status.success() || !stderr.is_empty(),
+            "{command}: {:?} without a message",
+            output.status
+        );
     }
     n1.run("node resume n1").ok();
     n1.run("group online web").ok();
@@ -65,13 +69,13 @@ fn an_address_that_a_stranger_uses_is_left_to_him_and_taken_when_he_is_gone() {
     let conflict = n1.tells(events::entry(1049).unwrap());
     assert!(conflict.text.contains(&ADDRESS.to_string()), "{}", conflict.text);
     eventually("web to be reported as not online", || {
-        n2.status().groups.iter().any(|group| group.name == "web" && group.state != "online")
+        n2.status().groups.iter().any(|group| group.name == "web" && group.state.as_str() != "online")
     });
     wait_for("the unaffected group to be online", || online_on(n2, "batch"));
     ip("del");
     n1.run("resource clear web/ip").ok();
     wait_for("web to be online", || online_on(n2, "web"));
-    // Event 1205 (automatic recovery has stopped) must not be logged while other nodes are still being tried.
+    // Event 1205 (the group has not recovered) must not be logged while other nodes are still being tried.
     assert!(n1.events_with_id(1205).len() <= 1, "{:?}", n1.events_with_id(1205));
 }
 
@@ -100,10 +104,10 @@ fn a_node_that_is_cut_off_lets_go_and_does_not_claim_to_know_what_became_of_the_
     assert_eq!(lost, "n3");
     cluster.lab().isolate(n3.host()).unwrap();
     let alone = n3.until("web is not online", |status| {
-        status.groups.iter().any(|group| group.name == "web" && group.state != "online")
+        status.groups.iter().any(|group| group.name == "web" && group.state.as_str() != "online")
     });
     let web = alone.groups.iter().find(|group| group.name == "web").unwrap();
-    assert!(web.state == "pending" && web.reason.contains("no leader"), "{web:?}");
+    assert!(web.state.as_str() == "pending" && web.reason.contains("no leader"), "{web:?}");
     let id = events::GroupFailed::ENTRY.id;
     assert!(alone.alarms.iter().all(|alarm| alarm.event != id), "{:?}", alone.alarms);
     let others = [n1, n2];

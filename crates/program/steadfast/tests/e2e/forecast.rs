@@ -11,7 +11,8 @@ fn protection<'s>(status: &'s Status, group: &str) -> Option<&'s Protection> {
 }
 
 fn has_forecast(status: &Status, state: ProtectionState, words: &str) -> bool {
-    protection(status, "web").is_some_and(|forecast| forecast.state == state && forecast.reason.contains(words))
+    protection(status, "web")
+        .is_some_and(|forecast| forecast.state == state && forecast.reason.contains(words))
 }
 
 #[test]
@@ -88,7 +89,8 @@ fn the_forecast_of_a_lost_node_is_what_happens() {
     let check = n1.run("check").exited(3).stdout;
     assert!(check.contains("if n3 is lost") && check.contains("process would be down"), "{check}");
     let status = n2.status();
-    let successors = groups.map(|group| protection(&status, group).and_then(|forecast| forecast.successor.clone()));
+    let successors =
+        groups.map(|group| protection(&status, group).and_then(|forecast| forecast.successor.clone()));
     assert_eq!(successors, groups.map(|group| plan["placement"][group]["node"].as_str().map(str::to_owned)));
     assert_eq!(status.alarms, []);
     n3.host().kill().unwrap();
@@ -97,7 +99,7 @@ fn the_forecast_of_a_lost_node_is_what_happens() {
     }
     eventually("the unprotected group to wait for confirmation", || {
         let groups = n1.try_status().map(|all| all.groups).unwrap_or_default();
-        groups.iter().any(|group| group.name == "process" && group.state != "online")
+        groups.iter().any(|group| group.name == "process" && group.state.as_str() != "online")
             && !n1.events_with_id(events::TakeoverNotSafe::ENTRY.id).is_empty()
     });
 }

@@ -41,7 +41,9 @@ fn one_node_forms_a_cluster_and_two_more_join_as_voters() {
     // A new member logs these events some time after the changes that they describe.
     for node in ["n2", "n3"] {
         for entry in [NodeAdmitted::ENTRY, NodeJoined::ENTRY, VoterPromoted::ENTRY] {
-            eventually(&format!("{} of {node}", entry.name), || count_events(&n3.events(""), entry, node) >= 1);
+            eventually(&format!("{} of {node}", entry.name), || {
+                count_events(&n3.events(""), entry, node) >= 1
+            });
         }
     }
     let logged = n3.events("");

@@ -33,7 +33,8 @@ fn write_until_refused(node: Node<'_>, prefix: &str) -> (BTreeSet<String>, Strin
 }
 
 fn there(node: Node<'_>) -> BTreeSet<String> {
-    let credentials: Vec<api::CredentialInfo> = serde_json::from_str(&node.ok("credential list --json")).unwrap();
+    let credentials: Vec<api::CredentialInfo> =
+        serde_json::from_str(&node.ok("credential list --json")).unwrap();
     credentials.into_iter().map(|credentials| credentials.name).collect()
 }
 
@@ -58,7 +59,7 @@ fn full_disks_of_a_majority_are_reported_early_acknowledge_nothing_and_recover_b
     let (acknowledged, refusal) = write_until_refused(n1, "full");
     assert!(refusal.contains("next: "), "{refusal}");
     for node in [n2, n3] {
-        node.until("the database is stopped", |status| status.database.state == "stopped");
+        node.until("the database is stopped", |status| status.database.state.as_str() == "stopped");
         assert!(node.daemon().is_running());
     }
     n1.until("no quorum", |status| !status.quorum.has);

@@ -39,9 +39,7 @@ fn guarded(test: &str) -> Option<(Cluster, Shelf)> {
     for node in cluster.all::<3>() {
         // Rebuilding the man page index would take seconds on each host.
         sh(node, "rm -f /var/lib/man-db/auto-update; dpkg -i steadfast.deb");
-        eventually("the guard to use baseline 1", || {
-            node.run("guard status").stdout.contains("baseline 1")
-        });
+        eventually("the guard to use baseline 1", || node.run("guard status").stdout.contains("baseline 1"));
     }
     Some((cluster, shelf))
 }

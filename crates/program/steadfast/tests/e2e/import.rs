@@ -31,7 +31,8 @@ fn an_import_is_compared_with_crm_simulate_or_else_with_the_status() {
     n1.within(|| std::fs::remove_file("/usr/sbin/crm_simulate").unwrap());
     let without_simulator = n1.run_with("import --compare -", CIB).exited(0);
     assert!(
-        without_simulator.stdout.contains("1 of 1") && without_simulator.stderr.contains("crm_simulate is not installed"),
+        without_simulator.stdout.contains("1 of 1")
+            && without_simulator.stderr.contains("crm_simulate is not installed"),
         "{}",
         without_simulator.stderr
     );

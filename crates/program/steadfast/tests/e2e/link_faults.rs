@@ -60,7 +60,10 @@ fn a_standby_with_inbound_tcp_blocked_raises_an_alarm_and_is_no_target() {
     let started = Instant::now();
     let doctor = owner.run("doctor");
     assert!(doctor.stderr.contains(&format!("could not retrieve the components of {}", standby.name())));
-    assert!(started.elapsed() < Duration::from_secs(30), "doctor must not wait for the 60 s component timeout");
+    assert!(
+        started.elapsed() < Duration::from_secs(30),
+        "doctor must not wait for the 60 s component timeout"
+    );
 
     leader.run(&format!("group move web --to {}", standby.name())).refused(&["cannot be moved"]);
     leader.run(&format!("node drain {}", owner.name())).ok();

@@ -57,7 +57,8 @@ fn the_group_outlasts_a_restart_and_a_stop_that_is_longer_than_lease_and_watchdo
         let is_down = status.nodes.iter().any(|node| node.name == "n3" && node.state == NodeState::Down);
         let silence =
             |text: &str| text.strip_prefix("no heartbeat for ")?.strip_suffix(" s")?.parse::<f64>().ok();
-        is_down && status.alarms.iter().any(|alarm| silence(&alarm.text).is_some_and(|seconds| seconds >= 4.0))
+        is_down
+            && status.alarms.iter().any(|alarm| silence(&alarm.text).is_some_and(|seconds| seconds >= 4.0))
     });
     systemctl(n3, "start steadfast");
     eventually("the grace period has ended again", usual);
@@ -84,10 +85,10 @@ fn a_daemon_that_is_killed_leaves_only_its_lease_and_the_stopped_group_is_report
     eventually("the monitor stops the process", || !is_running(n3));
     n3.start();
     n3.tells(ResourceStoppedWithoutDaemon::ENTRY);
-    n1.until("the group is offline", |status| status.groups[0].state == "offline");
+    n1.until("the group is offline", |status| status.groups[0].state.as_str() == "offline");
     assert_eq!(starts(n3), 1, "nothing is started in maintenance mode");
     n1.ok("maintenance off");
     // The leader may not have received a heartbeat from n3 yet, so any node may get the group.
-    n1.until("the group is online", |status| status.groups[0].state == "online");
+    n1.until("the group is online", |status| status.groups[0].state.as_str() == "online");
     assert_eq!(cluster.nodes().filter(|node| is_running(*node)).count(), 1);
 }

@@ -95,12 +95,16 @@ fn agents_of_mariadb_replicate_and_one_goes_on_after_the_loss_of_the_primary() {
         ask(first, &format!("insert into shop.paid values ({id})")).expect("the primary accepts writes");
     }
     let rows = |node| ask(node, "select count(*) from shop.paid");
-    eventually("all instances have the rows", || nodes.iter().all(|node| rows(*node).as_deref() == Some("20")));
+    eventually("all instances have the rows", || {
+        nodes.iter().all(|node| rows(*node).as_deref() == Some("20"))
+    });
 
     first.host().kill().unwrap();
     let rest: Vec<Node<'_>> = nodes.into_iter().filter(|node| node.name() != first.name()).collect();
     let second = wait_for("a replica is promoted and the other replicates from it", || primary(&rest));
     assert_eq!(rows(second).as_deref(), Some("20"));
     ask(second, "insert into shop.paid values (20)").expect("the new primary accepts writes");
-    eventually("the remaining replica has the new row", || rest.iter().all(|node| rows(*node).as_deref() == Some("21")));
+    eventually("the remaining replica has the new row", || {
+        rest.iter().all(|node| rows(*node).as_deref() == Some("21"))
+    });
 }

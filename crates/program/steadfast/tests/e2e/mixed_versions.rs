@@ -29,7 +29,7 @@ impl Released {
         Self::from_variable(test, "STEADFAST_RELEASED")
     }
 
-    /// The first release. Skips the test if `STEADFAST_FIRST_RELEASE` is not set.
+    /// Version 0.1.0. Skips the test if `STEADFAST_FIRST_RELEASE` is not set.
     pub(crate) fn find_first(test: &str) -> Option<Self> {
         Self::from_variable(test, "STEADFAST_FIRST_RELEASE")
     }
@@ -215,7 +215,9 @@ fn a_leader_is_upgraded_first_and_a_released_node_joins_it_again() {
         upgrade(node);
         written.more(&cluster, &members);
     }
-    wait_for("all members report their protocol", || (n1.run("cluster upgrade").code == Some(0)).then_some(()));
+    wait_for("all members report their protocol", || {
+        (n1.run("cluster upgrade").code == Some(0)).then_some(())
+    });
     written.more(&cluster, &members);
     goes_back(&released, &cluster, n3);
     assert_eq!(referee.end().several(), [], "several hosts responded for one address");
@@ -252,7 +254,11 @@ fn each_node_is_upgraded_taken_back_and_upgraded_again_under_load() {
     assert!(!acknowledged.is_empty());
     for node in members {
         let shown: Vec<CredentialInfo> = serde_json::from_str(&node.ok("credential list --json")).unwrap();
-        assert!(acknowledged.is_subset(&shown.into_iter().map(|credential| credential.name).collect()), "{}", node.name());
+        assert!(
+            acknowledged.is_subset(&shown.into_iter().map(|credential| credential.name).collect()),
+            "{}",
+            node.name()
+        );
     }
     assert_eq!(referee.end().several(), [], "several hosts responded for one address");
 }

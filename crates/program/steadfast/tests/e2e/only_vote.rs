@@ -53,8 +53,8 @@ fn after_a_power_cut_the_node_without_a_vote_waits_and_names_the_voter() {
         node.host().kill().unwrap();
     }
     boot(n2);
-    let status =
-        n2.until("n2 waits", |status| status.standing.text.contains("waiting for n1, which is the only voter"));
+    let status = n2
+        .until("n2 waits", |status| status.standing.text.contains("waiting for n1, which is the only voter"));
     assert!(status.standing.next.unwrap().contains("quorum force --lost n1"));
     boot(n1);
     cluster.settled(&[n1, n2]);

@@ -159,7 +159,9 @@ impl<'c> Life<'c> {
         for (group, members) in self.groups.iter().filter(|(group, _)| !touched.contains(*group)) {
             for member in members.iter().filter(|member| before.contains_key(*member)) {
                 if before[member] != after[member] {
-                    return Err(format!("{operation:?} interrupted {group}/{member}, which it does not affect"));
+                    return Err(format!(
+                        "{operation:?} interrupted {group}/{member}, which it does not affect"
+                    ));
                 }
             }
         }
@@ -284,7 +286,8 @@ impl<'c> Life<'c> {
         let shown: BTreeSet<&String> = status.groups.iter().map(|group| &group.name).collect();
         let wanted: BTreeSet<&String> = self.groups.keys().collect();
         let down = status.groups.iter().find(|group| {
-            group.state != "online" || group.resources.iter().any(|resource| resource.state != "online")
+            group.state.as_str() != "online"
+                || group.resources.iter().any(|resource| resource.state.as_str() != "online")
         });
         match down {
             _ if shown != wanted => Some(format!("the groups are {shown:?}, not {wanted:?}")),
@@ -332,7 +335,7 @@ fn everything_runs_again_by_itself_and_nothing_is_interrupted_that_nobody_touche
     assert_eq!(live(&cluster, seed), Ok(()));
 }
 
-/// Checks that the invariant detects the bug that `operation` triggers in the first release.
+/// Checks that the invariant detects the bug that `operation` triggers in version 0.1.0.
 fn released_program_fails_after(test: &str, cluster: &Cluster, operation: Deed) {
     let Some(released) = Released::find_first(test) else { return };
     let program: &Path = &released.program;

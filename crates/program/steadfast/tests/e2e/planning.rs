@@ -77,7 +77,9 @@ fn any_node_plans_what_the_leader_knows_and_past_plans_are_replayed() {
     lost.kill();
     let cause = format!("{} is down", lost.name());
     let summary = wait_for("the leader replans after the node loss", || {
-        history(other).into_iter().find(|summary| summary.node == leader.name() && summary.cause.contains(&cause))
+        history(other)
+            .into_iter()
+            .find(|summary| summary.node == leader.name() && summary.cause.contains(&cause))
     });
     let at = format!("--at {}:{}", summary.node, summary.seq);
     let expected = if lost.name() == "n2" { "n1" } else { "n2" };
@@ -94,7 +96,9 @@ fn any_node_plans_what_the_leader_knows_and_past_plans_are_replayed() {
         .run(&format!("plan --at {}:99999", leader.name()))
         .refused(&["plan 99999 does not exist on", "--history"]);
     other.run("plan --at n9:1").refused(&["no node named `n9`"]);
-    other.run(&format!("plan --at {}:1", lost.name())).refused(&[&format!("the request to {} failed", lost.name())]);
+    other
+        .run(&format!("plan --at {}:1", lost.name()))
+        .refused(&[&format!("the request to {} failed", lost.name())]);
     let listed = other.run("plan --history").exited(0);
     assert!(listed.stdout.contains(&cause), "{listed:?}");
     let warning = format!("the plans of {} are missing because it did not respond", lost.name());
@@ -130,8 +134,5 @@ fn a_node_without_a_cluster_has_nothing_to_plan() {
     let [n1] = cluster.all();
     n1.start();
     n1.run("plan").refused(&["n1 does not belong to a cluster", "steadfast plan --file"]);
-    assert_eq!(
-        n1.ok("plan --history"),
-        "no plans yet; the leader creates a plan when the cluster changes\n"
-    );
+    assert_eq!(n1.ok("plan --history"), "no plans yet; the leader creates a plan when the cluster changes\n");
 }

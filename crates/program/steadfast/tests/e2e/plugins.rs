@@ -18,7 +18,8 @@ impl Vendor {
         let host = Path::new(env!("CARGO_BIN_EXE_steadfast")).with_file_name("steadfast-plugin-host");
         let compiler = Command::new("cc").arg("--version").output();
         if !host.exists() || compiler.is_err() {
-            let reason = format!("requires a C compiler and {} (`cargo build -p plugin-host`)", host.display());
+            let reason =
+                format!("requires a C compiler and {} (`cargo build -p plugin-host`)", host.display());
             lab::skip(test, &reason);
             return None;
         }

@@ -112,7 +112,7 @@ fn asked(bin: &Path, from: Node<'_>, sql: &str) -> Option<String> {
 /// The node of the primary instance.
 fn primary(node: Node<'_>) -> Option<String> {
     let group = node.try_status()?.groups.into_iter().find(|group| group.name == "db-address")?;
-    group.owner.filter(|_| group.state == "online")
+    group.owner.filter(|_| group.state.as_str() == "online")
 }
 
 /// Kills the primary's node while a client writes, and checks that every acknowledged row survives.

@@ -150,11 +150,15 @@ fn agents_of_drbd_promote_one_copy_and_another_after_its_node_was_lost() {
     for node in nodes.into_iter().filter(|node| node.host().is_up()) {
         for when in ["pre", "post"] {
             let variables = [format!("type={when}"), "operation=promote".to_owned(), promoted.clone()];
-            eventually(&format!("{} is notified of {variables:?}", node.name()), || was_notified(node, &variables));
+            eventually(&format!("{} is notified of {variables:?}", node.name()), || {
+                was_notified(node, &variables)
+            });
         }
         for operation in ["start", "stop", "demote"] {
             let variables = ["type=post".to_owned(), format!("operation={operation}")];
-            eventually(&format!("{} is notified of {variables:?}", node.name()), || was_notified(node, &variables));
+            eventually(&format!("{} is notified of {variables:?}", node.name()), || {
+                was_notified(node, &variables)
+            });
         }
     }
 }

@@ -13,7 +13,11 @@ fn web(node: Node<'_>) -> Option<GroupStatus> {
 
 /// The state of a resource of the group `web`.
 fn state_of(node: Node<'_>, resource: &str) -> Option<String> {
-    web(node)?.resources.into_iter().find(|member| member.name == resource).map(|member| member.state)
+    web(node)?
+        .resources
+        .into_iter()
+        .find(|member| member.name == resource)
+        .map(|member| member.state.to_string())
 }
 
 fn set_links(cluster: &Cluster, up: bool) {

@@ -37,7 +37,8 @@ fn lasting(status: &Status) -> Value {
         json!([node.name, node.id, node.voter, node.failure_domain, node.joined, addresses])
     });
     let groups = status.groups.iter().map(|group| {
-        let resources: Vec<_> = group.resources.iter().map(|resource| (&resource.name, &resource.kind)).collect();
+        let resources: Vec<_> =
+            group.resources.iter().map(|resource| (&resource.name, &resource.kind)).collect();
         json!([group.name, resources])
     });
     json!({
@@ -64,7 +65,8 @@ fn assert_finds_everything(cluster: &Cluster, archive: &[u8], credential_names: 
     let recorded: Vec<EventRecord> = read(released.path(), "events.json");
     for node in nodes {
         let now = node.until("all nodes are up and the group is online", |status| {
-            let runs = status.groups.iter().any(|group| group.name == "web" && group.state == "online");
+            let runs =
+                status.groups.iter().any(|group| group.name == "web" && group.state.as_str() == "online");
             let are_all_up = status.nodes.iter().all(|node| node.state != NodeState::Down);
             status.quorum.present == 3 && are_all_up && status.leader.is_some() && runs
         });
@@ -159,6 +161,7 @@ fn the_version_is_raised_once_every_member_speaks_it() {
     wait_for("a second upgrade changes nothing", || {
         upgrade(h2).filter(|again| (again.before, again.version) == (PROTOCOL.max, PROTOCOL.max))
     });
-    let recorded = wait_for("h1 logs the upgrade", || h1.events(&format!("--id {}", ClusterUpgraded::ENTRY.id)).pop());
+    let recorded =
+        wait_for("h1 logs the upgrade", || h1.events(&format!("--id {}", ClusterUpgraded::ENTRY.id)).pop());
     assert_eq!(recorded.fields["version"], PROTOCOL.max);
 }

@@ -13,7 +13,7 @@ const BPF: &str = "-bpf,-perfmon,-sys_admin";
 #[test]
 #[ignore = "cargo xtask test"]
 fn without_the_right_to_load_bpf_a_frozen_owner_of_processes_is_taken_over_from_only_when_somebody_confirms_it()
-{
+ {
     let cluster = formed!(3 of 4);
     let process =
         "type = \"process\"\ncommand = [\"/bin/sleep\", \"1000\"]\nexclusive = \"gate\"\ndepends_on";
@@ -57,7 +57,9 @@ fn without_the_right_to_change_the_network_an_address_fails_with_the_reason_and_
     wait_for("the group is online", || online_on(n2, "web"));
     let moved = n2.run("group move web --to n1");
     moved.refused(&["web/ip failed on n1", "permi"]);
-    let owner = wait_for("the group is online on another node", || online_on(n2, "web").filter(|owner| owner != "n1"));
+    let owner = wait_for("the group is online on another node", || {
+        online_on(n2, "web").filter(|owner| owner != "n1")
+    });
     assert_ne!(owner, "n1");
     let failed = n1.tells(ResourceFailed::ENTRY);
     assert!(failed.text.to_lowercase().contains("permi"), "{}", failed.text);
@@ -82,6 +84,8 @@ fn without_cgroups_of_version_2_no_gate_is_promised_for_processes() {
     for (node, words) in [("n1", "no automatic takeover, because"), ("n2", "the kernel closes its gate")] {
         n2.run(&format!("group move worker --to {node}")).ok();
         is_online_on(n2, "worker", node);
-        eventually(&format!("the protection of {node} is explained"), || n2.ok("explain worker").contains(words));
+        eventually(&format!("the protection of {node} is explained"), || {
+            n2.ok("explain worker").contains(words)
+        });
     }
 }

@@ -102,7 +102,7 @@ fn has_heard(node: Node<'_>, notification: &str) -> bool {
 fn address_on(node: Node<'_>) -> Option<String> {
     let groups = node.try_status()?.groups;
     let group = groups.into_iter().find(|group| group.name == "db-address")?;
-    group.owner.filter(|_| group.state == "online")
+    group.owner.filter(|_| group.state.as_str() == "online")
 }
 
 #[test]
@@ -130,12 +130,16 @@ fn one_copy_becomes_primary_the_address_follows_it_and_another_is_promoted_when_
     });
     rest[0].until("the clone is degraded", |status| {
         let db = status.groups.iter().find(|group| group.name == "db");
-        db.is_some_and(|db| db.state == "online" && db.degraded.as_deref() == Some("2 of 3 instances running"))
+        db.is_some_and(|db| {
+            db.state.as_str() == "online" && db.degraded.as_deref() == Some("2 of 3 instances running")
+        })
     });
     for node in &rest {
         for when in ["pre", "post"] {
             let notification = format!("{when} promote {next}");
-            eventually(&format!("{} is notified of {notification}", node.name()), || has_heard(*node, &notification));
+            eventually(&format!("{} is notified of {notification}", node.name()), || {
+                has_heard(*node, &notification)
+            });
         }
     }
     lost.host().start().unwrap();

@@ -69,7 +69,7 @@ fn daemons_go_on_with_a_replaced_file_and_restart_only_while_they_can_be_spared(
 
     n1.ok("cluster upgrade");
     assert_eq!(replaced_programs(n1), 0);
-    n1.until("all groups run", |status| status.groups.iter().all(|group| group.state == "online"));
+    n1.until("all groups run", |status| status.groups.iter().all(|group| group.state.as_str() == "online"));
     assert_eq!(referee.end().several(), [], "several hosts responded for one address");
 
     n3.stop();

@@ -66,7 +66,7 @@ pub(crate) fn rollout(queried: Node<'_>) -> Option<RolloutStatus> {
 pub(crate) fn first_to_soak<'n>(queried: Node<'_>, nodes: &[Node<'n>]) -> Node<'n> {
     let soaks = |node: &Node<'_>| {
         let shown = rollout(queried).map(|rollout| rollout.nodes).unwrap_or_default();
-        shown.iter().any(|entry| entry.name == node.name() && entry.state == "soaking")
+        shown.iter().any(|entry| entry.name == node.name() && entry.state.as_str() == "soaking")
     };
     wait_for("the first node soaks", || nodes.iter().copied().find(soaks))
 }
@@ -81,9 +81,10 @@ fn is_at(queried: Node<'_>, node: &str, stages: &[&str]) {
 
 fn is_mended(queried: Node<'_>, nodes: &[Node<'_>]) {
     for node in nodes {
-        eventually(&format!("{} matches the baseline; initially {:?}", node.name(), rollout(queried)), || {
-            differs(queried, node.name()).is_empty() && not_ready(queried, node.name()).is_empty()
-        });
+        eventually(
+            &format!("{} matches the baseline; initially {:?}", node.name(), rollout(queried)),
+            || differs(queried, node.name()).is_empty() && not_ready(queried, node.name()).is_empty(),
+        );
         assert_eq!(node.read_file(LIBRARY), node.read_file("/steadfast/shelf/libhelper.so.4.0"));
     }
 }
@@ -120,7 +121,7 @@ fn a_standby_is_repaired_and_nothing_that_runs_is_touched() {
     for entry in [events::RolloutBegun::ENTRY, events::RolloutNodeDone::ENTRY, events::RolloutEnded::ENTRY] {
         n3.tells(entry);
     }
-    assert_eq!(rollout(n2).unwrap().state, "finished");
+    assert_eq!(rollout(n2).unwrap().state.as_str(), "finished");
 }
 
 /// The second half of Knowledge Base Q218922: all nodes are affected, so the files must come from retained copies. The
@@ -141,7 +142,10 @@ fn all_nodes_are_repaired_one_after_the_other_and_the_group_is_moved_and_never_d
     }
     n2.run("repair --soak 1s").exited(0);
     is_mended(n3, &[n1, n2, n3]);
-    assert!(n1.events_with_id(events::ResourceFailed::ENTRY.id).is_empty(), "the group must move without failing");
+    assert!(
+        n1.events_with_id(events::ResourceFailed::ENTRY.id).is_empty(),
+        "the group must move without failing"
+    );
     eventually("db is online", || online_on(n3, "db").is_some());
 }
 
@@ -165,7 +169,7 @@ fn a_repair_waits_for_installers_and_for_its_turn_and_ends_when_somebody_says_so
     drop(installer);
     is_mended(n1, &[n2]);
     n3.run("rollout resume").exited(0);
-    n3.run("rollout abort").refused(&["no rollout is under way"]);
+    n3.run("rollout abort").refused(&["no rollout is in progress"]);
 }
 
 /// The newest version is not always correct (Knowledge Base Q244220): the fix is the older one, on all nodes.

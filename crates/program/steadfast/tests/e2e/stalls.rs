@@ -25,7 +25,11 @@ fn a_leader_whose_host_stands_still_is_replaced_and_follows_when_it_goes_on() {
     others[1].apply(file).ok();
 
     old.host().thaw().unwrap();
-    assert_eq!(cluster.settled(&nodes).name(), new.name(), "the old leader must not take the leadership back");
+    assert_eq!(
+        cluster.settled(&nodes).name(),
+        new.name(),
+        "the old leader must not take the leadership back"
+    );
     assert_eq!(old.ok("export"), file);
     assert!(others.iter().all(|node| !node.events_with_id(NodeDown::ENTRY.id).is_empty()));
     assert!(
@@ -42,7 +46,9 @@ fn a_daemon_that_stands_still_is_missed_and_goes_on_as_a_member() {
     let leader = cluster.settled(&nodes);
     let follower = cluster.others(leader)[0];
     follower.daemon().freeze().unwrap();
-    leader.until("the follower is down", |status| status.nodes.iter().any(|node| node.state == NodeState::Down));
+    leader.until("the follower is down", |status| {
+        status.nodes.iter().any(|node| node.state == NodeState::Down)
+    });
     leader.apply("[cluster]\nname = \"shop\"\n# without it\n").ok();
     follower.daemon().thaw().unwrap();
     assert_eq!(cluster.settled(&nodes).name(), leader.name(), "the leader must not be deposed");
@@ -84,7 +90,10 @@ fn sigterm_hands_the_leadership_over_before_the_daemon_stops() {
     let old = cluster.settled(&nodes);
     let others = cluster.others(old);
     old.stop();
-    assert!(!old.within(|| std::fs::exists("/run/steadfast/steadfast.sock")).unwrap(), "the socket must be removed");
+    assert!(
+        !old.within(|| std::fs::exists("/run/steadfast/steadfast.sock")).unwrap(),
+        "the socket must be removed"
+    );
     let new = cluster.led_by_one_of(&others);
     others[0].apply("[cluster]\nname = \"shop\"\n# under the next one\n").ok();
     old.start();

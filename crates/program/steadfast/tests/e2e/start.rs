@@ -54,7 +54,8 @@ fn the_service_manager_is_told_when_the_daemon_is_ready_and_when_it_stops() {
         });
     };
     let command = n1.host().command(env!("CARGO_BIN_EXE_steadfast")).env("NOTIFY_SOCKET", "/run/notify");
-    let daemon = command.args(["--config", "/steadfast/steadfast.toml", "run"]).start_daemon("notifying").unwrap();
+    let daemon =
+        command.args(["--config", "/steadfast/steadfast.toml", "run"]).start_daemon("notifying").unwrap();
     expect_notification("READY=1");
     // A daemon that has reported readiness responds to requests.
     assert!(n1.status().cluster.is_none());

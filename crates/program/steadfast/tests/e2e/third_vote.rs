@@ -127,7 +127,9 @@ fn a_place_that_is_lost_or_restored_has_no_vote_until_it_is_set_anew() {
     n2.until("three votes again", three_votes);
 
     n1.run("quorum clear").exited(0);
-    n1.until("the leader is the only voter", |status| status.quorum.votes == 1 && status.quorum.witness.is_none());
+    n1.until("the leader is the only voter", |status| {
+        status.quorum.votes == 1 && status.quorum.witness.is_none()
+    });
     n1.run("quorum clear").refused(&["no storage or fence tiebreaker is configured"]);
     n1.run("quorum show").exited(0);
 }

@@ -12,7 +12,7 @@ use model::stored::JoinToken;
 
 fn states(node: Node<'_>) -> Vec<String> {
     let shown: Vec<TokenInfo> = serde_json::from_str(&node.ok("token list --json")).unwrap();
-    shown.into_iter().map(|token| token.state).collect()
+    shown.into_iter().map(|token| token.state.to_string()).collect()
 }
 
 #[test]

@@ -67,7 +67,10 @@ fn any_node_lists_the_types_of_all_and_says_who_is_silent() {
     n3.kill();
     let listed = n1.run("type list").exited(0);
     assert!(listed.stdout.contains("dummy"), "{listed:?}");
-    assert!(listed.stderr.contains("warning: the resource types of n3 are unknown because it did not respond"), "{listed:?}");
+    assert!(
+        listed.stderr.contains("warning: the resource types of n3 are unknown because it did not respond"),
+        "{listed:?}"
+    );
     let dummy = types(n2).into_iter().find(|shown| shown.name == "dummy").unwrap();
     assert_eq!(dummy.nodes["n1"].loadable, Some(true));
     assert_eq!(dummy.nodes["n3"].loadable, None, "the availability is unknown");
@@ -118,7 +121,10 @@ fn a_daemon_that_ends_takes_its_monitor_along_and_its_successor_has_one_of_its_o
     eventually("the monitor has exited", || has_ended(second));
     n1.start();
     wait_for("a monitor", || monitor_of(n1));
-    assert!(n1.events_with_id(events::MonitorDied::ENTRY.id).is_empty(), "these exits are expected and must not be reported");
+    assert!(
+        n1.events_with_id(events::MonitorDied::ENTRY.id).is_empty(),
+        "these exits are expected and must not be reported"
+    );
 }
 
 /// Installs an OCF agent script on the host. `$1` is the action, and a state file exists while the resource runs.
@@ -190,7 +196,9 @@ fn parameters_of_an_agent_are_checked_when_the_file_is_applied() {
     ]);
     let unvalidated = n1.apply(&file("Missing", "x = \"y\"")).exited(0);
     assert!(
-        unvalidated.stderr.contains("standard input:7:8: agent `ocf:e2e:Missing` is not installed on any responding node"),
+        unvalidated
+            .stderr
+            .contains("standard input:7:8: agent `ocf:e2e:Missing` is not installed on any responding node"),
         "{unvalidated:?}"
     );
     let lacks =

@@ -110,14 +110,16 @@ fn a_database_stays_with_its_data_until_an_administrator_moves_it() {
     let file = format!("{file}command = [\"{program}\", \"1000\"]\n").replace("sender", "db");
     let hint = "after that loss, run `steadfast group move db --to NODE`";
     n1.write_file("/root/next.toml", &file);
-    eventually("apply prints the hint", || n1.run("apply --dry-run -f /root/next.toml").stderr.contains(hint));
+    eventually("apply prints the hint", || {
+        n1.run("apply --dry-run -f /root/next.toml").stderr.contains(hint)
+    });
     n1.apply(&file).ok();
     is_online_on(n1, "db", "n3");
     assert!(n1.ok("explain db").contains("the data is on a local disk of n3"));
     n3.host().kill().unwrap();
     let reason = wait_for("no other node starts the group", || {
         let groups = n1.try_status()?.groups;
-        let db = groups.into_iter().find(|group| group.name == "db" && group.state != "online")?;
+        let db = groups.into_iter().find(|group| group.name == "db" && group.state.as_str() != "online")?;
         Some(db.reason).filter(|reason| reason.contains("does not have the group's data, which is on n3"))
     });
     assert!(reason.contains("`steadfast group move db --to NODE`"), "{reason}");
@@ -136,7 +138,9 @@ fn storage_that_other_machines_may_write_to_is_told_and_makes_takeovers_wait() {
     let [n1, n2, n3] = cluster.all();
     n1.apply(FILE).ok();
     is_online_on(n1, "sender", "n3");
-    eventually("the gate protects the group", || n1.ok("explain sender").contains("the kernel closes its gate"));
+    eventually("the gate protects the group", || {
+        n1.ok("explain sender").contains("the kernel closes its gate")
+    });
     let mount = "mkdir -p /srv/from /srv/to && bindfs /srv/from /srv/to";
     assert!(n3.host().command("sh").args(["-c", mount]).status().unwrap().success());
     let event = n3.tells(StorageShared::ENTRY);
@@ -145,5 +149,7 @@ fn storage_that_other_machines_may_write_to_is_told_and_makes_takeovers_wait() {
     assert!(explained.contains("other machines can also write to /srv/to"), "{explained}");
     assert!(explained.contains("automatic with `exclusive = \"gate\"`"), "{explained}");
     assert!(n3.host().command("umount").arg("/srv/to").status().unwrap().success());
-    eventually("the gate protects the group again", || n1.ok("explain sender").contains("the kernel closes its gate"));
+    eventually("the gate protects the group again", || {
+        n1.ok("explain sender").contains("the kernel closes its gate")
+    });
 }

@@ -78,7 +78,10 @@ impl<'c> ByHand<'c> {
     fn ask(&self, member: Node<'_>, join_request: &JoinRequest) -> Answer {
         // A real node verifies the cluster CA with the fingerprint in the token. Here it is read from the member.
         let stream = self.host.connect(&member.address(), &member.identity().ca_certificate, None);
-        exchange(stream, &request("POST", "/join/v1/request", "", &serde_json::to_string(join_request).unwrap()))
+        exchange(
+            stream,
+            &request("POST", "/join/v1/request", "", &serde_json::to_string(join_request).unwrap()),
+        )
     }
 
     /// Sends `hello` to `member`, with the certificate that was issued at admission.
@@ -159,8 +162,8 @@ fn a_witness_of_an_older_version_is_refused() {
     let [n1, n2] = cluster.all();
     let old = ByHand::new(n2);
     let join_request = old.request(&n1.token("--witness"));
-    let response =
-        old.ask(n1, &JoinRequest { witness: true, protocol: ProtocolRange { min: 1, max: 1 }, ..join_request });
+    let response = old
+        .ask(n1, &JoinRequest { witness: true, protocol: ProtocolRange { min: 1, max: 1 }, ..join_request });
     assert!(response.status >= 400 && response.body.contains("protocol"), "{response:?}");
     assert_eq!(n1.status().quorum.witness, None);
 }
@@ -183,7 +186,8 @@ fn a_node_of_another_compatible_version_is_admitted_and_the_difference_noted() {
     assert!(admitted.members.iter().any(|member| member.name.as_str() == "n1"));
 
     let hello = joiner.hello(&admitted, &join_request);
-    let hello_response: HelloAnswer = serde_json::from_str(&joiner.greet(n1, &admitted, &hello).body).unwrap();
+    let hello_response: HelloAnswer =
+        serde_json::from_str(&joiner.greet(n1, &admitted, &hello).body).unwrap();
     assert!(matches!(hello_response, HelloAnswer::Welcome { .. }), "{hello_response:?}");
     let event = n1.tells(VersionDiffers::ENTRY);
     assert_eq!(
@@ -194,7 +198,8 @@ fn a_node_of_another_compatible_version_is_admitted_and_the_difference_noted() {
 
     // A member that returns with an incompatible version is rejected with the reason.
     let upgraded = Hello { protocol: UNKNOWN_PROTOCOL, ..hello };
-    let hello_response: HelloAnswer = serde_json::from_str(&joiner.greet(n1, &admitted, &upgraded).body).unwrap();
+    let hello_response: HelloAnswer =
+        serde_json::from_str(&joiner.greet(n1, &admitted, &upgraded).body).unwrap();
     assert!(matches!(hello_response, HelloAnswer::Incompatible { .. }), "{hello_response:?}");
     n1.tells(VersionIncompatible::ENTRY);
 }

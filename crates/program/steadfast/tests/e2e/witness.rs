@@ -24,7 +24,9 @@ pub(super) fn pair(cluster: &Cluster) -> [Node<'_>; 3] {
 pub(super) fn online_on(node: Node<'_>, owner: Node<'_>) {
     node.until("the group is online", |status| {
         let group = status.groups.iter().find(|group| group.name == "web");
-        group.is_some_and(|group| group.state == "online" && group.owner.as_deref() == Some(owner.name()))
+        group.is_some_and(|group| {
+            group.state.as_str() == "online" && group.owner.as_deref() == Some(owner.name())
+        })
     });
 }
 
@@ -182,7 +184,9 @@ fn a_third_node_joins_and_leaves_while_the_group_runs() {
     let votes = |node: Node<'_>, is_standby: bool| {
         node.until("three votes", |status| {
             let witness = status.quorum.witness.as_deref().unwrap_or_default();
-            status.quorum.votes == 3 && status.quorum.present == 3 && witness.contains("standby") == is_standby
+            status.quorum.votes == 3
+                && status.quorum.present == 3
+                && witness.contains("standby") == is_standby
         })
     };
     votes(n1, false);

@@ -48,7 +48,10 @@ fn a_line_that_is_cut_one_way_leaves_one_quorum_and_the_group_online() {
         cluster.lab().cut(Traffic::one_way(from.host(), to.host())).unwrap();
         eventually("the group is online where there is a quorum", || {
             with_quorum(&[n1, n2]).iter().any(|node| {
-                node.status().groups.iter().any(|group| group.name == "web" && group.state == "online")
+                node.status()
+                    .groups
+                    .iter()
+                    .any(|group| group.name == "web" && group.state.as_str() == "online")
             })
         });
         cluster.lab().heal().unwrap();
@@ -104,7 +107,9 @@ fn a_witness_that_is_restored_from_a_backup_has_no_vote() {
         let before = n1.status().revision;
         n3.stop();
         n3.start_witness();
-        n1.until("the new incarnation is recorded", |status| status.revision > before && three_voters(status));
+        n1.until("the new incarnation is recorded", |status| {
+            status.revision > before && three_voters(status)
+        });
     };
     restart();
     n3.stop();
@@ -115,7 +120,9 @@ fn a_witness_that_is_restored_from_a_backup_has_no_vote() {
     n3.stop();
     shell("rm -rf /steadfast/data /run/steadfast && mv /steadfast/backup /steadfast/data");
     n3.start_witness();
-    n3.until("the witness is rejected", |status| status.standing.text.contains("its data directory is outdated"));
+    n3.until("the witness is rejected", |status| {
+        status.standing.text.contains("its data directory is outdated")
+    });
     n1.until("the witness counts as missing", |status| status.quorum.missing == ["n3"] && status.quorum.has);
 }
 

@@ -42,9 +42,12 @@ fn with<F: Future<Output = ()>>(path: &str, test: impl FnOnce(Under) -> F) {
         };
         let supervisor = monitors.clone();
         tokio::spawn(async move { supervisor.supervise_built_in().await });
-        tokio::time::timeout(PATIENCE * 2, test(Under { monitors: monitors.clone(), told: raised, folder: dir }))
-            .await
-            .unwrap();
+        tokio::time::timeout(
+            PATIENCE * 2,
+            test(Under { monitors: monitors.clone(), told: raised, folder: dir }),
+        )
+        .await
+        .unwrap();
         monitors.stop().await;
     });
 }
@@ -138,7 +141,10 @@ fn after_the_end_of_a_monitor_everything_is_opened_probed_and_watched_as_before(
         let expected = [("idle", Outcome::not_running()), ("running", Outcome::running())];
         assert_eq!(adopted, expected.map(|(name, outcome)| (id(name), outcome)).into());
         let text = fixture.tells(events::MonitorDied::ENTRY.id).await;
-        assert!(text.contains("signal 9") && text.contains("Affected resources: g/idle, g/running."), "{text}");
+        assert!(
+            text.contains("signal 9") && text.contains("Affected resources: g/idle, g/running."),
+            "{text}"
+        );
         fixture.tells(events::MonitorReplaced::ENTRY.id).await;
 
         // The resource is watched again, so its failure is detected.
@@ -187,7 +193,10 @@ fn where_no_monitor_can_be_started_every_call_says_so_at_once_and_one_event_does
     with("/nonexistent/steadfast", async |fixture| {
         fixture.open("a");
         let text = fixture.tells(events::MonitorNotStarted::ENTRY.id).await;
-        assert!(text.contains("could not start the resource monitor /nonexistent/steadfast: No such file"), "{text}");
+        assert!(
+            text.contains("could not start the resource monitor /nonexistent/steadfast: No such file"),
+            "{text}"
+        );
         let outcome = fixture.call("a", Verb::Online).await;
         assert_eq!(outcome.verdict, Verdict::Failed { failure: Failure::NotLoadable }, "{outcome}");
         assert!(fixture.monitors.types().await.unwrap_err().contains("could not start the resource monitor"));

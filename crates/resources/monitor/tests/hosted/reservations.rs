@@ -112,7 +112,7 @@ fn check_takeover(first: &mut Client, second: &mut Client, n1: &Host, at_n1: &st
     assert!(!n1.command("sh").args(["-c", write]).output().unwrap().status.success());
 }
 
-/// The disk was mounted while a member still ran the first release, which does not use reservations.
+/// The disk was mounted while a member still ran version 0.1.0, which does not use reservations.
 fn check_late_reservation(n1: &Host, at_n1: &str) {
     let mut client = Client::start(n1);
     open(&mut client, at_n1, &[]);

@@ -45,7 +45,7 @@ async fn kept(cluster: &mut Cluster, watched: Duration) -> Result<Vec<Figure>, P
     let request = ApplyRequest { text, if_revision: None, dry_run: false };
     client.apply(&request).await.doing(|| "applying three groups".to_owned())?;
     let online = |status: &Status| {
-        status.groups.len() == 3 && status.groups.iter().all(|group| group.state == "online")
+        status.groups.len() == 3 && status.groups.iter().all(|group| group.state == api::GroupState::Online)
     };
     let generations = |status: Status| -> u64 { status.groups.iter().map(|group| group.generation).sum() };
     let before = generations(cluster.status(0, "three groups online", online).await?);

@@ -60,8 +60,7 @@ fn agreement(dir: &Path) -> Result<Vec<Figure>, Problem> {
     let read = |path: &Path| std::fs::read_to_string(path).doing(|| format!("read {}", path.display()));
     let (mut all, mut eligible, mut unreported, mut accepted) = (0, 0.0, 0.0, 0.0);
     let mut reasons: BTreeMap<&str, f64> = BTreeMap::new();
-    for entry in
-        std::fs::read_dir(dir.join("xml")).doing(|| format!("read {}/xml", dir.display()))?.flatten()
+    for entry in std::fs::read_dir(dir.join("xml")).doing(|| format!("read {}/xml", dir.display()))?.flatten()
     {
         let name = entry.file_name().to_string_lossy().trim_end_matches(".xml").to_owned();
         let (cib, summary) = (read(&entry.path())?, read(&dir.join(format!("summary/{name}.summary")))?);
@@ -123,7 +122,9 @@ fn disagreement(
 /// Counts constraints without a finding. Works on lines of text, so it is independent of the importer's parser.
 fn unreported_constraints(cib: &str, import: Option<&importer::Import>) -> f64 {
     let is_constraint = |line: &str| {
-        ["<rsc_loc", "<rsc_col", "<rsc_ord", "<rsc_tic"].iter().any(|prefix| line.trim_start().starts_with(prefix))
+        ["<rsc_loc", "<rsc_col", "<rsc_ord", "<rsc_tic"]
+            .iter()
+            .any(|prefix| line.trim_start().starts_with(prefix))
     };
     let is_reported =
         |number| import.is_some_and(|import| import.findings.iter().any(|finding| finding.line == number));

@@ -105,7 +105,7 @@ async fn taken_over(cluster: &mut Cluster, size: usize) -> Result<Figure, Proble
 }
 
 fn online(status: &Status) -> usize {
-    status.groups.iter().filter(|group| group.state == "online").count()
+    status.groups.iter().filter(|group| group.state == api::GroupState::Online).count()
 }
 
 pub(crate) fn file(size: usize) -> String {

@@ -83,9 +83,7 @@ async fn many(place: &Place, dir: &Path) -> Result<Vec<Figure>, Problem> {
     }
     let note = format!("{MANY} dummy resources, each checked every 10 s");
     Ok(vec![
-        Figure::number("monitor: CPU time", percent, "%")
-            .against(Target::AtMost(CPU_PERCENT))
-            .note(note),
+        Figure::number("monitor: CPU time", percent, "%").against(Target::AtMost(CPU_PERCENT)).note(note),
         Figure::number("monitor: memory (PSS)", pss, "MiB").against(Target::AtMost(PSS_MIB)),
     ])
 }

@@ -103,7 +103,7 @@ fn counted(cluster: &Cluster) -> Result<[u64; 3], Problem> {
 /// Returns the sum of all generations, which increases whenever a group is assigned, even to the same owner.
 async fn generations(cluster: &mut Cluster) -> Result<u64, Problem> {
     let online = |status: &Status| {
-        status.groups.len() == 3 && status.groups.iter().all(|group| group.state == "online")
+        status.groups.len() == 3 && status.groups.iter().all(|group| group.state == api::GroupState::Online)
     };
     let status = cluster.status(0, "three groups online", online).await?;
     Ok(status.groups.iter().map(|group| group.generation).sum())

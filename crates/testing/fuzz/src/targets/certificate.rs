@@ -41,9 +41,10 @@ pub(super) const CERTIFICATE: Target = Target {
         let good = corpus::files(&["testing/fuzz/corpus/certificate"]);
         match server.peer_certificates() {
             None => Ok(()),
-            Some([accepted]) => {
-                ensure(good.iter().any(|good| good == accepted.as_ref()), "a modified certificate was accepted")
-            }
+            Some([accepted]) => ensure(
+                good.iter().any(|good| good == accepted.as_ref()),
+                "a modified certificate was accepted",
+            ),
             Some(_) => Err("the client presented one certificate, but the server reports several".to_owned()),
         }
     },

@@ -34,7 +34,10 @@ pub(super) const CREDENTIAL: Target = Target {
             let why = why.to_string();
             ensure(!why.is_empty(), "the error message is empty")?;
             let is_leaked = secret
-                && why.as_bytes().windows(TELLING).any(|part| bytes.windows(TELLING).any(|window| window == part));
+                && why
+                    .as_bytes()
+                    .windows(TELLING)
+                    .any(|part| bytes.windows(TELLING).any(|window| window == part));
             ensure(!is_leaked, "the error message contains part of the secret")?;
         }
         Ok(())

@@ -58,7 +58,10 @@ pub(super) const QUERY: Target = Target {
             let status = response.get(9..12).unwrap_or_default();
             // hyper returns 414 if the URI is too long, and 431 if the request head is too large.
             let expected = [b"200".as_slice(), b"400", b"414", b"431"];
-            ensure(expected.contains(&status), &format!("bad response: {}", String::from_utf8_lossy(&response)))
+            ensure(
+                expected.contains(&status),
+                &format!("bad response: {}", String::from_utf8_lossy(&response)),
+            )
         })
     },
     seeds: || corpus::files(&["testing/fuzz/corpus/event-query"]),

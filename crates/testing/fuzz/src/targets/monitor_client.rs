@@ -62,8 +62,9 @@ pub(super) const CLIENT: Target = Target {
             (0..50).map(note).collect(),
             vec![changed(), note(1), changed(), note(2), note(1), changed()],
         ];
-        let bytes =
-            |session: &Vec<FromMonitor>| session.iter().filter_map(|message| encode(message).ok()).flatten().collect();
+        let bytes = |session: &Vec<FromMonitor>| {
+            session.iter().filter_map(|message| encode(message).ok()).flatten().collect()
+        };
         sessions.iter().map(bytes).collect()
     },
     words: &["\"call\":1", "\"call\":2", "\"say\":\"answer\"", "\"type\":\"dummy\"", "null", "\\u001b[2J"],
@@ -176,7 +177,8 @@ fn news(sent: &[FromMonitor]) -> Vec<MonitorEvent> {
                 events.push(MonitorEvent::Changed { id: of, outcome, noticed_by, left_out });
             }
             FromMonitor::Note { note } if !note.is_too_long() => {
-                events.retain(|known| !matches!(known, MonitorEvent::Note(known) if known.key() == note.key()));
+                events
+                    .retain(|known| !matches!(known, MonitorEvent::Note(known) if known.key() == note.key()));
                 events.push(MonitorEvent::Note(note));
             }
             FromMonitor::DuplicateAddress { found } if found.id == id() => {

@@ -26,7 +26,9 @@ pub(super) const PEER: Target = Target {
     run: |message| {
         Follower::with(|follower| {
             let before = follower.memory();
-            let Some(response) = follower.ask(message) else { return Err("the request timed out".to_owned()) };
+            let Some(response) = follower.ask(message) else {
+                return Err("the request timed out".to_owned());
+            };
             let Ok(response) = response else {
                 return ensure(
                     follower.memory() == before,

@@ -84,7 +84,8 @@ fn header(values: &[(u32, u32, u32, Vec<u8>)]) -> Vec<u8> {
         list.extend([*tag, *kind, offset, *count].into_iter().flat_map(u32::to_be_bytes));
         bytes.extend_from_slice(value);
     }
-    let lengths = [values.len(), bytes.len()].map(|length| u32::try_from(length).unwrap_or_default().to_be_bytes());
+    let lengths =
+        [values.len(), bytes.len()].map(|length| u32::try_from(length).unwrap_or_default().to_be_bytes());
     [&[0x8e, 0xad, 0xe8, 1, 0, 0, 0, 0][..], &lengths.concat(), &list, &bytes].concat()
 }
 

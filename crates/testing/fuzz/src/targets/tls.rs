@@ -28,7 +28,10 @@ pub(super) const TLS: Target = Target {
             return Err(panic);
         }
         // The content types 20 to 23 are ChangeCipherSpec, alert, handshake and application data.
-        ensure(response.first().is_none_or(|kind| (20..=23).contains(kind)), "the response is not a TLS record")
+        ensure(
+            response.first().is_none_or(|kind| (20..=23).contains(kind)),
+            "the response is not a TLS record",
+        )
     },
     seeds: || corpus::files(&["testing/fuzz/corpus/tls"]),
     words: &["\u{16}\u{3}\u{1}", "\u{17}\u{3}\u{3}", "\u{15}\u{3}\u{3}", "h2", "http/1.1", "steadfast"],

@@ -65,18 +65,32 @@ fn replaced_leader_is_rejected_and_its_quorum_mark_stops() {
         until("its first entry is committed", || new.applied_state_and_term().1 == Some(later)).await;
         let (since, last) = (now(), mark(&old, term).unwrap());
         assert!(new.quorum_mark(later).is_some_and(|mark| mark > 0));
-        assert_eq!((new.quorum_mark(term), old.quorum_mark(later)), (None, None), "a mark belongs to one term");
+        assert_eq!(
+            (new.quorum_mark(term), old.quorum_mark(later)),
+            (None, None),
+            "a mark belongs to one term"
+        );
         {
             let inner = simulation.lock();
             let began = inner.history.began.iter().find(|began| began.term == later).unwrap();
-            assert!(began.told.len() >= 2, "a majority must have sent evidence by the first commit: {began:?}");
-            let wait_ends = inner.history.waits.iter().filter(|wait| wait.term == later).map(|wait| wait.over);
-            let leases = inner.history.renewals.iter().filter(|renewal| renewal.term == term).map(|renewal| renewal.until);
+            assert!(
+                began.told.len() >= 2,
+                "a majority must have sent evidence by the first commit: {began:?}"
+            );
+            let wait_ends =
+                inner.history.waits.iter().filter(|wait| wait.term == later).map(|wait| wait.over);
+            let leases = inner
+                .history
+                .renewals
+                .iter()
+                .filter(|renewal| renewal.term == term)
+                .map(|renewal| renewal.until);
             assert!(leases.max() <= wait_ends.min(), "the new leader's wait must outlast the old leases");
         }
 
         // The old leader still considers itself the leader, and periodically resumes sending.
-        let to_others = |exchange: &&Exchange| (exchange.from, exchange.term) == (node, term) && exchange.arrived > since;
+        let to_others =
+            |exchange: &&Exchange| (exchange.from, exchange.term) == (node, term) && exchange.arrived > since;
         until("the old leader sends again", || exchanges(&simulation, to_others).len() > 3).await;
         assert!(
             exchanges(&simulation, to_others).iter().all(|exchange| exchange.answer.is_none()),
@@ -101,8 +115,9 @@ fn quorum_mark_does_not_advance_if_responses_are_lost() {
         sleep(Duration::from_millis(100)).await;
         let (last, since) = (mark(&leads, term), now());
         sleep(Duration::from_millis(100)).await;
-        let accepted =
-            exchanges(&simulation, |exchange| exchange.from == me && exchange.arrived > since && exchange.answer.is_some());
+        let accepted = exchanges(&simulation, |exchange| {
+            exchange.from == me && exchange.arrived > since && exchange.answer.is_some()
+        });
         assert!(!accepted.is_empty(), "the followers must still accept the leader's messages");
         assert_eq!(mark(&leads, term), last, "the quorum mark must not advance");
         let follower = accepted[0].to;

@@ -57,11 +57,15 @@ fn restored_node_does_not_elect_candidate_without_acknowledged_writes() {
             sleep(Duration::from_millis(10)).await;
             assert!(leader(&simulation).is_none(), "this leader would lack the changes");
         }
-        let lost =
-            simulation.processes().iter().filter(|(_, process)| process.engine.raft_status().lost.is_some()).count();
+        let lost = simulation
+            .processes()
+            .iter()
+            .filter(|(_, process)| process.engine.raft_status().lost.is_some())
+            .count();
         assert_eq!(lost, 1, "the restored node must report the loss");
         simulation.start(old_leader).await;
-        until("a leader with the changes", || leader(&simulation).is_some_and(|engine| has_quorum(&engine))).await;
+        until("a leader with the changes", || leader(&simulation).is_some_and(|engine| has_quorum(&engine)))
+            .await;
         until("all nodes have the changes", || {
             simulation.processes().iter().all(|(_, process)| {
                 process.engine.state().revision >= revision && process.engine.raft_status().lost.is_none()

@@ -38,12 +38,7 @@ async fn freeze(span: Duration) {
 /// Returns the term and the leader according to each node.
 fn beliefs(simulation: &Simulation) -> Vec<(u64, Option<NodeId>)> {
     let status = |(_, process): (NodeId, crate::simulation::Process)| process.engine.raft_status();
-    simulation
-        .processes()
-        .into_iter()
-        .map(status)
-        .map(|status| (status.term, status.leader))
-        .collect()
+    simulation.processes().into_iter().map(status).map(|status| (status.term, status.leader)).collect()
 }
 
 fn has_quorum(engine: &SimEngine) -> bool {
@@ -139,6 +134,9 @@ fn leadership_transfer_works_immediately_after_stall() {
         let to = *voters.iter().find(|voter| **voter != node).unwrap();
         old.transfer_leadership(to).await.unwrap();
         until("the target leads", || engine(&simulation, to).leading_term().is_some()).await;
-        assert!(Duration::from_nanos(now() - resumed_at) < default().heartbeat * 2, "the transfer was delayed");
+        assert!(
+            Duration::from_nanos(now() - resumed_at) < default().heartbeat * 2,
+            "the transfer was delayed"
+        );
     });
 }

@@ -20,8 +20,10 @@ fn witness_relays_write_to_surviving_node() {
         let simulation = Simulation::new(seed, None, false);
         SimRuntime::with_seed(seed).block_on(async {
             form(&simulation, Third::Witness).await;
-            until("a node leads", || leader(&simulation).is_some_and(|leader| leader.raft_status().node != WITNESS))
-                .await;
+            until("a node leads", || {
+                leader(&simulation).is_some_and(|leader| leader.raft_status().node != WITNESS)
+            })
+            .await;
             let first = leader(&simulation).unwrap();
             let lost = first.raft_status().node;
             let other = if lost == NodeId(1) { NodeId(2) } else { NodeId(1) };

@@ -34,5 +34,9 @@ pub(super) fn check(history: &History) -> Result<(), String> {
 fn covers(times: &Answered, renewal: &Renewal) -> bool {
     let arrived = &times[..times.partition_point(|(back, _)| *back <= renewal.granted)];
     // A response cannot arrive before its message was sent, so earlier responses need not be examined.
-    arrived.iter().rev().take_while(|(back, _)| *back >= renewal.asked).any(|(_, sent)| *sent >= renewal.asked)
+    arrived
+        .iter()
+        .rev()
+        .take_while(|(back, _)| *back >= renewal.asked)
+        .any(|(_, sent)| *sent >= renewal.asked)
 }

@@ -18,9 +18,12 @@ pub(super) fn check(history: &History) -> Result<(), String> {
         // An accepted message may wait for the disk until its leader has been replaced. Its response has no evidence.
         let Some(age) = age else { continue };
         let reported: Nanos = at.saturating_sub(age);
-        let older = last_accepted.get(&exchange.to).into_iter().flat_map(|terms| terms.range(..exchange.term));
+        let older =
+            last_accepted.get(&exchange.to).into_iter().flat_map(|terms| terms.range(..exchange.term));
         if let Some((_, older)) = older.into_iter().find(|(_, older)| older.arrived > reported) {
-            return Err(format!("{exchange:?} reports a last contact at {reported}, but the voter accepted {older:?}"));
+            return Err(format!(
+                "{exchange:?} reports a last contact at {reported}, but the voter accepted {older:?}"
+            ));
         }
     }
     Ok(())

@@ -23,7 +23,10 @@ fn check(scenario: &Scenario) {
     assert!(counts["writes acknowledged"] * 2 > counts["writes"], "most writes should succeed");
     for event in scenario.meets {
         let min_count = (seeds.end - seeds.start) / 10;
-        assert!(counts.get(event).is_some_and(|count| *count >= min_count), "too few events of the kind `{event}`");
+        assert!(
+            counts.get(event).is_some_and(|count| *count >= min_count),
+            "too few events of the kind `{event}`"
+        );
     }
 }
 

@@ -11,28 +11,28 @@ use crate::engine::machine_store::{AppliedState, MachineStore};
 use crate::engine::sealing::Sealing;
 use crate::engine::types::Types;
 use crate::engine::{committer, create_backend, open::builder};
-use openraft::storage::RaftLogStorageExt;
-use openraft::testing::blank_ent;
-use openraft::{RaftLogReader, StorageError};
 use openraft::alias::WatchOf;
 use openraft::async_runtime::{AsyncRuntime, Watch};
+use openraft::storage::RaftLogStorageExt;
+use openraft::testing::blank_ent;
 use openraft::testing::log::{StoreBuilder, Suite};
+use openraft::{RaftLogReader, StorageError};
 use redb::backends::FileBackend;
 use std::sync::Arc;
 use tempfile::TempDir;
 
 fn fresh_store() -> (TempDir, Arc<Disk>, LogStore, MachineStore<Tokio>) {
-        let dir = TempDir::new().unwrap();
-        let path = dir.path().join("db");
-        let file = std::fs::File::create_new(&path).unwrap();
-        create_backend(FileBackend::new(file).unwrap(), NODE, "db").unwrap();
-        let disk = Arc::new(Disk::new(builder().open(path).unwrap()));
-        let executor: Arc<dyn DiskExecutor> = Arc::new(DedicatedThread);
-        executor.run(Box::pin(committer::run(Arc::clone(&disk), Arc::clone(&executor)))).unwrap();
-        let (readers, _) = <WatchOf<Types<Tokio>> as Watch>::channel(AppliedState::default());
-        let machine =
-            MachineStore::new(NODE, Arc::clone(&disk), None, readers, Arc::new(RecordedNotices::default()));
-        let acknowledged = AckTracker::new(None, Position::default());
+    let dir = TempDir::new().unwrap();
+    let path = dir.path().join("db");
+    let file = std::fs::File::create_new(&path).unwrap();
+    create_backend(FileBackend::new(file).unwrap(), NODE, "db").unwrap();
+    let disk = Arc::new(Disk::new(builder().open(path).unwrap()));
+    let executor: Arc<dyn DiskExecutor> = Arc::new(DedicatedThread);
+    executor.run(Box::pin(committer::run(Arc::clone(&disk), Arc::clone(&executor)))).unwrap();
+    let (readers, _) = <WatchOf<Types<Tokio>> as Watch>::channel(AppliedState::default());
+    let machine =
+        MachineStore::new(NODE, Arc::clone(&disk), None, readers, Arc::new(RecordedNotices::default()));
+    let acknowledged = AckTracker::new(None, Position::default());
     let log = LogStore::new(Arc::clone(&disk), Log::default(), acknowledged, Sealing::default());
     (dir, disk, log, machine)
 }

@@ -127,7 +127,7 @@ pub(super) async fn query_all_nodes(node: &Node, query: EventQuery) -> Result<Ev
         });
         for (name, response) in futures::future::join_all(responses).await {
             match response {
-                // Nodes of the first release ignore `group`.
+                // Nodes of version 0.1.0 ignore `group`.
                 Ok(events) => all.extend(events.into_iter().filter(|event| filter.matches(event))),
                 Err(error) => {
                     silent.push(UnresponsiveNode { node: name.to_string(), reason: error.to_string() });

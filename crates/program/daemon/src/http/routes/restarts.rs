@@ -45,7 +45,7 @@ async fn all_programs(node: &Node) -> Vec<NodeProgram> {
     responses.into_iter().flatten().chain([own_program(node)]).collect()
 }
 
-/// Lists the program status of each node, with the responding node last. Nodes that are down or run the first release
+/// Lists the program status of each node, with the responding node last. Nodes that are down or run version 0.1.0
 /// are omitted.
 #[utoipa::path(get, path = "/v1/upgrade", responses((status = 200, body = Vec<NodeProgram>)))]
 pub async fn programs(State(node): State<Arc<Node>>, _: Viewer) -> ApiResult<Vec<NodeProgram>> {
@@ -101,7 +101,7 @@ pub(super) async fn require_settled(node: &Arc<Node>) -> Result<(), Problem> {
                 return Err(conflict(format!("cannot restart a node while {name} is down")));
             }
             None if member.protocol.max < 2 => {
-                return Err(conflict(format!("{name} runs the first release"))
+                return Err(conflict(format!("{name} runs version 0.1.0"))
                     .next(format!("on {name}: systemctl restart steadfast")));
             }
             Some(program) if program.ready && program.revision >= state.revision.0 => {}

@@ -25,7 +25,9 @@ fn what_takes_something_back_needs_two_once_there_are_two() {
     for node in [n1, n2, n3] {
         sh(node, "dpkg -i helped-3.0-1.deb");
     }
-    eventually("findings on all nodes", || ["n1", "n2", "n3"].iter().all(|node| !differs(n1, node).is_empty()));
+    eventually("findings on all nodes", || {
+        ["n1", "n2", "n3"].iter().all(|node| !differs(n1, node).is_empty())
+    });
     n1.run("baseline capture").refused(&["a reason is required"]);
     n1.run("baseline capture --reason wanted").refused(&["requires 2 of the signers", "alice"]);
     // Write the baseline to a file and sign it offline.

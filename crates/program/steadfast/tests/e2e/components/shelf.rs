@@ -109,7 +109,8 @@ impl Shelf {
 
     /// Copies the shelf to a host, and installs version 4.0 of `helped`.
     pub(crate) fn install_on(&self, node: Node<'_>) {
-        for entry in std::fs::read_dir(self.0.path()).unwrap().flatten().filter(|file| file.path().is_file()) {
+        for entry in std::fs::read_dir(self.0.path()).unwrap().flatten().filter(|file| file.path().is_file())
+        {
             let name = entry.file_name().into_string().unwrap();
             node.write_file(&format!("{SHELF}/{name}"), std::fs::read(entry.path()).unwrap());
         }
@@ -162,5 +163,5 @@ pub(crate) fn differs(observer: Node<'_>, node: &str) -> Vec<(String, String)> {
     let findings = observer.run(&format!("component diff {node} --json")).stdout;
     let findings: std::collections::BTreeMap<String, Vec<api::FindingInfo>> =
         serde_json::from_str(&findings).unwrap_or_default();
-    findings.into_values().flatten().map(|finding| (finding.class, finding.what)).collect()
+    findings.into_values().flatten().map(|finding| (finding.class.to_string(), finding.what)).collect()
 }

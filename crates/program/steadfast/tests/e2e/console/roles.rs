@@ -30,7 +30,11 @@ fn routes() -> Vec<(String, String)> {
     let paths = paths.filter(|(path, _)| !path.ends_with("stream") && !path.ends_with("changes"));
     paths
         .flat_map(|(path, methods)| {
-            methods.as_object().unwrap().keys().map(|method| (method.to_uppercase(), path.replace(['{', '}'], "")))
+            methods
+                .as_object()
+                .unwrap()
+                .keys()
+                .map(|method| (method.to_uppercase(), path.replace(['{', '}'], "")))
         })
         .collect()
 }
@@ -60,7 +64,10 @@ fn every_route_obeys_role_origin_host_and_revision() {
                 rank < needed_role(&method, &path),
                 "{role}: {method} {path}: {response:?}"
             );
-            assert!(rank == 2 || !response.body.contains("open-sesame"), "{role} reads a parameter at {path}");
+            assert!(
+                rank == 2 || !response.body.contains("open-sesame"),
+                "{role} reads a parameter at {path}"
+            );
             if method != "GET" {
                 assert!(
                     response.status == 403 || response.problem().message.contains("revision"),

@@ -28,7 +28,8 @@ fn slow_is_on(queried: Node<'_>, node: &str) {
 /// Cuts a host's power and restores it once the node is reported down. Runs `before_start`, then starts the daemon.
 fn loses_power(queried: Node<'_>, node: Node<'_>, before_start: impl FnOnce()) {
     node.host().kill().unwrap();
-    let is_down = |status: &api::NodeStatus| status.name == node.name() && status.state == api::NodeState::Down;
+    let is_down =
+        |status: &api::NodeStatus| status.name == node.name() && status.state == api::NodeState::Down;
     eventually("the node is reported down", || queried.status().nodes.iter().any(is_down));
     node.host().start().unwrap();
     before_start();
@@ -58,7 +59,9 @@ fn a_repair_goes_on_where_it_stood_after_a_power_cut() {
         is_at(n1, "n2", &[stage]);
         loses_power(n1, n2, || drop(installer));
         is_mended(n1, &[n2]);
-        eventually("the rollout has finished", || rollout(n1).is_some_and(|status| status.state == "finished"));
+        eventually("the rollout has finished", || {
+            rollout(n1).is_some_and(|status| status.state.as_str() == "finished")
+        });
         cluster.settled(&[n1, n2, n3]);
     }
 }
@@ -94,7 +97,9 @@ fn a_repair_goes_on_after_a_power_cut_while_a_monitor_is_replaced_or_a_plug_in_i
     for stage in ["restarting", "probing"] {
         slow_is_on(n1, "n2");
         vendor.install(n2, "libvendor.so.3", "libvendor.so");
-        eventually("the damage is reported", || !not_ready(n1, "n2").is_empty() && !differs(n1, "n2").is_empty());
+        eventually("the damage is reported", || {
+            !not_ready(n1, "n2").is_empty() && !differs(n1, "n2").is_empty()
+        });
         n1.run("repair --no-wait --soak 1s").exited(0);
         is_at(n1, "n2", &["draining"]);
         let installer = installs(n2);
@@ -110,7 +115,9 @@ fn a_repair_goes_on_after_a_power_cut_while_a_monitor_is_replaced_or_a_plug_in_i
         drop(installer);
         is_at(n1, "n2", &[stage]);
         loses_power(n1, n2, || drop(n2.within(|| std::fs::remove_file(HOLD))));
-        eventually("the rollout has finished", || rollout(n1).is_some_and(|status| status.state == "finished"));
+        eventually("the rollout has finished", || {
+            rollout(n1).is_some_and(|status| status.state.as_str() == "finished")
+        });
         eventually("n2 is ready", || not_ready(n1, "n2").is_empty() && differs(n1, "n2").is_empty());
         cluster.settled(&[n1, n2, n3]);
     }
@@ -131,7 +138,9 @@ fn a_node_that_goes_back_goes_on_with_it_after_a_power_cut() {
     queried.run("rollout abort").exited(0);
     is_at(queried, first.name(), &["rolling back"]);
     loses_power(queried, first, || drop(installer));
-    eventually("the rollout is aborted", || rollout(queried).is_some_and(|status| status.state == "aborted"));
+    eventually("the rollout is aborted", || {
+        rollout(queried).is_some_and(|status| status.state.as_str() == "aborted")
+    });
     assert_eq!(first.read_file(LIBRARY), first.read_file("/steadfast/shelf/libhelper.so.5.0"));
     dpkg_says(first, "5.0-1");
     cluster.settled(&[n1, n2, n3]);
@@ -160,7 +169,9 @@ fn a_repair_goes_on_after_the_loss_of_a_daemon_or_of_the_leader() {
         }
         lost.start();
         is_mended(n3, &[n2]);
-        eventually("the rollout has finished", || rollout(n3).is_some_and(|status| status.state == "finished"));
+        eventually("the rollout has finished", || {
+            rollout(n3).is_some_and(|status| status.state.as_str() == "finished")
+        });
         cluster.settled(&[n1, n2, n3]);
     }
 }

@@ -23,7 +23,8 @@ pub(crate) fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
     let stand = Stand::build(&dir)?;
     let root = [Root::Program(stand.server().display().to_string())];
     let search_paths = SearchPaths::of_this_machine();
-    let files: Vec<PathBuf> = file_dependencies::collect_files(&search_paths, &root).files.into_keys().collect();
+    let files: Vec<PathBuf> =
+        file_dependencies::collect_files(&search_paths, &root).files.into_keys().collect();
     let mut scanner = FileScanner::default();
     files.iter().for_each(|path| drop(scanner.scan(path)));
     let times = |mut work: Box<dyn FnMut() + '_>| {

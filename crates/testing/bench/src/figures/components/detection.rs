@@ -69,7 +69,8 @@ impl Drop for Gone<'_> {
 async fn idle(cluster: &Cluster) -> Result<Vec<Figure>, Problem> {
     // Everything was just read for the baseline.
     tokio::time::sleep(Duration::from_secs(10)).await;
-    let cost = || cluster.daemons.iter().map(|daemon| of_thread(daemon.pid().unwrap_or(0))).collect::<Vec<_>>();
+    let cost =
+        || cluster.daemons.iter().map(|daemon| of_thread(daemon.pid().unwrap_or(0))).collect::<Vec<_>>();
     let (begun, before) = (Instant::now(), cost());
     tokio::time::sleep(IDLE).await;
     let (elapsed, after) = (begun.elapsed(), cost());

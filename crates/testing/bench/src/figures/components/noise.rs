@@ -73,7 +73,8 @@ fn cpu(cluster: &Cluster) -> Result<Duration, Problem> {
 async fn alarms(cluster: &mut Cluster) -> Result<usize, Problem> {
     let status = cluster.status(1, "an answer", |_| true).await?;
     let query = EventQuery::default();
-    let response = cluster.daemons[1].client().events(&query).await.doing(|| "asking for events".to_owned())?;
+    let response =
+        cluster.daemons[1].client().events(&query).await.doing(|| "asking for events".to_owned())?;
     let of_components = |id: u32| (21_010..=21_012).contains(&id);
     Ok(not_ready(&status) + response.events.iter().filter(|event| of_components(event.id)).count())
 }

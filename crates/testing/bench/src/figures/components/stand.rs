@@ -101,7 +101,8 @@ impl Stand {
         let request = ApplyRequest { text, dry_run: false, if_revision: None };
         client.apply(&request).await.doing(|| "applying a declaration".to_owned())?;
         let draft_request = BaselineDraftRequest::new(BaselineKind::Capture);
-        let draft = client.baseline_draft(&draft_request).await.doing(|| "capturing a baseline".to_owned())?;
+        let draft =
+            client.baseline_draft(&draft_request).await.doing(|| "capturing a baseline".to_owned())?;
         let install = BaselineInstall {
             signed: SignedText { text: draft.text, signatures: Vec::new() },
             cluster_signs: true,

@@ -23,8 +23,10 @@ pub(super) fn figures(size: (usize, usize), limit_mib: f64) -> Result<[Figure; 2
         return Err(Problem::Command { command: format!("{command:?}"), why });
     };
     let mib = |kib: f64| kib / 1024.0;
-    let note =
-        format!("{:.1} MiB of this is used for planning; the rest is the planner's input", mib(after - before));
+    let note = format!(
+        "{:.1} MiB of this is used for planning; the rest is the planner's input",
+        mib(after - before)
+    );
     Ok([
         Figure::number("plan: memory, of the whole process", mib(after), "MiB")
             .against(Target::AtMost(limit_mib))

@@ -47,7 +47,8 @@ pub(super) fn view(draw: &mut Draw<'_>, spec: &ClusterSpec) -> View {
 
 fn node(draw: &mut Draw<'_>, name: &NodeName) -> NodeView {
     use NodeAvailability::{Down, Draining, Isolated, Joining, Maintenance, Paused, Up};
-    let availabilities = [Up, Up, Up, Up, Up, Up, Down, Down, Paused, Draining, Maintenance, Joining, Isolated];
+    let availabilities =
+        [Up, Up, Up, Up, Up, Up, Down, Down, Paused, Draining, Maintenance, Joining, Isolated];
     let not_ready = |draw: &mut Draw<'_>| NotReady {
         kind: name_of_type(draw.below(TYPES.len())),
         resource: draw.perhaps(2, |draw| format!("g{}/r{}", draw.below(6), draw.below(3))),

@@ -147,7 +147,8 @@ impl World {
             }
             (Broken::RevocationSkipped, _) if instance.stage == CopyStage::Held => {
                 let silence = daemon.peers.last_seen(self.now(node), owner);
-                let is_over = index(owner) != node && silence.is_some_and(|silence| Wait::For(silence) >= wait);
+                let is_over =
+                    index(owner) != node && silence.is_some_and(|silence| Wait::For(silence) >= wait);
                 Some(if is_over { Takeover::Now } else { Takeover::Never("held".to_owned()) })
             }
             _ => {
@@ -169,7 +170,9 @@ impl World {
         }
         let state = self.daemons[node].state.clone();
         for (group, record) in &state.groups {
-            for (owner, instance) in record.copies.iter().filter(|(_, instance)| instance.stage == CopyStage::Revoked) {
+            for (owner, instance) in
+                record.copies.iter().filter(|(_, instance)| instance.stage == CopyStage::Revoked)
+            {
                 let wait = takeover_wait::wait(&state, group, *owner, instance);
                 if let Takeover::At(at_ms) = self.takeover_after(node, group, *owner, wait) {
                     self.daemons[node]
@@ -220,7 +223,8 @@ fn first_seen(mutation: Broken, mut seeds: impl Iterator<Item = u64>) -> Option<
 fn every_bug_of_part_is_seen(part: usize) {
     for (mutation, known_seed) in Broken::ALL.into_iter().skip(part).step_by(PARTS) {
         let found = first_seen(mutation, std::iter::once(known_seed).chain(0..SEEDS_MAX));
-        let (seed, violation) = found.unwrap_or_else(|| panic!("{mutation:?} was not detected in {SEEDS_MAX} seeds"));
+        let (seed, violation) =
+            found.unwrap_or_else(|| panic!("{mutation:?} was not detected in {SEEDS_MAX} seeds"));
         println!("{mutation:?}: detected in seed {seed}: {violation}");
     }
 }

@@ -17,7 +17,8 @@ const PARTS: u64 = 2;
 const QUIET_SEEDS: u64 = 48;
 
 fn check(seed: u64, result: &Shown) {
-    let command = format!("STEADFAST_SEED={seed} cargo test -p sim replay_cluster_seed -- --ignored --nocapture");
+    let command =
+        format!("STEADFAST_SEED={seed} cargo test -p sim replay_cluster_seed -- --ignored --nocapture");
     assert!(result.violations.is_empty(), "seed {seed}: {:?}\nto reproduce: {command}", result.violations);
     assert_eq!(crate::runtime::task_panics(), 0, "seed {seed}: a task panicked\nto reproduce: {command}");
 }

@@ -181,7 +181,10 @@ async fn start(handle: &Handle, node: usize) -> Option<(SimEngine, Power)> {
                 let world = handle.get()?;
                 let mut world = world.lock();
                 let at_us = world.now_us;
-                world.oracle.violations.push(format!("at {at_us} us: node {node} cannot open its database: {reason}"));
+                world
+                    .oracle
+                    .violations
+                    .push(format!("at {at_us} us: node {node} cannot open its database: {reason}"));
                 return None;
             }
         }
@@ -452,6 +455,9 @@ pub(crate) fn revoked_first(state: &ClusterState, command: &Command) -> Vec<Comm
     let Some(record) = state.groups.get(group) else { return Vec::new() };
     let others = record.copies.iter().filter(|(owner, _)| *owner != node);
     others
-        .map(|(owner, instance)| Command::Revoke { node: *owner, copies: vec![(group.clone(), instance.generation)] })
+        .map(|(owner, instance)| Command::Revoke {
+            node: *owner,
+            copies: vec![(group.clone(), instance.generation)],
+        })
         .collect()
 }

@@ -213,8 +213,13 @@ fn groups_stay_exclusive_with_fence_devices_in_all_seeds() {
     let (mut fences, mut count) = (0, 0);
     for seed in seeds(60) {
         let result = run(seed, FenceDevices::Honest);
-        let command = format!("STEADFAST_SEEDS={seed}..{} cargo xtask test -p sim cluster::fencing", seed + 1);
-        assert!(result.violations.is_empty(), "seed {seed}: {:?}\nto reproduce: {command}", result.violations);
+        let command =
+            format!("STEADFAST_SEEDS={seed}..{} cargo xtask test -p sim cluster::fencing", seed + 1);
+        assert!(
+            result.violations.is_empty(),
+            "seed {seed}: {:?}\nto reproduce: {command}",
+            result.violations
+        );
         (fences, count) = (fences + result.fences, count + 1);
     }
     eprintln!("{fences} fences in {count} seeds");
@@ -223,7 +228,8 @@ fn groups_stay_exclusive_with_fence_devices_in_all_seeds() {
 
 #[test]
 fn device_with_wrong_outlet_is_detected() {
-    let has_two_owners =
-        |seed| run(seed, FenceDevices::WrongOutlet).violations.iter().any(|violation| violation.starts_with("S1"));
+    let has_two_owners = |seed| {
+        run(seed, FenceDevices::WrongOutlet).violations.iter().any(|violation| violation.starts_with("S1"))
+    };
     assert!((0..30).any(has_two_owners));
 }

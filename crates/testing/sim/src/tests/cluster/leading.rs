@@ -278,8 +278,10 @@ impl World {
     /// Sometimes injects a fault while the leader waits for a lease to expire, which is when faults matter most.
     fn may_disturb_the_wait(&mut self, node: usize) {
         let instances = self.daemons[node].state.groups.values().flat_map(|record| &record.copies);
-        let waits_for =
-            instances.filter(|(_, instance)| instance.stage == CopyStage::Revoked).map(|(owner, _)| *owner).next_back();
+        let waits_for = instances
+            .filter(|(_, instance)| instance.stage == CopyStage::Revoked)
+            .map(|(owner, _)| *owner)
+            .next_back();
         let Some(owner) = waits_for.map(index).filter(|owner| *owner != node && self.is_bad()) else {
             return;
         };

@@ -90,9 +90,14 @@ impl World {
 
     /// Returns the index of a resource, in configuration order.
     pub(crate) fn resource(&self, id: &ResourceId) -> usize {
-        let all =
-            self.spec.groups.iter().flat_map(|group| group.resources.iter().map(move |resource| (group, resource)));
-        all.into_iter().position(|(group, resource)| group.name == id.group && resource.name == id.resource).unwrap()
+        let all = self
+            .spec
+            .groups
+            .iter()
+            .flat_map(|group| group.resources.iter().map(move |resource| (group, resource)));
+        all.into_iter()
+            .position(|(group, resource)| group.name == id.group && resource.name == id.resource)
+            .unwrap()
     }
 
     fn gate_of(&self, target: &Target) -> usize {

@@ -202,7 +202,8 @@ impl World {
         if is_faulty && is_protected && self.dice.per_mille(10) {
             unit.stubborn = true;
         }
-        let still_running = End { runs: true, outcome: Outcome::failed(Failure::Generic, "it does not stop") };
+        let still_running =
+            End { runs: true, outcome: Outcome::failed(Failure::Generic, "it does not stop") };
         let stopped = End { runs: false, outcome: Outcome::done() };
         match (unit.stubborn, verb, self.dice.within(0, 1_000)) {
             (true, Verb::Terminate, _) => (still_running, self.dice.within(5_000, 50_000)),
@@ -355,8 +356,11 @@ impl World {
     }
 
     fn notice(&mut self, node: usize, resource: usize, outcome: Outcome) {
-        let all =
-            self.spec.groups.iter().flat_map(|group| group.resources.iter().map(move |resource_spec| (group, resource_spec)));
+        let all = self
+            .spec
+            .groups
+            .iter()
+            .flat_map(|group| group.resources.iter().map(move |resource_spec| (group, resource_spec)));
         let (group, resource_spec) = all.into_iter().nth(resource).unwrap();
         let id = ResourceId { group: group.name.clone(), resource: resource_spec.name.clone() };
         let soon = self.now_us + self.dice.within(20, 500);

@@ -174,7 +174,12 @@ impl World {
                 let max_delay_us = if is_faulty && self.dice.per_mille(10) { 500_000 } else { 1_000 };
                 let delay = self.dice.within(50, max_delay_us);
                 let heartbeat = Heartbeat { network: u8::try_from(network).unwrap(), ..heartbeat };
-                let event = Event::Receive { from: node, life: incarnation, to_life: None, message: Message::Beat(heartbeat) };
+                let event = Event::Receive {
+                    from: node,
+                    life: incarnation,
+                    to_life: None,
+                    message: Message::Beat(heartbeat),
+                };
                 self.push(self.now_us + delay, to, Of::Daemon(0), event);
             }
         }

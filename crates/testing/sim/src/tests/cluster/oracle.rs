@@ -154,8 +154,13 @@ impl Oracle {
         if open_us.is_none() || exclusive == Exclusive::None {
             return;
         }
-        let is_exclusive_in_group = |entry: &&Watched| entry.group == group && entry.exclusive != Exclusive::None;
-        let others = self.resources.iter().filter(is_exclusive_in_group).flat_map(|entry| entry.seen.iter().enumerate());
+        let is_exclusive_in_group =
+            |entry: &&Watched| entry.group == group && entry.exclusive != Exclusive::None;
+        let others = self
+            .resources
+            .iter()
+            .filter(is_exclusive_in_group)
+            .flat_map(|entry| entry.seen.iter().enumerate());
         if let Some((other, _)) =
             others.into_iter().find(|(other, state)| *other != node && state.until_us > at_us)
         {
@@ -219,7 +224,8 @@ impl Oracle {
         let latest = self.generations.entry(group.clone()).or_default();
         match self.owners.get(&key) {
             Some(owner) if *owner != node => {
-                let violation = format!("{group}: generation {generation} is owned by both {owner} and {node}");
+                let violation =
+                    format!("{group}: generation {generation} is owned by both {owner} and {node}");
                 self.violations.push(violation);
             }
             Some(_) => {}

@@ -310,8 +310,10 @@ impl World {
                 self.machines[node].monitor.unlease(&group);
             }
             Effect::Release(ownership) => {
-                let command =
-                    Command::Release { node: id(node), copies: vec![(ownership.group, ownership.generation)] };
+                let command = Command::Release {
+                    node: id(node),
+                    copies: vec![(ownership.group, ownership.generation)],
+                };
                 self.write_soon(node, command, None);
             }
             Effect::RecordFailure(group, failure) => {
@@ -394,7 +396,9 @@ impl World {
     fn decided(&mut self, node: usize, request: RequestId, outcome: Option<&Outcome>) {
         let now = self.now(node);
         let writes = &mut self.daemons[node].writes;
-        let Some(position) = writes.iter().position(|write| write.proposal.request == request) else { return };
+        let Some(position) = writes.iter().position(|write| write.proposal.request == request) else {
+            return;
+        };
         if outcome.is_none() {
             writes[position].again = now.plus(AGAIN);
             return;
@@ -463,7 +467,8 @@ impl World {
     fn follow_orders(&mut self, node: usize) {
         let now = self.now(node);
         let daemon = &mut self.daemons[node];
-        let is_due = |pending: &Ordered| pending.order.revision <= daemon.state.revision || pending.until <= now;
+        let is_due =
+            |pending: &Ordered| pending.order.revision <= daemon.state.revision || pending.until <= now;
         let (due, later) = std::mem::take(&mut daemon.orders).into_iter().partition(is_due);
         daemon.orders = later;
         for Ordered { from, order, number, .. } in due {
@@ -519,7 +524,8 @@ impl World {
         to_incarnation: Option<u64>,
         message: Message,
     ) {
-        let is_misaddressed = to_incarnation.is_some_and(|incarnation| incarnation != self.daemons[node].life);
+        let is_misaddressed =
+            to_incarnation.is_some_and(|incarnation| incarnation != self.daemons[node].life);
         if is_misaddressed || !self.listens(node, from, incarnation) {
             return;
         }
@@ -553,7 +559,12 @@ impl World {
 
     fn heard(&mut self, node: usize, heartbeat: &Heartbeat) {
         let clock = self.clock(node);
-        self.daemons[node].clocks.record_heartbeat(clock.boot, heartbeat.node, heartbeat.incarnation, heartbeat.boot);
+        self.daemons[node].clocks.record_heartbeat(
+            clock.boot,
+            heartbeat.node,
+            heartbeat.incarnation,
+            heartbeat.boot,
+        );
         let changes = self.daemons[node].peers.record_heartbeat(clock.boot, clock.wall, heartbeat);
         if !changes.is_empty() {
             self.wake(node);

@@ -33,7 +33,8 @@ pub(crate) fn group_name(name: &str) -> GroupName {
 }
 
 fn resource(name: &str, kind: &str, exclusive: Exclusive, dependency: Option<&str>) -> ResourceSpec {
-    let depends_on = dependency.into_iter().map(|name| AnyOf::One(ResourceName::new(name).unwrap())).collect();
+    let depends_on =
+        dependency.into_iter().map(|name| AnyOf::One(ResourceName::new(name).unwrap())).collect();
     let policy = ResourcePolicy {
         online_within_ms: Some(ONLINE_MS),
         offline_within_ms: Some(OFFLINE_MS),

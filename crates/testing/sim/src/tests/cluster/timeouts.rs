@@ -34,13 +34,20 @@ impl World {
         found_running: bool,
     ) {
         let now = self.now(node);
-        let open_until = self.gate_until(node, target).filter(|replaced_expires| found_running && *replaced_expires > now);
+        let open_until =
+            self.gate_until(node, target).filter(|replaced_expires| found_running && *replaced_expires > now);
         if open_until.is_none() {
             self.close_gate(node, target);
         }
         let remaining = until.since(now);
         let replaced_expires = open_until.unwrap_or(now.plus(remaining));
-        let write = Write { target: target.clone(), until, left: remaining, over: replaced_expires, opens: Some(ownership.clone()) };
+        let write = Write {
+            target: target.clone(),
+            until,
+            left: remaining,
+            over: replaced_expires,
+            opens: Some(ownership.clone()),
+        };
         // The most critical case is a group found running behind an expired gate, because its resources may still run.
         let per_mille = if found_running && open_until.is_none() { 500 } else { 60 };
         self.writes_in_time(node, write, per_mille);
@@ -49,7 +56,13 @@ impl World {
     pub(crate) fn renews_in_time(&mut self, node: usize, target: &Target, until: Moment) {
         let now = self.now(node);
         let replaced_expires = self.gate_until(node, target).unwrap_or(now);
-        let write = Write { target: target.clone(), until, left: until.since(now), over: replaced_expires, opens: None };
+        let write = Write {
+            target: target.clone(),
+            until,
+            left: until.since(now),
+            over: replaced_expires,
+            opens: None,
+        };
         self.writes_in_time(node, write, 2);
     }
 

@@ -225,7 +225,8 @@ impl Kind {
     fn from_seed(seed: u64) -> Self {
         let nodes = if seed % 8 == 7 { 5 } else { 3 };
         let profile = if matches!(seed % 16, 3 | 9) { Profile::Fast } else { Profile::Default };
-        let (assumes_stall_max, has_watchdog, nftables) = (seed.is_multiple_of(2), seed % 4 == 1, seed % 4 == 3);
+        let (assumes_stall_max, has_watchdog, nftables) =
+            (seed.is_multiple_of(2), seed % 4 == 1, seed % 4 == 3);
         Self {
             nodes,
             profile,
@@ -241,7 +242,8 @@ impl Kind {
 
 /// Assigns the equipment to the machines, and returns an oracle that is initialized with it.
 fn equip(machines: &mut [Machine], equipment: Vec<Equipment>, spec: &ClusterSpec) -> Oracle {
-    let mut oracle = Oracle::new(spec, equipment.iter().map(|machine_equipment| machine_equipment.has_gate).collect());
+    let mut oracle =
+        Oracle::new(spec, equipment.iter().map(|machine_equipment| machine_equipment.has_gate).collect());
     for (node, (machine, equipment)) in machines.iter_mut().zip(equipment).enumerate() {
         equipment.attached.iter().for_each(|storage| oracle.storage_attached(node, *storage));
         machine.equipment = equipment;

@@ -99,7 +99,7 @@ mod tests {
             failure.render()
         };
         assert!(refused("cidr_netmsk", "24").contains("`cidr_netmask`"));
-        assert!(refused("cidr_netmask", "wide").contains("a whole number"));
+        assert!(refused("cidr_netmask", "wide").contains("must be an integer"));
         assert!(parse_assignment("ip").is_err() && parse_assignment("=x").is_err());
         assert_eq!(parse_assignment("a=b=c").unwrap(), ("a".to_owned(), "b=c".to_owned()));
     }

@@ -482,7 +482,7 @@ mod tests {
             execute_request("n1", &mut known, &tool_request("crm_attribute -t crm_config -n INFO -v n2"))
                 .response;
         assert!(refused.code == REFUSED && refused.err.contains("steadfast cluster upgrade"), "{refused:?}");
-        // In the first release, an attribute without a type was a node attribute.
+        // In version 0.1.0, an attribute without a type was a node attribute.
         assert!(matches!(sent_note(&mut known, "crm_attribute -n x -v 1"), Some(Note::Attribute { .. })));
     }
 
