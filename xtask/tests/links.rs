@@ -46,7 +46,12 @@ fn specification_names_existing_tests() {
         written_files().iter().flat_map(|path| split(&path.to_string_lossy())).collect();
     known.extend(known.clone().iter().map(|name| name.replace('-', "_")));
     for file in files_with_extension("rs") {
-        let words = split(&read(&file));
+        let text = read(&file);
+        let words = split(&text);
+        // A macro defines the tests of these files.
+        if file.ends_with("fuzz/tests/targets.rs") || file.ends_with("sim/src/tests/seeds.rs") {
+            known.extend(words.iter().cloned());
+        }
         let definitions = words.windows(2).filter(|pair| ["fn", "mod"].contains(&pair[0].as_str()));
         known.extend(definitions.map(|pair| pair[1].clone()));
     }

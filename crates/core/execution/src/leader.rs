@@ -122,7 +122,7 @@ impl Leader {
         match result {
             StepResult::Done(revision) => self.executor.record_committed(key, revision),
             StepResult::Ordered(incarnation, number) => {
-                self.executor.record_accepted(now, key, incarnation, number)
+                self.executor.record_accepted(now, key, incarnation, number);
             }
             StepResult::Refused | StepResult::NotWritten => self.executor.record_refused(now, key),
         }

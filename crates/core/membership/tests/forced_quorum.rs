@@ -140,7 +140,7 @@ impl State {
         } else if other.up && !other.runs && !other.wiped && other.forced == 0 {
             let all = Voters { change, alone: None };
             steps.add(|state| {
-                (state.nodes[i].voters, state.nodes[1 - i].voters, state.witness) = (all, all, all)
+                (state.nodes[i].voters, state.nodes[1 - i].voters, state.witness) = (all, all, all);
             });
         }
     }

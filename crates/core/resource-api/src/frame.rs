@@ -33,7 +33,7 @@ pub fn encode(message: &impl Serialize) -> Result<Vec<u8>, FrameError> {
     let length = out.len() - HEADER_LEN;
     match u32::try_from(length) {
         Ok(length_u32) if length <= MAX_DOCUMENT_BYTES => {
-            out[..HEADER_LEN].copy_from_slice(&length_u32.to_be_bytes())
+            out[..HEADER_LEN].copy_from_slice(&length_u32.to_be_bytes());
         }
         _ => return Err(FrameError::TooLong(length)),
     }

@@ -8,15 +8,15 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use crate::LabError;
-use crate::error::Doing;
-use crate::wait::{KERNEL_PATIENCE, wait_for};
+use crate::error::IoContext;
+use crate::wait::{KERNEL_TIMEOUT, wait_for};
 
 /// A cgroup. Clones refer to the same cgroup, which must be removed explicitly.
 #[derive(Debug, Clone)]
 pub(crate) struct Cgroup(PathBuf);
 
 impl Cgroup {
-    pub(crate) fn at(path: PathBuf) -> Self {
+    pub(crate) fn new(path: PathBuf) -> Self {
         Self(path)
     }
 
@@ -30,20 +30,20 @@ impl Cgroup {
 
     /// Creates the cgroup and its ancestors if they do not exist.
     pub(crate) fn create(&self) -> Result<(), LabError> {
-        fs::create_dir_all(&self.0).doing(|| format!("create cgroup {}", self.0.display()))
+        fs::create_dir_all(&self.0).with_context(|| format!("create cgroup {}", self.0.display()))
     }
 
     /// Opens `cgroup.procs`, to which a process writes its PID to join the cgroup.
-    pub(crate) fn procs(&self) -> Result<File, LabError> {
+    pub(crate) fn open_procs(&self) -> Result<File, LabError> {
         let path = self.0.join("cgroup.procs");
-        OpenOptions::new().write(true).open(&path).doing(|| format!("open {}", path.display()))
+        OpenOptions::new().write(true).open(&path).with_context(|| format!("open {}", path.display()))
     }
 
     /// Kills all processes in the cgroup and waits until none is running.
     pub(crate) fn kill(&self) -> Result<(), LabError> {
         self.write("cgroup.kill", "1")?;
         let what = format!("exit of all processes in {}", self.0.display());
-        wait_for(&what, KERNEL_PATIENCE, || self.is_dead().then_some(()))
+        wait_for(&what, KERNEL_TIMEOUT, || self.is_dead().then_some(()))
     }
 
     /// Returns whether no process is running. PID 1 of a host exits only after all other processes have been
@@ -80,25 +80,25 @@ impl Cgroup {
     pub(crate) fn remove(&self) -> Result<(), LabError> {
         let entries = match fs::read_dir(&self.0) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
-            entries => entries.doing(|| format!("list {}", self.0.display()))?,
+            entries => entries.with_context(|| format!("list {}", self.0.display()))?,
         };
         for entry in entries.flatten().filter(|entry| entry.path().is_dir()) {
             Self(entry.path()).remove()?;
         }
         // Some kernels (6.18) no longer list an exiting process but return EBUSY until its last thread is gone.
         let removed =
-            wait_for(&format!("the last thread to leave {}", self.0.display()), KERNEL_PATIENCE, || {
+            wait_for(&format!("the last thread to leave {}", self.0.display()), KERNEL_TIMEOUT, || {
                 match fs::remove_dir(&self.0) {
                     Err(error) if error.kind() == ErrorKind::ResourceBusy => None,
                     result => Some(result),
                 }
             })?;
-        removed.doing(|| format!("remove cgroup {}", self.0.display()))
+        removed.with_context(|| format!("remove cgroup {}", self.0.display()))
     }
 
     fn write(&self, file: &str, text: &str) -> Result<(), LabError> {
         let path = self.0.join(file);
-        fs::write(&path, text).doing(|| format!("write {text} to {}", path.display()))
+        fs::write(&path, text).with_context(|| format!("write {text} to {}", path.display()))
     }
 
     fn has_event(&self, line: &str) -> bool {
@@ -108,7 +108,7 @@ impl Cgroup {
 
     fn wait_for_event(&self, line: &str) -> Result<(), LabError> {
         let what = format!("\"{line}\" in {}", self.0.join("cgroup.events").display());
-        wait_for(&what, KERNEL_PATIENCE, || self.has_event(line).then_some(()))
+        wait_for(&what, KERNEL_TIMEOUT, || self.has_event(line).then_some(()))
     }
 }
 
@@ -132,7 +132,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn version_two_is_found_in_the_unified_and_in_the_hybrid_layout_but_not_in_another_lab() {
+    fn finds_cgroup2_in_both_layouts_and_ignores_other_labs() {
         let find = |mounts: &str| find_mount_point(mounts, Path::new("/var/lib/lab"));
         let unified = "proc /proc proc rw 0 0\ncgroup2 /sys/fs/cgroup cgroup2 rw,nsdelegate 0 0\n";
         assert_eq!(find(unified), Some("/sys/fs/cgroup".into()));

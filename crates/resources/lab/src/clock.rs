@@ -10,7 +10,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::PoisonError;
 
-use crate::error::Doing;
+use crate::error::IoContext;
 use crate::{Host, LabError};
 
 /// The library reads this file on every clock read. It is on the host's disk, so it survives a restart.
@@ -35,8 +35,8 @@ impl Host {
         let temp_path = format!("{OFFSET_FILE}.new");
         let what = || format!("set the clock of {}", self.name());
         self.within(|| {
-            fs::write(&temp_path, format!("{seconds:+}\n")).doing(what)?;
-            fs::rename(&temp_path, OFFSET_FILE).doing(what)
+            fs::write(&temp_path, format!("{seconds:+}\n")).with_context(what)?;
+            fs::rename(&temp_path, OFFSET_FILE).with_context(what)
         })??;
         *self.clock.lock().unwrap_or_else(PoisonError::into_inner) = Some(library);
         Ok(())

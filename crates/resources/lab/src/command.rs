@@ -5,11 +5,11 @@ use std::fs::OpenOptions;
 use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Output, Stdio};
 
-use crate::error::Doing;
+use crate::error::IoContext;
 use crate::{Daemon, Host, LabError, tool};
 
 /// The cgroup of PID 1 and of all programs that are not daemons.
-const LEAF: &str = "init";
+const DEFAULT_CGROUP: &str = "init";
 
 /// A builder like [`std::process::Command`]. The program runs in the host's PID namespace but is a direct
 /// child of this process, so its exit status, its pipes and [`Child::kill`] work as usual.
@@ -75,7 +75,7 @@ impl<'h> HostCommand<'h> {
     /// # Errors
     /// The host is down or frozen, or the program cannot be started.
     pub fn spawn(self) -> Result<Child, LabError> {
-        self.host.spawn(self.command, LEAF)
+        self.host.spawn(self.command, DEFAULT_CGROUP)
     }
 
     /// Runs the program and waits for it to exit.
@@ -84,7 +84,7 @@ impl<'h> HostCommand<'h> {
     /// As [`HostCommand::spawn`]. A nonzero exit status is not an error.
     pub fn status(self) -> Result<ExitStatus, LabError> {
         let what = format!("wait for {:?} on {}", self.command.get_program(), self.host.name());
-        self.spawn()?.wait().doing(|| what)
+        self.spawn()?.wait().with_context(|| what)
     }
 
     /// Runs the program to completion and captures its output.
@@ -93,7 +93,7 @@ impl<'h> HostCommand<'h> {
     /// As [`HostCommand::spawn`]. A nonzero exit status is not an error.
     pub fn output(self) -> Result<Output, LabError> {
         let what = format!("wait for {:?} on {}", self.command.get_program(), self.host.name());
-        self.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?.wait_with_output().doing(|| what)
+        self.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?.wait_with_output().with_context(|| what)
     }
 
     /// Starts the program as a daemon that [`Host::daemon`] can look up by name. Its output is appended
@@ -104,12 +104,12 @@ impl<'h> HostCommand<'h> {
     pub fn start_daemon(mut self, name: &str) -> Result<Daemon, LabError> {
         if self.host.daemon(name).is_some_and(|earlier| earlier.is_running()) {
             let host = self.host.name().to_owned();
-            return Err(LabError::AlreadyRuns { host, daemon: name.to_owned() });
+            return Err(LabError::AlreadyRunning { host, daemon: name.to_owned() });
         }
         let path = self.host.log_path(name);
         let what = || format!("open the log {}", path.display());
-        let log = OpenOptions::new().create(true).append(true).open(&path).doing(what)?;
-        self.command.stdout(log.try_clone().doing(what)?).stderr(log);
+        let log = OpenOptions::new().create(true).append(true).open(&path).with_context(what)?;
+        self.command.stdout(log.try_clone().with_context(what)?).stderr(log);
 
         let leaf = format!("daemon-{name}");
         let cgroup = self.host.cgroup().child(&leaf);
@@ -118,7 +118,7 @@ impl<'h> HostCommand<'h> {
         cgroup.set_frozen(false)?;
         let child = self.host.spawn(self.command, &leaf)?;
         let daemon = Daemon::new(name, child, path, cgroup);
-        self.host.adopt(&daemon);
+        self.host.register_daemon(&daemon);
         Ok(daemon)
     }
 }

@@ -10,8 +10,8 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::LabError;
 use crate::cgroup::Cgroup;
-use crate::error::Doing;
-use crate::wait::{KERNEL_PATIENCE, wait_for};
+use crate::error::IoContext;
+use crate::wait::{KERNEL_TIMEOUT, wait_for};
 
 /// A handle to a running or exited daemon. Clones refer to the same daemon.
 #[derive(Debug, Clone)]
@@ -53,7 +53,7 @@ impl Daemon {
     /// If the daemon cannot be killed. It is not an error if it has already exited.
     pub fn kill(&self) -> Result<ExitStatus, LabError> {
         self.signal(Signal::KILL)?;
-        self.wait(KERNEL_PATIENCE)
+        self.wait(KERNEL_TIMEOUT)
     }
 
     /// Sends SIGTERM and returns immediately; see [`Daemon::wait`].
@@ -102,7 +102,7 @@ impl Daemon {
     }
 
     /// Reaps the process after it was killed.
-    pub(crate) fn bury(&self) {
+    pub(crate) fn reap(&self) {
         let _ = self.child().wait();
     }
 
@@ -117,6 +117,6 @@ impl Daemon {
             return Ok(());
         }
         let Some(pid) = i32::try_from(self.0.pid).ok().and_then(Pid::from_raw) else { return Ok(()) };
-        kill_process(pid, signal).doing(|| format!("send {signal:?} to {}", self.0.name))
+        kill_process(pid, signal).with_context(|| format!("send {signal:?} to {}", self.0.name))
     }
 }

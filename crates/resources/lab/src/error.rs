@@ -57,7 +57,7 @@ pub enum LabError {
     },
     /// Daemons are looked up by name, so the running daemons of a host must have unique names.
     #[error("host {host} is already running a daemon named {daemon}; stop that daemon first")]
-    AlreadyRuns {
+    AlreadyRunning {
         /// The host's name.
         host: String,
         /// The daemon's name.
@@ -74,13 +74,13 @@ pub enum LabError {
 }
 
 /// Adds the failed operation to an operating system error.
-pub(crate) trait Doing<T> {
+pub(crate) trait IoContext<T> {
     /// `what` returns the operation, worded to follow "could not".
-    fn doing(self, what: impl FnOnce() -> String) -> Result<T, LabError>;
+    fn with_context(self, what: impl FnOnce() -> String) -> Result<T, LabError>;
 }
 
-impl<T, E: Into<io::Error>> Doing<T> for Result<T, E> {
-    fn doing(self, what: impl FnOnce() -> String) -> Result<T, LabError> {
+impl<T, E: Into<io::Error>> IoContext<T> for Result<T, E> {
+    fn with_context(self, what: impl FnOnce() -> String) -> Result<T, LabError> {
         self.map_err(|source| LabError::System { what: what(), source: source.into() })
     }
 }

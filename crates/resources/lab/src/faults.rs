@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_between_two_hosts_drops_both_directions_on_both_networks() {
+    fn cut_drops_both_directions_on_both_networks() {
         assert_eq!(
             rules(traffic(Some("n1"), Some("n2"), true, None), 1000),
             [
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn isolation_names_no_peer() {
+    fn isolation_rules_match_any_peer() {
         assert_eq!(
             rules(traffic(Some("n1"), None, true, Some(Network::Second)), 1000),
             [r#"iifname "n1.1" counter drop"#, r#"oifname "n1.1" counter drop"#]
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn loss_is_a_chance_per_frame() {
+    fn loss_drops_frames_at_random() {
         assert_eq!(
             rules(traffic(Some("n1"), Some("n2"), false, Some(Network::First)), 250),
             [r#"iifname "n1.0" oifname "n2.0" numgen random mod 1000 < 250 counter drop"#]

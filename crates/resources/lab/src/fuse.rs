@@ -3,7 +3,7 @@
 //! The file system has no directories: its root is the file, and it is mounted over a regular file. No lookups
 //! are needed, so only seven request types are handled.
 
-use crate::error::Doing;
+use crate::error::IoContext;
 use crate::{Host, LabError};
 use rustix::io::Errno;
 use rustix::mount::{MountFlags, mount};
@@ -13,15 +13,15 @@ use std::os::fd::AsRawFd as _;
 use std::path::Path;
 
 /// Implements the operations on the file. Errors are returned to the calling program.
-pub(crate) trait Behind: Send + 'static {
-    fn opened(&self) -> Result<(), Errno>;
-    fn written(&self, data: &[u8]);
+pub(crate) trait FileHandler: Send + 'static {
+    fn on_open(&self) -> Result<(), Errno>;
+    fn on_write(&self, data: &[u8]);
     /// Called when the last descriptor is closed, including by process exit.
-    fn released(&self);
+    fn on_release(&self);
     /// Called when the file is unmounted because its host went down.
-    fn gone(&self);
+    fn on_unmount(&self);
     /// Handles an ioctl, given its request code and input, and returns its output.
-    fn asked(&self, request: u32, input: &[u8]) -> Result<Vec<u8>, Errno>;
+    fn on_ioctl(&self, request: u32, input: &[u8]) -> Result<Vec<u8>, Errno>;
 }
 
 const GETATTR: u32 = 3;
@@ -39,45 +39,50 @@ const BATCH_FORGET: u32 = 42;
 const VERSION: [u32; 2] = [7, 31];
 const WRITE_MAX: u32 = 4096;
 /// `FOPEN_DIRECT_IO` and `FOPEN_NONSEEKABLE`: each write is delivered immediately and separately.
-const DIRECT: u32 = 1 | 4;
+const OPEN_FLAGS: u32 = 1 | 4;
 const REGULAR_0600: u32 = 0o100_600;
 
 /// The size of `fuse_in_header`: length, opcode, request ID, node ID and caller.
-const HEAD: usize = 40;
+const REQUEST_HEADER_LEN: usize = 40;
 
 impl Host {
     /// Mounts a file served by `handler` at `path`, until the host goes down.
-    pub(crate) fn answered_file(&self, path: &Path, handler: impl Behind) -> Result<(), LabError> {
+    pub(crate) fn mount_fuse_file(&self, path: &Path, handler: impl FileHandler) -> Result<(), LabError> {
         let what = || format!("mount a FUSE file at {} on {}", path.display(), self.name());
-        let kernel =
-            File::options().read(true).write(true).open("/dev/fuse").doing(|| "open /dev/fuse".to_owned())?;
+        let kernel = File::options()
+            .read(true)
+            .write(true)
+            .open("/dev/fuse")
+            .with_context(|| "open /dev/fuse".to_owned())?;
         let options = format!("fd={},rootmode={REGULAR_0600:o},user_id=0,group_id=0", kernel.as_raw_fd());
-        let options = std::ffi::CString::new(options).doing(what)?;
+        let options = std::ffi::CString::new(options).with_context(what)?;
         self.within(|| {
-            fs::write(path, "").doing(what)?;
-            mount("lab", path, "fuse", MountFlags::empty(), Some(options.as_c_str())).doing(what)
+            fs::write(path, "").with_context(what)?;
+            mount("lab", path, "fuse", MountFlags::empty(), Some(options.as_c_str())).with_context(what)
         })??;
         let serving =
             std::thread::Builder::new().name("fuse".to_owned()).spawn(move || serve(kernel, &handler));
-        serving.map(drop).doing(|| "start a thread".to_owned())
+        serving.map(drop).with_context(|| "start a thread".to_owned())
     }
 }
 
 /// Serves requests until the file is unmounted with its host.
-fn serve(mut kernel: File, handler: &impl Behind) {
+fn serve(mut kernel: File, handler: &impl FileHandler) {
     let mut buffer = vec![0; 64 << 10];
     loop {
         let count = match kernel.read(&mut buffer) {
             Ok(count) => count,
             // The request was interrupted.
             Err(error) if Errno::from_io_error(&error) == Some(Errno::NOENT) => continue,
-            Err(_) => return handler.gone(),
+            Err(_) => return handler.on_unmount(),
         };
-        let Some((opcode, request_id, body)) = question(&buffer[..count]) else { return handler.gone() };
+        let Some((opcode, request_id, body)) = parse_request(&buffer[..count]) else {
+            return handler.on_unmount();
+        };
         if matches!(opcode, FORGET | BATCH_FORGET | INTERRUPT) {
             continue;
         }
-        let (error, answer) = match answer(opcode, body, handler) {
+        let (error, answer) = match handle_request(opcode, body, handler) {
             Ok(answer) => (0, answer),
             Err(errno) => (-errno.raw_os_error(), Vec::new()),
         };
@@ -88,50 +93,50 @@ fn serve(mut kernel: File, handler: &impl Behind) {
     }
 }
 
-fn question(bytes: &[u8]) -> Option<(u32, u64, &[u8])> {
+fn parse_request(bytes: &[u8]) -> Option<(u32, u64, &[u8])> {
     let request_id = u64::from_ne_bytes(bytes.get(8..16)?.try_into().ok()?);
-    Some((word(bytes, 4)?, request_id, bytes.get(HEAD..)?))
+    Some((read_u32(bytes, 4)?, request_id, bytes.get(REQUEST_HEADER_LEN..)?))
 }
 
-fn word(bytes: &[u8], at: usize) -> Option<u32> {
+fn read_u32(bytes: &[u8], at: usize) -> Option<u32> {
     Some(u32::from_ne_bytes(bytes.get(at..at + 4)?.try_into().ok()?))
 }
 
-fn answer(opcode: u32, body: &[u8], handler: &impl Behind) -> Result<Vec<u8>, Errno> {
-    let field = |at| word(body, at).ok_or(Errno::INVAL);
+fn handle_request(opcode: u32, body: &[u8], handler: &impl FileHandler) -> Result<Vec<u8>, Errno> {
+    let field = |at| read_u32(body, at).ok_or(Errno::INVAL);
     match opcode {
         // Version, read-ahead, flags, background limits and maximum write size. The other fields are zero.
-        INIT => Ok(words(&[VERSION[0], VERSION[1], 0, 0, 0, WRITE_MAX], 64)),
+        INIT => Ok(encode_padded(&[VERSION[0], VERSION[1], 0, 0, 0, WRITE_MAX], 64)),
         // The attributes are not cached: inode 1, the mode and one link. SETATTR succeeds but changes nothing,
         // so `O_TRUNC` is silently ignored, as on a device.
         GETATTR | SETATTR => {
-            let mut answer = words(&[0, 0, 0, 0, 1], 104);
+            let mut answer = encode_padded(&[0, 0, 0, 0, 1], 104);
             answer[16 + 60..16 + 64].copy_from_slice(&REGULAR_0600.to_ne_bytes());
             answer[16 + 64..16 + 68].copy_from_slice(&1_u32.to_ne_bytes());
             Ok(answer)
         }
-        OPEN => handler.opened().map(|()| words(&[0, 0, DIRECT], 16)),
+        OPEN => handler.on_open().map(|()| encode_padded(&[0, 0, OPEN_FLAGS], 16)),
         WRITE => {
             let size = field(16)?;
             let data = usize::try_from(size).ok().and_then(|size| body.get(40..40 + size));
-            handler.written(data.ok_or(Errno::INVAL)?);
-            Ok(words(&[size], 8))
+            handler.on_write(data.ok_or(Errno::INVAL)?);
+            Ok(encode_padded(&[size], 8))
         }
         RELEASE => {
-            handler.released();
+            handler.on_release();
             Ok(Vec::new())
         }
         IOCTL => {
             let input = body.get(32..).unwrap_or_default();
-            let answer = handler.asked(field(12)?, input)?;
-            Ok([words(&[], 16), answer].concat())
+            let answer = handler.on_ioctl(field(12)?, input)?;
+            Ok([encode_padded(&[], 16), answer].concat())
         }
         _ => Err(Errno::NOSYS),
     }
 }
 
 /// Encodes `first` and pads the result with zeros to `length` bytes.
-fn words(first: &[u32], length: usize) -> Vec<u8> {
+fn encode_padded(first: &[u32], length: usize) -> Vec<u8> {
     let mut answer: Vec<u8> = first.iter().flat_map(|word| word.to_ne_bytes()).collect();
     answer.resize(length, 0);
     answer

@@ -12,19 +12,19 @@ use rustix::process::{Pid, PidfdFlags, pidfd_open};
 use rustix::thread::{ThreadNameSpaceType, UnshareFlags, move_into_thread_name_spaces};
 
 use crate::cgroup::Cgroup;
-use crate::error::Doing;
-use crate::init::{Init, Start};
-use crate::kernel::{Admission, on_own_thread, unshare};
-use crate::place::{self, Place};
+use crate::error::IoContext;
+use crate::init::{Init, InitScript};
+use crate::kernel::{CgroupEntry, on_own_thread, unshare};
+use crate::place::{self, LabResources};
 use crate::switch::Switch;
-use crate::wait::{KERNEL_PATIENCE, wait_for};
+use crate::wait::{KERNEL_TIMEOUT, wait_for};
 use crate::{Daemon, HostCommand, LabError, Network, network, root, tool};
 
 /// A host of a [`Lab`](crate::Lab).
 pub struct Host {
     name: String,
     number: u8,
-    ground: Arc<LabContext>,
+    context: Arc<LabContext>,
     running: Mutex<Option<Running>>,
     init: Mutex<Init>,
     /// The path of `libfaketime`, once a clock offset has been set.
@@ -33,7 +33,7 @@ pub struct Host {
 
 /// State shared by all hosts of a lab.
 pub(crate) struct LabContext {
-    pub(crate) place: Place,
+    pub(crate) place: LabResources,
     pub(crate) switch: Switch,
     pub(crate) logs: PathBuf,
     pub(crate) names: Vec<String>,
@@ -43,8 +43,8 @@ pub(crate) struct LabContext {
 
 struct Running {
     /// PID 1 of the host; see [`Init`].
-    first: Child,
-    handle: OwnedFd,
+    init_process: Child,
+    pidfd: OwnedFd,
     daemons: Vec<Daemon>,
 }
 
@@ -52,7 +52,7 @@ impl Host {
     pub(crate) fn new(number: u8, context: Arc<LabContext>) -> Self {
         let name = host_name(number);
         let (running, init, clock) = (Mutex::default(), Mutex::default(), Mutex::default());
-        Self { name, number, ground: context, running, init, clock }
+        Self { name, number, context, running, init, clock }
     }
 
     /// Returns `n1`, `n2`, …. This is also the host name, and is listed in every host's /etc/hosts.
@@ -82,7 +82,7 @@ impl Host {
 
     /// Returns the PID of the host's init on this machine. `nsenter --target PID --all` enters the host.
     pub fn pid(&self) -> Option<u32> {
-        self.running().as_ref().map(|running| running.first.id())
+        self.running().as_ref().map(|running| running.init_process.id())
     }
 
     /// Sets the init process, with effect from the next boot.
@@ -117,7 +117,7 @@ impl Host {
     pub fn kill(&self) -> Result<(), LabError> {
         let Some(running) = self.running().take() else { return Ok(()) };
         self.power_off()?;
-        self.ground.bury(running);
+        self.context.reap(running);
         Ok(())
     }
 
@@ -127,7 +127,7 @@ impl Host {
     /// # Errors
     /// [`LabError::Down`], or if the cgroup cannot be frozen.
     pub fn freeze(&self) -> Result<(), LabError> {
-        self.handle()?;
+        self.clone_pidfd()?;
         self.cgroup().set_frozen(true)
     }
 
@@ -136,7 +136,7 @@ impl Host {
     /// # Errors
     /// [`LabError::Down`], or if the cgroup cannot be thawed.
     pub fn thaw(&self) -> Result<(), LabError> {
-        self.handle()?;
+        self.clone_pidfd()?;
         self.cgroup().set_frozen(false)
     }
 
@@ -167,31 +167,31 @@ impl Host {
     /// # Panics
     /// If `work` panics.
     pub fn within<T: Send>(&self, work: impl FnOnce() -> T + Send) -> Result<T, LabError> {
-        let handle = self.handle()?;
+        let handle = self.clone_pidfd()?;
         on_own_thread(|| {
-            self.move_in(&handle, ThreadNameSpaceType::empty())?;
+            self.enter_namespaces(&handle, ThreadNameSpaceType::empty())?;
             Ok(work())
         })
     }
 
     /// Starts a process on the host, in its child cgroup `leaf`.
     pub(crate) fn spawn(&self, mut command: Command, leaf: &str) -> Result<Child, LabError> {
-        let handle = self.handle()?;
+        let handle = self.clone_pidfd()?;
         if self.is_frozen() {
             return Err(LabError::Frozen { host: self.name.clone() });
         }
         let leaf = self.cgroup().child(leaf);
         leaf.create()?;
-        let init_process = handle.try_clone().doing(|| "duplicate a pidfd".to_owned())?;
-        Admission::Join { leaf: leaf.procs()?, first: init_process }.precede(&mut command);
+        let init_process = handle.try_clone().with_context(|| "duplicate a pidfd".to_owned())?;
+        CgroupEntry::Join { leaf: leaf.open_procs()?, first: init_process }.install_pre_exec(&mut command);
         on_own_thread(|| {
-            self.move_in(&handle, ThreadNameSpaceType::PROCESS_ID)?;
-            command.spawn().doing(|| format!("start {:?} on {}", command.get_program(), self.name))
+            self.enter_namespaces(&handle, ThreadNameSpaceType::PROCESS_ID)?;
+            command.spawn().with_context(|| format!("start {:?} on {}", command.get_program(), self.name))
         })
     }
 
     /// Registers a daemon, so that it can be looked up by name and is reaped after a power loss.
-    pub(crate) fn adopt(&self, daemon: &Daemon) {
+    pub(crate) fn register_daemon(&self, daemon: &Daemon) {
         if let Some(running) = self.running().as_mut() {
             running.daemons.push(daemon.clone());
         }
@@ -199,17 +199,17 @@ impl Host {
 
     /// Returns the cgroup that contains all processes of the host.
     pub(crate) fn cgroup(&self) -> Cgroup {
-        self.ground.place.cgroup.child(&self.name)
+        self.context.place.cgroup.child(&self.name)
     }
 
     pub(crate) fn log_path(&self, daemon: &str) -> PathBuf {
-        self.ground.logs.join(format!("{}.{daemon}.log", self.name))
+        self.context.logs.join(format!("{}.{daemon}.log", self.name))
     }
 
     /// Reaps the host's processes after the reaper has killed them, so that no zombies remain.
-    pub(crate) fn bury(&self) {
+    pub(crate) fn reap(&self) {
         if let Some(running) = self.running().take() {
-            self.ground.bury(running);
+            self.context.reap(running);
         }
     }
 
@@ -217,28 +217,28 @@ impl Host {
         self.running.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn handle(&self) -> Result<OwnedFd, LabError> {
+    fn clone_pidfd(&self) -> Result<OwnedFd, LabError> {
         let running = self.running();
         let running = running.as_ref().ok_or_else(|| LabError::Down { host: self.name.clone() })?;
-        running.handle.try_clone().doing(|| "duplicate a pidfd".to_owned())
+        running.pidfd.try_clone().with_context(|| "duplicate a pidfd".to_owned())
     }
 
     /// Moves the calling thread into the host's namespaces. `extra` adds those that only a child can enter.
-    fn move_in(&self, handle: &OwnedFd, extra: ThreadNameSpaceType) -> Result<(), LabError> {
+    fn enter_namespaces(&self, handle: &OwnedFd, extra: ThreadNameSpaceType) -> Result<(), LabError> {
         let what = || format!("enter host {}", self.name);
         // A thread that shares its working directory with others cannot change mount namespaces.
-        unshare(UnshareFlags::FS).doing(what)?;
+        unshare(UnshareFlags::FS).with_context(what)?;
         let namespaces = ThreadNameSpaceType::MOUNT
             | ThreadNameSpaceType::NETWORK
             | ThreadNameSpaceType::HOST_NAME_AND_NIS_DOMAIN_NAME
             | ThreadNameSpaceType::INTER_PROCESS_COMMUNICATION;
-        move_into_thread_name_spaces(handle.as_fd(), namespaces | extra).doing(what)
+        move_into_thread_name_spaces(handle.as_fd(), namespaces | extra).with_context(what)
     }
 
     fn power_off(&self) -> Result<(), LabError> {
         // Disconnect first: the kernel closes the connections of killed processes, but the peers of a
         // host that lost power must receive nothing.
-        self.ground.switch.unplug(&self.name);
+        self.context.switch.unplug(&self.name);
         let cgroup = self.cgroup();
         if cgroup.path().exists() {
             cgroup.kill()?;
@@ -247,8 +247,8 @@ impl Host {
     }
 
     /// Returns a closure that simulates a watchdog reset: it disconnects and kills the host, which stays down.
-    pub(crate) fn reset(&self) -> impl Fn() + Send + 'static {
-        let (context, name, cgroup) = (self.ground.clone(), self.name.clone(), self.cgroup());
+    pub(crate) fn reset_action(&self) -> impl Fn() + Send + 'static {
+        let (context, name, cgroup) = (self.context.clone(), self.name.clone(), self.cgroup());
         move || {
             context.switch.unplug(&name);
             // This fails harmlessly if the host is already down.
@@ -258,19 +258,19 @@ impl Host {
 
     fn boot(&self) -> Result<Running, LabError> {
         let start = self.init.lock().unwrap_or_else(PoisonError::into_inner).start()?;
-        let mut init_process = self.spawn_first(&start)?;
-        let configured = open_handle(&init_process).and_then(|handle| {
-            self.ground.switch.plug(&self.name, self.number, init_process.id())?;
+        let mut init_process = self.spawn_init(&start)?;
+        let configured = open_pidfd(&init_process).and_then(|handle| {
+            self.context.switch.plug(&self.name, self.number, init_process.id())?;
             on_own_thread(|| {
                 let extra = ThreadNameSpaceType::PROCESS_ID | ThreadNameSpaceType::CONTROL_GROUP;
-                self.move_in(&handle, extra)?;
-                self.furnish(&start)
+                self.enter_namespaces(&handle, extra)?;
+                self.configure(&start)
             })?;
             self.await_init(&mut init_process, &handle, &start)?;
             Ok(handle)
         });
         match configured {
-            Ok(handle) => Ok(Running { first: init_process, handle, daemons: Vec::new() }),
+            Ok(handle) => Ok(Running { init_process, pidfd: handle, daemons: Vec::new() }),
             Err(error) => {
                 // Fails only if the process has already exited. The caller kills its cgroup in any case.
                 let _ = init_process.kill().and_then(|()| init_process.wait());
@@ -280,48 +280,53 @@ impl Host {
     }
 
     /// Creates the namespaces and starts PID 1, which keeps them alive.
-    fn spawn_first(&self, start: &Start) -> Result<Child, LabError> {
+    fn spawn_init(&self, start: &InitScript) -> Result<Child, LabError> {
         let init = self.cgroup().child("init");
         init.create()?;
-        let admission = Admission::Found { host: self.cgroup().procs()?, leaf: init.procs()? };
+        let admission = CgroupEntry::Create { host: self.cgroup().open_procs()?, leaf: init.open_procs()? };
         let mut command = Command::new("sh");
         // Start in `/`, so that `pivot_root` also changes the working directory.
         command.args(["-c", start.script]).env("PATH", tool::SEARCH_PATH).current_dir("/");
         command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
-        admission.precede(&mut command);
+        admission.install_pre_exec(&mut command);
         on_own_thread(|| {
             let namespaces = UnshareFlags::NEWNS
                 | UnshareFlags::NEWNET
                 | UnshareFlags::NEWPID
                 | UnshareFlags::NEWUTS
                 | UnshareFlags::NEWIPC;
-            unshare(namespaces).doing(|| format!("create the namespaces of {}", self.name))?;
-            root::detach()?;
-            quiet_ipv6()?;
-            command.spawn().map_err(|error| tool::failed_to_start("sh", error))
+            unshare(namespaces).with_context(|| format!("create the namespaces of {}", self.name))?;
+            root::make_mounts_private()?;
+            configure_ipv6()?;
+            command.spawn().map_err(|error| tool::spawn_error("sh", error))
         })
     }
 
     /// Tells a PID 1 that is waiting for its root file system to exec init, and waits until init is ready.
-    fn await_init(&self, init_process: &mut Child, handle: &OwnedFd, start: &Start) -> Result<(), LabError> {
-        let Some(ready_path) = start.ready else { return Ok(()) };
+    fn await_init(
+        &self,
+        init_process: &mut Child,
+        handle: &OwnedFd,
+        start: &InitScript,
+    ) -> Result<(), LabError> {
+        let Some(ready_path) = start.ready_path else { return Ok(()) };
         if let Some(mut input) = init_process.stdin.take() {
-            input.write_all(b"\n").doing(|| format!("start PID 1 of {}", self.name))?;
+            input.write_all(b"\n").with_context(|| format!("start PID 1 of {}", self.name))?;
         }
         on_own_thread(|| {
-            self.move_in(handle, ThreadNameSpaceType::empty())?;
+            self.enter_namespaces(handle, ThreadNameSpaceType::empty())?;
             let what = format!("{ready_path} of {}", self.name);
-            wait_for(&what, KERNEL_PATIENCE, || fs::exists(ready_path).unwrap_or_default().then_some(()))
+            wait_for(&what, KERNEL_TIMEOUT, || fs::exists(ready_path).unwrap_or_default().then_some(()))
         })
     }
 
     /// Configures the network, root file system and identity of a new host, from a thread in its namespaces.
-    fn furnish(&self, start: &Start) -> Result<(), LabError> {
-        tool::feed("ip", &["-batch", "-"], &network::host_batch(self.number))?;
-        root::enter(&self.ground.place.dir.join(&self.name), &place::base())?;
+    fn configure(&self, start: &InitScript) -> Result<(), LabError> {
+        tool::run_with_input("ip", &["-batch", "-"], &network::host_batch(self.number))?;
+        root::enter(&self.context.place.dir.join(&self.name), &place::base_dir())?;
         rustix::system::sethostname(self.name.as_bytes())
-            .doing(|| format!("set the host name {}", self.name))?;
-        let hosts = (1..).zip(&self.ground.names).map(|(number, name)| {
+            .with_context(|| format!("set the host name {}", self.name))?;
+        let hosts = (1..).zip(&self.context.names).map(|(number, name)| {
             let (v4, v6) = (Network::First.ipv4(number), Network::First.ipv6(number));
             format!("{v4} {name}\n{v6} {name}\n")
         });
@@ -330,9 +335,9 @@ impl Host {
             ("/etc/hosts", format!("127.0.0.1 localhost\n::1 localhost\n{}", hosts.collect::<String>())),
             ("/etc/machine-id", format!("{:032x}\n", self.number)),
         ];
-        start.furnish()?;
+        start.write_units()?;
         for (path, text) in files {
-            fs::write(path, text).doing(|| format!("write {path} on {}", self.name))?;
+            fs::write(path, text).with_context(|| format!("write {path} on {}", self.name))?;
         }
         Ok(())
     }
@@ -340,14 +345,14 @@ impl Host {
 
 impl LabContext {
     /// Reaps the killed processes of a host, so that no zombies remain.
-    fn bury(&self, running: Running) {
+    fn reap(&self, running: Running) {
         for daemon in &running.daemons {
-            daemon.bury();
+            daemon.reap();
         }
         // PID 1 cannot exit until all processes of its host are reaped, and the caller owns those from
         // `HostCommand::spawn`. So do not block; reap only the init processes that have already exited.
         let mut dying = self.dying.lock().unwrap_or_else(PoisonError::into_inner);
-        dying.push(running.first);
+        dying.push(running.init_process);
         dying.retain_mut(|init_process| matches!(init_process.try_wait(), Ok(None)));
     }
 }
@@ -359,7 +364,7 @@ pub(crate) fn host_name(number: u8) -> String {
 
 /// Enables IPv6 without duplicate address detection or router advertisements, so that addresses are usable
 /// immediately and none is autoconfigured. Must run before the interfaces are created, which inherit the settings.
-fn quiet_ipv6() -> Result<(), LabError> {
+fn configure_ipv6() -> Result<(), LabError> {
     for (setting, value) in [
         ("all/disable_ipv6", "0"),
         ("default/disable_ipv6", "0"),
@@ -368,16 +373,16 @@ fn quiet_ipv6() -> Result<(), LabError> {
     ] {
         let path = format!("/proc/sys/net/ipv6/conf/{setting}");
         fs::write(&path, value)
-            .doing(|| format!("write {value} to {path} (the kernel must support IPv6)"))?;
+            .with_context(|| format!("write {value} to {path} (the kernel must support IPv6)"))?;
     }
     Ok(())
 }
 
-fn open_handle(child: &Child) -> Result<OwnedFd, LabError> {
+fn open_pidfd(child: &Child) -> Result<OwnedFd, LabError> {
     let pid = i32::try_from(child.id()).ok().and_then(Pid::from_raw);
     let pid = pid.ok_or_else(|| LabError::System {
         what: "get the PID of the init process".to_owned(),
         source: std::io::ErrorKind::InvalidData.into(),
     })?;
-    pidfd_open(pid, PidfdFlags::empty()).doing(|| "open a pidfd for the init process".to_owned())
+    pidfd_open(pid, PidfdFlags::empty()).with_context(|| "open a pidfd for the init process".to_owned())
 }

@@ -9,7 +9,7 @@ use std::fs;
 use std::path::Path;
 
 use crate::LabError;
-use crate::error::Doing;
+use crate::error::IoContext;
 
 /// The program that runs as PID 1 of a host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -22,20 +22,20 @@ pub enum Init {
 }
 
 /// How an [`Init`] is started.
-pub(crate) struct Start {
+pub(crate) struct InitScript {
     /// The shell script.
     pub(crate) script: &'static str,
     /// If set, the script waits for a line of input, and this file appears when init accepts connections.
-    pub(crate) ready: Option<&'static str>,
+    pub(crate) ready_path: Option<&'static str>,
 }
 
 /// PID 1 ignores SIGCHLD, which persists across exec, so the kernel reaps the orphans that it inherits.
 /// `env` sets this because some shells always install a SIGCHLD handler, which exec resets to the default.
 /// Orphans would then remain as zombies and mislead tests that check the process list.
-const IDLE: &str = "exec env --ignore-signal=CHLD sleep infinity </dev/null";
+const IDLE_SCRIPT: &str = "exec env --ignore-signal=CHLD sleep infinity </dev/null";
 
 /// The environment tells systemd that it runs in a container and where its units are.
-const SYSTEMD: &str = "read -r _ && exec env -i container=lab PATH=/usr/sbin:/usr/bin:/sbin:/bin \
+const SYSTEMD_SCRIPT: &str = "read -r _ && exec env -i container=lab PATH=/usr/sbin:/usr/bin:/sbin:/bin \
 SYSTEMD_UNIT_PATH=/etc/systemd/lab:/run/systemd/system \
 /lib/systemd/systemd --system --unit=lab.target --log-target=null --show-status=0 </dev/null";
 
@@ -59,28 +59,28 @@ impl Init {
         }
     }
 
-    pub(crate) fn start(self) -> Result<Start, LabError> {
+    pub(crate) fn start(self) -> Result<InitScript, LabError> {
         match self {
-            Self::Idle => Ok(Start { script: IDLE, ready: None }),
+            Self::Idle => Ok(InitScript { script: IDLE_SCRIPT, ready_path: None }),
             Self::Systemd => {
-                fs::metadata(PROGRAM).doing(|| format!("find {PROGRAM} (package systemd)"))?;
-                Ok(Start { script: SYSTEMD, ready: Some("/run/systemd/private") })
+                fs::metadata(PROGRAM).with_context(|| format!("find {PROGRAM} (package systemd)"))?;
+                Ok(InitScript { script: SYSTEMD_SCRIPT, ready_path: Some("/run/systemd/private") })
             }
         }
     }
 }
 
-impl Start {
+impl InitScript {
     /// Writes the unit files that init needs, on the host that the calling thread has entered.
-    pub(crate) fn furnish(&self) -> Result<(), LabError> {
-        if self.ready.is_none() {
+    pub(crate) fn write_units(&self) -> Result<(), LabError> {
+        if self.ready_path.is_none() {
             return Ok(());
         }
-        fs::create_dir_all(Init::UNITS).doing(|| format!("create {}", Init::UNITS))?;
+        fs::create_dir_all(Init::UNITS).with_context(|| format!("create {}", Init::UNITS))?;
         for target in TARGETS {
             let path = Path::new(Init::UNITS).join(target);
             let text = format!("[Unit]\nDescription={target} of a lab\nDefaultDependencies=no\n");
-            fs::write(&path, text).doing(|| format!("write {}", path.display()))?;
+            fs::write(&path, text).with_context(|| format!("write {}", path.display()))?;
         }
         Ok(())
     }

@@ -32,9 +32,9 @@ pub(crate) fn unshare(flags: UnshareFlags) -> io::Result<()> {
 }
 
 /// Describes how a new process enters the cgroup of a host before exec.
-pub(crate) enum Admission {
+pub(crate) enum CgroupEntry {
     /// For PID 1: creates the host's cgroup namespace, then moves to `leaf`.
-    Found {
+    Create {
         /// `cgroup.procs` of the host's cgroup, the root of the new namespace.
         host: File,
         /// `cgroup.procs` of the process's final cgroup.
@@ -49,11 +49,11 @@ pub(crate) enum Admission {
     },
 }
 
-impl Admission {
+impl CgroupEntry {
     /// Writing `0` moves the calling process, so it is in its cgroup before it can exec or fork.
-    fn admit(&self) -> rustix::io::Result<()> {
+    fn enter(&self) -> rustix::io::Result<()> {
         match self {
-            Self::Found { host, leaf } => {
+            Self::Create { host, leaf } => {
                 rustix::io::write(host, b"0")?;
                 // SAFETY: as in `unshare`: no CLONE_FILES, and the process has one thread.
                 unsafe { rustix::thread::unshare_unsafe(UnshareFlags::NEWCGROUP)? };
@@ -72,8 +72,8 @@ impl Admission {
     }
 
     /// Installs this as the pre-exec hook of `command`.
-    pub(crate) fn precede(self, command: &mut Command) {
-        let admit = move || self.admit().map_err(io::Error::from);
+    pub(crate) fn install_pre_exec(self, command: &mut Command) {
+        let admit = move || self.enter().map_err(io::Error::from);
         // SAFETY: between fork and exec only async-signal-safe work is allowed. The hook makes
         // plain system calls on descriptors that were opened before the fork; it takes no lock and
         // allocates nothing (an errno becomes an io::Error without allocation).

@@ -87,5 +87,5 @@ pub use skip::{exclusive_or_skip, kernel_lacks, machine_lacks, or_skip, skip};
 pub use slot::Slot;
 pub use small_disk::SmallDisk;
 pub use wait::{eventually, wait_for};
-pub use watchdog::{Breed, Watchdog};
+pub use watchdog::{Watchdog, WatchdogModel};
 pub use whole::Lab;

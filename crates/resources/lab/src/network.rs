@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_follow_from_the_number() {
+    fn addresses_are_derived_from_host_number() {
         assert_eq!(Network::First.ipv4(3).to_string(), "10.99.0.3");
         assert_eq!(Network::Second.ipv4(250).to_string(), "10.99.1.250");
         assert_eq!(Network::Second.ipv6(10).to_string(), "fd99:1::a");

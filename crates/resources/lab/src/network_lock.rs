@@ -19,26 +19,26 @@ use std::{io, ptr};
 #[must_use = "dropping it releases the lock"]
 pub struct NetworkLock {
     faults: OwnedFd,
-    missing: Missing,
+    missing: MissingPage,
     holder: Option<JoinHandle<()>>,
 }
 
 /// The address range of the unpopulated second page.
 #[derive(Debug, Clone, Copy)]
-struct Missing {
+struct MissingPage {
     address: usize,
     length: usize,
 }
 
 /// `UFFDIO_API`, `UFFDIO_REGISTER`, `UFFDIO_ZEROPAGE`: as in linux/userfaultfd.h.
-const API: libc::c_ulong = 0xc018_aa3f;
-const REGISTER: libc::c_ulong = 0xc020_aa00;
-const ZERO_PAGE: libc::c_ulong = 0xc020_aa04;
+const UFFDIO_API: libc::c_ulong = 0xc018_aa3f;
+const UFFDIO_REGISTER: libc::c_ulong = 0xc020_aa00;
+const UFFDIO_ZEROPAGE: libc::c_ulong = 0xc020_aa04;
 const API_VERSION: u64 = 0xaa;
-const ON_MISSING: u64 = 1;
+const UFFDIO_REGISTER_MODE_MISSING: u64 = 1;
 
 /// `SIOCETHTOOL`, and `ETHTOOL_SFEATURES` with its number of words.
-const ETHTOOL: libc::c_ulong = 0x8946;
+const SIOCETHTOOL: libc::c_ulong = 0x8946;
 const SET_FEATURES: [u32; 2] = [0x3b, 2];
 
 impl NetworkLock {
@@ -53,23 +53,27 @@ impl NetworkLock {
             let number = i32::try_from(number).ok().filter(|number| *number >= 0);
             OwnedFd::from_raw_fd(number.ok_or_else(io::Error::last_os_error)?)
         };
-        userfaultfd_ioctl(&faults, API, &mut [API_VERSION, 0, 0])?;
-        let (first, missing) = pages()?;
+        userfaultfd_ioctl(&faults, UFFDIO_API, &mut [API_VERSION, 0, 0])?;
+        let (first, missing) = map_pages()?;
         let range = [missing.address as u64, missing.length as u64];
-        userfaultfd_ioctl(&faults, REGISTER, &mut [range[0], range[1], ON_MISSING, 0])?;
+        userfaultfd_ioctl(
+            &faults,
+            UFFDIO_REGISTER,
+            &mut [range[0], range[1], UFFDIO_REGISTER_MODE_MISSING, 0],
+        )?;
         // The request header is at the end of the first page, and the rest is in the unpopulated page.
         let request = missing.address - size_of_val(&SET_FEATURES);
         // SAFETY: the first page is mapped, writable and not shared yet, and the header fits before its end.
         unsafe { ptr::copy_nonoverlapping(SET_FEATURES.as_ptr().cast::<u8>(), request as *mut u8, 8) };
         debug_assert!(first <= request);
-        let holder = std::thread::spawn(move || ask(request));
+        let holder = std::thread::spawn(move || issue_ethtool_request(request));
         let held = Self { faults, missing, holder: Some(holder) };
-        held.wait()?;
+        held.wait_for_page_fault()?;
         Ok(held)
     }
 
     /// Waits for the page fault, which indicates that the lock is held.
-    fn wait(&self) -> io::Result<()> {
+    fn wait_for_page_fault(&self) -> io::Result<()> {
         let mut message = [0_u8; 32];
         rustix::io::read(&self.faults, &mut message)?;
         Ok(())
@@ -79,7 +83,7 @@ impl NetworkLock {
 impl Drop for NetworkLock {
     fn drop(&mut self) {
         let range = [self.missing.address as u64, self.missing.length as u64];
-        let populated = userfaultfd_ioctl(&self.faults, ZERO_PAGE, &mut [range[0], range[1], 0, 0]);
+        let populated = userfaultfd_ioctl(&self.faults, UFFDIO_ZEROPAGE, &mut [range[0], range[1], 0, 0]);
         if populated.is_ok()
             && let Some(holder) = self.holder.take()
         {
@@ -101,7 +105,7 @@ fn userfaultfd_ioctl<const N: usize>(
 }
 
 /// Maps two pages. They are never unmapped, because the kernel may still be reading them.
-fn pages() -> io::Result<(usize, Missing)> {
+fn map_pages() -> io::Result<(usize, MissingPage)> {
     // SAFETY: `sysconf` only returns a number.
     let length = usize::try_from(unsafe { libc::sysconf(libc::_SC_PAGESIZE) }).unwrap_or(4096);
     let (access, flags) = (libc::PROT_READ | libc::PROT_WRITE, libc::MAP_PRIVATE | libc::MAP_ANONYMOUS);
@@ -111,11 +115,11 @@ fn pages() -> io::Result<(usize, Missing)> {
         return Err(io::Error::last_os_error());
     }
     let first = first as usize;
-    Ok((first, Missing { address: first + length, length }))
+    Ok((first, MissingPage { address: first + length, length }))
 }
 
 /// Issues the ethtool request, which blocks with the lock held until the page is populated.
-fn ask(request: usize) {
+fn issue_ethtool_request(request: usize) {
     let Ok(socket) = std::net::UdpSocket::bind("127.0.0.1:0") else { return };
     // SAFETY: `ifreq` is plain data, for which all zeros is a valid value.
     let mut interface: libc::ifreq = unsafe { std::mem::zeroed() };
@@ -123,7 +127,7 @@ fn ask(request: usize) {
     interface.ifr_name[1] = libc::c_char::from_ne_bytes(*b"o");
     interface.ifr_ifru.ifru_data = request as *mut libc::c_char;
     // SAFETY: the interface name is NUL-terminated, and the request lies in two pages that stay mapped.
-    unsafe { libc::ioctl(socket.as_raw_fd(), ETHTOOL, &raw mut interface) };
+    unsafe { libc::ioctl(socket.as_raw_fd(), SIOCETHTOOL, &raw mut interface) };
 }
 
 #[cfg(test)]

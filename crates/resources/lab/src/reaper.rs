@@ -8,13 +8,13 @@
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-use crate::error::Doing;
+use crate::error::IoContext;
 use crate::{LabError, tool};
 
 const SCRIPT: &str = include_str!("reaper.sh");
 
 /// The paths to remove.
-pub(crate) struct Remains<'a> {
+pub(crate) struct Cleanup<'a> {
     /// The lab's directory.
     pub(crate) dir: &'a Path,
     /// The lock file that marks the lab as in use. It is removed last.
@@ -25,7 +25,7 @@ pub(crate) struct Remains<'a> {
     pub(crate) cgroup_mount: Option<&'a Path>,
 }
 
-impl Remains<'_> {
+impl Cleanup<'_> {
     fn command(&self) -> Command {
         // `setsid` creates the session and executes the shell in the same process.
         let mut command = Command::new("setsid");
@@ -39,14 +39,14 @@ impl Remains<'_> {
 
     /// Removes everything now.
     pub(crate) fn remove(&self) -> Result<(), LabError> {
-        self.command().status().map_err(|error| tool::failed_to_start("setsid", error))?;
+        self.command().status().map_err(|error| tool::spawn_error("setsid", error))?;
         Ok(())
     }
 
     /// Removes everything when the returned value is dropped or this process exits.
     pub(crate) fn remove_later(&self) -> Result<Reaper, LabError> {
         let child = self.command().stdin(Stdio::piped()).spawn();
-        Ok(Reaper(child.map_err(|error| tool::failed_to_start("setsid", error))?))
+        Ok(Reaper(child.map_err(|error| tool::spawn_error("setsid", error))?))
     }
 }
 
@@ -57,7 +57,7 @@ impl Reaper {
     /// Triggers the cleanup and waits for it to complete.
     pub(crate) fn finish(&mut self) -> Result<(), LabError> {
         // `wait` closes the pipe first.
-        self.0.wait().doing(|| "wait for the lab's reaper".to_owned())?;
+        self.0.wait().with_context(|| "wait for the lab's reaper".to_owned())?;
         Ok(())
     }
 }

@@ -19,30 +19,30 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 /// The interval between probes.
-const EVERY: Duration = Duration::from_millis(5);
+const PROBE_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Probes an address until it is stopped.
 pub struct Referee {
-    ends: Arc<AtomicBool>,
+    stop: Arc<AtomicBool>,
     /// The number of the host that replied last, or zero if none has replied.
     latest: Arc<AtomicU8>,
-    began: Instant,
+    started: Instant,
     /// The completed probes, oldest first.
-    questions: Arc<Mutex<Vec<Question>>>,
+    probes: Arc<Mutex<Vec<Probe>>>,
     thread: JoinHandle<()>,
 }
 
 /// A probe and the numbers of the hosts that replied to it.
 #[derive(Debug, Clone)]
-struct Question {
+struct Probe {
     at: Duration,
-    answered: BTreeSet<u8>,
+    responders: BTreeSet<u8>,
 }
 
 /// The observations of a referee.
 #[derive(Debug, Clone)]
 pub struct Verdict {
-    questions: Vec<Question>,
+    probes: Vec<Probe>,
 }
 
 /// A period in which no host replied.
@@ -61,20 +61,20 @@ impl Host {
     /// If the raw socket cannot be opened.
     pub fn watch_address(&self, address: Ipv4Addr, network: Network) -> Result<Referee, LabError> {
         let failed = |what: &str, source: std::io::Error| LabError::System { what: what.to_owned(), source };
-        let opened = self.within(|| open(network.interface()))?;
+        let opened = self.within(|| open_arp_socket(network.interface()))?;
         let socket = opened.map_err(|error| failed("watch an address", error.into()))?;
-        let request = question(self.number(), network, self.ipv4(network), address);
+        let request = arp_request(self.number(), network, self.ipv4(network), address);
         let (stop, started) = (Arc::new(AtomicBool::new(false)), Instant::now());
         let latest = Arc::new(AtomicU8::new(0));
         let latest_writer = latest.clone();
         let stopped = stop.clone();
-        let probes = Arc::<Mutex<Vec<Question>>>::default();
+        let probes = Arc::<Mutex<Vec<Probe>>>::default();
         let record = probes.clone();
         let thread = std::thread::Builder::new()
             .name(format!("referee of {address}"))
-            .spawn(move || watch(&socket, &request, address, started, &stopped, &latest_writer, &record))
+            .spawn(move || run_probes(&socket, &request, address, started, &stopped, &latest_writer, &record))
             .map_err(|error| failed("start a referee", error))?;
-        Ok(Referee { ends: stop, latest, began: started, questions: probes, thread })
+        Ok(Referee { stop, latest, started, probes, thread })
     }
 }
 
@@ -88,15 +88,15 @@ impl Referee {
     /// Returns the time since the referee started.
     #[must_use]
     pub fn elapsed(&self) -> Duration {
-        self.began.elapsed()
+        self.started.elapsed()
     }
 
     /// Returns the observations since `from` (see [`Referee::elapsed`]). Probing continues.
     #[must_use]
     pub fn since(&self, from: Duration) -> Verdict {
-        let probes = self.questions.lock().unwrap_or_else(PoisonError::into_inner);
+        let probes = self.probes.lock().unwrap_or_else(PoisonError::into_inner);
         let first = probes.partition_point(|probe| probe.at < from);
-        Verdict { questions: probes[first..].to_vec() }
+        Verdict { probes: probes[first..].to_vec() }
     }
 
     /// Stops probing and returns all observations.
@@ -105,26 +105,26 @@ impl Referee {
     /// If the probing thread panicked.
     #[must_use]
     pub fn end(self) -> Verdict {
-        self.ends.store(true, Ordering::Relaxed);
+        self.stop.store(true, Ordering::Relaxed);
         self.thread.join().expect("the referee's thread does not panic");
-        let mut probes = self.questions.lock().unwrap_or_else(PoisonError::into_inner);
-        Verdict { questions: std::mem::take(&mut probes) }
+        let mut probes = self.probes.lock().unwrap_or_else(PoisonError::into_inner);
+        Verdict { probes: std::mem::take(&mut probes) }
     }
 }
 
 impl Verdict {
     /// Returns the time and the host numbers of each probe to which more than one host replied.
     #[must_use]
-    pub fn several(&self) -> Vec<(Duration, Vec<u8>)> {
-        let several = self.questions.iter().filter(|probe| probe.answered.len() > 1);
-        several.map(|probe| (probe.at, probe.answered.iter().copied().collect())).collect()
+    pub fn multiple_owners(&self) -> Vec<(Duration, Vec<u8>)> {
+        let several = self.probes.iter().filter(|probe| probe.responders.len() > 1);
+        several.map(|probe| (probe.at, probe.responders.iter().copied().collect())).collect()
     }
 
     /// Returns the host numbers of the successive owners.
     #[must_use]
     pub fn owners(&self) -> Vec<u8> {
         let mut owners: Vec<u8> =
-            self.questions.iter().flat_map(|probe| probe.answered.iter().copied()).collect();
+            self.probes.iter().flat_map(|probe| probe.responders.iter().copied()).collect();
         owners.dedup();
         owners
     }
@@ -135,7 +135,7 @@ impl Verdict {
         let mut outages = Vec::new();
         let mut last: Option<(usize, Duration)> = None;
         for (number, probe) in
-            self.questions.iter().enumerate().filter(|(_, probe)| !probe.answered.is_empty())
+            self.probes.iter().enumerate().filter(|(_, probe)| !probe.responders.is_empty())
         {
             // A single reply may be lost or late; two in a row count as an outage.
             if let Some((before, from)) = last.filter(|(before, _)| number > before + 2) {
@@ -154,7 +154,7 @@ impl Verdict {
     }
 }
 
-fn open(interface: &str) -> rustix::io::Result<OwnedFd> {
+fn open_arp_socket(interface: &str) -> rustix::io::Result<OwnedFd> {
     let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
     let socket = rustix::net::socket_with(AddressFamily::PACKET, SocketType::RAW, flags, Some(eth::ARP))?;
     let all = nix::ifaddrs::getifaddrs().map_err(|_| Errno::NODEV)?;
@@ -170,33 +170,33 @@ fn mac(host: u8, network: Network) -> [u8; 6] {
 }
 
 /// Builds a broadcast ARP request for `target`.
-fn question(host: u8, network: Network, own: Ipv4Addr, target: Ipv4Addr) -> Vec<u8> {
+fn arp_request(host: u8, network: Network, own: Ipv4Addr, target: Ipv4Addr) -> Vec<u8> {
     let own_mac = mac(host, network);
     let head = [0x08, 0x06, 0, 1, 8, 0, 6, 4, 0, 1];
     [&[0xff; 6][..], &own_mac, &head, &own_mac, &own.octets(), &[0; 6], &target.octets()].concat()
 }
 
-fn watch(
+fn run_probes(
     socket: &OwnedFd,
     request: &[u8],
     address: Ipv4Addr,
     started: Instant,
     stopped: &AtomicBool,
     latest: &AtomicU8,
-    probes: &Mutex<Vec<Question>>,
+    probes: &Mutex<Vec<Probe>>,
 ) {
     let mut next = Instant::now();
     let mut buffer = [0; 256];
     while !stopped.load(Ordering::Relaxed) {
         // A probe that cannot be sent gets no reply and is recorded as such.
         let _ = rustix::net::send(socket, request, SendFlags::empty());
-        let mut current = Question { at: started.elapsed(), answered: BTreeSet::new() };
-        next = (next + EVERY).max(Instant::now());
+        let mut current = Probe { at: started.elapsed(), responders: BTreeSet::new() };
+        next = (next + PROBE_INTERVAL).max(Instant::now());
         loop {
             match rustix::net::recv(socket, &mut buffer[..], RecvFlags::empty()) {
                 Ok((count, _)) => {
-                    if let Some(owner) = owner(&buffer[..count], address) {
-                        current.answered.insert(owner);
+                    if let Some(owner) = parse_arp_reply(&buffer[..count], address) {
+                        current.responders.insert(owner);
                         latest.store(owner, Ordering::Relaxed);
                     }
                 }
@@ -209,7 +209,7 @@ fn watch(
 }
 
 /// Returns the number of the sending host if `frame` is a unicast ARP reply for `address`.
-fn owner(frame: &[u8], address: Ipv4Addr) -> Option<u8> {
+fn parse_arp_reply(frame: &[u8], address: Ipv4Addr) -> Option<u8> {
     let is_reply = frame.get(12..14)? == [0x08, 0x06] && frame.get(20..22)? == [0, 2];
     let matches_address = frame.get(28..32)? == address.octets();
     // A broadcast is a gratuitous announcement, not a reply to a probe.

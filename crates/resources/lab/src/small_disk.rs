@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use rustix::fs::CWD;
 use rustix::mount::{MountFlags, MoveMountFlags, OpenTreeFlags, mount, move_mount, open_tree};
 
-use crate::error::Doing;
+use crate::error::IoContext;
 use crate::{Host, LabError};
 
 /// A fixed-size tmpfs mounted on a host. It survives process exits but not a power loss ([`Host::kill`]),
@@ -26,10 +26,10 @@ impl Host {
     pub fn small_disk(&self, path: impl AsRef<Path>, bytes: u64) -> Result<SmallDisk<'_>, LabError> {
         let path = path.as_ref().to_owned();
         let what = || format!("mount a small disk at {} on {}", path.display(), self.name());
-        let options = std::ffi::CString::new(format!("size={bytes},mode=755")).doing(what)?;
+        let options = std::ffi::CString::new(format!("size={bytes},mode=755")).with_context(what)?;
         self.within(|| {
-            fs::create_dir_all(&path).doing(what)?;
-            mount("small", &path, "tmpfs", MountFlags::empty(), Some(options.as_c_str())).doing(what)
+            fs::create_dir_all(&path).with_context(what)?;
+            mount("small", &path, "tmpfs", MountFlags::empty(), Some(options.as_c_str())).with_context(what)
         })??;
         Ok(SmallDisk { host: self, path })
     }
@@ -45,10 +45,10 @@ impl SmallDisk<'_> {
         let path = path.as_ref();
         let what = || format!("attach {} at {} on {}", self.path.display(), path.display(), host.name());
         let flags = OpenTreeFlags::OPEN_TREE_CLONE | OpenTreeFlags::OPEN_TREE_CLOEXEC;
-        let tree = self.host.within(|| open_tree(CWD, &self.path, flags).doing(what))??;
+        let tree = self.host.within(|| open_tree(CWD, &self.path, flags).with_context(what))??;
         host.within(|| {
-            fs::create_dir_all(path).doing(what)?;
-            move_mount(&tree, "", CWD, path, MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH).doing(what)
+            fs::create_dir_all(path).with_context(what)?;
+            move_mount(&tree, "", CWD, path, MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH).with_context(what)
         })?
     }
 
@@ -59,13 +59,14 @@ impl SmallDisk<'_> {
     pub fn fill(&self) -> Result<(), LabError> {
         let what = || format!("fill {} on {}", self.path.display(), self.host.name());
         self.host.within(|| {
-            let mut ballast = File::options().create(true).append(true).open(self.ballast()).doing(what)?;
+            let mut ballast =
+                File::options().create(true).append(true).open(self.ballast()).with_context(what)?;
             let mut block: &[u8] = &[0; 64 * 1024];
             while !block.is_empty() {
                 match ballast.write(block) {
                     Ok(_) => {}
                     Err(error) if error.kind() == ErrorKind::StorageFull => block = &block[..block.len() / 2],
-                    Err(error) => return Err(error).doing(what),
+                    Err(error) => return Err(error).with_context(what),
                 }
             }
             Ok(())
@@ -78,7 +79,7 @@ impl SmallDisk<'_> {
     /// If the host is down or the disk no longer exists.
     pub fn free(&self) -> Result<(), LabError> {
         let what = || format!("free {} on {}", self.path.display(), self.host.name());
-        self.host.within(|| fs::remove_file(self.ballast()).doing(what))?
+        self.host.within(|| fs::remove_file(self.ballast()).with_context(what))?
     }
 
     fn ballast(&self) -> PathBuf {

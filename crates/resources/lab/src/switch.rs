@@ -9,7 +9,7 @@ use std::sync::{Mutex, PoisonError};
 
 use rustix::thread::{LinkNameSpaceType, UnshareFlags};
 
-use crate::error::Doing;
+use crate::error::IoContext;
 use crate::faults::{Faults, port};
 use crate::kernel::{on_own_thread, unshare};
 use crate::{LabError, Network, tool};
@@ -24,7 +24,7 @@ impl Switch {
     /// instead of in the middle of a test.
     pub(crate) fn new() -> Result<Self, LabError> {
         let namespace = on_own_thread(|| -> Result<OwnedFd, LabError> {
-            unshare(UnshareFlags::NEWNET).doing(|| "create a network namespace".to_owned())?;
+            unshare(UnshareFlags::NEWNET).with_context(|| "create a network namespace".to_owned())?;
             // The switch must not send packets itself. The write fails harmlessly on a kernel without IPv6.
             let _ = fs::write("/proc/sys/net/ipv6/conf/default/disable_ipv6", "1");
             let mut batch = String::new();
@@ -35,10 +35,10 @@ impl Switch {
                      link set {bridge} up\n"
                 );
             }
-            tool::feed("ip", &["-batch", "-"], &batch)?;
-            tool::feed("nft", &["-f", "-"], &Faults::default().to_nft())?;
+            tool::run_with_input("ip", &["-batch", "-"], &batch)?;
+            tool::run_with_input("nft", &["-f", "-"], &Faults::default().to_nft())?;
             let link = "/proc/thread-self/ns/net";
-            Ok(File::open(link).doing(|| format!("open {link}"))?.into())
+            Ok(File::open(link).with_context(|| format!("open {link}"))?.into())
         })?;
         Ok(Self { namespace, faults: Mutex::default() })
     }
@@ -55,7 +55,7 @@ impl Switch {
                  link set {port} master {bridge} up\n"
             );
         }
-        self.ip(&["-batch", "-"], &batch)
+        self.run_ip(&["-batch", "-"], &batch)
     }
 
     /// Deletes a host's veth pairs. They may already be gone, because a pair is removed with the host's
@@ -63,31 +63,31 @@ impl Switch {
     pub(crate) fn unplug(&self, host: &str) {
         let batch: String =
             Network::ALL.map(|network| format!("link del {}\n", port(host, network))).concat();
-        let _ = self.ip(&["-force", "-batch", "-"], &batch);
+        let _ = self.run_ip(&["-force", "-batch", "-"], &batch);
     }
 
     /// Sets one switch port up or down. The host sees the carrier change.
     pub(crate) fn set_link(&self, host: &str, network: Network, up: bool) -> Result<(), LabError> {
         let state = if up { "up" } else { "down" };
-        self.ip(&["-batch", "-"], &format!("link set {} {state}\n", port(host, network)))
+        self.run_ip(&["-batch", "-"], &format!("link set {} {state}\n", port(host, network)))
     }
 
     /// Changes the faults and applies them.
-    pub(crate) fn change(&self, change: impl FnOnce(&mut Faults)) -> Result<(), LabError> {
+    pub(crate) fn update_faults(&self, change: impl FnOnce(&mut Faults)) -> Result<(), LabError> {
         let mut faults = self.faults.lock().unwrap_or_else(PoisonError::into_inner);
         change(&mut faults);
-        self.within(|| tool::feed("nft", &["-f", "-"], &faults.to_nft()))
+        self.within(|| tool::run_with_input("nft", &["-f", "-"], &faults.to_nft()))
     }
 
-    fn ip(&self, args: &[&str], batch: &str) -> Result<(), LabError> {
-        self.within(|| tool::feed("ip", args, batch))
+    fn run_ip(&self, args: &[&str], batch: &str) -> Result<(), LabError> {
+        self.within(|| tool::run_with_input("ip", args, batch))
     }
 
     fn within(&self, work: impl FnOnce() -> Result<(), LabError> + Send) -> Result<(), LabError> {
         on_own_thread(|| {
             let kind = Some(LinkNameSpaceType::Network);
             rustix::thread::move_into_link_name_space(self.namespace.as_fd(), kind)
-                .doing(|| "enter the switch's namespace".to_owned())?;
+                .with_context(|| "enter the switch's namespace".to_owned())?;
             work()
         })
     }

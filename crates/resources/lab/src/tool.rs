@@ -4,7 +4,7 @@ use std::io::{ErrorKind, Write};
 use std::process::{Command, Stdio};
 
 use crate::LabError;
-use crate::error::Doing;
+use crate::error::IoContext;
 
 /// The `PATH` for all programs. It is set explicitly because some ways of becoming root omit the `sbin`
 /// directories.
@@ -15,7 +15,7 @@ const PACKAGES: [(&str, &str); 5] =
     [("ip", "iproute2"), ("mount", "mount"), ("nft", "nftables"), ("setsid", "util-linux"), ("sh", "dash")];
 
 /// Runs `program args` in the calling thread's namespaces, with `input` on its standard input.
-pub(crate) fn feed(program: &str, args: &[&str], input: &str) -> Result<(), LabError> {
+pub(crate) fn run_with_input(program: &str, args: &[&str], input: &str) -> Result<(), LabError> {
     let mut child = Command::new(program)
         .args(args)
         .env("PATH", SEARCH_PATH)
@@ -23,14 +23,14 @@ pub(crate) fn feed(program: &str, args: &[&str], input: &str) -> Result<(), LabE
         .stdout(Stdio::null())
         .stderr(Stdio::piped())
         .spawn()
-        .map_err(|error| failed_to_start(program, error))?;
+        .map_err(|error| spawn_error(program, error))?;
     let stdin = child.stdin.take();
     // Ignore a broken pipe: a helper that stops reading reports the cause on its standard error,
     // which is the more useful message.
     if let Some(mut stdin) = stdin {
         let _ = stdin.write_all(input.as_bytes());
     }
-    let output = child.wait_with_output().doing(|| format!("wait for `{program}`"))?;
+    let output = child.wait_with_output().with_context(|| format!("wait for `{program}`"))?;
     if output.status.success() {
         return Ok(());
     }
@@ -43,7 +43,7 @@ pub(crate) fn feed(program: &str, args: &[&str], input: &str) -> Result<(), LabE
 }
 
 /// Returns the error for a program that could not be started.
-pub(crate) fn failed_to_start(program: &str, error: std::io::Error) -> LabError {
+pub(crate) fn spawn_error(program: &str, error: std::io::Error) -> LabError {
     let package = PACKAGES.iter().find(|(name, _)| *name == program).map(|(_, package)| package);
     match package {
         Some(package) if error.kind() == ErrorKind::NotFound => {

@@ -7,11 +7,11 @@ use crate::LabError;
 
 /// Short compared with anything that a test waits for, but long enough to leave CPU time for the
 /// programs under test.
-const INTERVAL: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The timeout for the kernel to kill, freeze or remove something. These operations take milliseconds;
 /// the margin is for heavily loaded machines.
-pub(crate) const KERNEL_PATIENCE: Duration = Duration::from_secs(20);
+pub(crate) const KERNEL_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Calls `poll` until it returns `Some` or `timeout` expires.
 ///
@@ -30,7 +30,7 @@ pub fn wait_for<T>(
         if started.elapsed() > timeout {
             return Err(LabError::Timeout { what: what.to_owned(), after: timeout });
         }
-        thread::sleep(INTERVAL);
+        thread::sleep(POLL_INTERVAL);
     }
 }
 

@@ -6,9 +6,9 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::{io, thread};
 
-use crate::error::Doing;
+use crate::error::IoContext;
 use crate::host::{LabContext, host_name};
-use crate::place::{self, Place};
+use crate::place::{self, LabResources};
 use crate::reaper::Reaper;
 use crate::switch::Switch;
 use crate::{Host, LabError, Network, Slot, Traffic, skip};
@@ -22,7 +22,7 @@ const TAIL_LINES: usize = 40;
 /// Hosts `n1`, `n2`, … on two networks. Dropping the value removes them; see the crate documentation.
 pub struct Lab {
     hosts: Vec<Host>,
-    ground: Arc<LabContext>,
+    context: Arc<LabContext>,
     reaper: Reaper,
     /// Released after the hosts are gone. Only labs of tests have one.
     slot: Option<Slot>,
@@ -42,12 +42,12 @@ impl Lab {
         let count = u8::try_from(hosts).ok().filter(|count| (1..=HOSTS_MAX).contains(count));
         let count = count.ok_or(LabError::HostCount(hosts))?;
 
-        let place = Place::new()?;
-        let mut reaper = place.remains().remove_later()?;
+        let place = LabResources::new()?;
+        let mut reaper = place.cleanup().remove_later()?;
         match Self::build(count, place) {
             Ok((hosts, context)) => {
                 // From here on, a failed boot is cleaned up by dropping the lab.
-                let lab = Self { hosts, ground: context, reaper, slot: None };
+                let lab = Self { hosts, context, reaper, slot: None };
                 lab.boot()?;
                 Ok(lab)
             }
@@ -64,11 +64,11 @@ impl Lab {
         self
     }
 
-    fn build(count: u8, place: Place) -> Result<(Vec<Host>, Arc<LabContext>), LabError> {
-        place.occupy()?;
+    fn build(count: u8, place: LabResources) -> Result<(Vec<Host>, Arc<LabContext>), LabError> {
+        place.create()?;
         let logs =
             std::env::var_os("STEADFAST_LAB_LOGS").map_or_else(|| place.dir.join("logs"), PathBuf::from);
-        fs::create_dir_all(&logs).doing(|| format!("create {}", logs.display()))?;
+        fs::create_dir_all(&logs).with_context(|| format!("create {}", logs.display()))?;
         let names = (1..=count).map(host_name).collect();
         let context = LabContext { place, switch: Switch::new()?, logs, names, dying: Mutex::default() };
         let context = Arc::new(context);
@@ -105,7 +105,7 @@ impl Lab {
 
     /// Returns the lab's ID, which is part of the names of its directory and cgroup.
     pub fn id(&self) -> &str {
-        &self.ground.place.id
+        &self.context.place.id
     }
 
     /// The hosts, `n1` first, running or not.
@@ -118,7 +118,7 @@ impl Lab {
     /// # Errors
     /// If the nftables rules cannot be applied.
     pub fn cut(&self, traffic: Traffic) -> Result<(), LabError> {
-        self.ground.switch.change(|faults| faults.lose(traffic, 1000))
+        self.context.switch.update_faults(|faults| faults.lose(traffic, 1000))
     }
 
     /// Reverts one [`Lab::cut`] or [`Lab::lose`] of exactly this traffic. All other faults stay active.
@@ -126,7 +126,7 @@ impl Lab {
     /// # Errors
     /// If the nftables rules cannot be applied.
     pub fn restore(&self, traffic: &Traffic) -> Result<(), LabError> {
-        self.ground.switch.change(|faults| faults.restore(traffic))
+        self.context.switch.update_faults(|faults| faults.restore(traffic))
     }
 
     /// Drops frames of the traffic at random: `permille` of 1000, so 50 is 5 %.
@@ -134,7 +134,7 @@ impl Lab {
     /// # Errors
     /// If the nftables rules cannot be applied.
     pub fn lose(&self, traffic: Traffic, permille: u16) -> Result<(), LabError> {
-        self.ground.switch.change(|faults| faults.lose(traffic, permille))
+        self.context.switch.update_faults(|faults| faults.lose(traffic, permille))
     }
 
     /// Drops all traffic to and from `host`.
@@ -150,7 +150,7 @@ impl Lab {
     /// # Errors
     /// If the nftables rules cannot be applied.
     pub fn split(&self, side: &[&Host], other: &[&Host]) -> Result<(), LabError> {
-        self.ground.switch.change(|faults| {
+        self.context.switch.update_faults(|faults| {
             for a in side {
                 for b in other {
                     faults.lose(Traffic::between(a, b), 1000);
@@ -165,7 +165,7 @@ impl Lab {
     /// # Errors
     /// The host is down.
     pub fn link_down(&self, host: &Host, network: Network) -> Result<(), LabError> {
-        self.ground.switch.set_link(host.name(), network, false)
+        self.context.switch.set_link(host.name(), network, false)
     }
 
     /// Restores the link.
@@ -173,7 +173,7 @@ impl Lab {
     /// # Errors
     /// The host is down.
     pub fn link_up(&self, host: &Host, network: Network) -> Result<(), LabError> {
-        self.ground.switch.set_link(host.name(), network, true)
+        self.context.switch.set_link(host.name(), network, true)
     }
 
     /// Reverts all network faults: cuts, frame loss and link failures.
@@ -181,7 +181,7 @@ impl Lab {
     /// # Errors
     /// If the switch cannot be reconfigured.
     pub fn heal(&self) -> Result<(), LabError> {
-        self.ground.switch.change(crate::faults::Faults::heal)?;
+        self.context.switch.update_faults(crate::faults::Faults::heal)?;
         for host in self.hosts.iter().filter(|host| host.is_up()) {
             for network in Network::ALL {
                 self.link_up(host, network)?;
@@ -191,9 +191,9 @@ impl Lab {
     }
 
     /// Prints the tail of each log. Called when a test fails, before the logs are removed with the lab.
-    fn show_logs(&self) {
+    fn print_log_tails(&self) {
         let mut err = io::stderr().lock();
-        for entry in fs::read_dir(&self.ground.logs).into_iter().flatten().flatten() {
+        for entry in fs::read_dir(&self.context.logs).into_iter().flatten().flatten() {
             let text = fs::read(entry.path()).unwrap_or_default();
             let text = String::from_utf8_lossy(&text);
             let lines: Vec<_> = text.lines().collect();
@@ -208,13 +208,13 @@ impl Lab {
 impl Drop for Lab {
     fn drop(&mut self) {
         if thread::panicking() {
-            self.show_logs();
+            self.print_log_tails();
         }
         // The reaper kills all processes, which are then reaped below. If it fails, the next sweep
         // removes the leftovers.
         let _ = self.reaper.finish();
         for host in &self.hosts {
-            host.bury();
+            host.reap();
         }
     }
 }

@@ -10,11 +10,11 @@ use std::time::Duration;
 
 use lab::Lab;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Lists what remains of lab `id`: processes in its cgroup or in `namespaces`, cgroups, mounts
 /// and files.
-fn remains(id: &str, namespaces: &BTreeSet<PathBuf>) -> Vec<String> {
+fn find_leftovers(id: &str, namespaces: &BTreeSet<PathBuf>) -> Vec<String> {
     let mut found = Vec::new();
     let mark = format!("steadfast-lab-{id}");
     for line in fs::read_to_string("/proc/self/mounts").expect("readable").lines() {
@@ -71,10 +71,10 @@ fn dropped_lab_leaves_nothing() {
     let namespaces = own_namespaces(&lab);
     assert_eq!(namespaces.len(), 2 * 6, "two hosts with six namespaces each: {namespaces:?}");
     let id = lab.id().to_owned();
-    assert!(!remains(&id, &namespaces).is_empty(), "the test can see a lab");
+    assert!(!find_leftovers(&id, &namespaces).is_empty(), "the test can see a lab");
     drop(lab);
     // A namespace is destroyed shortly after its last process exits.
-    lab::eventually("nothing left", PATIENCE, || remains(&id, &namespaces).is_empty());
+    lab::eventually("nothing left", CLEANUP_TIMEOUT, || find_leftovers(&id, &namespaces).is_empty());
 }
 
 /// The test re-executes itself. The child process creates a lab and is then killed.
@@ -111,11 +111,13 @@ fn a_lab_whose_process_is_killed_leaves_nothing() {
     }
     let id = id.expect("the loop sets the ID");
     assert_eq!(namespaces.len(), 2 * 6, "the child process has a lab: {namespaces:?}");
-    assert!(!remains(&id, &namespaces).is_empty(), "the child's lab is visible");
+    assert!(!find_leftovers(&id, &namespaces).is_empty(), "the child's lab is visible");
 
     child.kill().expect("own child process");
     child.wait().expect("own child process");
-    lab::eventually("removal of the child's lab", PATIENCE, || remains(&id, &namespaces).is_empty());
+    lab::eventually("removal of the child's lab", CLEANUP_TIMEOUT, || {
+        find_leftovers(&id, &namespaces).is_empty()
+    });
 
     // The parent's lab is unaffected.
     assert!(lab.hosts()[1].command("true").status().expect("spawn").success());
@@ -132,6 +134,6 @@ fn sweep_removes_only_abandoned_labs() {
     fs::create_dir_all(dir.join("n1/layers")).expect("running as root");
     fs::write(&lock, "").expect("running as root");
     Lab::sweep().expect("sweep");
-    lab::eventually("the leftovers are gone", PATIENCE, || !dir.exists() && !lock.exists());
+    lab::eventually("the leftovers are gone", CLEANUP_TIMEOUT, || !dir.exists() && !lock.exists());
     assert!(lab.hosts()[0].command("true").status().expect("spawn").success());
 }

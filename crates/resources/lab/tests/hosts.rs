@@ -5,7 +5,7 @@ use std::io::{ErrorKind, Read};
 use std::net::{TcpListener, TcpStream};
 use std::time::Duration;
 
-use crate::common::{PATIENCE, hears};
+use crate::common::{WAIT_TIMEOUT, assert_reachable};
 use lab::{LabError, Network};
 
 /// Writes an increasing counter to a file and to standard output.
@@ -69,7 +69,7 @@ fn exited_orphans_are_reaped() {
     for script in ["sleep 0.1 >/dev/null & echo $!", "true & echo $!; exec sleep 0.1"] {
         let proc_path = format!("/proc/{}", orphan(script));
         let gone = || !n1.within(|| fs::exists(&proc_path).expect("readable")).expect("n1 is up");
-        lab::eventually(&format!("exit of `{script}`"), PATIENCE, gone);
+        lab::eventually(&format!("exit of `{script}`"), WAIT_TIMEOUT, gone);
     }
 }
 
@@ -81,12 +81,12 @@ fn daemon_is_found_by_name_and_exits_on_signal() {
     let polite = "trap 'echo bye; exit 3' TERM; echo ready; while :; do sleep 0.01; done";
     let start = || n1.command("sh").args(["-c", polite]).start_daemon("polite");
     let first = start().expect("spawn");
-    lab::eventually("the first log line", PATIENCE, || first.log() == "ready\n");
-    assert!(matches!(start(), Err(LabError::AlreadyRuns { .. })));
+    lab::eventually("the first log line", WAIT_TIMEOUT, || first.log() == "ready\n");
+    assert!(matches!(start(), Err(LabError::AlreadyRunning { .. })));
     assert!(n1.daemon("polite").expect("it was started").is_running());
 
     first.terminate().expect("terminate");
-    assert_eq!(first.wait(PATIENCE).expect("daemon exits").code(), Some(3));
+    assert_eq!(first.wait(WAIT_TIMEOUT).expect("daemon exits").code(), Some(3));
     assert_eq!(first.log(), "ready\nbye\n");
 
     let second = start().expect("respawn");
@@ -105,7 +105,7 @@ fn frozen_host_and_daemon_stall_until_thawed() {
     let [n1, n2] = lab.hosts() else { unreachable!("the lab has two hosts") };
     let start_counter = |host: &lab::Host| {
         let daemon = host.command("sh").args(["-c", COUNT]).start_daemon("counter").expect("spawn");
-        lab::eventually("the first number", PATIENCE, || !daemon.log().is_empty());
+        lab::eventually("the first number", WAIT_TIMEOUT, || !daemon.log().is_empty());
         daemon
     };
     let (counter1, counter2) = (start_counter(n1), start_counter(n2));
@@ -117,7 +117,7 @@ fn frozen_host_and_daemon_stall_until_thawed() {
     };
     let assert_progresses = |daemon: &lab::Daemon| {
         let before = daemon.log().len();
-        lab::eventually("the next number", PATIENCE, || daemon.log().len() > before);
+        lab::eventually("the next number", WAIT_TIMEOUT, || daemon.log().len() > before);
     };
 
     n1.freeze().expect("freeze");
@@ -125,7 +125,7 @@ fn frozen_host_and_daemon_stall_until_thawed() {
     assert!(matches!(n1.command("true").status(), Err(LabError::Frozen { .. })));
     assert_stalled(&counter1);
     assert_progresses(&counter2);
-    hears(n2, n1, n1.ipv4(Network::First));
+    assert_reachable(n2, n1, n1.ipv4(Network::First));
     n1.thaw().expect("thaw");
     assert_progresses(&counter1);
 
@@ -159,8 +159,8 @@ fn killed_host_keeps_disk_and_restarts() {
         assert_eq!(n1.within(|| fs::read("/etc/kept")).expect("n1 is up").expect("kept"), b"kept");
         assert!(!n1.within(|| fs::exists("/run/lost").expect("readable")).expect("n1 is up"));
         assert!(n1.daemon("counter").is_none(), "daemons are not restarted");
-        hears(n2, n1, n1.ipv4(Network::First));
-        hears(n1, n2, n2.ipv6(Network::Second));
+        assert_reachable(n2, n1, n1.ipv4(Network::First));
+        assert_reachable(n1, n2, n2.ipv6(Network::Second));
     }
 }
 
@@ -228,7 +228,7 @@ fn clock_offset_changes_for_running_program() {
     };
     // The tolerance is one hour, because precision is not under test.
     let assert_offset = |offset: i64| {
-        lab::eventually(&format!("an offset of {offset} s"), PATIENCE, || {
+        lab::eventually(&format!("an offset of {offset} s"), WAIT_TIMEOUT, || {
             let log = clock.log();
             let last = log.lines().last().and_then(|line| line.parse::<i64>().ok());
             last.is_some_and(|reported| (reported - now() - offset).abs() < 3600)
@@ -244,8 +244,8 @@ fn clock_offset_changes_for_running_program() {
 fn lab_supports_sixteen_hosts() {
     let Some(lab) = lab::or_skip("lab_supports_sixteen_hosts", 16) else { return };
     let (first, last) = (&lab.hosts()[0], &lab.hosts()[15]);
-    hears(first, last, last.ipv4(Network::Second));
-    hears(last, first, first.ipv6(Network::First));
+    assert_reachable(first, last, last.ipv4(Network::Second));
+    assert_reachable(last, first, first.ipv6(Network::First));
 }
 
 #[test]

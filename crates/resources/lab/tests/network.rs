@@ -4,11 +4,11 @@ use std::fs;
 use std::net::{TcpListener, TcpStream};
 use std::time::Duration;
 
-use crate::common::{PATIENCE, hears, is_deaf};
+use crate::common::{WAIT_TIMEOUT, assert_reachable, assert_unreachable};
 use lab::{Host, Network, Protocol, Traffic};
 
 /// Runs `check` for the IPv4 and IPv6 addresses of `to` on both networks.
-fn everywhere(from: &Host, to: &Host, check: fn(&Host, &Host, std::net::IpAddr)) {
+fn for_each_address(from: &Host, to: &Host, check: fn(&Host, &Host, std::net::IpAddr)) {
     for network in Network::ALL {
         check(from, to, to.ipv4(network).into());
         check(from, to, to.ipv6(network).into());
@@ -23,7 +23,7 @@ fn hosts_are_reachable_on_both_networks_over_ipv4_and_ipv6() {
     };
     for from in lab.hosts() {
         for to in lab.hosts().iter().filter(|to| to.name() != from.name()) {
-            everywhere(from, to, hears);
+            for_each_address(from, to, assert_reachable);
         }
     }
 }
@@ -36,22 +36,22 @@ fn cut_affects_only_its_direction_and_network_until_healed() {
     };
     let [n1, n2, n3] = lab.hosts() else { unreachable!("the lab has three hosts") };
     // Resolve the addresses first, because a one-way cut would also drop the ARP and NDP replies.
-    everywhere(n1, n2, hears);
-    everywhere(n2, n1, hears);
+    for_each_address(n1, n2, assert_reachable);
+    for_each_address(n2, n1, assert_reachable);
 
     lab.cut(Traffic::one_way(n1, n2).on(Network::First)).expect("cut");
-    is_deaf(n1, n2, n2.ipv4(Network::First));
-    hears(n2, n1, n1.ipv4(Network::First));
-    hears(n1, n2, n2.ipv4(Network::Second));
+    assert_unreachable(n1, n2, n2.ipv4(Network::First));
+    assert_reachable(n2, n1, n1.ipv4(Network::First));
+    assert_reachable(n1, n2, n2.ipv4(Network::Second));
 
     lab.cut(Traffic::between(n1, n2)).expect("cut");
-    everywhere(n1, n2, is_deaf);
-    everywhere(n2, n1, is_deaf);
-    everywhere(n1, n3, hears);
+    for_each_address(n1, n2, assert_unreachable);
+    for_each_address(n2, n1, assert_unreachable);
+    for_each_address(n1, n3, assert_reachable);
 
     lab.heal().expect("heal");
-    everywhere(n1, n2, hears);
-    everywhere(n2, n1, hears);
+    for_each_address(n1, n2, assert_reachable);
+    for_each_address(n2, n1, assert_reachable);
 }
 
 #[test]
@@ -60,16 +60,16 @@ fn isolate_and_split_partition_network() {
     let Some(lab) = lab::or_skip("isolate_and_split_partition_network", 4) else { return };
     let [n1, n2, n3, n4] = lab.hosts() else { unreachable!("the lab has four hosts") };
     lab.isolate(n1).expect("isolate");
-    everywhere(n1, n2, is_deaf);
-    everywhere(n3, n1, is_deaf);
-    everywhere(n2, n3, hears);
+    for_each_address(n1, n2, assert_unreachable);
+    for_each_address(n3, n1, assert_unreachable);
+    for_each_address(n2, n3, assert_reachable);
     lab.heal().expect("heal");
 
     lab.split(&[n1, n2], &[n3, n4]).expect("split");
-    everywhere(n1, n2, hears);
-    everywhere(n3, n4, hears);
-    everywhere(n1, n4, is_deaf);
-    everywhere(n3, n2, is_deaf);
+    for_each_address(n1, n2, assert_reachable);
+    for_each_address(n3, n4, assert_reachable);
+    for_each_address(n1, n4, assert_unreachable);
+    for_each_address(n3, n2, assert_unreachable);
 }
 
 #[test]
@@ -78,11 +78,11 @@ fn partial_loss_drops_some_frames() {
     let Some(lab) = lab::or_skip("partial_loss_drops_some_frames", 2) else { return };
     let [n1, n2] = lab.hosts() else { unreachable!("the lab has two hosts") };
     let to = n2.ipv4(Network::First);
-    hears(n1, n2, to);
+    assert_reachable(n1, n2, to);
     lab.lose(Traffic::one_way(n1, n2), 500).expect("lose");
-    hears(n1, n2, to);
-    lab::eventually("a loss", crate::common::PATIENCE, || {
-        !crate::common::arrives(n1, n2, to).expect("both are up")
+    assert_reachable(n1, n2, to);
+    lab::eventually("a loss", crate::common::WAIT_TIMEOUT, || {
+        !crate::common::datagram_arrives(n1, n2, to).expect("both are up")
     });
 }
 
@@ -93,16 +93,16 @@ fn link_down_drops_carrier_on_one_network() {
     let [n1, n2] = lab.hosts() else { unreachable!("the lab has two hosts") };
     let carrier = || n1.within(|| fs::read_to_string("/sys/class/net/eth0/carrier").expect("eth0 is up"));
     let carrier_is = |state: &str| {
-        lab::eventually(state, crate::common::PATIENCE, || carrier().expect("n1 is up").trim() == state);
+        lab::eventually(state, crate::common::WAIT_TIMEOUT, || carrier().expect("n1 is up").trim() == state);
     };
     carrier_is("1");
     lab.link_down(n1, Network::First).expect("pull");
     carrier_is("0");
-    is_deaf(n2, n1, n1.ipv4(Network::First));
-    hears(n2, n1, n1.ipv4(Network::Second));
+    assert_unreachable(n2, n1, n1.ipv4(Network::First));
+    assert_reachable(n2, n1, n1.ipv4(Network::Second));
     lab.heal().expect("heal");
     carrier_is("1");
-    hears(n2, n1, n1.ipv4(Network::First));
+    assert_reachable(n2, n1, n1.ipv4(Network::First));
 }
 
 #[test]
@@ -129,11 +129,11 @@ fn protocol_cuts_are_applied_and_restored_independently() {
     let [tcp, udp] = [Protocol::Tcp, Protocol::Udp].map(|protocol| Traffic::one_way(n1, n2).only(protocol));
 
     lab.cut(tcp.clone()).expect("cut");
-    hears(n1, n2, address);
+    assert_reachable(n1, n2, address);
     assert!(!connects(Duration::from_millis(200)));
 
     lab.cut(udp).expect("cut");
     lab.restore(&tcp).expect("restore");
-    assert!(connects(PATIENCE));
-    is_deaf(n1, n2, address);
+    assert!(connects(WAIT_TIMEOUT));
+    assert_unreachable(n1, n2, address);
 }

@@ -144,7 +144,7 @@ impl FigureGroup {
 
 impl FigureGroup {
     /// Whether the benchmark runs the `steadfast` binary.
-    pub(crate) fn needs_the_binary(self) -> bool {
+    pub(crate) fn needs_binary(self) -> bool {
         !matches!(self, Self::Planner | Self::PacemakerComponents | Self::Closure | Self::Verify)
     }
 
@@ -185,7 +185,7 @@ impl fmt::Display for FigureGroup {
 
 impl Args {
     /// Returns the selected benchmarks, in an order that does not disturb those that need an idle machine.
-    pub(crate) fn wanted(&self) -> Vec<FigureGroup> {
+    pub(crate) fn selected(&self) -> Vec<FigureGroup> {
         let all = FigureGroup::value_variants();
         let is_usual = |group: &FigureGroup| self.figures.is_empty() && *group != FigureGroup::Timers;
         all.iter().copied().filter(|group| is_usual(group) || self.figures.contains(group)).collect()

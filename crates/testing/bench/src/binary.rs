@@ -1,59 +1,59 @@
 //! Locates or builds the binary under test, and selects the data directory.
 
 use crate::args::Args;
-use crate::cluster::Place;
-use crate::problem::{Doing as _, Problem};
+use crate::cluster::BenchSettings;
+use crate::problem::{BenchError, ErrorContext as _};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// Returns the binary to measure. The workspace's binary is rebuilt first, because results from a stale
 /// build would mislead. If cargo cannot be started, the existing binary is used.
-pub(crate) fn find(args: &Args) -> Result<PathBuf, Problem> {
+pub(crate) fn find(args: &Args) -> Result<PathBuf, BenchError> {
     if let Some(named) = &args.binary {
-        return there(named.clone());
+        return canonical_binary(named.clone());
     }
     build(&[])
 }
 
 /// Builds a binary in which the timers of the `fast` profile are adjustable. Releases are never built this way,
 /// because all nodes of a cluster must use the same timers.
-pub(crate) fn with_adjustable_timers(place: &Place) -> Result<PathBuf, Problem> {
+pub(crate) fn with_adjustable_timers(place: &BenchSettings) -> Result<PathBuf, BenchError> {
     if place.is_named {
         return Ok(place.binary.clone());
     }
     let built = build(&["--package", "membership", "--features", "membership/adjustable-timers"])?;
     let own = built.with_file_name("steadfast-with-adjustable-timers");
-    std::fs::copy(&built, &own).doing(|| format!("copy {}", built.display()))?;
+    std::fs::copy(&built, &own).with_context(|| format!("copy {}", built.display()))?;
     // Restore the regular build, because `target/release/steadfast` is the file that gets installed.
     build(&[])?;
     Ok(own)
 }
 
-fn build(more: &[&str]) -> Result<PathBuf, Problem> {
+fn build(more: &[&str]) -> Result<PathBuf, BenchError> {
     let own = target_dir().join("release/steadfast");
     let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     cargo.args(["build", "--release", "--package", "steadfast"]).args(more).current_dir(workspace());
     match cargo.status() {
-        Ok(status) if status.success() => there(own),
-        Ok(status) => Err(Problem::Build { command: format!("{cargo:?}"), outcome: status.to_string() }),
+        Ok(status) if status.success() => canonical_binary(own),
+        Ok(status) => Err(BenchError::Build { command: format!("{cargo:?}"), outcome: status.to_string() }),
         Err(error) if own.is_file() && more.is_empty() => {
             eprintln!("bench: could not start cargo ({error}); using the existing {}", own.display());
-            there(own)
+            canonical_binary(own)
         }
-        Err(error) => Err(Problem::Build { command: format!("{cargo:?}"), outcome: error.to_string() }),
+        Err(error) => Err(BenchError::Build { command: format!("{cargo:?}"), outcome: error.to_string() }),
     }
 }
 
-fn there(path: PathBuf) -> Result<PathBuf, Problem> {
+fn canonical_binary(path: PathBuf) -> Result<PathBuf, BenchError> {
     // The path must be absolute, because daemons start in other directories.
     match path.canonicalize() {
         Ok(path) if path.is_file() => Ok(path),
-        _ => Err(Problem::NoBinary(path)),
+        _ => Err(BenchError::NoBinary(path)),
     }
 }
 
 /// Returns the parent of the daemons' data directories.
-pub(crate) fn folder(args: &Args) -> PathBuf {
+pub(crate) fn data_dir(args: &Args) -> PathBuf {
     args.dir.clone().unwrap_or_else(target_dir)
 }
 

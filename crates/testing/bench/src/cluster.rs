@@ -2,7 +2,7 @@
 
 use crate::daemon::Daemon;
 use crate::keeper::Keeper;
-use crate::problem::{Doing as _, Problem};
+use crate::problem::{BenchError, ErrorContext as _};
 use api::{ApplyRequest, InitRequest, JoinCommand, NodeState, Status, TokenRequest};
 use rustix::process::Signal;
 use std::net::TcpListener;
@@ -11,16 +11,16 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 /// Timeout for reaching a state. It only detects failures and does not affect results.
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Maximum number of voters in a cluster.
-const MOST_VOTERS: usize = 7;
+const VOTERS_MAX: usize = 7;
 
 /// Poll interval for waits that are not measured.
-const LOOK: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Settings shared by all benchmarks.
-pub(crate) struct Place {
+pub(crate) struct BenchSettings {
     /// The binary under test.
     pub(crate) binary: PathBuf,
     /// Data directory, on the disk that is measured.
@@ -48,7 +48,7 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     /// Starts daemons that do not belong to a cluster yet.
-    fn start(place: &Place, nodes: usize) -> Result<Self, Problem> {
+    fn start(place: &BenchSettings, nodes: usize) -> Result<Self, BenchError> {
         static NUMBER: AtomicU32 = AtomicU32::new(0);
         let own = format!("bench-{}-{}", std::process::id(), NUMBER.fetch_add(1, Ordering::Relaxed));
         let dir = place.dir.join(&own);
@@ -56,9 +56,9 @@ impl Cluster {
         let sockets = std::env::temp_dir().join(format!("steadfast-{own}"));
         let keeper = Keeper::new([&dir, &sockets])?;
         for path in [&dir, &sockets] {
-            std::fs::create_dir_all(path).doing(|| format!("make {}", path.display()))?;
+            std::fs::create_dir_all(path).with_context(|| format!("make {}", path.display()))?;
         }
-        let dir = dir.canonicalize().doing(|| format!("find {}", dir.display()))?;
+        let dir = dir.canonicalize().with_context(|| format!("find {}", dir.display()))?;
         let port = free_port()?;
         let daemons: Result<_, _> =
             (1..=nodes).map(|number| Daemon::prepare(&dir, &sockets, number, port)).collect();
@@ -69,37 +69,42 @@ impl Cluster {
     }
 
     /// Forms a three-node cluster, and waits until it has a leader and all nodes are up.
-    pub(crate) async fn form(place: &Place) -> Result<Self, Problem> {
+    pub(crate) async fn form(place: &BenchSettings) -> Result<Self, BenchError> {
         Self::form_of(place, 3, "default").await
     }
 
     /// Forms a cluster of at most 200 nodes. The profile is applied before the second node joins.
-    pub(crate) async fn form_of(place: &Place, nodes: usize, profile: &str) -> Result<Self, Problem> {
+    pub(crate) async fn form_of(
+        place: &BenchSettings,
+        nodes: usize,
+        profile: &str,
+    ) -> Result<Self, BenchError> {
         let mut cluster = Self::start(place, nodes)?;
         for index in 0..nodes {
-            cluster.status(index, "the first answer", |_| true).await?;
+            cluster.wait_for_status(index, "the first answer", |_| true).await?;
         }
         let first = cluster.daemons[0].client();
         let request = InitRequest { name: "bench".to_owned() };
-        first.init(&request).await.doing(|| "forming the cluster".to_owned())?;
+        first.init(&request).await.with_context(|| "forming the cluster".to_owned())?;
         if profile != "default" {
             let text = format!("[cluster]\nname = \"bench\"\nprofile = \"{profile}\"\n");
             let request = ApplyRequest { text, if_revision: None, dry_run: false };
-            first.apply(&request).await.doing(|| format!("setting the profile `{profile}`"))?;
+            first.apply(&request).await.with_context(|| format!("setting the profile `{profile}`"))?;
         }
         for index in 1..nodes {
             let request = TokenRequest { node: None, ttl_s: None, witness: false };
-            let made = first.token_create(&request).await.doing(|| "making a join token".to_owned())?;
+            let made =
+                first.token_create(&request).await.with_context(|| "making a join token".to_owned())?;
             let request = JoinCommand { address: cluster.daemons[0].address.clone(), token: made.token };
             let joined = cluster.daemons[index].client().join(&request).await;
-            joined.doing(|| format!("joining {}", cluster.daemons[index].name))?;
+            joined.with_context(|| format!("joining {}", cluster.daemons[index].name))?;
         }
-        cluster.whole().await?;
+        cluster.wait_until_healthy().await?;
         Ok(cluster)
     }
 
     /// Starts every daemon that is not running.
-    pub(crate) fn spawn_all(&mut self) -> Result<(), Problem> {
+    pub(crate) fn spawn_all(&mut self) -> Result<(), BenchError> {
         for index in 0..self.daemons.len() {
             if self.daemons[index].pid().is_none() {
                 self.spawn(index)?;
@@ -109,37 +114,37 @@ impl Cluster {
     }
 
     /// Starts one daemon.
-    pub(crate) fn spawn(&mut self, index: usize) -> Result<(), Problem> {
+    pub(crate) fn spawn(&mut self, index: usize) -> Result<(), BenchError> {
         let pid = self.daemons[index].spawn(&self.binary, self.fast_heartbeat_ms)?;
-        self.keeper.born(pid)
+        self.keeper.register(pid)
     }
 
     /// Kills one daemon with SIGKILL.
-    pub(crate) fn kill(&mut self, index: usize) -> Result<(), Problem> {
+    pub(crate) fn kill(&mut self, index: usize) -> Result<(), BenchError> {
         self.daemons[index].signal(Signal::KILL)?;
-        self.bury(index)
+        self.reap(index)
     }
 
     /// Shuts down all daemons gracefully.
-    pub(crate) fn stop_all(&mut self) -> Result<(), Problem> {
+    pub(crate) fn stop_all(&mut self) -> Result<(), BenchError> {
         for daemon in &self.daemons {
             daemon.signal(Signal::TERM)?;
         }
-        (0..self.daemons.len()).try_for_each(|index| self.bury(index))
+        (0..self.daemons.len()).try_for_each(|index| self.reap(index))
     }
 
-    fn bury(&mut self, index: usize) -> Result<(), Problem> {
-        let buried = self.daemons[index].bury()?;
-        buried.map_or(Ok(()), |pid| self.keeper.gone(pid))
+    fn reap(&mut self, index: usize) -> Result<(), BenchError> {
+        let buried = self.daemons[index].reap()?;
+        buried.map_or(Ok(()), |pid| self.keeper.unregister(pid))
     }
 
     /// Polls one daemon until its status satisfies `wanted`.
-    pub(crate) async fn status(
+    pub(crate) async fn wait_for_status(
         &mut self,
         index: usize,
         what: &str,
         wanted: impl Fn(&Status) -> bool,
-    ) -> Result<Status, Problem> {
+    ) -> Result<Status, BenchError> {
         let client = self.daemons[index].client();
         let begun = Instant::now();
         loop {
@@ -148,20 +153,20 @@ impl Cluster {
                 Ok(status) => status.standing.text,
                 Err(error) => error.to_string(),
             };
-            self.daemons[index].check()?;
-            if begun.elapsed() > PATIENCE {
+            self.daemons[index].ensure_running()?;
+            if begun.elapsed() > WAIT_TIMEOUT {
                 let what = format!("{what} (polling {})", self.daemons[index].name);
-                return Err(Problem::Late { what, waited: PATIENCE, last });
+                return Err(BenchError::Timeout { what, waited: WAIT_TIMEOUT, last });
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
     /// Waits until all nodes are up, all voters are present, and all agree on the leader. Returns its index.
-    pub(crate) async fn whole(&mut self) -> Result<usize, Problem> {
+    pub(crate) async fn wait_until_healthy(&mut self) -> Result<usize, BenchError> {
         let begun = Instant::now();
         let nodes = self.daemons.len();
-        let votes = u32::try_from(nodes.min(MOST_VOTERS)).unwrap_or(u32::MAX);
+        let votes = u32::try_from(nodes.min(VOTERS_MAX)).unwrap_or(u32::MAX);
         loop {
             let mut leaders = Vec::new();
             for index in 0..nodes {
@@ -172,15 +177,15 @@ impl Cluster {
                         && status.quorum.votes == votes
                         && up == nodes
                 };
-                leaders.push(self.status(index, "all nodes", whole).await?.leader);
+                leaders.push(self.wait_for_status(index, "all nodes", whole).await?.leader);
             }
             let named = |daemon: &Daemon| leaders.iter().all(|leader| leader.as_ref() == Some(&daemon.name));
             if let Some(leader) = self.daemons.iter().position(named) {
                 return Ok(leader);
             }
-            if begun.elapsed() > PATIENCE {
+            if begun.elapsed() > WAIT_TIMEOUT {
                 let (what, last) = ("one leader".to_owned(), format!("{leaders:?}"));
-                return Err(Problem::Late { what, waited: PATIENCE, last });
+                return Err(BenchError::Timeout { what, waited: WAIT_TIMEOUT, last });
             }
         }
     }
@@ -197,7 +202,7 @@ impl Drop for Cluster {
 
 /// Returns a port that is free on every address. If another program binds it first, the daemon logs
 /// the error and the cluster does not form.
-fn free_port() -> Result<u16, Problem> {
-    let listener = TcpListener::bind("0.0.0.0:0").doing(|| "find a free port".to_owned())?;
-    Ok(listener.local_addr().doing(|| "find a free port".to_owned())?.port())
+fn free_port() -> Result<u16, BenchError> {
+    let listener = TcpListener::bind("0.0.0.0:0").with_context(|| "find a free port".to_owned())?;
+    Ok(listener.local_addr().with_context(|| "find a free port".to_owned())?.port())
 }

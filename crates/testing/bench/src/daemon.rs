@@ -1,6 +1,6 @@
 //! One daemon: its process, node configuration, local socket and `/proc` statistics.
 
-use crate::problem::{Doing as _, Problem};
+use crate::problem::{BenchError, ErrorContext as _};
 use api::client::Client;
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs;
@@ -31,10 +31,10 @@ pub(crate) struct Daemon {
 
 impl Daemon {
     /// Writes the configuration of node `number`. Its two networks are subnets of the loopback network.
-    pub(crate) fn prepare(dir: &Path, sockets: &Path, number: usize, port: u16) -> Result<Self, Problem> {
+    pub(crate) fn prepare(dir: &Path, sockets: &Path, number: usize, port: u16) -> Result<Self, BenchError> {
         let name = format!("n{number}");
         let own = dir.join(&name);
-        fs::create_dir_all(&own).doing(|| format!("make {}", own.display()))?;
+        fs::create_dir_all(&own).with_context(|| format!("make {}", own.display()))?;
         let daemon = Self {
             address: format!("127.0.0.{number}:{port}"),
             socket: sockets.join(format!("{name}.sock")),
@@ -50,38 +50,38 @@ impl Daemon {
             daemon.socket,
             daemon.address,
         );
-        fs::write(&daemon.config, text).doing(|| format!("write {}", daemon.config.display()))?;
+        fs::write(&daemon.config, text).with_context(|| format!("write {}", daemon.config.display()))?;
         Ok(daemon)
     }
 
     /// Starts the daemon without waiting for it.
-    pub(crate) fn spawn(&mut self, binary: &Path, fast_heartbeat_ms: Option<u64>) -> Result<u32, Problem> {
+    pub(crate) fn spawn(&mut self, binary: &Path, fast_heartbeat_ms: Option<u64>) -> Result<u32, BenchError> {
         let log = fs::OpenOptions::new().create(true).append(true).open(&self.log);
-        let log = log.doing(|| format!("open {}", self.log.display()))?;
+        let log = log.with_context(|| format!("open {}", self.log.display()))?;
         let mut command = Command::new(binary);
         command.arg("run").arg("--config").arg(&self.config).env_clear();
         // Read by `membership::timers` if the binary has the `adjustable-timers` feature.
         command.envs(fast_heartbeat_ms.map(|ms| ("STEADFAST_FAST_HEARTBEAT_MS", ms.to_string())));
         // A separate process group keeps Ctrl-C from reaching the daemon; the keeper cleans up.
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log).process_group(0);
-        let child = command.spawn().doing(|| format!("start {}", binary.display()))?;
+        let child = command.spawn().with_context(|| format!("start {}", binary.display()))?;
         let pid = child.id();
         self.child = Some(child);
         Ok(pid)
     }
 
     /// Sends a signal.
-    pub(crate) fn signal(&self, signal: Signal) -> Result<(), Problem> {
+    pub(crate) fn signal(&self, signal: Signal) -> Result<(), BenchError> {
         let Some(pid) = self.pid().and_then(|pid| Pid::from_raw(pid.cast_signed())) else { return Ok(()) };
         kill_process(pid, signal)
             .map_err(io::Error::from)
-            .doing(|| format!("send {signal:?} to {}", self.name))
+            .with_context(|| format!("send {signal:?} to {}", self.name))
     }
 
     /// Waits for the daemon to exit and returns its PID.
-    pub(crate) fn bury(&mut self) -> Result<Option<u32>, Problem> {
+    pub(crate) fn reap(&mut self) -> Result<Option<u32>, BenchError> {
         let Some(mut child) = self.child.take() else { return Ok(None) };
-        child.wait().doing(|| format!("wait for {}", self.name))?;
+        child.wait().with_context(|| format!("wait for {}", self.name))?;
         Ok(Some(child.id()))
     }
 
@@ -91,12 +91,12 @@ impl Daemon {
     }
 
     /// Returns an error if the daemon has exited unexpectedly.
-    pub(crate) fn check(&mut self) -> Result<(), Problem> {
+    pub(crate) fn ensure_running(&mut self) -> Result<(), BenchError> {
         let Some(Ok(Some(status))) = self.child.as_mut().map(Child::try_wait) else { return Ok(()) };
         let log = fs::read_to_string(&self.log).unwrap_or_default();
         let lines: Vec<_> = log.lines().collect();
         let log = lines[lines.len().saturating_sub(LOG_LINES)..].join("\n");
-        Err(Problem::Ended { node: self.name.clone(), status: status.to_string(), log })
+        Err(BenchError::DaemonExited { node: self.name.clone(), status: status.to_string(), log })
     }
 
     /// A client of its local socket.
@@ -105,8 +105,8 @@ impl Daemon {
     }
 
     /// Returns the proportional and the resident set size, in MiB.
-    pub(crate) fn memory_mib(&self) -> Result<(f64, f64), Problem> {
-        let text = self.proc("smaps_rollup")?;
+    pub(crate) fn memory_mib(&self) -> Result<(f64, f64), BenchError> {
+        let text = self.read_proc_file("smaps_rollup")?;
         let kib = |key: &str| -> f64 {
             let line = text.lines().find_map(|line| line.strip_prefix(key));
             line.and_then(|rest| rest.trim().split(' ').next()?.parse().ok()).unwrap_or(f64::NAN)
@@ -115,8 +115,8 @@ impl Daemon {
     }
 
     /// Returns the CPU time used so far.
-    pub(crate) fn cpu(&self) -> Result<Duration, Problem> {
-        let text = self.proc("stat")?;
+    pub(crate) fn cpu_time(&self) -> Result<Duration, BenchError> {
+        let text = self.read_proc_file("stat")?;
         // The name in parentheses may hold spaces; utime and stime are fields 14 and 15 (proc(5)).
         let fields = text.rsplit(')').next().unwrap_or_default().split_whitespace();
         let ticks: u64 = fields.skip(11).take(2).filter_map(|field| field.parse::<u64>().ok()).sum();
@@ -124,14 +124,14 @@ impl Daemon {
     }
 
     /// Counts the occurrences of an event in the daemon's log.
-    pub(crate) fn count_events(&self, id: u32) -> Result<usize, Problem> {
-        let log = fs::read_to_string(&self.log).doing(|| format!("read {}", self.log.display()))?;
+    pub(crate) fn count_events(&self, id: u32) -> Result<usize, BenchError> {
+        let log = fs::read_to_string(&self.log).with_context(|| format!("read {}", self.log.display()))?;
         let event = format!("event: {id} ");
         Ok(log.lines().filter(|line| line.contains(&event)).count())
     }
 
-    fn proc(&self, file: &str) -> Result<String, Problem> {
+    fn read_proc_file(&self, file: &str) -> Result<String, BenchError> {
         let path = format!("/proc/{}/{file}", self.pid().unwrap_or_default());
-        fs::read_to_string(&path).doing(|| format!("read {path} of {}", self.name))
+        fs::read_to_string(&path).with_context(|| format!("read {path} of {}", self.name))
     }
 }

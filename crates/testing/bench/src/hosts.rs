@@ -5,10 +5,10 @@
 //! referee runs on `n4`. The cluster is controlled through its command line, as an administrator would do it.
 //! Status is read from the local sockets, which is cheaper than starting a process for each poll.
 
-use crate::problem::{Doing as _, Problem};
+use crate::problem::{BenchError, ErrorContext as _};
 use api::Status;
 use api::client::Client;
-use lab::{Breed, Host, Lab, Network, Referee};
+use lab::{Host, Lab, Network, Referee, WatchdogModel};
 use std::fs;
 use std::io::Write as _;
 use std::net::Ipv4Addr;
@@ -24,13 +24,13 @@ pub(crate) const GROUP: &str = "web";
 pub(crate) const MEMBERS: usize = 3;
 
 /// Only detects failures and does not affect results.
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 /// Poll interval. Each poll queries every daemon and adds load to the measured machine.
-const LOOK: Duration = Duration::from_millis(25);
+const POLL_INTERVAL: Duration = Duration::from_millis(25);
 /// Time for which the cluster must be unchanged before the next action.
-const CALM: Duration = Duration::from_millis(700);
+const STABLE_PERIOD: Duration = Duration::from_millis(700);
 /// Timeout of a status request, because a frozen daemon does not respond.
-const ANSWER: Duration = Duration::from_secs(1);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 
 const CONFIG: &str = "/steadfast/steadfast.toml";
 const SOCKET: &str = "/run/steadfast/steadfast.sock";
@@ -39,7 +39,7 @@ const PORT: u16 = 7400;
 
 /// The tiebreaker that joins the first two nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Third {
+pub(crate) enum Tiebreaker {
     /// A node like the others.
     Node,
     /// A witness.
@@ -52,18 +52,18 @@ pub(crate) enum Third {
 pub(crate) struct Hosts {
     lab: Lab,
     binary: PathBuf,
-    third: Third,
+    third: Tiebreaker,
     members: usize,
 }
 
 impl Hosts {
     /// Forms a three-node cluster, applies `file`, and waits until all groups are online.
-    pub(crate) async fn form(binary: &Path, file: &str) -> Result<Self, Problem> {
-        Self::form_with(binary, file, Third::Node).await
+    pub(crate) async fn form(binary: &Path, file: &str) -> Result<Self, BenchError> {
+        Self::form_with(binary, file, Tiebreaker::Node).await
     }
 
     /// Like [`Self::form`], with the given tiebreaker.
-    pub(crate) async fn form_with(binary: &Path, file: &str, third: Third) -> Result<Self, Problem> {
+    pub(crate) async fn form_with(binary: &Path, file: &str, third: Tiebreaker) -> Result<Self, BenchError> {
         Self::form_members(binary, file, third, MEMBERS).await
     }
 
@@ -71,24 +71,30 @@ impl Hosts {
     pub(crate) async fn form_members(
         binary: &Path,
         file: &str,
-        third: Third,
+        third: Tiebreaker,
         members: usize,
-    ) -> Result<Self, Problem> {
+    ) -> Result<Self, BenchError> {
         let hosts = Self::form_empty(binary, third, members).await?;
         hosts.run(0, &["apply", "--file", "-"], file)?;
-        hosts.calm().await?;
+        hosts.wait_until_stable().await?;
         Ok(hosts)
     }
 
     /// A cluster without groups.
-    pub(crate) async fn form_empty(binary: &Path, third: Third, members: usize) -> Result<Self, Problem> {
+    pub(crate) async fn form_empty(
+        binary: &Path,
+        third: Tiebreaker,
+        members: usize,
+    ) -> Result<Self, BenchError> {
         let hosts = Self { lab: Lab::new(members + 1)?, binary: binary.to_owned(), third, members };
-        let programs = if third == Third::Directory { members - 1 } else { members };
+        let programs = if third == Tiebreaker::Directory { members - 1 } else { members };
         for index in 0..programs {
             hosts.configure(index)?;
             hosts.start(index)?;
         }
-        hosts.until("all daemons to respond", |all| all.iter().all(Option::is_some).then_some(())).await?;
+        hosts
+            .wait_until("all daemons to respond", |all| all.iter().all(Option::is_some).then_some(()))
+            .await?;
         hosts.run(0, &["init", "--name", "bench"], "")?;
         for index in 1..programs {
             let token = match index < hosts.nodes() {
@@ -98,16 +104,16 @@ impl Hosts {
             let address = format!("{}:{PORT}", hosts.host(0).ipv4(Network::First));
             hosts.run(index, &["join", &address, "--token", "-"], token.trim())?;
         }
-        if third == Third::Directory {
+        if third == Tiebreaker::Directory {
             hosts.run(0, &["quorum", "set", "dir:/srv/shared"], "")?;
         }
-        hosts.until("three members", |all| together(all).then_some(())).await?;
+        hosts.wait_until("three members", |all| nodes_agree(all).then_some(())).await?;
         Ok(hosts)
     }
 
     /// How many members are nodes.
     fn nodes(&self) -> usize {
-        if self.third == Third::Node { self.members } else { self.members - 1 }
+        if self.third == Tiebreaker::Node { self.members } else { self.members - 1 }
     }
 
     /// The lab, for its faults.
@@ -120,7 +126,7 @@ impl Hosts {
         &self.lab.hosts()[index]
     }
 
-    fn configure(&self, index: usize) -> Result<(), Problem> {
+    fn configure(&self, index: usize) -> Result<(), BenchError> {
         let host = self.host(index);
         let [first, second] = Network::ALL.map(|network| host.ipv4(network));
         let text = format!(
@@ -129,23 +135,23 @@ impl Hosts {
             host.name()
         );
         let written = host.within(|| fs::create_dir_all("/steadfast").and_then(|()| fs::write(CONFIG, text)));
-        written?.doing(|| format!("write {CONFIG} on {}", host.name()))
+        written?.with_context(|| format!("write {CONFIG} on {}", host.name()))
     }
 
     /// Adds a watchdog to a running host, and configures the daemon to arm it on its next start.
-    pub(crate) fn use_watchdog(&self, index: usize) -> Result<(), Problem> {
+    pub(crate) fn use_watchdog(&self, index: usize) -> Result<(), BenchError> {
         let host = self.host(index);
-        host.watchdog(WATCHDOG, Breed::default())?;
+        host.watchdog(WATCHDOG, WatchdogModel::default())?;
         let add = || {
             let text = fs::read_to_string(CONFIG)?;
             let line = format!("watchdog = {WATCHDOG:?}\n");
             if text.contains(&line) { Ok(()) } else { fs::write(CONFIG, text + &line) }
         };
-        host.within(add)?.doing(|| format!("write {CONFIG} on {}", host.name()))
+        host.within(add)?.with_context(|| format!("write {CONFIG} on {}", host.name()))
     }
 
     /// Starts a member's daemon without waiting for it.
-    pub(crate) fn start(&self, index: usize) -> Result<(), Problem> {
+    pub(crate) fn start(&self, index: usize) -> Result<(), BenchError> {
         let command = self.host(index).command(&self.binary);
         let what: &[&str] = if index < self.nodes() { &["run"] } else { &["witness", "run"] };
         command.args(["--config", CONFIG]).args(what).start_daemon("steadfast")?;
@@ -153,7 +159,7 @@ impl Hosts {
     }
 
     /// `kill -9` of its daemon.
-    pub(crate) fn kill_daemon(&self, index: usize) -> Result<(), Problem> {
+    pub(crate) fn kill_daemon(&self, index: usize) -> Result<(), BenchError> {
         if let Some(daemon) = self.host(index).daemon("steadfast") {
             daemon.kill()?;
         }
@@ -161,7 +167,7 @@ impl Hosts {
     }
 
     /// Runs the command line on a member.
-    pub(crate) fn run(&self, index: usize, arguments: &[&str], input: &str) -> Result<String, Problem> {
+    pub(crate) fn run(&self, index: usize, arguments: &[&str], input: &str) -> Result<String, BenchError> {
         let host = self.host(index);
         let what = || format!("{}$ steadfast {}", host.name(), arguments.join(" "));
         let command = host.command(&self.binary).env("STEADFAST_CONFIG", CONFIG).args(arguments);
@@ -171,48 +177,48 @@ impl Hosts {
             // A command that does not read its input may have ended already.
             let _ = stdin.write_all(input.as_bytes());
         }
-        let output = child.wait_with_output().doing(what)?;
+        let output = child.wait_with_output().with_context(what)?;
         let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
         match output.status.success() {
             true => Ok(text(&output.stdout)),
-            false => Err(Problem::Command { command: what(), why: text(&output.stderr) }),
+            false => Err(BenchError::Command { command: what(), why: text(&output.stderr) }),
         }
     }
 
     /// Moves the group to this member.
-    pub(crate) async fn place(&self, index: usize) -> Result<(), Problem> {
-        self.calm().await?;
+    pub(crate) async fn move_group_to(&self, index: usize) -> Result<(), BenchError> {
+        self.wait_until_stable().await?;
         let name = self.host(index).name();
         if self.owner().await.as_deref() != Some(name) {
             self.run(index, &["group", "move", GROUP, "--to", name], "")?;
-            self.calm().await?;
+            self.wait_until_stable().await?;
         }
         Ok(())
     }
 
     /// Returns the group's owner, according to the first node that reports one.
     pub(crate) async fn owner(&self) -> Option<String> {
-        self.look().await.iter().flatten().find_map(|status| owner(status, GROUP))
+        self.poll_statuses().await.iter().flatten().find_map(|status| owner(status, GROUP))
     }
 
     /// Starts probing [`ADDRESS`] from the client host.
-    pub(crate) fn referee(&self) -> Result<Referee, Problem> {
+    pub(crate) fn referee(&self) -> Result<Referee, BenchError> {
         Ok(self.host(MEMBERS).watch_address(ADDRESS, Network::First)?)
     }
 
     /// Reads a member's file without starting a process; `None` if it does not exist.
-    pub(crate) fn peek(&self, index: usize, path: &str) -> Option<String> {
-        fs::read_to_string(self.seen_from_here(index, path)?).ok()
+    pub(crate) fn read_file(&self, index: usize, path: &str) -> Option<String> {
+        fs::read_to_string(self.local_path(index, path)?).ok()
     }
 
     /// Translates a member's path into this mount namespace; `None` while the host is down.
-    fn seen_from_here(&self, index: usize, path: &str) -> Option<String> {
+    fn local_path(&self, index: usize, path: &str) -> Option<String> {
         self.host(index).pid().map(|pid| format!("/proc/{pid}/root{path}"))
     }
 
     async fn status(&self, index: usize) -> Option<Status> {
-        let client = Client::unix(self.seen_from_here(index, SOCKET)?);
-        tokio::time::timeout(ANSWER, client.status()).await.ok()?.ok()
+        let client = Client::unix(self.local_path(index, SOCKET)?);
+        tokio::time::timeout(STATUS_TIMEOUT, client.status()).await.ok()?.ok()
     }
 
     /// Returns a node other than `than`, alternating by round.
@@ -221,37 +227,41 @@ impl Hosts {
     }
 
     /// Returns the status of each node; `None` for nodes that do not respond.
-    pub(crate) async fn look(&self) -> Vec<Option<Status>> {
+    pub(crate) async fn poll_statuses(&self) -> Vec<Option<Status>> {
         futures::future::join_all((0..self.nodes()).map(|index| self.status(index))).await
     }
 
     /// Polls until `wanted` returns a value.
-    pub(crate) async fn until<T>(
+    pub(crate) async fn wait_until<T>(
         &self,
         what: &str,
         mut wanted: impl FnMut(&[Option<Status>]) -> Option<T>,
-    ) -> Result<T, Problem> {
+    ) -> Result<T, BenchError> {
         let begun = Instant::now();
         loop {
-            let all = self.look().await;
+            let all = self.poll_statuses().await;
             if let Some(found) = wanted(&all) {
                 return Ok(found);
             }
-            if begun.elapsed() > PATIENCE {
+            if begun.elapsed() > WAIT_TIMEOUT {
                 let words = |status: &Status| format!("{}: {}", status.node, status.standing.text);
                 let last: Vec<_> = all.iter().flatten().map(words).collect();
-                return Err(Problem::Late { what: what.to_owned(), waited: PATIENCE, last: last.join("; ") });
+                return Err(BenchError::Timeout {
+                    what: what.to_owned(),
+                    waited: WAIT_TIMEOUT,
+                    last: last.join("; "),
+                });
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
     /// Waits until all members agree on everything, everything is online, and nothing has changed for a
     /// while. Returns the index of the leader.
-    pub(crate) async fn calm(&self) -> Result<usize, Problem> {
+    pub(crate) async fn wait_until_stable(&self) -> Result<usize, BenchError> {
         let mut since: Option<(Instant, u64)> = None;
         let leader = |all: &[Option<Status>]| {
-            let Some(first) = all.first().and_then(Option::as_ref).filter(|_| together(all)) else {
+            let Some(first) = all.first().and_then(Option::as_ref).filter(|_| nodes_agree(all)) else {
                 since = None;
                 return None;
             };
@@ -260,16 +270,20 @@ impl Hosts {
                 since = None;
                 return None;
             }
-            first.leader.clone().filter(|_| began.elapsed() > CALM)
+            first.leader.clone().filter(|_| began.elapsed() > STABLE_PERIOD)
         };
-        let leader = self.until("a stable cluster", leader).await?;
+        let leader = self.wait_until("a stable cluster", leader).await?;
         let index = (0..self.members).find(|index| self.host(*index).name() == leader);
-        index.ok_or(Problem::Late { what: "a known leader".to_owned(), waited: PATIENCE, last: leader })
+        index.ok_or(BenchError::Timeout {
+            what: "a known leader".to_owned(),
+            waited: WAIT_TIMEOUT,
+            last: leader,
+        })
     }
 }
 
 /// Whether all nodes see all voters (at most seven), and agree on the leader and the revision.
-fn together(all: &[Option<Status>]) -> bool {
+fn nodes_agree(all: &[Option<Status>]) -> bool {
     let Some(Some(first)) = all.first() else { return false };
     let agrees = |status: &Status| {
         status.quorum.has

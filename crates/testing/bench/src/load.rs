@@ -1,6 +1,6 @@
 //! Background processes that saturate the CPU or the disk.
 
-use crate::problem::{Doing as _, Problem};
+use crate::problem::{BenchError, ErrorContext as _};
 use std::fmt;
 use std::fs::File;
 use std::io::Write as _;
@@ -38,7 +38,7 @@ const NICENESS: &str = "-11";
 
 impl Load {
     /// Starts the processes. The disk load writes to `dir`.
-    pub(crate) fn begin(kind: Kind, dir: &Path) -> Result<Self, Problem> {
+    pub(crate) fn begin(kind: Kind, dir: &Path) -> Result<Self, BenchError> {
         let mut load = Self { kind, programs: Vec::new(), files: Vec::new() };
         match kind {
             Kind::Processor => {
@@ -62,9 +62,9 @@ impl Load {
         Ok(load)
     }
 
-    fn start(&mut self, mut program: Command) -> Result<(), Problem> {
+    fn start(&mut self, mut program: Command) -> Result<(), BenchError> {
         let program = program.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
-        self.programs.push(program.doing(|| format!("start {}", self.kind))?);
+        self.programs.push(program.with_context(|| format!("start {}", self.kind))?);
         Ok(())
     }
 }
@@ -87,7 +87,7 @@ impl Drop for Load {
 }
 
 /// Times ten synced 4 KiB writes in `dir`.
-pub(crate) fn ten_syncs(dir: &Path) -> Result<Duration, Problem> {
+pub(crate) fn ten_syncs(dir: &Path) -> Result<Duration, BenchError> {
     let path = dir.join(format!("floor-{}", std::process::id()));
     let measured = || -> std::io::Result<Duration> {
         let mut file = File::create(&path)?;
@@ -100,5 +100,5 @@ pub(crate) fn ten_syncs(dir: &Path) -> Result<Duration, Problem> {
     };
     let measured = measured();
     let _ = std::fs::remove_file(&path);
-    measured.doing(|| format!("write {}", path.display()))
+    measured.with_context(|| format!("write {}", path.display()))
 }

@@ -37,7 +37,7 @@ use figures::{
     busy, commit, components, console, guard, idle, import, leader_loss, many_groups, pacemaker, planner,
     resources, sizes, start, status, timers, writers,
 };
-use problem::Problem;
+use problem::BenchError;
 use report::{Figure, Report};
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -58,7 +58,7 @@ fn main() -> ExitCode {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let measured = match runtime {
         Ok(runtime) => runtime.block_on(measure(&args)),
-        Err(error) => Err(Problem::Io { doing: "start".to_owned(), source: error }),
+        Err(error) => Err(BenchError::Io { doing: "start".to_owned(), source: error }),
     };
     match measured {
         Ok(report) => {
@@ -69,38 +69,39 @@ fn main() -> ExitCode {
     }
 }
 
-fn failed(problem: &Problem) -> ExitCode {
+fn failed(problem: &BenchError) -> ExitCode {
     eprintln!("bench: {problem}");
     ExitCode::FAILURE
 }
 
 /// Runs the selected benchmarks. Each has its own daemons, so it inherits no memory or backlog, and a
 /// failure does not affect the others.
-async fn measure(args: &Args) -> Result<Report, Problem> {
-    let needs_binary = args.wanted().into_iter().any(FigureGroup::needs_the_binary);
+async fn measure(args: &Args) -> Result<Report, BenchError> {
+    let needs_binary = args.selected().into_iter().any(FigureGroup::needs_binary);
     let binary = if needs_binary { binary::find(args)? } else { PathBuf::new() };
-    let place = cluster::Place {
+    let place = cluster::BenchSettings {
         binary,
-        dir: binary::folder(args),
+        dir: binary::data_dir(args),
         rounds: usize::from(args.rounds),
         watch: Duration::from_secs(args.watch),
         is_named: args.binary.is_some(),
         fast_heartbeat_ms: None,
     };
     let mut report = Report::begin(&place, args.json);
-    let no_hosts = args.wanted().into_iter().any(FigureGroup::needs_hosts).then(failover::no_hosts).flatten();
-    for wanted in args.wanted() {
+    let no_hosts =
+        args.selected().into_iter().any(FigureGroup::needs_hosts).then(failover::no_hosts).flatten();
+    for wanted in args.selected() {
         if !args.json {
             println!("\n{}{}", wanted.title(), machine::load_note());
             if wanted.is_noticed_by_clients() && no_hosts.is_none() {
                 println!("{}", failover::peers_note());
             }
         }
-        if let Some(reason) = lacking(wanted, no_hosts.as_ref()) {
+        if let Some(reason) = skip_reason(wanted, no_hosts.as_ref()) {
             eprintln!("  SKIPPED {wanted}: {reason}");
             continue;
         }
-        if let Err(problem) = one(wanted, &place, &mut report).await {
+        if let Err(problem) = run_benchmark(wanted, &place, &mut report).await {
             eprintln!("bench: {wanted} was not measured: {problem}");
             report.not_measured.push((wanted, problem.to_string()));
         }
@@ -109,7 +110,7 @@ async fn measure(args: &Args) -> Result<Report, Problem> {
 }
 
 /// Returns the reason why a benchmark cannot run on this machine, if any.
-fn lacking(wanted: FigureGroup, no_hosts: Option<&String>) -> Option<String> {
+fn skip_reason(wanted: FigureGroup, no_hosts: Option<&String>) -> Option<String> {
     let no_hosts = no_hosts.filter(|_| wanted.needs_hosts()).cloned();
     let no_peer = || match wanted {
         FigureGroup::PacemakerComponents => pacemaker::missing(),
@@ -120,18 +121,25 @@ fn lacking(wanted: FigureGroup, no_hosts: Option<&String>) -> Option<String> {
     no_hosts.or_else(no_peer)
 }
 
-async fn one(wanted: FigureGroup, place: &cluster::Place, report: &mut Report) -> Result<(), Problem> {
+async fn run_benchmark(
+    wanted: FigureGroup,
+    place: &cluster::BenchSettings,
+    report: &mut Report,
+) -> Result<(), BenchError> {
     let figures = match wanted {
         // These take minutes, and report each figure as it is known.
         FigureGroup::Sizes => return sizes::measure(place, report).await,
         FigureGroup::Timers => return timers::measure(place, report).await,
-        _ => together(wanted, place).await?,
+        _ => collect_figures(wanted, place).await?,
     };
     figures.into_iter().for_each(|figure| report.add(figure));
     Ok(())
 }
 
-async fn together(wanted: FigureGroup, place: &cluster::Place) -> Result<Vec<Figure>, Problem> {
+async fn collect_figures(
+    wanted: FigureGroup,
+    place: &cluster::BenchSettings,
+) -> Result<Vec<Figure>, BenchError> {
     match wanted {
         FigureGroup::Sizes | FigureGroup::Timers => Ok(Vec::new()),
         FigureGroup::Commit => commit::measure(place).await,

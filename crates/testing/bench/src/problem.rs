@@ -7,7 +7,7 @@ use std::time::Duration;
 
 /// An error that prevents a measurement.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Problem {
+pub(crate) enum BenchError {
     /// An I/O operation failed.
     #[error("cannot {doing}: {source}")]
     Io { doing: String, source: io::Error },
@@ -19,13 +19,13 @@ pub(crate) enum Problem {
     NoBinary(PathBuf),
     /// A daemon exited unexpectedly.
     #[error("the daemon of {node} exited unexpectedly ({status}); last log lines:\n{log}")]
-    Ended { node: String, status: String, log: String },
+    DaemonExited { node: String, status: String, log: String },
     /// A wait timed out.
     #[error("timed out after {:.1} s waiting for {what}; last state: {last}", .waited.as_secs_f64())]
-    Late { what: String, waited: Duration, last: String },
+    Timeout { what: String, waited: Duration, last: String },
     /// An API request failed.
     #[error("{doing}: {source}")]
-    Asked { doing: String, source: ClientError },
+    Request { doing: String, source: ClientError },
     /// A lab operation failed.
     #[error(transparent)]
     Lab(#[from] lab::LabError),
@@ -35,19 +35,19 @@ pub(crate) enum Problem {
 }
 
 /// Adds a description of the failed operation to an error.
-pub(crate) trait Doing<T> {
+pub(crate) trait ErrorContext<T> {
     /// Calls `what` only on failure.
-    fn doing(self, what: impl FnOnce() -> String) -> Result<T, Problem>;
+    fn with_context(self, what: impl FnOnce() -> String) -> Result<T, BenchError>;
 }
 
-impl<T> Doing<T> for io::Result<T> {
-    fn doing(self, what: impl FnOnce() -> String) -> Result<T, Problem> {
-        self.map_err(|source| Problem::Io { doing: what(), source })
+impl<T> ErrorContext<T> for io::Result<T> {
+    fn with_context(self, what: impl FnOnce() -> String) -> Result<T, BenchError> {
+        self.map_err(|source| BenchError::Io { doing: what(), source })
     }
 }
 
-impl<T> Doing<T> for Result<T, ClientError> {
-    fn doing(self, what: impl FnOnce() -> String) -> Result<T, Problem> {
-        self.map_err(|source| Problem::Asked { doing: what(), source })
+impl<T> ErrorContext<T> for Result<T, ClientError> {
+    fn with_context(self, what: impl FnOnce() -> String) -> Result<T, BenchError> {
+        self.map_err(|source| BenchError::Request { doing: what(), source })
     }
 }

@@ -1,7 +1,7 @@
 //! Formats results as a table or as JSON.
 
 use crate::args::FigureGroup;
-use crate::cluster::Place;
+use crate::cluster::BenchSettings;
 use crate::machine;
 use serde_json::{Value, json};
 use std::fmt;
@@ -129,7 +129,7 @@ pub(crate) struct Report {
 
 impl Report {
     /// Creates an empty report.
-    pub(crate) fn begin(place: &Place, as_json: bool) -> Self {
+    pub(crate) fn begin(place: &BenchSettings, as_json: bool) -> Self {
         let machine = format!(
             "{} CPUs, {}; data in {}",
             machine::processors(),
@@ -181,7 +181,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_figure_says_whether_it_is_reached() {
+    fn figure_reports_whether_target_is_reached() {
         let figure = Figure::time("commit, p50", Duration::from_micros(2_350));
         assert_eq!(
             figure.to_string().split_whitespace().collect::<Vec<_>>(),

@@ -25,12 +25,12 @@ impl Sample {
     }
 
     /// The shortest.
-    pub(crate) fn least(&self) -> Duration {
+    pub(crate) fn minimum(&self) -> Duration {
         self.percentile(0)
     }
 
     /// The longest.
-    pub(crate) fn most(&self) -> Duration {
+    pub(crate) fn maximum(&self) -> Duration {
         self.percentile(100)
     }
 

@@ -1,6 +1,6 @@
 //! Generates acknowledged writes by applying distinct cluster configurations.
 
-use crate::problem::{Doing as _, Problem};
+use crate::problem::{BenchError, ErrorContext as _};
 use api::ApplyRequest;
 use api::client::Client;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,15 +18,15 @@ fn declaration() -> String {
 }
 
 /// Performs one write and returns its latency.
-pub(crate) async fn write(client: &Client) -> Result<Duration, Problem> {
+pub(crate) async fn write(client: &Client) -> Result<Duration, BenchError> {
     let request = ApplyRequest { text: declaration(), dry_run: false, if_revision: None };
     let begun = Instant::now();
-    client.apply(&request).await.doing(|| "applying a cluster configuration".to_owned())?;
+    client.apply(&request).await.with_context(|| "applying a cluster configuration".to_owned())?;
     Ok(begun.elapsed())
 }
 
 /// Writes sequentially until `until`, and returns the number of writes.
-pub(crate) async fn write_until(client: &Client, until: Instant) -> Result<u64, Problem> {
+pub(crate) async fn write_until(client: &Client, until: Instant) -> Result<u64, BenchError> {
     let mut count = 0;
     while Instant::now() < until {
         write(client).await?;

@@ -10,7 +10,7 @@ use std::process::{Child, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 
-const PATIENCE: Duration = Duration::from_secs(90);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Runs as root, for which Chromium has no sandbox. Chromium reads commands from descriptor 3 and responds on 4.
 const START: &str = "exec chromium --headless --no-sandbox --disable-gpu --disable-dev-shm-usage --no-first-run \
@@ -70,7 +70,7 @@ impl Browser {
         pipe.write_all(format!("{request}\0").as_bytes()).expect("chromium runs");
         loop {
             let mut message =
-                self.messages.recv_timeout(PATIENCE).unwrap_or_else(|error| panic!("{method}: {error}"));
+                self.messages.recv_timeout(WAIT_TIMEOUT).unwrap_or_else(|error| panic!("{method}: {error}"));
             if message["id"] == self.last_id {
                 return message["result"].take();
             }
@@ -99,7 +99,7 @@ impl Browser {
                 return value;
             }
             assert!(
-                begun.elapsed() < PATIENCE,
+                begun.elapsed() < WAIT_TIMEOUT,
                 "still waiting for {expression}: {}",
                 self.evaluate("document.body.innerText")
             );

@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn the_replay_command_selects_the_same_run() {
+    fn replay_command_selects_same_run() {
         let args = parse("chaos process --topology witness --program /opt/steadfast").unwrap();
         let command = args.replay_command(7, 12);
         let replay = parse(command.strip_prefix("cargo xtask ").unwrap()).unwrap();

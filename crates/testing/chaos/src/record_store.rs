@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_or_a_truncated_response_acknowledges_nothing() {
+    fn error_or_truncated_response_is_no_acknowledgement() {
         assert_eq!(successful_body("HTTP/1.0 200 OK\r\nContent-Length: 4\r\n\r\nn1/a"), Some("n1/a"));
         assert_eq!(successful_body("HTTP/1.0 200 OK\r\nContent-Length: 9\r\n\r\nn1/a"), None);
         assert_eq!(successful_body("HTTP/1.0 503 Unavailable\r\nContent-Length: 0\r\n\r\n"), None);

@@ -156,7 +156,7 @@ impl<'a> Run<'a> {
     fn check_owners(&mut self) -> Result<(), Error> {
         // The request that is still open now is examined by the next call.
         let next = self.referee.elapsed().saturating_sub(Duration::from_secs(1));
-        owners::check_address(&self.referee.since(self.referee_checked).several())?;
+        owners::check_address(&self.referee.since(self.referee_checked).multiple_owners())?;
         self.referee_checked = next;
         Ok(owners::check_writers(&self.store.writers())?)
     }

@@ -179,7 +179,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_seed_determines_the_steps_whatever_their_number() {
+    fn seed_determines_steps_regardless_of_count() {
         assert_eq!(generate(1, 40), generate(1, 100)[..40]);
         assert_ne!(generate(1, 40), generate(2, 40));
     }
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn a_role_falls_back_to_another_candidate() {
+    fn role_falls_back_to_another_candidate() {
         let [n1, n2, n3] = MEMBERS;
         let resolve = |role: Role, candidates: &[HostId]| role.resolve(n2, n1, candidates);
         let roles = [Role::Owner, Role::Leader, Role::Standby, Role::Third];

@@ -11,7 +11,7 @@ pub(crate) struct Status {
     pub(crate) node: String,
     pub(crate) leader: Option<String>,
     pub(crate) revision: u64,
-    pub(crate) standing: Standing,
+    pub(crate) standing: Membership,
     pub(crate) quorum: Quorum,
     pub(crate) nodes: Vec<NodeStatus>,
     pub(crate) groups: Vec<GroupStatus>,
@@ -19,7 +19,7 @@ pub(crate) struct Status {
 }
 
 #[derive(Debug, Clone, Deserialize)]
-pub(crate) struct Standing {
+pub(crate) struct Membership {
     pub(crate) phase: String,
 }
 

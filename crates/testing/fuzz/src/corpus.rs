@@ -6,7 +6,7 @@ use std::path::Path;
 ///
 /// # Panics
 /// Panics if a directory cannot be read.
-pub(crate) fn files(dirs: &[&str]) -> Vec<Vec<u8>> {
+pub(crate) fn read_files(dirs: &[&str]) -> Vec<Vec<u8>> {
     let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let mut contents = Vec::new();
     for dir in dirs {

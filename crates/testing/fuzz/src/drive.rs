@@ -21,7 +21,7 @@ pub const CPU_MAX: Duration = Duration::from_secs(5);
 
 /// The wall-clock time after which an input counts as hung. It is generous because the machine may be busy
 /// compiling.
-const ENDLESS: Duration = Duration::from_secs(60);
+const HANG_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The address space limit of the process, in bytes. Inputs are at most 256 KiB and the process needs far less
 /// than this limit, so an input that exceeds it would exhaust the memory of a node.
@@ -40,7 +40,7 @@ pub struct Limits {
 
 /// The statistics of a run in which all inputs passed.
 #[derive(Debug, Clone, Copy)]
-pub struct Stood {
+pub struct RunStats {
     /// Number of inputs.
     pub inputs: u64,
     /// The CPU time of the slowest input.
@@ -53,12 +53,12 @@ pub struct Failure {
     target: &'static str,
     number: u64,
     file: Option<PathBuf>,
-    why: String,
+    reason: String,
 }
 
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { target, number, file, why } = self;
+        let Self { target, number, file, reason: why } = self;
         writeln!(f, "{target}: {why}\nInput {number} caused the failure. To replay it, run:")?;
         match file {
             Some(file) => write!(f, "  cargo run --release -p fuzz -- {target} --replay {}", file.display()),
@@ -71,17 +71,17 @@ impl fmt::Display for Failure {
 ///
 /// # Errors
 /// Returns the first [`Failure`]. If an input hangs, the failure is printed and the process exits.
-pub fn drive(target: &'static Target, limits: Limits) -> Result<Stood, Box<Failure>> {
+pub fn drive(target: &'static Target, limits: Limits) -> Result<RunStats, Box<Failure>> {
     limit_memory();
-    let mut mark = Mark::for_target(target);
+    let mut mark = CrashMarker::for_target(target);
     let seeds = (target.seeds)();
     let began = Instant::now();
-    let mut stats = Stood { inputs: 0, slowest: Duration::ZERO };
+    let mut stats = RunStats { inputs: 0, slowest: Duration::ZERO };
     let now = Mutex::new((limits.first, Instant::now()));
     std::thread::scope(|scope| {
         let (running, ended) = channel::<()>();
         let (seeds, now) = (&seeds, &now);
-        scope.spawn(move || watch(target, seeds, now, &ended));
+        scope.spawn(move || exit_on_hang(target, seeds, now, &ended));
         // Dropped at the end of this block, which stops the hang detector.
         let _running = running;
         for number in limits.first..limits.first.saturating_add(limits.inputs) {
@@ -91,9 +91,10 @@ pub fn drive(target: &'static Target, limits: Limits) -> Result<Stood, Box<Failu
             if let Ok(mut now) = now.lock() {
                 *now = (number, Instant::now());
             }
-            mark.note(number);
-            let bytes = mutate::input(number, seeds, target.words);
-            let cpu = once(target, &bytes).map_err(|why| Box::new(failure(target, number, &bytes, why)))?;
+            mark.record(number);
+            let bytes = mutate::generate_input(number, seeds, target.dictionary);
+            let cpu = run_input(target, &bytes)
+                .map_err(|why| Box::new(save_failure(target, number, &bytes, why)))?;
             stats.inputs += 1;
             stats.slowest = stats.slowest.max(cpu);
         }
@@ -105,10 +106,10 @@ pub fn drive(target: &'static Target, limits: Limits) -> Result<Stood, Box<Failu
 ///
 /// # Errors
 /// Describes the violated invariant, the panic, or the exceeded CPU time limit.
-pub fn once(target: &Target, bytes: &[u8]) -> Result<Duration, String> {
-    let before = cpu();
-    panics::caught(|| (target.run)(bytes))?;
-    let took = cpu().saturating_sub(before);
+pub fn run_input(target: &Target, bytes: &[u8]) -> Result<Duration, String> {
+    let before = thread_cpu_time();
+    panics::catch_panic(|| (target.run)(bytes))?;
+    let took = thread_cpu_time().saturating_sub(before);
     if took > CPU_MAX {
         return Err(format!("the input took {took:.1?} of CPU time; the limit is {CPU_MAX:?}"));
     }
@@ -125,12 +126,12 @@ fn limit_memory() {
 /// A file that holds the number of the current input, because a process cannot report a failed allocation or a
 /// stack overflow itself. The file is removed on drop, so a leftover file identifies the input that crashed the
 /// process.
-struct Mark {
+struct CrashMarker {
     path: PathBuf,
     file: Option<File>,
 }
 
-impl Mark {
+impl CrashMarker {
     fn for_target(target: &Target) -> Self {
         let name = format!("steadfast-fuzz-{}-died-{}", target.name, std::process::id());
         let path = std::env::temp_dir().join(name);
@@ -138,7 +139,7 @@ impl Mark {
         Self { path, file }
     }
 
-    fn note(&mut self, number: u64) {
+    fn record(&mut self, number: u64) {
         if let Some(file) = &self.file {
             // Best effort: the file only helps to diagnose a crash.
             let _ = file.write_all_at(format!("{number:<20}\n").as_bytes(), 0);
@@ -146,33 +147,36 @@ impl Mark {
     }
 }
 
-impl Drop for Mark {
+impl Drop for CrashMarker {
     fn drop(&mut self) {
         let _ = std::fs::remove_file(&self.path);
     }
 }
 
 /// The CPU time of this thread.
-fn cpu() -> Duration {
+fn thread_cpu_time() -> Duration {
     let time = clock_gettime(ClockId::ThreadCPUTime);
     let seconds = u64::try_from(time.tv_sec).unwrap_or_default();
     Duration::new(seconds, u32::try_from(time.tv_nsec).unwrap_or_default())
 }
 
-fn failure(target: &Target, number: u64, bytes: &[u8], why: String) -> Failure {
+fn save_failure(target: &Target, number: u64, bytes: &[u8], why: String) -> Failure {
     let file = std::env::temp_dir().join(format!("steadfast-fuzz-{}-{number}", target.name));
     let file = std::fs::write(&file, bytes).is_ok().then_some(file);
-    Failure { target: target.name, number, file, why }
+    Failure { target: target.name, number, file, reason: why }
 }
 
 /// Exits the process if an input hangs, because a thread cannot be interrupted.
 #[allow(clippy::print_stderr, reason = "the process exits here, so no caller can report the failure")]
-fn watch(target: &Target, seeds: &[Vec<u8>], now: &Mutex<(u64, Instant)>, ended: &Receiver<()>) {
+fn exit_on_hang(target: &Target, seeds: &[Vec<u8>], now: &Mutex<(u64, Instant)>, ended: &Receiver<()>) {
     while ended.recv_timeout(Duration::from_secs(1)) == Err(RecvTimeoutError::Timeout) {
         let Ok((number, since)) = now.lock().map(|now| *now) else { return };
-        if since.elapsed() > ENDLESS {
-            let bytes = mutate::input(number, seeds, target.words);
-            eprintln!("{}", failure(target, number, &bytes, format!("timed out after {ENDLESS:?}")));
+        if since.elapsed() > HANG_TIMEOUT {
+            let bytes = mutate::generate_input(number, seeds, target.dictionary);
+            eprintln!(
+                "{}",
+                save_failure(target, number, &bytes, format!("timed out after {HANG_TIMEOUT:?}"))
+            );
             std::process::exit(101);
         }
     }

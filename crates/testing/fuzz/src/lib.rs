@@ -20,4 +20,4 @@ mod mutate;
 mod panics;
 mod targets;
 
-pub use targets::{TARGETS, Target, named};
+pub use targets::{TARGETS, Target, find_target};

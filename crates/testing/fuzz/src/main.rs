@@ -1,8 +1,8 @@
 //! Runs one fuzz target for a given time, or replays one input file.
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "this is a command-line program")]
 
-use fuzz::drive::{Limits, drive, once};
-use fuzz::{TARGETS, Target, named};
+use fuzz::drive::{Limits, drive, run_input};
+use fuzz::{TARGETS, Target, find_target};
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -24,10 +24,11 @@ fn main() -> ExitCode {
 }
 
 fn run(arguments: &[String]) -> Result<String, String> {
-    let Some((target, options)) = arguments.split_first().and_then(|(name, rest)| Some((named(name)?, rest)))
+    let Some((target, options)) =
+        arguments.split_first().and_then(|(name, rest)| Some((find_target(name)?, rest)))
     else {
         let list: Vec<_> =
-            TARGETS.iter().map(|target| format!("  {:16} {}", target.name, target.reads)).collect();
+            TARGETS.iter().map(|target| format!("  {:16} {}", target.name, target.description)).collect();
         return Err(format!("{USAGE}\ntargets:\n{}", list.join("\n")));
     };
     let mut limits = Limits { first: 0, inputs: u64::MAX, time: Duration::from_secs(60) };
@@ -53,6 +54,6 @@ fn run(arguments: &[String]) -> Result<String, String> {
 
 fn replay(target: &Target, file: &str) -> Result<String, String> {
     let bytes = std::fs::read(file).map_err(|error| format!("{file}: {error}"))?;
-    let took = once(target, &bytes).map_err(|why| format!("{}: {why}", target.name))?;
+    let took = run_input(target, &bytes).map_err(|why| format!("{}: {why}", target.name))?;
     Ok(format!("{}: {file} passed in {took:.1?}", target.name))
 }

@@ -9,7 +9,7 @@ use std::ops::Range;
 const LENGTH_MAX: usize = 256 << 10;
 
 /// Boundary values for integer arithmetic.
-const NUMBERS: [u64; 14] = [
+const BOUNDARY_VALUES: [u64; 14] = [
     0,
     1,
     0x7f,
@@ -27,59 +27,59 @@ const NUMBERS: [u64; 14] = [
 ];
 
 /// Tokens that have a special meaning in some format.
-const WORDS: [&str; 16] = [
+const SPECIAL_TOKENS: [&str; 16] = [
     "\0", "\r\n", "\n\n", "\"", "\\u0000", "\\ud800", "{", "[[", "]", "null", "-1", "1e999", "é", "\u{feff}",
     "\u{202e}", "../",
 ];
 
 /// Generates input `number`. The first inputs are the unmodified seeds; later ones are mutations.
-pub(crate) fn input(number: u64, seeds: &[Vec<u8>], words: &[&str]) -> Vec<u8> {
+pub(crate) fn generate_input(number: u64, seeds: &[Vec<u8>], words: &[&str]) -> Vec<u8> {
     if let Some(seed) = usize::try_from(number).ok().and_then(|at| seeds.get(at)) {
         return seed.clone();
     }
     let mut rng = SmallRng::seed_from_u64(number);
-    let mut bytes = one_of(&mut rng, seeds).cloned().unwrap_or_default();
+    let mut bytes = choose(&mut rng, seeds).cloned().unwrap_or_default();
     if rng.random_range(0..50) == 0 {
         bytes = (0..rng.random_range(0..512)).map(|_| rng.random()).collect();
     }
     // Usually one or two mutations: after many, a decoder would reject the input at once.
     for _ in 0..=rng.random_range(0..3) * rng.random_range(0..3) {
-        change(&mut rng, &mut bytes, seeds, words);
+        mutate_once(&mut rng, &mut bytes, seeds, words);
         bytes.truncate(LENGTH_MAX);
     }
     bytes
 }
 
-fn change(rng: &mut SmallRng, bytes: &mut Vec<u8>, seeds: &[Vec<u8>], words: &[&str]) {
+fn mutate_once(rng: &mut SmallRng, bytes: &mut Vec<u8>, seeds: &[Vec<u8>], words: &[&str]) {
     let at = rng.random_range(0..=bytes.len());
     match rng.random_range(0..12) {
         0 => flip(bytes, at, 1 << rng.random_range(0..8)),
         1 => flip(bytes, at, rng.random_range(1..=255)),
         2 => bytes.truncate(at),
-        3 => drop(bytes.drain(part(rng, bytes.len()))),
+        3 => drop(bytes.drain(random_range(rng, bytes.len()))),
         4 => {
-            let copy = bytes[part(rng, bytes.len())].to_vec();
+            let copy = bytes[random_range(rng, bytes.len())].to_vec();
             insert(bytes, at, &copy);
         }
         5 => {
-            let copy = bytes[part(rng, bytes.len())].to_vec();
+            let copy = bytes[random_range(rng, bytes.len())].to_vec();
             let times = 1 << rng.random_range(0..11);
             insert(bytes, at, &copy.repeat(times.min(LENGTH_MAX / copy.len().max(1))));
         }
         6 => splice(rng, bytes, at, seeds),
-        7 => insert(bytes, at, one_of(rng, &WORDS).map_or(b"", |word| word.as_bytes())),
-        8 | 9 => insert(bytes, at, one_of(rng, words).map_or(b"", |word| word.as_bytes())),
-        10 => binary_number(rng, bytes, at),
-        _ => decimal_number(rng, bytes, at),
+        7 => insert(bytes, at, choose(rng, &SPECIAL_TOKENS).map_or(b"", |word| word.as_bytes())),
+        8 | 9 => insert(bytes, at, choose(rng, words).map_or(b"", |word| word.as_bytes())),
+        10 => overwrite_binary_number(rng, bytes, at),
+        _ => replace_decimal_number(rng, bytes, at),
     }
 }
 
-fn one_of<'a, T>(rng: &mut SmallRng, choices: &'a [T]) -> Option<&'a T> {
+fn choose<'a, T>(rng: &mut SmallRng, choices: &'a [T]) -> Option<&'a T> {
     if choices.is_empty() { None } else { choices.get(rng.random_range(0..choices.len())) }
 }
 
 /// A random subrange of `0..len`, usually a short one.
-fn part(rng: &mut SmallRng, len: usize) -> Range<usize> {
+fn random_range(rng: &mut SmallRng, len: usize) -> Range<usize> {
     let from = rng.random_range(0..=len);
     let max_len = if rng.random_range(0..4) == 0 { len } else { 16 };
     from..from + rng.random_range(0..=max_len.min(len - from))
@@ -97,14 +97,14 @@ fn insert(bytes: &mut Vec<u8>, at: usize, inserted: &[u8]) {
 
 /// Replaces everything from `at` with a random suffix of another seed.
 fn splice(rng: &mut SmallRng, bytes: &mut Vec<u8>, at: usize, seeds: &[Vec<u8>]) {
-    if let Some(other) = one_of(rng, seeds) {
+    if let Some(other) = choose(rng, seeds) {
         bytes.truncate(at);
         bytes.extend_from_slice(&other[rng.random_range(0..=other.len())..]);
     }
 }
 
-fn binary_number(rng: &mut SmallRng, bytes: &mut [u8], at: usize) {
-    let number = one_of(rng, &NUMBERS).copied().unwrap_or_default();
+fn overwrite_binary_number(rng: &mut SmallRng, bytes: &mut [u8], at: usize) {
+    let number = choose(rng, &BOUNDARY_VALUES).copied().unwrap_or_default();
     let width = 1 << rng.random_range(0..4);
     let big = number.to_be_bytes();
     let little = number.to_le_bytes();
@@ -115,12 +115,12 @@ fn binary_number(rng: &mut SmallRng, bytes: &mut [u8], at: usize) {
 }
 
 /// Replaces the first decimal number at or after `at`, if any, with a boundary value.
-fn decimal_number(rng: &mut SmallRng, bytes: &mut Vec<u8>, at: usize) {
+fn replace_decimal_number(rng: &mut SmallRng, bytes: &mut Vec<u8>, at: usize) {
     let Some(from) = bytes[at..].iter().position(u8::is_ascii_digit).map(|skipped| at + skipped) else {
         return;
     };
     let digits = bytes[from..].iter().take_while(|byte| byte.is_ascii_digit()).count();
-    let number = one_of(rng, &NUMBERS).copied().unwrap_or_default();
+    let number = choose(rng, &BOUNDARY_VALUES).copied().unwrap_or_default();
     drop(bytes.splice(from..from + digits, number.to_string().into_bytes()));
 }
 
@@ -129,20 +129,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_number_is_always_the_same_input_and_the_first_are_the_seeds() {
+    fn inputs_are_deterministic_and_start_with_seeds() {
         let seeds = [b"one = 1".to_vec(), b"two".to_vec()];
-        assert_eq!(input(1, &seeds, &[]), b"two");
+        assert_eq!(generate_input(1, &seeds, &[]), b"two");
         for number in 0..2_000 {
-            let bytes = input(number, &seeds, &["word"]);
-            assert_eq!(bytes, input(number, &seeds, &["word"]));
+            let bytes = generate_input(number, &seeds, &["word"]);
+            assert_eq!(bytes, generate_input(number, &seeds, &["word"]));
             assert!(bytes.len() <= LENGTH_MAX);
         }
     }
 
     #[test]
-    fn nothing_is_made_out_of_nothing() {
+    fn empty_corpus_does_not_panic() {
         for number in 0..500 {
-            input(number, &[], &[]);
+            generate_input(number, &[], &[]);
         }
     }
 }

@@ -13,30 +13,32 @@ thread_local! {
 }
 
 /// Runs `test`, and converts a panic that unwinds out of it into an error with its message and location.
-pub(crate) fn caught(test: impl FnOnce() -> Result<(), String>) -> Result<(), String> {
-    install();
+pub(crate) fn catch_panic(test: impl FnOnce() -> Result<(), String>) -> Result<(), String> {
+    install_hook();
     FIRST.set(None);
     WATCHED.set(true);
     let result = catch_unwind(AssertUnwindSafe(test));
     WATCHED.set(false);
-    result.unwrap_or_else(|_| Err(noted().unwrap_or_else(|| "the target panicked".to_owned())))
+    result.unwrap_or_else(|_| Err(take_recorded().unwrap_or_else(|| "the target panicked".to_owned())))
 }
 
 /// Takes the first panic on this thread since the current input started, even if that panic was caught.
-pub(crate) fn noted() -> Option<String> {
+pub(crate) fn take_recorded() -> Option<String> {
     FIRST.take()
 }
 
 /// Installs the panic hook once. Panics outside a target, such as those of a failing test, are printed as usual.
-fn install() {
+fn install_hook() {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {
         let previous_hook = take_hook();
-        set_hook(Box::new(move |panic| if WATCHED.get() { note(panic) } else { previous_hook(panic) }));
+        set_hook(Box::new(
+            move |panic| if WATCHED.get() { record_panic(panic) } else { previous_hook(panic) },
+        ));
     });
 }
 
-fn note(panic: &PanicHookInfo<'_>) {
+fn record_panic(panic: &PanicHookInfo<'_>) {
     let message = panic.payload_as_str().unwrap_or("non-string payload");
     let location = panic.location().map(|at| format!(" at {at}")).unwrap_or_default();
     FIRST.with_borrow_mut(|first| {

@@ -28,13 +28,13 @@ pub struct Target {
     /// The name of the target on the command line, and of its directory in `corpus`.
     pub name: &'static str,
     /// A description of the input, for the usage message.
-    pub reads: &'static str,
+    pub description: &'static str,
     /// Runs the target on one input. An error describes the violated invariant.
     pub run: fn(&[u8]) -> Result<(), String>,
     /// Returns the seed inputs from which mutations are derived.
     pub seeds: fn() -> Vec<Vec<u8>>,
     /// Tokens that mutations insert, in addition to the tokens common to all targets.
-    pub words: &'static [&'static str],
+    pub dictionary: &'static [&'static str],
 }
 
 /// All targets.
@@ -75,7 +75,7 @@ pub static TARGETS: [Target; 32] = [
 
 /// Looks up a target by name.
 #[must_use]
-pub fn named(name: &str) -> Option<&'static Target> {
+pub fn find_target(name: &str) -> Option<&'static Target> {
     TARGETS.iter().find(|target| target.name == name)
 }
 

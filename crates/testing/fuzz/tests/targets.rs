@@ -5,7 +5,7 @@
 #![allow(clippy::print_stdout, reason = "the tests report how many inputs they tried")]
 
 use fuzz::drive::{Limits, drive};
-use fuzz::named;
+use fuzz::find_target;
 use std::time::Duration;
 
 /// About as many mutations as a fast target runs in a few seconds. Use `cargo run -p fuzz` for more.
@@ -20,7 +20,7 @@ fn mutation_time() -> Duration {
 }
 
 fn fuzz_target(name: &str) {
-    let target = named(name).unwrap_or_else(|| panic!("there is no target {name}"));
+    let target = find_target(name).unwrap_or_else(|| panic!("there is no target {name}"));
     // The first inputs are the unmodified seeds.
     let seed_count = (target.seeds)().len() as u64;
     assert!(seed_count > 0, "{name}: the corpus is empty");

@@ -2,8 +2,8 @@
 
 use crate::client::write;
 use crate::nemesis::leader;
-use crate::run::form;
-use crate::scenario::{Third, settings};
+use crate::run::form_cluster;
+use crate::scenario::{ThirdVoter, settings};
 use crate::simulation::{SimEngine, Simulation, sleep};
 use model::NodeId;
 use openraft::async_runtime::AsyncRuntime;
@@ -19,14 +19,14 @@ mod stalls;
 mod witness;
 
 /// The timeout of `wait_until`. Longer than a lease, an election, or the detection of an unresponsive leader.
-const SOON: Duration = Duration::from_secs(5);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Forms a cluster of three voters on a healthy network and runs `situation`, once for each of ten seeds.
-fn play<F: Future<Output = ()>>(situation: impl Fn(Simulation) -> F) {
-    play_with(settings(), 10, situation);
+fn run_situation<F: Future<Output = ()>>(situation: impl Fn(Simulation) -> F) {
+    run_situation_with(settings(), 10, situation);
 }
 
-fn play_with<F: Future<Output = ()>>(
+fn run_situation_with<F: Future<Output = ()>>(
     settings: EngineSettings,
     seeds: u64,
     situation: impl Fn(Simulation) -> F,
@@ -35,17 +35,19 @@ fn play_with<F: Future<Output = ()>>(
         let simulation = Simulation::new(seed, None, false);
         simulation.lock().settings = settings;
         SimRuntime::with_seed(seed).block_on(async {
-            form(&simulation, Third::Node).await;
-            until("a leader with a quorum", || leader(&simulation).is_some_and(|engine| has_quorum(&engine)))
-                .await;
+            form_cluster(&simulation, ThirdVoter::Node).await;
+            wait_until("a leader with a quorum", || {
+                leader(&simulation).is_some_and(|engine| has_quorum(&engine))
+            })
+            .await;
             situation(simulation.clone()).await;
         });
         assert_eq!(simulation.take_results().history.alarms, Vec::<String>::new(), "seed {seed}");
     }
 }
 
-async fn until(description: &str, condition: impl Fn() -> bool) {
-    for _ in 0..SOON.as_millis() / 10 {
+async fn wait_until(description: &str, condition: impl Fn() -> bool) {
+    for _ in 0..WAIT_TIMEOUT.as_millis() / 10 {
         if condition() {
             return;
         }
@@ -66,15 +68,15 @@ fn engine(simulation: &Simulation, node: NodeId) -> SimEngine {
     simulation.process(node).expect("the node is running").engine
 }
 
-fn cut(simulation: &Simulation, pairs: impl Fn(NodeId, NodeId) -> bool) {
+fn cut_links(simulation: &Simulation, pairs: impl Fn(NodeId, NodeId) -> bool) {
     let nodes: Vec<NodeId> = simulation.lock().machines.keys().copied().collect();
     let all = nodes.iter().flat_map(|a| nodes.iter().map(move |b| (*a, *b)));
     let cuts = all.filter(|(a, b)| pairs(*a, *b)).collect();
-    simulation.lock().weather.cuts = cuts;
+    simulation.lock().network.cuts = cuts;
 }
 
 /// Returns whether a node other than `except` is the leader and has quorum.
-fn another_leads(simulation: &Simulation, except: NodeId) -> bool {
+fn has_other_leader(simulation: &Simulation, except: NodeId) -> bool {
     simulation.processes().iter().any(|(node, process)| {
         *node != except && process.engine.raft_status().role == Role::Leader && has_quorum(&process.engine)
     })
@@ -82,67 +84,67 @@ fn another_leads(simulation: &Simulation, except: NodeId) -> bool {
 
 #[test]
 fn isolated_leader_loses_quorum_and_is_replaced() {
-    play(|simulation| async move {
+    run_situation(|simulation| async move {
         let old = leader(&simulation).unwrap();
         let node = old.raft_status().node;
-        cut(&simulation, |a, b| (a == node) != (b == node));
-        until("the old leader has no quorum", || !has_quorum(&old)).await;
+        cut_links(&simulation, |a, b| (a == node) != (b == node));
+        wait_until("the old leader has no quorum", || !has_quorum(&old)).await;
         assert_eq!(
             old.raft_status().role,
             Role::Leader,
             "an isolated leader keeps its role, so the role alone does not prove quorum"
         );
-        until("a new leader", || another_leads(&simulation, node)).await;
-        let refused = old.propose(crate::client::proposal(1, crate::client::token(1)), SOON).await;
+        wait_until("a new leader", || has_other_leader(&simulation, node)).await;
+        let refused = old.propose(crate::client::proposal(1, crate::client::token(1)), WAIT_TIMEOUT).await;
         assert!(matches!(refused, Err(ProposeError::NoQuorum)), "{refused:?}");
-        cut(&simulation, |_, _| false);
-        until("the old leader follows", || has_quorum(&old) && old.raft_status().role == Role::Follower)
+        cut_links(&simulation, |_, _| false);
+        wait_until("the old leader follows", || has_quorum(&old) && old.raft_status().role == Role::Follower)
             .await;
     });
 }
 
 #[test]
 fn leader_that_can_send_but_not_receive_is_replaced() {
-    play(|simulation| async move {
+    run_situation(|simulation| async move {
         let node = leader(&simulation).unwrap().raft_status().node;
-        cut(&simulation, |_, b| b == node);
-        until("a new leader", || another_leads(&simulation, node)).await;
+        cut_links(&simulation, |_, b| b == node);
+        wait_until("a new leader", || has_other_leader(&simulation, node)).await;
     });
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
 fn minority_partition_with_leader_has_no_quorum() {
-    play(|simulation| async move {
+    run_situation(|simulation| async move {
         let first = leader(&simulation).unwrap();
         let mut voters = first.raft_status().voters;
         for _ in 0..2 {
             let node = simulation.add_machine();
             simulation.start(node).await;
-            first.add_learner(node, SOON).await.unwrap();
-            until("the learner is caught up", || first.raft_status().is_caught_up(node)).await;
+            first.add_learner(node, WAIT_TIMEOUT).await.unwrap();
+            wait_until("the learner is caught up", || first.raft_status().is_caught_up(node)).await;
             voters.insert(node);
         }
-        first.change_voters(voters.clone(), SOON).await.unwrap();
+        first.change_voters(voters.clone(), WAIT_TIMEOUT).await.unwrap();
         let old = first.raft_status().node;
         let follower = *voters.iter().find(|node| **node != old).unwrap();
         let inside = move |node| node == old || node == follower;
-        cut(&simulation, |a, b| inside(a) != inside(b));
+        cut_links(&simulation, |a, b| inside(a) != inside(b));
         let follower = engine(&simulation, follower);
-        until("the follower loses quorum", || !has_quorum(&follower)).await;
+        wait_until("the follower loses quorum", || !has_quorum(&follower)).await;
         // The old leader alternates between silence and sending. Its follower must not mistake that for a quorum.
         for _ in 0..300 {
             sleep(Duration::from_millis(10)).await;
             assert!(!has_quorum(&follower) && !has_quorum(&first));
         }
-        assert!(another_leads(&simulation, old));
+        assert!(has_other_leader(&simulation, old));
     });
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
 fn slow_fsync_causes_no_election() {
-    play(|simulation| async move {
+    run_situation(|simulation| async move {
         let before = leader(&simulation).unwrap().raft_status();
         for machine in simulation.lock().machines.values() {
             machine.disk_micros.store(400_000, Ordering::Relaxed);
@@ -157,7 +159,7 @@ fn slow_fsync_causes_no_election() {
 
 #[test]
 fn leadership_is_transferred_only_to_another_responsive_voter() {
-    play(|simulation| async move {
+    run_situation(|simulation| async move {
         let old = leader(&simulation).unwrap();
         let status = old.raft_status();
         let to = *status.voters.iter().find(|node| **node != status.node).unwrap();
@@ -166,7 +168,7 @@ fn leadership_is_transferred_only_to_another_responsive_voter() {
         assert_eq!(old.transfer_leadership(unknown).await, Err(TransferError::NotAVoter(unknown)));
         assert_eq!(engine(&simulation, to).transfer_leadership(to).await, Err(TransferError::NotLeader));
         old.transfer_leadership(to).await.unwrap();
-        until("the target leads", || engine(&simulation, to).raft_status().role == Role::Leader).await;
+        wait_until("the target leads", || engine(&simulation, to).raft_status().role == Role::Leader).await;
         assert!(write(&simulation, 10).await);
 
         // A transfer to a voter that is down is rejected.
@@ -182,24 +184,24 @@ fn leadership_is_transferred_only_to_another_responsive_voter() {
 
 #[test]
 fn removed_leader_steps_down_and_does_not_disrupt_cluster() {
-    play(|simulation| async move {
+    run_situation(|simulation| async move {
         let old = leader(&simulation).unwrap();
         let node = old.raft_status().node;
-        old.remove_member(node, SOON).await.unwrap();
-        until("a new leader", || another_leads(&simulation, node)).await;
+        old.remove_member(node, WAIT_TIMEOUT).await.unwrap();
+        wait_until("a new leader", || has_other_leader(&simulation, node)).await;
         let after = leader_except(&simulation, node).raft_status();
         assert!(!after.voters.contains(&node) && !after.learners.contains(&node));
 
         // The removed node is still running and is not notified. It must not raise the term or win votes.
-        sleep(SOON).await;
+        sleep(WAIT_TIMEOUT).await;
         let later = leader_except(&simulation, node).raft_status();
         assert_eq!((after.node, after.term), (later.node, later.term));
 
         // Removal is idempotent, and the last voter cannot be removed.
         let leads = leader_except(&simulation, node);
-        leads.remove_member(node, SOON).await.unwrap();
-        leads.change_voters(BTreeSet::from([later.node]), SOON).await.unwrap();
-        let refused = leads.remove_member(later.node, SOON).await;
+        leads.remove_member(node, WAIT_TIMEOUT).await.unwrap();
+        leads.change_voters(BTreeSet::from([later.node]), WAIT_TIMEOUT).await.unwrap();
+        let refused = leads.remove_member(later.node, WAIT_TIMEOUT).await;
         assert!(matches!(refused, Err(MembershipChangeError::Impossible(_))), "{refused:?}");
         assert!(has_quorum(&leads), "a single voter is its own quorum");
     });
@@ -214,18 +216,20 @@ fn leader_except(simulation: &Simulation, node: NodeId) -> SimEngine {
 #[test]
 #[ignore = "cargo xtask test"]
 fn lagging_node_catches_up_from_snapshot() {
-    play(|simulation| async move {
+    run_situation(|simulation| async move {
         let leads = leader(&simulation).unwrap();
         let lagging =
             *leads.raft_status().voters.iter().find(|node| **node != leads.raft_status().node).unwrap();
         simulation.process(lagging).unwrap().power.cut();
-        simulation.bury_the_dead();
+        simulation.reap_processes();
         for _ in 0..60 {
             assert!(write(&simulation, 20).await);
         }
         simulation.start(lagging).await;
-        until("the node has the leader's state", || engine(&simulation, lagging).state() == leads.state())
-            .await;
+        wait_until("the node has the leader's state", || {
+            engine(&simulation, lagging).state() == leads.state()
+        })
+        .await;
         assert!(
             simulation.take_results().counts.contains_key("snapshots sent"),
             "the entries that the node needs were compacted"
@@ -235,7 +239,7 @@ fn lagging_node_catches_up_from_snapshot() {
 
 #[test]
 fn state_survives_power_loss_of_all_nodes() {
-    play(|simulation| async move {
+    run_situation(|simulation| async move {
         for _ in 0..10 {
             assert!(write(&simulation, 20).await);
         }
@@ -243,12 +247,14 @@ fn state_survives_power_loss_of_all_nodes() {
         let machines: Vec<_> =
             simulation.lock().machines.values().map(|machine| machine.disk.clone()).collect();
         machines.iter().for_each(crate::disk::SimDisk::cut_power);
-        simulation.bury_the_dead();
-        for node in crate::nemesis::down(&simulation) {
+        simulation.reap_processes();
+        for node in crate::nemesis::down_nodes(&simulation) {
             simulation.start(node).await;
         }
-        until("a leader", || leader(&simulation).is_some_and(|leader| has_quorum(&leader))).await;
-        until("the previous state", || leader(&simulation).is_some_and(|leader| leader.state() == before))
-            .await;
+        wait_until("a leader", || leader(&simulation).is_some_and(|leader| has_quorum(&leader))).await;
+        wait_until("the previous state", || {
+            leader(&simulation).is_some_and(|leader| leader.state() == before)
+        })
+        .await;
     });
 }

@@ -5,7 +5,7 @@
 //! sectors may have been written. Killing the process leaves the cache intact. A failed sync leaves the data readable
 //! in the cache but marks it clean, as the kernel does.
 
-use crate::dice::Dice;
+use crate::rng::SharedRng;
 use redb::StorageBackend;
 use std::collections::BTreeSet;
 use std::fmt;
@@ -13,8 +13,8 @@ use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-const SECTOR: usize = 512;
-const SECTORS_OF_A_BLOCK: usize = 8;
+const SECTOR_BYTES: usize = 512;
+const SECTORS_PER_BLOCK: usize = 8;
 
 /// A flag that is set while a node's process is running. Every component of that incarnation holds a clone, and stops
 /// having effects once the flag is cleared.
@@ -40,120 +40,120 @@ impl Power {
 
 /// The behavior of a sync.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum Sync {
+pub enum SyncMode {
     /// Makes all written data durable.
     #[default]
-    Honest,
+    Correct,
     /// Always reports success, but every other sync does nothing, a known defect of cheap disks. Unsynced data is lost
     /// as a whole, so the file is stale but not corrupt. The store would reject a corrupt file, which is tested
     /// separately.
-    Lies,
+    SkipsEveryOther,
     /// Reports success, but the data becomes durable only with the next sync, like a write cache without a battery.
-    Late,
+    Delayed,
     /// Syncs correctly, but discards writes that do not change the cached data.
-    OfChanges,
+    SkipsUnchangedWrites,
 }
 
 #[derive(Default)]
-struct Platter {
+struct DiskState {
     cache: Vec<u8>,
     durable: Vec<u8>,
     dirty: BTreeSet<usize>,
-    sync: Sync,
+    sync: SyncMode,
     /// For [`SyncMode::SkipsEveryOther`]: whether the last sync was skipped.
-    lied: bool,
+    skipped_last_sync: bool,
     /// For [`SyncMode::Delayed`]: the contents that the last sync should have made durable.
-    late: Option<Vec<u8>>,
+    delayed_content: Option<Vec<u8>>,
     full: bool,
     fail_next_sync: bool,
     /// The number of further writes and syncs after which the power is cut.
-    fuse: Option<u64>,
-    life: Option<Power>,
+    power_cut_countdown: Option<u64>,
+    power: Option<Power>,
 }
 
 /// A node's disk. It outlives the node's processes.
 #[derive(Clone)]
 pub struct SimDisk {
-    platter: Arc<Mutex<Platter>>,
-    dice: Dice,
+    state: Arc<Mutex<DiskState>>,
+    rng: SharedRng,
 }
 
 impl SimDisk {
     /// Creates an empty disk.
     #[must_use]
-    pub fn new(rng: Dice, sync: Sync) -> Self {
-        let state = Platter { sync, ..Platter::default() };
-        Self { platter: Arc::new(Mutex::new(state)), dice: rng }
+    pub fn new(rng: SharedRng, sync: SyncMode) -> Self {
+        let state = DiskState { sync, ..DiskState::default() };
+        Self { state: Arc::new(Mutex::new(state)), rng }
     }
 
     /// Opens the file for a new incarnation of the node's process.
     #[must_use]
     pub fn open(&self) -> (SimFile, Power) {
         let power = Power::on();
-        self.platter().life = Some(power.clone());
-        (SimFile { disk: self.clone(), life: power.clone() }, power)
+        self.lock_state().power = Some(power.clone());
+        (SimFile { disk: self.clone(), power: power.clone() }, power)
     }
 
     /// Cuts the power immediately.
     pub fn cut_power(&self) {
-        self.platter().cut_power(&self.dice);
+        self.lock_state().cut_power(&self.rng);
     }
 
     /// Cuts the power after the given number of further writes and syncs, which is usually inside a transaction.
     pub fn cut_power_after(&self, operations: u64) {
-        self.platter().fuse = Some(operations);
+        self.lock_state().power_cut_countdown = Some(operations);
     }
 
     /// Kills the process. Its writes remain in the cache.
     pub fn kill(&self) {
-        let mut state = self.platter();
-        state.fuse = None;
-        if let Some(power) = state.life.take() {
+        let mut state = self.lock_state();
+        state.power_cut_countdown = None;
+        if let Some(power) = state.power.take() {
             power.cut();
         }
     }
 
     /// Sets whether writes fail because the disk is full.
     pub fn set_full(&self, full: bool) {
-        self.platter().full = full;
+        self.lock_state().full = full;
     }
 
     /// Makes the next sync fail.
     pub fn fail_next_sync(&self) {
-        self.platter().fail_next_sync = true;
+        self.lock_state().fail_next_sync = true;
     }
 
     /// Clears all injected faults.
     pub fn heal(&self) {
-        let mut state = self.platter();
+        let mut state = self.lock_state();
         state.full = false;
         state.fail_next_sync = false;
-        state.fuse = None;
+        state.power_cut_countdown = None;
     }
 
     /// Returns the contents that a process would read now.
     #[must_use]
     pub fn content(&self) -> Vec<u8> {
-        self.platter().cache.clone()
+        self.lock_state().cache.clone()
     }
 
     /// Replaces the cached and durable contents, as a restore from a backup does.
     pub fn replace(&self, content: Vec<u8>) {
-        let mut state = self.platter();
+        let mut state = self.lock_state();
         state.durable.clone_from(&content);
         state.cache = content;
         state.dirty.clear();
     }
 
-    fn platter(&self) -> MutexGuard<'_, Platter> {
-        self.platter.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock_state(&self) -> MutexGuard<'_, DiskState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Platter {
+impl DiskState {
     /// Counts one write or sync, and cuts the power if that is due.
-    fn operate(&mut self, rng: &Dice) -> io::Result<()> {
-        match self.fuse.as_mut() {
+    fn count_operation(&mut self, rng: &SharedRng) -> io::Result<()> {
+        match self.power_cut_countdown.as_mut() {
             Some(0) => {
                 self.cut_power(rng);
                 Err(io::Error::other("the power is cut"))
@@ -166,13 +166,13 @@ impl Platter {
         }
     }
 
-    fn cut_power(&mut self, rng: &Dice) {
-        self.fuse = None;
-        self.late = None;
-        if let Some(power) = self.life.take() {
+    fn cut_power(&mut self, rng: &SharedRng) {
+        self.power_cut_countdown = None;
+        self.delayed_content = None;
+        if let Some(power) = self.power.take() {
             power.cut();
         }
-        if self.sync == Sync::Lies {
+        if self.sync == SyncMode::SkipsEveryOther {
             self.dirty.clear();
             self.cache.clone_from(&self.durable);
             return;
@@ -182,7 +182,7 @@ impl Platter {
             self.durable.resize(self.cache.len(), 0);
         }
         let in_blocks = rng.percent(50);
-        let unit = if in_blocks { SECTORS_OF_A_BLOCK } else { 1 };
+        let unit = if in_blocks { SECTORS_PER_BLOCK } else { 1 };
         let units: BTreeSet<usize> = self.dirty.iter().map(|sector| sector / unit).collect();
         for number in units {
             // The number of sectors of this unit that reached the disk.
@@ -200,8 +200,8 @@ impl Platter {
     }
 
     fn persist(&mut self, sector: usize) {
-        let from = sector * SECTOR;
-        let end = (from + SECTOR).min(self.cache.len()).min(self.durable.len());
+        let from = sector * SECTOR_BYTES;
+        let end = (from + SECTOR_BYTES).min(self.cache.len()).min(self.durable.len());
         if from < end {
             self.durable[from..end].copy_from_slice(&self.cache[from..end]);
         }
@@ -213,19 +213,19 @@ impl Platter {
             return Err(io::Error::other("the write-back failed"));
         }
         match self.sync {
-            Sync::Lies => {
-                self.lied = !self.lied;
-                if self.lied {
+            SyncMode::SkipsEveryOther => {
+                self.skipped_last_sync = !self.skipped_last_sync;
+                if self.skipped_last_sync {
                     return Ok(());
                 }
             }
-            Sync::Late => {
-                let before = self.late.replace(self.cache.clone());
+            SyncMode::Delayed => {
+                let before = self.delayed_content.replace(self.cache.clone());
                 self.dirty.clear();
                 self.durable = before.unwrap_or_else(|| self.durable.clone());
                 return Ok(());
             }
-            Sync::Honest | Sync::OfChanges => {}
+            SyncMode::Correct | SyncMode::SkipsUnchangedWrites => {}
         }
         self.durable.resize(self.cache.len(), 0);
         for sector in std::mem::take(&mut self.dirty) {
@@ -238,17 +238,21 @@ impl Platter {
 /// The database file, as opened by one incarnation of the process.
 pub struct SimFile {
     disk: SimDisk,
-    life: Power,
+    power: Power,
 }
 
 impl SimFile {
-    fn alive(&self) -> io::Result<MutexGuard<'_, Platter>> {
-        if self.life.is_on() { Ok(self.disk.platter()) } else { Err(io::Error::other("the process exited")) }
+    fn lock_if_running(&self) -> io::Result<MutexGuard<'_, DiskState>> {
+        if self.power.is_on() {
+            Ok(self.disk.lock_state())
+        } else {
+            Err(io::Error::other("the process exited"))
+        }
     }
 
-    fn changing(&self) -> io::Result<MutexGuard<'_, Platter>> {
-        let mut state = self.alive()?;
-        state.operate(&self.disk.dice)?;
+    fn lock_for_write(&self) -> io::Result<MutexGuard<'_, DiskState>> {
+        let mut state = self.lock_if_running()?;
+        state.count_operation(&self.disk.rng)?;
         if state.full { Err(io::ErrorKind::StorageFull.into()) } else { Ok(state) }
     }
 }
@@ -261,11 +265,11 @@ impl fmt::Debug for SimFile {
 
 impl StorageBackend for SimFile {
     fn len(&self) -> io::Result<u64> {
-        Ok(self.alive()?.cache.len() as u64)
+        Ok(self.lock_if_running()?.cache.len() as u64)
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        let state = self.alive()?;
+        let state = self.lock_if_running()?;
         let from = offset as usize;
         let bytes = state.cache.get(from..from + out.len()).ok_or(io::ErrorKind::UnexpectedEof)?;
         out.copy_from_slice(bytes);
@@ -273,28 +277,28 @@ impl StorageBackend for SimFile {
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        let mut state = self.changing()?;
+        let mut state = self.lock_for_write()?;
         state.cache.resize(len as usize, 0);
         Ok(())
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        let mut state = self.alive()?;
-        state.operate(&self.disk.dice)?;
+        let mut state = self.lock_if_running()?;
+        state.count_operation(&self.disk.rng)?;
         state.sync()
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        let mut state = self.changing()?;
+        let mut state = self.lock_for_write()?;
         let from = offset as usize;
         let end = from + data.len();
         let existing = state.cache.get(from..end).ok_or(io::ErrorKind::UnexpectedEof)?;
-        if state.sync == Sync::OfChanges && existing == data {
+        if state.sync == SyncMode::SkipsUnchangedWrites && existing == data {
             return Ok(());
         }
         state.cache[from..end].copy_from_slice(data);
         if !data.is_empty() {
-            state.dirty.extend(from / SECTOR..=(end - 1) / SECTOR);
+            state.dirty.extend(from / SECTOR_BYTES..=(end - 1) / SECTOR_BYTES);
         }
         Ok(())
     }
@@ -304,7 +308,7 @@ impl StorageBackend for SimFile {
 mod tests {
     use super::*;
 
-    fn written(disk: &SimDisk, bytes: &[u8]) -> SimFile {
+    fn file_with_content(disk: &SimDisk, bytes: &[u8]) -> SimFile {
         let (file, _) = disk.open();
         file.set_len(bytes.len() as u64).unwrap();
         file.write(0, bytes).unwrap();
@@ -315,14 +319,18 @@ mod tests {
     fn power_loss_keeps_synced_data_and_tears_unsynced_data_at_sectors() {
         let mut torn = 0;
         for seed in 0..50 {
-            let disk = SimDisk::new(Dice::new(seed), Sync::Honest);
-            let file = written(&disk, &[1; 8192]);
+            let disk = SimDisk::new(SharedRng::new(seed), SyncMode::Correct);
+            let file = file_with_content(&disk, &[1; 8192]);
             file.sync_data().unwrap();
             file.write(0, &[2; 8192]).unwrap();
             disk.cut_power();
             assert!(file.read(0, &mut [0]).is_err(), "the process must not survive a power loss");
             let content = disk.content();
-            assert!(content.chunks(SECTOR).all(|sector| sector == [1; SECTOR] || sector == [2; SECTOR]));
+            assert!(
+                content
+                    .chunks(SECTOR_BYTES)
+                    .all(|sector| sector == [1; SECTOR_BYTES] || sector == [2; SECTOR_BYTES])
+            );
             torn += usize::from(content.contains(&1) && content.contains(&2));
         }
         assert!(torn > 25, "{torn}");
@@ -330,8 +338,8 @@ mod tests {
 
     #[test]
     fn kill_keeps_cache_and_failed_sync_marks_it_clean() {
-        let disk = SimDisk::new(Dice::new(1), Sync::Honest);
-        let file = written(&disk, &[1; 512]);
+        let disk = SimDisk::new(SharedRng::new(1), SyncMode::Correct);
+        let file = file_with_content(&disk, &[1; 512]);
         file.sync_data().unwrap();
         file.write(0, &[2; 512]).unwrap();
         disk.kill();
@@ -348,11 +356,11 @@ mod tests {
 
     #[test]
     fn scheduled_power_cut_interrupts_transaction() {
-        let disk = SimDisk::new(Dice::new(1), Sync::Honest);
-        let file = written(&disk, &[1; 512]);
+        let disk = SimDisk::new(SharedRng::new(1), SyncMode::Correct);
+        let file = file_with_content(&disk, &[1; 512]);
         disk.cut_power_after(1);
         file.write(0, &[2; 512]).unwrap();
         assert!(file.sync_data().is_err());
-        assert!(!file.life.is_on());
+        assert!(!file.power.is_on());
     }
 }

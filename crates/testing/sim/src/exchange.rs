@@ -8,11 +8,11 @@ use model::NodeId;
 use serde_json::Value;
 
 /// The prefixes of messages that only a leader sends.
-const OF_A_LEADER: [&[u8]; 2] =
+const LEADER_MESSAGE_PREFIXES: [&[u8]; 2] =
     [b"{\"version\":1,\"body\":{\"append\"", b"{\"version\":1,\"body\":{\"snapshot\""];
 
 /// Records a message that has just been answered, if a leader sent it. Returns its index in the history.
-pub(crate) fn note<E>(
+pub(crate) fn record<E>(
     simulation: &Simulation,
     (from, to): (NodeId, NodeId),
     (sent, arrived): (Nanos, Nanos),
@@ -20,7 +20,7 @@ pub(crate) fn note<E>(
     response: Result<&[u8], E>,
 ) -> Option<usize> {
     let response = response.ok()?;
-    if !OF_A_LEADER.iter().any(|prefix| message.starts_with(prefix)) {
+    if !LEADER_MESSAGE_PREFIXES.iter().any(|prefix| message.starts_with(prefix)) {
         return None;
     }
     let message: Value = serde_json::from_slice(message).ok()?;
@@ -36,14 +36,14 @@ pub(crate) fn note<E>(
     let response = accepted.then(|| (now(), body.get("evidence_ns").and_then(Value::as_u64)));
     let mut inner = simulation.lock();
     let exchanges = &mut inner.history.exchanges;
-    exchanges.push(Exchange { from, to, term, sent, arrived, back: None, answer: response });
+    exchanges.push(Exchange { from, to, term, sent, arrived, response_arrived: None, accepted: response });
     Some(exchanges.len() - 1)
 }
 
 /// Records that the response has reached the leader.
-pub(crate) fn came_back(simulation: &Simulation, recorded: Option<usize>) {
+pub(crate) fn record_response_arrival(simulation: &Simulation, recorded: Option<usize>) {
     let mut inner = simulation.lock();
     if let Some(exchange) = recorded.and_then(|index| inner.history.exchanges.get_mut(index)) {
-        exchange.back = Some(now());
+        exchange.response_arrived = Some(now());
     }
 }

@@ -1,11 +1,11 @@
 //! Two nodes that use their fence devices as the tiebreaker: the devices with their faults, and the daemon's logic.
 
 use crate::client::proposal;
-use crate::network::pass;
-use crate::place::note_exchange;
-use crate::runtime::Machines;
+use crate::network::transmit;
+use crate::runtime::FaultRuntime;
 use crate::scenario::Mutation;
 use crate::simulation::{Process, Simulation, now, sleep};
+use crate::vote_storage::record_exchange;
 use membership::fence_vote::{FenceDelays, FenceVote, FenceVoteAction, FenceVoteView};
 use model::stored::{ClusterState, Command, VotePlace};
 use model::{Incarnation, Moment, NodeId};
@@ -16,16 +16,16 @@ use std::time::Duration;
 use store::engine::{BoxFuture, RaftStatus, Role, VotePlaceError, VotePlaces, first_vote_record};
 
 /// A node that has sent nothing for this long is considered down.
-const SILENCE: Duration = Duration::from_millis(900);
+const PEER_DOWN_TIMEOUT: Duration = Duration::from_millis(900);
 
 /// The interval between two evaluations of the fence vote.
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// How long a node waits for its new incarnation to be committed before it retries.
-const LIFE: Duration = Duration::from_millis(400);
+const INCARNATION_WRITE_TIMEOUT: Duration = Duration::from_millis(400);
 
 /// Shorter than the daemon's delays, because a simulated device responds within 300 ms.
-const PATIENCE: FenceDelays = FenceDelays {
+const FENCE_DELAYS: FenceDelays = FenceDelays {
     leader: Duration::from_millis(100),
     follower: Duration::from_millis(1_000),
     retry: Duration::from_millis(300),
@@ -36,7 +36,7 @@ const PATIENCE: FenceDelays = FenceDelays {
 pub(crate) struct Fence {
     vote: Mutex<FenceVote>,
     /// The time of the last contact with the peer, in nanoseconds of simulated time.
-    heard: AtomicU64,
+    last_contact_ns: AtomicU64,
     node: NodeId,
     simulation: Simulation,
     outlasts_contact: bool,
@@ -44,10 +44,10 @@ pub(crate) struct Fence {
 
 impl Fence {
     pub(crate) fn new(simulation: &Simulation, node: NodeId) -> Arc<Self> {
-        let vote = Mutex::new(FenceVote::with_delays(PATIENCE));
+        let vote = Mutex::new(FenceVote::with_delays(FENCE_DELAYS));
         let outlasts_contact = simulation.mutation == Some(Mutation::FenceOutlastsContact);
         let (heard, simulation) = (AtomicU64::new(0), simulation.clone());
-        Arc::new(Self { vote, heard, node, simulation, outlasts_contact })
+        Arc::new(Self { vote, last_contact_ns: heard, node, simulation, outlasts_contact })
     }
 
     fn vote(&self) -> MutexGuard<'_, FenceVote> {
@@ -55,13 +55,13 @@ impl Fence {
     }
 
     /// Records a response from the peer.
-    pub(crate) fn note_answer(&self) {
-        self.heard.store(now(), Ordering::Relaxed);
+    pub(crate) fn record_response(&self) {
+        self.last_contact_ns.store(now(), Ordering::Relaxed);
     }
 
     /// Records a request from the peer, which ends the fence vote.
-    pub(crate) fn note_contact(&self) {
-        self.note_answer();
+    pub(crate) fn record_request(&self) {
+        self.record_response();
         if !self.outlasts_contact {
             self.vote().end();
         }
@@ -82,7 +82,7 @@ impl VotePlaces for Fence {
     ) -> BoxFuture<Result<bool, VotePlaceError>> {
         let replaced = self.vote().replace_record(record.clone());
         if replaced {
-            note_exchange(&self.simulation, self.node, place, (now(), now()), &record);
+            record_exchange(&self.simulation, self.node, place, (now(), now()), &record);
         }
         let replaced = if replaced { Ok(true) } else { Err(VotePlaceError::NotPoweredOff) };
         Box::pin(std::future::ready(replaced))
@@ -90,28 +90,32 @@ impl VotePlaces for Fence {
 }
 
 /// Drives the fence vote as the daemon does, until this incarnation ends.
-pub(crate) async fn keep(simulation: Simulation, node: NodeId, process: Process) {
+pub(crate) async fn drive_fence_vote(simulation: Simulation, node: NodeId, process: Process) {
     let other = NodeId(3 - node.0);
-    let incarnation = Incarnation(u64::from(process.life).to_be_bytes());
+    let incarnation = Incarnation(u64::from(process.incarnation).to_be_bytes());
     while process.power.is_on() {
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
         let (state, status) = (process.engine.state(), process.engine.raft_status());
         let own = state.nodes.get(&node);
         let is_known = own.is_some_and(|own| own.incarnation == Some(incarnation));
         if own.is_some() && !is_known {
-            let _ =
-                Machines::timeout(LIFE, tell_life(&simulation, &process, (node, incarnation), &state)).await;
+            let _ = FaultRuntime::timeout(
+                INCARNATION_WRITE_TIMEOUT,
+                record_incarnation(&simulation, &process, (node, incarnation), &state),
+            )
+            .await;
         }
         let Some((voter, place)) = state.vote_place() else { continue };
         let view = FenceVoteView {
-            is_incarnation_known: is_known || simulation.mutation == Some(Mutation::FenceOfUnknownLife),
-            ..seen(&process, &status, voter, other)
+            is_incarnation_known: is_known
+                || simulation.mutation == Some(Mutation::FenceByUnknownIncarnation),
+            ..fence_vote_view(&process, &status, voter, other)
         };
         let step = process.fence.vote().step(&view);
         match step {
             FenceVoteAction::Wait => {}
             FenceVoteAction::PowerOff(attempt) => {
-                let is_off = switch_off(&simulation, other).await;
+                let is_off = power_off(&simulation, other).await;
                 let record = is_off.then(|| first_vote_record(place));
                 process.fence.vote().finish_attempt(Moment(Duration::from_nanos(now())), attempt, record);
             }
@@ -121,12 +125,12 @@ pub(crate) async fn keep(simulation: Simulation, node: NodeId, process: Process)
     }
 }
 
-fn seen(process: &Process, status: &RaftStatus, voter: NodeId, other: NodeId) -> FenceVoteView {
-    let silence = now().saturating_sub(process.fence.heard.load(Ordering::Relaxed));
+fn fence_vote_view(process: &Process, status: &RaftStatus, voter: NodeId, other: NodeId) -> FenceVoteView {
+    let silence = now().saturating_sub(process.fence.last_contact_ns.load(Ordering::Relaxed));
     let is_first = status.leader == Some(other) || status.node < other;
     FenceVoteView {
         now: Moment(Duration::from_nanos(now())),
-        peer_is_up: Duration::from_nanos(silence) < SILENCE && !process.fence.outlasts_contact,
+        peer_is_up: Duration::from_nanos(silence) < PEER_DOWN_TIMEOUT && !process.fence.outlasts_contact,
         votes_alone: status.voters.len() == 1 && !status.changing,
         is_voter: status.voters.contains(&voter),
         turn: if status.role == Role::Leader { 0 } else { 2 - u32::from(is_first) },
@@ -135,7 +139,7 @@ fn seen(process: &Process, status: &RaftStatus, voter: NodeId, other: NodeId) ->
 }
 
 /// Asks the leader to record a node's incarnation in the database.
-async fn tell_life(
+async fn record_incarnation(
     simulation: &Simulation,
     process: &Process,
     (node, incarnation): (NodeId, Incarnation),
@@ -154,29 +158,29 @@ async fn tell_life(
         incarnation,
     };
     if leader != node {
-        pass(simulation, node, leader).await;
+        transmit(simulation, node, leader).await;
     }
     let Some(leader_process) = simulation.process(leader) else { return };
     if leader != node {
-        leader_process.fence.note_contact();
+        leader_process.fence.record_request();
     }
-    let number = NUMBERS + node.0 * 1_000 + u64::from(process.life);
+    let number = NUMBERS + node.0 * 1_000 + u64::from(process.incarnation);
     // The caller retries until the state contains the incarnation.
-    let _ = leader_process.engine.propose(proposal(number, command), LIFE).await;
+    let _ = leader_process.engine.propose(proposal(number, command), INCARNATION_WRITE_TIMEOUT).await;
 }
 
 /// Powers a node off, and returns whether the device confirmed it. The command or the response may be lost.
-async fn switch_off(simulation: &Simulation, node: NodeId) -> bool {
-    sleep(simulation.dice.millis(5, 250)).await;
-    let is_answer_lost = simulation.dice.percent(25);
-    if !is_answer_lost || simulation.dice.percent(50) {
-        simulation.note(format_args!("{node} is powered off"));
-        simulation.count("nodes fenced");
-        simulation.bury(node);
+async fn power_off(simulation: &Simulation, node: NodeId) -> bool {
+    sleep(simulation.rng.millis(5, 250)).await;
+    let is_answer_lost = simulation.rng.percent(25);
+    if !is_answer_lost || simulation.rng.percent(50) {
+        simulation.log_event(format_args!("{node} is powered off"));
+        simulation.count_event("nodes fenced");
+        simulation.remove_process(node);
     }
-    sleep(simulation.dice.millis(1, 50)).await;
+    sleep(simulation.rng.millis(1, 50)).await;
     match is_answer_lost {
-        true => simulation.mutation == Some(Mutation::UnknownFenceCounts),
+        true => simulation.mutation == Some(Mutation::UnconfirmedFenceCounts),
         false => simulation.process(node).is_none(),
     }
 }

@@ -10,16 +10,16 @@ pub type Nanos = u64;
 #[derive(Debug, Clone)]
 pub struct Operation {
     /// The kind of operation: `token`, `credential` or `configure`.
-    pub what: &'static str,
+    pub kind: &'static str,
     /// The time of the first attempt.
     pub invoked: Nanos,
     /// The time and content of the response. `None` if the client never received one.
-    pub answered: Option<(Nanos, Answer)>,
+    pub response: Option<(Nanos, Response)>,
 }
 
 /// The response to a client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Answer {
+pub enum Response {
     /// The change was committed at this revision.
     Done(Revision),
     /// The state machine rejected the change.
@@ -32,7 +32,7 @@ pub struct LoggedChange {
     /// The node that logged it.
     pub node: NodeId,
     /// The incarnation of that node.
-    pub life: u32,
+    pub incarnation: u32,
     /// The revision that the change created.
     pub revision: Revision,
     /// The number of the operation that caused the change.
@@ -41,29 +41,29 @@ pub struct LoggedChange {
 
 /// A database state that a node published.
 #[derive(Debug, Clone, Copy)]
-pub struct Seen {
+pub struct ObservedState {
     /// The node that published the state.
     pub node: NodeId,
     /// The incarnation of that node.
-    pub life: u32,
+    pub incarnation: u32,
     /// The revision of the state.
     pub revision: Revision,
     /// The last operation that the state records as decided. It identifies the state uniquely.
-    pub last: u64,
+    pub last_operation: u64,
     /// The hash of the serialized state.
     pub hash: [u8; 32],
 }
 
 /// The final state, after all faults have been repaired.
 #[derive(Debug, Clone)]
-pub struct End {
+pub struct FinalState {
     /// Whether the cluster accepted a new write and all members caught up.
     pub converged: Result<(), String>,
     /// The final state of each member.
-    pub members: BTreeMap<NodeId, Held>,
+    pub members: BTreeMap<NodeId, MemberState>,
 }
 
-impl Default for End {
+impl Default for FinalState {
     fn default() -> Self {
         Self { converged: Err("the run has not ended".to_owned()), members: BTreeMap::new() }
     }
@@ -71,13 +71,13 @@ impl Default for End {
 
 /// The final state of one member.
 #[derive(Debug, Clone)]
-pub struct Held {
+pub struct MemberState {
     /// The revision of the state.
     pub revision: Revision,
     /// The hash of the serialized state.
     pub hash: [u8; 32],
     /// The operations whose effects (tokens and credentials) the state contains.
-    pub traces: Vec<u64>,
+    pub applied_operations: Vec<u64>,
 }
 
 /// A leader's message and its response, as observed on the network.
@@ -94,10 +94,10 @@ pub struct Exchange {
     /// The time at which the message arrived.
     pub arrived: Nanos,
     /// The time at which the response reached the leader. `None` if it was lost or the leader no longer waited for it.
-    pub back: Option<Nanos>,
+    pub response_arrived: Option<Nanos>,
     /// `Some` if the response counts toward a quorum. Holds the time of the response and the voter's evidence: the time
     /// since it last responded to an older leader.
-    pub answer: Option<(Nanos, Option<Nanos>)>,
+    pub accepted: Option<(Nanos, Option<Nanos>)>,
 }
 
 /// A granted lease, in true time.
@@ -108,7 +108,7 @@ pub struct Renewal {
     /// The leader that granted it.
     pub leader: NodeId,
     /// The time of the request.
-    pub asked: Nanos,
+    pub requested: Nanos,
     /// The time of the grant.
     pub granted: Nanos,
     /// The expiry time.
@@ -125,18 +125,18 @@ pub struct Wait {
     /// The leader.
     pub leader: NodeId,
     /// The earliest time at which a takeover may start.
-    pub over: Nanos,
+    pub ends: Nanos,
 }
 
 /// The commit of a leader's first entry.
 #[derive(Debug, Clone)]
-pub struct Began {
+pub struct FirstCommit {
     /// The leader's term.
     pub term: u64,
     /// The leader.
     pub node: NodeId,
     /// The voters whose evidence about older leaders had arrived by then.
-    pub told: BTreeSet<NodeId>,
+    pub evidence_from: BTreeSet<NodeId>,
     /// The voters at that time.
     pub electorates: Vec<BTreeSet<NodeId>>,
 }
@@ -147,9 +147,9 @@ pub struct History {
     /// Client operations, by number.
     pub operations: BTreeMap<u64, Operation>,
     /// Logged changes, in chronological order.
-    pub told: Vec<LoggedChange>,
+    pub logged_changes: Vec<LoggedChange>,
     /// Published states, in chronological order.
-    pub seen: Vec<Seen>,
+    pub observed_states: Vec<ObservedState>,
     /// Each term and node for which the node reported the leader role.
     pub leaders: Vec<(u64, NodeId)>,
     /// Leader messages, in the order of their responses.
@@ -159,9 +159,9 @@ pub struct History {
     /// Computed waits, in chronological order.
     pub waits: Vec<Wait>,
     /// The first commit of each leader, in chronological order.
-    pub began: Vec<Began>,
+    pub first_commits: Vec<FirstCommit>,
     /// Errors that are violations by themselves, such as a rejected database file or a failed internal check.
     pub alarms: Vec<String>,
     /// The final state.
-    pub end: End,
+    pub end: FinalState,
 }

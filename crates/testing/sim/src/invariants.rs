@@ -62,39 +62,50 @@ pub fn violations(history: &History) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::history::{Answer, Began, Exchange, Held, LoggedChange, Operation, Renewal, Seen, Wait};
+    use crate::history::{
+        Exchange, FirstCommit, LoggedChange, MemberState, ObservedState, Operation, Renewal, Response, Wait,
+    };
     use model::{NodeId, Revision};
     use std::collections::BTreeSet;
 
     /// Returns a history of two nodes and three writes that satisfies all invariants.
-    fn good() -> History {
+    fn valid_history() -> History {
         let mut history = History::default();
         for number in 1..=3 {
-            let answered = Some((number * 10 + 5, Answer::Done(Revision(number))));
-            history.operations.insert(number, Operation { what: "token", invoked: number * 10, answered });
+            let answered = Some((number * 10 + 5, Response::Done(Revision(number))));
+            history
+                .operations
+                .insert(number, Operation { kind: "token", invoked: number * 10, response: answered });
             for node in [NodeId(1), NodeId(2)] {
-                history.told.push(LoggedChange {
+                history.logged_changes.push(LoggedChange {
                     node,
-                    life: 1,
+                    incarnation: 1,
                     revision: Revision(number),
                     operation: number,
                 });
                 let hash = [number as u8; 32];
-                history.seen.push(Seen { node, life: 1, revision: Revision(number), last: number, hash });
+                history.observed_states.push(ObservedState {
+                    node,
+                    incarnation: 1,
+                    revision: Revision(number),
+                    last_operation: number,
+                    hash,
+                });
             }
         }
         history.leaders = vec![(1, NodeId(1)), (1, NodeId(1)), (2, NodeId(2))];
-        leases(&mut history);
+        add_leases(&mut history);
         history.end.converged = Ok(());
         for node in [NodeId(1), NodeId(2)] {
-            let held = Held { revision: Revision(3), hash: [3; 32], traces: vec![1, 2, 3] };
+            let held =
+                MemberState { revision: Revision(3), hash: [3; 32], applied_operations: vec![1, 2, 3] };
             history.end.members.insert(node, held);
         }
         history
     }
 
     /// Node 1 grants a lease in term 1 and gets its last response at time 52. Node 2 then succeeds it.
-    fn leases(history: &mut History) {
+    fn add_leases(history: &mut History) {
         let electorates = vec![BTreeSet::from([NodeId(1), NodeId(2), NodeId(3)])];
         let (one, two, three) = (NodeId(1), NodeId(2), NodeId(3));
         let exchange = Exchange {
@@ -103,35 +114,40 @@ mod tests {
             term: 1,
             sent: 50,
             arrived: 51,
-            back: Some(53),
-            answer: Some((52, Some(52))),
+            response_arrived: Some(53),
+            accepted: Some((52, Some(52))),
         };
         let successor = Exchange {
             from: two,
             term: 2,
             sent: 80,
             arrived: 81,
-            back: None,
+            response_arrived: None,
             // The voter last received a message from the older leader at time 51.
-            answer: Some((82, Some(31))),
+            accepted: Some((82, Some(31))),
             ..exchange
         };
         history.exchanges = vec![exchange, successor];
         let renewal = Renewal {
             term: 1,
             leader: one,
-            asked: 50,
+            requested: 50,
             granted: 53,
             until: 150,
             electorates: electorates.clone(),
         };
         history.renewals = vec![renewal];
-        history.waits = vec![Wait { term: 2, leader: two, over: 151 }];
-        history.began = vec![Began { term: 2, node: two, told: BTreeSet::from([two, three]), electorates }];
+        history.waits = vec![Wait { term: 2, leader: two, ends: 151 }];
+        history.first_commits = vec![FirstCommit {
+            term: 2,
+            node: two,
+            evidence_from: BTreeSet::from([two, three]),
+            electorates,
+        }];
     }
 
-    fn check(corrupt: impl FnOnce(&mut History), oracle: &str) {
-        let mut history = good();
+    fn assert_detected(corrupt: impl FnOnce(&mut History), oracle: &str) {
+        let mut history = valid_history();
         corrupt(&mut history);
         let found = violations(&history);
         assert!(found.iter().any(|violation| violation.starts_with(oracle)), "{oracle}: {found:?}");
@@ -139,31 +155,46 @@ mod tests {
 
     #[test]
     fn valid_history_has_no_violations() {
-        assert_eq!(violations(&good()), Vec::<String>::new());
+        assert_eq!(violations(&valid_history()), Vec::<String>::new());
     }
 
     #[test]
     fn each_oracle_detects_its_violation() {
-        check(|h| h.end.members.values_mut().for_each(|m| m.traces = vec![1, 3]), "no lost write");
-        check(|h| h.end.members.values_mut().for_each(|m| m.revision = Revision(2)), "no lost write");
-        check(|h| h.told.retain(|change| change.operation != 2), "no lost write");
-        check(|h| h.told[0].operation = 3, "at most once");
-        check(|h| h.end.members.values_mut().for_each(|m| m.traces.push(2)), "at most once");
-        check(|h| h.told[5].operation = 9, "replicas agree");
-        check(|h| h.seen[5].hash = [9; 32], "replicas agree");
-        check(|h| h.leaders.push((2, NodeId(1))), "one leader");
-        let answer = |at, revision| Some((at, Answer::Done(Revision(revision))));
-        check(|h| h.operations.get_mut(&3).unwrap().answered = answer(99, 1), "real-time order");
-        check(|h| h.operations.get_mut(&1).unwrap().answered = answer(15, 4), "real-time order");
-        check(|h| h.seen.push(Seen { revision: Revision(1), ..h.seen[4] }), "revision grows");
-        check(|h| h.end.converged = Err("no leader".to_owned()), "convergence");
-        check(|h| h.end.members.get_mut(&NodeId(2)).unwrap().hash = [9; 32], "convergence");
-        check(|h| h.began[0].told = BTreeSet::from([NodeId(2)]), "evidence at first commit");
-        check(|h| h.exchanges[0].sent = 49, "lease quorum");
-        check(|h| h.exchanges[0].back = Some(54), "lease quorum");
-        check(|h| h.exchanges[1].answer = Some((82, Some(32))), "truthful evidence");
-        check(|h| h.exchanges[0].arrived = 83, "truthful evidence");
-        check(|h| h.renewals[0].until = 152, "waits outlast");
-        check(|h| h.alarms.push("refused".to_owned()), "no alarm");
+        assert_detected(
+            |h| h.end.members.values_mut().for_each(|m| m.applied_operations = vec![1, 3]),
+            "no lost write",
+        );
+        assert_detected(
+            |h| h.end.members.values_mut().for_each(|m| m.revision = Revision(2)),
+            "no lost write",
+        );
+        assert_detected(|h| h.logged_changes.retain(|change| change.operation != 2), "no lost write");
+        assert_detected(|h| h.logged_changes[0].operation = 3, "at most once");
+        assert_detected(
+            |h| h.end.members.values_mut().for_each(|m| m.applied_operations.push(2)),
+            "at most once",
+        );
+        assert_detected(|h| h.logged_changes[5].operation = 9, "replicas agree");
+        assert_detected(|h| h.observed_states[5].hash = [9; 32], "replicas agree");
+        assert_detected(|h| h.leaders.push((2, NodeId(1))), "one leader");
+        let answer = |at, revision| Some((at, Response::Done(Revision(revision))));
+        assert_detected(|h| h.operations.get_mut(&3).unwrap().response = answer(99, 1), "real-time order");
+        assert_detected(|h| h.operations.get_mut(&1).unwrap().response = answer(15, 4), "real-time order");
+        assert_detected(
+            |h| h.observed_states.push(ObservedState { revision: Revision(1), ..h.observed_states[4] }),
+            "revision grows",
+        );
+        assert_detected(|h| h.end.converged = Err("no leader".to_owned()), "convergence");
+        assert_detected(|h| h.end.members.get_mut(&NodeId(2)).unwrap().hash = [9; 32], "convergence");
+        assert_detected(
+            |h| h.first_commits[0].evidence_from = BTreeSet::from([NodeId(2)]),
+            "evidence at first commit",
+        );
+        assert_detected(|h| h.exchanges[0].sent = 49, "lease quorum");
+        assert_detected(|h| h.exchanges[0].response_arrived = Some(54), "lease quorum");
+        assert_detected(|h| h.exchanges[1].accepted = Some((82, Some(32))), "truthful evidence");
+        assert_detected(|h| h.exchanges[0].arrived = 83, "truthful evidence");
+        assert_detected(|h| h.renewals[0].until = 152, "waits outlast");
+        assert_detected(|h| h.alarms.push("refused".to_owned()), "no alarm");
     }
 }

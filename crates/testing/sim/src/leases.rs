@@ -7,7 +7,7 @@
 //! lease. Grants and waits are recorded in the history, in true time.
 
 use crate::disk::Power;
-use crate::history::{Began, Nanos, Renewal, Wait};
+use crate::history::{FirstCommit, Nanos, Renewal, Wait};
 use crate::scenario::Mutation;
 use crate::simulation::{SimEngine, Simulation, now, sleep};
 use futures::future::{Either, select};
@@ -28,50 +28,51 @@ const LEASE: Duration = Duration::from_millis(700);
 const HOLDER: NodeId = NodeId(1_000);
 
 /// The lease state of one incarnation of a node.
-pub(crate) struct Keeper {
+pub(crate) struct LeaseDriver {
     simulation: Simulation,
     node: NodeId,
     power: Power,
     voter: Mutex<Voter>,
-    leads: Mutex<Leads>,
+    leader_state: Mutex<LeaderState>,
 }
 
 #[derive(Default)]
-struct Leads {
+struct LeaderState {
     /// The term that this node leads, and its authority for that term.
     authority: Option<(u64, Authority<()>)>,
     electorates: Vec<BTreeSet<NodeId>>,
     /// For each term, the voters that have sent evidence about older leaders.
-    told: BTreeMap<u64, BTreeSet<NodeId>>,
+    evidence_from: BTreeMap<u64, BTreeSet<NodeId>>,
     /// The arrival time of each request, by request number.
-    asked: BTreeMap<u64, Nanos>,
+    request_times: BTreeMap<u64, Nanos>,
     number: u64,
     /// The engine's quorum mark, and the mark clock's reading when that value was first observed.
     mark: (u64, u64),
     /// The earliest end of the takeover wait that was recorded in this term.
-    over: Option<Nanos>,
+    earliest_wait_end: Option<Nanos>,
 }
 
-impl Keeper {
+impl LeaseDriver {
     /// Must be called before the engine starts. Nothing is carried over from earlier incarnations.
     pub(crate) fn new(simulation: &Simulation, node: NodeId, power: Power) -> Arc<Self> {
-        let voter = Mutex::new(Voter::new(moment(node)));
-        Arc::new(Self { simulation: simulation.clone(), node, power, voter, leads: Mutex::default() })
+        let voter = Mutex::new(Voter::new(node_clock(node)));
+        Arc::new(Self { simulation: simulation.clone(), node, power, voter, leader_state: Mutex::default() })
     }
 
     fn voter(&self) -> MutexGuard<'_, Voter> {
         self.voter.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn leads(&self) -> MutexGuard<'_, Leads> {
-        self.leads.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock_leader_state(&self) -> MutexGuard<'_, LeaderState> {
+        self.leader_state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Grants leases until this incarnation ends.
-    pub(crate) async fn keep(self: Arc<Self>, engine: SimEngine) {
+    pub(crate) async fn run(self: Arc<Self>, engine: SimEngine) {
         let mut quorum_changes = engine.watch_quorum();
         while self.power.is_on() {
-            let pause = if self.look(&engine) { self.simulation.dice_aside.millis(2, 12) } else { LEASE };
+            let pause =
+                if self.poll_leader(&engine) { self.simulation.observer_rng.millis(2, 12) } else { LEASE };
             match select(pin!(quorum_changes.next()), pin!(sleep(pause))).await {
                 Either::Left((None, _)) => return,
                 Either::Left((Some(()), _)) | Either::Right(_) => {}
@@ -80,8 +81,8 @@ impl Keeper {
     }
 
     /// Submits a request, issues grants and records the wait. Returns whether this node is the leader.
-    fn look(&self, engine: &SimEngine) -> bool {
-        let mut guard = self.leads();
+    fn poll_leader(&self, engine: &SimEngine) -> bool {
+        let mut guard = self.lock_leader_state();
         let state = &mut *guard;
         let Some(LeadingTerm { term, electorates }) = engine.leading_term() else {
             state.authority = None;
@@ -89,45 +90,46 @@ impl Keeper {
         };
         if state.authority.as_ref().is_none_or(|(known, _)| *known != term) {
             if term > 1 {
-                self.simulation.count("leaders replaced");
+                self.simulation.count_event("leaders replaced");
             }
-            self.begin(state, term, electorates.clone());
+            self.begin_term(state, term, electorates.clone());
         }
         state.electorates = electorates;
         let Some((_, authority)) = &mut state.authority else { return false };
         if engine.applied_state_and_term().1 == Some(term) && !authority.knows_ownerships() {
-            authority.apply_ownerships(revoked(term));
-            let evidence_from = state.told.get(&term).cloned().unwrap_or_default();
+            authority.apply_ownerships(revoked_ownerships(term));
+            let evidence_from = state.evidence_from.get(&term).cloned().unwrap_or_default();
             let began =
-                Began { term, node: self.node, told: evidence_from, electorates: state.electorates.clone() };
-            self.simulation.count("first commits of a term");
+                FirstCommit { term, node: self.node, evidence_from, electorates: state.electorates.clone() };
+            self.simulation.count_event("first commits of a term");
             // Vote storage provides no evidence. In that case the wait starts at the election.
-            if !crate::place::is_there(&self.simulation) {
-                self.simulation.lock().history.began.push(began);
+            if !crate::vote_storage::is_configured(&self.simulation) {
+                self.simulation.lock().history.first_commits.push(began);
             }
         }
         state.number += 1;
         let request = LeaseRequest { node: HOLDER, incarnation: Incarnation([1; 8]), number: state.number };
-        authority.enqueue_request(moment(self.node), RoundMark(engine.mark_now()), request);
-        state.asked.insert(state.number, now());
-        self.grant(state, engine, term);
-        self.note_wait(state);
+        authority.enqueue_request(node_clock(self.node), RoundMark(engine.mark_now()), request);
+        state.request_times.insert(state.number, now());
+        self.issue_grants(state, engine, term);
+        self.record_wait(state);
         true
     }
 
-    fn begin(&self, state: &mut Leads, term: u64, electorates: Vec<BTreeSet<NodeId>>) {
-        let authority = Authority::new(moment(self.node), self.node, term, electorates, &mut self.voter());
-        let mut evidence_from = std::mem::take(&mut state.told);
+    fn begin_term(&self, state: &mut LeaderState, term: u64, electorates: Vec<BTreeSet<NodeId>>) {
+        let authority =
+            Authority::new(node_clock(self.node), self.node, term, electorates, &mut self.voter());
+        let mut evidence_from = std::mem::take(&mut state.evidence_from);
         // The leader's own voter provides evidence too.
-        if self.voter().report_evidence(moment(self.node), term).is_some() {
+        if self.voter().report_evidence(node_clock(self.node), term).is_some() {
             evidence_from.entry(term).or_default().insert(self.node);
         }
         evidence_from.retain(|known, _| *known >= term);
-        *state = Leads { authority: Some((term, authority)), told: evidence_from, ..Leads::default() };
+        *state = LeaderState { authority: Some((term, authority)), evidence_from, ..LeaderState::default() };
     }
 
     /// Grants the requests that a majority has confirmed, and records the grants.
-    fn grant(&self, state: &mut Leads, engine: &SimEngine, term: u64) {
+    fn issue_grants(&self, state: &mut LeaderState, engine: &SimEngine, term: u64) {
         let Some(sent) = engine.quorum_mark(term) else { return };
         if state.mark.0 != sent {
             state.mark = (sent, engine.mark_now());
@@ -135,23 +137,22 @@ impl Keeper {
         let at_arrival = self.simulation.mutation == Some(Mutation::MarkAtArrival);
         let mark = RoundMark(if at_arrival { state.mark.1 } else { sent });
         let Some((_, authority)) = &mut state.authority else { return };
-        for grant in authority.issue_grants(moment(self.node), mark, &mut self.voter()) {
-            let Some(requested) = state.asked.remove(&grant.request.number) else { continue };
-            state.asked.retain(|number, _| *number > grant.request.number);
+        for grant in authority.issue_grants(node_clock(self.node), mark, &mut self.voter()) {
+            let Some(requested) = state.request_times.remove(&grant.request.number) else { continue };
+            state.request_times.retain(|number, _| *number > grant.request.number);
             let until = requested + LEASE.as_nanos() as Nanos;
             let electorates = state.electorates.clone();
-            let renewal =
-                Renewal { term, leader: self.node, asked: requested, granted: now(), until, electorates };
-            self.simulation.count("leases renewed");
+            let renewal = Renewal { term, leader: self.node, requested, granted: now(), until, electorates };
+            self.simulation.count_event("leases renewed");
             self.simulation.lock().history.renewals.push(renewal);
         }
     }
 
     /// Records when a group leased by an older leader could be taken over, if that is earlier than the time recorded
     /// before in this term.
-    fn note_wait(&self, state: &mut Leads) {
+    fn record_wait(&self, state: &mut LeaderState) {
         let Some((term, authority)) = &state.authority else { return };
-        let clock = moment(self.node);
+        let clock = node_clock(self.node);
         let ends = match authority.earliest_takeover(
             clock,
             &(),
@@ -163,38 +164,38 @@ impl Keeper {
             Takeover::Now => now(),
             Takeover::At(at) => now() + at.since(clock).as_nanos() as Nanos,
         };
-        if state.over.is_none_or(|known| ends < known) {
-            state.over = Some(ends);
-            self.simulation.lock().history.waits.push(Wait { term: *term, leader: self.node, over: ends });
+        if state.earliest_wait_end.is_none_or(|known| ends < known) {
+            state.earliest_wait_end = Some(ends);
+            self.simulation.lock().history.waits.push(Wait { term: *term, leader: self.node, ends });
         }
     }
 }
 
-impl LeaseHooks for Keeper {
+impl LeaseHooks for LeaseDriver {
     fn admit_leader_message(&self, term: u64) -> bool {
-        self.simulation.mutation == Some(Mutation::AnswersUnnoted)
-            || self.voter().record_leader_message(moment(self.node), term).is_ok()
+        self.simulation.mutation == Some(Mutation::ResponsesNotRecorded)
+            || self.voter().record_leader_message(node_clock(self.node), term).is_ok()
     }
 
     fn older_leader_response_age(&self, term: u64) -> Option<Duration> {
-        self.voter().report_evidence(moment(self.node), term)
+        self.voter().report_evidence(node_clock(self.node), term)
     }
 
     fn record_voter_evidence(&self, term: u64, voter: NodeId, age: Duration) {
-        let mut guard = self.leads();
+        let mut guard = self.lock_leader_state();
         let state = &mut *guard;
-        state.told.entry(term).or_default().insert(voter);
+        state.evidence_from.entry(term).or_default().insert(voter);
         if let Some((known, authority)) = &mut state.authority
             && *known == term
         {
-            authority.record_evidence(moment(self.node), voter, age);
-            self.note_wait(state);
+            authority.record_evidence(node_clock(self.node), voter, age);
+            self.record_wait(state);
         }
     }
 }
 
 /// Returns the ownerships that every leader finds in its database: one group, revoked from the holder.
-fn revoked(term: u64) -> AppliedOwnerships<'static, ()> {
+fn revoked_ownerships(term: u64) -> AppliedOwnerships<'static, ()> {
     static GROUPS: std::sync::LazyLock<BTreeMap<(), Ownership>> = std::sync::LazyLock::new(|| {
         let ownership = Ownership { owner: HOLDER, generation: Generation(1), stage: Stage::Revoked };
         BTreeMap::from([((), ownership)])
@@ -203,6 +204,6 @@ fn revoked(term: u64) -> AppliedOwnerships<'static, ()> {
 }
 
 /// Returns the reading of a node's clock, which differs from every other node's clock by more than an hour.
-fn moment(node: NodeId) -> Moment {
+fn node_clock(node: NodeId) -> Moment {
     Moment(Duration::from_nanos(now()) + Duration::from_secs(5_000) * node.0 as u32)
 }

@@ -21,7 +21,6 @@
 //! Read [`scenario`] next for the injected faults, then one of the files in [`invariants`].
 
 pub mod client;
-pub mod dice;
 pub mod disk;
 mod exchange;
 mod fence;
@@ -31,11 +30,12 @@ mod leases;
 pub mod nemesis;
 pub mod network;
 pub mod node;
-mod place;
+pub mod rng;
 mod run;
 pub mod runtime;
 pub mod scenario;
 mod simulation;
+mod vote_storage;
 mod witness;
 
 #[cfg(test)]

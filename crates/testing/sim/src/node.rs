@@ -1,13 +1,13 @@
 //! Starts and stops the process of a simulated node, and records the states that it publishes.
 
-use crate::disk::{Power, SimDisk, SimFile, Sync};
+use crate::disk::{Power, SimDisk, SimFile, SyncMode};
 use crate::fence::{self, Fence};
-use crate::history::{LoggedChange, Seen};
-use crate::leases::Keeper;
-use crate::network::Wire;
-use crate::place::Path;
+use crate::history::{LoggedChange, ObservedState};
+use crate::leases::LeaseDriver;
+use crate::network::SimTransport;
 use crate::scenario::Mutation;
-use crate::simulation::{Machine, Note, Process, SimEngine, Simulation, sleep, spawn};
+use crate::simulation::{Machine, Process, SimEngine, SimPositionNote, Simulation, sleep, spawn};
+use crate::vote_storage::VoteStorageClient;
 use events::Draft;
 use model::stored::ClusterState;
 use model::{NodeId, RequestId, Revision, Timestamp};
@@ -26,12 +26,12 @@ impl Simulation {
     /// Adds a machine with an empty database and a new node ID.
     pub(crate) fn add_machine(&self) -> NodeId {
         let sync = match self.mutation {
-            Some(Mutation::SyncLies) => Sync::Lies,
-            Some(Mutation::AcknowledgeBeforeFlush) => Sync::Late,
-            Some(Mutation::WriteBackSkipped) => Sync::OfChanges,
-            _ => Sync::Honest,
+            Some(Mutation::SyncSkipped) => SyncMode::SkipsEveryOther,
+            Some(Mutation::AcknowledgeBeforeFlush) => SyncMode::Delayed,
+            Some(Mutation::WriteBackSkipped) => SyncMode::SkipsUnchangedWrites,
+            _ => SyncMode::Correct,
         };
-        let disk = SimDisk::new(self.dice.clone(), sync);
+        let disk = SimDisk::new(self.rng.clone(), sync);
         let mut inner = self.lock();
         let node = NodeId(inner.next_node);
         inner.next_node += 1;
@@ -39,9 +39,16 @@ impl Simulation {
         create_backend(file, node, "new").expect("a database can be created on an empty disk");
         power.cut();
         let disk_micros = Arc::new(AtomicU64::new(DISK_MICROS));
-        let note = Note::default();
-        let machine =
-            Machine { disk, disk_micros, lives: 0, is_witness: false, process: None, note, old_vote: None };
+        let note = SimPositionNote::default();
+        let machine = Machine {
+            disk,
+            disk_micros,
+            incarnations: 0,
+            is_witness: false,
+            process: None,
+            note,
+            old_vote: None,
+        };
         inner.machines.insert(node, machine);
         node
     }
@@ -56,22 +63,22 @@ impl Simulation {
             }
             if self.mutation.is_some() {
                 // The oracles must detect a mutation without the help of the position note.
-                machine.note.forget();
+                machine.note.clear();
             }
-            machine.lives += 1;
+            machine.incarnations += 1;
             let (file, power) = machine.disk.open();
             let disk_micros = Arc::clone(&machine.disk_micros);
-            (file, power, disk_micros, machine.lives, machine.note.clone(), machine.is_witness)
+            (file, power, disk_micros, machine.incarnations, machine.note.clone(), machine.is_witness)
         };
         let fence = Fence::new(self, node);
         let places = self.vote_places(node, &power, &fence);
-        let Some(store) = self.open(node, file, note, (is_witness, places)) else { return false };
-        let executor = Spindle { simulation: self.clone(), disk_micros };
-        let transport = Wire { simulation: self.clone(), from: node, power: power.clone() };
-        let log = EventLog { simulation: self.clone(), node, life: incarnation, power: power.clone() };
+        let Some(store) = self.open_store(node, file, note, (is_witness, places)) else { return false };
+        let executor = SimDiskExecutor { simulation: self.clone(), disk_micros };
+        let transport = SimTransport { simulation: self.clone(), from: node, power: power.clone() };
+        let log = EventLog { simulation: self.clone(), node, incarnation, power: power.clone() };
         let settings = self.lock().settings;
-        let lease_driver = Keeper::new(self, node, power.clone());
-        let hooks: Arc<Keeper> = Arc::clone(&lease_driver);
+        let lease_driver = LeaseDriver::new(self, node, power.clone());
+        let hooks: Arc<LeaseDriver> = Arc::clone(&lease_driver);
         let (executor, transport, log) = (Arc::new(executor), Arc::new(transport), Arc::new(log));
         let started = SimEngine::start_with_leases(settings, store, executor, transport, log, hooks).await;
         let engine = match started {
@@ -79,18 +86,18 @@ impl Simulation {
             // The power was cut during startup.
             Err(StartError::Storage(_)) if !power.is_on() => return false,
             Err(error) => {
-                self.note(format_args!("{node} could not start: {error}"));
+                self.log_event(format_args!("{node} could not start: {error}"));
                 return false;
             }
         };
-        let process = Process { engine, power, life: incarnation, fence };
-        self.watch(node, &process);
-        spawn(lease_driver.keep(process.engine.clone()));
+        let process = Process { engine, power, incarnation, fence };
+        self.watch_states(node, &process);
+        spawn(lease_driver.run(process.engine.clone()));
         if self.lock().has_fences {
-            spawn(fence::keep(self.clone(), node, process.clone()));
+            spawn(fence::drive_fence_vote(self.clone(), node, process.clone()));
         }
-        self.note(format_args!("{node} started, incarnation {incarnation}"));
-        self.count(if incarnation > 1 { "restarts" } else { "starts" });
+        self.log_event(format_args!("{node} started, incarnation {incarnation}"));
+        self.count_event(if incarnation > 1 { "restarts" } else { "starts" });
         if let Some(machine) = self.lock().machines.get_mut(&node) {
             machine.process = Some(process);
         }
@@ -103,15 +110,15 @@ impl Simulation {
             return fence.clone();
         }
         let (simulation, power) = (self.clone(), power.clone());
-        Arc::new(Path { simulation, from: node, power, known: Arc::default() })
+        Arc::new(VoteStorageClient { simulation, from: node, power, known_version: Arc::default() })
     }
 
     /// Opens the database of a node. Returns `None` on failure; any error other than an I/O error raises an alarm.
-    fn open(
+    fn open_store(
         &self,
         node: NodeId,
         file: SimFile,
-        note: Note,
+        note: SimPositionNote,
         (is_witness, places): (bool, Arc<dyn VotePlaces>),
     ) -> Option<OpenStore> {
         match open_backend(file, node, "cluster.db") {
@@ -119,17 +126,17 @@ impl Simulation {
             Ok(store) => Some(store.with_position_note(Arc::new(note)).with_vote_places(places)),
             Err(OpenError::Io { .. }) => None,
             Err(error) => {
-                self.alarm(format!("{node:?} could not open its database: {error}"));
+                self.raise_alarm(format!("{node:?} could not open its database: {error}"));
                 None
             }
         }
     }
 
     /// Removes the process from its machine. Its tasks shut down in the background.
-    pub(crate) fn bury(&self, node: NodeId) {
+    pub(crate) fn remove_process(&self, node: NodeId) {
         let process = self.lock().machines.get_mut(&node).and_then(|machine| machine.process.take());
         let Some(process) = process else { return };
-        self.note(format_args!("{node} is down, incarnation {}", process.life));
+        self.log_event(format_args!("{node} is down, incarnation {}", process.incarnation));
         if process.power.is_on() {
             process.power.cut();
         }
@@ -137,7 +144,7 @@ impl Simulation {
     }
 
     /// Removes the processes that have lost power or were killed, and those whose engine has stopped.
-    pub(crate) fn bury_the_dead(&self) {
+    pub(crate) fn reap_processes(&self) {
         let machines: Vec<(NodeId, Process)> = {
             let inner = self.lock();
             inner
@@ -151,20 +158,20 @@ impl Simulation {
             if let Some(reason @ (EngineStopReason::Internal(_) | EngineStopReason::Diverged)) =
                 &status.stopped
             {
-                self.alarm(format!("{node:?} stopped: {reason}"));
+                self.raise_alarm(format!("{node:?} stopped: {reason}"));
             }
             if !process.power.is_on() {
-                self.count("power lost or processes killed");
-                self.bury(node);
+                self.count_event("power lost or processes killed");
+                self.remove_process(node);
             } else if status.stopped.is_some() {
-                self.count("engines stopped by disk errors");
-                self.bury(node);
+                self.count_event("engines stopped by disk errors");
+                self.remove_process(node);
             }
         }
     }
 
     /// Records every state that a process publishes, until the process ends.
-    fn watch(&self, node: NodeId, process: &Process) {
+    fn watch_states(&self, node: NodeId, process: &Process) {
         let (simulation, process) = (self.clone(), process.clone());
         spawn(async move {
             let mut changes = process.engine.changes();
@@ -173,20 +180,26 @@ impl Simulation {
                 if !process.power.is_on() {
                     break;
                 }
-                simulation.see(node, process.life, &state);
+                simulation.record_state(node, process.incarnation, &state);
             }
         });
     }
 
-    fn see(&self, node: NodeId, incarnation: u32, state: &ClusterState) {
+    fn record_state(&self, node: NodeId, incarnation: u32, state: &ClusterState) {
         let Some((last, _)) = state.recent.back() else { return };
-        let (last, hash) = (number_of(*last), hash(state));
-        self.note(format_args!("{node} published revision {} after operation {last}", state.revision));
-        self.lock().history.seen.push(Seen { node, life: incarnation, revision: state.revision, last, hash });
+        let (last, hash) = (operation_number(*last), hash(state));
+        self.log_event(format_args!("{node} published revision {} after operation {last}", state.revision));
+        self.lock().history.observed_states.push(ObservedState {
+            node,
+            incarnation,
+            revision: state.revision,
+            last_operation: last,
+            hash,
+        });
     }
 
     /// Records the nodes that consider themselves the leader.
-    pub(crate) fn note_leaders(&self) {
+    pub(crate) fn record_leaders(&self) {
         for (node, process) in self.processes() {
             let status = process.engine.raft_status();
             if status.role == Role::Leader {
@@ -196,12 +209,12 @@ impl Simulation {
     }
 
     /// Raises an alarm if a node reports lost writes. Without a mutation, disks never lose acknowledged writes.
-    pub(crate) fn expect_no_losses(&self) {
+    pub(crate) fn check_no_reported_losses(&self) {
         for (node, process) in self.processes() {
             let status = process.engine.raft_status();
             let is_lost = status.lost.is_some() || status.peers.values().any(|peer| peer.lost.is_some());
             if is_lost && self.mutation.is_none() {
-                self.alarm(format!("{node:?} reports that acknowledged writes were lost"));
+                self.raise_alarm(format!("{node:?} reports that acknowledged writes were lost"));
             }
         }
     }
@@ -212,32 +225,32 @@ pub(crate) fn hash(state: &ClusterState) -> [u8; 32] {
     *blake3::hash(&serde_json::to_vec(state).expect("a state serializes to JSON")).as_bytes()
 }
 
-pub(crate) fn request_of(operation: u64) -> RequestId {
+pub(crate) fn request_id(operation: u64) -> RequestId {
     let mut id = [0; 16];
     id[..8].copy_from_slice(&operation.to_be_bytes());
     RequestId(id)
 }
 
-pub(crate) fn number_of(request: RequestId) -> u64 {
+pub(crate) fn operation_number(request: RequestId) -> u64 {
     let mut number = [0; 8];
     number.copy_from_slice(&request.0[..8]);
     u64::from_be_bytes(number)
 }
 
 /// Runs the committer as a simulated task, and adds the disk's latency.
-struct Spindle {
+struct SimDiskExecutor {
     simulation: Simulation,
     disk_micros: Arc<AtomicU64>,
 }
 
-impl DiskExecutor for Spindle {
+impl DiskExecutor for SimDiskExecutor {
     fn run(&self, committer: BoxFuture<()>) -> io::Result<()> {
         spawn(committer);
         Ok(())
     }
 
     fn latency(&self) -> BoxFuture<()> {
-        let time = self.simulation.dice.micros(50, self.disk_micros.load(Ordering::Relaxed));
+        let time = self.simulation.rng.micros(50, self.disk_micros.load(Ordering::Relaxed));
         Box::pin(sleep(time))
     }
 }
@@ -246,7 +259,7 @@ impl DiskExecutor for Spindle {
 struct EventLog {
     simulation: Simulation,
     node: NodeId,
-    life: u32,
+    incarnation: u32,
     power: Power,
 }
 
@@ -261,12 +274,12 @@ impl NoticeSink for EventLog {
             // Notices about a join name no credential. They get numbers that no operation uses.
             let fallback = u64::MAX / 2 + revision.0;
             let operation = by.rsplit('o').next().and_then(|number| number.parse().ok()).unwrap_or(fallback);
-            let change = LoggedChange { node: self.node, life: self.life, revision, operation };
-            self.simulation.lock().history.told.push(change);
+            let change = LoggedChange { node: self.node, incarnation: self.incarnation, revision, operation };
+            self.simulation.lock().history.logged_changes.push(change);
         }
     }
 
     fn wait_until_durable(&self) -> BoxFuture<()> {
-        Box::pin(sleep(self.simulation.dice.micros(10, 1_000)))
+        Box::pin(sleep(self.simulation.rng.micros(10, 1_000)))
     }
 }

@@ -1,14 +1,14 @@
 //! One run: forms a cluster, injects faults, repairs them, and checks the invariants.
 
-use crate::client::{client, proposal, token, write};
-use crate::history::Held;
+use crate::client::{proposal, run_client, token, write};
+use crate::history::MemberState;
 use crate::invariants;
-use crate::nemesis::{down, heal, leader, rage};
-use crate::node::{hash, number_of};
-use crate::place;
-use crate::runtime::Machines;
-use crate::scenario::{Mutation, Scenario, Third};
+use crate::nemesis::{down_nodes, heal, inject_faults, leader};
+use crate::node::{hash, operation_number};
+use crate::runtime::FaultRuntime;
+use crate::scenario::{Mutation, Scenario, ThirdVoter};
 use crate::simulation::{Results, Simulation, sleep, spawn};
+use crate::vote_storage;
 use crate::witness;
 use model::stored::{
     ClusterRecord, ClusterState, Command, NewNode, PROTOCOL, Proposal, ProtocolRange, SoftwareVersion,
@@ -25,7 +25,7 @@ const CLIENTS: usize = 3;
 /// The cluster must work again this long after the last fault. This covers several elections, the detection of an
 /// unresponsive leader, reconnections and a snapshot transfer. It is generous, because a tight bound would cause
 /// spurious failures.
-const CONVERGENCE_MAX: Duration = Duration::from_secs(20);
+const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The result of a run.
 #[derive(Debug)]
@@ -41,13 +41,13 @@ pub struct Report {
     /// The number of occurrences of each kind of event.
     pub counts: BTreeMap<&'static str, u64>,
     /// The event log, one line per event. Empty unless it was requested.
-    pub story: Vec<String>,
+    pub log: Vec<String>,
 }
 
 impl Report {
     /// Returns the shell command that reruns this seed and prints its event log.
     #[must_use]
-    pub fn replay(&self) -> String {
+    pub fn replay_command(&self) -> String {
         format!(
             "STEADFAST_SEED={} STEADFAST_SCENARIO='{}' cargo test -p sim replay_store_seed -- --ignored --nocapture",
             self.seed, self.scenario
@@ -60,51 +60,52 @@ impl Report {
 pub fn run(scenario: &Scenario, seed: u64, mutation: Option<Mutation>, keep_log: bool) -> Report {
     let simulation = Simulation::new(seed, mutation, keep_log);
     let mut runtime = SimRuntime::with_seed(seed);
-    runtime.block_on(live(simulation.clone(), *scenario));
+    runtime.block_on(run_scenario(simulation.clone(), *scenario));
     // Drop the remaining tasks before the history is read.
     drop(runtime);
     report(scenario, seed, simulation.take_results())
 }
 
 fn report(scenario: &Scenario, seed: u64, results: Results) -> Report {
-    let Results { history, mut counts, trace, story: log } = results;
+    let Results { history, mut counts, trace, log } = results;
     let terms: BTreeSet<u64> = history.leaders.iter().map(|(term, _)| *term).collect();
-    let acknowledged = history.operations.values().filter(|operation| operation.answered.is_some());
+    let acknowledged = history.operations.values().filter(|operation| operation.response.is_some());
     counts.insert("writes acknowledged", acknowledged.count() as u64);
     counts.insert("writes", history.operations.len() as u64);
     counts.insert("terms with a leader", terms.len() as u64);
     let violations = invariants::violations(&history);
-    Report { seed, scenario: scenario.name, trace, violations, counts, story: log }
+    Report { seed, scenario: scenario.name, trace, violations, counts, log }
 }
 
-async fn live(simulation: Simulation, scenario: Scenario) {
-    form(&simulation, scenario.third).await;
+async fn run_scenario(simulation: Simulation, scenario: Scenario) {
+    form_cluster(&simulation, scenario.third).await;
     match scenario.third {
-        Third::Node => {}
-        Third::Absent => spawn(witness::move_only_vote(simulation.clone())),
-        Third::Witness => spawn(witness::choose_voters(simulation.clone())),
-        Third::Place | Third::Fence => spawn(place::choose_voters(simulation.clone())),
+        ThirdVoter::Node => {}
+        ThirdVoter::Absent => spawn(witness::hand_over_vote_periodically(simulation.clone())),
+        ThirdVoter::Witness => spawn(witness::reconcile_voters(simulation.clone())),
+        ThirdVoter::Storage | ThirdVoter::Fence => spawn(vote_storage::reconcile_voters(simulation.clone())),
     }
     for _ in 0..CLIENTS {
-        spawn(client(simulation.clone()));
+        spawn(run_client(simulation.clone()));
     }
-    rage(&simulation, &scenario).await;
+    inject_faults(&simulation, &scenario).await;
     heal(&simulation).await;
-    let converged = Machines::timeout(CONVERGENCE_MAX, converge(&simulation)).await;
-    let converged = converged.map_err(|_| why_not(&simulation));
+    let converged = FaultRuntime::timeout(CONVERGENCE_TIMEOUT, converge(&simulation)).await;
+    let converged = converged.map_err(|_| describe_non_convergence(&simulation));
     let members = members(&simulation);
     let mut inner = simulation.lock();
     inner.history.end.converged = converged;
     for (node, state) in members {
-        inner.history.end.members.insert(node, held(&state));
+        inner.history.end.members.insert(node, member_state(&state));
     }
 }
 
 /// Forms the cluster before any fault is injected. `third` selects the kind of the third voter.
-pub(crate) async fn form(simulation: &Simulation, third: Third) {
-    let (with_witness, with_place) = (third == Third::Witness, matches!(third, Third::Place | Third::Fence));
-    simulation.lock().has_fences = third == Third::Fence;
-    let count = if with_place || third == Third::Absent { 2 } else { 3 };
+pub(crate) async fn form_cluster(simulation: &Simulation, third: ThirdVoter) {
+    let (with_witness, with_place) =
+        (third == ThirdVoter::Witness, matches!(third, ThirdVoter::Storage | ThirdVoter::Fence));
+    simulation.lock().has_fences = third == ThirdVoter::Fence;
+    let count = if with_place || third == ThirdVoter::Absent { 2 } else { 3 };
     let nodes: Vec<NodeId> = (0..count).map(|_| simulation.add_machine()).collect();
     if let Some(third) = simulation.lock().machines.get_mut(&NodeId(3)) {
         third.is_witness = with_witness;
@@ -115,35 +116,40 @@ pub(crate) async fn form(simulation: &Simulation, third: Third) {
     let Some(first) = simulation.process(nodes[0]) else { return };
     let forming = async {
         first.engine.initialize().await.ok()?;
-        while first.engine.propose(founding(third != Third::Node), Duration::from_secs(1)).await.is_err() {
+        while first
+            .engine
+            .propose(form_proposal(third != ThirdVoter::Node), Duration::from_secs(1))
+            .await
+            .is_err()
+        {
             sleep(Duration::from_millis(20)).await;
         }
-        if third != Third::Node {
+        if third != ThirdVoter::Node {
             // Members that the database does not list as nodes receive sealed entries. Only the third voter should.
-            for admission in admission_of_second() {
+            for admission in second_node_admission() {
                 first.engine.propose(admission, Duration::from_secs(5)).await.ok()?;
             }
         }
         for node in &nodes[1..] {
             first.engine.add_learner(*node, Duration::from_secs(5)).await.ok()?;
         }
-        if third == Third::Absent {
+        if third == ThirdVoter::Absent {
             let confirm = proposal(u64::MAX - 2, Command::Confirm { node: NodeId(2) });
             return first.engine.propose(confirm, Duration::from_secs(5)).await.ok().map(drop);
         }
         if with_place {
-            let place = proposal(u64::MAX - 2, place::new_place(simulation));
+            let place = proposal(u64::MAX - 2, vote_storage::create_record(simulation));
             first.engine.propose(place, Duration::from_secs(5)).await.ok()?;
             first.engine.add_learner(NodeId(3), Duration::from_secs(5)).await.ok()?;
         }
         first.engine.change_voters((1..=3).map(NodeId).collect(), Duration::from_secs(5)).await.ok()
     };
     if forming.await.is_none() {
-        simulation.alarm("three healthy nodes did not form a cluster".to_owned());
+        simulation.raise_alarm("three healthy nodes did not form a cluster".to_owned());
     }
 }
 
-fn founding(has_third_vote: bool) -> Proposal {
+fn form_proposal(has_third_vote: bool) -> Proposal {
     let cluster = ClusterRecord {
         id: ClusterId([1; 16]),
         name: "sim".parse().expect("valid cluster name"),
@@ -167,7 +173,7 @@ fn new_node(name: &str, protocol: ProtocolRange) -> NewNode {
     }
 }
 
-fn admission_of_second() -> [Proposal; 2] {
+fn second_node_admission() -> [Proposal; 2] {
     /// Operation numbers that clients never use.
     const NUMBERS: [u64; 2] = [u64::MAX - 1, u64::MAX];
     let create = token(NUMBERS[0]);
@@ -183,16 +189,16 @@ async fn converge(simulation: &Simulation) {
     simulation.lock().clients_stop = true;
     loop {
         sleep(Duration::from_millis(100)).await;
-        simulation.bury_the_dead();
-        for node in down(simulation) {
+        simulation.reap_processes();
+        for node in down_nodes(simulation) {
             simulation.start(node).await;
         }
-        simulation.note_leaders();
-        simulation.expect_no_losses();
-        if !witness::is_there(simulation) && !place::is_there(simulation) {
+        simulation.record_leaders();
+        simulation.check_no_reported_losses();
+        if !witness::is_configured(simulation) && !vote_storage::is_configured(simulation) {
             complete_change(simulation).await;
         }
-        if write(simulation, 1).await && caught_up(simulation).await {
+        if write(simulation, 1).await && wait_until_caught_up(simulation).await {
             return;
         }
     }
@@ -208,12 +214,13 @@ async fn complete_change(simulation: &Simulation) {
     }
 }
 
-async fn caught_up(simulation: &Simulation) -> bool {
+async fn wait_until_caught_up(simulation: &Simulation) -> bool {
     for _ in 0..20 {
         let states = members(simulation);
         let complete = leader(simulation).is_some_and(|leader| {
             let status = leader.raft_status();
-            let witnesses = usize::from(witness::is_there(simulation) || place::is_there(simulation));
+            let witnesses =
+                usize::from(witness::is_configured(simulation) || vote_storage::is_configured(simulation));
             !status.changing && states.len() + witnesses == status.voters.len() + status.learners.len()
         });
         if complete && states.windows(2).all(|pair| pair[0].1 == pair[1].1) {
@@ -228,12 +235,12 @@ async fn caught_up(simulation: &Simulation) -> bool {
 fn members(simulation: &Simulation) -> Vec<(NodeId, std::sync::Arc<ClusterState>)> {
     let Some(status) = leader(simulation).map(|leader| leader.raft_status()) else { return Vec::new() };
     let member = |node: &NodeId| status.voters.contains(node) || status.learners.contains(node);
-    let has_state = |node: &NodeId| !witness::is_one(simulation, *node);
+    let has_state = |node: &NodeId| !witness::is_witness(simulation, *node);
     let running = simulation.processes().into_iter().filter(|(node, _)| member(node) && has_state(node));
     running.map(|(node, process)| (node, process.engine.state())).collect()
 }
 
-fn why_not(simulation: &Simulation) -> String {
+fn describe_non_convergence(simulation: &Simulation) -> String {
     let statuses = simulation.processes().into_iter().map(|(node, process)| {
         let status = process.engine.raft_status();
         format!(
@@ -248,18 +255,22 @@ fn why_not(simulation: &Simulation) -> String {
             status.applied
         )
     });
-    format!("no convergence within {CONVERGENCE_MAX:?}: {}", statuses.collect::<Vec<_>>().join("; "))
+    format!("no convergence within {CONVERGENCE_TIMEOUT:?}: {}", statuses.collect::<Vec<_>>().join("; "))
 }
 
-fn held(state: &ClusterState) -> Held {
+fn member_state(state: &ClusterState) -> MemberState {
     let tokens = state.tokens.keys().map(|token| {
         let mut request = [0; 16];
         request[..8].copy_from_slice(&token.0);
-        number_of(RequestId(request))
+        operation_number(RequestId(request))
     });
     let credentials = state
         .credentials
         .keys()
         .filter_map(|credential| credential.as_str().trim_start_matches('o').parse().ok());
-    Held { revision: state.revision, hash: hash(state), traces: tokens.chain(credentials).collect() }
+    MemberState {
+        revision: state.revision,
+        hash: hash(state),
+        applied_operations: tokens.chain(credentials).collect(),
+    }
 }

@@ -23,7 +23,7 @@ use std::time::Duration;
 
 /// The maximum delay in microseconds between the end of a stall and a deferred timer. Machines and their tasks do not
 /// all resume at the same instant.
-const WAKING_MICROS: u64 = 20_000;
+const RESUME_JITTER_MICROS: u64 = 20_000;
 
 thread_local! {
     /// The scheduled stalls, as time ranges since the start of this thread's simulation.
@@ -54,7 +54,7 @@ impl Drop for PanicCounter {
 }
 
 /// Clears this thread's stalls and processes. Must be called before each simulation.
-pub fn forget() {
+pub fn reset() {
     STALLS.with_borrow_mut(Vec::clear);
     ALIVE.with_borrow_mut(BTreeMap::clear);
     POLLED.set(None);
@@ -63,15 +63,15 @@ pub fn forget() {
 
 /// Schedules a stall of all machines. Timers that are already set are not deferred, so the stall must start after they
 /// have fired.
-pub(crate) fn stand_still(from: Duration, until: Duration) {
+pub(crate) fn stall_all_machines(from: Duration, until: Duration) {
     STALLS.with_borrow_mut(|stalls| stalls.push(from..until));
 }
 
-fn awake(mut deadline: SimInstant) -> SimInstant {
+fn defer_past_stalls(mut deadline: SimInstant) -> SimInstant {
     let stall_at =
         |at: Duration| STALLS.with_borrow(|stalls| stalls.iter().find(|stall| stall.contains(&at)).cloned());
     while let Some(stall) = stall_at(deadline.elapsed_since_start()) {
-        let late = Duration::from_micros(SimRuntime::thread_rng().random_range(0..WAKING_MICROS));
+        let late = Duration::from_micros(SimRuntime::thread_rng().random_range(0..RESUME_JITTER_MICROS));
         deadline += stall.end - deadline.elapsed_since_start() + late;
     }
     deadline
@@ -90,17 +90,17 @@ pub struct Process {
     /// The machine.
     pub machine: u64,
     /// The sequence number of this process on its machine.
-    pub life: u64,
+    pub incarnation: u64,
 }
 
 impl Process {
     /// Makes this the running process of its machine.
-    pub fn begin(self) {
-        ALIVE.with_borrow_mut(|alive| alive.insert(self.machine, (self.life, Duration::ZERO)));
+    pub fn start(self) {
+        ALIVE.with_borrow_mut(|alive| alive.insert(self.machine, (self.incarnation, Duration::ZERO)));
     }
 
     /// Kills the process of a machine.
-    pub fn end(machine: u64) {
+    pub fn kill(machine: u64) {
         ALIVE.with_borrow_mut(|alive| alive.remove(&machine));
     }
 
@@ -122,30 +122,30 @@ impl Process {
     }
 
     /// Returns the time until which this process is frozen, or `None` if it was killed.
-    fn thaws(self) -> Option<Duration> {
+    fn frozen_until(self) -> Option<Duration> {
         ALIVE.with_borrow(|alive| {
             alive
                 .get(&self.machine)
-                .filter(|(incarnation, _)| *incarnation == self.life)
+                .filter(|(incarnation, _)| *incarnation == self.incarnation)
                 .map(|(_, frozen_until)| *frozen_until)
         })
     }
 }
 
 /// A task of a process.
-struct OfProcess<F> {
+struct ProcessTask<F> {
     process: Process,
     task: Option<Pin<Box<F>>>,
     thaw: Option<SimSleep>,
 }
 
-impl<F: Future> Future for OfProcess<F> {
+impl<F: Future> Future for ProcessTask<F> {
     type Output = F::Output;
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<F::Output> {
         let this = self.get_mut();
         loop {
-            let Some(frozen_until) = this.process.thaws() else {
+            let Some(frozen_until) = this.process.frozen_until() else {
                 this.thaw = None;
                 this.process.enter(|| this.task = None);
                 return Poll::Pending;
@@ -156,7 +156,8 @@ impl<F: Future> Future for OfProcess<F> {
                 break;
             }
             let thaw = this.thaw.get_or_insert_with(|| {
-                let late = Duration::from_micros(SimRuntime::thread_rng().random_range(0..WAKING_MICROS));
+                let late =
+                    Duration::from_micros(SimRuntime::thread_rng().random_range(0..RESUME_JITTER_MICROS));
                 SimRuntime::sleep_until(now + left + late)
             });
             if Pin::new(thaw).poll(context).is_pending() {
@@ -173,9 +174,9 @@ impl<F: Future> Future for OfProcess<F> {
 
 /// openraft's simulation runtime, except that timers respect stalls and tasks respect the state of their process.
 #[derive(Debug)]
-pub struct Machines(SimRuntime);
+pub struct FaultRuntime(SimRuntime);
 
-impl AsyncRuntime for Machines {
+impl AsyncRuntime for FaultRuntime {
     type JoinError = <SimRuntime as AsyncRuntime>::JoinError;
     type JoinHandle<T: OptionalSend + 'static> = <SimRuntime as AsyncRuntime>::JoinHandle<T>;
     type Sleep = <SimRuntime as AsyncRuntime>::Sleep;
@@ -189,7 +190,7 @@ impl AsyncRuntime for Machines {
     type Mutex<T: OptionalSend + 'static> = <SimRuntime as AsyncRuntime>::Mutex<T>;
 
     fn sleep_until(deadline: Self::Instant) -> Self::Sleep {
-        SimRuntime::sleep_until(awake(deadline))
+        SimRuntime::sleep_until(defer_past_stalls(deadline))
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {
@@ -200,7 +201,7 @@ impl AsyncRuntime for Machines {
         deadline: Self::Instant,
         future: F,
     ) -> Self::Timeout<R, F> {
-        SimRuntime::timeout_at(awake(deadline), future)
+        SimRuntime::timeout_at(defer_past_stalls(deadline), future)
     }
 
     fn timeout<R, F: Future<Output = R> + OptionalSend>(
@@ -222,7 +223,7 @@ impl AsyncRuntime for Machines {
         match POLLED.get() {
             None => SimRuntime::spawn(future),
             Some(process) => {
-                SimRuntime::spawn(OfProcess { process, task: Some(Box::pin(future)), thaw: None })
+                SimRuntime::spawn(ProcessTask { process, task: Some(Box::pin(future)), thaw: None })
             }
         }
     }

@@ -7,13 +7,13 @@ use store::engine::EngineSettings;
 
 /// The kind of the third voter. In two-node clusters, voters are selected as in the daemon instead of at random.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Third {
+pub enum ThirdVoter {
     /// An ordinary node.
     Node,
     /// A witness.
     Witness,
     /// A vote record in passive storage.
-    Place,
+    Storage,
     /// The fence devices of the two nodes.
     Fence,
     /// No tiebreaker: one of the two nodes is the only voter, and can hand its vote over.
@@ -32,7 +32,7 @@ pub struct Scenario {
     /// Network partitions (one node, two halves, or one direction) and their repair.
     pub network: u64,
     /// Lost, delayed and duplicated messages.
-    pub weather: u64,
+    pub network_conditions: u64,
     /// Power cuts inside transactions.
     pub power: u64,
     /// Processes killed.
@@ -44,30 +44,30 @@ pub struct Scenario {
     /// Simultaneous stalls of all machines.
     pub stalls: u64,
     /// Steps without a fault.
-    pub calm: u64,
+    pub idle: u64,
     /// Loss or rollback of the vote record.
-    pub places: u64,
+    pub vote_storage: u64,
     /// The third voter.
-    pub third: Third,
+    pub third: ThirdVoter,
     /// The events that must occur across all seeds. Without them the scenario would not test what it is meant to.
-    pub meets: &'static [&'static str],
+    pub required_events: &'static [&'static str],
 }
 
-const NOTHING: Scenario = Scenario {
+const NO_FAULTS: Scenario = Scenario {
     name: "",
     steps: 18,
     pause_ms: 300,
     network: 0,
-    weather: 0,
+    network_conditions: 0,
     power: 0,
     kills: 0,
     disks: 0,
     members: 0,
     stalls: 0,
-    calm: 2,
-    places: 0,
-    third: Third::Node,
-    meets: &[],
+    idle: 2,
+    vote_storage: 0,
+    third: ThirdVoter::Node,
+    required_events: &[],
 };
 
 /// All scenarios.
@@ -77,31 +77,37 @@ pub const SCENARIOS: [Scenario; 11] = [
         // Long enough for a partition to expire the leader's lease and for the other nodes to hold an election.
         pause_ms: 900,
         network: 8,
-        weather: 4,
-        meets: &["snapshots sent"],
-        ..NOTHING
+        network_conditions: 4,
+        required_events: &["snapshots sent"],
+        ..NO_FAULTS
     },
     Scenario {
         name: "power: power loss during transactions, and killed processes",
         power: 6,
         kills: 4,
-        meets: &["power lost or processes killed", "restarts", "snapshots sent"],
-        ..NOTHING
+        required_events: &["power lost or processes killed", "restarts", "snapshots sent"],
+        ..NO_FAULTS
     },
     Scenario {
         name: "disks: slow, full or failing syncs, followed by power loss",
         disks: 8,
         power: 2,
-        meets: &["engines stopped by disk errors", "power lost or processes killed", "restarts"],
-        ..NOTHING
+        required_events: &["engines stopped by disk errors", "power lost or processes killed", "restarts"],
+        ..NO_FAULTS
     },
     Scenario {
         name: "members: membership changes and leadership transfers while nodes crash",
         members: 8,
         kills: 2,
         power: 1,
-        meets: &["learners added", "voters changed", "members removed", "leadership transfers", "restarts"],
-        ..NOTHING
+        required_events: &[
+            "learners added",
+            "voters changed",
+            "members removed",
+            "leadership transfers",
+            "restarts",
+        ],
+        ..NO_FAULTS
     },
     Scenario {
         // A lost vote is harmful only with competing candidates and voters that restart.
@@ -109,52 +115,56 @@ pub const SCENARIOS: [Scenario; 11] = [
         steps: 50,
         pause_ms: 120,
         network: 2,
-        weather: 2,
+        network_conditions: 2,
         kills: 10,
-        meets: &["power lost or processes killed", "restarts"],
-        ..NOTHING
+        required_events: &["power lost or processes killed", "restarts"],
+        ..NO_FAULTS
     },
     Scenario {
         name: "all faults",
         network: 4,
-        weather: 2,
+        network_conditions: 2,
         power: 2,
         kills: 2,
         disks: 3,
         members: 6,
         steps: 26,
-        meets: &["engines stopped by disk errors", "power lost or processes killed", "members removed"],
-        ..NOTHING
+        required_events: &[
+            "engines stopped by disk errors",
+            "power lost or processes killed",
+            "members removed",
+        ],
+        ..NO_FAULTS
     },
     Scenario {
         // These faults expose a lease that lasts too long, or a wait that ends too early.
         name: "leases: leaders are partitioned with responses in flight, replaced and restarted",
         pause_ms: 900,
         network: 8,
-        weather: 6,
+        network_conditions: 6,
         kills: 2,
         members: 3,
         stalls: 2,
-        calm: 1,
-        meets: &[
+        idle: 1,
+        required_events: &[
             "leases renewed",
             "first commits of a term",
             "leaders replaced",
             "restarts",
             "machine stalls",
         ],
-        ..NOTHING
+        ..NO_FAULTS
     },
     Scenario {
         name: "two nodes and a witness: partitions, restarts and power loss",
         steps: 26,
         pause_ms: 1_200,
         network: 6,
-        weather: 2,
+        network_conditions: 2,
         power: 2,
         kills: 6,
-        third: Third::Witness,
-        meets: &[
+        third: ThirdVoter::Witness,
+        required_events: &[
             "changes to one voter",
             "changes to three voters",
             "the witness led",
@@ -162,19 +172,19 @@ pub const SCENARIOS: [Scenario; 11] = [
             "restarts",
             "snapshots sent",
         ],
-        ..NOTHING
+        ..NO_FAULTS
     },
     Scenario {
         name: "two nodes and vote storage: partitions, restarts, power loss, and a slow, lost or stale record",
         steps: 26,
         pause_ms: 1_200,
         network: 6,
-        weather: 2,
+        network_conditions: 2,
         power: 2,
         kills: 6,
-        places: 1,
-        third: Third::Place,
-        meets: &[
+        vote_storage: 1,
+        third: ThirdVoter::Storage,
+        required_events: &[
             "changes to one voter",
             "changes to three voters",
             "tiebreaker acknowledgements",
@@ -182,33 +192,33 @@ pub const SCENARIOS: [Scenario; 11] = [
             "power lost or processes killed",
             "restarts",
         ],
-        ..NOTHING
+        ..NO_FAULTS
     },
     Scenario {
         name: "two nodes and fence devices: partitions, restarts, power loss and lost fence responses",
         steps: 26,
         pause_ms: 1_200,
         network: 6,
-        weather: 2,
+        network_conditions: 2,
         power: 2,
         kills: 6,
-        calm: 4,
-        third: Third::Fence,
-        meets: &["changes to one voter", "changes to three voters", "nodes fenced", "restarts"],
-        ..NOTHING
+        idle: 4,
+        third: ThirdVoter::Fence,
+        required_events: &["changes to one voter", "changes to three voters", "nodes fenced", "restarts"],
+        ..NO_FAULTS
     },
     Scenario {
         name: "two nodes without a tiebreaker: vote handovers during partitions and restarts",
         steps: 14,
         pause_ms: 700,
         network: 3,
-        weather: 2,
+        network_conditions: 2,
         power: 1,
         kills: 2,
-        calm: 5,
-        third: Third::Absent,
-        meets: &["changes to one voter", "vote handovers", "leases renewed", "restarts"],
-        ..NOTHING
+        idle: 5,
+        third: ThirdVoter::Absent,
+        required_events: &["changes to one voter", "vote handovers", "leases renewed", "restarts"],
+        ..NO_FAULTS
     },
 ];
 
@@ -216,7 +226,7 @@ pub const SCENARIOS: [Scenario; 11] = [
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mutation {
     /// Every other sync does nothing.
-    SyncLies,
+    SyncSkipped,
     /// Syncs return before the data is durable.
     AcknowledgeBeforeFlush,
     /// The disk discards writes of unchanged data. The store's write-back on open then fails to persist data that a
@@ -227,15 +237,15 @@ pub enum Mutation {
     /// A leader timestamps its quorum with the arrival of the responses instead of the sending of the requests.
     MarkAtArrival,
     /// Voters do not record their responses to leaders.
-    AnswersUnnoted,
+    ResponsesNotRecorded,
     /// The vote storage ignores the expected version when it replaces the record.
-    PlaceIgnoresConditions,
+    StorageIgnoresVersion,
     /// A cache acknowledges writes without forwarding them to the vote storage.
-    PlaceAnswersFromCache,
+    StorageRespondsFromCache,
     /// A fence counts as successful although the device did not respond.
-    UnknownFenceCounts,
+    UnconfirmedFenceCounts,
     /// A node fences its peer before the database contains its current incarnation.
-    FenceOfUnknownLife,
+    FenceByUnknownIncarnation,
     /// A fence remains valid after the fenced node has made contact again.
     FenceOutlastsContact,
 }
@@ -270,9 +280,9 @@ pub(crate) fn forget_vote(disk: &SimDisk, old_vote: &mut Option<Vec<u8>>) {
         Ok(transaction.commit()?)
     };
     if let Ok((Some(vote), last)) = read_vote() {
-        let log_term = last.map_or(0, |entry| number(&entry, "/body/log_id/leader_id"));
+        let log_term = last.map_or(0, |entry| json_number(&entry, "/body/log_id/leader_id"));
         if let Some(old) = old_vote.as_deref()
-            && number(old, "/body/leader_id/term") >= log_term
+            && json_number(old, "/body/leader_id/term") >= log_term
         {
             // If the disk fails here, the subsequent start fails too.
             let _ = write_vote(old);
@@ -284,7 +294,7 @@ pub(crate) fn forget_vote(disk: &SimDisk, old_vote: &mut Option<Vec<u8>>) {
 }
 
 /// Reads a number from a stored record, which is a 16-byte checksum followed by JSON.
-fn number(record: &[u8], pointer: &str) -> u64 {
+fn json_number(record: &[u8], pointer: &str) -> u64 {
     let document: Option<serde_json::Value> =
         record.get(16..).and_then(|json| serde_json::from_slice(json).ok());
     document.and_then(|document| document.pointer(pointer)?.as_u64()).unwrap_or(0)

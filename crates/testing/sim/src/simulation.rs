@@ -1,13 +1,13 @@
 //! The state that all parts of a simulation share.
 
-use crate::dice::Dice;
 use crate::disk::{Power, SimDisk};
 use crate::fence::Fence;
 use crate::history::{History, Nanos};
-use crate::network::Weather;
-use crate::place::Shelf;
-use crate::runtime::{self, Machines};
+use crate::network::NetworkConditions;
+use crate::rng::SharedRng;
+use crate::runtime::{self, FaultRuntime};
 use crate::scenario::{Mutation, settings};
+use crate::vote_storage::VoteStorage;
 use blake3::Hasher;
 use model::NodeId;
 use openraft::async_runtime::{AsyncRuntime, Instant};
@@ -19,14 +19,14 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use store::engine::{Engine, EngineSettings, PositionNote};
 
-pub(crate) type SimEngine = Engine<Machines>;
+pub(crate) type SimEngine = Engine<FaultRuntime>;
 
 /// A handle to a simulation. Clones share the same state.
 #[derive(Clone)]
 pub(crate) struct Simulation {
-    pub(crate) dice: Dice,
+    pub(crate) rng: SharedRng,
     /// A separate generator for observers, whose draws must not affect the rest of the run.
-    pub(crate) dice_aside: Dice,
+    pub(crate) observer_rng: SharedRng,
     pub(crate) mutation: Option<Mutation>,
     inner: Arc<Mutex<Inner>>,
 }
@@ -34,9 +34,9 @@ pub(crate) struct Simulation {
 /// The mutable state. The mutex only satisfies trait bounds: there is one thread, and it is never held across an await.
 pub(crate) struct Inner {
     pub(crate) machines: BTreeMap<NodeId, Machine>,
-    pub(crate) weather: Weather,
+    pub(crate) network: NetworkConditions,
     /// The vote storage, if the tiebreaker has a vote record.
-    pub(crate) shelf: Option<Shelf>,
+    pub(crate) vote_storage: Option<VoteStorage>,
     /// Whether the fence devices are the tiebreaker instead of the vote storage.
     pub(crate) has_fences: bool,
     /// The settings for newly started engines.
@@ -50,7 +50,7 @@ pub(crate) struct Inner {
     pub(crate) counts: BTreeMap<&'static str, u64>,
     trace: Hasher,
     /// The event log. Kept only on request.
-    story: Option<Vec<String>>,
+    log: Option<Vec<String>>,
 }
 
 /// A node's hardware, and its process if one is running.
@@ -58,27 +58,27 @@ pub(crate) struct Machine {
     pub(crate) disk: SimDisk,
     /// The maximum latency of a transaction, in microseconds.
     pub(crate) disk_micros: Arc<AtomicU64>,
-    pub(crate) lives: u32,
+    pub(crate) incarnations: u32,
     pub(crate) is_witness: bool,
     pub(crate) process: Option<Process>,
     /// The node's record of its last acknowledged position. It survives a restart of the process.
-    pub(crate) note: Note,
+    pub(crate) note: SimPositionNote,
     /// An earlier vote, for the `VoteForgotten` mutation.
     pub(crate) old_vote: Option<Vec<u8>>,
 }
 
 /// A position note, which is stored separately from the disk.
 #[derive(Clone, Default)]
-pub(crate) struct Note(Arc<Mutex<Option<Vec<u8>>>>);
+pub(crate) struct SimPositionNote(Arc<Mutex<Option<Vec<u8>>>>);
 
-impl Note {
+impl SimPositionNote {
     /// Clears the note, as a reboot does.
-    pub(crate) fn forget(&self) {
+    pub(crate) fn clear(&self) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).take();
     }
 }
 
-impl PositionNote for Note {
+impl PositionNote for SimPositionNote {
     fn read(&self) -> Option<Vec<u8>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -93,17 +93,17 @@ impl PositionNote for Note {
 pub(crate) struct Process {
     pub(crate) engine: SimEngine,
     pub(crate) power: Power,
-    pub(crate) life: u32,
+    pub(crate) incarnation: u32,
     pub(crate) fence: Arc<Fence>,
 }
 
 impl Simulation {
     pub(crate) fn new(seed: u64, mutation: Option<Mutation>, keep_log: bool) -> Self {
-        runtime::forget();
+        runtime::reset();
         let inner = Inner {
             machines: BTreeMap::new(),
-            weather: Weather::fair(),
-            shelf: None,
+            network: NetworkConditions::healthy(),
+            vote_storage: None,
             has_fences: false,
             settings: settings(),
             history: History::default(),
@@ -112,10 +112,10 @@ impl Simulation {
             clients_stop: false,
             counts: BTreeMap::new(),
             trace: Hasher::new(),
-            story: keep_log.then(Vec::new),
+            log: keep_log.then(Vec::new),
         };
-        let (rng, observer_rng) = (Dice::new(seed), Dice::new(!seed));
-        Self { dice: rng, dice_aside: observer_rng, mutation, inner: Arc::new(Mutex::new(inner)) }
+        let (rng, observer_rng) = (SharedRng::new(seed), SharedRng::new(!seed));
+        Self { rng, observer_rng, mutation, inner: Arc::new(Mutex::new(inner)) }
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, Inner> {
@@ -123,22 +123,22 @@ impl Simulation {
     }
 
     /// Adds an event to the trace hash, by which runs are compared, and to the event log if one is kept.
-    pub(crate) fn note(&self, event: fmt::Arguments) {
+    pub(crate) fn log_event(&self, event: fmt::Arguments) {
         let at = now();
         let mut inner = self.lock();
         inner.trace.update(&at.to_be_bytes()).update(event.to_string().as_bytes());
-        if let Some(log) = &mut inner.story {
+        if let Some(log) = &mut inner.log {
             log.push(format!("{:>9.3} ms  {event}", at as f64 / 1e6));
         }
     }
 
     /// Counts an event for the check of [`crate::Scenario::required_events`].
-    pub(crate) fn count(&self, event: &'static str) {
+    pub(crate) fn count_event(&self, event: &'static str) {
         *self.lock().counts.entry(event).or_default() += 1;
     }
 
-    pub(crate) fn alarm(&self, message: String) {
-        self.note(format_args!("ALARM {message}"));
+    pub(crate) fn raise_alarm(&self, message: String) {
+        self.log_event(format_args!("ALARM {message}"));
         self.lock().history.alarms.push(message);
     }
 
@@ -160,7 +160,7 @@ impl Simulation {
             history: std::mem::take(&mut inner.history),
             counts: std::mem::take(&mut inner.counts),
             trace: inner.trace.finalize().to_hex()[..16].to_owned(),
-            story: inner.story.take().unwrap_or_default(),
+            log: inner.log.take().unwrap_or_default(),
         }
     }
 }
@@ -170,7 +170,7 @@ pub(crate) struct Results {
     pub(crate) history: History,
     pub(crate) counts: BTreeMap<&'static str, u64>,
     pub(crate) trace: String,
-    pub(crate) story: Vec<String>,
+    pub(crate) log: Vec<String>,
 }
 
 /// Returns the nanoseconds since the start of the simulation.
@@ -179,10 +179,10 @@ pub(crate) fn now() -> Nanos {
 }
 
 pub(crate) async fn sleep(time: Duration) {
-    Machines::sleep(time).await;
+    FaultRuntime::sleep(time).await;
 }
 
 /// Spawns a detached task.
 pub(crate) fn spawn(task: impl Future<Output = ()> + Send + 'static) {
-    drop(Machines::spawn(task));
+    drop(FaultRuntime::spawn(task));
 }

@@ -112,7 +112,7 @@ macro_rules! calls {
 }
 calls!(online offline check validate);
 
-unsafe extern "C" fn open<const IS_FOLDER: bool>(
+unsafe extern "C" fn open<const IS_DIR: bool>(
     resource: *const abi::Resource,
     handle: *mut abi::Handle,
     text: *mut c_char,
@@ -128,7 +128,7 @@ unsafe extern "C" fn open<const IS_FOLDER: bool>(
         };
         if name == c"path" {
             let path = PathBuf::from(value.to_string_lossy().into_owned());
-            let flag = Box::new(Flag { path, is_dir: IS_FOLDER });
+            let flag = Box::new(Flag { path, is_dir: IS_DIR });
             // SAFETY: the host passes a writable location for the handle.
             unsafe { *handle = Box::into_raw(flag).cast() };
             return abi::OK;

@@ -276,7 +276,7 @@ impl Runner {
         resource.call = None;
         match verb {
             Verb::Probe if resource.state == State::Starting => {
-                self.on_start_probe_result(clock, group, name, outcome)
+                self.on_start_probe_result(clock, group, name, outcome);
             }
             Verb::Probe => {
                 self.on_probe_result(clock, group, name, outcome);

@@ -158,7 +158,7 @@ impl TestNode {
                     Effect::GroupClosed { .. } => self.actions.push("closed".to_owned()),
                     Effect::Release(pair) => self.actions.push(format!("release {}", pair.generation)),
                     Effect::RecordFailure(_, failure) => {
-                        self.actions.push(format!("failed {}", failure.reason))
+                        self.actions.push(format!("failed {}", failure.reason));
                     }
                     Effect::CancelCall(call) => {
                         self.actions.push("cancel".to_owned());
@@ -166,7 +166,7 @@ impl TestNode {
                     }
                     Effect::ExtendDeadline { addresses_up: up, .. } => self.addresses_up = up,
                     Effect::RegisterResource(instance) => {
-                        drop(self.registered.insert(instance.id.clone(), instance))
+                        drop(self.registered.insert(instance.id.clone(), instance));
                     }
                     Effect::SaveStartNote(id, spec) => drop(self.notes.insert(id, spec)),
                     Effect::DeleteStartNote(id) => drop(self.notes.remove(&id)),

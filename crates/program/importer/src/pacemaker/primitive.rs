@@ -136,7 +136,7 @@ impl<'c> Translation<'c> {
                 }
             }
             None => {
-                self.report.differs(&origin, "the resource was not monitored; it is now checked every 5 s")
+                self.report.differs(&origin, "the resource was not monitored; it is now checked every 5 s");
             }
         }
         if values("monitor", "timeout").filter_map(parse_duration_ms).any(|ms| ms > 40_000) {

@@ -77,7 +77,7 @@ pub(super) fn finish_watch(demo: &Demo, referee: Referee, owner: u8) -> Result<D
         Ok((referee.since(Duration::ZERO).owners().last() == Some(&owner)).then_some(()))
     })?;
     let verdict = referee.end();
-    let conflicts = verdict.several();
+    let conflicts = verdict.multiple_owners();
     check(conflicts.is_empty(), &format!("one node at a time has the virtual IP; conflicts: {conflicts:?}"))?;
     Ok(verdict.longest_outage())
 }

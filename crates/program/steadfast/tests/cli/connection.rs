@@ -1,11 +1,11 @@
 //! Locating a node, and the errors that are reported if none is reachable.
 
-use crate::cli::fake::Fake;
+use crate::cli::fake::FakeNode;
 use crate::cli::reading::STATUS;
-use crate::cli::steadfast::{asking, command, run};
+use crate::cli::steadfast::{command, command_for, run};
 
 #[test]
-fn without_a_daemon_the_exit_code_is_4_and_the_next_command_is_named() {
+fn missing_daemon_exits_with_4_and_suggests_a_command() {
     let done = run(command("status --socket /nonexistent/s"));
     assert_eq!((done.code, done.stdout.as_str()), (Some(4), ""));
     assert_eq!(
@@ -17,7 +17,7 @@ fn without_a_daemon_the_exit_code_is_4_and_the_next_command_is_named() {
 }
 
 #[test]
-fn without_any_node_every_address_is_named_with_its_reason() {
+fn unreachable_server_is_reported_with_address_and_reason() {
     let closed = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("ca.pem"), CA).unwrap();
@@ -31,8 +31,8 @@ fn without_any_node_every_address_is_named_with_its_reason() {
 }
 
 #[test]
-fn the_socket_is_found_through_the_nodes_own_file() {
-    let fake = Fake::new().answer("GET /v1/status", STATUS);
+fn socket_is_read_from_the_node_configuration() {
+    let fake = FakeNode::new().with_response("GET /v1/status", STATUS);
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("n1.toml");
     std::fs::write(&file, format!("node = \"n1\"\nsocket = {:?}\n", fake.socket())).unwrap();
@@ -50,7 +50,7 @@ fn the_socket_is_found_through_the_nodes_own_file() {
 }
 
 #[test]
-fn wrong_arguments_are_2_and_the_nearest_word_is_named() {
+fn invalid_arguments_exit_with_2_and_suggest_a_correction() {
     for (arguments, word) in [
         ("statsu", "'status'"),
         ("status --jsno", "'--json'"),
@@ -70,10 +70,10 @@ fn wrong_arguments_are_2_and_the_nearest_word_is_named() {
 }
 
 #[test]
-fn a_refusal_is_1_and_told_with_its_next_command() {
+fn rejected_request_exits_with_1_and_prints_the_next_command() {
     let refusal = r#"{"kind":"no-quorum","message":"no quorum: n2 and n3 are missing","next":"steadfast status","missing":["n2","n3"]}"#;
-    let fake = Fake::new().problem("POST /v1/nodes/n3/evict", 503, refusal);
-    let done = run(asking(&fake, "node evict n3"));
+    let fake = FakeNode::new().with_problem("POST /v1/nodes/n3/evict", 503, refusal);
+    let done = run(command_for(&fake, "node evict n3"));
     assert_eq!((done.code, done.stdout.as_str()), (Some(1), ""));
     assert_eq!(done.stderr, "error: no quorum: n2 and n3 are missing\n  next: steadfast status\n");
 }

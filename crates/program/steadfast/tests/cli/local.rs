@@ -3,7 +3,7 @@
 use crate::cli::steadfast::{command, run};
 
 #[test]
-fn an_event_is_explained_by_number_and_by_name_without_a_daemon() {
+fn event_is_explained_by_id_and_by_name_without_a_daemon() {
     let by_number = run(command("explain 1011"));
     assert_eq!(by_number.code, Some(0), "{by_number:?}");
     assert!(by_number.stdout.contains("NODE_EVICTED") && by_number.stdout.contains("Remedy"));
@@ -16,7 +16,7 @@ fn an_event_is_explained_by_number_and_by_name_without_a_daemon() {
 }
 
 #[test]
-fn an_article_is_explained_by_either_number_and_a_mistyped_one_finds_the_nearest() {
+fn article_is_explained_by_either_id_and_a_typo_gets_a_suggestion() {
     let known = run(command("explain Q218922"));
     assert!(known.stdout.contains("SF-0001"), "{known:?}");
     assert_eq!(run(command("explain sf-0001")).stdout, known.stdout);
@@ -45,7 +45,7 @@ fn completion_and_manual_pages_cover_every_command() {
 }
 
 #[test]
-fn a_command_that_is_not_built_yet_is_absent() {
+fn incomplete_or_unknown_command_exits_with_2() {
     for word in ["witness", "fence"] {
         assert_eq!(run(command(word)).code, Some(2), "{word}");
     }

@@ -1,6 +1,6 @@
 //! Offline planning from files, without a daemon.
 
-use crate::cli::steadfast::{Done, command, run, run_with};
+use crate::cli::steadfast::{CommandResult, command, run, run_with_stdin};
 use serde_json::Value;
 
 const FILE: &str = r#"
@@ -21,7 +21,7 @@ const STATUS: &str = r#"{ "cluster": "shop", "as_of": "2026-11-22T18:30:00Z",
                  "resources": [{ "name": "ip", "type": "ip-address", "state": "online" }] }] }"#;
 
 /// Runs the command in a directory that contains `shop.toml` and `status.json`.
-fn ask(arguments: &str) -> Done {
+fn run_with_files(arguments: &str) -> CommandResult {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("shop.toml"), FILE).unwrap();
     std::fs::write(dir.path().join("status.json"), STATUS).unwrap();
@@ -30,13 +30,13 @@ fn ask(arguments: &str) -> Done {
     run(command)
 }
 
-fn json(done: &Done) -> Value {
+fn json(done: &CommandResult) -> Value {
     serde_json::from_str(&done.stdout).unwrap()
 }
 
 #[test]
-fn a_plan_from_a_file_has_placement_roles_and_steps_and_exits_with_3() {
-    let done = ask("plan --file shop.toml --nodes n1,n2 --json");
+fn plan_from_a_file_has_placement_roles_and_steps_and_exits_with_3() {
+    let done = run_with_files("plan --file shop.toml --nodes n1,n2 --json");
     assert_eq!((done.code, done.stderr.as_str()), (Some(3), ""));
     let plan = json(&done);
     assert_eq!(
@@ -53,30 +53,30 @@ fn a_plan_from_a_file_has_placement_roles_and_steps_and_exits_with_3() {
 }
 
 #[test]
-fn a_status_that_is_as_it_should_be_exits_with_0_and_a_supposed_loss_with_3() {
-    let done = ask("plan --file shop.toml --state status.json");
+fn converged_status_exits_with_0_and_hypothetical_loss_with_3() {
+    let done = run_with_files("plan --file shop.toml --state status.json");
     assert_eq!(done.code, Some(0), "{done:?}");
     assert!(done.stdout.ends_with("nothing would change: 1 group stays\n"), "{done:?}");
-    let done = ask("plan --file shop.toml --state status.json --if node:n1=down --json");
+    let done = run_with_files("plan --file shop.toml --state status.json --if node:n1=down --json");
     assert_eq!(done.code, Some(3));
     assert_eq!(json(&done)["placement"]["web"]["node"], "n2");
 }
 
 #[test]
-fn explain_and_check_need_no_daemon_either() {
-    let done = ask("explain web --file shop.toml --state status.json");
+fn explain_and_check_need_no_daemon() {
+    let done = run_with_files("explain web --file shop.toml --state status.json");
     assert_eq!(done.code, Some(0), "{done:?}");
     assert!(done.stdout.contains("chosen"), "{done:?}");
-    let done = ask("check --file shop.toml");
+    let done = run_with_files("check --file shop.toml");
     assert_eq!(done.code, Some(0), "{done:?}");
     assert!(done.stdout.contains("5 failures checked: none would leave a group down"), "{done:?}");
-    let done = ask("check --file shop.toml --if node:n2=down --json");
+    let done = run_with_files("check --file shop.toml --if node:n2=down --json");
     assert_eq!(done.code, Some(3), "{done:?}");
     assert_eq!(json(&done)["losses"][0]["failures"][0], "node:n1=down");
 }
 
 #[test]
-fn a_fatal_failure_domain_is_reported_and_changes_the_exit_code_only_on_request() {
+fn fatal_failure_domain_is_reported_and_changes_the_exit_code_only_on_request() {
     let domains =
         ["n1", "n2"].map(|node| format!("[[node]]\nname = \"{node}\"\nfailure_domain = \"rack\"\n"));
     let dir = tempfile::tempdir().unwrap();
@@ -98,19 +98,19 @@ fn a_fatal_failure_domain_is_reported_and_changes_the_exit_code_only_on_request(
 }
 
 #[test]
-fn what_cannot_be_planned_is_refused_and_what_cannot_be_meant_is_usage() {
-    let wrong = ask("plan --file status.json");
+fn invalid_input_exits_with_1_and_invalid_usage_with_2() {
+    let wrong = run_with_files("plan --file status.json");
     assert_eq!(wrong.code, Some(1));
     assert!(wrong.stderr.contains("status.json:1:") && wrong.stdout.is_empty(), "{wrong:?}");
-    let wrong = ask("plan --file shop.toml --state shop.toml");
+    let wrong = run_with_files("plan --file shop.toml --state shop.toml");
     assert_eq!(wrong.code, Some(1));
     assert!(wrong.stderr.contains("shop.toml:2:") && wrong.stderr.contains("next: "), "{wrong:?}");
-    assert_eq!(ask("plan --file shop.toml --if node:n3=down").code, Some(1));
-    let no_daemon = ask("plan");
+    assert_eq!(run_with_files("plan --file shop.toml --if node:n3=down").code, Some(1));
+    let no_daemon = run_with_files("plan");
     assert_eq!(no_daemon.code, Some(4), "without --file, the command queries a node: {no_daemon:?}");
     for line in ["plan --nodes n1", "plan --file shop.toml --if n1", "plan --file shop.toml --nodes n1,n1"] {
-        assert_eq!(ask(line).code, Some(2), "{line}");
+        assert_eq!(run_with_files(line).code, Some(2), "{line}");
     }
-    let piped = run_with(command("plan --file - --json"), FILE);
+    let piped = run_with_stdin(command("plan --file - --json"), FILE);
     assert_eq!(piped.code, Some(3), "{piped:?}");
 }

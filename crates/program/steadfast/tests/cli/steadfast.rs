@@ -1,18 +1,18 @@
 //! Helpers that run the binary.
 
-use crate::cli::fake::Fake;
+use crate::cli::fake::FakeNode;
 use std::io::Write;
 use std::process::{Command, Output, Stdio};
 
 /// The result of a command.
 #[derive(Debug)]
-pub(crate) struct Done {
+pub(crate) struct CommandResult {
     pub(crate) code: Option<i32>,
     pub(crate) stdout: String,
     pub(crate) stderr: String,
 }
 
-impl From<Output> for Done {
+impl From<Output> for CommandResult {
     fn from(output: Output) -> Self {
         Self {
             code: output.status.code(),
@@ -30,19 +30,19 @@ pub(crate) fn command(arguments: &str) -> Command {
 }
 
 /// Like [`command`], but connects to `fake`.
-pub(crate) fn asking(fake: &Fake, arguments: &str) -> Command {
+pub(crate) fn command_for(fake: &FakeNode, arguments: &str) -> Command {
     let mut command = command(arguments);
     command.arg("--socket").arg(fake.socket());
     command
 }
 
 /// Runs `command` to completion.
-pub(crate) fn run(mut command: Command) -> Done {
+pub(crate) fn run(mut command: Command) -> CommandResult {
     command.output().unwrap().into()
 }
 
 /// Runs `command` to completion with `input` on its standard input.
-pub(crate) fn run_with(mut command: Command, input: &str) -> Done {
+pub(crate) fn run_with_stdin(mut command: Command, input: &str) -> CommandResult {
     let mut child =
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     child.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();

@@ -11,16 +11,16 @@ use crate::e2e::cluster::Node;
 use std::fmt::Write as _;
 use std::path::Path;
 use std::time::{Duration, Instant};
-use table::{AGENTS, Row};
+use table::{AGENTS, AgentCase};
 
 /// The timeout of each step.
-const PATIENCE: Duration = Duration::from_secs(60);
+const STEP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The environment variable that selects agents by substrings of their names.
-const CHOSEN: &str = "STEADFAST_AGENTS";
+const FILTER_VARIABLE: &str = "STEADFAST_AGENTS";
 
-fn file(row: &Row) -> String {
-    let Row { agent, parameters, .. } = row;
+fn cluster_config(row: &AgentCase) -> String {
+    let AgentCase { agent, parameters, .. } = row;
     format!(
         "[cluster]\nname = \"shop\"\n[[group]]\nname = \"life\"\npreferred_owners = [\"n1\", \"n2\"]\n\
          [[group.resource]]\nname = \"it\"\ntype = \"ocf:heartbeat:{agent}\"\nexclusive = \"none\"\n\
@@ -28,7 +28,7 @@ fn file(row: &Row) -> String {
     )
 }
 
-fn shell(node: Node<'_>, script: &str) -> Result<(), String> {
+fn run_script(node: Node<'_>, script: &str) -> Result<(), String> {
     let output =
         node.host().command("sh").args(["-ec", script]).output().map_err(|error| error.to_string())?;
     let stderr = String::from_utf8_lossy(&output.stderr).trim().to_owned();
@@ -36,8 +36,8 @@ fn shell(node: Node<'_>, script: &str) -> Result<(), String> {
 }
 
 /// Polls until `holds` succeeds. Returns its last error after the timeout.
-fn until(what: &str, mut holds: impl FnMut() -> Result<(), String>) -> Result<(), String> {
-    let end = Instant::now() + PATIENCE;
+fn poll_until(what: &str, mut holds: impl FnMut() -> Result<(), String>) -> Result<(), String> {
+    let end = Instant::now() + STEP_TIMEOUT;
     loop {
         match holds() {
             Ok(()) => return Ok(()),
@@ -48,60 +48,60 @@ fn until(what: &str, mut holds: impl FnMut() -> Result<(), String>) -> Result<()
 }
 
 /// Checks that the group is in `state`, and on `owner` if one is given.
-fn is(node: Node<'_>, state: &str, owner: Option<&str>) -> Result<(), String> {
+fn check_state(node: Node<'_>, state: &str, owner: Option<&str>) -> Result<(), String> {
     let status = node.try_status().ok_or("no response")?;
     let group = status.groups.into_iter().find(|group| group.name == "life").ok_or("no such group")?;
     let matches = group.state.as_str() == state && (owner.is_none() || group.owner.as_deref() == owner);
     if matches { Ok(()) } else { Err(format!("{} on {:?}: {:?}", group.state, group.owner, group.reason)) }
 }
 
-fn failures(nodes: [Node<'_>; 2]) -> usize {
+fn count_failures(nodes: [Node<'_>; 2]) -> usize {
     nodes.iter().map(|node| node.events_with_id(1069).len()).sum()
 }
 
 /// Fails if a program runs outside the agent's cgroup, and prints its path. The host's own programs are ignored.
-const OUTSIDE: &str = "for p in /proc/[0-9]*; do exe=$(readlink $p/exe) || continue; case $exe in */steadfast*|*/sleep|\
+const CGROUP_CHECK: &str = "for p in /proc/[0-9]*; do exe=$(readlink $p/exe) || continue; case $exe in */steadfast*|*/sleep|\
     */env|*/dash|*/readlink) continue;; esac; grep -q 'life+it' $p/cgroup || echo \"$exe runs outside its cgroup\" >&2; \
     grep -q 'life+it' $p/cgroup; done";
 
-fn life(row: &Row, nodes: [Node<'_>; 2]) -> Result<(), String> {
+fn run_lifecycle(row: &AgentCase, nodes: [Node<'_>; 2]) -> Result<(), String> {
     let [n1, n2] = nodes;
     for node in nodes {
-        shell(node, row.prepare)?;
+        run_script(node, row.prepare)?;
     }
-    let applied = n1.apply(&file(row));
+    let applied = n1.apply(&cluster_config(row));
     if applied.code != Some(0) {
         return Err(applied.stderr);
     }
-    until("start", || is(n1, "online", Some("n1")))?;
+    poll_until("start", || check_state(n1, "online", Some("n1")))?;
     if execution::protection::CONFINED_AGENTS.contains(&row.agent) {
-        shell(n1, OUTSIDE)?;
+        run_script(n1, CGROUP_CHECK)?;
     }
     n1.run("group move life --to n2");
-    until("move", || is(n1, "online", Some("n2")))?;
-    let before = failures(nodes);
-    if row.fails.is_empty() {
+    poll_until("move", || check_state(n1, "online", Some("n2")))?;
+    let before = count_failures(nodes);
+    if row.fault.is_empty() {
         n1.run("resource fail it");
     } else {
-        shell(n2, row.fails)?;
-        let noticed = || if failures(nodes) > before { Ok(()) } else { Err("none".to_owned()) };
-        until("failure detection", noticed)?;
+        run_script(n2, row.fault)?;
+        let noticed = || if count_failures(nodes) > before { Ok(()) } else { Err("none".to_owned()) };
+        poll_until("failure detection", noticed)?;
     }
-    until("restart", || is(n1, "online", None))?;
+    poll_until("restart", || check_state(n1, "online", None))?;
     n1.run("group offline life");
-    until("stop", || is(n1, "offline", None))
+    poll_until("stop", || check_state(n1, "offline", None))
 }
 
 /// Prints a progress line.
 #[allow(clippy::print_stdout, reason = "the whole run takes minutes")]
-fn told(line: &str) {
+fn print_progress(line: &str) {
     println!("{line}");
 }
 
 /// Runs the lifecycle of the selected agents. Returns one line for each failed agent, or `None` if the test is skipped.
-fn lives(test: &str, chosen: impl Fn(&Row) -> bool) -> Option<String> {
-    assert!(AGENTS.iter().any(&chosen), "no agent is selected; check {CHOSEN}");
-    let cluster = crate::e2e::cluster::Cluster::prepared(test, 2)?;
+fn run_lifecycles(test: &str, chosen: impl Fn(&AgentCase) -> bool) -> Option<String> {
+    assert!(AGENTS.iter().any(&chosen), "no agent is selected; check {FILTER_VARIABLE}");
+    let cluster = crate::e2e::cluster::Cluster::prepare_or_skip(test, 2)?;
     cluster.form(1..=2);
     let mut errors = String::new();
     for row in AGENTS.iter().filter(|row| chosen(row)) {
@@ -109,14 +109,14 @@ fn lives(test: &str, chosen: impl Fn(&Row) -> bool) -> Option<String> {
             lab::machine_lacks(&format!("agent {} of {test}", row.agent), row.program);
             continue;
         }
-        let result = life(row, cluster.all());
-        told(&format!("{}: {result:?}", row.agent));
+        let result = run_lifecycle(row, cluster.all());
+        print_progress(&format!("{}: {result:?}", row.agent));
         if let Err(why) = result {
             writeln!(errors, "{}: {why}", row.agent).unwrap();
         }
         // Stop and remove the group, so that nothing is left for the next agent.
         cluster.node(1).run("group offline life");
-        let _ = until("stop", || is(cluster.node(1), "offline", None));
+        let _ = poll_until("stop", || check_state(cluster.node(1), "offline", None));
         cluster.node(1).apply("[cluster]\nname = \"shop\"\n");
     }
     Some(errors)
@@ -124,20 +124,20 @@ fn lives(test: &str, chosen: impl Fn(&Row) -> bool) -> Option<String> {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn the_quickest_agents_live_their_whole_life_in_a_group() {
+fn fastest_agents_complete_lifecycle() {
     let quickest = ["IPaddr2", "symlink"];
-    let errors = lives(test_name!(), |row| quickest.contains(&row.agent));
+    let errors = run_lifecycles(test_name!(), |row| quickest.contains(&row.agent));
     assert_eq!(errors.unwrap_or_default(), "");
 }
 
 #[test]
 #[ignore = "cargo xtask test --full"]
-fn all_agents_live_their_whole_life_in_a_group() {
-    let words = std::env::var(CHOSEN).unwrap_or_default();
-    let is_chosen = |row: &Row| {
+fn all_installed_agents_complete_lifecycle() {
+    let words = std::env::var(FILTER_VARIABLE).unwrap_or_default();
+    let is_chosen = |row: &AgentCase| {
         words.is_empty()
             || words.split_whitespace().any(|word| row.agent.to_lowercase().contains(&word.to_lowercase()))
     };
-    let errors = lives(test_name!(), is_chosen);
+    let errors = run_lifecycles(test_name!(), is_chosen);
     assert_eq!(errors.unwrap_or_default(), "");
 }

@@ -9,7 +9,7 @@ fn any_node_reads_and_writes_for_the_cluster() {
         let file = format!("[cluster]\nname = \"shop\"\n# written at {}\n", writer.name());
         writer.apply(&file).ok();
         assert_eq!(writer.ok("export"), file, "a node reads its own writes");
-        cluster.settled(&nodes);
+        cluster.wait_until_settled(&nodes);
         for reader in nodes {
             assert_eq!(reader.ok("export"), file, "written at {}, read at {}", writer.name(), reader.name());
         }
@@ -24,20 +24,20 @@ fn any_node_reads_and_writes_for_the_cluster() {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn the_api_describes_itself_and_refuses_what_it_does_not_know_with_a_reason() {
+fn api_serves_openapi_and_rejects_unknown_requests() {
     let cluster = formed!(1);
     let [n1] = cluster.all();
-    let description = n1.ask_locally("GET", api::paths::OPENAPI, "");
+    let description = n1.request_locally("GET", api::paths::OPENAPI, "");
     assert_eq!(description.status, 200);
     let description: serde_json::Value = serde_json::from_str(&description.body).unwrap();
     assert!(description["openapi"].as_str().unwrap().starts_with("3.1"));
     for path in [api::paths::STATUS, api::paths::APPLY, api::paths::EVENTS] {
         assert!(description["paths"][path].is_object(), "{path}");
     }
-    let unknown_path = n1.ask_locally("GET", "/v2/status", "");
+    let unknown_path = n1.request_locally("GET", "/v2/status", "");
     assert_eq!((unknown_path.status, unknown_path.problem().kind), (404, api::ProblemKind::NotFound));
-    let malformed = n1.ask_locally("POST", api::paths::APPLY, "{");
+    let malformed = n1.request_locally("POST", api::paths::APPLY, "{");
     assert_eq!((malformed.status, malformed.problem().kind), (400, api::ProblemKind::BadRequest));
     // Local users cannot call the peer endpoints either.
-    assert_eq!(n1.ask_locally("POST", "/peer/v1/members", "null").status, 401);
+    assert_eq!(n1.request_locally("POST", "/peer/v1/members", "null").status, 401);
 }

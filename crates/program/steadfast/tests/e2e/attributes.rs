@@ -53,7 +53,7 @@ type = "ip-address"
 address = "10.99.0.150/24"
 "#;
 
-fn has_agent(node: Node<'_>) {
+fn install_agent(node: Node<'_>) {
     let path = "/usr/lib/ocf/resource.d/e2e/Gateway";
     node.write_file(path, AGENT);
     node.write_file("/run/gateway", "");
@@ -67,9 +67,9 @@ fn owner(node: Node<'_>) -> Option<String> {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_group_runs_only_where_an_agent_says_that_the_gateway_answers() {
+fn group_placement_follows_agent_attribute() {
     let cluster = hosts!(3);
-    cluster.nodes().for_each(has_agent);
+    cluster.nodes().for_each(install_agent);
     cluster.form(1..=3);
     let [n1, n2, n3] = cluster.all();
     let applied = n1.apply(FILE).exited(0);
@@ -85,7 +85,7 @@ fn a_group_runs_only_where_an_agent_says_that_the_gateway_answers() {
     for node in [n2, n3] {
         node.kill();
         node.start();
-        cluster.settled(&[n1, n2, n3]);
+        cluster.wait_until_settled(&[n1, n2, n3]);
         eventually("vip to stay on n2", || owner(n3).as_deref() == Some("n2"));
     }
     assert_eq!(moves(), before);

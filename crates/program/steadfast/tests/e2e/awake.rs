@@ -1,7 +1,7 @@
 //! The daemon inhibits system sleep while groups run on its node.
 
 use crate::e2e::cluster::eventually;
-use crate::e2e::failover::{FILE, is_online_on};
+use crate::e2e::failover::{FILE, wait_until_group_on};
 
 /// Replaces `systemd-inhibit`, because lab hosts have no logind. The lock is a file that exists until the inhibited
 /// program exits.
@@ -9,7 +9,7 @@ const INHIBIT: &str = "#!/bin/sh\necho \"$*\" >/run/inhibited\ncat\nrm /run/inhi
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_machine_is_kept_awake_while_groups_run_there_and_no_longer_than_its_daemon_lives() {
+fn sleep_is_inhibited_only_while_groups_and_daemon_run() {
     let cluster = hosts!(1);
     let [n1] = cluster.all();
     n1.write_file("/usr/local/sbin/systemd-inhibit", INHIBIT);
@@ -25,7 +25,7 @@ fn a_machine_is_kept_awake_while_groups_run_there_and_no_longer_than_its_daemon_
     let lock = || n1.within(|| std::fs::read_to_string("/run/inhibited").unwrap_or_default());
     assert_eq!(lock(), "", "no group runs yet");
     n1.apply(&FILE.replace("possible_owners = [\"n1\", \"n2\", \"n3\"]\n", "")).ok();
-    is_online_on(n1, "web", "n1");
+    wait_until_group_on(n1, "web", "n1");
     eventually("the inhibitor lock", || lock().starts_with("--what=sleep --mode=block --who=Steadfast"));
     n1.run("group offline web").ok();
     n1.run("group offline batch").ok();

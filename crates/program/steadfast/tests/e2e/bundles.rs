@@ -3,15 +3,15 @@
 // needs-packages-full: rpm
 
 use crate::e2e::cluster::{Cluster, Node, eventually, wait_for};
-use crate::e2e::components::shelf::{LIBRARY, SHELF, Shelf, differs, not_ready, sh, validated};
+use crate::e2e::components::shelf::{LIBRARY, SHELF, Shelf, findings_on, not_ready, set_up_validated, sh};
 use crate::e2e::failover::online_on;
 use crate::e2e::rollouts::{first_to_soak, rollout};
 use std::process::Command;
 
 /// Sets up a cluster with a baseline, and enrolls the signer `alice`.
-fn with_signer(cluster: &Cluster, shelf: &Shelf) {
+fn set_up_with_signer(cluster: &Cluster, shelf: &Shelf) {
     let [n1, ..] = cluster.all::<3>();
-    validated(cluster, shelf);
+    set_up_validated(cluster, shelf);
     n1.ok(&format!("baseline signer new alice --out {SHELF}"));
     let key = String::from_utf8(n1.read_file(&format!("{SHELF}/alice.pub"))).unwrap();
     n1.ok(&format!("baseline signer add alice --public-key {}", key.trim()));
@@ -19,7 +19,7 @@ fn with_signer(cluster: &Cluster, shelf: &Shelf) {
 
 /// Creates a bundle source directory and returns its path. `more` is appended to `bundle.toml`; `fill` is a script
 /// that runs in the directory.
-fn filled(node: Node<'_>, name: &str, version: &str, more: &str, fill: &str) -> String {
+fn create_source_dir(node: Node<'_>, name: &str, version: &str, more: &str, fill: &str) -> String {
     let dir = format!("{SHELF}/{name}-{version}");
     let manifest = format!("name = \"{name}\"\nversion = \"{version}\"\nreason = \"4.0 loses data\"\n{more}");
     node.write_file(&format!("{dir}/bundle.toml"), manifest);
@@ -32,7 +32,7 @@ fn filled(node: Node<'_>, name: &str, version: &str, more: &str, fill: &str) -> 
     dir
 }
 
-fn built(node: Node<'_>, dir: &str, signer: &str) -> String {
+fn build_bundle(node: Node<'_>, dir: &str, signer: &str) -> String {
     let out = format!("{dir}.bundle");
     node.ok(&format!("bundle build {dir} --key {SHELF}/{signer}.key --out {out}"));
     out
@@ -40,13 +40,16 @@ fn built(node: Node<'_>, dir: &str, signer: &str) -> String {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_service_pack_brings_a_newer_library_to_all_nodes_while_the_group_runs_and_no_old_one_follows() {
+fn bundle_upgrades_all_nodes_and_older_bundle_is_rejected() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
-    with_signer(&cluster, &shelf);
-    let first =
-        built(n1, &filled(n1, "service-pack", "5.0", "", "cp ../helped-5.0-1.deb packages/"), "alice");
+    set_up_with_signer(&cluster, &shelf);
+    let first = build_bundle(
+        n1,
+        &create_source_dir(n1, "service-pack", "5.0", "", "cp ../helped-5.0-1.deb packages/"),
+        "alice",
+    );
     let output = n1.ok(&format!("bundle inspect {first}"));
     assert!(output.contains("package helped") && output.contains("/opt/pack/version"), "{output}");
     n1.run(&format!("bundle verify {first}")).exited(0);
@@ -64,7 +67,7 @@ fn a_service_pack_brings_a_newer_library_to_all_nodes_while_the_group_runs_and_n
         assert_eq!(node.read_file("/opt/pack/version"), b"5.0\n");
         sh(node, "test \"$(dpkg-query -W -f '${Version}' helped)\" = 5.0-1");
         eventually("the node to match the baseline", || {
-            differs(n2, node.name()).is_empty() && not_ready(n2, node.name()).is_empty()
+            findings_on(n2, node.name()).is_empty() && not_ready(n2, node.name()).is_empty()
         });
     }
     assert_eq!(n3.status().baseline.generation, Some(2));
@@ -72,30 +75,30 @@ fn a_service_pack_brings_a_newer_library_to_all_nodes_while_the_group_runs_and_n
     assert!(n1.events_with_id(events::ResourceFailed::ENTRY.id).is_empty(), "the resource must not fail");
 
     n1.run(&format!("bundle install {first}")).refused(&["service-pack 5.0 is already installed"]);
-    let older = built(n1, &filled(n1, "service-pack", "4.9", "", ""), "alice");
+    let older = build_bundle(n1, &create_source_dir(n1, "service-pack", "4.9", "", ""), "alice");
     n1.run(&format!("bundle install {older}"))
         .refused(&["service-pack 5.0 is already installed, and 4.9 is older"]);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn what_is_signed_by_nobody_or_brings_something_older_changes_nothing() {
+fn untrusted_downgrading_or_damaged_bundle_changes_nothing() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
     let cluster = formed!(3);
     let [n1, n2, _] = cluster.all();
-    with_signer(&cluster, &shelf);
+    set_up_with_signer(&cluster, &shelf);
     n1.ok(&format!("baseline signer new mallory --out {SHELF}"));
-    let dir = filled(n1, "option-pack", "1.0", "", "");
-    let untrusted = built(n1, &dir, "mallory");
+    let dir = create_source_dir(n1, "option-pack", "1.0", "", "");
+    let untrusted = build_bundle(n1, &dir, "mallory");
     let not_enrolled = "`mallory` is not an enrolled signer";
     n1.run(&format!("bundle verify {untrusted}")).refused(&[not_enrolled]);
     n1.run(&format!("bundle install {untrusted}")).refused(&[not_enrolled, "signer list"]);
     // Like the option pack of 1999, this one has a valid signature but contains an older library.
-    let older = filled(n1, "option-pack", "1.1", "", "cp ../helped-3.0-1.deb packages/");
-    let older = built(n1, &older, "alice");
+    let older = create_source_dir(n1, "option-pack", "1.1", "", "cp ../helped-3.0-1.deb packages/");
+    let older = build_bundle(n1, &older, "alice");
     n1.run(&format!("bundle install {older}")).refused(&["helped 3.0-1 would replace 4.0-1", "lowers"]);
     let by_file = format!("mkdir -p files/usr/lib/helped; cp ../libhelper.so.3.0 files{LIBRARY}");
-    let by_file = built(n1, &filled(n1, "option-pack", "1.2", "", &by_file), "alice");
+    let by_file = build_bundle(n1, &create_source_dir(n1, "option-pack", "1.2", "", &by_file), "alice");
     n1.run(&format!("bundle install {by_file}")).refused(&[LIBRARY, "would downgrade validated components"]);
     let cut = format!(
         "head -c 3000 {by_file} > {SHELF}/cut; cp {by_file} {SHELF}/changed; \
@@ -106,20 +109,20 @@ fn what_is_signed_by_nobody_or_brings_something_older_changes_nothing() {
     n1.run(&format!("bundle verify {SHELF}/changed")).refused(&["was rejected"]);
     assert_eq!(n2.status().baseline.generation, Some(1));
     assert_eq!(n2.read_file(LIBRARY), n2.read_file("/steadfast/shelf/libhelper.so.4.0"));
-    assert_eq!(differs(n1, "n2"), []);
+    assert_eq!(findings_on(n1, "n2"), []);
 }
 
 /// The bundle is uploaded over the network in several chunks, so that no node holds all of it in memory. One node is
 /// down during the upload.
 #[test]
 #[ignore = "cargo xtask test --full"]
-fn a_bundle_is_given_to_any_node_from_elsewhere_and_reaches_one_that_was_away() {
+fn uploaded_bundle_reaches_node_that_was_down() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
-    with_signer(&cluster, &shelf);
+    set_up_with_signer(&cluster, &shelf);
     let large = "head -c 40000000 /dev/urandom > files/opt/pack/large; cp ../helped-5.0-1.deb packages/";
-    let bundle = built(n1, &filled(n1, "service-pack", "5.0", "", large), "alice");
+    let bundle = build_bundle(n1, &create_source_dir(n1, "service-pack", "5.0", "", large), "alice");
     n1.ok(&format!("credential create desk --out {SHELF}"));
     let server = format!("--server {} --ca {SHELF}/ca.pem --api-token-file {SHELF}/desk.token", n2.address());
     n3.host().kill().unwrap();
@@ -143,7 +146,7 @@ fn a_bundle_is_given_to_any_node_from_elsewhere_and_reaches_one_that_was_away() 
 const RPM: &str = "rpm --dbpath /var/lib/rpm";
 
 /// Builds `tool-VERSION.rpm` in the shelf. Records a skip and returns `false` if rpmbuild is not installed.
-fn with_rpms(shelf: &Shelf, test: &str) -> bool {
+fn build_rpms(shelf: &Shelf, test: &str) -> bool {
     if Command::new("rpmbuild").arg("--version").output().is_err() {
         lab::skip(test, "rpmbuild is not installed");
         return false;
@@ -165,58 +168,62 @@ fn with_rpms(shelf: &Shelf, test: &str) -> bool {
 }
 
 #[track_caller]
-fn rpm_says(node: Node<'_>, version: &str) {
+fn assert_rpm_version(node: Node<'_>, version: &str) {
     let query = format!("{RPM} -q --qf '%{{EPOCH}}:%{{VERSION}}-%{{RELEASE}}' tool");
     sh(node, &format!("test \"$({query})\" = 1:{version}-1"));
 }
 
 /// Asserts that only the files of `version` are installed, and that the edited configuration file is preserved.
 #[track_caller]
-fn has_files(node: Node<'_>, version: &str) {
+fn assert_tool_files(node: Node<'_>, version: &str) {
     let found = "cat /opt/tool/bin /etc/tool.conf; stat -c %U:%a /opt/tool/bin; ls /opt/tool";
     let wanted = format!("{version}\\nby hand\\nmail:755\\nbin\\nof-{version}");
     sh(node, &format!("test \"$({found})\" = \"$(printf '{wanted}')\""));
 }
 
 /// Sets up a cluster with a baseline and a signer, and installs version 4.0 of `tool` with rpm on all nodes.
-fn with_tool(cluster: &Cluster, shelf: &Shelf) {
-    with_signer(cluster, shelf);
+fn set_up_with_tool(cluster: &Cluster, shelf: &Shelf) {
+    set_up_with_signer(cluster, shelf);
     for node in cluster.all::<3>() {
         sh(node, &format!("{RPM} --initdb; {RPM} -U tool-4.0.rpm; echo by hand > /etc/tool.conf"));
-        rpm_says(node, "4.0");
-        has_files(node, "4.0");
+        assert_rpm_version(node, "4.0");
+        assert_tool_files(node, "4.0");
     }
 }
 
-fn pack_with_tool(node: Node<'_>, version: &str) -> String {
+fn build_tool_bundle(node: Node<'_>, version: &str) -> String {
     let fill = format!("cp ../tool-{version}.rpm packages/");
-    built(node, &filled(node, "service-pack", version, "", &fill), "alice")
+    build_bundle(node, &create_source_dir(node, "service-pack", version, "", &fill), "alice")
 }
 
 #[test]
 #[ignore = "cargo xtask test --full"]
-fn a_package_of_rpm_is_brought_to_all_nodes_and_back_by_rpm_itself() {
+fn rpm_package_is_installed_and_rolled_back_with_rpm() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
-    if !with_rpms(&shelf, test_name!()) {
+    if !build_rpms(&shelf, test_name!()) {
         return;
     }
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
-    with_tool(&cluster, &shelf);
+    set_up_with_tool(&cluster, &shelf);
     let assert_installed = |version: &str| {
         for node in [n1, n2, n3] {
-            rpm_says(node, version);
-            has_files(node, version);
+            assert_rpm_version(node, version);
+            assert_tool_files(node, version);
         }
     };
     for version in ["5.0", "6.0"] {
-        let pack = pack_with_tool(n1, version);
+        let pack = build_tool_bundle(n1, version);
         let output = n1.ok(&format!("bundle inspect {pack}"));
         assert!(output.contains(&format!("1:{version}-1")), "{output}");
         n1.run(&format!("bundle install {pack} --soak 1s")).exited(0);
         assert_installed(version);
     }
-    let older = built(n1, &filled(n1, "option-pack", "1.0", "", "cp ../tool-4.0.rpm packages/"), "alice");
+    let older = build_bundle(
+        n1,
+        &create_source_dir(n1, "option-pack", "1.0", "", "cp ../tool-4.0.rpm packages/"),
+        "alice",
+    );
     n1.run(&format!("bundle install {older}")).refused(&["tool 1:4.0-1 would replace 1:6.0-1", "lowers"]);
     // Every node has retained the package file of the first bundle.
     n1.run("baseline rollback --reason broken --soak 1s").exited(0);
@@ -226,31 +233,31 @@ fn a_package_of_rpm_is_brought_to_all_nodes_and_back_by_rpm_itself() {
 /// No node has the package file of version 4.0, and rpm cannot rebuild it.
 #[test]
 #[ignore = "cargo xtask test --full"]
-fn a_node_that_goes_back_has_all_files_again_that_a_package_of_rpm_had_replaced() {
+fn rollback_restores_files_replaced_by_rpm_package() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
-    if !with_rpms(&shelf, test_name!()) {
+    if !build_rpms(&shelf, test_name!()) {
         return;
     }
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
-    with_tool(&cluster, &shelf);
+    set_up_with_tool(&cluster, &shelf);
     // This bundle adds version 4.0 to the baseline.
     let access = "[access.\"/opt/tool/bin\"]\nmode = \"755\"\nuid = 8\n";
     let fill = "mkdir files/opt/tool; echo 4.0 > files/opt/tool/bin";
-    let known = built(n1, &filled(n1, "option-pack", "1.0", access, fill), "alice");
+    let known = build_bundle(n1, &create_source_dir(n1, "option-pack", "1.0", access, fill), "alice");
     n1.run(&format!("bundle install {known} --soak 1s")).exited(0);
-    let pack = pack_with_tool(n1, "5.0");
+    let pack = build_tool_bundle(n1, "5.0");
     n1.run(&format!("bundle install {pack} --soak 1h --no-wait")).exited(0);
     let first = first_to_soak(n1, &[n1, n2, n3]);
-    rpm_says(first, "5.0");
-    has_files(first, "5.0");
+    assert_rpm_version(first, "5.0");
+    assert_tool_files(first, "5.0");
     n1.run("rollout abort").exited(0);
     eventually("the rollout to abort", || {
         rollout(n1).is_some_and(|rollout| rollout.state.as_str() == "aborted")
     });
     let assert_rolled_back = |node: Node<'_>| {
-        has_files(node, "4.0");
-        rpm_says(node, "5.0");
+        assert_tool_files(node, "4.0");
+        assert_rpm_version(node, "5.0");
         let remarks = rollout(n1).unwrap().remarks;
         let by_hand =
             |remark: &String| remark.contains(node.name()) && remark.contains("`dnf downgrade tool-1:4.0-1`");
@@ -260,8 +267,8 @@ fn a_node_that_goes_back_has_all_files_again_that_a_package_of_rpm_had_replaced(
     // Complete the installation, also on the node where rpm already lists the version. Then roll it back.
     n1.run(&format!("bundle install {pack} --soak 1s")).exited(0);
     for node in [n1, n2, n3] {
-        rpm_says(node, "5.0");
-        has_files(node, "5.0");
+        assert_rpm_version(node, "5.0");
+        assert_tool_files(node, "5.0");
     }
     n1.run("baseline rollback --reason broken --soak 1s").exited(0);
     for node in [n1, n2, n3] {
@@ -271,15 +278,15 @@ fn a_node_that_goes_back_has_all_files_again_that_a_package_of_rpm_had_replaced(
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_package_of_rpm_is_refused_if_a_node_has_no_database_of_rpm() {
+fn rpm_package_is_rejected_without_rpm_database() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
-    if !with_rpms(&shelf, test_name!()) {
+    if !build_rpms(&shelf, test_name!()) {
         return;
     }
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
-    with_signer(&cluster, &shelf);
-    let pack = pack_with_tool(n1, "5.0");
+    set_up_with_signer(&cluster, &shelf);
+    let pack = build_tool_bundle(n1, "5.0");
     let install = format!("bundle install {pack} --dry-run");
     n1.run(&install).refused(&["n1 cannot receive", "has no rpm database", "`files/`"]);
     for node in [n1, n3] {

@@ -19,26 +19,26 @@ fn set_clock(test: &str, node: Node<'_>, seconds: i64) -> bool {
 }
 
 /// Asserts that the node with the wrong clock accepts writes, and that all nodes report the clock difference.
-fn works(cluster: &Cluster, wrong: Node<'_>) {
+fn assert_works_with_wrong_clock(cluster: &Cluster, wrong: Node<'_>) {
     let nodes: Vec<_> = cluster.nodes().collect();
-    cluster.settled(&nodes);
+    cluster.wait_until_settled(&nodes);
     let file = format!("[cluster]\nname = \"shop\"\n# by {}\n", wrong.name());
     wrong.apply(&file).ok();
-    cluster.settled(&nodes);
+    cluster.wait_until_settled(&nodes);
     assert_eq!(nodes[0].ok("export"), file);
     for node in cluster.others(wrong) {
-        let event = node.tells(ClockDiffers::ENTRY);
+        let event = node.wait_for_event(ClockDiffers::ENTRY);
         assert_eq!(event.fields["node"], wrong.name());
         let off_ms = event.fields["difference_ms"].as_i64().unwrap();
         assert!((off_ms.abs() - DAY_S * 1000).abs() < 60_000, "{off_ms}");
         assert!(node.status().alarms.iter().any(|alarm| alarm.event == ClockDiffers::ENTRY.id));
     }
-    wrong.tells(ClockDiffers::ENTRY);
+    wrong.wait_for_event(ClockDiffers::ENTRY);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_node_whose_clock_is_a_day_behind_joins_works_and_is_told_of() {
+fn node_with_slow_clock_joins_and_is_reported() {
     let cluster = hosts!(3);
     let [n1, n2, n3] = cluster.all();
     if !set_clock(test_name!(), n3, -DAY_S) {
@@ -47,17 +47,17 @@ fn a_node_whose_clock_is_a_day_behind_joins_works_and_is_told_of() {
     cluster.form([1, 2]);
     n3.start();
     n3.join(n1);
-    works(&cluster, n3);
+    assert_works_with_wrong_clock(&cluster, n3);
     // A token created on a node with a correct clock is valid on the node with the wrong clock.
     n1.ok("node evict n2");
     n2.until("evicted", |status| status.standing.phase == api::Phase::Evicted);
     n2.join_with(n3, &n1.token("")).ok();
-    cluster.settled(&[n1, n2, n3]);
+    cluster.wait_until_settled(&[n1, n2, n3]);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_node_whose_clock_is_a_day_ahead_joins_works_and_says_so_when_it_refuses_a_token_for_it() {
+fn node_with_fast_clock_joins_and_reports_token_as_expired() {
     let cluster = hosts!(4);
     let [n1, _, n3, n4] = cluster.all();
     if !set_clock(test_name!(), n3, DAY_S) {
@@ -71,14 +71,14 @@ fn a_node_whose_clock_is_a_day_ahead_joins_works_and_says_so_when_it_refuses_a_t
     // on nodes with a correct clock.
     let token = n1.token("");
     n4.join_with(n3, &token).refused(&["this token expired at"]);
-    n3.tells(events::JoinTokenExpired::ENTRY);
+    n3.wait_for_event(events::JoinTokenExpired::ENTRY);
     n4.join_with(n1, &token).ok();
-    works(&cluster, n3);
+    assert_works_with_wrong_clock(&cluster, n3);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn groups_do_not_mind_a_wall_clock_that_is_set_and_set_back_while_they_run_and_are_taken_over() {
+fn wall_clock_steps_affect_neither_groups_nor_takeover() {
     let cluster = hosts!(3);
     for node in cluster.nodes() {
         if !set_clock(test_name!(), node, 0) {
@@ -87,7 +87,7 @@ fn groups_do_not_mind_a_wall_clock_that_is_set_and_set_back_while_they_run_and_a
     }
     cluster.form(1..=3);
     let nodes = cluster.all::<3>();
-    let leader = cluster.settled(&nodes);
+    let leader = cluster.wait_until_settled(&nodes);
     leader.apply(FILE).ok();
     let owner = wait_for("web to be online", || online_on(leader, "web"));
     let generation = |node: Node<'_>| {

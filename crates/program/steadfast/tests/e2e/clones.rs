@@ -6,17 +6,17 @@ use events::{DaemonStarted, DuplicateIdentity, DuplicateIdentityHere};
 
 /// Copies the data directory of `from` to `to`, as cloning its disk would; `to` keeps its own addresses. The daemon of
 /// `from` must be frozen or stopped, so that the copy is consistent.
-fn clone(from: Node<'_>, to: Node<'_>) {
+fn clone_data_dir(from: Node<'_>, to: Node<'_>) {
     let files = ["identity.json", "incarnations.json", "cluster.redb", "events.redb"];
     for file in files {
-        to.write_file(&to.data(file), from.read_file(&from.data(file)));
+        to.write_file(&to.data_path(file), from.read_file(&from.data_path(file)));
     }
     let own_name = format!("\"{}\"", to.name());
-    to.configure(&to.usual_config().replace(&own_name, &format!("\"{}\"", from.name())));
+    to.configure(&to.default_config().replace(&own_name, &format!("\"{}\"", from.name())));
 }
 
 /// Asserts that the clone reports that it is a duplicate, responds to requests, and does not participate.
-fn is_refused(copy: Node<'_>, members: &[Node<'_>]) {
+fn assert_clone_rejected(copy: Node<'_>, members: &[Node<'_>]) {
     let status = copy.until("a duplicate", |status| status.standing.phase == Phase::Duplicate);
     assert!(!status.quorum.has, "{status:?}");
     // The clone logs its events under the name of the original node.
@@ -29,21 +29,21 @@ fn is_refused(copy: Node<'_>, members: &[Node<'_>]) {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_clone_of_a_node_that_lives_is_refused_and_disturbs_nobody() {
+fn clone_of_running_node_is_rejected_without_disruption() {
     let cluster = formed!(3 of 4);
     let [n1, n2, n3, copy] = cluster.all();
-    cluster.settled(&[n1, n2, n3]);
+    cluster.wait_until_settled(&[n1, n2, n3]);
     // Freeze the daemon during the copy, as a snapshot of a virtual machine does.
     n2.daemon().freeze().unwrap();
-    clone(n2, copy);
+    clone_data_dir(n2, copy);
     n2.daemon().thaw().unwrap();
-    cluster.settled(&[n1, n2, n3]);
-    let calm = cluster.calm();
+    cluster.wait_until_settled(&[n1, n2, n3]);
+    let calm = cluster.stability_snapshot();
 
     copy.start();
-    is_refused(copy, &[n1, n3]);
-    cluster.settled(&[n1, n2, n3]);
-    calm.held();
+    assert_clone_rejected(copy, &[n1, n3]);
+    cluster.wait_until_settled(&[n1, n2, n3]);
+    calm.assert_undisturbed();
     n2.apply("[cluster]\nname = \"shop\"\n# by the one that was first\n").ok();
     let seen = n1.status().nodes;
     assert_eq!(seen.len(), 3);
@@ -52,11 +52,11 @@ fn a_clone_of_a_node_that_lives_is_refused_and_disturbs_nobody() {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_copy_from_before_a_node_s_latest_life_is_refused_even_when_the_node_is_gone() {
+fn outdated_clone_is_rejected_while_original_is_down() {
     let cluster = formed!(3 of 4);
     let [n1, n2, n3, copy] = cluster.all();
     n2.stop();
-    clone(n2, copy);
+    clone_data_dir(n2, copy);
     n2.start();
     let incarnation =
         n2.events_with_id(DaemonStarted::ENTRY.id).pop().expect("a start event").fields["incarnation"]
@@ -64,7 +64,7 @@ fn a_copy_from_before_a_node_s_latest_life_is_refused_even_when_the_node_is_gone
     let incarnation = incarnation.as_str().expect("a string").as_bytes();
     eventually("the other nodes to store the new incarnation", || {
         [n1, n3].iter().all(|node| {
-            let database = node.read_file(&node.data("cluster.redb"));
+            let database = node.read_file(&node.data_path("cluster.redb"));
             database.windows(incarnation.len()).any(|window| window == incarnation)
         })
     });
@@ -72,27 +72,27 @@ fn a_copy_from_before_a_node_s_latest_life_is_refused_even_when_the_node_is_gone
     n1.until("n2 is down", |status| status.nodes[1].state == NodeState::Down);
 
     copy.start();
-    is_refused(copy, &[n1, n3]);
+    assert_clone_rejected(copy, &[n1, n3]);
     let status = copy.status();
     assert!(status.standing.text.contains("the data directory is outdated"), "{}", status.standing.text);
     assert_eq!(n1.status().nodes[1].state, NodeState::Down, "the clone must not count as the node");
     n2.host().start().unwrap();
     n2.start();
-    cluster.settled(&[n1, n2, n3]);
+    cluster.wait_until_settled(&[n1, n2, n3]);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_second_daemon_on_one_data_directory_is_refused_and_the_first_one_named() {
+fn second_daemon_on_data_directory_fails_and_names_first() {
     let cluster = formed!(1);
     let [n1] = cluster.all();
-    let socket = n1.usual_config().replace("steadfast.sock", "second.sock").replace("7400", "7401");
+    let socket = n1.default_config().replace("steadfast.sock", "second.sock").replace("7400", "7401");
     n1.write_file("/steadfast/second.toml", socket);
     let second = n1.host().command(env!("CARGO_BIN_EXE_steadfast"));
     let second = second.args(["--config", "/steadfast/second.toml", "run"]).output().unwrap();
     assert_eq!(second.status.code(), Some(1));
     let stderr = String::from_utf8(second.stderr).unwrap();
-    let first = String::from_utf8(n1.read_file(&n1.data("lock"))).unwrap();
+    let first = String::from_utf8(n1.read_file(&n1.data_path("lock"))).unwrap();
     assert!(stderr.contains(&format!("(process {})", first.trim())), "{stderr}");
     assert!(stderr.contains("/steadfast/data") && stderr.contains("`data_dir`"), "{stderr}");
     assert!(n1.status().quorum.has, "the first daemon is unaffected");

@@ -7,20 +7,22 @@ mod joining;
 pub(crate) mod shelf;
 
 use crate::e2e::cluster::eventually;
-use crate::e2e::failover::{is_online_on, online_on};
+use crate::e2e::failover::{online_on, wait_until_group_on};
 use api::ReadinessLevel;
-use shelf::{FILE, FOLDER, LIBRARY, PROGRAM, Shelf, differs, lowered, not_ready, sh, validated};
+use shelf::{
+    FILE, LIBRARY, LIBRARY_DIR, PROGRAM, Shelf, findings_on, lowered, not_ready, set_up_validated, sh,
+};
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn an_older_library_over_a_newer_one_keeps_the_group_from_that_node_and_from_no_other() {
+fn downgraded_library_excludes_only_affected_node() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
-    validated(&cluster, &shelf);
+    set_up_validated(&cluster, &shelf);
     // Add a group that does not depend on the library.
-    n1.apply(&format!("{FILE}{OTHER}")).ok();
-    is_online_on(n2, "idle", "n1");
+    n1.apply(&format!("{FILE}{UNRELATED_GROUP}")).ok();
+    wait_until_group_on(n2, "idle", "n1");
     n1.run("component diff n1 n2").exited(0);
     // The plan predicts the outcome before the fault occurs.
     let lost = "plan --if node:n1=down --if type:process@n2=broken --json";
@@ -30,7 +32,7 @@ fn an_older_library_over_a_newer_one_keeps_the_group_from_that_node_and_from_no_
     sh(
         n2,
         &format!(
-            "mkdir -p x{FOLDER}; cp libhelper.so.3.0 x{LIBRARY}; tar -C x -cf old.tar .; tar -C / -xf old.tar"
+            "mkdir -p x{LIBRARY_DIR}; cp libhelper.so.3.0 x{LIBRARY}; tar -C x -cf old.tar .; tar -C / -xf old.tar"
         ),
     );
     eventually("n1 to see n2 as not ready", || !not_ready(n1, "n2").is_empty());
@@ -40,7 +42,7 @@ fn an_older_library_over_a_newer_one_keeps_the_group_from_that_node_and_from_no_
     let expected = [LIBRARY, "older", "baseline 1", "helped 4.0-1"];
     assert!(expected.iter().all(|part| known.reason.contains(part)), "{}", known.reason);
     assert!(not_ready(n1, "n1").is_empty() && not_ready(n1, "n3").is_empty(), "only n2 is affected");
-    let event = n2.tells(events::ComponentBroken::ENTRY);
+    let event = n2.wait_for_event(events::ComponentBroken::ENTRY);
     assert_eq!((event.node.as_str(), event.fields["path"].as_str()), ("n2", Some(LIBRARY)));
     assert!(event.fields["process"].as_str().unwrap().starts_with("process "), "{}", event.text);
     assert_eq!(event.fields["resources"], "db/data");
@@ -57,146 +59,146 @@ fn an_older_library_over_a_newer_one_keeps_the_group_from_that_node_and_from_no_
     assert_eq!(online_on(n3, "db").as_deref(), Some("n1"), "the running group is unaffected");
 
     n1.host().kill().unwrap();
-    is_online_on(n3, "db", "n3");
+    wait_until_group_on(n3, "db", "n3");
 }
 
-const OTHER: &str = "[[group]]\nname = \"idle\"\npreferred_owners = [\"n1\"]\n[[group.resource]]\nname = \"sleep\"\n\
+const UNRELATED_GROUP: &str = "[[group]]\nname = \"idle\"\npreferred_owners = [\"n1\"]\n[[group.resource]]\nname = \"sleep\"\n\
                      type = \"process\"\nexclusive = \"none\"\ncommand = [\"/usr/bin/sleep\", \"1000000\"]\n";
 
 /// A change to a node's files, the expected finding, and the script that reverts the change.
 struct Fault {
     what: &'static str,
-    done: &'static str,
+    inject: &'static str,
     class: &'static str,
     path: &'static str,
-    undone: &'static str,
+    revert: &'static str,
 }
 
 /// Changes that dpkg either does not notice or performs with exit code 0.
 const FAULTS: [Fault; 15] = [
     Fault {
         what: "an older package",
-        done: "dpkg -i helped-3.0-1.deb",
+        inject: "dpkg -i helped-3.0-1.deb",
         class: "older",
         path: LIBRARY,
-        undone: "dpkg -i helped-4.0-1.deb",
+        revert: "dpkg -i helped-4.0-1.deb",
     },
     Fault {
         what: "another package with `Replaces:`",
-        done: "dpkg -i option-pack-1.0.deb",
+        inject: "dpkg -i option-pack-1.0.deb",
         class: "older",
         path: LIBRARY,
-        undone: "dpkg -r option-pack; dpkg -i helped-4.0-1.deb",
+        revert: "dpkg -r option-pack; dpkg -i helped-4.0-1.deb",
     },
     Fault {
         what: "another package by force",
-        done: "! dpkg -i intruder-1.0.deb 2>refused; dpkg --force-overwrite -i intruder-1.0.deb",
+        inject: "! dpkg -i intruder-1.0.deb 2>refused; dpkg --force-overwrite -i intruder-1.0.deb",
         class: "older",
         path: LIBRARY,
-        undone: "dpkg -r intruder; dpkg -i helped-4.0-1.deb",
+        revert: "dpkg -r intruder; dpkg -i helped-4.0-1.deb",
     },
     Fault {
         what: "a replacement for a diverted file",
-        done: "dpkg-divert --package option-pack --rename --divert /usr/lib/helped/away /usr/lib/helped/libhelper.so.4.0; \
+        inject: "dpkg-divert --package option-pack --rename --divert /usr/lib/helped/away /usr/lib/helped/libhelper.so.4.0; \
                cp libhelper.so.3.0 /usr/lib/helped/libhelper.so.4.0",
         class: "older",
         path: LIBRARY,
-        undone: "rm /usr/lib/helped/libhelper.so.4.0; \
+        revert: "rm /usr/lib/helped/libhelper.so.4.0; \
                  dpkg-divert --package option-pack --rename --remove /usr/lib/helped/libhelper.so.4.0",
     },
     Fault {
         what: "a file with its checksum edited",
-        done: "cp libhelper.so.3.0 /usr/lib/helped/libhelper.so.4.0; cd /; \
+        inject: "cp libhelper.so.3.0 /usr/lib/helped/libhelper.so.4.0; cd /; \
                md5sum usr/lib/helped/libhelper.so.4.0 usr/bin/helped > /var/lib/dpkg/info/helped.md5sums",
         class: "older",
         path: LIBRARY,
-        undone: "dpkg -i helped-4.0-1.deb",
+        revert: "dpkg -i helped-4.0-1.deb",
     },
     Fault {
         what: "a symbolic link with another target",
-        done: "cp libhelper.so.3.0 /usr/lib/helped/libhelper.so.3.0; ln -sfn libhelper.so.3.0 /usr/lib/helped/libhelper.so.4",
+        inject: "cp libhelper.so.3.0 /usr/lib/helped/libhelper.so.3.0; ln -sfn libhelper.so.3.0 /usr/lib/helped/libhelper.so.4",
         class: "older",
         path: "/usr/lib/helped/libhelper.so.4",
-        undone: "ln -sfn libhelper.so.4.0 /usr/lib/helped/libhelper.so.4; rm /usr/lib/helped/libhelper.so.3.0",
+        revert: "ln -sfn libhelper.so.4.0 /usr/lib/helped/libhelper.so.4; rm /usr/lib/helped/libhelper.so.3.0",
     },
     Fault {
         what: "a removed permission",
-        done: "chmod 0644 /usr/bin/helped",
+        inject: "chmod 0644 /usr/bin/helped",
         class: "permission-lost",
         path: PROGRAM,
-        undone: "chmod 0755 /usr/bin/helped",
+        revert: "chmod 0755 /usr/bin/helped",
     },
     Fault {
         what: "a write through a hard link",
-        done: "ln /usr/lib/helped/libhelper.so.4.0 /usr/lib/link; cat libhelper.so.3.0 > /usr/lib/link",
+        inject: "ln /usr/lib/helped/libhelper.so.4.0 /usr/lib/link; cat libhelper.so.3.0 > /usr/lib/link",
         class: "older",
         path: LIBRARY,
-        undone: "rm -f /usr/lib/link; dpkg -i helped-4.0-1.deb",
+        revert: "rm -f /usr/lib/link; dpkg -i helped-4.0-1.deb",
     },
     Fault {
         what: "a bind mount over the file",
-        done: "mount --bind libhelper.so.3.0 /usr/lib/helped/libhelper.so.4.0",
+        inject: "mount --bind libhelper.so.3.0 /usr/lib/helped/libhelper.so.4.0",
         class: "older",
         path: LIBRARY,
-        undone: "umount /usr/lib/helped/libhelper.so.4.0",
+        revert: "umount /usr/lib/helped/libhelper.so.4.0",
     },
     Fault {
         what: "a write through a memory mapping that stays open",
-        done: "chmod 755 mapped; ./mapped /usr/lib/helped/libhelper.so.4.0 >/dev/null 2>&1 </dev/null & echo $! > mapped.pid",
+        inject: "chmod 755 mapped; ./mapped /usr/lib/helped/libhelper.so.4.0 >/dev/null 2>&1 </dev/null & echo $! > mapped.pid",
         class: "foreign",
         path: LIBRARY,
-        undone: "kill $(cat mapped.pid); dpkg -i helped-4.0-1.deb",
+        revert: "kill $(cat mapped.pid); dpkg -i helped-4.0-1.deb",
     },
     Fault {
         what: "a changed byte with restored timestamps",
-        done: "touch -r /usr/lib/helped/libhelper.so.4.0 then; printf x | dd of=/usr/lib/helped/libhelper.so.4.0 bs=1 \
+        inject: "touch -r /usr/lib/helped/libhelper.so.4.0 then; printf x | dd of=/usr/lib/helped/libhelper.so.4.0 bs=1 \
                seek=900 conv=notrunc 2>/dev/null; touch -r then /usr/lib/helped/libhelper.so.4.0",
         class: "foreign",
         path: LIBRARY,
-        undone: "dpkg -i helped-4.0-1.deb",
+        revert: "dpkg -i helped-4.0-1.deb",
     },
     Fault {
         what: "a deleted file",
-        done: "rm /usr/lib/helped/libhelper.so.4.0",
+        inject: "rm /usr/lib/helped/libhelper.so.4.0",
         class: "missing",
         path: LIBRARY,
-        undone: "dpkg -i helped-4.0-1.deb",
+        revert: "dpkg -i helped-4.0-1.deb",
     },
     Fault {
         what: "an unrelated file",
-        done: "cp helped /usr/lib/helped/libhelper.so.4.0",
+        inject: "cp helped /usr/lib/helped/libhelper.so.4.0",
         class: "foreign",
         path: LIBRARY,
-        undone: "dpkg -i helped-4.0-1.deb",
+        revert: "dpkg -i helped-4.0-1.deb",
     },
     Fault {
         what: "a truncated file",
-        done: "head -c 2000 libhelper.so.4.0 > /usr/lib/helped/libhelper.so.4.0",
+        inject: "head -c 2000 libhelper.so.4.0 > /usr/lib/helped/libhelper.so.4.0",
         class: "foreign",
         path: LIBRARY,
-        undone: "dpkg -i helped-4.0-1.deb",
+        revert: "dpkg -i helped-4.0-1.deb",
     },
     Fault {
         what: "a changed owner",
-        done: "chown 1:1 /usr/bin/helped",
+        inject: "chown 1:1 /usr/bin/helped",
         class: "permission-changed",
         path: PROGRAM,
-        undone: "chown 0:0 /usr/bin/helped",
+        revert: "chown 0:0 /usr/bin/helped",
     },
 ];
 
 #[test]
 #[ignore = "cargo xtask test --full"]
-fn whatever_is_done_to_a_file_is_seen_and_named_and_gone_when_it_is_undone() {
+fn file_faults_are_classified_and_clear_when_reverted() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
-    validated(&cluster, &shelf);
-    for Fault { what, done, class, path, undone } in FAULTS {
+    set_up_validated(&cluster, &shelf);
+    for Fault { what, inject: done, class, path, revert: undone } in FAULTS {
         sh(n2, done);
         let expected = ((*class).to_owned(), (*path).to_owned());
-        eventually(&format!("{what}: {class} {path}; initial findings: {:?}", differs(n1, "n2")), || {
-            differs(n1, "n2").contains(&expected)
+        eventually(&format!("{what}: {class} {path}; initial findings: {:?}", findings_on(n1, "n2")), || {
+            findings_on(n1, "n2").contains(&expected)
         });
         let excludes = class != "permission-changed";
         let verdicts = || if excludes { not_ready(n3, "n2") } else { lowered(n3, "n2") };
@@ -206,8 +208,8 @@ fn whatever_is_done_to_a_file_is_seen_and_named_and_gone_when_it_is_undone() {
                 .any(|entry| entry.resource.as_deref() == Some("data") && entry.reason.contains(path))
         });
         sh(n2, undone);
-        eventually(&format!("{what} to be reverted; initial findings: {:?}", differs(n1, "n2")), || {
-            differs(n1, "n2").is_empty()
+        eventually(&format!("{what} to be reverted; initial findings: {:?}", findings_on(n1, "n2")), || {
+            findings_on(n1, "n2").is_empty()
         });
     }
     assert_eq!(online_on(n1, "db").as_deref(), Some("n1"), "the running group is unaffected");
@@ -215,11 +217,11 @@ fn whatever_is_done_to_a_file_is_seen_and_named_and_gone_when_it_is_undone() {
 
 #[test]
 #[ignore = "cargo xtask test --full"]
-fn a_night_of_updates_on_all_nodes_leaves_every_node_able_to_take_over() {
+fn updates_on_all_nodes_keep_every_node_ready() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
-    validated(&cluster, &shelf);
+    set_up_validated(&cluster, &shelf);
     for node in [n1, n2, n3] {
         sh(node, "dpkg -i helped-5.0-1.deb");
     }
@@ -228,13 +230,13 @@ fn a_night_of_updates_on_all_nodes_leaves_every_node_able_to_take_over() {
         eventually("the node to be ready", || not_ready(n2, node.name()).is_empty());
     }
     n1.host().kill().unwrap();
-    is_online_on(n3, "db", "n2");
+    wait_until_group_on(n3, "db", "n2");
     // Make the version that all nodes now have the baseline.
     n1.host().start().unwrap();
     n1.start();
-    cluster.settled(&[n1, n2, n3]);
+    cluster.wait_until_settled(&[n1, n2, n3]);
     n2.ok("baseline raise");
-    eventually("the findings to clear", || differs(n3, "n1").is_empty() && lowered(n3, "n2").is_empty());
+    eventually("the findings to clear", || findings_on(n3, "n1").is_empty() && lowered(n3, "n2").is_empty());
     let again = n3.run("baseline capture").stderr;
     assert!(again.contains("baseline 2 is already up to date"), "{again}");
     let changed = n3.ok("baseline diff");

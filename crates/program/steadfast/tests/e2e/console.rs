@@ -3,8 +3,8 @@
 mod chromium;
 mod roles;
 
-use super::witness::{FILE, online_on};
-use crate::e2e::cluster::ask::{Answer, exchange, request};
+use super::witness::{FILE, wait_online_on};
+use crate::e2e::cluster::ask::{HttpResponse, exchange, request};
 use crate::e2e::cluster::{Node, eventually};
 use std::os::unix::net::UnixStream;
 
@@ -16,7 +16,7 @@ struct Browser<'c> {
 }
 
 impl Browser<'_> {
-    fn send(&self, method: &str, path: &str, form: &str) -> Answer {
+    fn send(&self, method: &str, path: &str, form: &str) -> HttpResponse {
         let headers = format!(
             "cookie: {}\r\nsec-fetch-site: same-origin\r\ncontent-type: application/x-www-form-urlencoded\r\n",
             self.cookie
@@ -42,23 +42,23 @@ impl Browser<'_> {
     }
 }
 
-fn code(node: Node<'_>) -> String {
+fn sign_in_code(node: Node<'_>) -> String {
     let links = node.ok("console");
     links.lines().next().and_then(|link| link.split_once('#')).expect("a link with a code").1.to_owned()
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn somebody_signs_in_by_a_link_moves_a_group_and_goes_on_at_another_node() {
+fn link_sign_in_moves_group_and_session_works_on_other_node() {
     let cluster = formed!(3 of 4);
     let [n1, n2, _, desk] = cluster.all();
     n1.apply(FILE).ok();
     n1.run("group move web --to n1").exited(0);
-    online_on(n1, n1);
+    wait_online_on(n1, n1);
     let mut browser = Browser { node: n1, from: desk, cookie: String::new() };
     assert_eq!(browser.send("GET", "/console/", "").status, 401);
     assert_eq!(browser.sign_in("wrong"), 401);
-    let code = code(n1);
+    let code = sign_in_code(n1);
     assert_eq!(browser.sign_in(&code), 303);
     let overview = browser.get("/console/");
     assert!(overview.contains("All groups are online.") && overview.contains("takes over"), "{overview}");
@@ -72,7 +72,7 @@ fn somebody_signs_in_by_a_link_moves_a_group_and_goes_on_at_another_node() {
     let revision = preview.split("name=\"revision\" value=\"").nth(1).and_then(|rest| rest.split('"').next());
     let form = format!("revision={}", revision.unwrap());
     assert_eq!(browser.send("POST", "/console/do?verb=move&subject=web&to=n2", &form).status, 303);
-    online_on(n1, n2);
+    wait_online_on(n1, n2);
     let late = browser.send("POST", "/console/do?verb=offline&subject=web", &form);
     assert!(late.status == 409 && late.body.contains("The cluster changed after the preview"), "{late:?}");
 
@@ -92,7 +92,7 @@ fn somebody_signs_in_by_a_link_moves_a_group_and_goes_on_at_another_node() {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn over_the_local_socket_a_browser_signs_in_too() {
+fn local_socket_requires_and_accepts_sign_in() {
     let cluster = formed!(1);
     let [n1] = cluster.all();
     let send = |method: &str, path: &str, headers: &str, form: &str| {
@@ -105,7 +105,7 @@ fn over_the_local_socket_a_browser_signs_in_too() {
         "access to a forwarded socket must not grant root privileges"
     );
     let form = "content-type: application/x-www-form-urlencoded\r\n";
-    let response = send("POST", "/console/sign-in", form, &format!("secret={}", code(n1)));
+    let response = send("POST", "/console/sign-in", form, &format!("secret={}", sign_in_code(n1)));
     let cookie = response.head.lines().find_map(|line| line.strip_prefix("set-cookie: ")).expect("a cookie");
     assert!(!cookie.contains("Secure"), "browsers drop such cookies on http://localhost: {cookie}");
     let headers = format!("cookie: {}\r\n", cookie.split(';').next().unwrap());
@@ -114,12 +114,12 @@ fn over_the_local_socket_a_browser_signs_in_too() {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn bad_and_late_forms_are_refused_with_a_page_and_change_nothing() {
+fn invalid_and_stale_forms_return_error_page_and_change_nothing() {
     let cluster = formed!(1);
     let [n1] = cluster.all();
     n1.apply(FILE).ok();
     let mut browser = Browser { node: n1, from: n1, cookie: String::new() };
-    browser.sign_in(&code(n1));
+    browser.sign_in(&sign_in_code(n1));
     let now = n1.status().revision;
     let edit = "configuration/edit?section";
     for (path, form, status, words) in [
@@ -147,7 +147,7 @@ fn bad_and_late_forms_are_refused_with_a_page_and_change_nothing() {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn browsers_get_a_lasting_certificate_with_the_address_or_that_of_the_administrator() {
+fn console_certificate_is_persistent_and_can_be_replaced() {
     let cluster = formed!(1);
     let [n1] = cluster.all();
     n1.write_file("/root/ca.pem", n1.identity().ca_certificate);
@@ -163,10 +163,10 @@ fn browsers_get_a_lasting_certificate_with_the_address_or_that_of_the_administra
             .success()
     };
     let restart = |lines: &str| {
-        n1.configure(&(n1.usual_config() + lines));
+        n1.configure(&(n1.default_config() + lines));
         n1.stop();
         n1.start();
-        cluster.settled(&[n1]);
+        cluster.wait_until_settled(&[n1]);
     };
     assert!(is_trusted("/root/ca.pem"));
     let fingerprint = n1.run("console").stderr;

@@ -1,12 +1,12 @@
 //! Authentication and authorization of local and remote clients.
 
-use crate::e2e::cluster::ask::{Proof, exchange, request};
+use crate::e2e::cluster::ask::{ClientCertificate, exchange, request};
 use crate::e2e::cluster::{Cluster, Node, eventually};
 use api::NodeState;
 use events::{CallerNotAuthenticated, CallerNotAuthorized};
 
 /// Creates a credential on `node`, and copies its files to `/tmp/NAME` on `client`.
-fn give(node: Node<'_>, client: Node<'_>, name: &str, options: &str) {
+fn issue_credential(node: Node<'_>, client: Node<'_>, name: &str, options: &str) {
     let dir = format!("/tmp/{name}");
     node.ok(&format!("credential create {name} --out {dir} {options}"));
     let files = node.within(|| -> Vec<String> {
@@ -18,29 +18,29 @@ fn give(node: Node<'_>, client: Node<'_>, name: &str, options: &str) {
     }
 }
 
-fn token_of(name: &str) -> String {
+fn token_options(name: &str) -> String {
     format!("--ca /tmp/{name}/ca.pem --api-token-file /tmp/{name}/{name}.token")
 }
 
-fn certificate_of(name: &str) -> String {
+fn certificate_options(name: &str) -> String {
     format!(
         "--ca /tmp/{name}/ca.pem --client-cert /tmp/{name}/{name}.crt --client-key /tmp/{name}/{name}.key"
     )
 }
 
 /// Returns the two cluster members and the host of the remote administrator.
-fn nodes_and_desk(cluster: &Cluster) -> [Node<'_>; 3] {
+fn nodes_and_client(cluster: &Cluster) -> [Node<'_>; 3] {
     cluster.all()
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_token_and_a_certificate_each_administer_the_cluster_from_elsewhere_through_any_node() {
+fn token_and_certificate_allow_remote_administration_through_any_node() {
     let cluster = formed!(2 of 3);
-    let [n1, n2, client] = nodes_and_desk(&cluster);
-    give(n1, client, "alice", "");
-    give(n1, client, "bob", "--certificate");
-    for (name, proof) in [("alice", token_of("alice")), ("bob", certificate_of("bob"))] {
+    let [n1, n2, client] = nodes_and_client(&cluster);
+    issue_credential(n1, client, "alice", "");
+    issue_credential(n1, client, "bob", "--certificate");
+    for (name, proof) in [("alice", token_options("alice")), ("bob", certificate_options("bob"))] {
         for node in [n1, n2] {
             let server = format!("--server {} {proof}", node.address());
             let file = format!("[cluster]\nname = \"shop\"\n# {name} at {}\n", node.name());
@@ -58,33 +58,33 @@ fn a_token_and_a_certificate_each_administer_the_cluster_from_elsewhere_through_
     // The CLI uses the first server that responds. An address on the second network works as well.
     n1.kill();
     let servers = format!("--server {} --server 10.99.1.2", n1.address());
-    let status = client.ok(&format!("status --json {servers} {}", token_of("alice")));
+    let status = client.ok(&format!("status --json {servers} {}", token_options("alice")));
     assert!(status.contains("\"node\": \"n2\""), "{status}");
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_wrong_an_expired_and_a_revoked_credential_are_refused() {
+fn wrong_expired_and_revoked_credentials_are_rejected() {
     let cluster = formed!(1 of 2);
     let [n1, client] = cluster.all();
-    give(n1, client, "alice", "");
-    give(n1, client, "bob", "--certificate");
-    give(n1, client, "short", "--ttl 1s");
+    issue_credential(n1, client, "alice", "");
+    issue_credential(n1, client, "bob", "--certificate");
+    issue_credential(n1, client, "short", "--ttl 1s");
     let server = format!("status --server {}", n1.address());
 
     client.write_file("/tmp/wrong", "sfa1_AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA");
     let wrong = format!("{server} --ca /tmp/alice/ca.pem --api-token-file /tmp/wrong");
     client.run(&wrong).refused(&["unknown API token", "steadfast credential create"]);
-    let event = n1.tells(CallerNotAuthenticated::ENTRY);
+    let event = n1.wait_for_event(CallerNotAuthenticated::ENTRY);
     assert_eq!(event.fields["from"], "10.99.0.2");
 
     eventually("the short-lived token to expire", || {
-        let output = client.run(&format!("{server} {}", token_of("short")));
+        let output = client.run(&format!("{server} {}", token_options("short")));
         output.code == Some(1) && output.stderr.contains("credential short has expired")
     });
     for (name, proof, error) in [
-        ("alice", token_of("alice"), "unknown API token"),
-        ("bob", certificate_of("bob"), "unknown client certificate"),
+        ("alice", token_options("alice"), "unknown API token"),
+        ("bob", certificate_options("bob"), "unknown client certificate"),
     ] {
         client.ok(&format!("{server} {proof}"));
         n1.ok(&format!("credential revoke {name}"));
@@ -96,25 +96,25 @@ fn a_wrong_an_expired_and_a_revoked_credential_are_refused() {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_cluster_of_another_authority_is_not_talked_to() {
+fn client_rejects_server_with_different_ca() {
     let cluster = hosts!(2);
     let [n1, n2] = cluster.all();
     cluster.form([1]);
     n2.start();
     n2.ok("init --name bakery");
-    give(n1, n2, "alice", "");
-    let output = n2.run(&format!("status --server {} {}", n2.address(), token_of("alice"))).exited(4);
+    issue_credential(n1, n2, "alice", "");
+    let output = n2.run(&format!("status --server {} {}", n2.address(), token_options("alice"))).exited(4);
     assert!(output.stderr.contains("10.99.0.2:7400"), "{}", output.stderr);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_node_s_certificate_does_not_administer_and_an_administrator_s_is_no_node_s() {
+fn node_and_administrator_certificates_are_not_interchangeable() {
     let cluster = formed!(2 of 3);
-    let [n1, n2, client] = nodes_and_desk(&cluster);
+    let [n1, n2, client] = nodes_and_client(&cluster);
     let identity = n2.identity();
     let ca = &identity.ca_certificate;
-    let proof = Proof { certificate: &identity.certificate, key: identity.key.expose_secret() };
+    let proof = ClientCertificate { certificate: &identity.certificate, key: identity.key.expose_secret() };
     for (method, path) in
         [("GET", api::paths::STATUS), ("POST", api::paths::TOKENS), ("GET", api::paths::EXPORT)]
     {
@@ -122,12 +122,12 @@ fn a_node_s_certificate_does_not_administer_and_an_administrator_s_is_no_node_s(
             exchange(client.connect(&n1.address(), ca, Some(&proof)), &request(method, path, "", "{}"));
         assert_eq!(response.status, 403, "{method} {path}: {response:?}");
     }
-    assert!(n1.tells(CallerNotAuthorized::ENTRY).text.contains("a node certificate"));
+    assert!(n1.wait_for_event(CallerNotAuthorized::ENTRY).text.contains("a node certificate"));
 
-    give(n1, client, "bob", "--certificate");
+    issue_credential(n1, client, "bob", "--certificate");
     let [certificate, key] = ["crt", "key"]
         .map(|end| String::from_utf8(client.read_file(&format!("/tmp/bob/bob.{end}"))).unwrap());
-    let proof = Proof { certificate: &certificate, key: &key };
+    let proof = ClientCertificate { certificate: &certificate, key: &key };
     for path in ["/peer/v1/members", "/peer/v1/events", "/peer/v1/raft", "/peer/v1/propose", "/peer/v1/hello"]
     {
         let response =
@@ -138,11 +138,11 @@ fn a_node_s_certificate_does_not_administer_and_an_administrator_s_is_no_node_s(
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_node_is_told_to_form_or_join_on_its_own_host_only() {
+fn init_is_permitted_only_on_local_socket() {
     let cluster = formed!(1 of 2);
     let [n1, client] = cluster.all();
-    give(n1, client, "alice", "");
-    let server = format!("--server {} {}", n1.address(), token_of("alice"));
+    issue_credential(n1, client, "alice", "");
+    let server = format!("--server {} {}", n1.address(), token_options("alice"));
     client
         .run(&format!("init --name other {server}"))
         .refused(&["only permitted on the node's local socket"]);
@@ -150,7 +150,7 @@ fn a_node_is_told_to_form_or_join_on_its_own_host_only() {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_local_user_who_is_not_root_is_refused_by_number() {
+fn unprivileged_local_user_is_rejected_by_uid() {
     let cluster = formed!(1);
     let [n1] = cluster.all();
     // The build directory may be inaccessible to other users.
@@ -166,19 +166,19 @@ fn a_local_user_who_is_not_root_is_refused_by_number() {
         assert_eq!(output.status.code(), Some(1), "{arguments:?}: {stderr}");
         assert!(stderr.contains("permission denied for uid 65534") && output.stdout.is_empty(), "{stderr}");
     }
-    assert!(n1.tells(CallerNotAuthorized::ENTRY).text.contains("uid 65534"));
+    assert!(n1.wait_for_event(CallerNotAuthorized::ENTRY).text.contains("uid 65534"));
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_page_of_another_site_changes_nothing_through_an_administrators_browser() {
+fn cross_site_request_with_client_certificate_is_rejected() {
     let cluster = formed!(1 of 2);
     let [n1, client] = cluster.all();
-    give(n1, client, "bob", "--certificate");
+    issue_credential(n1, client, "bob", "--certificate");
     let read = |file: &str| String::from_utf8(client.read_file(&format!("/tmp/bob/{file}"))).unwrap();
     let (ca, certificate, key) = (read("ca.pem"), read("bob.crt"), read("bob.key"));
     let pause = |headers: &str| {
-        let proof = Proof { certificate: &certificate, key: &key };
+        let proof = ClientCertificate { certificate: &certificate, key: &key };
         let stream = client.connect(&n1.address(), &ca, Some(&proof));
         exchange(stream, &request("POST", "/v1/nodes/n1/pause", headers, "")).status
     };

@@ -10,16 +10,16 @@ const MARK: &[u8] = b"a mark to find again";
 
 /// Replaces the database of n3 with `damage(database of n3, database of n2)` while the daemon is stopped. Asserts that
 /// n3 rejects the file and logs `entry`, and that the repair works.
-fn is_refused_and_repaired(entry: &Entry, damage: impl FnOnce(Vec<u8>, Vec<u8>) -> Vec<u8>) {
+fn assert_rejected_and_repaired(entry: &Entry, damage: impl FnOnce(Vec<u8>, Vec<u8>) -> Vec<u8>) {
     let cluster = formed!(3);
     let nodes = cluster.all::<3>();
     let [n1, n2, n3] = nodes;
     n1.apply(FILE).ok();
-    cluster.settled(&nodes);
+    cluster.wait_until_settled(&nodes);
     n2.stop();
     n3.stop();
-    let path = n3.data("cluster.redb");
-    let damaged = damage(n3.read_file(&path), n2.read_file(&n2.data("cluster.redb")));
+    let path = n3.data_path("cluster.redb");
+    let damaged = damage(n3.read_file(&path), n2.read_file(&n2.data_path("cluster.redb")));
     n3.write_file(&path, &damaged);
     n2.start();
 
@@ -29,8 +29,8 @@ fn is_refused_and_repaired(entry: &Entry, damage: impl FnOnce(Vec<u8>, Vec<u8>) 
     let problem = status.database.reason.expect("a reason");
     assert!(problem.contains(&path), "{problem}");
     assert_eq!((status.cluster.as_deref(), status.quorum.has), (Some("shop"), false));
-    assert!(n3.tells(entry).text.contains(&path));
-    n3.tells(NeitherJoinNorForm::ENTRY);
+    assert!(n3.wait_for_event(entry).text.contains(&path));
+    n3.wait_for_event(NeitherJoinNorForm::ENTRY);
     n3.apply(FILE).refused(&["steadfast node evict n3"]);
 
     // The other nodes treat n3 as down and keep running.
@@ -43,8 +43,8 @@ fn is_refused_and_repaired(entry: &Entry, damage: impl FnOnce(Vec<u8>, Vec<u8>) 
     n3.until("unusable database again", |status| status.standing.phase == Phase::DatabaseUnusable);
     assert!(n3.read_file(&path) == damaged, "the file was modified");
 
-    repair_as_told(n3, n1);
-    cluster.settled(&nodes);
+    run_suggested_repair(n3, n1);
+    cluster.wait_until_settled(&nodes);
     assert_eq!(n3.ok("export"), "[cluster]\nname = \"shop\"\n# without n3\n");
     let kept = n3.within(|| {
         let mut dirs = std::fs::read_dir("/steadfast/data").unwrap().flatten().map(|entry| entry.path());
@@ -55,7 +55,7 @@ fn is_refused_and_repaired(entry: &Entry, damage: impl FnOnce(Vec<u8>, Vec<u8>) 
 }
 
 /// Runs the repair commands from the status of the broken node verbatim.
-fn repair_as_told(broken: Node<'_>, member: Node<'_>) {
+fn run_suggested_repair(broken: Node<'_>, member: Node<'_>) {
     let next = broken.status().standing.next.expect("repair commands");
     let commands: Vec<&str> = next.split('`').skip(1).step_by(2).collect();
     let [evict, token, join] = commands[..] else { panic!("expected three commands: {next}") };
@@ -67,7 +67,7 @@ fn repair_as_told(broken: Node<'_>, member: Node<'_>) {
 }
 
 /// Flips one bit in every occurrence of `text`.
-fn flip_in(mut bytes: Vec<u8>, text: &[u8]) -> Vec<u8> {
+fn flip_bits_in(mut bytes: Vec<u8>, text: &[u8]) -> Vec<u8> {
     let offsets: Vec<usize> =
         (0..bytes.len() - text.len()).filter(|at| bytes[*at..].starts_with(text)).collect();
     assert!(!offsets.is_empty(), "the mark is not in the file");
@@ -77,68 +77,68 @@ fn flip_in(mut bytes: Vec<u8>, text: &[u8]) -> Vec<u8> {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_truncated_database_is_refused_named_and_left_as_it_is() {
-    is_refused_and_repaired(DatabaseUnreadable::ENTRY, |bytes, _| bytes[..bytes.len() / 2].to_vec());
+fn truncated_database_is_rejected_and_preserved() {
+    assert_rejected_and_repaired(DatabaseUnreadable::ENTRY, |bytes, _| bytes[..bytes.len() / 2].to_vec());
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn an_empty_database_file_is_refused_named_and_left_as_it_is() {
-    is_refused_and_repaired(DatabaseUnreadable::ENTRY, |_, _| Vec::new());
+fn empty_database_is_rejected_and_preserved() {
+    assert_rejected_and_repaired(DatabaseUnreadable::ENTRY, |_, _| Vec::new());
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_database_with_a_flipped_bit_is_refused_named_and_left_as_it_is() {
-    is_refused_and_repaired(DatabaseUnreadable::ENTRY, |bytes, _| flip_in(bytes, MARK));
+fn database_with_flipped_bit_is_rejected_and_preserved() {
+    assert_rejected_and_repaired(DatabaseUnreadable::ENTRY, |bytes, _| flip_bits_in(bytes, MARK));
 }
 
 /// After an unclean shutdown, a damaged last transaction cannot be distinguished from a torn write. The node rolls that
 /// transaction back, and the other nodes replicate it again.
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_last_transaction_that_is_damaged_after_a_crash_is_made_good_by_the_others() {
+fn damaged_last_transaction_after_crash_is_replicated_again() {
     let cluster = formed!(3);
     let nodes = cluster.all::<3>();
-    let follower = cluster.others(cluster.settled(&nodes))[0];
+    let follower = cluster.others(cluster.wait_until_settled(&nodes))[0];
     nodes[0].apply(FILE).ok();
-    cluster.settled(&nodes);
+    cluster.wait_until_settled(&nodes);
     follower.kill();
-    let path = follower.data("cluster.redb");
-    follower.write_file(&path, flip_in(follower.read_file(&path), MARK));
+    let path = follower.data_path("cluster.redb");
+    follower.write_file(&path, flip_bits_in(follower.read_file(&path), MARK));
     follower.start();
     if follower.status().standing.phase == Phase::DatabaseUnusable {
-        repair_as_told(follower, cluster.others(follower)[0]);
+        run_suggested_repair(follower, cluster.others(follower)[0]);
     }
-    cluster.settled(&nodes);
+    cluster.wait_until_settled(&nodes);
     assert_eq!(follower.ok("export"), FILE);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn another_program_s_file_is_refused_named_and_left_as_it_is() {
+fn file_of_other_program_is_rejected_and_preserved() {
     let foreign = b"SQLite format 3\0".repeat(4096);
-    is_refused_and_repaired(DatabaseForeign::ENTRY, |_, _| foreign);
+    assert_rejected_and_repaired(DatabaseForeign::ENTRY, |_, _| foreign);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn another_node_s_database_is_refused_named_and_left_as_it_is() {
-    is_refused_and_repaired(DatabaseForeign::ENTRY, |_, other| other);
+fn database_of_other_node_is_rejected_and_preserved() {
+    assert_rejected_and_repaired(DatabaseForeign::ENTRY, |_, other| other);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn the_only_node_s_database_works_again_as_soon_as_it_is_put_back() {
+fn single_node_recovers_when_database_is_restored() {
     let cluster = formed!(1);
     let [n1] = cluster.all();
     n1.apply(FILE).ok();
     n1.kill();
-    let path = n1.data("cluster.redb");
+    let path = n1.data_path("cluster.redb");
     let whole = n1.read_file(&path);
     n1.write_file(&path, &whole[..whole.len() / 2]);
     n1.start();
-    n1.tells(DatabaseUnreadable::ENTRY);
+    n1.wait_for_event(DatabaseUnreadable::ENTRY);
     n1.write_file(&path, &whole);
     n1.until("a member again, without a restart", |status| status.standing.phase == Phase::Member);
     assert_eq!(n1.ok("export"), FILE);
@@ -146,31 +146,31 @@ fn the_only_node_s_database_works_again_as_soon_as_it_is_put_back() {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_member_whose_database_is_gone_does_not_come_back_with_an_empty_one() {
+fn missing_database_is_not_replaced_by_empty_one() {
     let cluster = formed!(3);
     let [n1, _, n3] = cluster.all();
     n3.kill();
-    n3.within(|| std::fs::remove_file(n3.data("cluster.redb"))).unwrap();
+    n3.within(|| std::fs::remove_file(n3.data_path("cluster.redb"))).unwrap();
     n3.start();
     let status = n3.until("unusable database", |status| status.standing.phase == Phase::DatabaseUnusable);
     assert!(status.standing.text.contains("cluster.redb"), "{status:?}");
-    n3.tells(DatabaseUnreadable::ENTRY);
-    repair_as_told(n3, n1);
-    cluster.settled(&cluster.all::<3>());
+    n3.wait_for_event(DatabaseUnreadable::ENTRY);
+    run_suggested_repair(n3, n1);
+    cluster.wait_until_settled(&cluster.all::<3>());
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_damaged_identity_is_named_and_left_as_it_is_and_the_node_answers() {
+fn damaged_identity_is_reported_and_preserved() {
     let cluster = formed!(2);
     let [n1, n2] = cluster.all();
     n2.kill();
-    let path = n2.data("identity.json");
+    let path = n2.data_path("identity.json");
     n2.write_file(&path, "{\"version\":1,");
     n2.start();
     let status = n2.until("unusable database", |status| status.standing.phase == Phase::DatabaseUnusable);
     assert!(status.standing.text.contains("identity.json is damaged"), "{status:?}");
-    assert!(n2.tells(NeitherJoinNorForm::ENTRY).text.contains("identity.json"));
+    assert!(n2.wait_for_event(NeitherJoinNorForm::ENTRY).text.contains("identity.json"));
     assert_eq!(n2.read_file(&path), b"{\"version\":1,");
     assert_eq!(n1.status().cluster.as_deref(), Some("shop"));
 }

@@ -26,16 +26,16 @@ listen = \"10.99.0.100:80\"\n\
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn export_returns_what_was_applied_byte_for_byte_and_applying_it_changes_nothing() {
+fn export_is_byte_identical_and_reapplying_changes_nothing() {
     let cluster = formed!(2);
     let [n1, n2] = cluster.all();
     n1.apply(FILE).ok();
-    cluster.settled(&[n1, n2]);
+    cluster.wait_until_settled(&[n1, n2]);
     assert_eq!(n2.ok("export"), FILE);
     let again = n2.apply(FILE).exited(0);
     assert!(again.stdout.contains("no changes"), "{again:?}");
     // Count events instead of comparing revisions, because starting the groups also advances the revision.
-    cluster.settled(&[n1, n2]);
+    cluster.wait_until_settled(&[n1, n2]);
     assert_eq!(n1.events_with_id(ConfigurationApplied::ENTRY.id).len(), 1);
 
     // The configuration survives a crash of all daemons.
@@ -67,7 +67,7 @@ fn groups_and_built_in_types_are_stored_and_shown() {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_dry_run_exits_with_3_if_something_would_change_and_changes_nothing() {
+fn dry_run_with_changes_exits_with_3_and_applies_nothing() {
     let cluster = formed!(1);
     let [n1] = cluster.all();
     let export = n1.ok("export");
@@ -77,12 +77,12 @@ fn a_dry_run_exits_with_3_if_something_would_change_and_changes_nothing() {
     assert!(n1.events_with_id(ConfigurationApplied::ENTRY.id).is_empty());
     n1.apply(FILE).ok();
     n1.run_with("apply --file - --dry-run", FILE).exited(0);
-    n1.tells(ConfigurationApplied::ENTRY);
+    n1.wait_for_event(ConfigurationApplied::ENTRY);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn what_the_file_omits_is_removed_and_the_difference_says_so() {
+fn omitted_objects_are_removed_and_shown_in_diff() {
     let cluster = formed!(1);
     let [n1] = cluster.all();
     n1.apply(FILE).ok();
@@ -99,7 +99,7 @@ fn what_the_file_omits_is_removed_and_the_difference_says_so() {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_revision_that_has_moved_on_refuses_the_file() {
+fn apply_with_wrong_revision_is_rejected() {
     let cluster = formed!(2);
     let [n1, n2] = cluster.all();
     let seen = n1.status().revision;
@@ -107,13 +107,13 @@ fn a_revision_that_has_moved_on_refuses_the_file() {
     n1.apply("[cluster]\nname = \"shop\"\n# in between\n").ok();
     apply(seen).refused(&[&format!("not {seen}, because it was changed in the meantime")]);
     apply(seen + 100).refused(&["it was changed in the meantime"]);
-    cluster.settled(&[n1, n2]);
+    cluster.wait_until_settled(&[n1, n2]);
     apply(n1.status().revision).ok();
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn an_invalid_file_is_refused_as_a_whole_with_every_place_and_the_nearest_word() {
+fn invalid_file_is_rejected_with_all_locations_and_suggestions() {
     let cluster = formed!(1);
     let [n1] = cluster.all();
     let before = n1.ok("export");
@@ -128,7 +128,7 @@ fn an_invalid_file_is_refused_as_a_whole_with_every_place_and_the_nearest_word()
     ]);
     assert!(output.contains("8 | prefered_owners = ["), "the error quotes the line: {output}");
     assert_eq!(n1.ok("export"), before, "the valid parts must not be applied either");
-    n1.tells(ConfigurationRefused::ENTRY);
+    n1.wait_for_event(ConfigurationRefused::ENTRY);
     n1.apply("[cluster]\nname = \"sohp\"\n").refused(&["standard input:2:", "`shop`"]);
     n1.apply("[cluster]\nname = \n").refused(&["standard input:2:"]);
     assert_eq!(n1.ok("export"), before);
@@ -136,7 +136,7 @@ fn an_invalid_file_is_refused_as_a_whole_with_every_place_and_the_nearest_word()
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn of_two_files_applied_at_once_one_is_the_result_as_a_whole() {
+fn concurrent_applies_are_atomic() {
     let cluster = formed!(3);
     let nodes = cluster.all::<3>();
     let files = ["n1", "n2", "n3"].map(|name| FILE.replace("\"web\"", &format!("\"web-{name}\"")));
@@ -145,7 +145,7 @@ fn of_two_files_applied_at_once_one_is_the_result_as_a_whole() {
             scope.spawn(move || (0..5).for_each(|_| drop(node.apply(file).ok())));
         }
     });
-    cluster.settled(&nodes);
+    cluster.wait_until_settled(&nodes);
     let result = nodes[0].ok("export");
     assert!(files.contains(&result), "{result}");
     eventually("the same export on all nodes", || nodes.iter().all(|node| node.ok("export") == result));

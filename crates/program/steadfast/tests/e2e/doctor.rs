@@ -1,48 +1,48 @@
 //! `steadfast doctor` on real clusters: its diagnosis of healthy and damaged clusters, and `--fix`.
 
 use crate::e2e::cluster::{Node, eventually, wait_for};
-use crate::e2e::components::shelf::{FOLDER, LIBRARY, Shelf, sh, validated};
+use crate::e2e::components::shelf::{LIBRARY, LIBRARY_DIR, Shelf, set_up_validated, sh};
 use crate::e2e::failover::online_on;
 use serde_json::Value;
 
 /// Runs `doctor --json`, and returns its exit code and report.
-fn doctor(node: Node<'_>, arguments: &str) -> (Option<i32>, Value) {
+fn run_doctor(node: Node<'_>, arguments: &str) -> (Option<i32>, Value) {
     let output = node.run(&format!("doctor --json {arguments}"));
     (output.code, serde_json::from_str(&output.stdout).unwrap_or_else(|error| panic!("{error}: {output:?}")))
 }
 
 /// Returns the match for the given article, if there is one.
-fn matched<'v>(report: &'v Value, article: &str) -> Option<&'v Value> {
+fn find_match<'v>(report: &'v Value, article: &str) -> Option<&'v Value> {
     report["matches"].as_array().unwrap().iter().find(|entry| entry["article"] == article)
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_cluster_that_is_well_matches_nothing_and_an_older_library_is_the_first_article_until_it_is_mended() {
+fn healthy_cluster_has_no_match_and_downgraded_library_is_fixed() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
-    validated(&cluster, &shelf);
+    set_up_validated(&cluster, &shelf);
     let mut last = Value::Null;
     eventually("nothing to match", || {
-        let (code, report) = doctor(n3, "");
+        let (code, report) = run_doctor(n3, "");
         last = report;
         code == Some(0) && last["matches"].as_array().is_some_and(Vec::is_empty)
     });
 
     // Simulate an option pack that root unpacks without the package manager.
     let unpacked = format!(
-        "mkdir -p x{FOLDER}; cp libhelper.so.3.0 x{LIBRARY}; tar -C x -cf old.tar .; tar -C / -xf old.tar"
+        "mkdir -p x{LIBRARY_DIR}; cp libhelper.so.3.0 x{LIBRARY}; tar -C x -cf old.tar .; tar -C / -xf old.tar"
     );
     sh(n2, &unpacked);
     let report = wait_for("the article to match", || {
-        let (code, report) = doctor(n1, "");
-        matched(&report, "SF-0001").is_some().then(|| {
+        let (code, report) = run_doctor(n1, "");
+        find_match(&report, "SF-0001").is_some().then(|| {
             assert_eq!(code, Some(3), "{report:#}");
             report
         })
     });
-    let found = matched(&report, "SF-0001").unwrap();
+    let found = find_match(&report, "SF-0001").unwrap();
     assert_eq!(found["microsoft"], "Q218922");
     let evidence = found["evidence"].as_array().unwrap();
     let is_library_on_n2 = |entry: &&Value| entry["node"] == "n2" && entry["about"]["file"] == LIBRARY;
@@ -54,14 +54,14 @@ fn a_cluster_that_is_well_matches_nothing_and_an_older_library_is_the_first_arti
     let text = n3.run("doctor Q218922").exited(3).stdout;
     assert!(text.contains("SF-0001") && text.contains("n2") && text.contains("steadfast repair"), "{text}");
 
-    let (code, report) = doctor(n3, "--fix");
+    let (code, report) = run_doctor(n3, "--fix");
     assert_eq!(code, Some(0), "{report:#}");
     assert_eq!(report["ran"][0]["command"], "steadfast repair");
     assert_eq!(n2.read_file(LIBRARY), n2.read_file("/steadfast/shelf/libhelper.so.4.0"));
     assert_eq!(online_on(n1, "db").as_deref(), Some("n1"), "the running group is unaffected");
 }
 
-const LATE: &str = "/steadfast/late";
+const SCRIPT_PATH: &str = "/steadfast/late";
 
 /// A group with low restart and failover limits. The test makes its program exit immediately.
 const FILE: &str = "[cluster]\nname = \"shop\"\n[[group]]\nname = \"db\"\nrestarts = \"1 in 6h\"\n\
@@ -70,25 +70,25 @@ const FILE: &str = "[cluster]\nname = \"shop\"\n[[group]]\nname = \"db\"\nrestar
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn what_a_command_mends_is_mended_and_looked_at_until_it_is_well() {
+fn fix_clears_failed_resource_and_waits_for_recovery() {
     let cluster = formed!(3);
     let nodes: [Node<'_>; 3] = cluster.all();
     let [n1, n2, _] = nodes;
     let install = |script: &str| {
         for node in nodes {
-            node.write_file(LATE, script);
-            let changed = node.host().command("chmod").args(["0755", LATE]).output().unwrap();
+            node.write_file(SCRIPT_PATH, script);
+            let changed = node.host().command("chmod").args(["0755", SCRIPT_PATH]).output().unwrap();
             assert!(changed.status.success());
         }
     };
     install("#!/bin/sh\nexit 1\n");
     n1.apply(FILE);
-    eventually("automatic recovery to stop", || matched(&doctor(n2, "").1, "SF-0027").is_some());
+    eventually("automatic recovery to stop", || find_match(&run_doctor(n2, "").1, "SF-0027").is_some());
     let dry = n1.run("doctor --fix --dry-run").exited(3).stderr;
     assert!(dry.contains("would run: steadfast resource clear db/data"), "{dry}");
     // Remove the cause of the failure without clearing the failure in the cluster.
     install("#!/bin/sh\nexec sleep 100000\n");
-    let (code, report) = doctor(n2, "--fix SF-0027");
+    let (code, report) = run_doctor(n2, "--fix SF-0027");
     assert_eq!(code, Some(0), "{report:#}");
     assert_eq!(report["ran"][0]["command"], "steadfast resource clear db/data");
     assert!(online_on(n1, "db").is_some());
@@ -96,7 +96,7 @@ fn what_a_command_mends_is_mended_and_looked_at_until_it_is_well() {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn without_a_daemon_it_says_who_was_asked_what_happened_there_and_what_to_do() {
+fn doctor_diagnoses_unreachable_daemon() {
     let cluster = hosts!(1);
     let [n1] = cluster.all();
     let output = n1.run("doctor").exited(4);
@@ -105,7 +105,7 @@ fn without_a_daemon_it_says_who_was_asked_what_happened_there_and_what_to_do() {
     }
     assert!(output.stderr.contains("cannot be reached"), "{}", output.stderr);
     n1.start();
-    let (code, report) = doctor(n1, "");
+    let (code, report) = run_doctor(n1, "");
     assert_eq!(code, Some(3), "{report:#}");
-    assert!(matched(&report, "SF-0032").is_some(), "{report:#}");
+    assert!(find_match(&report, "SF-0032").is_some(), "{report:#}");
 }

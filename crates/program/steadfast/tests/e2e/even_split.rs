@@ -1,6 +1,6 @@
 //! Four nodes in two failure domains with a witness or a file share witness, and `quorum force` with several survivors.
 
-use super::witness::{FILE, boot, online_on};
+use super::witness::{FILE, boot, wait_online_on};
 use crate::e2e::cluster::{Node, eventually};
 use api::Phase;
 use lab::Traffic;
@@ -12,7 +12,7 @@ fn wait_for_votes(node: Node<'_>, votes: u32) {
 }
 
 /// Waits until the group is online on one of `nodes`.
-fn online_in(nodes: [Node<'_>; 2]) {
+fn wait_until_online_in(nodes: [Node<'_>; 2]) {
     nodes[0].until("the group is online in this domain", |status| {
         let is_here = |owner: &str| nodes.iter().any(|node| node.name() == owner);
         status
@@ -24,7 +24,7 @@ fn online_in(nodes: [Node<'_>; 2]) {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn of_two_survivors_the_one_with_the_newest_log_is_forced_and_the_other_follows() {
+fn quorum_is_forced_on_survivor_with_newest_log() {
     let cluster = formed!(4 of 5);
     let [n1, n2, n3, n4, witness] = cluster.all();
     witness.start_witness();
@@ -54,9 +54,9 @@ fn of_two_survivors_the_one_with_the_newest_log_is_forced_and_the_other_follows(
         n4.run(force).exited(1).stderr.contains("run the same command on n3")
     });
     assert!(n3.run(force).exited(0).stderr.contains("the cluster now consists of n3, n4"));
-    cluster.settled(&[n3, n4]);
+    cluster.wait_until_settled(&[n3, n4]);
     assert_eq!(n4.ok("export"), latest);
-    online_in([n3, n4]);
+    wait_until_online_in([n3, n4]);
     n4.run(force).refused(&["there is nothing to force"]);
     boot(n1);
     n1.until("evicted", |status| status.standing.phase == Phase::Evicted);
@@ -64,28 +64,28 @@ fn of_two_survivors_the_one_with_the_newest_log_is_forced_and_the_other_follows(
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn with_a_witness_either_half_goes_on_when_the_other_is_lost() {
+fn witness_lets_either_half_survive() {
     let cluster = formed!(4 of 5);
     let [n1, n2, n3, n4, witness] = cluster.all();
     witness.start_witness();
     assert!(witness.join_with(n1, &n1.token("--witness")).exited(0).stderr.contains("votes"));
     n1.apply(FILE).ok();
     for (lost, rest) in [([n1, n2], [n3, n4]), ([n3, n4], [n1, n2])] {
-        cluster.settled(&[n1, n2, n3, n4]);
+        cluster.wait_until_settled(&[n1, n2, n3, n4]);
         wait_for_votes(rest[0], 5);
         let command = format!("group move web --to {}", lost[0].name());
         eventually("the move to succeed", || rest[0].run(&command).code == Some(0));
         for node in lost {
             node.host().kill().unwrap();
         }
-        online_in(rest);
+        wait_until_online_in(rest);
         lost.into_iter().for_each(boot);
     }
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn with_a_vote_place_one_half_goes_on_when_the_other_is_lost_or_cut_off() {
+fn file_share_witness_lets_one_half_survive_loss_or_partition() {
     let cluster = formed!(4);
     let [n1, n2, n3, n4] = cluster.all();
     n1.ok("quorum set dir:/srv/shared");
@@ -97,21 +97,22 @@ fn with_a_vote_place_one_half_goes_on_when_the_other_is_lost_or_cut_off() {
     for lost in [n1, n2] {
         lost.host().kill().unwrap();
     }
-    online_in([n3, n4]);
+    wait_until_online_in([n3, n4]);
     wait_for_votes(n3, 3);
 
     [n1, n2].into_iter().for_each(boot);
     wait_for_votes(n1, 5);
     n1.ok("group move web --to n1");
-    online_on(n1, n1);
-    let is_leader_in_first_half = ["n1", "n2"].contains(&cluster.settled(&[n1, n2, n3, n4]).name());
+    wait_online_on(n1, n1);
+    let is_leader_in_first_half =
+        ["n1", "n2"].contains(&cluster.wait_until_settled(&[n1, n2, n3, n4]).name());
     for (one, other) in [(n1, n3), (n1, n4), (n2, n3), (n2, n4)] {
         cluster.lab().cut(Traffic::between(one.host(), other.host())).unwrap();
     }
     let (leading, cut_off) =
         if is_leader_in_first_half { ([n1, n2], [n3, n4]) } else { ([n3, n4], [n1, n2]) };
     wait_for_votes(leading[0], 3);
-    online_in(leading);
+    wait_until_online_in(leading);
     for node in cut_off {
         node.until("no quorum", |status| !status.quorum.has);
     }

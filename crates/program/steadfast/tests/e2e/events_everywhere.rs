@@ -9,16 +9,16 @@ use std::os::unix::net::UnixDatagram;
 use std::sync::mpsc;
 
 /// Returns all of a node's own events.
-fn own(node: Node<'_>) -> Vec<EventRecord> {
+fn own_events(node: Node<'_>) -> Vec<EventRecord> {
     node.events(&format!("--node {} --limit 10000", node.name()))
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn the_events_of_all_nodes_are_merged_and_a_change_of_the_cluster_is_shown_once() {
+fn events_of_all_nodes_are_merged_and_cluster_changes_shown_once() {
     let cluster = formed!(3);
     let nodes = cluster.all::<3>();
-    cluster.settled(&nodes);
+    cluster.wait_until_settled(&nodes);
     for observer in nodes {
         let all = observer.events("");
         let starts: Vec<_> = all
@@ -43,7 +43,7 @@ fn the_events_of_all_nodes_are_merged_and_a_change_of_the_cluster_is_shown_once(
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn filters_choose_by_number_name_node_level_time_and_count() {
+fn events_are_filtered_by_id_name_node_level_time_and_count() {
     let cluster = formed!(2);
     let [n1, n2] = cluster.all();
     let all = n1.events("");
@@ -65,7 +65,7 @@ fn filters_choose_by_number_name_node_level_time_and_count() {
     assert!(n1.events("--node n2").iter().all(|event| event.node.as_str() == "n2"));
     n2.kill();
     n2.start();
-    n2.tells(UncleanStop::ENTRY);
+    n2.wait_for_event(UncleanStop::ENTRY);
     let warnings = n1.events("--level warning");
     assert!(warnings.iter().any(|event| event.id == UncleanStop::ENTRY.id), "{warnings:?}");
     assert!(warnings.iter().all(|event| event.level != "information"), "{warnings:?}");
@@ -75,7 +75,7 @@ fn filters_choose_by_number_name_node_level_time_and_count() {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn following_shows_what_happens_on_any_node_once() {
+fn follow_shows_events_of_every_node_once() {
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
     let mut follow = n1.spawn("events --follow --json");
@@ -123,7 +123,7 @@ fn following_shows_what_happens_on_any_node_once() {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn numbers_have_no_gap_and_no_event_is_lost_over_kill_9() {
+fn events_survive_sigkill_without_sequence_gaps() {
     let cluster = formed!(1);
     let [n1] = cluster.all();
     let mut last = Vec::new();
@@ -136,13 +136,13 @@ fn numbers_have_no_gap_and_no_event_is_lost_over_kill_9() {
                 }
             });
             eventually("a few writes", || n1.run("credential list").stdout.contains(&format!("r{round}-2")));
-            let seen = own(n1);
+            let seen = own_events(n1);
             n1.kill();
             busy.join().unwrap();
             last = seen;
         });
         n1.start();
-        let now = own(n1);
+        let now = own_events(n1);
         let numbers: Vec<u64> = now.iter().map(|event| event.seq).collect();
         assert_eq!(numbers, (1..=now.len() as u64).collect::<Vec<_>>(), "round {round}");
         assert_eq!(now[..last.len()], last[..], "earlier events are unchanged, round {round}");
@@ -156,7 +156,7 @@ fn numbers_have_no_gap_and_no_event_is_lost_over_kill_9() {
     }
     n1.stop();
     n1.start();
-    let ids: Vec<u32> = own(n1).iter().map(|event| event.id).collect();
+    let ids: Vec<u32> = own_events(n1).iter().map(|event| event.id).collect();
     let stopped = ids.iter().rposition(|id| *id == DaemonStopped::ENTRY.id).expect("a stop event");
     assert_eq!(ids[stopped + 1], DaemonStarted::ENTRY.id, "no unclean stop is logged: {ids:?}");
 }
@@ -170,10 +170,10 @@ fn events_reach_the_journal_with_their_fields() {
         std::fs::create_dir_all("/run/systemd/journal").unwrap();
         UnixDatagram::bind("/run/systemd/journal/socket").unwrap()
     });
-    journal.set_read_timeout(Some(crate::e2e::cluster::PATIENCE)).unwrap();
+    journal.set_read_timeout(Some(crate::e2e::cluster::WAIT_TIMEOUT)).unwrap();
     n1.start();
     n1.ok("init --name shop");
-    let expected = n1.tells(events::ClusterFormed::ENTRY);
+    let expected = n1.wait_for_event(events::ClusterFormed::ENTRY);
     let mut buffer = vec![0; 1 << 16];
     let entry = loop {
         let length = journal.recv(&mut buffer).unwrap();
@@ -198,7 +198,7 @@ fn events_reach_the_journal_with_their_fields() {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn every_event_that_was_told_can_be_explained() {
+fn every_logged_event_can_be_explained() {
     let cluster = formed!(2);
     let [n1, _] = cluster.all();
     for event in n1.events("") {

@@ -1,17 +1,17 @@
 //! Eviction: all members remove the node, and its certificate is no longer accepted.
 
-use super::witness::{FILE, online_on};
+use super::witness::{FILE, wait_online_on};
 use crate::e2e::cluster::{Cluster, Node, eventually};
 use api::{NodeState, Phase};
 use events::{EvictedCertificateRefused, NodeEvicted, NotAMember};
 
 /// Asserts that the evicted node reports its eviction, responds to requests, and does not participate.
-fn takes_no_part(evicted: Node<'_>) {
+fn assert_evicted(evicted: Node<'_>) {
     let status = evicted.until("evicted", |status| status.standing.phase == Phase::Evicted);
     assert!(!status.quorum.has, "{status:?}");
     assert!(status.standing.text.contains("evicted from cluster shop"), "{}", status.standing.text);
     assert!(status.standing.next.is_some_and(|next| next.contains("steadfast join")));
-    evicted.tells(NotAMember::ENTRY);
+    evicted.wait_for_event(NotAMember::ENTRY);
     evicted.run("token create").refused(&["evicted"]);
     evicted.run("export").refused(&["evicted"]);
     evicted.apply("[cluster]\nname = \"shop\"\n").refused(&["evicted"]);
@@ -19,8 +19,8 @@ fn takes_no_part(evicted: Node<'_>) {
 }
 
 /// Asserts that every member has logged the eviction once, and that the cluster accepts writes.
-fn gone_from(cluster: &Cluster, members: &[Node<'_>], evicted: Node<'_>) {
-    cluster.settled(members);
+fn assert_removed_from(cluster: &Cluster, members: &[Node<'_>], evicted: Node<'_>) {
+    cluster.wait_until_settled(members);
     for member in members {
         let evictions = member.events_with_id(NodeEvicted::ENTRY.id);
         assert_eq!(evictions.len(), 1, "{}: {evictions:?}", member.name());
@@ -31,16 +31,16 @@ fn gone_from(cluster: &Cluster, members: &[Node<'_>], evicted: Node<'_>) {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn an_evicted_follower_is_gone_everywhere_and_its_certificate_is_refused() {
+fn evicted_follower_is_removed_and_its_certificate_rejected() {
     let cluster = formed!(3);
-    let leader = cluster.settled(&cluster.all::<3>());
+    let leader = cluster.wait_until_settled(&cluster.all::<3>());
     let others = cluster.others(leader);
     let (evicted, stays) = (others[0], others[1]);
     let output = stays.run(&format!("node evict {}", evicted.name())).exited(0);
     assert!(output.stderr.contains("its certificate is no longer accepted"), "{}", output.stderr);
 
-    gone_from(&cluster, &[leader, stays], evicted);
-    takes_no_part(evicted);
+    assert_removed_from(&cluster, &[leader, stays], evicted);
+    assert_evicted(evicted);
     eventually("a member to refuse the certificate", || {
         [leader, stays]
             .iter()
@@ -57,57 +57,57 @@ fn an_evicted_follower_is_gone_everywhere_and_its_certificate_is_refused() {
     // A restart changes nothing.
     evicted.kill();
     evicted.start();
-    takes_no_part(evicted);
+    assert_evicted(evicted);
     assert!(leader.status().nodes.iter().all(|node| node.name != evicted.name()));
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn the_leader_can_be_evicted_by_itself() {
+fn leader_can_evict_itself() {
     let cluster = formed!(3);
-    let leader = cluster.settled(&cluster.all::<3>());
+    let leader = cluster.wait_until_settled(&cluster.all::<3>());
     let others = cluster.others(leader);
     leader.ok(&format!("node evict {}", leader.name()));
-    gone_from(&cluster, &others, leader);
-    takes_no_part(leader);
+    assert_removed_from(&cluster, &others, leader);
+    assert_evicted(leader);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_dead_node_is_evicted_and_learns_of_it_when_it_comes_back() {
+fn node_evicted_while_down_detects_eviction_on_return() {
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
     n3.host().kill().unwrap();
     n1.until("n3 is down", |status| status.nodes[2].state == NodeState::Down);
     n2.ok("node evict n3");
-    gone_from(&cluster, &[n1, n2], n3);
+    assert_removed_from(&cluster, &[n1, n2], n3);
     n3.host().start().unwrap();
     n3.start();
-    takes_no_part(n3);
-    cluster.settled(&[n1, n2]);
+    assert_evicted(n3);
+    cluster.wait_until_settled(&[n1, n2]);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn an_evicted_node_joins_anew_with_a_new_token_and_under_a_new_number() {
+fn evicted_node_rejoins_with_new_id() {
     let cluster = formed!(2);
     let [n1, n2] = cluster.all();
     let id_of_n2 =
         |node: Node<'_>| node.status().nodes.iter().find(|member| member.name == "n2").map(|n| n.id);
     let before = id_of_n2(n1);
     n1.ok("node evict n2");
-    takes_no_part(n2);
+    assert_evicted(n2);
     n2.join(n1);
-    cluster.settled(&[n1, n2]);
+    cluster.wait_until_settled(&[n1, n2]);
     assert!(id_of_n2(n1) > before, "a node ID is never reused");
     n2.apply(FILE).ok();
     n1.run("group move web --to n2").exited(0);
-    online_on(n1, n2);
+    wait_online_on(n1, n2);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn the_last_node_cannot_be_evicted() {
+fn last_node_cannot_be_evicted() {
     let cluster = formed!(1);
     let [n1] = cluster.all();
     n1.run("node evict n1").refused(&["`n1` is the only member"]);
@@ -117,7 +117,7 @@ fn the_last_node_cannot_be_evicted() {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_node_without_which_there_is_no_majority_is_not_evicted() {
+fn eviction_that_would_lose_majority_is_rejected() {
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
     n3.host().kill().unwrap();
@@ -128,5 +128,5 @@ fn a_node_without_which_there_is_no_majority_is_not_evicted() {
         node.apply(&format!("[cluster]\nname = \"shop\"\n# {} decides\n", node.name())).ok();
     }
     n1.ok("node evict n3");
-    gone_from(&cluster, &[n1, n2], n3);
+    assert_removed_from(&cluster, &[n1, n2], n3);
 }

@@ -5,7 +5,7 @@ use crate::e2e::cluster::{Node, eventually, wait_for};
 use crate::e2e::failover::{ADDRESS, online_on};
 
 /// Returns a configuration whose group has a virtual IP and a program that takes three seconds to stop.
-fn slow_to_end(group: &str) -> String {
+fn slow_stop_config(group: &str) -> String {
     format!(
         "[cluster]\nname = \"shop\"\n\n[[group]]\nname = \"{group}\"\n[[group.resource]]\nname = \"ip\"\n\
          type = \"ip-address\"\naddress = \"{ADDRESS}/24\"\n[[group.resource]]\nname = \"app\"\ntype = \"process\"\n\
@@ -15,13 +15,13 @@ fn slow_to_end(group: &str) -> String {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_group_that_gets_the_address_of_another_waits_until_that_one_has_ended() {
+fn group_reusing_virtual_ip_waits_for_previous_group_to_stop() {
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
-    n1.apply(&slow_to_end("old")).ok();
-    cluster.settled(&[n1, n2, n3]);
+    n1.apply(&slow_stop_config("old")).ok();
+    cluster.wait_until_settled(&[n1, n2, n3]);
     wait_for("the old group to be online", || online_on(n2, "old"));
-    n1.apply(&slow_to_end("new")).ok();
+    n1.apply(&slow_stop_config("new")).ok();
     eventually("the new group to report what it waits for", || {
         let status = n2.try_status();
         let new = status.and_then(|all| all.groups.into_iter().find(|group| group.name == "new"));
@@ -43,11 +43,11 @@ fn has_address(node: Node<'_>) -> bool {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn an_address_that_somebody_gives_to_another_node_is_taken_away_there_and_nothing_else_happens() {
+fn stray_virtual_ip_is_removed_without_affecting_group() {
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
-    n1.apply(&slow_to_end("web")).ok();
-    cluster.settled(&[n1, n2, n3]);
+    n1.apply(&slow_stop_config("web")).ok();
+    cluster.wait_until_settled(&[n1, n2, n3]);
     let owner = wait_for("web to be online", || online_on(n2, "web"));
     let generation = |node: Node<'_>| {
         let web = node.status().groups.into_iter().find(|group| group.name == "web").unwrap();
@@ -71,18 +71,18 @@ fn an_address_that_somebody_gives_to_another_node_is_taken_away_there_and_nothin
 
 #[test]
 #[ignore = "cargo xtask test --full"]
-fn a_host_outside_the_cluster_that_has_the_address_is_reported_and_the_address_is_announced_again() {
+fn duplicate_address_outside_cluster_is_reported_and_reannounced() {
     let cluster = formed!(3 of 4);
     let [n1, n2, n3, outsider] = cluster.all();
-    n1.apply(&slow_to_end("web")).ok();
-    cluster.settled(&[n1, n2, n3]);
+    n1.apply(&slow_stop_config("web")).ok();
+    cluster.wait_until_settled(&[n1, n2, n3]);
     let owner = wait_for("web to be online", || online_on(n2, "web"));
     let (owners, others): (Vec<_>, Vec<_>) = [n1, n2, n3].into_iter().partition(|node| node.name() == owner);
     let (owner, client) = (owners[0], others[0]);
     ip(outsider, &format!("address add {ADDRESS}/24 dev eth0"));
     // Simulate a client that received the ARP reply of the outside host.
     ip(client, &format!("neighbour replace {ADDRESS} lladdr {} dev eth0 nud reachable", mac(outsider)));
-    let event = owner.tells(events::DuplicateAddress::ENTRY);
+    let event = owner.wait_for_event(events::DuplicateAddress::ENTRY);
     let prefix = format!("Another host uses the virtual IP {ADDRESS} of web/ip");
     assert!(event.text.starts_with(&prefix) && event.text.contains(&mac(outsider)), "{}", event.text);
     eventually("the client to resolve the owner again", || {

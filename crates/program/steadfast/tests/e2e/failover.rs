@@ -32,7 +32,7 @@ name = "job"
 type = "dummy"
 "#;
 
-fn group(node: Node<'_>, name: &str) -> GroupStatus {
+fn group_status(node: Node<'_>, name: &str) -> GroupStatus {
     node.status().groups.into_iter().find(|group| group.name == name).unwrap()
 }
 
@@ -44,7 +44,7 @@ pub(crate) fn online_on(node: Node<'_>, name: &str) -> Option<String> {
 }
 
 /// Waits until `observer` reports that the group is online on `node`.
-pub(crate) fn is_online_on(observer: Node<'_>, name: &str, node: &str) {
+pub(crate) fn wait_until_group_on(observer: Node<'_>, name: &str, node: &str) {
     eventually(&format!("{name} to be online on {node}"), || {
         online_on(observer, name).as_deref() == Some(node)
     });
@@ -52,10 +52,10 @@ pub(crate) fn is_online_on(observer: Node<'_>, name: &str, node: &str) {
 
 /// Applies `file` to a three-node cluster and moves `web` to n3. Returns a referee that watches the virtual IP from the
 /// fourth host, which is not a member.
-pub(crate) fn serving(cluster: &Cluster, file: &str) -> Referee {
+pub(crate) fn start_serving(cluster: &Cluster, file: &str) -> Referee {
     let [n1, n2, n3, _] = cluster.all();
     n1.apply(file).ok();
-    cluster.settled(&[n1, n2, n3]);
+    cluster.wait_until_settled(&[n1, n2, n3]);
     for name in ["web", "batch"] {
         wait_for("the group to be online", || online_on(n2, name));
     }
@@ -66,33 +66,36 @@ pub(crate) fn serving(cluster: &Cluster, file: &str) -> Referee {
 }
 
 /// Asserts that the virtual IP was never on two hosts at once, and that it was on `owners` in this order.
-fn judged(referee: Referee, owners: &[u8]) -> Verdict {
+fn assert_owners(referee: Referee, owners: &[u8]) -> Verdict {
     let verdict = referee.end();
-    assert_eq!(verdict.several(), [], "several hosts answered for the virtual IP");
+    assert_eq!(verdict.multiple_owners(), [], "several hosts answered for the virtual IP");
     assert_eq!(verdict.owners(), owners, "{:?}", verdict.outages());
     verdict
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_group_is_moved_stopped_and_started_by_hand() {
+fn group_is_moved_stopped_and_started_manually() {
     let cluster = formed!(3 of 4);
-    let referee = serving(&cluster, FILE);
+    let referee = start_serving(&cluster, FILE);
     let [n1, n2, n3, _] = cluster.all();
     let dry = n2.run("group move web --to n1 --dry-run").exited(3).stdout;
     assert!(dry.contains("start") && dry.contains("n1"), "{dry}");
-    is_online_on(n1, "web", "n3");
+    wait_until_group_on(n1, "web", "n3");
     n2.run("group move web --to n1").ok();
     assert_eq!(online_on(n3, "web").as_deref(), Some("n1"), "the command waits for the move");
-    assert!(group(n3, "web").generation > 1);
+    assert!(group_status(n3, "web").generation > 1);
     let elsewhere = n1.run("group move web");
     elsewhere.ok();
     assert_ne!(online_on(n1, "web").as_deref(), Some("n1"), "without --to, another node is chosen");
     n1.run("group move web --to n2").ok();
     let verdict = referee.end();
-    assert_eq!(verdict.several(), []);
+    assert_eq!(verdict.multiple_owners(), []);
     n1.run("group offline web").ok();
-    assert_eq!((group(n2, "web").state.to_string(), group(n2, "web").owner), ("offline".to_owned(), None));
+    assert_eq!(
+        (group_status(n2, "web").state.to_string(), group_status(n2, "web").owner),
+        ("offline".to_owned(), None)
+    );
     n3.run("group online web").ok();
     wait_for("web to be online again", || online_on(n1, "web"));
     n1.run("group move web --to n9").refused(&["n9"]);
@@ -101,23 +104,23 @@ fn a_group_is_moved_stopped_and_started_by_hand() {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_group_that_is_moved_again_and_again_has_one_owner_at_any_time() {
+fn repeatedly_moved_group_never_has_two_owners() {
     let cluster = formed!(3 of 4);
-    let referee = serving(&cluster, FILE);
+    let referee = start_serving(&cluster, FILE);
     let [n1, _, _, _] = cluster.all();
     let mut owners = vec![3];
     for number in (1..=3).cycle().take(45) {
         n1.run(&format!("group move web --to n{number}")).ok();
         owners.push(number);
     }
-    judged(referee, &owners);
+    assert_owners(referee, &owners);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_node_is_drained_paused_and_used_again() {
+fn node_is_drained_paused_and_resumed() {
     let cluster = formed!(3 of 4);
-    let referee = serving(&cluster, FILE);
+    let referee = start_serving(&cluster, FILE);
     let [n1, n2, n3, _] = cluster.all();
     n1.run("node drain n3").ok();
     let owner = wait_for("web to move", || online_on(n1, "web"));
@@ -130,32 +133,32 @@ fn a_node_is_drained_paused_and_used_again() {
     assert_eq!(online_on(n3, "web").as_deref(), Some("n3"), "a paused node keeps its groups");
     n1.run("group move batch --to n3").refused(&["paused"]);
     n1.run("node resume n3").ok();
-    assert_eq!(referee.end().several(), []);
+    assert_eq!(referee.end().multiple_owners(), []);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_lost_node_is_taken_over_from_and_comes_back_as_a_spare() {
+fn lost_node_fails_over_and_returns_as_standby() {
     let cluster = formed!(3 of 4);
-    let referee = serving(&cluster, FILE);
+    let referee = start_serving(&cluster, FILE);
     let [n1, n2, n3, _] = cluster.all();
     n3.host().kill().unwrap();
     let owner = wait_for("the takeover", || online_on(n1, "web").filter(|owner| owner != "n3"));
     n3.host().start().unwrap();
     n3.start();
     n2.until("n3 is back", |status| status.nodes.iter().all(|node| node.state == NodeState::Up));
-    cluster.settled(&[n1, n2, n3]);
+    cluster.wait_until_settled(&[n1, n2, n3]);
     assert_eq!(wait_for("n3 to see the owner", || online_on(n3, "web")), owner, "no failback");
     let number = owner.trim_start_matches('n').parse().unwrap();
-    judged(referee, &[3, number]);
+    assert_owners(referee, &[3, number]);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn who_is_cut_off_stops_by_itself_before_anybody_takes_over() {
+fn isolated_owner_stops_before_takeover() {
     let cluster = formed!(3 of 4);
     let [n1, n2, n3, _] = cluster.all();
-    let referee = serving(&cluster, FILE);
+    let referee = start_serving(&cluster, FILE);
     // Clients can still reach n3, so only the expiry of its lease stops it from serving them.
     let members = [n1.host(), n2.host()];
     cluster.lab().split(&[n3.host()], &members).unwrap();
@@ -165,48 +168,48 @@ fn who_is_cut_off_stops_by_itself_before_anybody_takes_over() {
             .is_some_and(|status| status.groups.iter().all(|group| group.state.as_str() != "online"))
     });
     cluster.lab().heal().unwrap();
-    cluster.settled(&[n1, n2, n3]);
+    cluster.wait_until_settled(&[n1, n2, n3]);
     assert_eq!(wait_for("n3 to see the owner", || online_on(n3, "web")), owner, "n3 must not resume");
     let number = owner.trim_start_matches('n').parse().unwrap();
-    judged(referee, &[3, number]);
+    assert_owners(referee, &[3, number]);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_frozen_owner_has_no_effect_after_its_lease_and_none_when_it_wakes() {
+fn frozen_owner_has_no_effect_after_lease_expiry() {
     let cluster = formed!(3 of 4);
     let [n1, n2, n3, _] = cluster.all();
-    let referee = serving(&cluster, FILE);
+    let referee = start_serving(&cluster, FILE);
     n3.host().freeze().unwrap();
     let owner = wait_for("the takeover", || online_on(n1, "web").filter(|owner| owner != "n3"));
     n3.host().thaw().unwrap();
-    cluster.settled(&[n1, n2, n3]);
-    is_online_on(n3, "web", &owner);
+    cluster.wait_until_settled(&[n1, n2, n3]);
+    wait_until_group_on(n3, "web", &owner);
     let number = owner.trim_start_matches('n').parse().unwrap();
-    judged(referee, &[3, number]);
+    assert_owners(referee, &[3, number]);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_daemon_that_is_back_within_its_lease_interrupts_nothing() {
+fn daemon_restart_within_lease_interrupts_nothing() {
     let cluster = formed!(3 of 4);
     let [n1, _, n3, _] = cluster.all();
-    let referee = serving(&cluster, FILE);
-    let generation = group(n1, "web").generation;
+    let referee = start_serving(&cluster, FILE);
+    let generation = group_status(n1, "web").generation;
     n3.kill();
     n3.start();
     n3.until("quorum", |status| status.quorum.has);
-    is_online_on(n1, "web", "n3");
-    assert_eq!(group(n1, "web").generation, generation, "the ownership is unchanged");
-    judged(referee, &[3]);
+    wait_until_group_on(n1, "web", "n3");
+    assert_eq!(group_status(n1, "web").generation, generation, "the ownership is unchanged");
+    assert_owners(referee, &[3]);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn without_a_daemon_the_monitor_stops_what_it_runs_when_the_lease_ends() {
+fn monitor_without_daemon_stops_resources_at_lease_expiry() {
     let cluster = formed!(3 of 4);
     let [n1, _, n3, _] = cluster.all();
-    let referee = serving(&cluster, FILE);
+    let referee = start_serving(&cluster, FILE);
     n3.kill();
     let owner = wait_for("the takeover", || online_on(n1, "web").filter(|owner| owner != "n3"));
     eventually("the virtual IP to be removed from n3", || {
@@ -214,56 +217,56 @@ fn without_a_daemon_the_monitor_stops_what_it_runs_when_the_lease_ends() {
         !String::from_utf8_lossy(&output.stdout).contains(&ADDRESS.to_string())
     });
     let number = owner.trim_start_matches('n').parse().unwrap();
-    judged(referee, &[3, number]);
+    assert_owners(referee, &[3, number]);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_daemon_that_is_asked_to_stop_hands_over_what_it_runs() {
+fn graceful_shutdown_hands_over_groups() {
     let cluster = formed!(3 of 4);
     let [n1, _, n3, _] = cluster.all();
-    let referee = serving(&cluster, FILE);
+    let referee = start_serving(&cluster, FILE);
     n3.stop();
     let owner = wait_for("web to move", || online_on(n1, "web"));
     assert_ne!(owner, "n3");
     let number = owner.trim_start_matches('n').parse().unwrap();
-    judged(referee, &[3, number]);
+    assert_owners(referee, &[3, number]);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_change_of_leader_moves_nothing() {
+fn leader_change_moves_no_group() {
     let cluster = formed!(3 of 4);
     let [n1, n2, n3, _] = cluster.all();
-    let referee = serving(&cluster, FILE);
-    let leader = cluster.settled(&[n1, n2, n3]);
+    let referee = start_serving(&cluster, FILE);
+    let leader = cluster.wait_until_settled(&[n1, n2, n3]);
     // Place the group on a follower, so that killing the leader does not affect the owner.
     let owner = if leader.name() == "n3" { "n1" } else { "n3" };
     n1.run(&format!("group move web --to {owner}")).ok();
-    is_online_on(leader, "web", owner);
-    let generation = group(leader, "web").generation;
+    wait_until_group_on(leader, "web", owner);
+    let generation = group_status(leader, "web").generation;
     leader.kill();
     let rest = cluster.others(leader).into_iter().filter(|node| node.name() != "n4").collect::<Vec<_>>();
-    cluster.led_by_one_of(&rest);
+    cluster.wait_for_leader_among(&rest);
     leader.start();
-    cluster.settled(&[n1, n2, n3]);
+    cluster.wait_until_settled(&[n1, n2, n3]);
     assert_eq!(online_on(rest[0], "web").as_deref(), Some(owner));
-    assert_eq!(group(rest[0], "web").generation, generation, "the ownership is unchanged");
-    assert_eq!(referee.end().several(), []);
+    assert_eq!(group_status(rest[0], "web").generation, generation, "the ownership is unchanged");
+    assert_eq!(referee.end().multiple_owners(), []);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_resource_that_fails_is_restarted_where_it_is_and_too_often_elsewhere() {
+fn failed_resource_restarts_locally_until_limit_then_fails_over() {
     let cluster = formed!(3 of 4);
     let [n1, n2, n3, _] = cluster.all();
     let file = FILE.replace("name = \"app\"", "name = \"app\"\nrestarts = \"2 in 60m\"");
-    let referee = serving(&cluster, &file);
+    let referee = start_serving(&cluster, &file);
     for _ in 0..2 {
         n2.run("resource fail web/app").ok();
-        is_online_on(n1, "web", "n3");
+        wait_until_group_on(n1, "web", "n3");
         eventually("the restart", || {
-            group(n1, "web").resources.iter().all(|resource| resource.state.as_str() == "online")
+            group_status(n1, "web").resources.iter().all(|resource| resource.state.as_str() == "online")
         });
     }
     n2.run("resource fail web/app").ok();
@@ -271,16 +274,16 @@ fn a_resource_that_fails_is_restarted_where_it_is_and_too_often_elsewhere() {
     assert_ne!(owner, "n3");
     n3.run("resource clear web/app").ok();
     n3.run("resource restart web/app").ok();
-    is_online_on(n1, "web", &owner);
-    assert_eq!(referee.end().several(), []);
+    wait_until_group_on(n1, "web", &owner);
+    assert_eq!(referee.end().multiple_owners(), []);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn in_maintenance_nothing_is_done() {
+fn maintenance_mode_suspends_recovery() {
     let cluster = formed!(3 of 4);
     let [n1, n2, _, _] = cluster.all();
-    let referee = serving(&cluster, FILE);
+    let referee = start_serving(&cluster, FILE);
     n1.run("maintenance on").ok();
     n1.run("resource fail web/app").ok();
     n2.until("a failed resource", |status| {
@@ -290,6 +293,6 @@ fn in_maintenance_nothing_is_done() {
             .any(|group| group.resources.iter().any(|resource| resource.state.as_str() == "failed"))
     });
     n2.run("maintenance off").ok();
-    is_online_on(n1, "web", "n3");
-    judged(referee, &[3]);
+    wait_until_group_on(n1, "web", "n3");
+    assert_owners(referee, &[3]);
 }

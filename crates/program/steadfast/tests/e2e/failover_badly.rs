@@ -1,14 +1,14 @@
 //! Administrator errors and network faults are rejected or handled with a reason, and never leave a change half done.
 
 use crate::e2e::cluster::{eventually, wait_for};
-use crate::e2e::failover::{ADDRESS, FILE, is_online_on, online_on, serving};
+use crate::e2e::failover::{ADDRESS, FILE, online_on, start_serving, wait_until_group_on};
 use lab::Network;
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn orders_that_contradict_each_other_at_the_same_time_all_end_and_one_of_them_holds() {
+fn conflicting_concurrent_commands_finish_with_one_owner() {
     let cluster = formed!(3 of 4);
-    let referee = serving(&cluster, FILE);
+    let referee = start_serving(&cluster, FILE);
     let [n1, n2, n3, _] = cluster.all();
     let commands = [
         (n1, "group move web --to n1"),
@@ -32,30 +32,30 @@ fn orders_that_contradict_each_other_at_the_same_time_all_end_and_one_of_them_ho
     n1.run("node resume n1").ok();
     n1.run("group online web").ok();
     let owner = wait_for("web to be online", || online_on(n1, "web"));
-    is_online_on(n2, "web", &owner);
-    assert_eq!(referee.end().several(), []);
+    wait_until_group_on(n2, "web", &owner);
+    assert_eq!(referee.end().multiple_owners(), []);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_group_is_not_moved_to_a_node_that_is_gone_and_the_refusal_says_so() {
+fn move_to_down_node_is_rejected_with_reason() {
     let cluster = formed!(3 of 4);
-    let referee = serving(&cluster, FILE);
+    let referee = start_serving(&cluster, FILE);
     let [n1, n2, n3, _] = cluster.all();
-    let victim = if cluster.settled(&[n1, n2, n3]).name() == "n1" { n2 } else { n1 };
+    let victim = if cluster.wait_until_settled(&[n1, n2, n3]).name() == "n1" { n2 } else { n1 };
     let observer = if victim.name() == "n1" { n2 } else { n1 };
     victim.host().kill().unwrap();
     observer.until("the node is down", |status| {
         status.nodes.iter().any(|node| node.name == victim.name() && node.state == api::NodeState::Down)
     });
     observer.run(&format!("group move web --to {}", victim.name())).refused(&[victim.name(), "down"]);
-    is_online_on(n3, "web", "n3");
-    assert_eq!(referee.end().several(), []);
+    wait_until_group_on(n3, "web", "n3");
+    assert_eq!(referee.end().multiple_owners(), []);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn an_address_that_a_stranger_uses_is_left_to_him_and_taken_when_he_is_gone() {
+fn virtual_ip_used_by_other_host_starts_only_after_release() {
     let cluster = formed!(3 of 4);
     let [n1, n2, n3, outsider] = cluster.all();
     let ip = |action: &str| {
@@ -65,8 +65,8 @@ fn an_address_that_a_stranger_uses_is_left_to_him_and_taken_when_he_is_gone() {
     };
     ip("add");
     n1.apply(FILE).ok();
-    cluster.settled(&[n1, n2, n3]);
-    let conflict = n1.tells(events::entry(1049).unwrap());
+    cluster.wait_until_settled(&[n1, n2, n3]);
+    let conflict = n1.wait_for_event(events::entry(1049).unwrap());
     assert!(conflict.text.contains(&ADDRESS.to_string()), "{}", conflict.text);
     eventually("web to be reported as not online", || {
         n2.status().groups.iter().any(|group| group.name == "web" && group.state.as_str() != "online")
@@ -81,24 +81,24 @@ fn an_address_that_a_stranger_uses_is_left_to_him_and_taken_when_he_is_gone() {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn an_interface_that_is_set_down_costs_the_group_its_node_and_nothing_else() {
+fn interface_down_moves_only_affected_group() {
     let cluster = formed!(3 of 4);
-    let referee = serving(&cluster, FILE);
+    let referee = start_serving(&cluster, FILE);
     let [n1, _, n3, _] = cluster.all();
     let batch = online_on(n1, "batch");
     let arguments = ["link", "set", Network::First.interface(), "down"];
     assert!(n3.host().command("ip").args(arguments).status().unwrap().success());
     let owner = wait_for("the failover", || online_on(n1, "web").filter(|owner| owner != "n3"));
     assert_eq!(online_on(n1, "batch"), batch);
-    is_online_on(n1, "web", &owner);
-    assert_eq!(referee.end().several(), []);
+    wait_until_group_on(n1, "web", &owner);
+    assert_eq!(referee.end().multiple_owners(), []);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_node_that_is_cut_off_lets_go_and_does_not_claim_to_know_what_became_of_the_group() {
+fn isolated_node_releases_group_and_reports_it_as_pending() {
     let cluster = formed!(3 of 4);
-    let referee = serving(&cluster, FILE);
+    let referee = start_serving(&cluster, FILE);
     let [n1, n2, n3, _] = cluster.all();
     let lost = online_on(n1, "web").unwrap();
     assert_eq!(lost, "n3");
@@ -115,7 +115,7 @@ fn a_node_that_is_cut_off_lets_go_and_does_not_claim_to_know_what_became_of_the_
         others.iter().find_map(|node| online_on(*node, "web").filter(|owner| owner != "n3"))
     });
     cluster.lab().heal().unwrap();
-    cluster.settled(&[n1, n2, n3]);
-    is_online_on(n3, "web", &owner);
-    assert_eq!(referee.end().several(), []);
+    cluster.wait_until_settled(&[n1, n2, n3]);
+    wait_until_group_on(n3, "web", &owner);
+    assert_eq!(referee.end().multiple_owners(), []);
 }

@@ -2,7 +2,7 @@
 
 use crate::e2e::cluster::{Cluster, Node, eventually, wait_for};
 use crate::e2e::failover::online_on;
-use crate::e2e::fencing::{FILE, PAIR, has, stalled, with_devices};
+use crate::e2e::fencing::{FILE, PAIR, has_file, install_fence_devices, start_and_stall_owner};
 use crate::e2e::watchdog::signal;
 use crate::e2e::witness::boot;
 use api::Status;
@@ -17,8 +17,8 @@ on) rm -f /root/pulled; if [ -e /root/broken ]; then echo no route; exit 1; fi;;
 esac
 "#;
 
-fn with_switches(cluster: &Cluster) {
-    with_devices(cluster, true);
+fn install_power_switches(cluster: &Cluster) {
+    install_fence_devices(cluster, true);
     cluster.nodes().for_each(|node| node.write_file("/usr/sbin/fence_lab", SWITCH));
 }
 
@@ -28,14 +28,14 @@ fn has_alarm(status: &Status, entry: &events::Entry) -> bool {
 
 /// Runs `node fence` on `by` and simulates the power switch: `cut` runs for `off`, and `restore` after `on`.
 /// Returns whether the command succeeded, and its messages.
-fn fence(by: Node<'_>, target: Node<'_>, cut: impl Fn(), restore: impl Fn()) -> (bool, String) {
+fn fence_manually(by: Node<'_>, target: Node<'_>, cut: impl Fn(), restore: impl Fn()) -> (bool, String) {
     let command = by.spawn(&format!("node fence {}", target.name()));
-    eventually("the power-off request", || has(by, "/root/wanted"));
+    eventually("the power-off request", || has_file(by, "/root/wanted"));
     let owner = online_on(by, "web");
     assert!(owner.is_some_and(|owner| owner != target.name()), "the node is drained first");
     cut();
     by.write_file("/root/pulled", "");
-    eventually("the power-on request", || !has(by, "/root/pulled"));
+    eventually("the power-on request", || !has_file(by, "/root/pulled"));
     restore();
     let output = command.wait_with_output().unwrap();
     (output.status.success(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
@@ -43,24 +43,24 @@ fn fence(by: Node<'_>, target: Node<'_>, cut: impl Fn(), restore: impl Fn()) -> 
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_fence_waits_for_a_purpose_and_a_wrong_outlet_is_distrusted_until_a_verified_reboot() {
+fn fencing_is_deferred_and_wrong_outlet_is_distrusted_until_verified() {
     let cluster = formed!(3);
-    with_switches(&cluster);
+    install_power_switches(&cluster);
     let file = FILE.replace("\"/root/liar\", ", "");
     let [n1, n2, n3] = cluster.all();
     n1.apply(&file).ok();
     wait_for("web to be online on n3", || online_on(n1, "web").filter(|owner| owner == "n3"));
     n1.ok("maintenance on");
     n1.run("node fence n3").refused(&["no other node can take over web", "maintenance"]);
-    stalled(&cluster, &file);
+    start_and_stall_owner(&cluster, &file);
     let is_deferred = |node: &Node<'_>| !node.events_with_id(events::FenceDeferred::ENTRY.id).is_empty();
     let leader = wait_for("fencing to be deferred", || [n1, n2].into_iter().find(is_deferred));
-    assert!(!has(leader, "/root/wanted"));
+    assert!(!has_file(leader, "/root/wanted"));
     n1.run("node fence n3").refused(&["n3 is down", "confirm-down"]);
     leader.ok("maintenance off");
-    eventually("the power-off request", || has(leader, "/root/wanted"));
+    eventually("the power-off request", || has_file(leader, "/root/wanted"));
     leader.write_file("/root/pulled", "");
-    eventually("the power-on request", || !has(leader, "/root/pulled"));
+    eventually("the power-on request", || !has_file(leader, "/root/pulled"));
 
     // Simulate a device that switched the wrong outlet: the same incarnation of the daemon returns.
     for process in ["monitor", "run"] {
@@ -70,12 +70,12 @@ fn a_fence_waits_for_a_purpose_and_a_wrong_outlet_is_distrusted_until_a_verified
     n1.until("the device is distrusted", is_distrusted);
     leader.stop();
     leader.start();
-    cluster.settled(&[n1, n2, n3]);
+    cluster.wait_until_settled(&[n1, n2, n3]);
     leader.until("the device is still distrusted after a restart", is_distrusted);
 
-    let (succeeded, text) = fence(n1, n3, || n3.kill(), || drop(n3.start()));
+    let (succeeded, text) = fence_manually(n1, n3, || n3.kill(), || drop(n3.start()));
     assert!(!succeeded && text.contains("did not reboot"), "only the daemon was restarted: {text}");
-    let (succeeded, text) = fence(n1, n3, || n3.host().kill().unwrap(), || boot(n3));
+    let (succeeded, text) = fence_manually(n1, n3, || n3.host().kill().unwrap(), || boot(n3));
     assert!(succeeded && text.contains("has rebooted"), "{text}");
     n2.until("the device is trusted and n3 is resumed", |status| {
         !is_distrusted(status) && status.nodes.iter().all(|node| node.state == api::NodeState::Up)
@@ -84,10 +84,10 @@ fn a_fence_waits_for_a_purpose_and_a_wrong_outlet_is_distrusted_until_a_verified
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn the_only_voter_can_be_fenced_and_a_failed_power_on_raises_an_alarm() {
+fn only_voter_can_be_fenced_and_failed_power_on_raises_alarm() {
     let cluster = formed!(2);
-    with_switches(&cluster);
-    let leader = cluster.settled(&cluster.all::<2>());
+    install_power_switches(&cluster);
+    let leader = cluster.wait_until_settled(&cluster.all::<2>());
     let other = cluster.others(leader)[0];
     let command = |options: &str| other.run(&format!("node fence {} {options}", leader.name()));
     command("").refused(&["has no fence device"]);
@@ -104,12 +104,12 @@ fn the_only_voter_can_be_fenced_and_a_failed_power_on_raises_an_alarm() {
     other.write_file("/root/plug", "agent=fence_lab\n");
 
     other.write_file("/root/broken", "");
-    let (succeeded, text) = fence(other, leader, || leader.host().kill().unwrap(), || {});
+    let (succeeded, text) = fence_manually(other, leader, || leader.host().kill().unwrap(), || {});
     assert!(!succeeded && text.contains("no route") && text.contains("node resume"), "{text}");
     let is_left_off = |status: &Status| has_alarm(status, events::PowerOnFailed::ENTRY);
     other.until("an alarm", is_left_off);
     assert_eq!(online_on(other, "web").as_deref(), Some(other.name()));
     boot(leader);
-    other.tells(events::FenceVerified::ENTRY);
+    other.wait_for_event(events::FenceVerified::ENTRY);
     other.until("the alarm clears", |status| !is_left_off(status));
 }

@@ -4,8 +4,8 @@
 
 use crate::e2e::cluster::{Cluster, Node, eventually, wait_for};
 use crate::e2e::failover::online_on;
-use crate::e2e::recovery::with_agent;
-use crate::e2e::third_vote::three_votes;
+use crate::e2e::recovery::install_agent;
+use crate::e2e::third_vote::has_three_votes;
 use crate::e2e::watchdog::signal;
 use crate::e2e::witness::boot;
 
@@ -20,7 +20,7 @@ esac
 "#;
 
 /// A fence agent that reports success without powering the node off.
-const LIAR: &str = "#!/bin/sh\nexit 0\n";
+const NO_OP_AGENT: &str = "#!/bin/sh\nexit 0\n";
 
 /// A group that neither a gate nor a watchdog protects, with two fence devices for its preferred owner.
 pub(super) const FILE: &str = "[cluster]\nname = \"shop\"\n[[node]]\nname = \"n3\"\nfence = [\"/root/liar\", \"/root/plug\"]\n\
@@ -28,9 +28,9 @@ pub(super) const FILE: &str = "[cluster]\nname = \"shop\"\n[[node]]\nname = \"n3
                     type = \"process\"\ncommand = [\"/bin/sleep\", \"1000\"]\nexclusive = \"process\"\n";
 
 /// Installs the fence agents on all nodes, and the device files if `have_files` is set.
-pub(super) fn with_devices(cluster: &Cluster, have_files: bool) {
+pub(super) fn install_fence_devices(cluster: &Cluster, have_files: bool) {
     for node in cluster.nodes() {
-        for (agent, script) in [("fence_lab", AGENT), ("fence_liar", LIAR)] {
+        for (agent, script) in [("fence_lab", AGENT), ("fence_liar", NO_OP_AGENT)] {
             node.write_file(&format!("/usr/sbin/{agent}"), script);
         }
         if have_files {
@@ -44,7 +44,7 @@ pub(super) fn with_devices(cluster: &Cluster, have_files: bool) {
 }
 
 /// Starts the group on n3, then stops the daemon and the monitor of n3 with SIGSTOP while the group keeps running.
-pub(super) fn stalled<'c>(cluster: &'c Cluster, file: &str) -> [Node<'c>; 3] {
+pub(super) fn start_and_stall_owner<'c>(cluster: &'c Cluster, file: &str) -> [Node<'c>; 3] {
     let [n1, n2, n3] = cluster.all();
     n1.apply(file).ok();
     wait_for("web to be online on n3", || online_on(n1, "web").filter(|owner| owner == "n3"));
@@ -54,39 +54,39 @@ pub(super) fn stalled<'c>(cluster: &'c Cluster, file: &str) -> [Node<'c>; 3] {
     [n1, n2, n3]
 }
 
-pub(super) fn has(node: Node<'_>, file: &str) -> bool {
+pub(super) fn has_file(node: Node<'_>, file: &str) -> bool {
     node.within(|| std::path::Path::new(file).exists())
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_lost_node_is_switched_off_then_its_group_starts_elsewhere_and_it_comes_back() {
+fn lost_node_is_fenced_before_takeover_and_rejoins() {
     let cluster = formed!(3);
-    with_devices(&cluster, true);
-    let [n1, n2, n3] = stalled(&cluster, FILE);
+    install_fence_devices(&cluster, true);
+    let [n1, n2, n3] = start_and_stall_owner(&cluster, FILE);
     let leader = wait_for("the power-off request of the second device", || {
-        [n1, n2].into_iter().find(|node| has(*node, "/root/wanted"))
+        [n1, n2].into_iter().find(|node| has_file(*node, "/root/wanted"))
     });
     assert_eq!(online_on(leader, "web"), None, "the group started before its previous owner was off");
     assert!(leader.ok("status").contains("the node is being fenced"));
     n3.host().kill().unwrap();
     leader.write_file("/root/pulled", "");
     wait_for("the takeover", || online_on(n1, "web").filter(|owner| owner != "n3"));
-    let failure = leader.tells(events::FenceFailed::ENTRY);
+    let failure = leader.wait_for_event(events::FenceFailed::ENTRY);
     assert!(failure.text.contains("reports that the node is still on"), "{failure:?}");
-    assert!(leader.tells(events::NodeFenced::ENTRY).text.contains("fence_lab"));
+    assert!(leader.wait_for_event(events::NodeFenced::ENTRY).text.contains("fence_lab"));
     assert!(leader.events_with_id(events::TakeoverNotSafe::ENTRY.id).is_empty());
-    eventually("the power-on request", || has(leader, "/root/on"));
+    eventually("the power-on request", || has_file(leader, "/root/on"));
     n3.host().start().unwrap();
     n3.start();
-    cluster.settled(&[n1, n2, n3]);
+    cluster.wait_until_settled(&[n1, n2, n3]);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_device_without_its_file_is_told_of_before_it_is_needed_and_then_a_person_is_asked() {
+fn missing_device_file_raises_alarm_and_takeover_needs_confirmation() {
     let cluster = formed!(3);
-    with_devices(&cluster, false);
+    install_fence_devices(&cluster, false);
     let n1 = cluster.node(1);
     n1.apply(FILE).ok();
     n1.until("an alarm", |status| {
@@ -97,7 +97,7 @@ fn a_device_without_its_file_is_told_of_before_it_is_needed_and_then_a_person_is
         !format!("{checked:?}").contains("loses power"),
         "the kind of device is unknown without its file: {checked:?}"
     );
-    let [n1, n2, n3] = stalled(&cluster, FILE);
+    let [n1, n2, n3] = start_and_stall_owner(&cluster, FILE);
     eventually("the takeover to be reported as unsafe", || {
         [n1, n2].iter().any(|node| !node.events_with_id(events::TakeoverNotSafe::ENTRY.id).is_empty())
     });
@@ -108,9 +108,9 @@ fn a_device_without_its_file_is_told_of_before_it_is_needed_and_then_a_person_is
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_device_that_said_off_of_a_running_node_is_not_believed_once_that_is_lost() {
+fn device_that_reported_running_node_as_off_is_not_used() {
     let cluster = formed!(3);
-    with_devices(&cluster, true);
+    install_fence_devices(&cluster, true);
     for node in cluster.nodes() {
         node.write_file("/root/pulled", "");
     }
@@ -121,11 +121,14 @@ fn a_device_that_said_off_of_a_running_node_is_not_believed_once_that_is_lost() 
             status.alarms.iter().any(|alarm| alarm.text.contains("may be configured for the wrong outlet"))
         });
     }
-    stalled(&cluster, FILE);
+    start_and_stall_owner(&cluster, FILE);
     eventually("the takeover to be reported as unsafe", || {
         [n1, n2].iter().any(|node| !node.events_with_id(events::TakeoverNotSafe::ENTRY.id).is_empty())
     });
-    assert!(![n1, n2].iter().any(|node| has(*node, "/root/wanted")), "the wrong machine was powered off");
+    assert!(
+        ![n1, n2].iter().any(|node| has_file(*node, "/root/wanted")),
+        "the wrong machine was powered off"
+    );
 }
 
 /// An OCF agent whose stop fails until its node reboots.
@@ -149,12 +152,12 @@ esac
 
 #[test]
 #[ignore = "cargo xtask test --full"]
-fn a_node_on_which_a_resource_cannot_be_stopped_is_switched_off() {
+fn node_with_unstoppable_resource_is_fenced() {
     let cluster = hosts!(3);
-    with_devices(&cluster, true);
+    install_fence_devices(&cluster, true);
     let [n1, n2, n3] = cluster.all();
     for node in [n1, n2, n3] {
-        with_agent(node, "Unstoppable", UNSTOPPABLE);
+        install_agent(node, "Unstoppable", UNSTOPPABLE);
     }
     cluster.form(1..=3);
     let file = "[cluster]\nname = \"shop\"\n[[node]]\nname = \"n3\"\nfence = [\"/root/plug\"]\n[[group]]\n\
@@ -163,13 +166,14 @@ fn a_node_on_which_a_resource_cannot_be_stopped_is_switched_off() {
     n1.apply(file).ok();
     wait_for("web to be online on n3", || online_on(n1, "web").filter(|owner| owner == "n3"));
     n1.run("group move web --to n1 --no-wait").ok();
-    let leader =
-        wait_for("the power-off request", || [n1, n2].into_iter().find(|node| has(*node, "/root/wanted")));
+    let leader = wait_for("the power-off request", || {
+        [n1, n2].into_iter().find(|node| has_file(*node, "/root/wanted"))
+    });
     assert_eq!(online_on(leader, "web"), None, "the group started before its previous owner was off");
     n3.host().kill().unwrap();
     leader.write_file("/root/pulled", "");
     wait_for("the takeover", || online_on(n1, "web").filter(|owner| owner != "n3"));
-    let fenced = leader.tells(events::NodeFenced::ENTRY);
+    let fenced = leader.wait_for_event(events::NodeFenced::ENTRY);
     assert!(fenced.text.contains("web/app could not be stopped on the node"), "{fenced:?}");
 }
 
@@ -180,22 +184,22 @@ pub(super) const PAIR: &str = "[cluster]\nname = \"shop\"\n[[node]]\nname = \"n1
                     exclusive = \"process\"\n";
 
 /// Makes the fence devices the tiebreaker of a two-node cluster. Returns the leader and the other node.
-fn fenced_pair(cluster: &Cluster) -> [Node<'_>; 2] {
-    with_devices(cluster, true);
+fn set_up_fence_tiebreaker(cluster: &Cluster) -> [Node<'_>; 2] {
+    install_fence_devices(cluster, true);
     let [n1, n2] = cluster.all();
     n1.run("quorum set fence").refused(&["has no fence device", "fence = ["]);
     n1.apply(PAIR).ok();
     n1.run("quorum set fence").exited(0);
-    n1.until("three votes", three_votes);
-    n2.until("three votes", three_votes);
+    n1.until("three votes", has_three_votes);
+    n2.until("three votes", has_three_votes);
     if n1.status().leader.as_deref() == Some("n1") { [n1, n2] } else { [n2, n1] }
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn of_two_nodes_the_leader_goes_on_once_the_other_is_switched_off() {
+fn leader_of_two_nodes_continues_after_fencing_peer() {
     let cluster = formed!(2);
-    let [leader, other] = fenced_pair(&cluster);
+    let [leader, other] = set_up_fence_tiebreaker(&cluster);
     wait_for("web to be online", || online_on(leader, "web"));
     leader.run(&format!("node fence {}", other.name())).refused(&["steadfast quorum clear"]);
     leader.ok(&format!("group move web --to {}", leader.name()));
@@ -208,35 +212,36 @@ fn of_two_nodes_the_leader_goes_on_once_the_other_is_switched_off() {
         plan.stdout
     );
     other.host().kill().unwrap();
-    eventually("the power-off request", || has(leader, "/root/wanted"));
+    eventually("the power-off request", || has_file(leader, "/root/wanted"));
     assert!(!leader.status().quorum.has, "the leader has quorum before the other node is off");
     leader.write_file("/root/pulled", "");
     leader.until("quorum with one vote", |status| status.quorum.has && status.quorum.votes == 1);
     wait_for("web on the leader", || online_on(leader, "web").filter(|owner| owner == leader.name()));
-    eventually("the power-on request", || has(leader, "/root/on"));
-    assert!(leader.tells(events::NodeFenced::ENTRY).text.contains("fence_lab"));
+    eventually("the power-on request", || has_file(leader, "/root/on"));
+    assert!(leader.wait_for_event(events::NodeFenced::ENTRY).text.contains("fence_lab"));
 
     assert!(leader.host().command("rm").arg("/root/pulled").status().unwrap().success());
     boot(other);
-    leader.until("three votes again", three_votes);
+    leader.until("three votes again", has_three_votes);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn an_administrator_can_confirm_the_other_node_as_down_while_its_device_hangs() {
+fn confirm_down_works_while_fence_device_hangs() {
     let cluster = formed!(2);
-    let [leader, other] = fenced_pair(&cluster);
+    let [leader, other] = set_up_fence_tiebreaker(&cluster);
     wait_for("web to be online", || online_on(leader, "web"));
     other.host().kill().unwrap();
-    eventually("the power-off request", || has(leader, "/root/wanted"));
+    eventually("the power-off request", || has_file(leader, "/root/wanted"));
     leader.ok(&format!("node confirm-down {}", other.name()));
     wait_for("web on the leader", || online_on(leader, "web").filter(|owner| owner == leader.name()));
     boot(other);
-    leader.until("three votes again", three_votes);
-    other.until("three votes again", three_votes);
+    leader.until("three votes again", has_three_votes);
+    other.until("three votes again", has_three_votes);
     eventually("the new incarnation to be recorded", || {
-        let nodes =
-            other.look(api::paths::UPGRADE).map(|text| serde_json::from_str::<Vec<api::NodeProgram>>(&text));
+        let nodes = other
+            .try_get(api::paths::UPGRADE)
+            .map(|text| serde_json::from_str::<Vec<api::NodeProgram>>(&text));
         nodes.is_some_and(|nodes| nodes.unwrap().iter().all(|node| node.ready))
     });
 
@@ -251,26 +256,26 @@ fn an_administrator_can_confirm_the_other_node_as_down_while_its_device_hangs() 
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn after_a_power_cut_a_node_alone_waits_for_the_other_and_fences_nothing() {
+fn lone_node_after_power_cut_waits_without_fencing() {
     let cluster = formed!(2);
-    let [leader, other] = fenced_pair(&cluster);
+    let [leader, other] = set_up_fence_tiebreaker(&cluster);
     leader.host().kill().unwrap();
     other.host().kill().unwrap();
     boot(leader);
     leader.until("one of three votes", |status| status.quorum.votes == 3 && status.quorum.present == 1);
     for _ in 0..50 {
-        assert!(!leader.status().quorum.has && !has(leader, "/root/wanted"));
+        assert!(!leader.status().quorum.has && !has_file(leader, "/root/wanted"));
     }
     leader.run(&format!("node confirm-down {}", other.name())).refused(&["may lack changes", "quorum force"]);
     boot(other);
-    leader.until("three votes again", three_votes);
+    leader.until("three votes again", has_three_votes);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_confirmed_fence_lets_the_quorum_be_forced_and_the_node_stays_off() {
+fn quorum_force_with_fence_leaves_lost_node_off() {
     let cluster = formed!(2);
-    with_devices(&cluster, true);
+    install_fence_devices(&cluster, true);
     let [n1, n2] = cluster.all();
     n1.apply(PAIR).ok();
     wait_for("web to be online", || online_on(n2, "web"));
@@ -283,7 +288,7 @@ fn a_confirmed_fence_lets_the_quorum_be_forced_and_the_node_stays_off() {
     n2.write_file("/root/pulled", "");
     n2.ok("quorum force --lost n1 --fence");
     wait_for("web to be online on n2", || online_on(n2, "web").filter(|owner| owner == "n2"));
-    assert!(!has(n2, "/root/on"));
+    assert!(!has_file(n2, "/root/on"));
 }
 
 /// Simulates a disk with SCSI registrations. Each node has its own copy of the key, which the test keeps consistent.
@@ -295,8 +300,8 @@ case $action in off) rm /root/key;; on) touch /root/key /run/own-key;; status) [
 
 /// Starts the group on n2, whose fence device is the simulated disk under the name `agent`. The group's program creates
 /// `/root/early` if it starts without the key.
-fn with_stand_in<'c>(cluster: &'c Cluster, agent: &str) -> [Node<'c>; 2] {
-    with_devices(cluster, true);
+fn set_up_simulated_disk<'c>(cluster: &'c Cluster, agent: &str) -> [Node<'c>; 2] {
+    install_fence_devices(cluster, true);
     for node in cluster.nodes() {
         node.write_file("/root/plug", format!("agent={agent}\n"));
         node.write_file("/usr/sbin/fence_lab", REGISTRATIONS);
@@ -315,35 +320,35 @@ fn with_stand_in<'c>(cluster: &'c Cluster, agent: &str) -> [Node<'c>; 2] {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_node_is_cut_off_from_its_storage_and_unfences_itself_before_it_starts_a_group() {
+fn storage_fenced_node_unfences_itself_before_starting_group() {
     let cluster = formed!(2);
-    let [n1, n2] = with_stand_in(&cluster, "fence_scsi");
+    let [n1, n2] = set_up_simulated_disk(&cluster, "fence_scsi");
     cluster.lab().cut(lab::Traffic::of_host(n2.host())).unwrap();
     wait_for("the takeover", || online_on(n1, "web").filter(|owner| owner == "n1"));
-    n1.tells(events::StorageFenced::ENTRY);
-    assert!(!has(n1, "/root/key"), "only the node itself may unfence");
+    n1.wait_for_event(events::StorageFenced::ENTRY);
+    assert!(!has_file(n1, "/root/key"), "only the node itself may unfence");
     n2.within(|| std::fs::remove_file("/root/key")).unwrap();
     cluster.lab().heal().unwrap();
-    cluster.settled(&[n1, n2]);
+    cluster.wait_until_settled(&[n1, n2]);
     n1.ok("group move web --to n2");
-    assert!(has(n2, "/root/key") && !has(n2, "/root/early"));
+    assert!(has_file(n2, "/root/key") && !has_file(n2, "/root/early"));
 
     n2.within(|| std::fs::remove_file("/run/own-key")).unwrap();
     n2.write_file("/root/plug", "agent=fence_scsi\ndevices=/dev/a,/dev/b\n");
     // Starting a resource detects the changed device file immediately.
     n1.ok("group move web --to n1");
     n1.ok("group move web --to n2");
-    eventually("`on` to run after a change of the file", || has(n2, "/run/own-key"));
+    eventually("`on` to run after a change of the file", || has_file(n2, "/run/own-key"));
     n2.host().kill().unwrap();
     boot(n2);
-    eventually("`on` to run after a boot, although the key is registered", || has(n2, "/run/own-key"));
+    eventually("`on` to run after a boot, although the key is registered", || has_file(n2, "/run/own-key"));
 }
 
 #[test]
 #[ignore = "cargo xtask test --full"]
 fn fence_sbd_is_used_only_while_sbd_runs_on_the_target() {
     let cluster = formed!(2);
-    let [n1, n2] = with_stand_in(&cluster, "fence_sbd");
+    let [n1, n2] = set_up_simulated_disk(&cluster, "fence_sbd");
     let is_refused =
         |status: &api::Status| status.alarms.iter().any(|alarm| alarm.text.contains("sbd to run on n2"));
     n1.until("an alarm", is_refused);
@@ -351,5 +356,5 @@ fn fence_sbd_is_used_only_while_sbd_runs_on_the_target() {
     n2.host().command("sh").args(["-c", sbd]).start_daemon("sbd").unwrap();
     n1.until("the alarm is cleared", |status| !is_refused(status));
     n2.host().kill().unwrap();
-    assert!(n1.tells(events::NodeFenced::ENTRY).text.contains("fence_sbd"));
+    assert!(n1.wait_for_event(events::NodeFenced::ENTRY).text.contains("fence_sbd"));
 }

@@ -1,7 +1,7 @@
 //! `apply`, `status`, `plan --if` and `check` forecast what happens when a node is lost, and lost protection is an alarm.
 
 use crate::e2e::cluster::eventually;
-use crate::e2e::failover::{ADDRESS, is_online_on};
+use crate::e2e::failover::{ADDRESS, wait_until_group_on};
 use crate::e2e::witness;
 use api::{Protection, ProtectionState, Status};
 use events::{GroupAlarmCleared, GroupUnprotected};
@@ -17,9 +17,9 @@ fn has_forecast(status: &Status, state: ProtectionState, words: &str) -> bool {
 
 #[test]
 #[ignore = "cargo xtask test --full"]
-fn maintenance_mode_and_a_link_that_the_leader_does_not_use_cost_the_protection() {
+fn maintenance_mode_or_cut_follower_link_removes_protection() {
     let cluster = formed!(2 of 3);
-    let [n1, n2, witness] = witness::pair(&cluster);
+    let [n1, n2, witness] = witness::add_witness(&cluster);
     n1.apply(witness::FILE).ok();
     n2.until("protection", |status| {
         has_forecast(status, ProtectionState::Protected, "takes over after 1.4 s")
@@ -32,7 +32,7 @@ fn maintenance_mode_and_a_link_that_the_leader_does_not_use_cost_the_protection(
     let check = n2.run("check").exited(3).stdout;
     assert!(check.contains("is down, and no node takes over"), "{check}");
 
-    let leader = cluster.led_by_one_of(&[n1, n2]);
+    let leader = cluster.wait_for_leader_among(&[n1, n2]);
     let follower = if leader.name() == "n1" { n2 } else { n1 };
     cluster.lab().cut(lab::Traffic::between(follower.host(), witness.host())).unwrap();
     let cause = format!("{} cannot get the tiebreaker's vote", follower.name());
@@ -47,12 +47,12 @@ fn maintenance_mode_and_a_link_that_the_leader_does_not_use_cost_the_protection(
     leader.until("no alarm", |status| {
         status.alarms.is_empty() && has_forecast(status, ProtectionState::Protected, "")
     });
-    leader.tells(GroupAlarmCleared::ENTRY);
+    leader.wait_for_event(GroupAlarmCleared::ENTRY);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn the_forecast_of_a_lost_node_is_what_happens() {
+fn forecast_matches_actual_node_loss() {
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
     // One group is protected by the gate, one tolerates running on two nodes, and one is unprotected.
@@ -76,10 +76,10 @@ fn the_forecast_of_a_lost_node_is_what_happens() {
         expected.iter().all(|line| stderr.contains(line))
     });
     n1.apply(&file).ok();
-    cluster.settled(&[n1, n2, n3]);
+    cluster.wait_until_settled(&[n1, n2, n3]);
     let groups = ["gate", "none", "process"];
     for group in groups {
-        is_online_on(n1, group, "n3");
+        wait_until_group_on(n1, group, "n3");
     }
     let ran = n1.run("plan --json --if node:n3=down");
     let plan: serde_json::Value = serde_json::from_str(&ran.stdout).unwrap();
@@ -95,7 +95,7 @@ fn the_forecast_of_a_lost_node_is_what_happens() {
     assert_eq!(status.alarms, []);
     n3.host().kill().unwrap();
     for (group, successor) in groups.iter().zip(successors.iter().flatten()) {
-        is_online_on(n1, group, successor);
+        wait_until_group_on(n1, group, successor);
     }
     eventually("the unprotected group to wait for confirmation", || {
         let groups = n1.try_status().map(|all| all.groups).unwrap_or_default();

@@ -30,7 +30,7 @@ fn one_node_forms_a_cluster_and_two_more_join_as_voters() {
     let token = n1.token("--node n3");
     n3.join_with(n2, &token).ok();
 
-    cluster.settled(&[n1, n2, n3]);
+    cluster.wait_until_settled(&[n1, n2, n3]);
     for node in [n1, n2, n3] {
         let status = node.until("all vote", |status| status.nodes.iter().all(|node| node.voter));
         assert_eq!((status.quorum.votes, status.quorum.needed), (3, 2));
@@ -56,7 +56,7 @@ fn one_node_forms_a_cluster_and_two_more_join_as_voters() {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn status_in_json_holds_what_the_contract_promises() {
+fn status_json_contains_documented_fields() {
     let cluster = formed!(2);
     let [n1, _] = cluster.all();
     let text = n1.ok("status --json");
@@ -82,17 +82,17 @@ fn status_in_json_holds_what_the_contract_promises() {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_member_neither_forms_nor_joins_another_cluster() {
+fn member_cannot_form_or_join_another_cluster() {
     let cluster = formed!(2);
     let [n1, n2] = cluster.all();
     n2.run("init --name other").refused(&["already", "shop", "steadfast node evict n2"]);
     n2.join_with(n1, &n1.token("")).refused(&["already", "shop"]);
-    cluster.settled(&[n1, n2]);
+    cluster.wait_until_settled(&[n1, n2]);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_command_that_finds_no_daemon_exits_with_4() {
+fn command_without_daemon_exits_with_4() {
     let cluster = hosts!(1);
     let [n1] = cluster.all();
     let output = n1.run("status").exited(4);
@@ -104,7 +104,7 @@ fn a_command_that_finds_no_daemon_exits_with_4() {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn of_nine_nodes_seven_vote_and_a_learner_takes_an_evicted_voter_s_place() {
+fn seven_of_nine_nodes_vote_and_learner_replaces_evicted_voter() {
     let cluster = formed!(9);
     let nodes = cluster.all::<9>();
     let voters = || -> Vec<String> {
@@ -118,6 +118,6 @@ fn of_nine_nodes_seven_vote_and_a_learner_takes_an_evicted_voter_s_place() {
     let voter = *nodes[1..].iter().find(|node| voters().contains(&node.name().to_owned())).expect("a voter");
     nodes[0].ok(&format!("node evict {}", voter.name()));
     let left: Vec<_> = nodes.into_iter().filter(|node| node.name() != voter.name()).collect();
-    cluster.settled(&left);
+    cluster.wait_until_settled(&left);
     left[0].until("seven of eight vote", |status| status.nodes.iter().filter(|node| node.voter).count() == 7);
 }

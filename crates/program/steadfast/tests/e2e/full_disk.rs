@@ -11,10 +11,10 @@ use std::collections::BTreeSet;
 const DISK_BYTES: u64 = 96 << 20;
 
 /// The size of a file that leaves less free space than the warning threshold, but enough for the database to work.
-const MUCH_BYTES: usize = 60 << 20;
+const FILLER_BYTES: usize = 60 << 20;
 
 /// Mounts a small disk on the node's data directory. Call it before the daemon's first start.
-fn with_small_disk(node: Node<'_>) -> SmallDisk<'_> {
+fn mount_small_disk(node: Node<'_>) -> SmallDisk<'_> {
     node.host().small_disk("/steadfast/data", DISK_BYTES).unwrap()
 }
 
@@ -32,7 +32,7 @@ fn write_until_refused(node: Node<'_>, prefix: &str) -> (BTreeSet<String>, Strin
     panic!("5000 writes succeeded although the disk is full");
 }
 
-fn there(node: Node<'_>) -> BTreeSet<String> {
+fn credential_names(node: Node<'_>) -> BTreeSet<String> {
     let credentials: Vec<api::CredentialInfo> =
         serde_json::from_str(&node.ok("credential list --json")).unwrap();
     credentials.into_iter().map(|credentials| credentials.name).collect()
@@ -40,15 +40,15 @@ fn there(node: Node<'_>) -> BTreeSet<String> {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn full_disks_of_a_majority_are_reported_early_acknowledge_nothing_and_recover_by_themselves() {
+fn full_disks_on_majority_are_reported_block_writes_and_recover() {
     let cluster = hosts!(3);
     let nodes = cluster.all::<3>();
     let [n1, n2, n3] = nodes;
-    let disks = [n2, n3].map(with_small_disk);
+    let disks = [n2, n3].map(mount_small_disk);
     cluster.form([1, 2, 3]);
 
-    n2.write_file("/steadfast/data/much", vec![0; MUCH_BYTES]);
-    let event = n2.tells(DiskNearlyFull::ENTRY);
+    n2.write_file("/steadfast/data/much", vec![0; FILLER_BYTES]);
+    let event = n2.wait_for_event(DiskNearlyFull::ENTRY);
     assert_eq!((event.id, &event.fields["path"]), (1021, &"/steadfast/data".into()));
     assert!(n2.status().alarms.iter().any(|alarm| alarm.event == 1021));
     n2.run("credential create early").ok();
@@ -69,24 +69,27 @@ fn full_disks_of_a_majority_are_reported_early_acknowledge_nothing_and_recover_b
         disk.free().unwrap();
     }
     n2.within(|| std::fs::remove_file("/steadfast/data/much")).unwrap();
-    cluster.settled(&nodes);
+    cluster.wait_until_settled(&nodes);
     for node in [n2, n3] {
-        node.tells(DatabaseStopped::ENTRY);
-        node.tells(DatabaseResumed::ENTRY);
-        node.tells(DiskSpaceBack::ENTRY);
-        let lost: Vec<_> = acknowledged.difference(&there(node)).cloned().collect();
+        node.wait_for_event(DatabaseStopped::ENTRY);
+        node.wait_for_event(DatabaseResumed::ENTRY);
+        node.wait_for_event(DiskSpaceBack::ENTRY);
+        let lost: Vec<_> = acknowledged.difference(&credential_names(node)).cloned().collect();
         assert!(lost.is_empty(), "{} lost {lost:?}", node.name());
     }
-    assert!(!there(n1).contains("none"), "a write that was rejected immediately must not be applied");
+    assert!(
+        !credential_names(n1).contains("none"),
+        "a write that was rejected immediately must not be applied"
+    );
     n1.run("credential create after").ok();
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn one_full_disk_of_three_stops_nobody_else() {
+fn one_full_disk_of_three_does_not_stop_cluster() {
     let cluster = hosts!(3);
     let nodes = cluster.all::<3>();
-    let disk = with_small_disk(nodes[2]);
+    let disk = mount_small_disk(nodes[2]);
     cluster.form([1, 2, 3]);
     let others = &nodes[..2];
     let file =
@@ -100,10 +103,10 @@ fn one_full_disk_of_three_stops_nobody_else() {
     disk.fill().unwrap();
     nodes[0].until("the forecast changes without a write", |status| is_protected(status) == Some(false));
     stop_by_writing(&cluster, nodes[0], nodes[2]);
-    cluster.led_by_one_of(others);
+    cluster.wait_for_leader_among(others);
     nodes[0].apply("[cluster]\nname = \"shop\"\n# in spite of it\n").ok();
     disk.free().unwrap();
-    cluster.settled(&nodes);
+    cluster.wait_until_settled(&nodes);
     assert_eq!(nodes[2].ok("export"), "[cluster]\nname = \"shop\"\n# in spite of it\n");
 }
 

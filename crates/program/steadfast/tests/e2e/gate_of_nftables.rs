@@ -3,11 +3,11 @@
 //! All nodes in these tests run without the capabilities to load eBPF programs.
 
 use crate::e2e::cluster::{Cluster, NAME, Node, eventually, wait_for};
-use crate::e2e::failover::{ADDRESS, is_online_on, online_on};
+use crate::e2e::failover::{ADDRESS, online_on, wait_until_group_on};
 use lab::{Network, Referee};
 
 /// The `setpriv` argument that drops the capabilities needed to load eBPF programs.
-const BPF: &str = "-bpf,-perfmon,-sys_admin";
+const BPF_CAPABILITIES: &str = "-bpf,-perfmon,-sys_admin";
 
 const FILE: &str = r#"
 [cluster]
@@ -23,16 +23,16 @@ address = "10.99.0.200/24"
 "#;
 
 /// Forms a three-node cluster whose group runs on n3. Returns a referee that watches the virtual IP from a fourth host.
-fn serving(cluster: &Cluster) -> Referee {
+fn start_serving(cluster: &Cluster) -> Referee {
     let [n1, n2, n3, _] = cluster.all();
     for node in [n1, n2, n3] {
-        node.start_without(BPF);
+        node.start_without(BPF_CAPABILITIES);
     }
     n1.ok(&format!("init --name {NAME}"));
     for node in [n2, n3] {
         node.join(n1);
     }
-    cluster.settled(&[n1, n2, n3]);
+    cluster.wait_until_settled(&[n1, n2, n3]);
     n1.apply(FILE).ok();
     wait_for("web to be online", || online_on(n2, "web"));
     n1.run("group move web --to n3").ok();
@@ -57,7 +57,7 @@ fn generation(node: Node<'_>) -> u64 {
 }
 
 /// Waits for exactly one gate keeper, the process that owns the nftables table, and returns its PID.
-fn keeper(node: Node<'_>) -> String {
+fn keeper_pid(node: Node<'_>) -> String {
     // The brackets prevent pgrep from matching the shell's own command line.
     wait_for("a keeper", || {
         let found = sh(node, "pgrep -f 'gate-keepe[r] ' || true");
@@ -66,126 +66,126 @@ fn keeper(node: Node<'_>) -> String {
     })
 }
 
-fn taken_over(node: Node<'_>) -> u8 {
+fn wait_for_takeover(node: Node<'_>) -> u8 {
     let owner = wait_for("the takeover", || online_on(node, "web").filter(|owner| owner != "n3"));
     owner.trim_start_matches('n').parse().unwrap()
 }
 
-fn judged(referee: Referee, owners: &[u8]) {
+fn assert_owners(referee: Referee, owners: &[u8]) {
     let verdict = referee.end();
-    assert_eq!(verdict.several(), [], "several hosts answered for the virtual IP");
+    assert_eq!(verdict.multiple_owners(), [], "several hosts answered for the virtual IP");
     assert_eq!(verdict.owners(), owners, "{:?}", verdict.outages());
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_node_that_loses_power_is_taken_over_from_without_anybodys_word() {
+fn power_loss_fails_over_without_confirmation() {
     let cluster = hosts!(4);
-    let referee = serving(&cluster);
+    let referee = start_serving(&cluster);
     let [n1, _, n3, _] = cluster.all();
     n3.host().kill().unwrap();
-    let owner = taken_over(n1);
-    judged(referee, &[3, owner]);
+    let owner = wait_for_takeover(n1);
+    assert_owners(referee, &[3, owner]);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_frozen_owner_whose_rules_are_flushed_has_no_effect_after_its_lease_and_none_when_it_wakes() {
+fn frozen_owner_stays_gated_after_ruleset_flush() {
     let cluster = hosts!(4);
-    let referee = serving(&cluster);
+    let referee = start_serving(&cluster);
     let [n1, n2, n3, _] = cluster.all();
-    keeper(n3);
+    keeper_pid(n3);
     n3.kill();
     // Stop the monitors and the keeper too, so that no process is left that could close the gate.
     sh(n3, "kill -STOP -1");
     sh(n3, "nft flush ruleset");
     assert!(sh(n3, "nft list table netdev steadfast_n3").contains("drop"), "an owned table survives a flush");
-    let owner = taken_over(n1);
+    let owner = wait_for_takeover(n1);
     sh(n3, "nft flush ruleset");
     sh(n3, "kill -CONT -1");
-    n3.start_without(BPF);
-    cluster.settled(&[n1, n2, n3]);
-    is_online_on(n3, "web", &format!("n{owner}"));
-    judged(referee, &[3, owner]);
+    n3.start_without(BPF_CAPABILITIES);
+    cluster.wait_until_settled(&[n1, n2, n3]);
+    wait_until_group_on(n3, "web", &format!("n{owner}"));
+    assert_owners(referee, &[3, owner]);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_frozen_owner_with_its_daemon_has_no_effect_after_its_lease_and_none_when_it_wakes() {
+fn frozen_host_has_no_effect_after_lease_expiry() {
     let cluster = hosts!(4);
-    let referee = serving(&cluster);
+    let referee = start_serving(&cluster);
     let [n1, n2, n3, _] = cluster.all();
     n3.host().freeze().unwrap();
-    let owner = taken_over(n1);
+    let owner = wait_for_takeover(n1);
     n3.host().thaw().unwrap();
-    cluster.settled(&[n1, n2, n3]);
-    is_online_on(n3, "web", &format!("n{owner}"));
-    judged(referee, &[3, owner]);
+    cluster.wait_until_settled(&[n1, n2, n3]);
+    wait_until_group_on(n3, "web", &format!("n{owner}"));
+    assert_owners(referee, &[3, owner]);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_daemon_that_is_back_within_its_lease_finds_its_table_again_and_interrupts_nothing() {
+fn daemon_restart_within_lease_reuses_table() {
     let cluster = hosts!(4);
-    let referee = serving(&cluster);
+    let referee = start_serving(&cluster);
     let [n1, _, n3, _] = cluster.all();
-    let (before, generation_before) = (keeper(n3), generation(n1));
+    let (before, generation_before) = (keeper_pid(n3), generation(n1));
     n3.kill();
     sh(n3, "nft flush ruleset");
-    n3.start_without(BPF);
+    n3.start_without(BPF_CAPABILITIES);
     n3.until("quorum", |status| status.quorum.has);
-    is_online_on(n1, "web", "n3");
+    wait_until_group_on(n1, "web", "n3");
     assert_eq!(generation(n1), generation_before, "the ownership is unchanged");
-    assert_eq!(keeper(n3), before, "the same keeper");
-    judged(referee, &[3]);
+    assert_eq!(keeper_pid(n3), before, "the same keeper");
+    assert_owners(referee, &[3]);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_keeper_that_is_killed_is_replaced_and_nothing_is_interrupted() {
+fn killed_keeper_is_replaced_without_interruption() {
     let cluster = hosts!(4);
-    let referee = serving(&cluster);
+    let referee = start_serving(&cluster);
     let [n1, _, n3, _] = cluster.all();
-    let (first, generation_before) = (keeper(n3), generation(n1));
+    let (first, generation_before) = (keeper_pid(n3), generation(n1));
     sh(n3, &format!("kill -KILL {first}"));
-    let second = wait_for("another keeper", || Some(keeper(n3)).filter(|found| *found != first));
+    let second = wait_for("another keeper", || Some(keeper_pid(n3)).filter(|found| *found != first));
     // The new keeper owns the same table, even without the daemon.
     n3.kill();
     sh(n3, "nft flush ruleset && nft list table netdev steadfast_n3");
-    n3.start_without(BPF);
+    n3.start_without(BPF_CAPABILITIES);
     n3.until("quorum", |status| status.quorum.has);
-    is_online_on(n1, "web", "n3");
-    assert_eq!((generation(n1), keeper(n3)), (generation_before, second));
-    judged(referee, &[3]);
+    wait_until_group_on(n1, "web", "n3");
+    assert_eq!((generation(n1), keeper_pid(n3)), (generation_before, second));
+    assert_owners(referee, &[3]);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_keeper_that_does_not_answer_is_replaced_by_the_next_daemon() {
+fn unresponsive_keeper_is_replaced_by_next_daemon() {
     let cluster = hosts!(4);
-    let referee = serving(&cluster);
+    let referee = start_serving(&cluster);
     let [n1, n2, n3, _] = cluster.all();
-    let first = keeper(n3);
+    let first = keeper_pid(n3);
     sh(n3, &format!("kill -STOP {first}"));
     n3.kill();
-    n3.start_without(BPF);
-    wait_for("another keeper", || Some(keeper(n3)).filter(|found| *found != first));
-    cluster.settled(&[n1, n2, n3]);
+    n3.start_without(BPF_CAPABILITIES);
+    wait_for("another keeper", || Some(keeper_pid(n3)).filter(|found| *found != first));
+    cluster.wait_until_settled(&[n1, n2, n3]);
     wait_for("web to be online", || online_on(n1, "web"));
     n1.run("group move web --to n3").ok();
     eventually("the gate of n3 to be used", || n1.ok("explain web").contains("2 × 1.4 s lease"));
-    assert_eq!(referee.end().several(), []);
+    assert_eq!(referee.end().multiple_owners(), []);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_daemon_that_stops_in_order_leaves_no_keeper_behind() {
+fn graceful_shutdown_stops_keeper() {
     let cluster = hosts!(4);
-    let referee = serving(&cluster);
+    let referee = start_serving(&cluster);
     let [n1, _, n3, _] = cluster.all();
-    keeper(n3);
+    keeper_pid(n3);
     n3.stop();
-    let owner = taken_over(n1);
+    let owner = wait_for_takeover(n1);
     eventually("the keeper to exit", || sh(n3, "pgrep -f 'gate-keepe[r] ' || true").is_empty());
-    judged(referee, &[3, owner]);
+    assert_owners(referee, &[3, owner]);
 }

@@ -1,13 +1,13 @@
 //! The package guard with real dpkg and apt, and the Steadfast package as `packaging/build` creates it.
 
-use crate::e2e::cluster::{Cluster, Node, Ran, eventually};
-use crate::e2e::components::shelf::{LIBRARY, SHELF, Shelf, differs, not_ready, sh, validated};
+use crate::e2e::cluster::{Cluster, CommandOutput, Node, eventually};
+use crate::e2e::components::shelf::{LIBRARY, SHELF, Shelf, findings_on, not_ready, set_up_validated, sh};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 /// Builds the Steadfast package with wrapper scripts that run the binaries under test.
-fn package(shelf: &Shelf) -> PathBuf {
+fn build_steadfast_package(shelf: &Shelf) -> PathBuf {
     let binaries = shelf.path("binaries");
     std::fs::create_dir_all(&binaries).unwrap();
     let program = Path::new(env!("CARGO_BIN_EXE_steadfast"));
@@ -27,15 +27,15 @@ fn package(shelf: &Shelf) -> PathBuf {
 }
 
 /// Sets up a cluster with a baseline, and installs the Steadfast package on all nodes.
-fn guarded(test: &str) -> Option<(Cluster, Shelf)> {
+fn set_up_guarded(test: &str) -> Option<(Cluster, Shelf)> {
     let shelf = Shelf::or_skip(test)?;
-    package(&shelf);
-    let cluster = Cluster::prepared(test, 3)?;
+    build_steadfast_package(&shelf);
+    let cluster = Cluster::prepare_or_skip(test, 3)?;
     cluster.form([1, 2, 3]);
     for node in cluster.all::<3>() {
-        node.write_file("/etc/steadfast/steadfast.toml", node.usual_config());
+        node.write_file("/etc/steadfast/steadfast.toml", node.default_config());
     }
-    validated(&cluster, &shelf);
+    set_up_validated(&cluster, &shelf);
     for node in cluster.all::<3>() {
         // Rebuilding the man page index would take seconds on each host.
         sh(node, "rm -f /var/lib/man-db/auto-update; dpkg -i steadfast.deb");
@@ -45,16 +45,16 @@ fn guarded(test: &str) -> Option<(Cluster, Shelf)> {
 }
 
 /// Runs a shell command non-interactively in the host's shelf directory.
-fn tried(node: Node<'_>, line: &str) -> Output {
+fn run_shell(node: Node<'_>, line: &str) -> Output {
     let line = format!("cd {SHELF}; {line} < /dev/null");
     node.host().command("sh").args(["-c", &line]).output().unwrap()
 }
 
 /// Asserts that a shell command fails and leaves the library unchanged. Returns its output.
 #[track_caller]
-fn refused(node: Node<'_>, line: &str) -> String {
+fn assert_refused(node: Node<'_>, line: &str) -> String {
     let before = node.read_file(LIBRARY);
-    let output = tried(node, line);
+    let output = run_shell(node, line);
     let text =
         format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     assert!(!output.status.success(), "{line} was not refused: {text}");
@@ -63,8 +63,8 @@ fn refused(node: Node<'_>, line: &str) -> String {
 }
 
 #[track_caller]
-fn done(node: Node<'_>, line: &str) -> String {
-    let output = tried(node, line);
+fn assert_succeeds(node: Node<'_>, line: &str) -> String {
+    let output = run_shell(node, line);
     let text =
         format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     assert!(output.status.success(), "{line}: {text}");
@@ -72,7 +72,7 @@ fn done(node: Node<'_>, line: &str) -> String {
 }
 
 /// Creates a local apt repository on the host, with all packages of the shelf and two versions of `other`.
-fn repository(shelf: &Shelf, node: Node<'_>) {
+fn create_repository(shelf: &Shelf, node: Node<'_>) {
     for version in ["1.0", "2.0"] {
         let root = shelf.path("other");
         std::fs::create_dir_all(root.join("DEBIAN")).unwrap();
@@ -96,10 +96,10 @@ fn repository(shelf: &Shelf, node: Node<'_>) {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn dpkg_is_kept_from_an_older_package_and_told_everything_that_helps() {
-    let Some((cluster, _shelf)) = guarded(test_name!()) else { return };
+fn dpkg_downgrade_is_refused_with_details() {
+    let Some((cluster, _shelf)) = set_up_guarded(test_name!()) else { return };
     let [n1, n2, _] = cluster.all();
-    let text = refused(n2, "dpkg -i helped-3.0-1.deb");
+    let text = assert_refused(n2, "dpkg -i helped-3.0-1.deb");
     for part in [
         "steadfast: refused: helped 3.0-1 is older than 4.0-1, which baseline 1 validated; the installed version is \
          4.0-1",
@@ -112,74 +112,77 @@ fn dpkg_is_kept_from_an_older_package_and_told_everything_that_helps() {
     }
     assert!(text.contains("/usr/bin/helped") || text.contains("/usr/lib/helped"), "{text}");
     // The package is also refused among other packages, with other options, and from a directory.
-    refused(n2, "dpkg --force-all --install helped-5.0-1.deb ./helped-3.0-1.deb");
-    refused(n2, "mkdir d; cp helped-3.0-1.deb d; dpkg --unpack -R d");
-    let options = refused(n2, "dpkg -i option-pack-1.0.deb");
+    assert_refused(n2, "dpkg --force-all --install helped-5.0-1.deb ./helped-3.0-1.deb");
+    assert_refused(n2, "mkdir d; cp helped-3.0-1.deb d; dpkg --unpack -R d");
+    let options = assert_refused(n2, "dpkg -i option-pack-1.0.deb");
     let expected = format!("option-pack 1.0 would replace the validated {LIBRARY} with an older file");
     assert!(options.contains(&expected), "{options}");
-    let refusal = n2.tells(events::InstallationRefused::ENTRY);
+    let refusal = n2.wait_for_event(events::InstallationRefused::ENTRY);
     assert_eq!((refusal.fields["installer"].as_str(), refusal.node.as_str()), (Some("dpkg"), "n2"));
     eventually("the event to be visible on another node", || {
         n1.events("--id 21030").iter().any(|event| event.text.contains("option-pack"))
     });
-    assert_eq!(differs(n1, "n2"), [], "nothing was changed");
+    assert_eq!(findings_on(n1, "n2"), [], "nothing was changed");
     // An upgrade is allowed.
-    done(n2, "dpkg -i helped-5.0-1.deb");
+    assert_succeeds(n2, "dpkg -i helped-5.0-1.deb");
     // So is a downgrade to the validated version.
-    done(n2, "dpkg -i helped-4.0-1.deb");
+    assert_succeeds(n2, "dpkg -i helped-4.0-1.deb");
     n2.run("guard check /steadfast/shelf/helped-3.0-1.deb").refused(&["helped 3.0-1 is older"]);
     n2.ok("guard check /steadfast/shelf/helped-5.0-1.deb");
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn whoever_lets_something_through_is_known_everywhere_and_the_node_is_not_ready() {
-    let Some((cluster, _shelf)) = guarded(test_name!()) else { return };
+fn permitted_downgrade_is_logged_and_node_becomes_not_ready() {
+    let Some((cluster, _shelf)) = set_up_guarded(test_name!()) else { return };
     let [n1, n2, _] = cluster.all();
     n2.run("guard allow helped=3.0-1").exited(2);
-    let allow = |arguments: &[&str]| -> Ran {
+    let allow = |arguments: &[&str]| -> CommandOutput {
         let command = n2.host().command(env!("CARGO_BIN_EXE_steadfast"));
         let output = command.args(["guard", "allow"]).args(arguments).output().unwrap();
-        Ran::new(format!("guard allow {arguments:?}"), output)
+        CommandOutput::new(format!("guard allow {arguments:?}"), output)
     };
     allow(&["helped=2.0-1", "--reason", "not this one"]).ok();
-    refused(n2, "dpkg -i helped-3.0-1.deb");
+    assert_refused(n2, "dpkg -i helped-3.0-1.deb");
     allow(&["helped=3.0-1", "--reason", "the vendor wants it"]).ok();
-    let text = done(n2, "dpkg -i helped-3.0-1.deb");
+    let text = assert_succeeds(n2, "dpkg -i helped-3.0-1.deb");
     assert!(text.contains("is allowed by a permit from root on n2 (the vendor wants it)"), "{text}");
-    let allowed = n2.tells(events::InstallationAllowed::ENTRY);
+    let allowed = n2.wait_for_event(events::InstallationAllowed::ENTRY);
     assert!(allowed.text.contains("root on n2"), "{}", allowed.text);
-    n2.tells(events::InstallationLetThrough::ENTRY);
+    n2.wait_for_event(events::InstallationLetThrough::ENTRY);
     eventually("n1 to know that n2 is not ready", || !not_ready(n1, "n2").is_empty());
     assert!(n2.ok("guard status").contains("the vendor wants it"));
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_daemon_that_is_dead_or_hangs_changes_nothing() {
-    let Some((cluster, _shelf)) = guarded(test_name!()) else { return };
+fn guard_works_while_daemon_is_dead_or_hangs() {
+    let Some((cluster, _shelf)) = set_up_guarded(test_name!()) else { return };
     let [_, n2, _] = cluster.all();
     n2.daemon().freeze().unwrap();
-    refused(n2, "dpkg -i helped-3.0-1.deb");
-    done(n2, "dpkg -i helped-4.0-1.deb");
+    assert_refused(n2, "dpkg -i helped-3.0-1.deb");
+    assert_succeeds(n2, "dpkg -i helped-4.0-1.deb");
     n2.daemon().thaw().unwrap();
     n2.kill();
-    refused(n2, "dpkg -i helped-3.0-1.deb");
-    done(n2, "dpkg -i helped-4.0-1.deb");
+    assert_refused(n2, "dpkg -i helped-3.0-1.deb");
+    assert_succeeds(n2, "dpkg -i helped-4.0-1.deb");
     n2.start();
     eventually("both refusals to be logged", || n2.events_with_id(21030).len() >= 2);
 }
 
 #[test]
 #[ignore = "cargo xtask test --full"]
-fn a_package_of_ours_that_is_broken_or_gone_leaves_dpkg_and_apt_usable() {
-    let Some((cluster, shelf)) = guarded(test_name!()) else { return };
+fn broken_or_removed_steadfast_package_leaves_dpkg_and_apt_usable() {
+    let Some((cluster, shelf)) = set_up_guarded(test_name!()) else { return };
     let [_, n2, n3] = cluster.all();
-    repository(&shelf, n2);
+    create_repository(&shelf, n2);
     let works = |node| {
-        done(node, "dpkg -i helped-4.0-1.deb");
+        assert_succeeds(node, "dpkg -i helped-4.0-1.deb");
         if node.name() == "n2" {
-            done(node, "apt-get install -y --allow-downgrades other=1.0 && apt-get remove -y other");
+            assert_succeeds(
+                node,
+                "apt-get install -y --allow-downgrades other=1.0 && apt-get remove -y other",
+            );
         }
     };
     works(n2);
@@ -192,31 +195,31 @@ fn a_package_of_ours_that_is_broken_or_gone_leaves_dpkg_and_apt_usable() {
     works(n2);
     sh(n2, "rm /usr/lib/steadfast/steadfast; dpkg -i steadfast.deb; dpkg -r steadfast");
     works(n2);
-    done(n2, "dpkg -i helped-3.0-1.deb");
+    assert_succeeds(n2, "dpkg -i helped-3.0-1.deb");
     sh(n2, "test ! -e /etc/dpkg/dpkg.cfg.d/steadfast; test ! -e /etc/apt/apt.conf.d/20steadfast");
     // With a damaged policy, the guard allows everything and prints a warning.
     sh(n3, "echo damaged > /steadfast/data/guard/policy.json");
-    assert!(done(n3, "dpkg -i helped-3.0-1.deb").contains("steadfast: not checked"));
+    assert!(assert_succeeds(n3, "dpkg -i helped-3.0-1.deb").contains("steadfast: not checked"));
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn apt_is_kept_from_an_older_package_and_goes_on_with_the_others() {
-    let Some((cluster, shelf)) = guarded(test_name!()) else { return };
+fn apt_downgrade_is_refused_and_other_upgrades_proceed() {
+    let Some((cluster, shelf)) = set_up_guarded(test_name!()) else { return };
     let [_, n2, _] = cluster.all();
-    repository(&shelf, n2);
-    let text = refused(n2, "apt-get install -y --allow-downgrades helped=3.0-1");
+    create_repository(&shelf, n2);
+    let text = assert_refused(n2, "apt-get install -y --allow-downgrades helped=3.0-1");
     assert!(text.contains("steadfast: refused: helped 3.0-1 is older than 4.0-1"), "{text}");
-    let text = refused(n2, "apt-get install -y option-pack");
+    let text = assert_refused(n2, "apt-get install -y option-pack");
     assert!(text.contains("option-pack 1.0 would replace the validated"), "{text}");
     eventually("the refusal of apt to be logged", || {
         n2.events_with_id(21030).iter().any(|event| event.fields["installer"] == "apt")
     });
     // An interactive user is warned before the confirmation prompt.
-    let text = refused(n2, "apt install helped=3.0-1");
+    let text = assert_refused(n2, "apt install helped=3.0-1");
     assert!(text.contains("If you continue, the installation will be blocked."), "{text}");
     // The typical cause of a downgrade: a vendor pins the version from its own repository.
-    done(n2, "apt-get install -y --allow-downgrades other=1.0");
+    assert_succeeds(n2, "apt-get install -y --allow-downgrades other=1.0");
     sh(
         n2,
         "printf 'Package: helped\\nPin: version 3.0-1\\nPin-Priority: 1001\\n' > /etc/apt/preferences.d/vendor",
@@ -230,7 +233,8 @@ fn apt_is_kept_from_an_older_package_and_goes_on_with_the_others() {
         n2,
         "echo 'APT::Default-Release \"\";' > /etc/apt/apt.conf.d/99x; dpkg --compare-versions 5.0-1 gt 4.0-1",
     );
-    let text = done(n2, "apt-get dist-upgrade -y --allow-downgrades -o APT::Get::Allow-Downgrades=true");
+    let text =
+        assert_succeeds(n2, "apt-get dist-upgrade -y --allow-downgrades -o APT::Get::Allow-Downgrades=true");
     assert!(text.contains("other (2.0)"), "the other packages are upgraded: {text}");
     assert!(!text.contains("steadfast: refused"), "{text}");
     sh(n2, "dpkg -s helped | grep -q '^Version: 5.0-1'");
@@ -238,14 +242,14 @@ fn apt_is_kept_from_an_older_package_and_goes_on_with_the_others() {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn the_shield_holds_where_the_hooks_are_gone() {
-    let Some((cluster, _shelf)) = guarded(test_name!()) else { return };
+fn shield_blocks_downgrade_without_hooks() {
+    let Some((cluster, _shelf)) = set_up_guarded(test_name!()) else { return };
     let [_, n2, _] = cluster.all();
     n2.ok("guard shield --install");
     sh(n2, "rm /etc/dpkg/dpkg.cfg.d/steadfast");
-    let text = refused(n2, "dpkg -i helped-3.0-1.deb");
+    let text = assert_refused(n2, "dpkg -i helped-3.0-1.deb");
     assert!(text.contains("steadfast-shield conflicts with helped"), "{text}");
-    refused(n2, "dpkg -r steadfast-shield");
-    done(n2, "dpkg -i helped-5.0-1.deb");
+    assert_refused(n2, "dpkg -r steadfast-shield");
+    assert_succeeds(n2, "dpkg -i helped-5.0-1.deb");
     assert!(n2.ok("guard status").contains("shield    for baseline 1"));
 }

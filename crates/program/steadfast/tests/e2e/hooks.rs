@@ -3,7 +3,7 @@
 // needs-packages: curl
 
 use crate::e2e::cluster::{Node, eventually};
-use crate::e2e::failover::is_online_on;
+use crate::e2e::failover::wait_until_group_on;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::os::unix::fs::PermissionsExt as _;
 
@@ -33,13 +33,13 @@ mail = ["ops@example.org"]
 groups = ["web"]
 "#;
 
-fn content(node: Node<'_>, path: &str) -> String {
+fn read_or_empty(node: Node<'_>, path: &str) -> String {
     node.within(|| std::fs::read_to_string(path).unwrap_or_default())
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_failover_is_told_although_one_recipient_hangs_and_another_fails_at_first() {
+fn failover_is_notified_although_one_recipient_hangs_and_another_fails_once() {
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
     for node in [n1, n2, n3] {
@@ -49,22 +49,22 @@ fn a_failover_is_told_although_one_recipient_hangs_and_another_fails_at_first() 
         });
     }
     n1.apply(&format!("{WEB}{RECIPIENTS}")).ok();
-    is_online_on(n2, "web", "n1");
+    wait_until_group_on(n2, "web", "n1");
     n1.host().kill().unwrap();
-    is_online_on(n2, "web", "n2");
+    wait_until_group_on(n2, "web", "n2");
     eventually("the node loss and the new owner are sent to the pager", || {
-        ["1135::n1", "20901:web:n2"].iter().all(|line| content(n2, "/run/paged").contains(line))
+        ["1135::n1", "20901:web:n2"].iter().all(|line| read_or_empty(n2, "/run/paged").contains(line))
     });
-    assert!(n2.tells(events::NotificationFailed::ENTRY).text.contains("; retrying"));
-    eventually("the email is sent", || content(n2, "/run/mails").contains(" web on n2\n"));
-    let mails = content(n2, "/run/mails");
+    assert!(n2.wait_for_event(events::NotificationFailed::ENTRY).text.contains("; retrying"));
+    eventually("the email is sent", || read_or_empty(n2, "/run/mails").contains(" web on n2\n"));
+    let mails = read_or_empty(n2, "/run/mails");
     assert!(mails.starts_with("-i -- ops@example.org\nTo: ops@example.org\nSubject: [shop] "), "{mails}");
     assert!(!mails.contains("NODE_DOWN"), "only events about the group may be sent: {mails}");
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn the_test_of_a_web_hook_posts_json_and_reports_a_refusal_without_the_url() {
+fn webhook_test_posts_json_and_reports_an_error_without_the_url() {
     let cluster = formed!(1);
     if !std::path::Path::new("/usr/bin/curl").exists() {
         return lab::skip(test_name!(), "curl is not installed");
@@ -94,24 +94,24 @@ fn the_test_of_a_web_hook_posts_json_and_reports_a_refusal_without_the_url() {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn checks_and_attributes_lower_a_node_and_fail_no_group() {
+fn checks_and_attributes_lower_a_node_score_without_failing_the_group() {
     let cluster = formed!(2);
     let [n1, n2] = cluster.all();
     let rules = "[[group.rule]]\nnode = { uplink = 'failed' }\nthen = -10\n[[group.rule]]\nnode = { busy = 'yes' }\nthen = -50\n";
     let check = "[[check]]\nname = 'uplink'\ncommand = ['/usr/bin/test', '!', '-s', '/run/broken']\ninterval = '1s'\n";
     n1.apply(&format!("{WEB}{rules}{check}")).ok();
-    is_online_on(n1, "web", "n1");
+    wait_until_group_on(n1, "web", "n1");
     for (node, state, owner) in [(n1, "broken", "n2"), (n2, "broken", "n1"), (n2, "", "n2"), (n1, "", "n1")] {
         node.write_file("/run/broken", state);
-        is_online_on(n1, "web", owner);
+        wait_until_group_on(n1, "web", owner);
     }
-    n1.tells(events::NodeCheckRecovered::ENTRY);
+    n1.wait_for_event(events::NodeCheckRecovered::ENTRY);
 
     n2.ok("attribute set busy no --node n2");
     n2.ok("attribute set busy yes");
-    is_online_on(n1, "web", "n2");
+    wait_until_group_on(n1, "web", "n2");
     assert!(n2.ok("attribute list").contains("yes"));
     n1.ok("attribute unset busy");
-    is_online_on(n1, "web", "n1");
+    wait_until_group_on(n1, "web", "n1");
     n1.run("attribute set busy yes --node n9").refused(&["n9"]);
 }

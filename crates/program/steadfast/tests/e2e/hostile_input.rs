@@ -1,7 +1,7 @@
 //! Garbage, oversized requests and half-open connections on every port are rejected and reported, and do not disturb
 //! the cluster.
 
-use crate::e2e::cluster::ask::{exchange_if_heard, request};
+use crate::e2e::cluster::ask::{request, try_exchange};
 use crate::e2e::cluster::{Node, PORT};
 use events::{ConnectionsRefused, HeartbeatRejected};
 use lab::Network;
@@ -28,10 +28,10 @@ fn garbage(length: usize, seed: u64) -> Vec<u8> {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn garbage_on_every_port_disturbs_nobody() {
+fn garbage_on_every_port_does_not_disturb_the_cluster() {
     let cluster = formed!(3 of 4);
     let [n1, n2, n3, outsider] = cluster.all();
-    let calm = cluster.calm();
+    let calm = cluster.stability_snapshot();
     let ca = n1.identity().ca_certificate;
     for (seed, address) in [n1, n2, n3].into_iter().flat_map(addresses).enumerate() {
         for length in [1, 100, 100_000] {
@@ -51,17 +51,17 @@ fn garbage_on_every_port_disturbs_nobody() {
         let _ = stream.read_to_end(&mut response);
         assert!(!response.starts_with(b"HTTP"), "the daemon must not respond in plaintext");
     }
-    cluster.settled(&[n1, n2, n3]);
-    calm.held();
+    cluster.wait_until_settled(&[n1, n2, n3]);
+    calm.assert_undisturbed();
     n3.apply("[cluster]\nname = \"shop\"\n# undisturbed\n").ok();
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn garbage_datagrams_are_dropped_and_told_once() {
+fn garbage_datagrams_are_dropped_and_events_are_rate_limited() {
     let cluster = formed!(3 of 4);
     let [n1, n2, n3, outsider] = cluster.all();
-    let calm = cluster.calm();
+    let calm = cluster.stability_snapshot();
     let socket = outsider.within(|| UdpSocket::bind("0.0.0.0:0")).unwrap();
     for address in [n1, n2, n3].into_iter().flat_map(addresses) {
         for length in [0, 1, 69, 70, 71, 1400, 65_000] {
@@ -72,11 +72,11 @@ fn garbage_datagrams_are_dropped_and_told_once() {
         }
     }
     for node in [n1, n2, n3] {
-        let reported = node.tells(HeartbeatRejected::ENTRY);
+        let reported = node.wait_for_event(HeartbeatRejected::ENTRY);
         assert!(reported.fields["from"].as_str().unwrap().starts_with("10.99."), "{reported:?}");
     }
-    cluster.settled(&[n1, n2, n3]);
-    calm.held();
+    cluster.wait_until_settled(&[n1, n2, n3]);
+    calm.assert_undisturbed();
     for node in [n1, n2, n3] {
         let reported = node.events_with_id(HeartbeatRejected::ENTRY.id);
         assert!(reported.len() <= 4, "a flood of datagrams must not cause a flood of events: {reported:#?}");
@@ -85,16 +85,16 @@ fn garbage_datagrams_are_dropped_and_told_once() {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn oversized_requests_are_refused_and_hold_nothing_up() {
+fn oversized_requests_are_rejected_and_block_nothing() {
     let cluster = formed!(2 of 3);
     let [n1, n2, outsider] = cluster.all();
-    let calm = cluster.calm();
+    let calm = cluster.stability_snapshot();
     let ca = n1.identity().ca_certificate;
     let huge = " ".repeat(16 << 20);
     // The client may miss the response if the server closes the connection while the client is still sending.
     let refused_with = |code: u16, path: &str, headers: &str, body: &str| {
         let stream = outsider.connect(&n1.address(), &ca, None);
-        if let Some(response) = exchange_if_heard(stream, &request("POST", path, headers, body)) {
+        if let Some(response) = try_exchange(stream, &request("POST", path, headers, body)) {
             assert_eq!(response.status, code, "{path}: {response:?}");
         }
     };
@@ -106,24 +106,24 @@ fn oversized_requests_are_refused_and_hold_nothing_up() {
     refused_with(431, api::paths::STATUS, &long, "");
     refused_with(431, &format!("/{}", "z".repeat(1 << 20)), "", "");
     // An authorized client gets the size error.
-    let local = n1.ask_locally("POST", api::paths::APPLY, &huge);
+    let local = n1.request_locally("POST", api::paths::APPLY, &huge);
     assert_eq!((local.status, local.problem().kind), (400, api::ProblemKind::BadRequest));
-    cluster.settled(&[n1, n2]);
-    calm.held();
+    cluster.wait_until_settled(&[n1, n2]);
+    calm.assert_undisturbed();
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn ten_thousand_half_open_connections_of_a_stranger_disturb_neither_heartbeats_nor_writes() {
+fn half_open_connections_from_a_non_member_disturb_neither_heartbeats_nor_writes() {
     let cluster = formed!(3 of 4);
     let [n1, n2, n3, outsider] = cluster.all();
     let members = [n1, n2, n3];
-    let leader = cluster.settled(&members);
-    let calm = cluster.calm();
-    let open = ten_thousand(outsider, leader, &members);
-    leader.tells(ConnectionsRefused::ENTRY);
-    cluster.settled(&members);
-    calm.held();
+    let leader = cluster.wait_until_settled(&members);
+    let calm = cluster.stability_snapshot();
+    let open = flood_with_connections(outsider, leader, &members);
+    leader.wait_for_event(ConnectionsRefused::ENTRY);
+    cluster.wait_until_settled(&members);
+    calm.assert_undisturbed();
     // Legitimate connections are still accepted.
     outsider.start();
     outsider.join(leader);
@@ -132,27 +132,27 @@ fn ten_thousand_half_open_connections_of_a_stranger_disturb_neither_heartbeats_n
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn ten_thousand_half_open_connections_from_a_member_s_host_do_not_crowd_its_daemon_out() {
+fn half_open_connections_from_a_member_host_do_not_lock_out_its_daemon() {
     let cluster = formed!(3);
     let members = cluster.all::<3>();
-    let leader = cluster.settled(&members);
-    let calm = cluster.calm();
+    let leader = cluster.wait_until_settled(&members);
+    let calm = cluster.stability_snapshot();
     // Whether all connection slots for member addresses are ever in use at once depends on how fast this machine opens
     // connections: each is closed after being idle for three seconds.
-    let open = ten_thousand(cluster.others(leader)[0], leader, &members);
-    cluster.settled(&members);
-    calm.held();
+    let open = flood_with_connections(cluster.others(leader)[0], leader, &members);
+    cluster.wait_until_settled(&members);
+    calm.assert_undisturbed();
     drop(open);
 }
 
 /// Opens 10,000 half-open connections in rounds. A member writes to the cluster database after each round.
-fn ten_thousand(from: Node<'_>, to: Node<'_>, members: &[Node<'_>; 3]) -> Vec<TcpStream> {
+fn flood_with_connections(from: Node<'_>, to: Node<'_>, members: &[Node<'_>; 3]) -> Vec<TcpStream> {
     const ROUNDS: usize = 5;
-    const IN_A_ROUND: usize = 2_000;
-    allow_open_files((ROUNDS * IN_A_ROUND) as u64 + 1_000);
+    const CONNECTIONS_PER_ROUND: usize = 2_000;
+    allow_open_files((ROUNDS * CONNECTIONS_PER_ROUND) as u64 + 1_000);
     let mut open = Vec::new();
     for round in 0..ROUNDS {
-        open.extend(from.within(|| half_open(addresses(to)[0], IN_A_ROUND)));
+        open.extend(from.within(|| open_half_open(addresses(to)[0], CONNECTIONS_PER_ROUND)));
         let file = format!("[cluster]\nname = \"shop\"\n# round {round}\n");
         members[round % 3].apply(&file).ok();
     }
@@ -161,7 +161,7 @@ fn ten_thousand(from: Node<'_>, to: Node<'_>, members: &[Node<'_>; 3]) -> Vec<Tc
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn other_users_who_hold_the_local_socket_open_do_not_keep_root_out() {
+fn unprivileged_connections_to_the_local_socket_do_not_lock_out_root() {
     let cluster = formed!(1);
     let [n1] = cluster.all();
     let nobody = rustix::process::Uid::from_raw(65_534);
@@ -181,7 +181,7 @@ fn other_users_who_hold_the_local_socket_open_do_not_keep_root_out() {
 
 /// Opens `count` connections that then stall. A third sends nothing, a third the start of a TLS handshake, and a third
 /// plain HTTP.
-fn half_open(target: SocketAddr, count: usize) -> Vec<TcpStream> {
+fn open_half_open(target: SocketAddr, count: usize) -> Vec<TcpStream> {
     let open = |number| {
         let mut stream = TcpStream::connect(target).unwrap();
         // The peer may have closed the connection already.

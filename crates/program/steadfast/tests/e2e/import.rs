@@ -6,7 +6,7 @@ const CIB: &str = include_str!("../../../importer/tests/samples/cib.xml");
 
 #[test]
 #[ignore = "cargo xtask test --full"]
-fn an_import_is_compared_with_crm_simulate_or_else_with_the_status() {
+fn import_is_compared_with_crm_simulate_or_else_with_the_cib_status() {
     let cluster = hosts!(1);
     let n1 = cluster.node(1);
     let imported = n1.run_with("import -", CIB).exited(0);

@@ -1,6 +1,6 @@
 //! Links that fail in one direction or for one protocol while heartbeats still reach the leader.
 
-use super::failover::{ADDRESS, FILE, is_online_on, online_on};
+use super::failover::{ADDRESS, FILE, online_on, wait_until_group_on};
 use crate::e2e::cluster::{Cluster, Node, eventually, wait_for};
 use api::Status;
 use events::{NodeReachable, NodeUnreachable};
@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 fn start_on_follower(cluster: &Cluster) -> [Node<'_>; 3] {
     let [n1, n2, n3] = [1, 2, 3].map(|number| cluster.node(number));
     n1.apply(FILE).ok();
-    let leader = cluster.settled(&[n1, n2, n3]);
+    let leader = cluster.wait_until_settled(&[n1, n2, n3]);
     let followers = cluster.others(leader);
     wait_for("web runs", || online_on(leader, "web"));
     leader.run(&format!("group move web --to {}", followers[0].name())).ok();
@@ -25,7 +25,7 @@ fn has_alarm(status: &Status, node: Node<'_>, words: &str) -> bool {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn the_group_of_a_follower_that_does_not_hear_the_leader_moves() {
+fn group_moves_off_a_follower_that_receives_nothing_from_the_leader() {
     let cluster = formed!(3 of 4);
     let [leader, owner, standby] = start_on_follower(&cluster);
     let referee = cluster.lab().hosts()[3].watch_address(ADDRESS, Network::First).unwrap();
@@ -42,13 +42,13 @@ fn the_group_of_a_follower_that_does_not_hear_the_leader_moves() {
     standby.until("the alarm names the direction", |status| has_alarm(status, owner, &direction));
     cluster.lab().heal().unwrap();
     leader.until("the alarm clears", |status| status.alarms.is_empty());
-    leader.tells(NodeReachable::ENTRY);
-    assert_eq!(referee.end().several(), []);
+    leader.wait_for_event(NodeReachable::ENTRY);
+    assert_eq!(referee.end().multiple_owners(), []);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_standby_with_inbound_tcp_blocked_raises_an_alarm_and_is_no_target() {
+fn standby_with_inbound_tcp_blocked_raises_an_alarm_and_is_not_a_move_target() {
     let cluster = formed!(3);
     let [leader, owner, standby] = start_on_follower(&cluster);
     let nft = |script: &str| assert!(standby.host().command("nft").arg(script).status().unwrap().success());
@@ -67,7 +67,7 @@ fn a_standby_with_inbound_tcp_blocked_raises_an_alarm_and_is_no_target() {
 
     leader.run(&format!("group move web --to {}", standby.name())).refused(&["cannot be moved"]);
     leader.run(&format!("node drain {}", owner.name())).ok();
-    is_online_on(leader, "web", leader.name());
+    wait_until_group_on(leader, "web", leader.name());
 
     nft("delete table inet firewall");
     leader.until("the alarm clears", |status| status.alarms.is_empty());

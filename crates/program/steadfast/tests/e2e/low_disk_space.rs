@@ -1,6 +1,6 @@
 //! One of two nodes runs out of disk space. The other becomes the only voter in time and continues.
 
-use super::witness::{FILE, online_on, pair};
+use super::witness::{FILE, add_witness, wait_online_on};
 use crate::e2e::cluster::{Node, eventually};
 use api::Phase;
 use events::{DiskNearlyFull, LeadershipTransferred, QuorumLost};
@@ -16,8 +16,8 @@ fn small_disk(node: Node<'_>) -> SmallDisk<'_> {
 }
 
 fn use_up_space(node: Node<'_>) {
-    node.write_file(&node.data("ballast"), vec![0; BALLAST_BYTES]);
-    node.tells(DiskNearlyFull::ENTRY);
+    node.write_file(&node.data_path("ballast"), vec![0; BALLAST_BYTES]);
+    node.wait_for_event(DiskNearlyFull::ENTRY);
 }
 
 fn wait_for_only_vote(node: Node<'_>) {
@@ -45,7 +45,7 @@ fn generation(node: Node<'_>) -> u64 {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn the_only_vote_is_handed_over_at_the_warning_and_the_other_node_outlives_the_full_disk() {
+fn only_vote_is_handed_over_at_the_disk_warning_and_the_other_node_continues() {
     let cluster = hosts!(2);
     let [n1, n2] = cluster.all();
     let disks = [n1, n2].map(small_disk);
@@ -57,24 +57,24 @@ fn the_only_vote_is_handed_over_at_the_warning_and_the_other_node_outlives_the_f
     use_up_space(n1);
     wait_for_only_vote(n2);
     use_up_space(n2);
-    online_on(n2, n1);
+    wait_online_on(n2, n1);
     assert_eq!(generation(n2), before, "the handover moved the group");
 
     fill_until_stopped(&disks[0], n1, n2);
-    online_on(n2, n2);
+    wait_online_on(n2, n2);
     assert_eq!(n2.events_with_id(LeadershipTransferred::ENTRY.id), [], "the vote was handed back");
     disks[0].free().unwrap();
-    cluster.settled(&[n1, n2]);
+    cluster.wait_until_settled(&[n1, n2]);
     assert_eq!(n1.ok("export"), FILE);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn while_the_witness_is_down_the_node_with_the_nearly_full_disk_gives_up_its_vote() {
+fn node_with_a_nearly_full_disk_gives_up_its_vote_while_the_witness_is_down() {
     let cluster = hosts!(3);
     let disk = small_disk(cluster.node(1));
     cluster.form([1, 2]);
-    let [n1, n2, n3] = pair(&cluster);
+    let [n1, n2, n3] = add_witness(&cluster);
     n1.apply(FILE).ok();
     n1.ok("group move web --to n2");
     let before = generation(n1);
@@ -83,6 +83,6 @@ fn while_the_witness_is_down_the_node_with_the_nearly_full_disk_gives_up_its_vot
     use_up_space(n1);
     wait_for_only_vote(n2);
     fill_until_stopped(&disk, n1, n2);
-    online_on(n2, n2);
+    wait_online_on(n2, n2);
     assert_eq!(generation(n2), before, "the group was interrupted");
 }

@@ -1,11 +1,11 @@
 //! A group in maintenance mode keeps running while the daemon of its node restarts.
 
 use crate::e2e::cluster::{NAME, Node, eventually};
-use crate::e2e::failover::{ADDRESS, is_online_on};
+use crate::e2e::failover::{ADDRESS, wait_until_group_on};
 use crate::e2e::reconfiguration::{FILE, starts, systemctl, takeover_ms, wait_until_gated, with_systemd};
 use api::NodeState;
 use events::{GroupsLeftRunning, ResourceStoppedWithoutDaemon, WatchdogArmed};
-use lab::{Breed, Init, Network};
+use lab::{Init, Network, WatchdogModel};
 
 /// Starts the daemon with the packaged systemd unit.
 fn start_unit(node: Node<'_>) {
@@ -23,23 +23,23 @@ fn is_running(node: Node<'_>) -> bool {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn the_group_outlasts_a_restart_and_a_stop_that_is_longer_than_lease_and_watchdog() {
+fn group_in_maintenance_survives_a_restart_and_a_stop_longer_than_lease_and_watchdog() {
     let Some(cluster) = with_systemd(test_name!()) else { return };
     let [n1, n2, n3, client] = cluster.all();
-    let _watchdog = match n3.host().watchdog("/run/watchdog", Breed::default()) {
+    let _watchdog = match n3.host().watchdog("/run/watchdog", WatchdogModel::default()) {
         Ok(watchdog) => watchdog,
         Err(error) => return lab::skip(test_name!(), &error.to_string()),
     };
     let watchdog = "watchdog = \"/run/watchdog\"\nwatchdog_timeout = \"2s\"\n";
-    n3.configure(&format!("{}{watchdog}", n3.usual_config()));
+    n3.configure(&format!("{}{watchdog}", n3.default_config()));
     [n1, n2, n3].into_iter().for_each(start_unit);
     n3.ok(&format!("init --name {NAME}"));
     n1.join(n3);
     n2.join(n3);
-    cluster.settled(&[n1, n2, n3]);
-    n3.tells(WatchdogArmed::ENTRY);
+    cluster.wait_until_settled(&[n1, n2, n3]);
+    n3.wait_for_event(WatchdogArmed::ENTRY);
     n1.apply(&format!("{FILE}exclusive = \"process\"\n")).ok();
-    is_online_on(n1, "web", "n3");
+    wait_until_group_on(n1, "web", "n3");
     let usual = || takeover_ms(n1).is_some_and(|ms| ms < 15_000);
     eventually("the watchdog protects the group", usual);
     let referee = client.host().watch_address(ADDRESS, Network::First).unwrap();
@@ -47,7 +47,7 @@ fn the_group_outlasts_a_restart_and_a_stop_that_is_longer_than_lease_and_watchdo
 
     n1.ok("maintenance on");
     systemctl(n3, "restart steadfast");
-    n3.tells(GroupsLeftRunning::ENTRY);
+    n3.wait_for_event(GroupsLeftRunning::ENTRY);
     eventually("the grace period has ended", usual);
 
     n1.ok("maintenance on web");
@@ -62,20 +62,20 @@ fn the_group_outlasts_a_restart_and_a_stop_that_is_longer_than_lease_and_watchdo
     });
     systemctl(n3, "start steadfast");
     eventually("the grace period has ended again", usual);
-    is_online_on(n1, "web", "n3");
+    wait_until_group_on(n1, "web", "n3");
     assert!(starts(n3) == 1 && is_running(n3));
     let verdict = referee.end();
-    assert_eq!((verdict.owners(), verdict.several().len()), (vec![3], 0));
+    assert_eq!((verdict.owners(), verdict.multiple_owners().len()), (vec![3], 0));
     assert_eq!(n3.events_with_id(events::GroupLeaseExpired::ENTRY.id), []);
 }
 
 #[test]
 #[ignore = "cargo xtask test --full"]
-fn a_daemon_that_is_killed_leaves_only_its_lease_and_the_stopped_group_is_reported() {
+fn killed_daemon_in_maintenance_keeps_only_its_lease_and_reports_the_stopped_group() {
     let cluster = formed!(3);
     let [n1, _, n3] = cluster.all();
     n1.apply(FILE).ok();
-    is_online_on(n1, "web", "n3");
+    wait_until_group_on(n1, "web", "n3");
     n1.ok("maintenance on");
     n3.stop();
     assert!(is_running(n3) && takeover_ms(n1).is_none_or(|ms| ms > 45_000));
@@ -84,7 +84,7 @@ fn a_daemon_that_is_killed_leaves_only_its_lease_and_the_stopped_group_is_report
     n3.kill();
     eventually("the monitor stops the process", || !is_running(n3));
     n3.start();
-    n3.tells(ResourceStoppedWithoutDaemon::ENTRY);
+    n3.wait_for_event(ResourceStoppedWithoutDaemon::ENTRY);
     n1.until("the group is offline", |status| status.groups[0].state.as_str() == "offline");
     assert_eq!(starts(n3), 1, "nothing is started in maintenance mode");
     n1.ok("maintenance off");

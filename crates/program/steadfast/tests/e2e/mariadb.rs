@@ -34,7 +34,7 @@ node_list = "n1 n2 n3"
 "#;
 
 /// Creates and archives a database, so that all instances start at the same replication position.
-const MAKE: &str = "
+const CREATE_DATABASE: &str = "
 mkdir -p /srv/my/data; chown -R mysql /srv/my; cd /srv/my
 mariadb-install-db --no-defaults --user=mysql --datadir=/srv/my/data --skip-test-db >/dev/null
 mariadbd --no-defaults --user=mysql --datadir=/srv/my/data --socket=/srv/my/s --skip-networking --log-bin=bin \
@@ -53,7 +53,7 @@ fn shell(node: Node<'_>, script: &str) {
     assert!(done.status.success(), "{}: {script}: {}", node.name(), String::from_utf8_lossy(&done.stderr));
 }
 
-fn ask(node: Node<'_>, sql: &str) -> Option<String> {
+fn query(node: Node<'_>, sql: &str) -> Option<String> {
     let command = node.host().command("mariadb");
     let command = command.args(["-S", "/run/mysqld/my.sock", "-urepl", "-px", "-N", "-e", sql]);
     let output = command.output().unwrap();
@@ -62,10 +62,10 @@ fn ask(node: Node<'_>, sql: &str) -> Option<String> {
 
 /// The writable host, once all others replicate from it.
 fn primary<'c>(nodes: &[Node<'c>]) -> Option<Node<'c>> {
-    let is_writable = |node: &&Node<'_>| ask(**node, "select @@read_only").as_deref() == Some("0");
+    let is_writable = |node: &&Node<'_>| query(**node, "select @@read_only").as_deref() == Some("0");
     let found = nodes.iter().copied().find(|node| is_writable(&node))?;
     let follows = |node: &Node<'_>| {
-        let status = ask(*node, "show all slaves status").unwrap_or_default();
+        let status = query(*node, "show all slaves status").unwrap_or_default();
         status.split('\t').filter(|word| *word == "Yes").count() >= 2
     };
     nodes.iter().filter(|node| node.name() != found.name()).all(follows).then_some(found)
@@ -73,13 +73,13 @@ fn primary<'c>(nodes: &[Node<'c>]) -> Option<Node<'c>> {
 
 #[test]
 #[ignore = "cargo xtask test --full"]
-fn agents_of_mariadb_replicate_and_one_goes_on_after_the_loss_of_the_primary() {
+fn agents_mariadb_replicates_and_promotes_a_replica_after_the_loss_of_the_primary() {
     let cluster = hosts!(3);
     if !std::path::Path::new("/usr/sbin/mariadbd").exists() {
         return lab::skip(test_name!(), "MariaDB is not installed");
     }
     let nodes = cluster.all::<3>();
-    shell(nodes[0], MAKE);
+    shell(nodes[0], CREATE_DATABASE);
     let archive = nodes[0].read_file("/srv/my.tar");
     for (number, node) in (1..).zip(nodes) {
         node.write_file("/srv/my.tar", &archive);
@@ -92,9 +92,9 @@ fn agents_of_mariadb_replicate_and_one_goes_on_after_the_loss_of_the_primary() {
     nodes[0].apply(FILE).ok();
     let first = wait_for("a primary has two replicas", || primary(&nodes));
     for id in 0..20 {
-        ask(first, &format!("insert into shop.paid values ({id})")).expect("the primary accepts writes");
+        query(first, &format!("insert into shop.paid values ({id})")).expect("the primary accepts writes");
     }
-    let rows = |node| ask(node, "select count(*) from shop.paid");
+    let rows = |node| query(node, "select count(*) from shop.paid");
     eventually("all instances have the rows", || {
         nodes.iter().all(|node| rows(*node).as_deref() == Some("20"))
     });
@@ -103,7 +103,7 @@ fn agents_of_mariadb_replicate_and_one_goes_on_after_the_loss_of_the_primary() {
     let rest: Vec<Node<'_>> = nodes.into_iter().filter(|node| node.name() != first.name()).collect();
     let second = wait_for("a replica is promoted and the other replicates from it", || primary(&rest));
     assert_eq!(rows(second).as_deref(), Some("20"));
-    ask(second, "insert into shop.paid values (20)").expect("the new primary accepts writes");
+    query(second, "insert into shop.paid values (20)").expect("the new primary accepts writes");
     eventually("the remaining replica has the new row", || {
         rest.iter().all(|node| rows(*node).as_deref() == Some("21"))
     });

@@ -4,9 +4,9 @@
 //! or `steadfast.xz`. Without the variable, these tests are reported as skipped.
 
 use crate::e2e::cluster::{Cluster, NAME, Node, eventually, wait_for};
-use crate::e2e::failover::{FILE, online_on, serving};
+use crate::e2e::failover::{FILE, online_on, start_serving};
 use crate::e2e::witness;
-use crate::released::state;
+use crate::released::read_state;
 use api::{CredentialInfo, Phase, TokenInfo};
 use lab::Referee;
 use serde_json::Value;
@@ -55,7 +55,7 @@ impl Released {
     }
 
     /// Forms a cluster of three released daemons and starts a group, whose address the fourth host watches.
-    fn serving(&self, cluster: &Cluster) -> Referee {
+    fn start_cluster(&self, cluster: &Cluster) -> Referee {
         let [n1, n2, n3, _] = cluster.all();
         for node in [n1, n2, n3] {
             node.start_program(&self.program);
@@ -63,14 +63,14 @@ impl Released {
         n1.ok(&format!("init --name {NAME}"));
         n2.join(n1);
         n3.join(n1);
-        cluster.settled(&[n1, n2, n3]);
-        serving(cluster, FILE)
+        cluster.wait_until_settled(&[n1, n2, n3]);
+        start_serving(cluster, FILE)
     }
 
     /// Restarts a node with the released binary. Returns its stored state.
     fn restart(&self, node: Node<'_>) -> Value {
         node.stop();
-        let stored = stored(node);
+        let stored = stored_state(node);
         node.start_program(&self.program);
         stored
     }
@@ -79,13 +79,13 @@ impl Released {
 /// Restarts a node with the current binary. Returns its stored state.
 fn upgrade(node: Node<'_>) -> Value {
     node.stop();
-    let stored = stored(node);
+    let stored = stored_state(node);
     node.start();
     stored
 }
 
 /// Acknowledged writes, which every node must have.
-struct Written {
+struct AcknowledgedWrites {
     credentials: BTreeSet<String>,
     /// The number of unused tokens, including those that existed before.
     tokens: usize,
@@ -97,14 +97,14 @@ fn unused_tokens(node: Node<'_>) -> usize {
     tokens.iter().filter(|token| token.used_by.is_none()).count()
 }
 
-impl Written {
-    fn nothing_yet(node: Node<'_>) -> Self {
+impl AcknowledgedWrites {
+    fn new(node: Node<'_>) -> Self {
         Self { credentials: BTreeSet::new(), tokens: unused_tokens(node), file: FILE.to_owned() }
     }
 
     /// Makes several kinds of changes through each node, and moves the group to each node.
-    fn more(&mut self, cluster: &Cluster, members: &[Node<'_>]) {
-        cluster.settled(members);
+    fn write_on_all(&mut self, cluster: &Cluster, members: &[Node<'_>]) {
+        cluster.wait_until_settled(members);
         for node in members {
             let name = format!("c{}", self.credentials.len());
             node.ok(&format!("credential create {name}"));
@@ -120,13 +120,13 @@ impl Written {
             eventually("the group can be moved", moved);
             assert_eq!(online_on(*node, "web").as_deref(), Some(node.name()));
         }
-        cluster.settled(members);
+        cluster.wait_until_settled(members);
         for node in members {
-            self.is_on(*node);
+            self.assert_present_on(*node);
         }
     }
 
-    fn is_on(&self, node: Node<'_>) {
+    fn assert_present_on(&self, node: Node<'_>) {
         let listed: Vec<CredentialInfo> = serde_json::from_str(&node.ok("credential list --json")).unwrap();
         let names: BTreeSet<_> = listed.into_iter().map(|credential| credential.name).collect();
         assert_eq!(names, self.credentials, "{}", node.name());
@@ -137,11 +137,11 @@ impl Written {
 }
 
 /// The node's database, without the fields that change when daemons restart.
-fn stored(node: Node<'_>) -> Value {
+fn stored_state(node: Node<'_>) -> Value {
     let dir = tempfile::tempdir().unwrap();
-    fs::write(dir.path().join("cluster.redb"), node.read_file(&node.data("cluster.redb"))).unwrap();
+    fs::write(dir.path().join("cluster.redb"), node.read_file(&node.data_path("cluster.redb"))).unwrap();
     let runtime = tokio::runtime::Runtime::new().unwrap();
-    let state = runtime.block_on(state(dir.path(), node.identity().node));
+    let state = runtime.block_on(read_state(dir.path(), node.identity().node));
     let mut state = serde_json::to_value(&*state).unwrap();
     let fields = state.as_object_mut().unwrap();
     for volatile in ["revision", "requested", "groups", "last_generation", "owned_as_of", "recent"] {
@@ -158,77 +158,77 @@ fn stored(node: Node<'_>) -> Value {
 fn followers_of_a_released_leader_are_upgraded_first() {
     let Some(released) = Released::find(test_name!()) else { return };
     let cluster = hosts!(4);
-    let referee = released.serving(&cluster);
+    let referee = released.start_cluster(&cluster);
     let [n1, n2, n3, _] = cluster.all();
     let members = [n1, n2, n3];
-    let mut written = Written::nothing_yet(n1);
-    written.more(&cluster, &members);
+    let mut written = AcknowledgedWrites::new(n1);
+    written.write_on_all(&cluster, &members);
 
-    let leader = cluster.settled(&members);
+    let leader = cluster.wait_until_settled(&members);
     let followers: Vec<_> = members.into_iter().filter(|node| node.name() != leader.name()).collect();
     for follower in &followers {
         upgrade(*follower);
-        assert_eq!(cluster.settled(&members).name(), leader.name());
-        written.more(&cluster, &members);
+        assert_eq!(cluster.wait_until_settled(&members).name(), leader.name());
+        written.write_on_all(&cluster, &members);
     }
     // Now a current daemon is the leader, and the released one is a follower.
     let by_released = released.restart(leader);
-    assert_ne!(cluster.settled(&members).name(), leader.name());
+    assert_ne!(cluster.wait_until_settled(&members).name(), leader.name());
     assert_eq!(upgrade(followers[0]), by_released);
-    written.more(&cluster, &members);
+    written.write_on_all(&cluster, &members);
     upgrade(leader);
-    written.more(&cluster, &members);
-    assert_eq!(referee.end().several(), [], "several hosts responded for one address");
+    written.write_on_all(&cluster, &members);
+    assert_eq!(referee.end().multiple_owners(), [], "several hosts responded for one address");
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_leader_is_upgraded_first_and_a_released_node_joins_it_again() {
+fn leader_is_upgraded_first_and_a_released_node_rejoins() {
     let Some(released) = Released::find(test_name!()) else { return };
     let cluster = hosts!(4);
-    let referee = released.serving(&cluster);
+    let referee = released.start_cluster(&cluster);
     let [n1, n2, n3, _] = cluster.all();
     let members = [n1, n2, n3];
-    let mut written = Written::nothing_yet(n1);
+    let mut written = AcknowledgedWrites::new(n1);
 
     upgrade(n1);
     // A leader that shuts down transfers leadership to the first of the other nodes.
-    while cluster.settled(&members).name() != n1.name() {
-        released.restart(cluster.settled(&members));
+    while cluster.wait_until_settled(&members).name() != n1.name() {
+        released.restart(cluster.wait_until_settled(&members));
     }
-    written.more(&cluster, &members);
+    written.write_on_all(&cluster, &members);
     n1.run("cluster upgrade").refused(&["n2, n3 must be upgraded first", "steadfast cluster upgrade"]);
 
     eventually("the group can be moved", || n1.run("group move web --to n1").code == Some(0));
     n1.ok("node evict n3");
     n3.stop();
-    n3.within(|| fs::remove_dir_all(n3.data("")).unwrap());
+    n3.within(|| fs::remove_dir_all(n3.data_path("")).unwrap());
     n3.start_program(&released.program);
     n3.join(n2);
-    written.more(&cluster, &members);
+    written.write_on_all(&cluster, &members);
     let by_released = released.restart(n3);
-    cluster.settled(&members);
+    cluster.wait_until_settled(&members);
     assert_eq!(upgrade(n1), by_released);
 
     for node in [n2, n3] {
-        cluster.settled(&members);
+        cluster.wait_until_settled(&members);
         upgrade(node);
-        written.more(&cluster, &members);
+        written.write_on_all(&cluster, &members);
     }
     wait_for("all members report their protocol", || {
         (n1.run("cluster upgrade").code == Some(0)).then_some(())
     });
-    written.more(&cluster, &members);
-    goes_back(&released, &cluster, n3);
-    assert_eq!(referee.end().several(), [], "several hosts responded for one address");
+    written.write_on_all(&cluster, &members);
+    assert_downgrade_is_refused(&released, &cluster, n3);
+    assert_eq!(referee.end().multiple_owners(), [], "several hosts responded for one address");
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn each_node_is_upgraded_taken_back_and_upgraded_again_under_load() {
+fn each_node_is_upgraded_downgraded_and_upgraded_again_under_load() {
     let Some(released) = Released::find(test_name!()) else { return };
     let cluster = hosts!(4);
-    let referee = released.serving(&cluster);
+    let referee = released.start_cluster(&cluster);
     let [n1, n2, n3, _] = cluster.all();
     let members = [n1, n2, n3];
     let mut acknowledged = BTreeSet::new();
@@ -250,7 +250,7 @@ fn each_node_is_upgraded_taken_back_and_upgraded_again_under_load() {
                 .extend((node.run(&format!("credential create {name}")).code == Some(0)).then_some(name));
         }
     });
-    cluster.settled(&members);
+    cluster.wait_until_settled(&members);
     assert!(!acknowledged.is_empty());
     for node in members {
         let shown: Vec<CredentialInfo> = serde_json::from_str(&node.ok("credential list --json")).unwrap();
@@ -260,7 +260,7 @@ fn each_node_is_upgraded_taken_back_and_upgraded_again_under_load() {
             node.name()
         );
     }
-    assert_eq!(referee.end().several(), [], "several hosts responded for one address");
+    assert_eq!(referee.end().multiple_owners(), [], "several hosts responded for one address");
 }
 
 /// Waits until both nodes and the witness vote.
@@ -278,7 +278,7 @@ fn fail_over(lost: Node<'_>, survivor: Node<'_>) {
     let command = format!("group move web --to {}", lost.name());
     eventually("the group can be moved", || survivor.run(&command).code == Some(0));
     lost.host().kill().unwrap();
-    witness::online_on(survivor, survivor);
+    witness::wait_online_on(survivor, survivor);
     lost.host().start().unwrap();
 }
 
@@ -292,7 +292,7 @@ fn two_nodes_fail_over_with_a_new_or_a_released_witness_and_the_upgrade_waits_fo
     n2.start_program(&released.program);
     n1.ok(&format!("init --name {NAME}"));
     n2.join(n1);
-    witness::pair(&cluster);
+    witness::add_witness(&cluster);
     n1.apply(witness::FILE).ok();
     fail_over(n1, n2);
     n1.start();
@@ -320,7 +320,7 @@ fn two_nodes_fail_over_with_a_new_or_a_released_witness_and_the_upgrade_waits_fo
 }
 
 /// Checks that the released binary refuses to participate in an upgraded cluster and does not disturb it.
-fn goes_back(released: &Released, cluster: &Cluster, node: Node<'_>) {
+fn assert_downgrade_is_refused(released: &Released, cluster: &Cluster, node: Node<'_>) {
     let [n1, n2, n3, _] = cluster.all();
     node.stop();
     node.start_program(&released.program);
@@ -330,5 +330,5 @@ fn goes_back(released: &Released, cluster: &Cluster, node: Node<'_>) {
     });
     assert!(n1.status().quorum.has);
     upgrade(node);
-    cluster.settled(&[n1, n2, n3]);
+    cluster.wait_until_settled(&[n1, n2, n3]);
 }

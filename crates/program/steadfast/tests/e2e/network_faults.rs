@@ -13,11 +13,11 @@ fn lose_network(cluster: &Cluster, network: Network) {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn the_loss_of_either_network_is_told_and_shown_and_nobody_moves() {
+fn loss_of_either_network_is_reported_and_causes_no_failover() {
     let cluster = formed!(3);
     let nodes = cluster.all::<3>();
-    cluster.settled(&nodes);
-    let calm = cluster.calm();
+    cluster.wait_until_settled(&nodes);
+    let calm = cluster.stability_snapshot();
     for (index, network) in Network::ALL.into_iter().enumerate() {
         lose_network(&cluster, network);
         for node in nodes {
@@ -32,8 +32,8 @@ fn the_loss_of_either_network_is_told_and_shown_and_nobody_moves() {
             let file = format!("[cluster]\nname = \"shop\"\n# {} without {network:?}\n", node.name());
             node.apply(&file).ok();
         }
-        cluster.settled(&nodes);
-        calm.held();
+        cluster.wait_until_settled(&nodes);
+        calm.assert_undisturbed();
         cluster.lab().heal().unwrap();
         for node in nodes {
             node.until("both networks are up", |status| {
@@ -49,16 +49,16 @@ fn the_loss_of_either_network_is_told_and_shown_and_nobody_moves() {
         assert_eq!(node.events_with_id(PeerNetworkLost::ENTRY.id).len(), 4, "two peers, two networks");
         assert_eq!(node.events_with_id(PeerNetworkBack::ENTRY.id).len(), 4);
     }
-    calm.held();
+    calm.assert_undisturbed();
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_pulled_cable_is_seen_as_that_node_s_and_nobody_moves() {
+fn pulled_cable_is_attributed_to_its_node_and_causes_no_failover() {
     let cluster = formed!(3);
     let nodes = cluster.all::<3>();
-    cluster.settled(&nodes);
-    let calm = cluster.calm();
+    cluster.wait_until_settled(&nodes);
+    let calm = cluster.stability_snapshot();
     cluster.lab().link_down(nodes[1].host(), Network::First).unwrap();
     for (number, node) in nodes.iter().enumerate().filter(|(number, _)| *number != 1) {
         node.until("only the first network of n2 is down", |status| {
@@ -71,21 +71,21 @@ fn a_pulled_cable_is_seen_as_that_node_s_and_nobody_moves() {
     });
     nodes[1].apply("[cluster]\nname = \"shop\"\n# with one cable\n").ok();
     cluster.lab().heal().unwrap();
-    cluster.settled(&nodes);
-    calm.held();
+    cluster.wait_until_settled(&nodes);
+    calm.assert_undisturbed();
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn an_isolated_leader_is_replaced_knows_it_and_comes_back_without_a_lost_write() {
+fn isolated_leader_is_replaced_and_rejoins_without_lost_writes() {
     let cluster = formed!(3);
     let nodes = cluster.all::<3>();
-    let old = cluster.settled(&nodes);
+    let old = cluster.wait_until_settled(&nodes);
     let others = cluster.others(old);
     old.apply("[cluster]\nname = \"shop\"\n# before the cut\n").ok();
     cluster.lab().isolate(old.host()).unwrap();
 
-    let new = cluster.led_by_one_of(&others);
+    let new = cluster.wait_for_leader_among(&others);
     assert_ne!(new.name(), old.name());
     let file = "[cluster]\nname = \"shop\"\n# during the cut\n";
     others[0].apply(file).ok();
@@ -95,61 +95,61 @@ fn an_isolated_leader_is_replaced_knows_it_and_comes_back_without_a_lost_write()
     assert_eq!(own.state, NodeState::Isolated);
     old.apply("[cluster]\nname = \"shop\"\n# on the wrong side\n").refused(&["no quorum"]);
     assert!(old.ok("export").contains("before the cut"), "reads still work");
-    old.tells(QuorumLost::ENTRY);
+    old.wait_for_event(QuorumLost::ENTRY);
 
     cluster.lab().heal().unwrap();
-    cluster.settled(&nodes);
+    cluster.wait_until_settled(&nodes);
     for node in nodes {
         assert_eq!(node.ok("export"), file, "at {}", node.name());
     }
-    old.tells(QuorumRegained::ENTRY);
+    old.wait_for_event(QuorumRegained::ENTRY);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_follower_that_was_cut_off_comes_back_without_deposing_the_leader() {
+fn isolated_follower_rejoins_without_deposing_the_leader() {
     let cluster = formed!(3);
     let nodes = cluster.all::<3>();
-    let leader = cluster.settled(&nodes);
+    let leader = cluster.wait_until_settled(&nodes);
     let others = cluster.others(leader);
     let (cut, stays) = (others[0], others[1]);
-    let changes_before = terms(leader);
+    let changes_before = leader_changes(leader);
     cluster.lab().isolate(cut.host()).unwrap();
     cut.until("no quorum", |status| status.standing.phase == Phase::NoQuorum);
     stays.apply("[cluster]\nname = \"shop\"\n# without it\n").ok();
     cluster.lab().heal().unwrap();
-    assert_eq!(cluster.settled(&nodes).name(), leader.name());
-    assert_eq!(terms(leader), changes_before, "the term must not change");
+    assert_eq!(cluster.wait_until_settled(&nodes).name(), leader.name());
+    assert_eq!(leader_changes(leader), changes_before, "the term must not change");
 }
 
-fn terms(node: Node<'_>) -> usize {
+fn leader_changes(node: Node<'_>) -> usize {
     node.events(&format!("--id {}", events::LeaderChanged::ENTRY.id)).len()
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_leader_that_hears_nobody_though_all_hear_it_is_replaced() {
+fn leader_that_can_send_but_not_receive_is_replaced() {
     let cluster = formed!(3);
     let nodes = cluster.all::<3>();
-    let old = cluster.settled(&nodes);
+    let old = cluster.wait_until_settled(&nodes);
     let others = cluster.others(old);
     for other in &others {
         cluster.lab().cut(Traffic::one_way(other.host(), old.host())).unwrap();
     }
-    cluster.led_by_one_of(&others);
+    cluster.wait_for_leader_among(&others);
     others[1].apply("[cluster]\nname = \"shop\"\n# one way only\n").ok();
     old.until("no quorum", |status| !status.quorum.has);
     cluster.lab().heal().unwrap();
-    cluster.settled(&nodes);
+    cluster.wait_until_settled(&nodes);
     assert_eq!(old.ok("export"), "[cluster]\nname = \"shop\"\n# one way only\n");
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn with_a_twentieth_of_all_frames_lost_the_cluster_works_and_nobody_is_called_down() {
+fn five_percent_packet_loss_allows_writes_and_marks_no_node_down() {
     let cluster = formed!(3);
     let nodes = cluster.all::<3>();
-    cluster.settled(&nodes);
+    cluster.wait_until_settled(&nodes);
     for host in cluster.lab().hosts() {
         cluster.lab().lose(Traffic::of_host(host), 25).unwrap();
     }
@@ -162,5 +162,5 @@ fn with_a_twentieth_of_all_frames_lost_the_cluster_works_and_nobody_is_called_do
         assert!(node.events_with_id(down).is_empty(), "{:?}", node.events_with_id(down));
     }
     cluster.lab().heal().unwrap();
-    cluster.settled(&nodes);
+    cluster.wait_until_settled(&nodes);
 }

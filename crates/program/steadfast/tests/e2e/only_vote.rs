@@ -1,6 +1,6 @@
 //! Two nodes without a tiebreaker: one is the only voter, and hands over its vote before it shuts down.
 
-use super::witness::{FILE, boot, online_on};
+use super::witness::{FILE, boot, wait_online_on};
 use crate::e2e::cluster::Node;
 
 fn wait_for_only_voter(queried: Node<'_>, voter: Node<'_>) {
@@ -11,7 +11,7 @@ fn wait_for_only_voter(queried: Node<'_>, voter: Node<'_>) {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn each_node_is_rebooted_in_turn_and_the_other_goes_on() {
+fn each_node_is_rebooted_in_turn_and_the_other_continues() {
     let cluster = formed!(2);
     let [n1, n2] = cluster.all();
     n1.apply(FILE).ok();
@@ -22,17 +22,17 @@ fn each_node_is_rebooted_in_turn_and_the_other_goes_on() {
         voter.stop();
         voter.host().kill().unwrap();
         wait_for_only_voter(other, other);
-        online_on(other, other);
+        wait_online_on(other, other);
         boot(voter);
-        cluster.settled(&[n1, n2]);
+        cluster.wait_until_settled(&[n1, n2]);
     }
     n2.ok("node evict n1");
-    online_on(n2, n2);
+    wait_online_on(n2, n2);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn the_loss_of_the_node_without_a_vote_is_foretold_and_survived() {
+fn loss_of_the_non_voter_is_forecast_and_survived() {
     let cluster = formed!(2);
     let [n1, n2] = cluster.all();
     n1.apply(FILE).ok();
@@ -40,12 +40,12 @@ fn the_loss_of_the_node_without_a_vote_is_foretold_and_survived() {
     let checked = n1.run("check --json").exited(3).stdout;
     assert!(checked.contains("node:n1=down") && !checked.contains("node:n2=down"), "{checked}");
     n2.host().kill().unwrap();
-    online_on(n1, n1);
+    wait_online_on(n1, n1);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn after_a_power_cut_the_node_without_a_vote_waits_and_names_the_voter() {
+fn non_voter_waits_for_the_voter_after_a_power_cut() {
     let cluster = formed!(2);
     let [n1, n2] = cluster.all();
     n1.apply(FILE).ok();
@@ -57,14 +57,14 @@ fn after_a_power_cut_the_node_without_a_vote_waits_and_names_the_voter() {
         .until("n2 waits", |status| status.standing.text.contains("waiting for n1, which is the only voter"));
     assert!(status.standing.next.unwrap().contains("quorum force --lost n1"));
     boot(n1);
-    cluster.settled(&[n1, n2]);
+    cluster.wait_until_settled(&[n1, n2]);
     assert_eq!(n2.ok("export"), FILE);
 
     // Both shut down at once. Neither may wait for the other indefinitely.
     n2.daemon().terminate().unwrap();
     n1.stop();
-    n2.daemon().wait(crate::e2e::cluster::PATIENCE).unwrap();
+    n2.daemon().wait(crate::e2e::cluster::WAIT_TIMEOUT).unwrap();
     n1.start();
     n2.start();
-    cluster.settled(&[n1, n2]);
+    cluster.wait_until_settled(&[n1, n2]);
 }

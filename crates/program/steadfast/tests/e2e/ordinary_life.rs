@@ -15,17 +15,17 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 /// Everything must run within this time after the last visible fault is removed.
-const WITHIN: Duration = Duration::from_secs(30);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How long a configuration error or an outage lasts.
-const HARM: Duration = Duration::from_secs(2);
+const FAULT_DURATION: Duration = Duration::from_secs(2);
 
 /// The time between two status requests.
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A routine operation or fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Deed {
+enum Operation {
     NewGroup,
     RemovedGroup,
     RenamedGroup,
@@ -43,47 +43,47 @@ enum Deed {
     Drain,
 }
 
-const DEEDS: [Deed; 12] = [
-    Deed::NewGroup,
-    Deed::RemovedGroup,
-    Deed::RenamedGroup,
-    Deed::NewMember,
-    Deed::WrongMember,
-    Deed::Typo,
-    Deed::Outage,
-    Deed::RestartedDaemon,
-    Deed::KilledService,
-    Deed::Move,
-    Deed::OfflineAndOnline,
-    Deed::Drain,
+const OPERATIONS: [Operation; 12] = [
+    Operation::NewGroup,
+    Operation::RemovedGroup,
+    Operation::RenamedGroup,
+    Operation::NewMember,
+    Operation::WrongMember,
+    Operation::Typo,
+    Operation::Outage,
+    Operation::RestartedDaemon,
+    Operation::KilledService,
+    Operation::Move,
+    Operation::OfflineAndOnline,
+    Operation::Drain,
 ];
 
 /// A deterministic pseudo-random number generator.
-struct Chance(u64);
+struct Rng(u64);
 
-impl Chance {
+impl Rng {
     fn below(&mut self, end: usize) -> usize {
         self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         usize::try_from((self.0 >> 33) % u64::try_from(end).unwrap()).unwrap()
     }
 
-    fn one_of<T: Clone>(&mut self, all: impl IntoIterator<Item = T>) -> T {
+    fn choose<T: Clone>(&mut self, all: impl IntoIterator<Item = T>) -> T {
         let all: Vec<T> = all.into_iter().collect();
         all[self.below(all.len())].clone()
     }
 }
 
 /// The group that has a virtual IP.
-const WITH_ADDRESS: &str = "web";
+const ADDRESS_GROUP: &str = "web";
 
 /// The file on each host in which a resource logs its starts.
-fn notes(member: &str) -> String {
+fn start_log(member: &str) -> String {
     format!("/tmp/starts-of-{member}")
 }
 
-struct Life<'c> {
+struct Scenario<'c> {
     cluster: &'c Cluster,
-    chance: Chance,
+    rng: Rng,
     /// The resources of each group, as configured.
     groups: BTreeMap<String, Vec<String>>,
     /// The number of names generated so far.
@@ -92,11 +92,11 @@ struct Life<'c> {
 
 type Groups = BTreeSet<String>;
 
-impl<'c> Life<'c> {
+impl<'c> Scenario<'c> {
     /// Applies a configuration with two groups.
     fn begin(cluster: &'c Cluster, seed: u64) -> Self {
-        let groups = [WITH_ADDRESS, "batch"].map(|group| (group.to_owned(), vec![format!("{group}-app")]));
-        let scenario = Self { cluster, chance: Chance(seed), groups: groups.into(), names: 0 };
+        let groups = [ADDRESS_GROUP, "batch"].map(|group| (group.to_owned(), vec![format!("{group}-app")]));
+        let scenario = Self { cluster, rng: Rng(seed), groups: groups.into(), names: 0 };
         scenario.apply(&scenario.file());
         scenario
     }
@@ -105,7 +105,7 @@ impl<'c> Life<'c> {
         self.cluster.node(1)
     }
 
-    fn name(&mut self) -> String {
+    fn next_name(&mut self) -> String {
         self.names += 1;
         format!("x{}", self.names)
     }
@@ -114,14 +114,14 @@ impl<'c> Life<'c> {
         let mut text = format!("[cluster]\nname = \"{NAME}\"\n");
         for (group, members) in &self.groups {
             text += &format!("[[group]]\nname = \"{group}\"\n");
-            if group == WITH_ADDRESS {
+            if group == ADDRESS_GROUP {
                 text += &format!(
                     "[[group.resource]]\nname = \"ip\"\ntype = \"ip-address\"\naddress = \"{ADDRESS}/24\"\n"
                 );
             }
             for member in members {
                 // Log one line for each start: the time and the PID.
-                let script = format!("echo $(date +%s%N) $$ >> {}; exec sleep 100000", notes(member));
+                let script = format!("echo $(date +%s%N) $$ >> {}; exec sleep 100000", start_log(member));
                 text += &format!(
                     "[[group.resource]]\nname = \"{member}\"\ntype = \"process\"\ncommand = [\"/bin/sh\", \"-c\", \"{script}\"]\n"
                 );
@@ -142,7 +142,7 @@ impl<'c> Life<'c> {
 
     /// The PIDs of a resource on all nodes, in the order of their start.
     fn processes(&self, member: &str) -> Vec<String> {
-        let path = notes(member);
+        let path = start_log(member);
         let of_node = |node: Node<'_>| node.within(|| fs::read_to_string(&path).unwrap_or_default());
         let all: String = self.cluster.nodes().map(of_node).collect();
         let starts: BTreeMap<&str, &str> = all.lines().filter_map(|line| line.split_once(' ')).collect();
@@ -150,11 +150,11 @@ impl<'c> Life<'c> {
     }
 
     /// Performs `operation` and checks the invariant.
-    fn happens(&mut self, operation: Deed, timeout: Duration) -> Result<(), String> {
+    fn perform_and_check(&mut self, operation: Operation, timeout: Duration) -> Result<(), String> {
         let before = self.starts();
         let owners = self.owners();
-        let touched = self.carry_out(operation, &owners);
-        self.all_runs(timeout).map_err(|what| format!("after {operation:?}: {what}"))?;
+        let touched = self.perform(operation, &owners);
+        self.wait_until_converged(timeout).map_err(|what| format!("after {operation:?}: {what}"))?;
         let after = self.starts();
         for (group, members) in self.groups.iter().filter(|(group, _)| !touched.contains(*group)) {
             for member in members.iter().filter(|member| before.contains_key(*member)) {
@@ -174,29 +174,30 @@ impl<'c> Life<'c> {
     }
 
     /// Performs `operation`. Returns the groups that it is allowed to interrupt.
-    fn carry_out(&mut self, operation: Deed, owners: &BTreeMap<String, String>) -> Groups {
-        let group = self.chance.one_of(self.groups.keys().cloned().collect::<Vec<_>>());
-        let node = self.cluster.node(u8::try_from(self.chance.below(3) + 1).unwrap());
+    fn perform(&mut self, operation: Operation, owners: &BTreeMap<String, String>) -> Groups {
+        let group = self.rng.choose(self.groups.keys().cloned().collect::<Vec<_>>());
+        let node = self.cluster.node(u8::try_from(self.rng.below(3) + 1).unwrap());
         let of_node =
             || owners.iter().filter(|(_, owner)| *owner == node.name()).map(|(group, _)| group.clone());
         match operation {
-            Deed::NewGroup | Deed::RemovedGroup | Deed::RenamedGroup | Deed::NewMember => {
-                self.edit(operation, &group)
-            }
-            Deed::WrongMember | Deed::Typo => self.mistake(operation, &group),
-            Deed::Outage => {
+            Operation::NewGroup
+            | Operation::RemovedGroup
+            | Operation::RenamedGroup
+            | Operation::NewMember => self.edit(operation, &group),
+            Operation::WrongMember | Operation::Typo => self.misconfigure(operation, &group),
+            Operation::Outage => {
                 let lab = self.cluster.lab();
                 lab.hosts().iter().for_each(|host| lab.link_down(host, Network::First).unwrap());
-                std::thread::sleep(HARM);
+                std::thread::sleep(FAULT_DURATION);
                 lab.hosts().iter().for_each(|host| lab.link_up(host, Network::First).unwrap());
-                [WITH_ADDRESS.to_owned()].into()
+                [ADDRESS_GROUP.to_owned()].into()
             }
-            Deed::RestartedDaemon => {
+            Operation::RestartedDaemon => {
                 node.stop();
                 node.start();
                 of_node().collect()
             }
-            Deed::KilledService => {
+            Operation::KilledService => {
                 let member = self.groups[&group][0].clone();
                 let process = self.processes(&member).pop().unwrap();
                 let owner = self
@@ -207,16 +208,16 @@ impl<'c> Life<'c> {
                 assert!(killed.success(), "process {process} of {member}");
                 [group].into()
             }
-            Deed::Move => {
+            Operation::Move => {
                 self.node().run(&format!("group move {group}")).ok();
                 [group].into()
             }
-            Deed::OfflineAndOnline => {
+            Operation::OfflineAndOnline => {
                 self.node().run(&format!("group offline {group}")).ok();
                 self.node().run(&format!("group online {group}")).ok();
                 [group].into()
             }
-            Deed::Drain => {
+            Operation::Drain => {
                 self.node().run(&format!("node drain {}", node.name())).ok();
                 self.node().run(&format!("node resume {}", node.name())).ok();
                 of_node().collect()
@@ -225,15 +226,15 @@ impl<'c> Life<'c> {
     }
 
     /// Changes the cluster configuration.
-    fn edit(&mut self, operation: Deed, group: &str) -> Groups {
-        let (name, member) = (self.name(), self.name());
+    fn edit(&mut self, operation: Operation, group: &str) -> Groups {
+        let (name, member) = (self.next_name(), self.next_name());
         let mut touched = Groups::new();
         match operation {
-            Deed::NewMember => self.groups.get_mut(group).unwrap().push(member),
-            Deed::NewGroup => drop(self.groups.insert(name, vec![member])),
+            Operation::NewMember => self.groups.get_mut(group).unwrap().push(member),
+            Operation::NewGroup => drop(self.groups.insert(name, vec![member])),
             // Keep this group: at least one must remain, and outages need its address.
-            _ if group == WITH_ADDRESS => {}
-            Deed::RenamedGroup => {
+            _ if group == ADDRESS_GROUP => {}
+            Operation::RenamedGroup => {
                 let members = self.groups.remove(group).unwrap();
                 touched = [group.to_owned(), name.clone()].into();
                 self.groups.insert(name, members);
@@ -245,12 +246,12 @@ impl<'c> Life<'c> {
     }
 
     /// Applies a faulty configuration for a while, then corrects it.
-    fn mistake(&mut self, operation: Deed, group: &str) -> Groups {
+    fn misconfigure(&mut self, operation: Operation, group: &str) -> Groups {
         let right = self.file();
         let first = self.groups[group][0].clone();
         let section = format!("[[group.resource]]\nname = \"{first}\"\ntype = \"process\"\n");
         let wrong = match operation {
-            Deed::Typo => right.replace(
+            Operation::Typo => right.replace(
                 &format!("{section}command = [\"/bin/sh\""),
                 &format!("{section}command = [\"/bin/hs\""),
             ),
@@ -262,27 +263,29 @@ impl<'c> Life<'c> {
         };
         assert_ne!(wrong, right);
         self.apply(&wrong);
-        std::thread::sleep(HARM);
+        std::thread::sleep(FAULT_DURATION);
         self.apply(&right);
-        if operation == Deed::Typo { [group.to_owned()].into() } else { Groups::new() }
+        if operation == Operation::Typo { [group.to_owned()].into() } else { Groups::new() }
     }
 
     /// Waits until exactly the configured groups are online.
-    fn all_runs(&self, timeout: Duration) -> Result<(), String> {
+    fn wait_until_converged(&self, timeout: Duration) -> Result<(), String> {
         let started = Instant::now();
         loop {
             let status = self.cluster.node(2).try_status();
-            let missing =
-                status.map_or_else(|| Some("n2 does not respond".to_owned()), |status| self.missing(&status));
+            let missing = status.map_or_else(
+                || Some("n2 does not respond".to_owned()),
+                |status| self.find_deviation(&status),
+            );
             let Some(missing) = missing else { return Ok(()) };
             if started.elapsed() > timeout {
                 return Err(format!("{missing}, {timeout:?} after the last fault was removed"));
             }
-            std::thread::sleep(LOOK);
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 
-    fn missing(&self, status: &Status) -> Option<String> {
+    fn find_deviation(&self, status: &Status) -> Option<String> {
         let shown: BTreeSet<&String> = status.groups.iter().map(|group| &group.name).collect();
         let wanted: BTreeSet<&String> = self.groups.keys().collect();
         let down = status.groups.iter().find(|group| {
@@ -292,12 +295,12 @@ impl<'c> Life<'c> {
         match down {
             _ if shown != wanted => Some(format!("the groups are {shown:?}, not {wanted:?}")),
             Some(group) => Some(format!("{} is {}: {}", group.name, group.state, group.reason)),
-            None => self.unnoted(status),
+            None => self.find_unlogged_start(status),
         }
     }
 
     /// Finds an online resource that has not logged its latest start yet.
-    fn unnoted(&self, status: &Status) -> Option<String> {
+    fn find_unlogged_start(&self, status: &Status) -> Option<String> {
         let runs = |owner: &str, process: &str| {
             let node = self.cluster.nodes().find(|node| node.name() == owner)?;
             let output = node.host().command("kill").args(["-0", process]).output();
@@ -315,28 +318,30 @@ impl<'c> Life<'c> {
 }
 
 /// Performs each operation once, in an order determined by `seed`.
-fn live(cluster: &Cluster, seed: u64) -> Result<(), String> {
-    let mut scenario = Life::begin(cluster, seed);
-    scenario.all_runs(WITHIN)?;
-    let mut left = DEEDS.to_vec();
+fn run_scenario(cluster: &Cluster, seed: u64) -> Result<(), String> {
+    let mut scenario = Scenario::begin(cluster, seed);
+    scenario.wait_until_converged(RECOVERY_TIMEOUT)?;
+    let mut left = OPERATIONS.to_vec();
     while !left.is_empty() {
-        let operation = left.swap_remove(scenario.chance.below(left.len()));
-        scenario.happens(operation, WITHIN).map_err(|what| format!("seed {seed}: {what}"))?;
+        let operation = left.swap_remove(scenario.rng.below(left.len()));
+        scenario
+            .perform_and_check(operation, RECOVERY_TIMEOUT)
+            .map_err(|what| format!("seed {seed}: {what}"))?;
     }
     Ok(())
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn everything_runs_again_by_itself_and_nothing_is_interrupted_that_nobody_touched() {
+fn routine_operations_converge_and_interrupt_no_unaffected_group() {
     let cluster = formed!(3);
     // Long runs vary the seed with `STEADFAST_LIFE_SEED`.
     let seed = std::env::var("STEADFAST_LIFE_SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or(1);
-    assert_eq!(live(&cluster, seed), Ok(()));
+    assert_eq!(run_scenario(&cluster, seed), Ok(()));
 }
 
 /// Checks that the invariant detects the bug that `operation` triggers in version 0.1.0.
-fn released_program_fails_after(test: &str, cluster: &Cluster, operation: Deed) {
+fn released_program_fails_after(test: &str, cluster: &Cluster, operation: Operation) {
     let Some(released) = Released::find_first(test) else { return };
     let program: &Path = &released.program;
     let [n1, n2, n3] = cluster.all();
@@ -346,32 +351,32 @@ fn released_program_fails_after(test: &str, cluster: &Cluster, operation: Deed) 
     n1.ok(&format!("init --name {NAME}"));
     n2.join(n1);
     n3.join(n1);
-    cluster.settled(&[n1, n2, n3]);
-    let mut scenario = Life::begin(cluster, 1);
-    scenario.all_runs(WITHIN).unwrap();
+    cluster.wait_until_settled(&[n1, n2, n3]);
+    let mut scenario = Scenario::begin(cluster, 1);
+    scenario.wait_until_converged(RECOVERY_TIMEOUT).unwrap();
     // The group would stay down for hours. An outage triggers the bug in most runs, depending on which node detects it
     // first.
-    let does_harm = (0..5).any(|_| scenario.happens(operation, WITHIN / 3).is_err());
+    let does_harm = (0..5).any(|_| scenario.perform_and_check(operation, RECOVERY_TIMEOUT / 3).is_err());
     assert!(does_harm, "{operation:?} did not violate the invariant");
 }
 
 #[test]
 #[ignore = "cargo xtask test --full"]
-fn the_rule_tells_of_an_outage_after_which_the_released_program_gives_up() {
+fn invariant_detects_that_the_first_release_gives_up_after_an_outage() {
     let cluster = hosts!(3);
-    released_program_fails_after(test_name!(), &cluster, Deed::Outage);
+    released_program_fails_after(test_name!(), &cluster, Operation::Outage);
 }
 
 #[test]
 #[ignore = "cargo xtask test --full"]
-fn the_rule_tells_of_a_new_member_that_stops_a_group_of_the_released_program() {
+fn invariant_detects_that_a_new_resource_stops_a_group_in_the_first_release() {
     let cluster = hosts!(3);
-    released_program_fails_after(test_name!(), &cluster, Deed::WrongMember);
+    released_program_fails_after(test_name!(), &cluster, Operation::WrongMember);
 }
 
 #[test]
 #[ignore = "cargo xtask test --full"]
-fn the_rule_tells_of_a_typing_mistake_that_the_released_program_does_not_recover_from() {
+fn invariant_detects_that_the_first_release_does_not_recover_from_a_typo() {
     let cluster = hosts!(3);
-    released_program_fails_after(test_name!(), &cluster, Deed::Typo);
+    released_program_fails_after(test_name!(), &cluster, Operation::Typo);
 }

@@ -30,7 +30,7 @@ fn plan(node: Node<'_>, options: &str) -> Value {
     serde_json::from_str(&ran.stdout).unwrap()
 }
 
-fn place(plan: &Value, group: &str) -> Option<String> {
+fn placement(plan: &Value, group: &str) -> Option<String> {
     plan["placement"][group]["node"].as_str().map(str::to_owned)
 }
 
@@ -40,20 +40,20 @@ fn history(node: Node<'_>) -> Vec<api::PlanSummary> {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn any_node_plans_what_the_leader_knows_and_past_plans_are_replayed() {
+fn any_node_plans_with_the_leader_state_and_past_plans_are_replayed() {
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
     n1.run("plan").exited(0);
     n1.apply(FILE).ok();
-    let leader = cluster.settled(&[n1, n2, n3]);
+    let leader = cluster.wait_until_settled(&[n1, n2, n3]);
     for node in [n1, n2, n3] {
         eventually("every node returns the same plan", || {
-            place(&plan(node, ""), "web").as_deref() == Some("n2")
+            placement(&plan(node, ""), "web").as_deref() == Some("n2")
         });
-        assert_eq!(place(&plan(node, "--if node:n2=down"), "web").as_deref(), Some("n1"));
-        let response = node.ask_locally("GET", "/v1/plan?if=node:n2%3Ddown", "");
+        assert_eq!(placement(&plan(node, "--if node:n2=down"), "web").as_deref(), Some("n1"));
+        let response = node.request_locally("GET", "/v1/plan?if=node:n2%3Ddown", "");
         let body: Value = serde_json::from_str(&response.body).unwrap();
-        assert_eq!(place(&body, "web").as_deref(), Some("n1"), "{body}");
+        assert_eq!(placement(&body, "web").as_deref(), Some("n1"), "{body}");
     }
     let explained = n3.ok("explain web");
     assert!(explained.contains("as seen by the leader") && explained.contains("n2"), "{explained}");
@@ -61,14 +61,14 @@ fn any_node_plans_what_the_leader_knows_and_past_plans_are_replayed() {
     assert!(check.contains("if n3 is lost") && check.contains("batch would be down"), "{check}");
     assert!(!check.contains("web would be down"), "{check}");
     assert_eq!(
-        place(&plan(n1, "--if network:1=down"), "web").as_deref(),
+        placement(&plan(n1, "--if network:1=down"), "web").as_deref(),
         Some("n2"),
         "the loss of one of two networks moves nothing"
     );
     n1.run("plan --if network:3=down").refused(&["network"]);
     n1.run("explain wbe").refused(&["the cluster has no group named `wbe`", "did you mean `web`?"]);
     n1.run("plan --if node:n9=down").refused(&["there is no node `n9`"]);
-    let bad = n1.ask_locally("GET", "/v1/plan?if=node:n1", "");
+    let bad = n1.request_locally("GET", "/v1/plan?if=node:n1", "");
     assert_eq!((bad.status, bad.problem().kind), (400, api::ProblemKind::BadRequest));
 
     // The plan that follows a node loss can be retrieved later from any node.
@@ -83,7 +83,7 @@ fn any_node_plans_what_the_leader_knows_and_past_plans_are_replayed() {
     });
     let at = format!("--at {}:{}", summary.node, summary.seq);
     let expected = if lost.name() == "n2" { "n1" } else { "n2" };
-    assert_eq!(place(&plan(other, &at), "web").as_deref(), Some(expected));
+    assert_eq!(placement(&plan(other, &at), "web").as_deref(), Some(expected));
     let planned = other.run(&format!("plan {at}"));
     assert!(matches!(planned.code, Some(0 | 3)), "{planned:?}");
     assert!(planned.stdout.contains(&cause) && planned.stdout.contains(&summary.node), "{planned:?}");
@@ -91,7 +91,7 @@ fn any_node_plans_what_the_leader_knows_and_past_plans_are_replayed() {
     // Replay it with a different configuration.
     other.write_file("/root/other.toml", FILE.replace(r#"["n2", "n1"]"#, r#"["n3"]"#));
     let with_other = plan(other, &format!("{at} --file /root/other.toml"));
-    assert_eq!(place(&with_other, "web").as_deref(), Some("n3"));
+    assert_eq!(placement(&with_other, "web").as_deref(), Some("n3"));
     other
         .run(&format!("plan --at {}:99999", leader.name()))
         .refused(&["plan 99999 does not exist on", "--history"]);
@@ -114,11 +114,11 @@ fn any_node_plans_what_the_leader_knows_and_past_plans_are_replayed() {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_node_without_majority_plans_and_says_that_nothing_comes_of_it() {
+fn node_without_quorum_plans_and_warns_that_no_action_is_taken() {
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
     n1.apply(FILE).ok();
-    cluster.settled(&[n1, n2, n3]);
+    cluster.wait_until_settled(&[n1, n2, n3]);
     n2.kill();
     n3.kill();
     n1.until("n1 has lost quorum", |status| !status.quorum.has);
@@ -129,7 +129,7 @@ fn a_node_without_majority_plans_and_says_that_nothing_comes_of_it() {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_node_without_a_cluster_has_nothing_to_plan() {
+fn node_without_a_cluster_has_nothing_to_plan() {
     let cluster = hosts!(1);
     let [n1] = cluster.all();
     n1.start();

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// The vendor's directory. Each host has a private one.
-const FOLDER: &str = "/steadfast/vendor";
+const VENDOR_DIR: &str = "/steadfast/vendor";
 
 /// The example plug-in and both versions of its helper library, compiled on this machine.
 pub(crate) struct Vendor(tempfile::TempDir);
@@ -51,7 +51,7 @@ impl Vendor {
 
     /// Installs a vendor file on a host, replacing any existing one as an installer would.
     pub(crate) fn install(&self, node: Node<'_>, file: &str, as_name: &str) {
-        let (content, to) = (std::fs::read(self.path(file)).unwrap(), format!("{FOLDER}/{as_name}"));
+        let (content, to) = (std::fs::read(self.path(file)).unwrap(), format!("{VENDOR_DIR}/{as_name}"));
         node.write_file(&format!("{to}.new"), content);
         node.within(|| std::fs::rename(format!("{to}.new"), &to).unwrap());
     }
@@ -64,13 +64,13 @@ impl Vendor {
 
 pub(crate) fn file(parameters: &str) -> String {
     format!(
-        "[cluster]\nname = \"shop\"\n[[type]]\nname = \"vendor-disk\"\nlibrary = \"{FOLDER}/vendor_disk.so\"\n\
+        "[cluster]\nname = \"shop\"\n[[type]]\nname = \"vendor-disk\"\nlibrary = \"{VENDOR_DIR}/vendor_disk.so\"\n\
          [[group]]\nname = \"db\"\n[[group.resource]]\nname = \"data\"\ntype = \"vendor-disk\"\n\
          [group.resource.parameters]\n{parameters}\n"
     )
 }
 
-fn standing(queried: Node<'_>, of: &str) -> (Option<bool>, String) {
+fn type_availability(queried: Node<'_>, of: &str) -> (Option<bool>, String) {
     let all: Vec<ResourceTypeInfo> = serde_json::from_str(&queried.ok("type list --json")).unwrap();
     let shown = all.into_iter().find(|shown| shown.name == "vendor-disk");
     let on = shown.and_then(|mut shown| shown.nodes.remove(of));
@@ -86,7 +86,7 @@ fn not_ready(queried: Node<'_>, of: &str) -> Option<api::NotReady> {
 /// Knowledge Base Q218922 on one node of two: an installer puts an older helper library over the newer.
 #[test]
 #[ignore = "cargo xtask test --full"]
-fn a_library_broken_on_one_node_is_known_on_the_other_with_its_reason_also_while_the_node_is_down() {
+fn broken_library_on_one_node_is_reported_on_the_others_even_while_the_node_is_down() {
     let Some(vendor) = Vendor::or_skip(test_name!()) else { return };
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
@@ -96,12 +96,12 @@ fn a_library_broken_on_one_node_is_known_on_the_other_with_its_reason_also_while
     let applied = n1.apply(&file("device = \"/dev/sdb\"")).exited(0);
     assert!(!applied.stderr.contains("warning"), "{applied:?}");
     for node in ["n1", "n2", "n3"] {
-        eventually("the type is loaded on all nodes", || standing(n1, node).0 == Some(true));
+        eventually("the type is loaded on all nodes", || type_availability(n1, node).0 == Some(true));
     }
 
     vendor.install(n2, "libvendor.so.3", "libvendor.so");
-    let event = n2.tells(events::PluginNotLoadable::ENTRY);
-    assert!(event.text.contains(&format!("Library: {FOLDER}/libvendor.so.")), "{}", event.text);
+    let event = n2.wait_for_event(events::PluginNotLoadable::ENTRY);
+    assert!(event.text.contains(&format!("Library: {VENDOR_DIR}/libvendor.so.")), "{}", event.text);
     assert!(event.text.contains("Missing symbol: vendor_is_claimed."), "{}", event.text);
     eventually("n1 reports the problem", || not_ready(n1, "n2").is_some());
     let known = not_ready(n1, "n2").unwrap();
@@ -116,35 +116,35 @@ fn a_library_broken_on_one_node_is_known_on_the_other_with_its_reason_also_while
 
     // For a node that is down, the last reported status is shown.
     n2.kill();
-    let (loadable, reason) = standing(n1, "n2");
+    let (loadable, reason) = type_availability(n1, "n2");
     assert_eq!(loadable, Some(false), "{reason}");
     assert!(reason.contains("vendor_is_claimed") && reason.contains("last reported status"), "{reason}");
     assert!(not_ready(n3, "n2").is_some());
 
     // The daemon starts with the older library. Only the type is unavailable.
     n2.start();
-    cluster.settled(&[n1, n2, n3]);
+    cluster.wait_until_settled(&[n1, n2, n3]);
     eventually("the problem is detected again", || n2.events_with_id(1058).len() == 2);
     vendor.install(n2, "libvendor.so.4", "libvendor.so");
-    n2.tells(events::PluginLoadable::ENTRY);
+    n2.wait_for_event(events::PluginLoadable::ENTRY);
     eventually("n1 reports the repair", || not_ready(n1, "n2").is_none());
-    eventually("the type is available", || standing(n3, "n2").0 == Some(true));
+    eventually("the type is available", || type_availability(n3, "n2").0 == Some(true));
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_type_is_registered_checked_shown_and_survives_what_becomes_of_its_library() {
+fn plugin_type_is_registered_validated_and_shown_and_survives_a_missing_library() {
     let Some(vendor) = Vendor::or_skip(test_name!()) else { return };
     let cluster = formed!(1);
     let [n1] = cluster.all();
     // No node has the library, so the configuration is stored with a warning.
     let unvalidated = n1.apply(&file("devise = \"/dev/sdb\"")).exited(0);
     assert!(unvalidated.stderr.contains("no node can load type `vendor-disk`"), "{unvalidated:?}");
-    n1.tells(events::PluginNotLoadable::ENTRY);
-    assert_eq!(standing(n1, "n1").0, Some(false));
+    n1.wait_for_event(events::PluginNotLoadable::ENTRY);
+    assert_eq!(type_availability(n1, "n1").0, Some(false));
     vendor.install_all(n1);
-    n1.tells(events::PluginLoadable::ENTRY);
-    eventually("the type is available", || standing(n1, "n1").0 == Some(true));
+    n1.wait_for_event(events::PluginLoadable::ENTRY);
+    eventually("the type is available", || type_availability(n1, "n1").0 == Some(true));
 
     n1.apply(&file("devise = \"/dev/sdb\"\n# again")).refused(&[
         "standard input:12:1: unknown parameter `devise` in resource `data`",
@@ -159,16 +159,16 @@ fn a_type_is_registered_checked_shown_and_survives_what_becomes_of_its_library()
     // The registration survives when the daemon and the plug-in host exit.
     n1.kill();
     n1.start();
-    eventually("the type is loaded again", || standing(n1, "n1").0 == Some(true));
+    eventually("the type is loaded again", || type_availability(n1, "n1").0 == Some(true));
     let without = "[cluster]\nname = \"shop\"\n";
     let removed = n1.apply(without).exited(0);
     assert!(removed.stdout.contains("type vendor-disk"), "{removed:?}");
-    eventually("the type is unregistered", || standing(n1, "n1").1 == "not listed");
+    eventually("the type is unregistered", || type_availability(n1, "n1").1 == "not listed");
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_plug_in_is_tested_without_any_daemon_and_what_is_wrong_with_it_is_named() {
+fn plugin_is_tested_without_a_daemon_and_its_problems_are_reported() {
     let Some(vendor) = Vendor::or_skip(test_name!()) else { return };
     let cluster = hosts!(1);
     let [n1] = cluster.all();
@@ -180,7 +180,7 @@ fn a_plug_in_is_tested_without_any_daemon_and_what_is_wrong_with_it_is_named() {
     );
     n1.write_file("/steadfast/disk", "");
     let test = |kind: &str, library: &str| {
-        n1.run(&format!("type test {kind} --library {FOLDER}/{library} --set device=/steadfast/disk"))
+        n1.run(&format!("type test {kind} --library {VENDOR_DIR}/{library} --set device=/steadfast/disk"))
     };
     let passed = test("vendor-disk", "vendor_disk.so").exited(0);
     assert!(passed.stdout.contains("ok     a new monitor reports running"), "{passed:?}");

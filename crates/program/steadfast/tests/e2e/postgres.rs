@@ -17,7 +17,7 @@ const ADDRESS: &str = "10.99.0.201";
 const HOME: &str = "/tmp/pg";
 
 /// The directory with the PostgreSQL binaries, if they are installed.
-fn programs() -> Option<PathBuf> {
+fn find_bin_dir() -> Option<PathBuf> {
     let dirs = std::fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
     let mut programs = dirs.map(|entry| entry.path().join("bin"));
     programs.find(|bin| bin.join("initdb").exists() && bin.join("psql").exists())
@@ -73,7 +73,7 @@ fn shell(node: Node<'_>, script: &str) {
 }
 
 /// Installs the same database on both hosts, without starting it.
-fn prepared(bin: &Path, n1: Node<'_>, n2: Node<'_>) {
+fn prepare_database(bin: &Path, n1: Node<'_>, n2: Node<'_>) {
     let settings = format!(
         "unix_socket_directories='{HOME}/socket'\\nlisten_addresses='*'\\nshared_buffers=8MB\\nfsync=off\\n"
     );
@@ -92,16 +92,16 @@ fn prepared(bin: &Path, n1: Node<'_>, n2: Node<'_>) {
 }
 
 /// Stops the client on drop, also if the test panics.
-struct Ends<'a>(&'a AtomicBool);
+struct StopOnDrop<'a>(&'a AtomicBool);
 
-impl Drop for Ends<'_> {
+impl Drop for StopOnDrop<'_> {
     fn drop(&mut self) {
         self.0.store(true, Ordering::Relaxed);
     }
 }
 
 /// Runs `sql` on the database at the virtual IP. Returns `None` if the connection or the statement fails.
-fn asked(bin: &Path, from: Node<'_>, sql: &str) -> Option<String> {
+fn query(bin: &Path, from: Node<'_>, sql: &str) -> Option<String> {
     let mut command = from.host().command(bin.join("psql"));
     command = command.env("PGCONNECT_TIMEOUT", "2").env("HOME", "/tmp");
     let output = command.args(["-h", ADDRESS, "-U", "postgres", "-XAtqc", sql]).output().unwrap();
@@ -116,26 +116,26 @@ fn primary(node: Node<'_>) -> Option<String> {
 }
 
 /// Kills the primary's node while a client writes, and checks that every acknowledged row survives.
-fn acknowledged_rows_outlive(bin: &Path, client: Node<'_>, victim: Node<'_>) {
-    asked(bin, client, "create table paid (id int primary key)").expect("the primary accepts writes");
+fn assert_acknowledged_rows_survive(bin: &Path, client: Node<'_>, victim: Node<'_>) {
+    query(bin, client, "create table paid (id int primary key)").expect("the primary accepts writes");
     let (stop, acknowledged) = (AtomicBool::new(false), Mutex::new(BTreeSet::new()));
     let count = || acknowledged.lock().unwrap_or_else(PoisonError::into_inner).len();
     std::thread::scope(|scope| {
         scope.spawn(|| {
             for id in (0_u32..).take_while(|_| !stop.load(Ordering::Relaxed)) {
-                if asked(bin, client, &format!("insert into paid values ({id})")).is_some() {
+                if query(bin, client, &format!("insert into paid values ({id})")).is_some() {
                     acknowledged.lock().unwrap_or_else(PoisonError::into_inner).insert(id);
                 }
             }
         });
-        let _stop_client = Ends(&stop);
+        let _stop_client = StopOnDrop(&stop);
         eventually("rows are acknowledged", || count() >= 20);
         victim.host().kill().unwrap();
         let before = count();
         wait_for("a replica is promoted", || primary(client).filter(|owner| owner != victim.name()));
         eventually("rows are acknowledged again", || count() >= before + 20);
     });
-    let found = asked(bin, client, "select id from paid").unwrap();
+    let found = query(bin, client, "select id from paid").unwrap();
     let found: BTreeSet<u32> = found.lines().map(|line| line.parse().unwrap()).collect();
     let acknowledged = acknowledged.into_inner().unwrap_or_else(PoisonError::into_inner);
     assert_eq!(acknowledged.difference(&found).count(), 0, "of {} rows", acknowledged.len());
@@ -143,21 +143,21 @@ fn acknowledged_rows_outlive(bin: &Path, client: Node<'_>, victim: Node<'_>) {
 
 #[test]
 #[ignore = "cargo xtask test --full"]
-fn the_replica_is_promoted_when_the_primarys_node_is_killed_and_no_acknowledged_row_is_lost() {
+fn postgres_replica_is_promoted_after_node_loss_and_no_acknowledged_row_is_lost() {
     let cluster = hosts!(3);
-    let Some(bin) = programs() else { return lab::skip(test_name!(), "PostgreSQL is not installed") };
+    let Some(bin) = find_bin_dir() else { return lab::skip(test_name!(), "PostgreSQL is not installed") };
     let [n1, n2, n3] = cluster.all();
-    prepared(&bin, n1, n2);
+    prepare_database(&bin, n1, n2);
     cluster.form(1..=3);
     n1.apply(&file(&bin)).ok();
     let lost = wait_for("a primary has the virtual IP", || primary(n3));
     eventually("the other instance is a synchronous replica", || {
-        let state = asked(&bin, n3, "select sync_state from pg_stat_replication");
+        let state = query(&bin, n3, "select sync_state from pg_stat_replication");
         state.as_deref() == Some("sync")
     });
     // The agent allows the promotion of the replica only after it has seen that state. A hypothetical plan shows when.
     let what_if = format!("plan --if node:{lost}=down");
     eventually("the plan promotes the replica", || n3.run(&what_if).stdout.contains("promote db"));
     let victim = if lost == "n1" { n1 } else { n2 };
-    acknowledged_rows_outlive(&bin, n3, victim);
+    assert_acknowledged_rows_survive(&bin, n3, victim);
 }

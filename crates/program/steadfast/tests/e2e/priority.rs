@@ -6,13 +6,13 @@ use std::collections::BTreeSet;
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn the_daemon_and_its_monitor_are_real_time_and_services_are_not() {
+fn daemon_and_monitor_are_real_time_and_services_are_not() {
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
     let file = "[cluster]\nname = \"shop\"\n\n[[group]]\nname = \"web\"\n[[group.resource]]\nname = \"app\"\n\
                 type = \"process\"\ncommand = [\"/bin/sleep\", \"1000\"]\n";
     n1.apply(file).ok();
-    cluster.settled(&[n1, n2, n3]);
+    cluster.wait_until_settled(&[n1, n2, n3]);
     wait_for("the group is online", || online_on(n1, "web"));
     // Field 41 is the scheduling policy; 2 is SCHED_RR. Fields are counted after the name, which may contain spaces.
     let policies = |name: &str| -> BTreeSet<String> {

@@ -41,7 +41,7 @@ impl Service {
     }
 
     /// Starts, moves, stops and restarts the service, then kills the primary's node. Returns the last primary.
-    fn lives<'c>(&self, nodes: [Node<'c>; 3]) -> Node<'c> {
+    fn run_lifecycle<'c>(&self, nodes: [Node<'c>; 3]) -> Node<'c> {
         let [n1, ..] = nodes;
         n1.apply(&self.file()).ok();
         let first = wait_for("all instances run and one is primary", || self.primary(&nodes));
@@ -66,7 +66,7 @@ impl Service {
 
 /// A stand-in for DRBD 9. A file holds the role, and peers read it over the network. The script also fakes the kernel
 /// files that the agent checks with `test`, and logs the agent's notifications.
-const DRBD: &str = r#"
+const DRBD_STAND_IN: &str = r#"
 mkdir -p /run/drbd /usr/local/sbin
 cat >/usr/local/sbin/drbdadm <<'END'
 #!/bin/bash
@@ -119,9 +119,9 @@ touch /etc/drbd.conf
 setsid python3 -m http.server --directory /run/drbd 7789 >/dev/null 2>&1 </dev/null &
 "#;
 
-const OF_DRBD: Service = Service {
+const DRBD_SERVICE: Service = Service {
     resource: "type = \"ocf:linbit:drbd\"\n[group.resource.parameters]\ndrbd_resource = \"r0\"\n",
-    prepare: DRBD,
+    prepare: DRBD_STAND_IN,
     role: "sed 's/Primary/primary/; s/Secondary/replica/' /run/drbd/role 2>/dev/null || true",
 };
 
@@ -136,16 +136,16 @@ fn was_notified(node: Node<'_>, variables: &[String]) -> bool {
 
 #[test]
 #[ignore = "cargo xtask test --full"]
-fn agents_of_drbd_promote_one_copy_and_another_after_its_node_was_lost() {
+fn agents_drbd_promotes_one_instance_and_another_after_node_loss() {
     let cluster = hosts!(3);
     if !std::path::Path::new("/usr/lib/ocf/resource.d/linbit/drbd").exists() {
         return lab::skip(test_name!(), "the DRBD agent is not installed");
     }
-    let service = OF_DRBD;
+    let service = DRBD_SERVICE;
     let nodes = cluster.all::<3>();
     nodes.iter().for_each(|node| drop(shell(*node, service.prepare)));
     cluster.form(1..=3);
-    let last = service.lives(nodes);
+    let last = service.run_lifecycle(nodes);
     let promoted = format!("promote_uname={}", last.name());
     for node in nodes.into_iter().filter(|node| node.host().is_up()) {
         for when in ["pre", "post"] {
@@ -165,7 +165,7 @@ fn agents_of_drbd_promote_one_copy_and_another_after_its_node_was_lost() {
 
 #[test]
 #[ignore = "cargo xtask test --full"]
-fn agents_of_conntrackd_promote_one_copy_and_another_after_its_node_was_lost() {
+fn agents_conntrackd_promotes_one_instance_and_another_after_node_loss() {
     let cluster = hosts!(3);
     if !std::path::Path::new("/usr/sbin/conntrackd").exists() {
         return lab::skip(test_name!(), "conntrackd is not installed");
@@ -199,19 +199,19 @@ END
     let nodes = cluster.all::<3>();
     nodes.iter().for_each(|node| drop(shell(*node, service.prepare)));
     cluster.form(1..=3);
-    service.lives(nodes);
+    service.run_lifecycle(nodes);
 }
 
 #[test]
 #[ignore = "cargo xtask test --full"]
-fn a_primary_that_has_ended_by_itself_is_restarted() {
+fn drbd_primary_that_stops_unexpectedly_is_restarted() {
     let cluster = hosts!(3);
     let nodes = cluster.all::<3>();
-    nodes.iter().for_each(|node| drop(shell(*node, OF_DRBD.prepare)));
+    nodes.iter().for_each(|node| drop(shell(*node, DRBD_SERVICE.prepare)));
     cluster.form(1..=3);
-    nodes[0].apply(&OF_DRBD.file()).ok();
-    let first = wait_for("all instances run and one is primary", || OF_DRBD.primary(&nodes));
+    nodes[0].apply(&DRBD_SERVICE.file()).ok();
+    let first = wait_for("all instances run and one is primary", || DRBD_SERVICE.primary(&nodes));
     shell(first, "rm /run/drbd/role");
     eventually("the failure is detected", || !first.events_with_id(1069).is_empty());
-    wait_for("all instances run again", || OF_DRBD.primary(&nodes));
+    wait_for("all instances run again", || DRBD_SERVICE.primary(&nodes));
 }

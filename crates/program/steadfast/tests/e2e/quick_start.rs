@@ -2,7 +2,7 @@
 
 // needs-packages-full: redis-server, resource-agents
 
-use crate::e2e::cluster::{Cluster, Node, Ran, eventually, wait_for};
+use crate::e2e::cluster::{Cluster, CommandOutput, Node, eventually, wait_for};
 use lab::Init;
 use std::path::Path;
 use std::process::Command;
@@ -10,10 +10,10 @@ use std::process::Command;
 const PAGE: &str = include_str!("../../../../../docs/quick-start.md");
 const PACKAGING: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../packaging");
 
-fn shell(node: Node<'_>, script: &str) -> Ran {
+fn shell(node: Node<'_>, script: &str) -> CommandOutput {
     let command =
         node.host().command("timeout").args(["60", "sh", "-ec", &format!("cd /steadfast\n{script}")]);
-    Ran::new(format!("{}$ {script}", node.name()), command.output().unwrap())
+    CommandOutput::new(format!("{}$ {script}", node.name()), command.output().unwrap())
 }
 
 /// Boots systemd on a host without package repositories, and isolates its daemon from this machine's watchdog and
@@ -33,7 +33,7 @@ fn prepare(node: Node<'_>, packages: &Path) {
 
 /// Runs the blocks of a part of the page, each on the hosts that its first line names. Returns the last output.
 #[allow(clippy::print_stderr, reason = "a failed test shows the transcript")]
-fn follow(cluster: &Cluster, part: &str) -> String {
+fn run_blocks(cluster: &Cluster, part: &str) -> String {
     let mut printed = String::new();
     for block in part.split("```sh\n").skip(1) {
         let (hosts, script) = block.split("```").next().unwrap().split_once('\n').unwrap();
@@ -44,7 +44,7 @@ fn follow(cluster: &Cluster, part: &str) -> String {
         for name in hosts.strip_prefix("# on ").unwrap().split(", ") {
             let node = cluster.nodes().find(|node| node.name() == name).unwrap();
             // The page tells the reader to wait before these blocks.
-            let is_final = |ran: &Ran| ran.code == Some(0) || !script.contains("redis-cli");
+            let is_final = |ran: &CommandOutput| ran.code == Some(0) || !script.contains("redis-cli");
             let attempt =
                 || Some(shell(node, &script)).inspect(|ran| eprint!("{}{}", ran.stdout, ran.stderr));
             printed = wait_for(&script, || attempt().filter(is_final)).ok();
@@ -55,7 +55,7 @@ fn follow(cluster: &Cluster, part: &str) -> String {
 
 #[test]
 #[ignore = "cargo xtask test --full"]
-fn a_newcomer_gets_a_database_that_survives_an_upgrade_and_its_node() {
+fn quick_start_database_survives_an_upgrade_and_a_node_loss() {
     if Init::Systemd.supported().is_err()
         || !["/usr/bin/redis-server", "/usr/bin/apt"].iter().all(|path| Path::new(path).exists())
     {
@@ -78,8 +78,8 @@ fn a_newcomer_gets_a_database_that_survives_an_upgrade_and_its_node() {
     cluster.nodes().for_each(|node| prepare(node, packages.path()));
     let (setup, rest) = PAGE.split_once("## 4.").unwrap();
     let (usage, after_the_loss) = rest.split_once("## 5.").unwrap();
-    follow(&cluster, setup);
-    follow(&cluster, usage);
+    run_blocks(&cluster, setup);
+    run_blocks(&cluster, usage);
 
     let daemon = || shell(n2, "systemctl show --value -p MainPID steadfast").ok();
     let before = daemon();
@@ -88,8 +88,8 @@ fn a_newcomer_gets_a_database_that_survives_an_upgrade_and_its_node() {
     n1.ok("cluster upgrade");
     assert_ne!(daemon(), before);
     eventually("n2 is primary again", || n1.run("group move db --to n2").code == Some(0));
-    follow(&cluster, usage);
+    run_blocks(&cluster, usage);
 
     n2.host().kill().unwrap();
-    assert!(follow(&cluster, after_the_loss).ends_with("hello\n"));
+    assert!(run_blocks(&cluster, after_the_loss).ends_with("hello\n"));
 }

@@ -5,7 +5,7 @@ use events::{QuorumLost, QuorumRegained};
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn without_quorum_reads_answer_and_writes_fail_naming_the_missing_nodes() {
+fn without_quorum_reads_succeed_and_writes_fail_naming_the_missing_nodes() {
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
     let file = "[cluster]\nname = \"shop\"\n# before\n[[group]]\nname = \"web\"\n";
@@ -33,20 +33,20 @@ fn without_quorum_reads_answer_and_writes_fail_naming_the_missing_nodes() {
     n1.run("token create").refused(&words);
     n1.run("node evict n3").refused(&words);
     n1.run("group move web").refused(&words);
-    let response = n1.ask_locally("POST", api::paths::TOKENS, "{}");
+    let response = n1.request_locally("POST", api::paths::TOKENS, "{}");
     assert_eq!(response.status, 503);
     let problem = response.problem();
     assert_eq!(
         (problem.kind, problem.missing),
         (ProblemKind::NoQuorum, vec!["n2".to_owned(), "n3".to_owned()])
     );
-    let event = n1.tells(QuorumLost::ENTRY);
+    let event = n1.wait_for_event(QuorumLost::ENTRY);
     assert_eq!(event.fields["missing"], serde_json::json!(["n2", "n3"]));
 
     n2.host().start().unwrap();
     n2.start();
     n1.until("quorum is regained", |status| status.quorum.has);
-    n1.tells(QuorumRegained::ENTRY);
+    n1.wait_for_event(QuorumRegained::ENTRY);
     assert_eq!(n1.ok("export"), file);
     assert!(n1.status().revision >= revision);
     n2.apply("[cluster]\nname = \"shop\"\n# after\n").ok();

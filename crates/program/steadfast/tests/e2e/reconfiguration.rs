@@ -1,7 +1,7 @@
 //! A configuration change does not interrupt unchanged resources, and updates the protection of a running group.
 
 use crate::e2e::cluster::{Cluster, Node, eventually, wait_for};
-use crate::e2e::failover::{is_online_on, online_on};
+use crate::e2e::failover::{online_on, wait_until_group_on};
 use crate::e2e::watchdog::signal;
 use events::{GateUnsafeForStorage, ResourceRestarting};
 use lab::Init;
@@ -54,7 +54,7 @@ pub(super) fn with_systemd(test: &str) -> Option<Cluster> {
         lab::skip(test, &reason);
         return None;
     }
-    let cluster = Cluster::prepared(test, 4)?;
+    let cluster = Cluster::prepare_or_skip(test, 4)?;
     for node in cluster.nodes().take(3) {
         node.host().kill().unwrap();
         node.host().set_init(Init::Systemd);
@@ -72,11 +72,11 @@ pub(super) fn systemctl(node: Node<'_>, arguments: &str) -> String {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_wrong_disk_that_is_added_and_removed_interrupts_nothing_and_does_not_block_the_takeover() {
+fn adding_and_removing_a_wrong_disk_interrupts_nothing_and_does_not_block_the_takeover() {
     let cluster = formed!(3);
     let [n1, _, n3] = cluster.all();
     n1.apply(FILE).ok();
-    is_online_on(n1, "web", "n3");
+    wait_until_group_on(n1, "web", "n3");
     let applied = n1.apply(&format!("{FILE}{WRONG_DISK}")).exited(0);
     assert!(applied.stderr.contains("RISK OF DATA CORRUPTION"), "{}", applied.stderr);
     let has_alarm = || n1.status().alarms.iter().any(|alarm| alarm.event == GateUnsafeForStorage::ENTRY.id);
@@ -85,19 +85,19 @@ fn a_wrong_disk_that_is_added_and_removed_interrupts_nothing_and_does_not_block_
     assert_eq!(takeover_ms(n1), None);
     n1.apply(FILE).ok();
     wait_until_gated(n1);
-    is_online_on(n1, "web", "n3");
+    wait_until_group_on(n1, "web", "n3");
     assert_eq!((starts(n3), has_alarm()), (1, false));
     assert_eq!(n3.events_with_id(ResourceRestarting::ENTRY.id), []);
 
     n1.ok("resource restart web/app");
-    assert!(n3.tells(ResourceRestarting::ENTRY).text.contains("web/app is being restarted"));
+    assert!(n3.wait_for_event(ResourceRestarting::ENTRY).text.contains("web/app is being restarted"));
     n3.host().kill().unwrap();
     wait_for("the group is taken over", || online_on(n1, "web").filter(|owner| owner != "n3"));
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_service_that_ran_before_it_was_configured_is_gated_without_a_restart() {
+fn service_that_ran_before_it_was_configured_is_gated_without_a_restart() {
     let Some(cluster) = with_systemd(test_name!()) else { return };
     let [n1, _, n3, client] = cluster.all();
     // The service keeps one socket, which it opened before any gate existed.
@@ -114,7 +114,7 @@ fn a_service_that_ran_before_it_was_configured_is_gated_without_a_restart() {
     cluster.form(1..=3);
     let (group, _) = FILE.split_once("name = \"ip\"").unwrap();
     n1.apply(&format!("{group}name = \"app\"\ntype = \"systemd:sender\"\n")).ok();
-    is_online_on(n1, "web", "n3");
+    wait_until_group_on(n1, "web", "n3");
     wait_until_gated(n1);
     assert_eq!(starts(n3), 1);
     assert!(systemctl(n3, "show -P ControlGroup sender").contains("system.slice/sender.service"));

@@ -1,7 +1,7 @@
 //! Failed groups recover automatically once the cause is removed, and unaffected groups keep running.
 
 use crate::e2e::cluster::{Cluster, Node, eventually, wait_for};
-use crate::e2e::failover::{FILE, is_online_on, online_on};
+use crate::e2e::failover::{FILE, online_on, wait_until_group_on};
 use api::GroupStatus;
 use lab::Network;
 use std::fs;
@@ -31,11 +31,11 @@ fn set_links(cluster: &Cluster, up: bool) {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_group_waits_while_no_node_has_a_carrier_and_starts_when_one_has() {
+fn group_waits_while_no_node_has_a_carrier_and_starts_when_one_has() {
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
     n1.apply(FILE).ok();
-    cluster.settled(&[n1, n2, n3]);
+    cluster.wait_until_settled(&[n1, n2, n3]);
     wait_for("the group is online", || online_on(n2, "web"));
     let batch = wait_for("the other group is online", || online_on(n2, "batch"));
     set_links(&cluster, false);
@@ -58,11 +58,11 @@ fn with_member(command: &str) -> String {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_new_member_that_does_not_start_fails_alone_and_the_corrected_file_is_enough() {
+fn new_resource_that_cannot_start_fails_alone_and_recovers_with_a_corrected_configuration() {
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
     n1.apply(FILE).ok();
-    cluster.settled(&[n1, n2, n3]);
+    cluster.wait_until_settled(&[n1, n2, n3]);
     let owner = wait_for("the group is online", || online_on(n2, "web"));
     let generation = web(n2).unwrap().generation;
     n1.apply(&with_member(r#"["/bin/false"]"#)).ok();
@@ -74,7 +74,7 @@ fn a_new_member_that_does_not_start_fails_alone_and_the_corrected_file_is_enough
     assert_eq!(state_of(n2, "ip").as_deref(), Some("online"));
     assert_eq!(state_of(n2, "app").as_deref(), Some("online"));
     n1.apply(&with_member(r#"["/bin/sleep", "1000"]"#)).ok();
-    is_online_on(n2, "web", &owner);
+    wait_until_group_on(n2, "web", &owner);
     n1.apply(&with_member(r#"["/bin/false"]"#)).ok();
     eventually("the resource has failed a third time", || state_of(n2, "extra").as_deref() == Some("failed"));
     let missing_agent =
@@ -86,7 +86,7 @@ fn a_new_member_that_does_not_start_fails_alone_and_the_corrected_file_is_enough
     assert_eq!(state_of(n2, "ip").as_deref(), Some("online"));
     n1.apply(FILE).ok();
     eventually("the resource is removed", || state_of(n2, "extra").is_none());
-    is_online_on(n2, "web", &owner);
+    wait_until_group_on(n2, "web", &owner);
     assert_eq!(web(n2).unwrap().generation, generation, "nothing else may be interrupted");
 }
 
@@ -114,7 +114,7 @@ esac
 "#;
 
 /// Installs an OCF agent of the provider `e2e` on a node, and hides all other agents.
-pub(super) fn with_agent(node: Node<'_>, name: &str, script: &str) {
+pub(super) fn install_agent(node: Node<'_>, name: &str, script: &str) {
     node.within(|| {
         let dir = "/usr/lib/ocf/resource.d";
         fs::create_dir_all(dir).unwrap();
@@ -129,11 +129,11 @@ pub(super) fn with_agent(node: Node<'_>, name: &str, script: &str) {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_wrong_parameter_of_a_running_service_is_put_right_by_the_file_alone() {
+fn wrong_parameter_of_a_running_service_is_fixed_by_applying_the_configuration() {
     let cluster = hosts!(3);
     let [n1, n2, n3] = cluster.all();
     for node in [n1, n2, n3] {
-        with_agent(node, "Strict", STRICT);
+        install_agent(node, "Strict", STRICT);
     }
     cluster.form(1..=3);
     let file = |dir: &str| {
@@ -156,11 +156,11 @@ fn a_wrong_parameter_of_a_running_service_is_put_right_by_the_file_alone() {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_group_is_never_started_where_its_agent_is_missing() {
+fn group_is_never_started_where_its_agent_is_missing() {
     let cluster = hosts!(3);
     let [n1, n2, n3] = cluster.all();
     for node in [n2, n3] {
-        with_agent(node, "Strict", STRICT);
+        install_agent(node, "Strict", STRICT);
     }
     cluster.form(1..=3);
     let file = "[cluster]\nname = \"shop\"\n\n[[group]]\nname = \"web\"\npreferred_owners = [\"n1\"]\n\

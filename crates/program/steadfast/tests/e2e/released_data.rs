@@ -3,8 +3,8 @@
 // needs-packages: python3, resource-agents
 
 use crate::e2e::cluster::{Cluster, Node, wait_for};
-use crate::e2e::failover::is_online_on;
-use crate::released::{NODES, PROTOCOL_1, PROTOCOL_2, PROTOCOL_2_WITH_WITNESS, read, unpacked};
+use crate::e2e::failover::wait_until_group_on;
+use crate::released::{NODES, PROTOCOL_1, PROTOCOL_2, PROTOCOL_2_WITH_WITNESS, read_response, unpack};
 use api::{CredentialInfo, NodeState, Status, TokenInfo, Upgraded};
 use events::ClusterUpgraded;
 use model::stored::{EventRecord, PROTOCOL};
@@ -18,10 +18,10 @@ const RELEASED_DATA_DIR: &str = "/var/lib/steadfast";
 /// Installs the released files of node `name` on a host.
 fn install(node: Node<'_>, released: &Path, name: &str) {
     let config = fs::read_to_string(released.join(name).join("etc/steadfast.toml")).unwrap();
-    node.configure(&config.replace(RELEASED_DATA_DIR, node.data("").trim_end_matches('/')));
+    node.configure(&config.replace(RELEASED_DATA_DIR, node.data_path("").trim_end_matches('/')));
     for file in files(&released.join(name).join("data")) {
         let relative = file.strip_prefix(released.join(name).join("data")).unwrap();
-        node.write_file(&node.data(relative.to_str().unwrap()), fs::read(&file).unwrap());
+        node.write_file(&node.data_path(relative.to_str().unwrap()), fs::read(&file).unwrap());
     }
 }
 
@@ -31,7 +31,7 @@ fn files(dir: &Path) -> Vec<PathBuf> {
 }
 
 /// The parts of a status that a restart does not change.
-fn lasting(status: &Status) -> Value {
+fn stable_fields(status: &Status) -> Value {
     let nodes = status.nodes.iter().map(|node| {
         let addresses: Vec<_> = node.networks.iter().map(|network| &network.address).collect();
         json!([node.name, node.id, node.voter, node.failure_domain, node.joined, addresses])
@@ -55,14 +55,14 @@ fn reason<'s>(status: &'s Status, group: &str) -> &'s str {
 /// Starts three daemons on released data, and compares their responses with those of the released daemons.
 fn assert_finds_everything(cluster: &Cluster, archive: &[u8], credential_names: &[&str]) {
     let nodes: [Node<'_>; 3] = cluster.all();
-    let released = unpacked(archive);
+    let released = unpack(archive);
     for (node, name) in nodes.iter().zip(NODES) {
         install(*node, released.path(), name);
         node.start();
     }
-    let before: Status = read(released.path(), "status.json");
+    let before: Status = read_response(released.path(), "status.json");
     let export = fs::read_to_string(released.path().join("export.toml")).unwrap();
-    let recorded: Vec<EventRecord> = read(released.path(), "events.json");
+    let recorded: Vec<EventRecord> = read_response(released.path(), "events.json");
     for node in nodes {
         let now = node.until("all nodes are up and the group is online", |status| {
             let runs =
@@ -70,7 +70,7 @@ fn assert_finds_everything(cluster: &Cluster, archive: &[u8], credential_names: 
             let are_all_up = status.nodes.iter().all(|node| node.state != NodeState::Down);
             status.quorum.present == 3 && are_all_up && status.leader.is_some() && runs
         });
-        assert_eq!(lasting(&now), lasting(&before));
+        assert_eq!(stable_fields(&now), stable_fields(&before));
         assert_eq!(now.nodes[2].state, NodeState::Draining);
         // The released daemons reported the same two reasons in older wording.
         assert_eq!(
@@ -97,7 +97,7 @@ fn assert_finds_everything(cluster: &Cluster, archive: &[u8], credential_names: 
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn daemons_on_data_of_protocol_1_find_everything_again() {
+fn daemons_start_on_data_of_protocol_1() {
     let cluster = hosts!(3);
     assert_finds_everything(&cluster, PROTOCOL_1, &["ci"]);
     let h1 = cluster.node(1);
@@ -107,7 +107,7 @@ fn daemons_on_data_of_protocol_1_find_everything_again() {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn daemons_on_data_of_protocol_2_find_everything_again() {
+fn daemons_start_on_data_of_protocol_2() {
     let cluster = hosts!(3);
     assert_finds_everything(&cluster, PROTOCOL_2, &["ci", "eyes"]);
 }
@@ -117,7 +117,7 @@ fn daemons_on_data_of_protocol_2_find_everything_again() {
 fn two_nodes_and_a_witness_on_released_data_are_upgraded_and_fail_over() {
     let cluster = hosts!(3);
     let nodes @ [h1, h2, h3] = cluster.all();
-    let released = unpacked(PROTOCOL_2_WITH_WITNESS);
+    let released = unpack(PROTOCOL_2_WITH_WITNESS);
     for (node, name) in nodes.iter().zip(NODES) {
         install(*node, released.path(), name);
     }
@@ -127,10 +127,10 @@ fn two_nodes_and_a_witness_on_released_data_are_upgraded_and_fail_over() {
     let upgraded = wait_for("all members report their protocol", || upgrade(h1));
     assert_eq!((upgraded.before, upgraded.version), (2, PROTOCOL.max));
     let now = h1.until("three votes", |status| status.quorum.votes == 3 && status.quorum.present == 3);
-    assert_eq!(lasting(&now), lasting(&read(released.path(), "status.json")));
-    is_online_on(h1, "web", "h2");
+    assert_eq!(stable_fields(&now), stable_fields(&read_response(released.path(), "status.json")));
+    wait_until_group_on(h1, "web", "h2");
     h2.host().kill().unwrap();
-    is_online_on(h1, "web", "h1");
+    wait_until_group_on(h1, "web", "h1");
 }
 
 /// The result of `cluster upgrade`, if it is accepted.
@@ -141,10 +141,10 @@ fn upgrade(node: Node<'_>) -> Option<Upgraded> {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn the_version_is_raised_once_every_member_speaks_it() {
+fn protocol_is_raised_once_every_member_supports_it() {
     let cluster = hosts!(3);
     let nodes: [Node<'_>; 3] = cluster.all();
-    let released = unpacked(PROTOCOL_1);
+    let released = unpack(PROTOCOL_1);
     for (node, name) in nodes.iter().zip(NODES) {
         install(*node, released.path(), name);
     }

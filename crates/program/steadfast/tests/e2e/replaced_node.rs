@@ -1,6 +1,6 @@
 //! A lost node whose group waits for confirmation is evicted, and a new node joins under its name.
 
-use crate::e2e::failover::{is_online_on, online_on};
+use crate::e2e::failover::{online_on, wait_until_group_on};
 use events::{NodeConfirmedDown, TakeoverNotSafe};
 
 /// Nothing protects `db`, so it is not taken over automatically.
@@ -26,11 +26,11 @@ type = "dummy"
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn confirm_down_frees_the_groups_of_the_former_member_and_not_those_of_the_new_one() {
+fn confirm_down_releases_the_groups_of_the_former_member_but_not_of_the_new_one() {
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
     n1.apply(FILE).ok();
-    is_online_on(n1, "db", "n3");
+    wait_until_group_on(n1, "db", "n3");
     let wait_for_alarm = |name: &str| {
         n1.until(&format!("db waits for {name}"), |status| {
             status.alarms.iter().any(|alarm| alarm.event == TakeoverNotSafe::ENTRY.id && alarm.node == name)
@@ -42,10 +42,10 @@ fn confirm_down_frees_the_groups_of_the_former_member_and_not_those_of_the_new_o
     wait_for_alarm("n3");
 
     n3.host().start().unwrap();
-    n3.within(|| std::fs::remove_dir_all(n3.data("")).unwrap());
+    n3.within(|| std::fs::remove_dir_all(n3.data_path("")).unwrap());
     n3.start();
     n3.join(n1);
-    cluster.settled(&[n1, n2, n3]);
+    cluster.wait_until_settled(&[n1, n2, n3]);
     wait_for_alarm("n3-former-3");
     n1.ok("group move batch --to n3");
     let generation = || n1.status().groups.iter().find(|group| group.name == "batch").unwrap().generation;
@@ -56,8 +56,8 @@ fn confirm_down_frees_the_groups_of_the_former_member_and_not_those_of_the_new_o
 
     let stderr = n2.run("node confirm-down n3").exited(0).stderr;
     assert!(stderr.contains("n3-former-3") && stderr.contains("released groups: db"), "{stderr}");
-    is_online_on(n1, "db", "n3");
-    assert_eq!(n2.tells(NodeConfirmedDown::ENTRY).fields["groups"], "db");
+    wait_until_group_on(n1, "db", "n3");
+    assert_eq!(n2.wait_for_event(NodeConfirmedDown::ENTRY).fields["groups"], "db");
     assert_eq!((online_on(n1, "batch").as_deref(), generation()), (Some("n3"), before));
     n2.run("node confirm-down n3").refused(&["it is sending heartbeats"]);
     n2.ok("node confirm-down n3-former-3");

@@ -50,7 +50,7 @@ fn prepare(node: Node<'_>) {
 }
 
 /// Runs a Redis command on a host. Returns `None` if it fails.
-fn ask(node: Node<'_>, request: &str) -> Option<String> {
+fn query(node: Node<'_>, request: &str) -> Option<String> {
     let socket = format!("{HOME}/redis.sock");
     let command = node.host().command("redis-cli").args(["-s", &socket]).args(request.split(' '));
     let output = command.output().unwrap();
@@ -61,7 +61,7 @@ fn ask(node: Node<'_>, request: &str) -> Option<String> {
 fn primary<'c>(nodes: &[Node<'c>], followed_by: usize) -> Option<Node<'c>> {
     let follows = format!("connected_slaves:{followed_by}");
     let is_primary = |node: &&Node<'_>| {
-        let info = ask(**node, "info replication").unwrap_or_default();
+        let info = query(**node, "info replication").unwrap_or_default();
         let info: Vec<&str> = info.lines().map(str::trim).collect();
         info.contains(&"role:master") && info.contains(&follows.as_str())
     };
@@ -71,7 +71,7 @@ fn primary<'c>(nodes: &[Node<'c>], followed_by: usize) -> Option<Node<'c>> {
 
 #[test]
 #[ignore = "cargo xtask test --full"]
-fn replicas_of_redis_have_what_the_primary_has_and_one_of_them_goes_on_with_it() {
+fn redis_replicates_and_promotes_a_replica_that_has_every_confirmed_key() {
     let cluster = hosts!(3);
     if !std::path::Path::new("/usr/bin/redis-server").exists() {
         return lab::skip(test_name!(), "Redis is not installed");
@@ -82,12 +82,12 @@ fn replicas_of_redis_have_what_the_primary_has_and_one_of_them_goes_on_with_it()
     nodes[0].apply(REDIS).ok();
     let first = wait_for("a primary has two replicas", || primary(&nodes, 2));
     let write = |node, key: usize| {
-        assert_eq!(ask(node, &format!("set {key} {key}")).as_deref(), Some("OK"));
-        assert_eq!(ask(node, "wait 1 0").as_deref().map(|count| count != "0"), Some(true));
+        assert_eq!(query(node, &format!("set {key} {key}")).as_deref(), Some("OK"));
+        assert_eq!(query(node, "wait 1 0").as_deref().map(|count| count != "0"), Some(true));
     };
     (0..20).for_each(|key| write(first, key));
     let has =
-        |node, keys| (0..keys).all(|key: usize| ask(node, &format!("get {key}")) == Some(key.to_string()));
+        |node, keys| (0..keys).all(|key: usize| query(node, &format!("get {key}")) == Some(key.to_string()));
     eventually("all instances have the keys", || nodes.iter().all(|node| has(*node, 20)));
 
     first.host().kill().unwrap();
@@ -131,7 +131,7 @@ exclusive = "none"
 looks_alive = "1s"
 "#;
 
-fn has_rabbitmq(node: Node<'_>) {
+fn install_rabbitmq_stand_in(node: Node<'_>) {
     // The installed commands are links to one program, so remove them instead of overwriting them.
     shell(node, "rm -f /usr/sbin/rabbitmqctl /usr/sbin/rabbitmq-server");
     node.write_file("/usr/sbin/rabbitmqctl", RABBITMQCTL);
@@ -150,10 +150,10 @@ fn joined(nodes: &[Node<'_>]) -> Vec<String> {
 
 #[test]
 #[ignore = "cargo xtask test --full"]
-fn all_but_the_first_rabbitmq_join_the_others_also_after_their_node_was_lost() {
+fn rabbitmq_instances_join_the_first_and_rejoin_after_node_loss() {
     let cluster = hosts!(3);
     let nodes = cluster.all::<3>();
-    nodes.into_iter().for_each(has_rabbitmq);
+    nodes.into_iter().for_each(install_rabbitmq_stand_in);
     cluster.form(1..=3);
     nodes[0].apply(RABBITMQ).ok();
     let runs = |node: Node<'_>| node.within(|| std::path::Path::new("/run/rabbit").exists());
@@ -163,7 +163,7 @@ fn all_but_the_first_rabbitmq_join_the_others_also_after_their_node_was_lost() {
     let first = nodes.into_iter().find(|node| !joined(&nodes).contains(&node.name().to_owned())).unwrap();
     first.host().kill().unwrap();
     first.host().start().unwrap();
-    has_rabbitmq(first);
+    install_rabbitmq_stand_in(first);
     first.start();
     eventually("the restarted instance joins the others", || joined(&nodes).len() == 3);
 }

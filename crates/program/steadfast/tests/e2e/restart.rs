@@ -8,21 +8,21 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Writes to all nodes in turn while `fault` runs, then checks that every node has every acknowledged write.
-fn nothing_acknowledged_is_lost(cluster: &Cluster, fault: impl FnOnce(&Acknowledged)) {
+fn assert_no_acknowledged_write_is_lost(cluster: &Cluster, fault: impl FnOnce(&Acknowledged)) {
     let acknowledged = Acknowledged::default();
     let nodes: Vec<_> = cluster.nodes().collect();
     let stop = AtomicBool::new(false);
     std::thread::scope(|scope| {
-        let writer = scope.spawn(|| write(&nodes, &acknowledged, &stop));
+        let writer = scope.spawn(|| write_credentials(&nodes, &acknowledged, &stop));
         // Stop the writer even if an assertion fails.
-        let stop_guard = StopAtEnd(&stop);
-        acknowledged.grows();
+        let stop_guard = StopOnDrop(&stop);
+        acknowledged.wait_for_more();
         fault(&acknowledged);
-        acknowledged.grows();
+        acknowledged.wait_for_more();
         drop(stop_guard);
         writer.join().unwrap();
     });
-    cluster.settled(&nodes);
+    cluster.wait_until_settled(&nodes);
     let acknowledged = acknowledged.0.into_inner().unwrap();
     for node in nodes {
         let shown: Vec<CredentialInfo> = serde_json::from_str(&node.ok("credential list --json")).unwrap();
@@ -39,7 +39,7 @@ fn nothing_acknowledged_is_lost(cluster: &Cluster, fault: impl FnOnce(&Acknowled
 }
 
 /// Creates credentials until `stop` is set. Each is a separate record, so a lost write is detected later.
-fn write(nodes: &[Node<'_>], acknowledged: &Acknowledged, stop: &AtomicBool) {
+fn write_credentials(nodes: &[Node<'_>], acknowledged: &Acknowledged, stop: &AtomicBool) {
     for number in 0.. {
         if stop.load(Ordering::Relaxed) {
             return;
@@ -64,15 +64,15 @@ impl Acknowledged {
     }
 
     /// Waits until five more writes have been acknowledged.
-    fn grows(&self) {
+    fn wait_for_more(&self) {
         let before = self.count();
         eventually("more acknowledged writes", || self.count() >= before + 5);
     }
 }
 
-struct StopAtEnd<'s>(&'s AtomicBool);
+struct StopOnDrop<'s>(&'s AtomicBool);
 
-impl Drop for StopAtEnd<'_> {
+impl Drop for StopOnDrop<'_> {
     fn drop(&mut self) {
         self.0.store(true, Ordering::Relaxed);
     }
@@ -80,16 +80,16 @@ impl Drop for StopAtEnd<'_> {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn kill_9_of_each_node_in_turn_loses_nothing_and_writes_go_on_without_it() {
+fn kill_9_of_each_node_in_turn_loses_nothing_and_writes_continue() {
     let cluster = formed!(3);
-    nothing_acknowledged_is_lost(&cluster, |acknowledged| {
+    assert_no_acknowledged_write_is_lost(&cluster, |acknowledged| {
         for node in cluster.nodes() {
             node.kill();
             // The other two nodes continue.
-            acknowledged.grows();
+            acknowledged.wait_for_more();
             node.start();
             node.until("a member again", |status| status.standing.phase == Phase::Member);
-            node.tells(UncleanStop::ENTRY);
+            node.wait_for_event(UncleanStop::ENTRY);
         }
     });
 }
@@ -98,20 +98,20 @@ fn kill_9_of_each_node_in_turn_loses_nothing_and_writes_go_on_without_it() {
 #[ignore = "cargo xtask test"]
 fn kill_9_of_all_nodes_at_once_loses_nothing() {
     let cluster = formed!(3);
-    nothing_acknowledged_is_lost(&cluster, |acknowledged| {
+    assert_no_acknowledged_write_is_lost(&cluster, |acknowledged| {
         for _ in 0..3 {
             cluster.nodes().for_each(Node::kill);
             cluster.nodes().for_each(|node| drop(node.start()));
-            acknowledged.grows();
+            acknowledged.wait_for_more();
         }
     });
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn the_loss_of_power_on_all_hosts_at_once_loses_nothing() {
+fn power_loss_on_all_hosts_at_once_loses_nothing() {
     let cluster = formed!(3);
-    nothing_acknowledged_is_lost(&cluster, |acknowledged| {
+    assert_no_acknowledged_write_is_lost(&cluster, |acknowledged| {
         for _ in 0..2 {
             std::thread::scope(|scope| {
                 for node in cluster.nodes() {
@@ -122,14 +122,14 @@ fn the_loss_of_power_on_all_hosts_at_once_loses_nothing() {
                 node.host().start().unwrap();
                 node.start();
             }
-            acknowledged.grows();
+            acknowledged.wait_for_more();
         }
     });
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_node_whose_peers_are_gone_answers_says_why_it_cannot_take_part_and_goes_on_trying() {
+fn node_without_peers_responds_reports_the_cause_and_keeps_retrying() {
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
     let before = n1.ok("export");
@@ -145,7 +145,7 @@ fn a_node_whose_peers_are_gone_answers_says_why_it_cannot_take_part_and_goes_on_
     assert_eq!(status.quorum.missing, ["n2", "n3"]);
     assert_eq!(status.nodes[0].state, NodeState::Isolated);
     assert_eq!(n1.ok("export"), before, "reads work without quorum");
-    let event = n1.tells(NeitherJoinNorForm::ENTRY);
+    let event = n1.wait_for_event(NeitherJoinNorForm::ENTRY);
     assert_eq!(event.fields["cause"], text);
     assert!(event.fields["next"].as_str().unwrap().starts_with("start the missing nodes"), "{event:?}");
     assert!(n1.daemon().is_running());
@@ -154,20 +154,20 @@ fn a_node_whose_peers_are_gone_answers_says_why_it_cannot_take_part_and_goes_on_
     n3.host().start().unwrap();
     n3.start();
     n1.until("a member again", |status| status.standing.phase == Phase::Member);
-    n1.tells(QuorumRegained::ENTRY);
+    n1.wait_for_event(QuorumRegained::ENTRY);
     assert_eq!(n1.ok("export"), before);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_node_that_comes_back_at_other_addresses_is_found_and_recorded_there() {
+fn node_that_restarts_with_new_addresses_is_found_and_its_record_updated() {
     let cluster = formed!(3);
     let nodes = cluster.all::<3>();
-    let moved = cluster.others(cluster.settled(&nodes))[0];
+    let moved = cluster.others(cluster.wait_until_settled(&nodes))[0];
     moved.stop();
     let number = moved.host().number();
     let elsewhere = [("eth0", format!("10.99.0.10{number}")), ("eth1", format!("10.99.1.10{number}"))];
-    let mut config = moved.usual_config();
+    let mut config = moved.default_config();
     for ((interface, to), network) in elsewhere.iter().zip(lab::Network::ALL) {
         let added = moved.host().command("ip").args(["addr", "add", &format!("{to}/24"), "dev", interface]);
         assert!(added.status().unwrap().success());
@@ -175,20 +175,20 @@ fn a_node_that_comes_back_at_other_addresses_is_found_and_recorded_there() {
     }
     moved.configure(&config);
     moved.start();
-    cluster.settled(&nodes);
+    cluster.wait_until_settled(&nodes);
     for node in nodes {
         node.until("the new addresses are shown", |status| {
             let shown = status.nodes.iter().find(|node| node.name == moved.name()).expect("a member");
             shown.networks.iter().map(|network| &network.address).eq(elsewhere.iter().map(|(_, to)| to))
         });
     }
-    nodes[0].tells(NodeConfigurationChanged::ENTRY);
+    nodes[0].wait_for_event(NodeConfigurationChanged::ENTRY);
     moved.apply("[cluster]\nname = \"shop\"\n# from there\n").ok();
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_founder_killed_while_it_forms_goes_on_by_itself_or_is_still_a_stranger() {
+fn founder_killed_during_init_resumes_or_remains_a_non_member() {
     for _ in 0..5 {
         let cluster = hosts!(1);
         let [n1] = cluster.all();
@@ -212,7 +212,7 @@ fn a_founder_killed_while_it_forms_goes_on_by_itself_or_is_still_a_stranger() {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_joiner_killed_while_it_joins_becomes_a_member_by_itself_or_its_token_is_still_good() {
+fn node_killed_during_join_becomes_a_member_or_its_token_stays_valid() {
     for delay_ms in [0, 5, 15, 30, 60, 120, 200] {
         let cluster = formed!(1 of 2);
         let [n1, n2] = cluster.all();
@@ -234,10 +234,10 @@ fn a_joiner_killed_while_it_joins_becomes_a_member_by_itself_or_its_token_is_sti
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn stopping_in_order_is_told_as_that_and_nothing_else() {
+fn graceful_shutdown_is_logged_without_errors() {
     let cluster = formed!(3);
     let nodes = cluster.all::<3>();
-    cluster.settled(&nodes);
+    cluster.wait_until_settled(&nodes);
     for _ in 0..3 {
         for node in nodes {
             node.stop();
@@ -245,7 +245,7 @@ fn stopping_in_order_is_told_as_that_and_nothing_else() {
         for node in nodes {
             node.start();
         }
-        cluster.settled(&nodes);
+        cluster.wait_until_settled(&nodes);
     }
     for node in nodes {
         let errors = node.events_with_id(events::DatabaseUnreadable::ENTRY.id);

@@ -10,14 +10,14 @@ const FILE: &str = "[cluster]\nname = \"shop\"\n[[group]]\nname = \"later\"\n[[g
 fn back_up(node: Node<'_>) -> Vec<(&'static str, Vec<u8>)> {
     node.daemon().freeze().unwrap();
     let files = ["cluster.redb", "events.redb", "identity.json", "incarnations.json"];
-    let saved = files.map(|file| (file, node.read_file(&node.data(file))));
+    let saved = files.map(|file| (file, node.read_file(&node.data_path(file))));
     node.daemon().thaw().unwrap();
     saved.into()
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_node_that_is_restored_from_a_backup_elects_nobody_who_lacks_what_it_had_acknowledged() {
+fn restored_node_does_not_elect_a_leader_that_lacks_its_acknowledged_changes() {
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
     n3.stop();
@@ -29,11 +29,11 @@ fn a_node_that_is_restored_from_a_backup_elects_nobody_who_lacks_what_it_had_ack
     n2.stop();
     n1.host().kill().unwrap();
     for (file, content) in saved {
-        n2.write_file(&n2.data(file), content);
+        n2.write_file(&n2.data_path(file), content);
     }
     n2.start();
     n3.start();
-    n2.tells(events::AcknowledgedChangesLost::ENTRY);
+    n2.wait_for_event(events::AcknowledgedChangesLost::ENTRY);
     for node in [n2, n3] {
         node.until("both nodes are up", |status| status.quorum.present == 2);
     }
@@ -46,7 +46,7 @@ fn a_node_that_is_restored_from_a_backup_elects_nobody_who_lacks_what_it_had_ack
 
     n1.host().start().unwrap();
     n1.start();
-    cluster.settled(&[n1, n2, n3]);
+    cluster.wait_until_settled(&[n1, n2, n3]);
     assert_eq!(n3.ok("export"), FILE);
     assert!(!n2.ok("status").contains("lacks changes"));
 }

@@ -63,7 +63,7 @@ address = "10.99.0.201/24"
 "#;
 
 /// Installs the agent on a host and hides all other agents. This must be repeated after a reboot.
-fn with_agent(node: Node<'_>) {
+fn install_agent(node: Node<'_>) {
     node.within(|| {
         let dir = "/usr/lib/ocf/resource.d";
         fs::create_dir_all(dir).unwrap();
@@ -94,7 +94,7 @@ fn roles(nodes: &[Node<'_>]) -> (Vec<String>, Vec<String>) {
 }
 
 /// Whether the agent on `node` has received this notification.
-fn has_heard(node: Node<'_>, notification: &str) -> bool {
+fn was_notified(node: Node<'_>, notification: &str) -> bool {
     let log = node.within(|| fs::read_to_string("/run/notified").unwrap_or_default());
     log.lines().any(|line| line == notification)
 }
@@ -107,9 +107,9 @@ fn address_on(node: Node<'_>) -> Option<String> {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn one_copy_becomes_primary_the_address_follows_it_and_another_is_promoted_when_it_is_lost() {
+fn address_follows_the_primary_and_a_replica_is_promoted_when_it_is_lost() {
     let cluster = hosts!(3);
-    cluster.nodes().for_each(with_agent);
+    cluster.nodes().for_each(install_agent);
     cluster.form(1..=3);
     let nodes = cluster.all::<3>();
     let [n1, n2, _] = nodes;
@@ -138,12 +138,12 @@ fn one_copy_becomes_primary_the_address_follows_it_and_another_is_promoted_when_
         for when in ["pre", "post"] {
             let notification = format!("{when} promote {next}");
             eventually(&format!("{} is notified of {notification}", node.name()), || {
-                has_heard(*node, &notification)
+                was_notified(*node, &notification)
             });
         }
     }
     lost.host().start().unwrap();
-    with_agent(lost);
+    install_agent(lost);
     lost.start();
     eventually("the lost node returns as a replica", || {
         let (primary, replicas) = roles(&nodes);
@@ -153,10 +153,10 @@ fn one_copy_becomes_primary_the_address_follows_it_and_another_is_promoted_when_
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_move_of_the_primary_waits_for_a_promotion_score_that_comes_late() {
+fn move_of_the_primary_waits_for_a_late_promotion_score() {
     let cluster = hosts!(2);
     let [n1, n2] = cluster.all();
-    cluster.nodes().for_each(with_agent);
+    cluster.nodes().for_each(install_agent);
     // The score is set at the sixth health check, long after everything else has settled.
     let late = AGENT
         .replace("; rate \"$(hostname | tr -dc 0-9)\"", "")

@@ -3,7 +3,7 @@
 // needs-packages: resource-agents
 
 use crate::e2e::cluster::{NAME, Node, eventually};
-use crate::e2e::failover::{FILE, is_online_on, serving};
+use crate::e2e::failover::{FILE, start_serving, wait_until_group_on};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
@@ -22,13 +22,14 @@ fn install(node: Node<'_>, program: &[u8]) {
 }
 
 fn replaced_programs(node: Node<'_>) -> usize {
-    let programs: Vec<api::NodeProgram> = serde_json::from_str(&node.look("/v1/upgrade").unwrap()).unwrap();
+    let programs: Vec<api::NodeProgram> =
+        serde_json::from_str(&node.try_get("/v1/upgrade").unwrap()).unwrap();
     programs.iter().filter(|program| program.replaced).count()
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn daemons_go_on_with_a_replaced_file_and_restart_only_while_they_can_be_spared() {
+fn daemons_keep_running_with_a_replaced_binary_and_restart_only_when_it_is_safe() {
     let cluster = hosts!(4);
     if !Path::new("/usr/lib/ocf/resource.d/heartbeat/Stateful").exists() {
         return lab::skip(test_name!(), "resource-agents is not installed");
@@ -43,7 +44,7 @@ fn daemons_go_on_with_a_replaced_file_and_restart_only_while_they_can_be_spared(
     n2.join(n1);
     n3.join(n1);
     let file = format!("{FILE}{ROLES}");
-    let referee = serving(&cluster, &file);
+    let referee = start_serving(&cluster, &file);
     for name in ["n3", "n2"] {
         eventually("the primary can be moved", || {
             n1.run(&format!("group move db --to {name}")).code == Some(0)
@@ -55,7 +56,7 @@ fn daemons_go_on_with_a_replaced_file_and_restart_only_while_they_can_be_spared(
     }
 
     n1.apply(&file.replace("\"batch\"", "\"batch\"\npossible_owners = ['n2']")).ok();
-    is_online_on(n1, "batch", "n2");
+    wait_until_group_on(n1, "batch", "n2");
     n1.run("cluster upgrade").refused(&["no other node can take over batch", "--interrupt"]);
     n1.apply(&file).ok();
     install(n2, b"#!/bin/false\n");
@@ -65,12 +66,12 @@ fn daemons_go_on_with_a_replaced_file_and_restart_only_while_they_can_be_spared(
     n3.stop();
     n1.run("cluster upgrade").refused(&["while n3 is down"]);
     n3.start_program(Path::new(INSTALLED));
-    cluster.settled(&[n1, n2, n3]);
+    cluster.wait_until_settled(&[n1, n2, n3]);
 
     n1.ok("cluster upgrade");
     assert_eq!(replaced_programs(n1), 0);
     n1.until("all groups run", |status| status.groups.iter().all(|group| group.state.as_str() == "online"));
-    assert_eq!(referee.end().several(), [], "several hosts responded for one address");
+    assert_eq!(referee.end().multiple_owners(), [], "several hosts responded for one address");
 
     n3.stop();
     let repeated = n1.run("cluster upgrade").exited(0).stderr;

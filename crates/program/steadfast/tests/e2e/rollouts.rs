@@ -2,9 +2,9 @@
 
 use crate::e2e::cluster::{Cluster, Node, eventually, wait_for};
 use crate::e2e::components::shelf::{
-    FILE, FOLDER, LIBRARY, Shelf, differs, is_running, not_ready, sh, validated,
+    FILE, LIBRARY, LIBRARY_DIR, Shelf, findings_on, not_ready, set_up_running, set_up_validated, sh,
 };
-use crate::e2e::failover::{is_online_on, online_on};
+use crate::e2e::failover::{online_on, wait_until_group_on};
 use api::RolloutStatus;
 use std::io::Read as _;
 use std::process::{Child, Stdio};
@@ -12,11 +12,11 @@ use std::process::{Child, Stdio};
 mod power;
 
 /// Simulates an installer that bypasses the guard and overwrites the library with an older version.
-pub(crate) fn broken(node: Node<'_>) {
+pub(crate) fn break_library(node: Node<'_>) {
     sh(
         node,
         &format!(
-            "mkdir -p x{FOLDER}; cp libhelper.so.3.0 x{LIBRARY}; tar -C x -cf old.tar .; tar -C / -xf old.tar"
+            "mkdir -p x{LIBRARY_DIR}; cp libhelper.so.3.0 x{LIBRARY}; tar -C x -cf old.tar .; tar -C / -xf old.tar"
         ),
     );
 }
@@ -31,7 +31,7 @@ impl Drop for Installer {
     }
 }
 
-fn installs(node: Node<'_>) -> Installer {
+fn hold_dpkg_lock(node: Node<'_>) -> Installer {
     let script = "import fcntl, time; lock = open('/var/lib/dpkg/lock-frontend', 'w'); \
                     fcntl.lockf(lock, fcntl.LOCK_EX); print('taken', flush=True); time.sleep(3600)";
     let command = node.host().command("python3");
@@ -42,18 +42,18 @@ fn installs(node: Node<'_>) -> Installer {
 }
 
 /// Asserts that dpkg reports `version` as installed and the library as owned by its package.
-fn dpkg_says(node: Node<'_>, version: &str) {
+fn assert_dpkg_version(node: Node<'_>, version: &str) {
     sh(node, &format!("test \"$(dpkg-query -Wf '${{Version}}' helped)\" = {version}"));
     sh(node, &format!("test \"$(dpkg-query -S {LIBRARY})\" = 'helped: {LIBRARY}'"));
 }
 
 /// Installs a newer version on all nodes and raises the baseline to it.
-fn raised(cluster: &Cluster) {
+fn raise_baseline(cluster: &Cluster) {
     let [n1, n2, n3] = cluster.all();
     for node in [n1, n2, n3] {
         sh(node, "dpkg -i helped-5.0-1.deb");
     }
-    eventually("the difference is reported", || !differs(n1, "n3").is_empty());
+    eventually("the difference is reported", || !findings_on(n1, "n3").is_empty());
     n1.ok("baseline raise");
     eventually("n3 uses the new baseline", || n3.status().baseline.generation == Some(2));
 }
@@ -72,18 +72,18 @@ pub(crate) fn first_to_soak<'n>(queried: Node<'_>, nodes: &[Node<'n>]) -> Node<'
 }
 
 /// Waits until `node` is in one of these stages.
-fn is_at(queried: Node<'_>, node: &str, stages: &[&str]) {
+fn wait_for_stage(queried: Node<'_>, node: &str, stages: &[&str]) {
     eventually(&format!("{node} is at {stages:?}; initially {:?}", rollout(queried)), || {
         let nodes = rollout(queried).map(|rollout| rollout.nodes).unwrap_or_default();
         nodes.iter().any(|entry| entry.name == node && stages.contains(&entry.state.as_str()))
     });
 }
 
-fn is_mended(queried: Node<'_>, nodes: &[Node<'_>]) {
+fn wait_until_repaired(queried: Node<'_>, nodes: &[Node<'_>]) {
     for node in nodes {
         eventually(
             &format!("{} matches the baseline; initially {:?}", node.name(), rollout(queried)),
-            || differs(queried, node.name()).is_empty() && not_ready(queried, node.name()).is_empty(),
+            || findings_on(queried, node.name()).is_empty() && not_ready(queried, node.name()).is_empty(),
         );
         assert_eq!(node.read_file(LIBRARY), node.read_file("/steadfast/shelf/libhelper.so.4.0"));
     }
@@ -91,35 +91,35 @@ fn is_mended(queried: Node<'_>, nodes: &[Node<'_>]) {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_standby_is_repaired_and_nothing_that_runs_is_touched() {
+fn standby_is_repaired_without_touching_running_groups() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
-    validated(&cluster, &shelf);
+    set_up_validated(&cluster, &shelf);
     assert!(n1.ok("repair").is_empty(), "a repair with nothing to do succeeds");
     let generation = |queried: Node<'_>| queried.status().groups[0].generation;
     let before = generation(n1);
-    broken(n2);
+    break_library(n2);
     eventually("the damage is reported", || !not_ready(n1, "n2").is_empty());
     let planned = n3.run("repair --dry-run").exited(3).stdout;
     assert!(planned.contains("n2") && !planned.contains("n3"), "{planned}");
     let output = n3.run("repair --soak 1s").exited(0).stderr;
     assert!(output.contains("repair started: n2, one node at a time"), "{output}");
-    is_mended(n1, &[n2]);
+    wait_until_repaired(n1, &[n2]);
     assert_eq!((online_on(n1, "db").as_deref(), generation(n1)), (Some("n1"), before));
     // Now break it with packages: the older version, and another package that takes over the library. n2 has no
     // retained copy of the validated package, so it must fetch one from another node.
-    let retained = n1.data("packages/helped_4.0-1_all.deb");
+    let retained = n1.data_path("packages/helped_4.0-1_all.deb");
     eventually("n1 has retained the package", || {
         n1.host().command("test").args(["-e", &retained]).status().unwrap().success()
     });
     sh(n2, &format!("rm -f {retained}; dpkg -i helped-3.0-1.deb option-pack-1.0.deb"));
     eventually("the damage is reported", || !not_ready(n1, "n2").is_empty());
     n3.run("repair --soak 1s").exited(0);
-    is_mended(n1, &[n2]);
-    dpkg_says(n2, "4.0-1");
+    wait_until_repaired(n1, &[n2]);
+    assert_dpkg_version(n2, "4.0-1");
     for entry in [events::RolloutBegun::ENTRY, events::RolloutNodeDone::ENTRY, events::RolloutEnded::ENTRY] {
-        n3.tells(entry);
+        n3.wait_for_event(entry);
     }
     assert_eq!(rollout(n2).unwrap().state.as_str(), "finished");
 }
@@ -128,20 +128,20 @@ fn a_standby_is_repaired_and_nothing_that_runs_is_touched() {
 /// library is broken everywhere right after the capture, by which time at least one node has retained it.
 #[test]
 #[ignore = "cargo xtask test"]
-fn all_nodes_are_repaired_one_after_the_other_and_the_group_is_moved_and_never_down() {
+fn all_nodes_are_repaired_in_turn_and_the_group_moves_without_failing() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
-    is_running(&cluster, &shelf);
+    set_up_running(&cluster, &shelf);
     n1.ok("baseline capture");
     for node in [n1, n2, n3] {
-        broken(node);
+        break_library(node);
     }
     for node in ["n1", "n2", "n3"] {
         eventually("the damage is reported", || !not_ready(n2, node).is_empty());
     }
     n2.run("repair --soak 1s").exited(0);
-    is_mended(n3, &[n1, n2, n3]);
+    wait_until_repaired(n3, &[n1, n2, n3]);
     assert!(
         n1.events_with_id(events::ResourceFailed::ENTRY.id).is_empty(),
         "the group must move without failing"
@@ -151,14 +151,14 @@ fn all_nodes_are_repaired_one_after_the_other_and_the_group_is_moved_and_never_d
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_repair_waits_for_installers_and_for_its_turn_and_ends_when_somebody_says_so() {
+fn repair_waits_for_installers_excludes_other_changes_and_can_be_paused() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
-    validated(&cluster, &shelf);
-    broken(n2);
+    set_up_validated(&cluster, &shelf);
+    break_library(n2);
     eventually("the damage is reported", || !not_ready(n1, "n2").is_empty());
-    let installer = installs(n2);
+    let installer = hold_dpkg_lock(n2);
     n1.run("repair --no-wait --soak 1s").exited(0);
     wait_for(&format!("the rollout waits for the installer; initially {:?}", rollout(n3)), || {
         rollout(n3)?.at.filter(|at| at.contains("to finish installing") && at.contains("python3"))
@@ -167,7 +167,7 @@ fn a_repair_waits_for_installers_and_for_its_turn_and_ends_when_somebody_says_so
     n3.run("baseline capture --from n1 --reason x").refused(&["only one rollout can run at a time"]);
     n3.ok("rollout pause");
     drop(installer);
-    is_mended(n1, &[n2]);
+    wait_until_repaired(n1, &[n2]);
     n3.run("rollout resume").exited(0);
     n3.run("rollout abort").refused(&["no rollout is in progress"]);
 }
@@ -175,38 +175,38 @@ fn a_repair_waits_for_installers_and_for_its_turn_and_ends_when_somebody_says_so
 /// The newest version is not always correct (Knowledge Base Q244220): the fix is the older one, on all nodes.
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_rollback_gives_all_nodes_the_former_files_and_the_guard_defends_them() {
+fn rollback_restores_the_previous_files_on_all_nodes() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
-    validated(&cluster, &shelf);
-    raised(&cluster);
+    set_up_validated(&cluster, &shelf);
+    raise_baseline(&cluster);
     n1.run("baseline rollback --reason broken --soak 1s").exited(0);
-    is_mended(n3, &[n1, n2, n3]);
+    wait_until_repaired(n3, &[n1, n2, n3]);
     assert_eq!(n2.status().baseline.generation, Some(3));
-    dpkg_says(n2, "4.0-1");
+    assert_dpkg_version(n2, "4.0-1");
     eventually("db is online", || online_on(n3, "db").is_some());
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_node_in_maintenance_is_brought_to_the_baseline_and_takes_part() {
+fn node_in_maintenance_is_repaired_to_the_baseline_and_can_run_groups() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
     let cluster = formed!(2 of 3);
     let [n1, n2, n3] = cluster.all();
     for node in [n1, n2, n3] {
         shelf.install_on(node);
     }
-    cluster.settled(&[n1, n2]);
+    cluster.wait_until_settled(&[n1, n2]);
     n1.apply(FILE).ok();
-    is_online_on(n2, "db", "n1");
+    wait_until_group_on(n2, "db", "n1");
     n1.ok("baseline capture");
     sh(n3, "dpkg -i helped-5.0-1.deb");
     n3.start();
     n3.join(n1);
-    n3.tells(events::NodeInMaintenance::ENTRY);
+    n3.wait_for_event(events::NodeInMaintenance::ENTRY);
     n1.run("repair --node n3 --soak 1s").exited(0);
-    n3.tells(events::NodeMatchesBaseline::ENTRY);
+    n3.wait_for_event(events::NodeMatchesBaseline::ENTRY);
     n1.ok("group move db --to n3");
-    is_online_on(n2, "db", "n3");
+    wait_until_group_on(n2, "db", "n3");
 }

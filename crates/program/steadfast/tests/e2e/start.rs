@@ -1,22 +1,22 @@
 //! Daemon startup: notifications to the service manager, and errors in the node configuration.
 
-use crate::e2e::cluster::{Node, PATIENCE, eventually};
+use crate::e2e::cluster::{Node, WAIT_TIMEOUT, eventually};
 use std::os::unix::net::UnixDatagram;
 
 /// Starts the daemon with an invalid node configuration, and returns its log.
-fn refuses(node: Node<'_>, config: &str) -> String {
+fn start_with_invalid_config(node: Node<'_>, config: &str) -> String {
     node.configure(config);
-    let daemon = node.start_unwatched();
-    assert_eq!(daemon.wait(PATIENCE).unwrap().code(), Some(1), "{}", daemon.log());
+    let daemon = node.start_no_wait();
+    assert_eq!(daemon.wait(WAIT_TIMEOUT).unwrap().code(), Some(1), "{}", daemon.log());
     daemon.log()
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_mistake_in_the_node_s_own_file_is_named_with_line_and_column() {
+fn node_configuration_error_is_reported_with_line_and_column() {
     let cluster = hosts!(1);
     let [n1] = cluster.all();
-    let usual = n1.usual_config();
+    let usual = n1.default_config();
     let cases = [
         (usual.replace("\"n1\"", "\"N_1\""), "steadfast.toml:1:8: `N_1` is not a node name"),
         (usual.replace("\"/steadfast/data\"", "\"data\""), "steadfast.toml:2:12: "),
@@ -26,7 +26,7 @@ fn a_mistake_in_the_node_s_own_file_is_named_with_line_and_column() {
         (format!("{usual}= 1\n"), "steadfast.toml:6:1: "),
     ];
     for (config, words) in cases {
-        let log = refuses(n1, &config);
+        let log = start_with_invalid_config(n1, &config);
         assert!(log.contains(words), "no {words:?} in {log}");
     }
     // The CLI reads only what it needs from the node configuration, and validates its own options.
@@ -41,11 +41,11 @@ fn a_mistake_in_the_node_s_own_file_is_named_with_line_and_column() {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn the_service_manager_is_told_when_the_daemon_is_ready_and_when_it_stops() {
+fn service_manager_is_notified_of_readiness_and_shutdown() {
     let cluster = hosts!(1);
     let [n1] = cluster.all();
     let manager = n1.within(|| UnixDatagram::bind("/run/notify").unwrap());
-    manager.set_read_timeout(Some(PATIENCE)).unwrap();
+    manager.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
     let expect_notification = |word: &str| {
         let mut buffer = [0; 1024];
         eventually(word, || {
@@ -61,19 +61,19 @@ fn the_service_manager_is_told_when_the_daemon_is_ready_and_when_it_stops() {
     assert!(n1.status().cluster.is_none());
     daemon.terminate().unwrap();
     expect_notification("STOPPING=1");
-    assert_eq!(daemon.wait(PATIENCE).unwrap().code(), Some(0));
+    assert_eq!(daemon.wait(WAIT_TIMEOUT).unwrap().code(), Some(0));
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_joining_node_killed_at_any_step_is_a_stranger_or_goes_on_by_itself() {
+fn node_killed_at_each_join_step_resumes_or_remains_a_non_member() {
     let cluster = formed!(2 of 3);
     let [n1, n2, n3] = cluster.all();
     // The file that each step of the join creates.
     for file in ["incarnations.json", "cluster.redb", "identity.json"] {
         let token = n1.token("");
         n3.start();
-        let path = n3.data(file);
+        let path = n3.data_path(file);
         let mut join = n3.spawn(&format!("join {} --token {token}", n1.address()));
         eventually(file, || n3.within(|| std::fs::exists(&path)).unwrap());
         n3.kill();
@@ -83,7 +83,7 @@ fn a_joining_node_killed_at_any_step_is_a_stranger_or_goes_on_by_itself() {
         if n3.status().cluster.is_none() {
             n3.join_with(n1, &token).ok();
         }
-        cluster.settled(&[n1, n2, n3]);
+        cluster.wait_until_settled(&[n1, n2, n3]);
         n3.apply(&format!("[cluster]\nname = \"shop\"\n# killed at {file}\n")).ok();
 
         // Reset n3 for the next step.

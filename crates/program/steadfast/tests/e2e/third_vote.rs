@@ -1,23 +1,23 @@
 //! Two nodes with a file share witness: a directory that both mount.
 
-use super::witness::{FILE, boot, online_on};
+use super::witness::{FILE, boot, wait_online_on};
 use crate::e2e::cluster::{Cluster, Node, eventually};
 use api::{Phase, Status, TiebreakerStatus};
 use lab::Traffic;
 
 /// All hosts of a lab share this directory.
-const PLACE: &str = "dir:/srv/shared";
+const WITNESS_LOCATION: &str = "dir:/srv/shared";
 
 /// Makes the shared directory the tiebreaker of `n1` and `n2`.
-fn pair(cluster: &Cluster) -> [Node<'_>; 2] {
+fn set_tiebreaker(cluster: &Cluster) -> [Node<'_>; 2] {
     let [n1, n2] = cluster.all();
-    n1.run(&format!("quorum set {PLACE}")).exited(0);
-    n1.until("three votes", three_votes);
-    n2.until("three votes", three_votes);
+    n1.run(&format!("quorum set {WITNESS_LOCATION}")).exited(0);
+    n1.until("three votes", has_three_votes);
+    n2.until("three votes", has_three_votes);
     [n1, n2]
 }
 
-pub(super) fn three_votes(status: &Status) -> bool {
+pub(super) fn has_three_votes(status: &Status) -> bool {
     status.quorum.votes == 3 && status.quorum.present == 3 && status.quorum.has
 }
 
@@ -36,39 +36,39 @@ fn has_alarm(status: &Status) -> bool {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn either_node_may_fail_then_the_place_and_the_last_one_may_restart() {
+fn survivor_outlasts_the_loss_of_its_peer_and_the_file_share_and_a_restart() {
     let cluster = formed!(2);
-    let [n1, n2] = pair(&cluster);
+    let [n1, n2] = set_tiebreaker(&cluster);
     n1.apply(FILE).ok();
     n1.run("group move web --to n1").exited(0);
-    online_on(n1, n1);
+    wait_online_on(n1, n1);
 
     n1.host().kill().unwrap();
-    online_on(n2, n2);
+    wait_online_on(n2, n2);
     let alone = n2.until("one vote", |status| status.quorum.votes == 1);
     assert!(alone.quorum.witness.is_some_and(|witness| witness.contains("standby")));
 
     unmount(n2);
     n2.until("the file share is reported unusable", has_alarm);
-    n2.tells(events::ThirdVoteUnusable::ENTRY);
-    online_on(n2, n2);
+    n2.wait_for_event(events::ThirdVoteUnusable::ENTRY);
+    wait_online_on(n2, n2);
     n2.apply(&FILE.replace("1000", "1001")).ok();
     n2.kill();
     n2.start();
-    online_on(n2, n2);
+    wait_online_on(n2, n2);
 
     n2.host().kill().unwrap();
     boot(n2);
     boot(n1);
-    n1.until("three votes again", three_votes);
+    n1.until("three votes again", has_three_votes);
     eventually("n1 has caught up", || n1.ok("export") == FILE.replace("1000", "1001"));
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_node_that_was_away_forms_nothing_with_the_place_and_one_that_was_alone_goes_on() {
+fn outdated_node_gets_no_quorum_from_the_file_share_and_the_last_voter_resumes() {
     let cluster = formed!(2);
-    let [n1, n2] = pair(&cluster);
+    let [n1, n2] = set_tiebreaker(&cluster);
     n1.host().kill().unwrap();
     n2.until("one vote", |status| status.quorum.votes == 1);
     n2.apply(FILE).ok();
@@ -84,24 +84,24 @@ fn a_node_that_was_away_forms_nothing_with_the_place_and_one_that_was_alone_goes
 
     // The file share confirms that n2 was not replaced.
     boot(n2);
-    online_on(n2, n2);
+    wait_online_on(n2, n2);
     boot(n1);
-    n1.until("three votes again", three_votes);
+    n1.until("three votes again", has_three_votes);
     eventually("n1 has caught up", || n1.ok("export") == FILE);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn the_leader_goes_on_when_the_line_between_the_nodes_is_cut() {
+fn leader_continues_when_the_link_between_the_nodes_is_cut() {
     let cluster = formed!(2);
-    let [n1, n2] = pair(&cluster);
+    let [n1, n2] = set_tiebreaker(&cluster);
     let leader = if n1.status().leader.as_deref() == Some("n1") { n1 } else { n2 };
     let other = if leader.name() == "n1" { n2 } else { n1 };
     leader.apply(FILE).ok();
     leader.run(&format!("group move web --to {}", other.name())).exited(0);
 
     cluster.lab().cut(Traffic::between(n1.host(), n2.host())).unwrap();
-    online_on(leader, leader);
+    wait_online_on(leader, leader);
     other.until("the other node has lost quorum", |status| !status.quorum.has);
     eventually("the program has stopped on the other node", || {
         let found = other.host().command("pgrep").args(["-f", "exec sleep 1000"]).output().unwrap();
@@ -109,22 +109,22 @@ fn the_leader_goes_on_when_the_line_between_the_nodes_is_cut() {
     });
     assert_eq!(leader.status().leader.as_deref(), Some(leader.name()), "the leader must not change");
     cluster.lab().heal().unwrap();
-    leader.until("three votes again", three_votes);
-    online_on(other, leader);
+    leader.until("three votes again", has_three_votes);
+    wait_online_on(other, leader);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_place_that_is_lost_or_restored_has_no_vote_until_it_is_set_anew() {
+fn emptied_file_share_has_no_vote_until_it_is_set_again() {
     let cluster = formed!(2);
-    let [n1, n2] = pair(&cluster);
+    let [n1, n2] = set_tiebreaker(&cluster);
     shell(n1, "rm -rf /srv/shared/*");
     let lost = n2.until("the missing record is reported", has_alarm);
     assert!(lost.quorum.has, "both nodes are up");
     let shown: Option<TiebreakerStatus> = serde_json::from_str(&n2.ok("quorum show --json")).unwrap();
     assert!(shown.unwrap().problem.unwrap().contains("the vote record is missing"));
-    n2.run(&format!("quorum set {PLACE}")).exited(0);
-    n2.until("three votes again", three_votes);
+    n2.run(&format!("quorum set {WITNESS_LOCATION}")).exited(0);
+    n2.until("three votes again", has_three_votes);
 
     n1.run("quorum clear").exited(0);
     n1.until("the leader is the only voter", |status| {
@@ -136,13 +136,13 @@ fn a_place_that_is_lost_or_restored_has_no_vote_until_it_is_set_anew() {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_place_that_a_node_can_read_but_not_write_raises_an_alarm_there_until_it_is_repaired() {
+fn read_only_file_share_raises_an_alarm_on_the_affected_node_until_it_is_repaired() {
     let cluster = formed!(2);
-    let [n1, n2] = pair(&cluster);
+    let [n1, n2] = set_tiebreaker(&cluster);
     let is_read_only = |status: &Status| status.alarms.iter().any(|alarm| alarm.text.contains("read-only"));
     shell(n2, "mount -o remount,bind,ro /srv/shared");
     assert!(has_alarm(&n2.until("the failed write is reported", is_read_only)));
-    n2.tells(events::ThirdVoteUnusable::ENTRY);
+    n2.wait_for_event(events::ThirdVoteUnusable::ENTRY);
     assert!(n2.ok("quorum show --json").contains("a write failed"));
     assert!(!is_read_only(&n1.status()), "n1 can write");
     shell(n2, "mount -o remount,bind,rw /srv/shared");
@@ -151,29 +151,30 @@ fn a_place_that_a_node_can_read_but_not_write_raises_an_alarm_there_until_it_is_
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_place_that_cannot_vote_is_refused() {
+fn unusable_tiebreaker_location_is_rejected() {
     let cluster = formed!(2 of 3);
     let [n1, n2, n3] = cluster.all();
     n1.run("quorum set /mnt/nas").refused(&["must begin with `dir:`, `s3:` or `disk:`"]);
     n1.run("quorum set dir:/not/there").refused(&["/not/there"]);
     n1.run("quorum set s3:http://10.0.0.9/bucket/vote").refused(&["credentials"]);
     unmount(n2);
-    n1.run(&format!("quorum set {PLACE}")).refused(&["on n2", "the location refers to different storage"]);
+    n1.run(&format!("quorum set {WITNESS_LOCATION}"))
+        .refused(&["on n2", "the location refers to different storage"]);
     shell(n1, "mount -o remount,bind,ro /srv/shared");
-    n1.run(&format!("quorum set {PLACE}")).refused(&["ead-only"]);
+    n1.run(&format!("quorum set {WITNESS_LOCATION}")).refused(&["ead-only"]);
     shell(n1, "mount -o remount,bind,rw /srv/shared");
     assert!(n1.status().quorum.witness.is_none(), "no tiebreaker may be set");
 
     n3.start_witness();
     n3.join_with(n1, &n1.token("--witness")).ok();
-    n1.run(&format!("quorum set {PLACE}")).refused(&["witness n3", "node evict n3"]);
+    n1.run(&format!("quorum set {WITNESS_LOCATION}")).refused(&["witness n3", "node evict n3"]);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_forced_node_ends_the_vote_of_the_place_and_the_lost_one_takes_no_part() {
+fn forced_quorum_retires_the_file_share_and_evicts_the_lost_node() {
     let cluster = formed!(2);
-    let [n1, n2] = pair(&cluster);
+    let [n1, n2] = set_tiebreaker(&cluster);
     n1.apply(FILE).ok();
     n2.until("n2 has the configuration", |status| !status.groups.is_empty());
     n2.host().kill().unwrap();
@@ -183,12 +184,12 @@ fn a_forced_node_ends_the_vote_of_the_place_and_the_lost_one_takes_no_part() {
     boot(n2);
     n2.until("no quorum", |status| status.quorum.present == 2 && !status.quorum.has);
     n2.run("quorum force --lost n1").exited(0);
-    online_on(n2, n2);
+    wait_online_on(n2, n2);
 
     boot(n1);
     n1.until("n1 is evicted", |status| status.standing.phase == Phase::Evicted);
-    online_on(n2, n2);
+    wait_online_on(n2, n2);
     n1.join(n2);
-    n1.run(&format!("quorum set {PLACE}")).exited(0);
-    n2.until("three votes again", three_votes);
+    n1.run(&format!("quorum set {WITNESS_LOCATION}")).exited(0);
+    n2.until("three votes again", has_three_votes);
 }

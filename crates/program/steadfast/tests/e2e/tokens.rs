@@ -17,7 +17,7 @@ fn states(node: Node<'_>) -> Vec<String> {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_used_token_is_refused_and_its_user_named() {
+fn used_token_is_rejected_and_names_the_node_that_used_it() {
     let cluster = formed!(1 of 3);
     let [n1, n2, n3] = cluster.all();
     n2.start();
@@ -25,16 +25,16 @@ fn a_used_token_is_refused_and_its_user_named() {
     let token = n1.token("");
     n2.join_with(n1, &token).ok();
     n3.join_with(n1, &token).refused(&["was used by node `n2`", "steadfast token create"]);
-    let event = n1.tells(JoinTokenUsed::ENTRY);
+    let event = n1.wait_for_event(JoinTokenUsed::ENTRY);
     assert_eq!((event.fields["node"].as_str(), event.fields["by"].as_str()), (Some("n3"), Some("n2")));
-    assert!(n3.tells(JoinFailed::ENTRY).text.contains("was used by node `n2`"));
+    assert!(n3.wait_for_event(JoinFailed::ENTRY).text.contains("was used by node `n2`"));
     assert!(n3.status().cluster.is_none());
     n3.join(n1);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn an_expired_token_is_refused_with_the_time_of_its_expiry() {
+fn expired_token_is_rejected_with_its_expiry_time() {
     let cluster = formed!(1 of 2);
     let [n1, n2] = cluster.all();
     n2.start();
@@ -42,13 +42,13 @@ fn an_expired_token_is_refused_with_the_time_of_its_expiry() {
     let token = n1.token("--ttl 1s");
     wait_for("the token has expired", || states(n1).contains(&"expired".to_owned()).then_some(()));
     n2.join_with(n1, &token).refused(&["this token expired at 20", "steadfast token create"]);
-    assert_eq!(n1.tells(JoinTokenExpired::ENTRY).fields["node"], "n2");
-    n2.tells(JoinFailed::ENTRY);
+    assert_eq!(n1.wait_for_event(JoinTokenExpired::ENTRY).fields["node"], "n2");
+    n2.wait_for_event(JoinFailed::ENTRY);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_token_of_another_cluster_is_not_even_shown_to_the_member_that_is_asked() {
+fn token_is_not_sent_to_a_member_of_another_cluster() {
     let cluster = hosts!(3);
     let [n1, n2, n3] = cluster.all();
     cluster.form([1]);
@@ -57,14 +57,14 @@ fn a_token_of_another_cluster_is_not_even_shown_to_the_member_that_is_asked() {
     n3.start();
     let token = n1.token("");
     n3.join_with(n2, &token).refused(&["does not belong to the cluster that issued this token"]);
-    n3.tells(JoinTokenForeign::ENTRY);
+    n3.wait_for_event(JoinTokenForeign::ENTRY);
     assert!(!n2.events("").iter().any(|event| event.text.contains("n3")), "no request may be sent to n2");
     n3.join_with(n1, &token).ok();
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_mistyped_token_is_noticed_before_anybody_is_asked() {
+fn mistyped_token_is_detected_before_a_request_is_sent() {
     let cluster = formed!(1 of 2);
     let [n1, n2] = cluster.all();
     n2.start();
@@ -80,7 +80,7 @@ fn a_mistyped_token_is_noticed_before_anybody_is_asked() {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_token_with_another_secret_or_number_is_refused_and_the_true_one_stays_good() {
+fn token_with_a_wrong_secret_or_id_is_rejected_and_the_original_stays_valid() {
     let cluster = formed!(1 of 2);
     let [n1, n2] = cluster.all();
     n2.start();
@@ -89,86 +89,86 @@ fn a_token_with_another_secret_or_number_is_refused_and_the_true_one_stays_good(
     // Serializing an altered token gives it a valid checksum.
     let altered = JoinToken { secret: [7; 16], ..original };
     n2.join_with(n1, &altered.to_string()).refused(&["secret does not match"]);
-    let event = n1.tells(JoinTokenAltered::ENTRY);
+    let event = n1.wait_for_event(JoinTokenAltered::ENTRY);
     assert_eq!(event.fields["token"], altered.id.to_string());
     let unknown = JoinToken { id: TokenId([7; 8]), ..altered };
     n2.join_with(n1, &unknown.to_string()).refused(&["not known to the cluster"]);
-    n1.tells(JoinTokenUnknown::ENTRY);
+    n1.wait_for_event(JoinTokenUnknown::ENTRY);
     n2.join_with(n1, &token).ok();
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_token_for_one_node_is_refused_to_another() {
+fn token_bound_to_one_node_is_rejected_for_another() {
     let cluster = formed!(1 of 3);
     let [n1, n2, n3] = cluster.all();
     n2.start();
     n3.start();
     let token = n1.token("--node n3");
     n2.join_with(n1, &token).refused(&["this token is for node `n3`, not `n2`"]);
-    assert_eq!(n1.tells(JoinTokenBound::ENTRY).fields["bound"], "n3");
+    assert_eq!(n1.wait_for_event(JoinTokenBound::ENTRY).fields["bound"], "n3");
     n3.join_with(n1, &token).ok();
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_node_with_a_member_s_name_is_refused_and_may_join_with_the_same_token_under_its_own() {
+fn duplicate_node_name_is_rejected_and_the_token_stays_valid() {
     let cluster = formed!(2 of 3);
     let [n1, _, n3] = cluster.all();
-    n3.configure(&n3.usual_config().replace("\"n3\"", "\"n2\""));
+    n3.configure(&n3.default_config().replace("\"n3\"", "\"n2\""));
     n3.start();
     let token = n1.token("");
     n3.join_with(n1, &token).refused(&["a node named `n2` is already a member", "node evict n2"]);
-    assert_eq!(n1.tells(JoinNameTaken::ENTRY).fields["node"], "n2");
+    assert_eq!(n1.wait_for_event(JoinNameTaken::ENTRY).fields["node"], "n2");
     n3.stop();
-    n3.configure(&n3.usual_config());
+    n3.configure(&n3.default_config());
     n3.start();
     n3.join_with(n1, &token).ok();
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_node_with_a_member_s_address_is_refused() {
+fn duplicate_address_is_rejected() {
     let cluster = formed!(2 of 3);
     let [n1, _, n3] = cluster.all();
     // n3 also claims the second address of n2, on which n2 is listening.
-    n3.configure(&n3.usual_config().replace("10.99.1.3", "10.99.1.2"));
+    n3.configure(&n3.default_config().replace("10.99.1.3", "10.99.1.2"));
     n3.start();
     n3.join_with(n1, &n1.token("")).refused(&["10.99.1.2:7400 is already the address of node `n2`"]);
-    n1.tells(JoinAddressTaken::ENTRY);
+    n1.wait_for_event(JoinAddressTaken::ENTRY);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_node_that_the_cluster_cannot_call_back_is_refused_and_its_token_stays_good() {
+fn unreachable_node_is_rejected_and_the_token_stays_valid() {
     let cluster = formed!(1 of 2);
     let [n1, n2] = cluster.all();
     // Addresses that belong to no host.
-    n2.configure(&n2.usual_config().replace("10.99.0.2", "10.99.0.77").replace("10.99.1.2", "10.99.1.77"));
+    n2.configure(&n2.default_config().replace("10.99.0.2", "10.99.0.77").replace("10.99.1.2", "10.99.1.77"));
     n2.start();
     let token = n1.token("");
     let words = ["cannot reach n2", "10.99.0.77:7400", "10.99.1.77:7400", "steadfast.toml"];
     n2.join_with(n1, &token).refused(&words);
-    n1.tells(JoinUnreachable::ENTRY);
-    n2.tells(events::InterfaceFailed::ENTRY);
+    n1.wait_for_event(JoinUnreachable::ENTRY);
+    n2.wait_for_event(events::InterfaceFailed::ENTRY);
     // Another host's address is rejected too, because that host has a different key.
     n2.stop();
-    n2.configure(&n2.usual_config().replace("10.99.0.2", "10.99.0.1").replace("10.99.1.2", "10.99.1.1"));
+    n2.configure(&n2.default_config().replace("10.99.0.2", "10.99.0.1").replace("10.99.1.2", "10.99.1.1"));
     n2.start();
     n2.join_with(n1, &token).refused(&["cannot reach n2", "does not hold the key of the joining node"]);
 
     n2.stop();
-    n2.configure(&n2.usual_config());
+    n2.configure(&n2.default_config());
     n2.start();
     n2.join_with(n1, &token).ok();
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_node_that_answers_on_one_of_two_networks_joins_with_a_warning() {
+fn node_reachable_on_one_of_two_networks_joins_with_a_warning() {
     let cluster = formed!(1 of 2);
     let [n1, n2] = cluster.all();
-    n2.configure(&n2.usual_config().replace("10.99.1.2", "10.99.1.77"));
+    n2.configure(&n2.default_config().replace("10.99.1.2", "10.99.1.77"));
     n2.start();
     let ran = n2.join_with(n1, &n1.token("")).exited(0);
     assert!(
@@ -180,7 +180,7 @@ fn a_node_that_answers_on_one_of_two_networks_joins_with_a_warning() {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn no_secret_of_a_token_is_in_events_status_or_logs() {
+fn token_secret_does_not_appear_in_events_status_or_logs() {
     let cluster = formed!(1 of 2);
     let [n1, n2] = cluster.all();
     n2.start();

@@ -10,7 +10,7 @@ fn types(node: Node<'_>) -> Vec<ResourceTypeInfo> {
 }
 
 /// The PID of the daemon's monitor process, in this machine's PID namespace.
-fn monitor_of(node: Node<'_>) -> Option<i32> {
+fn monitor_pid(node: Node<'_>) -> Option<i32> {
     let daemon = node.daemon().pid();
     let children = fs::read_to_string(format!("/proc/{daemon}/task/{daemon}/children")).ok()?;
     let of_others = fs::read_dir(format!("/proc/{daemon}/task"))
@@ -24,7 +24,7 @@ fn monitor_of(node: Node<'_>) -> Option<i32> {
 }
 
 /// Whether the process is gone or a zombie, which has an empty command line.
-fn has_ended(pid: i32) -> bool {
+fn has_exited(pid: i32) -> bool {
     fs::read(format!("/proc/{pid}/cmdline")).map_or(true, |line| line.is_empty())
 }
 
@@ -34,7 +34,7 @@ fn signal(pid: i32, signal: rustix::process::Signal) {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_test_that_nobody_reads_or_that_is_ended_leaves_nothing_running() {
+fn type_test_leaves_nothing_running_after_a_closed_pipe_or_sigterm() {
     let cluster = hosts!(1);
     let n1 = cluster.node(1);
     let test = r#""$0" type test process --set 'command=["/usr/bin/sleep", "98765"]'"#;
@@ -54,7 +54,7 @@ fn a_test_that_nobody_reads_or_that_is_ended_leaves_nothing_running() {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn any_node_lists_the_types_of_all_and_says_who_is_silent() {
+fn any_node_lists_the_types_of_all_nodes_and_names_unresponsive_ones() {
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
     for node in [n1, n2, n3] {
@@ -79,28 +79,28 @@ fn any_node_lists_the_types_of_all_and_says_who_is_silent() {
     assert!(n1.ok("type show dummy").contains("A resource that does nothing"));
     n1.run("type show ocf:nobody:Nothing").refused(&["ocf:nobody:Nothing"]);
     n3.start();
-    cluster.settled(&[n1, n2, n3]);
+    cluster.wait_until_settled(&[n1, n2, n3]);
     n1.run("type show dumy").refused(&["no resource type named `dumy`", "`dummy`"]);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_monitor_that_is_killed_is_told_and_replaced() {
+fn killed_monitor_is_reported_and_replaced() {
     let cluster = formed!(1);
     let [n1] = cluster.all();
-    let first = wait_for("a monitor", || monitor_of(n1));
+    let first = wait_for("a monitor", || monitor_pid(n1));
     signal(first, rustix::process::Signal::KILL);
-    let reported = n1.tells(events::MonitorDied::ENTRY);
+    let reported = n1.wait_for_event(events::MonitorDied::ENTRY);
     assert!(reported.text.contains("was killed by signal 9"), "{}", reported.text);
     assert!(reported.text.contains("Affected resources: none."), "{}", reported.text);
-    let second = wait_for("another monitor", || monitor_of(n1).filter(|pid| *pid != first));
+    let second = wait_for("another monitor", || monitor_pid(n1).filter(|pid| *pid != first));
     assert!(types(n1).iter().any(|shown| shown.name == "dummy"));
-    n1.tells(events::MonitorReplaced::ENTRY);
+    n1.wait_for_event(events::MonitorReplaced::ENTRY);
 
     // A monitor that hangs is detected and killed.
     signal(second, rustix::process::Signal::STOP);
     eventually("the hanging monitor is replaced", || {
-        monitor_of(n1).is_some_and(|pid| pid != second && pid != first)
+        monitor_pid(n1).is_some_and(|pid| pid != second && pid != first)
     });
     let reported = n1.events_with_id(events::MonitorDied::ENTRY.id);
     assert!(reported.last().unwrap().text.contains("did not respond for"), "{reported:?}");
@@ -109,18 +109,18 @@ fn a_monitor_that_is_killed_is_told_and_replaced() {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_daemon_that_ends_takes_its_monitor_along_and_its_successor_has_one_of_its_own() {
+fn monitor_exits_with_its_daemon_and_the_next_daemon_starts_a_new_one() {
     let cluster = formed!(1);
     let [n1] = cluster.all();
-    let first = wait_for("a monitor", || monitor_of(n1));
+    let first = wait_for("a monitor", || monitor_pid(n1));
     n1.stop();
-    eventually("the monitor has exited", || has_ended(first));
+    eventually("the monitor has exited", || has_exited(first));
     n1.start();
-    let second = wait_for("a monitor", || monitor_of(n1));
+    let second = wait_for("a monitor", || monitor_pid(n1));
     n1.kill();
-    eventually("the monitor has exited", || has_ended(second));
+    eventually("the monitor has exited", || has_exited(second));
     n1.start();
-    wait_for("a monitor", || monitor_of(n1));
+    wait_for("a monitor", || monitor_pid(n1));
     assert!(
         n1.events_with_id(events::MonitorDied::ENTRY.id).is_empty(),
         "these exits are expected and must not be reported"
@@ -128,7 +128,7 @@ fn a_daemon_that_ends_takes_its_monitor_along_and_its_successor_has_one_of_its_o
 }
 
 /// Installs an OCF agent script on the host. `$1` is the action, and a state file exists while the resource runs.
-fn agent(node: Node<'_>, name: &str, monitor: &str) {
+fn install_agent(node: Node<'_>, name: &str, monitor: &str) {
     let script = format!(
         "#!/bin/sh\nstate=/run/{name}.state\ncase \"$1\" in\n\
          meta-data) cat <<END\n<?xml version=\"1.0\"?>\n<resource-agent name=\"{name}\" version=\"1\">\n\
@@ -146,18 +146,18 @@ fn agent(node: Node<'_>, name: &str, monitor: &str) {
     );
     node.within(|| {
         use std::os::unix::fs::PermissionsExt as _;
-        fs::create_dir_all(FOLDER).unwrap();
-        let path = format!("{FOLDER}/{name}");
+        fs::create_dir_all(AGENT_DIR).unwrap();
+        let path = format!("{AGENT_DIR}/{name}");
         fs::write(&path, &script).unwrap();
         fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
     });
 }
 
-const FOLDER: &str = "/usr/lib/ocf/resource.d/e2e";
+const AGENT_DIR: &str = "/usr/lib/ocf/resource.d/e2e";
 const HONEST: &str = "[ -e $state ] || exit 7";
 
 /// Mounts an empty, private agent directory over the machine's.
-fn with_agents(node: Node<'_>) {
+fn mount_agent_dir(node: Node<'_>) {
     node.within(|| {
         let own = "/tmp/ocf";
         fs::create_dir_all(own).unwrap();
@@ -175,11 +175,11 @@ fn with_agents(node: Node<'_>) {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn parameters_of_an_agent_are_checked_when_the_file_is_applied() {
+fn agent_parameters_are_validated_on_apply() {
     let cluster = hosts!(1);
     let [n1] = cluster.all();
-    with_agents(n1);
-    agent(n1, "Honest", HONEST);
+    mount_agent_dir(n1);
+    install_agent(n1, "Honest", HONEST);
     cluster.form(1..=1);
     let file = |kind: &str, parameters: &str| {
         format!(
@@ -213,12 +213,12 @@ fn parameters_of_an_agent_are_checked_when_the_file_is_applied() {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_type_is_tested_without_any_daemon_and_a_liar_is_found_out() {
+fn type_test_needs_no_daemon_and_detects_a_lying_agent() {
     let cluster = hosts!(1);
     let [n1] = cluster.all();
-    with_agents(n1);
-    agent(n1, "Honest", HONEST);
-    agent(n1, "Liar", "exit 0");
+    mount_agent_dir(n1);
+    install_agent(n1, "Honest", HONEST);
+    install_agent(n1, "Liar", "exit 0");
     let passed = n1.run("type test dummy").exited(0);
     assert!(passed.stdout.contains("ok     online\n") && passed.stderr.contains(" 0 failed"), "{passed:?}");
     let passed = n1.run("type test ocf:e2e:Honest --set address=x").exited(0);

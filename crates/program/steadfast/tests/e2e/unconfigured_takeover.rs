@@ -3,7 +3,7 @@
 // needs-packages: bindfs
 
 use crate::e2e::cluster::{Cluster, eventually, wait_for};
-use crate::e2e::failover::{is_online_on, online_on};
+use crate::e2e::failover::{online_on, wait_until_group_on};
 use crate::e2e::watchdog::signal;
 use events::StorageShared;
 use lab::Init;
@@ -42,12 +42,12 @@ fn senders(socket: &UdpSocket, span: Duration) -> Vec<u8> {
 
 /// Checks the takeover while nothing on n3 can stop the service: the daemon and the monitor are frozen, and the service
 /// keeps running. Only the gate keeps it from sending.
-fn frozen_owner_is_replaced(cluster: &Cluster, file: &str) {
+fn assert_frozen_owner_is_replaced(cluster: &Cluster, file: &str) {
     let [n1, n2, n3, client] = cluster.all();
     let socket = client.host().within(|| UdpSocket::bind((Ipv4Addr::UNSPECIFIED, SENT_TO)).unwrap()).unwrap();
     socket.set_read_timeout(Some(Duration::from_millis(20))).unwrap();
     n1.apply(file).ok();
-    is_online_on(n1, "sender", "n3");
+    wait_until_group_on(n1, "sender", "n3");
     eventually("the storage of n3 counts as local", || {
         n1.ok("explain sender").contains("the kernel closes its gate")
     });
@@ -62,7 +62,7 @@ fn frozen_owner_is_replaced(cluster: &Cluster, file: &str) {
     for process in ["monitor", "run"] {
         signal(n3, "CONT", process);
     }
-    cluster.settled(&[n1, n2, n3]);
+    cluster.wait_until_settled(&[n1, n2, n3]);
     received.extend(senders(&socket, Duration::from_millis(200)));
     received.dedup();
     assert_eq!(received, [number], "the gate of n3 must be closed");
@@ -70,19 +70,19 @@ fn frozen_owner_is_replaced(cluster: &Cluster, file: &str) {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_program_that_nothing_can_stop_is_taken_over_and_sends_nothing_any_more() {
+fn unstoppable_process_is_taken_over_and_gated() {
     let cluster = formed!(3 of 4);
-    frozen_owner_is_replaced(&cluster, FILE);
+    assert_frozen_owner_is_replaced(&cluster, FILE);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_unit_that_nothing_can_stop_is_taken_over_and_sends_nothing_any_more() {
+fn unstoppable_systemd_unit_is_taken_over_and_gated() {
     let test = test_name!();
     if let Err(reason) = Init::Systemd.supported() {
         return lab::skip(test, &reason);
     }
-    let Some(cluster) = Cluster::prepared(test, 4) else { return };
+    let Some(cluster) = Cluster::prepare_or_skip(test, 4) else { return };
     let sends = FILE.split('"').rfind(|part| part.contains("/dev/udp")).unwrap();
     for node in cluster.nodes().take(3) {
         node.host().kill().unwrap();
@@ -93,12 +93,12 @@ fn a_unit_that_nothing_can_stop_is_taken_over_and_sends_nothing_any_more() {
     }
     cluster.form(1..=3);
     let (file, _) = FILE.split_once("type = ").unwrap();
-    frozen_owner_is_replaced(&cluster, &format!("{file}type = \"systemd:sender\"\n"));
+    assert_frozen_owner_is_replaced(&cluster, &format!("{file}type = \"systemd:sender\"\n"));
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_database_stays_with_its_data_until_an_administrator_moves_it() {
+fn database_stays_with_its_data_until_an_administrator_moves_it() {
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
     // A database is recognized by the name of its program alone.
@@ -114,7 +114,7 @@ fn a_database_stays_with_its_data_until_an_administrator_moves_it() {
         n1.run("apply --dry-run -f /root/next.toml").stderr.contains(hint)
     });
     n1.apply(&file).ok();
-    is_online_on(n1, "db", "n3");
+    wait_until_group_on(n1, "db", "n3");
     assert!(n1.ok("explain db").contains("the data is on a local disk of n3"));
     n3.host().kill().unwrap();
     let reason = wait_for("no other node starts the group", || {
@@ -124,26 +124,26 @@ fn a_database_stays_with_its_data_until_an_administrator_moves_it() {
     });
     assert!(reason.contains("`steadfast group move db --to NODE`"), "{reason}");
     n1.run("group move db --to n2").ok();
-    is_online_on(n1, "db", "n2");
+    wait_until_group_on(n1, "db", "n2");
     n3.host().start().unwrap();
     n3.start();
-    cluster.settled(&[n1, n2, n3]);
-    is_online_on(n3, "db", "n2");
+    cluster.wait_until_settled(&[n1, n2, n3]);
+    wait_until_group_on(n3, "db", "n2");
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn storage_that_other_machines_may_write_to_is_told_and_makes_takeovers_wait() {
+fn shared_storage_is_reported_and_prevents_automatic_takeover() {
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
     n1.apply(FILE).ok();
-    is_online_on(n1, "sender", "n3");
+    wait_until_group_on(n1, "sender", "n3");
     eventually("the gate protects the group", || {
         n1.ok("explain sender").contains("the kernel closes its gate")
     });
     let mount = "mkdir -p /srv/from /srv/to && bindfs /srv/from /srv/to";
     assert!(n3.host().command("sh").args(["-c", mount]).status().unwrap().success());
-    let event = n3.tells(StorageShared::ENTRY);
+    let event = n3.wait_for_event(StorageShared::ENTRY);
     assert!(event.text.contains("/srv/to (fuse"), "{}", event.text);
     let explained = n2.ok("explain sender");
     assert!(explained.contains("other machines can also write to /srv/to"), "{explained}");

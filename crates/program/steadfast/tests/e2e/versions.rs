@@ -1,7 +1,7 @@
 //! Joins of nodes with other versions, and joins that are never completed. The joining node is a fake, and the tests
 //! observe the member that receives its requests.
 
-use crate::e2e::cluster::ask::{Answer, Proof, exchange, request};
+use crate::e2e::cluster::ask::{ClientCertificate, HttpResponse, exchange, request};
 use crate::e2e::cluster::{Node, wait_for};
 use api::{NodeState, ProblemKind};
 use events::{JoinTokenBound, VersionDiffers, VersionIncompatible};
@@ -19,13 +19,13 @@ use std::time::Duration;
 
 /// A fake node that implements only the join protocol. Until it is dropped, it accepts TLS connections at its address
 /// with its key, as a joining node must.
-struct ByHand<'c> {
+struct FakeJoiner<'c> {
     host: Node<'c>,
     key: rcgen::KeyPair,
-    ended: Arc<AtomicBool>,
+    stop: Arc<AtomicBool>,
 }
 
-impl<'c> ByHand<'c> {
+impl<'c> FakeJoiner<'c> {
     fn new(host: Node<'c>) -> Self {
         let key = rcgen::KeyPair::generate().unwrap();
         let certificate = params().self_signed(&key).unwrap();
@@ -54,7 +54,7 @@ impl<'c> ByHand<'c> {
                 }
             }
         });
-        Self { host, key, ended }
+        Self { host, key, stop: ended }
     }
 
     /// The join request that the current version would send.
@@ -75,7 +75,7 @@ impl<'c> ByHand<'c> {
     }
 
     /// Sends a join request to `member`.
-    fn ask(&self, member: Node<'_>, join_request: &JoinRequest) -> Answer {
+    fn send_join(&self, member: Node<'_>, join_request: &JoinRequest) -> HttpResponse {
         // A real node verifies the cluster CA with the fingerprint in the token. Here it is read from the member.
         let stream = self.host.connect(&member.address(), &member.identity().ca_certificate, None);
         exchange(
@@ -85,9 +85,9 @@ impl<'c> ByHand<'c> {
     }
 
     /// Sends `hello` to `member`, with the certificate that was issued at admission.
-    fn greet(&self, member: Node<'_>, admitted: &JoinAnswer, hello: &Hello) -> Answer {
+    fn send_hello(&self, member: Node<'_>, admitted: &JoinAnswer, hello: &Hello) -> HttpResponse {
         let key = self.key.serialize_pem();
-        let proof = Proof { certificate: &admitted.certificate, key: &key };
+        let proof = ClientCertificate { certificate: &admitted.certificate, key: &key };
         let stream = self.host.connect(&member.address(), &admitted.ca_certificate, Some(&proof));
         exchange(stream, &request("POST", "/peer/v1/hello", "", &serde_json::to_string(hello).unwrap()))
     }
@@ -105,9 +105,9 @@ impl<'c> ByHand<'c> {
     }
 }
 
-impl Drop for ByHand<'_> {
+impl Drop for FakeJoiner<'_> {
     fn drop(&mut self) {
-        self.ended.store(true, Ordering::Relaxed);
+        self.stop.store(true, Ordering::Relaxed);
     }
 }
 
@@ -131,55 +131,57 @@ const UNKNOWN_PROTOCOL: ProtocolRange = ProtocolRange { min: PROTOCOL.max + 1, m
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_node_of_an_incompatible_version_is_refused_and_its_token_stays_good() {
+fn incompatible_version_is_rejected_and_the_token_stays_valid() {
     let cluster = formed!(2 of 3);
     let [n1, _, n3] = cluster.all();
     let token = n1.token("");
-    let joiner = ByHand::new(n3);
+    let joiner = FakeJoiner::new(n3);
     let join_request = JoinRequest {
         protocol: UNKNOWN_PROTOCOL,
         software: SoftwareVersion("99.0.0".to_owned()),
         ..joiner.request(&token)
     };
-    let response = joiner.ask(n1, &join_request);
+    let response = joiner.send_join(n1, &join_request);
     assert_eq!(response.status, 409, "{response:?}");
     let problem = response.problem();
     assert_eq!(problem.kind, ProblemKind::Conflict);
     assert!(problem.message.contains(&format!("supports protocol {UNKNOWN_PROTOCOL}")), "{problem:?}");
-    let event = n1.tells(VersionIncompatible::ENTRY);
+    let event = n1.wait_for_event(VersionIncompatible::ENTRY);
     assert_eq!(
         (event.id, &event.fields["node"], &event.fields["software"]),
         (1547, &"n3".into(), &"99.0.0".into())
     );
     drop(joiner);
-    started_and_joined(n3, n1, &token);
+    start_and_join(n3, n1, &token);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_witness_of_an_older_version_is_refused() {
+fn witness_of_an_older_version_is_rejected() {
     let cluster = formed!(1 of 2);
     let [n1, n2] = cluster.all();
-    let old = ByHand::new(n2);
+    let old = FakeJoiner::new(n2);
     let join_request = old.request(&n1.token("--witness"));
-    let response = old
-        .ask(n1, &JoinRequest { witness: true, protocol: ProtocolRange { min: 1, max: 1 }, ..join_request });
+    let response = old.send_join(
+        n1,
+        &JoinRequest { witness: true, protocol: ProtocolRange { min: 1, max: 1 }, ..join_request },
+    );
     assert!(response.status >= 400 && response.body.contains("protocol"), "{response:?}");
     assert_eq!(n1.status().quorum.witness, None);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_node_of_another_compatible_version_is_admitted_and_the_difference_noted() {
+fn other_compatible_version_is_admitted_and_the_difference_is_logged() {
     let cluster = formed!(1 of 2);
     let [n1, n2] = cluster.all();
-    let joiner = ByHand::new(n2);
+    let joiner = FakeJoiner::new(n2);
     let join_request = JoinRequest {
         protocol: ProtocolRange { min: PROTOCOL.min, max: PROTOCOL.max + 1 },
         software: SoftwareVersion("99.0.0".to_owned()),
         ..joiner.request(&n1.token(""))
     };
-    let response = joiner.ask(n1, &join_request);
+    let response = joiner.send_join(n1, &join_request);
     assert_eq!(response.status, 200, "{response:?}");
     let admitted: JoinAnswer = serde_json::from_str(&response.body).unwrap();
     assert_eq!(admitted.cluster_name.as_str(), "shop");
@@ -187,9 +189,9 @@ fn a_node_of_another_compatible_version_is_admitted_and_the_difference_noted() {
 
     let hello = joiner.hello(&admitted, &join_request);
     let hello_response: HelloAnswer =
-        serde_json::from_str(&joiner.greet(n1, &admitted, &hello).body).unwrap();
+        serde_json::from_str(&joiner.send_hello(n1, &admitted, &hello).body).unwrap();
     assert!(matches!(hello_response, HelloAnswer::Welcome { .. }), "{hello_response:?}");
-    let event = n1.tells(VersionDiffers::ENTRY);
+    let event = n1.wait_for_event(VersionDiffers::ENTRY);
     assert_eq!(
         (event.id, &event.fields["node"], &event.fields["theirs"]),
         (1548, &"n2".into(), &"99.0.0".into())
@@ -199,19 +201,19 @@ fn a_node_of_another_compatible_version_is_admitted_and_the_difference_noted() {
     // A member that returns with an incompatible version is rejected with the reason.
     let upgraded = Hello { protocol: UNKNOWN_PROTOCOL, ..hello };
     let hello_response: HelloAnswer =
-        serde_json::from_str(&joiner.greet(n1, &admitted, &upgraded).body).unwrap();
+        serde_json::from_str(&joiner.send_hello(n1, &admitted, &upgraded).body).unwrap();
     assert!(matches!(hello_response, HelloAnswer::Incompatible { .. }), "{hello_response:?}");
-    n1.tells(VersionIncompatible::ENTRY);
+    n1.wait_for_event(VersionIncompatible::ENTRY);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_join_that_is_never_completed_uses_no_token_up_and_blocks_nobody() {
+fn incomplete_join_does_not_consume_the_token_or_block_other_nodes() {
     let cluster = formed!(2 of 4);
     let [n1, n2, n3, n4] = cluster.all();
     let token = n1.token("");
-    let joiner = ByHand::new(n3);
-    assert_eq!(joiner.ask(n1, &joiner.request(&token)).status, 200);
+    let joiner = FakeJoiner::new(n3);
+    assert_eq!(joiner.send_join(n1, &joiner.request(&token)).status, 200);
     // n3 was admitted and then disappears. The cluster does not wait for it.
     drop(joiner);
     n2.until("n3 joins", |status| status.nodes.iter().any(|node| node.state == NodeState::Joining));
@@ -221,21 +223,21 @@ fn a_join_that_is_never_completed_uses_no_token_up_and_blocks_nobody() {
     assert_eq!(n4.status().quorum.votes, 3, "n3 must not be a voter");
 
     // The real n3 starts over with the same token.
-    started_and_joined(n3, n2, &token);
-    cluster.settled(&[n1, n2, n3, n4]);
+    start_and_join(n3, n2, &token);
+    cluster.wait_until_settled(&[n1, n2, n3, n4]);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn the_first_who_uses_an_open_token_to_the_end_has_used_it_up() {
+fn first_node_that_completes_its_join_consumes_the_token() {
     let cluster = formed!(1 of 3);
     let [n1, n2, n3] = cluster.all();
     let token = n1.token("");
-    let joiner = ByHand::new(n2);
-    assert_eq!(joiner.ask(n1, &joiner.request(&token)).status, 200);
-    started_and_joined(n3, n1, &token);
+    let joiner = FakeJoiner::new(n2);
+    assert_eq!(joiner.send_join(n1, &joiner.request(&token)).status, 200);
+    start_and_join(n3, n1, &token);
     // The incomplete join is void: its certificate belongs to no member, and n3 has used the token.
-    let late = joiner.ask(n1, &joiner.request(&token));
+    let late = joiner.send_join(n1, &joiner.request(&token));
     assert_eq!(late.status, 409, "{late:?}");
     assert!(late.problem().message.contains("was used by node `n3`"), "{late:?}");
     assert!(n1.events_with_id(JoinTokenBound::ENTRY.id).is_empty());
@@ -244,7 +246,7 @@ fn the_first_who_uses_an_open_token_to_the_end_has_used_it_up() {
 }
 
 #[track_caller]
-fn started_and_joined(node: Node<'_>, member: Node<'_>, token: &str) {
+fn start_and_join(node: Node<'_>, member: Node<'_>, token: &str) {
     node.start();
     node.join_with(member, token).ok();
 }

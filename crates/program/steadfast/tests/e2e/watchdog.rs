@@ -5,17 +5,17 @@
 //! until the watchdog resets the node, which the referee observes.
 
 use crate::e2e::cluster::{Cluster, Node, eventually, wait_for};
-use crate::e2e::failover::{FILE, is_online_on, online_on, serving};
+use crate::e2e::failover::{FILE, online_on, start_serving, wait_until_group_on};
 use api::NodeState;
 use events::{NodePausedAfterRestarts, TakeoverNotSafe, WatchdogArmed, WatchdogNotArmed, WatchdogUnfed};
-use lab::{Breed, Referee, Watchdog};
+use lab::{Referee, Watchdog, WatchdogModel};
 use std::process::Stdio;
 
 /// The watchdog device of a host.
 const DEVICE: &str = "/run/watchdog";
 
 /// The ID of the event for an address that another host is using.
-const IN_USE: u32 = 1049;
+const ADDRESS_IN_USE_EVENT: u32 = 1049;
 
 /// A cluster configuration in which no resource of `web` has a gate.
 fn file() -> String {
@@ -27,16 +27,16 @@ fn file() -> String {
 
 /// Writes a node configuration with a watchdog.
 fn configure(node: Node<'_>, timeout: &str) {
-    let usual = node.usual_config();
+    let usual = node.default_config();
     node.configure(&format!("{usual}watchdog = \"{DEVICE}\"\nwatchdog_timeout = \"{timeout}\"\n"));
 }
 
 /// Creates four hosts, of which three have a watchdog. Skips the test without FUSE, which emulates the devices.
-fn watched(test: &str) -> Option<(Cluster, Vec<Watchdog>)> {
-    let cluster = Cluster::prepared(test, 4)?;
+fn hosts_with_watchdogs(test: &str) -> Option<(Cluster, Vec<Watchdog>)> {
+    let cluster = Cluster::prepare_or_skip(test, 4)?;
     let mut watchdogs = Vec::new();
     for node in cluster.nodes().take(3) {
-        match node.host().watchdog(DEVICE, Breed::default()) {
+        match node.host().watchdog(DEVICE, WatchdogModel::default()) {
             Ok(watchdog) => watchdogs.push(watchdog),
             Err(error) => {
                 lab::skip(test, &error.to_string());
@@ -49,18 +49,18 @@ fn watched(test: &str) -> Option<(Cluster, Vec<Watchdog>)> {
 }
 
 /// Forms the cluster, starts the group on n3, and waits until the watchdog protects it.
-fn guarded(cluster: &Cluster) -> Referee {
+fn start_protected_group(cluster: &Cluster) -> Referee {
     cluster.form(1..=3);
     for node in cluster.nodes().take(3) {
-        node.tells(WatchdogArmed::ENTRY);
+        node.wait_for_event(WatchdogArmed::ENTRY);
     }
-    let referee = serving(cluster, &file());
-    counts_on_it(cluster.node(1));
+    let referee = start_serving(cluster, &file());
+    wait_for_watchdog_protection(cluster.node(1));
     referee
 }
 
 /// Waits until `explain` shows the watchdog as the protection, with the terms of the takeover delay.
-fn counts_on_it(node: Node<'_>) {
+fn wait_for_watchdog_protection(node: Node<'_>) {
     eventually("the takeover relies on the watchdog", || {
         let explained = node.ok("explain web");
         explained.contains("a watchdog resets the node 2 s after it was last fed")
@@ -79,54 +79,58 @@ pub(crate) fn signal(node: Node<'_>, name: &str, role: &str) {
 }
 
 /// Asserts that the group moves off n3, never runs on two nodes, and never finds its address in use.
-fn taken_over(cluster: &Cluster, referee: Referee) {
+fn assert_taken_over(cluster: &Cluster, referee: Referee) {
     let [n1, n2, _, _] = cluster.all();
     let owner = wait_for("the group is taken over", || online_on(n1, "web").filter(|owner| owner != "n3"));
     let number: u8 = owner.trim_start_matches('n').parse().unwrap();
     eventually("the new owner responds", || referee.latest() == Some(number));
     let verdict = referee.end();
-    assert_eq!(verdict.several(), [], "several hosts responded for one address");
+    assert_eq!(verdict.multiple_owners(), [], "several hosts responded for one address");
     assert_eq!(verdict.owners(), [3, number], "{:?}", verdict.outages());
     for node in [n1, n2] {
-        assert!(node.events_with_id(IN_USE).is_empty(), "{:?}", node.events_with_id(IN_USE));
+        assert!(
+            node.events_with_id(ADDRESS_IN_USE_EVENT).is_empty(),
+            "{:?}",
+            node.events_with_id(ADDRESS_IN_USE_EVENT)
+        );
         assert!(node.events_with_id(TakeoverNotSafe::ENTRY.id).is_empty());
     }
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn what_no_gate_protects_is_taken_over_by_itself_from_a_node_with_a_watchdog() {
-    let Some((cluster, _)) = watched(test_name!()) else { return };
-    let referee = guarded(&cluster);
+fn ungated_group_is_taken_over_automatically_from_a_node_with_a_watchdog() {
+    let Some((cluster, _)) = hosts_with_watchdogs(test_name!()) else { return };
+    let referee = start_protected_group(&cluster);
     cluster.node(3).host().kill().unwrap();
-    taken_over(&cluster, referee);
+    assert_taken_over(&cluster, referee);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_node_whose_daemon_and_monitor_are_frozen_is_restarted_before_its_successor_starts() {
-    let Some((cluster, watchdogs)) = watched(test_name!()) else { return };
-    let referee = guarded(&cluster);
+fn node_with_frozen_daemon_and_monitor_is_reset_before_the_takeover() {
+    let Some((cluster, watchdogs)) = hosts_with_watchdogs(test_name!()) else { return };
+    let referee = start_protected_group(&cluster);
     let n3 = cluster.node(3);
     for process in ["monitor", "run"] {
         signal(n3, "STOP", process);
     }
-    eventually("the watchdog resets n3", || watchdogs[2].has_bitten());
-    taken_over(&cluster, referee);
-    assert!(!watchdogs[0].has_bitten() && !watchdogs[1].has_bitten());
+    eventually("the watchdog resets n3", || watchdogs[2].has_fired());
+    assert_taken_over(&cluster, referee);
+    assert!(!watchdogs[0].has_fired() && !watchdogs[1].has_fired());
     // n3 returns as a standby.
     n3.host().kill().unwrap();
     n3.host().start().unwrap();
-    n3.host().watchdog(DEVICE, Breed::default()).unwrap();
+    n3.host().watchdog(DEVICE, WatchdogModel::default()).unwrap();
     n3.start();
-    cluster.settled(&[cluster.node(1), cluster.node(2), n3]);
+    cluster.wait_until_settled(&[cluster.node(1), cluster.node(2), n3]);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_node_whose_daemon_and_monitor_are_killed_is_restarted_before_its_successor_starts() {
-    let Some((cluster, watchdogs)) = watched(test_name!()) else { return };
-    let referee = guarded(&cluster);
+fn node_with_killed_daemon_and_monitor_is_reset_before_the_takeover() {
+    let Some((cluster, watchdogs)) = hosts_with_watchdogs(test_name!()) else { return };
+    let referee = start_protected_group(&cluster);
     for process in ["run", "monitor"] {
         signal(cluster.node(3), "KILL", process);
     }
@@ -134,37 +138,37 @@ fn a_node_whose_daemon_and_monitor_are_killed_is_restarted_before_its_successor_
     let take_over = format!("until exec 3>{DEVICE}; do sleep 0.01; done");
     let host = cluster.node(3).host();
     let mut other = host.command("bash").args(["-c", &take_over]).stderr(Stdio::null()).spawn().unwrap();
-    eventually("the watchdog resets n3", || watchdogs[2].has_bitten());
+    eventually("the watchdog resets n3", || watchdogs[2].has_fired());
     assert!(!other.wait().unwrap().success(), "no other process may get the device");
-    taken_over(&cluster, referee);
+    assert_taken_over(&cluster, referee);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_node_that_cannot_stop_what_it_runs_says_so_and_is_restarted_before_its_successor_starts() {
-    let Some((cluster, watchdogs)) = watched(test_name!()) else { return };
-    let referee = guarded(&cluster);
+fn node_that_cannot_stop_its_group_logs_it_and_is_reset_before_the_takeover() {
+    let Some((cluster, watchdogs)) = hosts_with_watchdogs(test_name!()) else { return };
+    let referee = start_protected_group(&cluster);
     let [n1, n2, n3, _] = cluster.all();
     cluster.lab().split(&[n3.host()], &[n1.host(), n2.host()]).unwrap();
     signal(n3, "STOP", "monitor");
-    eventually("the watchdog resets n3", || watchdogs[2].has_bitten());
-    taken_over(&cluster, referee);
+    eventually("the watchdog resets n3", || watchdogs[2].has_fired());
+    assert_taken_over(&cluster, referee);
     n3.host().kill().unwrap();
     n3.host().start().unwrap();
     cluster.lab().heal().unwrap();
     n3.start();
-    assert_eq!(n3.tells(WatchdogUnfed::ENTRY).fields["group"], "web");
+    assert_eq!(n3.wait_for_event(WatchdogUnfed::ENTRY).fields["group"], "web");
 }
 
 #[test]
 #[ignore = "cargo xtask test --full"]
-fn a_node_that_is_restarted_twice_within_an_hour_comes_back_paused() {
-    let Some((cluster, _watchdogs)) = watched(test_name!()) else { return };
-    let referee = guarded(&cluster);
+fn node_that_is_reset_twice_within_an_hour_returns_paused() {
+    let Some((cluster, _watchdogs)) = hosts_with_watchdogs(test_name!()) else { return };
+    let referee = start_protected_group(&cluster);
     let [n1, n2, n3, _] = cluster.all();
     for restart in 1..=2 {
         n1.run("group move web --to n3").ok();
-        counts_on_it(n1);
+        wait_for_watchdog_protection(n1);
         cluster.lab().split(&[n3.host()], &[n1.host(), n2.host()]).unwrap();
         signal(n3, "STOP", "monitor");
         eventually("the watchdog is no longer fed", || {
@@ -175,7 +179,7 @@ fn a_node_that_is_restarted_twice_within_an_hour_comes_back_paused() {
         wait_for("the group runs on another node", || online_on(n1, "web").filter(|owner| owner != "n3"));
         n3.host().start().unwrap();
         cluster.lab().heal().unwrap();
-        n3.host().watchdog(DEVICE, Breed::default()).unwrap();
+        n3.host().watchdog(DEVICE, WatchdogModel::default()).unwrap();
         n3.start();
         n1.until("n3 is back", |status| status.nodes.iter().all(|node| node.state != NodeState::Down));
         let is_paused = || n1.status().nodes.iter().any(|node| node.state == NodeState::Paused);
@@ -184,46 +188,48 @@ fn a_node_that_is_restarted_twice_within_an_hour_comes_back_paused() {
             _ => eventually("n3 is paused", is_paused),
         }
     }
-    n3.tells(NodePausedAfterRestarts::ENTRY);
+    n3.wait_for_event(NodePausedAfterRestarts::ENTRY);
     n1.run("group move web --to n3").refused(&["paused"]);
     n1.run("node resume n3").ok();
-    assert_eq!(referee.end().several(), []);
+    assert_eq!(referee.end().multiple_owners(), []);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn another_profile_arms_a_watchdog_anew_with_what_its_timers_come_to() {
+fn profile_change_rearms_the_watchdog_with_the_new_timeout() {
     let test = test_name!();
-    let Some(cluster) = Cluster::prepared(test, 1) else { return };
+    let Some(cluster) = Cluster::prepare_or_skip(test, 1) else { return };
     let [n1] = cluster.all();
-    let watchdog = match n1.host().watchdog(DEVICE, Breed::default()) {
+    let watchdog = match n1.host().watchdog(DEVICE, WatchdogModel::default()) {
         Ok(watchdog) => watchdog,
         Err(error) => return lab::skip(test, &error.to_string()),
     };
-    n1.configure(&format!("{}watchdog = \"{DEVICE}\"\n", n1.usual_config()));
+    n1.configure(&format!("{}watchdog = \"{DEVICE}\"\n", n1.default_config()));
     cluster.form(1..=1);
-    assert_eq!(n1.tells(WatchdogArmed::ENTRY).fields["timeout_s"], 5);
+    assert_eq!(n1.wait_for_event(WatchdogArmed::ENTRY).fields["timeout_s"], 5);
     n1.apply("[cluster]\nname = \"shop\"\nprofile = \"patient\"\n").ok();
-    eventually("the watchdog is rearmed", || n1.tells(WatchdogArmed::ENTRY).fields["timeout_s"] == 13);
+    eventually("the watchdog is rearmed", || {
+        n1.wait_for_event(WatchdogArmed::ENTRY).fields["timeout_s"] == 13
+    });
     n1.apply("[cluster]\nname = \"shop\"\n").ok();
     eventually("the watchdog is rearmed again", || n1.events_with_id(WatchdogArmed::ENTRY.id).len() == 3);
-    assert!(watchdog.is_armed() && !watchdog.has_bitten());
+    assert!(watchdog.is_armed() && !watchdog.has_fired());
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_daemon_that_stops_in_order_or_is_back_within_its_lease_restarts_no_node() {
-    let Some((cluster, watchdogs)) = watched(test_name!()) else { return };
-    let referee = guarded(&cluster);
+fn graceful_shutdown_or_restart_within_the_lease_resets_no_node() {
+    let Some((cluster, watchdogs)) = hosts_with_watchdogs(test_name!()) else { return };
+    let referee = start_protected_group(&cluster);
     let [n1, n2, n3, _] = cluster.all();
     n3.stop();
     eventually("the watchdog is disarmed", || !watchdogs[2].is_armed());
     wait_for("the group runs on another node", || online_on(n1, "web"));
     n3.start();
     eventually("the watchdog is armed again", || watchdogs[2].is_armed());
-    cluster.settled(&[n1, n2, n3]);
+    cluster.wait_until_settled(&[n1, n2, n3]);
     n1.run("group move web --to n3").ok();
-    counts_on_it(n1);
+    wait_for_watchdog_protection(n1);
 
     let generation = n1.status().groups.iter().find(|group| group.name == "web").unwrap().generation;
     n3.kill();
@@ -231,21 +237,21 @@ fn a_daemon_that_stops_in_order_or_is_back_within_its_lease_restarts_no_node() {
     let fed = watchdogs[2].feedings();
     // It is fed five times a second, so 20 feedings take longer than its timeout.
     eventually("the next incarnation feeds the watchdog", || watchdogs[2].feedings() > fed + 20);
-    is_online_on(n1, "web", "n3");
+    wait_until_group_on(n1, "web", "n3");
     let now = n1.status().groups.iter().find(|group| group.name == "web").unwrap().generation;
     assert_eq!(now, generation, "the generation must not change");
-    assert!(watchdogs.iter().all(|watchdog| !watchdog.has_bitten()));
-    assert_eq!(referee.end().several(), []);
+    assert!(watchdogs.iter().all(|watchdog| !watchdog.has_fired()));
+    assert_eq!(referee.end().multiple_owners(), []);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_watchdog_that_cannot_be_had_is_told_and_the_node_goes_on_without_it() {
+fn unavailable_watchdog_is_reported_and_the_node_continues_without_it() {
     let test = test_name!();
-    let Some(cluster) = Cluster::prepared(test, 4) else { return };
+    let Some(cluster) = Cluster::prepare_or_skip(test, 4) else { return };
     let [n1, n2, n3, _] = cluster.all();
     // n1 has a timeout that conflicts with the timers, n2 has no device, and the device of n3 is in use.
-    if let Err(error) = n3.host().watchdog(DEVICE, Breed::default()) {
+    if let Err(error) = n3.host().watchdog(DEVICE, WatchdogModel::default()) {
         return lab::skip(test, &error.to_string());
     }
     configure(n1, "1s");
@@ -259,14 +265,14 @@ fn a_watchdog_that_cannot_be_had_is_told_and_the_node_goes_on_without_it() {
         (n2, ["there is no watchdog at /run/watchdog", "modprobe softdog"]),
         (n3, ["/run/watchdog is in use by another program", "fuser -v /run/watchdog"]),
     ] {
-        let event = node.tells(WatchdogNotArmed::ENTRY);
+        let event = node.wait_for_event(WatchdogNotArmed::ENTRY);
         let alarms = node.status().alarms;
         let alarm = alarms.iter().find(|alarm| alarm.event == WatchdogNotArmed::ENTRY.id).expect("an alarm");
         for word in words {
             assert!(event.text.contains(word) && alarm.text.contains(word), "no {word:?} in {}", event.text);
         }
     }
-    let referee = serving(&cluster, &file());
+    let referee = start_serving(&cluster, &file());
     let explained = n1.ok("explain web");
     for words in ["no automatic takeover, because", "`watchdog = \"auto\"` in its steadfast.toml"] {
         assert!(explained.contains(words), "{words}: {explained}");
@@ -274,8 +280,8 @@ fn a_watchdog_that_cannot_be_had_is_told_and_the_node_goes_on_without_it() {
     // As soon as the device is available, it is armed and protects the group.
     other.kill().unwrap();
     other.wait().unwrap();
-    n3.tells(WatchdogArmed::ENTRY);
-    counts_on_it(n1);
+    n3.wait_for_event(WatchdogArmed::ENTRY);
+    wait_for_watchdog_protection(n1);
     assert!(n3.status().alarms.iter().all(|alarm| alarm.event != WatchdogNotArmed::ENTRY.id));
     // Without a watchdog, an administrator must confirm that the node is down.
     n1.run("group move web --to n2").ok();
@@ -286,5 +292,5 @@ fn a_watchdog_that_cannot_be_had_is_told_and_the_node_goes_on_without_it() {
     assert_eq!(online_on(n1, "web"), None);
     n1.ok("node confirm-down n2");
     wait_for("the group is taken over", || online_on(n1, "web").filter(|owner| owner != "n2"));
-    assert_eq!(referee.end().several(), []);
+    assert_eq!(referee.end().multiple_owners(), []);
 }

@@ -1,6 +1,6 @@
 //! Two nodes and a witness on a third machine.
 
-use crate::e2e::cluster::ask::{Proof, exchange, request};
+use crate::e2e::cluster::ask::{ClientCertificate, exchange, request};
 use crate::e2e::cluster::{Cluster, Node, eventually};
 use api::{NodeState, Phase};
 
@@ -10,7 +10,7 @@ pub(super) const FILE: &str = "# nobody reads this but nodes\n[cluster]\nname = 
                     command = [\"/bin/sh\", \"-c\", \"exec sleep 1000 # open-sesame\"]\n";
 
 /// Joins `n3` as the witness of the cluster of `n1` and `n2`.
-pub(super) fn pair(cluster: &Cluster) -> [Node<'_>; 3] {
+pub(super) fn add_witness(cluster: &Cluster) -> [Node<'_>; 3] {
     let [n1, n2, n3] = cluster.all();
     n3.start_witness();
     let token = n1.token("--witness");
@@ -21,7 +21,7 @@ pub(super) fn pair(cluster: &Cluster) -> [Node<'_>; 3] {
 }
 
 /// Waits until `node` reports the group as online on `owner`.
-pub(super) fn online_on(node: Node<'_>, owner: Node<'_>) {
+pub(super) fn wait_online_on(node: Node<'_>, owner: Node<'_>) {
     node.until("the group is online", |status| {
         let group = status.groups.iter().find(|group| group.name == "web");
         group.is_some_and(|group| {
@@ -32,25 +32,25 @@ pub(super) fn online_on(node: Node<'_>, owner: Node<'_>) {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn either_node_may_fail_then_the_witness_and_the_last_one_may_restart() {
+fn survivor_outlasts_the_loss_of_its_peer_and_the_witness_and_a_restart() {
     let cluster = formed!(2 of 3);
-    let [n1, n2, n3] = pair(&cluster);
+    let [n1, n2, n3] = add_witness(&cluster);
     n1.apply(FILE).ok();
     n1.run("group move web --to n1").exited(0);
-    online_on(n1, n1);
+    wait_online_on(n1, n1);
 
     n1.host().kill().unwrap();
-    online_on(n2, n2);
+    wait_online_on(n2, n2);
     let alone = n2.until("one vote", |status| status.quorum.votes == 1);
     assert!(alone.quorum.witness.is_some_and(|witness| witness.contains("standby")));
 
     n3.host().kill().unwrap();
     n2.until("the witness is reported down", |status| status.alarms.iter().any(|alarm| alarm.node == "n3"));
-    online_on(n2, n2);
+    wait_online_on(n2, n2);
     n2.apply(&FILE.replace("1000", "1001")).ok();
     n2.kill();
     n2.start();
-    online_on(n2, n2);
+    wait_online_on(n2, n2);
 
     for back in [n1, n3] {
         back.host().start().unwrap();
@@ -63,9 +63,9 @@ fn either_node_may_fail_then_the_witness_and_the_last_one_may_restart() {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn without_the_witness_either_node_may_be_stopped_in_order() {
+fn either_node_can_shut_down_gracefully_while_the_witness_is_down() {
     let cluster = formed!(2 of 3);
-    let [n1, n2, n3] = pair(&cluster);
+    let [n1, n2, n3] = add_witness(&cluster);
     n1.apply(FILE).ok();
     n3.host().kill().unwrap();
     for (stopped, stays) in [(n1, n2), (n2, n1)] {
@@ -73,7 +73,7 @@ fn without_the_witness_either_node_may_be_stopped_in_order() {
         stopped.stop();
         let status = stays.until("the remaining node is the only voter", |status| status.quorum.votes == 1);
         assert!(status.quorum.has, "{status:?}");
-        online_on(stays, stays);
+        wait_online_on(stays, stays);
         assert!(stays.events_with_id(events::QuorumLost::ENTRY.id).is_empty());
         stopped.start();
         // The node is a learner while the witness is down, so the other node does not depend on it.
@@ -87,9 +87,9 @@ fn without_the_witness_either_node_may_be_stopped_in_order() {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_node_that_was_away_while_the_other_voted_alone_forms_nothing_with_the_witness() {
+fn outdated_node_gets_no_quorum_from_the_witness() {
     let cluster = formed!(2 of 3);
-    let [n1, n2, n3] = pair(&cluster);
+    let [n1, n2, n3] = add_witness(&cluster);
     n1.host().kill().unwrap();
     n2.until("one vote", |status| status.quorum.votes == 1);
     n2.apply(FILE).ok();
@@ -111,9 +111,9 @@ fn a_node_that_was_away_while_the_other_voted_alone_forms_nothing_with_the_witne
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_witness_reads_neither_the_file_nor_the_key_of_the_authority() {
+fn witness_stores_neither_the_configuration_nor_the_ca_key() {
     let cluster = formed!(2 of 3);
-    let [n1, n2, n3] = pair(&cluster);
+    let [n1, n2, n3] = add_witness(&cluster);
     n1.apply(FILE).ok();
     // Wait until the change has been replicated.
     let revision = n1.status().revision;
@@ -132,25 +132,25 @@ fn a_witness_reads_neither_the_file_nor_the_key_of_the_authority() {
     let output =
         n3.host().command("sh").args(["-c", "cat /steadfast/data/*/identity.json"]).output().unwrap();
     let identity = model::stored::Versioned::<model::stored::Identity>::decode(&output.stdout).unwrap();
-    let proof = Proof { certificate: &identity.certificate, key: identity.key.expose_secret() };
+    let proof = ClientCertificate { certificate: &identity.certificate, key: identity.key.expose_secret() };
     for path in ["/peer/v1/propose", "/peer/v1/events", "/peer/v1/members", "/peer/v1/order", "/v1/export"] {
         let stream = n3.connect(&n1.address(), &identity.ca_certificate, Some(&proof));
         let response = exchange(stream, &request("POST", path, "", "{}"));
         assert!(matches!(response.status, 403 | 405), "{path}: {response:?}");
     }
-    n1.tells(events::CallerNotAuthorized::ENTRY);
+    n1.wait_for_event(events::CallerNotAuthorized::ENTRY);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn tokens_names_and_seats_of_witnesses_are_checked() {
+fn witness_tokens_and_the_limit_of_one_witness_are_enforced() {
     let cluster = formed!(2 of 4);
     let [n1, _, n3, n4] = cluster.all();
     let token = n1.token("--witness");
     n4.start();
     n4.join_with(n1, &token).refused(&["this token is for a witness"]);
     n4.stop();
-    pair_with(n3, n1, &token);
+    join_witness(n3, n1, &token);
     n4.start_witness();
     let second = n1.token("--witness");
     n4.join_with(n1, &second)
@@ -173,11 +173,11 @@ fn tokens_names_and_seats_of_witnesses_are_checked() {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_third_node_joins_and_leaves_while_the_group_runs() {
+fn third_node_joins_and_leaves_while_the_group_runs() {
     let cluster = formed!(2 of 4);
     let [n1, n2, n3, n4] = cluster.all();
     let token = n1.token("--witness");
-    pair_with(n3, n1, &token);
+    join_witness(n3, n1, &token);
     n1.apply(FILE).ok();
     n1.run("group move web --to n1").exited(0);
     let before = generation(n1);
@@ -205,7 +205,7 @@ fn a_third_node_joins_and_leaves_while_the_group_runs() {
 
     n1.ok("node evict n4");
     votes(n2, false);
-    online_on(n2, n1);
+    wait_online_on(n2, n1);
     assert_eq!(generation(n1), before, "the group was interrupted");
 }
 
@@ -215,7 +215,7 @@ fn generation(node: Node<'_>) -> u64 {
     groups.iter().find(|group| group.name == "web").map(|group| group.generation).expect("the group exists")
 }
 
-fn pair_with(witness: Node<'_>, node: Node<'_>, token: &str) {
+fn join_witness(witness: Node<'_>, node: Node<'_>, token: &str) {
     witness.start_witness();
     witness.join_with(node, token).ok();
 }
@@ -229,9 +229,9 @@ pub(super) fn boot(node: Node<'_>) {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn the_only_voter_waits_at_boot_for_somebody_to_confirm_it() {
+fn only_voter_waits_for_confirmation_after_a_reboot() {
     let cluster = formed!(2 of 3);
-    let [n1, n2, n3] = pair(&cluster);
+    let [n1, n2, n3] = add_witness(&cluster);
     n2.host().kill().unwrap();
     n1.until("one vote", |status| status.quorum.votes == 1);
     n3.host().kill().unwrap();
@@ -241,7 +241,7 @@ fn the_only_voter_waits_at_boot_for_somebody_to_confirm_it() {
     let waits =
         n1.until("n1 waits", |status| status.standing.text.contains("confirms that it was not replaced"));
     assert!(waits.standing.next.is_some_and(|next| next.contains("steadfast quorum force --lost n2")));
-    n1.tells(events::ConfirmationAwaited::ENTRY);
+    n1.wait_for_event(events::ConfirmationAwaited::ENTRY);
     // A restart of the daemon does not end the wait.
     n1.kill();
     n1.start();
@@ -254,9 +254,9 @@ fn the_only_voter_waits_at_boot_for_somebody_to_confirm_it() {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_forced_node_has_what_the_witness_had_and_the_lost_one_takes_no_part() {
+fn forced_quorum_recovers_changes_from_the_witness_and_evicts_the_lost_node() {
     let cluster = formed!(2 of 3);
-    let [n1, n2, n3] = pair(&cluster);
+    let [n1, n2, n3] = add_witness(&cluster);
     n1.run("quorum force --lost n2").refused(&["there is nothing to force"]);
     n2.host().kill().unwrap();
     n1.until("one vote", |status| status.quorum.votes == 1);
@@ -269,13 +269,13 @@ fn a_forced_node_has_what_the_witness_had_and_the_lost_one_takes_no_part() {
     n2.run("quorum force").refused(&["list each node that is permanently lost", "quorum force --lost n1"]);
     n2.run("quorum force --lost n1").exited(0);
     assert_eq!(n2.ok("export"), FILE, "the change that only the witness had must survive");
-    online_on(n2, n2);
-    n2.tells(events::QuorumForced::ENTRY);
+    wait_online_on(n2, n2);
+    n2.wait_for_event(events::QuorumForced::ENTRY);
     assert!(n3.status().standing.text.contains("is not a member of any cluster"));
 
     boot(n1);
     n1.until("n1 is evicted", |status| status.standing.phase == Phase::Evicted);
-    online_on(n2, n2);
+    wait_online_on(n2, n2);
     n1.join(n2);
     n3.join_with(n2, &n2.token("--witness")).ok();
     n1.until("three votes again", |status| status.quorum.votes == 3 && status.quorum.has);
@@ -283,7 +283,7 @@ fn a_forced_node_has_what_the_witness_had_and_the_lost_one_takes_no_part() {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn without_a_witness_somebody_has_to_promise_that_the_lost_data_is_wiped() {
+fn forced_quorum_without_a_witness_requires_will_be_wiped() {
     let cluster = formed!(2);
     let [n1, n2] = cluster.all();
     n1.apply(FILE).ok();
@@ -291,6 +291,6 @@ fn without_a_witness_somebody_has_to_promise_that_the_lost_data_is_wiped() {
     n2.until("no quorum", |status| !status.quorum.has && status.quorum.missing == ["n1"]);
     n2.run("quorum force --lost n1").refused(&["wipe", "--will-be-wiped n1"]);
     n2.run("quorum force --lost n1 --will-be-wiped n1").exited(0);
-    online_on(n2, n2);
+    wait_online_on(n2, n2);
     assert_eq!(n2.status().nodes.len(), 1);
 }

@@ -1,6 +1,6 @@
 //! Two nodes and a witness under faults: cut links, power loss, and a witness that is restored from a backup.
 
-use super::witness::{FILE, boot, online_on, pair};
+use super::witness::{FILE, add_witness, boot, wait_online_on};
 use crate::e2e::cluster::{Cluster, Node, eventually};
 use api::Status;
 use lab::Traffic;
@@ -11,22 +11,22 @@ fn with_quorum<'c>(nodes: &[Node<'c>]) -> Vec<Node<'c>> {
     nodes.iter().filter(has).copied().collect()
 }
 
-fn three_voters(status: &Status) -> bool {
+fn has_three_votes(status: &Status) -> bool {
     status.quorum.votes == 3 && status.quorum.present == 3 && status.quorum.has
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn the_leader_goes_on_when_the_line_between_the_nodes_is_cut() {
+fn leader_continues_when_the_link_between_the_nodes_is_cut() {
     let cluster = formed!(2 of 3);
-    let [n1, n2, _] = pair(&cluster);
+    let [n1, n2, _] = add_witness(&cluster);
     let leader = if n1.status().leader.as_deref() == Some("n1") { n1 } else { n2 };
     let other = if leader.name() == "n1" { n2 } else { n1 };
     leader.apply(FILE).ok();
     leader.run(&format!("group move web --to {}", other.name())).exited(0);
 
     cluster.lab().cut(Traffic::between(n1.host(), n2.host())).unwrap();
-    online_on(leader, leader);
+    wait_online_on(leader, leader);
     other.until("the other node has lost quorum", |status| !status.quorum.has);
     eventually("the program has stopped on the other node", || {
         let found = other.host().command("pgrep").args(["-f", "exec sleep 1000"]).output().unwrap();
@@ -34,15 +34,15 @@ fn the_leader_goes_on_when_the_line_between_the_nodes_is_cut() {
     });
     assert_eq!(leader.status().leader.as_deref(), Some(leader.name()), "the leader must not change");
     cluster.lab().heal().unwrap();
-    leader.until("three votes again", three_voters);
-    online_on(other, leader);
+    leader.until("three votes again", has_three_votes);
+    wait_online_on(other, leader);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_line_that_is_cut_one_way_leaves_one_quorum_and_the_group_online() {
+fn one_way_link_failure_leaves_a_quorum_and_the_group_online() {
     let cluster = formed!(2 of 3);
-    let [n1, n2, n3] = pair(&cluster);
+    let [n1, n2, n3] = add_witness(&cluster);
     n1.apply(FILE).ok();
     for (from, to) in [(n1, n2), (n2, n1), (n3, n1), (n2, n3)] {
         cluster.lab().cut(Traffic::one_way(from.host(), to.host())).unwrap();
@@ -55,13 +55,13 @@ fn a_line_that_is_cut_one_way_leaves_one_quorum_and_the_group_online() {
             })
         });
         cluster.lab().heal().unwrap();
-        n1.until("three votes again", three_voters);
-        n2.until("three votes again", three_voters);
+        n1.until("three votes again", has_three_votes);
+        n2.until("three votes again", has_three_votes);
     }
 }
 
 /// Cuts the power of all three hosts, then boots the two in `first` before the third.
-fn power_returns(cluster: &Cluster, first: [usize; 2]) {
+fn power_cycle_all(cluster: &Cluster, first: [usize; 2]) {
     let all = cluster.all::<3>();
     for node in all {
         node.host().kill().unwrap();
@@ -78,27 +78,27 @@ fn power_returns(cluster: &Cluster, first: [usize; 2]) {
     node.until("two of three suffice", |status| status.quorum.has);
     start(3 - first[0] - first[1]);
     for node in &all[..2] {
-        node.until("three votes again", three_voters);
+        node.until("three votes again", has_three_votes);
     }
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn after_a_power_cut_any_two_of_the_three_go_on() {
+fn any_two_of_three_members_regain_quorum_after_a_power_cut() {
     let cluster = formed!(2 of 3);
-    let [n1, ..] = pair(&cluster);
+    let [n1, ..] = add_witness(&cluster);
     n1.apply(FILE).ok();
     for first in [[0, 1], [1, 2], [2, 0]] {
-        power_returns(&cluster, first);
+        power_cycle_all(&cluster, first);
         assert_eq!(n1.ok("export"), FILE);
     }
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_witness_that_is_restored_from_a_backup_has_no_vote() {
+fn witness_restored_from_a_backup_has_no_vote() {
     let cluster = formed!(2 of 3);
-    let [n1, _, n3] = pair(&cluster);
+    let [n1, _, n3] = add_witness(&cluster);
     let shell = |script: &str| {
         assert!(n3.host().command("sh").args(["-ec", script]).status().unwrap().success(), "{script}");
     };
@@ -108,14 +108,14 @@ fn a_witness_that_is_restored_from_a_backup_has_no_vote() {
         n3.stop();
         n3.start_witness();
         n1.until("the new incarnation is recorded", |status| {
-            status.revision > before && three_voters(status)
+            status.revision > before && has_three_votes(status)
         });
     };
     restart();
     n3.stop();
     shell("cp -a /steadfast/data /steadfast/backup");
     n3.start_witness();
-    n1.until("the witness is up", three_voters);
+    n1.until("the witness is up", has_three_votes);
     restart();
     n3.stop();
     shell("rm -rf /steadfast/data /run/steadfast && mv /steadfast/backup /steadfast/data");
@@ -132,9 +132,9 @@ fn alarm_about(status: &Status, node: &str, words: &str) -> bool {
 
 #[test]
 #[ignore = "cargo xtask test --full"]
-fn a_witness_whose_answers_do_not_arrive_in_time_is_reported_and_delays_no_write() {
+fn slow_witness_is_reported_and_delays_no_write() {
     let cluster = formed!(2 of 3);
-    let [n1, n2, n3] = pair(&cluster);
+    let [n1, n2, n3] = add_witness(&cluster);
     let nft = |script: &str| assert!(n3.host().command("nft").arg(script).status().unwrap().success());
     // Heartbeats use UDP, so they still pass.
     nft("add table inet slow; add chain inet slow out { type filter hook output priority 0; }; \
@@ -145,15 +145,15 @@ fn a_witness_whose_answers_do_not_arrive_in_time_is_reported_and_delays_no_write
         status.alarms.iter().any(|alarm| alarm.event == events::GroupUnprotected::ENTRY.id)
     });
     nft("delete table inet slow");
-    n2.until("no alarm", |status| status.alarms.is_empty() && three_voters(status));
+    n2.until("no alarm", |status| status.alarms.is_empty() && has_three_votes(status));
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_witness_with_a_full_disk_says_so_and_votes_again_when_there_is_space() {
+fn witness_with_a_full_disk_reports_it_and_votes_again_when_there_is_space() {
     let cluster = formed!(2 of 3);
     let disk = cluster.node(3).host().small_disk("/steadfast/data", 96 << 20).unwrap();
-    let [n1, n2, n3] = pair(&cluster);
+    let [n1, n2, n3] = add_witness(&cluster);
     disk.fill().unwrap();
     let mut file = FILE.to_owned();
     n1.until("the witness is missing before any write", |status| status.quorum.missing == ["n3"]);
@@ -164,8 +164,8 @@ fn a_witness_with_a_full_disk_says_so_and_votes_again_when_there_is_space() {
         n3.status().standing.text.contains("No space left")
     });
     disk.free().unwrap();
-    n2.until("three votes again", |status| status.alarms.is_empty() && three_voters(status));
+    n2.until("three votes again", |status| status.alarms.is_empty() && has_three_votes(status));
     n1.host().kill().unwrap();
-    online_on(n2, n2);
+    wait_online_on(n2, n2);
     assert_eq!(n2.ok("export"), file);
 }

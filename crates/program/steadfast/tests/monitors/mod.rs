@@ -16,12 +16,12 @@ use tempfile::TempDir;
 use tokio::sync::broadcast;
 
 /// A generous timeout: anything that takes longer is assumed to hang.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-struct Under {
+struct Fixture {
     monitors: Monitors,
-    told: Arc<Mutex<Vec<events::Draft>>>,
-    folder: TempDir,
+    raised: Arc<Mutex<Vec<events::Draft>>>,
+    dir: TempDir,
 }
 
 fn program(path: &str) -> Program {
@@ -29,7 +29,7 @@ fn program(path: &str) -> Program {
 }
 
 /// Runs `test` with a supervisor that starts the program at `path` as its monitor.
-fn with<F: Future<Output = ()>>(path: &str, test: impl FnOnce(Under) -> F) {
+fn with_supervisor<F: Future<Output = ()>>(path: &str, test: impl FnOnce(Fixture) -> F) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(async {
         let dir = tempfile::tempdir().unwrap();
@@ -42,12 +42,9 @@ fn with<F: Future<Output = ()>>(path: &str, test: impl FnOnce(Under) -> F) {
         };
         let supervisor = monitors.clone();
         tokio::spawn(async move { supervisor.supervise_built_in().await });
-        tokio::time::timeout(
-            PATIENCE * 2,
-            test(Under { monitors: monitors.clone(), told: raised, folder: dir }),
-        )
-        .await
-        .unwrap();
+        tokio::time::timeout(TIMEOUT * 2, test(Fixture { monitors: monitors.clone(), raised, dir }))
+            .await
+            .unwrap();
         monitors.stop().await;
     });
 }
@@ -58,7 +55,7 @@ fn id(name: &str) -> ResourceId {
     ResourceId { group: "g".parse().unwrap(), resource: name.parse().unwrap() }
 }
 
-impl Under {
+impl Fixture {
     fn open(&self, name: &str) {
         let checks = Checks { looks_alive_ms: 50, is_alive_ms: 0, ..Checks::default() };
         let (id, kind) = (id(name), "dummy".parse().unwrap());
@@ -66,7 +63,7 @@ impl Under {
     }
 
     async fn call(&self, name: &str, verb: Verb) -> Outcome {
-        self.monitors.call(&id(name), verb, PATIENCE, BTreeMap::new()).await
+        self.monitors.call(&id(name), verb, TIMEOUT, BTreeMap::new()).await
     }
 
     /// Waits for the monitor process, of which there is one at a time, and ignores the PID `except`.
@@ -80,10 +77,15 @@ impl Under {
         }
     }
 
-    async fn tells(&self, id: u32) -> String {
+    async fn wait_for_event(&self, id: u32) -> String {
         loop {
-            let found =
-                self.told.lock().unwrap().iter().find(|draft| draft.entry.id == id).map(events::Draft::text);
+            let found = self
+                .raised
+                .lock()
+                .unwrap()
+                .iter()
+                .find(|draft| draft.entry.id == id)
+                .map(events::Draft::text);
             if let Some(text) = found {
                 return text;
             }
@@ -100,7 +102,10 @@ fn own_monitor() -> Option<Pid> {
     children.split_whitespace().filter_map(|pid| pid.parse().ok()).find(is_monitor).and_then(Pid::from_raw)
 }
 
-async fn hear(changes: &mut broadcast::Receiver<Change>, is_expected: impl Fn(&Change) -> bool) -> Change {
+async fn wait_for_change(
+    changes: &mut broadcast::Receiver<Change>,
+    is_expected: impl Fn(&Change) -> bool,
+) -> Change {
     loop {
         let change = changes.recv().await.unwrap();
         if is_expected(&change) {
@@ -115,15 +120,15 @@ fn state_file(dir: &Path, name: &str) -> std::path::PathBuf {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn after_the_end_of_a_monitor_everything_is_opened_probed_and_watched_as_before() {
-    with(STEADFAST, async |fixture| {
+fn replacement_monitor_opens_probes_and_watches_all_resources_again() {
+    with_supervisor(STEADFAST, async |fixture| {
         let mut changes = fixture.monitors.subscribe();
         for name in ["running", "idle"] {
             fixture.open(name);
         }
         for _ in 0..2 {
             // The first monitor also probes the resources that are opened.
-            hear(&mut changes, |change| matches!(change, Change::Adopted { .. })).await;
+            wait_for_change(&mut changes, |change| matches!(change, Change::Adopted { .. })).await;
         }
         assert_eq!(fixture.call("running", Verb::Online).await, Outcome::done());
         fixture.monitors.watch(&id("running"), true);
@@ -133,23 +138,23 @@ fn after_the_end_of_a_monitor_everything_is_opened_probed_and_watched_as_before(
         // The resources are probed concurrently and reported in any order.
         let mut adopted = BTreeMap::new();
         while adopted.len() < 2 {
-            let next = hear(&mut changes, |change| matches!(change, Change::Adopted { .. })).await;
+            let next = wait_for_change(&mut changes, |change| matches!(change, Change::Adopted { .. })).await;
             if let Change::Adopted { id, outcome } = next {
                 adopted.insert(id, outcome);
             }
         }
         let expected = [("idle", Outcome::not_running()), ("running", Outcome::running())];
         assert_eq!(adopted, expected.map(|(name, outcome)| (id(name), outcome)).into());
-        let text = fixture.tells(events::MonitorDied::ENTRY.id).await;
+        let text = fixture.wait_for_event(events::MonitorDied::ENTRY.id).await;
         assert!(
             text.contains("signal 9") && text.contains("Affected resources: g/idle, g/running."),
             "{text}"
         );
-        fixture.tells(events::MonitorReplaced::ENTRY.id).await;
+        fixture.wait_for_event(events::MonitorReplaced::ENTRY.id).await;
 
         // The resource is watched again, so its failure is detected.
-        fs::remove_file(state_file(fixture.folder.path(), "running")).unwrap();
-        let changed = hear(&mut changes, |change| matches!(change, Change::Changed { .. })).await;
+        fs::remove_file(state_file(fixture.dir.path(), "running")).unwrap();
+        let changed = wait_for_change(&mut changes, |change| matches!(change, Change::Changed { .. })).await;
         assert!(matches!(changed, Change::Changed { id: which, outcome, .. }
             if which == id("running") && outcome == Outcome::not_running()));
     });
@@ -157,22 +162,22 @@ fn after_the_end_of_a_monitor_everything_is_opened_probed_and_watched_as_before(
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_call_that_meets_no_monitor_waits_for_the_next_one() {
-    with(STEADFAST, async |fixture| {
+fn call_without_a_monitor_waits_for_the_next_one() {
+    with_supervisor(STEADFAST, async |fixture| {
         fixture.open("a");
         // No monitor has been started yet.
         assert_eq!(fixture.call("a", Verb::Online).await, Outcome::done());
         let first = fixture.pid(None).await;
         kill_process(first, Signal::KILL).unwrap();
-        fixture.tells(events::MonitorDied::ENTRY.id).await;
+        fixture.wait_for_event(events::MonitorDied::ENTRY.id).await;
         assert_eq!(fixture.call("a", Verb::Probe).await, Outcome::running());
     });
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_monitor_that_lets_a_deadline_pass_is_killed_and_whoever_waits_is_answered() {
-    with(STEADFAST, async |fixture| {
+fn monitor_that_misses_a_deadline_is_killed_and_the_call_fails() {
+    with_supervisor(STEADFAST, async |fixture| {
         fixture.open("a");
         assert_eq!(fixture.call("a", Verb::Probe).await, Outcome::not_running());
         let first = fixture.pid(None).await;
@@ -180,7 +185,7 @@ fn a_monitor_that_lets_a_deadline_pass_is_killed_and_whoever_waits_is_answered()
         let short = Duration::from_millis(1);
         let outcome = fixture.monitors.call(&id("a"), Verb::Online, short, BTreeMap::new()).await;
         assert_eq!(outcome.verdict, Verdict::Failed { failure: Failure::TimedOut }, "{outcome}");
-        let text = fixture.tells(events::MonitorDied::ENTRY.id).await;
+        let text = fixture.wait_for_event(events::MonitorDied::ENTRY.id).await;
         assert!(text.contains("did not respond to `online` of g/a within 1 ms and was killed"), "{text}");
         assert_eq!(fixture.call("a", Verb::Probe).await, Outcome::not_running());
         assert_ne!(fixture.pid(Some(first)).await, first);
@@ -189,10 +194,10 @@ fn a_monitor_that_lets_a_deadline_pass_is_killed_and_whoever_waits_is_answered()
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn where_no_monitor_can_be_started_every_call_says_so_at_once_and_one_event_does() {
-    with("/nonexistent/steadfast", async |fixture| {
+fn monitor_that_cannot_start_fails_calls_immediately_and_raises_one_event() {
+    with_supervisor("/nonexistent/steadfast", async |fixture| {
         fixture.open("a");
-        let text = fixture.tells(events::MonitorNotStarted::ENTRY.id).await;
+        let text = fixture.wait_for_event(events::MonitorNotStarted::ENTRY.id).await;
         assert!(
             text.contains("could not start the resource monitor /nonexistent/steadfast: No such file"),
             "{text}"
@@ -200,14 +205,14 @@ fn where_no_monitor_can_be_started_every_call_says_so_at_once_and_one_event_does
         let outcome = fixture.call("a", Verb::Online).await;
         assert_eq!(outcome.verdict, Verdict::Failed { failure: Failure::NotLoadable }, "{outcome}");
         assert!(fixture.monitors.types().await.unwrap_err().contains("could not start the resource monitor"));
-        assert_eq!(fixture.told.lock().unwrap().len(), 1);
+        assert_eq!(fixture.raised.lock().unwrap().len(), 1);
     });
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn what_was_never_opened_cannot_be_asked_for() {
-    with(STEADFAST, async |fixture| {
+fn call_on_a_resource_that_is_not_open_fails() {
+    with_supervisor(STEADFAST, async |fixture| {
         let outcome = fixture.call("a", Verb::Online).await;
         assert_eq!(outcome.verdict, Verdict::Failed { failure: Failure::Undefined });
         fixture.open("a");
@@ -219,19 +224,20 @@ fn what_was_never_opened_cannot_be_asked_for() {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn what_an_agent_noted_is_known_to_the_next_monitor() {
+fn promotion_score_survives_the_replacement_of_the_monitor() {
     if !Path::new("/usr/lib/ocf/resource.d/heartbeat/Stateful").exists()
         || !rustix::process::geteuid().is_root()
     {
         let why = "requires resource-agents and root privileges";
         return lab::skip("promotion_score_survives_the_replacement_of_the_monitor", why);
     }
-    with(STEADFAST, async |fixture| {
+    with_supervisor(STEADFAST, async |fixture| {
         let mut changes = fixture.monitors.subscribe();
-        let mut score = async || match hear(&mut changes, |change| matches!(change, Change::Noted(_))).await {
-            Change::Noted(Note::Score { score, .. }) => score,
-            other => panic!("{other:?}"),
-        };
+        let mut score =
+            async || match wait_for_change(&mut changes, |change| matches!(change, Change::Noted(_))).await {
+                Change::Noted(Note::Score { score, .. }) => score,
+                other => panic!("{other:?}"),
+            };
         // All agents on a machine share one state directory, so the name must be unique among tests.
         let name = format!("noted-{}", std::process::id());
         let (id, kind) = (id(&name), "ocf:heartbeat:Stateful".parse().unwrap());
@@ -240,7 +246,7 @@ fn what_an_agent_noted_is_known_to_the_next_monitor() {
         assert_eq!(fixture.call(&name, Verb::Online).await, Outcome::done());
         assert_eq!(score().await, Some(5));
         kill_process(fixture.pid(None).await, Signal::KILL).unwrap();
-        fixture.tells(events::MonitorReplaced::ENTRY.id).await;
+        fixture.wait_for_event(events::MonitorReplaced::ENTRY.id).await;
         // The agent sets the same score again. Only a monitor that had lost the score would report that as a change.
         assert_eq!(fixture.call(&name, Verb::Online).await, Outcome::done());
         assert_eq!(fixture.call(&name, Verb::Promote).await, Outcome::done());

@@ -34,30 +34,30 @@ pub(crate) const PROTOCOL_2_WITH_WITNESS: &[u8] = include_bytes!("00fff85-witnes
 pub(crate) const NODES: [&str; 3] = ["h1", "h2", "h3"];
 
 /// Unpacks `archive` into a temporary directory.
-pub(crate) fn unpacked(archive: &[u8]) -> TempDir {
+pub(crate) fn unpack(archive: &[u8]) -> TempDir {
     let dir = tempfile::tempdir().unwrap();
     tar::Archive::new(lzma_rust2::XzReader::new(archive, true)).unpack(dir.path()).unwrap();
     dir
 }
 
 /// Reads a recorded response of the released nodes.
-pub(crate) fn read<T: DeserializeOwned>(released: &Path, file: &str) -> T {
+pub(crate) fn read_response<T: DeserializeOwned>(released: &Path, file: &str) -> T {
     serde_json::from_slice(&fs::read(released.join(file)).unwrap()).unwrap()
 }
 
 /// A transport that reaches no other node.
-struct Nowhere;
+struct NullTransport;
 
-impl Transport for Nowhere {
+impl Transport for NullTransport {
     fn send(&self, _: NodeId, _: Vec<u8>, _: Duration) -> BoxFuture<Result<Vec<u8>, TransportError>> {
         Box::pin(async { Err(TransportError::Unreachable("the test has no peers".to_owned())) })
     }
 }
 
 /// Discards all notices.
-struct Silent;
+struct NullSink;
 
-impl NoticeSink for Silent {
+impl NoticeSink for NullSink {
     fn deliver(&self, _: Revision, _: Timestamp, _: Vec<Draft>) {}
 
     fn wait_until_durable(&self) -> BoxFuture<()> {
@@ -66,11 +66,11 @@ impl NoticeSink for Silent {
 }
 
 /// Reads the committed state from a node's cluster database.
-pub(crate) async fn state(data: &Path, node: NodeId) -> Arc<ClusterState> {
+pub(crate) async fn read_state(data: &Path, node: NodeId) -> Arc<ClusterState> {
     let store = open_file(&data.join("cluster.redb"), node, IfMissing::Refuse).unwrap();
     let ms = Duration::from_millis;
     let settings = EngineSettings::with_timers(ms(50), ms(150), ms(300));
-    let (thread, transport, sink) = (Arc::new(DedicatedThread), Arc::new(Nowhere), Arc::new(Silent));
+    let (thread, transport, sink) = (Arc::new(DedicatedThread), Arc::new(NullTransport), Arc::new(NullSink));
     let engine = Engine::<Tokio>::start(settings, store, thread, transport, sink).await.unwrap();
     let state = engine.state();
     engine.shutdown().await;
@@ -83,7 +83,7 @@ fn group_of<'s>(state: &'s ClusterState, name: &str) -> &'s GroupRecord {
 
 /// Checks `state` against the recorded status and export.
 fn assert_matches_status(state: &ClusterState, released: &Path) {
-    let status: Status = read(released, "status.json");
+    let status: Status = read_response(released, "status.json");
     assert_eq!(*state.declaration, *fs::read_to_string(released.join("export.toml")).unwrap());
     let nodes: Vec<_> = state.nodes.iter().map(|(id, node)| (id.0, node.name.to_string())).collect();
     let shown: Vec<_> = status.nodes.iter().map(|node| (node.id, node.name.clone())).collect();
@@ -110,15 +110,15 @@ fn assert_has_common_changes(state: &ClusterState) {
 
 /// Opens all files of the first `nodes` nodes, and compares them with the recorded responses. Returns their states.
 async fn open_nodes(archive: &[u8], nodes: usize) -> Vec<Arc<ClusterState>> {
-    let released = unpacked(archive);
-    let recorded: Vec<EventRecord> = read(released.path(), "events.json");
+    let released = unpack(archive);
+    let recorded: Vec<EventRecord> = read_response(released.path(), "events.json");
     let mut states = Vec::new();
     for (number, name) in (1..).zip(NODES).take(nodes) {
         let data = released.path().join(name).join("data");
         let dir = DataDir::take(&data).unwrap();
         let identity = identity::load(&dir).unwrap().unwrap();
         assert_eq!((identity.node, identity.node_name.as_str()), (NodeId(number), name));
-        let state = state(&data, identity.node).await;
+        let state = read_state(&data, identity.node).await;
         assert_matches_status(&state, released.path());
         states.push(state);
 
@@ -139,7 +139,7 @@ fn credentials(state: &ClusterState) -> Vec<(&str, Role)> {
 }
 
 #[tokio::test]
-async fn data_of_protocol_1_is_read_whole() {
+async fn data_of_protocol_1_is_read_completely() {
     for state in open_nodes(PROTOCOL_1, 3).await {
         assert_eq!(state.version(), 1);
         assert_has_common_changes(&state);
@@ -150,7 +150,7 @@ async fn data_of_protocol_1_is_read_whole() {
 }
 
 #[tokio::test]
-async fn data_of_protocol_2_is_read_whole() {
+async fn data_of_protocol_2_is_read_completely() {
     for state in open_nodes(PROTOCOL_2, 3).await {
         assert_eq!(state.version(), 2);
         assert_has_common_changes(&state);
@@ -161,7 +161,7 @@ async fn data_of_protocol_2_is_read_whole() {
 }
 
 #[tokio::test]
-async fn data_of_two_nodes_with_a_witness_is_read_whole() {
+async fn data_of_two_nodes_with_a_witness_is_read_completely() {
     for state in open_nodes(PROTOCOL_2_WITH_WITNESS, 2).await {
         let witness = &state.witnesses[&NodeId(3)];
         assert_eq!((state.version(), witness.name.as_str(), witness.confirmed), (2, "h3", true));

@@ -1,7 +1,7 @@
 //! The watchdog of `n1`, which is fed until a deadline.
 
 use crate::common::*;
-use lab::{Breed, Lab, eventually};
+use lab::{Lab, WatchdogModel, eventually};
 use lease_gate::{Watchdog, WatchdogError};
 use std::path::Path;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 const FEED_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Creates a lab with one host that has a watchdog.
-fn watchdog_lab(test: &str, config: Breed) -> Option<(Lab, lab::Watchdog)> {
+fn watchdog_lab(test: &str, config: WatchdogModel) -> Option<(Lab, lab::Watchdog)> {
     let lab = lab::or_skip(test, 1)?;
     match lab.hosts()[0].watchdog(PATH, config) {
         Ok(device) => Some((lab, device)),
@@ -33,16 +33,16 @@ fn arm(lab: &Lab, timeout: Duration, deadline: &Arc<AtomicU64>) -> Result<Watchd
 #[ignore = "cargo xtask test"]
 fn host_is_reset_only_after_watchdog_deadline() {
     let test = "host_is_reset_only_after_watchdog_deadline";
-    let Some((lab, device)) = watchdog_lab(test, Breed::default()) else { return };
+    let Some((lab, device)) = watchdog_lab(test, WatchdogModel::default()) else { return };
     let deadline = Arc::new(AtomicU64::new(deadline_after(LONG_LEASE)));
     let armed = arm(&lab, TIMEOUT, &deadline).expect("armed");
     assert_eq!(armed.identity(), "lab watchdog");
     let fed = device.feedings();
     // Sixty feeds take longer than the watchdog timeout.
     eventually("the watchdog is fed repeatedly", WAIT_TIMEOUT, || device.feedings() > fed + 60);
-    assert!(device.is_armed() && !device.has_bitten() && armed.last_feed_error().is_none());
+    assert!(device.is_armed() && !device.has_fired() && armed.last_feed_error().is_none());
     deadline.store(deadline_after(Duration::ZERO), Ordering::SeqCst);
-    eventually("the host is reset", WAIT_TIMEOUT, || device.has_bitten());
+    eventually("the host is reset", WAIT_TIMEOUT, || device.has_fired());
     eventually("the host is down", WAIT_TIMEOUT, || lab.hosts()[0].command("true").status().is_err());
 }
 
@@ -50,7 +50,7 @@ fn host_is_reset_only_after_watchdog_deadline() {
 #[ignore = "cargo xtask test"]
 fn watchdog_stays_armed_for_successor_until_magic_close() {
     let test = "watchdog_stays_armed_for_successor_until_magic_close";
-    let Some((lab, device)) = watchdog_lab(test, Breed::default()) else { return };
+    let Some((lab, device)) = watchdog_lab(test, WatchdogModel::default()) else { return };
     let deadline = Arc::new(AtomicU64::new(deadline_after(LONG_LEASE)));
     let first = arm(&lab, TIMEOUT, &deadline).expect("armed");
     let second = arm(&lab, TIMEOUT, &deadline).expect_err("the device is busy");
@@ -65,7 +65,7 @@ fn watchdog_stays_armed_for_successor_until_magic_close() {
     assert!(device.is_armed());
     next.expect("armed").disarm().expect("disarmed");
     eventually("the watchdog is disarmed", WAIT_TIMEOUT, || !device.is_armed());
-    assert!(!device.has_bitten());
+    assert!(!device.has_fired());
 }
 
 #[test]
@@ -74,8 +74,11 @@ fn unsuitable_watchdog_is_rejected_and_disarmed() {
     let test = "unsuitable_watchdog_is_rejected_and_disarmed";
     let deadline = Arc::new(AtomicU64::new(deadline_after(LONG_LEASE)));
     let cases = [
-        (Breed { timeout_max_s: 3, ..Breed::default() }, "does not support a timeout of 5 s, only 3 s"),
-        (Breed { magic_close: false, ..Breed::default() }, "does not support magic close"),
+        (
+            WatchdogModel { timeout_max_s: 3, ..WatchdogModel::default() },
+            "does not support a timeout of 5 s, only 3 s",
+        ),
+        (WatchdogModel { magic_close: false, ..WatchdogModel::default() }, "does not support magic close"),
     ];
     for (config, expected) in cases {
         let Some((lab, device)) = watchdog_lab(test, config) else { return };

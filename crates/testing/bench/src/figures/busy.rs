@@ -1,8 +1,8 @@
 //! Checks that three nodes form a cluster and keep their leader and leases under CPU and disk saturation.
 
-use crate::cluster::{Cluster, Place};
+use crate::cluster::{BenchSettings, Cluster};
 use crate::load::{Kind, Load, ten_syncs};
-use crate::problem::{Doing as _, Problem};
+use crate::problem::{BenchError, ErrorContext as _};
 use crate::report::{Figure, Target, in_ms};
 use api::{ApplyRequest, Status};
 use std::time::{Duration, Instant};
@@ -14,7 +14,7 @@ const FORMED_MS: f64 = 5_000.0;
 const LEADER_CHANGED: u32 = 20203;
 
 /// Runs the benchmark.
-pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
+pub(crate) async fn measure(place: &BenchSettings) -> Result<Vec<Figure>, BenchError> {
     let mut figures = Vec::new();
     for kind in [Kind::Processor, Kind::Disk] {
         let load = Load::begin(kind, &place.dir)?;
@@ -28,14 +28,14 @@ pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
             String::new()
         };
         figures.push(formed.against(Target::AtMost(FORMED_MS.max(floor))).note(note));
-        figures.extend(kept(&mut cluster, place.watch).await?);
+        figures.extend(measure_stability(&mut cluster, place.watch).await?);
         drop(load);
     }
     Ok(figures)
 }
 
 /// Counts elections and lost leases during the observation period.
-async fn kept(cluster: &mut Cluster, watched: Duration) -> Result<Vec<Figure>, Problem> {
+async fn measure_stability(cluster: &mut Cluster, watched: Duration) -> Result<Vec<Figure>, BenchError> {
     let client = cluster.daemons[0].client();
     // The groups are spread across the nodes, so that each node holds a lease.
     let group = |number| {
@@ -43,16 +43,16 @@ async fn kept(cluster: &mut Cluster, watched: Duration) -> Result<Vec<Figure>, P
     };
     let text = format!("[cluster]\nname = \"bench\"\n{}", (1..=3).map(group).collect::<String>());
     let request = ApplyRequest { text, if_revision: None, dry_run: false };
-    client.apply(&request).await.doing(|| "applying three groups".to_owned())?;
+    client.apply(&request).await.with_context(|| "applying three groups".to_owned())?;
     let online = |status: &Status| {
         status.groups.len() == 3 && status.groups.iter().all(|group| group.state == api::GroupState::Online)
     };
     let generations = |status: Status| -> u64 { status.groups.iter().map(|group| group.generation).sum() };
-    let before = generations(cluster.status(0, "three groups online", online).await?);
+    let before = generations(cluster.wait_for_status(0, "three groups online", online).await?);
     let elected = cluster.daemons[0].count_events(LEADER_CHANGED)?;
     tokio::time::sleep(watched).await;
     let elected = cluster.daemons[0].count_events(LEADER_CHANGED)? - elected;
-    let moved = generations(cluster.status(0, "three groups online", online).await?) - before;
+    let moved = generations(cluster.wait_for_status(0, "three groups online", online).await?) - before;
     let within = format!("in {} s", watched.as_secs());
     #[expect(clippy::cast_precision_loss, reason = "there are few")]
     let (elected, moved) = (elected as f64, moved as f64);

@@ -5,8 +5,8 @@
 //! measures the overhead of connecting and of HTTP.
 
 use super::floor;
-use crate::cluster::{Cluster, Place};
-use crate::problem::{Doing as _, Problem};
+use crate::cluster::{BenchSettings, Cluster};
+use crate::problem::{BenchError, ErrorContext as _};
 use crate::report::{Figure, Target, in_ms};
 use crate::sample::Sample;
 use crate::writer::write;
@@ -20,10 +20,10 @@ const WRITES: usize = 500;
 const TIMES: u32 = 4;
 
 /// Runs the benchmark.
-pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
+pub(crate) async fn measure(place: &BenchSettings) -> Result<Vec<Figure>, BenchError> {
     let mut cluster = Cluster::form(place).await?;
-    let leader = cluster.whole().await?;
-    let mut disk = floor::Disk::in_folder(&cluster.dir)?;
+    let leader = cluster.wait_until_healthy().await?;
+    let mut disk = floor::Disk::create_in(&cluster.dir)?;
     let round_trip = floor::round_trip()?;
     let client = cluster.daemons[leader].client();
     for _ in 0..WARM_UP {
@@ -34,7 +34,7 @@ pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
     for _ in 0..WRITES {
         fsyncs.push(disk.write()?);
         let begun = Instant::now();
-        client.export().await.doing(|| "exporting".to_owned())?;
+        client.export().await.with_context(|| "exporting".to_owned())?;
         reads.push(begun.elapsed());
         writes.push(write(&client).await?);
     }

@@ -1,9 +1,9 @@
 //! The web console in headless Chromium, over TLS, on a follower.
 
 use super::many_groups::file;
-use crate::cluster::Place;
-use crate::hosts::{Hosts, Third};
-use crate::problem::Problem;
+use crate::cluster::BenchSettings;
+use crate::hosts::{Hosts, Tiebreaker};
+use crate::problem::BenchError;
 use crate::report::{Figure, Target};
 use crate::sample::median;
 use browser::Browser;
@@ -19,7 +19,7 @@ const WATCH_EVENTS: &str = "window.delay = null; new MutationObserver((_, observ
 }).observe(document.body, {subtree: true, childList: true}); window.begun = Date.now()";
 
 /// Runs the benchmark.
-pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
+pub(crate) async fn measure(place: &BenchSettings) -> Result<Vec<Figure>, BenchError> {
     let mut figures = Vec::new();
     if !browser::is_installed() {
         return Ok(vec![
@@ -27,7 +27,7 @@ pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
         ]);
     }
     for (nodes, groups) in [(3, 4), (8, 700)] {
-        let hosts = Hosts::form_members(&place.binary, &file(groups), Third::Node, nodes).await?;
+        let hosts = Hosts::form_members(&place.binary, &file(groups), Tiebreaker::Node, nodes).await?;
         let mut browser = Browser::start(hosts.host(nodes));
         let link = link(&hosts)?;
         browser.open(&link);
@@ -58,7 +58,7 @@ pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
     Ok(figures)
 }
 
-fn link(hosts: &Hosts) -> Result<String, Problem> {
+fn link(hosts: &Hosts) -> Result<String, BenchError> {
     Ok(hosts.run(1, &["console"], "")?.lines().next().unwrap_or_default().to_owned())
 }
 
@@ -74,11 +74,11 @@ fn first_page(browser: &mut Browser, address: &str) -> (f64, f64) {
     (browser.evaluate(bytes).as_f64().unwrap_or(f64::NAN) / 1024.0, paint_ms)
 }
 
-fn toggle_pause(hosts: &Hosts, round: u64) -> Result<String, Problem> {
+fn toggle_pause(hosts: &Hosts, round: u64) -> Result<String, BenchError> {
     hosts.run(0, &["node", if round.is_multiple_of(2) { "pause" } else { "resume" }, "n3"], "")
 }
 
-fn event_delays(hosts: &Hosts, browser: &mut Browser) -> Result<Vec<f64>, Problem> {
+fn event_delays(hosts: &Hosts, browser: &mut Browser) -> Result<Vec<f64>, BenchError> {
     let mut delays = Vec::new();
     for round in 0..ROUNDS * 2 {
         // Vary the delay to avoid synchronizing with the daemon's polling.
@@ -90,7 +90,7 @@ fn event_delays(hosts: &Hosts, browser: &mut Browser) -> Result<Vec<f64>, Proble
     Ok(delays)
 }
 
-async fn beside_open_pages(hosts: &Hosts) -> Result<Figure, Problem> {
+async fn beside_open_pages(hosts: &Hosts) -> Result<Figure, BenchError> {
     let without = oldest_heartbeat(hosts).await?;
     let script = ["-c", include_str!("console/open_pages.py"), &link(hosts)?];
     let pages = hosts.host(3).command("python3").args(script).start_daemon("pages")?;
@@ -106,14 +106,14 @@ async fn beside_open_pages(hosts: &Hosts) -> Result<Figure, Problem> {
 }
 
 /// Returns the maximum heartbeat age of `n2` on other nodes over 20 s, with one change per second.
-async fn oldest_heartbeat(hosts: &Hosts) -> Result<Duration, Problem> {
+async fn oldest_heartbeat(hosts: &Hosts) -> Result<Duration, BenchError> {
     let mut oldest_ms = 0;
     for round in 0..20 {
         toggle_pause(hosts, round)?;
         let begun = Instant::now();
         while begun.elapsed() < Duration::from_secs(1) {
             let ages = hosts
-                .look()
+                .poll_statuses()
                 .await
                 .into_iter()
                 .flatten()

@@ -25,7 +25,7 @@ pub(crate) mod stored;
 pub(crate) mod switch;
 
 use crate::hosts::Hosts;
-use crate::problem::Problem;
+use crate::problem::BenchError;
 use crate::report::{Figure, Target, in_ms};
 use crate::sample::Sample;
 use lab::Verdict;
@@ -33,7 +33,7 @@ use std::path::Path;
 use std::time::Duration;
 
 /// Interval between the referee's probes.
-const QUESTION_MS: f64 = 5.0;
+const PROBE_INTERVAL_MS: f64 = 5.0;
 /// Time for which the referee probes before a fault and after recovery.
 const MARGIN: Duration = Duration::from_millis(200);
 
@@ -78,17 +78,17 @@ fn outage(verdict: &Verdict) -> Duration {
 /// Reports the median, with the minimum and maximum in the note.
 fn outage_figure(name: &str, all: Vec<Duration>, limit: Duration, note: &str) -> Figure {
     let all = Sample::from(all);
-    let (least, most) = (in_ms(all.least()), in_ms(all.most()));
+    let (least, most) = (in_ms(all.minimum()), in_ms(all.maximum()));
     let note = format!("{least:.0} to {most:.0}, {} times; {note}", all.count());
     Figure::time(name, all.median()).against(Target::AtMost(in_ms(limit))).note(note)
 }
 
 /// Reports the total time for which two hosts answered for one address. The target is zero.
 fn two_owners(name: &str, verdicts: &[Verdict], note: &str) -> Figure {
-    let questions: usize = verdicts.iter().map(|verdict| verdict.several().len()).sum();
+    let questions: usize = verdicts.iter().map(|verdict| verdict.multiple_owners().len()).sum();
     let note = format!("{questions} probes with two replies, {} rounds; {note}", verdicts.len());
     #[expect(clippy::cast_precision_loss, reason = "there are only thousands of probes")]
-    let time = questions as f64 * QUESTION_MS;
+    let time = questions as f64 * PROBE_INTERVAL_MS;
     Figure::number(name, time, "ms").against(Target::AtMost(0.0)).note(note)
 }
 
@@ -105,11 +105,11 @@ async fn pause() {
 }
 
 /// Waits until the group is online on another member than `lost`.
-async fn elsewhere(hosts: &Hosts, lost: usize) -> Result<(), Problem> {
+async fn wait_for_failover(hosts: &Hosts, lost: usize) -> Result<(), BenchError> {
     let name = hosts.host(lost).name();
     let taken = |status: &api::Status| {
         status.node != name
             && crate::hosts::owner(status, crate::hosts::GROUP).is_some_and(|owner| owner != name)
     };
-    hosts.until("the group to fail over", |all| all.iter().flatten().any(taken).then_some(())).await
+    hosts.wait_until("the group to fail over", |all| all.iter().flatten().any(taken).then_some(())).await
 }

@@ -1,6 +1,6 @@
 //! Lower bounds of this machine: the latency of a synced page write and of a loopback round trip.
 
-use crate::problem::{Doing as _, Problem};
+use crate::problem::{BenchError, ErrorContext as _};
 use crate::sample::Sample;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read as _, Write as _};
@@ -25,7 +25,7 @@ pub(crate) struct Disk {
 
 impl Disk {
     /// Creates a preallocated file in `dir`, because a database does not grow its file on every write.
-    pub(crate) fn in_folder(dir: &Path) -> Result<Self, Problem> {
+    pub(crate) fn create_in(dir: &Path) -> Result<Self, BenchError> {
         let path = dir.join("floor");
         let make = || -> io::Result<File> {
             let mut file = OpenOptions::new().create(true).truncate(true).write(true).open(&path)?;
@@ -35,23 +35,23 @@ impl Disk {
             file.sync_all()?;
             Ok(file)
         };
-        let file = make().doing(|| format!("write {}", path.display()))?;
+        let file = make().with_context(|| format!("write {}", path.display()))?;
         Ok(Self { path, file, page: 0 })
     }
 
     /// Writes and syncs the next page, and returns the latency.
-    pub(crate) fn write(&mut self) -> Result<Duration, Problem> {
+    pub(crate) fn write(&mut self) -> Result<Duration, BenchError> {
         let begun = Instant::now();
         let at = self.page % PAGES * PAGE.len() as u64;
         let written = self.file.write_all_at(&PAGE, at).and_then(|()| self.file.sync_data());
-        written.doing(|| format!("write {}", self.path.display()))?;
+        written.with_context(|| format!("write {}", self.path.display()))?;
         self.page += 1;
         Ok(begun.elapsed())
     }
 }
 
 /// Measures one-byte TCP round trips between two threads on the loopback network.
-pub(crate) fn round_trip() -> Result<Sample, Problem> {
+pub(crate) fn round_trip() -> Result<Sample, BenchError> {
     let measured = || -> io::Result<Sample> {
         let listener = TcpListener::bind("127.0.0.1:0")?;
         let address = listener.local_addr()?;
@@ -78,5 +78,5 @@ pub(crate) fn round_trip() -> Result<Sample, Problem> {
         echo.join().unwrap_or_else(|_| Err(io::Error::other("the other side panicked")))?;
         Ok(all.into())
     };
-    measured().doing(|| "measure a round trip on 127.0.0.1".to_owned())
+    measured().with_context(|| "measure a round trip on 127.0.0.1".to_owned())
 }

@@ -3,8 +3,8 @@
 //! Runs on a lab host with a baseline of 500 files from 100 packages. Each hook is invoked as apt and dpkg invoke
 //! it, with a warm page cache. `dpkg -i` of one small package is also run, alternately with and without the hook.
 
-use crate::cluster::Place;
-use crate::problem::{Doing as _, Problem};
+use crate::cluster::BenchSettings;
+use crate::problem::{BenchError, ErrorContext as _};
 use crate::report::{Figure, Target};
 use lab::{Host, Lab};
 use model::stored::{
@@ -32,13 +32,13 @@ const CONFIG: &str = "/steadfast/steadfast.toml";
 const HOOK: &str = "/etc/dpkg/dpkg.cfg.d/steadfast";
 
 /// Runs the benchmark.
-pub(crate) fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
+pub(crate) fn measure(place: &BenchSettings) -> Result<Vec<Figure>, BenchError> {
     let lab = Lab::new(1)?;
     let host = &lab.hosts()[0];
-    host.within(prepare)?.doing(|| "prepare the host".to_owned())?;
+    host.within(prepare)?.with_context(|| "prepare the host".to_owned())?;
     let mut figures = Vec::new();
     for (name, count) in [("apt, 1 package", 1), ("apt, 500 packages", MANY)] {
-        let input = said_by_apt(count);
+        let input = apt_hook_input(count);
         let mut all = Vec::new();
         for _ in 0..ROUNDS {
             all.push(hook(host, &place.binary, &input)?);
@@ -54,9 +54,9 @@ pub(crate) fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
     );
     let (mut with, mut without) = (Vec::new(), Vec::new());
     for _ in 0..ROUNDS {
-        host.within(|| std::fs::write(HOOK, &line))?.doing(|| format!("write {HOOK}"))?;
+        host.within(|| std::fs::write(HOOK, &line))?.with_context(|| format!("write {HOOK}"))?;
         with.push(dpkg(host)?);
-        host.within(|| std::fs::remove_file(HOOK))?.doing(|| format!("remove {HOOK}"))?;
+        host.within(|| std::fs::remove_file(HOOK))?.with_context(|| format!("remove {HOOK}"))?;
         without.push(dpkg(host)?);
     }
     let (with, without) = (median(with), median(without));
@@ -157,7 +157,7 @@ fn blake3(index: usize) -> blake3::Hash {
     blake3::hash(&index.to_le_bytes())
 }
 
-fn said_by_apt(count: usize) -> String {
+fn apt_hook_input(count: usize) -> String {
     let mut text = "VERSION 3\nAPT::Architecture=amd64\nDir=/\n\n".to_owned();
     for index in 0..count {
         let _ = writeln!(text, "other{index} - - none < 1.0 all none /steadfast/debs/other{index}.deb");
@@ -165,30 +165,30 @@ fn said_by_apt(count: usize) -> String {
     text
 }
 
-fn hook(host: &Host, binary: &Path, input: &str) -> Result<Duration, Problem> {
+fn hook(host: &Host, binary: &Path, input: &str) -> Result<Duration, BenchError> {
     let what = || "guard hook apt".to_owned();
     let begun = Instant::now();
     let command = host.command(binary).args(["--config", CONFIG, "guard", "hook", "apt"]);
     let mut child = command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped()).spawn()?;
     if let Some(mut stdin) = child.stdin.take() {
-        stdin.write_all(input.as_bytes()).doing(what)?;
+        stdin.write_all(input.as_bytes()).with_context(what)?;
     }
-    let output = child.wait_with_output().doing(what)?;
+    let output = child.wait_with_output().with_context(what)?;
     let took = begun.elapsed();
     if output.status.success() && output.stderr.is_empty() {
         return Ok(took);
     }
-    Err(Problem::Command { command: what(), why: String::from_utf8_lossy(&output.stderr).into_owned() })
+    Err(BenchError::Command { command: what(), why: String::from_utf8_lossy(&output.stderr).into_owned() })
 }
 
-fn dpkg(host: &Host) -> Result<Duration, Problem> {
+fn dpkg(host: &Host) -> Result<Duration, BenchError> {
     host.within(|| {
         let begun = Instant::now();
         let done = Command::new("dpkg").args(["-i", "/steadfast/debs/other0.deb"]).output();
-        let output = done.doing(|| "dpkg -i".to_owned())?;
+        let output = done.with_context(|| "dpkg -i".to_owned())?;
         match output.status.success() {
             true => Ok(begun.elapsed()),
-            false => Err(Problem::Command {
+            false => Err(BenchError::Command {
                 command: "dpkg -i".to_owned(),
                 why: String::from_utf8_lossy(&output.stderr).into_owned(),
             }),

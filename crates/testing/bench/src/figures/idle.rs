@@ -3,8 +3,8 @@
 //! The proportional set size divides shared pages, here the binary, among the three daemons. The resident
 //! set size counts them in full, and is the upper bound for a machine with one daemon.
 
-use crate::cluster::{Cluster, Place};
-use crate::problem::Problem;
+use crate::cluster::{BenchSettings, Cluster};
+use crate::problem::BenchError;
 use crate::report::{Figure, Target};
 use crate::writer::write;
 use std::time::{Duration, Instant};
@@ -23,20 +23,20 @@ const WRITES: usize = 2_000;
 const PEERS: &str = "for comparison, Pacemaker + Corosync idle (8 daemons): 144 MB PSS, 0.9 % of a core";
 
 /// Runs the benchmark.
-pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
+pub(crate) async fn measure(place: &BenchSettings) -> Result<Vec<Figure>, BenchError> {
     let mut cluster = Cluster::form(place).await?;
     tokio::time::sleep(SETTLE).await;
-    let leader = cluster.whole().await?;
+    let leader = cluster.wait_until_healthy().await?;
     let follower = (leader + 1) % 3;
     let roles = [("leader", leader), ("follower", follower)];
     let mut figures = memory(&cluster, roles, "")?;
 
     let begun = Instant::now();
-    let before = roles.map(|(_, index)| cluster.daemons[index].cpu());
+    let before = roles.map(|(_, index)| cluster.daemons[index].cpu_time());
     tokio::time::sleep(SPAN).await;
     let elapsed = begun.elapsed();
     for ((role, index), before) in roles.into_iter().zip(before) {
-        let used = cluster.daemons[index].cpu()?.saturating_sub(before?);
+        let used = cluster.daemons[index].cpu_time()?.saturating_sub(before?);
         let percent = used.as_secs_f64() / elapsed.as_secs_f64() * 100.0;
         let figure = Figure::number(format!("{role}: CPU time"), percent, "%");
         let note = format!("of one core, over {} s", SPAN.as_secs());
@@ -55,7 +55,7 @@ pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
     Ok(figures)
 }
 
-fn memory(cluster: &Cluster, roles: [(&str, usize); 2], when: &str) -> Result<Vec<Figure>, Problem> {
+fn memory(cluster: &Cluster, roles: [(&str, usize); 2], when: &str) -> Result<Vec<Figure>, BenchError> {
     let one = |(role, index): (&str, usize)| {
         let (pss, rss) = cluster.daemons[index].memory_mib()?;
         let figure = Figure::number(format!("{role}: memory (PSS){when}"), pss, "MiB");

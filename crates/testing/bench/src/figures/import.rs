@@ -3,7 +3,7 @@
 //! The cases are not part of the project. `STEADFAST_PACEMAKER_CASES` names `cts/scheduler` in Pacemaker's
 //! sources. Each case that disagrees is printed to standard error, with the feature that it uses.
 
-use crate::problem::{Doing as _, Problem};
+use crate::problem::{BenchError, ErrorContext as _};
 use crate::report::{Figure, Target};
 use importer::compare::{Difference, differences};
 use std::collections::BTreeMap;
@@ -31,7 +31,7 @@ const FEATURES: [(&str, &[&str]); 7] = [
     ("utilization", &["<utilization"]),
 ];
 
-pub(crate) fn measure() -> Result<Vec<Figure>, Problem> {
+pub(crate) fn measure() -> Result<Vec<Figure>, BenchError> {
     let mut figures = vec![large_cib()];
     match std::env::var_os("STEADFAST_PACEMAKER_CASES") {
         Some(dir) => figures.extend(agreement(Path::new(&dir))?),
@@ -56,11 +56,13 @@ fn large_cib() -> Figure {
     Figure::time("import of a CIB of 300,000 lines", started.elapsed()).note(format!("{findings} findings"))
 }
 
-fn agreement(dir: &Path) -> Result<Vec<Figure>, Problem> {
-    let read = |path: &Path| std::fs::read_to_string(path).doing(|| format!("read {}", path.display()));
+fn agreement(dir: &Path) -> Result<Vec<Figure>, BenchError> {
+    let read =
+        |path: &Path| std::fs::read_to_string(path).with_context(|| format!("read {}", path.display()));
     let (mut all, mut eligible, mut unreported, mut accepted) = (0, 0.0, 0.0, 0.0);
     let mut reasons: BTreeMap<&str, f64> = BTreeMap::new();
-    for entry in std::fs::read_dir(dir.join("xml")).doing(|| format!("read {}/xml", dir.display()))?.flatten()
+    for entry in
+        std::fs::read_dir(dir.join("xml")).with_context(|| format!("read {}/xml", dir.display()))?.flatten()
     {
         let name = entry.file_name().to_string_lossy().trim_end_matches(".xml").to_owned();
         let (cib, summary) = (read(&entry.path())?, read(&dir.join(format!("summary/{name}.summary")))?);

@@ -1,7 +1,7 @@
 //! Time from killing the leader to the next acknowledged write on another node.
 
-use crate::cluster::{Cluster, Place};
-use crate::problem::Problem;
+use crate::cluster::{BenchSettings, Cluster};
+use crate::problem::BenchError;
 use crate::report::{Figure, Target, in_ms};
 use crate::sample::Sample;
 use crate::writer::write;
@@ -14,14 +14,14 @@ const ELECTION: Duration = Duration::from_millis(300);
 /// Target, as a multiple of the election timeout.
 const TIMES: u32 = 3;
 /// Writes are retried for this long before recovery is considered to have failed.
-const LOST_FOR_GOOD: Duration = Duration::from_secs(30);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Runs the benchmark.
-pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
+pub(crate) async fn measure(place: &BenchSettings) -> Result<Vec<Figure>, BenchError> {
     let mut cluster = Cluster::form(place).await?;
     let mut losses = Vec::new();
     for round in 0..ROUNDS {
-        let leader = cluster.whole().await?;
+        let leader = cluster.wait_until_healthy().await?;
         let survivor = (leader + 1 + round % 2) % 3;
         losses.push(lose(&mut cluster, leader, survivor).await?);
         cluster.spawn(leader)?;
@@ -30,13 +30,13 @@ pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
     let target = Target::AtMost(in_ms(ELECTION * TIMES));
     let note = format!("{TIMES} x the election timeout of {} ms; {ROUNDS} failures", ELECTION.as_millis());
     Ok(vec![
-        Figure::time("leader killed to next write, min", losses.least()),
+        Figure::time("leader killed to next write, min", losses.minimum()),
         Figure::time("leader killed to next write, median", losses.median()).against(target).note(note),
-        Figure::time("leader killed to next write, max", losses.most()).against(target),
+        Figure::time("leader killed to next write, max", losses.maximum()).against(target),
     ])
 }
 
-async fn lose(cluster: &mut Cluster, leader: usize, survivor: usize) -> Result<Duration, Problem> {
+async fn lose(cluster: &mut Cluster, leader: usize, survivor: usize) -> Result<Duration, BenchError> {
     let client = cluster.daemons[survivor].client();
     write(&client).await?;
     let begun = Instant::now();
@@ -44,7 +44,7 @@ async fn lose(cluster: &mut Cluster, leader: usize, survivor: usize) -> Result<D
     loop {
         match write(&client).await {
             Ok(_) => return Ok(begun.elapsed()),
-            Err(problem) if begun.elapsed() > LOST_FOR_GOOD => return Err(problem),
+            Err(problem) if begun.elapsed() > RECOVERY_TIMEOUT => return Err(problem),
             // Writes are rejected while there is no leader. Retry, as a client would.
             Err(_) => tokio::time::sleep(Duration::from_millis(5)).await,
         }

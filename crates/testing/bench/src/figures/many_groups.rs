@@ -1,8 +1,8 @@
 //! Time from one `apply` until many groups are online, and leader changes during that time. Then measures the
 //! failover of the third of the groups that one node owns.
 
-use crate::cluster::{Cluster, Place};
-use crate::problem::{Doing as _, Problem};
+use crate::cluster::{BenchSettings, Cluster};
+use crate::problem::{BenchError, ErrorContext as _};
 use crate::report::{Figure, Target, in_ms};
 use api::{ApplyRequest, Status};
 use std::fmt::Write as _;
@@ -12,13 +12,13 @@ use std::time::{Duration, Instant};
 const SIZES: [usize; 3] = [100, 400, 1_000];
 
 /// Timeout for all groups to come online.
-const PATIENCE: Duration = Duration::from_secs(120);
+const ONLINE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Poll interval. More frequent polling would distort the result.
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Runs the benchmark.
-pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
+pub(crate) async fn measure(place: &BenchSettings) -> Result<Vec<Figure>, BenchError> {
     let mut figures = Vec::new();
     let mut least: Option<f64> = None;
     for size in SIZES {
@@ -28,7 +28,7 @@ pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
             Measured::Late(online, leaders) => {
                 #[expect(clippy::cast_precision_loss, reason = "there are a thousand groups")]
                 let (online, size) = (online as f64, size as f64);
-                let name = format!("of {size} groups online after {} s", PATIENCE.as_secs());
+                let name = format!("of {size} groups online after {} s", ONLINE_TIMEOUT.as_secs());
                 let note = format!("{leaders} changes of the leader seen");
                 figures.push(Figure::number(name, online, "").against(Target::AtLeast(size)).note(note));
                 break;
@@ -55,16 +55,16 @@ enum Measured {
 }
 
 /// Applies a configuration with `size` groups, and waits until they are online.
-async fn all_online(cluster: &mut Cluster, size: usize) -> Result<Measured, Problem> {
-    let first = cluster.whole().await?;
+async fn all_online(cluster: &mut Cluster, size: usize) -> Result<Measured, BenchError> {
+    let first = cluster.wait_until_healthy().await?;
     let mut leader = Some(cluster.daemons[first].name.clone());
     let client = cluster.daemons[0].client();
     let begun = Instant::now();
     let request = ApplyRequest { text: file(size), if_revision: None, dry_run: false };
-    client.apply(&request).await.doing(|| format!("applying {size} groups"))?;
+    client.apply(&request).await.with_context(|| format!("applying {size} groups"))?;
     let mut changes = 0;
     loop {
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         // Retry if the daemon is too busy to respond.
         let Ok(status) = client.status().await else { continue };
         if status.leader.is_some() && status.leader != leader {
@@ -74,16 +74,16 @@ async fn all_online(cluster: &mut Cluster, size: usize) -> Result<Measured, Prob
         if online(&status) == size {
             return Ok(Measured::Online(begun.elapsed(), changes));
         }
-        if begun.elapsed() > PATIENCE {
+        if begun.elapsed() > ONLINE_TIMEOUT {
             return Ok(Measured::Late(online(&status), changes));
         }
     }
 }
 
 /// Measures the time from the expiry of a node's lease until all its groups are online elsewhere.
-async fn taken_over(cluster: &mut Cluster, size: usize) -> Result<Figure, Problem> {
+async fn taken_over(cluster: &mut Cluster, size: usize) -> Result<Figure, BenchError> {
     let client = cluster.daemons[0].client();
-    let before = client.status().await.doing(|| "requesting the status".to_owned())?;
+    let before = client.status().await.with_context(|| "requesting the status".to_owned())?;
     let is_other = |name: &String| Some(name) != before.leader.as_ref();
     let lost = (1..3).find(|index| is_other(&cluster.daemons[*index].name)).unwrap_or(1);
     let name = cluster.daemons[lost].name.clone();
@@ -95,8 +95,8 @@ async fn taken_over(cluster: &mut Cluster, size: usize) -> Result<Figure, Proble
     let moved = |status: &Status| {
         online(status) == size && status.groups.iter().all(|group| group.owner.as_ref() != Some(&name))
     };
-    while begun.elapsed() < PATIENCE && !client.status().await.is_ok_and(|status| moved(&status)) {
-        tokio::time::sleep(LOOK).await;
+    while begun.elapsed() < ONLINE_TIMEOUT && !client.status().await.is_ok_and(|status| moved(&status)) {
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     let note = format!("after the takeover delay of {} ms", wait.as_millis());
     let time = begun.elapsed().saturating_sub(wait);

@@ -13,8 +13,8 @@ mod answers;
 pub(super) mod peer;
 mod vendor;
 
-use crate::cluster::Place;
-use crate::problem::{Doing as _, Problem};
+use crate::cluster::BenchSettings;
+use crate::problem::{BenchError, ErrorContext as _};
 use crate::report::Figure;
 use crate::sample::Sample;
 use answers::{ask, ask_afterwards, record};
@@ -64,7 +64,7 @@ pub(crate) fn missing() -> Option<String> {
 }
 
 /// Runs the benchmark.
-pub(crate) fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
+pub(crate) fn measure(place: &BenchSettings) -> Result<Vec<Figure>, BenchError> {
     let versions = Peer::versions();
     let mut text = format!("{versions}\n\n");
     let mut figures = Vec::new();
@@ -72,7 +72,7 @@ pub(crate) fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
         let measured = case.measure(place.rounds.min(ROUNDS_MAX), &mut text);
         // Save the output even on failure, when it is most useful.
         let path = place.dir.join(RECORD);
-        std::fs::write(&path, &text).doing(|| format!("write {}", path.display()))?;
+        std::fs::write(&path, &text).with_context(|| format!("write {}", path.display()))?;
         figures.extend(measured?);
     }
     eprintln!("  {versions}\n  tool output: {}", place.dir.join(RECORD).display());
@@ -80,7 +80,7 @@ pub(crate) fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
 }
 
 impl Case {
-    fn measure(&self, rounds: usize, text: &mut String) -> Result<Vec<Figure>, Problem> {
+    fn measure(&self, rounds: usize, text: &mut String) -> Result<Vec<Figure>, BenchError> {
         let peer = Peer::form(self.members)?;
         let mut figures = self.watch(&peer, text)?;
         let mut all = vec![self.fail_over(&peer)?];
@@ -104,7 +104,7 @@ impl Case {
     }
 
     /// Downgrades the components, and compares the output of Pacemaker's tools before and after.
-    fn watch(&self, peer: &Peer, text: &mut String) -> Result<Vec<Figure>, Problem> {
+    fn watch(&self, peer: &Peer, text: &mut String) -> Result<Vec<Figure>, BenchError> {
         if self.lost.is_empty() {
             return Ok(Vec::new());
         }
@@ -117,7 +117,7 @@ impl Case {
         let after = ask(peer, asked)?;
         record(text, &format!("{}: {} s after the loss", self.name, WATCHED.as_secs()), &after);
         let signs = answers::signs(&before, &after);
-        let looks = |host: &Host| Ok::<_, Problem>(monitors(&vendor::calls(host, begun)?));
+        let looks = |host: &Host| Ok::<_, BenchError>(monitors(&vendor::calls(host, begun)?));
         let looks = peer.hosts().iter().map(looks).collect::<Result<Vec<_>, _>>()?;
         let note = format!(
             "of {} answers, {} s after the loss: {}; monitors meanwhile: {}; if n1 were lost: {}",
@@ -131,14 +131,14 @@ impl Case {
         Ok(vec![self.figure("signs before n1 is lost", signs.len() as f64, "").note(note)])
     }
 
-    fn lose_components(&self, peer: &Peer) -> Result<(), Problem> {
+    fn lose_components(&self, peer: &Peer) -> Result<(), BenchError> {
         self.lost.iter().try_for_each(|index| vendor::overwrite(peer.host(*index), 3))
     }
 
     /// Fails `n1`, and waits until the service runs again or has failed to start on every standby.
-    fn fail_over(&self, peer: &Peer) -> Result<Failover, Problem> {
+    fn fail_over(&self, peer: &Peer) -> Result<Failover, BenchError> {
         let lost_at = now();
-        peer.lose_the_first()?;
+        peer.fail_first_node()?;
         let mut seen = Failover { lost_at, failed: Vec::new(), back: None };
         peer::until("the outcome of the failover", || {
             seen = outcome(peer, lost_at)?;
@@ -149,7 +149,7 @@ impl Case {
     }
 
     /// Queries Pacemaker after the failover, and checks whether a stopped service stays down.
-    fn aftermath(&self, peer: &Peer, lost_at: Duration, text: &mut String) -> Result<Aftermath, Problem> {
+    fn aftermath(&self, peer: &Peer, lost_at: Duration, text: &mut String) -> Result<Aftermath, BenchError> {
         let asked = peer.host(1);
         peer.settled(asked)?;
         let mut still_down = None;
@@ -180,7 +180,7 @@ impl Case {
 
     /// Reports the median, in seconds since the failure of `n1`.
     fn times(&self, what: &str, all: &Sample, note: &str) -> Figure {
-        let [least, most] = [all.least(), all.most()].map(|time| time.as_secs_f64());
+        let [least, most] = [all.minimum(), all.maximum()].map(|time| time.as_secs_f64());
         let note = format!("after the loss of n1; {least:.1} to {most:.1}, {} times; {note}", all.count());
         self.figure(what, all.median().as_secs_f64(), "s").note(note)
     }
@@ -195,7 +195,7 @@ struct Aftermath {
 }
 
 /// Reads the start attempts after `since` from the agents' journals.
-fn outcome(peer: &Peer, since: Duration) -> Result<Failover, Problem> {
+fn outcome(peer: &Peer, since: Duration) -> Result<Failover, BenchError> {
     let mut found = Failover { lost_at: since, failed: Vec::new(), back: None };
     for host in peer.hosts().iter().filter(|host| host.is_up()) {
         let calls = vendor::calls(host, since)?;

@@ -9,7 +9,7 @@ mod cluster;
 pub(crate) mod memory;
 mod pacemaker;
 
-use crate::problem::Problem;
+use crate::problem::BenchError;
 use crate::report::{Figure, Target};
 use crate::sample::Sample;
 use cluster::{Cluster, OF_GROUP};
@@ -36,7 +36,7 @@ const WHAT_IF_MS: f64 = 1_000.0;
 const RUNS: usize = 25;
 
 /// Runs the benchmark.
-pub(crate) fn measure() -> Result<Vec<Figure>, Problem> {
+pub(crate) fn measure() -> Result<Vec<Figure>, BenchError> {
     let usual = Cluster::placed(USUAL.0, USUAL.1, true);
     let large = Cluster::placed(LARGE.0, LARGE.1, true);
     let lost = usual.after(&cluster::lost(0));
@@ -94,7 +94,7 @@ fn time(what: &str, size: (usize, usize), spec: &ClusterSpec, view: &View) -> Fi
     let times = sample(spec, view);
     let steps = planner::plan(spec, view).steps.len();
     let name = format!("plan, {what}: {} x {}", size.0, size.1 * OF_GROUP);
-    let most = crate::report::in_ms(times.most());
+    let most = crate::report::in_ms(times.maximum());
     Figure::time(name, times.median())
         .note(format!("median of {}; max {most:.1} ms; {steps} steps", times.count()))
 }
@@ -149,7 +149,7 @@ fn what_if(cluster: &Cluster) -> Figure {
         begun.elapsed()
     };
     let times = Sample::from((0..5).map(all).collect::<Vec<_>>());
-    let most = crate::report::in_ms(times.most());
+    let most = crate::report::in_ms(times.maximum());
     Figure::time(format!("what if, each of {} nodes in turn", USUAL.0), times.median())
         .against(Target::AtMost(WHAT_IF_MS))
         .note(format!("median of {}; max {most:.0} ms", times.count()))

@@ -1,8 +1,8 @@
 //! Overhead and failure detection latency of the resource monitor.
 
-use crate::cluster::Place;
+use crate::cluster::BenchSettings;
 use crate::monitor::Monitor;
-use crate::problem::{Doing as _, Problem};
+use crate::problem::{BenchError, ErrorContext as _};
 use crate::report::{Figure, Target};
 use crate::sample::Sample;
 use resource_api::{Checks, Verb};
@@ -34,7 +34,7 @@ const TIMES: usize = 100;
 /// An agent that does almost no work.
 const AGENT: &str = "/usr/lib/ocf/resource.d/heartbeat/Dummy";
 
-const NEVER: Checks = Checks {
+const NO_CHECKS: Checks = Checks {
     looks_alive_ms: 0,
     looks_alive_deadline_ms: 20_000,
     is_alive_ms: 0,
@@ -42,15 +42,15 @@ const NEVER: Checks = Checks {
 };
 
 /// Runs the benchmark.
-pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
+pub(crate) async fn measure(place: &BenchSettings) -> Result<Vec<Figure>, BenchError> {
     let dir = place.dir.join(format!("bench-monitor-{}", std::process::id()));
-    fs::create_dir_all(&dir).doing(|| format!("make {}", dir.display()))?;
+    fs::create_dir_all(&dir).with_context(|| format!("make {}", dir.display()))?;
     let measured = all(place, &dir).await;
     let _ = fs::remove_dir_all(&dir);
     measured
 }
 
-async fn all(place: &Place, dir: &Path) -> Result<Vec<Figure>, Problem> {
+async fn all(place: &BenchSettings, dir: &Path) -> Result<Vec<Figure>, BenchError> {
     let mut figures = many(place, dir).await?;
     figures.push(killed(place, dir).await?);
     match Path::new(AGENT).exists() {
@@ -65,7 +65,7 @@ async fn all(place: &Place, dir: &Path) -> Result<Vec<Figure>, Problem> {
 }
 
 /// Measures the cost of monitoring 1,000 dummy resources.
-async fn many(place: &Place, dir: &Path) -> Result<Vec<Figure>, Problem> {
+async fn many(place: &BenchSettings, dir: &Path) -> Result<Vec<Figure>, BenchError> {
     let mut monitor = Monitor::start(&place.binary, dir, &[]).await?;
     let checks = Checks { looks_alive_ms: 10_000, is_alive_ms: 60_000, ..Checks::default() };
     for number in 0..MANY {
@@ -89,33 +89,33 @@ async fn many(place: &Place, dir: &Path) -> Result<Vec<Figure>, Problem> {
 }
 
 /// Measures the time from killing a process to the monitor's notification.
-async fn killed(place: &Place, dir: &Path) -> Result<Figure, Problem> {
+async fn killed(place: &BenchSettings, dir: &Path) -> Result<Figure, BenchError> {
     let mut monitor = Monitor::start(&place.binary, dir, &[]).await?;
     // The unique argument identifies the process.
     let seconds = format!("{}", 1_000_000 + u64::from(std::process::id()));
-    monitor.open("p", "process", json!({ "command": ["/bin/sleep", &seconds] }), NEVER).await?;
+    monitor.open("p", "process", json!({ "command": ["/bin/sleep", &seconds] }), NO_CHECKS).await?;
     let mut all = Vec::new();
     for _ in 0..TIMES {
         monitor.call("p", Verb::Online).await?;
         monitor.watch("p").await?;
         // The response to a later call proves that the watch request has been processed.
         monitor.call("p", Verb::LooksAlive).await?;
-        let pid = sleeping(&seconds).doing(|| "find the process".to_owned())?;
+        let pid = find_sleep_process(&seconds).with_context(|| "find the process".to_owned())?;
         let begun = Instant::now();
         kill_process(pid, Signal::KILL)
             .map_err(std::io::Error::from)
-            .doing(|| "kill the process".to_owned())?;
+            .with_context(|| "kill the process".to_owned())?;
         monitor.changed("p").await?;
         all.push(begun.elapsed());
     }
     let all = Sample::from(all);
     let note = format!("max of {} kills; median {:.2} ms", all.count(), all.median().as_secs_f64() * 1e3);
-    Ok(Figure::time("a killed process is noticed after", all.most())
+    Ok(Figure::time("a killed process is noticed after", all.maximum())
         .against(Target::AtMost(NOTICED_MS))
         .note(note))
 }
 
-fn sleeping(seconds: &str) -> std::io::Result<Pid> {
+fn find_sleep_process(seconds: &str) -> std::io::Result<Pid> {
     let wanted = format!("/bin/sleep\0{seconds}\0");
     for entry in fs::read_dir("/proc")?.flatten() {
         let Some(pid) = entry.file_name().to_str().and_then(|name| name.parse().ok()) else { continue };
@@ -127,20 +127,20 @@ fn sleeping(seconds: &str) -> std::io::Result<Pid> {
 }
 
 /// Compares an agent's `monitor` action through the resource monitor with a direct call.
-async fn agent(place: &Place, dir: &Path) -> Result<Vec<Figure>, Problem> {
+async fn agent(place: &BenchSettings, dir: &Path) -> Result<Vec<Figure>, BenchError> {
     let mut monitor = Monitor::start(&place.binary, dir, &[]).await?;
-    monitor.open("a", "ocf:heartbeat:Dummy", json!({}), NEVER).await?;
+    monitor.open("a", "ocf:heartbeat:Dummy", json!({}), NO_CHECKS).await?;
     monitor.call("a", Verb::Online).await?;
     monitor.call("a", Verb::LooksAlive).await?;
     let mut beyond = Vec::new();
     let mut alone = Vec::new();
     // Interleave the measurements, so that other load affects both equally.
     for _ in 0..ROUNDS {
-        let before = cpu_of_the_whole(monitor.pid())?;
+        let before = cpu_seconds_with_children(monitor.pid())?;
         for _ in 0..TIMES {
             monitor.call("a", Verb::LooksAlive).await?;
         }
-        let through = cpu_of_the_whole(monitor.pid())? - before;
+        let through = cpu_seconds_with_children(monitor.pid())? - before;
         let by_hand = by_hand()?;
         beyond.push(through - by_hand);
         alone.push(by_hand);
@@ -162,8 +162,8 @@ async fn agent(place: &Place, dir: &Path) -> Result<Vec<Figure>, Problem> {
 }
 
 /// Returns the CPU time of the same number of direct agent calls, in seconds.
-fn by_hand() -> Result<f64, Problem> {
-    let before = cpu_of_the_whole(std::process::id())?;
+fn by_hand() -> Result<f64, BenchError> {
+    let before = cpu_seconds_with_children(std::process::id())?;
     for _ in 0..TIMES {
         let mut command = Command::new(AGENT);
         command
@@ -174,17 +174,17 @@ fn by_hand() -> Result<f64, Problem> {
         command.env("OCF_RESOURCE_INSTANCE", "by-hand").env("OCF_RESOURCE_TYPE", "Dummy");
         command.env("OCF_RESOURCE_PROVIDER", "heartbeat").env("LC_ALL", "C");
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-        command.status().doing(|| format!("run {AGENT}"))?;
+        command.status().with_context(|| format!("run {AGENT}"))?;
     }
-    Ok(cpu_of_the_whole(std::process::id())? - before)
+    Ok(cpu_seconds_with_children(std::process::id())? - before)
 }
 
 /// Measures adding and announcing an address in a separate network namespace.
-async fn address(place: &Place, dir: &Path) -> Result<Figure, Problem> {
-    let space = Space::make(format!("steadfast-bench-{}", std::process::id()))?;
+async fn address(place: &BenchSettings, dir: &Path) -> Result<Figure, BenchError> {
+    let space = NetworkNamespace::make(format!("steadfast-bench-{}", std::process::id()))?;
     let wrapped = ["ip", "netns", "exec", space.0.as_str()];
     let mut monitor = Monitor::start(&place.binary, dir, &wrapped).await?;
-    monitor.open("ip", "ip-address", json!({ "address": "10.77.0.100/24" }), NEVER).await?;
+    monitor.open("ip", "ip-address", json!({ "address": "10.77.0.100/24" }), NO_CHECKS).await?;
     let mut all = Vec::new();
     for _ in 0..TIMES {
         let begun = Instant::now();
@@ -193,24 +193,24 @@ async fn address(place: &Place, dir: &Path) -> Result<Figure, Problem> {
         monitor.call("ip", Verb::Offline).await?;
     }
     let all = Sample::from(all);
-    let note = format!("median of {}; max {:.1} ms", all.count(), all.most().as_secs_f64() * 1e3);
+    let note = format!("median of {}; max {:.1} ms", all.count(), all.maximum().as_secs_f64() * 1e3);
     Ok(Figure::time("an address added and announced", all.median())
         .against(Target::AtMost(ADDRESS_MS))
         .note(note))
 }
 
 /// A network namespace with a veth pair, deleted when dropped.
-struct Space(String);
+struct NetworkNamespace(String);
 
-impl Space {
-    fn make(name: String) -> Result<Self, Problem> {
+impl NetworkNamespace {
+    fn make(name: String) -> Result<Self, BenchError> {
         let ip = |arguments: &[&str]| {
             let status = Command::new("ip").args(arguments).status();
             let done = status.and_then(|status| match status.success() {
                 true => Ok(()),
                 false => Err(std::io::Error::other(status.to_string())),
             });
-            done.doing(|| format!("ip {}", arguments.join(" ")))
+            done.with_context(|| format!("ip {}", arguments.join(" ")))
         };
         ip(&["netns", "add", &name])?;
         let space = Self(name);
@@ -223,17 +223,17 @@ impl Space {
     }
 }
 
-impl Drop for Space {
+impl Drop for NetworkNamespace {
     fn drop(&mut self) {
         let _ = Command::new("ip").args(["netns", "delete", &self.0]).status();
     }
 }
 
 /// Returns the CPU time of all threads of a process, with nanosecond resolution.
-fn cpu(pid: u32) -> Result<Duration, Problem> {
+fn cpu(pid: u32) -> Result<Duration, BenchError> {
     let dir = format!("/proc/{pid}/task");
     let mut nanos = 0;
-    for task in fs::read_dir(&dir).doing(|| format!("read {dir}"))?.flatten() {
+    for task in fs::read_dir(&dir).with_context(|| format!("read {dir}"))?.flatten() {
         let text = fs::read_to_string(task.path().join("schedstat")).unwrap_or_default();
         nanos += text.split(' ').next().and_then(|word| word.parse::<u64>().ok()).unwrap_or(0);
     }
@@ -242,17 +242,17 @@ fn cpu(pid: u32) -> Result<Duration, Problem> {
 
 /// Returns the CPU time of a process and its reaped children, in seconds. The kernel
 /// counts it in hundredths, which is why a hundred calls are measured at once.
-pub(super) fn cpu_of_the_whole(pid: u32) -> Result<f64, Problem> {
+pub(super) fn cpu_seconds_with_children(pid: u32) -> Result<f64, BenchError> {
     let path = format!("/proc/{pid}/stat");
-    let text = fs::read_to_string(&path).doing(|| format!("read {path}"))?;
+    let text = fs::read_to_string(&path).with_context(|| format!("read {path}"))?;
     let fields = text.rsplit(')').next().unwrap_or_default().split_whitespace();
     let ticks: u32 = fields.skip(11).take(4).filter_map(|field| field.parse::<u32>().ok()).sum();
     Ok(f64::from(ticks) / 100.0)
 }
 
-fn pss_mib(pid: u32) -> Result<f64, Problem> {
+fn pss_mib(pid: u32) -> Result<f64, BenchError> {
     let path = format!("/proc/{pid}/smaps_rollup");
-    let text = fs::read_to_string(&path).doing(|| format!("read {path}"))?;
+    let text = fs::read_to_string(&path).with_context(|| format!("read {path}"))?;
     let line = text.lines().find_map(|line| line.strip_prefix("Pss:"));
     Ok(line.and_then(|rest| rest.trim().split(' ').next()?.parse::<f64>().ok()).unwrap_or(f64::NAN) / 1_024.0)
 }

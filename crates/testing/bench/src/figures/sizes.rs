@@ -1,7 +1,7 @@
 //! Formation time and idle CPU usage of clusters of several sizes, all on this machine.
 
-use crate::cluster::{Cluster, Place};
-use crate::problem::Problem;
+use crate::cluster::{BenchSettings, Cluster};
+use crate::problem::BenchError;
 use crate::report::{Figure, Report, Target};
 use std::time::{Duration, Instant};
 
@@ -19,20 +19,20 @@ const SPAN: Duration = Duration::from_secs(20);
 const GROWTH: [(&str, f64); 2] = [("leader", 3.35), ("another node", 1.5)];
 
 /// Runs the benchmark, reporting each figure as soon as it is measured.
-pub(crate) async fn measure(place: &Place, report: &mut Report) -> Result<(), Problem> {
+pub(crate) async fn measure(place: &BenchSettings, report: &mut Report) -> Result<(), BenchError> {
     let mut least = [None; 2];
     for (nodes, profile) in SIZES {
         let begun = Instant::now();
         let mut cluster = Cluster::form_of(place, nodes, profile).await?;
         report.add(Figure::time(format!("{nodes} nodes (`{profile}`) form"), begun.elapsed()));
         tokio::time::sleep(SETTLE).await;
-        let leader = cluster.whole().await?;
+        let leader = cluster.wait_until_healthy().await?;
         let roles = [leader, (leader + 1) % nodes];
         let begun = Instant::now();
-        let before = roles.map(|index| cluster.daemons[index].cpu());
+        let before = roles.map(|index| cluster.daemons[index].cpu_time());
         tokio::time::sleep(SPAN).await;
         for (place, before) in before.into_iter().enumerate() {
-            let used = cluster.daemons[roles[place]].cpu()?.saturating_sub(before?);
+            let used = cluster.daemons[roles[place]].cpu_time()?.saturating_sub(before?);
             let percent = used.as_secs_f64() / begun.elapsed().as_secs_f64() * 100.0;
             let (role, growth) = GROWTH[place];
             let target = match least[place] {

@@ -1,7 +1,7 @@
 //! Time from starting three stopped daemons until each responds, and until each reports quorum.
 
-use crate::cluster::{Cluster, Place};
-use crate::problem::Problem;
+use crate::cluster::{BenchSettings, Cluster};
+use crate::problem::BenchError;
 use crate::report::{Figure, Target, in_ms};
 use crate::sample::Sample;
 use api::client::Client;
@@ -15,16 +15,16 @@ const QUORUM_MAX: Duration = Duration::from_secs(2);
 /// Target for the first response, regardless of the cluster's state.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
 /// Poll interval, and therefore the resolution of the measurement.
-const LOOK: Duration = Duration::from_millis(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// A daemon that has not seen a quorum by then has failed to start.
-const NEVER: Duration = Duration::from_secs(60);
+const QUORUM_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Runs the benchmark.
-pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
+pub(crate) async fn measure(place: &BenchSettings) -> Result<Vec<Figure>, BenchError> {
     let mut cluster = Cluster::form(place).await?;
     let (mut answers, mut quorums) = (Vec::new(), Vec::new());
     for _ in 0..ROUNDS {
-        cluster.whole().await?;
+        cluster.wait_until_healthy().await?;
         cluster.stop_all()?;
         let begun = Instant::now();
         cluster.spawn_all()?;
@@ -40,17 +40,17 @@ pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
         Figure::time("a quorum seen by all three, median", quorums.median())
             .against(quorum_max)
             .note(format!("{ROUNDS} rounds")),
-        Figure::time("a quorum seen by all three, max", quorums.most()).against(quorum_max),
+        Figure::time("a quorum seen by all three, max", quorums.maximum()).against(quorum_max),
         Figure::time("first response of a node, median", answers.median()).against(answer_max),
-        Figure::time("first response of a node, max", answers.most()).against(answer_max),
+        Figure::time("first response of a node, max", answers.maximum()).against(answer_max),
     ])
 }
 
 /// Returns the times until the daemon first responded and first reported quorum.
-async fn watch(client: &Client, begun: Instant) -> Result<(Duration, Duration), Problem> {
+async fn watch(client: &Client, begun: Instant) -> Result<(Duration, Duration), BenchError> {
     let mut answered = None;
     let mut last = "no response".to_owned();
-    while begun.elapsed() < NEVER {
+    while begun.elapsed() < QUORUM_TIMEOUT {
         if let Ok(status) = client.status().await {
             let now = begun.elapsed();
             let answered = *answered.get_or_insert(now);
@@ -59,7 +59,7 @@ async fn watch(client: &Client, begun: Instant) -> Result<(Duration, Duration), 
             }
             last = status.standing.text;
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
-    Err(Problem::Late { what: "a quorum after a cold start".to_owned(), waited: NEVER, last })
+    Err(BenchError::Timeout { what: "a quorum after a cold start".to_owned(), waited: QUORUM_TIMEOUT, last })
 }

@@ -5,9 +5,9 @@
 //! on an idle machine and once under CPU saturation.
 
 use crate::binary;
-use crate::cluster::{Cluster, Place};
+use crate::cluster::{BenchSettings, Cluster};
 use crate::load::{Kind, Load};
-use crate::problem::{Doing as _, Problem};
+use crate::problem::{BenchError, ErrorContext as _};
 use crate::report::{Figure, Report, Target};
 use api::{ApplyRequest, Status};
 use std::time::Duration;
@@ -25,12 +25,12 @@ const SETTLE: Duration = Duration::from_secs(5);
 const ALARMS: [(u32, &str); 3] = [(20203, "elections"), (1135, "nodes lost"), (1123, "networks lost")];
 
 /// Runs the benchmark, reporting each figure as soon as it is measured.
-pub(crate) async fn measure(place: &Place, report: &mut Report) -> Result<(), Problem> {
+pub(crate) async fn measure(place: &BenchSettings, report: &mut Report) -> Result<(), BenchError> {
     let program = binary::with_adjustable_timers(place)?;
     for kind in [None, Some(Kind::Processor)] {
         for heartbeat_ms in HEARTBEATS_MS {
             let load = kind.map(|kind| Load::begin(kind, &place.dir)).transpose()?;
-            let place = Place {
+            let place = BenchSettings {
                 binary: program.clone(),
                 dir: place.dir.clone(),
                 fast_heartbeat_ms: Some(heartbeat_ms),
@@ -40,7 +40,7 @@ pub(crate) async fn measure(place: &Place, report: &mut Report) -> Result<(), Pr
             drop(load);
             let (alarms, note) = match found {
                 // With far too short timers, no leader stays elected for long enough.
-                Err(Problem::Late { what, .. }) if heartbeat_ms < HEARTBEATS_MS[0] => {
+                Err(BenchError::Timeout { what, .. }) if heartbeat_ms < HEARTBEATS_MS[0] => {
                     (f64::INFINITY, format!("timed out waiting for {what}"))
                 }
                 found => found?,
@@ -61,7 +61,7 @@ pub(crate) async fn measure(place: &Place, report: &mut Report) -> Result<(), Pr
 }
 
 /// Observes a cluster, and returns the number of false alarms and a breakdown by kind.
-async fn false_alarms(place: &Place) -> Result<(f64, String), Problem> {
+async fn false_alarms(place: &BenchSettings) -> Result<(f64, String), BenchError> {
     let mut cluster = Cluster::form(place).await?;
     let group = |number| {
         format!("[[group]]\nname = \"g{number}\"\n[[group.resource]]\nname = \"d\"\ntype = \"dummy\"\n")
@@ -69,7 +69,7 @@ async fn false_alarms(place: &Place) -> Result<(f64, String), Problem> {
     let groups: String = (1..=3).map(group).collect();
     let text = format!("[cluster]\nname = \"bench\"\nprofile = \"fast\"\n{groups}");
     let request = ApplyRequest { text, if_revision: None, dry_run: false };
-    cluster.daemons[0].client().apply(&request).await.doing(|| "applying three groups".to_owned())?;
+    cluster.daemons[0].client().apply(&request).await.with_context(|| "applying three groups".to_owned())?;
     tokio::time::sleep(SETTLE).await;
     let owned = generations(&mut cluster).await?;
     let before = counted(&cluster)?;
@@ -90,7 +90,7 @@ async fn false_alarms(place: &Place) -> Result<(f64, String), Problem> {
 }
 
 /// The alarms that all nodes have reported since they were started.
-fn counted(cluster: &Cluster) -> Result<[u64; 3], Problem> {
+fn counted(cluster: &Cluster) -> Result<[u64; 3], BenchError> {
     let mut counts = [0; 3];
     for (count, (id, _)) in counts.iter_mut().zip(ALARMS) {
         for daemon in &cluster.daemons {
@@ -101,10 +101,10 @@ fn counted(cluster: &Cluster) -> Result<[u64; 3], Problem> {
 }
 
 /// Returns the sum of all generations, which increases whenever a group is assigned, even to the same owner.
-async fn generations(cluster: &mut Cluster) -> Result<u64, Problem> {
+async fn generations(cluster: &mut Cluster) -> Result<u64, BenchError> {
     let online = |status: &Status| {
         status.groups.len() == 3 && status.groups.iter().all(|group| group.state == api::GroupState::Online)
     };
-    let status = cluster.status(0, "three groups online", online).await?;
+    let status = cluster.wait_for_status(0, "three groups online", online).await?;
     Ok(status.groups.iter().map(|group| group.generation).sum())
 }

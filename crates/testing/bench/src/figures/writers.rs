@@ -1,7 +1,7 @@
 //! Throughput of 16 writers compared with one, which shows whether concurrent commits share an fsync.
 
-use crate::cluster::{Cluster, Place};
-use crate::problem::Problem;
+use crate::cluster::{BenchSettings, Cluster};
+use crate::problem::BenchError;
 use crate::report::{Figure, Target};
 use crate::sample::median;
 use crate::writer::{write, write_until};
@@ -19,9 +19,9 @@ const SPAN: Duration = Duration::from_secs(2);
 const ROUNDS: usize = 3;
 
 /// Runs the benchmark.
-pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
+pub(crate) async fn measure(place: &BenchSettings) -> Result<Vec<Figure>, BenchError> {
     let mut cluster = Cluster::form(place).await?;
-    let leader = cluster.whole().await?;
+    let leader = cluster.wait_until_healthy().await?;
     let client = cluster.daemons[leader].client();
     for _ in 0..MANY {
         write(&client).await?;
@@ -45,7 +45,7 @@ pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
 }
 
 /// Returns the writes per second of `writers` concurrent writers.
-async fn throughput(client: &Client, writers: usize) -> Result<f64, Problem> {
+async fn throughput(client: &Client, writers: usize) -> Result<f64, BenchError> {
     let begun = Instant::now();
     let counts = try_join_all((0..writers).map(|_| write_until(client, begun + SPAN))).await?;
     Ok(counts.iter().sum::<u64>() as f64 / begun.elapsed().as_secs_f64())

@@ -92,14 +92,14 @@ mod tests {
     }
 
     #[test]
-    fn an_outage_with_a_green_status_is_a_violation_after_the_deadline() {
+    fn outage_without_alarm_is_violation_after_deadline() {
         assert_eq!(fires_at(10, |_| Some(Status::healthy("n1"))), Some(41));
         assert_eq!(fires_at(10, |_| Some(Status::healthy("n3"))), Some(41));
         assert_eq!(fires_at(100, |_| Some(Status::healthy("n1"))), None);
     }
 
     #[test]
-    fn the_leader_must_name_the_group() {
+    fn leader_alarm_must_name_group() {
         let alarm = |node, text| fires_at(0, |_| Some(Status::healthy(node).with_alarm(text)));
         assert_eq!(alarm("n1", "not heard from; see the website"), Some(31));
         assert_eq!(alarm("n1", "group web is down"), None);
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn the_deadline_begins_when_the_node_responds() {
+    fn deadline_starts_when_node_responds() {
         assert_eq!(fires_at(0, |second| (second >= 50).then(|| Status::healthy("n1"))), Some(81));
     }
 

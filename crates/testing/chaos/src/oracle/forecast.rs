@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn a_takeover_must_come_in_time_and_by_the_named_node() {
+    fn takeover_must_match_predicted_time_and_node() {
         let takeover = forecast(Outcome::Takeover, Some("n3"));
         assert_eq!(verdict(&takeover, 2, Some((2, "n3/b")), 1_500), Some(true));
         assert_eq!(verdict(&takeover, 11, None, 0), Some(false));
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_that_continues_is_neither_restarted_nor_interrupted() {
+    fn continuing_group_is_neither_restarted_nor_interrupted() {
         let continues = forecast(Outcome::Continues, None);
         assert_eq!(verdict(&continues, 3, Some((3, "n2/a")), 0), Some(false));
         assert_eq!(verdict(&continues, 8, Some((8, "n2/a")), 0), Some(true));
@@ -134,14 +134,14 @@ mod tests {
     }
 
     #[test]
-    fn an_interruption_must_end() {
+    fn interruption_must_end() {
         let interrupted = forecast(Outcome::Interrupted, None);
         assert_eq!(verdict(&interrupted, 8, Some((8, "n2/b")), 4_000), Some(true));
         assert_eq!(verdict(&interrupted, 12, Some((1, "n2/a")), 0), None);
     }
 
     #[test]
-    fn a_pessimistic_forecast_is_wrong_too() {
+    fn pessimistic_forecast_is_violation() {
         let down = forecast(Outcome::Down, None);
         assert_eq!(verdict(&down, 8, Some((1, "n2/a")), 0), Some(true));
         assert_eq!(verdict(&down, 8, Some((8, "n3/b")), 0), None);

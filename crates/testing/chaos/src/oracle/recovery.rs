@@ -120,7 +120,7 @@ mod tests {
     const N2: HostId = HostId(2);
 
     #[test]
-    fn a_problem_is_a_violation_after_the_deadline_or_a_longer_backoff() {
+    fn problem_is_violation_after_deadline_or_longer_backoff() {
         let is_late = |first_failure: Option<u64>, now| {
             let episode = Episode {
                 first_resource_failure: first_failure.map(Duration::from_secs),

@@ -49,14 +49,14 @@ mod tests {
     use crate::topology::MEMBERS;
 
     #[test]
-    fn a_missing_acknowledged_write_is_a_violation() {
+    fn missing_acknowledged_write_is_violation() {
         assert_eq!(check_stored("the store", &[1, 3].into(), &[1, 2, 3].into()), Ok(()));
         let expected = Violation::LostWrite("the store lacks 1 of 2 writes; the first is 3".to_owned());
         assert_eq!(check_stored("the store", &[1, 3].into(), &[1, 2].into()), Err(expected));
     }
 
     #[test]
-    fn a_configuration_older_than_the_acknowledged_one_is_a_violation() {
+    fn outdated_configuration_is_violation() {
         let mut history = ConfigurationHistory::default();
         for (text, acknowledged) in [("old", true), ("acknowledged", true), ("timed out", false)] {
             history.record(text.to_owned(), acknowledged);
@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_current_copy_is_not_erased() {
+    fn last_current_copy_is_not_erased() {
         let [n1, n2, n3] = MEMBERS;
         assert!(may_erase(n1, &[vec![n1, n2], vec![n3]]));
         assert!(!may_erase(n3, &[vec![n1, n2], vec![n3]]));

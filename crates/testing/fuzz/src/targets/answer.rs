@@ -14,21 +14,23 @@ use tokio::runtime::Runtime;
 /// The response to `status`.
 pub(super) const ANSWER: Target = Target {
     name: "answer",
-    reads: "the response of a hostile node to `status`",
+    description: "the response of a hostile node to `status`",
     run: |bytes| {
-        FakeNode::with(|fake_node| match fake_node.ask(&[bytes], async |client| client.status().await)? {
-            Ok(status) => {
-                let encoded = serde_json::to_vec(&status).map_err(|error| error.to_string())?;
-                let same = serde_json::from_slice(&encoded).is_ok_and(|same: api::Status| same == status);
-                ensure(same, "the status does not round-trip")?;
-                shown(&cli::fuzzing::status(&status, Some(80)))?;
-                shown(&cli::fuzzing::status(&status, None))
+        FakeNode::with(|fake_node| {
+            match fake_node.request(&[bytes], async |client| client.status().await)? {
+                Ok(status) => {
+                    let encoded = serde_json::to_vec(&status).map_err(|error| error.to_string())?;
+                    let same = serde_json::from_slice(&encoded).is_ok_and(|same: api::Status| same == status);
+                    ensure(same, "the status does not round-trip")?;
+                    ensure_printable(&cli::fuzzing::status(&status, Some(80)))?;
+                    ensure_printable(&cli::fuzzing::status(&status, None))
+                }
+                Err(error) => ensure_printable(&cli::fuzzing::failure(error)),
             }
-            Err(error) => shown(&cli::fuzzing::failure(error)),
         })
     },
-    seeds: || corpus::files(&["testing/fuzz/corpus/answer"]),
-    words: &[
+    seeds: || corpus::read_files(&["testing/fuzz/corpus/answer"]),
+    dictionary: &[
         "HTTP/1.1 200 OK\r\n",
         "HTTP/1.1 100 Continue\r\n\r\n",
         "Content-Length: ",
@@ -48,7 +50,7 @@ pub(super) const ANSWER: Target = Target {
 /// The body of an event stream.
 pub(super) const STREAM: Target = Target {
     name: "event-stream",
-    reads: "the event stream of a hostile node",
+    description: "the event stream of a hostile node",
     run: |bytes| {
         FakeNode::with(|fake_node| {
             let (events, ended) = fake_node.stream(bytes)?;
@@ -58,13 +60,13 @@ pub(super) const STREAM: Target = Target {
                 let encoded = serde_json::to_vec(event).map_err(|error| error.to_string())?;
                 let same = serde_json::from_slice(&encoded).is_ok_and(|same: EventRecord| same == *event);
                 ensure(same, "an event does not round-trip")?;
-                shown(&cli::fuzzing::event(event))?;
+                ensure_printable(&cli::fuzzing::event(event))?;
             }
-            ended.map_or(Ok(()), |error| shown(&cli::fuzzing::failure(error)))
+            ended.map_or(Ok(()), |error| ensure_printable(&cli::fuzzing::failure(error)))
         })
     },
-    seeds: || corpus::files(&["testing/fuzz/corpus/event-stream"]),
-    words: &[
+    seeds: || corpus::read_files(&["testing/fuzz/corpus/event-stream"]),
+    dictionary: &[
         "data:",
         "data: {}",
         "event:",
@@ -80,7 +82,7 @@ pub(super) const STREAM: Target = Target {
 };
 
 /// Rejects control characters other than newline, because a terminal may interpret them.
-fn shown(text: &str) -> Result<(), String> {
+fn ensure_printable(text: &str) -> Result<(), String> {
     let control = text.chars().find(|char| char.is_control() && *char != '\n');
     control.map_or(Ok(()), |char| Err(format!("{char:?} would reach the terminal in {text:?}")))
 }
@@ -112,7 +114,7 @@ impl FakeNode {
     /// the stream, if any.
     fn stream(&self, body: &[u8]) -> Result<(Vec<EventRecord>, Option<ClientError>), String> {
         const HEAD: &[u8] = b"HTTP/1.1 200 OK\r\ncontent-type: text/event-stream\r\n\r\n";
-        self.ask(&[HEAD, body], async |client| {
+        self.request(&[HEAD, body], async |client| {
             let mut events = Vec::new();
             let mut stream = match client.events_stream(&EventQuery::default()).await {
                 Ok(stream) => stream,
@@ -129,7 +131,7 @@ impl FakeNode {
     }
 
     /// Runs one client request and responds with `parts`.
-    fn ask<R>(&self, parts: &[&[u8]], call: impl AsyncFnOnce(&Client) -> R) -> Result<R, String> {
+    fn request<R>(&self, parts: &[&[u8]], call: impl AsyncFnOnce(&Client) -> R) -> Result<R, String> {
         let respond = async {
             let Ok((mut stream, _)) = self.listener.accept().await else { return };
             // Read the whole request: closing a socket with unread data would reset the connection.
@@ -147,7 +149,7 @@ impl FakeNode {
             }
         };
         let (result, ()) = self.runtime.block_on(async { tokio::join!(call(&self.client), respond) });
-        panics::noted().map_or(Ok(result), Err)
+        panics::take_recorded().map_or(Ok(result), Err)
     }
 }
 
@@ -160,11 +162,11 @@ mod tests {
     }
 
     #[test]
-    fn the_seeds_are_understood() {
+    fn response_seeds_are_valid() {
         FakeNode::with(|fake_node| {
             for name in ["status.txt", "chunked.txt", "closed.txt"] {
                 let response = seed(&format!("answer/{name}"));
-                let status = fake_node.ask(&[&response], async |client| client.status().await).unwrap();
+                let status = fake_node.request(&[&response], async |client| client.status().await).unwrap();
                 assert_eq!(status.unwrap().groups[0].name, "web", "{name}");
             }
             for (name, count) in [("events.txt", 3), ("comments.txt", 3), ("lines.txt", 1)] {

@@ -13,7 +13,7 @@ use std::io::Cursor;
 /// An untrusted bundle.
 pub(super) const BUNDLE: Target = Target {
     name: "bundle",
-    reads: "an untrusted bundle",
+    description: "an untrusted bundle",
     run: |bytes| {
         let mut from = Cursor::new(bytes);
         let opened = match open(&mut from) {
@@ -38,7 +38,16 @@ pub(super) const BUNDLE: Target = Target {
         ensure(done.is_err() || taken == wanted, "the bundle was accepted although blobs are missing")
     },
     seeds: || vec![seed()],
-    words: &["blobs/", "manifest.json", "../", "\"link\":", "\"size\":", "\"version\":", "ustar", "\0\0\0\0"],
+    dictionary: &[
+        "blobs/",
+        "manifest.json",
+        "../",
+        "\"link\":",
+        "\"size\":",
+        "\"version\":",
+        "ustar",
+        "\0\0\0\0",
+    ],
 };
 
 fn seed() -> Vec<u8> {

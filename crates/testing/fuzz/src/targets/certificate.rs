@@ -18,27 +18,28 @@ use rustls::{
 use std::io::{Read, Write};
 use std::sync::{Arc, LazyLock};
 
-const AUTHORITY: &str = include_str!("../../cluster/ca.pem");
+const CA_PEM: &str = include_str!("../../cluster/ca.pem");
 const NODE: &str = include_str!("../../cluster/node.crt");
 const NODE_KEY: &str = include_str!("../../cluster/node.key");
 const CLIENT_KEY: &str = include_str!("../../cluster/client.key");
 /// The server name in every node certificate.
-const SERVER: &str = "node.steadfast.internal";
+const SERVER_NAME: &str = "node.steadfast.internal";
 
 /// The parser of client certificates.
 pub(super) const CERTIFICATE: Target = Target {
     name: "certificate",
-    reads: "a TLS client certificate",
+    description: "a TLS client certificate",
     run: |bytes| {
         let presented = CertificateDer::from(bytes.to_vec());
-        let mut server = ServerConnection::new(MEMBER.clone()).map_err(|error| error.to_string())?;
-        let name = ServerName::try_from(SERVER).map_err(|error| error.to_string())?;
-        let config = client(presented);
+        let mut server =
+            ServerConnection::new(MEMBER_TLS_CONFIG.clone()).map_err(|error| error.to_string())?;
+        let name = ServerName::try_from(SERVER_NAME).map_err(|error| error.to_string())?;
+        let config = client_config(presented);
         let mut client = ClientConnection::new(config, name).map_err(|error| error.to_string())?;
-        if !shake_hands(&mut client, &mut server) {
+        if !run_handshake(&mut client, &mut server) {
             return Ok(());
         }
-        let good = corpus::files(&["testing/fuzz/corpus/certificate"]);
+        let good = corpus::read_files(&["testing/fuzz/corpus/certificate"]);
         match server.peer_certificates() {
             None => Ok(()),
             Some([accepted]) => ensure(
@@ -48,8 +49,8 @@ pub(super) const CERTIFICATE: Target = Target {
             Some(_) => Err("the client presented one certificate, but the server reports several".to_owned()),
         }
     },
-    seeds: || corpus::files(&["testing/fuzz/corpus/certificate"]),
-    words: &[
+    seeds: || corpus::read_files(&["testing/fuzz/corpus/certificate"]),
+    dictionary: &[
         "0\u{7f}",
         "\u{2}\u{1}",
         "\u{6}\u{3}U\u{4}\u{3}",
@@ -59,14 +60,14 @@ pub(super) const CERTIFICATE: Target = Target {
     ],
 };
 
-static MEMBER: LazyLock<Arc<ServerConfig>> = LazyLock::new(|| {
-    daemon::fuzzing::member_tls_config(NODE, NODE_KEY, AUTHORITY)
+static MEMBER_TLS_CONFIG: LazyLock<Arc<ServerConfig>> = LazyLock::new(|| {
+    daemon::fuzzing::member_tls_config(NODE, NODE_KEY, CA_PEM)
         .expect("the test cluster's certificates are valid")
 });
 
 /// Configures a client that presents `presented` and signs with the client key, whether or not they match.
-fn client(presented: CertificateDer<'static>) -> Arc<ClientConfig> {
-    let authority = CertificateDer::from_pem_slice(AUTHORITY.as_bytes()).expect("valid PEM certificate");
+fn client_config(presented: CertificateDer<'static>) -> Arc<ClientConfig> {
+    let authority = CertificateDer::from_pem_slice(CA_PEM.as_bytes()).expect("valid PEM certificate");
     let key = PrivateKeyDer::from_pem_slice(CLIENT_KEY.as_bytes()).expect("valid PEM key");
     let key = ring::sign::any_supported_type(&key).expect("ring supports the daemon's key type");
     let mut roots = RootCertStore::empty();
@@ -75,15 +76,18 @@ fn client(presented: CertificateDer<'static>) -> Arc<ClientConfig> {
         .with_protocol_versions(&[&TLS13])
         .expect("ring supports TLS 1.3")
         .with_root_certificates(roots)
-        .with_client_cert_resolver(Arc::new(Always(Arc::new(CertifiedKey::new(vec![presented], key)))));
+        .with_client_cert_resolver(Arc::new(FixedCertificate(Arc::new(CertifiedKey::new(
+            vec![presented],
+            key,
+        )))));
     Arc::new(config)
 }
 
 /// Presents the same certificate for every request.
 #[derive(Debug)]
-struct Always(Arc<CertifiedKey>);
+struct FixedCertificate(Arc<CertifiedKey>);
 
-impl ResolvesClientCert for Always {
+impl ResolvesClientCert for FixedCertificate {
     fn resolve(&self, _: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
         Some(self.0.clone())
     }
@@ -94,14 +98,14 @@ impl ResolvesClientCert for Always {
 }
 
 /// Runs the handshake and returns whether the server completed it.
-fn shake_hands(client: &mut ClientConnection, server: &mut ServerConnection) -> bool {
+fn run_handshake(client: &mut ClientConnection, server: &mut ServerConnection) -> bool {
     // The longest handshake has two flights in each direction; further rounds transfer nothing.
     for _ in 0..4 {
-        let sent = carry(|wire| client.write_tls(wire), |wire| server.read_tls(wire));
+        let sent = transfer(|wire| client.write_tls(wire), |wire| server.read_tls(wire));
         if !sent || server.process_new_packets().is_err() {
             return false;
         }
-        let sent = carry(|wire| server.write_tls(wire), |wire| client.read_tls(wire));
+        let sent = transfer(|wire| server.write_tls(wire), |wire| client.read_tls(wire));
         if !sent || client.process_new_packets().is_err() {
             return false;
         }
@@ -110,7 +114,7 @@ fn shake_hands(client: &mut ClientConnection, server: &mut ServerConnection) -> 
 }
 
 /// Transfers all pending TLS data from one side to the other. Returns whether all of it was read.
-fn carry(
+fn transfer(
     mut from: impl FnMut(&mut dyn Write) -> std::io::Result<usize>,
     mut to: impl FnMut(&mut dyn Read) -> std::io::Result<usize>,
 ) -> bool {
@@ -130,13 +134,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_client_s_own_certificate_is_accepted_and_another_s_is_not() {
+    fn only_certificate_matching_client_key_is_accepted() {
         for (file, accepted) in [("client.der", true), ("node.der", false), ("authority.der", false)] {
             let path = format!("{}/corpus/certificate/{file}", env!("CARGO_MANIFEST_DIR"));
-            let config = client(CertificateDer::from(std::fs::read(path).unwrap()));
-            let mut client = ClientConnection::new(config, ServerName::try_from(SERVER).unwrap()).unwrap();
-            let mut server = ServerConnection::new(MEMBER.clone()).unwrap();
-            assert_eq!(shake_hands(&mut client, &mut server), accepted, "{file}");
+            let config = client_config(CertificateDer::from(std::fs::read(path).unwrap()));
+            let mut client =
+                ClientConnection::new(config, ServerName::try_from(SERVER_NAME).unwrap()).unwrap();
+            let mut server = ServerConnection::new(MEMBER_TLS_CONFIG.clone()).unwrap();
+            assert_eq!(run_handshake(&mut client, &mut server), accepted, "{file}");
         }
     }
 }

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 /// An ELF shared library.
 pub(super) const ELF: Target = Target {
     name: "elf",
-    reads: "a truncated or hostile shared library",
+    description: "a truncated or hostile shared library",
     run: |bytes| match elf::Image::parse(bytes) {
         Ok(image) => {
             // Each symbol can be defined once per version, so the bound is quadratic.
@@ -29,13 +29,13 @@ pub(super) const ELF: Target = Target {
         let read: Vec<Vec<u8>> = files.filter_map(|path| std::fs::read(path).ok()).collect();
         if read.is_empty() { vec![b"\x7fELF\x02\x01\x01".to_vec()] } else { read }
     },
-    words: &["\x7fELF", "\u{1}\0\0\0", "GNU\0", "$ORIGIN", "\0\0\0\0\0\0\0\0"],
+    dictionary: &["\x7fELF", "\u{1}\0\0\0", "GNU\0", "$ORIGIN", "\0\0\0\0\0\0\0\0"],
 };
 
 /// A shell script.
 pub(super) const SCRIPT: Target = Target {
     name: "script",
-    reads: "an agent script that is scanned for dependencies",
+    description: "an agent script that is scanned for dependencies",
     run: |bytes| {
         let commands = file_dependencies::read_script(bytes);
         let words: usize = commands.iter().map(Vec::len).sum();
@@ -48,7 +48,7 @@ pub(super) const SCRIPT: Target = Target {
             b"if [ -x /usr/sbin/a ]; then for i in a b; do sudo -u x nice -n 5 $i & done; fi\n".to_vec(),
         ]
     },
-    words: &[
+    dictionary: &[
         "$((", "$(", "`", "<<EOF\n", "<<-'E'\n", "${a:-", "\\\n", "'", "\"", ";;", "case ", "esac", "eval ",
         "\0",
     ],
@@ -57,7 +57,7 @@ pub(super) const SCRIPT: Target = Target {
 /// The files of the dpkg database.
 pub(super) const PACKAGES: Target = Target {
     name: "packages",
-    reads: "a damaged package database",
+    description: "a damaged package database",
     run: |bytes| {
         let root = tempfile::tempdir().map_err(|error| error.to_string())?;
         let info = root.path().join("var/lib/dpkg/info");
@@ -92,13 +92,13 @@ pub(super) const PACKAGES: Target = Target {
             b"\x03/usr/x\n/usr/y\nz\n".to_vec(),
         ]
     },
-    words: &["Package: ", "Version: ", "Status: ", "\n\n", "/", "..", "  ", "\n "],
+    dictionary: &["Package: ", "Version: ", "Status: ", "\n\n", "/", "..", "  ", "\n "],
 };
 
 /// Signature verification of a baseline.
 pub(super) const BASELINE: Target = Target {
     name: "baseline",
-    reads: "an untrusted baseline",
+    description: "an untrusted baseline",
     run: |bytes| {
         let text = String::from_utf8_lossy(bytes).into_owned();
         let signature = BaselineSignature { signer: "alice".to_owned(), signature: "AAAA".to_owned() };
@@ -121,7 +121,7 @@ pub(super) const BASELINE: Target = Target {
         let text = include_str!("../../../../core/model/tests/golden/baseline.v1.json");
         vec![text.as_bytes().to_vec()]
     },
-    words: &[
+    dictionary: &[
         "\"version\":",
         "\"components\":",
         "\"generation\":",

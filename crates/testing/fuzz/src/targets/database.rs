@@ -17,9 +17,9 @@ const NODE: NodeId = NodeId(1);
 /// file itself.
 pub(super) const DATABASE: Target = Target {
     name: "database",
-    reads: "a database file",
+    description: "a database file",
     run: |changes| {
-        let memory = Memory(Arc::new(Mutex::new(changed(changes))));
+        let memory = MemoryFile(Arc::new(Mutex::new(apply_changes(changes))));
         let before = memory.bytes();
         match open_backend(memory.clone(), NODE, "cluster.redb") {
             Ok(store) => drop(store),
@@ -41,12 +41,12 @@ pub(super) const DATABASE: Target = Target {
             vec![2, 1, 0, 7],
         ]
     },
-    words: &["redb", "steadfast"],
+    dictionary: &["redb", "steadfast"],
 };
 
 /// A valid file, and the offsets of its non-zero bytes.
-static GOOD: LazyLock<(Vec<u8>, Vec<usize>)> = LazyLock::new(|| {
-    let memory = Memory::default();
+static VALID_FILE: LazyLock<(Vec<u8>, Vec<usize>)> = LazyLock::new(|| {
+    let memory = MemoryFile::default();
     create_backend(memory.clone(), NODE, "new").expect("create a database in memory");
     let bytes = memory.bytes();
     let used = (0..bytes.len()).filter(|at| bytes[*at] != 0).collect();
@@ -57,15 +57,15 @@ static GOOD: LazyLock<(Vec<u8>, Vec<usize>)> = LazyLock::new(|| {
 ///
 /// # Panics
 /// Panics if the new database cannot be created or opened.
-pub(super) fn new_file(node: NodeId) -> OpenStore {
-    let memory = Memory::default();
+pub(super) fn open_new_store(node: NodeId) -> OpenStore {
+    let memory = MemoryFile::default();
     create_backend(memory.clone(), node, "new").expect("create a database in memory");
     open_backend(memory, node, "new").unwrap_or_else(|error| panic!("cannot open a new database: {error}"))
 }
 
 /// Applies changes of four bytes each: operation, position (two bytes, among the non-zero offsets), and value.
-fn changed(changes: &[u8]) -> Vec<u8> {
-    let (good, used) = &*GOOD;
+fn apply_changes(changes: &[u8]) -> Vec<u8> {
+    let (good, used) = &*VALID_FILE;
     let mut bytes = good.clone();
     // Further changes only cost time, because redb could no longer read the file.
     for change in changes.chunks_exact(4).take(256) {
@@ -93,16 +93,16 @@ fn changed(changes: &[u8]) -> Vec<u8> {
 
 /// An in-memory file. Clones share the contents, so the file outlives the database that opens it.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Memory(Arc<Mutex<Vec<u8>>>);
+pub(super) struct MemoryFile(Arc<Mutex<Vec<u8>>>);
 
-impl Memory {
+impl MemoryFile {
     /// Returns a copy of the contents.
     pub(super) fn bytes(&self) -> Vec<u8> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Calls `action` with the `len` bytes at `offset`.
-    fn with<R>(&self, offset: u64, len: usize, action: impl FnOnce(&mut [u8]) -> R) -> io::Result<R> {
+    fn with_range<R>(&self, offset: u64, len: usize, action: impl FnOnce(&mut [u8]) -> R) -> io::Result<R> {
         let mut bytes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let from = usize::try_from(offset).unwrap_or(usize::MAX);
         let part = bytes.get_mut(from..from.saturating_add(len)).ok_or(io::ErrorKind::UnexpectedEof)?;
@@ -110,13 +110,13 @@ impl Memory {
     }
 }
 
-impl StorageBackend for Memory {
+impl StorageBackend for MemoryFile {
     fn len(&self) -> io::Result<u64> {
         Ok(self.bytes().len() as u64)
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        self.with(offset, out.len(), |part| out.copy_from_slice(part))
+        self.with_range(offset, out.len(), |part| out.copy_from_slice(part))
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
@@ -134,6 +134,6 @@ impl StorageBackend for Memory {
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.with(offset, data.len(), |part| part.copy_from_slice(data))
+        self.with_range(offset, data.len(), |part| part.copy_from_slice(data))
     }
 }

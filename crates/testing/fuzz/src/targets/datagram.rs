@@ -6,27 +6,27 @@ use model::stored::{HEARTBEAT_BODY_LEN, Heartbeat};
 use model::{Incarnation, Moment, NodeId, Timestamp};
 
 const KEY: Key = [7; 32];
-const FOREIGN: Key = [8; 32];
+const WRONG_KEY: Key = [8; 32];
 
 /// Arbitrary data on the heartbeat port.
 pub(super) const DATAGRAM: Target = Target {
     name: "datagram",
-    reads: "an unauthenticated heartbeat datagram",
+    description: "an unauthenticated heartbeat datagram",
     run: |bytes| {
-        ensure(open(&FOREIGN, bytes).is_err(), "a datagram was accepted with the wrong key")?;
+        ensure(open(&WRONG_KEY, bytes).is_err(), "a datagram was accepted with the wrong key")?;
         let Ok(beat) = open(&KEY, bytes) else { return Ok(()) };
         ensure(seal(&KEY, &beat) == bytes, "the datagram does not round-trip")?;
         // Mutations can cancel each other out, so an accepted input must be identical to a seed.
         ensure(seeds().iter().any(|seed| seed == bytes), "a modified datagram was accepted")
     },
     seeds,
-    words: &["SFHB", "\u{1}"],
+    dictionary: &["SFHB", "\u{1}"],
 };
 
 /// Heartbeat bodies that are correctly authenticated.
 pub(super) const SEALED: Target = Target {
     name: "sealed-datagram",
-    reads: "a heartbeat from a sender that has the cluster key",
+    description: "a heartbeat from a sender that has the cluster key",
     run: |body| {
         let decoded = Heartbeat::decode(body);
         let Ok(beat) = decoded else { return Ok(()) };
@@ -37,7 +37,7 @@ pub(super) const SEALED: Target = Target {
         ensure(open(&KEY, &sealed) == Ok(beat), "the sealed heartbeat does not round-trip")
     },
     seeds: || seeds().iter().map(|sealed| sealed[..HEARTBEAT_BODY_LEN].to_vec()).collect(),
-    words: &["SFHB", "\u{1}", "\u{2}"],
+    dictionary: &["SFHB", "\u{1}", "\u{2}"],
 };
 
 fn seeds() -> Vec<Vec<u8>> {

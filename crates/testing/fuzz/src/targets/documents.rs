@@ -12,7 +12,7 @@ use serde::de::DeserializeOwned;
 /// Every document that is stored or sent on its own.
 pub(super) const DOCUMENTS: Target = Target {
     name: "documents",
-    reads: "a stored or sent document of any type",
+    description: "a stored or sent document of any type",
     run: |bytes| {
         round_trip::<Identity>(bytes)?;
         round_trip::<EventRecord>(bytes)?;
@@ -25,7 +25,7 @@ pub(super) const DOCUMENTS: Target = Target {
         round_trip::<Vec<MemberHint>>(bytes)
     },
     seeds,
-    words: &[
+    dictionary: &[
         "\"version\":",
         "\"body\":",
         "\"revision\":",
@@ -50,7 +50,7 @@ fn round_trip<T: Serialize + DeserializeOwned + PartialEq>(bytes: &[u8]) -> Resu
 
 /// The golden files hold lists of documents; each document is a seed.
 fn seeds() -> Vec<Vec<u8>> {
-    let lists = corpus::files(&["core/model/tests/golden"]);
+    let lists = corpus::read_files(&["core/model/tests/golden"]);
     let lists = lists.iter().filter_map(|list| serde_json::from_slice::<Vec<serde_json::Value>>(list).ok());
     lists.flatten().map(|document| document.to_string().into_bytes()).collect()
 }

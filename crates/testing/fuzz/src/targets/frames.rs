@@ -8,16 +8,16 @@ use resource_api::{Failure, FromMonitor, Note, Outcome, ResourceId};
 /// The frame decoder that the daemon uses.
 pub(super) const MONITOR: Target = Target {
     name: "monitor",
-    reads: "the messages of a resource monitor",
+    description: "the messages of a resource monitor",
     run: |bytes| {
         // Split the input as a socket might. The first byte selects the chunk size.
         let size = usize::from(bytes.first().copied().unwrap_or(0)) + 1;
-        let whole = messages(&[bytes]);
+        let whole = decode_messages(&[bytes]);
         let pieces: Vec<&[u8]> = bytes.chunks(size).collect();
-        ensure(messages(&pieces) == whole, "the decoded messages depend on the chunk size")?;
+        ensure(decode_messages(&pieces) == whole, "the decoded messages depend on the chunk size")?;
         for message in whole {
             let encoded = encode(&message).map_err(|error| error.to_string())?;
-            ensure(messages(&[&encoded]) == [message], "a message does not round-trip")?;
+            ensure(decode_messages(&[&encoded]) == [message], "a message does not round-trip")?;
         }
         Ok(())
     },
@@ -54,7 +54,7 @@ pub(super) const MONITOR: Target = Target {
         ];
         samples.iter().filter_map(|message| encode(message).ok()).collect()
     },
-    words: &[
+    dictionary: &[
         "\0\0\0\u{8}",
         "\"say\":",
         "\"answer\"",
@@ -64,7 +64,7 @@ pub(super) const MONITOR: Target = Target {
 };
 
 /// Decodes messages up to the first invalid frame.
-pub(super) fn messages(pieces: &[&[u8]]) -> Vec<FromMonitor> {
+pub(super) fn decode_messages(pieces: &[&[u8]]) -> Vec<FromMonitor> {
     let (mut decoder, mut out) = (Decoder::default(), Vec::new());
     for piece in pieces {
         decoder.feed(piece);

@@ -10,7 +10,7 @@ use std::path::PathBuf;
 /// A package that is not installed yet.
 pub(super) const DEB: Target = Target {
     name: "deb",
-    reads: "an untrusted Debian package",
+    description: "an untrusted Debian package",
     run: |bytes| {
         const UNPACKED_BYTES_MAX: u64 = 1 << 20;
         let deb = match Deb::read(&mut Cursor::new(bytes)) {
@@ -28,13 +28,22 @@ pub(super) const DEB: Target = Target {
         let file = NewFile { path: "usr/lib/x.so", content: b"x", mode: 0o644 };
         write(control, &[file]).into_iter().collect()
     },
-    words: &["!<arch>\n", "debian-binary", "control.tar", "data.tar.xz", "`\n", "ustar", "../", "\u{1f}"],
+    dictionary: &[
+        "!<arch>\n",
+        "debian-binary",
+        "control.tar",
+        "data.tar.xz",
+        "`\n",
+        "ustar",
+        "../",
+        "\u{1f}",
+    ],
 };
 
 /// The hook input that apt sends before it runs dpkg.
 pub(super) const APT: Target = Target {
     name: "guard-apt",
-    reads: "the input of the apt hook",
+    description: "the input of the apt hook",
     run: |bytes| {
         let request = package_guard::apt::read(bytes);
         let lines = bytes.split(|byte| *byte == b'\n').count();
@@ -50,13 +59,13 @@ pub(super) const APT: Target = Target {
             b"/a/helper.deb\n/b.deb\n".to_vec(),
         ]
     },
-    words: &["VERSION ", "**REMOVE**", "**CONFIGURE**", "Dir=", "RootDir=/mnt", " - ", "\n\n", "\0"],
+    dictionary: &["VERSION ", "**REMOVE**", "**CONFIGURE**", "Dir=", "RootDir=/mnt", " - ", "\n\n", "\0"],
 };
 
 /// The JSON-RPC hook input that apt sends before it prompts for confirmation.
 pub(super) const APT_JSON: Target = Target {
     name: "guard-json",
-    reads: "the input of the apt JSON hook",
+    description: "the input of the apt JSON hook",
     run: |bytes| {
         let (mut out, mut max_changes) = (Vec::new(), 0);
         let done = package_guard::apt_json::serve(&mut Cursor::new(bytes), &mut out, |changes| {
@@ -76,5 +85,5 @@ pub(super) const APT_JSON: Target = Target {
               \"current\":{\"version\":\"1\"}}}]}}\n\n".to_vec(),
         ]
     },
-    words: &["\"method\":", "\"packages\":", "\"versions\":", "null", "{}", "[]", "\n\n", "hooks.bye"],
+    dictionary: &["\"method\":", "\"packages\":", "\"versions\":", "null", "{}", "[]", "\n\n", "hooks.bye"],
 };

@@ -1,6 +1,6 @@
 //! The API and peer routes, as a client without a certificate reaches them, and the event query parser.
 
-use super::talk::{runtime, talk};
+use super::talk::{exchange, runtime};
 use super::{Target, ensure};
 use crate::{corpus, panics};
 use daemon::fuzzing::{InProcessNode, Routes};
@@ -10,13 +10,13 @@ use tokio::runtime::Runtime;
 /// A daemon's routes behind the daemon's HTTP server.
 pub(super) const HTTP: Target = Target {
     name: "http",
-    reads: "HTTP/1 and HTTP/2 requests of an unauthenticated client",
+    description: "HTTP/1 and HTTP/2 requests of an unauthenticated client",
     run: |bytes| {
         TestNodes::with(|test_nodes| {
             let before = test_nodes.member.revision();
             // Test both kinds of node, because only a member can admit joining nodes.
-            for node in [&test_nodes.alone, &test_nodes.member] {
-                let response = test_nodes.ask(node.unauthenticated_routes(), bytes)?;
+            for node in [&test_nodes.non_member, &test_nodes.member] {
+                let response = test_nodes.request(node.unauthenticated_routes(), bytes)?;
                 let contains = |status: &[u8]| response.windows(status.len()).any(|window| window == status);
                 ensure(!contains(b"HTTP/1.1 500 "), "an unauthenticated request caused an internal error")?;
                 ensure(!contains(b"HTTP/1.1 200 OK\r\n"), "an unauthenticated request succeeded")?;
@@ -24,8 +24,8 @@ pub(super) const HTTP: Target = Target {
             ensure(test_nodes.member.revision() == before, "an unauthenticated request changed the cluster")
         })
     },
-    seeds: || corpus::files(&["testing/fuzz/corpus/http"]),
-    words: &[
+    seeds: || corpus::read_files(&["testing/fuzz/corpus/http"]),
+    dictionary: &[
         "GET ",
         "POST ",
         "/v1/status",
@@ -50,11 +50,11 @@ pub(super) const HTTP: Target = Target {
 /// The query string of a request for events, passed through the routes.
 pub(super) const QUERY: Target = Target {
     name: "event-query",
-    reads: "the query string of a request for events",
+    description: "the query string of a request for events",
     run: |bytes| {
         TestNodes::with(|test_nodes| {
-            let request = format!("GET /v1/events?{} HTTP/1.1\r\nHost: x\r\n\r\n", in_a_path(bytes));
-            let response = test_nodes.ask(test_nodes.member.root_routes(), request.as_bytes())?;
+            let request = format!("GET /v1/events?{} HTTP/1.1\r\nHost: x\r\n\r\n", percent_encode(bytes));
+            let response = test_nodes.request(test_nodes.member.root_routes(), request.as_bytes())?;
             let status = response.get(9..12).unwrap_or_default();
             // hyper returns 414 if the URI is too long, and 431 if the request head is too large.
             let expected = [b"200".as_slice(), b"400", b"414", b"431"];
@@ -64,8 +64,8 @@ pub(super) const QUERY: Target = Target {
             )
         })
     },
-    seeds: || corpus::files(&["testing/fuzz/corpus/event-query"]),
-    words: &[
+    seeds: || corpus::read_files(&["testing/fuzz/corpus/event-query"]),
+    dictionary: &[
         "&",
         "=",
         "+",
@@ -86,7 +86,7 @@ pub(super) const QUERY: Target = Target {
 };
 
 /// Percent-encodes `#` and every byte that is not a graphic ASCII character.
-fn in_a_path(bytes: &[u8]) -> String {
+fn percent_encode(bytes: &[u8]) -> String {
     let mut path = String::new();
     for byte in bytes {
         if byte.is_ascii_graphic() && *byte != b'#' {
@@ -100,7 +100,7 @@ fn in_a_path(bytes: &[u8]) -> String {
 
 /// A node that is not a cluster member, the only member of a cluster, and the runtime for both.
 struct TestNodes {
-    alone: InProcessNode,
+    non_member: InProcessNode,
     member: InProcessNode,
     runtime: Runtime,
     _dirs: [TempDir; 2],
@@ -116,7 +116,7 @@ impl TestNodes {
             member.form_cluster().await.unwrap_or_else(|error| panic!("cannot form a cluster: {error}"));
             (alone, member)
         });
-        Self { alone, member, runtime, _dirs: dirs }
+        Self { non_member: alone, member, runtime, _dirs: dirs }
     }
 
     /// Calls `action` with this thread's instance. There is one per thread because its tasks run on that thread.
@@ -126,8 +126,8 @@ impl TestNodes {
     }
 
     /// Sends `bytes` on a new connection and returns the response.
-    fn ask(&self, routes: Routes, bytes: &[u8]) -> Result<Vec<u8>, String> {
-        let response = self.runtime.block_on(talk(bytes, |stream| routes.serve(stream)));
-        panics::noted().map_or(Ok(response), Err)
+    fn request(&self, routes: Routes, bytes: &[u8]) -> Result<Vec<u8>, String> {
+        let response = self.runtime.block_on(exchange(bytes, |stream| routes.serve(stream)));
+        panics::take_recorded().map_or(Ok(response), Err)
     }
 }

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 /// An agent's metadata.
 pub(super) const METADATA: Target = Target {
     name: "metadata",
-    reads: "the metadata of an OCF agent",
+    description: "the metadata of an OCF agent",
     run: |bytes| {
         let text = String::from_utf8_lossy(bytes);
         let parsed = monitor::fuzzing::metadata("ocf:p:x", &text);
@@ -17,7 +17,7 @@ pub(super) const METADATA: Target = Target {
         let description = match parsed {
             Ok(description) => description,
             Err(why) => {
-                harmless(&why)?;
+                ensure_printable(&why)?;
                 return ensure(!why.is_empty() && why.len() < 1000, &format!("bad error length: {why:?}"));
             }
         };
@@ -26,7 +26,7 @@ pub(super) const METADATA: Target = Target {
             [&parameter.name, &parameter.summary].into_iter().chain(more)
         });
         let own = [&description.summary, &description.description, &description.version];
-        texts.chain(own).try_for_each(|text| harmless(text))?;
+        texts.chain(own).try_for_each(|text| ensure_printable(text))?;
         // Parameter validation must not panic or hang for any description.
         let _ = description.check(&BTreeMap::new());
         let written = serde_json::to_vec(&description).map_err(|error| error.to_string())?;
@@ -36,8 +36,8 @@ pub(super) const METADATA: Target = Target {
         let message = FromMonitor::Described { kind, description: Some(description), reason };
         encode(&message).map(drop).map_err(|error| format!("cannot encode the description: {error}"))
     },
-    seeds: || corpus::files(&["testing/fuzz/corpus/metadata"]),
-    words: &[
+    seeds: || corpus::read_files(&["testing/fuzz/corpus/metadata"]),
+    dictionary: &[
         "<parameter name=\"a\" required=\"1\" unique=\"1\">",
         "<content type=\"select\" default=\"x\"><option value=\"x\"/></content>",
         "</parameter>",
@@ -61,7 +61,7 @@ pub(super) const METADATA: Target = Target {
 };
 
 /// Rejects control characters other than newline and tab, because a terminal may interpret them.
-fn harmless(text: &str) -> Result<(), String> {
+fn ensure_printable(text: &str) -> Result<(), String> {
     let control = text.chars().find(|char| char.is_control() && !matches!(char, '\n' | '\t'));
     control.map_or(Ok(()), |char| Err(format!("control character {char:?} remains in {text:?}")))
 }

@@ -1,7 +1,7 @@
 //! The monitor client against a hostile monitor. Every caller must receive either the response that is addressed
 //! to it or the report that the monitor exited.
 
-use super::frames::messages;
+use super::frames::decode_messages;
 use super::talk::runtime;
 use super::{Target, ensure};
 use crate::panics;
@@ -19,19 +19,20 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::net::UnixStream;
 
 /// Far longer than it takes to reach the end of the input, at which point all requests complete.
-const PATIENCE: Duration = Duration::from_secs(20);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The monitor client, with requests in flight.
 pub(super) const CLIENT: Target = Target {
     name: "monitor-client",
-    reads: "the responses of a hostile resource monitor",
+    description: "the responses of a hostile resource monitor",
     run: |bytes| {
-        let sent = messages(&[bytes]);
-        let results =
-            runtime().block_on(async { tokio::time::timeout(PATIENCE, Heard::after_input(bytes)).await });
+        let sent = decode_messages(&[bytes]);
+        let results = runtime().block_on(async {
+            tokio::time::timeout(REQUEST_TIMEOUT, CallerResults::after_input(bytes)).await
+        });
         let results = results.map_err(|_| "a request never completed".to_owned())?;
-        panics::noted().map_or(Ok(()), Err)?;
-        results.holds(&sent)
+        panics::take_recorded().map_or(Ok(()), Err)?;
+        results.verify(&sent)
     },
     seeds: || {
         let outcome = Outcome::failed(Failure::Generic, "why").with_output("out\n");
@@ -67,7 +68,14 @@ pub(super) const CLIENT: Target = Target {
         };
         sessions.iter().map(bytes).collect()
     },
-    words: &["\"call\":1", "\"call\":2", "\"say\":\"answer\"", "\"type\":\"dummy\"", "null", "\\u001b[2J"],
+    dictionary: &[
+        "\"call\":1",
+        "\"call\":2",
+        "\"say\":\"answer\"",
+        "\"type\":\"dummy\"",
+        "null",
+        "\\u001b[2J",
+    ],
 };
 
 fn id() -> ResourceId {
@@ -79,15 +87,15 @@ fn kind() -> TypeName {
 }
 
 /// The results that the callers received.
-struct Heard {
+struct CallerResults {
     calls: [Outcome; 2],
     types: Result<Vec<TypeAvailability>, MonitorLostError>,
     described: Result<Result<TypeDescription, String>, MonitorLostError>,
-    news: Vec<MonitorEvent>,
-    end: Arc<MonitorExit>,
+    events: Vec<MonitorEvent>,
+    exit: Arc<MonitorExit>,
 }
 
-impl Heard {
+impl CallerResults {
     /// Starts two calls and two queries, lets the monitor send `input` and exit, and collects the results.
     async fn after_input(input: &[u8]) -> Self {
         let (ours, mut theirs) = UnixStream::pair().expect("create a socket pair");
@@ -110,19 +118,19 @@ impl Heard {
         // Polled in order, so the calls get the ids 1 and 2, and all requests are sent before any input arrives.
         let (first, second, types, described, (), end) = tokio::join!(
             biased;
-            monitor.call(&id, Verb::Online, PATIENCE, BTreeMap::new()),
-            monitor.call(&id, Verb::IsAlive, PATIENCE, BTreeMap::new()),
-            monitor.types(PATIENCE),
-            monitor.describe(&kind, PATIENCE),
+            monitor.call(&id, Verb::Online, REQUEST_TIMEOUT, BTreeMap::new()),
+            monitor.call(&id, Verb::IsAlive, REQUEST_TIMEOUT, BTreeMap::new()),
+            monitor.types(REQUEST_TIMEOUT),
+            monitor.describe(&kind, REQUEST_TIMEOUT),
             send_input,
             monitor.wait_for_exit(),
         );
         let (news, _) = receiver.drain();
-        Self { calls: [first, second], types, described, news, end }
+        Self { calls: [first, second], types, described, events: news, exit: end }
     }
 
     /// Checks that each caller received exactly the message in `sent` that was addressed to it.
-    fn holds(&self, sent: &[FromMonitor]) -> Result<(), String> {
+    fn verify(&self, sent: &[FromMonitor]) -> Result<(), String> {
         for (number, got) in (1..).zip(&self.calls) {
             let answer = sent.iter().find_map(|message| match message {
                 FromMonitor::Answer { call, outcome, .. } if *call == number => Some(outcome),
@@ -143,8 +151,8 @@ impl Heard {
             _ => None,
         });
         ensure(described.as_ref() == self.described.as_ref().ok(), "the type description differs")?;
-        let news = news(sent);
-        ensure(news == self.news, "the monitor events differ")?;
+        let news = expected_events(sent);
+        ensure(news == self.events, "the monitor events differ")?;
         let not_loaded = sent.iter().rev().find_map(|message| match message {
             FromMonitor::LoadFailed { library, stage, problems } => Some(PluginLoadFailure {
                 library: library.clone(),
@@ -153,8 +161,8 @@ impl Heard {
             }),
             _ => None,
         });
-        ensure(not_loaded == self.end.load_failure, "the plug-in load failure differs")?;
-        let exit_reason = &self.end.reason;
+        ensure(not_loaded == self.exit.load_failure, "the plug-in load failure differs")?;
+        let exit_reason = &self.exit.reason;
         ensure(
             exit_reason.chars().count() < 300 && !exit_reason.chars().any(char::is_control),
             &format!("the exit reason is too long or has control characters: {exit_reason:?}"),
@@ -163,7 +171,7 @@ impl Heard {
 }
 
 /// The events that a receiver gets if it reads only at the end: the latest for each key, in order of arrival.
-fn news(sent: &[FromMonitor]) -> Vec<MonitorEvent> {
+fn expected_events(sent: &[FromMonitor]) -> Vec<MonitorEvent> {
     let mut events: Vec<MonitorEvent> = Vec::new();
     for message in sent {
         match message.clone() {

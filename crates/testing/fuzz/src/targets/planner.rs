@@ -16,39 +16,39 @@ use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
 /// The number of seeds and the length of each. A small cluster consumes a few hundred bytes.
-const SEEDS: u64 = 256;
-const BYTES: usize = 600;
+const SEED_COUNT: u64 = 256;
+const SEED_LEN: usize = 600;
 
 /// Plans must pass the checker, be deterministic, and converge.
 pub(super) const PLANNER: Target = Target {
     name: "planner",
-    reads: "a generated cluster configuration and cluster state",
+    description: "a generated cluster configuration and cluster state",
     run: |bytes| {
         let mut draw = Draw::from(bytes);
         let allow_cycles = draw.one_in(8);
-        let spec = file::file(&mut draw, allow_cycles);
-        let view = view::view(&mut draw, &spec);
+        let spec = file::generate_spec(&mut draw, allow_cycles);
+        let view = view::generate_view(&mut draw, &spec);
         match allow_cycles {
             // A configuration that `apply` would reject need not get a valid plan, but planning must terminate.
-            true => plan_again(&spec, &view).map(drop),
-            false => holds(&spec, &view),
+            true => plan_until_converged(&spec, &view).map(drop),
+            false => check_invariants(&spec, &view),
         }
     },
     seeds: || {
         let seed = |number| {
             let mut rng = SmallRng::seed_from_u64(number);
-            (0..BYTES).map(|_| rng.random()).collect()
+            (0..SEED_LEN).map(|_| rng.random()).collect()
         };
-        (0..SEEDS).map(seed).collect()
+        (0..SEED_COUNT).map(seed).collect()
     },
-    words: &[],
+    dictionary: &[],
 };
 
 /// Alternates planning and simulated execution until the plan is empty. Returns the number of rounds, or `None`
 /// if the plan is still not empty after `max_rounds`.
-fn plan_again(spec: &ClusterSpec, view: &View) -> Result<Option<usize>, String> {
+fn plan_until_converged(spec: &ClusterSpec, view: &View) -> Result<Option<usize>, String> {
     let mut simulated = view.clone();
-    for round in 0..=rounds(spec) {
+    for round in 0..=max_rounds(spec) {
         let plan = planner::plan(spec, &simulated);
         if plan.steps.is_empty() {
             return Ok(Some(round));
@@ -60,13 +60,13 @@ fn plan_again(spec: &ClusterSpec, view: &View) -> Result<Option<usize>, String> 
 
 /// One round, plus two for each group that has primaries: one to promote a started instance, and one to start
 /// the groups that depend on the primary.
-fn rounds(spec: &ClusterSpec) -> usize {
+fn max_rounds(spec: &ClusterSpec) -> usize {
     let has_primaries =
         |group: &&model::desired::GroupSpec| group.policy.clones.is_some_and(|clones| clones.primaries > 0);
     1 + 2 * spec.groups.iter().filter(has_primaries).count()
 }
 
-fn holds(spec: &ClusterSpec, view: &View) -> Result<(), String> {
+fn check_invariants(spec: &ClusterSpec, view: &View) -> Result<(), String> {
     let plan = planner::plan(spec, view);
     let faults = check_plan(spec, view, &plan);
     ensure(
@@ -80,7 +80,7 @@ fn holds(spec: &ClusterSpec, view: &View) -> Result<(), String> {
     if states().any(|state| *state == State::Unknown) {
         return Ok(());
     }
-    match plan_again(spec, view)? {
+    match plan_until_converged(spec, view)? {
         Some(_) => Ok(()),
         None => Err(format!("planning does not converge\n{}", describe_case(spec, view))),
     }
@@ -90,7 +90,7 @@ fn holds(spec: &ClusterSpec, view: &View) -> Result<(), String> {
 fn describe_case(spec: &ClusterSpec, view: &View) -> String {
     let mut out = format!("{spec:#?}\n{view:#?}\n");
     let mut simulated = view.clone();
-    for round in 0..=rounds(spec) {
+    for round in 0..=max_rounds(spec) {
         let plan = planner::plan(spec, &simulated);
         out.push_str(&format!("round {round}:\n"));
         for group in &plan.report.groups {

@@ -3,7 +3,7 @@
 //! Checksums detect corruption before a record is parsed. This target covers records written by a bug, or by an
 //! older or newer version of Steadfast.
 
-use super::database::Memory;
+use super::database::MemoryFile;
 use super::{Target, ensure};
 use crate::corpus;
 use blake3::Hasher;
@@ -18,10 +18,10 @@ const SINGLE: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("steadfast
 /// `entry INDEX DOCUMENT`.
 pub(super) const RECORDS: Target = Target {
     name: "records",
-    reads: "a database with valid checksums",
+    description: "a database with valid checksums",
     run: |bytes| {
-        let memory = Memory::default();
-        write(&memory, &String::from_utf8_lossy(bytes)).map_err(|error| error.to_string())?;
+        let memory = MemoryFile::default();
+        write_records(&memory, &String::from_utf8_lossy(bytes)).map_err(|error| error.to_string())?;
         let before = memory.bytes();
         match open_backend(memory.clone(), NodeId(1), "cluster.redb") {
             Err(error) => {
@@ -35,8 +35,8 @@ pub(super) const RECORDS: Target = Target {
             }
         }
     },
-    seeds: || corpus::files(&["testing/fuzz/corpus/records"]),
-    words: &[
+    seeds: || corpus::read_files(&["testing/fuzz/corpus/records"]),
+    dictionary: &[
         "\n",
         "marker ",
         "vote ",
@@ -53,7 +53,7 @@ pub(super) const RECORDS: Target = Target {
     ],
 };
 
-fn write(memory: &Memory, text: &str) -> Result<(), redb::Error> {
+fn write_records(memory: &MemoryFile, text: &str) -> Result<(), redb::Error> {
     let database = Database::builder().create_with_backend(memory.clone())?;
     let transaction = database.begin_write()?;
     {
@@ -64,9 +64,9 @@ fn write(memory: &Memory, text: &str) -> Result<(), redb::Error> {
             if name == "entry" {
                 let (index, document) = document.split_once(' ').unwrap_or((document, ""));
                 let index = index.parse().unwrap_or_default();
-                log.insert(index, sealed(name, index, document).as_slice())?;
+                log.insert(index, with_checksum(name, index, document).as_slice())?;
             } else {
-                single.insert(name, sealed(name, 0, document).as_slice())?;
+                single.insert(name, with_checksum(name, 0, document).as_slice())?;
             }
         }
     }
@@ -75,7 +75,7 @@ fn write(memory: &Memory, text: &str) -> Result<(), redb::Error> {
 }
 
 /// Prepends the checksum as the engine does: see `store/src/engine/record.rs`.
-fn sealed(name: &str, index: u64, document: &str) -> Vec<u8> {
+fn with_checksum(name: &str, index: u64, document: &str) -> Vec<u8> {
     let mut hasher = Hasher::new();
     hasher.update(&[name.len() as u8]).update(name.as_bytes());
     hasher.update(&index.to_be_bytes()).update(document.as_bytes());
@@ -90,11 +90,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_seed_is_a_good_database() {
+    fn every_seed_is_a_valid_database() {
         for seed in (RECORDS.seeds)() {
-            let memory = Memory::default();
+            let memory = MemoryFile::default();
             let text = String::from_utf8(seed).unwrap();
-            write(&memory, &text).unwrap();
+            write_records(&memory, &text).unwrap();
             assert!(open_backend(memory, NodeId(1), "seed").is_ok(), "{text}");
         }
     }

@@ -8,7 +8,7 @@ use std::io::Cursor;
 /// A package that is not installed yet.
 pub(super) const RPM: Target = Target {
     name: "rpm",
-    reads: "an untrusted RPM package",
+    description: "an untrusted RPM package",
     run: |bytes| {
         const UNPACKED_BYTES_MAX: u64 = 1 << 20;
         let file = &mut Cursor::new(bytes);
@@ -34,7 +34,17 @@ pub(super) const RPM: Target = Target {
         }
     },
     seeds: || vec![seed(false), seed(true)],
-    words: &["\u{1}\0\0\0", "070701", "07070X", "TRAILER!!!", "../", "\0\0\u{4}]", "gzip", "cpio", "mail"],
+    dictionary: &[
+        "\u{1}\0\0\0",
+        "070701",
+        "07070X",
+        "TRAILER!!!",
+        "../",
+        "\0\0\u{4}]",
+        "gzip",
+        "cpio",
+        "mail",
+    ],
 };
 
 /// Builds a package with two hard links to one file and a symbolic link, as rpmbuild writes it. The payload has
@@ -68,12 +78,12 @@ fn seed(is_short: bool) -> Vec<u8> {
     for (at, (name, content)) in [("a", ""), ("b", "four"), ("c", "a")].into_iter().enumerate() {
         match is_short {
             true => out.extend(format!("07070X{at:08x}\0\0").bytes()),
-            false => member(&mut out, &format!("./usr/lib/{name}"), content.len()),
+            false => push_cpio_header(&mut out, &format!("./usr/lib/{name}"), content.len()),
         }
         out.extend(content.bytes());
         out.resize(out.len() + content.len().next_multiple_of(4) - content.len(), 0);
     }
-    member(&mut out, "TRAILER!!!", 0);
+    push_cpio_header(&mut out, "TRAILER!!!", 0);
     out
 }
 
@@ -90,7 +100,7 @@ fn header(values: &[(u32, u32, u32, Vec<u8>)]) -> Vec<u8> {
 }
 
 /// Appends a cpio(5) member header and the member's name.
-fn member(out: &mut Vec<u8>, name: &str, length: usize) {
+fn push_cpio_header(out: &mut Vec<u8>, name: &str, length: usize) {
     let mut fields = [0; 13];
     (fields[6], fields[11]) = (length, name.len() + 1);
     let fields: String = fields.iter().map(|field| format!("{field:08x}")).collect();

@@ -5,7 +5,7 @@ use tokio::runtime::{Builder, Runtime};
 
 /// The number of yields after which the server counts as idle. A request passes through about ten tasks, which
 /// wait only for in-memory operations.
-const TURNS: usize = 200;
+const IDLE_YIELDS: usize = 200;
 
 /// Creates a runtime that runs all tasks on the calling thread, so that their panics are recorded.
 ///
@@ -16,7 +16,7 @@ pub(super) fn runtime() -> Runtime {
 }
 
 /// Sends `bytes` to the server that `serve` starts, and returns its output up to the point where it is idle.
-pub(super) async fn talk<F>(bytes: &[u8], serve: impl FnOnce(DuplexStream) -> F) -> Vec<u8>
+pub(super) async fn exchange<F>(bytes: &[u8], serve: impl FnOnce(DuplexStream) -> F) -> Vec<u8>
 where
     F: Future<Output = ()> + 'static + Send,
 {
@@ -34,7 +34,7 @@ where
         let _ = reader.read_to_end(&mut response).await;
         response
     });
-    for _ in 0..TURNS {
+    for _ in 0..IDLE_YIELDS {
         tokio::task::yield_now().await;
     }
     // Dropping the server's end of the connection gives the reader end-of-file.

@@ -8,7 +8,7 @@ use declaration::{check_against, parse, render};
 /// The cluster configuration.
 pub(super) const DECLARATION: Target = Target {
     name: "declaration",
-    reads: "a cluster.toml",
+    description: "a cluster.toml",
     run: |bytes| {
         let text = String::from_utf8_lossy(bytes);
         match parse(&text) {
@@ -26,8 +26,8 @@ pub(super) const DECLARATION: Target = Target {
             }
         }
     },
-    seeds: || corpus::files(&["core/declaration/tests/cases"]),
-    words: &[
+    seeds: || corpus::read_files(&["core/declaration/tests/cases"]),
+    dictionary: &[
         "[[group]]\n",
         "[[group.resource]]\n",
         "[[group.rule]]\n",
@@ -60,19 +60,29 @@ pub(super) const DECLARATION: Target = Target {
 /// The node configuration.
 pub(super) const CONFIGURATION: Target = Target {
     name: "configuration",
-    reads: "a steadfast.toml",
+    description: "a steadfast.toml",
     run: |bytes| match daemon::fuzzing::parse_configuration(&String::from_utf8_lossy(bytes)) {
         Err(why) => ensure(why.starts_with("steadfast.toml:"), "the error does not start with its location"),
         Ok(()) => Ok(()),
     },
-    seeds: || corpus::files(&["testing/fuzz/corpus/configuration"]),
-    words: &["node = \"n1\"\n", "networks = [", "[::1]:7400", "127.0.0.1", "listen", "\"", "\\u", "'''", "="],
+    seeds: || corpus::read_files(&["testing/fuzz/corpus/configuration"]),
+    dictionary: &[
+        "node = \"n1\"\n",
+        "networks = [",
+        "[::1]:7400",
+        "127.0.0.1",
+        "listen",
+        "\"",
+        "\\u",
+        "'''",
+        "=",
+    ],
 };
 
 /// The configuration file of a fence device.
 pub(super) const FENCE_DEVICE: Target = Target {
     name: "fence-device",
-    reads: "the configuration file of a fence device",
+    description: "the configuration file of a fence device",
     run: |bytes| match fencing::Device::parse(&String::from_utf8_lossy(bytes)) {
         Ok(device) => ensure(
             device.agent().starts_with("fence_") && !device.agent().contains('/'),
@@ -83,13 +93,13 @@ pub(super) const FENCE_DEVICE: Target = Target {
     seeds: || {
         vec![b"# n1\nagent=fence_apc\nplug=1\npcmk_off_timeout=20s\nagent=fence_apc\nplug=2\n".to_vec()]
     },
-    words: &["agent=", "action=", "pcmk_off_retries=", "../"],
+    dictionary: &["agent=", "action=", "pcmk_off_retries=", "../"],
 };
 
 /// The input of `steadfast import`.
 pub(super) const IMPORT: Target = Target {
     name: "import",
-    reads: "a Pacemaker or keepalived configuration",
+    description: "a Pacemaker or keepalived configuration",
     run: |bytes| match importer::import(&importer::decode(bytes)) {
         Ok(import) => {
             if let Some((state, spec)) = import.state.as_ref().zip(import.spec.as_ref()) {
@@ -99,8 +109,8 @@ pub(super) const IMPORT: Target = Target {
         }
         Err(unreadable) => ensure(unreadable.line > 0, "the error has no line number"),
     },
-    seeds: || corpus::files(&["program/importer/tests/samples"]),
-    words: &[
+    seeds: || corpus::read_files(&["program/importer/tests/samples"]),
+    dictionary: &[
         "id-ref=\"web\" ",
         "-INFINITY",
         "<rule>",

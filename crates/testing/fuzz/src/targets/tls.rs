@@ -1,6 +1,6 @@
 //! The TLS handshake of an unauthenticated client with a node that is not a member yet.
 
-use super::talk::{runtime, talk};
+use super::talk::{exchange, runtime};
 use super::{Target, ensure};
 use crate::{corpus, panics};
 use std::sync::LazyLock;
@@ -16,15 +16,15 @@ thread_local! { static RUNTIME: Runtime = runtime(); }
 /// The listener's handshake.
 pub(super) const TLS: Target = Target {
     name: "tls",
-    reads: "the TLS handshake of an unauthenticated client",
+    description: "the TLS handshake of an unauthenticated client",
     run: |bytes| {
         let response = RUNTIME.with(|runtime| {
-            runtime.block_on(talk(bytes, |stream| async move {
+            runtime.block_on(exchange(bytes, |stream| async move {
                 // Completing a handshake requires a key, so recorded bytes cannot complete it.
                 drop(ACCEPTOR.accept(stream).await);
             }))
         });
-        if let Some(panic) = panics::noted() {
+        if let Some(panic) = panics::take_recorded() {
             return Err(panic);
         }
         // The content types 20 to 23 are ChangeCipherSpec, alert, handshake and application data.
@@ -33,6 +33,6 @@ pub(super) const TLS: Target = Target {
             "the response is not a TLS record",
         )
     },
-    seeds: || corpus::files(&["testing/fuzz/corpus/tls"]),
-    words: &["\u{16}\u{3}\u{1}", "\u{17}\u{3}\u{3}", "\u{15}\u{3}\u{3}", "h2", "http/1.1", "steadfast"],
+    seeds: || corpus::read_files(&["testing/fuzz/corpus/tls"]),
+    dictionary: &["\u{16}\u{3}\u{1}", "\u{17}\u{3}\u{3}", "\u{15}\u{3}\u{3}", "h2", "http/1.1", "steadfast"],
 };

@@ -1,6 +1,6 @@
 //! Tests of the quorum mark on which leases rely, for a current leader and for one that has been replaced.
 
-use super::{another_leads, cut, engine, leader_except, play, until};
+use super::{cut_links, engine, has_other_leader, leader_except, run_situation, wait_until};
 use crate::client::write;
 use crate::history::Exchange;
 use crate::nemesis::leader;
@@ -11,7 +11,7 @@ use std::time::Duration;
 use store::engine::Role;
 
 /// Returns a leader's quorum mark, converted to nanoseconds of simulated time.
-fn mark(engine: &SimEngine, term: u64) -> Option<u64> {
+fn quorum_mark_ns(engine: &SimEngine, term: u64) -> Option<u64> {
     Some(now() - (engine.mark_now() - engine.quorum_mark(term)?))
 }
 
@@ -21,27 +21,28 @@ fn exchanges(simulation: &Simulation, filter: impl Fn(&&Exchange) -> bool) -> Ve
 
 #[test]
 fn quorum_mark_is_send_time_regardless_of_response_delay() {
-    play(|simulation| async move {
+    run_situation(|simulation| async move {
         let leads = leader(&simulation).unwrap();
         let (me, term) = (leads.raft_status().node, leads.raft_status().term);
         let other = *leads.raft_status().voters.iter().find(|node| **node != me).unwrap();
         let third = *leads.raft_status().voters.iter().find(|node| ![me, other].contains(node)).unwrap();
-        leads.remove_member(third, super::SOON).await.unwrap();
-        until("two voters", || leads.raft_status().voters == BTreeSet::from([me, other])).await;
+        leads.remove_member(third, super::WAIT_TIMEOUT).await.unwrap();
+        wait_until("two voters", || leads.raft_status().voters == BTreeSet::from([me, other])).await;
         // The round trip must be shorter than the heartbeat interval, or the leader would not wait for the response.
-        simulation.lock().weather.delay_micros = 20_000;
-        let (mut quorum_changes, mut before, mut longest) = (leads.watch_quorum(), mark(&leads, term), 0);
+        simulation.lock().network.delay_micros = 20_000;
+        let (mut quorum_changes, mut before, mut longest) =
+            (leads.watch_quorum(), quorum_mark_ns(&leads, term), 0);
         for _ in 0..200 {
             quorum_changes.next().await.unwrap();
-            let current = mark(&leads, term);
+            let current = quorum_mark_ns(&leads, term);
             if current == before {
                 continue;
             }
             before = current;
             let answered = exchanges(&simulation, |exchange| {
                 (exchange.from, exchange.to, exchange.term) == (me, other, term)
-                    && exchange.back.is_some()
-                    && exchange.answer.is_some()
+                    && exchange.response_arrived.is_some()
+                    && exchange.accepted.is_some()
             });
             let sent = answered.iter().map(|exchange| exchange.sent).max();
             assert_eq!(current, sent, "the mark must be the send time of the latest acknowledged message");
@@ -53,17 +54,17 @@ fn quorum_mark_is_send_time_regardless_of_response_delay() {
 
 #[test]
 fn replaced_leader_is_rejected_and_its_quorum_mark_stops() {
-    play(|simulation| async move {
+    run_situation(|simulation| async move {
         let old = leader(&simulation).unwrap();
         let (node, term) = (old.raft_status().node, old.raft_status().term);
         assert!(old.leading_term().is_some_and(|leading| leading.term == term));
         // The leader can send but not receive, so it does not learn of its successor.
-        cut(&simulation, |_, b| b == node);
-        until("a new leader", || another_leads(&simulation, node)).await;
+        cut_links(&simulation, |_, b| b == node);
+        wait_until("a new leader", || has_other_leader(&simulation, node)).await;
         let new = leader_except(&simulation, node);
         let later = new.raft_status().term;
-        until("its first entry is committed", || new.applied_state_and_term().1 == Some(later)).await;
-        let (since, last) = (now(), mark(&old, term).unwrap());
+        wait_until("its first entry is committed", || new.applied_state_and_term().1 == Some(later)).await;
+        let (since, last) = (now(), quorum_mark_ns(&old, term).unwrap());
         assert!(new.quorum_mark(later).is_some_and(|mark| mark > 0));
         assert_eq!(
             (new.quorum_mark(term), old.quorum_mark(later)),
@@ -72,35 +73,31 @@ fn replaced_leader_is_rejected_and_its_quorum_mark_stops() {
         );
         {
             let inner = simulation.lock();
-            let began = inner.history.began.iter().find(|began| began.term == later).unwrap();
+            let began = inner.history.first_commits.iter().find(|began| began.term == later).unwrap();
             assert!(
-                began.told.len() >= 2,
+                began.evidence_from.len() >= 2,
                 "a majority must have sent evidence by the first commit: {began:?}"
             );
             let wait_ends =
-                inner.history.waits.iter().filter(|wait| wait.term == later).map(|wait| wait.over);
-            let leases = inner
-                .history
-                .renewals
-                .iter()
-                .filter(|renewal| renewal.term == term)
-                .map(|renewal| renewal.until);
+                inner.history.waits.iter().filter(|wait| wait.term == later).map(|wait| wait.ends);
+            let renewals = inner.history.renewals.iter();
+            let leases = renewals.filter(|renewal| renewal.term == term).map(|renewal| renewal.until);
             assert!(leases.max() <= wait_ends.min(), "the new leader's wait must outlast the old leases");
         }
 
         // The old leader still considers itself the leader, and periodically resumes sending.
         let to_others =
             |exchange: &&Exchange| (exchange.from, exchange.term) == (node, term) && exchange.arrived > since;
-        until("the old leader sends again", || exchanges(&simulation, to_others).len() > 3).await;
+        wait_until("the old leader sends again", || exchanges(&simulation, to_others).len() > 3).await;
         assert!(
-            exchanges(&simulation, to_others).iter().all(|exchange| exchange.answer.is_none()),
+            exchanges(&simulation, to_others).iter().all(|exchange| exchange.accepted.is_none()),
             "no voter may accept messages of the old leader"
         );
         assert_eq!(old.raft_status().role, Role::Leader, "the old leader cannot know that it was replaced");
-        assert_eq!(mark(&old, term), Some(last), "the old leader's quorum mark must not advance");
+        assert_eq!(quorum_mark_ns(&old, term), Some(last), "the old leader's quorum mark must not advance");
 
-        cut(&simulation, |_, _| false);
-        until("the old leader follows", || old.raft_status().role == Role::Follower).await;
+        cut_links(&simulation, |_, _| false);
+        wait_until("the old leader follows", || old.raft_status().role == Role::Follower).await;
         assert_eq!((old.quorum_mark(term), old.leading_term()), (None, None));
         assert!(write(&simulation, 10).await);
     });
@@ -108,18 +105,18 @@ fn replaced_leader_is_rejected_and_its_quorum_mark_stops() {
 
 #[test]
 fn quorum_mark_does_not_advance_if_responses_are_lost() {
-    play(|simulation| async move {
+    run_situation(|simulation| async move {
         let leads = leader(&simulation).unwrap();
         let (me, term) = (leads.raft_status().node, leads.raft_status().term);
-        cut(&simulation, |_, b| b == me);
+        cut_links(&simulation, |_, b| b == me);
         sleep(Duration::from_millis(100)).await;
-        let (last, since) = (mark(&leads, term), now());
+        let (last, since) = (quorum_mark_ns(&leads, term), now());
         sleep(Duration::from_millis(100)).await;
         let accepted = exchanges(&simulation, |exchange| {
-            exchange.from == me && exchange.arrived > since && exchange.answer.is_some()
+            exchange.from == me && exchange.arrived > since && exchange.accepted.is_some()
         });
         assert!(!accepted.is_empty(), "the followers must still accept the leader's messages");
-        assert_eq!(mark(&leads, term), last, "the quorum mark must not advance");
+        assert_eq!(quorum_mark_ns(&leads, term), last, "the quorum mark must not advance");
         let follower = accepted[0].to;
         assert_eq!(engine(&simulation, follower).raft_status().leader, Some::<NodeId>(me));
     });

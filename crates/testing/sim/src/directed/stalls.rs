@@ -1,9 +1,9 @@
 //! Tests in which all machines stall at the same time, with the timers of the default profile.
 
-use super::{another_leads, engine, play_with, until};
+use super::{engine, has_other_leader, run_situation_with, wait_until};
 use crate::client::write;
 use crate::nemesis::leader;
-use crate::runtime::stand_still;
+use crate::runtime::stall_all_machines;
 use crate::simulation::{SimEngine, Simulation, now, sleep};
 use model::NodeId;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,7 +15,7 @@ fn ms(ms: u64) -> Duration {
 }
 
 /// The timers of the default profile.
-fn default() -> EngineSettings {
+fn default_profile() -> EngineSettings {
     EngineSettings {
         snapshot_every: 25,
         log_kept: 8,
@@ -24,39 +24,39 @@ fn default() -> EngineSettings {
 }
 
 /// The time before a stall. Long enough for all pending timers to fire, and for the nodes to have run without delays.
-const BEFORE: Duration = Duration::from_secs(3);
+const STALL_LEAD_TIME: Duration = Duration::from_secs(3);
 
 /// Stalls all machines once, and returns when they resume.
-async fn freeze(span: Duration) {
-    let from = Duration::from_nanos(now()) + BEFORE;
-    stand_still(from, from + span);
+async fn stall_once(span: Duration) {
+    let from = Duration::from_nanos(now()) + STALL_LEAD_TIME;
+    stall_all_machines(from, from + span);
     while Duration::from_nanos(now()) < from + span {
         sleep(ms(10)).await;
     }
 }
 
 /// Returns the term and the leader according to each node.
-fn beliefs(simulation: &Simulation) -> Vec<(u64, Option<NodeId>)> {
+fn terms_and_leaders(simulation: &Simulation) -> Vec<(u64, Option<NodeId>)> {
     let status = |(_, process): (NodeId, crate::simulation::Process)| process.engine.raft_status();
     simulation.processes().into_iter().map(status).map(|status| (status.term, status.leader)).collect()
 }
 
 fn has_quorum(engine: &SimEngine) -> bool {
-    engine.raft_status().has_quorum_within(default().election_max)
+    engine.raft_status().has_quorum_within(default_profile().election_max)
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
 fn simultaneous_stall_causes_no_election() {
     for span in [150, 250, 350, 450, 600, 750, 900, 1_000, 1_150, 1_300, 2_500] {
-        play_with(default(), 20, |simulation| async move {
-            let before = beliefs(&simulation);
-            freeze(ms(span)).await;
+        run_situation_with(default_profile(), 20, |simulation| async move {
+            let before = terms_and_leaders(&simulation);
+            stall_once(ms(span)).await;
             let leads = leader(&simulation).unwrap();
-            until("a quorum again", || has_quorum(&leads)).await;
+            wait_until("a quorum again", || has_quorum(&leads)).await;
             for _ in 0..200 {
                 sleep(ms(10)).await;
-                assert_eq!(beliefs(&simulation), before, "after {span} ms");
+                assert_eq!(terms_and_leaders(&simulation), before, "after {span} ms");
             }
             assert!(write(&simulation, 5).await);
         });
@@ -65,18 +65,18 @@ fn simultaneous_stall_causes_no_election() {
 
 #[test]
 fn leader_that_does_not_resume_after_stall_is_replaced() {
-    play_with(default(), 20, |simulation| async move {
+    run_situation_with(default_profile(), 20, |simulation| async move {
         let node = leader(&simulation).unwrap().raft_status().node;
-        let from = Duration::from_nanos(now()) + BEFORE;
-        stand_still(from, from + ms(900));
-        sleep(BEFORE - ms(1)).await;
+        let from = Duration::from_nanos(now()) + STALL_LEAD_TIME;
+        stall_all_machines(from, from + ms(900));
+        sleep(STALL_LEAD_TIME - ms(1)).await;
         simulation.process(node).unwrap().power.cut();
-        simulation.bury_the_dead();
+        simulation.reap_processes();
         sleep(ms(10)).await;
         let resumed_at = now();
-        until("a new leader", || another_leads(&simulation, node)).await;
+        wait_until("a new leader", || has_other_leader(&simulation, node)).await;
         // Elections are suppressed for two heartbeats. One then starts within the maximum election timeout.
-        let limit = default().election_max * 2 + default().heartbeat * 2;
+        let limit = default_profile().election_max * 2 + default_profile().heartbeat * 2;
         assert!(Duration::from_nanos(now() - resumed_at) < limit, "{} ns", now() - resumed_at);
     });
 }
@@ -85,23 +85,23 @@ fn leader_that_does_not_resume_after_stall_is_replaced() {
 #[ignore = "cargo xtask test"]
 fn earlier_stall_does_not_delay_replacement_of_lost_leader() {
     let split = AtomicU64::new(0);
-    play_with(default(), 50, |simulation| {
+    run_situation_with(default_profile(), 50, |simulation| {
         let split = &split;
         async move {
             let old = leader(&simulation).unwrap().raft_status();
             // The nodes stall once, and then run long enough to count as recovered.
-            freeze(ms(900)).await;
-            sleep(BEFORE).await;
+            stall_once(ms(900)).await;
+            sleep(STALL_LEAD_TIME).await;
             simulation.process(old.node).unwrap().power.cut();
-            simulation.bury_the_dead();
+            simulation.reap_processes();
             let lost = now();
-            until("a new leader", || another_leads(&simulation, old.node)).await;
+            wait_until("a new leader", || has_other_leader(&simulation, old.node)).await;
             // Two simultaneous candidates split the vote, which requires another election.
-            let term = beliefs(&simulation).into_iter().map(|(term, _)| term).max().unwrap();
+            let term = terms_and_leaders(&simulation).into_iter().map(|(term, _)| term).max().unwrap();
             let elections = u32::try_from(term - old.term).unwrap();
             split.fetch_add(u64::from(elections - 1), Ordering::Relaxed);
             // One timeout since the last contact with the leader, one per election, and slack for messages and polling.
-            let limit = default().election_max * (1 + elections) + ms(50);
+            let limit = default_profile().election_max * (1 + elections) + ms(50);
             assert!(Duration::from_nanos(now() - lost) < limit, "{} ns", now() - lost);
         }
     });
@@ -111,31 +111,31 @@ fn earlier_stall_does_not_delay_replacement_of_lost_leader() {
 
 #[test]
 fn repeated_stalls_do_not_prevent_election() {
-    play_with(default(), 20, |simulation| async move {
+    run_situation_with(default_profile(), 20, |simulation| async move {
         let node = leader(&simulation).unwrap().raft_status().node;
-        let from = Duration::from_nanos(now()) + BEFORE;
+        let from = Duration::from_nanos(now()) + STALL_LEAD_TIME;
         for stall in 0..20 {
-            stand_still(from + ms(800) * stall, from + ms(800) * stall + ms(300));
+            stall_all_machines(from + ms(800) * stall, from + ms(800) * stall + ms(300));
         }
-        sleep(BEFORE).await;
+        sleep(STALL_LEAD_TIME).await;
         simulation.process(node).unwrap().power.cut();
-        simulation.bury_the_dead();
-        until("a new leader", || another_leads(&simulation, node)).await;
+        simulation.reap_processes();
+        wait_until("a new leader", || has_other_leader(&simulation, node)).await;
     });
 }
 
 #[test]
 fn leadership_transfer_works_immediately_after_stall() {
-    play_with(default(), 10, |simulation| async move {
-        freeze(ms(900)).await;
+    run_situation_with(default_profile(), 10, |simulation| async move {
+        stall_once(ms(900)).await;
         let (old, resumed_at) = (leader(&simulation).unwrap(), now());
-        until("a quorum again", || has_quorum(&old)).await;
+        wait_until("a quorum again", || has_quorum(&old)).await;
         let (node, voters) = (old.raft_status().node, old.raft_status().voters);
         let to = *voters.iter().find(|voter| **voter != node).unwrap();
         old.transfer_leadership(to).await.unwrap();
-        until("the target leads", || engine(&simulation, to).leading_term().is_some()).await;
+        wait_until("the target leads", || engine(&simulation, to).leading_term().is_some()).await;
         assert!(
-            Duration::from_nanos(now() - resumed_at) < default().heartbeat * 2,
+            Duration::from_nanos(now() - resumed_at) < default_profile().heartbeat * 2,
             "the transfer was delayed"
         );
     });

@@ -1,10 +1,10 @@
 //! If only the witness has an acknowledged write, it leads until a node has that write too.
 
-use super::{SOON, cut, engine, until};
+use super::{WAIT_TIMEOUT, cut_links, engine, wait_until};
 use crate::client::{proposal, token};
 use crate::nemesis::leader;
-use crate::run::form;
-use crate::scenario::Third;
+use crate::run::form_cluster;
+use crate::scenario::ThirdVoter;
 use crate::simulation::{Simulation, spawn};
 use crate::witness;
 use model::NodeId;
@@ -19,8 +19,8 @@ fn witness_relays_write_to_surviving_node() {
     for seed in 0..10 {
         let simulation = Simulation::new(seed, None, false);
         SimRuntime::with_seed(seed).block_on(async {
-            form(&simulation, Third::Witness).await;
-            until("a node leads", || {
+            form_cluster(&simulation, ThirdVoter::Witness).await;
+            wait_until("a node leads", || {
                 leader(&simulation).is_some_and(|leader| leader.raft_status().node != WITNESS)
             })
             .await;
@@ -28,18 +28,18 @@ fn witness_relays_write_to_surviving_node() {
             let lost = first.raft_status().node;
             let other = if lost == NodeId(1) { NodeId(2) } else { NodeId(1) };
 
-            cut(&simulation, |a, b| (a == other) != (b == other));
+            cut_links(&simulation, |a, b| (a == other) != (b == other));
             let change = proposal(7, token(7));
-            first.propose(change, SOON).await.expect("a node and the witness are a majority");
-            simulation.bury(lost);
+            first.propose(change, WAIT_TIMEOUT).await.expect("a node and the witness are a majority");
+            simulation.remove_process(lost);
             drop(first);
-            cut(&simulation, |_, _| false);
+            cut_links(&simulation, |_, _| false);
 
-            spawn(witness::choose_voters(simulation.clone()));
+            spawn(witness::reconcile_voters(simulation.clone()));
             let leads = || leader(&simulation).map(|leader| leader.raft_status().node);
-            until("the other node leads", || leads() == Some(other)).await;
+            wait_until("the other node leads", || leads() == Some(other)).await;
             let has_write = || engine(&simulation, other).state().tokens.len() == 2;
-            until("the other node has the write", has_write).await;
+            wait_until("the other node has the write", has_write).await;
             assert_eq!(engine(&simulation, WITNESS).raft_status().role, Role::Follower, "seed {seed}");
             assert!(engine(&simulation, WITNESS).state().tokens.is_empty(), "a witness cannot read the data");
         });

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 pub(super) fn check(history: &History) -> Result<(), String> {
     let mut revisions = BTreeMap::new();
-    for change in &history.told {
+    for change in &history.logged_changes {
         let revision = *revisions.entry(change.operation).or_insert(change.revision);
         if revision != change.revision {
             let (operation, second) = (change.operation, change.revision);
@@ -13,7 +13,7 @@ pub(super) fn check(history: &History) -> Result<(), String> {
         }
     }
     for (node, member) in &history.end.members {
-        let mut applied = member.traces.clone();
+        let mut applied = member.applied_operations.clone();
         applied.sort_unstable();
         if let Some(twice) = applied.windows(2).find(|pair| pair[0] == pair[1]) {
             return Err(format!("operation {} has two effects on {node:?}", twice[0]));

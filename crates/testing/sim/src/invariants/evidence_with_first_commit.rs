@@ -3,9 +3,9 @@
 use crate::history::History;
 
 pub(super) fn check(history: &History) -> Result<(), String> {
-    for commit in &history.began {
+    for commit in &history.first_commits {
         for voters in &commit.electorates {
-            if voters.intersection(&commit.told).count() * 2 <= voters.len() {
+            if voters.intersection(&commit.evidence_from).count() * 2 <= voters.len() {
                 return Err(format!("no majority of {voters:?} has sent evidence: {commit:?}"));
             }
         }

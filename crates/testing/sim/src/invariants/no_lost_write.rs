@@ -1,17 +1,18 @@
 //! Every acknowledged write is in the final state of every member.
 
-use crate::history::{Answer, History};
+use crate::history::{History, Response};
 use std::collections::BTreeSet;
 
 pub(super) fn check(history: &History) -> Result<(), String> {
-    let logged: BTreeSet<_> = history.told.iter().map(|change| (change.revision, change.operation)).collect();
+    let logged: BTreeSet<_> =
+        history.logged_changes.iter().map(|change| (change.revision, change.operation)).collect();
     for (number, operation) in &history.operations {
-        let Some((_, Answer::Done(revision))) = operation.answered else { continue };
+        let Some((_, Response::Done(revision))) = operation.response else { continue };
         // At least the node that responded must have logged the change at that revision.
         if !logged.contains(&(revision, *number)) {
             return Err(format!(
                 "{} {number} was acknowledged at {revision:?}, but no node logged it",
-                operation.what
+                operation.kind
             ));
         }
         for (node, member) in &history.end.members {
@@ -21,10 +22,10 @@ pub(super) fn check(history: &History) -> Result<(), String> {
                     member.revision
                 ));
             }
-            if operation.what != "configure" && !member.traces.contains(number) {
+            if operation.kind != "configure" && !member.applied_operations.contains(number) {
                 return Err(format!(
                     "{} {number}, acknowledged at {revision:?}, is not on {node:?}",
-                    operation.what
+                    operation.kind
                 ));
             }
         }

@@ -5,12 +5,12 @@ use model::NodeId;
 use std::collections::BTreeMap;
 
 /// The messages of one leader that one voter acknowledged, as (response arrival time, send time), sorted.
-type Answered = Vec<(Nanos, Nanos)>;
+type Acknowledgements = Vec<(Nanos, Nanos)>;
 
 pub(super) fn check(history: &History) -> Result<(), String> {
-    let mut acknowledged: BTreeMap<(u64, NodeId), Answered> = BTreeMap::new();
+    let mut acknowledged: BTreeMap<(u64, NodeId), Acknowledgements> = BTreeMap::new();
     for exchange in &history.exchanges {
-        if let (Some(back), Some(_)) = (exchange.back, exchange.answer) {
+        if let (Some(back), Some(_)) = (exchange.response_arrived, exchange.accepted) {
             acknowledged.entry((exchange.term, exchange.to)).or_default().push((back, exchange.sent));
         }
     }
@@ -19,7 +19,9 @@ pub(super) fn check(history: &History) -> Result<(), String> {
         for voters in &renewal.electorates {
             let has_confirmed = |voter: &&NodeId| {
                 **voter == renewal.leader
-                    || acknowledged.get(&(renewal.term, **voter)).is_some_and(|times| covers(times, renewal))
+                    || acknowledged
+                        .get(&(renewal.term, **voter))
+                        .is_some_and(|times| confirms_renewal(times, renewal))
             };
             let confirmations = voters.iter().filter(has_confirmed).count();
             if confirmations * 2 <= voters.len() {
@@ -31,12 +33,12 @@ pub(super) fn check(history: &History) -> Result<(), String> {
 }
 
 /// Returns whether a response that arrived by the time of the grant acknowledges a message sent after the request.
-fn covers(times: &Answered, renewal: &Renewal) -> bool {
+fn confirms_renewal(times: &Acknowledgements, renewal: &Renewal) -> bool {
     let arrived = &times[..times.partition_point(|(back, _)| *back <= renewal.granted)];
     // A response cannot arrive before its message was sent, so earlier responses need not be examined.
     arrived
         .iter()
         .rev()
-        .take_while(|(back, _)| *back >= renewal.asked)
-        .any(|(_, sent)| *sent >= renewal.asked)
+        .take_while(|(back, _)| *back >= renewal.requested)
+        .any(|(_, sent)| *sent >= renewal.requested)
 }

@@ -1,13 +1,13 @@
 //! A write that is acknowledged before another one starts has a lower revision, and no two writes share a revision.
 
-use crate::history::{Answer, History};
+use crate::history::{History, Response};
 
 pub(super) fn check(history: &History) -> Result<(), String> {
     let mut done: Vec<_> = history
         .operations
         .iter()
-        .filter_map(|(number, operation)| match operation.answered {
-            Some((answered, Answer::Done(revision))) => {
+        .filter_map(|(number, operation)| match operation.response {
+            Some((answered, Response::Done(revision))) => {
                 Some((revision, operation.invoked, answered, *number))
             }
             _ => None,

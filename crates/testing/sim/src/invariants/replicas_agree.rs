@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 pub(super) fn check(history: &History) -> Result<(), String> {
     let mut changes = BTreeMap::new();
-    for change in &history.told {
+    for change in &history.logged_changes {
         let (operation, first) = *changes.entry(change.revision).or_insert((change.operation, change.node));
         if operation != change.operation {
             let (revision, node) = (change.revision, change.node);
@@ -17,13 +17,16 @@ pub(super) fn check(history: &History) -> Result<(), String> {
         }
     }
     let mut states = BTreeMap::new();
-    for observed in &history.seen {
-        let (hash, revision, first) =
-            *states.entry(observed.last).or_insert((observed.hash, observed.revision, observed.node));
+    for observed in &history.observed_states {
+        let (hash, revision, first) = *states.entry(observed.last_operation).or_insert((
+            observed.hash,
+            observed.revision,
+            observed.node,
+        ));
         if hash != observed.hash {
             return Err(format!(
                 "after operation {}, the states of {first:?} ({revision:?}) and {:?} ({:?}) differ",
-                observed.last, observed.node, observed.revision
+                observed.last_operation, observed.node, observed.revision
             ));
         }
     }

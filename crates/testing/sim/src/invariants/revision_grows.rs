@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 
 pub(super) fn check(history: &History) -> Result<(), String> {
     let mut newest = BTreeMap::new();
-    for observed in &history.seen {
-        let before = newest.insert((observed.node, observed.life), observed.revision);
+    for observed in &history.observed_states {
+        let before = newest.insert((observed.node, observed.incarnation), observed.revision);
         if before.is_some_and(|before| before > observed.revision) {
             return Err(format!("{:?} published {:?} after {before:?}", observed.node, observed.revision));
         }

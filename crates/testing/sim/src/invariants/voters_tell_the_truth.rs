@@ -5,7 +5,7 @@ use model::NodeId;
 use std::collections::BTreeMap;
 
 pub(super) fn check(history: &History) -> Result<(), String> {
-    let accepted = || history.exchanges.iter().filter_map(|exchange| Some((exchange, exchange.answer?)));
+    let accepted = || history.exchanges.iter().filter_map(|exchange| Some((exchange, exchange.accepted?)));
     // For each voter and term: the last message of that term's leader that the voter ever accepted.
     let mut last_accepted: BTreeMap<NodeId, BTreeMap<u64, &Exchange>> = BTreeMap::new();
     for (exchange, _) in accepted() {

@@ -13,7 +13,7 @@ pub(super) fn check(history: &History) -> Result<(), String> {
         }
     }
     for wait in &history.waits {
-        if let Some((_, lease)) = last.range(..wait.term).find(|(_, lease)| lease.until > wait.over) {
+        if let Some((_, lease)) = last.range(..wait.term).find(|(_, lease)| lease.until > wait.ends) {
             return Err(format!("{wait:?} ends before {lease:?}"));
         }
     }

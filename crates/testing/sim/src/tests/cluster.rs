@@ -22,9 +22,9 @@
 //! Not simulated: members that join or leave, clones with primaries, and the simultaneous failure of several protection
 //! mechanisms (a monitor crashes only while nothing else delays its replacement).
 
-mod broken;
 mod cases;
 mod clock;
+mod daemon;
 mod database;
 mod equipment;
 mod faults;
@@ -35,11 +35,11 @@ mod link_faults;
 mod losses;
 mod machine;
 mod monitor;
+mod mutations;
 mod net;
+mod nftables;
 mod oracle;
-mod shell;
 mod specification;
-mod timeouts;
 mod watchdog;
 mod world;
 mod writers;

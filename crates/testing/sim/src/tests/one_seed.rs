@@ -16,7 +16,7 @@ fn replay_store_seed() {
         panic!("set STEADFAST_SCENARIO to one of {:#?}", SCENARIOS.map(|scenario| scenario.name));
     };
     let report = run(scenario, seed, None, true);
-    for line in &report.story {
+    for line in &report.log {
         println!("{line}");
     }
     println!("{}, seed {seed}: trace {}", report.scenario, report.trace);

@@ -7,13 +7,23 @@ use std::collections::BTreeMap;
 /// The number of seeds per scenario in a full run.
 const SEEDS: u64 = 90;
 
-fn check(scenario: &Scenario) {
+fn run_scenario(scenario: &Scenario) {
     let mut counts: BTreeMap<&str, u64> = BTreeMap::new();
     let seeds = seeds(SEEDS);
     for seed in seeds.clone() {
         let report = run(scenario, seed, None, false);
-        assert!(report.violations.is_empty(), "{:#?}\nto reproduce: {}", report.violations, report.replay());
-        assert_eq!(crate::runtime::task_panics(), 0, "a task panicked; to reproduce: {}", report.replay());
+        assert!(
+            report.violations.is_empty(),
+            "{:#?}\nto reproduce: {}",
+            report.violations,
+            report.replay_command()
+        );
+        assert_eq!(
+            crate::runtime::task_panics(),
+            0,
+            "a task panicked; to reproduce: {}",
+            report.replay_command()
+        );
         for (event, count) in report.counts {
             *counts.entry(event).or_default() += count;
         }
@@ -21,7 +31,7 @@ fn check(scenario: &Scenario) {
     println!("{}: seeds {seeds:?}, {counts:?}", scenario.name);
     // A simulation in which nothing works, or in which no faults occur, could not detect any bug.
     assert!(counts["writes acknowledged"] * 2 > counts["writes"], "most writes should succeed");
-    for event in scenario.meets {
+    for event in scenario.required_events {
         let min_count = (seeds.end - seeds.start) / 10;
         assert!(
             counts.get(event).is_some_and(|count| *count >= min_count),
@@ -35,7 +45,7 @@ macro_rules! scenarios {
         #[test]
         #[ignore = "cargo xtask test"]
         fn $name() {
-            check(&SCENARIOS[$index]);
+            run_scenario(&SCENARIOS[$index]);
         }
     )* };
 }

@@ -20,7 +20,7 @@ use std::path::{Path, PathBuf};
 pub(crate) struct Args {
     /// Source directory
     #[arg(value_name = "DIR")]
-    folder: PathBuf,
+    dir: PathBuf,
     /// Private key file of a signer (can be repeated)
     #[arg(long, value_name = "FILE", required = true)]
     key: Vec<PathBuf>,
@@ -48,8 +48,8 @@ pub(super) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, C
         None => Some(fetch_cluster_id(context).await?),
     };
     let made = args.made.unwrap_or_else(now);
-    let filled = source_dir::read(&args.folder, cluster, made)
-        .map_err(|error| source_dir_error(&args.folder, &error))?;
+    let filled =
+        source_dir::read(&args.dir, cluster, made).map_err(|error| source_dir_error(&args.dir, &error))?;
     let text = String::from_utf8_lossy(&Versioned::encode(&filled.bundle)).into_owned();
     let signatures = keys.iter().map(|key| key.sign_bundle(&text)).collect::<Result<_, CliError>>()?;
     let signed = SignedBundle { text, signatures };

@@ -1,7 +1,7 @@
 //! The agents whose lifecycle is tested, with the setup that each needs and a way to make it fail.
 
 /// The test case of one agent.
-pub(super) struct Row {
+pub(super) struct AgentCase {
     /// The agent's name, without `ocf:heartbeat:`.
     pub(super) agent: &'static str,
     /// A program that the agent requires.
@@ -11,7 +11,7 @@ pub(super) struct Row {
     /// The resource parameters, in TOML.
     pub(super) parameters: &'static str,
     /// The shell script that breaks the running service. If empty, the test uses `steadfast resource fail`.
-    pub(super) fails: &'static str,
+    pub(super) fault: &'static str,
 }
 
 const fn row(
@@ -20,12 +20,12 @@ const fn row(
     prepare: &'static str,
     parameters: &'static str,
     fails: &'static str,
-) -> Row {
-    Row { agent, program, prepare, parameters, fails }
+) -> AgentCase {
+    AgentCase { agent, program, prepare, parameters, fault: fails }
 }
 
 /// Sorted by name.
-pub(super) const AGENTS: [Row; 32] = [
+pub(super) const AGENTS: [AgentCase; 32] = [
     row(
         "Delay",
         "/bin/sh",

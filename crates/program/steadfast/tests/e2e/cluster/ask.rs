@@ -11,17 +11,17 @@ use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 
 /// The read timeout. It is longer than any response takes, so only a server that hangs fails the test.
-const SILENCE: std::time::Duration = super::PATIENCE;
+const READ_TIMEOUT: std::time::Duration = super::WAIT_TIMEOUT;
 
 /// An HTTP response.
 #[derive(Debug)]
-pub(crate) struct Answer {
+pub(crate) struct HttpResponse {
     pub(crate) status: u16,
     pub(crate) head: String,
     pub(crate) body: String,
 }
 
-impl Answer {
+impl HttpResponse {
     /// Parses the body as a [`Problem`].
     #[track_caller]
     pub(crate) fn problem(&self) -> Problem {
@@ -30,28 +30,28 @@ impl Answer {
 }
 
 /// A client certificate and its key, in PEM format.
-pub(crate) struct Proof<'a> {
+pub(crate) struct ClientCertificate<'a> {
     pub(crate) certificate: &'a str,
     pub(crate) key: &'a str,
 }
 
 /// The read timeout of a poll. The caller polls again after it.
-const SOON: std::time::Duration = std::time::Duration::from_secs(10);
+const POLL_READ_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
 
 impl Node<'_> {
     /// Sends a GET request over the local socket, and returns the body if the status is 200. Polling uses this instead
     /// of the CLI, because a process for each poll would use more CPU time than the daemons.
-    pub(crate) fn look(self, path: &str) -> Option<String> {
+    pub(crate) fn try_get(self, path: &str) -> Option<String> {
         let stream = self.within(|| UnixStream::connect("/run/steadfast/steadfast.sock")).ok()?;
-        stream.set_read_timeout(Some(SOON)).unwrap();
-        let response = exchange_in_time(stream, &request("GET", path, "", "")).ok()??;
+        stream.set_read_timeout(Some(POLL_READ_TIMEOUT)).unwrap();
+        let response = exchange_with_timeout(stream, &request("GET", path, "", "")).ok()??;
         (response.status == 200).then_some(response.body)
     }
 
     /// Sends a request to the daemon over the local socket.
-    pub(crate) fn ask_locally(self, method: &str, path: &str, body: &str) -> Answer {
+    pub(crate) fn request_locally(self, method: &str, path: &str, body: &str) -> HttpResponse {
         let stream = self.within(|| UnixStream::connect("/run/steadfast/steadfast.sock")).unwrap();
-        stream.set_read_timeout(Some(SILENCE)).unwrap();
+        stream.set_read_timeout(Some(READ_TIMEOUT)).unwrap();
         exchange(stream, &request(method, path, "", body))
     }
 
@@ -60,7 +60,7 @@ impl Node<'_> {
         self,
         to: &str,
         ca: &str,
-        proof: Option<&Proof<'_>>,
+        proof: Option<&ClientCertificate<'_>>,
     ) -> StreamOwned<ClientConnection, TcpStream> {
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_slice(ca.as_bytes()).unwrap()).unwrap();
@@ -69,7 +69,7 @@ impl Node<'_> {
         let config = config.unwrap().with_root_certificates(roots);
         let config = match proof {
             None => config.with_no_client_auth(),
-            Some(Proof { certificate, key }) => {
+            Some(ClientCertificate { certificate, key }) => {
                 let certificate = CertificateDer::from_pem_slice(certificate.as_bytes()).unwrap();
                 let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).unwrap();
                 config.with_client_auth_cert(vec![certificate], key).unwrap()
@@ -77,7 +77,7 @@ impl Node<'_> {
         };
         let name = ServerName::try_from(api::client::SERVER_NAME).unwrap();
         let stream = self.within(|| TcpStream::connect(to)).unwrap();
-        stream.set_read_timeout(Some(SILENCE)).unwrap();
+        stream.set_read_timeout(Some(READ_TIMEOUT)).unwrap();
         stream.set_nodelay(true).unwrap();
         StreamOwned::new(ClientConnection::new(Arc::new(config), name).unwrap(), stream)
     }
@@ -94,22 +94,23 @@ pub(crate) fn request(method: &str, path: &str, headers: &str, body: &str) -> St
 
 /// Sends a request and reads the response.
 #[track_caller]
-pub(crate) fn exchange(stream: impl Read + Write, request: &str) -> Answer {
-    exchange_if_heard(stream, request).expect("a response")
+pub(crate) fn exchange(stream: impl Read + Write, request: &str) -> HttpResponse {
+    try_exchange(stream, request).expect("a response")
 }
 
 /// Like [`exchange`], for a request that the server may reject before it has read all of it. The server then closes the
 /// connection, which can discard the response; the result is `None` in that case.
 #[track_caller]
-pub(crate) fn exchange_if_heard(stream: impl Read + Write, request: &str) -> Option<Answer> {
-    exchange_in_time(stream, request).unwrap_or_else(|error| panic!("the server did not respond: {error}"))
+pub(crate) fn try_exchange(stream: impl Read + Write, request: &str) -> Option<HttpResponse> {
+    exchange_with_timeout(stream, request)
+        .unwrap_or_else(|error| panic!("the server did not respond: {error}"))
 }
 
 /// Like [`try_exchange`], but returns an error instead of panicking if the stream's read timeout expires.
-pub(crate) fn exchange_in_time(
+pub(crate) fn exchange_with_timeout(
     mut stream: impl Read + Write,
     request: &str,
-) -> std::io::Result<Option<Answer>> {
+) -> std::io::Result<Option<HttpResponse>> {
     let _ = stream.write_all(request.as_bytes());
     let mut response = Vec::new();
     match stream.read_to_end(&mut response) {
@@ -126,5 +127,5 @@ pub(crate) fn exchange_in_time(
     let (head, body) = response.split_once("\r\n\r\n").unwrap_or((&response, ""));
     let status = head.split(' ').nth(1).and_then(|code| code.parse().ok());
     let status = status.unwrap_or_else(|| panic!("not an HTTP response: {response:?}"));
-    Ok(Some(Answer { status, head: head.to_owned(), body: body.to_owned() }))
+    Ok(Some(HttpResponse { status, head: head.to_owned(), body: body.to_owned() }))
 }

@@ -6,7 +6,7 @@ mod node;
 mod run;
 
 pub(crate) use node::{Node, PORT};
-pub(crate) use run::Ran;
+pub(crate) use run::CommandOutput;
 
 use lab::Lab;
 use std::collections::BTreeSet;
@@ -14,10 +14,10 @@ use std::io::Write as _;
 use std::time::{Duration, Instant};
 
 /// How long a test waits for a state. A longer wait indicates a defect, even on the slowest machine.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The interval between polls. A poll may start a process or two, which compete with the daemons for CPU time.
-const LOOK: Duration = Duration::from_millis(40);
+const POLL_INTERVAL: Duration = Duration::from_millis(40);
 
 /// The name of the cluster that [`Cluster::form`] creates.
 pub(crate) const NAME: &str = "shop";
@@ -34,7 +34,9 @@ macro_rules! test_name {
 /// hosts, it records a skip and returns from the test.
 macro_rules! hosts {
     ($hosts:expr) => {{
-        let Some(cluster) = crate::e2e::cluster::Cluster::prepared(test_name!(), $hosts) else { return };
+        let Some(cluster) = crate::e2e::cluster::Cluster::prepare_or_skip(test_name!(), $hosts) else {
+            return;
+        };
         cluster
     }};
 }
@@ -59,7 +61,7 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     /// Creates hosts on which no daemon runs yet; see `hosts!`.
-    pub(crate) fn prepared(test: &str, hosts: usize) -> Option<Self> {
+    pub(crate) fn prepare_or_skip(test: &str, hosts: usize) -> Option<Self> {
         Some(Self::on(test, lab::or_skip(test, hosts)?))
     }
 
@@ -67,7 +69,7 @@ impl Cluster {
     pub(crate) fn on(test: &str, lab: Lab) -> Self {
         let cluster = Self { test: test.to_owned(), lab };
         for node in cluster.nodes() {
-            node.configure(&node.usual_config());
+            node.configure(&node.default_config());
         }
         cluster
     }
@@ -83,7 +85,7 @@ impl Cluster {
         for other in others {
             other.join(*first);
         }
-        self.settled(&nodes);
+        self.wait_until_settled(&nodes);
     }
 
     /// The lab, for access to hosts and fault injection.
@@ -114,7 +116,7 @@ impl Cluster {
 
     /// Waits until `members` have quorum, see exactly these nodes, all of them up, and agree on the leader and the
     /// revision. Returns the leader.
-    pub(crate) fn settled<'c>(&'c self, members: &[Node<'_>]) -> Node<'c> {
+    pub(crate) fn wait_until_settled<'c>(&'c self, members: &[Node<'_>]) -> Node<'c> {
         let names: BTreeSet<_> = members.iter().map(|node| node.name()).collect();
         let leader = wait_for(&format!("{names:?} to agree"), || {
             let views: Vec<_> = members.iter().map(|node| node.try_status()).collect::<Option<_>>()?;
@@ -134,7 +136,7 @@ impl Cluster {
 
     /// Waits until `members` have quorum and agree that one of them is the leader, and returns it. Other nodes may be
     /// down.
-    pub(crate) fn led_by_one_of<'c>(&'c self, members: &[Node<'_>]) -> Node<'c> {
+    pub(crate) fn wait_for_leader_among<'c>(&'c self, members: &[Node<'_>]) -> Node<'c> {
         let names: Vec<_> = members.iter().map(|node| node.name()).collect();
         let leader = wait_for(&format!("one of {names:?} to lead"), || {
             let views: Vec<_> = members.iter().map(|node| node.try_status()).collect::<Option<_>>()?;
@@ -153,7 +155,7 @@ impl Drop for Cluster {
             return;
         }
         for node in self.nodes() {
-            let status = node.last_words();
+            let status = node.status_report();
             // A failed write to standard error cannot be reported anywhere.
             let _ = writeln!(std::io::stderr(), "--- {}: status of {}\n{status}", self.test, node.name());
         }
@@ -168,8 +170,12 @@ pub(crate) fn wait_for<T>(what: &str, mut poll: impl FnMut() -> Option<T>) -> T 
         if let Some(found) = poll() {
             return found;
         }
-        assert!(started.elapsed() < PATIENCE, "timed out after {} s waiting for {what}", PATIENCE.as_secs());
-        std::thread::sleep(LOOK);
+        assert!(
+            started.elapsed() < WAIT_TIMEOUT,
+            "timed out after {} s waiting for {what}",
+            WAIT_TIMEOUT.as_secs()
+        );
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 

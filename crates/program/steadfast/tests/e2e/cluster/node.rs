@@ -1,6 +1,6 @@
 //! One node of a test cluster: its configuration, its daemon, and the CLI on its host.
 
-use super::{PATIENCE, Ran, eventually, wait_for};
+use super::{CommandOutput, WAIT_TIMEOUT, eventually, wait_for};
 use api::Status;
 use lab::{Daemon, Host, HostCommand, Network};
 use model::stored::{EventRecord, Identity, Versioned};
@@ -49,7 +49,7 @@ impl<'c> Node<'c> {
     }
 
     /// Returns the default node configuration for this host.
-    pub(crate) fn usual_config(self) -> String {
+    pub(crate) fn default_config(self) -> String {
         let [first, second] = Network::ALL.map(|network| self.host.ipv4(network));
         let name = self.name();
         format!(
@@ -78,13 +78,13 @@ impl<'c> Node<'c> {
     }
 
     /// Returns the path of a file in the data directory.
-    pub(crate) fn data(self, file: &str) -> String {
+    pub(crate) fn data_path(self, file: &str) -> String {
         format!("{DATA}/{file}")
     }
 
     /// Reads the node's identity, including its certificate and key.
     pub(crate) fn identity(self) -> Identity {
-        Versioned::decode(&self.read_file(&self.data("identity.json"))).unwrap()
+        Versioned::decode(&self.read_file(&self.data_path("identity.json"))).unwrap()
     }
 
     /// Runs `work` in the host's namespaces.
@@ -99,18 +99,18 @@ impl<'c> Node<'c> {
 
     /// Starts the daemon from `program`, such as an older release, and waits until it responds.
     pub(crate) fn start_program(self, program: &Path) -> Daemon {
-        self.answering(self.host.command(program).args(["--config", CONFIG, "run"]))
+        self.start_and_wait(self.host.command(program).args(["--config", CONFIG, "run"]))
     }
 
     /// Starts the daemon without waiting for it to respond.
-    pub(crate) fn start_unwatched(self) -> Daemon {
+    pub(crate) fn start_no_wait(self) -> Daemon {
         self.host.command(PROGRAM).args(["--config", CONFIG, "run"]).start_daemon(DAEMON).unwrap()
     }
 
     /// Starts the daemon without some capabilities, such as `-bpf,-net_admin`, and waits until it responds.
     pub(crate) fn start_without(self, capabilities: &str) -> Daemon {
         let arguments = ["--bounding-set", capabilities, "--", PROGRAM, "--config", CONFIG, "run"];
-        self.answering(self.host.command("setpriv").args(arguments))
+        self.start_and_wait(self.host.command("setpriv").args(arguments))
     }
 
     /// Starts a witness as an unprivileged user, and waits until it responds.
@@ -134,11 +134,11 @@ impl<'c> Node<'c> {
             ["--reuid=65534", "--regid=65534", "--clear-groups", "--no-new-privs", "--bounding-set=-all"];
         let arguments = [program.to_str().unwrap(), "--config", CONFIG, "witness", "run"];
         let witness = self.host.command("setpriv").args(user).args(arguments);
-        self.answering(witness)
+        self.start_and_wait(witness)
     }
 
     /// Starts `command` as the host's daemon, and waits until it responds.
-    fn answering(self, command: HostCommand<'_>) -> Daemon {
+    fn start_and_wait(self, command: HostCommand<'_>) -> Daemon {
         let daemon = command.start_daemon(DAEMON).unwrap();
         eventually(&format!("{} to respond", self.name()), || {
             assert!(daemon.is_running(), "the daemon of {} has exited:\n{}", self.name(), daemon.log());
@@ -161,23 +161,23 @@ impl<'c> Node<'c> {
     #[track_caller]
     pub(crate) fn stop(self) {
         self.daemon().terminate().unwrap();
-        assert_eq!(self.daemon().wait(PATIENCE).unwrap().code(), Some(0), "{}", self.daemon().log());
+        assert_eq!(self.daemon().wait(WAIT_TIMEOUT).unwrap().code(), Some(0), "{}", self.daemon().log());
     }
 
     /// Runs the CLI on the host. `arguments` is split at whitespace.
-    pub(crate) fn run(self, arguments: &str) -> Ran {
+    pub(crate) fn run(self, arguments: &str) -> CommandOutput {
         self.run_with(arguments, "")
     }
 
     /// Runs the CLI with `input` on its standard input.
-    pub(crate) fn run_with(self, arguments: &str, input: &str) -> Ran {
+    pub(crate) fn run_with(self, arguments: &str, input: &str) -> CommandOutput {
         let mut child = self.spawn(arguments);
         let mut stdin = child.stdin.take().expect("standard input is piped");
         // A command that does not read its input may have exited already.
         let _ = stdin.write_all(input.as_bytes());
         drop(stdin);
         let what = format!("{}$ steadfast {arguments}", self.name());
-        Ran::new(what, child.wait_with_output().unwrap())
+        CommandOutput::new(what, child.wait_with_output().unwrap())
     }
 
     /// Starts the CLI on the host, with all three standard streams piped.
@@ -201,7 +201,7 @@ impl<'c> Node<'c> {
     }
 
     /// Tries to join through `member` with a token.
-    pub(crate) fn join_with(self, member: Node<'_>, token: &str) -> Ran {
+    pub(crate) fn join_with(self, member: Node<'_>, token: &str) -> CommandOutput {
         self.run_with(&format!("join {} --token -", member.address()), token)
     }
 
@@ -213,7 +213,7 @@ impl<'c> Node<'c> {
 
     /// Returns the cluster status according to this node, or `None` if the node does not respond.
     pub(crate) fn try_status(self) -> Option<Status> {
-        let body = self.host.is_up().then(|| self.look(api::paths::STATUS))??;
+        let body = self.host.is_up().then(|| self.try_get(api::paths::STATUS))??;
         Some(serde_json::from_str(&body).unwrap())
     }
 
@@ -232,7 +232,7 @@ impl<'c> Node<'c> {
     }
 
     /// Applies a cluster configuration.
-    pub(crate) fn apply(self, text: &str) -> Ran {
+    pub(crate) fn apply(self, text: &str) -> CommandOutput {
         self.run_with("apply --file -", text)
     }
 
@@ -245,20 +245,20 @@ impl<'c> Node<'c> {
     /// Returns this node's own events with the given ID.
     #[track_caller]
     pub(crate) fn events_with_id(self, id: u32) -> Vec<EventRecord> {
-        let body = self.look(&format!("{}?node={}&id={id}", api::paths::EVENTS, self.name()));
+        let body = self.try_get(&format!("{}?node={}&id={id}", api::paths::EVENTS, self.name()));
         let found = body.map(|body| serde_json::from_str::<api::Events>(&body).unwrap().events);
         found.unwrap_or_else(|| self.events(&format!("--node {} --id {id}", self.name())))
     }
 
     /// Waits until this node has logged the event, and returns its latest occurrence.
     #[track_caller]
-    pub(crate) fn tells(self, entry: &events::Entry) -> EventRecord {
+    pub(crate) fn wait_for_event(self, entry: &events::Entry) -> EventRecord {
         let what = format!("{} to log {} ({})", self.name(), entry.name, entry.id);
         wait_for(&what, || self.events_with_id(entry.id).pop())
     }
 
     /// Returns the output of `steadfast status`, or the reason why it is unavailable, for the report of a failed test.
-    pub(super) fn last_words(self) -> String {
+    pub(super) fn status_report(self) -> String {
         if !self.host.is_up() || self.host.is_frozen() {
             return "the host is down or frozen\n".to_owned();
         }

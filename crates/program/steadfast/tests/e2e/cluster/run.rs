@@ -4,24 +4,29 @@ use std::process::Output;
 
 /// The exit code and output of a command.
 #[derive(Debug)]
-pub(crate) struct Ran {
+pub(crate) struct CommandOutput {
     /// Host and arguments, for the messages of failed tests.
-    pub(crate) what: String,
+    pub(crate) command: String,
     pub(crate) code: Option<i32>,
     pub(crate) stdout: String,
     pub(crate) stderr: String,
 }
 
-impl Ran {
+impl CommandOutput {
     pub(crate) fn new(what: String, output: Output) -> Self {
         let text = |bytes| String::from_utf8(bytes).expect("the CLI writes UTF-8");
-        Self { what, code: output.status.code(), stdout: text(output.stdout), stderr: text(output.stderr) }
+        Self {
+            command: what,
+            code: output.status.code(),
+            stdout: text(output.stdout),
+            stderr: text(output.stderr),
+        }
     }
 
     /// Asserts that the command exited with `code`.
     #[track_caller]
     pub(crate) fn exited(self, code: i32) -> Self {
-        let Self { what, stdout, stderr, .. } = &self;
+        let Self { command: what, stdout, stderr, .. } = &self;
         assert_eq!(self.code, Some(code), "{what}\n-- stdout\n{stdout}-- stderr\n{stderr}");
         self
     }
@@ -38,7 +43,7 @@ impl Ran {
     pub(crate) fn refused(self, words: &[&str]) -> String {
         let output = self.exited(1);
         for word in words {
-            assert!(output.stderr.contains(word), "{}: no {word:?} in\n{}", output.what, output.stderr);
+            assert!(output.stderr.contains(word), "{}: no {word:?} in\n{}", output.command, output.stderr);
         }
         output.stderr
     }

@@ -1,24 +1,24 @@
 //! Baseline signers, rejected baselines, and waivers.
 
-use super::shelf::{LIBRARY, PROGRAM, SHELF, Shelf, differs, not_ready, sh, validated};
+use super::shelf::{LIBRARY, PROGRAM, SHELF, Shelf, findings_on, not_ready, set_up_validated, sh};
 use crate::e2e::cluster::{Node, eventually};
 
 /// Generates a signer key on a host, and returns the public key.
-fn key(node: Node<'_>, name: &str) -> String {
+fn generate_signer_key(node: Node<'_>, name: &str) -> String {
     node.ok(&format!("baseline signer new {name} --out {SHELF}"));
     String::from_utf8(node.read_file(&format!("{SHELF}/{name}.pub"))).unwrap().trim().to_owned()
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn what_takes_something_back_needs_two_once_there_are_two() {
+fn lowering_baseline_requires_two_signers_once_two_are_enrolled() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
     // The cluster signs the first baseline even if another signer was enrolled before it.
-    let alice = key(n1, "alice");
+    let alice = generate_signer_key(n1, "alice");
     n1.ok(&format!("baseline signer add alice --public-key {alice}"));
-    validated(&cluster, &shelf);
+    set_up_validated(&cluster, &shelf);
     assert!(n2.ok("baseline signer list").contains("alice"));
     n1.run(&format!("baseline signer add alice --public-key {alice}")).refused(&["alice"]);
     n1.run("baseline signer add mallory --public-key nonsense").refused(&["key"]);
@@ -26,7 +26,7 @@ fn what_takes_something_back_needs_two_once_there_are_two() {
         sh(node, "dpkg -i helped-3.0-1.deb");
     }
     eventually("findings on all nodes", || {
-        ["n1", "n2", "n3"].iter().all(|node| !differs(n1, node).is_empty())
+        ["n1", "n2", "n3"].iter().all(|node| !findings_on(n1, node).is_empty())
     });
     n1.run("baseline capture").refused(&["a reason is required"]);
     n1.run("baseline capture --reason wanted").refused(&["requires 2 of the signers", "alice"]);
@@ -34,13 +34,13 @@ fn what_takes_something_back_needs_two_once_there_are_two() {
     let file = format!("{SHELF}/lower.json");
     n1.ok(&format!("baseline capture --reason wanted --out {file}"));
     n1.run(&format!("baseline raise --file {file}")).refused(&["requires 2 of the signers"]);
-    let mallory = key(n1, "mallory");
+    let mallory = generate_signer_key(n1, "mallory");
     n1.ok(&format!("baseline sign {file} --key {SHELF}/mallory.key"));
     n1.run(&format!("baseline raise --file {file}")).refused(&["`mallory` is not an enrolled signer"]);
     n1.ok(&format!("baseline capture --reason wanted --out {file}"));
     n1.ok(&format!("baseline sign {file} --key {SHELF}/alice.key"));
     n1.ok(&format!("baseline raise --file {file}"));
-    eventually("no findings", || ["n1", "n2", "n3"].iter().all(|node| differs(n1, node).is_empty()));
+    eventually("no findings", || ["n1", "n2", "n3"].iter().all(|node| findings_on(n1, node).is_empty()));
     // An expired key is rejected with a different error than a key that was never enrolled.
     n1.ok(&format!("baseline signer add mallory --public-key {mallory} --ttl 1s"));
     eventually("the key to expire", || n1.ok("baseline signer list").contains("expired"));
@@ -52,15 +52,15 @@ fn what_takes_something_back_needs_two_once_there_are_two() {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_baseline_that_is_none_of_this_cluster_or_of_this_program_is_refused_with_the_reason() {
+fn foreign_or_invalid_baseline_is_rejected_with_reason() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
     let cluster = formed!(3);
     let [n1, _, _] = cluster.all();
-    validated(&cluster, &shelf);
+    set_up_validated(&cluster, &shelf);
     let file = format!("{SHELF}/next.json");
     n1.ok(&format!("baseline capture --out {file}"));
     let text = String::from_utf8(n1.read_file(&file)).unwrap();
-    let event = n1.tells(events::ClusterFormed::ENTRY);
+    let event = n1.wait_for_event(events::ClusterFormed::ENTRY);
     let id = event.fields["cluster_id"].as_str().unwrap().to_owned();
     let refused = |text: &str, words: &[&str]| {
         n1.write_file(&file, text);
@@ -78,7 +78,7 @@ fn a_baseline_that_is_none_of_this_cluster_or_of_this_program_is_refused_with_th
     refused(&newer, &["version"]);
     // The content is modified after it was signed.
     n1.write_file(&file, &text);
-    n1.ok(&format!("baseline signer add bob --public-key {}", key(n1, "bob")));
+    n1.ok(&format!("baseline signer add bob --public-key {}", generate_signer_key(n1, "bob")));
     n1.ok(&format!("baseline sign {file} --key {SHELF}/bob.key"));
     let signed = String::from_utf8(n1.read_file(&file)).unwrap();
     refused(
@@ -92,11 +92,11 @@ fn a_baseline_that_is_none_of_this_cluster_or_of_this_program_is_refused_with_th
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn what_is_put_up_with_for_a_while_counts_again_afterwards() {
+fn finding_returns_when_waiver_expires() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
-    validated(&cluster, &shelf);
+    set_up_validated(&cluster, &shelf);
     for node in [n2, n3] {
         sh(node, &format!("chmod 0644 {PROGRAM}"));
     }
@@ -104,28 +104,28 @@ fn what_is_put_up_with_for_a_while_counts_again_afterwards() {
     let program = ("permission-lost".to_owned(), PROGRAM.to_owned());
     let library = ("older".to_owned(), LIBRARY.to_owned());
     eventually("all three findings", || {
-        let on_n2 = differs(n1, "n2");
-        on_n2.contains(&program) && on_n2.contains(&library) && differs(n1, "n3").contains(&program)
+        let on_n2 = findings_on(n1, "n2");
+        on_n2.contains(&program) && on_n2.contains(&library) && findings_on(n1, "n3").contains(&program)
     });
     n1.run(&format!("baseline waive {PROGRAM}")).refused(&["a reason is required", "--reason"]);
     n1.ok(&format!("baseline waive {PROGRAM} --node n2 --reason vendor-case --for 1d"));
     eventually("the waiver to apply only to n2", || {
-        !differs(n1, "n2").contains(&program) && differs(n1, "n3").contains(&program)
+        !findings_on(n1, "n2").contains(&program) && findings_on(n1, "n3").contains(&program)
     });
     n1.ok(&format!("baseline waive {LIBRARY} --reason until-tonight --for 1s"));
-    let event = n2.tells(events::LoweringExpired::ENTRY);
+    let event = n2.wait_for_event(events::LoweringExpired::ENTRY);
     assert!(event.text.contains(LIBRARY) && event.text.contains("until-tonight"), "{}", event.text);
     eventually("the finding to return", || {
-        differs(n3, "n2").contains(&library) && !not_ready(n3, "n2").is_empty()
+        findings_on(n3, "n2").contains(&library) && !not_ready(n3, "n2").is_empty()
     });
-    assert!(!differs(n3, "n2").contains(&program), "the other waiver still applies");
+    assert!(!findings_on(n3, "n2").contains(&program), "the other waiver still applies");
     let is_alarm = |alarm: &api::Alarm| alarm.event == events::LoweringExpired::ENTRY.id;
     eventually("the alarm", || n3.status().alarms.iter().any(is_alarm));
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn where_nothing_runs_there_is_nothing_to_validate_and_that_is_said_at_once() {
+fn capture_without_resources_fails_immediately() {
     let cluster = formed!(2);
     let [n1, _] = cluster.all();
     n1.run("baseline capture").refused(&["nothing to capture", "steadfast apply -f FILE"]);

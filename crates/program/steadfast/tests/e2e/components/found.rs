@@ -1,12 +1,12 @@
 //! Dependencies that static analysis does not find, shadowed libraries, and the state of the package manager.
 
-use super::shelf::{FILE, LIBRARY, PROGRAM, SHELF, Shelf, differs, not_ready, sh, validated};
+use super::shelf::{FILE, LIBRARY, PROGRAM, SHELF, Shelf, findings_on, not_ready, set_up_validated, sh};
 use crate::e2e::cluster::{Node, eventually, wait_for};
-use crate::e2e::failover::is_online_on;
+use crate::e2e::failover::wait_until_group_on;
 use api::{Components, ReadinessLevel};
 
 /// Returns the path and the reason of every file that the node's resources depend on, according to that node.
-fn files(node: Node<'_>) -> Vec<(String, String)> {
+fn dependency_files(node: Node<'_>) -> Vec<(String, String)> {
     let text = node.ok(&format!("component list --node {} --json", node.name()));
     let components: Components = serde_json::from_str(&text).unwrap();
     let subjects = components.nodes.into_iter().flat_map(|node| node.subjects);
@@ -14,11 +14,11 @@ fn files(node: Node<'_>) -> Vec<(String, String)> {
 }
 
 /// The dynamic loader's default library directory.
-const OWN: &str = "/usr/lib/$(cc -dumpmachine)";
+const SYSTEM_LIBRARY_DIR: &str = "/usr/lib/$(cc -dumpmachine)";
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_library_put_before_the_loaders_own_is_seen_and_the_failover_goes_to_the_third_node() {
+fn shadowed_library_is_detected_and_failover_avoids_node() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
@@ -26,33 +26,33 @@ fn a_library_put_before_the_loaders_own_is_seen_and_the_failover_goes_to_the_thi
         shelf.install_on(node);
         // Build the same program against a library in the default directory.
         let line = format!(
-            "cp libhelper.so.4.0 {OWN}/libhelper.so.4; ldconfig; \
+            "cp libhelper.so.4.0 {SYSTEM_LIBRARY_DIR}/libhelper.so.4; ldconfig; \
              cc -o /usr/bin/plain helped.c -L. -l:libhelper.so.4"
         );
         sh(node, &line);
     }
-    cluster.settled(&[n1, n2, n3]);
+    cluster.wait_until_settled(&[n1, n2, n3]);
     n1.apply(&FILE.replace(PROGRAM, "/usr/bin/plain")).ok();
-    is_online_on(n2, "db", "n1");
+    wait_until_group_on(n2, "db", "n1");
     n1.ok("baseline capture");
     eventually("n3 to use baseline 1", || n3.status().baseline.generation == Some(1));
 
     sh(n2, "cp libhelper.so.3.0 /usr/local/lib/libhelper.so.4");
     let shadowed =
         |(class, path): &(String, String)| class == "shadowed" && path.ends_with("/libhelper.so.4");
-    eventually("the finding before ldconfig runs", || differs(n1, "n2").iter().any(shadowed));
+    eventually("the finding before ldconfig runs", || findings_on(n1, "n2").iter().any(shadowed));
     sh(n2, "ldconfig");
-    eventually("the finding after ldconfig ran", || differs(n1, "n2").iter().any(shadowed));
+    eventually("the finding after ldconfig ran", || findings_on(n1, "n2").iter().any(shadowed));
     eventually("the node to be not ready", || !not_ready(n3, "n2").is_empty());
     let known = not_ready(n3, "n2").remove(0);
     assert!(known.reason.contains("/usr/local/lib/libhelper.so.4"), "{}", known.reason);
     n1.host().kill().unwrap();
-    is_online_on(n3, "db", "n3");
+    wait_until_group_on(n3, "db", "n3");
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn what_a_program_loads_while_it_runs_is_looked_after_where_it_does_not_run() {
+fn module_loaded_at_run_time_is_monitored_on_standby() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
@@ -60,22 +60,22 @@ fn what_a_program_loads_while_it_runs_is_looked_after_where_it_does_not_run() {
         shelf.install_on(node);
         sh(node, "cp module.so /usr/lib/helped/module.so");
     }
-    cluster.settled(&[n1, n2, n3]);
+    cluster.wait_until_settled(&[n1, n2, n3]);
     n1.apply(FILE).ok();
-    is_online_on(n2, "db", "n1");
+    wait_until_group_on(n2, "db", "n1");
     let module = ("/usr/lib/helped/module.so".to_owned(), "used at run time".to_owned());
-    eventually("the standby node to list the module", || files(n2).contains(&module));
+    eventually("the standby node to list the module", || dependency_files(n2).contains(&module));
     n1.ok("baseline capture");
     eventually("n2 to use baseline 1", || n2.status().baseline.generation == Some(1));
     sh(n2, "rm /usr/lib/helped/module.so");
     let missing = ("missing".to_owned(), module.0);
-    eventually("the module to be reported as missing", || differs(n3, "n2").contains(&missing));
+    eventually("the module to be reported as missing", || findings_on(n3, "n2").contains(&missing));
     assert_eq!(not_ready(n3, "n2").remove(0).degree, ReadinessLevel::NotReady);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn what_a_test_of_a_type_reads_is_recorded_and_looked_after_on_every_node() {
+fn files_recorded_by_type_test_are_monitored_on_all_nodes() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
     let cluster = formed!(2);
     let [n1, n2] = cluster.all();
@@ -89,32 +89,37 @@ fn what_a_test_of_a_type_reads_is_recorded_and_looked_after_on_every_node() {
         );
     }
     let test = "type test process --set command=[\"/usr/bin/scripted\"] --record";
-    cluster.settled(&[n1, n2]);
+    cluster.wait_until_settled(&[n1, n2]);
     n2.run(test).refused(&["no resource in this cluster", "steadfast apply"]);
     n1.apply(&FILE.replace(PROGRAM, "/usr/bin/scripted").replace(", \"n3\"", "")).ok();
-    is_online_on(n2, "db", "n1");
+    wait_until_group_on(n2, "db", "n1");
     let wanted = "/usr/lib/script-parts/settings";
     eventually("the script to be monitored", || {
-        files(n2).iter().any(|(path, _)| path == "/usr/bin/scripted")
+        dependency_files(n2).iter().any(|(path, _)| path == "/usr/bin/scripted")
     });
-    assert!(files(n1).iter().all(|(path, _)| path != wanted), "static analysis must not find the file");
+    assert!(
+        dependency_files(n1).iter().all(|(path, _)| path != wanted),
+        "static analysis must not find the file"
+    );
     let output = n2.run(test);
     assert_eq!(output.code, Some(0), "{}{}", output.stdout, output.stderr);
     assert!(output.stderr.contains("static analysis did not find"), "{}", output.stderr);
     for node in [n1, n2] {
-        eventually("the file to be monitored", || files(node).iter().any(|(path, _)| path == wanted));
+        eventually("the file to be monitored", || {
+            dependency_files(node).iter().any(|(path, _)| path == wanted)
+        });
     }
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_process_that_goes_on_with_what_was_replaced_is_told() {
+fn process_using_replaced_library_is_reported() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
     let cluster = formed!(3);
     let [n1, _, _] = cluster.all();
-    validated(&cluster, &shelf);
+    set_up_validated(&cluster, &shelf);
     sh(n1, "dpkg -i helped-5.0-1.deb");
-    let event = n1.tells(events::ProcessStale::ENTRY);
+    let event = n1.wait_for_event(events::ProcessStale::ENTRY);
     assert_eq!(
         (event.fields["path"].as_str(), event.fields["resources"].as_str()),
         (Some(LIBRARY), Some("db/data"))
@@ -123,13 +128,13 @@ fn a_process_that_goes_on_with_what_was_replaced_is_told() {
 
 #[test]
 #[ignore = "cargo xtask test --full"]
-fn a_package_database_that_is_damaged_is_told_and_nothing_is_validated_with_it() {
+fn damaged_package_database_is_reported_and_blocks_capture() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
     let cluster = formed!(3);
     let [n1, n2, _] = cluster.all();
-    validated(&cluster, &shelf);
+    set_up_validated(&cluster, &shelf);
     sh(n2, "cp /var/lib/dpkg/status status; head -c 10 /dev/zero > /var/lib/dpkg/status");
-    let event = n2.tells(events::PackagesUnreadable::ENTRY);
+    let event = n2.wait_for_event(events::PackagesUnreadable::ENTRY);
     assert!(event.fields["problem"].as_str().unwrap().contains("/var/lib/dpkg/status"), "{}", event.text);
     n1.run("baseline capture --reason x").refused(&["a package database is unreadable"]);
     assert!(not_ready(n1, "n2").is_empty(), "files that match the baseline need no package database");
@@ -139,11 +144,11 @@ fn a_package_database_that_is_damaged_is_told_and_nothing_is_validated_with_it()
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn while_a_package_manager_is_at_work_nothing_it_does_is_called_broken() {
+fn node_stays_ready_while_package_manager_runs() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
     let cluster = formed!(3);
     let [n1, n2, _] = cluster.all();
-    validated(&cluster, &shelf);
+    set_up_validated(&cluster, &shelf);
     // The postinst script blocks, so dpkg keeps running after it has unpacked the package.
     let script = "#!/bin/sh\nwhile [ ! -e /steadfast/shelf/go ]; do sleep 0.1; done\n";
     n2.write_file(&format!("{SHELF}/postinst"), script);
@@ -153,7 +158,7 @@ fn while_a_package_manager_is_at_work_nothing_it_does_is_called_broken() {
          dpkg-deb --root-owner-group -b slow slow.deb; dpkg -i slow.deb >/dev/null 2>&1 </dev/null &",
     );
     let installing = ("installing".to_owned(), LIBRARY.to_owned());
-    eventually("the installation to be detected", || differs(n1, "n2").contains(&installing));
+    eventually("the installation to be detected", || findings_on(n1, "n2").contains(&installing));
     assert!(not_ready(n1, "n2").is_empty(), "{:?}", not_ready(n1, "n2"));
     n2.write_file(&format!("{SHELF}/go"), "");
     eventually("n2 to be not ready after dpkg exits", || !not_ready(n1, "n2").is_empty());
@@ -161,11 +166,11 @@ fn while_a_package_manager_is_at_work_nothing_it_does_is_called_broken() {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn with_no_node_ready_a_group_runs_where_least_is_wrong_and_everybody_is_told() {
+fn no_ready_standby_raises_alarm_and_plan_still_places_group() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
-    validated(&cluster, &shelf);
+    set_up_validated(&cluster, &shelf);
     for node in [n2, n3] {
         sh(node, "dpkg -i helped-3.0-1.deb");
     }

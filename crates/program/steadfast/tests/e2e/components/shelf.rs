@@ -1,7 +1,7 @@
 //! The shelf, a directory of test packages that is copied to every host, and clusters that have a baseline of them.
 
 use crate::e2e::cluster::{Cluster, Node, eventually};
-use crate::e2e::failover::is_online_on;
+use crate::e2e::failover::wait_until_group_on;
 use api::NotReady;
 use std::path::PathBuf;
 use std::process::Command;
@@ -11,7 +11,7 @@ pub(crate) const SHELF: &str = "/steadfast/shelf";
 
 /// The installed paths of the test program and its library.
 pub(crate) const PROGRAM: &str = "/usr/bin/helped";
-pub(crate) const FOLDER: &str = "/usr/lib/helped";
+pub(crate) const LIBRARY_DIR: &str = "/usr/lib/helped";
 pub(crate) const LIBRARY: &str = "/usr/lib/helped/libhelper.so.4.0";
 
 const HELPER: &str = "int helper_open(void) { return HELPER; }\n\
@@ -61,7 +61,7 @@ impl Shelf {
             shelf.run("cc", &[&options[..], &["-o", &library, "helper.c"]].concat());
         }
         std::fs::copy(shelf.path("libhelper.so.4.0"), shelf.path("libhelper.so.4")).unwrap();
-        let path = format!("-Wl,-rpath,{FOLDER}");
+        let path = format!("-Wl,-rpath,{LIBRARY_DIR}");
         shelf.run("cc", &["-o", "helped", "helped.c", "-L.", "-l:libhelper.so.4", &path]);
         shelf.package("helped", "4.0-1", "", "4.0");
         shelf.package("helped", "3.0-1", "", "3.0");
@@ -84,7 +84,7 @@ impl Shelf {
     pub(crate) fn package(&self, name: &str, version: &str, more: &str, library: &str) {
         let root = self.path("root");
         let at = |path: &str| root.join(path.trim_start_matches('/'));
-        for dir in [FOLDER, "/usr/bin", "/DEBIAN"] {
+        for dir in [LIBRARY_DIR, "/usr/bin", "/DEBIAN"] {
             std::fs::create_dir_all(at(dir)).unwrap();
         }
         let control = format!(
@@ -137,20 +137,20 @@ pub(crate) fn lowered(observer: Node<'_>, of: &str) -> Vec<NotReady> {
 }
 
 /// Installs the packages on three nodes, and starts the group that depends on them on n1.
-pub(crate) fn is_running(cluster: &Cluster, shelf: &Shelf) {
+pub(crate) fn set_up_running(cluster: &Cluster, shelf: &Shelf) {
     let [n1, n2, n3] = cluster.all();
     for node in [n1, n2, n3] {
         shelf.install_on(node);
     }
-    cluster.settled(&[n1, n2, n3]);
+    cluster.wait_until_settled(&[n1, n2, n3]);
     n1.apply(FILE).ok();
-    is_online_on(n2, "db", "n1");
+    wait_until_group_on(n2, "db", "n1");
 }
 
 /// Like [`set_up_running`], then captures a baseline and waits until all nodes match it.
-pub(crate) fn validated(cluster: &Cluster, shelf: &Shelf) {
+pub(crate) fn set_up_validated(cluster: &Cluster, shelf: &Shelf) {
     let [n1, n2, n3] = cluster.all();
-    is_running(cluster, shelf);
+    set_up_running(cluster, shelf);
     n1.ok("baseline capture");
     eventually("n3 to use baseline 1", || n3.status().baseline.generation == Some(1));
     let has_no_findings =
@@ -159,7 +159,7 @@ pub(crate) fn validated(cluster: &Cluster, shelf: &Shelf) {
 }
 
 /// Returns the class and path of every finding on `node`, according to `observer`.
-pub(crate) fn differs(observer: Node<'_>, node: &str) -> Vec<(String, String)> {
+pub(crate) fn findings_on(observer: Node<'_>, node: &str) -> Vec<(String, String)> {
     let findings = observer.run(&format!("component diff {node} --json")).stdout;
     let findings: std::collections::BTreeMap<String, Vec<api::FindingInfo>> =
         serde_json::from_str(&findings).unwrap_or_default();

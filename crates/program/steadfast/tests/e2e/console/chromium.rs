@@ -4,9 +4,9 @@
 // needs-packages: chromium
 
 use crate::e2e::cluster::{Node, eventually};
-use crate::e2e::components::shelf::{Shelf, differs, is_running};
-use crate::e2e::rollouts::broken;
-use crate::e2e::witness::{FILE, online_on};
+use crate::e2e::components::shelf::{Shelf, findings_on, set_up_running};
+use crate::e2e::rollouts::break_library;
+use crate::e2e::witness::{FILE, wait_online_on};
 use browser::Browser;
 use serde_json::json;
 
@@ -29,7 +29,7 @@ fn chromium_on(client: Node<'_>, test: &str) -> Option<Browser> {
 
 /// Waits for a headline, then asserts that the page fits its window, has no script errors and has no axe violations.
 #[track_caller]
-fn inspect(browser: &mut Browser, screenshot: &str, headline: &str) {
+fn check_page(browser: &mut Browser, screenshot: &str, headline: &str) {
     browser.wait_for_text("h1", headline);
     if let Some(dir) = std::env::var_os("STEADFAST_SCREENSHOTS") {
         std::fs::write(std::path::Path::new(&dir).join(format!("{screenshot}.png")), browser.screenshot())
@@ -63,24 +63,24 @@ fn move_group(browser: &mut Browser, press: Press, group: &str, to: &str) {
 }
 
 /// Moves a group, kills its owner, kills the node that serves the page, and finally causes a loss of quorum.
-fn bad_night(browser: &mut Browser, press: Press, [n1, n2, n3]: [Node<'_>; 3], prefix: &str) {
+fn run_failure_scenario(browser: &mut Browser, press: Press, [n1, n2, n3]: [Node<'_>; 3], prefix: &str) {
     press(browser, "nav", "Overview");
     move_group(browser, press, "web", "n2");
     browser.wait_for_text("#group-web [data-label=n2]", "runs here");
-    inspect(browser, &format!("{prefix}-overview"), "All groups are online.");
+    check_page(browser, &format!("{prefix}-overview"), "All groups are online.");
     n2.host().kill().unwrap();
     browser.wait_for_text("#group-web td:not([data-label=n2])", "runs here");
-    inspect(browser, &format!("{prefix}-node-lost"), "All groups are online.");
+    check_page(browser, &format!("{prefix}-node-lost"), "All groups are online.");
     crate::e2e::witness::boot(n2);
     n3.until("n2 is back", |status| status.quorum.present == 3);
     n1.host().kill().unwrap();
     browser.wait_for_text("#gone", "n1 has not responded since");
-    inspect(browser, &format!("{prefix}-own-node-gone"), "");
+    check_page(browser, &format!("{prefix}-own-node-gone"), "");
     press(browser, "#gone", "n3");
     browser.wait_for_text("header:has(nav)", "served by n3");
     browser.wait_for_text("h1", "All groups are online.");
     n2.host().kill().unwrap();
-    inspect(browser, &format!("{prefix}-no-quorum"), "n3 has no quorum (1 of 3 votes)");
+    check_page(browser, &format!("{prefix}-no-quorum"), "n3 has no quorum (1 of 3 votes)");
     assert_eq!(browser.evaluate("document.querySelectorAll('.button').length"), 0);
 }
 
@@ -90,35 +90,35 @@ fn create_group_by_forms(browser: &mut Browser) {
     browser.click("main", "Review");
     browser.click("main", "Apply the change");
     browser.click("#group-web", "Add a resource");
-    inspect(browser, "types", "Add a resource to web");
+    check_page(browser, "types", "Add a resource to web");
     browser.click("main", "process");
     browser.fill("name", "app");
     browser.fill("command", "sleep\n1000");
     browser.click("main", "Review");
     browser.wait_for_text("[role=alert]", "absolute");
-    inspect(browser, "form", "Add a resource of type process");
+    check_page(browser, "form", "Add a resource of type process");
     browser.fill("command", "/bin/sleep\n1000");
     browser.click("main", "Review");
-    inspect(browser, "review", "Apply this change?");
+    check_page(browser, "review", "Apply this change?");
     browser.wait_for_text("ins", "command = [\"/bin/sleep\", \"1000\"]");
     browser.click("main", "Apply the change");
-    inspect(browser, "configuration", "Configuration");
+    check_page(browser, "configuration", "Configuration");
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn by_mouse_a_newcomer_creates_a_group_reads_every_page_and_gets_through_a_bad_night() {
+fn mouse_user_creates_group_visits_all_pages_and_follows_failures() {
     let cluster = hosts!(4);
     let [n1, n2, n3, client] = cluster.all();
     let Some(browser) = &mut chromium_on(client, test_name!()) else { return };
     let address = format!("https://{}/console/", n1.address());
     cluster.form(1..=3);
     browser.open(&address);
-    inspect(browser, "sign-in", "Sign in");
+    check_page(browser, "sign-in", "Sign in");
     sign_in_by_link(browser, n1);
-    inspect(browser, "no-groups", "No groups are configured yet.");
+    check_page(browser, "no-groups", "No groups are configured yet.");
     create_group_by_forms(browser);
-    online_on(n1, n1);
+    wait_online_on(n1, n1);
     for (screenshot, path, headline) in [
         ("group", "group/web", "web is online on n1."),
         ("node", "node/n1", "n1 is up."),
@@ -128,48 +128,48 @@ fn by_mouse_a_newcomer_creates_a_group_reads_every_page_and_gets_through_a_bad_n
         ("events", "events?group=web", "Events"),
     ] {
         browser.open(&format!("{address}{path}"));
-        inspect(browser, screenshot, headline);
+        check_page(browser, screenshot, headline);
     }
     browser.click("main", "20901");
     browser.wait_for_text("h2", "Plan at the time of the event");
-    inspect(browser, "event", "Event 20901");
+    check_page(browser, "event", "Event 20901");
     browser.click("nav", "Access");
     browser.fill("name", "wall");
     browser.click("main", "Create an API token");
     browser.wait_for_text("#secret", "sfa1_");
     browser.click("main", "Back to Access");
-    inspect(browser, "access", "Access");
-    bad_night(browser, Browser::click, [n1, n2, n3], "light");
+    check_page(browser, "access", "Access");
+    run_failure_scenario(browser, Browser::click, [n1, n2, n3], "light");
 }
 
 #[test]
 #[ignore = "cargo xtask test --full"]
-fn by_keyboard_on_a_dark_telephone_an_operator_gets_through_a_bad_night() {
+fn keyboard_user_follows_failures_on_narrow_dark_screen() {
     let cluster = formed!(3 of 4);
     let [n1, n2, n3, client] = cluster.all();
     let Some(browser) = &mut chromium_on(client, test_name!()) else { return };
     n1.apply(FILE).ok();
-    online_on(n1, n1);
+    wait_online_on(n1, n1);
     browser.set_screen(390, "dark");
     browser.call("Emulation.setScriptExecutionDisabled", &json!({"value": true}));
     browser.open(&format!("https://{}/", n1.address()));
     browser.fill("secret", n1.ok("credential create night --role operator").trim());
     browser.tab_to_and_enter("main", "Sign in");
     move_group(browser, Browser::tab_to_and_enter, "web", "n3");
-    online_on(n1, n3);
+    wait_online_on(n1, n3);
 
     browser.call("Emulation.setScriptExecutionDisabled", &json!({"value": false}));
     browser.tab_to_and_enter("#group-web", "web");
-    inspect(browser, "narrow-group", "web is online on n3.");
-    bad_night(browser, Browser::tab_to_and_enter, [n1, n2, n3], "narrow");
+    check_page(browser, "narrow-group", "web is online on n3.");
+    run_failure_scenario(browser, Browser::tab_to_and_enter, [n1, n2, n3], "narrow");
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_broken_component_is_shown_and_repaired_to_the_end() {
+fn broken_component_is_shown_and_repaired_in_console() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
     let cluster = formed!(3);
-    is_running(&cluster, &shelf);
+    set_up_running(&cluster, &shelf);
     let [n1, n2, n3] = cluster.all();
     let Some(browser) = &mut chromium_on(n2, test_name!()) else { return };
     sign_in_by_link(browser, n1);
@@ -178,20 +178,20 @@ fn a_broken_component_is_shown_and_repaired_to_the_end() {
     browser.click("main", "Capture a baseline");
     browser.wait_for_text("h1", "All nodes have the validated components.");
     browser.click("nav", "Overview");
-    broken(n3);
+    break_library(n3);
     browser.wait_for_text("#group-db [data-label=n3]", "not ready");
-    inspect(browser, "broken-overview", "All groups are online.");
+    check_page(browser, "broken-overview", "All groups are online.");
     browser.set_screen(1180, "dark");
     browser.click(".notice", "Cause and remedy");
-    inspect(browser, "article", "");
+    check_page(browser, "article", "");
     browser.click("nav", "Components");
-    inspect(browser, "components", "n3 differs from the baseline.");
+    check_page(browser, "components", "n3 differs from the baseline.");
     browser.click("main", "Waive");
     browser.wait_for_text("form", "Reason");
     browser.click("nav", "Overview");
     browser.click(".notice", "Repair");
     browser.click("main", "Repair");
-    inspect(browser, "rollout", "The repair");
+    check_page(browser, "rollout", "The repair");
     browser.wait_for_text("h1", "The repair is finished.");
-    eventually("n3 to match the baseline", || differs(n1, "n3").is_empty());
+    eventually("n3 to match the baseline", || findings_on(n1, "n3").is_empty());
 }

@@ -3,8 +3,8 @@
 
 use super::Browser;
 use crate::e2e::cluster::Node;
-use crate::e2e::cluster::ask::{Answer, exchange, request};
-use crate::e2e::witness::{FILE, online_on};
+use crate::e2e::cluster::ask::{HttpResponse, exchange, request};
+use crate::e2e::witness::{FILE, wait_online_on};
 use serde_json::Value;
 use std::io::{BufRead as _, BufReader, Write as _};
 
@@ -20,7 +20,7 @@ fn needed_role(method: &str, path: &str) -> usize {
     }
 }
 
-fn send(node: Node<'_>, text: &str) -> Answer {
+fn send(node: Node<'_>, text: &str) -> HttpResponse {
     exchange(node.connect(&node.address(), &node.identity().ca_certificate, None), text)
 }
 
@@ -41,11 +41,11 @@ fn routes() -> Vec<(String, String)> {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn every_route_obeys_role_origin_host_and_revision() {
+fn every_route_checks_role_origin_host_and_revision() {
     let cluster = formed!(1);
     let [n1] = cluster.all();
     n1.apply(FILE).ok();
-    online_on(n1, n1);
+    wait_online_on(n1, n1);
     for (rank, role) in ["viewer", "operator", "administrator"].into_iter().enumerate() {
         let token = n1.ok(&format!("credential create {role} --role {role}"));
         for (method, path) in routes() {
@@ -105,7 +105,7 @@ fn every_route_obeys_role_origin_host_and_revision() {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_stream_of_changes_ends_with_its_credential() {
+fn change_stream_ends_when_credential_is_revoked() {
     let cluster = formed!(1);
     let [n1] = cluster.all();
     let bearer =
@@ -126,12 +126,12 @@ fn a_stream_of_changes_ends_with_its_credential() {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn previews_and_assessments_agree_with_the_command_line_and_with_what_happens() {
+fn previews_and_assessments_match_cli_and_outcome() {
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
     n1.apply(FILE).ok();
-    online_on(n2, n1);
-    let get = |path: &str| serde_json::from_str::<Value>(&n2.look(path).expect(path)).unwrap();
+    wait_online_on(n2, n1);
+    let get = |path: &str| serde_json::from_str::<Value>(&n2.try_get(path).expect(path)).unwrap();
     let printed = |command: &str| serde_json::from_str::<Value>(&n2.run(command).stdout).unwrap();
     let outlook = get("/v1/verdicts");
     assert_eq!(
@@ -162,7 +162,7 @@ fn previews_and_assessments_agree_with_the_command_line_and_with_what_happens() 
         n2.events("--group web").iter().all(|event| event.text.contains("web"))
             && n2.events("--group none").is_empty()
     );
-    let metrics = n3.look("/metrics").unwrap();
+    let metrics = n3.try_get("/metrics").unwrap();
     assert!(
         metrics.contains("steadfast_group_state{cluster=\"shop\",group=\"web\",state=\"online\"} 1\n"),
         "{metrics}"

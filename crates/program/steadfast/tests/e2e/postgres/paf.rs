@@ -2,7 +2,7 @@
 
 // needs-packages-full: postgresql, resource-agents-paf
 
-use super::{ADDRESS, HOME, acknowledged_rows_outlive, asked, primary, programs, shell};
+use super::{ADDRESS, HOME, assert_acknowledged_rows_survive, find_bin_dir, primary, query, shell};
 use crate::e2e::cluster::{Node, eventually, wait_for};
 use std::path::Path;
 
@@ -40,7 +40,7 @@ address = "{ADDRESS}/24"
 
 /// Installs the same database on all hosts, without starting it. Each instance replicates from the virtual IP, and a
 /// transaction waits for one replica.
-fn prepared(bin: &Path, nodes: &[Node<'_>]) {
+fn prepare_database(bin: &Path, nodes: &[Node<'_>]) {
     let make = format!(
         "mkdir -p {HOME}/socket; chown -R postgres {HOME}; cd {HOME}
          runuser -u postgres -- {}/initdb --auth=trust --no-sync --wal-segsize=1 --pgdata={HOME}/data
@@ -73,18 +73,18 @@ END
 
 #[test]
 #[ignore = "cargo xtask test --full"]
-fn agents_of_paf_promote_a_replica_that_has_every_acknowledged_row() {
+fn agents_paf_promotes_a_replica_that_has_every_acknowledged_row() {
     let cluster = hosts!(3);
-    let Some(bin) = programs() else { return lab::skip(test_name!(), "PostgreSQL is not installed") };
+    let Some(bin) = find_bin_dir() else { return lab::skip(test_name!(), "PostgreSQL is not installed") };
     if !Path::new("/usr/lib/ocf/resource.d/heartbeat/pgsqlms").exists() {
         return lab::skip(test_name!(), "the agent `pgsqlms` is not installed");
     }
     let nodes = cluster.all::<3>();
-    prepared(&bin, &nodes);
+    prepare_database(&bin, &nodes);
     cluster.form(1..=3);
     nodes[0].apply(&file(&bin)).ok();
     let first = wait_for("a primary has the virtual IP", || primary(nodes[0]));
-    let returns = |sql, expected| asked(&bin, nodes[0], sql).as_deref() == Some(expected);
+    let returns = |sql, expected| query(&bin, nodes[0], sql).as_deref() == Some(expected);
     eventually("the primary has left recovery", || returns("select pg_is_in_recovery()", "f"));
     let following = "select count(*) from pg_stat_replication where sync_state = 'quorum'";
     eventually("both replicas are replicating", || returns(following, "2"));
@@ -92,5 +92,5 @@ fn agents_of_paf_promote_a_replica_that_has_every_acknowledged_row() {
     eventually("the plan promotes a replica", || nodes[0].run(&what_if).stdout.contains("promote db"));
     let victim = nodes.into_iter().find(|node| node.name() == first).unwrap();
     let client = nodes.into_iter().find(|node| node.name() != first).unwrap();
-    acknowledged_rows_outlive(&bin, client, victim);
+    assert_acknowledged_rows_survive(&bin, client, victim);
 }

@@ -1,8 +1,11 @@
 //! Rollouts that lose a node's power, its daemon or the leader at each stage.
 
-use super::{broken, dpkg_says, first_to_soak, installs, is_at, is_mended, raised, rollout};
+use super::{
+    assert_dpkg_version, break_library, first_to_soak, hold_dpkg_lock, raise_baseline, rollout,
+    wait_for_stage, wait_until_repaired,
+};
 use crate::e2e::cluster::{Node, eventually};
-use crate::e2e::components::shelf::{FILE, LIBRARY, Shelf, differs, not_ready, validated};
+use crate::e2e::components::shelf::{FILE, LIBRARY, Shelf, findings_on, not_ready, set_up_validated};
 use crate::e2e::failover::online_on;
 use crate::e2e::plugins::{self, Vendor};
 use std::time::Duration;
@@ -12,13 +15,13 @@ const SLOW: &str = "[[group]]\nname = \"slow\"\n[[group.resource]]\nname = \"app
                     command = [\"/bin/sh\", \"-c\", \"trap 'sleep 4; exit 0' TERM; while :; do sleep 1; done\"]\n";
 
 /// While this file exists, loading the library blocks.
-const HOLD: &str = "/steadfast/hold";
+const HOLD_FILE: &str = "/steadfast/hold";
 
 /// A library constructor that blocks while [`HOLD_FILE`] exists, so that a node can be observed while loading it.
-const HELD: &str = "#include <unistd.h>\n__attribute__((constructor)) static void held(void) {\n\
+const BLOCKING_CONSTRUCTOR: &str = "#include <unistd.h>\n__attribute__((constructor)) static void held(void) {\n\
                     while (!access(\"/steadfast/hold\", F_OK)) usleep(50000); }\n";
 
-fn slow_is_on(queried: Node<'_>, node: &str) {
+fn move_slow_group_to(queried: Node<'_>, node: &str) {
     eventually("slow is online", || online_on(queried, "slow").is_some());
     if online_on(queried, "slow").as_deref() != Some(node) {
         queried.ok(&format!("group move slow --to {node}"));
@@ -26,7 +29,7 @@ fn slow_is_on(queried: Node<'_>, node: &str) {
 }
 
 /// Cuts a host's power and restores it once the node is reported down. Runs `before_start`, then starts the daemon.
-fn loses_power(queried: Node<'_>, node: Node<'_>, before_start: impl FnOnce()) {
+fn power_cycle(queried: Node<'_>, node: Node<'_>, before_start: impl FnOnce()) {
     node.host().kill().unwrap();
     let is_down =
         |status: &api::NodeStatus| status.name == node.name() && status.state == api::NodeState::Down;
@@ -38,31 +41,31 @@ fn loses_power(queried: Node<'_>, node: Node<'_>, before_start: impl FnOnce()) {
 
 #[test]
 #[ignore = "cargo xtask test --full"]
-fn a_repair_goes_on_where_it_stood_after_a_power_cut() {
+fn repair_resumes_at_each_stage_after_a_power_cut() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
-    validated(&cluster, &shelf);
+    set_up_validated(&cluster, &shelf);
     n1.apply(&format!("{FILE}{SLOW}")).ok();
     for stage in ["preparing", "draining", "applying", "soaking"] {
-        slow_is_on(n1, "n2");
-        broken(n2);
+        move_slow_group_to(n1, "n2");
+        break_library(n2);
         eventually("the damage is reported", || !not_ready(n1, "n2").is_empty());
         // The dpkg lock holds the rollout before it begins, or before it changes the first file.
-        let mut installer = (stage == "preparing").then(|| installs(n2));
+        let mut installer = (stage == "preparing").then(|| hold_dpkg_lock(n2));
         let soak = if stage == "soaking" { "30s" } else { "1s" };
         n1.run(&format!("repair --no-wait --soak {soak}")).exited(0);
         if stage == "applying" {
-            is_at(n1, "n2", &["draining"]);
-            installer = Some(installs(n2));
+            wait_for_stage(n1, "n2", &["draining"]);
+            installer = Some(hold_dpkg_lock(n2));
         }
-        is_at(n1, "n2", &[stage]);
-        loses_power(n1, n2, || drop(installer));
-        is_mended(n1, &[n2]);
+        wait_for_stage(n1, "n2", &[stage]);
+        power_cycle(n1, n2, || drop(installer));
+        wait_until_repaired(n1, &[n2]);
         eventually("the rollout has finished", || {
             rollout(n1).is_some_and(|status| status.state.as_str() == "finished")
         });
-        cluster.settled(&[n1, n2, n3]);
+        cluster.wait_until_settled(&[n1, n2, n3]);
     }
 }
 
@@ -70,9 +73,9 @@ fn a_repair_goes_on_where_it_stood_after_a_power_cut() {
 /// again.
 #[test]
 #[ignore = "cargo xtask test --full"]
-fn a_repair_goes_on_after_a_power_cut_while_a_monitor_is_replaced_or_a_plug_in_is_loaded() {
+fn repair_resumes_after_a_power_cut_during_monitor_restart_or_plugin_load() {
     let Some(vendor) = Vendor::or_skip(test_name!()) else { return };
-    std::fs::write(vendor.path("held.c"), HELD).unwrap();
+    std::fs::write(vendor.path("held.c"), BLOCKING_CONSTRUCTOR).unwrap();
     vendor.compile(
         "libvendor.so.4",
         "vendor_helper.c",
@@ -95,72 +98,72 @@ fn a_repair_goes_on_after_a_power_cut_while_a_monitor_is_replaced_or_a_plug_in_i
     n1.ok("baseline capture");
     eventually("n2 uses the baseline", || n2.status().baseline.generation == Some(1));
     for stage in ["restarting", "probing"] {
-        slow_is_on(n1, "n2");
+        move_slow_group_to(n1, "n2");
         vendor.install(n2, "libvendor.so.3", "libvendor.so");
         eventually("the damage is reported", || {
-            !not_ready(n1, "n2").is_empty() && !differs(n1, "n2").is_empty()
+            !not_ready(n1, "n2").is_empty() && !findings_on(n1, "n2").is_empty()
         });
         n1.run("repair --no-wait --soak 1s").exited(0);
-        is_at(n1, "n2", &["draining"]);
-        let installer = installs(n2);
-        is_at(n1, "n2", &["applying"]);
+        wait_for_stage(n1, "n2", &["draining"]);
+        let installer = hold_dpkg_lock(n2);
+        wait_for_stage(n1, "n2", &["applying"]);
         match stage {
             // An unresponsive monitor gets two seconds to exit.
             "restarting" => {
                 let freeze = n2.host().command("pkill");
                 assert!(freeze.args(["-STOP", "-f", "steadfast-plugin-host"]).status().unwrap().success());
             }
-            _ => n2.write_file(HOLD, ""),
+            _ => n2.write_file(HOLD_FILE, ""),
         }
         drop(installer);
-        is_at(n1, "n2", &[stage]);
-        loses_power(n1, n2, || drop(n2.within(|| std::fs::remove_file(HOLD))));
+        wait_for_stage(n1, "n2", &[stage]);
+        power_cycle(n1, n2, || drop(n2.within(|| std::fs::remove_file(HOLD_FILE))));
         eventually("the rollout has finished", || {
             rollout(n1).is_some_and(|status| status.state.as_str() == "finished")
         });
-        eventually("n2 is ready", || not_ready(n1, "n2").is_empty() && differs(n1, "n2").is_empty());
-        cluster.settled(&[n1, n2, n3]);
+        eventually("n2 is ready", || not_ready(n1, "n2").is_empty() && findings_on(n1, "n2").is_empty());
+        cluster.wait_until_settled(&[n1, n2, n3]);
     }
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn a_node_that_goes_back_goes_on_with_it_after_a_power_cut() {
+fn aborted_rollout_resumes_its_rollback_after_a_power_cut() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
-    validated(&cluster, &shelf);
-    raised(&cluster);
+    set_up_validated(&cluster, &shelf);
+    raise_baseline(&cluster);
     n1.run("baseline rollback --reason broken --soak 1h --no-wait").exited(0);
     let first = first_to_soak(n1, &[n1, n2, n3]);
     let queried = if first.name() == "n1" { n2 } else { n1 };
-    let installer = installs(first);
+    let installer = hold_dpkg_lock(first);
     queried.run("rollout abort").exited(0);
-    is_at(queried, first.name(), &["rolling back"]);
-    loses_power(queried, first, || drop(installer));
+    wait_for_stage(queried, first.name(), &["rolling back"]);
+    power_cycle(queried, first, || drop(installer));
     eventually("the rollout is aborted", || {
         rollout(queried).is_some_and(|status| status.state.as_str() == "aborted")
     });
     assert_eq!(first.read_file(LIBRARY), first.read_file("/steadfast/shelf/libhelper.so.5.0"));
-    dpkg_says(first, "5.0-1");
-    cluster.settled(&[n1, n2, n3]);
+    assert_dpkg_version(first, "5.0-1");
+    cluster.wait_until_settled(&[n1, n2, n3]);
 }
 
 /// Kills the node's power, its daemon or the leader's daemon at an arbitrary stage. The repair must complete in every
 /// case.
 #[test]
 #[ignore = "cargo xtask test --full"]
-fn a_repair_goes_on_after_the_loss_of_a_daemon_or_of_the_leader() {
+fn repair_resumes_after_the_loss_of_a_daemon_or_of_the_leader() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
-    validated(&cluster, &shelf);
+    set_up_validated(&cluster, &shelf);
     for (victim, after_ms) in [("power", 150), ("daemon", 300), ("leader", 450), ("daemon", 700)] {
-        broken(n2);
+        break_library(n2);
         eventually("the damage is reported", || !not_ready(n1, "n2").is_empty());
         n3.run("repair --no-wait --soak 1s").exited(0);
         std::thread::sleep(Duration::from_millis(after_ms));
-        let lost = if victim == "leader" { cluster.led_by_one_of(&[n1, n2, n3]) } else { n2 };
+        let lost = if victim == "leader" { cluster.wait_for_leader_among(&[n1, n2, n3]) } else { n2 };
         if victim == "power" {
             lost.host().kill().unwrap();
             lost.host().start().unwrap();
@@ -168,10 +171,10 @@ fn a_repair_goes_on_after_the_loss_of_a_daemon_or_of_the_leader() {
             lost.kill();
         }
         lost.start();
-        is_mended(n3, &[n2]);
+        wait_until_repaired(n3, &[n2]);
         eventually("the rollout has finished", || {
             rollout(n3).is_some_and(|status| status.state.as_str() == "finished")
         });
-        cluster.settled(&[n1, n2, n3]);
+        cluster.wait_until_settled(&[n1, n2, n3]);
     }
 }

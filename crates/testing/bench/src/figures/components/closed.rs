@@ -1,9 +1,9 @@
 //! Time to resolve the dependencies of a program and to check them for changes.
 
-use super::detection::Gone;
-use super::stand::Stand;
-use crate::cluster::Place;
-use crate::problem::{Doing as _, Problem};
+use super::detection::RemoveOnDrop;
+use super::stand::Fixture;
+use crate::cluster::BenchSettings;
+use crate::problem::{BenchError, ErrorContext as _};
 use crate::report::{Figure, Target};
 use crate::sample::Sample;
 use file_dependencies::{Root, SearchPaths};
@@ -13,14 +13,14 @@ use std::time::{Duration, Instant};
 
 const ROUNDS: usize = 50;
 /// Targets in milliseconds: for an `lstat` of all unchanged dependencies, and for hashing all of them.
-const LOOK_MS: f64 = 1.0;
+const STAT_MS: f64 = 1.0;
 const READ_MS: f64 = 20.0;
 
 /// Runs the benchmark.
-pub(crate) fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
+pub(crate) fn measure(place: &BenchSettings) -> Result<Vec<Figure>, BenchError> {
     let dir = place.dir.join(format!("closure-{}", std::process::id()));
-    let _gone = Gone(&dir);
-    let stand = Stand::build(&dir)?;
+    let _gone = RemoveOnDrop(&dir);
+    let stand = Fixture::build(&dir)?;
     let root = [Root::Program(stand.server().display().to_string())];
     let search_paths = SearchPaths::of_this_machine();
     let files: Vec<PathBuf> =
@@ -45,9 +45,9 @@ pub(crate) fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
     let figure = |name: &str, all: &Sample, target| {
         Figure::time(name, all.median()).against(Target::Below(target)).note(note.clone())
     };
-    let large = large(&stand)?;
+    let large = hash_large_file(&stand)?;
     Ok(vec![
-        figure("metadata checked (lstat)", &looked, LOOK_MS),
+        figure("metadata checked (lstat)", &looked, STAT_MS),
         figure("read and hashed", &read, READ_MS),
         Figure::time("dependencies resolved", found.median()).note(note.clone()),
         Figure::time("a file of 10 GiB, read and hashed", large).note("sparse file; no disk I/O"),
@@ -55,14 +55,14 @@ pub(crate) fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
 }
 
 /// Times the hashing of a sparse file, which needs no disk I/O.
-fn large(stand: &Stand) -> Result<Duration, Problem> {
+fn hash_large_file(stand: &Fixture) -> Result<Duration, BenchError> {
     let path = stand.dir.join("large");
     let made = std::fs::File::create(&path).and_then(|file| file.set_len(10 << 30));
-    made.doing(|| format!("make {}", path.display()))?;
+    made.with_context(|| format!("make {}", path.display()))?;
     let begun = Instant::now();
     let scan = FileScanner::default().scan(&path);
     let took = begun.elapsed();
     let whole = if scan.bytes == 10 << 30 { Ok(()) } else { Err(std::io::Error::other(format!("{scan:?}"))) };
-    whole.doing(|| format!("read {}", path.display()))?;
+    whole.with_context(|| format!("read {}", path.display()))?;
     Ok(took)
 }

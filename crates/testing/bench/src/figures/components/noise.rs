@@ -1,9 +1,9 @@
 //! Checks that heavy file activity, elsewhere or in a monitored directory, causes no false or missed alarms.
 
-use super::detection::Gone;
-use super::stand::{Stand, not_ready};
-use crate::cluster::{Cluster, Place};
-use crate::problem::{Doing as _, Problem};
+use super::detection::RemoveOnDrop;
+use super::stand::{Fixture, not_ready};
+use crate::cluster::{BenchSettings, Cluster};
+use crate::problem::{BenchError, ErrorContext as _};
 use crate::report::{Figure, Target};
 use api::EventQuery;
 use std::path::Path;
@@ -16,13 +16,13 @@ const BESIDE: usize = 100_000;
 const AT_ONCE: usize = 2_000;
 
 /// Runs the benchmark.
-pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
+pub(crate) async fn measure(place: &BenchSettings) -> Result<Vec<Figure>, BenchError> {
     let dir = place.dir.join(format!("noise-{}", std::process::id()));
-    let _gone = Gone(&dir);
-    let stand = Stand::build(&dir)?;
+    let _gone = RemoveOnDrop(&dir);
+    let stand = Fixture::build(&dir)?;
     let elsewhere = dir.join("else");
-    std::fs::create_dir_all(&elsewhere).doing(|| format!("make {}", elsewhere.display()))?;
-    let mut cluster = stand.validated(place).await?;
+    std::fs::create_dir_all(&elsewhere).with_context(|| format!("make {}", elsewhere.display()))?;
+    let mut cluster = stand.form_cluster_with_baseline(place).await?;
     let mut figures = Vec::new();
     for (name, dir, count) in [("elsewhere", &elsewhere, ELSEWHERE), ("nearby", &stand.dir, BESIDE)] {
         let before = cpu(&cluster)?;
@@ -32,7 +32,7 @@ pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
         written
             .map_err(|error| std::io::Error::other(error.to_string()))
             .and_then(|result| result)
-            .doing(|| "write files".to_owned())?;
+            .with_context(|| "write files".to_owned())?;
         let took = begun.elapsed();
         // Wait for delayed notifications.
         tokio::time::sleep(Duration::from_secs(5)).await;
@@ -49,7 +49,7 @@ pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
     }
     let begun = Instant::now();
     stand.put(1)?;
-    cluster.status(1, "n1 to become not ready", |status| not_ready(status) == 1).await?;
+    cluster.wait_for_status(1, "n1 to become not ready", |status| not_ready(status) == 1).await?;
     figures.push(Figure::time("real change detected afterwards", begun.elapsed()));
     Ok(figures)
 }
@@ -65,16 +65,16 @@ fn write(dir: &Path, count: usize) -> std::io::Result<()> {
     (0..AT_ONCE.min(count)).try_for_each(|number| std::fs::remove_file(name(number)))
 }
 
-fn cpu(cluster: &Cluster) -> Result<Duration, Problem> {
-    cluster.daemons.iter().map(crate::daemon::Daemon::cpu).sum()
+fn cpu(cluster: &Cluster) -> Result<Duration, BenchError> {
+    cluster.daemons.iter().map(crate::daemon::Daemon::cpu_time).sum()
 }
 
 /// Returns the number of component events plus the number of nodes that are not ready.
-async fn alarms(cluster: &mut Cluster) -> Result<usize, Problem> {
-    let status = cluster.status(1, "an answer", |_| true).await?;
+async fn alarms(cluster: &mut Cluster) -> Result<usize, BenchError> {
+    let status = cluster.wait_for_status(1, "an answer", |_| true).await?;
     let query = EventQuery::default();
     let response =
-        cluster.daemons[1].client().events(&query).await.doing(|| "asking for events".to_owned())?;
+        cluster.daemons[1].client().events(&query).await.with_context(|| "asking for events".to_owned())?;
     let of_components = |id: u32| (21_010..=21_012).contains(&id);
     Ok(not_ready(&status) + response.events.iter().filter(|event| of_components(event.id)).count())
 }

@@ -1,7 +1,7 @@
 //! Fixture: a program that depends on many libraries, and a cluster whose baseline includes it.
 
-use crate::cluster::{Cluster, Place};
-use crate::problem::{Doing as _, Problem};
+use crate::cluster::{BenchSettings, Cluster};
+use crate::problem::{BenchError, ErrorContext as _};
 use api::{ApplyRequest, BaselineDraftRequest, BaselineInstall, BaselineKind, SignedText, Status};
 use std::fmt::Write as _;
 use std::os::unix::fs::PermissionsExt as _;
@@ -15,14 +15,14 @@ const LIBRARIES: usize = 73;
 const CHANGED: &str = "libpart0.so";
 
 /// A directory that contains the program and its libraries.
-pub(super) struct Stand {
+pub(super) struct Fixture {
     pub(super) dir: PathBuf,
 }
 
-impl Stand {
+impl Fixture {
     /// Compiles the program and its libraries.
-    pub(super) fn build(dir: &Path) -> Result<Self, Problem> {
-        std::fs::create_dir_all(dir).doing(|| format!("make {}", dir.display()))?;
+    pub(super) fn build(dir: &Path) -> Result<Self, BenchError> {
+        std::fs::create_dir_all(dir).with_context(|| format!("make {}", dir.display()))?;
         let stand = Self { dir: dir.to_owned() };
         let (mut needed, mut calls, mut declared) = (Vec::new(), String::new(), String::new());
         for number in 0..LIBRARIES {
@@ -37,7 +37,7 @@ impl Stand {
             let text = format!("int part0(void) {{ return {}; }}\n", 100 + number);
             stand.compile(&format!("other{number}.so"), &text, true, &["-Wl,-soname,libpart0.so"])?;
         }
-        std::fs::copy(stand.changed(), dir.join("other0.so")).doing(|| "copy a library".to_owned())?;
+        std::fs::copy(stand.changed(), dir.join("other0.so")).with_context(|| "copy a library".to_owned())?;
         let program =
             format!("#include <unistd.h>\n{declared}\nint main(void) {{ {calls} for (;;) pause(); }}\n");
         let mut options = vec!["-L.", "-Wl,-rpath,$ORIGIN", "-Wl,--no-as-needed"];
@@ -47,20 +47,26 @@ impl Stand {
     }
 
     /// Compiles a C program or library into the directory.
-    pub(super) fn compile(&self, name: &str, text: &str, shared: bool, more: &[&str]) -> Result<(), Problem> {
+    pub(super) fn compile(
+        &self,
+        name: &str,
+        text: &str,
+        shared: bool,
+        more: &[&str],
+    ) -> Result<(), BenchError> {
         let source = self.dir.join("source.c");
-        std::fs::write(&source, text).doing(|| format!("write {}", source.display()))?;
+        std::fs::write(&source, text).with_context(|| format!("write {}", source.display()))?;
         let mut command = Command::new("cc");
         command.current_dir(&self.dir).arg("-o").arg(name).arg("source.c").args(more);
         if shared {
             command.args(["-shared", "-fPIC"]);
         }
-        let output = command.output().doing(|| "start cc".to_owned())?;
+        let output = command.output().with_context(|| "start cc".to_owned())?;
         if output.status.success() {
             return Ok(());
         }
         let why = String::from_utf8_lossy(&output.stderr).into_owned();
-        Err(Problem::Command { command: format!("{command:?}"), why })
+        Err(BenchError::Command { command: format!("{command:?}"), why })
     }
 
     pub(super) fn server(&self) -> PathBuf {
@@ -72,44 +78,49 @@ impl Stand {
     }
 
     /// Installs a variant as a package manager does: writes a temporary file and renames it.
-    pub(super) fn put(&self, other: usize) -> Result<(), Problem> {
+    pub(super) fn put(&self, other: usize) -> Result<(), BenchError> {
         let put = || {
             let new = self.dir.join("new");
             std::fs::copy(self.dir.join(format!("other{other}.so")), &new)?;
             std::fs::rename(&new, self.changed())
         };
-        put().doing(|| format!("change {}", self.changed().display()))
+        put().with_context(|| format!("change {}", self.changed().display()))
     }
 
     /// Installs a variant as tar does: removes the old file and writes the new one.
-    pub(super) fn unpack(&self, other: usize) -> Result<(), Problem> {
+    pub(super) fn unpack(&self, other: usize) -> Result<(), BenchError> {
         let unpack = || {
             let bytes = std::fs::read(self.dir.join(format!("other{other}.so")))?;
             std::fs::remove_file(self.changed())?;
             std::fs::write(self.changed(), bytes)?;
             std::fs::set_permissions(self.changed(), std::fs::Permissions::from_mode(0o755))
         };
-        unpack().doing(|| format!("change {}", self.changed().display()))
+        unpack().with_context(|| format!("change {}", self.changed().display()))
     }
 
     /// Forms a three-node cluster and captures a baseline. Only `n1` depends on the files: the daemons share
     /// a file system, so a change would otherwise affect all of them.
-    pub(super) async fn validated(&self, place: &Place) -> Result<Cluster, Problem> {
+    pub(super) async fn form_cluster_with_baseline(
+        &self,
+        place: &BenchSettings,
+    ) -> Result<Cluster, BenchError> {
         let mut cluster = Cluster::form(place).await?;
         let client = cluster.daemons[0].client();
         let text = self.declaration(0);
         let request = ApplyRequest { text, dry_run: false, if_revision: None };
-        client.apply(&request).await.doing(|| "applying a declaration".to_owned())?;
+        client.apply(&request).await.with_context(|| "applying a declaration".to_owned())?;
         let draft_request = BaselineDraftRequest::new(BaselineKind::Capture);
         let draft =
-            client.baseline_draft(&draft_request).await.doing(|| "capturing a baseline".to_owned())?;
+            client.baseline_draft(&draft_request).await.with_context(|| "capturing a baseline".to_owned())?;
         let install = BaselineInstall {
             signed: SignedText { text: draft.text, signatures: Vec::new() },
             cluster_signs: true,
         };
-        client.baseline_install(&install).await.doing(|| "installing a baseline".to_owned())?;
+        client.baseline_install(&install).await.with_context(|| "installing a baseline".to_owned())?;
         for index in 0..3 {
-            cluster.status(index, "the baseline", |status| status.baseline.generation == Some(1)).await?;
+            cluster
+                .wait_for_status(index, "the baseline", |status| status.baseline.generation == Some(1))
+                .await?;
         }
         Ok(cluster)
     }

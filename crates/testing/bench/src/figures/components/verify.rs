@@ -3,8 +3,8 @@
 //! Both read the same files in the same run. AIDE uses the checks of Debian's `NORMAL` group, which include
 //! SHA-256 and SHA-512. Steadfast records the BLAKE3 hash, mode, owner and group of each file, using two threads.
 
-use crate::cluster::Place;
-use crate::problem::{Doing as _, Problem};
+use crate::cluster::BenchSettings;
+use crate::problem::{BenchError, ErrorContext as _};
 use crate::report::{Figure, Target};
 use inventory::{FileScanner, ScannedState};
 use std::path::{Path, PathBuf};
@@ -12,8 +12,8 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 /// Target ratio of AIDE's CPU time to Steadfast's.
-const LESS: f64 = 6.0;
-const FOLDER: &str = "/usr";
+const CPU_RATIO_MIN: f64 = 6.0;
+const DIR: &str = "/usr";
 const THREADS: usize = 2;
 
 /// Returns the reason why the benchmark cannot run on this machine, if any.
@@ -24,12 +24,12 @@ pub(crate) fn missing() -> Option<String> {
 }
 
 /// Runs the benchmark.
-pub(crate) fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
+pub(crate) fn measure(place: &BenchSettings) -> Result<Vec<Figure>, BenchError> {
     let mut files = Vec::new();
-    walk(Path::new(FOLDER), &mut files);
+    walk(Path::new(DIR), &mut files);
     // Warm the page cache, so that disk speed is not measured.
-    let _ = own(&files);
-    let (ours, bytes) = own(&files);
+    let _ = scan_files(&files);
+    let (ours, bytes) = scan_files(&files);
     let aide = aide(&place.dir)?;
     let ratio = aide.cpu.as_secs_f64() / ours.cpu.as_secs_f64();
     let note = |cost: &Cost| {
@@ -39,7 +39,7 @@ pub(crate) fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
     Ok(vec![
         figure("CPU time, Steadfast", &ours),
         figure("CPU time, AIDE", &aide),
-        Figure::number("ratio of AIDE to Steadfast", ratio, "times").against(Target::AtLeast(LESS)),
+        Figure::number("ratio of AIDE to Steadfast", ratio, "times").against(Target::AtLeast(CPU_RATIO_MIN)),
     ])
 }
 
@@ -59,7 +59,7 @@ fn walk(dir: &Path, files: &mut Vec<PathBuf>) {
     }
 }
 
-fn own(files: &[PathBuf]) -> (Cost, u64) {
+fn scan_files(files: &[PathBuf]) -> (Cost, u64) {
     let (begun, before) = (Instant::now(), cpu());
     let part = files.len().div_ceil(THREADS).max(1);
     let bytes = std::thread::scope(|scope| {
@@ -86,29 +86,29 @@ fn cpu() -> Duration {
     Duration::new(u64::try_from(used.tv_sec).unwrap_or(0), nanos)
 }
 
-fn aide(dir: &Path) -> Result<Cost, Problem> {
+fn aide(dir: &Path) -> Result<Cost, BenchError> {
     let (conf, database) = (dir.join("aide.conf"), dir.join("aide.db"));
     let checks = "p+i+n+u+g+s+m+c+acl+xattrs+sha256+sha512+rmd160";
     let text = format!(
-        "database_out=file:{}\ngzip_dbout=no\nlog_level=error\nreport_url=stdout\nChecks = {checks}\n{FOLDER} Checks\n",
+        "database_out=file:{}\ngzip_dbout=no\nlog_level=error\nreport_url=stdout\nChecks = {checks}\n{DIR} Checks\n",
         database.display()
     );
-    std::fs::write(&conf, text).doing(|| format!("write {}", conf.display()))?;
+    std::fs::write(&conf, text).with_context(|| format!("write {}", conf.display()))?;
     let begun = Instant::now();
-    let before = of_children();
+    let before = children_cpu_time();
     let output = Command::new("aide").arg("--init").arg("--config").arg(&conf).output();
-    let output = output.doing(|| "start aide".to_owned())?;
-    let cost = Cost { cpu: of_children().saturating_sub(before), wall: begun.elapsed() };
+    let output = output.with_context(|| "start aide".to_owned())?;
+    let cost = Cost { cpu: children_cpu_time().saturating_sub(before), wall: begun.elapsed() };
     let _ = (std::fs::remove_file(&conf), std::fs::remove_file(&database));
     if output.status.success() {
         return Ok(cost);
     }
     let why = String::from_utf8_lossy(&output.stderr).into_owned() + &String::from_utf8_lossy(&output.stdout);
-    Err(Problem::Command { command: "aide --init".to_owned(), why })
+    Err(BenchError::Command { command: "aide --init".to_owned(), why })
 }
 
 /// Returns the CPU time of reaped children: fields 16 and 17 of `/proc/self/stat`, in hundredths of a second.
-fn of_children() -> Duration {
+fn children_cpu_time() -> Duration {
     let text = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
     let after = text.rsplit(") ").next().unwrap_or_default();
     let fields: Vec<i64> = after.split(' ').filter_map(|field| field.parse().ok()).collect();

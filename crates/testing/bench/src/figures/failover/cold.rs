@@ -1,9 +1,9 @@
 //! A cold start: the time from power to all groups online.
 
 use super::{file, outage_figure};
-use crate::cluster::Place;
+use crate::cluster::BenchSettings;
 use crate::hosts::{Hosts, MEMBERS, is_online};
-use crate::problem::Problem;
+use crate::problem::BenchError;
 use crate::report::Figure;
 use std::time::{Duration, Instant};
 
@@ -13,7 +13,7 @@ const ONLINE_MAX: Duration = Duration::from_secs(3);
 const MORE: usize = 9;
 
 /// Runs the benchmark.
-pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
+pub(crate) async fn measure(place: &BenchSettings) -> Result<Vec<Figure>, BenchError> {
     let mut text = file("default", super::DUMMY);
     for number in 0..MORE {
         text += &format!(
@@ -23,7 +23,7 @@ pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
     let hosts = Hosts::form(&place.binary, &text).await?;
     let mut all = Vec::new();
     for _ in 0..place.rounds {
-        hosts.calm().await?;
+        hosts.wait_until_stable().await?;
         for index in 0..MEMBERS {
             hosts.host(index).kill()?;
         }
@@ -37,7 +37,7 @@ pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
         let online = |all: &[Option<api::Status>]| {
             all.iter().flatten().any(|status| status.quorum.has && is_online(status)).then_some(())
         };
-        hosts.until("all groups online", online).await?;
+        hosts.wait_until("all groups online", online).await?;
         all.push(begun.elapsed());
     }
     let note = format!("{} groups, after a loss of all power; Pacemaker 22000", MORE + 1);

@@ -1,15 +1,15 @@
 //! Fencing overhead during a failover, excluding the run time of the fence agent.
 
-use super::{elsewhere, file, pause};
-use crate::cluster::Place;
+use super::{file, pause, wait_for_failover};
+use crate::cluster::BenchSettings;
 use crate::hosts::{Hosts, MEMBERS};
-use crate::problem::{Doing as _, Problem};
+use crate::problem::{BenchError, ErrorContext as _};
 use crate::report::{Figure, Target, in_ms};
 use crate::sample::Sample;
 use std::fs;
 use std::time::Duration;
 
-/// What fencing may add to the time that the agent takes.
+/// The maximum overhead of fencing, in addition to the run time of the agent.
 const LIMIT: Duration = Duration::from_millis(50);
 
 /// A fence agent that logs its start and end times in nanoseconds. The status stays off until `on`.
@@ -31,7 +31,7 @@ const APP: &str = "type = \"process\"\nexclusive = \"process\"\n\
                    command = [\"/bin/sh\", \"-c\", \"date +%s%N > /steadfast/started; exec sleep 100000\"]";
 
 /// Runs the benchmark.
-pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
+pub(crate) async fn measure(place: &BenchSettings) -> Result<Vec<Figure>, BenchError> {
     let devices = (1..=MEMBERS)
         .map(|number| format!("\n[[node]]\nname = \"n{number}\"\nfence = [\"/steadfast/fence\"]\n"));
     let file = file("default", APP) + &devices.collect::<String>();
@@ -43,7 +43,7 @@ pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
             fs::write("/usr/sbin/fence_bench", AGENT)?;
             fs::write("/steadfast/fence", "agent=fence_bench\n")
         };
-        host.within(write)?.doing(|| format!("install the agent on {}", host.name()))?;
+        host.within(write)?.with_context(|| format!("install the agent on {}", host.name()))?;
         host.command("sh").args(["-ec", install]).status()?;
     }
     let mut added = Vec::new();
@@ -53,8 +53,8 @@ pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
     let all = Sample::from(added);
     let note = format!(
         "{:.0} to {:.0}, {} times; from the agent's first start to the group's, without the agent's time",
-        in_ms(all.least()),
-        in_ms(all.most()),
+        in_ms(all.minimum()),
+        in_ms(all.maximum()),
         all.count()
     );
     let figure = Figure::time("added by a confirmed fence", all.median());
@@ -62,10 +62,10 @@ pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
 }
 
 /// Returns the time from the agent's first start to the group's start on the new owner, minus the agent's run time.
-async fn lose(hosts: &Hosts, round: usize) -> Result<Duration, Problem> {
-    let leader = hosts.calm().await?;
+async fn lose(hosts: &Hosts, round: usize) -> Result<Duration, BenchError> {
+    let leader = hosts.wait_until_stable().await?;
     let victim = hosts.another(leader, round);
-    hosts.place(victim).await?;
+    hosts.move_group_to(victim).await?;
     for index in 0..MEMBERS {
         let host = hosts.host(index);
         let forget = || ["agent", "started"].map(|file| fs::remove_file(format!("/steadfast/{file}")));
@@ -74,10 +74,10 @@ async fn lose(hosts: &Hosts, round: usize) -> Result<Duration, Problem> {
     }
     hosts.lab().isolate(hosts.host(victim))?;
     hosts.host(victim).kill()?;
-    elsewhere(hosts, victim).await?;
+    wait_for_failover(hosts, victim).await?;
     pause().await;
     let times = |index: usize, file: &str| -> Vec<u64> {
-        let text = hosts.peek(index, &format!("/steadfast/{file}")).unwrap_or_default();
+        let text = hosts.read_file(index, &format!("/steadfast/{file}")).unwrap_or_default();
         text.lines().filter_map(|line| line.parse().ok()).collect()
     };
     let started = (0..MEMBERS).find_map(|index| times(index, "started").first().copied()).unwrap_or_default();

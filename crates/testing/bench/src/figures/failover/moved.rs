@@ -1,9 +1,9 @@
 //! Outage during a planned move.
 
 use super::{DUMMY, file, outage, outage_figure, pause};
-use crate::cluster::Place;
+use crate::cluster::BenchSettings;
 use crate::hosts::{GROUP, Hosts, MEMBERS};
-use crate::problem::Problem;
+use crate::problem::BenchError;
 use crate::report::Figure;
 use std::time::Duration;
 
@@ -11,10 +11,10 @@ use std::time::Duration;
 const OUTAGE_MAX: Duration = Duration::from_millis(60);
 
 /// Runs the benchmark.
-pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
+pub(crate) async fn measure(place: &BenchSettings) -> Result<Vec<Figure>, BenchError> {
     let hosts = Hosts::form(&place.binary, &file("default", DUMMY)).await?;
     let mut outages = Vec::new();
-    hosts.place(0).await?;
+    hosts.move_group_to(0).await?;
     for round in 1..=place.rounds {
         let target = hosts.host(round % MEMBERS).name();
         let referee = hosts.referee()?;
@@ -22,7 +22,7 @@ pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
         hosts.run(0, &["group", "move", GROUP, "--to", target], "")?;
         pause().await;
         outages.push(outage(&referee.end()));
-        hosts.calm().await?;
+        hosts.wait_until_stable().await?;
     }
     Ok(vec![outage_figure("planned move, address and dummy", outages, OUTAGE_MAX, "Pacemaker 180 to 440")])
 }

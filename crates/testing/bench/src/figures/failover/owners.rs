@@ -1,14 +1,14 @@
 //! Checks that a virtual IP never has two owners when its owner is partitioned, or frozen and thawed.
 
-use super::{DUMMY, elsewhere, file, pause, two_owners};
-use crate::cluster::Place;
+use super::{DUMMY, file, pause, two_owners, wait_for_failover};
+use crate::cluster::BenchSettings;
 use crate::hosts::{Hosts, MEMBERS};
-use crate::problem::Problem;
+use crate::problem::BenchError;
 use crate::report::Figure;
 use lab::{Host, Verdict};
 
 /// Runs the benchmark.
-pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
+pub(crate) async fn measure(place: &BenchSettings) -> Result<Vec<Figure>, BenchError> {
     let hosts = Hosts::form(&place.binary, &file("default", DUMMY)).await?;
     let (mut cut, mut frozen) = (Vec::new(), Vec::new());
     for round in 0..place.rounds {
@@ -22,28 +22,28 @@ pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
 }
 
 /// Partitions the owner from its peers. Clients can still reach it, so only lease expiry stops it.
-async fn cut_off(hosts: &Hosts, victim: usize) -> Result<Verdict, Problem> {
-    hosts.place(victim).await?;
+async fn cut_off(hosts: &Hosts, victim: usize) -> Result<Verdict, BenchError> {
+    hosts.move_group_to(victim).await?;
     let referee = hosts.referee()?;
     pause().await;
     let others: Vec<&Host> =
         (0..MEMBERS).filter(|index| *index != victim).map(|index| hosts.host(index)).collect();
     hosts.lab().split(&[hosts.host(victim)], &others)?;
-    elsewhere(hosts, victim).await?;
+    wait_for_failover(hosts, victim).await?;
     pause().await;
     hosts.lab().heal()?;
-    hosts.calm().await?;
+    hosts.wait_until_stable().await?;
     Ok(referee.end())
 }
 
-async fn freeze(hosts: &Hosts, victim: usize) -> Result<Verdict, Problem> {
-    hosts.place(victim).await?;
+async fn freeze(hosts: &Hosts, victim: usize) -> Result<Verdict, BenchError> {
+    hosts.move_group_to(victim).await?;
     let referee = hosts.referee()?;
     pause().await;
     hosts.host(victim).freeze()?;
-    elsewhere(hosts, victim).await?;
+    wait_for_failover(hosts, victim).await?;
     pause().await;
     hosts.host(victim).thaw()?;
-    hosts.calm().await?;
+    hosts.wait_until_stable().await?;
     Ok(referee.end())
 }

@@ -1,9 +1,9 @@
 //! Outage of a group while a file that it depends on is repaired on all nodes.
 
 use super::{DUMMY, file, pause};
-use crate::cluster::Place;
+use crate::cluster::BenchSettings;
 use crate::hosts::{Hosts, MEMBERS};
-use crate::problem::{Doing as _, Problem};
+use crate::problem::{BenchError, ErrorContext as _};
 use crate::report::{Figure, Target, in_ms};
 use crate::sample::Sample;
 use std::os::unix::fs::PermissionsExt as _;
@@ -19,20 +19,20 @@ const WRONG: &str = "#!/bin/sh\n# older\nwhile :; do sleep 2; done\n";
 const OUTAGE_MAX: Duration = Duration::from_millis(100);
 
 /// Runs the benchmark.
-pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
+pub(crate) async fn measure(place: &BenchSettings) -> Result<Vec<Figure>, BenchError> {
     let hosts = Hosts::form(&place.binary, &file("default", DUMMY)).await?;
     put(&hosts, RIGHT)?;
     let app = format!("type = \"process\"\nexclusive = \"none\"\ncommand = [\"{PROGRAM}\"]");
     hosts.run(0, &["apply", "--file", "-"], &file("default", &app))?;
-    hosts.calm().await?;
+    hosts.wait_until_stable().await?;
     hosts.run(0, &["baseline", "capture"], "")?;
     let (mut longest, mut elapsed, mut count) = (Vec::new(), Vec::new(), 0);
     // Each takes some ten seconds.
     for _ in 0..place.rounds.min(3) {
-        hosts.calm().await?;
+        hosts.wait_until_stable().await?;
         put(&hosts, WRONG)?;
         let wrong = |status: &api::Status| status.nodes.iter().all(|node| !node.not_ready.is_empty());
-        hosts.until("no node to be ready", |all| all.iter().flatten().all(wrong).then_some(())).await?;
+        hosts.wait_until("no node to be ready", |all| all.iter().flatten().all(wrong).then_some(())).await?;
         let referee = hosts.referee()?;
         pause().await;
         let begun = Instant::now();
@@ -49,12 +49,12 @@ pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
         longest.count(),
         elapsed.median().as_secs_f64()
     );
-    let figure = Figure::time("repair of all nodes, longest interruption", longest.most());
+    let figure = Figure::time("repair of all nodes, longest interruption", longest.maximum());
     Ok(vec![figure.against(Target::AtMost(in_ms(OUTAGE_MAX))).note(note)])
 }
 
 /// Installs the program on every member as tar does: removes the file, then writes it.
-fn put(hosts: &Hosts, text: &str) -> Result<(), Problem> {
+fn put(hosts: &Hosts, text: &str) -> Result<(), BenchError> {
     for index in 0..MEMBERS {
         let host = hosts.host(index);
         let written = host.within(|| {
@@ -63,7 +63,7 @@ fn put(hosts: &Hosts, text: &str) -> Result<(), Problem> {
             std::fs::write(PROGRAM, text)?;
             std::fs::set_permissions(PROGRAM, std::fs::Permissions::from_mode(0o755))
         });
-        written?.doing(|| format!("write {PROGRAM} on {}", host.name()))?;
+        written?.with_context(|| format!("write {PROGRAM} on {}", host.name()))?;
     }
     Ok(())
 }

@@ -1,10 +1,10 @@
 //! Failover time of a web server, for each resource type that can run one. The configurations use the default
 //! takeover settings.
 
-use super::{DUMMY, elsewhere, file, outage_figure, pause};
-use crate::cluster::Place;
+use super::{DUMMY, file, outage_figure, pause, wait_for_failover};
+use crate::cluster::BenchSettings;
 use crate::hosts::{ADDRESS, Hosts, MEMBERS};
-use crate::problem::{Doing as _, Problem};
+use crate::problem::{BenchError, ErrorContext as _};
 use crate::report::Figure;
 use std::path::Path;
 use std::process::{Child, Stdio};
@@ -40,9 +40,9 @@ const ASK: &str = "while :; do timeout 0.1 bash -c 'exec 3<>/dev/tcp/$0/80; prin
     read -r line <&3; [[ $line == *\" 200 \"* ]]' $0 2>/dev/null && echo $EPOCHREALTIME; sleep 0.005; done";
 
 /// Runs the benchmark.
-pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
+pub(crate) async fn measure(place: &BenchSettings) -> Result<Vec<Figure>, BenchError> {
     if !Path::new(NGINX).exists() {
-        return Err(Problem::Command { command: NGINX.to_owned(), why: "it is not installed".to_owned() });
+        return Err(BenchError::Command { command: NGINX.to_owned(), why: "it is not installed".to_owned() });
     }
     let hosts = Hosts::form(&place.binary, &file("default", DUMMY)).await?;
     for index in 0..MEMBERS {
@@ -67,15 +67,15 @@ pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
     Ok(figures)
 }
 
-async fn lose(hosts: &Hosts, round: usize) -> Result<Duration, Problem> {
-    let leader = hosts.calm().await?;
+async fn lose(hosts: &Hosts, round: usize) -> Result<Duration, BenchError> {
+    let leader = hosts.wait_until_stable().await?;
     let victim = (leader + 1 + round % 2) % MEMBERS;
-    hosts.place(victim).await?;
+    hosts.move_group_to(victim).await?;
     let client = start_client(hosts)?;
     tokio::time::sleep(Duration::from_millis(500)).await;
     hosts.lab().isolate(hosts.host(victim))?;
     hosts.host(victim).kill()?;
-    let taken = elsewhere(hosts, victim).await;
+    let taken = wait_for_failover(hosts, victim).await;
     pause().await;
     pause().await;
     let outage = longest_silence(client);
@@ -87,21 +87,21 @@ async fn lose(hosts: &Hosts, round: usize) -> Result<Duration, Problem> {
 }
 
 /// Starts requesting the page from the client host, until [`longest_silence`] is called.
-pub(super) fn start_client(hosts: &Hosts) -> Result<Child, Problem> {
+pub(super) fn start_client(hosts: &Hosts) -> Result<Child, BenchError> {
     let client = hosts.host(MEMBERS).command("bash").args(["-c", ASK, &ADDRESS.to_string()]);
     Ok(client.stdout(Stdio::piped()).spawn()?)
 }
 
 /// Stops the client and returns the longest gap between two responses.
-pub(super) fn longest_silence(mut client: Child) -> Result<Duration, Problem> {
+pub(super) fn longest_silence(mut client: Child) -> Result<Duration, BenchError> {
     let doing = || "request the page".to_owned();
-    client.kill().doing(doing)?;
-    let printed = client.wait_with_output().doing(doing)?.stdout;
+    client.kill().with_context(doing)?;
+    let printed = client.wait_with_output().with_context(doing)?.stdout;
     let times: Vec<f64> =
         String::from_utf8_lossy(&printed).lines().filter_map(|at| at.parse().ok()).collect();
     let longest = times.windows(2).map(|pair| pair[1] - pair[0]).fold(0.0, f64::max);
     match times.len() {
-        0 | 1 => Err(Problem::Command { command: doing(), why: "fewer than two responses".to_owned() }),
+        0 | 1 => Err(BenchError::Command { command: doing(), why: "fewer than two responses".to_owned() }),
         _ => Ok(Duration::from_secs_f64(longest)),
     }
 }

@@ -1,10 +1,10 @@
 //! Failover time of a group that writes to shared storage. The group starts elsewhere only after the watchdog
 //! has certainly reset the failed node.
 
-use super::{elsewhere, file, outage_figure, pause, two_owners};
-use crate::cluster::Place;
+use super::{file, outage_figure, pause, two_owners, wait_for_failover};
+use crate::cluster::BenchSettings;
 use crate::hosts::{Hosts, MEMBERS};
-use crate::problem::Problem;
+use crate::problem::BenchError;
 use crate::report::Figure;
 use lab::Verdict;
 use std::time::Duration;
@@ -19,7 +19,7 @@ const ROUNDS_MAX: usize = 3;
 const WRITER: &str = "type = \"dummy\"\nexclusive = \"process\"";
 
 /// Runs the benchmark.
-pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
+pub(crate) async fn measure(place: &BenchSettings) -> Result<Vec<Figure>, BenchError> {
     let hosts = Hosts::form(&place.binary, &file("default", WRITER)).await?;
     for index in 0..MEMBERS {
         hosts.kill_daemon(index)?;
@@ -42,16 +42,16 @@ pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
 }
 
 /// Fails a node. Returns the referee's observations and the takeover bound that the cluster reported.
-async fn lose(hosts: &Hosts, round: usize) -> Result<(Verdict, Duration), Problem> {
-    let leader = hosts.calm().await?;
+async fn lose(hosts: &Hosts, round: usize) -> Result<(Verdict, Duration), BenchError> {
+    let leader = hosts.wait_until_stable().await?;
     let victim = hosts.another(leader, round);
-    hosts.place(victim).await?;
-    let bound = hosts.until("a takeover that counts on the watchdog", super::takeover_bound).await?;
+    hosts.move_group_to(victim).await?;
+    let bound = hosts.wait_until("a takeover that counts on the watchdog", super::takeover_bound).await?;
     let referee = hosts.referee()?;
     pause().await;
     hosts.lab().isolate(hosts.host(victim))?;
     hosts.host(victim).kill()?;
-    elsewhere(hosts, victim).await?;
+    wait_for_failover(hosts, victim).await?;
     pause().await;
     let verdict = referee.end();
     hosts.lab().heal()?;

@@ -5,10 +5,10 @@
 
 use super::services::{PREPARE, longest_silence, start_client};
 use super::{outage_figure, pause, two_owners};
-use crate::cluster::Place;
+use crate::cluster::BenchSettings;
 use crate::figures::pacemaker::{self, peer};
-use crate::hosts::{ADDRESS, GROUP, Hosts, MEMBERS, Third};
-use crate::problem::Problem;
+use crate::hosts::{ADDRESS, GROUP, Hosts, MEMBERS, Tiebreaker};
+use crate::problem::BenchError;
 use crate::report::Figure;
 use lab::{Host, Network};
 use std::path::Path;
@@ -36,12 +36,12 @@ pub(crate) fn missing() -> Option<String> {
 }
 
 /// Runs the benchmark.
-pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
+pub(crate) async fn measure(place: &BenchSettings) -> Result<Vec<Figure>, BenchError> {
     let mut figures = Vec::new();
     for old in [OldCluster::Keepalived, OldCluster::Pacemaker] {
         let (mut switches, mut returns, mut verdicts) = (Vec::new(), Vec::new(), Vec::new());
         for _ in 0..place.rounds.min(ROUNDS_MAX) {
-            let hosts = Hosts::form_empty(&place.binary, Third::Node, MEMBERS).await?;
+            let hosts = Hosts::form_empty(&place.binary, Tiebreaker::Node, MEMBERS).await?;
             let members = &hosts.lab().hosts()[..MEMBERS];
             old.form(members)?;
             wait_for_page(&hosts)?;
@@ -51,7 +51,7 @@ pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
             let switch =
                 || old.stop(members).and_then(|()| hosts.run(0, &["apply", "--file", "-"], &file).map(drop));
             switches.push(outage_during(&hosts, switch).await?);
-            hosts.calm().await?;
+            hosts.wait_until_stable().await?;
             let way_back = || {
                 hosts.run(0, &["group", "offline", GROUP], "")?;
                 stop_daemons(members, "steadfast")?;
@@ -69,8 +69,8 @@ pub(crate) async fn measure(place: &Place) -> Result<Vec<Figure>, Problem> {
 
 async fn outage_during(
     hosts: &Hosts,
-    change: impl FnOnce() -> Result<(), Problem>,
-) -> Result<Duration, Problem> {
+    change: impl FnOnce() -> Result<(), BenchError>,
+) -> Result<Duration, BenchError> {
     let client = start_client(hosts)?;
     tokio::time::sleep(Duration::from_secs(1)).await;
     let changed = change().and_then(|()| wait_for_page(hosts));
@@ -79,17 +79,17 @@ async fn outage_during(
     changed.and(longest_silence(client))
 }
 
-fn wait_for_page(hosts: &Hosts) -> Result<(), Problem> {
+fn wait_for_page(hosts: &Hosts) -> Result<(), BenchError> {
     let ask = format!("curl -fsS --noproxy '*' -m 0.2 http://{ADDRESS}/");
     peer::until("the page", || Ok(shell(hosts.host(MEMBERS), &ask).map_err(|problem| problem.to_string())))
 }
 
-fn shell(host: &Host, script: &str) -> Result<(), Problem> {
+fn shell(host: &Host, script: &str) -> Result<(), BenchError> {
     peer::run(host, "sh", &["-ec", script]).map(drop)
 }
 
 /// Terminates a daemon on all these hosts concurrently, and waits for each to exit.
-fn stop_daemons(members: &[Host], name: &str) -> Result<(), Problem> {
+fn stop_daemons(members: &[Host], name: &str) -> Result<(), BenchError> {
     let daemons: Vec<_> = members.iter().filter_map(|host| host.daemon(name)).collect();
     daemons.iter().try_for_each(lab::Daemon::terminate)?;
     Ok(daemons.iter().try_for_each(|daemon| daemon.wait(Duration::from_secs(120)).map(drop))?)
@@ -97,7 +97,7 @@ fn stop_daemons(members: &[Host], name: &str) -> Result<(), Problem> {
 
 impl OldCluster {
     /// Configures the old cluster to serve the page, and saves its configuration in [`OLD_FILE`].
-    fn form(self, members: &[Host]) -> Result<(), Problem> {
+    fn form(self, members: &[Host]) -> Result<(), BenchError> {
         members.iter().try_for_each(|host| shell(host, PREPARE))?;
         match self {
             Self::Pacemaker => self.start(members).and_then(|()| configure_pacemaker(&members[0])),
@@ -107,7 +107,7 @@ impl OldCluster {
         }
     }
 
-    fn start(self, members: &[Host]) -> Result<(), Problem> {
+    fn start(self, members: &[Host]) -> Result<(), BenchError> {
         match self {
             Self::Pacemaker => {
                 members.iter().try_for_each(|host| peer::start_daemons(host, members))?;
@@ -124,7 +124,7 @@ impl OldCluster {
         }
     }
 
-    fn stop(self, members: &[Host]) -> Result<(), Problem> {
+    fn stop(self, members: &[Host]) -> Result<(), BenchError> {
         match self {
             Self::Pacemaker => {
                 shell(&members[0], "crm_attribute -n stop-all-resources -v true; crm_resource --wait")?;
@@ -138,7 +138,7 @@ impl OldCluster {
     }
 }
 
-fn configure_pacemaker(host: &Host) -> Result<(), Problem> {
+fn configure_pacemaker(host: &Host) -> Result<(), BenchError> {
     let primitive = |agent: &str, name: &str, value: &str| {
         format!(
             "<primitive id='{agent}' class='ocf' provider='heartbeat' type='{agent}'>\
@@ -157,7 +157,7 @@ fn configure_pacemaker(host: &Host) -> Result<(), Problem> {
 }
 
 /// `n1` has the highest priority. nginx runs on every host, as is usual with keepalived.
-fn configure_keepalived(host: &Host) -> Result<(), Problem> {
+fn configure_keepalived(host: &Host) -> Result<(), BenchError> {
     let (own, priority) = (host.ipv4(Network::First), 200 - 50 * u32::from(host.number()));
     let script = format!(
         "nginx -c /srv/nginx.conf; cat > {OLD_FILE} <<END

@@ -4,7 +4,7 @@
 //! output counts as a sign. Only lines with timestamps are ignored.
 
 use super::peer::{LOG, Peer};
-use crate::problem::Problem;
+use crate::problem::BenchError;
 use lab::Host;
 use std::fmt::Write as _;
 
@@ -29,7 +29,7 @@ const QUESTIONS_AFTERWARDS: [&[&str]; 2] =
     [&["crm_mon", "-1", "--inactive", "--failcounts"], &["crm_simulate", "-RsL"]];
 
 /// Runs all queries on one host, and counts warnings and errors in the logs of all hosts.
-pub(super) fn ask(peer: &Peer, asked: &Host) -> Result<Vec<Answer>, Problem> {
+pub(super) fn ask(peer: &Peer, asked: &Host) -> Result<Vec<Answer>, BenchError> {
     let mut all = QUESTIONS.iter().map(|question| ask_one(asked, question)).collect::<Result<Vec<_>, _>>()?;
     for host in peer.hosts() {
         all.push(ask_one(host, &["grep", "-cE", " (warning|error|critical): ", LOG])?);
@@ -38,12 +38,12 @@ pub(super) fn ask(peer: &Peer, asked: &Host) -> Result<Vec<Answer>, Problem> {
 }
 
 /// Runs the post-failover queries on one host.
-pub(super) fn ask_afterwards(asked: &Host) -> Result<Vec<Answer>, Problem> {
+pub(super) fn ask_afterwards(asked: &Host) -> Result<Vec<Answer>, BenchError> {
     QUESTIONS_AFTERWARDS.iter().map(|question| ask_one(asked, question)).collect()
 }
 
 /// Runs one query.
-fn ask_one(host: &Host, question: &[&str]) -> Result<Answer, Problem> {
+fn ask_one(host: &Host, question: &[&str]) -> Result<Answer, BenchError> {
     let (program, arguments) = question.split_first().unwrap_or((&"true", &[]));
     let output = host.command(program).args(arguments).output()?;
     let mut answer = String::from_utf8_lossy(&output.stdout).into_owned();
@@ -57,12 +57,12 @@ fn ask_one(host: &Host, question: &[&str]) -> Result<Answer, Problem> {
 /// Returns the queries whose output has changed.
 pub(super) fn signs<'s>(before: &[Answer], after: &'s [Answer]) -> Vec<&'s str> {
     let pairs = before.iter().zip(after);
-    let changed = pairs.filter(|(before, after)| lasting(&before.answer) != lasting(&after.answer));
+    let changed = pairs.filter(|(before, after)| stable_lines(&before.answer) != stable_lines(&after.answer));
     changed.map(|(_, after)| after.question.as_str()).collect()
 }
 
 /// Returns the lines that contain no timestamp.
-fn lasting(answer: &str) -> Vec<&str> {
+fn stable_lines(answer: &str) -> Vec<&str> {
     let is_of_now = |line: &&str| {
         let line = line.to_lowercase();
         line.contains("last updated") || line.contains("last change:")
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_at_another_time_is_no_sign_and_every_other_change_is() {
+    fn only_timestamp_changes_are_ignored() {
         let mon = |time, state| {
             said(
                 "n2$ crm_mon",
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn plans_and_failures_are_found_in_what_is_said() {
+    fn plans_and_failures_are_parsed() {
         let plan = said("n2$ crm_simulate -L", "Transition Summary:\n  * Start      service     ( n2 )\n");
         assert_eq!(planned(&[plan]).as_deref(), Some("Start service ( n2 )"));
         let no_plan = said("n2$ crm_simulate -L", "Transition Summary:\n\n");

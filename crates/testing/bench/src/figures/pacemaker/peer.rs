@@ -5,7 +5,7 @@
 //! there is no fencing (`stonith-enabled=false`), which makes a failover sooner, not later.
 
 use super::vendor;
-use crate::problem::{Doing as _, Problem};
+use crate::problem::{BenchError, ErrorContext as _};
 use lab::{Host, Lab, Network};
 use std::fs;
 use std::path::Path;
@@ -17,9 +17,9 @@ const DAEMONS: [&str; 2] = ["corosync", "pacemakerd"];
 /// One program of each package that is needed.
 const PROGRAMS: [&str; 3] = ["corosync", "pacemakerd", "crm_mon"];
 /// Only detects failures. Pacemaker waits 20 s for other nodes before it elects a coordinator.
-const PATIENCE: Duration = Duration::from_secs(120);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
 /// Poll interval for waits that are not measured.
-const LOOK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const COROSYNC_CONF: &str = "/etc/corosync/corosync.conf";
 /// Pacemaker's log, on every host.
 pub(super) const LOG: &str = "/var/log/pacemaker/pacemaker.log";
@@ -75,7 +75,7 @@ impl Peer {
     }
 
     /// Forms a cluster with the service running on `n1`.
-    pub(super) fn form(members: usize) -> Result<Self, Problem> {
+    pub(super) fn form(members: usize) -> Result<Self, BenchError> {
         let peer = Self { lab: Lab::new(members)? };
         for host in peer.hosts() {
             vendor::install(host)?;
@@ -87,7 +87,7 @@ impl Peer {
             run(peer.host(0), "cibadmin", &update)?;
         }
         peer.settled(peer.host(0))?;
-        peer.first_has_it()?;
+        peer.wait_until_on_first_node()?;
         Ok(peer)
     }
 
@@ -102,14 +102,14 @@ impl Peer {
     }
 
     /// Disconnects and kills `n1`.
-    pub(super) fn lose_the_first(&self) -> Result<(), Problem> {
+    pub(super) fn fail_first_node(&self) -> Result<(), BenchError> {
         self.lab.isolate(self.host(0))?;
         self.host(0).kill()?;
         Ok(())
     }
 
     /// Restores the initial state: version 4 everywhere, no recorded failures, and the service on `n1`.
-    pub(super) fn restore(&self) -> Result<(), Problem> {
+    pub(super) fn restore(&self) -> Result<(), BenchError> {
         self.lab.heal()?;
         self.host(0).start()?;
         start_daemons(self.host(0), self.hosts())?;
@@ -119,17 +119,17 @@ impl Peer {
         wait_until_online(self.hosts())?;
         run(self.host(0), "crm_resource", &["--cleanup", "--resource", "service"])?;
         self.settled(self.host(0))?;
-        self.first_has_it()
+        self.wait_until_on_first_node()
     }
 
     /// Waits until this host reports no pending actions.
-    pub(super) fn settled(&self, asked: &Host) -> Result<(), Problem> {
-        let timeout = PATIENCE.as_secs().to_string();
+    pub(super) fn settled(&self, asked: &Host) -> Result<(), BenchError> {
+        let timeout = WAIT_TIMEOUT.as_secs().to_string();
         run(asked, "crm_resource", &["--wait", "--timeout", &timeout]).map(drop)
     }
 
     /// Waits until the service runs only on `n1`.
-    fn first_has_it(&self) -> Result<(), Problem> {
+    fn wait_until_on_first_node(&self) -> Result<(), BenchError> {
         let running = |host: &Host| host.within(|| fs::exists("/run/vendor-service.pid").unwrap_or_default());
         until("the service on n1", || {
             let all = self.hosts().iter().map(running).collect::<Result<Vec<_>, _>>()?;
@@ -140,10 +140,10 @@ impl Peer {
 }
 
 /// Starts both daemons on one of the members.
-pub(crate) fn start_daemons(host: &Host, members: &[Host]) -> Result<(), Problem> {
+pub(crate) fn start_daemons(host: &Host, members: &[Host]) -> Result<(), BenchError> {
     let text = corosync_conf(members);
     host.within(|| fs::write(COROSYNC_CONF, text))?
-        .doing(|| format!("write {COROSYNC_CONF} on {}", host.name()))?;
+        .with_context(|| format!("write {COROSYNC_CONF} on {}", host.name()))?;
     for program in DAEMONS {
         host.command(program).arg("-f").start_daemon(program)?;
     }
@@ -151,7 +151,7 @@ pub(crate) fn start_daemons(host: &Host, members: &[Host]) -> Result<(), Problem
 }
 
 /// Waits until the last member reports every member as online.
-pub(crate) fn wait_until_online(members: &[Host]) -> Result<(), Problem> {
+pub(crate) fn wait_until_online(members: &[Host]) -> Result<(), BenchError> {
     let last = &members[members.len() - 1];
     let names: Vec<_> = members.iter().map(Host::name).collect();
     until("every member online", || {
@@ -164,28 +164,28 @@ pub(crate) fn wait_until_online(members: &[Host]) -> Result<(), Problem> {
 }
 
 /// Runs a program on a host, and returns its standard output if it succeeds.
-pub(crate) fn run(host: &Host, program: &str, arguments: &[&str]) -> Result<String, Problem> {
+pub(crate) fn run(host: &Host, program: &str, arguments: &[&str]) -> Result<String, BenchError> {
     let output = host.command(program).args(arguments).output()?;
     let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
     if output.status.success() {
         return Ok(text(&output.stdout));
     }
     let command = format!("{}$ {program} {}", host.name(), arguments.join(" "));
-    Err(Problem::Command { command, why: format!("{}: {}", output.status, text(&output.stderr)) })
+    Err(BenchError::Command { command, why: format!("{}: {}", output.status, text(&output.stderr)) })
 }
 
 /// Polls until the condition holds. The closure's inner `Err` describes the current state for the timeout error.
 pub(crate) fn until(
     what: &str,
-    mut poll: impl FnMut() -> Result<Result<(), String>, Problem>,
-) -> Result<(), Problem> {
+    mut poll: impl FnMut() -> Result<Result<(), String>, BenchError>,
+) -> Result<(), BenchError> {
     let begun = Instant::now();
     loop {
         let Err(last) = poll()? else { return Ok(()) };
-        if begun.elapsed() > PATIENCE {
-            return Err(Problem::Late { what: what.to_owned(), waited: PATIENCE, last });
+        if begun.elapsed() > WAIT_TIMEOUT {
+            return Err(BenchError::Timeout { what: what.to_owned(), waited: WAIT_TIMEOUT, last });
         }
-        std::thread::sleep(LOOK);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
@@ -219,7 +219,7 @@ mod tests {
     use super::is_online;
 
     #[test]
-    fn a_member_that_still_starts_is_not_online() {
+    fn pending_member_is_not_online() {
         let line = |pending| format!("  <node name=\"n2\" id=\"2\" online=\"true\" pending=\"{pending}\"/>");
         assert!(is_online(&line("false"), "n2"));
         assert!(!is_online(&line("true"), "n2"));

@@ -4,7 +4,7 @@
 //! example plug-in (`examples/plugins/c`): version 3 differs from version 4 only by a missing function. The
 //! agent logs its calls in a journal (`agent.sh`). Lab hosts share a clock, so their journals are comparable.
 
-use crate::problem::{Doing as _, Problem};
+use crate::problem::{BenchError, ErrorContext as _};
 use lab::Host;
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -30,7 +30,7 @@ done
 cc -o service src/service.c -L. -lvendor -Wl,-rpath,'$ORIGIN'";
 
 /// Installs the service, its agent and version 4 of the library on this host.
-pub(super) fn install(host: &Host) -> Result<(), Problem> {
+pub(super) fn install(host: &Host) -> Result<(), BenchError> {
     let write = || {
         for (path, text) in SOURCES {
             fs::create_dir_all(Path::new(path).parent().unwrap_or(Path::new("/")))?;
@@ -38,12 +38,12 @@ pub(super) fn install(host: &Host) -> Result<(), Problem> {
         }
         fs::set_permissions(AGENT, fs::Permissions::from_mode(0o755))
     };
-    host.within(write)?.doing(|| format!("write the vendor's files on {}", host.name()))?;
+    host.within(write)?.with_context(|| format!("write the vendor's files on {}", host.name()))?;
     super::peer::run(host, "sh", &["-c", BUILD]).map(drop)
 }
 
 /// Unpacks this version of the library over the one that is there, as root.
-pub(super) fn overwrite(host: &Host, version: u8) -> Result<(), Problem> {
+pub(super) fn overwrite(host: &Host, version: u8) -> Result<(), BenchError> {
     let archive = format!("/opt/vendor/version-{version}.tar");
     super::peer::run(host, "tar", &["-C", "/opt/vendor", "-xf", &archive]).map(drop)
 }
@@ -60,7 +60,7 @@ pub(super) struct Call {
 }
 
 /// Returns the calls of this host's agent after `since`.
-pub(super) fn calls(host: &Host, since: Duration) -> Result<Vec<Call>, Problem> {
+pub(super) fn calls(host: &Host, since: Duration) -> Result<Vec<Call>, BenchError> {
     // There is no journal before the first call.
     let text = host.within(|| fs::read_to_string(JOURNAL).unwrap_or_default())?;
     Ok(text.lines().filter_map(call).filter(|call| call.at >= since).collect())
@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_journal_is_read() {
+    fn journal_line_is_parsed() {
         let read = call("1700000000.250000000 monitor 7");
         let at = Duration::from_millis(1_700_000_000_250);
         assert_eq!(read, Some(Call { at, action: "monitor".to_owned(), answer: 7 }));

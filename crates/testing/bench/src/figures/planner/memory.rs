@@ -2,7 +2,7 @@
 //! earlier allocations.
 
 use super::cluster::Cluster;
-use crate::problem::{Doing as _, Problem};
+use crate::problem::{BenchError, ErrorContext as _};
 use crate::report::{Figure, Target};
 use std::io;
 use std::process::Command;
@@ -11,16 +11,16 @@ use std::process::Command;
 const OPTION: &str = "--memory-of-a-plan";
 
 /// Reports the peak memory of the child process before and after planning.
-pub(super) fn figures(size: (usize, usize), limit_mib: f64) -> Result<[Figure; 2], Problem> {
-    let own = std::env::current_exe().doing(|| "find this program".to_owned())?;
+pub(super) fn figures(size: (usize, usize), limit_mib: f64) -> Result<[Figure; 2], BenchError> {
+    let own = std::env::current_exe().with_context(|| "find this program".to_owned())?;
     let sizes = format!("{},{}", size.0, size.1);
     let mut command = Command::new(own);
-    let output = command.args([OPTION, &sizes]).output().doing(|| format!("run {command:?}"))?;
+    let output = command.args([OPTION, &sizes]).output().with_context(|| format!("run {command:?}"))?;
     let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
     let numbers: Vec<f64> = stdout.split_whitespace().filter_map(|word| word.parse().ok()).collect();
     let [before, after] = numbers[..] else {
         let why = format!("{}; output: `{}`", output.status, stdout.trim());
-        return Err(Problem::Command { command: format!("{command:?}"), why });
+        return Err(BenchError::Command { command: format!("{command:?}"), why });
     };
     let mib = |kib: f64| kib / 1024.0;
     let note = format!(
@@ -36,25 +36,25 @@ pub(super) fn figures(size: (usize, usize), limit_mib: f64) -> Result<[Figure; 2
 }
 
 /// Entry point of the child process. `sizes` is `NODES,GROUPS`.
-pub(crate) fn child(sizes: &str) -> Result<String, Problem> {
+pub(crate) fn child(sizes: &str) -> Result<String, BenchError> {
     let wrong = || io::Error::other(format!("`{sizes}` is not NODES,GROUPS"));
     let numbers =
         sizes.split_once(',').and_then(|(nodes, groups)| Some((nodes.parse().ok()?, groups.parse().ok()?)));
-    let (nodes, groups) = numbers.ok_or_else(wrong).doing(|| format!("read {OPTION}"))?;
+    let (nodes, groups) = numbers.ok_or_else(wrong).with_context(|| format!("read {OPTION}"))?;
     let mut cluster = Cluster::placed(nodes, groups, true);
     cluster.lose_a_node();
-    let before = most()?;
+    let before = peak_rss_kib()?;
     let plan = planner::plan(&cluster.spec, &cluster.view);
-    let after = most()?;
+    let after = peak_rss_kib()?;
     drop(plan);
     Ok(format!("{before} {after}\n"))
 }
 
 /// Returns the peak resident set size of this process, in KiB.
-fn most() -> Result<u64, Problem> {
+fn peak_rss_kib() -> Result<u64, BenchError> {
     let path = "/proc/self/status";
-    let text = std::fs::read_to_string(path).doing(|| format!("read {path}"))?;
+    let text = std::fs::read_to_string(path).with_context(|| format!("read {path}"))?;
     let line = text.lines().find_map(|line| line.strip_prefix("VmHWM:"));
     let number = line.and_then(|rest| rest.split_whitespace().next()?.parse().ok());
-    number.ok_or_else(|| io::Error::other("it has no VmHWM")).doing(|| format!("read {path}"))
+    number.ok_or_else(|| io::Error::other("it has no VmHWM")).with_context(|| format!("read {path}"))
 }

@@ -5,8 +5,8 @@
 
 use super::cluster::{Cluster, OF_GROUP};
 use super::{cib, cpu_seconds};
-use crate::figures::resources::cpu_of_the_whole;
-use crate::problem::{Doing as _, Problem};
+use crate::figures::resources::cpu_seconds_with_children;
+use crate::problem::{BenchError, ErrorContext as _};
 use crate::report::Figure;
 use std::fs;
 use std::path::Path;
@@ -19,7 +19,7 @@ const SIZES: [(usize, usize); 2] = [(32, 250), (32, 1_000)];
 const PROGRAM: &str = "crm_simulate";
 
 /// Runs the comparison.
-pub(super) fn figures() -> Result<Vec<Figure>, Problem> {
+pub(super) fn figures() -> Result<Vec<Figure>, BenchError> {
     let version = Command::new(PROGRAM).arg("--version").output();
     let Ok(version) = version else {
         eprintln!("  SKIPPED the comparison with {PROGRAM}: not installed (Debian: pacemaker-cli-utils)");
@@ -43,40 +43,40 @@ pub(super) fn figures() -> Result<Vec<Figure>, Problem> {
     Ok(figures)
 }
 
-struct Theirs {
+struct SimulationCost {
     seconds: f64,
     mib: f64,
 }
 
-fn theirs(nodes: usize, groups: usize) -> Result<Theirs, Problem> {
+fn theirs(nodes: usize, groups: usize) -> Result<SimulationCost, BenchError> {
     let file = std::env::temp_dir().join(format!("steadfast-bench-cib-{}.xml", std::process::id()));
-    fs::write(&file, cib::cib(nodes, groups)).doing(|| format!("write {}", file.display()))?;
+    fs::write(&file, cib::cib(nodes, groups)).with_context(|| format!("write {}", file.display()))?;
     let measured = simulate(&file);
     let _ = fs::remove_file(&file);
     measured
 }
 
-fn simulate(file: &Path) -> Result<Theirs, Problem> {
+fn simulate(file: &Path) -> Result<SimulationCost, BenchError> {
     let mut command = Command::new(PROGRAM);
     // `-S` would also carry out what was planned, and cost three times as much.
     command.arg("--xml-file").arg(file).arg("--show-scores").stdin(Stdio::null());
     command.stdout(Stdio::null()).stderr(Stdio::null());
-    let before = cpu_of_the_whole(std::process::id())?;
-    let mut child = command.spawn().doing(|| format!("run {PROGRAM}"))?;
-    let mib = most_of(&mut child)?;
-    let seconds = cpu_of_the_whole(std::process::id())? - before;
-    let status = child.wait().doing(|| format!("wait for {PROGRAM}"))?;
+    let before = cpu_seconds_with_children(std::process::id())?;
+    let mut child = command.spawn().with_context(|| format!("run {PROGRAM}"))?;
+    let mib = peak_rss_mib(&mut child)?;
+    let seconds = cpu_seconds_with_children(std::process::id())? - before;
+    let status = child.wait().with_context(|| format!("wait for {PROGRAM}"))?;
     match status.success() {
-        true => Ok(Theirs { seconds, mib }),
-        false => Err(Problem::Command { command: format!("{command:?}"), why: status.to_string() }),
+        true => Ok(SimulationCost { seconds, mib }),
+        false => Err(BenchError::Command { command: format!("{command:?}"), why: status.to_string() }),
     }
 }
 
 /// Polls a process until it exits, and returns its peak resident set size in MiB.
-fn most_of(child: &mut Child) -> Result<f64, Problem> {
+fn peak_rss_mib(child: &mut Child) -> Result<f64, BenchError> {
     let path = format!("/proc/{}/status", child.id());
     let mut most = 0.0;
-    while child.try_wait().doing(|| format!("wait for {PROGRAM}"))?.is_none() {
+    while child.try_wait().with_context(|| format!("wait for {PROGRAM}"))?.is_none() {
         let text = fs::read_to_string(&path).unwrap_or_default();
         let line = text.lines().find_map(|line| line.strip_prefix("VmHWM:"));
         let kib = line.and_then(|rest| rest.split_whitespace().next()?.parse::<f64>().ok());

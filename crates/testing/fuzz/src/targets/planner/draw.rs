@@ -31,7 +31,7 @@ impl<'a> Draw<'a> {
     }
 
     /// Calls `generate` with a probability of about 1 in `one_in`.
-    pub(super) fn perhaps<T>(&mut self, one_in: usize, generate: impl FnOnce(&mut Self) -> T) -> Option<T> {
+    pub(super) fn optional<T>(&mut self, one_in: usize, generate: impl FnOnce(&mut Self) -> T) -> Option<T> {
         self.one_in(one_in).then(|| generate(self))
     }
 }

@@ -27,12 +27,12 @@ fn nodes() -> Vec<NodeName> {
 }
 
 /// Generates a cluster configuration.
-pub(super) fn file(draw: &mut Draw<'_>, allow_cycles: bool) -> ClusterSpec {
+pub(super) fn generate_spec(draw: &mut Draw<'_>, allow_cycles: bool) -> ClusterSpec {
     let mut spec = ClusterSpec { maintenance: draw.one_in(50), ..ClusterSpec::default() };
     for node in draw.some_of(&nodes(), 2) {
         spec.nodes.push(NodeSpec {
             name: node,
-            failure_domain: draw.perhaps(2, |draw| name("d", draw.below(2))),
+            failure_domain: draw.optional(2, |draw| name("d", draw.below(2))),
             attributes: attributes(draw),
             capacity: amounts(draw, 12),
             fence: Vec::new(),
@@ -45,13 +45,13 @@ pub(super) fn file(draw: &mut Draw<'_>, allow_cycles: bool) -> ClusterSpec {
         spec.groups.push(group);
     }
     let names: Vec<GroupName> = spec.groups.iter().map(|group| group.name.clone()).collect();
-    spec.one_at_a_time = draw.perhaps(6, |draw| draw.some_of(&names, 2)).into_iter().collect();
+    spec.one_at_a_time = draw.optional(6, |draw| draw.some_of(&names, 2)).into_iter().collect();
     spec
 }
 
 pub(super) fn attributes(draw: &mut Draw<'_>) -> BTreeMap<String, String> {
     let value = |draw: &mut Draw<'_>| ["yes", "8", ""][draw.below(3)].to_owned();
-    draw.perhaps(3, value).into_iter().map(|value| ("ssd".to_owned(), value)).collect()
+    draw.optional(3, value).into_iter().map(|value| ("ssd".to_owned(), value)).collect()
 }
 
 fn amounts(draw: &mut Draw<'_>, below: usize) -> BTreeMap<String, u64> {
@@ -60,7 +60,7 @@ fn amounts(draw: &mut Draw<'_>, below: usize) -> BTreeMap<String, u64> {
 }
 
 /// Adds constraints on other groups to `policy`, and returns the anti-affinity groups.
-fn relate(draw: &mut Draw<'_>, targets: Vec<Target>, policy: &mut GroupPolicy) -> Vec<GroupName> {
+fn add_constraints(draw: &mut Draw<'_>, targets: Vec<Target>, policy: &mut GroupPolicy) -> Vec<GroupName> {
     let mut anti_affinity = Vec::new();
     // At most one constraint per other group, because two could contradict each other.
     for target in targets {
@@ -83,19 +83,19 @@ fn relate(draw: &mut Draw<'_>, targets: Vec<Target>, policy: &mut GroupPolicy) -
 
 /// Generates a group that may refer to the first `others` groups, except itself.
 fn group(draw: &mut Draw<'_>, number: usize, before: &[GroupSpec], others: usize) -> GroupSpec {
-    let clones = draw.perhaps(4, clones);
+    let clones = draw.optional(4, clones);
     let nodes = nodes();
     let targets: Vec<Target> =
         (0..others).filter(|other| *other != number).map(|other| target(draw, before, other)).collect();
     let mut policy = GroupPolicy {
         priority: [0, 0, 1, -1, i32::MAX][draw.below(5)],
         stickiness: [0, 100, 1_000_000][draw.below(3)],
-        rules: draw.perhaps(3, |draw| rule(draw, clones)).into_iter().collect(),
+        rules: draw.optional(3, |draw| rule(draw, clones)).into_iter().collect(),
         apart_by: if draw.one_in(4) { SeparationScope::FailureDomain } else { SeparationScope::Node },
         uses: amounts(draw, 8),
         unmanaged: draw.one_in(30),
-        restarts: draw.perhaps(5, limit),
-        failovers: draw.perhaps(5, limit),
+        restarts: draw.optional(5, limit),
+        failovers: draw.optional(5, limit),
         found_twice: [
             MultipleActivePolicy::StopAll,
             MultipleActivePolicy::KeepOwner,
@@ -106,14 +106,14 @@ fn group(draw: &mut Draw<'_>, number: usize, before: &[GroupSpec], others: usize
     };
     policy.scores =
         draw.some_of(&nodes, 5).into_iter().map(|node| (node, [100, -100][draw.below(2)])).collect();
-    let anti_affinity = relate(draw, targets, &mut policy);
+    let anti_affinity = add_constraints(draw, targets, &mut policy);
     let count = 1 + draw.below(3);
     let allow_cycles = others > number;
     GroupSpec {
         name: name("g", number),
         description: None,
-        preferred_owners: draw.perhaps(3, |draw| draw.some_of(&nodes, 2)).unwrap_or_default(),
-        possible_owners: draw.perhaps(5, |draw| draw.some_of(&nodes, 2)).unwrap_or_default(),
+        preferred_owners: draw.optional(3, |draw| draw.some_of(&nodes, 2)).unwrap_or_default(),
+        possible_owners: draw.optional(5, |draw| draw.some_of(&nodes, 2)).unwrap_or_default(),
         anti_affinity,
         failback: [Failback::Never, Failback::Immediate, Failback::Window { first: 22, until: 6 }]
             [draw.below(3)],
@@ -132,7 +132,7 @@ fn target(draw: &mut Draw<'_>, before: &[GroupSpec], other: usize) -> Target {
 }
 
 fn clones(draw: &mut Draw<'_>) -> Clones {
-    let max = draw.perhaps(2, |draw| 1 + draw.below(3) as u32);
+    let max = draw.optional(2, |draw| 1 + draw.below(3) as u32);
     let max_instances = max.unwrap_or(3) as usize;
     Clones {
         max,
@@ -153,11 +153,11 @@ fn limit(draw: &mut Draw<'_>) -> FailureLimit {
 
 fn rule(draw: &mut Draw<'_>, clones: Option<Clones>) -> Rule {
     let conditions = [Condition::Is("yes".to_owned()), Condition::AtLeast(8), Condition::NotSet];
-    let node = draw.perhaps(2, |draw| draw.one_of(&conditions)).flatten();
+    let node = draw.optional(2, |draw| draw.one_of(&conditions)).flatten();
     Rule {
         node: node.into_iter().map(|condition| ("ssd".to_owned(), condition)).collect(),
         when: TimeWindow {
-            hours: draw.perhaps(3, |draw| (draw.below(24) as u8, draw.below(24) as u8)),
+            hours: draw.optional(3, |draw| (draw.below(24) as u8, draw.below(24) as u8)),
             ..TimeWindow::default()
         },
         primary: clones.is_some_and(|clones| clones.primaries > 0) && draw.one_in(3),
@@ -187,7 +187,7 @@ fn resource(draw: &mut Draw<'_>, number: usize, others: usize, clones: Option<Cl
         policy: ResourcePolicy {
             on_fail: if on_fail == OnFail::Demote && !can_be_demoted { OnFail::Restart } else { on_fail },
             optional: draw.one_in(8),
-            restarts: draw.perhaps(6, limit),
+            restarts: draw.optional(6, limit),
             unmanaged: draw.one_in(20),
             live_migration: draw.one_in(8),
             ..ResourcePolicy::default()

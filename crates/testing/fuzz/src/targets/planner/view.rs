@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 const NOW_MS: u64 = 100_000_000;
 
 /// Generates a view for `spec`.
-pub(super) fn view(draw: &mut Draw<'_>, spec: &ClusterSpec) -> View {
+pub(super) fn generate_view(draw: &mut Draw<'_>, spec: &ClusterSpec) -> View {
     let now = Now {
         unix_ms: NOW_MS,
         hour: draw.below(24) as u8,
@@ -51,13 +51,13 @@ fn node(draw: &mut Draw<'_>, name: &NodeName) -> NodeView {
         [Up, Up, Up, Up, Up, Up, Down, Down, Paused, Draining, Maintenance, Joining, Isolated];
     let not_ready = |draw: &mut Draw<'_>| NotReady {
         kind: name_of_type(draw.below(TYPES.len())),
-        resource: draw.perhaps(2, |draw| format!("g{}/r{}", draw.below(6), draw.below(3))),
+        resource: draw.optional(2, |draw| format!("g{}/r{}", draw.below(6), draw.below(3))),
         reason: "it is broken".to_owned(),
         degree: [Degree::Unable, Degree::NotReady, Degree::Lowered][draw.below(3)],
     };
     NodeView {
         standing: availabilities[draw.below(availabilities.len())],
-        not_ready: draw.perhaps(8, not_ready).into_iter().collect(),
+        not_ready: draw.optional(8, not_ready).into_iter().collect(),
         attributes: attributes(draw),
         ..NodeView::new(name.clone(), NodeAvailability::Up)
     }
@@ -67,19 +67,19 @@ fn group(draw: &mut Draw<'_>, spec: &GroupSpec, nodes: &[NodeName]) -> GroupView
     let mut group_view = GroupView {
         wanted_offline: draw.one_in(12),
         maintenance: draw.one_in(20),
-        asked: draw.perhaps(8, |draw| name("n", 1 + draw.below(5))),
+        asked: draw.optional(8, |draw| name("n", 1 + draw.below(5))),
         ..GroupView::default()
     };
     let is_clone = spec.policy.clones.is_some();
     let first = draw.below(nodes.len() + 1);
     for (index, node) in nodes.iter().enumerate() {
         if index + 1 == first || draw.one_in(if is_clone { 2 } else { 8 }) {
-            group_view.copies.push(copy(draw, spec, node));
+            group_view.copies.push(generate_instance(draw, spec, node));
         }
     }
     if draw.one_in(20) {
         // A node that is no longer a member.
-        group_view.copies.push(copy(draw, spec, &name("n", 9)));
+        group_view.copies.push(generate_instance(draw, spec, &name("n", 9)));
     }
     for _ in 0..draw.below(6).saturating_sub(2) {
         let resource: ResourceName = name("r", draw.below(4));
@@ -95,7 +95,7 @@ fn group(draw: &mut Draw<'_>, spec: &GroupSpec, nodes: &[NodeName]) -> GroupView
     group_view
 }
 
-fn copy(draw: &mut Draw<'_>, spec: &GroupSpec, node: &NodeName) -> InstanceView {
+fn generate_instance(draw: &mut Draw<'_>, spec: &GroupSpec, node: &NodeName) -> InstanceView {
     use State::{Changed, Failed, Offline, Online, Starting, StopFailed, Stopping, Unknown};
     let states = [Online, Online, Offline, Starting, Changed, Stopping, Failed, StopFailed, Unknown];
     let is_healthy = !draw.one_in(3);
@@ -118,7 +118,7 @@ fn copy(draw: &mut Draw<'_>, spec: &GroupSpec, node: &NodeName) -> InstanceView 
         },
         primary: spec.policy.clones.is_some_and(|clones| clones.primaries > 0) && draw.one_in(2),
         chosen: spec.policy.clones.is_some_and(|clones| clones.primaries > 0) && draw.one_in(4),
-        promotion: draw.perhaps(2, |draw| [100, 0, -1, i32::MAX][draw.below(4)]),
+        promotion: draw.optional(2, |draw| [100, 0, -1, i32::MAX][draw.below(4)]),
         resources,
     }
 }

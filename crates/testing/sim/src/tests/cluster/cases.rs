@@ -3,8 +3,8 @@
 //! `STEADFAST_SEED=17 cargo test -p sim replay_cluster_seed -- --ignored --nocapture` runs one seed and prints its
 //! result. Set `TELL=1` to print every event as well.
 
-use crate::tests::cluster::broken::Broken;
-use crate::tests::cluster::world::{Kind, Shown, run, run_quietly};
+use crate::tests::cluster::mutations::Mutation;
+use crate::tests::cluster::world::{Parameters, RunResult, run, run_without_faults};
 use crate::tests::seed_range::seeds;
 
 /// The number of seeds in a full run.
@@ -16,7 +16,7 @@ const PARTS: u64 = 2;
 /// The number of seeds without faults in a full run.
 const QUIET_SEEDS: u64 = 48;
 
-fn check(seed: u64, result: &Shown) {
+fn assert_no_violations(seed: u64, result: &RunResult) {
     let command =
         format!("STEADFAST_SEED={seed} cargo test -p sim replay_cluster_seed -- --ignored --nocapture");
     assert!(result.violations.is_empty(), "seed {seed}: {:?}\nto reproduce: {command}", result.violations);
@@ -24,15 +24,15 @@ fn check(seed: u64, result: &Shown) {
 }
 
 /// Runs the seeds of one part, and prints the number of moves and the longest recovery time.
-fn part(part: u64) {
+fn run_part(part: u64) {
     let (mut moves, mut watchdog_resets, mut slowest_us, mut count) = (0, 0, 0, 0);
     for seed in seeds(SEEDS).filter(|seed| seed % PARTS == part) {
-        let result = run(seed, Broken::Nothing);
-        check(seed, &result);
-        watchdog_resets += result.bites;
+        let result = run(seed, Mutation::None);
+        assert_no_violations(seed, &result);
+        watchdog_resets += result.watchdog_resets;
         slowest_us = slowest_us.max(result.online_after_us);
         // Without options, a group can often restart only on its own node, so it seldom moves.
-        if !Kind::new(seed, Broken::Nothing).default_gate {
+        if !Parameters::new(seed, Mutation::None).default_gate {
             moves += result.moves;
             count += 1;
         }
@@ -47,22 +47,22 @@ fn part(part: u64) {
 #[test]
 #[ignore = "cargo xtask test"]
 fn groups_stay_exclusive_and_recover_in_even_seeds() {
-    part(0);
+    run_part(0);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
 fn groups_stay_exclusive_and_recover_in_odd_seeds() {
-    part(1);
+    run_part(1);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
 fn healthy_cluster_leaves_online_resources_alone() {
     for seed in seeds(QUIET_SEEDS) {
-        let result = run_quietly(seed, 60_000_000);
-        check(seed, &result);
-        assert_eq!(result.bites, 0, "seed {seed}");
+        let result = run_without_faults(seed, 60_000_000);
+        assert_no_violations(seed, &result);
+        assert_eq!(result.watchdog_resets, 0, "seed {seed}");
         assert!(result.moves < 8, "seed {seed}: {} moves during startup", result.moves);
     }
 }
@@ -71,9 +71,9 @@ fn healthy_cluster_leaves_online_resources_alone() {
 #[ignore = "cargo xtask test"]
 fn trace_is_determined_by_seed() {
     for seed in 0..8 {
-        let first = run(seed, Broken::Nothing);
-        assert_eq!(first, run(seed, Broken::Nothing), "seed {seed}");
-        assert_ne!(first.trace, run(seed + 1, Broken::Nothing).trace);
+        let first = run(seed, Mutation::None);
+        assert_eq!(first, run(seed, Mutation::None), "seed {seed}");
+        assert_ne!(first.trace, run(seed + 1, Mutation::None).trace);
     }
 }
 
@@ -82,7 +82,7 @@ fn trace_is_determined_by_seed() {
 fn replay_cluster_seed() {
     let seed = std::env::var("STEADFAST_SEED").ok().and_then(|seed| seed.parse().ok());
     let seed = seed.expect("set STEADFAST_SEED to the number of the seed to replay");
-    let result = run(seed, Broken::Nothing);
+    let result = run(seed, Mutation::None);
     eprintln!("{result:?}");
-    check(seed, &result);
+    assert_no_violations(seed, &result);
 }

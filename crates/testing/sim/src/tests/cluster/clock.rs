@@ -11,21 +11,21 @@ const WALL_MS: u64 = 1_700_000_000_000;
 #[derive(Debug, Clone)]
 pub(crate) struct Clock {
     /// A reference point: the true time in microseconds, and the boot clock's reading at that time in nanoseconds.
-    set: (u64, u64),
+    reference: (u64, u64),
     /// The number of nanoseconds that the boot clock advances per true millisecond.
     rate: u64,
     /// The offset of the wall clock, in milliseconds.
-    off_ms: i64,
+    offset_ms: i64,
 }
 
 impl Clock {
     pub(crate) fn new(reading_ns: u64, rate: u64, offset_ms: i64) -> Self {
-        Self { set: (0, reading_ns), rate, off_ms: offset_ms }
+        Self { reference: (0, reading_ns), rate, offset_ms }
     }
 
     /// Returns the nanoseconds since boot.
     pub(crate) fn ns(&self, at_us: u64) -> u64 {
-        self.set.1 + at_us.saturating_sub(self.set.0) * self.rate / 1_000
+        self.reference.1 + at_us.saturating_sub(self.reference.0) * self.rate / 1_000
     }
 
     pub(crate) fn now(&self, at_us: u64) -> Moment {
@@ -33,7 +33,7 @@ impl Clock {
     }
 
     pub(crate) fn wall_ms(&self, at_us: u64) -> u64 {
-        (WALL_MS + at_us / 1_000).saturating_add_signed(self.off_ms)
+        (WALL_MS + at_us / 1_000).saturating_add_signed(self.offset_ms)
     }
 
     pub(crate) fn read(&self, at_us: u64) -> Read {
@@ -41,31 +41,31 @@ impl Clock {
     }
 
     /// Returns the true time at which the boot clock reads `moment`, but no earlier than the reference point.
-    pub(crate) fn when(&self, moment: Moment) -> u64 {
+    pub(crate) fn true_time_of(&self, moment: Moment) -> u64 {
         let ns = u64::try_from(moment.0.as_nanos()).unwrap();
-        if ns <= self.set.1 {
-            self.set.0
+        if ns <= self.reference.1 {
+            self.reference.0
         } else {
-            self.set.0 + ((ns - self.set.1) * 1_000).div_ceil(self.rate)
+            self.reference.0 + ((ns - self.reference.1) * 1_000).div_ceil(self.rate)
         }
     }
 
     /// Resets the boot clock to zero, as a reboot does.
     pub(crate) fn reset(&mut self, at_us: u64) {
-        self.set = (at_us, 0);
+        self.reference = (at_us, 0);
     }
 
     /// Steps the wall clock.
     pub(crate) fn jump(&mut self, by_ms: i64) {
-        self.off_ms += by_ms;
+        self.offset_ms += by_ms;
     }
 }
 
 /// A seeded pseudorandom number generator (splitmix64).
 #[derive(Debug, Clone)]
-pub(crate) struct Dice(pub(crate) u64);
+pub(crate) struct Rng(pub(crate) u64);
 
-impl Dice {
+impl Rng {
     pub(crate) fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.0;
@@ -80,7 +80,7 @@ impl Dice {
     }
 
     /// Returns an index in `0..count`.
-    pub(crate) fn one_of(&mut self, count: usize) -> usize {
+    pub(crate) fn index(&mut self, count: usize) -> usize {
         usize::try_from(self.within(0, count as u64)).unwrap()
     }
 

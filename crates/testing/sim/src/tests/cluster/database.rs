@@ -4,8 +4,8 @@
 //! the disk cache. After a power loss, the synced data and a random part of the unsynced data remain.
 
 use crate::disk::{Power, SimFile};
-use crate::runtime::{Machines, Process};
-use crate::tests::cluster::broken::Broken;
+use crate::runtime::{FaultRuntime, Process};
+use crate::tests::cluster::mutations::Mutation;
 use crate::tests::cluster::net::Protocol;
 use crate::tests::cluster::specification::{id, index};
 use crate::tests::cluster::world::{Handle, World};
@@ -24,32 +24,32 @@ use store::engine::{
     Transport, TransportError, open_backend,
 };
 
-pub(crate) type SimEngine = Engine<Machines>;
+pub(crate) type SimEngine = Engine<FaultRuntime>;
 
 /// The origin of each proposal whose outcome is pending, by request ID.
-pub(crate) type Waiting = BTreeMap<RequestId, crate::tests::cluster::shell::Asker>;
+pub(crate) type PendingProposals = BTreeMap<RequestId, crate::tests::cluster::daemon::Proposer>;
 
 /// The range of the delay before a daemon reopens its database after a disk error.
-const REOPEN_US: (u64, u64) = (100_000, 600_000);
+const REOPEN_DELAY_US: (u64, u64) = (100_000, 600_000);
 
 /// Spawns a detached task, which belongs to the current process.
 pub(crate) fn spawn(task: impl Future<Output = ()> + Send + 'static) {
-    drop(Machines::spawn(task));
+    drop(FaultRuntime::spawn(task));
 }
 
 pub(crate) async fn sleep_us(us: u64) {
-    Machines::sleep(Duration::from_micros(us)).await;
+    FaultRuntime::sleep(Duration::from_micros(us)).await;
 }
 
 impl World {
     pub(crate) fn process(&self, node: usize) -> Process {
-        Process { machine: node as u64, life: self.daemons[node].life }
+        Process { machine: node as u64, incarnation: self.daemons[node].incarnation }
     }
 
     /// Starts the task that opens and follows a daemon's database.
     pub(crate) fn start_database(&mut self, node: usize) {
         let (handle, process) = (self.handle(), self.process(node));
-        process.begin();
+        process.start();
         process.enter(|| spawn(run(handle, node)));
     }
 
@@ -63,7 +63,7 @@ impl World {
     }
 
     /// Returns the term that this node believes it leads.
-    pub(crate) fn leads(&self, node: usize) -> Option<u64> {
+    pub(crate) fn leading_term(&self, node: usize) -> Option<u64> {
         Some(self.engine(node)?.leading_term()?.term)
     }
 
@@ -74,7 +74,7 @@ impl World {
     }
 
     /// Returns the current reading of the clock that timestamps replication rounds.
-    pub(crate) fn mark(&self, node: usize) -> u64 {
+    pub(crate) fn mark_now(&self, node: usize) -> u64 {
         self.engine(node).map_or(0, SimEngine::mark_now)
     }
 
@@ -84,15 +84,15 @@ impl World {
     }
 
     /// Returns the locally applied state, and the term of its last entry.
-    pub(crate) fn applied_here(&self, node: usize) -> (Arc<ClusterState>, u64) {
+    pub(crate) fn applied_state(&self, node: usize) -> (Arc<ClusterState>, u64) {
         let (state, term) = self.engine(node).map(SimEngine::applied_state_and_term).unwrap_or_default();
         (state, term.unwrap_or(0))
     }
 
     /// Returns the voter sets; there are two during a membership change.
     pub(crate) fn electorates(&self, node: usize) -> Vec<BTreeSet<NodeId>> {
-        match self.broken {
-            Broken::EvidenceOfOne => vec![BTreeSet::from([id(node)])],
+        match self.mutation {
+            Mutation::EvidenceOfOne => vec![BTreeSet::from([id(node)])],
             _ => self
                 .engine(node)
                 .and_then(|engine| Some(engine.leading_term()?.electorates))
@@ -111,7 +111,7 @@ impl World {
                 let request = proposal.request;
                 let outcome = engine.propose((*proposal).clone(), timeout).await.ok();
                 let Some(handle) = handle.get() else { return };
-                handle.lock().decided_here(node, request, outcome.as_ref());
+                handle.lock().on_proposal_finished(node, request, outcome.as_ref());
                 // Notify the followers of the commit immediately instead of with the next heartbeat.
                 engine.send_heartbeat_now().await;
             });
@@ -120,9 +120,9 @@ impl World {
     }
 
     /// Passes a node's published state to the oracle.
-    fn shows(&mut self, node: usize, state: &ClusterState) {
-        self.oracle.applied(state);
-        self.tell_people(node, || {
+    fn observe_state(&mut self, node: usize, state: &ClusterState) {
+        self.oracle.check_state(state);
+        self.log(node, || {
             let describe_instance = |(owner, describe_instance): (&NodeId, &model::stored::CopyRecord)| {
                 let stage = if describe_instance.stage == CopyStage::Held { "" } else { "-" };
                 format!("{stage}{owner}:{}", describe_instance.generation)
@@ -141,14 +141,14 @@ impl World {
 async fn run(handle: Handle, node: usize) {
     loop {
         let Some((engine, power)) = start(&handle, node).await else { return };
-        follow(&handle, node, &engine).await;
+        follow_engine(&handle, node, &engine).await;
         let Some(world) = handle.get() else { return };
         let wait_us = {
             let mut world = world.lock();
             world.daemons[node].engine = None;
             world.reopened += 1;
-            world.tell_people(node, || "database stopped".to_owned());
-            world.dice.within(REOPEN_US.0, REOPEN_US.1)
+            world.log(node, || "database stopped".to_owned());
+            world.rng.within(REOPEN_DELAY_US.0, REOPEN_DELAY_US.1)
         };
         power.cut();
         drop(world);
@@ -172,7 +172,7 @@ async fn start(handle: &Handle, node: usize) -> Option<(SimEngine, Power)> {
                 let world = handle.get()?;
                 let mut world = world.lock();
                 world.daemons[node].engine = Some(engine.clone());
-                world.wakes_up(node);
+                world.on_database_opened(node);
                 return Some((engine, power));
             }
             // The disk is full or failing.
@@ -201,11 +201,11 @@ async fn open(
         OpenError::Io { .. } => None,
         error => Some(error.to_string()),
     })?;
-    let executor = Arc::new(Spindle { handle: handle.clone(), node });
-    let transport = Arc::new(Wire { handle: handle.clone(), node });
+    let executor = Arc::new(SimDiskExecutor { handle: handle.clone(), node });
+    let transport = Arc::new(SimTransport { handle: handle.clone(), node });
     let hooks = Arc::new(Hooks { handle: handle.clone(), node });
     let started =
-        SimEngine::start_with_leases(settings, store, executor, transport, Arc::new(Nobody), hooks).await;
+        SimEngine::start_with_leases(settings, store, executor, transport, Arc::new(NullSink), hooks).await;
     started.map_err(|error| match error {
         StartError::Storage(_) => None,
         error => Some(error.to_string()),
@@ -213,17 +213,18 @@ async fn open(
 }
 
 /// Forwards the engine's state and quorum changes to the daemon, until the engine stops.
-async fn follow(handle: &Handle, node: usize, engine: &SimEngine) {
+async fn follow_engine(handle: &Handle, node: usize, engine: &SimEngine) {
     let (mut changes, mut quorum_changes) = (engine.changes(), engine.watch_quorum());
     let heartbeat = {
         let Some(world) = handle.get() else { return };
         let mut world = world.lock();
-        world.leading_moves(node);
+        world.update_leadership(node);
         world.timers.heartbeat
     };
     loop {
         let moved = {
-            let (change, moved, late) = (changes.next(), quorum_changes.next(), Machines::sleep(heartbeat));
+            let (change, moved, late) =
+                (changes.next(), quorum_changes.next(), FaultRuntime::sleep(heartbeat));
             let (change, moved, late) = (pin!(change), pin!(moved), pin!(late));
             match select(change, select(moved, late)).await {
                 Either::Left((None, _)) | Either::Right((Either::Left((None, _)), _)) => return,
@@ -236,21 +237,21 @@ async fn follow(handle: &Handle, node: usize, engine: &SimEngine) {
         }
         let Some(world) = handle.get() else { return };
         let mut world = world.lock();
-        world.leading_moves(node);
+        world.update_leadership(node);
         if let Some(state) = moved {
-            world.shows(node, &state);
-            world.database_changed(node);
+            world.observe_state(node, &state);
+            world.on_database_changed(node);
         }
     }
 }
 
 /// Runs the committer as a simulated task, and adds the disk's latency.
-struct Spindle {
+struct SimDiskExecutor {
     handle: Handle,
     node: usize,
 }
 
-impl DiskExecutor for Spindle {
+impl DiskExecutor for SimDiskExecutor {
     fn run(&self, committer: BoxFuture<()>) -> io::Result<()> {
         spawn(committer);
         Ok(())
@@ -259,15 +260,15 @@ impl DiskExecutor for Spindle {
     fn latency(&self) -> BoxFuture<()> {
         let Some(world) = self.handle.get() else { return Box::pin(pending()) };
         let mut world = world.lock();
-        let (min_us, max_us) = world.machines[self.node].disk_us;
-        Box::pin(sleep_us(world.dice.within(min_us, max_us)))
+        let (min_us, max_us) = world.machines[self.node].disk_latency_us;
+        Box::pin(sleep_us(world.rng.within(min_us, max_us)))
     }
 }
 
 /// A sink that discards all events.
-struct Nobody;
+struct NullSink;
 
-impl NoticeSink for Nobody {
+impl NoticeSink for NullSink {
     fn deliver(&self, _: Revision, _: Timestamp, _: Vec<events::Draft>) {}
 
     fn wait_until_durable(&self) -> BoxFuture<()> {
@@ -287,7 +288,7 @@ impl LeaseHooks for Hooks {
         let mut world = world.lock();
         let now = world.now(self.node);
         // The mutated voter admits every message and records nothing.
-        world.broken == Broken::VoterAnswersBoth
+        world.mutation == Mutation::VoterAnswersBoth
             || world.daemons[self.node].voter.record_leader_message(now, term).is_ok()
     }
 
@@ -300,18 +301,18 @@ impl LeaseHooks for Hooks {
 
     fn record_voter_evidence(&self, term: u64, voter: NodeId, age: Duration) {
         if let Some(world) = self.handle.get() {
-            world.lock().evidence(self.node, term, voter, age);
+            world.lock().record_evidence(self.node, term, voter, age);
         }
     }
 }
 
 /// The transport from one node's engine to the others.
-struct Wire {
+struct SimTransport {
     handle: Handle,
     node: usize,
 }
 
-impl Transport for Wire {
+impl Transport for SimTransport {
     fn send(
         &self,
         to: NodeId,
@@ -320,7 +321,7 @@ impl Transport for Wire {
     ) -> BoxFuture<Result<Vec<u8>, TransportError>> {
         let (handle, from, to) = (self.handle.clone(), self.node, index(to));
         Box::pin(async move {
-            Machines::timeout(timeout, exchange(handle, from, to, message))
+            FaultRuntime::timeout(timeout, exchange(handle, from, to, message))
                 .await
                 .unwrap_or_else(|_| Err(TransportError::Interrupted("request timed out".to_owned())))
         })
@@ -336,36 +337,36 @@ async fn exchange(
     if handle.get().is_some_and(|world| world.lock().net.is_blocked(Protocol::Requests, from, to)) {
         return pending().await;
     }
-    pass(&handle, from, to).await;
+    transmit(&handle, from, to).await;
     let response = {
         let Some(world) = handle.get() else { return pending().await };
         let mut world = world.lock();
-        if world.is_bad() && world.dice.per_mille(10) {
-            let later_us = world.dice.within(100, 1_000_000);
-            spawn(again(handle.clone(), (from, to), message.clone(), later_us));
+        if world.is_fault_phase() && world.rng.per_mille(10) {
+            let later_us = world.rng.within(100, 1_000_000);
+            spawn(deliver_duplicate(handle.clone(), (from, to), message.clone(), later_us));
         }
-        world.deliver(from, to, message)
+        world.deliver_to_engine(from, to, message)
     };
     let Some(response) = response else {
         return Err(TransportError::Unreachable("connection refused".to_owned()));
     };
     // The recipient died before it responded, so the sender waits until its timeout.
     let Ok(response) = response.await else { return pending().await };
-    pass(&handle, to, from).await;
+    transmit(&handle, to, from).await;
     response.map_err(TransportError::Interrupted)
 }
 
 /// Delivers a request a second time after a delay, when it may be obsolete.
-async fn again(handle: Handle, (from, to): (usize, usize), message: Vec<u8>, later_us: u64) {
+async fn deliver_duplicate(handle: Handle, (from, to): (usize, usize), message: Vec<u8>, later_us: u64) {
     sleep_us(later_us).await;
     if let Some(world) = handle.get() {
         // The response to a duplicate is discarded.
-        drop(world.lock().deliver(from, to, message));
+        drop(world.lock().deliver_to_engine(from, to, message));
     }
 }
 
 /// Simulates the one-way transit of a message. Never returns if the link is cut.
-async fn pass(handle: &Handle, from: usize, to: usize) {
+async fn transmit(handle: &Handle, from: usize, to: usize) {
     let delay_us = handle.get().and_then(|world| world.lock().delay_us(from, to));
     match delay_us {
         Some(delay_us) => sleep_us(delay_us).await,
@@ -375,7 +376,7 @@ async fn pass(handle: &Handle, from: usize, to: usize) {
 
 impl World {
     /// Delivers a message to a daemon, which handles it once it is not frozen. Returns `None` if no engine is running.
-    fn deliver(
+    fn deliver_to_engine(
         &mut self,
         from: usize,
         to: usize,
@@ -407,7 +408,7 @@ impl World {
 
 /// Forms the cluster, joins all nodes and applies the cluster configuration, with the commands that an administrator
 /// would use. Runs before anything else.
-pub(crate) async fn found(handle: &Handle) {
+pub(crate) async fn form_cluster(handle: &Handle) {
     let engines = loop {
         let Some(world) = handle.get() else { return };
         let engines: Option<Vec<SimEngine>> =
@@ -424,8 +425,8 @@ pub(crate) async fn found(handle: &Handle) {
         let world = handle.get().expect("the world still exists");
         let mut world = world.lock();
         let spec = (*world.spec).clone();
-        let capabilities: Vec<_> = (0..engines.len()).map(|node| world.means(node)).collect();
-        let commands = crate::tests::cluster::specification::founding(spec, &capabilities);
+        let capabilities: Vec<_> = (0..engines.len()).map(|node| world.capabilities(node)).collect();
+        let commands = crate::tests::cluster::specification::setup_commands(spec, &capabilities);
         let at = Timestamp::from_unix_ms(1_000);
         commands.into_iter().map(|command| world.proposal(0, command, at)).collect::<Vec<Arc<Proposal>>>()
     };
@@ -450,7 +451,7 @@ pub(crate) async fn found(handle: &Handle) {
 }
 
 /// For the `RevocationSkipped` mutation: returns the revocations that the database requires before `command`.
-pub(crate) fn revoked_first(state: &ClusterState, command: &Command) -> Vec<Command> {
+pub(crate) fn required_revocations(state: &ClusterState, command: &Command) -> Vec<Command> {
     let Command::Own { group, node, .. } = command else { return Vec::new() };
     let Some(record) = state.groups.get(group) else { return Vec::new() };
     let others = record.copies.iter().filter(|(owner, _)| *owner != node);

@@ -11,20 +11,20 @@
 //! A detached disk is never reattached, because the product does not cover that case: in the meantime the disk counts
 //! as local to another node, where a program that could not be stopped may still write to it.
 
-use crate::tests::cluster::clock::Dice;
+use crate::tests::cluster::clock::Rng;
 use crate::tests::cluster::specification::id;
 use crate::tests::cluster::watchdog::{GRANULARITY, TIMEOUT};
-use crate::tests::cluster::world::{Kind, World};
+use crate::tests::cluster::world::{Parameters, World};
 use model::Moment;
 use model::stored::{ClusterState, Command, GateKind, NodeMeans, StorageReach, WatchdogRecord};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// The interval at which a node scans its storage, as in the daemon.
-const LOOK: Duration = Duration::from_secs(1);
+const SCAN_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The scan interval while the database does not yet contain the node's report.
-const LOOK_AGAIN: Duration = Duration::from_millis(100);
+const REPORT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Storage that several machines can write to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -40,18 +40,18 @@ pub(crate) struct Equipment {
     pub(crate) has_gate: bool,
     pub(crate) has_watchdog: bool,
     /// The storage that is attached in the absence of faults.
-    given: BTreeSet<SharedStorage>,
+    configured: BTreeSet<SharedStorage>,
     /// The storage that is attached now.
     pub(crate) attached: BTreeSet<SharedStorage>,
     /// The result of the daemon's last storage scan. `None` if this incarnation has not scanned yet.
-    seen: Option<StorageReach>,
+    last_scan: Option<StorageReach>,
 }
 
 impl Equipment {
     /// Generates the equipment of all machines of a world.
-    pub(crate) fn of_machines(rng: &mut Dice, kind: &Kind) -> Vec<Self> {
+    pub(crate) fn generate(rng: &mut Rng, kind: &Parameters) -> Vec<Self> {
         if !kind.default_gate {
-            let same = Self { has_gate: true, has_watchdog: kind.watched, ..Self::default() };
+            let same = Self { has_gate: true, has_watchdog: kind.has_watchdog, ..Self::default() };
             return vec![same; kind.nodes];
         }
         let shared = match rng.within(0, 4) {
@@ -63,13 +63,13 @@ impl Equipment {
         let mut machine = || {
             let configured: BTreeSet<_> = shared.iter().copied().filter(|_| rng.per_mille(750)).collect();
             let (has_gate, has_watchdog) = (rng.per_mille(800), rng.per_mille(500));
-            Self { has_gate, has_watchdog, attached: configured.clone(), given: configured, seen: None }
+            Self { has_gate, has_watchdog, attached: configured.clone(), configured, last_scan: None }
         };
         (0..kind.nodes).map(|_| machine()).collect()
     }
 
     /// Returns what a storage scan of the machine would find.
-    fn reach(&self) -> StorageReach {
+    fn scan_storage(&self) -> StorageReach {
         let names = |name: &str, storage| {
             self.attached.contains(&storage).then(|| name.to_owned()).into_iter().collect()
         };
@@ -84,14 +84,14 @@ impl Equipment {
 
 impl World {
     /// Returns the fencing capabilities of a node, as its daemon currently knows them.
-    pub(crate) fn means(&self, node: usize) -> NodeMeans {
+    pub(crate) fn capabilities(&self, node: usize) -> NodeMeans {
         let ms = |span: Duration| u64::try_from(span.as_millis()).unwrap();
         let watchdog = WatchdogRecord { timeout_ms: ms(TIMEOUT), granularity_ms: ms(GRANULARITY) };
-        let Equipment { has_gate, has_watchdog, seen: last_scan, .. } = &self.machines[node].equipment;
+        let Equipment { has_gate, has_watchdog, last_scan, .. } = &self.machines[node].equipment;
         let is_promised = *has_watchdog && (!self.default_gate || self.daemons[node].has_fed);
         NodeMeans {
-            gate: has_gate.then_some(if self.timeouts { GateKind::Nftables } else { GateKind::Bpf }),
-            cgroup_gate: *has_gate && !self.timeouts,
+            gate: has_gate.then_some(if self.nftables { GateKind::Nftables } else { GateKind::Bpf }),
+            cgroup_gate: *has_gate && !self.nftables,
             watchdog: is_promised.then_some(watchdog),
             storage: last_scan.clone(),
             ..NodeMeans::default()
@@ -99,52 +99,53 @@ impl World {
     }
 
     /// Schedules the first storage scan of a new daemon incarnation. An unresponsive disk sometimes delays the scan.
-    pub(crate) fn begin_reports(&mut self, node: usize) {
+    pub(crate) fn schedule_first_scan(&mut self, node: usize) {
         if !self.default_gate {
             return;
         }
-        let is_late = self.is_bad() && self.dice.per_mille(200);
-        let first_us = self.dice.within(1_000, if is_late { 2_000_000 } else { 50_000 });
-        self.machines[node].equipment.seen = None;
-        self.daemons[node].looks_at_means = self.now(node).plus(Duration::from_micros(first_us));
+        let is_late = self.is_fault_phase() && self.rng.per_mille(200);
+        let first_us = self.rng.within(1_000, if is_late { 2_000_000 } else { 50_000 });
+        self.machines[node].equipment.last_scan = None;
+        self.daemons[node].next_scan = self.now(node).plus(Duration::from_micros(first_us));
     }
 
     /// Tells the runner whether the database overstates the capabilities of its node.
-    pub(crate) fn compare_means(&mut self, node: usize, state: &ClusterState) {
+    pub(crate) fn compare_capabilities(&mut self, node: usize, state: &ClusterState) {
         let Some(member) = state.nodes.get(&id(node)).filter(|_| self.default_gate) else { return };
-        let matches_record = !member.means.overstates(&self.means(node));
+        let matches_record = !member.means.overstates(&self.capabilities(node));
         self.daemons[node].runner.set_protection_matches_record(matches_record);
-        if member.means.storage.as_ref() == Some(&self.machines[node].equipment.reach()) {
-            self.oracle.puts_storage_to_use(self.now_us, node);
+        if member.means.storage.as_ref() == Some(&self.machines[node].equipment.scan_storage()) {
+            self.oracle.record_storage_use(self.now_us, node);
         }
     }
 
     /// Scans the node's storage if that is due, and reports the capabilities until the database contains them.
-    pub(crate) fn report_means(&mut self, node: usize) {
+    pub(crate) fn report_capabilities(&mut self, node: usize) {
         let now = self.now(node);
-        if !self.default_gate || now < self.daemons[node].looks_at_means {
+        if !self.default_gate || now < self.daemons[node].next_scan {
             return;
         }
         let equipment = &mut self.machines[node].equipment;
-        equipment.seen = Some(equipment.reach());
-        let (state, capabilities) = (self.daemons[node].state.clone(), self.means(node));
+        equipment.last_scan = Some(equipment.scan_storage());
+        let (state, capabilities) = (self.daemons[node].state.clone(), self.capabilities(node));
         let Some(member) = state.nodes.get(&id(node)) else { return };
         let matches_record = !member.means.overstates(&capabilities);
-        self.with(node, |runner| runner.set_protection_matches_record(matches_record));
+        self.with_runner(node, |runner| runner.set_protection_matches_record(matches_record));
         let is_known = member.means == capabilities;
-        self.daemons[node].looks_at_means = now.plus(if is_known { LOOK } else { LOOK_AGAIN });
-        if !is_known && !self.daemons[node].writes_its_means() {
-            self.write_soon(node, Command::ReportMeans { node: id(node), means: capabilities }, None);
+        self.daemons[node].next_scan = now.plus(if is_known { SCAN_INTERVAL } else { REPORT_RETRY_DELAY });
+        if !is_known && !self.daemons[node].is_reporting_capabilities() {
+            self.queue_write(node, Command::ReportMeans { node: id(node), means: capabilities }, None);
         }
     }
 
     /// Detaches shared storage from a machine, or mounts a network file system again.
     pub(crate) fn change_storage(&mut self, node: usize) {
-        let configured: Vec<SharedStorage> = self.machines[node].equipment.given.iter().copied().collect();
+        let configured: Vec<SharedStorage> =
+            self.machines[node].equipment.configured.iter().copied().collect();
         if configured.is_empty() {
             return;
         }
-        let storage = configured[self.dice.one_of(configured.len())];
+        let storage = configured[self.rng.index(configured.len())];
         let (machine, daemon) = (&mut self.machines[node], &mut self.daemons[node]);
         if machine.equipment.attached.remove(&storage) {
             self.oracle.storage_detached(node, storage);
@@ -157,8 +158,8 @@ impl World {
         machine.equipment.attached.insert(storage);
         self.oracle.storage_attached(node, storage);
         if is_awake {
-            self.daemons[node].looks_at_means = Moment::default();
-            self.report_means(node);
+            self.daemons[node].next_scan = Moment::default();
+            self.report_capabilities(node);
         }
     }
 }

@@ -4,10 +4,10 @@
 //! Devices are slow, fail, lose their responses and hang. Several leaders may fence at once, and a leader may freeze or
 //! die during a fence operation. Not simulated: storage fencing, and the records that mark a device as untrusted.
 
-use crate::tests::cluster::broken::Broken;
-use crate::tests::cluster::shell::incarnation_id;
+use crate::tests::cluster::daemon::incarnation_id;
+use crate::tests::cluster::mutations::Mutation;
 use crate::tests::cluster::specification::{self, id, index};
-use crate::tests::cluster::world::{Event, Kind, Of, Shown, World, run_as};
+use crate::tests::cluster::world::{Event, Parameters, RunResult, Scope, World, run_with};
 use crate::tests::seed_range::seeds;
 use execution::fencing::{Effect, Operation, Outcome, Target, has_purpose, lost_cause, stop_failed_cause};
 use execution::leader::view::Inputs;
@@ -17,7 +17,7 @@ use model::stored::{Command, NodeRecord};
 use std::collections::BTreeMap;
 
 /// The timeout of a device.
-const TIMEOUT_US: u64 = 8_000_000;
+const DEVICE_TIMEOUT_US: u64 = 8_000_000;
 
 /// An administrator powers a node on after this time, if the leader that fenced it has not.
 const ADMINISTRATOR_DELAY_US: u64 = 6_000_000;
@@ -26,7 +26,7 @@ const ADMINISTRATOR_DELAY_US: u64 = 6_000_000;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum FenceDevices {
     /// They confirm a fence only if they have cut the power.
-    Honest,
+    Correct,
     /// They control the wrong outlet. The oracle must detect the resulting split brain.
     WrongOutlet,
 }
@@ -43,7 +43,7 @@ pub(crate) enum FenceEvent {
 
 /// Returns a configuration with two devices per node, and a group with a disk that is protected by neither a watchdog
 /// nor a stall assumption.
-pub(crate) fn spec(kind: &Kind) -> ClusterSpec {
+pub(crate) fn spec(kind: &Parameters) -> ClusterSpec {
     let node = |node: usize| NodeSpec {
         name: format!("n{}", node + 1).parse().unwrap(),
         failure_domain: None,
@@ -51,7 +51,7 @@ pub(crate) fn spec(kind: &Kind) -> ClusterSpec {
         capacity: BTreeMap::new(),
         fence: ["/first", "/second"].map(|path| path.parse().unwrap()).into(),
     };
-    let spec = specification::spec(kind.profile, true, kind.timeouts);
+    let spec = specification::spec(kind.profile, true, kind.nftables);
     ClusterSpec { nodes: (0..kind.nodes).map(node).collect(), stall_policy: StallPolicy::default(), ..spec }
 }
 
@@ -65,7 +65,7 @@ impl World {
         let (now, targets) =
             (self.now(node), self.with_inputs(node, |inputs| self.fence_targets(node, inputs)));
         for (target, effect) in self.daemons[node].leading.fencer.poll(now, id(node), &targets) {
-            self.tell_people(node, || format!("fencing {target}: {effect:?}"));
+            self.log(node, || format!("fencing {target}: {effect:?}"));
             if let Effect::Run(operation) = effect {
                 self.start_operation(node, target, operation);
             }
@@ -74,12 +74,12 @@ impl World {
 
     /// Stalls the disk's owner for a long time, or cuts its links. The other faults seldom outlast a fence operation.
     pub(crate) fn lose_owner_of_disk(&mut self) {
-        let owner = self.oracle.online(self.now_us, self.oracle.groups() - 1);
+        let owner = self.oracle.online_node(self.now_us, self.oracle.group_count() - 1);
         let Some(owner) = owner.filter(|owner| self.machines[*owner].stalled_until_us <= self.now_us) else {
             return self.net.heal();
         };
-        let until_us = (self.now_us + self.dice.within(2_000_000, 8_000_000)).min(self.healed_us + 3_000_000);
-        match self.dice.within(0, 5) {
+        let until_us = (self.now_us + self.rng.within(2_000_000, 8_000_000)).min(self.healed_us + 3_000_000);
+        match self.rng.within(0, 5) {
             0 => self.isolate(owner, true, true),
             1 => self.isolate(owner, false, true),
             _ => self.stall_until(owner, until_us),
@@ -89,16 +89,16 @@ impl World {
     /// Keeps the node's incarnation up to date in the database, with a delay like the daemon's (up to half a second).
     fn record_incarnation(&mut self, node: usize) {
         let (daemon, has_quorum) = (&self.daemons[node], self.has_quorum(node));
-        let (state, incarnation) = (daemon.state.clone(), incarnation_id(daemon.life));
+        let (state, incarnation) = (daemon.state.clone(), incarnation_id(daemon.incarnation));
         let Some(NodeRecord { endpoints, protocol, software, incarnation: recorded, .. }) =
             state.nodes.get(&id(node)).cloned()
         else {
             return;
         };
         let is_writing = daemon.is_writing(|command| matches!(command, Command::UpdateNode { .. }));
-        if recorded != Some(incarnation) && has_quorum && !is_writing && self.dice.per_mille(300) {
+        if recorded != Some(incarnation) && has_quorum && !is_writing && self.rng.per_mille(300) {
             let command = Command::UpdateNode { node: id(node), endpoints, protocol, software, incarnation };
-            self.write_soon(node, command, None);
+            self.queue_write(node, command, None);
         }
     }
 
@@ -113,8 +113,11 @@ impl World {
         };
         let target = |target: NodeId, record: &NodeRecord| {
             let is_self = target == id(node);
-            let last =
-                if is_self { Some(incarnation_id(daemon.life)) } else { daemon.last_heard(index(target)) };
+            let last = if is_self {
+                Some(incarnation_id(daemon.incarnation))
+            } else {
+                daemon.last_heard(index(target))
+            };
             Target {
                 devices: inputs.state.spec.fence_devices(&record.name).to_vec(),
                 recorded: record.incarnation,
@@ -138,13 +141,13 @@ impl World {
             Operation::ConfirmDown(incarnation) => {
                 self.fences += 1;
                 let name = self.daemons[node].state.nodes[&target].name.clone();
-                self.write_soon(node, Command::ConfirmDown { node: name, incarnation }, None);
+                self.queue_write(node, Command::ConfirmDown { node: name, incarnation }, None);
                 self.fence_event(node, FenceEvent::AwaitWrite(target));
             }
             Operation::PowerOn(_) => {
-                let (delay_us, works) = (self.dice.within(10_000, 1_000_000), self.dice.per_mille(850));
+                let (delay_us, works) = (self.rng.within(10_000, 1_000_000), self.rng.per_mille(850));
                 if works {
-                    self.push(self.now_us + delay_us, index(target), Of::World, Event::StartMachine);
+                    self.push(self.now_us + delay_us, index(target), Scope::World, Event::StartMachine);
                 }
                 self.finish_after(delay_us, node, target, works);
             }
@@ -152,20 +155,20 @@ impl World {
     }
 
     fn use_device(&mut self, node: usize, target: NodeId) {
-        let longest_us = if self.dice.per_mille(200) { 4_000_000 } else { 300_000 };
-        let off_us = self.dice.within(5_000, longest_us);
-        let response_us = off_us + self.dice.within(1_000, longest_us);
-        let (cuts_power, response_us, confirms) = match self.dice.within(0, 10) {
+        let longest_us = if self.rng.per_mille(200) { 4_000_000 } else { 300_000 };
+        let off_us = self.rng.within(5_000, longest_us);
+        let response_us = off_us + self.rng.within(1_000, longest_us);
+        let (cuts_power, response_us, confirms) = match self.rng.within(0, 10) {
             // After the faults have ended, all nodes must stay up.
             _ if self.now_us + off_us >= self.healed_us => (false, response_us, false),
             0 => (false, response_us, false),
             // The response is lost.
             1 => (true, response_us, false),
-            2 => (self.dice.per_mille(500), TIMEOUT_US, false),
+            2 => (self.rng.per_mille(500), DEVICE_TIMEOUT_US, false),
             _ => (true, response_us, true),
         };
-        if cuts_power && self.fence_devices == Some(FenceDevices::Honest) {
-            self.push(self.now_us + off_us, index(target), Of::World, Event::Fence(FenceEvent::PowerOff));
+        if cuts_power && self.fence_devices == Some(FenceDevices::Correct) {
+            self.push(self.now_us + off_us, index(target), Scope::World, Event::Fence(FenceEvent::PowerOff));
         }
         self.finish_after(response_us, node, target, confirms);
     }
@@ -178,10 +181,10 @@ impl World {
     pub(crate) fn fence_event(&mut self, node: usize, event: FenceEvent) {
         match event {
             FenceEvent::PowerOff if self.machines[node].up => {
-                self.tell_people(node, || "powered off by its fence device".to_owned());
+                self.log(node, || "powered off by its fence device".to_owned());
                 self.cut_power(node);
                 let back_us = (self.now_us + ADMINISTRATOR_DELAY_US).min(self.healed_us + 3_000_000);
-                self.push(back_us, node, Of::World, Event::StartMachine);
+                self.push(back_us, node, Scope::World, Event::StartMachine);
             }
             FenceEvent::PowerOff => {}
             FenceEvent::Finished(target, outcome) => {
@@ -200,11 +203,16 @@ impl World {
     }
 }
 
-fn run(seed: u64, devices: FenceDevices) -> Shown {
-    let base = Kind::new(seed, Broken::Nothing);
-    let kind =
-        Kind { assumed: false, watched: false, default_gate: false, fence_devices: Some(devices), ..base };
-    run_as(seed, kind, Broken::Nothing)
+fn run(seed: u64, devices: FenceDevices) -> RunResult {
+    let base = Parameters::new(seed, Mutation::None);
+    let kind = Parameters {
+        assumes_stall_max: false,
+        has_watchdog: false,
+        default_gate: false,
+        fence_devices: Some(devices),
+        ..base
+    };
+    run_with(seed, kind, Mutation::None)
 }
 
 #[test]
@@ -212,7 +220,7 @@ fn run(seed: u64, devices: FenceDevices) -> Shown {
 fn groups_stay_exclusive_with_fence_devices_in_all_seeds() {
     let (mut fences, mut count) = (0, 0);
     for seed in seeds(60) {
-        let result = run(seed, FenceDevices::Honest);
+        let result = run(seed, FenceDevices::Correct);
         let command =
             format!("STEADFAST_SEEDS={seed}..{} cargo xtask test -p sim cluster::fencing", seed + 1);
         assert!(

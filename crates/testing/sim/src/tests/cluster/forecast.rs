@@ -4,11 +4,11 @@
 //! The state results from a seed's random faults, or from a healthy cluster, plus permanent faults and administrator
 //! commands.
 
-use crate::tests::cluster::broken::Broken;
-use crate::tests::cluster::machine::DISK_US;
+use crate::tests::cluster::machine::DISK_LATENCY_US;
+use crate::tests::cluster::mutations::Mutation;
 use crate::tests::cluster::net::Protocol;
 use crate::tests::cluster::specification::id;
-use crate::tests::cluster::world::{Kind, Shared, World, simulate};
+use crate::tests::cluster::world::{Parameters, Shared, World, simulate};
 use crate::tests::seed_range::seeds;
 use execution::forecast::{self, Forecast, GroupForecast, Inputs, LossOutcome, ProtectionState};
 use execution::leader::view::Inputs as LeaderInputs;
@@ -42,7 +42,7 @@ type Distortion = fn(&mut FailoverConditions, &mut planner::View);
 /// Makes a permanent change to a world.
 type Change = fn(&mut World);
 
-fn name(node: usize) -> NodeName {
+fn node_name(node: usize) -> NodeName {
     format!("n{}", node + 1).parse().unwrap()
 }
 
@@ -50,17 +50,17 @@ impl World {
     fn current_leader(&self) -> Option<usize> {
         (0..self.daemons.len()).find(|node| {
             self.daemons[*node].up
-                && self.leads(*node).is_some()
+                && self.leading_term(*node).is_some()
                 && self.with_inputs(*node, |inputs| inputs.observed.has_quorum)
         })
     }
 
     /// Injects a fault that is never repaired, or submits an administrator command that is never reverted.
-    fn make_lasting_change(&mut self) {
+    fn make_permanent_change(&mut self) {
         let nodes = self.daemons.len();
-        let (node, other, leader) = (self.dice.one_of(nodes), self.dice.one_of(nodes), self.current_leader());
-        let group = self.spec.groups[self.dice.one_of(self.spec.groups.len())].name.clone();
-        let command = match self.dice.one_of(10) {
+        let (node, other, leader) = (self.rng.index(nodes), self.rng.index(nodes), self.current_leader());
+        let group = self.spec.groups[self.rng.index(self.spec.groups.len())].name.clone();
+        let command = match self.rng.index(10) {
             0 => return self.cut_power(node),
             1 => return self.net.drop_packets(node, other),
             2 => return self.net.block_inbound(Protocol::Requests, node),
@@ -68,12 +68,12 @@ impl World {
             4 => return self.net.block(Protocol::Requests, node, other),
             5 => Command::SetMaintenance { on: true },
             6 => Command::SetGroup { group, change: GroupChange::Maintenance(true) },
-            7 => Command::SetNodeIntent { node: name(node), intent: NodeIntent::Draining },
-            8 => Command::SetNodeIntent { node: name(node), intent: NodeIntent::Paused },
-            _ => Command::SetGroup { group, change: GroupChange::Move(Some(name(node))) },
+            7 => Command::SetNodeIntent { node: node_name(node), intent: NodeIntent::Draining },
+            8 => Command::SetNodeIntent { node: node_name(node), intent: NodeIntent::Paused },
+            _ => Command::SetGroup { group, change: GroupChange::Move(Some(node_name(node))) },
         };
         if let Some(leader) = leader {
-            self.write_of_somebody(leader, command);
+            self.submit_admin_command(leader, command);
         }
     }
 
@@ -109,35 +109,36 @@ impl World {
     /// Returns, for each group, a node that serves it according to the oracle.
     fn serving_nodes(&self) -> Vec<Option<usize>> {
         let serving =
-            |group| (0..self.daemons.len()).find(|node| self.oracle.works(self.now_us, group, *node));
-        (0..self.oracle.groups()).map(serving).collect()
+            |group| (0..self.daemons.len()).find(|node| self.oracle.is_serving(self.now_us, group, *node));
+        (0..self.oracle.group_count()).map(serving).collect()
     }
 }
 
 async fn run_for(world: &Shared, wakeups: &mut UnboundedReceiver<()>, span_us: u64) {
     let end_us = world.lock().now_us + span_us;
-    world.until(wakeups, end_us).await;
+    world.run_until(wakeups, end_us).await;
 }
 
 /// Runs a world until it has settled. Returns its leader, or `None` if there is none or the state is not stable.
 async fn stabilize(world: &Shared, wakeups: &mut UnboundedReceiver<()>, change: Change) -> Option<usize> {
     let faults_end_us = world.lock().healed_us;
-    world.until(wakeups, faults_end_us).await;
+    world.run_until(wakeups, faults_end_us).await;
     // Network faults remain. A failing disk or a resource that cannot be stopped would prevent a stable state.
     for machine in &mut world.lock().machines {
-        machine.disk_us = DISK_US;
+        machine.disk_latency_us = DISK_LATENCY_US;
         machine.disk.heal();
-        machine.monitor.units.iter_mut().for_each(|unit| unit.stubborn = false);
+        machine.monitor.resources.iter_mut().for_each(|unit| unit.unkillable = false);
     }
     run_for(world, wakeups, SETTLING_US).await;
-    let changes = 1 + world.lock().dice.one_of(2);
+    let changes = 1 + world.lock().rng.index(2);
     for _ in 0..changes {
         change(&mut world.lock());
         run_for(world, wakeups, SETTLING_US / 2).await;
     }
     run_for(world, wakeups, SETTLING_US).await;
-    let fingerprint =
-        |world: &World| (world.oracle.touched, world.current_leader().map(|node| (node, world.leads(node))));
+    let fingerprint = |world: &World| {
+        (world.oracle.operations, world.current_leader().map(|node| (node, world.leading_term(node))))
+    };
     let before = fingerprint(&world.lock());
     run_for(world, wakeups, STABLE_US).await;
     let world = world.lock();
@@ -155,7 +156,7 @@ fn compare(
     if forecast.protection == ProtectionState::Inactive {
         return Ok("inactive");
     }
-    let loss = forecast.losses.iter().find(|loss| loss.node == name(lost));
+    let loss = forecast.losses.iter().find(|loss| loss.node == node_name(lost));
     let (kind, is_right) = match loss {
         _ if before.is_none() => ("running", false),
         None => ("unaffected", timeline.iter().all(|node| *node == before)),
@@ -167,8 +168,8 @@ fn compare(
         }
         Some(loss) => {
             let deadline = (loss.after_ms.unwrap_or(0) * 1_000 + ELECTION_AND_START_US) / POLL_US;
-            let expected = loss.successor.clone().or(before.map(name));
-            ("takeover", timeline[deadline as usize..].iter().all(|node| node.map(name) == expected))
+            let expected = loss.successor.clone().or(before.map(node_name));
+            ("takeover", timeline[deadline as usize..].iter().all(|node| node.map(node_name) == expected))
         }
     };
     let mut changes: Vec<_> =
@@ -184,15 +185,15 @@ fn compare(
 /// Runs a seed. Returns the result for each group, or no results if the state was unstable or had no quorum.
 fn run(seed: u64, change: Change, distort: Distortion) -> Vec<Result<&'static str, String>> {
     simulate(seed, async move {
-        let kind = Kind { quiet: !seed.is_multiple_of(3), ..Kind::new(seed, Broken::Nothing) };
-        let (world, mut wakeups) = World::begin(seed, kind, Broken::Nothing).await;
+        let kind = Parameters { quiet: !seed.is_multiple_of(3), ..Parameters::new(seed, Mutation::None) };
+        let (world, mut wakeups) = World::begin(seed, kind, Mutation::None).await;
         let leader = stabilize(&world, &mut wakeups, change).await;
         assert_eq!(world.lock().oracle.violations, Vec::<String>::new(), "seed {seed}");
         let Some(leader) = leader else { return Vec::new() };
         let ((forecast, has_broken_link), before, lost) = {
             let mut world = world.lock();
             let up: Vec<usize> = (0..kind.nodes).filter(|node| world.machines[*node].up).collect();
-            let lost = up[world.dice.one_of(up.len())];
+            let lost = up[world.rng.index(up.len())];
             let result = (world.forecast(leader, distort), world.serving_nodes(), lost);
             world.cut_power(lost);
             result
@@ -211,8 +212,9 @@ fn run(seed: u64, change: Change, distort: Distortion) -> Vec<Result<&'static st
             let compared =
                 compare(forecast.get(&group.name)?, lost, before[index], &timelines[index], has_broken_link);
             Some(
-                compared
-                    .map_err(|error| format!("seed {seed}, {} lost, {}: {error}", name(lost), group.name)),
+                compared.map_err(|error| {
+                    format!("seed {seed}, {} lost, {}: {error}", node_name(lost), group.name)
+                }),
             )
         };
         world.spec.groups.iter().enumerate().filter_map(result).collect()
@@ -223,7 +225,7 @@ fn run(seed: u64, change: Change, distort: Distortion) -> Vec<Result<&'static st
 #[ignore = "cargo xtask test"]
 fn forecast_matches_outcome_in_all_seeds() {
     let (mut kinds, mut errors) = (BTreeMap::<_, usize>::new(), Vec::new());
-    for result in seeds(SEEDS).flat_map(|seed| run(seed, World::make_lasting_change, |_, _| {})) {
+    for result in seeds(SEEDS).flat_map(|seed| run(seed, World::make_permanent_change, |_, _| {})) {
         match result {
             Ok(kind) => *kinds.entry(kind).or_default() += 1,
             Err(error) => errors.push(error),
@@ -245,7 +247,7 @@ fn forecast_that_ignores_maintenance_mode_or_broken_link_is_detected() {
         |_, view| view.groups.values_mut().for_each(|group| group.maintenance = false);
     let ignore_links: Distortion = |conditions, _| conditions.broken_links.clear();
     let cases: [(Change, Distortion); 2] =
-        [(World::make_lasting_change, ignore_maintenance), (World::separate_followers, ignore_links)];
+        [(World::make_permanent_change, ignore_maintenance), (World::separate_followers, ignore_links)];
     for (change, distort) in cases {
         let is_wrong = |seed, distort| run(seed, change, distort).iter().any(Result::is_err);
         let seed = (0..SEEDS).find(|seed| is_wrong(*seed, distort)).expect("no seed detects the distortion");

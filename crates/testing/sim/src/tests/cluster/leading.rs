@@ -1,9 +1,9 @@
 //! Drives the state machines of `execution::leader`: supplies their inputs, and delivers their requests.
 
-use crate::tests::cluster::broken::Broken;
-use crate::tests::cluster::database::{revoked_first, spawn};
+use crate::tests::cluster::daemon::{Proposer, WRITE_TIMEOUT};
+use crate::tests::cluster::database::{required_revocations, spawn};
+use crate::tests::cluster::mutations::Mutation;
 use crate::tests::cluster::net::{Message, NETWORKS};
-use crate::tests::cluster::shell::{ATTEMPT, Asker};
 use crate::tests::cluster::specification::{id, index};
 use crate::tests::cluster::world::{Event, World};
 use execution::executor::Request;
@@ -22,7 +22,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 #[derive(Default)]
-pub(crate) struct Leading {
+pub(crate) struct LeaderState {
     grantor: Grantor,
     pub(crate) reachability: Reachability,
     pub(crate) fencer: execution::fencing::Fencer,
@@ -32,7 +32,7 @@ pub(crate) struct Leading {
     next_poll_us: u64,
     /// The steps in flight, each with its deadline.
     in_flight: BTreeMap<InFlight, (Moment, RequestKey)>,
-    /// Only for [`Broken::TakeoverByWallClock`]: when each takeover is due by the wall clock.
+    /// Only for [`Mutation::TakeoverByWallClock`]: when each takeover is due by the wall clock.
     pub(crate) due_ms: BTreeMap<(GroupName, NodeId, Generation), u64>,
 }
 
@@ -58,7 +58,7 @@ impl Environment for NodeEnvironment<'_> {
     }
 
     fn takeover_after(&self, group: &GroupName, owner: NodeId, wait: Wait) -> Takeover {
-        let mutated = self.world.broken_takeover(self.node, group, owner, wait);
+        let mutated = self.world.mutated_takeover(self.node, group, owner, wait);
         mutated.unwrap_or_else(|| self.world.takeover_after(self.node, group, owner, wait))
     }
 
@@ -77,50 +77,50 @@ impl Environment for NodeEnvironment<'_> {
 
 impl World {
     /// Updates the grantor after a change of the term, the quorum mark or the database.
-    pub(crate) fn leading_moves(&mut self, node: usize) {
-        let won = if self.broken == Broken::EvidenceIgnored { Moment::default() } else { self.now(node) };
-        let (term, electorates) = (self.leads(node), self.electorates(node));
+    pub(crate) fn update_leadership(&mut self, node: usize) {
+        let won = if self.mutation == Mutation::EvidenceIgnored { Moment::default() } else { self.now(node) };
+        let (term, electorates) = (self.leading_term(node), self.electorates(node));
         let daemon = &mut self.daemons[node];
         match term {
             Some(term) => {
-                daemon.leading.grantor.begin_term(won, id(node), term, electorates, &mut daemon.voter)
+                daemon.leading.grantor.begin_term(won, id(node), term, electorates, &mut daemon.voter);
             }
             None => daemon.leading.grantor.step_down(),
         }
-        self.authority_applies(node);
-        self.grant(node);
+        self.apply_to_grantor(node);
+        self.issue_grants(node);
     }
 
-    pub(crate) fn evidence(&mut self, node: usize, term: u64, voter: NodeId, age: Duration) {
+    pub(crate) fn record_evidence(&mut self, node: usize, term: u64, voter: NodeId, age: Duration) {
         let now = self.now(node);
         self.daemons[node].leading.grantor.record_evidence(now, term, voter, age);
     }
 
-    pub(crate) fn authority_applies(&mut self, node: usize) {
-        let (state, entry_term) = self.applied_here(node);
+    pub(crate) fn apply_to_grantor(&mut self, node: usize) {
+        let (state, entry_term) = self.applied_state(node);
         self.daemons[node].leading.grantor.apply_database(&state, entry_term);
     }
 
     /// Handles a lease request.
-    pub(crate) fn requested(&mut self, node: usize, request: LeaseRequest) {
-        let (now, mark) = (self.now(node), RoundMark(self.mark(node)));
+    pub(crate) fn on_lease_request(&mut self, node: usize, request: LeaseRequest) {
+        let (now, mark) = (self.now(node), RoundMark(self.mark_now(node)));
         let leading = &mut self.daemons[node].leading;
         if leading.reachability.admit_lease_request(request.node) {
             leading.grantor.queue_request(now, mark, request);
         }
-        self.grant(node);
+        self.issue_grants(node);
     }
 
     /// Grants the requests that a majority has confirmed.
-    pub(crate) fn grant(&mut self, node: usize) {
+    pub(crate) fn issue_grants(&mut self, node: usize) {
         let now = self.now(node);
         let Some(term) = self.daemons[node].leading.grantor.term() else { return };
         let mark =
-            if self.broken == Broken::NoQuorum { Some(u64::MAX) } else { self.quorum_mark(node, term) };
+            if self.mutation == Mutation::NoQuorum { Some(u64::MAX) } else { self.quorum_mark(node, term) };
         let Some(mark) = mark else { return };
         let daemon = &mut self.daemons[node];
         for grant in daemon.leading.grantor.grant(now, RoundMark(mark), &mut daemon.voter) {
-            self.say(node, index(grant.request.node), Message::Grant(grant));
+            self.send(node, index(grant.request.node), Message::Grant(grant));
         }
     }
 
@@ -137,18 +137,18 @@ impl World {
     }
 
     /// Handles a node's report.
-    pub(crate) fn reported(&mut self, node: usize, from: usize, report: Report, number: u64) {
+    pub(crate) fn on_report(&mut self, node: usize, from: usize, report: Report, number: u64) {
         let leading = &mut self.daemons[node].leading;
         leading.reachability.record_report(report.node, report.revision);
         let ack = leading.inbox.receive(report);
-        self.say(node, from, Message::Reported { sequel: ack, number });
-        self.wake(node);
+        self.send(node, from, Message::ReportAck { sequel: ack, number });
+        self.wake_leader(node);
     }
 
     /// Updates the leader's verdicts on the other nodes, at a heartbeat.
     pub(crate) fn check_reachability(&mut self, node: usize) {
         let (now, has_raft_quorum) = (self.now(node), self.has_quorum(node));
-        let is_enabled = self.leads(node).is_some() && self.broken != Broken::HeartbeatsTrusted;
+        let is_enabled = self.leading_term(node).is_some() && self.mutation != Mutation::HeartbeatsTrusted;
         let daemon = &mut self.daemons[node];
         let Some(engine) = daemon.engine.clone().filter(|_| is_enabled) else {
             return daemon.leading.reachability.step_down();
@@ -167,15 +167,15 @@ impl World {
             response_ages: &ages.collect(),
         });
         for action in actions {
-            self.tell_people(node, || format!("{action:?}"));
+            self.log(node, || format!("{action:?}"));
             match action {
-                Action::Probe(peer) => self.say(node, index(peer), Message::Probe),
+                Action::Probe(peer) => self.send(node, index(peer), Message::Probe),
                 Action::HandOver(successor) => {
                     let engine = engine.clone();
                     self.process(node)
                         .enter(|| spawn(async move { drop(engine.transfer_leadership(successor).await) }));
                 }
-                Action::Replan => self.wake(node),
+                Action::Replan => self.wake_leader(node),
                 Action::FaultRaised(..) | Action::LinkFaultRaised(..) => self.link_alarms += 1,
                 Action::FaultCleared(_) => {}
             }
@@ -184,19 +184,19 @@ impl World {
 
     /// Responds to the leader's probe. The real daemon detects failing connections through its greetings, which are not
     /// simulated.
-    pub(crate) fn probed(&mut self, node: usize, from: usize) {
+    pub(crate) fn on_probe(&mut self, node: usize, from: usize) {
         let others = || (0..self.daemons.len()).filter(|other| *other != node);
         let links = BrokenLinks {
             no_heartbeats: others().map(id).filter(|other| !self.daemons[node].peers.is_up(*other)).collect(),
             no_answers: others().filter(|other| !self.net.can_request(node, *other)).map(id).collect(),
         };
-        self.say(node, from, Message::ProbeAnswer(links));
+        self.send(node, from, Message::ProbeResponse(links));
     }
 
     /// Schedules a poll of the leader's loop because one of its inputs has changed.
-    pub(crate) fn wake(&mut self, node: usize) {
-        if self.leads(node).is_some() {
-            let delay_us = self.dice.within(20, 400);
+    pub(crate) fn wake_leader(&mut self, node: usize) {
+        if self.leading_term(node).is_some() {
+            let delay_us = self.rng.within(20, 400);
             self.schedule_poll(node, delay_us);
         }
     }
@@ -205,7 +205,7 @@ impl World {
         let (at_us, next_us) = (self.now_us + delay_us, &mut self.daemons[node].leading.next_poll_us);
         if *next_us <= self.now_us || at_us < *next_us {
             *next_us = at_us;
-            self.push_daemon(at_us, node, Event::Look);
+            self.push_daemon(at_us, node, Event::PollLeader);
         }
     }
 
@@ -227,7 +227,7 @@ impl World {
 
     /// Returns whether this node is the leader, has a majority, and knows all ownerships.
     pub(crate) fn is_established_leader(&self, node: usize) -> bool {
-        let term = self.leads(node).filter(|_| self.has_majority(node));
+        let term = self.leading_term(node).filter(|_| self.has_majority(node));
         term.is_some() && self.daemons[node].leading.grantor.known_term() == term
     }
 
@@ -237,9 +237,9 @@ impl World {
     }
 
     /// Polls the leader's loop, and sends its requests.
-    pub(crate) fn look(&mut self, node: usize) {
+    pub(crate) fn poll_leader(&mut self, node: usize) {
         let clock = self.clock(node);
-        let term = self.leads(node).filter(|_| self.has_majority(node));
+        let term = self.leading_term(node).filter(|_| self.has_majority(node));
         let daemon = &mut self.daemons[node];
         let leading = &mut daemon.leading;
         leading.leader.observe_database(&daemon.state, clock);
@@ -253,19 +253,19 @@ impl World {
             leading.leader.step_finished(clock.boot, &key, StepResult::Refused);
         }
         let (mut leader, version) = (std::mem::take(&mut leading.leader), leading.inbox.version);
-        self.note_wall_clock_deadlines(node);
+        self.record_wall_clock_deadlines(node);
         let Decisions { clear_failures, planned } =
             self.with_inputs(node, |inputs| leader.poll(inputs, version));
         self.daemons[node].leading.leader = leader;
         for group in clear_failures {
             let proposal =
                 self.proposal(node, Command::ClearFailures { group, resource: None, node: None }, clock.wall);
-            self.propose(node, proposal, ATTEMPT);
+            self.propose(node, proposal, WRITE_TIMEOUT);
         }
         if let Some(planned) = planned {
             let steps = || planned.plan.steps.iter().map(Step::summary).collect::<Vec<_>>();
-            self.tell_people(node, || format!("plans {:?}", steps()));
-            self.may_disturb_the_wait(node);
+            self.log(node, || format!("plans {:?}", steps()));
+            self.maybe_disturb_wait(node);
             planned.dispatches.into_iter().for_each(|(key, dispatch)| self.dispatch(node, key, dispatch));
         }
         // Every heartbeat also polls, so only shorter delays need a timer.
@@ -276,19 +276,19 @@ impl World {
     }
 
     /// Sometimes injects a fault while the leader waits for a lease to expire, which is when faults matter most.
-    fn may_disturb_the_wait(&mut self, node: usize) {
+    fn maybe_disturb_wait(&mut self, node: usize) {
         let instances = self.daemons[node].state.groups.values().flat_map(|record| &record.copies);
         let waits_for = instances
             .filter(|(_, instance)| instance.stage == CopyStage::Revoked)
             .map(|(owner, _)| *owner)
             .next_back();
-        let Some(owner) = waits_for.map(index).filter(|owner| *owner != node && self.is_bad()) else {
+        let Some(owner) = waits_for.map(index).filter(|owner| *owner != node && self.is_fault_phase()) else {
             return;
         };
-        match self.dice.within(0, 1_000) {
-            0..50 => self.set_clock(node),
+        match self.rng.within(0, 1_000) {
+            0..50 => self.step_wall_clock(node),
             // The length of a stall matters only if the configuration assumes a maximum, so stall more often then.
-            50..200 if self.assumed => self.stall(owner),
+            50..200 if self.assumes_stall_max => self.stall(owner),
             50..70 => self.stall(owner),
             70..80 => self.kill_daemon(owner),
             _ => {}
@@ -296,37 +296,40 @@ impl World {
     }
 
     fn dispatch(&mut self, node: usize, key: RequestKey, dispatch: Dispatch) {
-        self.tell_people(node, || format!("dispatches {dispatch:?}"));
+        self.log(node, || format!("dispatches {dispatch:?}"));
         let Clock { boot: now, wall } = self.clock(node);
         let command = match Request::from(dispatch) {
             Request::Write(command) => *command,
             Request::Order(owner, order) => {
-                let (number, leading) = (self.dice.next(), &mut self.daemons[node].leading);
+                let (number, leading) = (self.rng.next(), &mut self.daemons[node].leading);
                 leading.reachability.record_order_sent(owner);
                 leading.in_flight.insert(InFlight::Order(number), (now.plus(ORDER_TIMEOUT), key));
-                return self.say(node, index(owner), Message::Order { order, number });
+                return self.send(node, index(owner), Message::Order { order, number });
             }
         };
-        match (self.broken, &command) {
-            (Broken::StartBeforeCommit, Command::Own { group, node: owner, .. }) => {
-                self.say(node, index(*owner), Message::StartEarly(group.clone()));
+        match (self.mutation, &command) {
+            (Mutation::StartBeforeCommit, Command::Own { group, node: owner, .. }) => {
+                self.send(node, index(*owner), Message::StartEarly(group.clone()));
             }
-            (Broken::RevocationSkipped, Command::Revoke { .. }) => {
+            (Mutation::RevocationSkipped, Command::Revoke { .. }) => {
                 return self.daemons[node].leading.leader.step_finished(now, &key, StepResult::Refused);
             }
-            (Broken::RevocationSkipped, _) => {
-                for first in revoked_first(&self.daemons[node].state.clone(), &command) {
+            (Mutation::RevocationSkipped, _) => {
+                for first in required_revocations(&self.daemons[node].state.clone(), &command) {
                     let proposal = self.proposal(node, first, wall);
-                    self.propose(node, proposal, ATTEMPT);
+                    self.propose(node, proposal, WRITE_TIMEOUT);
                 }
             }
             _ => {}
         }
         let proposal = self.proposal(node, command, wall);
         let request = proposal.request;
-        self.daemons[node].leading.in_flight.insert(InFlight::Proposal(request), (now.plus(ATTEMPT), key));
-        if self.propose(node, proposal, ATTEMPT) {
-            self.daemons[node].waiting.insert(request, Asker::Executor);
+        self.daemons[node]
+            .leading
+            .in_flight
+            .insert(InFlight::Proposal(request), (now.plus(WRITE_TIMEOUT), key));
+        if self.propose(node, proposal, WRITE_TIMEOUT) {
+            self.daemons[node].pending_proposals.insert(request, Proposer::Executor);
         } else {
             self.step_finished(node, &InFlight::Proposal(request), StepResult::NotWritten);
         }
@@ -337,24 +340,34 @@ impl World {
         let leading = &mut self.daemons[node].leading;
         if let Some((_, key)) = leading.in_flight.remove(step) {
             leading.leader.step_finished(now, &key, result);
-            self.wake(node);
+            self.wake_leader(node);
         }
     }
 
-    pub(crate) fn answered_order(&mut self, node: usize, number: u64, response: Option<(Incarnation, u64)>) {
+    pub(crate) fn on_order_response(
+        &mut self,
+        node: usize,
+        number: u64,
+        response: Option<(Incarnation, u64)>,
+    ) {
         let result = response
             .map_or(StepResult::Refused, |(incarnation, report)| StepResult::Ordered(incarnation, report));
         self.step_finished(node, &InFlight::Order(number), result);
     }
 
     /// Handles the end of a proposal on this node. `None` means that its outcome is unknown.
-    pub(crate) fn decided_here(&mut self, node: usize, request: RequestId, outcome: Option<&Outcome>) {
-        match self.daemons[node].waiting.remove(&request) {
+    pub(crate) fn on_proposal_finished(
+        &mut self,
+        node: usize,
+        request: RequestId,
+        outcome: Option<&Outcome>,
+    ) {
+        match self.daemons[node].pending_proposals.remove(&request) {
             None => {}
-            Some(Asker::Node(from)) => {
-                self.say(node, from, Message::Decided { request, outcome: outcome.cloned() });
+            Some(Proposer::Node(from)) => {
+                self.send(node, from, Message::Decided { request, outcome: outcome.cloned() });
             }
-            Some(Asker::Executor) => {
+            Some(Proposer::Executor) => {
                 let result = match outcome {
                     Some(Outcome::Done { revision, .. }) => StepResult::Done(*revision),
                     Some(_) => StepResult::Refused,

@@ -1,9 +1,9 @@
 //! Checks liveness under a single permanent link fault, in one direction or of one protocol, without other faults.
 
-use crate::tests::cluster::broken::Broken;
+use crate::tests::cluster::mutations::Mutation;
 use crate::tests::cluster::net::Protocol;
 use crate::tests::cluster::specification::id;
-use crate::tests::cluster::world::{Kind, Shared, World, simulate};
+use crate::tests::cluster::world::{Parameters, Shared, World, simulate};
 use execution::leader::reachability::Reach;
 use futures::channel::mpsc::UnboundedReceiver;
 use model::desired::Profile;
@@ -36,25 +36,25 @@ enum LinkFault {
 /// Three nodes, with `web` on a follower.
 struct Cluster {
     world: Shared,
-    sooner: UnboundedReceiver<()>,
+    wakeups: UnboundedReceiver<()>,
     /// The node of each [`Role`].
     nodes: [usize; 3],
 }
 
 impl Cluster {
-    async fn start(seed: u64, mutation: Broken) -> Self {
-        let kind = Kind {
+    async fn start(seed: u64, mutation: Mutation) -> Self {
+        let kind = Parameters {
             nodes: 3,
             profile: Profile::Default,
-            assumed: false,
-            watched: false,
-            timeouts: false,
+            assumes_stall_max: false,
+            has_watchdog: false,
+            nftables: false,
             default_gate: false,
             fence_devices: None,
             quiet: true,
         };
         let (world, wakeups) = World::begin(seed, kind, mutation).await;
-        let mut cluster = Self { world, sooner: wakeups, nodes: [0; 3] };
+        let mut cluster = Self { world, wakeups, nodes: [0; 3] };
         cluster.run(3 * SECOND_US).await;
         let leader = cluster.world.lock().leader(0).expect("a healthy cluster has a leader");
         let step = 1 + usize::from(seed % 2 == 1);
@@ -75,7 +75,7 @@ impl Cluster {
     }
 
     fn submit(&self, command: Command) {
-        self.world.lock().write_of_somebody(self.node(Role::Leader), command);
+        self.world.lock().submit_admin_command(self.node(Role::Leader), command);
     }
 
     fn inject(&self, fault: LinkFault) {
@@ -89,7 +89,7 @@ impl Cluster {
 
     fn serving_node(&self) -> Option<usize> {
         let world = self.world.lock();
-        world.oracle.online(world.now_us, GROUP)
+        world.oracle.online_node(world.now_us, GROUP)
     }
 
     /// Runs for `span_us`. Returns the time into the span at which the last outage of `web` ended, or zero if none.
@@ -97,7 +97,7 @@ impl Cluster {
         let start_us = self.world.lock().now_us;
         let mut outage_end_us = 0;
         for elapsed_us in (1..=span_us / POLL_US).map(|poll| poll * POLL_US) {
-            self.world.until(&mut self.sooner, start_us + elapsed_us).await;
+            self.world.run_until(&mut self.wakeups, start_us + elapsed_us).await;
             if self.serving_node().is_none() {
                 outage_end_us = elapsed_us;
             }
@@ -109,7 +109,7 @@ impl Cluster {
     /// Returns whether a leader knows of a fault: a node is down or unreachable, or a link is broken.
     fn has_alarm(&self) -> bool {
         let world = self.world.lock();
-        (0..3).filter(|node| world.leads(*node).is_some()).any(|node| {
+        (0..3).filter(|node| world.leading_term(*node).is_some()).any(|node| {
             let daemon = &world.daemons[node];
             let reachability = &daemon.leading.reachability;
             daemon.peers.up_nodes().count() < 2
@@ -120,7 +120,7 @@ impl Cluster {
 }
 
 /// Runs for 10 s after a fault, and returns the time at which the outage ended.
-fn outage_end_us(seed: u64, mutation: Broken, fault: LinkFault) -> u64 {
+fn outage_end_us(seed: u64, mutation: Mutation, fault: LinkFault) -> u64 {
     simulate(seed, async {
         let mut cluster = Cluster::start(seed, mutation).await;
         cluster.inject(fault);
@@ -132,18 +132,18 @@ fn outage_end_us(seed: u64, mutation: Broken, fault: LinkFault) -> u64 {
 fn group_moves_within_5_s_if_owner_cannot_receive_from_leader() {
     let fault = LinkFault::Packets(Role::Leader, Role::Owner);
     for seed in 0..4 {
-        let end_us = outage_end_us(seed, Broken::Nothing, fault);
+        let end_us = outage_end_us(seed, Mutation::None, fault);
         assert!((1..5 * SECOND_US).contains(&end_us), "seed {seed}: {end_us} us");
     }
     assert_eq!(
-        outage_end_us(0, Broken::HeartbeatsTrusted, fault),
+        outage_end_us(0, Mutation::HeartbeatsTrusted, fault),
         10 * SECOND_US,
         "without the reachability check, the group must stay down"
     );
 }
 
 /// Blocks inbound TCP on the standby, drains the owner, and requests a move to the standby. Returns where `web` runs.
-fn drain_onto_blocked_standby(seed: u64, mutation: Broken) -> Option<Role> {
+fn drain_onto_blocked_standby(seed: u64, mutation: Mutation) -> Option<Role> {
     simulate(seed, async {
         let mut cluster = Cluster::start(seed, mutation).await;
         cluster.inject(LinkFault::Inbound(Protocol::Requests, Role::Standby));
@@ -163,10 +163,10 @@ fn drain_onto_blocked_standby(seed: u64, mutation: Broken) -> Option<Role> {
 #[test]
 fn standby_with_inbound_tcp_blocked_gets_no_group() {
     for seed in 0..2 {
-        assert_eq!(drain_onto_blocked_standby(seed, Broken::Nothing), Some(Role::Leader), "seed {seed}");
+        assert_eq!(drain_onto_blocked_standby(seed, Mutation::None), Some(Role::Leader), "seed {seed}");
     }
     assert_eq!(
-        drain_onto_blocked_standby(0, Broken::HeartbeatsTrusted),
+        drain_onto_blocked_standby(0, Mutation::HeartbeatsTrusted),
         None,
         "without the reachability check, the group must stay down"
     );
@@ -175,7 +175,7 @@ fn standby_with_inbound_tcp_blocked_gets_no_group() {
 #[test]
 fn owner_with_inbound_tcp_blocked_keeps_serving_and_can_be_drained() {
     simulate(0, async {
-        let mut cluster = Cluster::start(0, Broken::Nothing).await;
+        let mut cluster = Cluster::start(0, Mutation::None).await;
         cluster.inject(LinkFault::Inbound(Protocol::Requests, Role::Owner));
         assert_eq!(cluster.run(8 * SECOND_US).await, 0);
         let (leader, owner) = (cluster.node(Role::Leader), cluster.node(Role::Owner));
@@ -192,7 +192,7 @@ fn owner_with_inbound_tcp_blocked_keeps_serving_and_can_be_drained() {
 
 /// Checks every fault on the links of one node: the group is online again within 5 s and stays online, the leader
 /// detects the fault within 30 s, and the alarm clears after the repair.
-fn every_fault_is_survived(from: Role) {
+fn assert_link_faults_are_survived(from: Role) {
     let protocols = [Protocol::Heartbeats, Protocol::Requests];
     let mut faults: Vec<LinkFault> = protocols.map(|protocol| LinkFault::Inbound(protocol, from)).into();
     for to in [Role::Leader, Role::Owner, Role::Standby].into_iter().filter(|to| *to != from) {
@@ -201,7 +201,7 @@ fn every_fault_is_survived(from: Role) {
     }
     for (seed, fault) in (0..).zip(faults) {
         simulate(seed, async {
-            let mut cluster = Cluster::start(seed, Broken::Nothing).await;
+            let mut cluster = Cluster::start(seed, Mutation::None).await;
             cluster.inject(fault);
             let end_us = cluster.run(24 * SECOND_US).await;
             assert!(end_us < 5 * SECOND_US, "{fault:?}: down until {end_us} us");
@@ -216,17 +216,17 @@ fn every_fault_is_survived(from: Role) {
 #[test]
 #[ignore = "cargo xtask test"]
 fn every_fault_at_leader_is_survived_and_reported() {
-    every_fault_is_survived(Role::Leader);
+    assert_link_faults_are_survived(Role::Leader);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
 fn every_fault_at_owner_is_survived_and_reported() {
-    every_fault_is_survived(Role::Owner);
+    assert_link_faults_are_survived(Role::Owner);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
 fn every_fault_at_standby_is_survived_and_reported() {
-    every_fault_is_survived(Role::Standby);
+    assert_link_faults_are_survived(Role::Standby);
 }

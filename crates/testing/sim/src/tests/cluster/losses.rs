@@ -4,10 +4,10 @@
 //! sufficient, and after the lease plus three watchdog timeouts if only a watchdog protects the group. Otherwise there
 //! is no takeover until the node returns. The limits are computed from the actual machines, not from their reports.
 
-use crate::tests::cluster::broken::Broken;
 use crate::tests::cluster::equipment::SharedStorage;
+use crate::tests::cluster::mutations::Mutation;
 use crate::tests::cluster::watchdog::{GRANULARITY, TIMEOUT};
-use crate::tests::cluster::world::{Event, Kind, Of, Shown, World, simulate};
+use crate::tests::cluster::world::{Event, Parameters, RunResult, Scope, World, simulate};
 use model::desired::Profile;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,18 +19,18 @@ const LEASE: Duration = Duration::from_millis(1_400);
 const ELECTION_AND_START: Duration = Duration::from_millis(2_500);
 
 /// The duration of the loss. Longer than any takeover.
-const LOST_US: u64 = 9_000_000;
+const LOSS_DURATION_US: u64 = 9_000_000;
 
 /// A group that was not taken over must be online this long after its node returns.
-const BACK_WITHIN_US: u64 = 6_000_000;
+const RECOVERY_TIMEOUT_US: u64 = 6_000_000;
 
 /// A group counts as recovered once it has been online for this long.
-const SETTLED_AGAIN_US: u64 = 1_000_000;
+const RECOVERY_STABLE_US: u64 = 1_000_000;
 
 /// The time after which all groups are online and all capabilities are reported.
-const SETTLED_US: u64 = 8_000_000;
+const STARTUP_US: u64 = 8_000_000;
 
-const LOOK_US: u64 = 50_000;
+const POLL_INTERVAL_US: u64 = 50_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Loss {
@@ -44,7 +44,7 @@ enum Loss {
 enum Protection {
     Gate,
     Watchdog,
-    Nothing,
+    None,
 }
 
 impl Protection {
@@ -53,7 +53,7 @@ impl Protection {
         match self {
             Self::Gate => Some(LEASE + ELECTION_AND_START),
             Self::Watchdog => Some(LEASE + 3 * (TIMEOUT + GRANULARITY) + ELECTION_AND_START),
-            Self::Nothing => None,
+            Self::None => None,
         }
     }
 }
@@ -68,16 +68,16 @@ impl World {
         match &self.machines[node].equipment {
             equipment if equipment.has_gate && !is_shared => Protection::Gate,
             equipment if equipment.has_watchdog => Protection::Watchdog,
-            _ => Protection::Nothing,
+            _ => Protection::None,
         }
     }
 
-    fn lose(&mut self, node: usize, loss: Loss) {
-        let back_us = self.now_us + LOST_US;
+    fn lose_node(&mut self, node: usize, loss: Loss) {
+        let back_us = self.now_us + LOSS_DURATION_US;
         match loss {
             Loss::Power => {
                 self.cut_power(node);
-                self.push(back_us, node, Of::World, Event::StartMachine);
+                self.push(back_us, node, Scope::World, Event::StartMachine);
             }
             Loss::Freeze => self.stall_until(node, back_us),
             Loss::Network => self.isolate(node, true, true),
@@ -87,47 +87,50 @@ impl World {
 
 /// Causes the loss of a group's owner. Returns the run's result, the owner's protection, and the group's downtime,
 /// measured from the loss or, without a takeover, from the owner's return.
-fn lose_an_owner(seed: u64, loss: Loss) -> (Shown, Protection, Duration) {
+fn measure_owner_loss(seed: u64, loss: Loss) -> (RunResult, Protection, Duration) {
     let (result, protection, since) = simulate(seed, async {
-        let kind = Kind { profile: Profile::Default, quiet: true, ..Kind::with_default_gate(seed) };
-        let (world, mut wakeups) = World::begin(seed, kind, Broken::Nothing).await;
-        let settled_us = world.lock().now_us + SETTLED_US;
-        world.until(&mut wakeups, settled_us).await;
+        let kind =
+            Parameters { profile: Profile::Default, quiet: true, ..Parameters::with_default_gate(seed) };
+        let (world, mut wakeups) = World::begin(seed, kind, Mutation::None).await;
+        let settled_us = world.lock().now_us + STARTUP_US;
+        world.run_until(&mut wakeups, settled_us).await;
         let group = usize::from(seed % 2 == 1);
         let (owner, boot, protection) = {
             let mut world = world.lock();
-            let owner = world.oracle.online(world.now_us, group).expect("a healthy cluster is online");
+            let owner = world.oracle.online_node(world.now_us, group).expect("a healthy cluster is online");
             let (boot, protection) = (world.machines[owner].boot, world.protection(owner));
-            world.lose(owner, loss);
+            world.lose_node(owner, loss);
             (owner, boot, protection)
         };
         let mut since = None;
-        for after_us in (1..=(LOST_US + 2 * BACK_WITHIN_US) / LOOK_US).map(|poll| poll * LOOK_US) {
-            world.until(&mut wakeups, settled_us + after_us).await;
+        for after_us in (1..=(LOSS_DURATION_US + 2 * RECOVERY_TIMEOUT_US) / POLL_INTERVAL_US)
+            .map(|poll| poll * POLL_INTERVAL_US)
+        {
+            world.run_until(&mut wakeups, settled_us + after_us).await;
             let mut world = world.lock();
-            if after_us == LOST_US {
+            if after_us == LOSS_DURATION_US {
                 world.net.heal();
             }
             // An instance on the lost node counts only once that node is back, possibly after a watchdog reset.
-            let is_back =
-                after_us > LOST_US || world.machines[owner].boot > boot + u64::from(loss == Loss::Power);
+            let is_back = after_us > LOSS_DURATION_US
+                || world.machines[owner].boot > boot + u64::from(loss == Loss::Power);
             let mut nodes = (0..kind.nodes).filter(|node| *node != owner || is_back);
-            let runs = nodes.any(|node| world.oracle.works(world.now_us, group, node));
+            let runs = nodes.any(|node| world.oracle.is_serving(world.now_us, group, node));
             since = since.filter(|_| runs).or(runs.then_some(after_us));
-            if since.is_some_and(|since_us| after_us >= since_us + SETTLED_AGAIN_US) {
+            if since.is_some_and(|since_us| after_us >= since_us + RECOVERY_STABLE_US) {
                 break;
             }
         }
-        (world.shown(0), protection, since)
+        (world.take_result(0), protection, since)
     });
     let Some(since_us) = since else { panic!("seed {seed}, {loss:?}: not online again: {result:?}") };
-    let is_back = since_us > LOST_US;
+    let is_back = since_us > LOSS_DURATION_US;
     assert_eq!(
         is_back,
-        protection == Protection::Nothing,
+        protection == Protection::None,
         "seed {seed}, {loss:?}, {protection:?}: {since_us} us"
     );
-    let downtime_us = if is_back { since_us - LOST_US } else { since_us };
+    let downtime_us = if is_back { since_us - LOSS_DURATION_US } else { since_us };
     (result, protection, Duration::from_micros(downtime_us))
 }
 
@@ -137,15 +140,15 @@ fn group_without_options_recovers_in_time_after_node_loss() {
     let mut slowest = BTreeMap::new();
     for seed in 0..36 {
         let loss = [Loss::Power, Loss::Freeze, Loss::Network][seed as usize % 3];
-        let (result, protection, downtime) = lose_an_owner(seed, loss);
+        let (result, protection, downtime) = measure_owner_loss(seed, loss);
         assert!(result.violations.is_empty(), "seed {seed}, {loss:?}: {:?}", result.violations);
-        let limit = protection.limit().unwrap_or(Duration::from_micros(BACK_WITHIN_US));
+        let limit = protection.limit().unwrap_or(Duration::from_micros(RECOVERY_TIMEOUT_US));
         assert!(downtime <= limit, "seed {seed}, {loss:?}, {protection:?}: {downtime:?} of {limit:?}");
         let known = slowest.entry((protection, loss)).or_insert(downtime);
         *known = downtime.max(*known);
     }
     eprintln!("slowest: {slowest:?}");
-    for protection in [Protection::Gate, Protection::Watchdog, Protection::Nothing] {
+    for protection in [Protection::Gate, Protection::Watchdog, Protection::None] {
         assert!(slowest.keys().any(|(seen, _)| *seen == protection), "no loss with {protection:?}");
     }
 }

@@ -1,8 +1,8 @@
 //! A machine: its clocks, its kernel's gates, and its running resources. These survive a restart of the daemon, but not
 //! a power loss.
 
-use crate::disk::{SimDisk, Sync};
-use crate::tests::cluster::clock::{Clock, Dice};
+use crate::disk::{SimDisk, SyncMode};
+use crate::tests::cluster::clock::{Clock, Rng};
 use crate::tests::cluster::equipment::Equipment;
 use crate::tests::cluster::monitor::Monitor;
 use crate::tests::cluster::world::World;
@@ -29,25 +29,30 @@ pub(crate) struct Machine {
     pub(crate) equipment: Equipment,
     pub(crate) monitor: Monitor,
     /// The start notes that daemons have saved since boot, with the parameters of each resource.
-    pub(crate) notes: BTreeMap<ResourceId, ResourceSpec>,
+    pub(crate) start_notes: BTreeMap<ResourceId, ResourceSpec>,
     /// The number of times that the watchdog was fed.
-    pub(crate) fed: u64,
+    pub(crate) feed_count: u64,
     /// The gate deadline of each resource.
     gates: Vec<Option<Moment>>,
     pub(crate) disk: SimDisk,
     /// The range of the write latency in microseconds; the upper bound is exclusive.
-    pub(crate) disk_us: (u64, u64),
+    pub(crate) disk_latency_us: (u64, u64),
 }
 
-pub(crate) const DISK_US: (u64, u64) = (200, 4_000);
+pub(crate) const DISK_LATENCY_US: (u64, u64) = (200, 4_000);
 
 impl Machine {
-    pub(crate) fn new(rng: &mut Dice, disk_rng: &crate::dice::Dice, node: usize, spec: &ClusterSpec) -> Self {
+    pub(crate) fn new(
+        rng: &mut Rng,
+        disk_rng: &crate::rng::SharedRng,
+        node: usize,
+        spec: &ClusterSpec,
+    ) -> Self {
         // The clock is exact, or has the maximum drift in either direction.
         let rate = 1_000_000 + DRIFT_PPM - DRIFT_PPM * rng.within(0, 3);
         let offset_ms = i64::try_from(rng.within(0, 3_000)).unwrap();
         let resources = spec.groups.iter().map(|group| group.resources.len()).sum();
-        let disk = SimDisk::new(disk_rng.clone(), Sync::Honest);
+        let disk = SimDisk::new(disk_rng.clone(), SyncMode::Correct);
         let (file, power) = disk.open();
         create_backend(file, crate::tests::cluster::specification::id(node), "new").unwrap();
         power.cut();
@@ -59,11 +64,11 @@ impl Machine {
             stall_from_us: 0,
             equipment: Equipment::default(),
             monitor: Monitor::new(resources),
-            notes: BTreeMap::new(),
-            fed: 0,
+            start_notes: BTreeMap::new(),
+            feed_count: 0,
             gates: vec![None; resources],
             disk,
-            disk_us: DISK_US,
+            disk_latency_us: DISK_LATENCY_US,
         }
     }
 
@@ -74,7 +79,7 @@ impl Machine {
         self.stalled_until_us = 0;
         self.disk.cut_power();
         self.monitor = Monitor::new(self.gates.len());
-        self.notes.clear();
+        self.start_notes.clear();
         self.gates.fill(None);
     }
 }
@@ -89,7 +94,7 @@ impl World {
     }
 
     /// Returns the index of a resource, in configuration order.
-    pub(crate) fn resource(&self, id: &ResourceId) -> usize {
+    pub(crate) fn resource_index(&self, id: &ResourceId) -> usize {
         let all = self
             .spec
             .groups
@@ -100,9 +105,9 @@ impl World {
             .unwrap()
     }
 
-    fn gate_of(&self, target: &Target) -> usize {
+    fn gate_index(&self, target: &Target) -> usize {
         match target {
-            Target::Processes(id) | Target::Unit(id) => self.resource(id),
+            Target::Processes(id) | Target::Unit(id) => self.resource_index(id),
             Target::Address(address) => {
                 assert_eq!(*address, "10.0.0.9".parse::<IpAddr>().unwrap());
                 0
@@ -112,7 +117,7 @@ impl World {
 
     /// Writes a deadline to a gate. A deadline in the past closes the gate.
     pub(crate) fn open_gate(&mut self, node: usize, target: &Target, until: Moment) {
-        let gate = self.gate_of(target);
+        let gate = self.gate_index(target);
         let now = self.now(node);
         if !self.machines[node].equipment.has_gate {
             return;
@@ -122,24 +127,24 @@ impl World {
             return;
         }
         self.machines[node].gates[gate] = Some(until);
-        let closes_us = self.machines[node].clock.when(until);
-        self.oracle.gate(self.now_us, node, gate, Some(closes_us));
+        let closes_us = self.machines[node].clock.true_time_of(until);
+        self.oracle.record_gate(self.now_us, node, gate, Some(closes_us));
     }
 
     pub(crate) fn close_gate(&mut self, node: usize, target: &Target) {
-        let gate = self.gate_of(target);
+        let gate = self.gate_index(target);
         // A gate that has already expired is not reported as closed explicitly.
         if self.machines[node].gates[gate].take().is_some_and(|until| until > self.now(node)) {
-            self.oracle.gate(self.now_us, node, gate, None);
+            self.oracle.record_gate(self.now_us, node, gate, None);
         }
     }
 
     /// Returns the deadline of a gate, which may be in the past.
-    pub(crate) fn gate_until(&self, node: usize, target: &Target) -> Option<Moment> {
-        self.machines[node].gates[self.gate_of(target)]
+    pub(crate) fn gate_deadline(&self, node: usize, target: &Target) -> Option<Moment> {
+        self.machines[node].gates[self.gate_index(target)]
     }
 
     pub(crate) fn is_gate_open(&self, node: usize, target: &Target) -> bool {
-        self.machines[node].gates[self.gate_of(target)].is_some_and(|until| until > self.now(node))
+        self.machines[node].gates[self.gate_index(target)].is_some_and(|until| until > self.now(node))
     }
 }

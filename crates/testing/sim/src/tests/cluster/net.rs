@@ -2,7 +2,7 @@
 //! are datagrams, are sent on both networks, and can be lost. A link can be cut in one direction, or blocked for one
 //! protocol.
 
-use crate::tests::cluster::world::{Event, Of, World};
+use crate::tests::cluster::world::{Event, Scope, World};
 use execution::leader::reachability::BrokenLinks;
 use execution::{Order, Report, ReportAck};
 use model::Incarnation;
@@ -15,14 +15,14 @@ pub(crate) const NETWORKS: usize = 2;
 
 #[derive(Debug, Clone)]
 pub(crate) enum Message {
-    Beat(Heartbeat),
-    Request(LeaseRequest),
+    Heartbeat(Heartbeat),
+    LeaseRequest(LeaseRequest),
     Grant(LeaseGrant),
     Report {
         report: Report,
         number: u64,
     },
-    Reported {
+    ReportAck {
         sequel: ReportAck,
         number: u64,
     },
@@ -30,7 +30,7 @@ pub(crate) enum Message {
         order: Order,
         number: u64,
     },
-    Ordered {
+    OrderResponse {
         answer: Option<(Incarnation, u64)>,
         number: u64,
     },
@@ -41,28 +41,31 @@ pub(crate) enum Message {
         outcome: Option<Outcome>,
     },
     Probe,
-    ProbeAnswer(BrokenLinks),
+    ProbeResponse(BrokenLinks),
     /// Starts a group before its ownership is committed. Sent only by the `StartBeforeCommit` mutation.
     StartEarly(GroupName),
 }
 
 impl Message {
     /// Returns whether this is a response on a connection of one particular daemon incarnation.
-    fn is_answer(&self) -> bool {
+    fn is_response(&self) -> bool {
         matches!(
             self,
-            Self::Reported { .. } | Self::Ordered { .. } | Self::Decided { .. } | Self::ProbeAnswer(_)
+            Self::ReportAck { .. }
+                | Self::OrderResponse { .. }
+                | Self::Decided { .. }
+                | Self::ProbeResponse(_)
         )
     }
 
     /// Returns whether this message travels on a connection that its sender opened.
     fn is_request(&self) -> bool {
-        !self.is_answer() && !matches!(self, Self::Grant(_))
+        !self.is_response() && !matches!(self, Self::Grant(_))
     }
 
     /// Returns whether this message is idempotent, so that the network may duplicate it.
-    fn may_repeat(&self) -> bool {
-        matches!(self, Self::Request(_) | Self::Grant(_))
+    fn is_idempotent(&self) -> bool {
+        matches!(self, Self::LeaseRequest(_) | Self::Grant(_))
     }
 }
 
@@ -126,25 +129,26 @@ impl Network {
 
 impl World {
     /// Sends a message to a node, which may be the sender itself.
-    pub(crate) fn say(&mut self, from: usize, to: usize, message: Message) {
+    pub(crate) fn send(&mut self, from: usize, to: usize, message: Message) {
         if message.is_request() && self.net.is_blocked(Protocol::Requests, from, to) {
             return;
         }
-        let to_incarnation = message.is_answer().then_some(self.daemons[from].asked_by[to]);
-        let event = Event::Receive { from, life: self.daemons[from].life, to_life: to_incarnation, message };
+        let to_incarnation = message.is_response().then_some(self.daemons[from].requester_incarnations[to]);
+        let event =
+            Event::Receive { from, incarnation: self.daemons[from].incarnation, to_incarnation, message };
         if from == to {
-            let soon = self.now_us + self.dice.within(5, 50);
-            self.push(soon, to, Of::Daemon(0), event);
+            let soon = self.now_us + self.rng.within(5, 50);
+            self.push(soon, to, Scope::Daemon(0), event);
             return;
         }
         let Some(delay) = self.delay_us(from, to) else { return };
-        let is_faulty = self.is_bad();
+        let is_faulty = self.is_fault_phase();
         let Event::Receive { message, .. } = &event else { return };
-        if is_faulty && message.may_repeat() && self.dice.per_mille(10) {
-            let duplicate_us = self.now_us + self.dice.within(100, 1_000_000);
-            self.push(duplicate_us, to, Of::Daemon(0), event.clone());
+        if is_faulty && message.is_idempotent() && self.rng.per_mille(10) {
+            let duplicate_us = self.now_us + self.rng.within(100, 1_000_000);
+            self.push(duplicate_us, to, Scope::Daemon(0), event.clone());
         }
-        self.push(self.now_us + delay, to, Of::Daemon(0), event);
+        self.push(self.now_us + delay, to, Scope::Daemon(0), event);
     }
 
     /// Returns a random transit time, or `None` if the link is cut on all networks.
@@ -152,35 +156,35 @@ impl World {
         if !self.net.is_open(from, to) {
             return None;
         }
-        let is_faulty = self.is_bad();
-        Some(match self.dice.within(0, 1_000) {
-            0..15 if is_faulty => self.dice.within(1_000, 2_000_000),
-            15..45 if is_faulty => self.dice.within(200_000, 400_000),
-            45..150 => self.dice.within(500, 30_000),
-            _ => self.dice.within(50, 1_000),
+        let is_faulty = self.is_fault_phase();
+        Some(match self.rng.within(0, 1_000) {
+            0..15 if is_faulty => self.rng.within(1_000, 2_000_000),
+            15..45 if is_faulty => self.rng.within(200_000, 400_000),
+            45..150 => self.rng.within(500, 30_000),
+            _ => self.rng.within(50, 1_000),
         })
     }
 
     /// Sends a heartbeat to every other node on every network.
-    pub(crate) fn send_beats(&mut self, node: usize, heartbeat: Heartbeat) {
-        let (is_faulty, incarnation) = (self.is_bad(), self.daemons[node].life);
+    pub(crate) fn send_heartbeats(&mut self, node: usize, heartbeat: Heartbeat) {
+        let (is_faulty, incarnation) = (self.is_fault_phase(), self.daemons[node].incarnation);
         for network in 0..NETWORKS {
             for to in (0..self.daemons.len()).filter(|to| *to != node) {
                 let is_lost =
                     self.net.cut[network][node][to] || self.net.is_blocked(Protocol::Heartbeats, node, to);
-                if is_lost || is_faulty && self.dice.per_mille(30) {
+                if is_lost || is_faulty && self.rng.per_mille(30) {
                     continue;
                 }
-                let max_delay_us = if is_faulty && self.dice.per_mille(10) { 500_000 } else { 1_000 };
-                let delay = self.dice.within(50, max_delay_us);
+                let max_delay_us = if is_faulty && self.rng.per_mille(10) { 500_000 } else { 1_000 };
+                let delay = self.rng.within(50, max_delay_us);
                 let heartbeat = Heartbeat { network: u8::try_from(network).unwrap(), ..heartbeat };
                 let event = Event::Receive {
                     from: node,
-                    life: incarnation,
-                    to_life: None,
-                    message: Message::Beat(heartbeat),
+                    incarnation,
+                    to_incarnation: None,
+                    message: Message::Heartbeat(heartbeat),
                 };
-                self.push(self.now_us + delay, to, Of::Daemon(0), event);
+                self.push(self.now_us + delay, to, Scope::Daemon(0), event);
             }
         }
     }

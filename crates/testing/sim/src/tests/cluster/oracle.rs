@@ -23,7 +23,7 @@ pub(crate) const IN_FLIGHT_US: u64 = 50_000;
 
 /// The state of a resource on one node.
 #[derive(Debug, Clone, Copy, Default)]
-struct Seen {
+struct InstanceState {
     runs: bool,
     /// The deadline of its gate, in true time.
     gate_us: Option<u64>,
@@ -32,13 +32,13 @@ struct Seen {
 }
 
 #[derive(Debug)]
-struct Watched {
+struct TrackedResource {
     group: usize,
     exclusive: Exclusive,
     /// Whether the resource may write to any storage of its node.
     is_program: bool,
     /// The state on each node.
-    seen: Vec<Seen>,
+    nodes: Vec<InstanceState>,
 }
 
 /// Returns the mechanism that ends a resource's effects on the network. Unless the configuration says otherwise, the
@@ -49,7 +49,7 @@ fn exclusive_on_network(entry: &ResourceSpec) -> Exclusive {
 
 #[derive(Debug)]
 pub(crate) struct Oracle {
-    resources: Vec<Watched>,
+    resources: Vec<TrackedResource>,
     /// Whether each node's kernel has gates. Without a gate, a resource is effective for as long as it runs.
     has_gate: Vec<bool>,
     writers: Writers,
@@ -57,10 +57,10 @@ pub(crate) struct Oracle {
     /// The number of times that a group became effective on a different node.
     pub(crate) moves: usize,
     /// The number of starts and stops of resources.
-    pub(crate) touched: u64,
-    last: Vec<Option<usize>>,
+    pub(crate) operations: u64,
+    last_nodes: Vec<Option<usize>>,
     /// A hash of the ownerships at each revision.
-    log: BTreeMap<u64, u64>,
+    ownership_hashes: BTreeMap<u64, u64>,
     generations: BTreeMap<GroupName, Generation>,
     owners: BTreeMap<(GroupName, Generation), NodeId>,
 }
@@ -69,11 +69,11 @@ impl Oracle {
     pub(crate) fn new(spec: &ClusterSpec, has_gate: Vec<bool>) -> Self {
         let nodes = has_gate.len();
         let all = spec.groups.iter().enumerate().flat_map(|(group, group_spec)| {
-            group_spec.resources.iter().map(move |entry| Watched {
+            group_spec.resources.iter().map(move |entry| TrackedResource {
                 group,
                 exclusive: exclusive_on_network(entry),
                 is_program: entry.exclusive == Exclusive::Process,
-                seen: vec![Seen::default(); nodes],
+                nodes: vec![InstanceState::default(); nodes],
             })
         });
         Self {
@@ -82,62 +82,62 @@ impl Oracle {
             writers: Writers::default(),
             violations: Vec::new(),
             moves: 0,
-            touched: 0,
-            last: vec![None; spec.groups.len()],
-            log: BTreeMap::new(),
+            operations: 0,
+            last_nodes: vec![None; spec.groups.len()],
+            ownership_hashes: BTreeMap::new(),
             generations: BTreeMap::new(),
             owners: BTreeMap::new(),
         }
     }
 
     /// Records that the processes of a resource have started, or that the last one has exited.
-    pub(crate) fn runs(&mut self, at_us: u64, node: usize, resource: usize, runs: bool) {
-        if std::mem::replace(&mut self.resources[resource].seen[node].runs, runs) != runs {
-            self.judge(at_us, node, resource, !runs);
-            let Watched { group, is_program, .. } = self.resources[resource];
+    pub(crate) fn record_running(&mut self, at_us: u64, node: usize, resource: usize, runs: bool) {
+        if std::mem::replace(&mut self.resources[resource].nodes[node].runs, runs) != runs {
+            self.check_exclusivity(at_us, node, resource, !runs);
+            let TrackedResource { group, is_program, .. } = self.resources[resource];
             if !runs {
-                self.writers.ends(node, resource);
+                self.writers.record_exit(node, resource);
             } else if is_program {
-                let violation = self.writers.begins(node, group, resource);
-                self.note_writers(at_us, violation);
+                let violation = self.writers.record_start(node, group, resource);
+                self.record_writer_violation(at_us, violation);
             }
         }
     }
 
-    fn note_writers(&mut self, at_us: u64, violation: Option<String>) {
+    fn record_writer_violation(&mut self, at_us: u64, violation: Option<String>) {
         self.violations.extend(violation.map(|violation| format!("S1: at {at_us} us {violation}")));
     }
 
     pub(crate) fn storage_attached(&mut self, node: usize, storage: SharedStorage) {
-        self.writers.attached(node, storage);
+        self.writers.attach(node, storage);
     }
 
     pub(crate) fn storage_detached(&mut self, node: usize, storage: SharedStorage) {
-        self.writers.detached(node, storage);
+        self.writers.detach(node, storage);
     }
 
     /// Records that the running programs of a node begin to use storage that was attached after they started.
-    pub(crate) fn puts_storage_to_use(&mut self, at_us: u64, node: usize) {
-        let violation = self.writers.puts_to_use(node);
-        self.note_writers(at_us, violation);
+    pub(crate) fn record_storage_use(&mut self, at_us: u64, node: usize) {
+        let violation = self.writers.record_storage_use(node);
+        self.record_writer_violation(at_us, violation);
     }
 
     /// Records a gate's new deadline, or with `None` that the gate was closed.
-    pub(crate) fn gate(&mut self, at_us: u64, node: usize, resource: usize, closes_us: Option<u64>) {
-        self.resources[resource].seen[node].gate_us = closes_us;
-        self.judge(at_us, node, resource, closes_us.is_none());
+    pub(crate) fn record_gate(&mut self, at_us: u64, node: usize, resource: usize, closes_us: Option<u64>) {
+        self.resources[resource].nodes[node].gate_us = closes_us;
+        self.check_exclusivity(at_us, node, resource, closes_us.is_none());
     }
 
     /// Records the power loss of a machine. No in-flight time applies.
-    pub(crate) fn gone(&mut self, node: usize) {
+    pub(crate) fn record_power_loss(&mut self, node: usize) {
         for entry in &mut self.resources {
-            entry.seen[node] = Seen::default();
+            entry.nodes[node] = InstanceState::default();
         }
-        self.writers.gone(node);
+        self.writers.record_power_loss(node);
     }
 
-    fn judge(&mut self, at_us: u64, node: usize, resource: usize, ended: bool) {
-        let Watched { group, exclusive, seen: ref mut state, .. } = self.resources[resource];
+    fn check_exclusivity(&mut self, at_us: u64, node: usize, resource: usize, ended: bool) {
+        let TrackedResource { group, exclusive, nodes: ref mut state, .. } = self.resources[resource];
         let state = &mut state[node];
         let open_us = match exclusive {
             Exclusive::Process | Exclusive::None => state.runs.then_some(u64::MAX),
@@ -155,50 +155,50 @@ impl Oracle {
             return;
         }
         let is_exclusive_in_group =
-            |entry: &&Watched| entry.group == group && entry.exclusive != Exclusive::None;
+            |entry: &&TrackedResource| entry.group == group && entry.exclusive != Exclusive::None;
         let others = self
             .resources
             .iter()
             .filter(is_exclusive_in_group)
-            .flat_map(|entry| entry.seen.iter().enumerate());
+            .flat_map(|entry| entry.nodes.iter().enumerate());
         if let Some((other, _)) =
             others.into_iter().find(|(other, state)| *other != node && state.until_us > at_us)
         {
             self.violations.push(format!("S1: at {at_us} us: group {group} is on nodes {node} and {other}"));
         }
-        if self.last[group].replace(node).is_some_and(|last| last != node) {
+        if self.last_nodes[group].replace(node).is_some_and(|last| last != node) {
             self.moves += 1;
         }
     }
 
     /// Returns the node that serves a group, provided that no part of the group runs on another node.
-    pub(crate) fn online(&self, at_us: u64, group: usize) -> Option<usize> {
+    pub(crate) fn online_node(&self, at_us: u64, group: usize) -> Option<usize> {
         let nodes = self.has_gate.len();
-        let runs = |node: usize| self.of_group(group).any(|entry| entry.seen[node].runs);
-        let found = (0..nodes).find(|node| self.works(at_us, group, *node))?;
+        let runs = |node: usize| self.group_resources(group).any(|entry| entry.nodes[node].runs);
+        let found = (0..nodes).find(|node| self.is_serving(at_us, group, *node))?;
         (0..nodes).all(|node| node == found || !runs(node)).then_some(found)
     }
 
     /// Returns whether all resources of a group run on a node and their gates are open, regardless of other nodes.
-    pub(crate) fn works(&self, at_us: u64, group: usize, node: usize) -> bool {
-        self.of_group(group).all(|entry| {
-            let open = entry.seen[node].gate_us.is_some_and(|closes| closes > at_us);
-            entry.seen[node].runs && (entry.exclusive != Exclusive::Gate || !self.has_gate[node] || open)
+    pub(crate) fn is_serving(&self, at_us: u64, group: usize, node: usize) -> bool {
+        self.group_resources(group).all(|entry| {
+            let open = entry.nodes[node].gate_us.is_some_and(|closes| closes > at_us);
+            entry.nodes[node].runs && (entry.exclusive != Exclusive::Gate || !self.has_gate[node] || open)
         })
     }
 
-    fn of_group(&self, group: usize) -> impl Iterator<Item = &Watched> {
+    fn group_resources(&self, group: usize) -> impl Iterator<Item = &TrackedResource> {
         self.resources.iter().filter(move |entry| entry.group == group)
     }
 
-    pub(crate) fn groups(&self) -> usize {
-        self.last.len()
+    pub(crate) fn group_count(&self) -> usize {
+        self.last_nodes.len()
     }
 
     /// Checks a database state that a node has published.
-    pub(crate) fn applied(&mut self, state: &ClusterState) {
+    pub(crate) fn check_state(&mut self, state: &ClusterState) {
         let revision = state.revision.0;
-        let is_newest = self.log.keys().next_back().is_none_or(|newest| *newest < revision);
+        let is_newest = self.ownership_hashes.keys().next_back().is_none_or(|newest| *newest < revision);
         let mut hash = 0xcbf2_9ce4_8422_2325;
         for (group, record) in &state.groups {
             let mut held = 0;
@@ -207,19 +207,19 @@ impl Oracle {
                 for part in [node.0, instance.generation.0, u64::from(instance.stage == CopyStage::Held)] {
                     hash = (hash ^ part).wrapping_mul(0x0000_0100_0000_01b3);
                 }
-                self.owned(group, *node, instance.generation, is_newest);
+                self.check_ownership(group, *node, instance.generation, is_newest);
             }
             if held > 1 {
                 self.violations.push(format!("revision {revision}: {group} is held by {held} nodes"));
             }
         }
-        if *self.log.entry(revision).or_insert(hash) != hash {
+        if *self.ownership_hashes.entry(revision).or_insert(hash) != hash {
             self.violations.push(format!("revision {revision}: nodes have different ownerships"));
         }
     }
 
     /// Checks one ownership in the database. A new ownership must have a higher generation than all earlier ones.
-    fn owned(&mut self, group: &GroupName, node: NodeId, generation: Generation, is_newest: bool) {
+    fn check_ownership(&mut self, group: &GroupName, node: NodeId, generation: Generation, is_newest: bool) {
         let key = (group.clone(), generation);
         let latest = self.generations.entry(group.clone()).or_default();
         match self.owners.get(&key) {
@@ -240,7 +240,7 @@ impl Oracle {
     }
 
     /// Checks an order that a node has executed. `held` is the generation that the node holds in its own database.
-    pub(crate) fn followed(
+    pub(crate) fn check_order(
         &mut self,
         at_us: u64,
         ordered: Generation,

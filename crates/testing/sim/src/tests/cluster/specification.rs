@@ -14,11 +14,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The configured stall assumption: no machine resumes after a longer stall.
-pub(crate) const STALL: Duration = Duration::from_secs(1);
+pub(crate) const STALL_MAX: Duration = Duration::from_secs(1);
 
 /// The start and stop timeouts. Shorter than typical values, to keep runs short.
-pub(crate) const ONLINE_MS: u64 = 2_500;
-pub(crate) const OFFLINE_MS: u64 = 1_500;
+pub(crate) const START_TIMEOUT_MS: u64 = 2_500;
+pub(crate) const STOP_TIMEOUT_MS: u64 = 1_500;
 
 pub(crate) fn id(node: usize) -> NodeId {
     NodeId(node as u64 + 1)
@@ -36,8 +36,8 @@ fn resource(name: &str, kind: &str, exclusive: Exclusive, dependency: Option<&st
     let depends_on =
         dependency.into_iter().map(|name| AnyOf::One(ResourceName::new(name).unwrap())).collect();
     let policy = ResourcePolicy {
-        online_within_ms: Some(ONLINE_MS),
-        offline_within_ms: Some(OFFLINE_MS),
+        online_within_ms: Some(START_TIMEOUT_MS),
+        offline_within_ms: Some(STOP_TIMEOUT_MS),
         restarts: Some(FailureLimit { max: 2, within_ms: 60_000 }),
         ..ResourcePolicy::default()
     };
@@ -96,16 +96,21 @@ pub(crate) fn spec(profile: Profile, ungated: bool, nftables: bool) -> ClusterSp
         let database = resource("database", "process", Process, Some("disk"));
         groups.push(group("db", vec![resource("disk", "physical-disk", Process, None), database]));
     }
-    ClusterSpec { profile, stall_policy: StallPolicy::AssumeBelow(STALL), groups, ..ClusterSpec::default() }
+    ClusterSpec {
+        profile,
+        stall_policy: StallPolicy::AssumeBelow(STALL_MAX),
+        groups,
+        ..ClusterSpec::default()
+    }
 }
 
 /// Returns the command that applies a cluster configuration.
-pub(crate) fn applied_file(spec: ClusterSpec) -> Command {
+pub(crate) fn configure_command(spec: ClusterSpec) -> Command {
     Command::Configure { cluster: "c".parse().unwrap(), spec, text: String::new(), if_revision: None }
 }
 
 /// Returns the commands that form the cluster, join all nodes, report their capabilities and apply the configuration.
-pub(crate) fn founding(spec: ClusterSpec, capabilities: &[NodeMeans]) -> Vec<Command> {
+pub(crate) fn setup_commands(spec: ClusterSpec, capabilities: &[NodeMeans]) -> Vec<Command> {
     let cluster = ClusterRecord {
         id: ClusterId([7; 16]),
         name: "c".parse().unwrap(),
@@ -141,6 +146,6 @@ pub(crate) fn founding(spec: ClusterSpec, capabilities: &[NodeMeans]) -> Vec<Com
     for (node, capabilities) in capabilities.iter().enumerate() {
         commands.push(Command::ReportMeans { node: id(node), means: capabilities.clone() });
     }
-    commands.push(applied_file(spec));
+    commands.push(configure_command(spec));
     commands
 }

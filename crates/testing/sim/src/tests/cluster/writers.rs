@@ -25,39 +25,39 @@ pub(crate) struct Writers {
 }
 
 impl Writers {
-    pub(crate) fn attached(&mut self, node: usize, storage: SharedStorage) {
+    pub(crate) fn attach(&mut self, node: usize, storage: SharedStorage) {
         self.attached.insert((node, storage));
     }
 
-    pub(crate) fn detached(&mut self, node: usize, storage: SharedStorage) {
+    pub(crate) fn detach(&mut self, node: usize, storage: SharedStorage) {
         self.attached.remove(&(node, storage));
         self.writing.retain(|writer| (writer.node, writer.storage) != (node, storage));
     }
 
     /// Records the start of a program. Returns the violation, if any.
-    pub(crate) fn begins(&mut self, node: usize, group: usize, resource: usize) -> Option<String> {
+    pub(crate) fn record_start(&mut self, node: usize, group: usize, resource: usize) -> Option<String> {
         self.running.insert((node, group, resource));
-        self.writes_to_all(node, group, resource)
+        self.add_writers(node, group, resource)
     }
 
-    pub(crate) fn ends(&mut self, node: usize, resource: usize) {
+    pub(crate) fn record_exit(&mut self, node: usize, resource: usize) {
         self.running.retain(|(runs_on, _, running)| (*runs_on, *running) != (node, resource));
         self.writing.retain(|writer| (writer.node, writer.resource) != (node, resource));
     }
 
     /// Records that a node's running programs begin to use newly attached storage. Returns the violation, if any.
-    pub(crate) fn puts_to_use(&mut self, node: usize) -> Option<String> {
+    pub(crate) fn record_storage_use(&mut self, node: usize) -> Option<String> {
         let running: Vec<_> = self.running.iter().filter(|(runs_on, ..)| *runs_on == node).copied().collect();
-        running.into_iter().find_map(|(_, group, resource)| self.writes_to_all(node, group, resource))
+        running.into_iter().find_map(|(_, group, resource)| self.add_writers(node, group, resource))
     }
 
     /// Records the power loss of a machine, which ends all of its programs.
-    pub(crate) fn gone(&mut self, node: usize) {
+    pub(crate) fn record_power_loss(&mut self, node: usize) {
         self.running.retain(|(runs_on, ..)| *runs_on != node);
         self.writing.retain(|writer| writer.node != node);
     }
 
-    fn writes_to_all(&mut self, node: usize, group: usize, resource: usize) -> Option<String> {
+    fn add_writers(&mut self, node: usize, group: usize, resource: usize) -> Option<String> {
         let reached = self.attached.iter().filter(|(reached_from, _)| *reached_from == node);
         let writers: Vec<_> =
             reached.map(|(_, storage)| Writer { storage: *storage, group, node, resource }).collect();

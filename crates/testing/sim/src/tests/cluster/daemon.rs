@@ -1,9 +1,9 @@
 //! A node's daemon: drives `execution::member` and the runner, executes their effects, and routes messages.
 
 use crate::runtime::Process;
-use crate::tests::cluster::broken::Broken;
-use crate::tests::cluster::database::{SimEngine, Waiting};
-use crate::tests::cluster::leading::Leading;
+use crate::tests::cluster::database::{PendingProposals, SimEngine};
+use crate::tests::cluster::leading::LeaderState;
+use crate::tests::cluster::mutations::Mutation;
 use crate::tests::cluster::net::{Message, NETWORKS};
 use crate::tests::cluster::specification::{id, index};
 use crate::tests::cluster::world::{Event, World};
@@ -20,25 +20,25 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The timeout of one write attempt, and the delay before a failed one is retried, as in the daemon.
-pub(crate) const ATTEMPT: Duration = Duration::from_secs(5);
-const AGAIN: Duration = Duration::from_millis(500);
+pub(crate) const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
+const WRITE_RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// The origin of a proposal, which waits for its outcome.
 #[derive(Debug, Clone)]
-pub(crate) enum Asker {
+pub(crate) enum Proposer {
     Executor,
     Node(usize),
 }
 
 /// A write that a node retries until it is decided.
-struct Write {
+struct PendingWrite {
     proposal: Arc<Proposal>,
     failure: Option<(GroupName, execution::ObservedFailure)>,
-    again: Moment,
+    retry_at: Moment,
 }
 
 /// An order that waits until the local database has reached its revision.
-struct Ordered {
+struct PendingOrder {
     until: Moment,
     from: usize,
     order: Order,
@@ -47,7 +47,7 @@ struct Ordered {
 
 /// One incarnation of a daemon.
 pub(crate) struct Daemon {
-    pub(crate) life: u64,
+    pub(crate) incarnation: u64,
     pub(crate) up: bool,
     pub(crate) frozen_until_us: u64,
     /// The database engine, while the database is open.
@@ -64,20 +64,20 @@ pub(crate) struct Daemon {
     pub(crate) fed_until: Moment,
     pub(crate) has_fed: bool,
     /// The time of the next scan of the node's capabilities.
-    pub(crate) looks_at_means: Moment,
+    pub(crate) next_scan: Moment,
     pub(crate) peers: PeerTable,
     pub(crate) clocks: lease::PeerClocks,
-    pub(crate) leading: Leading,
-    pub(crate) waiting: Waiting,
+    pub(crate) leading: LeaderState,
+    pub(crate) pending_proposals: PendingProposals,
     /// For each node: the latest incarnation heard from, and the incarnation to which responses are addressed.
-    lives: Vec<u64>,
-    pub(crate) asked_by: Vec<u64>,
+    peer_incarnations: Vec<u64>,
+    pub(crate) requester_incarnations: Vec<u64>,
     sequence: u64,
-    ticked: Moment,
-    decided: Moment,
+    last_tick: Moment,
+    decided_at: Moment,
     reporter: Reporter,
-    writes: Vec<Write>,
-    orders: Vec<Ordered>,
+    writes: Vec<PendingWrite>,
+    orders: Vec<PendingOrder>,
 }
 
 /// Converts the sequence number of an incarnation to its ID.
@@ -87,7 +87,7 @@ pub(crate) fn incarnation_id(incarnation: u64) -> Incarnation {
 
 impl Daemon {
     /// Abandons all pending administrator commands.
-    pub(crate) fn gives_up(&mut self) {
+    pub(crate) fn abandon_admin_commands(&mut self) {
         self.writes.retain(|write| !matches!(write.proposal.actor, Actor::Local { .. }));
     }
 
@@ -98,11 +98,11 @@ impl Daemon {
 
     /// Returns the latest incarnation of another node from which this daemon has received a message.
     pub(crate) fn last_heard(&self, other: usize) -> Option<Incarnation> {
-        (self.lives[other] > 0).then(|| incarnation_id(self.lives[other]))
+        (self.peer_incarnations[other] > 0).then(|| incarnation_id(self.peer_incarnations[other]))
     }
 
     /// Returns whether a report of the node's capabilities is pending.
-    pub(crate) fn writes_its_means(&self) -> bool {
+    pub(crate) fn is_reporting_capabilities(&self) -> bool {
         self.is_writing(|command| matches!(command, Command::ReportMeans { .. }))
     }
 
@@ -112,7 +112,7 @@ impl Daemon {
         let others = (0..nodes).filter(|other| *other != node).map(|other| (id(other), NETWORKS));
         peers.set_members(&others.collect());
         Self {
-            life: 1,
+            incarnation: 1,
             up: true,
             frozen_until_us: 0,
             engine: None,
@@ -123,16 +123,16 @@ impl Daemon {
             runner: Runner::new(id(node), incarnation_id(1), world.settings, now),
             fed_until: Moment::default(),
             has_fed: false,
-            looks_at_means: now,
+            next_scan: now,
             peers,
             clocks: lease::PeerClocks::new(lease::settings::DRIFT_PPM),
-            leading: Leading::default(),
-            waiting: Waiting::new(),
-            lives: vec![0; nodes],
-            asked_by: vec![0; nodes],
+            leading: LeaderState::default(),
+            pending_proposals: PendingProposals::new(),
+            peer_incarnations: vec![0; nodes],
+            requester_incarnations: vec![0; nodes],
             sequence: 0,
-            ticked: now,
-            decided: now,
+            last_tick: now,
+            decided_at: now,
             reporter: Reporter::default(),
             writes: Vec::new(),
             orders: Vec::new(),
@@ -142,18 +142,18 @@ impl Daemon {
 
 impl World {
     /// Starts a daemon incarnation from the state on its machine.
-    pub(crate) fn begin_life(&mut self, node: usize) {
+    pub(crate) fn init_daemon(&mut self, node: usize) {
         let now = self.now(node);
-        let (mutation, current) = (self.broken, self.daemons[node].life);
-        let incarnation = if mutation == Broken::SameLife { 1 } else { current };
+        let (mutation, current) = (self.mutation, self.daemons[node].incarnation);
+        let incarnation = if mutation == Mutation::SameIncarnation { 1 } else { current };
         let daemon = &mut self.daemons[node];
         daemon.runner = Runner::new(id(node), incarnation_id(incarnation), self.settings, now);
-        daemon.runner.load_start_notes(self.machines[node].notes.clone());
-        daemon.ticked = now;
-        self.begin_reports(node);
+        daemon.runner.load_start_notes(self.machines[node].start_notes.clone());
+        daemon.last_tick = now;
+        self.schedule_first_scan(node);
         self.begin_feeding(node);
-        self.wakes_up(node);
-        let first = self.now_us + self.dice.within(100, 20_000);
+        self.on_database_opened(node);
+        let first = self.now_us + self.rng.within(100, 20_000);
         self.push_daemon(first, node, Event::Tick);
     }
 
@@ -161,16 +161,16 @@ impl World {
     pub(crate) fn tick(&mut self, node: usize) {
         let now = self.now(node);
         let heartbeat_us = u64::try_from(self.timers.heartbeat.as_micros()).unwrap();
-        let next = self.now_us + heartbeat_us + self.dice.within(0, heartbeat_us / 50);
+        let next = self.now_us + heartbeat_us + self.rng.within(0, heartbeat_us / 50);
         self.push_daemon(next, node, Event::Tick);
         let daemon = &mut self.daemons[node];
-        if now.since(daemon.ticked) > self.timers.heartbeat * 2 {
+        if now.since(daemon.last_tick) > self.timers.heartbeat * 2 {
             // This daemon was stalled, so the silence does not mean that its peers are down.
             daemon.peers.restart_timeouts(now);
         }
-        daemon.ticked = now;
+        daemon.last_tick = now;
         daemon.sequence += 1;
-        let (sequence, incarnation) = (daemon.sequence, daemon.life);
+        let (sequence, incarnation) = (daemon.sequence, daemon.incarnation);
         let clock = self.clock(node);
         let heartbeat = Heartbeat {
             node: id(node),
@@ -180,44 +180,44 @@ impl World {
             clock: clock.wall,
             boot: now,
         };
-        self.send_beats(node, heartbeat);
+        self.send_heartbeats(node, heartbeat);
         self.renew_lease(node);
         self.daemons[node].peers.tick(now);
-        self.authority_applies(node);
-        self.grant(node);
-        self.report_means(node);
-        self.write_down(node);
-        self.follow_orders(node);
-        self.report(node);
+        self.apply_to_grantor(node);
+        self.issue_grants(node);
+        self.report_capabilities(node);
+        self.send_pending_writes(node);
+        self.execute_due_orders(node);
+        self.send_report(node);
         self.check_reachability(node);
         self.drive_fencing(node);
-        self.look(node);
+        self.poll_leader(node);
     }
 
     fn renew_lease(&mut self, node: usize) {
         let (clock, lease) = (self.clock(node), self.timers.lease);
-        let request = self.with(node, |runner| member::on_heartbeat(runner, clock, lease));
+        let request = self.with_runner(node, |runner| member::on_heartbeat(runner, clock, lease));
         if let Some((request, leader)) = request.zip(self.leader(node)) {
-            self.say(node, leader, Message::Request(request));
+            self.send(node, leader, Message::LeaseRequest(request));
         }
     }
 
     /// Calls `update` on the runner and executes the resulting effects. The daemon may freeze between the two.
-    pub(crate) fn with<R>(&mut self, node: usize, update: impl FnOnce(&mut Runner) -> R) -> R {
+    pub(crate) fn with_runner<R>(&mut self, node: usize, update: impl FnOnce(&mut Runner) -> R) -> R {
         let result = update(&mut self.daemons[node].runner);
-        self.follow(node);
+        self.update_feeding_deadline(node);
         let effects = self.daemons[node].runner.take_effects();
         let now = self.now(node);
-        if !effects.is_empty() && self.is_bad() && self.dice.per_mille(2) {
-            let freeze = self.dice.within(1_000, 3_000_000);
+        if !effects.is_empty() && self.is_fault_phase() && self.rng.per_mille(2) {
+            let freeze = self.rng.within(1_000, 3_000_000);
             self.freeze(node, freeze);
         }
         let resumes_us = self.daemons[node].frozen_until_us;
         if resumes_us > self.now_us {
             // Effects decided before the freeze are executed after it, in order.
-            self.push_daemon(resumes_us, node, Event::CarryOut(now, effects));
+            self.push_daemon(resumes_us, node, Event::ExecuteEffects(now, effects));
         } else {
-            self.carry_out(node, now, effects);
+            self.execute_effects(node, now, effects);
         }
         result
     }
@@ -229,92 +229,92 @@ impl World {
         Process::freeze(node as u64, Duration::from_micros(*until));
     }
 
-    pub(crate) fn carry_out(&mut self, node: usize, decided: Moment, mut effects: Vec<Effect>) {
-        self.daemons[node].decided = decided;
+    pub(crate) fn execute_effects(&mut self, node: usize, decided: Moment, mut effects: Vec<Effect>) {
+        self.daemons[node].decided_at = decided;
         while !effects.is_empty() {
             let mut left = effects.into_iter();
             while let Some(effect) = left.next() {
-                self.carry_out_one(node, effect);
+                self.execute_effect(node, effect);
                 let resumes_us = self.daemons[node].frozen_until_us;
                 if resumes_us > self.now_us {
                     // The daemon froze partway through. The remaining effects are executed when it resumes.
-                    self.push_daemon(resumes_us, node, Event::CarryOut(decided, left.collect()));
+                    self.push_daemon(resumes_us, node, Event::ExecuteEffects(decided, left.collect()));
                     return;
                 }
             }
-            self.follow(node);
+            self.update_feeding_deadline(node);
             effects = self.daemons[node].runner.take_effects();
         }
-        self.report(node);
+        self.send_report(node);
     }
 
-    fn carry_out_one(&mut self, node: usize, effect: Effect) {
+    fn execute_effect(&mut self, node: usize, effect: Effect) {
         if !matches!(
             effect,
             Effect::ExtendDeadline { .. } | Effect::SetHealthChecks(..) | Effect::RegisterResource(_)
         ) {
-            self.tell_people(node, || format!("{effect:?}"));
+            self.log(node, || format!("{effect:?}"));
         }
         match effect {
             Effect::RegisterResource(_) | Effect::UnregisterResource(_) | Effect::StrayAddress(..) => {}
             Effect::UpdateStopOrder { .. } | Effect::Notify(_) => {}
             Effect::RemoveGates(targets) => targets.iter().for_each(|target| self.close_gate(node, target)),
-            Effect::Propose(command) => self.write_soon(node, command, None),
-            Effect::SaveStartNote(id, spec) => drop(self.machines[node].notes.insert(id, spec)),
-            Effect::DeleteStartNote(id) => drop(self.machines[node].notes.remove(&id)),
+            Effect::Propose(command) => self.queue_write(node, command, None),
+            Effect::SaveStartNote(id, spec) => drop(self.machines[node].start_notes.insert(id, spec)),
+            Effect::DeleteStartNote(id) => drop(self.machines[node].start_notes.remove(&id)),
             Effect::SetHealthChecks(id, on) => {
-                let resource = self.resource(&id);
-                self.watch(node, resource, on);
+                let resource = self.resource_index(&id);
+                self.set_health_checks(node, resource, on);
             }
             Effect::Call { call, id, verb, timeout, .. } => {
-                if verb == Verb::Offline && self.broken == Broken::ReleasedBeforeStopped {
+                if verb == Verb::Offline && self.mutation == Mutation::ReleasedBeforeStopped {
                     self.release_early(node, &id.group);
                 }
-                self.call(node, call, id, verb, timeout);
+                self.start_call(node, call, id, verb, timeout);
             }
             Effect::CancelCall(call) => self.machines[node].monitor.cancel(call),
             Effect::OpenGate { ownership, targets, until, found_running, .. }
-                if self.timeouts && !targets.is_empty() =>
+                if self.nftables && !targets.is_empty() =>
             {
-                self.lease(node, &ownership.group, until);
+                self.set_monitor_lease(node, &ownership.group, until);
                 for target in &targets {
-                    self.opens_in_time(node, &ownership, target, until, found_running);
+                    self.open_nft_gate(node, &ownership, target, until, found_running);
                 }
             }
-            Effect::ExtendDeadline { group, targets, until, .. } if self.timeouts => {
-                targets.iter().for_each(|target| self.renews_in_time(node, target, until));
-                self.prolong(node, &group, until);
+            Effect::ExtendDeadline { group, targets, until, .. } if self.nftables => {
+                targets.iter().for_each(|target| self.renew_nft_gate(node, target, until));
+                self.extend_monitor_lease(node, &group, until);
             }
             Effect::OpenGate { ownership, targets, until, found_running, .. } => {
-                let until = self.written(node, until);
-                self.lease(node, &ownership.group, until);
+                let until = self.deadline_to_write(node, until);
+                self.set_monitor_lease(node, &ownership.group, until);
                 for target in &targets {
                     if !(found_running && self.is_gate_open(node, target)) {
                         self.close_gate(node, target);
                     }
                     self.open_gate(node, target, until);
                 }
-                let fails = self.is_bad() && self.dice.per_mille(10);
+                let fails = self.is_fault_phase() && self.rng.per_mille(10);
                 let opened = if fails { Err("no room".to_owned()) } else { Ok(()) };
                 let clock = self.clock(node);
                 self.daemons[node].runner.on_gate_opened(clock, &ownership, opened);
             }
             Effect::ExtendDeadline { group, targets, until, .. } => {
-                let until = self.written(node, until);
+                let until = self.deadline_to_write(node, until);
                 targets.iter().for_each(|target| self.open_gate(node, target, until));
-                self.prolong(node, &group, until);
+                self.extend_monitor_lease(node, &group, until);
             }
             Effect::CloseGate(targets) => targets.iter().for_each(|target| self.close_gate(node, target)),
             Effect::GroupClosed { group, targets } => {
                 targets.iter().for_each(|target| self.close_gate(node, target));
-                self.machines[node].monitor.unlease(&group);
+                self.machines[node].monitor.remove_lease(&group);
             }
             Effect::Release(ownership) => {
                 let command = Command::Release {
                     node: id(node),
                     copies: vec![(ownership.group, ownership.generation)],
                 };
-                self.write_soon(node, command, None);
+                self.queue_write(node, command, None);
             }
             Effect::RecordFailure(group, failure) => {
                 let execution::ObservedFailure { resource, at_start, reason, .. } = failure.clone();
@@ -325,17 +325,17 @@ impl World {
                     at_start,
                     reason,
                 };
-                self.write_soon(node, command, Some((group, failure)));
+                self.queue_write(node, command, Some((group, failure)));
             }
         }
     }
 
     /// Returns the deadline to write to a gate, which differs from `until` only under a mutation.
-    fn written(&self, node: usize, until: Moment) -> Moment {
+    fn deadline_to_write(&self, node: usize, until: Moment) -> Moment {
         let now = self.now(node);
-        match self.broken {
-            Broken::FromReceipt if until > now => now.plus(self.timers.lease),
-            Broken::RelativeDeadline => now.plus(until.since(self.daemons[node].decided)),
+        match self.mutation {
+            Mutation::FromReceipt if until > now => now.plus(self.timers.lease),
+            Mutation::RelativeDeadline => now.plus(until.since(self.daemons[node].decided_at)),
             _ => until,
         }
     }
@@ -344,19 +344,19 @@ impl World {
         let held = self.daemons[node].state.held_instances(id(node));
         if let Some(generation) = held.get(group) {
             let copies = vec![(group.clone(), *generation)];
-            self.write_soon(node, Command::Release { node: id(node), copies }, None);
+            self.queue_write(node, Command::Release { node: id(node), copies }, None);
         }
     }
 
     pub(crate) fn proposal(&mut self, node: usize, command: Command, at: model::Timestamp) -> Arc<Proposal> {
         let mut request = [0; 16];
-        request[..8].copy_from_slice(&self.dice.next().to_be_bytes());
-        request[8..].copy_from_slice(&self.dice.next().to_be_bytes());
+        request[..8].copy_from_slice(&self.rng.next().to_be_bytes());
+        request[8..].copy_from_slice(&self.rng.next().to_be_bytes());
         let actor = Actor::Node(format!("n{}", node + 1).parse().unwrap());
         Arc::new(Proposal { request: RequestId(request), at, actor, command })
     }
 
-    pub(crate) fn write_soon(
+    pub(crate) fn queue_write(
         &mut self,
         node: usize,
         command: Command,
@@ -364,154 +364,156 @@ impl World {
     ) {
         let at = failure.as_ref().map_or(self.clock(node).wall, |(_, failure)| failure.at);
         let proposal = self.proposal(node, command, at);
-        self.daemons[node].writes.push(Write { proposal, failure, again: Moment::default() });
-        self.write_down(node);
+        self.daemons[node].writes.push(PendingWrite { proposal, failure, retry_at: Moment::default() });
+        self.send_pending_writes(node);
     }
 
     /// Submits an administrator's command on this node.
-    pub(crate) fn write_of_somebody(&mut self, node: usize, command: Command) {
+    pub(crate) fn submit_admin_command(&mut self, node: usize, command: Command) {
         let at = self.clock(node).wall;
         let mut proposal = (*self.proposal(node, command, at)).clone();
         proposal.actor = Actor::Local { node: format!("n{}", node + 1).parse().unwrap(), uid: 0 };
         let proposal = Arc::new(proposal);
-        self.daemons[node].writes.push(Write { proposal, failure: None, again: Moment::default() });
-        self.write_down(node);
+        self.daemons[node].writes.push(PendingWrite { proposal, failure: None, retry_at: Moment::default() });
+        self.send_pending_writes(node);
     }
 
     /// Sends the pending writes that are due to the leader.
-    fn write_down(&mut self, node: usize) {
+    fn send_pending_writes(&mut self, node: usize) {
         let now = self.now(node);
         let Some(leader) = self.leader(node) else { return };
-        let due = self.daemons[node].writes.iter_mut().filter(|write| write.again <= now);
+        let due = self.daemons[node].writes.iter_mut().filter(|write| write.retry_at <= now);
         let mut proposals = Vec::new();
         for write in due {
-            write.again = now.plus(ATTEMPT);
+            write.retry_at = now.plus(WRITE_TIMEOUT);
             proposals.push(write.proposal.clone());
         }
         for proposal in proposals {
-            self.say(node, leader, Message::Propose(proposal));
+            self.send(node, leader, Message::Propose(proposal));
         }
     }
 
-    fn decided(&mut self, node: usize, request: RequestId, outcome: Option<&Outcome>) {
+    fn on_write_decided(&mut self, node: usize, request: RequestId, outcome: Option<&Outcome>) {
         let now = self.now(node);
         let writes = &mut self.daemons[node].writes;
         let Some(position) = writes.iter().position(|write| write.proposal.request == request) else {
             return;
         };
         if outcome.is_none() {
-            writes[position].again = now.plus(AGAIN);
+            writes[position].retry_at = now.plus(WRITE_RETRY_DELAY);
             return;
         }
         if let Some((group, failure)) = writes.remove(position).failure {
-            self.with(node, |runner| runner.on_failure_recorded(&group, &failure));
+            self.with_runner(node, |runner| runner.on_failure_recorded(&group, &failure));
         }
     }
 
     /// Applies the current state after the database was opened, or when a daemon starts with an open database.
-    pub(crate) fn wakes_up(&mut self, node: usize) {
-        if self.applied_here(node).0.cluster.is_some() {
-            self.database_changed(node);
+    pub(crate) fn on_database_opened(&mut self, node: usize) {
+        if self.applied_state(node).0.cluster.is_some() {
+            self.on_database_changed(node);
         }
     }
 
     /// Handles a change of the local database.
-    pub(crate) fn database_changed(&mut self, node: usize) {
-        if !self.founded {
+    pub(crate) fn on_database_changed(&mut self, node: usize) {
+        if !self.is_formed {
             return;
         }
         let clock = self.clock(node);
-        let (state, entry_term) = self.applied_here(node);
+        let (state, entry_term) = self.applied_state(node);
         let daemon = &mut self.daemons[node];
         (daemon.state, daemon.entry_term) = (state.clone(), entry_term);
         if state.revision >= daemon.held.0 {
             daemon.held = (state.revision, state.held_instances(id(node)));
         }
-        self.compare_means(node, &state);
-        if self.with(node, |runner| member::apply_database(runner, clock, id(node), &state)) {
+        self.compare_capabilities(node, &state);
+        if self.with_runner(node, |runner| member::apply_database(runner, clock, id(node), &state)) {
             self.renew_lease(node);
         }
-        self.authority_applies(node);
-        self.follow_orders(node);
-        self.wake(node);
+        self.apply_to_grantor(node);
+        self.execute_due_orders(node);
+        self.wake_leader(node);
     }
 
-    pub(crate) fn answered_call(&mut self, node: usize, call: u64, outcome: &resource_api::Outcome) {
+    pub(crate) fn on_call_finished(&mut self, node: usize, call: u64, outcome: &resource_api::Outcome) {
         let clock = self.clock(node);
-        self.tell_people(node, || format!("call {call}: {outcome}"));
-        self.with(node, |runner| runner.on_call_finished(clock, call, outcome));
+        self.log(node, || format!("call {call}: {outcome}"));
+        self.with_runner(node, |runner| runner.on_call_finished(clock, call, outcome));
     }
 
-    pub(crate) fn heard_of(&mut self, node: usize, id: &ResourceId, outcome: &resource_api::Outcome) {
+    pub(crate) fn on_monitor_event(&mut self, node: usize, id: &ResourceId, outcome: &resource_api::Outcome) {
         let clock = self.clock(node);
-        self.tell_people(node, || format!("monitor event for {id}: {outcome}"));
-        self.with(node, |runner| runner.on_monitor_event(clock, id, outcome));
+        self.log(node, || format!("monitor event for {id}: {outcome}"));
+        self.with_runner(node, |runner| runner.on_monitor_event(clock, id, outcome));
     }
 
-    fn granted(&mut self, node: usize, grant: &LeaseGrant) {
+    fn on_grant(&mut self, node: usize, grant: &LeaseGrant) {
         let clock = self.clock(node);
-        self.with(node, |runner| runner.on_lease_granted(clock, grant));
+        self.with_runner(node, |runner| runner.on_lease_granted(clock, grant));
     }
 
     /// Handles an order. It is executed once the local database has reached the leader's revision.
-    fn ordered(&mut self, node: usize, from: usize, order: Order, number: u64) {
+    fn on_order(&mut self, node: usize, from: usize, order: Order, number: u64) {
         let until = self.now(node).plus(ORDER_REVISION_TIMEOUT);
         if self.leader(node).is_some_and(|leader| leader != from) {
-            self.say(node, from, Message::Ordered { answer: None, number });
+            self.send(node, from, Message::OrderResponse { answer: None, number });
             return;
         }
-        self.daemons[node].orders.push(Ordered { until, from, order, number });
-        self.follow_orders(node);
+        self.daemons[node].orders.push(PendingOrder { until, from, order, number });
+        self.execute_due_orders(node);
     }
 
-    fn follow_orders(&mut self, node: usize) {
+    fn execute_due_orders(&mut self, node: usize) {
         let now = self.now(node);
         let daemon = &mut self.daemons[node];
         let is_due =
-            |pending: &Ordered| pending.order.revision <= daemon.state.revision || pending.until <= now;
+            |pending: &PendingOrder| pending.order.revision <= daemon.state.revision || pending.until <= now;
         let (due, later) = std::mem::take(&mut daemon.orders).into_iter().partition(is_due);
         daemon.orders = later;
-        for Ordered { from, order, number, .. } in due {
-            let response = self.follow_order(node, order);
-            self.say(node, from, Message::Ordered { answer: response, number });
+        for PendingOrder { from, order, number, .. } in due {
+            let response = self.execute_order(node, order);
+            self.send(node, from, Message::OrderResponse { answer: response, number });
         }
     }
 
-    fn follow_order(&mut self, node: usize, order: Order) -> Option<(Incarnation, u64)> {
+    fn execute_order(&mut self, node: usize, order: Order) -> Option<(Incarnation, u64)> {
         let held = self.daemons[node].held.1.get(&order.group).copied();
         let ordered = order.generation;
         let stops = matches!(order.action, Action::Stop | Action::Probe);
         let order = match held {
-            Some(generation) if self.broken == Broken::OrdersOfAnyGeneration => Order { generation, ..order },
+            Some(generation) if self.mutation == Mutation::OrdersOfAnyGeneration => {
+                Order { generation, ..order }
+            }
             _ => order,
         };
         let clock = self.clock(node);
-        let response = self.with(node, |runner| runner.execute_order(clock, &order));
-        self.tell_people(node, || format!("order {order:?}: {response:?}"));
+        let response = self.with_runner(node, |runner| runner.execute_order(clock, &order));
+        self.log(node, || format!("order {order:?}: {response:?}"));
         let report = response.ok()?;
-        self.oracle.followed(self.now_us, ordered, held, stops);
-        Some((incarnation_id(self.daemons[node].life), report))
+        self.oracle.check_order(self.now_us, ordered, held, stops);
+        Some((incarnation_id(self.daemons[node].incarnation), report))
     }
 
     /// Sends a report if one is due.
-    fn report(&mut self, node: usize) {
+    fn send_report(&mut self, node: usize) {
         let (now, leader) = (self.now(node), self.leader(node).map(id));
         let Daemon { reporter, runner, .. } = &mut self.daemons[node];
         let due = reporter.poll(now, leader, runner.report_number(), |since| Some(runner.report(since)));
         if let Some(OutgoingReport { attempt, leader, report }) = due {
-            self.say(node, index(leader), Message::Report { report, number: attempt });
+            self.send(node, index(leader), Message::Report { report, number: attempt });
         }
     }
 
-    fn report_known(&mut self, node: usize, ack: ReportAck, attempt: u64) {
+    fn on_report_ack(&mut self, node: usize, ack: ReportAck, attempt: u64) {
         let now = self.now(node);
         self.daemons[node].reporter.record_response(now, attempt, Some(ack));
-        self.report(node);
+        self.send_report(node);
     }
 
     /// Records the sender's incarnation, and returns `false` if a later incarnation is already known.
-    fn listens(&mut self, node: usize, from: usize, incarnation: u64) -> bool {
-        let known = &mut self.daemons[node].lives[from];
+    fn accept_incarnation(&mut self, node: usize, from: usize, incarnation: u64) -> bool {
+        let known = &mut self.daemons[node].peer_incarnations[from];
         *known = incarnation.max(*known);
         *known == incarnation
     }
@@ -525,39 +527,41 @@ impl World {
         message: Message,
     ) {
         let is_misaddressed =
-            to_incarnation.is_some_and(|incarnation| incarnation != self.daemons[node].life);
-        if is_misaddressed || !self.listens(node, from, incarnation) {
+            to_incarnation.is_some_and(|incarnation| incarnation != self.daemons[node].incarnation);
+        if is_misaddressed || !self.accept_incarnation(node, from, incarnation) {
             return;
         }
-        self.daemons[node].asked_by[from] = incarnation;
+        self.daemons[node].requester_incarnations[from] = incarnation;
         match message {
-            Message::Beat(heartbeat) => self.heard(node, &heartbeat),
-            Message::Request(request) => self.requested(node, request),
-            Message::Grant(grant) => self.granted(node, &grant),
-            Message::Report { report, number } => self.reported(node, from, report, number),
-            Message::Reported { sequel: ack, number } => self.report_known(node, ack, number),
-            Message::Order { order, number } => self.ordered(node, from, order, number),
-            Message::Ordered { answer: response, number } => self.answered_order(node, number, response),
-            Message::Propose(proposal) => self.proposed(node, from, proposal),
-            Message::Decided { request, outcome } => self.decided(node, request, outcome.as_ref()),
-            Message::Probe => self.probed(node, from),
-            Message::ProbeAnswer(links) => {
+            Message::Heartbeat(heartbeat) => self.on_heartbeat(node, &heartbeat),
+            Message::LeaseRequest(request) => self.on_lease_request(node, request),
+            Message::Grant(grant) => self.on_grant(node, &grant),
+            Message::Report { report, number } => self.on_report(node, from, report, number),
+            Message::ReportAck { sequel: ack, number } => self.on_report_ack(node, ack, number),
+            Message::Order { order, number } => self.on_order(node, from, order, number),
+            Message::OrderResponse { answer: response, number } => {
+                self.on_order_response(node, number, response);
+            }
+            Message::Propose(proposal) => self.on_proposal(node, from, proposal),
+            Message::Decided { request, outcome } => self.on_write_decided(node, request, outcome.as_ref()),
+            Message::Probe => self.on_probe(node, from),
+            Message::ProbeResponse(links) => {
                 self.daemons[node].leading.reachability.record_probe_response(id(from), &links);
             }
             Message::StartEarly(group) => self.start_early(node, &group),
         }
     }
 
-    fn proposed(&mut self, node: usize, from: usize, proposal: Arc<Proposal>) {
+    fn on_proposal(&mut self, node: usize, from: usize, proposal: Arc<Proposal>) {
         let request = proposal.request;
-        if self.propose(node, proposal, ATTEMPT) {
-            self.daemons[node].waiting.insert(request, Asker::Node(from));
+        if self.propose(node, proposal, WRITE_TIMEOUT) {
+            self.daemons[node].pending_proposals.insert(request, Proposer::Node(from));
         } else {
-            self.say(node, from, Message::Decided { request, outcome: None });
+            self.send(node, from, Message::Decided { request, outcome: None });
         }
     }
 
-    fn heard(&mut self, node: usize, heartbeat: &Heartbeat) {
+    fn on_heartbeat(&mut self, node: usize, heartbeat: &Heartbeat) {
         let clock = self.clock(node);
         self.daemons[node].clocks.record_heartbeat(
             clock.boot,
@@ -567,7 +571,7 @@ impl World {
         );
         let changes = self.daemons[node].peers.record_heartbeat(clock.boot, clock.wall, heartbeat);
         if !changes.is_empty() {
-            self.wake(node);
+            self.wake_leader(node);
         }
         debug_assert_ne!(index(heartbeat.node), node);
     }
@@ -578,12 +582,12 @@ impl World {
         let until = self.now(node).plus(self.timers.lease);
         for resource_spec in &spec.group(group).unwrap().resources {
             let id = ResourceId { group: group.clone(), resource: resource_spec.name.clone() };
-            let resource = self.resource(&id);
+            let resource = self.resource_index(&id);
             self.set_runs(node, resource, true);
         }
-        for target in crate::tests::cluster::broken::targets(&spec, group) {
+        for target in crate::tests::cluster::mutations::gate_targets(&spec, group) {
             self.open_gate(node, &target, until);
         }
-        self.lease(node, group, until);
+        self.set_monitor_lease(node, group, until);
     }
 }

@@ -8,9 +8,9 @@ use std::time::Duration;
 /// A random number generator shared by all parts of a simulation. The simulation is single-threaded, so the seed
 /// determines the order of draws, and therefore the whole run.
 #[derive(Debug, Clone)]
-pub struct Dice(Arc<Mutex<SmallRng>>);
+pub struct SharedRng(Arc<Mutex<SmallRng>>);
 
-impl Dice {
+impl SharedRng {
     /// Creates a generator from a seed.
     #[must_use]
     pub fn new(seed: u64) -> Self {

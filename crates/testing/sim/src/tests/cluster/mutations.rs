@@ -17,14 +17,14 @@ use resource_api::ResourceId;
 
 /// An injected bug.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Broken {
-    Nothing,
+pub(crate) enum Mutation {
+    None,
     /// A lease starts when its grant is received.
     FromReceipt,
     /// The bound omits the in-flight time ε.
     NoInFlight,
     /// The watchdog is fed although a group was not stopped by its deadline.
-    FedWhatIsOverdue,
+    WatchdogFedWhenOverdue,
     /// The leader relies on process gates regardless of the shared storage that nodes report.
     SharedStorageIgnored,
     /// The leader relies on process gates that nodes do not have.
@@ -50,19 +50,19 @@ pub(crate) enum Broken {
     /// A voter keeps responding to the old leader after it has reported to the new one.
     VoterAnswersBoth,
     /// A restarted daemon reuses its previous incarnation in lease requests.
-    SameLife,
+    SameIncarnation,
     /// A node executes orders for any generation of a group that it owns.
     OrdersOfAnyGeneration,
     /// The leader uses every node whose heartbeats arrive. Only a permanent fault exposes this; see `link_faults`.
     HeartbeatsTrusted,
 }
 
-impl Broken {
+impl Mutation {
     /// Each mutation with the seed that detected it most recently, which is tried first.
     const ALL: [(Self, u64); 17] = [
         (Self::FromReceipt, 0),
         (Self::NoInFlight, 400),
-        (Self::FedWhatIsOverdue, 0),
+        (Self::WatchdogFedWhenOverdue, 0),
         (Self::SharedStorageIgnored, 15),
         (Self::MissingGateIgnored, 46),
         (Self::StartBeforeCommit, 0),
@@ -75,45 +75,45 @@ impl Broken {
         (Self::EvidenceIgnored, 13),
         (Self::EvidenceOfOne, 13),
         (Self::VoterAnswersBoth, 17),
-        (Self::SameLife, 23),
+        (Self::SameIncarnation, 23),
         (Self::OrdersOfAnyGeneration, 2),
     ];
 }
 
-impl Broken {
+impl Mutation {
     /// Returns whether this mutation has an effect only on nodes with a watchdog.
-    pub(crate) fn is_of_watchdogs(self) -> bool {
-        self == Self::FedWhatIsOverdue
+    pub(crate) fn needs_watchdog(self) -> bool {
+        self == Self::WatchdogFedWhenOverdue
     }
 
     /// Returns whether this mutation has an effect only if the nodes' reports decide whether a gate is sufficient.
-    pub(crate) fn is_of_default_gate(self) -> bool {
+    pub(crate) fn needs_default_gate(self) -> bool {
         matches!(self, Self::SharedStorageIgnored | Self::MissingGateIgnored)
     }
 
     /// Returns whether this mutation violates safety (a group runs twice), as opposed to liveness.
-    pub(crate) fn is_about_safety(self) -> bool {
-        !matches!(self, Self::Nothing | Self::SameLife | Self::HeartbeatsTrusted)
+    pub(crate) fn violates_safety(self) -> bool {
+        !matches!(self, Self::None | Self::SameIncarnation | Self::HeartbeatsTrusted)
     }
 
     /// Returns the faults that expose this mutation, or all faults without a mutation. With all faults enabled, the
     /// required combination would take thousands of seeds to occur.
     pub(crate) fn faults(self) -> &'static [Fault] {
-        use Fault::{Administrator, Clock, Cut, Freeze, Heal, KillDaemon, KillMachine, Stall};
+        use Fault::{Administrator, ClockJump, Cut, Freeze, Heal, KillDaemon, KillMachine, Stall};
         match self {
-            Self::Nothing | Self::HeartbeatsTrusted => &Fault::ALL,
+            Self::None | Self::HeartbeatsTrusted => &Fault::ALL,
             Self::FromReceipt | Self::NoInFlight | Self::NoQuorum => &[Cut, Freeze, Heal],
             // The partition must outlast the whole watchdog wait.
-            Self::FedWhatIsOverdue => &[Fault::Isolate],
+            Self::WatchdogFedWhenOverdue => &[Fault::Isolate],
             Self::MonitorIgnoresDeadline | Self::SharedStorageIgnored | Self::MissingGateIgnored => {
                 &[Cut, Freeze, KillDaemon, Heal]
             }
             Self::StartBeforeCommit | Self::RevocationSkipped => &[Cut, Freeze, Heal],
             Self::ReleasedBeforeStopped => &[Administrator],
             Self::RelativeDeadline => &[Cut, Stall, Heal],
-            Self::TakeoverByWallClock => &[Cut, Clock, Heal],
+            Self::TakeoverByWallClock => &[Cut, ClockJump, Heal],
             Self::EvidenceIgnored | Self::EvidenceOfOne | Self::VoterAnswersBoth => &[Cut, Heal],
-            Self::SameLife => &[Cut, KillDaemon, Heal],
+            Self::SameIncarnation => &[Cut, KillDaemon, Heal],
             Self::OrdersOfAnyGeneration => &[Administrator, Cut, Freeze, KillMachine, Heal],
         }
     }
@@ -121,7 +121,7 @@ impl Broken {
 
 impl World {
     /// Returns the mutated takeover time of an instance, or `None` if the mutation does not affect it.
-    pub(crate) fn broken_takeover(
+    pub(crate) fn mutated_takeover(
         &self,
         node: usize,
         group: &GroupName,
@@ -130,14 +130,14 @@ impl World {
     ) -> Option<Takeover> {
         let daemon = &self.daemons[node];
         let instance = daemon.state.groups.get(group)?.copies.get(&owner)?;
-        match (self.broken, wait) {
-            (Broken::NoInFlight, Wait::For(span)) => Some(self.takeover_after(
+        match (self.mutation, wait) {
+            (Mutation::NoInFlight, Wait::For(span)) => Some(self.takeover_after(
                 node,
                 group,
                 owner,
                 Wait::For(span.saturating_sub(self.timers.in_flight)),
             )),
-            (Broken::TakeoverByWallClock, _) => {
+            (Mutation::TakeoverByWallClock, _) => {
                 let due_ms = *daemon.leading.due_ms.get(&(group.clone(), owner, instance.generation))?;
                 Some(if due_ms <= self.clock(node).wall.unix_ms() {
                     Takeover::Now
@@ -145,14 +145,14 @@ impl World {
                     Takeover::At(due_ms)
                 })
             }
-            (Broken::RevocationSkipped, _) if instance.stage == CopyStage::Held => {
+            (Mutation::RevocationSkipped, _) if instance.stage == CopyStage::Held => {
                 let silence = daemon.peers.last_seen(self.now(node), owner);
                 let is_over =
                     index(owner) != node && silence.is_some_and(|silence| Wait::For(silence) >= wait);
                 Some(if is_over { Takeover::Now } else { Takeover::Never("held".to_owned()) })
             }
             _ => {
-                let assumed_state = state_with_better_means(self.broken, &daemon.state)?;
+                let assumed_state = state_with_overstated_capabilities(self.mutation, &daemon.state)?;
                 Some(self.takeover_after(
                     node,
                     group,
@@ -163,9 +163,9 @@ impl World {
         }
     }
 
-    /// For [`Broken::TakeoverByWallClock`]: fixes the end of each new wait in wall-clock time.
-    pub(crate) fn note_wall_clock_deadlines(&mut self, node: usize) {
-        if self.broken != Broken::TakeoverByWallClock {
+    /// For [`Mutation::TakeoverByWallClock`]: fixes the end of each new wait in wall-clock time.
+    pub(crate) fn record_wall_clock_deadlines(&mut self, node: usize) {
+        if self.mutation != Mutation::TakeoverByWallClock {
             return;
         }
         let state = self.daemons[node].state.clone();
@@ -187,12 +187,12 @@ impl World {
 }
 
 /// Returns the state from which a leader computes its waits if it ignores part of the nodes' reports.
-fn state_with_better_means(mutation: Broken, state: &ClusterState) -> Option<ClusterState> {
+fn state_with_overstated_capabilities(mutation: Mutation, state: &ClusterState) -> Option<ClusterState> {
     let improve = |capabilities: &mut NodeMeans| match mutation {
-        Broken::SharedStorageIgnored => capabilities.storage = Some(StorageReach::default()),
+        Mutation::SharedStorageIgnored => capabilities.storage = Some(StorageReach::default()),
         _ => (capabilities.gate, capabilities.cgroup_gate) = (Some(GateKind::Bpf), true),
     };
-    mutation.is_of_default_gate().then(|| {
+    mutation.needs_default_gate().then(|| {
         let mut state = state.clone();
         state.nodes.values_mut().for_each(|member| improve(&mut member.means));
         state
@@ -200,7 +200,7 @@ fn state_with_better_means(mutation: Broken, state: &ClusterState) -> Option<Clu
 }
 
 /// Returns the gate targets of a group, as the product would compute them.
-pub(crate) fn targets(spec: &ClusterSpec, group: &GroupName) -> Vec<Target> {
+pub(crate) fn gate_targets(spec: &ClusterSpec, group: &GroupName) -> Vec<Target> {
     let all = spec.group(group).map(|group| &group.resources[..]).unwrap_or_default();
     let gated = all.iter().filter(|resource| resource.exclusive == Exclusive::Gate);
     gated
@@ -215,14 +215,14 @@ pub(crate) fn targets(spec: &ClusterSpec, group: &GroupName) -> Vec<Target> {
 const SEEDS_MAX: u64 = 4_000;
 
 /// Returns the first of `seeds` in which the oracle detects the mutation, with the violation.
-fn first_seen(mutation: Broken, mut seeds: impl Iterator<Item = u64>) -> Option<(u64, String)> {
+fn find_detecting_seed(mutation: Mutation, mut seeds: impl Iterator<Item = u64>) -> Option<(u64, String)> {
     seeds.find_map(|seed| Some((seed, run(seed, mutation).violations.into_iter().next()?)))
 }
 
 /// Checks every `PARTS`-th mutation, starting at index `part`. Each part is a separate test, so they run in parallel.
-fn every_bug_of_part_is_seen(part: usize) {
-    for (mutation, known_seed) in Broken::ALL.into_iter().skip(part).step_by(PARTS) {
-        let found = first_seen(mutation, std::iter::once(known_seed).chain(0..SEEDS_MAX));
+fn assert_part_is_detected(part: usize) {
+    for (mutation, known_seed) in Mutation::ALL.into_iter().skip(part).step_by(PARTS) {
+        let found = find_detecting_seed(mutation, std::iter::once(known_seed).chain(0..SEEDS_MAX));
         let (seed, violation) =
             found.unwrap_or_else(|| panic!("{mutation:?} was not detected in {SEEDS_MAX} seeds"));
         println!("{mutation:?}: detected in seed {seed}: {violation}");
@@ -234,23 +234,23 @@ const PARTS: usize = 4;
 #[test]
 #[ignore = "cargo xtask test"]
 fn mutations_are_detected_part_1() {
-    every_bug_of_part_is_seen(0);
+    assert_part_is_detected(0);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
 fn mutations_are_detected_part_2() {
-    every_bug_of_part_is_seen(1);
+    assert_part_is_detected(1);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
 fn mutations_are_detected_part_3() {
-    every_bug_of_part_is_seen(2);
+    assert_part_is_detected(2);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
 fn mutations_are_detected_part_4() {
-    every_bug_of_part_is_seen(3);
+    assert_part_is_detected(3);
 }
