@@ -52,9 +52,9 @@ pub fn capture(
     provenance: Provenance,
 ) -> Result<Baseline, NodesDifferError> {
     let subjects = merge_subjects(nodes);
-    let wanted: BTreeSet<&AbsolutePath> = subjects.values().flat_map(|subject| &subject.files).collect();
+    let required_paths: BTreeSet<&AbsolutePath> = subjects.values().flat_map(|subject| &subject.files).collect();
     let (mut components, mut listed, mut count) = (BTreeMap::new(), Vec::new(), 0);
-    for path in wanted {
+    for path in required_paths {
         let copies =
             nodes.iter().filter_map(|(node, inventory)| Some((node, inventory.components.get(path)?)));
         let copies: Vec<(&NodeName, &Component)> = copies.collect();
@@ -108,7 +108,7 @@ pub fn is_redundant(current: &Baseline, next: &Baseline) -> bool {
 ///
 /// After a rollback, the search continues from that rollback's target, so it never returns a withdrawn baseline.
 #[must_use]
-pub fn default_rollback_target<'a>(kept: &'a [Baseline], current: &'a Baseline) -> Option<&'a Baseline> {
+pub fn default_rollback_target<'a>(retained: &'a [Baseline], current: &'a Baseline) -> Option<&'a Baseline> {
     let mut cursor = current;
     loop {
         let before = match cursor.origin {
@@ -116,7 +116,7 @@ pub fn default_rollback_target<'a>(kept: &'a [Baseline], current: &'a Baseline) 
             _ => BaselineGeneration(cursor.generation.0.checked_sub(1)?),
         };
         // The generation strictly decreases, so the loop terminates.
-        cursor = kept.iter().find(|baseline| baseline.generation == before && before < cursor.generation)?;
+        cursor = retained.iter().find(|baseline| baseline.generation == before && before < cursor.generation)?;
         let replaces = |change: &Change| change.direction != Direction::Added;
         if cursor.bundles != current.bundles
             || change::between(&cursor.components, &current.components).iter().any(replaces)

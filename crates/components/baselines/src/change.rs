@@ -81,8 +81,8 @@ pub fn between(
 }
 
 fn direction_of(was: &Component, is: &Component) -> Option<Direction> {
-    let seen = FoundFile { component: is.clone(), as_packaged: None };
-    match compare::relation(was, &seen) {
+    let found_file = FoundFile { component: is.clone(), as_packaged: None };
+    match compare::relation(was, &found_file) {
         Relation::Older => Some(Direction::Lowered),
         Relation::Newer => Some(Direction::Raised),
         Relation::Foreign => Some(Direction::Replaced),

@@ -33,15 +33,15 @@ pub enum Relation {
 
 /// Compares the component that was found with the expected one.
 #[must_use]
-pub fn relation(expected: &Component, seen: &FoundFile) -> Relation {
-    let found = &seen.component;
+pub fn relation(expected: &Component, found_file: &FoundFile) -> Relation {
+    let found = &found_file.component;
     if expected.content == found.content {
         return Relation::Same;
     }
     match (&expected.package, &found.package) {
         (Some(was), Some(is)) if was.name == is.name => match compare_packages(was, is) {
             Some(Ordering::Less) => return Relation::Older,
-            Some(Ordering::Greater) if seen.as_packaged != Some(false) => return Relation::Newer,
+            Some(Ordering::Greater) if found_file.as_packaged != Some(false) => return Relation::Newer,
             _ => {}
         },
         _ => {}

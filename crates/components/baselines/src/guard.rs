@@ -176,8 +176,8 @@ fn check_files(baseline: &Baseline, offer: &Offer) -> Option<(Option<AbsolutePat
         }
         let known = baseline.known.get(path).into_iter().flatten();
         let was_before = known.into_iter().any(|known| known.content == incoming.content);
-        let seen = FoundFile { component: incoming.clone(), as_packaged: None };
-        let is_older = was_before || compare::relation(validated, &seen) == Relation::Older;
+        let found_file = FoundFile { component: incoming.clone(), as_packaged: None };
+        let is_older = was_before || compare::relation(validated, &found_file) == Relation::Older;
         is_older.then(|| {
             // The message already names the incoming package, so describe only the content.
             let (incoming, validated) =

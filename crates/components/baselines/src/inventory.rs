@@ -43,7 +43,7 @@ impl PathContent {
     #[must_use]
     pub fn component(&self) -> Option<&Component> {
         match self {
-            Self::Present(seen) => Some(&seen.component),
+            Self::Present(found_file) => Some(&found_file.component),
             Self::Missing | Self::Unreadable(_) => None,
         }
     }

@@ -80,13 +80,13 @@ mod tests {
             PathContent::Present(Box::new(FoundFile { component: component(byte, mode), as_packaged: None }))
         };
         let file = component(1, 0o644);
-        let wanted = hash_expected([(&a, &file), (&b, &file)]);
+        let expected = hash_expected([(&a, &file), (&b, &file)]);
         let root = |first: &PathContent, second: &PathContent| {
             hash_found(&BTreeMap::from([(&a, first), (&b, second)]))
         };
-        assert_eq!(root(&there(1, 0o644), &there(1, 0o644)), wanted);
-        assert_ne!(root(&there(2, 0o644), &there(1, 0o644)), wanted);
-        assert_ne!(root(&there(1, 0o755), &there(1, 0o644)), wanted);
-        assert_ne!(root(&PathContent::Missing, &there(1, 0o644)), wanted);
+        assert_eq!(root(&there(1, 0o644), &there(1, 0o644)), expected);
+        assert_ne!(root(&there(2, 0o644), &there(1, 0o644)), expected);
+        assert_ne!(root(&there(1, 0o755), &there(1, 0o644)), expected);
+        assert_ne!(root(&PathContent::Missing, &there(1, 0o644)), expected);
     }
 }

@@ -171,8 +171,8 @@ fn sign_with_context(
     seed: &str,
     text: &str,
 ) -> Result<BaselineSignature, InvalidKeyError> {
-    let pair = parse_key_pair(seed)?;
-    let signature = STANDARD.encode(pair.sign(&signed_bytes(context, text)));
+    let key_pair = parse_key_pair(seed)?;
+    let signature = STANDARD.encode(key_pair.sign(&signed_bytes(context, text)));
     Ok(BaselineSignature { signer: signer.to_owned(), signature })
 }
 

@@ -97,20 +97,20 @@ fn rollback_target_skips_unchanged_and_withdrawn_baselines() {
         let nodes = nodes(&[("n1", &[("/a", packaged(byte, version))])]);
         capture(before, &nodes, None, provenance()).unwrap()
     };
-    let mut kept = vec![of(1, "4.0", None)];
-    kept.push(of(2, "5.0", kept.last()));
-    kept.push(for_rule_change(&kept[1], provenance()));
-    kept.push(of(3, "6.0", kept.last()));
-    let present = |kept: &[Baseline]| kept.last().cloned().unwrap();
+    let mut retained = vec![of(1, "4.0", None)];
+    retained.push(of(2, "5.0", retained.last()));
+    retained.push(for_rule_change(&retained[1], provenance()));
+    retained.push(of(3, "6.0", retained.last()));
+    let present = |retained: &[Baseline]| retained.last().cloned().unwrap();
     let back =
-        |kept: &[Baseline]| default_rollback_target(kept, &present(kept)).map(|target| target.generation.0);
-    assert_eq!(back(&kept), Some(3));
-    kept.push(rollback(&present(&kept), &kept[2], provenance()));
-    assert_eq!(back(&kept), Some(1), "6.0 is withdrawn and 5.0 is current");
-    kept.push(rollback(&present(&kept), &kept[0], provenance()));
-    assert_eq!(back(&kept), None);
+        |retained: &[Baseline]| default_rollback_target(retained, &present(retained)).map(|target| target.generation.0);
+    assert_eq!(back(&retained), Some(3));
+    retained.push(rollback(&present(&retained), &retained[2], provenance()));
+    assert_eq!(back(&retained), Some(1), "6.0 is withdrawn and 5.0 is current");
+    retained.push(rollback(&present(&retained), &retained[0], provenance()));
+    assert_eq!(back(&retained), None);
     assert_eq!(
-        default_rollback_target(&kept[5..], &kept[5]),
+        default_rollback_target(&retained[5..], &retained[5]),
         None,
         "the earlier baseline is no longer stored"
     );
@@ -121,10 +121,10 @@ fn rollback_target_ignores_added_files_unless_bundled() {
     let first = baseline(&[("/a", file(1))]);
     let mut second = baseline(&[("/a", file(1)), ("/b", file(2))]);
     second.generation = first.generation.next();
-    let kept = [first.clone()];
-    assert_eq!(default_rollback_target(&kept, &second), None, "files were only added");
+    let retained = [first.clone()];
+    assert_eq!(default_rollback_target(&retained, &second), None, "files were only added");
     second.bundles.insert("pack".to_owned(), "1.0".to_owned());
-    assert_eq!(default_rollback_target(&kept, &second), Some(&first), "a bundle added the files");
+    assert_eq!(default_rollback_target(&retained, &second), Some(&first), "a bundle added the files");
 }
 
 #[test]
@@ -142,11 +142,11 @@ fn rollback_keeps_subjects_unknown_to_target() {
 #[test]
 fn identical_baseline_is_redundant_unless_downgrade_is_temporary() {
     let mut present = baseline(&[("/a", file(1))]);
-    let again = for_rule_change(&present, provenance());
-    assert!(is_redundant(&present, &again));
+    let updated = for_rule_change(&present, provenance());
+    assert!(is_redundant(&present, &updated));
     present.expires = Some(at(20_000));
-    assert!(!is_redundant(&present, &again), "capturing again makes the downgrade permanent");
+    assert!(!is_redundant(&present, &updated), "capturing again makes the downgrade permanent");
     present.expires = None;
     present.bundles.insert("pack".to_owned(), "1.0".to_owned());
-    assert!(!is_redundant(&present, &again));
+    assert!(!is_redundant(&present, &updated));
 }

@@ -20,10 +20,10 @@ fn same_package_is_ordered_by_version() {
 
 #[test]
 fn file_with_wrong_package_checksum_is_never_newer() {
-    let seen = FoundFile { component: packaged(2, "5.0-1"), as_packaged: Some(false) };
-    assert_eq!(relation(&packaged(1, "4.0-1"), &seen), Relation::Foreign);
-    let seen = FoundFile { component: packaged(2, "5.0-1"), as_packaged: Some(true) };
-    assert_eq!(relation(&packaged(1, "4.0-1"), &seen), Relation::Newer);
+    let found_file = FoundFile { component: packaged(2, "5.0-1"), as_packaged: Some(false) };
+    assert_eq!(relation(&packaged(1, "4.0-1"), &found_file), Relation::Foreign);
+    let found_file = FoundFile { component: packaged(2, "5.0-1"), as_packaged: Some(true) };
+    assert_eq!(relation(&packaged(1, "4.0-1"), &found_file), Relation::Newer);
 }
 
 #[test]

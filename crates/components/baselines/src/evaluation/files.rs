@@ -39,8 +39,8 @@ pub(super) fn check_file(input: &EvaluationInput<'_>, path: &AbsolutePath) -> Op
         PathContent::Unreadable(reason) => {
             (FindingClass::Unreadable, format!("an unreadable file ({reason})"))
         }
-        PathContent::Present(seen) => {
-            (classify_content(input, path, expected, seen)?, describe_found(input, path, expected, seen))
+        PathContent::Present(found_file) => {
+            (classify_content(input, path, expected, found_file)?, describe_found(input, path, expected, found_file))
         }
     };
     // While the package manager is running, the file's state does not indicate the final result.
@@ -54,7 +54,7 @@ fn is_waived(input: &EvaluationInput<'_>, path: &AbsolutePath, content: Option<&
         waiver.path == *path
             && input.now < waiver.until
             && waiver.node.as_ref().is_none_or(|node| node == input.node)
-            && waiver.content.as_ref().is_none_or(|wanted| Some(wanted) == content)
+            && waiver.content.as_ref().is_none_or(|waived| Some(waived) == content)
     };
     input.baseline.waivers.iter().any(applies)
 }
@@ -91,16 +91,16 @@ fn classify_content(
     input: &EvaluationInput<'_>,
     path: &AbsolutePath,
     expected: &Component,
-    seen: &FoundFile,
+    found_file: &FoundFile,
 ) -> Option<FindingClass> {
-    if is_below_floor(input, seen) {
+    if is_below_floor(input, found_file) {
         return Some(FindingClass::BelowFloor);
     }
-    let relation = compare::relation(expected, seen);
+    let relation = compare::relation(expected, found_file);
     if relation == Relation::Same {
-        return classify_permissions(expected, &seen.component);
+        return classify_permissions(expected, &found_file.component);
     }
-    if let Some(known) = known_content(input, path, seen) {
+    if let Some(known) = known_content(input, path, found_file) {
         let later = match (&expected.package, &known.package) {
             (Some(was), Some(is)) if was.name == is.name => compare::compare_packages(was, is),
             _ => None,
@@ -119,14 +119,14 @@ fn classify_content(
 fn known_content<'a>(
     input: &EvaluationInput<'a>,
     path: &AbsolutePath,
-    seen: &FoundFile,
+    found_file: &FoundFile,
 ) -> Option<&'a KnownContent> {
     let known = input.baseline.known.get(path)?;
-    known.iter().find(|known| known.content == seen.component.content)
+    known.iter().find(|known| known.content == found_file.component.content)
 }
 
-fn is_below_floor(input: &EvaluationInput<'_>, seen: &FoundFile) -> bool {
-    let Some(package) = &seen.component.package else { return false };
+fn is_below_floor(input: &EvaluationInput<'_>, found_file: &FoundFile) -> bool {
+    let Some(package) = &found_file.component.package else { return false };
     let Some(floor) = input.baseline.floors.get(&package.name) else { return false };
     let floor = crate::version::Version::parse(compare::version_scheme(floor.scheme), &floor.version).ok();
     let order = |floor: &crate::version::Version| compare::parse_version(package)?.compare(floor);
@@ -162,16 +162,16 @@ fn describe_found(
     input: &EvaluationInput<'_>,
     path: &AbsolutePath,
     expected: &Component,
-    seen: &FoundFile,
+    found_file: &FoundFile,
 ) -> String {
-    if expected.content == seen.component.content && !is_below_floor(input, seen) {
-        return describe_access(&seen.component);
+    if expected.content == found_file.component.content && !is_below_floor(input, found_file) {
+        return describe_access(&found_file.component);
     }
-    let mut text = compare::describe_component(&seen.component);
-    if let Some(known) = known_content(input, path, seen) {
+    let mut text = compare::describe_component(&found_file.component);
+    if let Some(known) = known_content(input, path, found_file) {
         let version = known.package.as_ref().map(|package| format!(", {} {}", package.name, package.version));
         text.push_str(&format!(", as in baseline {}{}", known.generation, version.unwrap_or_default()));
-    } else if seen.as_packaged == Some(false) {
+    } else if found_file.as_packaged == Some(false) {
         text.push_str(", which does not match the package's checksum");
     }
     text
@@ -189,10 +189,10 @@ pub(super) fn check_unexpected_files(
     subject: &Subject,
 ) -> Vec<(AbsolutePath, Difference)> {
     let difference = |path: AbsolutePath| {
-        let Some(PathContent::Present(seen)) = input.inventory.files.get(&path) else { return None };
+        let Some(PathContent::Present(found_file)) = input.inventory.files.get(&path) else { return None };
         let file_name = path.as_path().file_name();
         let same_name = |other: &&AbsolutePath| other.as_path().file_name() == file_name;
-        let description = format!("{path}, {}", compare::describe_component(&seen.component));
+        let description = format!("{path}, {}", compare::describe_component(&found_file.component));
         Some(match subject.files.iter().find(same_name) {
             Some(hidden) => {
                 let expected = input.baseline.components.get(hidden);
@@ -216,8 +216,8 @@ pub(super) fn unexpected_files(
 ) -> Vec<AbsolutePath> {
     let Some(resolution) = input.inventory.resolutions.get(name) else { return Vec::new() };
     let is_unexpected = |path: &&AbsolutePath| match input.inventory.files.get(*path) {
-        Some(PathContent::Present(seen)) => {
-            seen.component.package.is_none() && !is_waived(input, path, Some(&seen.component.content))
+        Some(PathContent::Present(found_file)) => {
+            found_file.component.package.is_none() && !is_waived(input, path, Some(&found_file.component.content))
         }
         _ => false,
     };

@@ -27,8 +27,8 @@ pub fn plan_repairs(input: &EvaluationInput<'_>, exact_match: bool) -> BTreeMap<
     for (path, resources) in dependents.files() {
         let differs =
             files::check_file(input, path).is_some_and(|difference| exact_match || difference.excludes());
-        let wanted = input.baseline.components.get(path).filter(|_| differs);
-        if let Some(component) = wanted {
+        let expected = input.baseline.components.get(path).filter(|_| differs);
+        if let Some(component) = expected {
             repairs.insert(path.clone(), FileRepair { replacement: Some(component.clone()), resources });
         }
     }
