@@ -103,14 +103,14 @@ pub fn store_packaged_files(
     bundle: &Bundle,
     store: &Store,
     system: &System,
-    wanted: &BTreeMap<AbsolutePath, Component>,
+    required: &BTreeMap<AbsolutePath, Component>,
 ) -> Result<(), ContentsError> {
     for archive in &bundle.packages {
         let failed = |source| ContentsError::Package { name: archive.package.name.clone(), source };
         let mut file = store.open_file(&archive.package.blake3)?;
         let read = Archive::read(&mut file).map_err(failed)?;
         let put = |path: PathBuf, _, entry: Entry<'_>| {
-            let component = to_absolute_path(&path).and_then(|path| wanted.get(&path));
+            let component = to_absolute_path(&path).and_then(|path| required.get(&path));
             let (Some(Component { content: Content::Blake3(hash), .. }), Entry::File(from)) =
                 (component, entry)
             else {

@@ -165,8 +165,8 @@ impl<R: Read> BundleReader<R> {
 ///
 /// # Errors
 /// Reading fails, or the hash does not match.
-pub fn verify_blob(wanted: &ContentHash, from: &mut dyn Read) -> Result<u64, StoreError> {
+pub fn verify_blob(expected_hash: &ContentHash, from: &mut dyn Read) -> Result<u64, StoreError> {
     let read = hash_stream(from, &mut |_| Ok(()));
     let (found, length) = read.map_err(|source| StoreError::Io { path: "the bundle".into(), source })?;
-    if found == *wanted { Ok(length) } else { Err(StoreError::HashMismatch { wanted: *wanted, found }) }
+    if found == *expected_hash { Ok(length) } else { Err(StoreError::HashMismatch { wanted: *expected_hash, found }) }
 }

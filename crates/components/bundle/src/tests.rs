@@ -155,8 +155,8 @@ fn contents_include_packaged_files() {
     assert_eq!((package.version.as_str(), path.to_string().as_str()), ("4.1-1", "/usr/bin/helper"));
     let hash = ContentHash(*blake3::hash(b"#!/bin/sh\n").as_bytes());
     assert_eq!((&program.component.content, program.component.mode), (&Content::Blake3(hash), 0o755));
-    let wanted = BTreeMap::from([(path.clone(), program.component.clone())]);
-    store_packaged_files(&bundle, &store, &System::default(), &wanted).unwrap();
+    let required = BTreeMap::from([(path.clone(), program.component.clone())]);
+    store_packaged_files(&bundle, &store, &System::default(), &required).unwrap();
     assert!(store.has(&hash), "the file is stored for later repairs");
 }
 
@@ -203,8 +203,8 @@ fn rpm_and_deb_packages_can_be_mixed() {
     assert_eq!((files.len(), path.to_string().as_str()), (1, "/usr/bin/tool"), "%config is excluded");
     let hash = ContentHash(*blake3::hash(b"4.1\n").as_bytes());
     assert_eq!((&tool.component.content, tool.component.mode), (&Content::Blake3(hash), 0o755));
-    let wanted = BTreeMap::from([(path.clone(), tool.component.clone())]);
-    store_packaged_files(&bundle, &store, &System::default(), &wanted).unwrap();
+    let required = BTreeMap::from([(path.clone(), tool.component.clone())]);
+    store_packaged_files(&bundle, &store, &System::default(), &required).unwrap();
     assert!(store.has(&hash), "the file is stored for later repairs");
     let mut another = bundle;
     another.packages[0].package.version = "4.1-1".to_owned();
