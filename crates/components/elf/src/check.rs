@@ -85,7 +85,7 @@ fn check_versions(scope: &Scope<'_>, dependent: &Loaded, problems: &mut Vec<Prob
             continue;
         }
         if missing.insert((need.library.clone(), need.version.clone())) {
-            let wants = |wanted: &&NeededSymbol| wanted.version.as_ref() == Some(need);
+            let wants = |needed_symbol: &&NeededSymbol| needed_symbol.version.as_ref() == Some(need);
             problems.push(Problem::MissingVersion {
                 library: need.library.clone(),
                 needed_by: dependent.found.path.clone(),
@@ -110,15 +110,15 @@ fn check_symbols(
     missing: &MissingVersions,
     problems: &mut Vec<Problem>,
 ) {
-    for wanted in &dependent.image.undefined {
-        let needed = wanted.version.as_ref();
+    for needed_symbol in &dependent.image.undefined {
+        let needed = needed_symbol.version.as_ref();
         let is_reported = needed.is_some_and(|need| {
             missing.contains(&(need.library.clone(), need.version.clone()))
                 // The missing library has already been reported.
                 || scope.find_by_name(&need.library).is_none()
         });
         let defined =
-            || scope.all.iter().any(|loaded| loaded.image.defines(wanted, |name| loaded.is_named(name)));
+            || scope.all.iter().any(|loaded| loaded.image.defines(needed_symbol, |name| loaded.is_named(name)));
         if is_reported || defined() {
             continue;
         }
@@ -132,7 +132,7 @@ fn check_symbols(
             None => candidate_libraries(scope, dependent),
         };
         problems.push(Problem::MissingSymbol {
-            symbol: wanted.symbol.clone(),
+            symbol: needed_symbol.symbol.clone(),
             needed_by: dependent.found.path.clone(),
             expected: needed.map(|need| (need.library.clone(), need.version.clone())),
             found,

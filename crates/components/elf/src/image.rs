@@ -184,14 +184,14 @@ impl Image {
     }
 
     /// Returns whether this file satisfies a symbol reference, by the dynamic loader's rules.
-    pub(crate) fn defines(&self, wanted: &NeededSymbol, is_named: impl Fn(&str) -> bool) -> bool {
-        let Some(definitions) = self.defined.get(&wanted.symbol) else { return false };
-        definitions.iter().any(|definition| match &wanted.version {
+    pub(crate) fn defines(&self, needed_symbol: &NeededSymbol, is_named: impl Fn(&str) -> bool) -> bool {
+        let Some(definitions) = self.defined.get(&needed_symbol.symbol) else { return false };
+        definitions.iter().any(|definition| match &needed_symbol.version {
             // The loader accepts an unversioned definition for a versioned reference, except in the library that
             // the reference names: in that case it aborts the process.
-            Some(wanted) if !self.is_versioned => !is_named(&wanted.library),
-            Some(wanted) => match &definition.version {
-                Some(version) => *version == wanted.version,
+            Some(needed_symbol) if !self.is_versioned => !is_named(&needed_symbol.library),
+            Some(needed_symbol) => match &definition.version {
+                Some(version) => *version == needed_symbol.version,
                 None => !definition.hidden,
             },
             None => !self.is_versioned || definition.version.is_none() || !definition.hidden,

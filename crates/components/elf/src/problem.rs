@@ -170,10 +170,10 @@ fn format_libraries(found: &[Version]) -> String {
 /// Formats the last five items of a list, and the number of omitted items.
 fn abbreviate_list(words: &[String]) -> String {
     const SHOWN: usize = 5;
-    let shown = words.iter().rev().take(SHOWN).rev().map(String::as_str).collect::<Vec<_>>().join(", ");
+    let displayed = words.iter().rev().take(SHOWN).rev().map(String::as_str).collect::<Vec<_>>().join(", ");
     match words.len().saturating_sub(SHOWN) {
-        0 => shown,
-        more => format!("{shown} and {more} more"),
+        0 => displayed,
+        more => format!("{displayed} and {more} more"),
     }
 }
 

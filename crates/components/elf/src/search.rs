@@ -80,9 +80,9 @@ impl Search {
     #[must_use]
     pub fn dirs_before(&self, file: &Path) -> Vec<PathBuf> {
         let real = |dir: &Path| std::fs::canonicalize(dir).ok();
-        let Some(wanted) = file.parent().and_then(real) else { return Vec::new() };
+        let Some(target_dir) = file.parent().and_then(real) else { return Vec::new() };
         let dirs: Vec<PathBuf> = self.dirs.iter().filter_map(|dir| real(dir)).collect();
-        let index = dirs.iter().position(|dir| *dir == wanted);
+        let index = dirs.iter().position(|dir| *dir == target_dir);
         index.map(|index| dirs[..=index].to_vec()).unwrap_or_default()
     }
 

@@ -126,9 +126,9 @@ fn version_mismatch_reports_expected_and_found() {
     // The right version, without the symbol.
     install_versioned_helper(&fixture, "odd", "HELPER_4", "int helper_old(void) { return 3; }");
     let problem = fixture.problem();
-    let wanted = Some(("libhelper.so.4".to_owned(), "HELPER_4".to_owned()));
+    let needed_version = Some(("libhelper.so.4".to_owned(), "HELPER_4".to_owned()));
     assert!(
-        matches!(&problem, Problem::MissingSymbol { expected, .. } if *expected == wanted),
+        matches!(&problem, Problem::MissingSymbol { expected, .. } if *expected == needed_version),
         "{problem:?}"
     );
     // The helper has no versions at all: the loader would abort the process.
