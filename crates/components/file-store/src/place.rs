@@ -115,11 +115,11 @@ fn update_in_place(path: &Path, state: &PathState) -> io::Result<bool> {
     let Some(there) = read_path_state(path).ok().filter(|there| there.content == state.content) else {
         return Ok(false);
     };
-    let (actual, wanted) = (&there.access, &state.access);
-    let attributes_match = wanted.attributes.is_empty() || actual.attributes == wanted.attributes;
-    if (actual.mode, actual.uid, actual.gid) != (wanted.mode, wanted.uid, wanted.gid) || !attributes_match {
+    let (actual, desired) = (&there.access, &state.access);
+    let attributes_match = desired.attributes.is_empty() || actual.attributes == desired.attributes;
+    if (actual.mode, actual.uid, actual.gid) != (desired.mode, desired.uid, desired.gid) || !attributes_match {
         let file = File::open(path)?;
-        set_access(&file, path, path, wanted)?;
+        set_access(&file, path, path, desired)?;
         file.sync_all()?;
     }
     Ok(true)
@@ -165,15 +165,15 @@ fn write_and_rename(
 
 /// Converts an I/O error, and adds a remedy if the cause is a known obstacle.
 fn explain_io_error(path: &Path, doing: &'static str, source: io::Error) -> PlaceError {
-    let shown = path.display();
+    let displayed = path.display();
     let (what, next) = match source.raw_os_error().map(Errno::from_raw_os_error) {
-        Some(Errno::BUSY) => ("the path is a mount point", format!("run `umount {shown}`")),
+        Some(Errno::BUSY) => ("the path is a mount point", format!("run `umount {displayed}`")),
         Some(Errno::PERM) => (
             "the file or its directory is write-protected",
-            format!("run `lsattr {shown}; chattr -i {shown}`"),
+            format!("run `lsattr {displayed}; chattr -i {displayed}`"),
         ),
         Some(Errno::ROFS) => {
-            ("its file system is mounted read-only", format!("see `findmnt --target {shown}`"))
+            ("its file system is mounted read-only", format!("see `findmnt --target {displayed}`"))
         }
         _ => return PlaceError::Io { path: path.to_owned(), doing, source },
     };

@@ -87,14 +87,14 @@ impl Store {
     ///
     /// # Errors
     /// The hash does not match, or an I/O operation fails. No partial or mismatching blob is ever stored.
-    pub fn put(&self, wanted: &ContentHash, from: &mut dyn Read) -> Result<u64, StoreError> {
-        let path = self.path(wanted);
+    pub fn put(&self, expected_hash: &ContentHash, from: &mut dyn Read) -> Result<u64, StoreError> {
+        let path = self.path(expected_hash);
         let dir = path.parent().unwrap_or(&self.dir).to_owned();
         let is_new = !dir.exists();
         DirBuilder::new().recursive(true).mode(0o700).create(&dir).map_err(|error| io_error(&dir, error))?;
         let number = PARTIAL_COUNTER.fetch_add(1, Ordering::Relaxed);
         let part = path.with_extension(format!("{}-{number}.{PARTIAL_EXTENSION}", std::process::id()));
-        let done = self.write_partial(wanted, from, &part).and_then(|length| {
+        let done = self.write_partial(expected_hash, from, &part).and_then(|length| {
             std::fs::rename(&part, &path).map_err(|error| io_error(&path, error))?;
             sync_dir(&dir).map_err(|error| io_error(&dir, error))?;
             if is_new {
@@ -111,7 +111,7 @@ impl Store {
 
     fn write_partial(
         &self,
-        wanted: &ContentHash,
+        expected_hash: &ContentHash,
         from: &mut dyn Read,
         part: &Path,
     ) -> Result<u64, StoreError> {
@@ -119,8 +119,8 @@ impl Store {
         let options = OpenOptions::new().create(true).truncate(true).write(true).mode(0o600).open(part);
         let mut file = options.map_err(io)?;
         let (found, length) = copy_and_hash(from, &mut file).map_err(io)?;
-        if found != *wanted {
-            return Err(StoreError::HashMismatch { wanted: *wanted, found });
+        if found != *expected_hash {
+            return Err(StoreError::HashMismatch { wanted: *expected_hash, found });
         }
         file.sync_all().map_err(io)?;
         Ok(length)
@@ -131,17 +131,17 @@ impl Store {
     ///
     /// # Errors
     /// The blob is missing or corrupt, or an I/O operation fails.
-    pub fn read(&self, wanted: &ContentHash, into: &mut dyn Write) -> Result<u64, StoreError> {
-        let path = self.path(wanted);
+    pub fn read(&self, expected_hash: &ContentHash, into: &mut dyn Write) -> Result<u64, StoreError> {
+        let path = self.path(expected_hash);
         let mut file = match File::open(&path) {
             Ok(file) => file,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Err(StoreError::Absent(*wanted)),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Err(StoreError::Absent(*expected_hash)),
             Err(error) => return Err(io_error(&path, error)),
         };
         let (found, length) = copy_and_hash(&mut file, into).map_err(|error| io_error(&path, error))?;
-        if found != *wanted {
+        if found != *expected_hash {
             std::fs::remove_file(&path).map_err(|error| io_error(&path, error))?;
-            return Err(StoreError::Corrupt(*wanted));
+            return Err(StoreError::Corrupt(*expected_hash));
         }
         Ok(length)
     }
@@ -150,10 +150,10 @@ impl Store {
     ///
     /// # Errors
     /// The blob is missing or cannot be opened.
-    pub fn open_file(&self, wanted: &ContentHash) -> Result<File, StoreError> {
-        let path = self.path(wanted);
+    pub fn open_file(&self, expected_hash: &ContentHash) -> Result<File, StoreError> {
+        let path = self.path(expected_hash);
         File::open(&path).map_err(|error| match error.kind() {
-            io::ErrorKind::NotFound => StoreError::Absent(*wanted),
+            io::ErrorKind::NotFound => StoreError::Absent(*expected_hash),
             _ => io_error(&path, error),
         })
     }
@@ -163,10 +163,10 @@ impl Store {
     ///
     /// # Errors
     /// The store cannot be listed, or a file cannot be removed.
-    pub fn retain_only(&self, wanted: &BTreeSet<ContentHash>, age: Duration) -> Result<u64, StoreError> {
-        let wanted: BTreeSet<PathBuf> = wanted.iter().map(|hash| self.path(hash)).collect();
+    pub fn retain_only(&self, referenced: &BTreeSet<ContentHash>, age: Duration) -> Result<u64, StoreError> {
+        let referenced: BTreeSet<PathBuf> = referenced.iter().map(|hash| self.path(hash)).collect();
         let mut freed = 0;
-        for path in self.list_files()?.into_iter().filter(|path| !wanted.contains(path)) {
+        for path in self.list_files()?.into_iter().filter(|path| !referenced.contains(path)) {
             if !is_older(&path, age) {
                 continue;
             }

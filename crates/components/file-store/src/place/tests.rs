@@ -79,13 +79,13 @@ fn interrupted_replacement_leaves_old_or_new_file() {
     let holds = || read_path_state(&path).unwrap().content;
     for stop in [Step::Write, Step::Access, Step::Sync, Step::Rename, Step::SyncDir] {
         apply_path_state(&path, &old, &fixture.store).unwrap();
-        let mut seen = Vec::new();
+        let mut observed = Vec::new();
         let done = apply_with_hook(&path, &new, &fixture.store, &mut |step| {
-            seen.push(step);
+            observed.push(step);
             if step == stop { Err(io::Error::other("stopped")) } else { Ok(()) }
         });
         assert!(done.is_err());
-        assert_eq!(seen.last(), Some(&stop));
+        assert_eq!(observed.last(), Some(&stop));
         let expected = if stop == Step::SyncDir { &new } else { &old };
         assert_eq!(holds(), expected.content, "stopped before {stop:?}");
         assert_eq!(fixture.names(), ["x"], "stopped before {stop:?}");

@@ -37,8 +37,8 @@ fn blobs_round_trip() {
 #[test]
 fn mismatching_or_interrupted_blob_is_not_stored() {
     let (_dir, store) = store();
-    let wanted = hash(b"four");
-    assert!(matches!(store.put(&wanted, &mut &b"five"[..]), Err(StoreError::HashMismatch { .. })));
+    let expected_hash = hash(b"four");
+    assert!(matches!(store.put(&expected_hash, &mut &b"five"[..]), Err(StoreError::HashMismatch { .. })));
     /// A reader that always fails, to simulate an interrupted transfer.
     struct Cut;
     impl Read for Cut {
@@ -46,8 +46,8 @@ fn mismatching_or_interrupted_blob_is_not_stored() {
             Err(io::Error::other("connection lost"))
         }
     }
-    assert!(store.put(&wanted, &mut (&b"fo"[..]).chain(Cut)).is_err());
-    assert!(!store.has(&wanted) && store.list_files().unwrap().is_empty());
+    assert!(store.put(&expected_hash, &mut (&b"fo"[..]).chain(Cut)).is_err());
+    assert!(!store.has(&expected_hash) && store.list_files().unwrap().is_empty());
 }
 
 #[test]
@@ -62,9 +62,9 @@ fn corrupt_blob_is_detected_and_removed() {
 #[test]
 fn old_partial_files_and_unreferenced_blobs_are_removed() {
     let (_dir, store) = store();
-    let (one, other) = (put(&store, b"one"), put(&store, b"other"));
+    let (first, other) = (put(&store, b"one"), put(&store, b"other"));
     let (left, fresh) =
-        (store.path(&one).with_extension("1.part"), store.path(&one).with_extension("2.part"));
+        (store.path(&first).with_extension("1.part"), store.path(&first).with_extension("2.part"));
     for path in [&left, &fresh] {
         std::fs::write(path, b"half").unwrap();
     }
@@ -74,5 +74,5 @@ fn old_partial_files_and_unreferenced_blobs_are_removed() {
     assert!(!left.exists() && fresh.exists(), "the recent partial file may still be in use");
     std::fs::remove_file(fresh).unwrap();
     assert_eq!(store.retain_only(&BTreeSet::from([other]), Duration::ZERO).unwrap(), 3);
-    assert!(!store.has(&one) && store.has(&other));
+    assert!(!store.has(&first) && store.has(&other));
 }
