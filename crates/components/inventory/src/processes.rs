@@ -45,12 +45,12 @@ impl ProcessScanner {
     }
 
     /// Returns the files that a process has mapped as executable, and its stale mappings of `wanted` files.
-    pub fn loaded_files(&mut self, process: u32, wanted: impl Fn(&Path) -> bool) -> LoadedFiles {
+    pub fn loaded_files(&mut self, process: u32, include: impl Fn(&Path) -> bool) -> LoadedFiles {
         let (mut files, mut replaced) = (BTreeSet::new(), BTreeSet::new());
         for map in read_mappings(process) {
             let now = self.current_inodes.entry(map.path.clone()).or_insert_with_key(|path| stat_inode(path));
             let is_replaced = map.deleted || now.is_some_and(|now| now.1 != map.inode);
-            if is_replaced && wanted(&map.path) {
+            if is_replaced && include(&map.path) {
                 replaced.insert(map.path);
             } else if map.is_executable && !map.deleted {
                 files.insert(map.path);

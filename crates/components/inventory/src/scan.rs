@@ -82,8 +82,8 @@ impl FileScanner {
     }
 
     /// Removes the paths for which `wanted` returns `false` from the cache.
-    pub fn retain_paths(&mut self, wanted: impl Fn(&Path) -> bool) {
-        self.cache.retain(|path, _| wanted(path));
+    pub fn retain_paths(&mut self, keep: impl Fn(&Path) -> bool) {
+        self.cache.retain(|path, _| keep(path));
     }
 
     fn read(&mut self, path: &Path, mark: FileFingerprint) -> FileScan {

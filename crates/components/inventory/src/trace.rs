@@ -166,9 +166,9 @@ mod tests {
         let (mut to, from) = (shell.stdin.take().unwrap(), shell.stdout.take().unwrap());
         let read = TracedFiles::default();
         let id = shell.id();
-        let seen = read.clone();
+        let recorded = read.clone();
         let follower =
-            std::thread::spawn(move || trace_descendants(id, &seen, || to.write_all(b"go\n").unwrap()));
+            std::thread::spawn(move || trace_descendants(id, &recorded, || to.write_all(b"go\n").unwrap()));
         assert!(BufReader::new(from).lines().count() > 0);
         follower.join().unwrap().unwrap();
         let files: BTreeSet<String> = read.files().iter().map(|path| path.display().to_string()).collect();

@@ -92,7 +92,7 @@ fn constantly_changing_file_is_unreadable_and_removed_file_is_missing() {
     let path = dir.path().join("a");
     std::fs::write(&path, vec![0; 8 << 20]).unwrap();
     let stop = std::sync::atomic::AtomicBool::new(false);
-    let seen = std::thread::scope(|scope| {
+    let observed = std::thread::scope(|scope| {
         scope.spawn(|| {
             let mut file = std::fs::OpenOptions::new().append(true).open(&path).unwrap();
             while !stop.load(std::sync::atomic::Ordering::Relaxed) {
@@ -102,13 +102,13 @@ fn constantly_changing_file_is_unreadable_and_removed_file_is_missing() {
         let mut scanner = FileScanner::default();
         let changing = ScannedState::Unreadable(HashError::Changing.to_string());
         let begun = std::time::Instant::now();
-        let seen = std::iter::repeat_with(|| scanner.scan(&path).state)
+        let observed = std::iter::repeat_with(|| scanner.scan(&path).state)
             .take_while(|_| begun.elapsed() < std::time::Duration::from_secs(60))
             .any(|raw| raw == changing);
         stop.store(true, std::sync::atomic::Ordering::Relaxed);
-        seen
+        observed
     });
-    assert!(seen);
+    assert!(observed);
     let mut scanner = FileScanner::default();
     assert!(
         matches!(scanner.scan(&path).state, ScannedState::Present { .. }),
