@@ -142,9 +142,9 @@ mod tests {
     fn versions_2_and_1_are_parsed() {
         let two = read(b"VERSION 2\nDir=/\n\nhelper 4.0-1 > 3.0-1 /a.deb\n");
         assert_eq!(two.changes, [change("helper", Some("4.0-1"), "3.0-1", "/a.deb")]);
-        let one = read(b"/a.deb\n/b.deb\n");
-        assert_eq!(one.changes.len(), 2);
-        assert_eq!(one.changes[1].file, Some(PathBuf::from("/b.deb")));
+        let single = read(b"/a.deb\n/b.deb\n");
+        assert_eq!(single.changes.len(), 2);
+        assert_eq!(single.changes[1].file, Some(PathBuf::from("/b.deb")));
     }
 
     #[test]

@@ -31,12 +31,12 @@ fn open_package(path: &Path) -> Result<(Deb, File), ArchiveError> {
 pub fn from_changes(baseline: &Baseline, changes: &[Change], root: &Path) -> (Vec<Offer>, Vec<String>) {
     let mut problems = Vec::new();
     let links = RootLinks::read(root);
-    let wanted: BTreeMap<PathBuf, &AbsolutePath> =
+    let watched_paths: BTreeMap<PathBuf, &AbsolutePath> =
         baseline.components.keys().map(|path| (links.resolve(path.as_path()), path)).collect();
     let packages = baseline.components.values().filter_map(|entry| entry.package.as_ref());
     let names: BTreeSet<&str> = packages.map(|package| package.name.as_str()).collect();
     // Most packages are not in the baseline, so every baseline file is foreign to them.
-    let all: BTreeSet<PathBuf> = wanted.keys().cloned().collect();
+    let all: BTreeSet<PathBuf> = watched_paths.keys().cloned().collect();
     // The dpkg database is read on first use.
     let mut installed: Option<BTreeMap<String, String>> = None;
     let mut offers = Vec::new();
@@ -58,11 +58,11 @@ pub fn from_changes(baseline: &Baseline, changes: &[Change], root: &Path) -> (Ve
         let files = match opened {
             Some((deb, mut file)) => {
                 let foreign =
-                    names.contains(deb.name.as_str()).then(|| foreign_files(baseline, &wanted, &deb.name));
+                    names.contains(deb.name.as_str()).then(|| foreign_files(baseline, &watched_paths, &deb.name));
                 match extract_files(&deb, &mut file, foreign.as_ref().unwrap_or(&all), &links) {
                     Ok(files) => files
                         .into_iter()
-                        .filter_map(|(path, file)| Some(((*wanted.get(&path)?).clone(), to_component(file))))
+                        .filter_map(|(path, file)| Some(((*watched_paths.get(&path)?).clone(), to_component(file))))
                         .collect(),
                     Err(why) => {
                         problems.push(format!("{source}: {why}"));
@@ -81,30 +81,30 @@ pub fn from_changes(baseline: &Baseline, changes: &[Change], root: &Path) -> (Ve
 /// Returns the baseline files that do not belong to package `name`. For its own files, comparing versions suffices.
 fn foreign_files(
     baseline: &Baseline,
-    wanted: &BTreeMap<PathBuf, &AbsolutePath>,
+    watched_paths: &BTreeMap<PathBuf, &AbsolutePath>,
     name: &str,
 ) -> BTreeSet<PathBuf> {
     let is_own = |path: &AbsolutePath| {
         let package = baseline.components.get(path).and_then(|entry| entry.package.as_ref());
         package.is_some_and(|package| package.name == name)
     };
-    wanted.iter().filter(|(_, path)| !is_own(path)).map(|(resolved, _)| resolved.clone()).collect()
+    watched_paths.iter().filter(|(_, path)| !is_own(path)).map(|(resolved, _)| resolved.clone()).collect()
 }
 
 fn extract_files(
     deb: &Deb,
     file: &mut File,
-    wanted: &BTreeSet<PathBuf>,
+    watched_paths: &BTreeSet<PathBuf>,
     links: &RootLinks,
 ) -> Result<BTreeMap<PathBuf, DebFile>, String> {
-    if !deb.may_contain(wanted, links) {
+    if !deb.may_contain(watched_paths, links) {
         return Ok(BTreeMap::new());
     }
     let length = file.metadata().map(|found| found.len()).unwrap_or(u64::MAX);
     if deb.listed.is_none() && length > UNLISTED_MAX {
         return Err(format!("the package has no file list and is too large to inspect ({length} bytes)"));
     }
-    deb.extract_files(file, wanted, links, UNPACKED_MAX).map_err(|error| error.to_string())
+    deb.extract_files(file, watched_paths, links, UNPACKED_MAX).map_err(|error| error.to_string())
 }
 
 fn to_component(file: DebFile) -> Component {
