@@ -117,7 +117,7 @@ impl Packages {
     #[must_use]
     pub fn change_times(&self, names: &BTreeSet<&str>) -> BTreeMap<String, SystemTime> {
         let Some(dpkg) = &self.dpkg else { return BTreeMap::new() };
-        let wanted = dpkg.packages().iter().filter(|package| names.contains(package.name.as_str()));
-        wanted.filter_map(|package| Some((package.name.clone(), dpkg.unpack_time(package)?))).collect()
+        let selected = dpkg.packages().iter().filter(|package| names.contains(package.name.as_str()));
+        selected.filter_map(|package| Some((package.name.clone(), dpkg.unpack_time(package)?))).collect()
     }
 }

@@ -104,9 +104,9 @@ impl Deb {
 
     /// Returns whether the package may contain one of the `wanted` files: it lists one, or it has no file list.
     #[must_use]
-    pub fn may_contain(&self, wanted: &BTreeSet<PathBuf>, links: &RootLinks) -> bool {
-        let is_wanted = |path: &PathBuf| wanted.contains(&links.resolve(path));
-        self.listed.as_ref().is_none_or(|listed| listed.iter().any(is_wanted))
+    pub fn may_contain(&self, requested: &BTreeSet<PathBuf>, links: &RootLinks) -> bool {
+        let is_requested = |path: &PathBuf| requested.contains(&links.resolve(path));
+        self.listed.as_ref().is_none_or(|listed| listed.iter().any(is_requested))
     }
 
     /// Extracts the `wanted` files that the package contains. Decompresses at most `max_bytes` per pass.
@@ -116,20 +116,20 @@ impl Deb {
     pub fn extract_files(
         &self,
         file: &mut (impl Read + Seek),
-        wanted: &BTreeSet<PathBuf>,
+        requested: &BTreeSet<PathBuf>,
         links: &RootLinks,
         max_bytes: u64,
     ) -> Result<BTreeMap<PathBuf, DebFile>, ArchiveError> {
-        let mut wanted = wanted.clone();
+        let mut requested = requested.clone();
         loop {
-            let (found, hard_links) = self.extract_pass(file, &wanted, links, max_bytes)?;
+            let (found, hard_links) = self.extract_pass(file, &requested, links, max_bytes)?;
             // Hard-linked content is stored only once, so link targets may need another pass.
             let missing: BTreeSet<PathBuf> =
-                hard_links.values().filter(|path| !wanted.contains(*path)).cloned().collect();
+                hard_links.values().filter(|path| !requested.contains(*path)).cloned().collect();
             if missing.is_empty() {
                 return Ok(resolve_hard_links(found, &hard_links));
             }
-            wanted.extend(missing);
+            requested.extend(missing);
         }
     }
 
@@ -181,7 +181,7 @@ impl Deb {
     fn extract_pass(
         &self,
         file: &mut (impl Read + Seek),
-        wanted: &BTreeSet<PathBuf>,
+        requested: &BTreeSet<PathBuf>,
         links: &RootLinks,
         max_bytes: u64,
     ) -> Result<(BTreeMap<PathBuf, DebFile>, BTreeMap<PathBuf, PathBuf>), ArchiveError> {
@@ -193,7 +193,7 @@ impl Deb {
             let Some(path) = normalize_path(&entry.path()?).map(|path| links.resolve(&path)) else {
                 continue;
             };
-            if !wanted.contains(&path) {
+            if !requested.contains(&path) {
                 continue;
             }
             let header = entry.header().clone();

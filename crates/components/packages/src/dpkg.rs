@@ -114,18 +114,18 @@ impl Dpkg {
         paths: &BTreeSet<PathBuf>,
     ) -> Result<BTreeMap<PathBuf, Vec<&'a Package>>, DatabaseError> {
         // Maps each name under which a package might list a file to the requested paths.
-        let mut wanted: BTreeMap<String, Vec<&PathBuf>> = BTreeMap::new();
+        let mut paths_by_text: BTreeMap<String, Vec<&PathBuf>> = BTreeMap::new();
         for path in paths {
             let Some(text) = path.to_str() else { continue };
             let resolved = self.resolve_root_links(text);
             let diverted = self.diversions.all().filter(|(_, to, _)| self.resolve_root_links(to) == resolved);
             for (from, ..) in diverted {
-                wanted.entry(self.resolve_root_links(from)).or_default().push(path);
+                paths_by_text.entry(self.resolve_root_links(from)).or_default().push(path);
             }
-            wanted.entry(resolved).or_default().push(path);
+            paths_by_text.entry(resolved).or_default().push(path);
         }
         // Root symlinks never change the last path component, so it is a cheap filter for most lines.
-        let names: HashSet<String> = wanted.keys().map(|path| base_name(path).to_owned()).collect();
+        let names: HashSet<String> = paths_by_text.keys().map(|path| base_name(path).to_owned()).collect();
         let mut owners: BTreeMap<PathBuf, Vec<&Package>> = BTreeMap::new();
         for package in &self.packages {
             let (path, text) = self.read_file_list(package)?;
@@ -137,9 +137,9 @@ impl Dpkg {
                 if !names.contains(base_name(line)) {
                     continue;
                 }
-                for path in wanted.get(&self.resolve_root_links(line)).into_iter().flatten() {
-                    let wanted = path.to_str().map(|text| self.resolve_root_links(text));
-                    if wanted == Some(self.actual_path(line, package)) {
+                for path in paths_by_text.get(&self.resolve_root_links(line)).into_iter().flatten() {
+                    let paths_by_text = path.to_str().map(|text| self.resolve_root_links(text));
+                    if paths_by_text == Some(self.actual_path(line, package)) {
                         owners.entry((*path).clone()).or_default().push(package);
                     }
                 }
@@ -153,10 +153,10 @@ impl Dpkg {
     #[must_use]
     pub fn matches_checksum(&self, file: &Path, package: &Package) -> Option<bool> {
         let listed = self.read_arch_md5sums(package).or_else(|| self.read_plain_md5sums(package))?;
-        let wanted = file.to_str().map(|text| self.resolve_root_links(text))?;
+        let target = file.to_str().map(|text| self.resolve_root_links(text))?;
         let recorded = listed.lines().find_map(|line| {
             let (sum, path) = line.split_once("  ")?;
-            (self.actual_path(&format!("/{path}"), package) == wanted).then_some(sum)
+            (self.actual_path(&format!("/{path}"), package) == target).then_some(sum)
         })?;
         let sum = checksum(file).ok()?;
         Some(sum == recorded)
@@ -195,7 +195,7 @@ impl Dpkg {
         let (name, architecture) =
             name.split_once(':').map_or((name, None), |(name, architecture)| (name, Some(architecture)));
         let is_match = move |package: &&Package| {
-            package.name == name && architecture.is_none_or(|wanted| wanted == package.architecture)
+            package.name == name && architecture.is_none_or(|requested| requested == package.architecture)
         };
         self.packages.iter().filter(is_match)
     }

@@ -123,16 +123,16 @@ fn add_to_list(dpkg: &Dpkg, package: &Package, paths: &BTreeSet<String>) -> Resu
 
 /// Removes paths from the list of a package's files, and from their checksums.
 fn remove_from_lists(dpkg: &Dpkg, package: &Package, paths: &BTreeSet<String>) -> Result<(), ReownError> {
-    let is_kept = |listed: &str| !paths.contains(&dpkg.actual_path(listed, package));
+    let is_retained = |listed: &str| !paths.contains(&dpkg.actual_path(listed, package));
     let (sums, list) = (dpkg.info_path(package, "md5sums"), dpkg.info_path(package, "list"));
     let mut checksums = read_lines(&sums)?;
     let before = checksums.len();
-    checksums.retain(|line| md5sums_path(line).is_none_or(|listed| is_kept(&listed)));
+    checksums.retain(|line| md5sums_path(line).is_none_or(|listed| is_retained(&listed)));
     if checksums.len() < before {
         replace_file(&sums, &checksums)?;
     }
     let mut listed = read_lines(&list)?;
-    listed.retain(|line| is_kept(line));
+    listed.retain(|line| is_retained(line));
     replace_file(&list, &listed)
 }
 

@@ -144,8 +144,8 @@ pub fn repack(root: &Path, name: &str, into: &Path) -> Result<Repacked, RepackEr
     };
     let stanza = dpkg.stanza(package)?.ok_or_else(not_installed)?;
     let (name, version) = (package.name.clone(), package.version.clone());
-    let kept = PackageVersion { name, version, scheme: PackageScheme::Dpkg };
-    let file = into.join(file_name(&kept, &package.architecture));
+    let repacked = PackageVersion { name, version, scheme: PackageScheme::Dpkg };
+    let file = into.join(file_name(&repacked, &package.architecture));
     let mut archive =
         DebWriter::create(&file, &build_control(&stanza), &list_control_files(&dpkg, package)?)?;
     InstalledFiles::read(&dpkg, package, &stanza)?.pack(root, &mut archive)?;
@@ -157,13 +157,13 @@ pub fn repack(root: &Path, name: &str, into: &Path) -> Result<Repacked, RepackEr
 /// Builds the control file of a package from its stanza in `status`.
 fn build_control(stanza: &str) -> String {
     let mut out = String::new();
-    let mut is_kept = true;
+    let mut is_retained = true;
     for line in stanza.lines() {
         if !line.starts_with([' ', '\t']) {
             let field = line.split(':').next().unwrap_or_default();
-            is_kept = !INSTALLATION_FIELDS.iter().any(|name| name.eq_ignore_ascii_case(field));
+            is_retained = !INSTALLATION_FIELDS.iter().any(|name| name.eq_ignore_ascii_case(field));
         }
-        if is_kept {
+        if is_retained {
             out.extend([line, "\n"]);
         }
     }

@@ -280,9 +280,9 @@ mod tests {
         run(Command::new("rpmbuild").args(["--quiet", "-bb", "--define", &top]).arg(&spec));
         let built = dir.join(format!("RPMS/noarch/helper-{version}-1.noarch.rpm"));
         // Use the file name under which packages are stored.
-        let kept = dir.join(format!("helper_2%3a{version}-1_noarch.rpm"));
-        std::fs::rename(built, &kept).unwrap();
-        kept
+        let repacked = dir.join(format!("helper_2%3a{version}-1_noarch.rpm"));
+        std::fs::rename(built, &repacked).unwrap();
+        repacked
     }
 
     fn install(root: &Path, version: &str) {

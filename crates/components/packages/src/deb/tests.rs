@@ -65,8 +65,8 @@ fn written_package_round_trips() {
         ("helper", "4.0-1", "all")
     );
     assert!(deb.may_contain(&paths(&["/anything"]), &links()), "the package has no file list");
-    let wanted = paths(&["/usr/lib/libhelper.so", "/usr/lib/other"]);
-    let files = deb.extract_files(&mut Cursor::new(&bytes), &wanted, &links(), 1 << 20).unwrap();
+    let requested = paths(&["/usr/lib/libhelper.so", "/usr/lib/other"]);
+    let files = deb.extract_files(&mut Cursor::new(&bytes), &requested, &links(), 1 << 20).unwrap();
     let only = DebFile { content: DebContent::Bytes(b"four".to_vec()), mode: 0o644, uid: 0, gid: 0 };
     assert_eq!(files, BTreeMap::from([(PathBuf::from("/usr/lib/libhelper.so"), only)]));
 }
@@ -98,8 +98,8 @@ fn reads_dpkg_deb_output_in_every_compression() {
         let deb = Deb::read(&mut file).unwrap();
         assert_eq!(deb.listed, Some(paths(&["/lib/libhelper.so.4"])), "{compression}");
         assert!(!deb.may_contain(&paths(&["/lib/other"]), &links()));
-        let wanted = paths(&["/lib/libhelper.so", "/lib/same"]);
-        let files = deb.extract_files(&mut file, &wanted, &links(), 1 << 20).unwrap();
+        let requested = paths(&["/lib/libhelper.so", "/lib/same"]);
+        let files = deb.extract_files(&mut file, &requested, &links(), 1 << 20).unwrap();
         let content = |path: &str| files.get(Path::new(path)).map(|file| file.content.clone());
         assert_eq!(content("/lib/libhelper.so"), Some(DebContent::Link("libhelper.so.4".to_owned())));
         assert_eq!(content("/lib/same"), Some(DebContent::Bytes(b"four".to_vec())), "{compression}");
@@ -112,9 +112,9 @@ fn paths_are_compared_after_resolving_root_links() {
     std::os::unix::fs::symlink("usr/lib", root.path().join("lib")).unwrap();
     let links = RootLinks::read(root.path());
     let bytes = with_data(tar(&[("./lib/libx.so", tar::EntryType::Regular, "", b"x")]));
-    let wanted = paths(&["/usr/lib/libx.so"]);
+    let requested = paths(&["/usr/lib/libx.so"]);
     let files =
-        parse(&bytes).unwrap().extract_files(&mut Cursor::new(&bytes), &wanted, &links, 1 << 20).unwrap();
+        parse(&bytes).unwrap().extract_files(&mut Cursor::new(&bytes), &requested, &links, 1 << 20).unwrap();
     assert!(files.contains_key(Path::new("/usr/lib/libx.so")));
 }
 
@@ -127,9 +127,9 @@ fn escaping_paths_and_special_files_are_ignored() {
         ("./pipe", tar::EntryType::Fifo, "", b""),
         ("./hard", tar::EntryType::Link, "../etc/shadow", b""),
     ]));
-    let wanted = paths(&["/etc/passwd", "/dev/sda", "/pipe", "/hard", "/etc/shadow"]);
+    let requested = paths(&["/etc/passwd", "/dev/sda", "/pipe", "/hard", "/etc/shadow"]);
     let files =
-        parse(&bytes).unwrap().extract_files(&mut Cursor::new(&bytes), &wanted, &links(), 1 << 20).unwrap();
+        parse(&bytes).unwrap().extract_files(&mut Cursor::new(&bytes), &requested, &links(), 1 << 20).unwrap();
     assert_eq!(files, BTreeMap::new());
 }
 

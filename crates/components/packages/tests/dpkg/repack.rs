@@ -41,13 +41,13 @@ fn repacked_package_is_restored_exactly() {
     root.install(&FOUR);
     let listed = root.read("/var/lib/dpkg/info/helped.list");
     let before = root.snapshot();
-    let kept = repack(root.root(), "helped", &root.path("out")).unwrap();
-    assert_eq!((kept.name.as_str(), kept.version.as_str()), ("helped", "1:4.0-1"));
-    assert_eq!(kept.file, root.path("out/helped_1%3a4.0-1_all.deb"));
+    let repacked = repack(root.root(), "helped", &root.path("out")).unwrap();
+    assert_eq!((repacked.name.as_str(), repacked.version.as_str()), ("helped", "1:4.0-1"));
+    assert_eq!(repacked.file, root.path("out/helped_1%3a4.0-1_all.deb"));
     run_checked(root.dpkg().args(["--purge", "helped"]));
     assert!(!root.path("/usr/bin/helped").exists());
     let mut lock = try_lock(root.root()).unwrap().unwrap();
-    install(&mut lock, &[kept.file], INSTALL_TIMEOUT).unwrap();
+    install(&mut lock, &[repacked.file], INSTALL_TIMEOUT).unwrap();
     assert_eq!(root.snapshot(), before);
     assert_eq!(root.read("/var/lib/dpkg/info/helped.list"), listed);
     assert_eq!(run_checked(root.dpkg().arg("--verify")), "");
@@ -101,9 +101,9 @@ fn modified_configuration_survives_later_upgrade() {
     let Some(root) = Root::or_skip("modified_configuration_survives_later_upgrade") else { return };
     root.install(&FOUR);
     std::fs::write(root.path("/etc/helped.conf"), "edited").unwrap();
-    let kept = repack(root.root(), "helped", &root.path("out")).unwrap();
+    let repacked = repack(root.root(), "helped", &root.path("out")).unwrap();
     let mut lock = try_lock(root.root()).unwrap().unwrap();
-    install(&mut lock, &[kept.file], INSTALL_TIMEOUT).unwrap();
+    install(&mut lock, &[repacked.file], INSTALL_TIMEOUT).unwrap();
     // An upgrade with a new version of the file does not overwrite it.
     let files = &[("/etc/helped.conf", "as it comes now", 0o640)];
     let five = root.make(&Package { version: "1:5.0-1", files, ..FOUR });
@@ -119,10 +119,10 @@ fn diverted_file_is_packed_from_its_destination() {
     let divert = ["--local", "--rename", "--divert", "/usr/bin/helped.real", "--add", "/usr/bin/helped"];
     run_checked(std::process::Command::new("dpkg-divert").arg("--root").arg(root.root()).args(divert));
     std::fs::write(root.path("/usr/bin/helped"), "a wrapper").unwrap();
-    let kept = repack(root.root(), "helped", &root.path("out")).unwrap();
+    let repacked = repack(root.root(), "helped", &root.path("out")).unwrap();
     std::fs::write(root.path("/usr/bin/helped.real"), "broken").unwrap();
     let mut lock = try_lock(root.root()).unwrap().unwrap();
-    install(&mut lock, &[kept.file], INSTALL_TIMEOUT).unwrap();
+    install(&mut lock, &[repacked.file], INSTALL_TIMEOUT).unwrap();
     assert_eq!(root.read("/usr/bin/helped.real"), "four");
     assert_eq!(root.read("/usr/bin/helped"), "a wrapper");
 }
