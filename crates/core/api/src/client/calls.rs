@@ -256,8 +256,8 @@ impl Client {
 
     /// Streams the past events that match `query`, followed by new events as they occur.
     pub async fn events_stream(&self, query: &EventQuery) -> Result<EventStream, ClientError> {
-        let ask = ApiRequest::stream(with_query(paths::EVENTS_STREAM, query), CLUSTER_TIMEOUT);
-        Ok(EventStream::new(self.open_stream(ask).await?))
+        let request = ApiRequest::stream(with_query(paths::EVENTS_STREAM, query), CLUSTER_TIMEOUT);
+        Ok(EventStream::new(self.open_stream(request).await?))
     }
 
     /// Lists the resource types of all responding nodes, including their metadata if `described` is set.
