@@ -53,11 +53,11 @@ impl Diagnostic {
         let (line, column) = (self.line, self.column);
         let mut out = format!("{severity}: {file_name}:{line}:{column}: {}\n", self.message);
         let margin = " ".repeat(line.to_string().len());
-        let shown = self.source_line.chars().count();
+        let line_length = self.source_line.chars().count();
         let before = column as usize - 1;
         // Writing to a String cannot fail. The excerpt is omitted if the column is beyond a truncated line.
-        if before <= shown {
-            let carets = "^".repeat((self.length as usize).min((shown - before).max(1)));
+        if before <= line_length {
+            let carets = "^".repeat((self.length as usize).min((line_length - before).max(1)));
             let _ = writeln!(out, "{margin} |\n{line} | {}", self.source_line);
             let _ = writeln!(out, "{margin} | {}{carets}", " ".repeat(before));
         }

@@ -113,12 +113,12 @@ impl<'t> Findings<'t> {
     }
 
     fn add(&mut self, severity: Severity, span: &Span, message: &str, suggestion: Option<String>) {
-        let kept = match severity {
+        let list = match severity {
             Severity::Error => &mut self.errors,
             Severity::Warning => &mut self.warnings,
         };
-        if kept.list.len() >= DIAGNOSTICS_MAX {
-            kept.omitted += 1;
+        if list.list.len() >= DIAGNOSTICS_MAX {
+            list.omitted += 1;
             return;
         }
         // Messages quote the file, sometimes through other crates. Sanitizing here covers all of them.
@@ -126,7 +126,7 @@ impl<'t> Findings<'t> {
         let suggestion = suggestion.map(|text| text.chars().map(printable).collect());
         let at = self.lines.position(span);
         let (line, column, length, source_line) = (at.line, at.column, at.length, at.source_line);
-        kept.list.push(Diagnostic { severity, line, column, length, message, suggestion, source_line });
+        list.list.push(Diagnostic { severity, line, column, length, message, suggestion, source_line });
     }
 }
 

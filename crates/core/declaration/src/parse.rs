@@ -173,10 +173,10 @@ fn read_document(text: &str, table: &DeTable<'_>, findings: &mut Findings<'_>) -
 
 /// Adds mutual anti-affinity between the groups of each pair.
 fn keep_apart(mut groups: Vec<GroupSpec>, pairs: &[(usize, usize)]) -> Vec<GroupSpec> {
-    for (one, other) in pairs.iter().flat_map(|(one, other)| [(*one, *other), (*other, *one)]) {
+    for (this, other) in pairs.iter().flat_map(|(this, other)| [(*this, *other), (*other, *this)]) {
         let name = groups[other].name.clone();
-        if !groups[one].anti_affinity.contains(&name) {
-            groups[one].anti_affinity.push(name);
+        if !groups[this].anti_affinity.contains(&name) {
+            groups[this].anti_affinity.push(name);
         }
     }
     groups

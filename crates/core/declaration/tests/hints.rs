@@ -50,12 +50,12 @@ fn applied_suggestion_fixes_error() {
                 .iter()
                 .map(|text| errors(text).into_iter().find(is_same))
                 .collect();
-            if let Some(Some(again)) = remaining.iter().find(|_| remaining.iter().all(Option::is_some)) {
+            if let Some(Some(repeated)) = remaining.iter().find(|_| remaining.iter().all(Option::is_some)) {
                 refused.push(format!(
                     "{}:{}\n{}",
                     path.display(),
                     at.render("before"),
-                    again.render("after")
+                    repeated.render("after")
                 ));
             }
         }

@@ -17,9 +17,9 @@ fn check(text: &str) {
     match parse(text) {
         Ok(parsed) => {
             assert_eq!(parsed.spec.groups.len(), count(text, "group"), "no group is dropped: {text}");
-            let again: Option<ClusterSpec> =
+            let reparsed: Option<ClusterSpec> =
                 serde_json::to_string(&parsed.spec).ok().and_then(|json| serde_json::from_str(&json).ok());
-            assert_eq!(again.as_ref(), Some(&parsed.spec), "an accepted spec can be stored");
+            assert_eq!(reparsed.as_ref(), Some(&parsed.spec), "an accepted spec can be stored");
             let _ = check_against(&parsed, &parsed.cluster, &[]);
         }
         Err(problems) => {
@@ -236,9 +236,9 @@ fn unique<T: Clone>(chosen: &[(usize, u8)], from: &[T], name: impl Fn(&T) -> Str
 #[test]
 fn full_examples_do_not_differ_from_themselves() {
     for text in [FULL, POLICIES] {
-        let (one, other) = (parse(text).unwrap(), parse(text).unwrap());
-        assert_eq!(one.warnings, []);
-        assert!(diff(&one.spec, &other.spec, false).is_empty());
+        let (first, other) = (parse(text).unwrap(), parse(text).unwrap());
+        assert_eq!(first.warnings, []);
+        assert!(diff(&first.spec, &other.spec, false).is_empty());
     }
 }
 

@@ -60,8 +60,8 @@ impl CycleReporter<'_, '_> {
             first = first.or(Some(span));
             kinds.insert(phrase);
             let line = findings.line(span);
-            let (one, other) = (group_name(self.groups, from), group_name(self.groups, to));
-            edges.push(format!("`{one}` {phrase} `{other}` (line {line})"));
+            let (this, other) = (group_name(self.groups, from), group_name(self.groups, to));
+            edges.push(format!("`{this}` {phrase} `{other}` (line {line})"));
         }
         if let Some(span) = first.filter(|_| kinds.len() >= self.kinds_min) {
             findings.error(span, format!("{}: {}{}", self.what, join_truncated(edges, ", "), self.advice));

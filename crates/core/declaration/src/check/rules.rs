@@ -110,27 +110,27 @@ fn check_contradictions(rules: &[LocatedRule], group: &LocatedGroup, findings: &
     }
 }
 
-fn find_contradiction(one: &LocatedRule, other: &LocatedRule) -> Option<String> {
-    let (one, other) = (&one.at.value, &other.at.value);
-    if one.when != other.when || one.primary != other.primary {
+fn find_contradiction(this: &LocatedRule, other: &LocatedRule) -> Option<String> {
+    let (this, other) = (&this.at.value, &other.at.value);
+    if this.when != other.when || this.primary != other.primary {
         return None;
     }
-    match (one.then, other.then) {
-        (Effect::Only, Effect::Never) | (Effect::Never, Effect::Only) if one.node == other.node => {
+    match (this.then, other.then) {
+        (Effect::Only, Effect::Never) | (Effect::Never, Effect::Only) if this.node == other.node => {
             Some("one is \"only\" and the other is \"never\" for the same nodes".to_owned())
         }
-        (Effect::Only, Effect::Only) => find_conflicting_values(&one.node, &other.node),
+        (Effect::Only, Effect::Only) => find_conflicting_values(&this.node, &other.node),
         _ => None,
     }
 }
 
 fn find_conflicting_values(
-    one: &BTreeMap<String, Condition>,
+    this: &BTreeMap<String, Condition>,
     other: &BTreeMap<String, Condition>,
 ) -> Option<String> {
-    one.iter().find_map(|(name, condition)| match (condition, other.get(name)?) {
-        (Condition::Is(one), Condition::Is(other)) if one != other => {
-            Some(format!("`{name}` cannot be both `{one}` and `{other}`"))
+    this.iter().find_map(|(name, condition)| match (condition, other.get(name)?) {
+        (Condition::Is(this), Condition::Is(other)) if this != other => {
+            Some(format!("`{name}` cannot be both `{this}` and `{other}`"))
         }
         _ => None,
     })

@@ -108,9 +108,9 @@ fn diff_order<T>(key: &str, old: &[T], new: &[T], name: impl Fn(&T) -> String) -
         let old: BTreeSet<_> = old.iter().collect();
         new.iter().filter(|name| old.contains(name)).collect()
     };
-    let kept = |list: &[String]| {
+    let retained = |list: &[String]| {
         list.iter().filter(|name| in_both.contains(name)).cloned().collect::<Vec<_>>().join(", ")
     };
-    let (old, new) = (kept(&old), kept(&new));
+    let (old, new) = (retained(&old), retained(&new));
     (old != new).then(|| KeyChange { key: key.to_owned(), old: Some(old), new: Some(new) })
 }

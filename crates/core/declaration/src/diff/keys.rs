@@ -222,14 +222,14 @@ fn list<T: Display>(name: &str, items: &[T]) -> Option<(String, String)> {
 }
 
 fn choices<T: Display>(name: &str, entries: &[AnyOf<T>]) -> Option<(String, String)> {
-    let shown: Vec<String> = entries
+    let formatted: Vec<String> = entries
         .iter()
         .map(|entry| match entry {
             AnyOf::One(item) => quoted(item),
             AnyOf::Any(any) => quoted_list(any),
         })
         .collect();
-    (!shown.is_empty()).then(|| key(name, bracketed(&shown)))
+    (!formatted.is_empty()).then(|| key(name, bracketed(&formatted)))
 }
 
 fn quoted_list<T: Display>(items: &[T]) -> String {

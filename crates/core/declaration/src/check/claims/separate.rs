@@ -9,24 +9,24 @@ use std::collections::BTreeSet;
 
 /// Returns whether both resources can hold the claimed item at the same time.
 pub(super) fn can_conflict(claim: &Claim, first: &Claimant<'_>, second: &Claimant<'_>) -> bool {
-    let (one, other) = (first.group, second.group);
+    let (this, other) = (first.group, second.group);
     if !claim.is_cluster_wide() {
-        return !share_no_node(one, other) && !exclude_each_other(one, other);
+        return !share_no_node(this, other) && !exclude_each_other(this, other);
     }
     if is_guarded(first) && is_guarded(second) {
         return true;
     }
     let is_device = matches!(claim, Claim::Device(_));
     // `/dev/sdb` may be a different disk on each node, and one node can mount a disk at several mount points.
-    let is_harmless = is_device && (share_no_node(one, other) || always_together(first, second));
-    !is_harmless && !have_disjoint_schedules(one, other)
+    let is_harmless = is_device && (share_no_node(this, other) || always_together(first, second));
+    !is_harmless && !have_disjoint_schedules(this, other)
 }
 
 /// Returns whether anti-affinity can separate the groups. It cannot if either is a clone or they are colocated.
 pub(super) fn may_be_kept_apart(first: &Claimant<'_>, second: &Claimant<'_>) -> bool {
-    let (one, other) = (first.group, second.group);
-    let is_clone = one.policy.clones.is_some() || other.policy.clones.is_some();
-    first.group_index != second.group_index && !is_clone && !runs_with(one, other) && !runs_with(other, one)
+    let (this, other) = (first.group, second.group);
+    let is_clone = this.policy.clones.is_some() || other.policy.clones.is_some();
+    first.group_index != second.group_index && !is_clone && !runs_with(this, other) && !runs_with(other, this)
 }
 
 /// Returns whether the type starts only if nothing else holds the item, so that a second resource never works.
@@ -35,39 +35,39 @@ fn is_guarded(claimant: &Claimant<'_>) -> bool {
     matches!(kind, Some("ip-address" | "physical-disk" | "ocf:heartbeat:IPaddr2"))
 }
 
-fn share_no_node(one: &LocatedGroup, other: &LocatedGroup) -> bool {
+fn share_no_node(this: &LocatedGroup, other: &LocatedGroup) -> bool {
     let owners = |group: &LocatedGroup| -> BTreeSet<NodeName> {
         group.possible.iter().map(|node| node.value.clone()).collect()
     };
-    let (one, other) = (owners(one), owners(other));
-    !one.is_empty() && !other.is_empty() && one.is_disjoint(&other)
+    let (this, other) = (owners(this), owners(other));
+    !this.is_empty() && !other.is_empty() && this.is_disjoint(&other)
 }
 
-fn exclude_each_other(one: &LocatedGroup, other: &LocatedGroup) -> bool {
+fn exclude_each_other(this: &LocatedGroup, other: &LocatedGroup) -> bool {
     let refuses = |group: &LocatedGroup, excluded: &LocatedGroup| {
         let name = excluded.name.as_ref().map(|name| &name.value);
         group.policy.never_with.iter().any(|target| Some(&target.value.group) == name)
     };
-    refuses(one, other) || refuses(other, one)
+    refuses(this, other) || refuses(other, this)
 }
 
 fn always_together(first: &Claimant<'_>, second: &Claimant<'_>) -> bool {
-    let (one, other) = (first.group, second.group);
-    let is_clone = one.policy.clones.is_some() || other.policy.clones.is_some();
+    let (this, other) = (first.group, second.group);
+    let is_clone = this.policy.clones.is_some() || other.policy.clones.is_some();
     let is_mounted_by_agents = !is_guarded(first) && !is_guarded(second);
-    let together = first.group_index == second.group_index || runs_with(one, other) || runs_with(other, one);
+    let together = first.group_index == second.group_index || runs_with(this, other) || runs_with(other, this);
     is_mounted_by_agents && !is_clone && together
 }
 
-fn runs_with(one: &LocatedGroup, other: &LocatedGroup) -> bool {
+fn runs_with(this: &LocatedGroup, other: &LocatedGroup) -> bool {
     let name = other.name.as_ref().map(|name| &name.value);
-    one.policy.runs_with.iter().any(|target| Some(&target.value.group) == name)
+    this.policy.runs_with.iter().any(|target| Some(&target.value.group) == name)
 }
 
 /// Returns whether the groups' rules never allow both to run in the same hour of the week.
-fn have_disjoint_schedules(one: &LocatedGroup, other: &LocatedGroup) -> bool {
+fn have_disjoint_schedules(this: &LocatedGroup, other: &LocatedGroup) -> bool {
     let hours = Day::ALL.into_iter().flat_map(|day| (0..24).map(move |hour| (day, hour)));
-    let mut both = hours.filter(|(day, hour)| may_run(one, *day, *hour) && may_run(other, *day, *hour));
+    let mut both = hours.filter(|(day, hour)| may_run(this, *day, *hour) && may_run(other, *day, *hour));
     both.next().is_none()
 }
 

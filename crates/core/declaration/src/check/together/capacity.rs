@@ -89,7 +89,7 @@ impl<'n> Capacities<'n> {
 
 fn describe_groups(groups: &[LocatedGroup], by: &[usize]) -> String {
     match by {
-        [one] => groups[*one].label(),
+        [only] => groups[*only].label(),
         _ => {
             let names = by.iter().map(|index| format!("`{}`", group_name(groups, *index))).collect();
             format!("groups {}", join_truncated(names, ", "))

@@ -101,9 +101,9 @@ impl ColocationGraph {
         root
     }
 
-    fn unite(&mut self, one: usize, other: usize) {
-        let (one, other) = (self.find_root(one), self.find_root(other));
-        self.parent[one.max(other)] = one.min(other);
+    fn unite(&mut self, this: usize, other: usize) {
+        let (this, other) = (self.find_root(this), self.find_root(other));
+        self.parent[this.max(other)] = this.min(other);
     }
 }
 
@@ -127,8 +127,8 @@ pub(super) fn explain_colocation(
         for link in &links.runs_with[*index] {
             let line = findings.line(link.span);
             let primary = if link.primary { ":primary" } else { "" };
-            let (one, other) = (group_name(groups, *index), group_name(groups, link.to));
-            let step = format!("`{one}` runs with `{other}{primary}` (line {line})");
+            let (this, other) = (group_name(groups, *index), group_name(groups, link.to));
+            let step = format!("`{this}` runs with `{other}{primary}` (line {line})");
             neighbours.entry(*index).or_default().push((link.to, step.clone()));
             neighbours.entry(link.to).or_default().push((*index, step));
         }

@@ -51,6 +51,6 @@ fn conflict_message(
 ) -> String {
     let primary = if link.primary { ":primary" } else { "" };
     let chain = explain_colocation(groups, links, colocated, index, link.to, findings);
-    let (one, other) = (group_name(groups, index), group_name(groups, link.to));
-    format!("group `{one}` {relation} `{other}{primary}`, but must run on the same node: {chain}")
+    let (this, other) = (group_name(groups, index), group_name(groups, link.to));
+    format!("group `{this}` {relation} `{other}{primary}`, but must run on the same node: {chain}")
 }
