@@ -163,11 +163,11 @@ impl Executor {
         let mut current = self.unreported_promotions(inputs);
         let to_promote: BTreeSet<(GroupName, NodeId)> =
             current.iter().filter_map(promoted_instance).collect();
-        let wanted = inputs
+        let desired = inputs
             .revoke_or_release()
             .chain(inputs.withdraw_primaries(plan))
             .chain(plan.steps.iter().filter_map(|step| inputs.dispatch_for_step(step)));
-        for (key, dispatch) in wanted {
+        for (key, dispatch) in desired {
             // A node that was ordered to promote may be promoting although it has not reported that yet.
             let withdraws_promotion = matches!(&dispatch, Dispatch::SetPrimary { group, node, primary: false, .. }
                 if to_promote.contains(&(group.clone(), *node)));
@@ -206,8 +206,8 @@ impl Executor {
         self.requests.insert(key.clone(), RequestState::RetryAt(now.plus(REQUEST_RETRY_DELAY)));
     }
 
-    fn record_response(&mut self, key: &RequestKey, answer: RequestState) {
-        let before = self.requests.insert(key.clone(), answer);
+    fn record_response(&mut self, key: &RequestKey, response: RequestState) {
+        let before = self.requests.insert(key.clone(), response);
         self.needs_replan |= before == Some(RequestState::Sent { wanted_again: true });
     }
 
@@ -277,7 +277,7 @@ impl ExecutorInputs<'_> {
         for (group, record) in &self.state.groups {
             let is_clone = self.state.spec.group(group).is_some_and(|spec| spec.policy.clones.is_some());
             for (node, copy) in &record.copies {
-                let lost = self.standing.get(node).is_none_or(|standing| *standing == NodeAvailability::Down);
+                let lost = self.standing.get(node).is_none_or(|availability| *availability == NodeAvailability::Down);
                 match copy.stage {
                     CopyStage::Held if lost => {
                         held.entry(*node).or_default().push((group.clone(), copy.generation));
@@ -326,7 +326,7 @@ impl ExecutorInputs<'_> {
         for (group, record) in &self.state.groups {
             for (node, copy) in record.copies.iter().filter(|(_, copy)| copy.primary) {
                 let is_up =
-                    self.standing.get(node).is_some_and(|standing| *standing != NodeAvailability::Down);
+                    self.standing.get(node).is_some_and(|availability| *availability != NodeAvailability::Down);
                 let Some(report) = self.reports.latest(*node).filter(|_| is_up) else { continue };
                 let promotes = |step: &Step| {
                     step.action == Action::Promote

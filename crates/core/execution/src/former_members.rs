@@ -189,9 +189,9 @@ mod tests {
         assert_eq!(display_name(&state_with("n2", false, &[3]), NodeId(3)), Some(name("n2")));
         for text in ["n2", &"n".repeat(NAME_LEN_MAX)] {
             let state = state_with(text, true, &[3, 5]);
-            let shown = crate::overview::node_name(&state, NodeId(3)).unwrap();
-            assert_ne!(shown, name(text), "the planner would take its groups for those of the new member");
-            assert_eq!(find(&state, shown.as_str(), false), Ok(DownMember::Former(NodeId(3))));
+            let display_name = crate::overview::node_name(&state, NodeId(3)).unwrap();
+            assert_ne!(display_name, name(text), "the planner would take its groups for those of the new member");
+            assert_eq!(find(&state, display_name.as_str(), false), Ok(DownMember::Former(NodeId(3))));
         }
     }
 }

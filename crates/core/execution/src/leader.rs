@@ -208,8 +208,8 @@ impl LastPlan {
         let last = &self.fingerprint;
         let changed = current.standings.iter().filter(|(id, now)| last.standings.get(*id) != Some(*now));
         let mut causes: Vec<String> = changed
-            .filter_map(|(id, standing)| {
-                Some(format!("{} is {}", state.nodes.get(id)?.name, standing.as_str()))
+            .filter_map(|(id, availability)| {
+                Some(format!("{} is {}", state.nodes.get(id)?.name, availability.as_str()))
             })
             .collect();
         if current.impaired != last.impaired {

@@ -17,13 +17,13 @@ use std::collections::{BTreeMap, BTreeSet};
 pub fn group_views(
     state: &ClusterState,
     reports: &Reports,
-    standing: &BTreeMap<NodeId, NodeAvailability>,
+    availabilities: &BTreeMap<NodeId, NodeAvailability>,
     takeover: impl Fn(&GroupName, NodeId, &CopyRecord) -> Takeover,
 ) -> BTreeMap<GroupName, GroupView> {
     let empty = GroupRecord::default();
     let views = state.spec.groups.iter().map(|spec| {
         let record = state.groups.get(&spec.name).unwrap_or(&empty);
-        let sources = Sources { state, reports, standing };
+        let sources = Sources { state, reports, standing: availabilities };
         let copies = sources.instance_nodes(spec, record).into_iter().filter_map(|node| {
             let copy = sources.instance_view(spec, node, record.copies.get(&node))?;
             let takeover =
@@ -121,7 +121,7 @@ struct Sources<'a> {
 
 impl Sources<'_> {
     fn is_up(&self, node: NodeId) -> bool {
-        self.standing.get(&node).is_some_and(|standing| !matches!(standing, NodeAvailability::Down))
+        self.standing.get(&node).is_some_and(|availability| !matches!(availability, NodeAvailability::Down))
     }
 
     /// The resources that were added while the group ran on each node. A node that may not have applied the latest
@@ -230,9 +230,9 @@ impl Sources<'_> {
         });
         let mut all: Vec<Failure> = recorded.collect();
         for report in self.reports.iter() {
-            let seen = report.groups.get(&spec.name).map_or(&[][..], |copy| &copy.failures);
+            let reported = report.groups.get(&spec.name).map_or(&[][..], |copy| &copy.failures);
             let Some(node) = node_name(self.state, report.node) else { continue };
-            for failure in seen.iter().filter(|failure| !is_newcomer_failure(&failure.reason)) {
+            for failure in reported.iter().filter(|failure| !is_newcomer_failure(&failure.reason)) {
                 let failure = Failure {
                     resource: failure.resource.clone(),
                     node: node.clone(),
@@ -306,9 +306,9 @@ mod tests {
             let copy = CopyReport { open, ..CopyReport::default() };
             reports.merge(report(1, BTreeMap::from([(group.clone(), copy)])));
         }
-        let standing =
+        let availabilities =
             BTreeMap::from([(NodeId(1), if is_up { NodeAvailability::Up } else { NodeAvailability::Down })]);
-        let views = group_views(&state, &reports, &standing, |_, _, _| Takeover::Now);
+        let views = group_views(&state, &reports, &availabilities, |_, _, _| Takeover::Now);
         views[&group].copies.iter().any(|copy| copy.owned)
     }
 
@@ -332,8 +332,8 @@ mod tests {
         let mut reports = Reports::default();
         reports.merge(report(1, reported(open, State::Online)));
         reports.merge(report(2, reported(Some(Generation(8)), State::Starting)));
-        let standing = BTreeMap::from([(NodeId(1), NodeAvailability::Up), (NodeId(2), NodeAvailability::Up)]);
-        let groups = group_views(&state, &reports, &standing, |_, _, _| Takeover::Now);
+        let availabilities = BTreeMap::from([(NodeId(1), NodeAvailability::Up), (NodeId(2), NodeAvailability::Up)]);
+        let groups = group_views(&state, &reports, &availabilities, |_, _, _| Takeover::Now);
         let nodes = ["n1", "n2"]
             .map(|name| planner::NodeView::new(name.parse().unwrap(), NodeAvailability::Up))
             .to_vec();

@@ -437,11 +437,11 @@ impl Runner {
     }
 
     /// As [`Self::close_all`], but these groups keep running.
-    pub fn close_all_except(&mut self, clock: Clock, kept: &BTreeMap<GroupName, Generation>) {
+    pub fn close_all_except(&mut self, clock: Clock, exempt: &BTreeMap<GroupName, Generation>) {
         let open: Vec<GroupName> = self
             .groups
             .iter()
-            .filter(|(name, local)| local.opened.is_some() && !kept.contains_key(*name))
+            .filter(|(name, local)| local.opened.is_some() && !exempt.contains_key(*name))
             .map(|(name, _)| name.clone())
             .collect();
         for name in open {

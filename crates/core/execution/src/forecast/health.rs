@@ -68,7 +68,7 @@ pub(super) fn evaluate_health(
     };
     let (instances, primaries) =
         (design.instance_count(&group.name), running.iter().filter(|copy| copy.primary).count());
-    let wanted_primaries = instances.min(clones.primaries as usize);
+    let desired_primaries = instances.min(clones.primaries as usize);
     if primaries == 0 && clones.primaries > 0 {
         Health::NoPrimary(format!("no instance is primary ({reason})"))
     } else if running.len() < instances {
@@ -80,8 +80,8 @@ pub(super) fn evaluate_health(
             running.len(),
             cause.unwrap_or_default()
         ))
-    } else if primaries < wanted_primaries {
-        Health::Degraded(format!("{primaries} of {wanted_primaries} primaries running"))
+    } else if primaries < desired_primaries {
+        Health::Degraded(format!("{primaries} of {desired_primaries} primaries running"))
     } else {
         Health::Healthy
     }

@@ -52,7 +52,7 @@ impl Corrections {
                 record.failures.iter().any(|failure| failure.at < change.at)
                     || record.failovers.iter().any(|at| *at < change.at)
             };
-            let was_requested = change.requested_at.is_some_and(|asked| now.since(asked) < RETRY_DELAY);
+            let was_requested = change.requested_at.is_some_and(|requested_at| now.since(requested_at) < RETRY_DELAY);
             if !was_requested && state.groups.get(group).is_some_and(is_stale) {
                 change.requested_at = Some(now);
                 due.push(group.clone());

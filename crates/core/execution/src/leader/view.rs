@@ -162,8 +162,8 @@ impl Inputs<'_> {
     /// The availability of every node.
     #[must_use]
     pub fn standings(&self) -> BTreeMap<NodeId, NodeAvailability> {
-        let standing = |id, record| self.observed.standing(self.state, self.reports, id, record);
-        self.state.nodes.iter().map(|(id, record)| (*id, standing(*id, record))).collect()
+        let availability = |id, record| self.observed.standing(self.state, self.reports, id, record);
+        self.state.nodes.iter().map(|(id, record)| (*id, availability(*id, record))).collect()
     }
 
     /// When another node may take over `owner`'s instance of a group.

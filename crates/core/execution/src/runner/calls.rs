@@ -125,11 +125,11 @@ impl Runner {
     /// A resource of another group that controls the same disk or address, and may still run here with an earlier
     /// configuration.
     fn former_holder(&self, group: &GroupName, name: &ResourceName) -> Option<ResourceId> {
-        let wanted = &self.groups.get(group)?.resources.get(name)?.spec;
+        let desired = &self.groups.get(group)?.resources.get(name)?.spec;
         let holds = |resource: &LocalResource| {
             resource.pending_spec.is_some()
                 && resource.state.may_run()
-                && resource.spec.is_duplicate_of(wanted)
+                && resource.spec.is_duplicate_of(desired)
         };
         self.groups.iter().filter(|(other, _)| *other != group).find_map(|(other, local)| {
             local
@@ -359,7 +359,7 @@ impl Runner {
         for (group, local) in &mut self.groups {
             for (name, resource) in &mut local.resources {
                 if resource.call.is_none()
-                    && resource.terminate_retry_at.is_some_and(|again| again <= clock.boot)
+                    && resource.terminate_retry_at.is_some_and(|retry_at| retry_at <= clock.boot)
                 {
                     resource.terminate_retry_at = Some(clock.boot.plus(TERMINATE_RETRY_DELAY));
                     due.push((group.clone(), name.clone()));

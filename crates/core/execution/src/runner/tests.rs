@@ -91,13 +91,13 @@ impl TestNode {
         let settings = Settings::new(figures).unwrap();
         let clock = Clock { boot: Moment::from_ms(10_000), wall: Timestamp::from_unix_ms(1_000_000) };
         let runner = Runner::new(NodeId(1), Incarnation([1; 8]), settings, clock.boot);
-        let (calls, done, kept) = (Vec::new(), Vec::new(), Vec::new());
+        let (calls, done, retained) = (Vec::new(), Vec::new(), Vec::new());
         Self {
             runner,
             clock,
             calls,
             actions: done,
-            addresses_up: kept,
+            addresses_up: retained,
             registered: BTreeMap::new(),
             notes: BTreeMap::new(),
             log: Vec::new(),
@@ -150,13 +150,13 @@ impl TestNode {
                 self.log.push(effect.clone());
                 match effect {
                     Effect::Call { call, id, verb, .. } => self.calls.push((call, id, verb)),
-                    Effect::OpenGate { ownership: pair, targets, .. } => {
-                        self.actions.push(format!("open {} {}", pair.generation, targets.len()));
-                        self.runner.on_gate_opened(self.clock, &pair, Ok(()));
+                    Effect::OpenGate { ownership: group_gen, targets, .. } => {
+                        self.actions.push(format!("open {} {}", group_gen.generation, targets.len()));
+                        self.runner.on_gate_opened(self.clock, &group_gen, Ok(()));
                     }
                     Effect::CloseGate(_) => self.actions.push("close gate".to_owned()),
                     Effect::GroupClosed { .. } => self.actions.push("closed".to_owned()),
-                    Effect::Release(pair) => self.actions.push(format!("release {}", pair.generation)),
+                    Effect::Release(group_gen) => self.actions.push(format!("release {}", group_gen.generation)),
                     Effect::RecordFailure(_, failure) => {
                         self.actions.push(format!("failed {}", failure.reason));
                     }
@@ -358,9 +358,9 @@ fn failure_is_reported_until_recorded_in_database() {
     node.execute_effects();
     assert_eq!(node.actions, ["failed the resource is no longer running"]);
     let report = node.runner.report(0);
-    let seen = report.groups[&group("web")].failures.clone();
-    assert_eq!(seen.len(), 1);
-    node.runner.on_failure_recorded(&group("web"), &seen[0]);
+    let reported = report.groups[&group("web")].failures.clone();
+    assert_eq!(reported.len(), 1);
+    node.runner.on_failure_recorded(&group("web"), &reported[0]);
     assert!(node.runner.report(0).groups[&group("web")].failures.is_empty());
     assert_eq!(node.state("d"), State::Failed);
 }
@@ -405,8 +405,8 @@ fn gate_error_fails_start_and_releases_group() {
     };
     node.runner.execute_order(node.clock, &order).unwrap();
     let effects = node.runner.take_effects();
-    let Some(Effect::OpenGate { ownership: pair, .. }) = effects.first() else { panic!("{effects:?}") };
-    node.runner.on_gate_opened(node.clock, pair, Err("no room".to_owned()));
+    let Some(Effect::OpenGate { ownership: group_gen, .. }) = effects.first() else { panic!("{effects:?}") };
+    node.runner.on_gate_opened(node.clock, group_gen, Err("no room".to_owned()));
     node.execute_effects();
     assert_eq!(node.actions, ["failed could not open the gate: no room", "closed", "release 1"]);
     assert_eq!(node.state("ip"), State::Offline);

@@ -159,7 +159,7 @@ impl Peer {
         actions: &mut Vec<Action>,
     ) {
         let timeout = contact_timeout(tick.timers);
-        self.fault.take_if(|(_, seen)| now.since(*seen) >= RECOVERY_DELAY);
+        self.fault.take_if(|(_, observed_at)| now.since(*observed_at) >= RECOVERY_DELAY);
         let current = self.current_fault(now, timeout, tick.timers.lease);
         self.fault = current.map(|fault| (fault, now)).or(self.fault);
         let has_lease =

@@ -48,9 +48,9 @@ fn every_kind_of_maintenance_keeps_group_running() {
         assert!(node.runner.open_in_maintenance().is_empty());
         turn_on(&mut state);
         node.apply_database(&state);
-        let kept = node.runner.open_in_maintenance();
-        node.runner.close_all_except(node.clock, &kept);
-        assert!(node.runner.is_all_closed_except(&kept) && node.state("ip") == State::Online);
+        let exempt = node.runner.open_in_maintenance();
+        node.runner.close_all_except(node.clock, &exempt);
+        assert!(node.runner.is_all_closed_except(&exempt) && node.state("ip") == State::Online);
     }
 }
 

@@ -168,8 +168,8 @@ fn newcomer_fails_alone_and_is_retried_after_backoff_or_clear() {
     }
     fail(&mut node);
     // The failures are recorded in the database, and then cleared.
-    let seen = node.runner.report(0).groups[&group("web")].failures.clone();
-    for failure in &seen {
+    let reported = node.runner.report(0).groups[&group("web")].failures.clone();
+    for failure in &reported {
         node.runner.on_failure_recorded(&group("web"), failure);
     }
     node.runner.reset_cleared_backoffs(|_, _| true);
