@@ -314,10 +314,10 @@ impl<K: Ord + Clone> Authority<K> {
                 *voter == self.me
                     || clocks.is_report_credible(*voter, report.responded_at, report.reported_at)
             });
-            let mut answered: Vec<Moment> = credible.map(|(_, report)| report.responded_at).collect();
-            answered.sort_unstable();
+            let mut response_times: Vec<Moment> = credible.map(|(_, report)| report.responded_at).collect();
+            response_times.sort_unstable();
             // Choose the majority whose latest response is earliest.
-            answered.get(voters.len() / 2).copied()
+            response_times.get(voters.len() / 2).copied()
         });
         let latest = evidence.collect::<Option<Vec<_>>>().and_then(|bounds| bounds.into_iter().max());
         latest.map_or(self.elected_at, |latest| latest.min(self.elected_at))

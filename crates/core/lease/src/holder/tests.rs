@@ -170,12 +170,12 @@ fn expired_gate_must_be_closed_before_reopening() {
     let mut node = running_node();
     assert_eq!(node.renew(2_500, 20), GrantOutcome::ValidUntil(at(3_900)));
     assert_eq!(node.0.extend_deadlines(at(2_510)), [], "an expired gate is not extended");
-    let wanted = group_generation("web", 7);
-    let refused = GateOpenError::NotClosed { wanted: wanted.clone(), first: wanted.clone() };
-    assert_eq!(node.0.open(at(2_510), &wanted), Err(refused));
+    let requested = group_generation("web", 7);
+    let refused = GateOpenError::NotClosed { wanted: requested.clone(), first: requested.clone() };
+    assert_eq!(node.0.open(at(2_510), &requested), Err(refused));
     assert_eq!(node.0.mark_for_closing(at(2_510)), [group_generation("web", 7)]);
-    node.0.confirm_closed(&wanted);
-    assert_eq!(node.0.open(at(2_520), &wanted), Ok(at(3_900)));
+    node.0.confirm_closed(&requested);
+    assert_eq!(node.0.open(at(2_520), &requested), Ok(at(3_900)));
 }
 
 #[test]

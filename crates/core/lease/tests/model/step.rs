@@ -42,11 +42,11 @@ impl World {
     fn is_finished(&self, state: &State) -> bool {
         let in_flight = !state.requests.is_empty() || !state.grants.is_empty() || state.writing.is_some();
         let waits = state.leaders.iter().flatten().any(|leadership| leadership.waiting);
-        let asks = state.requests_sent < self.requests && state.tick <= self.last_request_tick;
+        let may_request = state.requests_sent < self.requests && state.tick <= self.last_request_tick;
         // Continue until a successor can have started, so that the checker also sees a takeover.
         let slack = if self.kind == Kind::Process { 5 } else { 2 };
         let recent = state.is_effective() || state.last_effect.is_some_and(|last| state.tick <= last + slack);
-        !(in_flight || waits || asks || recent || self.may_regain)
+        !(in_flight || waits || may_request || recent || self.may_regain)
     }
 
     fn add_holder_steps(&self, state: &State, steps: &mut Vec<Step>) {
@@ -241,11 +241,11 @@ impl World {
     /// Closes, opens and extends H's gate as its `LeaseHolder` requires.
     fn reconcile_gate(&self, state: &mut State) {
         let now = state.now(H);
-        for pair in state.holder.mark_for_closing(now) {
+        for group_gen in state.holder.mark_for_closing(now) {
             state.gate = None;
             state.running = false;
             state.writing = None;
-            state.holder.confirm_closed(&pair);
+            state.holder.confirm_closed(&group_gen);
         }
         let owned = Self::groups(state.holder_applied)[&group()];
         let opened = state.holder.open(now, &group_generation(owned.generation.0));

@@ -67,12 +67,12 @@ pub(crate) fn group_generation(group: usize, generation: Generation) -> GroupGen
     GroupGeneration { group: name(group), generation }
 }
 
-fn index(pair: &GroupGeneration) -> usize {
-    (0..GROUPS).find(|group| name(*group) == pair.group).unwrap()
+fn index(group_gen: &GroupGeneration) -> usize {
+    (0..GROUPS).find(|group| name(*group) == group_gen.group).unwrap()
 }
 
-fn incarnation(life: u64) -> Incarnation {
-    Incarnation(life.to_be_bytes())
+fn incarnation(number: u64) -> Incarnation {
+    Incarnation(number.to_be_bytes())
 }
 
 impl Shell {
@@ -101,11 +101,11 @@ impl World {
     pub(crate) fn start_incarnation(&mut self, node: usize) {
         let (now, settings) = (self.now(node), self.settings);
         let shell = &mut self.shells[node];
-        let (disk, life) = (std::mem::take(&mut shell.disk), shell.incarnation);
-        *shell = Shell { disk, incarnation: life, ..Shell::new(node, now, settings) };
+        let (disk, incarnation_number) = (std::mem::take(&mut shell.disk), shell.incarnation);
+        *shell = Shell { disk, incarnation: incarnation_number, ..Shell::new(node, now, settings) };
         // Committed entries are on disk, but the commit index is unknown until a leader sends it.
-        let life = if self.mutation == Mutation::SameIncarnation { 1 } else { life };
-        shell.holder = LeaseHolder::new(id(node), incarnation(life), settings);
+        let incarnation_number = if self.mutation == Mutation::SameIncarnation { 1 } else { incarnation_number };
+        shell.holder = LeaseHolder::new(id(node), incarnation(incarnation_number), settings);
         if self.mutation == Mutation::RestartedVoterForgets {
             shell.voter = Voter::new(Moment::default());
         }
@@ -159,22 +159,22 @@ impl World {
                 let deadline = if late { now.plus(deadline.since(computed_at)) } else { deadline };
                 self.referee.write(self.now_us, node, group, Some(deadline), &self.clocks);
             }
-            Effect::Close(pair) => {
-                self.referee.write(self.now_us, node, index(&pair), None, &self.clocks);
+            Effect::Close(group_gen) => {
+                self.referee.write(self.now_us, node, index(&group_gen), None, &self.clocks);
                 let shell = &mut self.shells[node];
-                shell.closing.remove(&pair);
-                shell.holder.confirm_closed(&pair);
-                self.release(node, &pair);
+                shell.closing.remove(&group_gen);
+                shell.holder.confirm_closed(&group_gen);
+                self.release(node, &group_gen);
             }
         }
     }
 
-    fn release(&mut self, node: usize, pair: &GroupGeneration) {
-        let ownership = self.shells[node].database.groups[index(pair)];
-        let is_own = ownership.owner == id(node) && ownership.generation == pair.generation;
+    fn release(&mut self, node: usize, group_gen: &GroupGeneration) {
+        let ownership = self.shells[node].database.groups[index(group_gen)];
+        let is_own = ownership.owner == id(node) && ownership.generation == group_gen.generation;
         if let Some(leader) = self.shells[node].leader.filter(|_| is_own && ownership.stage == Stage::Revoked)
         {
-            self.queue_send(node, leader, Message::Propose(Command::Release(index(pair), pair.generation)));
+            self.queue_send(node, leader, Message::Propose(Command::Release(index(group_gen), group_gen.generation)));
         }
     }
 
@@ -204,28 +204,28 @@ impl World {
     /// Closes, extends and opens gates as the `LeaseHolder` requires.
     fn reconcile_gates(&mut self, node: usize) {
         let now = self.now(node);
-        for pair in self.shells[node].holder.mark_for_closing(now) {
+        for group_gen in self.shells[node].holder.mark_for_closing(now) {
             if self.mutation == Mutation::ReleasedBeforeClosed {
-                self.release(node, &pair);
+                self.release(node, &group_gen);
             }
-            if self.shells[node].closing.insert(pair.clone()) {
-                self.queue_effect(node, Effect::Close(pair));
+            if self.shells[node].closing.insert(group_gen.clone()) {
+                self.queue_effect(node, Effect::Close(group_gen));
             }
         }
         let mut writes = self.shells[node].holder.extend_deadlines(now);
         for group in 0..GROUPS {
             let ownership = self.shells[node].database.groups[group];
             if ownership.owner == id(node) && ownership.stage == Stage::Held {
-                let pair = group_generation(group, ownership.generation);
-                writes.extend(self.shells[node].holder.open(now, &pair).map(|deadline| (pair, deadline)));
+                let group_gen = group_generation(group, ownership.generation);
+                writes.extend(self.shells[node].holder.open(now, &group_gen).map(|deadline| (group_gen, deadline)));
             }
         }
-        for (pair, mut deadline) in writes {
+        for (group_gen, mut deadline) in writes {
             if self.mutation == Mutation::FromReceipt {
                 deadline = now.plus(LEASE);
             }
-            self.gate_generations[node][index(&pair)] = pair.generation;
-            self.queue_effect(node, Effect::Write(index(&pair), deadline, now));
+            self.gate_generations[node][index(&group_gen)] = group_gen.generation;
+            self.queue_effect(node, Effect::Write(index(&group_gen), deadline, now));
         }
     }
 
@@ -285,9 +285,9 @@ impl World {
                 self.on_append_response(node, from, term, length, mark, evidence);
             }
             Message::Replaced { term } => self.follow(node, term),
-            Message::Beat { life, clock } => {
+            Message::Beat { life: incarnation_number, clock } => {
                 let now = self.now(node);
-                self.shells[node].clocks.record_heartbeat(now, id(from), incarnation(life), clock);
+                self.shells[node].clocks.record_heartbeat(now, id(from), incarnation(incarnation_number), clock);
                 self.run_leader(node);
             }
             Message::Request(request) => self.on_lease_request(node, request),
@@ -455,8 +455,8 @@ impl World {
         let shell = &mut self.shells[node];
         let Some(leads) = &mut shell.leads else { return };
         let others = (0..NODES).filter(|other| *other != node).map(|other| leads.marks[other]).collect();
-        let answered = descending(others)[NODES / 2 - 1];
-        let quorum = if self.mutation == Mutation::NoQuorum { u64::MAX } else { answered };
+        let responded_at = descending(others)[NODES / 2 - 1];
+        let quorum = if self.mutation == Mutation::NoQuorum { u64::MAX } else { responded_at };
         for grant in leads.authority.issue_grants(now, RoundMark(quorum), &mut shell.voter) {
             let to = usize::try_from(grant.request.node.0 - 1).unwrap();
             self.queue_send(node, to, Message::Grant(grant));
