@@ -71,7 +71,7 @@ impl Condition {
     pub fn matches(&self, value: Option<&str>) -> bool {
         let number = || value.and_then(|value| value.parse::<i64>().ok());
         match self {
-            Self::Is(wanted) => value == Some(wanted.as_str()),
+            Self::Is(expected) => value == Some(expected.as_str()),
             Self::IsNot(unwanted) => value != Some(unwanted.as_str()),
             Self::Below(limit) => number().is_some_and(|number| number < *limit),
             Self::AtMost(limit) => number().is_some_and(|number| number <= *limit),

@@ -102,9 +102,9 @@ impl Samples for Waiver {
     fn samples() -> Vec<Self> {
         let all =
             Self { path: link(), content: None, node: None, until: at(), reason: "a test build".to_owned() };
-        let one =
+        let single =
             Self { content: Some(Content::samples().remove(0)), node: Some(node_name()), ..all.clone() };
-        vec![all, one]
+        vec![all, single]
     }
 }
 

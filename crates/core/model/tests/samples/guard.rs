@@ -21,14 +21,14 @@ impl Samples for GuardPolicy {
 
 impl Samples for Permit {
     fn samples() -> Vec<Self> {
-        let one = Self {
+        let single = Self {
             package: "libhelper4".to_owned(),
             version: Some("3.0-1".to_owned()),
             until: at(),
             reason: "the vendor says so".to_owned(),
             by: "root on n1".to_owned(),
         };
-        vec![Self { version: None, ..one.clone() }, one]
+        vec![Self { version: None, ..single.clone() }, single]
     }
 }
 

@@ -37,7 +37,7 @@ pub(super) fn group_policy() -> GroupPolicy {
 }
 
 fn rules() -> Vec<Rule> {
-    let asked = |texts: &[&str]| {
+    let parse_all = |texts: &[&str]| {
         let numbered = ('a'..).zip(texts);
         numbered.map(|(name, text)| (name.to_string(), text.parse().unwrap())).collect()
     };
@@ -48,11 +48,11 @@ fn rules() -> Vec<Rule> {
         from: date("2026-12-24"),
         until: date("2027-01-06"),
     };
-    let every = asked(&["a", "!= a", "< 8", "<= 8", ">= -8", "> 8", "set", "not set"]);
+    let every = parse_all(&["a", "!= a", "< 8", "<= 8", ">= -8", "> 8", "set", "not set"]);
     vec![
         Rule { node: every, when, primary: true, then: Effect::Score(-7) },
         Rule { node: BTreeMap::new(), when: TimeWindow::default(), primary: false, then: Effect::Only },
-        Rule { node: asked(&["x"]), when: TimeWindow::default(), primary: false, then: Effect::Never },
+        Rule { node: parse_all(&["x"]), when: TimeWindow::default(), primary: false, then: Effect::Never },
     ]
 }
 
