@@ -109,7 +109,7 @@ impl Hypothesis {
     /// [`UnknownSubjectError`] if the node, resource, network or failure domain is unknown or ambiguous.
     pub fn apply(&self, spec: &ClusterSpec, view: &mut View) -> Result<(), UnknownSubjectError> {
         match self {
-            Self::Node(name, standing) => self::set_node_availability(view, name, *standing),
+            Self::Node(name, availability) => self::set_node_availability(view, name, *availability),
             Self::Resource(group, name) => {
                 let group = find_resource_group(spec, group.as_ref(), name)?;
                 fail_resource(spec, view, &group, name, None);
@@ -173,11 +173,11 @@ fn fail_domain(spec: &ClusterSpec, view: &mut View, name: &FailureDomain) -> Res
 fn set_node_availability(
     view: &mut View,
     name: &NodeName,
-    standing: NodeAvailability,
+    availability: NodeAvailability,
 ) -> Result<(), UnknownSubjectError> {
     check_node_exists(view, name)?;
-    if standing != NodeAvailability::Down {
-        view.nodes.iter_mut().filter(|node| node.name == *name).for_each(|node| node.standing = standing);
+    if availability != NodeAvailability::Down {
+        view.nodes.iter_mut().filter(|node| node.name == *name).for_each(|node| node.standing = availability);
         return Ok(());
     }
     disconnect(view, |view| networks::mark_nodes_down(view, std::slice::from_ref(name)));

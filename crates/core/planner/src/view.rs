@@ -77,8 +77,8 @@ pub struct NodeView {
 impl NodeView {
     /// Creates a member with the given availability and no other information.
     #[must_use]
-    pub fn new(name: NodeName, standing: NodeAvailability) -> Self {
-        Self { name, standing, not_ready: Vec::new(), attributes: BTreeMap::new(), networks: BTreeMap::new() }
+    pub fn new(name: NodeName, availability: NodeAvailability) -> Self {
+        Self { name, standing: availability, not_ready: Vec::new(), attributes: BTreeMap::new(), networks: BTreeMap::new() }
     }
 }
 

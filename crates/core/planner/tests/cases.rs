@@ -26,12 +26,12 @@ fn every_case_produces_expected_plan() {
             errors.push(format!("{name}: the checker found violations: {}", violations.join("; ")));
         }
         let executed = planner::check::simulate_plan(&case.spec, &case.view, &plan);
-        let again = planner::plan(&case.spec, &executed);
+        let replanned = planner::plan(&case.spec, &executed);
         let probes = plan.steps.iter().any(|step| step.action == planner::Action::Probe);
-        if !again.steps.is_empty() && !probes {
+        if !replanned.steps.is_empty() && !probes {
             errors.push(format!(
                 "{name}: planning again produces steps:\n{}",
-                crate::support::plan_text(&again)
+                crate::support::plan_text(&replanned)
             ));
         }
         if let Some(group) = &case.explain {

@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 
 /// A view that uses the optional fields and every enum variant.
 fn sample() -> View {
-    let node = |name: &str, standing| NodeView::new(name.parse().unwrap(), standing);
+    let node = |name: &str, availability| NodeView::new(name.parse().unwrap(), availability);
     let mut n1 = node("n1", NodeAvailability::Up);
     n1.attributes.insert("rack".to_owned(), "a".to_owned());
     n1.networks.insert("1".to_owned(), "10.0.0.1".parse().unwrap());
@@ -38,7 +38,7 @@ fn sample() -> View {
         NodeAvailability::Down,
     ];
     let others =
-        standings.into_iter().enumerate().map(|(index, standing)| node(&format!("n{}", index + 2), standing));
+        standings.into_iter().enumerate().map(|(index, availability)| node(&format!("n{}", index + 2), availability));
     let states = [
         State::Offline,
         State::Starting,

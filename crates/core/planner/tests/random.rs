@@ -43,19 +43,19 @@ fn replanning_after_execution_changes_nothing_in_all_seeds() {
         let (_, spec, view) = random_cluster(seed, kind);
         let plan = planner::plan(&spec, &view);
         let mut executed = simulate_plan(&spec, &view, &plan);
-        let mut again = planner::plan(&spec, &executed);
+        let mut replanned = planner::plan(&spec, &executed);
         // A started instance is promoted by the next plan, and the primary's dependents can start only after that.
         let primaries =
             spec.groups.iter().filter(|group| group.policy.clones.is_some_and(|clones| clones.primaries > 0));
         for _ in 0..2 * primaries.count() {
-            executed = simulate_plan(&spec, &executed, &again);
-            again = planner::plan(&spec, &executed);
+            executed = simulate_plan(&spec, &executed, &replanned);
+            replanned = planner::plan(&spec, &executed);
         }
         assert!(
-            again.steps.is_empty(),
+            replanned.steps.is_empty(),
             "seed {seed}:\n{}\nand again:\n{}\n{spec:#?}\n{view:#?}",
             plan_text(&plan),
-            plan_text(&again)
+            plan_text(&replanned)
         );
     }
 }
@@ -89,8 +89,8 @@ fn node_names_do_not_affect_placement() {
         let other: ClusterSpec = renamed(serde_json::to_string(&spec).unwrap());
         let other_view = serde_json::from_str(&rename(serde_json::to_string(&view).unwrap())).unwrap();
         let plan = rename(serde_json::to_string(&placement_by_group(&planner::plan(&spec, &view))).unwrap());
-        let again = serde_json::to_string(&placement_by_group(&planner::plan(&other, &other_view))).unwrap();
-        assert_eq!(plan, again, "seed {seed}");
+        let replanned = serde_json::to_string(&placement_by_group(&planner::plan(&other, &other_view))).unwrap();
+        assert_eq!(plan, replanned, "seed {seed}");
     }
 }
 

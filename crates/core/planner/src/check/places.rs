@@ -77,7 +77,7 @@ fn check_eligibility(
     match node.standing {
         NodeAvailability::Up => {}
         NodeAvailability::Paused if here => {}
-        standing => violation(format!("is {standing:?}")),
+        availability => violation(format!("is {availability:?}")),
     }
     if !group.possible_owners.is_empty() && !group.possible_owners.contains(&node.name) {
         violation("is not a possible owner".to_owned());

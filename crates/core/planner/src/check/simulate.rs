@@ -45,7 +45,7 @@ pub fn simulate_plan(spec: &ClusterSpec, view: &View, plan: &Plan) -> View {
     // that it does not cause an unexpected move later.
     for known in result.groups.values_mut() {
         let is_owner =
-            |asked: &NodeName| known.copies.iter().any(|instance| instance.owned && instance.node == *asked);
+            |target: &NodeName| known.copies.iter().any(|instance| instance.owned && instance.node == *target);
         if !known.asked.as_ref().is_some_and(is_owner) {
             known.asked = None;
         }

@@ -246,9 +246,9 @@ fn check_stop(
     let known = group_view(view, &group.name);
     let Some(name) = step.resource.as_ref() else { return violation("the step names no resource") };
     for dependent in &group.resources {
-        let needs_it = dependent.depends_on.iter().any(|any| any.names() == std::slice::from_ref(name));
+        let depends_on_resource = dependent.depends_on.iter().any(|any| any.names() == std::slice::from_ref(name));
         let current = resource_state(&known, &step.node, &dependent.name);
-        if needs_it
+        if depends_on_resource
             && current.may_run()
             && !before.iter().any(|other| ensures_stopped(other, group, &step.node, &dependent.name, current))
         {

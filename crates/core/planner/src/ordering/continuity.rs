@@ -41,13 +41,13 @@ impl RetainedInstance {
 impl Continuity {
     /// The instance of a group that stays on this node, if there is one.
     pub(crate) fn retained_on(&self, group: GroupIx, node: NodeIx) -> Option<&RetainedInstance> {
-        self.groups[group].iter().find(|kept| kept.node == node)
+        self.groups[group].iter().find(|retained| retained.node == node)
     }
 
     /// A resource that must be stopped in an instance that stays on its node, with the node and the cause.
     pub(crate) fn first_interruption(&self, group: GroupIx) -> Option<(NodeIx, ResourceIx, StepCause)> {
-        let stopped = self.groups[group].iter().flat_map(|kept| {
-            kept.stop_causes.iter().filter_map(|(ix, cause)| Some((kept.node, ix, (*cause)?)))
+        let stopped = self.groups[group].iter().flat_map(|retained| {
+            retained.stop_causes.iter().filter_map(|(ix, cause)| Some((retained.node, ix, (*cause)?)))
         });
         // Report the root cause in preference to a dependent resource.
         let first = |(_, _, cause): &(NodeIx, ResourceIx, StepCause)| {
@@ -64,7 +64,7 @@ impl Continuity {
         any_of: &[GroupTarget],
         node: NodeIx,
     ) -> bool {
-        self.has_enough_instances(problem, group, any_of, node, |kept| kept.keeps_running)
+        self.has_enough_instances(problem, group, any_of, node, |retained| retained.keeps_running)
     }
 
     /// Whether at least one alternative has as many qualifying instances as the group's instance on `node` requires.
@@ -78,8 +78,8 @@ impl Continuity {
     ) -> bool {
         any_of.iter().any(|target| {
             let is_local = is_interleaved(problem, group, *target);
-            let counts = |kept: &&RetainedInstance| {
-                qualifies(kept) && (kept.primary || !target.primary) && (!is_local || kept.node == node)
+            let counts = |retained: &&RetainedInstance| {
+                qualifies(retained) && (retained.primary || !target.primary) && (!is_local || retained.node == node)
             };
             let min = problem.groups[target.group].clones.map_or(1, |clones| clones.min.max(1) as usize);
             let needed = if is_local || target.primary { 1 } else { min };
@@ -105,12 +105,12 @@ pub(super) fn compute_continuity(problem: &Problem<'_>, placement: &Placement) -
             continue;
         }
         let places = &placement.choices[ix].places;
-        let kept = places.iter().filter_map(|place| {
+        let retained = places.iter().filter_map(|place| {
             let instance = group.instance_on(place.node).filter(|instance| instance.is_present())?;
             Some(retain_instance(problem, &found, ix, instance, *place))
         });
-        let kept = kept.collect();
-        found.groups[ix] = kept;
+        let retained = retained.collect();
+        found.groups[ix] = retained;
     }
     found
 }
@@ -196,7 +196,7 @@ fn instance_restart_cause(
     if is_found_twice(problem, group) {
         return Some(StepCause::FoundTwice);
     }
-    let is_available = |kept: &RetainedInstance| kept.keeps_running || kept.is_uninterrupted;
+    let is_available = |retained: &RetainedInstance| retained.keeps_running || retained.is_uninterrupted;
     let mut needed = group.start_after.iter().filter(|any_of| !any_of.is_empty());
     let broken =
         needed.find(|any_of| !found.has_enough_instances(problem, ix, any_of, instance.node, is_available));

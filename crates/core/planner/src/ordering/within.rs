@@ -55,7 +55,7 @@ fn needs_no_steps(group: &Group<'_>, continuity: &Continuity, ix: GroupIx, at: C
         let (is, may_be) = (instance.view.primary, instance.view.may_be_primary());
         instance.view.owned && is == at.primary && may_be == at.primary && instance.orphans.is_empty()
     };
-    continuity.retained_on(ix, at.node).is_some_and(|kept| kept.keeps_running)
+    continuity.retained_on(ix, at.node).is_some_and(|retained| retained.keeps_running)
         && group.instance_on(at.node).filter(is_converged).is_some()
 }
 
@@ -70,9 +70,9 @@ fn add_stop_steps<'a>(
     draft: &mut Draft<'a>,
 ) {
     let (group, node) = (&problem.groups[ix], instance.node);
-    let kept = continuity.retained_on(ix, node).filter(|_| stays);
-    let cause = |resource: ResourceIx| match kept {
-        Some(kept) => kept.stop_cause(resource),
+    let retained = continuity.retained_on(ix, node).filter(|_| stays);
+    let cause = |resource: ResourceIx| match retained {
+        Some(retained) => retained.stop_cause(resource),
         None => instance.states[resource].may_run().then_some(StepCause::Placement),
     };
     let mut stops = IndexVec::<ResourceIx, Option<usize>>::filled(group.spec.resources.len(), None);
@@ -106,7 +106,7 @@ fn add_stop_steps<'a>(
     let has_role = instance.view.primary || instance.view.chosen && !stays_primary;
     let demoted = has_role && (!stays_primary || !steps.is_empty());
     if demoted {
-        let stopped = kept.and_then(|kept| kept.first_stop_cause());
+        let stopped = retained.and_then(|retained| retained.first_stop_cause());
         let cause = stopped.filter(|_| stays_primary).unwrap_or(StepCause::Placement);
         let step = draft.add_group_step(Action::Demote, ix, node, cause);
         for stop in &steps {
@@ -159,7 +159,7 @@ fn add_start_steps<'a>(
 ) {
     let (group, node) = (&problem.groups[ix], at.node);
     let instance = group.instance_on(node);
-    let kept = continuity.retained_on(ix, node);
+    let retained = continuity.retained_on(ix, node);
     let mut steps: Vec<usize> = Vec::new();
     if instance.is_none_or(|instance| !instance.view.owned) {
         let acquire = draft.add_group_step(Action::Acquire, ix, node, StepCause::Placement);
@@ -169,7 +169,7 @@ fn add_start_steps<'a>(
     if let Some(unknown) =
         instance.filter(|instance| instance.states.values().any(|state| *state == State::Unknown))
     {
-        let is_probed = |resource| kept.is_some_and(|kept| kept.stop_cause(resource).is_some());
+        let is_probed = |resource| retained.is_some_and(|retained| retained.stop_cause(resource).is_some());
         let all = unknown.states.iter().filter(|(_, state)| **state == State::Unknown);
         for (resource, _) in all.filter(|(resource, _)| !is_probed(*resource)) {
             draft.add_step(Action::Probe, ix, &group.resource(resource).name, node, StepCause::Unknown);
@@ -180,14 +180,14 @@ fn add_start_steps<'a>(
         }
         return;
     }
-    let starts = start_resources(problem, group, ix, node, instance, kept, draft);
+    let starts = start_resources(problem, group, ix, node, instance, retained, draft);
     let acquires = steps.clone();
     let needs =
         if starts.values().any(Option::is_some) { group.dependencies() } else { IndexVec::new(Vec::new()) };
     for (resource, step) in starts.iter().filter_map(|(resource, step)| Some((resource, (*step)?))) {
         for any in &needs[resource] {
             // If an alternative is already running, do not wait. Otherwise wait for the first one that is started.
-            let runs = |other: &ResourceIx| starts[*other].is_none() && is_up(instance, kept, *other);
+            let runs = |other: &ResourceIx| starts[*other].is_none() && is_up(instance, retained, *other);
             let starting = any.iter().find_map(|other| starts[*other]);
             if let Some(first) = starting.filter(|_| !any.iter().any(runs)) {
                 draft.add_edge(step, first);
@@ -224,7 +224,7 @@ fn start_resources<'a>(
     ix: GroupIx,
     node: NodeIx,
     instance: Option<&Instance<'_>>,
-    kept: Option<&RetainedInstance>,
+    retained: Option<&RetainedInstance>,
     draft: &mut Draft<'a>,
 ) -> IndexVec<ResourceIx, Option<usize>> {
     let mut starts = IndexVec::filled(group.spec.resources.len(), None);
@@ -232,13 +232,13 @@ fn start_resources<'a>(
     for (resource, spec) in group.resources().filter(|(resource, _)| !waiting.contains(resource)) {
         let ignored = spec.policy.on_fail == OnFail::Ignore
             && instance.is_some_and(|instance| instance.states[resource] == State::Failed)
-            && kept.is_some_and(|kept| kept.stop_cause(resource).is_none());
+            && retained.is_some_and(|retained| retained.stop_cause(resource).is_none());
         let given_up =
             spec.policy.optional && restart_limit_reached(problem, group, resource, node).is_some();
-        if is_up(instance, kept, resource) || ignored || given_up || spec.policy.unmanaged {
+        if is_up(instance, retained, resource) || ignored || given_up || spec.policy.unmanaged {
             continue;
         }
-        let cause = match (kept.and_then(|kept| kept.stop_cause(resource)), instance) {
+        let cause = match (retained.and_then(|retained| retained.stop_cause(resource)), instance) {
             (Some(cause), _) => cause,
             (None, Some(instance)) if instance.view.owned => StepCause::NotRunning,
             _ => StepCause::Placement,
@@ -249,9 +249,9 @@ fn start_resources<'a>(
 }
 
 /// Whether a resource is running on a node and will not be stopped.
-fn is_up(instance: Option<&Instance<'_>>, kept: Option<&RetainedInstance>, resource: ResourceIx) -> bool {
+fn is_up(instance: Option<&Instance<'_>>, retained: Option<&RetainedInstance>, resource: ResourceIx) -> bool {
     instance.is_some_and(|instance| instance.states[resource].is_serving())
-        && kept.is_some_and(|kept| kept.stop_cause(resource).is_none())
+        && retained.is_some_and(|retained| retained.stop_cause(resource).is_none())
 }
 
 /// Returns the sources and the sinks among these steps, considering only the edges between them.

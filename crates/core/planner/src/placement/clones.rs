@@ -34,12 +34,12 @@ pub(super) fn place_clone(pass: &mut PlacementPass<'_>, ix: GroupIx) -> Choice {
     let problem = pass.problem;
     let group = &problem.groups[ix];
     let clones = group.clones.unwrap_or_default();
-    let wanted = clones.max.map_or(problem.nodes.len(), |max| max as usize);
+    let desired = clones.max.map_or(problem.nodes.len(), |max| max as usize);
     let mut verdicts = Vec::with_capacity(problem.nodes.len());
     let mut eligible = eligible_nodes(pass, ix, &mut verdicts);
     let mut places: Vec<ChosenNode> = Vec::new();
     let mut worst = None;
-    while places.len() < wanted {
+    while places.len() < desired {
         let in_domain = |node: NodeIx| {
             let domain = problem.nodes[node].domain;
             places.iter().filter(|place| problem.nodes[place.node].domain == domain).count()

@@ -31,8 +31,8 @@ pub(crate) enum Exclusion {
 }
 
 /// Whether a node in this state is a full member with quorum, so that it can execute steps.
-pub(crate) fn is_available(standing: NodeAvailability) -> bool {
-    !matches!(standing, NodeAvailability::Down | NodeAvailability::Joining | NodeAvailability::Isolated)
+pub(crate) fn is_available(availability: NodeAvailability) -> bool {
+    !matches!(availability, NodeAvailability::Down | NodeAvailability::Joining | NodeAvailability::Isolated)
 }
 
 /// The constraint that excludes a node regardless of the placement of other groups.
@@ -46,7 +46,7 @@ pub(super) fn static_exclusion(
     match member.standing {
         NodeAvailability::Up => {}
         NodeAvailability::Paused if is_here => {}
-        standing => return Some(Exclusion::Availability(standing)),
+        availability => return Some(Exclusion::Availability(availability)),
     }
     if let Some(unfit) = problem.config_exclusion(group, node) {
         return Some(Exclusion::Config(unfit));

@@ -62,8 +62,8 @@ impl<'p> PlacementPass<'p> {
         for (ix, group) in problem.groups.iter() {
             let must_stop = group.view.wanted_offline || crate::problem::stopping_resource(group).is_some();
             for at in &current[ix] {
-                let is_moving_away = pass.move_target(ix).is_some_and(|asked| {
-                    asked != at.node && constraints::static_exclusion(problem, ix, asked, false).is_none()
+                let is_moving_away = pass.move_target(ix).is_some_and(|move_target| {
+                    move_target != at.node && constraints::static_exclusion(problem, ix, move_target, false).is_none()
                 });
                 let exclusion =
                     constraints::static_exclusion(problem, ix, at.node, true).filter(|_| !must_stop);
@@ -107,14 +107,14 @@ impl<'p> PlacementPass<'p> {
 
     /// The target of a pending `group move`; `None` if there is none or the group cannot run there.
     pub(super) fn feasible_move_target(&self, group: GroupIx) -> Option<NodeIx> {
-        self.move_target(group).filter(|asked| single::check_constraints(self, group, *asked).is_ok())
+        self.move_target(group).filter(|move_target| single::check_constraints(self, group, *move_target).is_ok())
     }
 
     /// The target of a pending `group move`. The request is dropped once a pass has placed the group elsewhere.
     fn move_target(&self, group: GroupIx) -> Option<NodeIx> {
         self.problem.groups[group]
             .move_target
-            .filter(|asked| self.is_observed || self.is_currently_on(group, *asked))
+            .filter(|move_target| self.is_observed || self.is_currently_on(group, *move_target))
     }
 
     /// Whether a group is healthy on a node. The decisions of an earlier pass are assumed to have succeeded.

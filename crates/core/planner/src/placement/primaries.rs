@@ -15,14 +15,14 @@ use model::desired::{OnFail, SeparationScope};
 /// Marks the chosen nodes whose instances are to be primaries.
 pub(super) fn choose_primaries(pass: &PlacementPass<'_>, ix: GroupIx, places: &mut [ChosenNode]) {
     let (problem, group) = (pass.problem, &pass.problem.groups[ix]);
-    let wanted = group.clones.map_or(0, |clones| clones.primaries as usize);
+    let desired = group.clones.map_or(0, |clones| clones.primaries as usize);
     // A lost primary that may still be running counts toward the limit.
     let lost = group.instances.iter().filter(|instance| {
         let gone = !constraints::is_available(problem.nodes[instance.node].standing);
         gone && instance.view.may_be_primary() && matches!(instance.view.takeover, Takeover::Never(_))
     });
-    let wanted = wanted.saturating_sub(lost.count());
-    if wanted == 0 {
+    let desired = desired.saturating_sub(lost.count());
+    if desired == 0 {
         return;
     }
     let mut candidates: Vec<_> = places
@@ -49,16 +49,16 @@ pub(super) fn choose_primaries(pass: &PlacementPass<'_>, ix: GroupIx, places: &m
                 return None;
             }
             let has_role = instance.view.may_be_primary();
-            let is_kept = has_role && !group.may_fail_back && pass.feasible_move_target(ix).is_none();
+            let is_sticky = has_role && !group.may_fail_back && pass.feasible_move_target(ix).is_none();
             let is_requested = pass.feasible_move_target(ix) == Some(at.node);
             let score =
                 i64::from(reported) + i64::from(configured) + criteria::colocated_score(pass, ix, at.node);
             let mask = criteria::colocation_mask(pass, ix, at.node);
-            Some(((!mask, !is_requested, !is_kept, -score, !has_role, at.node), index))
+            Some(((!mask, !is_requested, !is_sticky, -score, !has_role, at.node), index))
         })
         .collect();
     candidates.sort_unstable();
-    for (_, index) in candidates.into_iter().take(wanted) {
+    for (_, index) in candidates.into_iter().take(desired) {
         places[index].primary = true;
     }
 }

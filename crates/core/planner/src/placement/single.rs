@@ -45,10 +45,10 @@ pub(super) fn place_single(pass: &mut PlacementPass<'_>, ix: GroupIx) -> Choice 
         false => (other, Verdict::Outranked(best_key.first_difference(&key))),
     }));
     verdicts.sort_unstable_by_key(|(node, _)| *node);
-    let kept = !pass.problem.groups[ix].may_fail_back && pass.is_currently_on(ix, node);
+    let is_sticky = !pass.problem.groups[ix].may_fail_back && pass.is_currently_on(ix, node);
     Choice {
         places: chosen(node),
-        reason: if kept { PlacementReason::Stays } else { PlacementReason::Best },
+        reason: if is_sticky { PlacementReason::Stays } else { PlacementReason::Best },
         verdicts,
     }
 }
@@ -70,12 +70,12 @@ pub(super) fn check_constraints(
 fn uncontested_node(pass: &PlacementPass<'_>, ix: GroupIx) -> Option<NodeIx> {
     let (problem, group) = (pass.problem, &pass.problem.groups[ix]);
     let node = pass.current(ix).first()?.node;
-    let is_kept = !group.may_fail_back && pass.feasible_move_target(ix).is_none() && pass.focus != Some(ix);
+    let is_sticky = !group.may_fail_back && pass.feasible_move_target(ix).is_none() && pass.focus != Some(ix);
     let carries_all = || {
         group.colocated.is_empty()
             || criteria::colocation_mask(pass, ix, node) == criteria::full_colocation_mask(problem, ix)
     };
-    let is_fine = is_kept
+    let is_fine = is_sticky
         && !pass.is_leaving(ix, node)
         && constraints::check_against_other_groups(pass, ix, node) == Ok(Displaces(false))
         && !has_failed_start(problem, group, node)

@@ -209,11 +209,11 @@ fn build_instances<'a>(names: &NameIndex<'_>, spec: &GroupSpec, view: &'a GroupV
         let states: Vec<State> = spec.resources.iter().map(state).collect();
         // Fast path: there are no orphans if the configured resources account for all that may be running.
         let runs = |states: &mut dyn Iterator<Item = &State>| states.filter(|state| state.may_run()).count();
-        let strangers = match runs(&mut instance.resources.values()) == runs(&mut states.iter()) {
+        let unknown_resources = match runs(&mut instance.resources.values()) == runs(&mut states.iter()) {
             true => Vec::new(),
             false => find_orphans(spec, instance),
         };
-        Some(Instance { node, view: instance, states: IndexVec::new(states), orphans: strangers })
+        Some(Instance { node, view: instance, states: IndexVec::new(states), orphans: unknown_resources })
     };
     view.copies.iter().filter_map(instance).collect()
 }

@@ -75,7 +75,7 @@ impl Problem<'_> {
             move |rule: &Rule| rule.primary == primary && times::is_window_active(&rule.when, &self.now);
         rules.filter(move |(_, rule)| is_active(rule)).map(|(ix, rule)| {
             let satisfies =
-                |(key, wanted): (&String, &Condition)| wanted.matches(attributes.get(&**key).copied());
+                |(key, condition): (&String, &Condition)| condition.matches(attributes.get(&**key).copied());
             (ix, rule, rule.node.iter().all(satisfies))
         })
     }

@@ -14,7 +14,7 @@ pub(super) fn describe_for_node(
     exclusion: &Exclusion,
 ) -> String {
     let text = match exclusion {
-        Exclusion::Availability(standing) => self::describe_availability(*standing).to_owned(),
+        Exclusion::Availability(availability) => self::describe_availability(*availability).to_owned(),
         Exclusion::DrainedByFailure(by) => {
             format!("drained because a resource of `{}` failed on this node", problem.groups[*by].name())
         }
@@ -49,7 +49,7 @@ pub(super) fn describe_exclusion(
 ) -> String {
     let name = problem.nodes[node].name;
     match exclusion {
-        Exclusion::Availability(standing) => format!("{name} is {}", self::describe_availability(*standing)),
+        Exclusion::Availability(availability) => format!("{name} is {}", self::describe_availability(*availability)),
         Exclusion::DrainedByFailure(by) => {
             format!("{name} is drained because a resource of `{}` failed there", problem.groups[*by].name())
         }
@@ -115,8 +115,8 @@ fn describe_insufficient_capacity(problem: &Problem<'_>, exclusion: &Exclusion) 
     format!("insufficient {} ({needed} required, {free} free)", problem.measures[*measure])
 }
 
-fn describe_availability(standing: NodeAvailability) -> &'static str {
-    match standing {
+fn describe_availability(availability: NodeAvailability) -> &'static str {
+    match availability {
         NodeAvailability::Up => "up",
         NodeAvailability::Paused => "paused (keeps its groups, accepts no new ones)",
         NodeAvailability::Draining => "being drained",

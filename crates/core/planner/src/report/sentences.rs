@@ -230,9 +230,9 @@ fn describe_placed(
     };
     let sentence = sentence
         + &places.iter().find_map(|at| describe_waiting_resource(problem, ix, at.node)).unwrap_or_default();
-    let wanted = group.clones.map_or(0, |clones| clones.primaries as usize);
+    let desired = group.clones.map_or(0, |clones| clones.primaries as usize);
     match places.iter().filter(|at| at.primary).count() {
-        primaries if primaries < wanted => format!("{sentence}; {}", describe_missing_primary(problem, ix)),
+        primaries if primaries < desired => format!("{sentence}; {}", describe_missing_primary(problem, ix)),
         _ => sentence,
     }
 }

@@ -93,8 +93,8 @@ fn parse_node_line(view: &mut View, name: &str, rest: &[&str], line: &str) -> Op
             let reason = why.join(" ");
             node.not_ready.push(NotReady { kind: kind.parse().ok()?, resource, reason, degree });
         }
-        [standing] => {
-            node.standing = match *standing {
+        [availability] => {
+            node.standing = match *availability {
                 "up" => NodeAvailability::Up,
                 "down" => NodeAvailability::Down,
                 "paused" => NodeAvailability::Paused,
