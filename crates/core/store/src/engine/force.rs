@@ -107,8 +107,8 @@ impl<R: AsyncRuntime> Engine<R> {
 
     async fn fetch_log(&self, from: NodeId, after: Option<LogId>) -> Result<Vec<Entry>, FetchLogError> {
         let request = encode(&PeerRequest::<R>::Log { from: self.0.node, after })?;
-        let answer = self.0.peers.transport.send(from, request, WITNESS_LOG_TIMEOUT).await?;
-        let mut entries: Vec<Entry> = match decode(&answer)? {
+        let response = self.0.peers.transport.send(from, request, WITNESS_LOG_TIMEOUT).await?;
+        let mut entries: Vec<Entry> = match decode(&response)? {
             Answer { reply: PeerReply::<R>::Log(entries), .. } => serde_json::from_str(&entries)?,
             Answer { reply: PeerReply::Stopped(reason), .. } => return Err(FetchLogError::Stopped(reason)),
             _ => return Err(FetchLogError::UnexpectedResponse),

@@ -204,18 +204,18 @@ impl<R: AsyncRuntime> Link<R> {
     }
 
     async fn exchange(&self, message: Vec<u8>, timeout: Duration) -> Result<Answer<R>, RPCError<Types<R>>> {
-        let answer =
+        let response =
             self.transport.send(self.target, message, timeout).await.map_err(|error| match error {
                 TransportError::Unreachable(reason) => {
                     RPCError::Unreachable(Unreachable::from_string(reason))
                 }
                 TransportError::Interrupted(reason) => network_error(reason),
             })?;
-        match decode(&answer).map_err(network_error)? {
+        match decode(&response).map_err(network_error)? {
             Answer { reply: PeerReply::Stopped(reason), .. } => {
                 Err(RPCError::Unreachable(Unreachable::from_string(reason)))
             }
-            answer => Ok(answer),
+            response => Ok(response),
         }
     }
 }

@@ -114,8 +114,8 @@ impl<R: AsyncRuntime> QuorumTracker<R> {
 
     /// Returns whether this follower heard from a leader so recently that the leader may yet continue without it.
     pub(crate) fn has_recent_leader_contact(&self) -> bool {
-        let heard = self.leader_contact.lock().unwrap_or_else(PoisonError::into_inner);
-        heard.as_ref().is_some_and(|heard| heard.at.elapsed() < self.lease * 2)
+        let contact = self.leader_contact.lock().unwrap_or_else(PoisonError::into_inner);
+        contact.as_ref().is_some_and(|contact| contact.at.elapsed() < self.lease * 2)
     }
 
     /// Returns, on the leader, the time since the latest request that a majority has acknowledged was sent.
@@ -160,9 +160,9 @@ impl<R: AsyncRuntime> QuorumTracker<R> {
         age: Option<Duration>,
     ) {
         let quorum_at = age.map(|age| at - age);
-        let mut heard = self.leader_contact.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut contact = self.leader_contact.lock().unwrap_or_else(PoisonError::into_inner);
         // Messages can be reordered, so keep the latest of each timestamp.
-        *heard = Some(match heard.take() {
+        *contact = Some(match contact.take() {
             Some(before) if before.leader == leader => {
                 LeaderContact { leader, at: before.at.max(at), quorum_at: before.quorum_at.max(quorum_at) }
             }
@@ -172,9 +172,9 @@ impl<R: AsyncRuntime> QuorumTracker<R> {
 
     /// Returns, on a follower of `leader`, the time since the leader's last message and the age of its quorum.
     pub(crate) fn ages_as_follower(&self, leader: Option<NodeId>) -> (Option<Duration>, Option<Duration>) {
-        let heard = self.leader_contact.lock().unwrap_or_else(PoisonError::into_inner);
-        match heard.as_ref().filter(|heard| Some(heard.leader) == leader) {
-            Some(heard) => (Some(heard.at.elapsed()), heard.quorum_at.map(|at| at.elapsed())),
+        let contact = self.leader_contact.lock().unwrap_or_else(PoisonError::into_inner);
+        match contact.as_ref().filter(|contact| Some(contact.leader) == leader) {
+            Some(contact) => (Some(contact.at.elapsed()), contact.quorum_at.map(|at| at.elapsed())),
             None => (None, None),
         }
     }

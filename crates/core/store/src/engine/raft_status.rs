@@ -101,7 +101,7 @@ impl RaftStatus {
     /// transit time of the leader's message (at most one heartbeat interval) is not included.
     #[must_use]
     pub fn has_quorum_within(&self, age: Duration) -> bool {
-        self.stopped.is_none() && self.quorum_age.is_some_and(|seen| seen <= age)
+        self.stopped.is_none() && self.quorum_age.is_some_and(|quorum_age| quorum_age <= age)
     }
 
     /// Returns, on the leader, whether `learner` has nearly the whole log, so that promoting it does not stall commits.

@@ -125,16 +125,16 @@ impl<R: AsyncRuntime> Engine<R> {
         request: AppendEntriesRequest<Types<R>>,
     ) -> Result<AppendEntriesResponse<Types<R>>, RaftError<Types<R>>> {
         let vote = request.vote;
-        let answer = pin!(self.0.raft.append_entries(request));
+        let response = pin!(self.0.raft.append_entries(request));
         // Submitted second, so it completes after openraft has processed the heartbeat. Polled second, so a rejection
         // of the heartbeat takes precedence.
         let follows_leader = pin!(self.0.raft.with_raft_state(move |state| *state.vote_ref() == vote));
-        match select(answer, follows_leader).await {
-            Either::Left((answer, _)) => answer,
+        match select(response, follows_leader).await {
+            Either::Left((response, _)) => response,
             Either::Right((Ok(true), _)) if self.0.peers.logs.vote() == Some(vote) => {
                 Ok(AppendEntriesResponse::Success)
             }
-            Either::Right((_, answer)) => answer.await,
+            Either::Right((_, response)) => response.await,
         }
     }
 }

@@ -69,8 +69,8 @@ impl<R: AsyncRuntime> Engine<R> {
 
     pub(super) async fn fetch_snapshot(&self, from: NodeId) -> Option<StoredSnapshot<ClusterState>> {
         let request = encode(&PeerRequest::<R>::State { from: self.0.node }).ok()?;
-        let answer = self.0.peers.transport.send(from, request, SNAPSHOT_FETCH_TIMEOUT).await.ok()?;
-        let Answer { reply: PeerReply::<R>::State(text), .. } = decode(&answer).ok()? else { return None };
+        let response = self.0.peers.transport.send(from, request, SNAPSHOT_FETCH_TIMEOUT).await.ok()?;
+        let Answer { reply: PeerReply::<R>::State(text), .. } = decode(&response).ok()? else { return None };
         // A plaintext snapshot would be a bug in the data node, and must not be stored on a witness.
         serde_json::from_str(&text)
             .ok()

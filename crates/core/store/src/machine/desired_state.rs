@@ -120,12 +120,12 @@ pub(super) fn set_intent(
         return Ok(Accepted::unchanged());
     }
     member.intent = intent;
-    let wanted = match intent {
+    let desired = match intent {
         NodeIntent::Active => "used",
         NodeIntent::Paused => "paused",
         NodeIntent::Draining => "drained",
     };
-    let event = NodeIntentChanged { node: name.clone(), wanted: wanted.to_owned(), by: ctx.actor_name() };
+    let event = NodeIntentChanged { node: name.clone(), wanted: desired.to_owned(), by: ctx.actor_name() };
     Ok(Accepted::changed(event))
 }
 

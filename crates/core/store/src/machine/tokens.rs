@@ -26,8 +26,8 @@ pub(super) fn create(state: &mut ClusterState, ctx: &CommandContext, new: &NewTo
     let is_obsolete = |token: &TokenRecord| {
         token.expires.unix_ms().saturating_add(EXPIRED_TOKEN_RETENTION_MS) < ctx.at.unix_ms()
     };
-    let kept = state.tokens.values().filter(|token| !is_obsolete(token)).count();
-    if kept >= TOKENS_MAX {
+    let retained = state.tokens.values().filter(|token| !is_obsolete(token)).count();
+    if retained >= TOKENS_MAX {
         return Err(Rejection::TooMany { what: "join tokens".to_owned(), most: TOKENS_MAX as u64 });
     }
     if state.tokens.get(&token).is_some_and(|existing| !is_obsolete(existing)) {

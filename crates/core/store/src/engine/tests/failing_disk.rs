@@ -88,9 +88,9 @@ async fn assert_stops_and_recovers(fail: impl FnOnce(&Faults), kind: io::ErrorKi
     faults.full.store(false, Ordering::Relaxed);
     let error = engine.propose(token(3), TEST_TIMEOUT).await.unwrap_err();
     assert!(matches!(error, ProposeError::Stopped(_)), "{error}");
-    let standing = engine.raft_status();
-    assert_eq!(standing.role, Role::Stopped);
-    match standing.stopped.unwrap() {
+    let raft_status = engine.raft_status();
+    assert_eq!(raft_status.role, Role::Stopped);
+    match raft_status.stopped.unwrap() {
         EngineStopReason::Storage(failure) => assert_eq!(failure.kind(), kind, "{failure}"),
         other => panic!("{other}"),
     }

@@ -124,9 +124,9 @@ fn messages_keep_their_form() {
 #[test]
 fn an_answer_without_evidence_is_that_of_the_version_before() {
     let older = Versioned::encode(Reply::Append(AppendEntriesResponse::PartialSuccess(Some(id(3, 8)))));
-    let answer: Answer<Tokio> = decode(&older).unwrap();
-    assert_eq!(answer.evidence_ns, None);
-    assert_eq!(encode(&answer).unwrap(), older, "nor does the version before have to read anything new");
+    let response: Answer<Tokio> = decode(&older).unwrap();
+    assert_eq!(response.evidence_ns, None);
+    assert_eq!(encode(&response).unwrap(), older, "nor does the version before have to read anything new");
 }
 
 #[test]
