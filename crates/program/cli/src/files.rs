@@ -141,8 +141,8 @@ mod tests {
         let created = NewFiles::create(&subdir, &["x", "y"]).unwrap().fill(&["1", "2"]).unwrap();
         assert_eq!(std::fs::read_to_string(&created[1]).unwrap(), "2");
         assert_eq!(created[0].metadata().unwrap().permissions().mode() & 0o777, 0o600);
-        let again = NewFiles::create(&subdir, &["z", "y"]).map(drop).unwrap_err();
-        assert!(again.render().contains("a/b/y"), "{}", again.render());
+        let second_error = NewFiles::create(&subdir, &["z", "y"]).map(drop).unwrap_err();
+        assert!(second_error.render().contains("a/b/y"), "{}", second_error.render());
         assert!(!subdir.join("z").exists(), "a failed attempt leaves no files");
         assert_eq!(std::fs::read_to_string(&created[1]).unwrap(), "2");
     }

@@ -123,24 +123,24 @@ fn find_node<'f>(
 
 fn diff(
     found: &mut Components,
-    one: Option<&NodeName>,
+    first: Option<&NodeName>,
     other: Option<&NodeName>,
     silent: &[api::UnresponsiveNode],
     format: Format,
     context: &mut Context<'_>,
 ) -> Result<bool, CliError> {
     let width = context.out.width();
-    if let (Some(one), Some(other)) = (one, other) {
-        let (one, other) = (find_node(found, one, silent)?, find_node(found, other, silent)?);
-        let differences = components::compare_nodes(one, other);
+    if let (Some(first), Some(other)) = (first, other) {
+        let (first, other) = (find_node(found, first, silent)?, find_node(found, other, silent)?);
+        let differences = components::compare_nodes(first, other);
         if format.json {
             context.out.json(&differences)?;
         } else {
-            context.out.data(&components::differences(one, other, &differences, width))?;
+            context.out.data(&components::differences(first, other, &differences, width))?;
         }
         return Ok(!differences.is_empty());
     }
-    retain_node(found, one, silent)?;
+    retain_node(found, first, silent)?;
     if found.baseline.is_none() {
         let what = "there is no baseline to compare with";
         return Err(CliError::new(what)
@@ -148,9 +148,9 @@ fn diff(
             .next("steadfast baseline capture"));
     }
     if format.json {
-        let shown: Vec<_> =
+        let rows: Vec<_> =
             found.nodes.iter().map(|entry| (entry.node.clone(), entry.findings.clone())).collect();
-        context.out.json(&shown.into_iter().collect::<std::collections::BTreeMap<_, _>>())?;
+        context.out.json(&rows.into_iter().collect::<std::collections::BTreeMap<_, _>>())?;
     } else {
         context.out.data(&components::findings(found, width))?;
     }

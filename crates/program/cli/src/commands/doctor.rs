@@ -85,8 +85,8 @@ async fn examine(only: Option<&'static Article>, context: &Context<'_>) -> Resul
         }
     };
     let mut unseen = Vec::new();
-    let answers = collect_responses(&client, &status, &mut unseen).await;
-    let matches = matching_articles(&facts::collect_facts(&status, &answers), only);
+    let responses = collect_responses(&client, &status, &mut unseen).await;
+    let matches = matching_articles(&facts::collect_facts(&status, &responses), only);
     Ok(Examination { matches, status: Some(status), unavailable: unseen, connection_error: None })
 }
 

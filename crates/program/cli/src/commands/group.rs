@@ -113,24 +113,24 @@ async fn set_desired_state(
     context: &mut Context<'_>,
 ) -> Result<Exit, CliError> {
     if options.dry_run {
-        let wanted = |view: &mut planner::View| {
+        let apply_request = |view: &mut planner::View| {
             view.groups.entry(name.clone()).or_default().wanted_offline = !online;
         };
-        return dry_run(context, wanted).await;
+        return dry_run(context, apply_request).await;
     }
     let changed = context.client()?.set_group_online(name, online).await?;
     context.out.message(&format!("{} (revision {})", changed.text, changed.revision));
     if options.no_wait {
         return Ok(Exit::Done);
     }
-    let wanted = if online { GroupState::Online } else { GroupState::Offline };
-    let has_wanted_state = |groups: &[GroupStatus]| {
+    let desired = if online { GroupState::Online } else { GroupState::Offline };
+    let has_desired_state = |groups: &[GroupStatus]| {
         find_group(groups, name)
-            .is_some_and(|group| group.state == wanted && (online || group.owner.is_none()))
+            .is_some_and(|group| group.state == desired && (online || group.owner.is_none()))
     };
     let other = if online { "offline" } else { "online" };
     let undo = format!("steadfast group {other} {name}");
-    wait(context, &changed, |group| group.name == name.as_str(), has_wanted_state, &undo).await
+    wait(context, &changed, |group| group.name == name.as_str(), has_desired_state, &undo).await
 }
 
 async fn list(format: Format, context: &mut Context<'_>) -> Result<Exit, CliError> {

@@ -138,12 +138,12 @@ fn status(dir: &GuardDir, format: Format, context: &mut Context<'_>) -> Result<E
         "pins      {}\n",
         if status.hooks.pins { "yes" } else { "none (not needed or not written)" }
     ));
-    let wanted = package_guard::shield::version(&policy.baseline);
+    let expected = package_guard::shield::version(&policy.baseline);
     text.push_str(&match &status.shield {
-        Some(version) if *version == wanted => format!("shield    for baseline {version}\n"),
+        Some(version) if *version == expected => format!("shield    for baseline {version}\n"),
         Some(version) => {
             format!(
-                "shield    for baseline {version}; `steadfast guard shield --install` updates it to {wanted}\n"
+                "shield    for baseline {version}; `steadfast guard shield --install` updates it to {expected}\n"
             )
         }
         None => "shield    none; `steadfast guard shield --install` adds one\n".to_owned(),

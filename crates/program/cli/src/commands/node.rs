@@ -134,14 +134,14 @@ async fn change_availability(
     context: &mut Context<'_>,
 ) -> Result<Exit, CliError> {
     if options.dry_run {
-        let standing = match verb {
+        let availability = match verb {
             "drain" => planner::NodeAvailability::Draining,
             "pause" => planner::NodeAvailability::Paused,
             _ => planner::NodeAvailability::Up,
         };
         let change = |view: &mut planner::View| {
             if let Some(node) = view.nodes.iter_mut().find(|node| node.name == *name) {
-                node.standing = standing;
+                node.standing = availability;
             }
         };
         return dry_run(context, change).await;

@@ -123,10 +123,10 @@ fn show_progress(context: &mut Context<'_>, line: &str) {
 async fn roles_pending(client: &Client, watched: &BTreeMap<String, String>, idle_for: Duration) -> bool {
     let Ok(inputs) = client.plan_inputs(&PlanInputsQuery::default()).await else { return false };
     let awaits_score = |(name, group): (&GroupName, &GroupView)| {
-        let asked = group.copies.iter().find(|copy| group.asked.as_ref() == Some(&copy.node));
+        let move_target = group.copies.iter().find(|copy| group.asked.as_ref() == Some(&copy.node));
         watched.contains_key(name.as_str())
             && inputs.spec.group(name).is_some_and(GroupSpec::has_primaries)
-            && asked.is_some_and(|copy| !copy.primary && copy.promotion < Some(0))
+            && move_target.is_some_and(|copy| !copy.primary && copy.promotion < Some(0))
     };
     if idle_for < PROMOTION_SCORE_TIMEOUT && inputs.view.groups.iter().any(awaits_score) {
         return true;

@@ -19,25 +19,25 @@ const CLEAR_SCREEN: &str = "\u{1b}[H\u{1b}[J";
 /// Shows the status whenever it changes, until interrupted. A failure of the first request is an error; later
 /// connection errors are displayed and retried.
 pub(crate) async fn run(client: &Client, format: Format, out: &mut Out) -> Result<Exit, CliError> {
-    let mut shown = None;
+    let mut last_output = None;
     loop {
         match client.status().await {
             Ok(status) => {
                 let key = Some(change_key(&status));
-                if out.is_terminal() || shown != key {
+                if out.is_terminal() || last_output != key {
                     show(&status, format, out)?;
-                    shown = key;
+                    last_output = key;
                 }
             }
-            Err(error) if shown.is_none() => return Err(error.into()),
+            Err(error) if last_output.is_none() => return Err(error.into()),
             Err(error @ (ClientError::Problem(_) | ClientError::InvalidResponse { .. })) => {
                 return Err(error.into());
             }
             Err(error) => {
                 let key = Some(error.to_string());
-                if shown != key {
+                if last_output != key {
                     out.report_error(&error.into());
-                    shown = key;
+                    last_output = key;
                 }
             }
         }

@@ -149,12 +149,12 @@ fn resource_states(
     notes: &mut Vec<String>,
 ) -> BTreeMap<ResourceName, State> {
     let configured = spec.group(name).map(|group| &*group.resources).unwrap_or_default();
-    let Some(shown) = &group.resources else {
+    let Some(reported) = &group.resources else {
         let of_group = parse_resource_state(group.state.as_deref(), &group.name, notes);
         return configured.iter().map(|resource| (resource.name.clone(), of_group)).collect();
     };
     let mut states = BTreeMap::new();
-    for resource in shown {
+    for resource in reported {
         let path = format!("{name}/{}", resource.name);
         match configured.iter().find(|known| known.name.as_str() == resource.name) {
             Some(known) => {
@@ -203,8 +203,8 @@ impl Snapshot {
 
     /// Returns the witness's address by network, or an empty map unless the witness is up.
     fn witness_addresses(&self) -> BTreeMap<String, IpAddr> {
-        let shown = self.quorum.witness.as_deref().filter(|shown| shown.contains(": up"));
-        let endpoint = shown.and_then(|shown| shown.split_once(" at ")?.1.split_once(": ")?.0.parse().ok());
+        let witness_text = self.quorum.witness.as_deref().filter(|witness_text| witness_text.contains(": up"));
+        let endpoint = witness_text.and_then(|witness_text| witness_text.split_once(" at ")?.1.split_once(": ")?.0.parse().ok());
         endpoint.into_iter().map(|endpoint: SocketAddr| ("1".to_owned(), endpoint.ip())).collect()
     }
 
@@ -295,8 +295,8 @@ fn parse_resource_state(word: Option<&str>, what: &str, notes: &mut Vec<String>)
     }
 }
 
-fn to_planner_degree(shown: api::ReadinessLevel) -> Degree {
-    match shown {
+fn to_planner_degree(level: api::ReadinessLevel) -> Degree {
+    match level {
         api::ReadinessLevel::Lowered => Degree::Lowered,
         api::ReadinessLevel::NotReady => Degree::NotReady,
         api::ReadinessLevel::Unable | api::ReadinessLevel::Other(_) => Degree::Unable,

@@ -64,8 +64,8 @@ fn render_diagnostic(prefix: &str, emphasis: Tone, file: &str, diagnostic: &Diag
 /// Returns the part of the source line around the span, the span's offset in that part, and the number of
 /// characters to underline. Each character must take one column, so tabs and control characters become spaces.
 fn source_window(diagnostic: &Diagnostic) -> (String, usize, usize) {
-    let shown = |c: char| if c.is_control() { ' ' } else { c };
-    let source: Vec<char> = diagnostic.source_line.chars().map(shown).collect();
+    let printable = |c: char| if c.is_control() { ' ' } else { c };
+    let source: Vec<char> = diagnostic.source_line.chars().map(printable).collect();
     let before = (diagnostic.column.saturating_sub(1) as usize).min(source.len());
     let start = if source.len() <= SOURCE_CHARS { 0 } else { before.saturating_sub(SOURCE_CHARS / 3) };
     let end = (start + SOURCE_CHARS).min(source.len());

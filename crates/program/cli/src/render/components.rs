@@ -188,34 +188,34 @@ pub(crate) struct Difference {
 }
 
 /// Compares the content, mode and ownership of the components of two nodes.
-pub(crate) fn compare_nodes(one: &NodeComponents, other: &NodeComponents) -> Vec<Difference> {
+pub(crate) fn compare_nodes(first: &NodeComponents, other: &NodeComponents) -> Vec<Difference> {
     let all = |node: &NodeComponents| -> BTreeMap<String, ComponentInfo> {
         let there = node.components.iter().filter(|component| !component.content.is_empty());
         there.map(|component| (component.path.clone(), component.clone())).collect()
     };
-    let (mut one, mut other) = (all(one), all(other));
-    let paths: BTreeSet<String> = one.keys().chain(other.keys()).cloned().collect();
+    let (mut first, mut other) = (all(first), all(other));
+    let paths: BTreeSet<String> = first.keys().chain(other.keys()).cloned().collect();
     let key = |component: &ComponentInfo| {
         (component.content.clone(), component.mode.clone(), component.uid, component.gid)
     };
     let differ = |path: String| {
-        let (one, other) = (one.remove(&path), other.remove(&path));
-        let same = one.as_ref().map(key) == other.as_ref().map(key);
-        (!same).then_some(Difference { path, one, other })
+        let (first, other) = (first.remove(&path), other.remove(&path));
+        let same = first.as_ref().map(key) == other.as_ref().map(key);
+        (!same).then_some(Difference { path, one: first, other })
     };
     paths.into_iter().filter_map(differ).collect()
 }
 
 /// Renders the differences between two nodes.
 pub(crate) fn differences(
-    one: &NodeComponents,
+    first: &NodeComponents,
     other: &NodeComponents,
     differences: &[Difference],
     width: Option<u16>,
 ) -> String {
-    let (one, other) = (sanitize(&one.node), sanitize(&other.node));
+    let (first, other) = (sanitize(&first.node), sanitize(&other.node));
     if differences.is_empty() {
-        return format!("{one} and {other} have the same components\n");
+        return format!("{first} and {other} have the same components\n");
     }
     let describe = |component: &Option<ComponentInfo>| match component {
         None => "no such file".to_owned(),
@@ -233,7 +233,7 @@ pub(crate) fn differences(
     };
     let line = |difference: &Difference| {
         let has =
-            format!("{one} has {}, {other} has {}", describe(&difference.one), describe(&difference.other));
+            format!("{first} has {}, {other} has {}", describe(&difference.one), describe(&difference.other));
         format!("{}\n", wrap(&format!("{}: {has}", sanitize(&difference.path)), width, 2))
     };
     differences.iter().map(line).collect()

@@ -9,12 +9,12 @@ use api::{NetworkStatus, NodeStatus};
 /// (`node list`), a version column is added.
 pub(crate) fn list(nodes: &[NodeStatus], here: Option<&str>, width: Option<u16>) -> String {
     let row = |node: &NodeStatus| {
-        let seen = match node.last_seen_ms {
+        let last_seen = match node.last_seen_ms {
             Some(ms) => format_age(ms),
             None if here == Some(node.name.as_str()) => "here".to_owned(),
             None => "-".to_owned(),
         };
-        let mut row = vec![sanitize(&node.name), colour_state(&node.state), votes(node).to_owned(), seen];
+        let mut row = vec![sanitize(&node.name), colour_state(&node.state), votes(node).to_owned(), last_seen];
         if here.is_none() {
             row.push(sanitize(&node.version));
         }

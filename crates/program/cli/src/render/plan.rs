@@ -23,7 +23,7 @@ pub(crate) fn plans(scenario: &Scenario, plans: &[Plan], width: Option<u16>) -> 
             );
             blocks.push(format!("{}\n", wrap(&text, width, 0)));
         }
-        let shown = plan.report.groups.iter().filter(|group| index == 0 || group.outcome != Outcome::Stays);
+        let visible = plan.report.groups.iter().filter(|group| index == 0 || group.outcome != Outcome::Stays);
         let row = |group: &GroupReport| {
             vec![
                 sanitize(group.group.as_str()),
@@ -32,7 +32,7 @@ pub(crate) fn plans(scenario: &Scenario, plans: &[Plan], width: Option<u16>) -> 
                 sanitize(&group.reason),
             ]
         };
-        let rows: Vec<_> = shown.map(row).collect();
+        let rows: Vec<_> = visible.map(row).collect();
         if !rows.is_empty() {
             blocks.push(table(&["GROUP", "OUTCOME", "NODE", "REASON"], rows, width));
         }
@@ -82,8 +82,8 @@ pub(crate) fn group_explanation(
         return blocks.join("\n");
     }
     // Include the steps of other groups that this group's steps depend on.
-    let shown: BTreeSet<usize> = own().flat_map(|step| step.after.iter().copied().chain([step.id])).collect();
-    blocks.push(steps(scenario, plan.steps.iter().filter(|step| shown.contains(&step.id)), width));
+    let visible: BTreeSet<usize> = own().flat_map(|step| step.after.iter().copied().chain([step.id])).collect();
+    blocks.push(steps(scenario, plan.steps.iter().filter(|step| visible.contains(&step.id)), width));
     blocks.join("\n")
 }
 
@@ -141,10 +141,10 @@ fn nodes(scenario: &Scenario) -> String {
             format!("{} ({})", sanitize(node.name.as_str()), super::colour_state(&state))
         }
     };
-    let shown: Vec<_> = all.iter().take(NODES_MAX).map(name).collect();
+    let listed: Vec<_> = all.iter().take(NODES_MAX).map(name).collect();
     let more = all.len().saturating_sub(NODES_MAX);
     let more = if more == 0 { String::new() } else { format!(" and {more} more") };
-    format!("{}{more}", shown.join(", "))
+    format!("{}{more}", listed.join(", "))
 }
 
 /// Returns whether any failback window or rule in the configuration depends on the time.
@@ -209,7 +209,7 @@ fn steps<'s>(scenario: &Scenario, steps: impl Iterator<Item = &'s Step>, width: 
 
 /// Summarizes a plan, as in `6 steps: 2 groups start, 1 moves`.
 fn summary(plan: &Plan) -> String {
-    let count = |wanted: Outcome| plan.report.groups.iter().filter(|group| group.outcome == wanted).count();
+    let count = |outcome: Outcome| plan.report.groups.iter().filter(|group| group.outcome == outcome).count();
     // Each outcome with its singular and plural verb.
     let verbs = [
         (Outcome::Starts, "starts", "start"),

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 /// A node before `init` or `join`.
 pub(crate) fn no_cluster() -> Status {
-    let standing = MembershipStatus {
+    let membership = MembershipStatus {
         phase: Phase::NoCluster,
         text: "belongs to no cluster".to_owned(),
         next: Some("steadfast init --name NAME, or steadfast join ADDRESS --token -".to_owned()),
@@ -24,7 +24,7 @@ pub(crate) fn no_cluster() -> Status {
         as_of: "2026-11-22T18:30:00.000Z".to_owned(),
         profile: api::TimerProfile::Default,
         version: "0.1.0".to_owned(),
-        standing,
+        standing: membership,
         quorum,
         database: Database {
             state: api::DatabaseState::None,
@@ -92,8 +92,8 @@ pub(crate) fn no_quorum() -> Status {
     status.quorum.present = 1;
     status.quorum.missing = vec!["n2".to_owned(), "n3".to_owned()];
     status.nodes[0].state = NodeState::Isolated;
-    for (at, seen) in [(1, 12_345), (2, 86_400_000)] {
-        mark_down(&mut status.nodes[at], seen);
+    for (at, last_seen_ms) in [(1, 12_345), (2, 86_400_000)] {
+        mark_down(&mut status.nodes[at], last_seen_ms);
     }
     status
 }

@@ -31,9 +31,9 @@ fn heading_lines(status: &Status) -> Vec<(&'static str, String)> {
         Some(name) => format!("{name}, revision {}, profile {}", status.revision, status.profile),
         None => "none".to_owned(),
     };
-    let standing = tone(&sanitize(&status.standing.text), phase_tone(status.standing.phase));
+    let phase_text = tone(&sanitize(&status.standing.text), phase_tone(status.standing.phase));
     let mut lines =
-        vec![("cluster", sanitize(&cluster)), ("node", format!("{}: {standing}", sanitize(&status.node)))];
+        vec![("cluster", sanitize(&cluster)), ("node", format!("{}: {phase_text}", sanitize(&status.node)))];
     if status.standing.phase == Phase::Witness {
         // A witness's status text already lists its clusters.
         lines.remove(0);

@@ -13,12 +13,12 @@ pub(crate) fn list(types: &[ResourceTypeInfo], width: Option<u16>) -> String {
 
 /// Summarizes availability as in `n1, n2; not n3`. `show` gives the reasons.
 fn nodes(info: &ResourceTypeInfo) -> String {
-    let nodes_with = |wanted: Option<bool>| -> Vec<String> {
-        info.nodes.iter().filter(|(_, on)| on.loadable == wanted).map(|(name, _)| sanitize(name)).collect()
+    let nodes_with = |loadable: Option<bool>| -> Vec<String> {
+        info.nodes.iter().filter(|(_, on)| on.loadable == loadable).map(|(name, _)| sanitize(name)).collect()
     };
     let words = [("", Some(true), Tone::Good), ("not ", Some(false), Tone::Bad), ("? ", None, Tone::Warning)];
-    let parts = words.into_iter().filter_map(|(word, wanted, emphasis)| {
-        let names = nodes_with(wanted);
+    let parts = words.into_iter().filter_map(|(word, loadable, emphasis)| {
+        let names = nodes_with(loadable);
         (!names.is_empty()).then(|| tone(&format!("{word}{}", names.join(", ")), emphasis))
     });
     parts.collect::<Vec<_>>().join("; ")

@@ -64,8 +64,8 @@ fn ids(found: &[Diagnosis]) -> Vec<&str> {
 
 #[test]
 fn unpacked_option_pack_matches_sf_0001() {
-    let (status, answers) = option_pack();
-    let found = diagnose(&collect_facts(&status, &answers));
+    let (status, responses) = option_pack();
+    let found = diagnose(&collect_facts(&status, &responses));
     assert_eq!(ids(&found), ["SF-0001"]);
     check_screen("doctor.txt", &render::matches(&found, None));
     assert_eq!(
@@ -78,8 +78,8 @@ fn unpacked_option_pack_matches_sf_0001() {
 fn healthy_cluster_matches_no_article() {
     let status = samples::three_nodes();
     let nothing = Events::default();
-    let answers = Responses { events: Some(nothing), ..Responses::default() };
-    assert_eq!(ids(&diagnose(&collect_facts(&status, &answers))), [""; 0]);
+    let responses = Responses { events: Some(nothing), ..Responses::default() };
+    assert_eq!(ids(&diagnose(&collect_facts(&status, &responses))), [""; 0]);
 }
 
 #[test]
@@ -87,8 +87,8 @@ fn long_drain_is_detected_from_its_start_event() {
     let mut status = samples::three_nodes();
     status.nodes[1].state = NodeState::Draining;
     let drained = |events| {
-        let answers = Responses { events, ..Responses::default() };
-        ids(&diagnose(&collect_facts(&status, &answers))).contains(&"SF-0029")
+        let responses = Responses { events, ..Responses::default() };
+        ids(&diagnose(&collect_facts(&status, &responses))).contains(&"SF-0029")
     };
     let today = event("n1", 20907, &json!({ "node": "n2" }));
     assert!(!drained(Some(Events { events: vec![today], silent: Vec::new() })), "it was drained today");
@@ -96,9 +96,9 @@ fn long_drain_is_detected_from_its_start_event() {
     assert!(!drained(None), "without events the start of the drain is unknown");
     let mut serviced = status.clone();
     serviced.baseline.rollout = Some("1 (repair, 0 of 1 nodes done)".to_owned());
-    let answers = Responses { events: Some(Events::default()), ..Responses::default() };
+    let responses = Responses { events: Some(Events::default()), ..Responses::default() };
     assert_eq!(
-        ids(&diagnose(&collect_facts(&serviced, &answers))),
+        ids(&diagnose(&collect_facts(&serviced, &responses))),
         [""; 0],
         "the drain is part of a rollout"
     );
@@ -145,6 +145,6 @@ fn timeout_message_matches_sf_0026() {
         event
     };
     let events = Some(Events { events: vec![failed(10), failed(20)], silent: Vec::new() });
-    let answers = Responses { events, ..Responses::default() };
-    assert_eq!(ids(&diagnose(&collect_facts(&samples::three_nodes(), &answers))), ["SF-0026"]);
+    let responses = Responses { events, ..Responses::default() };
+    assert_eq!(ids(&diagnose(&collect_facts(&samples::three_nodes(), &responses))), ["SF-0026"]);
 }

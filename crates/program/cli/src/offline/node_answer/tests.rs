@@ -13,9 +13,9 @@ const FILE: &str = include_str!("../../../tests/offline/shop.toml");
 fn inputs(made: Option<PlanSummary>) -> PlanInputs {
     let spec = declaration::parse(FILE).unwrap().spec;
     let nodes = ["n1", "n2", "n3"].map(|name| {
-        let standing =
+        let availability =
             if name == "n2" { planner::NodeAvailability::Down } else { planner::NodeAvailability::Up };
-        planner::NodeView::new(name.parse().unwrap(), standing)
+        planner::NodeView::new(name.parse().unwrap(), availability)
     });
     let now = planner::Now::at(1_795_348_800_000, 0);
     let view = planner::View { now, nodes: nodes.into(), ..planner::View::default() };

@@ -75,15 +75,15 @@ fn summary(generation: u64, origin: &str, reason: Option<&str>) -> BaselineSumma
 
 #[test]
 fn components_fit_into_80_columns() {
-    let (one, other) = (node("n1", false), node("n2", true));
-    let found = Components { baseline: Some(3), nodes: vec![one.clone(), other.clone()], silent: Vec::new() };
+    let (first, other) = (node("n1", false), node("n2", true));
+    let found = Components { baseline: Some(3), nodes: vec![first.clone(), other.clone()], silent: Vec::new() };
     let width = Some(80);
     let all = [
         scan(&found, width),
         list(&found, width),
         findings(&found, width),
         show(&found, LIBRARY, width),
-        differences(&one, &other, &compare_nodes(&one, &other), width),
+        differences(&first, &other, &compare_nodes(&first, &other), width),
     ];
     check_screen("components.txt", &all.join("\n"));
 }

@@ -33,7 +33,7 @@ impl Expected {
             | (Self::DoesNotRun, Verdict::NotRunning) => true,
             // A type whose health check is a plain call may report only success.
             (Self::Runs, verdict) => verdict == Verdict::Done,
-            (Self::RunsAs(wanted), Verdict::Running { role }) => role == wanted,
+            (Self::RunsAs(expected), Verdict::Running { role }) => role == expected,
             (Self::Refused, Verdict::Failed { failure }) => {
                 !matches!(failure, Reason::TimedOut | Reason::Crashed | Reason::Undefined)
             }
