@@ -280,10 +280,10 @@ pub async fn install(
     let (bundle, signers) = known.map_err(|error| bundle_rejection(&error.into()))?;
     bundle::check::check(&bundle).map_err(|error| bundle_rejection(&error.into()))?;
     let draft = signed_baseline(&request.target.signed);
-    let wanted = draft.baseline().map_err(|error| conflict(format!("invalid baseline: {error}")))?;
+    let target_baseline = draft.baseline().map_err(|error| conflict(format!("invalid baseline: {error}")))?;
     let here = node.clone();
     let checked = scheduling::run_at_normal_priority(move || {
-        verify_target_baseline(&here, signed, bundle, signers, &wanted)
+        verify_target_baseline(&here, signed, bundle, signers, &target_baseline)
     });
     let taken = checked.await.map_err(|error| conflict(format!("internal error: {error}")))??;
     let cluster_signs = request.target.cluster_signs;
@@ -306,22 +306,22 @@ fn verify_target_baseline(
     signed: SignedBundle,
     bundle: Bundle,
     signers: BTreeSet<String>,
-    wanted: &Baseline,
+    requested_baseline: &Baseline,
 ) -> Result<StoredBundle, RequestError> {
     let contents = read_contents(node, &bundle)?;
     let taken = StoredBundle { signed, bundle, signers, contents };
-    let (by, reason) = (wanted.by.clone(), wanted.reason.clone());
+    let (by, reason) = (requested_baseline.by.clone(), requested_baseline.reason.clone());
     let maker =
-        Provenance { cluster: wanted.cluster, made: wanted.made, by, reason, expires: wanted.expires };
+        Provenance { cluster: requested_baseline.cluster, made: requested_baseline.made, by, reason, expires: requested_baseline.expires };
     let next = target_baseline(&current_baseline(node)?, &taken, maker)?;
-    if next != *wanted {
+    if next != *requested_baseline {
         let text = "the baseline has changed since the bundle was checked";
         return Err(conflict(text).next("run the same command again"));
     }
     let store = open_store(node).map_err(|error| conflict(error.to_string()))?;
     let system = System::read(Path::new("/"));
-    let kept = bundle::contents::store_packaged_files(&taken.bundle, &store, &system, &next.components);
-    kept.map_err(|error| conflict(error.to_string()))?;
+    let stored = bundle::contents::store_packaged_files(&taken.bundle, &store, &system, &next.components);
+    stored.map_err(|error| conflict(error.to_string()))?;
     Ok(taken)
 }
 
@@ -342,12 +342,12 @@ fn provision_error(node: &NodeName, why: &dyn std::fmt::Display) -> RequestError
 }
 
 /// Makes every node that is up fetch the contents, so that all have them before the first node is drained.
-async fn provision_all_nodes(node: &Node, wanted: &Provision) -> Result<(), RequestError> {
-    provide(node, wanted).await.map_err(|why| provision_error(node.name(), &why))?;
+async fn provision_all_nodes(node: &Node, provision: &Provision) -> Result<(), RequestError> {
+    provide(node, provision).await.map_err(|why| provision_error(node.name(), &why))?;
     let others: Vec<_> = node.others().into_iter().filter(|other| node.is_up(other.id)).collect();
     let requests = others.iter().map(|other| async move {
         let done: Result<(), _> =
-            node.call_json(other.id, peer_requests::PROVIDE, wanted, PROVIDE_TIMEOUT).await;
+            node.call_json(other.id, peer_requests::PROVIDE, provision, PROVIDE_TIMEOUT).await;
         done.map_err(|error| provision_error(&other.name, &error))
     });
     futures::future::join_all(requests).await.into_iter().collect()

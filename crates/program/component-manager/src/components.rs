@@ -150,9 +150,9 @@ impl ComponentState {
     /// resources immediately after applying a cluster configuration.
     pub(crate) async fn wait_for_revision(&self, revision: Revision, limit: Duration) {
         let (mut followed, mut observation) = (self.job_revision.subscribe(), self.observation.subscribe());
-        let matches_job = |seen: &Option<Arc<Observation>>| {
+        let matches_job = |observation: &Option<Arc<Observation>>| {
             let job = self.job();
-            job.subjects.is_empty() || seen.as_ref().is_some_and(|seen| seen.job.has_same_resources(&job))
+            job.subjects.is_empty() || observation.as_ref().is_some_and(|observation| observation.job.has_same_resources(&job))
         };
         let done = async {
             let _ = followed.wait_for(|followed| *followed >= revision).await;
@@ -182,8 +182,8 @@ impl ComponentState {
         if job.subjects.is_empty() {
             return None;
         }
-        let is_new = |seen: &Option<Arc<Observation>>| {
-            seen.as_ref().is_some_and(|latest| latest.job.scans >= job.scans)
+        let is_new = |observation: &Option<Arc<Observation>>| {
+            observation.as_ref().is_some_and(|latest| latest.job.scans >= job.scans)
         };
         observation.wait_for(is_new).await.ok()?.clone()
     }
@@ -216,8 +216,8 @@ impl Observation {
         };
         for (path, found) in &self.inventory.files {
             match found {
-                PathContent::Present(seen) => {
-                    drop(inventory.components.insert(path.clone(), seen.component.clone()));
+                PathContent::Present(found_file) => {
+                    drop(inventory.components.insert(path.clone(), found_file.component.clone()));
                 }
                 PathContent::Missing => {
                     drop(inventory.absent.insert(path.clone(), "file not found".to_owned()));

@@ -28,9 +28,9 @@ pub async fn sync_guard(node: Node) {
     let mut notes = NoteForwarder::new(dir.clone());
     let (mut written, mut write_failed): (Option<Option<GuardPolicy>>, bool) = (None, false);
     loop {
-        let wanted = current_policy(&node, &node.state());
-        if written.as_ref().is_none_or(|written| !is_same_policy(written.as_ref(), wanted.as_ref())) {
-            let (into, what) = (dir.clone(), wanted.clone());
+        let desired = current_policy(&node, &node.state());
+        if written.as_ref().is_none_or(|written| !is_same_policy(written.as_ref(), desired.as_ref())) {
+            let (into, what) = (dir.clone(), desired.clone());
             let done = scheduling::run_at_normal_priority(move || into.set_policy(what.as_ref())).await;
             let problem = match done {
                 Ok(Ok(())) => None,
@@ -39,10 +39,10 @@ pub async fn sync_guard(node: Node) {
             };
             match problem {
                 None => {
-                    if let Some(policy) = &wanted {
+                    if let Some(policy) = &desired {
                         refresh_pins(policy.clone());
                     }
-                    (written, write_failed) = (Some(wanted), false);
+                    (written, write_failed) = (Some(desired), false);
                 }
                 Some(problem) => {
                     if !std::mem::replace(&mut write_failed, true) {
@@ -77,13 +77,13 @@ fn current_policy(node: &Node, state: &ClusterState) -> Option<GuardPolicy> {
 }
 
 /// Whether two policies are equal apart from their timestamps.
-fn is_same_policy(one: Option<&GuardPolicy>, other: Option<&GuardPolicy>) -> bool {
-    match (one, other) {
-        (Some(one), Some(other)) => {
-            (&one.cluster, &one.node, &one.baseline, &one.signers)
+fn is_same_policy(first: Option<&GuardPolicy>, other: Option<&GuardPolicy>) -> bool {
+    match (first, other) {
+        (Some(first), Some(other)) => {
+            (&first.cluster, &first.node, &first.baseline, &first.signers)
                 == (&other.cluster, &other.node, &other.baseline, &other.signers)
         }
-        (one, other) => one.is_none() && other.is_none(),
+        (first, other) => first.is_none() && other.is_none(),
     }
 }
 

@@ -95,10 +95,10 @@ pub async fn draft(
 }
 
 fn abbreviate_list(all: &[String]) -> String {
-    let shown = all.iter().take(5).cloned().collect::<Vec<_>>().join(", ");
+    let listed = all.iter().take(5).cloned().collect::<Vec<_>>().join(", ");
     match all.len().saturating_sub(5) {
-        0 => shown,
-        more => format!("{shown}, and {more} more"),
+        0 => listed,
+        more => format!("{listed}, and {more} more"),
     }
 }
 
@@ -135,7 +135,7 @@ async fn capture_baseline(
                 return Err(conflict(format!("cannot query node {name}: {why}")).next("steadfast node list"));
             }
         }
-        nodes.retain(|name, _| request.nodes.iter().any(|wanted| wanted == name.as_str()));
+        nodes.retain(|name, _| request.nodes.iter().any(|requested| requested == name.as_str()));
     }
     let reference_node = match &request.right {
         Some(name) => match nodes.keys().find(|node| node.as_str() == name) {
@@ -166,18 +166,18 @@ fn rollback_target(
     before: &Baseline,
     request: &BaselineDraftRequest,
 ) -> Result<Baseline, RequestError> {
-    let kept = state.baselines.iter().filter_map(|signed| signed.baseline().ok());
-    let kept: Vec<Baseline> = kept.filter(|baseline| baseline.generation < before.generation).collect();
+    let earlier = state.baselines.iter().filter_map(|signed| signed.baseline().ok());
+    let earlier: Vec<Baseline> = earlier.filter(|baseline| baseline.generation < before.generation).collect();
     let present = before.generation;
     let found = match request.to {
-        None => capture::default_rollback_target(&kept, before).ok_or_else(|| {
+        None => capture::default_rollback_target(&earlier, before).ok_or_else(|| {
             format!("cannot roll back: no retained baseline before {present} has different files")
         }),
         Some(to) if to == present.0 => Err(format!(
             "baseline {to} is the current baseline; run `steadfast repair` to restore nodes to it"
         )),
-        Some(to) => kept.iter().find(|old| old.generation.0 == to).ok_or_else(|| {
-            let generations: Vec<String> = kept.iter().map(|old| old.generation.to_string()).collect();
+        Some(to) => earlier.iter().find(|old| old.generation.0 == to).ok_or_else(|| {
+            let generations: Vec<String> = earlier.iter().map(|old| old.generation.to_string()).collect();
             let retained = if generations.is_empty() { "none".to_owned() } else { generations.join(", ") };
             format!("cannot roll back to baseline {to}; retained baselines before {present}: {retained}")
         }),

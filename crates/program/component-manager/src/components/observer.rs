@@ -215,7 +215,7 @@ impl Observer {
             changed.extend(self.scan_files(false));
         }
         self.describe_files(&changed);
-        let is_due = self.last_process_scan.is_none_or(|looked| looked.elapsed() >= PROCESS_SCAN_INTERVAL);
+        let is_due = self.last_process_scan.is_none_or(|scanned_at| scanned_at.elapsed() >= PROCESS_SCAN_INTERVAL);
         if is_due || !changed.is_empty() || !self.stale.is_empty() {
             self.scan_processes();
         }
@@ -224,63 +224,63 @@ impl Observer {
     /// Returns the files to monitor: those in the baseline for resources that can run here, and their current
     /// dependencies.
     fn monitored_paths(&self) -> BTreeSet<AbsolutePath> {
-        let mut wanted = BTreeSet::new();
+        let mut monitored = BTreeSet::new();
         if let Some(present) = &self.job.baseline {
             for name in self.job.resources.values() {
                 let subject = present.baseline.subjects.get(name);
-                wanted.extend(subject.into_iter().flat_map(|subject| subject.files.iter().cloned()));
+                monitored.extend(subject.into_iter().flat_map(|subject| subject.files.iter().cloned()));
             }
-            wanted.extend(baselines::evaluation::unreferenced_files(&present.baseline).into_iter().cloned());
+            monitored.extend(baselines::evaluation::unreferenced_files(&present.baseline).into_iter().cloned());
         }
         for closure in self.closures.values() {
-            wanted.extend(closure.files.keys().filter_map(|path| path.to_str()?.parse().ok()));
+            monitored.extend(closure.files.keys().filter_map(|path| path.to_str()?.parse().ok()));
         }
-        wanted
+        monitored
     }
 
     /// Scans all files, and returns those that have changed.
     fn scan_files(&mut self, force_reread: bool) -> BTreeSet<AbsolutePath> {
-        let wanted = self.monitored_paths();
+        let monitored = self.monitored_paths();
         self.scanner
-            .retain_paths(|path| path == Path::new("/etc/ld.so.cache") || contains_path(&wanted, path));
-        self.files.retain(|path, _| wanted.contains(path));
-        let reread = if force_reread { BTreeSet::new() } else { self.paths_to_reread(&wanted) };
+            .retain_paths(|path| path == Path::new("/etc/ld.so.cache") || contains_path(&monitored, path));
+        self.files.retain(|path, _| monitored.contains(path));
+        let reread = if force_reread { BTreeSet::new() } else { self.paths_to_reread(&monitored) };
         let mut changed = BTreeSet::new();
-        for path in &wanted {
-            let look = if force_reread || reread.contains(path) {
+        for path in &monitored {
+            let scan_result = if force_reread || reread.contains(path) {
                 self.scanner.scan_uncached(path.as_path())
             } else {
                 self.scanner.scan(path.as_path())
             };
-            if look.has_changed {
+            if scan_result.has_changed {
                 changed.insert(path.clone());
             }
         }
         if !changed.is_empty() {
             self.names =
-                wanted.iter().filter_map(|path| path.as_path().file_name()).map(OsString::from).collect();
-            self.add_watches(&wanted);
+                monitored.iter().filter_map(|path| path.as_path().file_name()).map(OsString::from).collect();
+            self.add_watches(&monitored);
         }
         changed
     }
 
     /// Returns the files to reread in this scan even if their metadata is unchanged.
-    fn paths_to_reread(&mut self, wanted: &BTreeSet<AbsolutePath>) -> BTreeSet<AbsolutePath> {
+    fn paths_to_reread(&mut self, monitored: &BTreeSet<AbsolutePath>) -> BTreeSet<AbsolutePath> {
         let size = |path| self.scanner.size(AbsolutePath::as_path(path));
-        let files: Vec<(&AbsolutePath, u64)> = wanted.iter().map(|path| (path, size(path))).collect();
+        let files: Vec<(&AbsolutePath, u64)> = monitored.iter().map(|path| (path, size(path))).collect();
         self.reread.due_files(&files, reread::REREAD_PERIOD.as_secs() / SCAN_INTERVAL.as_secs())
     }
 
-    fn add_watches(&mut self, wanted: &BTreeSet<AbsolutePath>) {
+    fn add_watches(&mut self, monitored: &BTreeSet<AbsolutePath>) {
         let Ok(watch) = &mut self.watch else { return };
         let dirs: BTreeSet<&Path> = self
             .closures
             .values()
             .flat_map(|closure| closure.dirs.iter().map(PathBuf::as_path))
-            .chain(wanted.iter().filter_map(|path| path.as_path().parent()))
+            .chain(monitored.iter().filter_map(|path| path.as_path().parent()))
             .chain([Path::new("/etc"), Path::new("/var/lib/dpkg"), Path::new("/var/lib/rpm")])
             .collect();
-        watch.add(dirs, wanted.iter().map(AbsolutePath::as_path));
+        watch.add(dirs, monitored.iter().map(AbsolutePath::as_path));
     }
 
     /// Resolves the outdated dependency closures again. Returns whether any closure has changed.
@@ -323,7 +323,7 @@ impl Observer {
     /// Looks up the package and symbols of files that are new or changed.
     fn describe_files(&mut self, changed: &BTreeSet<AbsolutePath>) {
         let describe_all = std::mem::take(&mut self.describe_all);
-        let wanted = self.monitored_paths();
+        let monitored = self.monitored_paths();
         let baseline = self.job.baseline.clone();
         let validated = |path: &AbsolutePath| {
             baseline.as_ref().and_then(|verified| verified.baseline.components.get(path))
@@ -338,7 +338,7 @@ impl Observer {
             };
             validated.is_some_and(|validated| Some(&validated.content) == content)
         };
-        let todo: Vec<&AbsolutePath> = wanted
+        let todo: Vec<&AbsolutePath> = monitored
             .iter()
             .filter(|path| describe_all || changed.contains(*path) || !self.files.contains_key(*path))
             .collect();
@@ -514,8 +514,8 @@ impl Observer {
     }
 }
 
-fn contains_path(wanted: &BTreeSet<AbsolutePath>, path: &Path) -> bool {
-    path.to_str().and_then(|text| text.parse().ok()).is_some_and(|path: AbsolutePath| wanted.contains(&path))
+fn contains_path(monitored: &BTreeSet<AbsolutePath>, path: &Path) -> bool {
+    path.to_str().and_then(|text| text.parse().ok()).is_some_and(|path: AbsolutePath| monitored.contains(&path))
 }
 
 fn wait_at_most(wake: &OwnedFd, limit: Duration) {

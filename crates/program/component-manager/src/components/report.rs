@@ -92,12 +92,12 @@ impl Drop for StopOnDrop {
 
 fn spawn_observer(node: &Node, stop: Arc<AtomicBool>) -> Option<std::thread::JoinHandle<()>> {
     let (jobs, observed) = (node.components.clone(), node.components.clone());
-    let ComponentState { wake, last_scan: looked, .. } = &*node.components;
+    let ComponentState { wake, last_scan: last_scan, .. } = &*node.components;
     let channels = Channels {
         job: Box::new(move || jobs.job()),
         wake: wake.clone(),
-        publish: Box::new(move |seen| drop(observed.observation.send_replace(Some(Arc::new(seen))))),
-        last_scan: looked.clone(),
+        publish: Box::new(move |observation| drop(observed.observation.send_replace(Some(Arc::new(observation))))),
+        last_scan: last_scan.clone(),
     };
     let built = std::thread::Builder::new().name("components".to_owned());
     let started = built.spawn(move || observer::run(&channels, &stop));
@@ -174,7 +174,7 @@ fn readiness_record(node: &Node, record: &NodeRecord, observation: &Observation)
     let generation = observation.generation();
     let findings = judgement.findings.iter().take(FINDINGS_MAX).map(|finding| finding.to_record(generation));
     let mut resources = judgement.resources.clone();
-    let since_scan = node.components.last_scan.lock().map_or(Duration::ZERO, |looked| looked.elapsed());
+    let since_scan = node.components.last_scan.lock().map_or(Duration::ZERO, |last_scan| last_scan.elapsed());
     if since_scan > OBSERVER_STALL_TIMEOUT {
         // Whole minutes, so that the record is not rewritten every second.
         let minutes = since_scan.as_secs() / 60;
@@ -278,7 +278,7 @@ impl Reported {
 
     /// Raises an event for each exception that has expired.
     fn raise_expired(&mut self, node: &Node, observation: &Observation) {
-        if self.last_expiry_check.is_some_and(|looked| looked.elapsed() < Duration::from_secs(1)) {
+        if self.last_expiry_check.is_some_and(|checked_at| checked_at.elapsed() < Duration::from_secs(1)) {
             return;
         }
         self.last_expiry_check = Some(Instant::now());

@@ -43,8 +43,8 @@ fn subject_name(
 ///
 /// # Errors
 /// The cluster database cannot be written.
-pub(super) async fn record_observed(node: &Node, seen: &Observation) -> Result<(), WriteError> {
-    for (subject, files) in &seen.used {
+pub(super) async fn record_observed(node: &Node, observation: &Observation) -> Result<(), WriteError> {
+    for (subject, files) in &observation.used {
         record_files(node, Actor::Node(node.name().clone()), subject, files.clone()).await?;
     }
     Ok(())

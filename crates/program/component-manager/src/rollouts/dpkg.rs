@@ -31,13 +31,13 @@ pub(super) fn repack_installed(node: &Node, baselines: &[Baseline]) {
         return;
     }
     // The request that installs a baseline and the periodic task may run this concurrently.
-    let is_kept = |package: &PackageVersion| package_files::file_of(node.dir.path(), package).is_some();
+    let is_retained = |package: &PackageVersion| package_files::file_of(node.dir.path(), package).is_some();
     for baseline in baselines {
         let packages = package_files::packages_of_baseline(baseline);
         let names: BTreeSet<&str> = packages.iter().map(|package| package.name.as_str()).collect();
         let installed = Packages::read(Path::new("/")).0.installed(&names);
         for package in packages.iter().filter(|package| package.scheme == PackageScheme::Dpkg) {
-            if installed.get(&package.name) == Some(package) && !is_kept(package) {
+            if installed.get(&package.name) == Some(package) && !is_retained(package) {
                 // A package that is damaged here is fetched from another node when it is needed.
                 if let Err(error) = repack::repack(Path::new("/"), &package.name, &dir) {
                     tracing::info!(%error, "could not retain a package");
@@ -65,10 +65,10 @@ pub(super) fn install_validated(
         remarks.insert(format!("could not correct file ownership in dpkg on {}: {error}", node.name()));
     }
     let installed = Packages::read(Path::new("/")).0.installed(&names);
-    let wanted: BTreeSet<&PackageVersion> = files.iter().map(|(_, package)| package).collect();
-    let wanted: Vec<&PackageVersion> =
-        wanted.into_iter().filter(|package| installed.get(&package.name) != Some(package)).collect();
-    for package in &wanted {
+    let required: BTreeSet<&PackageVersion> = files.iter().map(|(_, package)| package).collect();
+    let required: Vec<&PackageVersion> =
+        required.into_iter().filter(|package| installed.get(&package.name) != Some(package)).collect();
+    for package in &required {
         // Retain the installed version before it is replaced, because a rollback needs it.
         if installed.contains_key(&package.name) {
             let _ =
@@ -81,7 +81,7 @@ pub(super) fn install_validated(
         remarks.insert(problem);
         return remarks;
     }
-    remarks.extend(install_retained(node, held, wanted));
+    remarks.extend(install_retained(node, held, required));
     remarks
 }
 
@@ -95,11 +95,11 @@ pub(super) fn install_previous(
     install_retained(node, held, before.filter(|package| package.scheme == PackageScheme::Dpkg).collect())
 }
 
-fn install_retained(node: &Node, held: &mut DpkgLock, wanted: Vec<&PackageVersion>) -> BTreeSet<String> {
-    let kept = package_files::retained_packages(node.dir.path());
+fn install_retained(node: &Node, held: &mut DpkgLock, required: Vec<&PackageVersion>) -> BTreeSet<String> {
+    let retained = package_files::retained_packages(node.dir.path());
     let (mut files, mut remarks) = (Vec::new(), BTreeSet::new());
-    for package in wanted {
-        match kept.get(package) {
+    for package in required {
+        match retained.get(package) {
             Some(path) => {
                 add_permit(node, package);
                 files.push(path.clone());

@@ -76,8 +76,8 @@ struct RemoteReader {
 impl Read for RemoteReader {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         if self.chunk.is_empty() {
-            let wanted = ChunkRequest { content: self.content, offset: self.offset };
-            let body = serde_json::to_vec(&wanted)?;
+            let request = ChunkRequest { content: self.content, offset: self.offset };
+            let body = serde_json::to_vec(&request)?;
             let call = self.node.call(self.from, peer_requests::CONTENT, body.into(), CHUNK_TIMEOUT);
             self.chunk = self.runtime.block_on(call).map_err(io::Error::other)?;
             self.offset += self.chunk.len() as u64;
@@ -92,13 +92,13 @@ impl Read for RemoteReader {
 ///
 /// # Errors
 /// This node does not have the file.
-pub fn read_chunk(node: &Node, wanted: &ChunkRequest) -> Result<Vec<u8>, String> {
+pub fn read_chunk(node: &Node, request: &ChunkRequest) -> Result<Vec<u8>, String> {
     let store = open_store(node).map_err(|error| error.to_string())?;
-    retention::copy_now(node, &store, &wanted.content);
-    let file = store.open_file(&wanted.content).map_err(|error| error.to_string())?;
+    retention::copy_now(node, &store, &request.content);
+    let file = store.open_file(&request.content).map_err(|error| error.to_string())?;
     let (mut chunk, mut length) = (vec![0; CHUNK_BYTES], 0);
     while length < CHUNK_BYTES {
-        match file.read_at(&mut chunk[length..], wanted.offset + length as u64) {
+        match file.read_at(&mut chunk[length..], request.offset + length as u64) {
             Ok(0) => break,
             Ok(read) => length += read,
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}

@@ -32,8 +32,8 @@ pub(super) fn packages_of_baseline(baseline: &Baseline) -> BTreeSet<PackageVersi
 
 /// Removes the packages that belong to none of these baselines.
 pub(super) fn remove_others(data_dir: &Path, baselines: &[Baseline]) {
-    let wanted: BTreeSet<PackageVersion> = baselines.iter().flat_map(packages_of_baseline).collect();
-    for (_, path) in retained_packages(data_dir).into_iter().filter(|(package, _)| !wanted.contains(package))
+    let required: BTreeSet<PackageVersion> = baselines.iter().flat_map(packages_of_baseline).collect();
+    for (_, path) in retained_packages(data_dir).into_iter().filter(|(package, _)| !required.contains(package))
     {
         let _ = std::fs::remove_file(path);
     }
@@ -55,16 +55,16 @@ pub(super) fn missing_packages(
     node: &Node,
     repairs: &BTreeMap<AbsolutePath, FileRepair>,
 ) -> Vec<PackageVersion> {
-    let wanted: BTreeSet<PackageVersion> =
+    let required: BTreeSet<PackageVersion> =
         repairs.values().filter_map(|repair| repair.replacement.as_ref()?.package.clone()).collect();
-    let names: BTreeSet<&str> = wanted.iter().map(|package| package.name.as_str()).collect();
+    let names: BTreeSet<&str> = required.iter().map(|package| package.name.as_str()).collect();
     let installed = match names.is_empty() {
         true => return Vec::new(),
         false => Packages::read(Path::new("/")).0.installed(&names),
     };
-    let kept = retained_packages(node.dir.path());
+    let retained = retained_packages(node.dir.path());
     let is_lacking = |package: &PackageVersion| {
-        installed.get(&package.name) != Some(package) && !kept.contains_key(package)
+        installed.get(&package.name) != Some(package) && !retained.contains_key(package)
     };
-    wanted.into_iter().filter(is_lacking).collect()
+    required.into_iter().filter(is_lacking).collect()
 }

@@ -58,19 +58,19 @@ pub(crate) fn check_package_managers(schemes: impl IntoIterator<Item = PackageSc
 ///
 /// # Errors
 /// No node has one of them, or the disk is full.
-pub async fn provide(node: &Node, wanted: &Provision) -> Result<(), String> {
+pub async fn provide(node: &Node, provision: &Provision) -> Result<(), String> {
     check_package_managers(
-        wanted.schemes.iter().copied().chain(wanted.packages.iter().map(|package| package.scheme)),
+        provision.schemes.iter().copied().chain(provision.packages.iter().map(|package| package.scheme)),
     )?;
-    for content in &wanted.contents {
+    for content in &provision.contents {
         fetch::fetch_content(node, *content).await?;
     }
-    for package in &wanted.packages {
+    for package in &provision.packages {
         let lacking = |why| format!("could not fetch package {} {}: {why}", package.name, package.version);
         fetch::fetch_content(node, package.blake3).await.map_err(lacking)?;
         let (here, bundled) = (node.clone(), package.clone());
-        let kept = scheduling::run_at_normal_priority(move || save_bundled_package(&here, &bundled)).await;
-        kept.map_err(|error| error.to_string())?.map_err(lacking)?;
+        let stored = scheduling::run_at_normal_priority(move || save_bundled_package(&here, &bundled)).await;
+        stored.map_err(|error| error.to_string())?.map_err(lacking)?;
     }
     Ok(())
 }
@@ -79,8 +79,8 @@ pub async fn provide(node: &Node, wanted: &Provision) -> Result<(), String> {
 ///
 /// # Errors
 /// This node does not have the package file.
-pub fn share_package(node: &Node, wanted: &PackageVersion) -> Result<ContentHash, String> {
-    let path = package_files::file_of(node.dir.path(), wanted).ok_or("the package file is not stored")?;
+pub fn share_package(node: &Node, requested: &PackageVersion) -> Result<ContentHash, String> {
+    let path = package_files::file_of(node.dir.path(), requested).ok_or("the package file is not stored")?;
     let with_path = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
     let EntryContent::File(hash) =
         file_store::read_path_state(&path).map_err(|error| with_path(&error))?.content
@@ -145,8 +145,8 @@ pub async fn fetch_bundles(node: Node) {
         if provided == Some(rollout.id) {
             continue;
         }
-        let wanted = Provision { packages: packages.clone(), ..Provision::default() };
-        match provide(&node, &wanted).await {
+        let provision = Provision { packages: packages.clone(), ..Provision::default() };
+        match provide(&node, &provision).await {
             Ok(()) => provided = Some(rollout.id),
             Err(why) => {
                 tracing::warn!(%why, "could not fetch the packages of a bundle; retrying");

@@ -39,13 +39,13 @@ pub(super) fn repair_files(
 }
 
 fn removal_remark(node: &Node, path: &AbsolutePath, before: &model::stored::FileBefore) -> String {
-    let kept = match &before.content {
+    let retained = match &before.content {
         Some(Content::Blake3(hash)) => format!("; its content is stored as {hash}"),
         Some(Content::Link(target)) => format!("; it was a symbolic link to {target}"),
         None => String::new(),
     };
     format!(
-        "{path} was removed on {} because it belongs to no package and shadowed a validated file{kept}",
+        "{path} was removed on {} because it belongs to no package and shadowed a validated file{retained}",
         node.name()
     )
 }

@@ -57,10 +57,10 @@ pub(super) fn retained_hashes(data_dir: &Path) -> Vec<ContentHash> {
 
 /// Removes the journals of packages that belong to none of these baselines.
 pub(super) fn remove_others(data_dir: &Path, baselines: &[Baseline]) {
-    let wanted: BTreeSet<PackageVersion> =
+    let required: BTreeSet<PackageVersion> =
         baselines.iter().flat_map(package_files::packages_of_baseline).collect();
     for (path, recorded) in load_all(data_dir) {
-        if !recorded.packages.values().flatten().any(|package| wanted.contains(package)) {
+        if !recorded.packages.values().flatten().any(|package| required.contains(package)) {
             let _ = std::fs::remove_file(path);
         }
     }

@@ -36,19 +36,19 @@ type PathsByHash = BTreeMap<ContentHash, BTreeSet<AbsolutePath>>;
 
 /// Retains the files and packages of the latest baselines. Never returns.
 pub async fn retain_files(node: Node) {
-    let mut kept: Option<Vec<Arc<SignedBaseline>>> = None;
+    let mut retained: Option<Vec<Arc<SignedBaseline>>> = None;
     let mut has_failed = false;
     loop {
         clock::next_tick(POLL_INTERVAL).await;
         let sets = retained_baselines(&node.state());
-        let is_same = |kept: &Vec<Arc<SignedBaseline>>| {
-            kept.len() == sets.len() && kept.iter().zip(&sets).all(|(old, new)| Arc::ptr_eq(old, new))
+        let is_same = |retained: &Vec<Arc<SignedBaseline>>| {
+            retained.len() == sets.len() && retained.iter().zip(&sets).all(|(old, new)| Arc::ptr_eq(old, new))
         };
-        if sets.is_empty() || kept.as_ref().is_some_and(is_same) {
+        if sets.is_empty() || retained.as_ref().is_some_and(is_same) {
             continue;
         }
-        let wanted = retained_contents(&sets);
-        let filled = fill_store(&node, &wanted).await;
+        let required = retained_contents(&sets);
+        let filled = fill_store(&node, &required).await;
         let (here, baselines) =
             (node.clone(), sets.iter().filter_map(|signed| signed.baseline().ok()).collect::<Vec<_>>());
         // A repair needs only the files. The packages are used to correct the package databases.
@@ -60,9 +60,9 @@ pub async fn retain_files(node: Node) {
         let _ = scheduling::run_at_normal_priority(packages).await;
         match filled {
             Ok(()) => {
-                (kept, has_failed) = (Some(sets), false);
+                (retained, has_failed) = (Some(sets), false);
                 if node.state().rollout.as_ref().is_none_or(model::stored::RolloutRecord::has_ended) {
-                    remove_unreferenced(&node, wanted).await;
+                    remove_unreferenced(&node, required).await;
                 }
             }
             Err(problem) => {
@@ -79,11 +79,11 @@ pub async fn retain_files(node: Node) {
 /// be damaged or replaced on all nodes. [`retain_files`] retries and reports any failure.
 pub async fn retain_now(node: &Node, baseline: &Baseline) {
     let (here, baselines) = (node.clone(), [baseline.clone()]);
-    let kept = async {
+    let retain = async {
         let _ = fill_store(node, &paths_by_hash(&baselines)).await;
         let _ = scheduling::run_at_normal_priority(move || dpkg::repack_installed(&here, &baselines)).await;
     };
-    let _ = tokio::time::timeout(RETAIN_NOW_TIMEOUT, kept).await;
+    let _ = tokio::time::timeout(RETAIN_NOW_TIMEOUT, retain).await;
 }
 
 /// Returns the baselines whose files are retained.
@@ -107,18 +107,18 @@ fn retained_contents(sets: &[Arc<SignedBaseline>]) -> PathsByHash {
 }
 
 fn paths_by_hash(baselines: &[Baseline]) -> PathsByHash {
-    let mut wanted = PathsByHash::new();
+    let mut required = PathsByHash::new();
     for baseline in baselines {
         for (hash, path) in contents_of(baseline) {
-            wanted.entry(hash).or_default().insert(path.clone());
+            required.entry(hash).or_default().insert(path.clone());
         }
     }
-    wanted
+    required
 }
 
 /// Copies locally available contents into the store, and fetches the rest from other nodes.
-async fn fill_store(node: &Node, wanted: &PathsByHash) -> Result<(), String> {
-    let (here, all) = (node.clone(), wanted.clone());
+async fn fill_store(node: &Node, required: &PathsByHash) -> Result<(), String> {
+    let (here, all) = (node.clone(), required.clone());
     let missing = scheduling::run_at_normal_priority(move || copy_local_files(&here, &all)).await;
     let missing = missing.map_err(|error| error.to_string())??;
     let count = missing.len();
@@ -136,10 +136,10 @@ async fn fill_store(node: &Node, wanted: &PathsByHash) -> Result<(), String> {
 }
 
 /// Copies locally available contents into the store, and returns the missing ones.
-fn copy_local_files(node: &Node, wanted: &PathsByHash) -> Result<Vec<(ContentHash, AbsolutePath)>, String> {
+fn copy_local_files(node: &Node, required: &PathsByHash) -> Result<Vec<(ContentHash, AbsolutePath)>, String> {
     let store = open_store(node).map_err(|error| error.to_string())?;
     let mut missing = Vec::new();
-    for (hash, paths) in wanted.iter().filter(|(hash, _)| !store.has(hash)) {
+    for (hash, paths) in required.iter().filter(|(hash, _)| !store.has(hash)) {
         if disk_space::free_bytes(node.dir.path()).is_some_and(|free| free < RESERVED_FREE_BYTES) {
             return Err(format!(
                 "less than {} MiB of disk space is free in {}",
@@ -173,13 +173,13 @@ pub(super) fn copy_now(node: &Node, store: &Store, hash: &ContentHash) {
     }
 }
 
-async fn remove_unreferenced(node: &Node, wanted: PathsByHash) {
+async fn remove_unreferenced(node: &Node, required: PathsByHash) {
     let node = node.clone();
     let done = scheduling::run_at_normal_priority(move || {
-        let mut wanted: BTreeSet<ContentHash> = wanted.into_keys().collect();
-        wanted.extend(super::journal::retained_hashes(node.dir.path()));
-        wanted.extend(replaced_files::retained_hashes(node.dir.path()));
-        open_store(&node)?.retain_only(&wanted, UNREFERENCED_AGE_MAX)
+        let mut required: BTreeSet<ContentHash> = required.into_keys().collect();
+        required.extend(super::journal::retained_hashes(node.dir.path()));
+        required.extend(replaced_files::retained_hashes(node.dir.path()));
+        open_store(&node)?.retain_only(&required, UNREFERENCED_AGE_MAX)
     });
     if let Ok(Err(error)) = done.await {
         tracing::warn!(%error, "could not remove unreferenced components from the file store");

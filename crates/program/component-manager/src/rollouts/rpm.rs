@@ -61,10 +61,10 @@ pub(super) fn install_validated(
             node.name()
         )]);
     };
-    let mut wanted = resolve_packages(node, &rpm, packages);
-    wanted.retain(|entry| !entry.is_installed() || entry.file.is_some());
-    match wanted.iter().try_for_each(|entry| prepare_package(node.dir.path(), &rpm, store, journal, entry)) {
-        Ok(()) => install_retained(node, &rpm, &wanted),
+    let mut required = resolve_packages(node, &rpm, packages);
+    required.retain(|entry| !entry.is_installed() || entry.file.is_some());
+    match required.iter().try_for_each(|entry| prepare_package(node.dir.path(), &rpm, store, journal, entry)) {
+        Ok(()) => install_retained(node, &rpm, &required),
         Err(why) => BTreeSet::from([format!("rpm was not run on {}: {why}", node.name())]),
     }
 }
@@ -74,16 +74,16 @@ pub(super) fn install_previous(node: &Node, journal: &RolloutJournal) -> BTreeSe
     let before = journal.packages.values().flatten().filter(|package| package.scheme == PackageScheme::Rpm);
     let before: BTreeSet<PackageVersion> = before.cloned().collect();
     let Some(rpm) = Rpm::find(Path::new("/")).filter(|_| !before.is_empty()) else { return BTreeSet::new() };
-    let mut wanted = resolve_packages(node, &rpm, before);
-    wanted.retain(|entry| !entry.is_installed());
-    install_retained(node, &rpm, &wanted)
+    let mut required = resolve_packages(node, &rpm, before);
+    required.retain(|entry| !entry.is_installed());
+    install_retained(node, &rpm, &required)
 }
 
 fn resolve_packages(node: &Node, rpm: &Rpm, packages: BTreeSet<PackageVersion>) -> Vec<WantedPackage> {
     let all = rpm.installed_versions(&packages.iter().map(|package| package.name.as_str()).collect());
-    let mut kept = package_files::retained_packages(node.dir.path());
+    let mut retained = package_files::retained_packages(node.dir.path());
     let resolve = |package: PackageVersion| {
-        let file = kept.remove(&package);
+        let file = retained.remove(&package);
         let versions: Vec<&PackageVersion> =
             all.iter().filter(|version| version.name == package.name).collect();
         // Kernels are installed side by side and do not replace each other.
@@ -105,16 +105,16 @@ fn prepare_package(
     rpm: &Rpm,
     store: &Store,
     journal: &mut RolloutJournal,
-    wanted: &WantedPackage,
+    required: &WantedPackage,
 ) -> Result<(), String> {
-    let WantedPackage { package, installed, file } = wanted;
+    let WantedPackage { package, installed, file } = required;
     journal.packages.entry(package.name.clone()).or_insert(installed.clone());
     // A package that was not installed before remains installed after a rollback.
     let Some(installed) = installed else { return journal::write(data_dir, journal) };
     if let Some(file) = file {
         let replaced = affected_files(rpm, &package.name, file)?;
         journal::record_files(data_dir, journal, store, &replaced)?;
-        if wanted.is_installed() {
+        if required.is_installed() {
             let left = leftover_files(replaced_files::all_versions(data_dir, &package.name), &replaced)?;
             journal::record_files(data_dir, journal, store, &left)?;
             let nothing = || PathState { content: EntryContent::Absent, access: Access::default() };
@@ -175,11 +175,11 @@ fn leftover_files(
 }
 
 /// Installs the retained packages. Returns remarks about the others.
-fn install_retained(node: &Node, rpm: &Rpm, wanted: &[WantedPackage]) -> BTreeSet<String> {
+fn install_retained(node: &Node, rpm: &Rpm, required: &[WantedPackage]) -> BTreeSet<String> {
     let manual =
-        wanted.iter().filter(|entry| entry.file.is_none()).map(|entry| manual_fix_remark(node, entry));
+        required.iter().filter(|entry| entry.file.is_none()).map(|entry| manual_fix_remark(node, entry));
     let mut remarks: BTreeSet<String> = manual.collect();
-    let files: Vec<PathBuf> = wanted.iter().filter_map(|entry| entry.file.clone()).collect();
+    let files: Vec<PathBuf> = required.iter().filter_map(|entry| entry.file.clone()).collect();
     if !files.is_empty()
         && let Err(error) = rpm.install(&files, INSTALL_TIMEOUT)
     {
@@ -188,12 +188,12 @@ fn install_retained(node: &Node, rpm: &Rpm, wanted: &[WantedPackage]) -> BTreeSe
     remarks
 }
 
-fn manual_fix_remark(node: &Node, wanted: &WantedPackage) -> String {
-    let PackageVersion { name, version, .. } = &wanted.package;
+fn manual_fix_remark(node: &Node, required: &WantedPackage) -> String {
+    let PackageVersion { name, version, .. } = &required.package;
     let is_newer = |installed: &PackageVersion| {
-        baselines::compare::compare_packages(&wanted.package, installed) == Some(Ordering::Greater)
+        baselines::compare::compare_packages(&required.package, installed) == Some(Ordering::Greater)
     };
-    let command = if wanted.installed.as_ref().is_some_and(is_newer) { "downgrade" } else { "install" };
+    let command = if required.installed.as_ref().is_some_and(is_newer) { "downgrade" } else { "install" };
     format!(
         "rpm on {} lists a version of {name} other than {version} (no node has the package file), but the validated \
          files are in place; run `dnf {command} {name}-{version}` or `rpm --upgrade --oldpackage FILE`",

@@ -162,18 +162,18 @@ impl Turn {
         {
             sleep(POLL_INTERVAL).await;
         }
-        let seen = self.rescan_components().await.ok_or("components are not monitored on this node")?;
+        let observation = self.rescan_components().await.ok_or("components are not monitored on this node")?;
         // A node in maintenance must match the baseline in every file.
         let record = self.state.nodes.get(&self.id);
         let everything = record.is_some_and(|record| record.readiness.maintenance);
-        Ok(seen.plan_repairs(&target.baseline, self.node.name(), everything))
+        Ok(observation.plan_repairs(&target.baseline, self.node.name(), everything))
     }
 
     /// Rescans all components. Retries while a newly started daemon is still determining which files to monitor.
     async fn rescan_components(&self) -> Option<Arc<Observation>> {
         for _ in 0..OBSERVER_STARTUP_TIMEOUT.as_millis() / POLL_INTERVAL.as_millis() {
-            if let Some(seen) = self.node.components.rescan().await {
-                return Some(seen);
+            if let Some(observation) = self.node.components.rescan().await {
+                return Some(observation);
             }
             sleep(POLL_INTERVAL).await;
         }
@@ -197,12 +197,12 @@ impl Turn {
             return Ok(StageResult::Skipped);
         }
         let store = open_store(&self.node).map_err(|error| error.to_string())?;
-        let wanted =
+        let desired =
             repairs.iter().filter_map(|(path, change)| match &change.replacement.as_ref()?.content {
                 Content::Blake3(hash) => Some((path, *hash)),
                 Content::Link(_) => None,
             });
-        let lacking: Vec<_> = wanted.filter(|(_, hash)| !store.has(hash)).collect();
+        let lacking: Vec<_> = desired.filter(|(_, hash)| !store.has(hash)).collect();
         for (index, (path, hash)) in lacking.iter().enumerate() {
             self.set_activity(format!("fetching file {} of {}: {path}", index + 1, lacking.len()));
             fetch::fetch_content(&self.node, *hash).await.map_err(|why| {
