@@ -37,7 +37,7 @@ pub fn page(frame: &Frame, query: &EventQuery, found: &Events) -> Markup {
 /// Renders the most recent events that satisfy `wanted`, and a link to the full list at `all`.
 pub(crate) fn recent_events(
     snapshot: &Snapshot,
-    wanted: impl Fn(&&EventRecord) -> bool,
+    include: impl Fn(&&EventRecord) -> bool,
     all: &str,
 ) -> Markup {
     // Skip consecutive duplicates: every node reports the loss of a peer with the same text.
@@ -46,7 +46,7 @@ pub(crate) fn recent_events(
         .events
         .iter()
         .rev()
-        .filter(wanted)
+        .filter(include)
         .filter(|event| std::mem::replace(&mut newer, &event.text) != event.text)
         .take(RECENT_EVENTS_MAX);
     html! { section { h2 { "Recent events" } (event_rows(events)) p { a href=(all) { "All events" } } } }

@@ -214,14 +214,14 @@ pub(crate) fn name_link(kind: &str, name: &str) -> Markup {
 }
 
 /// The form that filters the groups of a page, if not all are shown.
-pub(crate) fn group_filter(filter: &str, shown: usize, all: usize) -> Markup {
+pub(crate) fn group_filter(filter: &str, visible: usize, all: usize) -> Markup {
     html! {
-        @if shown < all || !filter.is_empty() {
+        @if visible < all || !filter.is_empty() {
             form .search method="get" role="search" {
                 label for="filter" { "Filter groups by name" }
                 input #filter type="search" name="groups" value=(filter) autocomplete="off";
                 button type="submit" { "Show" }
-                span .quiet { (shown) " of " (all) }
+                span .quiet { (visible) " of " (all) }
             }
         }
     }

@@ -49,7 +49,7 @@ fn simulate_failures(snapshot: &Snapshot, supposed: &[String]) -> Result<Snapsho
         failure.apply(&inputs.spec, &mut view).map_err(|error| error.to_string())?;
     }
     for report in planner::plan(&inputs.spec, &view).report.groups {
-        let Some(group) = status.groups.iter_mut().find(|shown| shown.name == report.group.as_str()) else {
+        let Some(group) = status.groups.iter_mut().find(|candidate| candidate.name == report.group.as_str()) else {
             continue;
         };
         // A group in maintenance mode stays assigned to a lost node.
@@ -87,7 +87,7 @@ fn outcome(frame: &Frame, now: &Snapshot, after: &Snapshot, supposed: &[String])
                 .iter()
                 .any(|current| current.name == group.name && current.owner != group.owner)
     };
-    let moved: Vec<&str> = groups().filter(has_moved).map(|it| it.name.as_str()).collect();
+    let moved: Vec<&str> = groups().filter(has_moved).map(|group| group.name.as_str()).collect();
     html! {
         h1 { "If " (describe_failures(supposed)) ", " @if down.is_empty() { "nothing" } @else { (join_names(&down)) } " would stay down." }
         p .lead { @if moved.is_empty() { "Nothing" } @else { (join_names(&moved)) } " would move. This is a forecast: nothing was changed." }

@@ -75,7 +75,7 @@ mod tests {
 
     #[test]
     fn bounds_are_rounded_up() {
-        let shown = [0, 1, 1_450, 1_500, 13_501, 60_000, 61_000].map(format_max_delay);
+        let formatted = [0, 1, 1_450, 1_500, 13_501, 60_000, 61_000].map(format_max_delay);
         let expected = [
             "no delay",
             "0.1 s at most",
@@ -85,7 +85,7 @@ mod tests {
             "1 min at most",
             "2 min at most",
         ];
-        assert_eq!(shown, expected);
+        assert_eq!(formatted, expected);
     }
 
     #[test]

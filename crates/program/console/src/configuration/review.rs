@@ -26,29 +26,29 @@ pub struct Review {
 /// Renders the review page.
 #[must_use]
 pub fn page(frame: &Frame, review: &Review) -> Markup {
-    let answer = &review.answer;
+    let response = &review.answer;
     let is_touched = |group: &String| review.effects.iter().any(|effect| effect.group == *group);
     let is_at_risk =
         |state| matches!(state, api::ProtectionState::Unprotected | api::ProtectionState::ByDesign);
     let at_risk =
-        answer.protection.iter().filter(|(group, forecast)| is_at_risk(forecast.state) && is_touched(group));
+        response.protection.iter().filter(|(group, forecast)| is_at_risk(forecast.state) && is_touched(group));
     let at_risk =
         at_risk.map(|(group, forecast)| format!("{group} would be unprotected: {}", forecast.reason));
-    let notes: Vec<String> = answer.interrupts.iter().cloned().chain(at_risk).collect();
+    let notes: Vec<String> = response.interrupts.iter().cloned().chain(at_risk).collect();
     let main = html! {
-        @if answer.changed {
+        @if response.changed {
             h1 { "Apply this change?" }
-            (diagnostics(Mark::Warning, &answer.warnings))
+            (diagnostics(Mark::Warning, &response.warnings))
             (card("Changes", &render_diff(&review.before, &review.after)))
             (crate::verb::effects_card(&review.effects, &notes))
             form .confirm method="post" action="/console/configuration/apply" {
-                input type="hidden" name="revision" value=(answer.revision);
+                input type="hidden" name="revision" value=(response.revision);
                 input type="hidden" name="text" value=(review.encoded);
                 button .primary type="submit" { "Apply the change" }
                 a href="/console/configuration" { "Cancel" }
             }
             p .quiet { "Equivalent command, with the changed file:" }
-            pre { "steadfast apply --file cluster.toml --if-revision " (answer.revision) }
+            pre { "steadfast apply --file cluster.toml --if-revision " (response.revision) }
         } @else {
             h1 { "Nothing would change." }
             p { a href="/console/configuration" { "Back to the configuration" } }
