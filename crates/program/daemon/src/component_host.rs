@@ -117,7 +117,7 @@ impl Workload for ComponentHost {
             let loading = registered.iter().find(|kind| !standings.contains_key(*kind));
             problems.extend(standings.into_iter().filter(|(kind, _)| registered.contains(kind)));
             let broken =
-                problems.into_iter().find_map(|(kind, standing)| Some((kind, standing.err()?.reason)));
+                problems.into_iter().find_map(|(kind, availability)| Some((kind, availability.err()?.reason)));
             match (broken, loading) {
                 (Some((kind, reason)), _) => Some(format!("{kind} still cannot be used: {reason}")),
                 (None, Some(kind)) => Some(format!("{kind} is being loaded")),

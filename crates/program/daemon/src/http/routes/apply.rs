@@ -129,9 +129,9 @@ impl Comparison {
         against.extend(declaration::check_agents(&parsed, agents));
         against.extend(declaration::check_protocol(&parsed, state.version()));
         let changed = text != current_text(state);
-        let asked = parsed.spec.for_protocol(state.version());
+        let requested_spec = parsed.spec.for_protocol(state.version());
         // An unchanged text is not written again, even if this version interprets it differently.
-        let spec = if changed { &asked } else { &*state.spec };
+        let spec = if changed { &requested_spec } else { &*state.spec };
         let diff = declaration::diff(&state.spec, spec, changed).lines();
         let interrupts = declaration::interruptions(&state.spec, spec);
         let is_valid = against.iter().all(|found| found.severity != Severity::Error);
@@ -139,7 +139,7 @@ impl Comparison {
         let (given, warnings) = (parsed.cluster, parsed.warnings);
         Self {
             cluster: given,
-            spec: asked,
+            spec: requested_spec,
             changed,
             cluster_diagnostics: against,
             warnings,

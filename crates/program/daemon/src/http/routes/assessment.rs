@@ -112,10 +112,10 @@ pub async fn diagnose(
         );
     }
     let inputs = Some(leader_inputs(&node).await);
-    let answers =
+    let responses =
         Responses { events: Some(events), events_begin: None, components: Some(components), inputs };
     let report = move || {
-        let matches = articles::diagnose(&collect_facts(&status, &answers));
+        let matches = articles::diagnose(&collect_facts(&status, &responses));
         serde_json::to_value(Report::new(Some(&status), &matches, &unavailable, &[])).unwrap_or_default()
     };
     Ok(Json(compute::run_short(report).await?))

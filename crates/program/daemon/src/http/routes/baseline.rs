@@ -34,15 +34,15 @@ fn no_baseline() -> ApiError {
 /// Returns the baseline with the given generation, or the current baseline if none is given.
 fn find_baseline(
     state: &ClusterState,
-    wanted: Option<u64>,
+    requested: Option<u64>,
 ) -> Result<(Arc<SignedBaseline>, Baseline), ApiError> {
     let read = |signed: &Arc<SignedBaseline>| Some((signed.clone(), signed.baseline().ok()?));
     let mut retained: Vec<_> = state.baselines.iter().filter_map(read).collect();
-    let Some(wanted) = wanted else { return retained.pop().ok_or_else(no_baseline) };
+    let Some(requested) = requested else { return retained.pop().ok_or_else(no_baseline) };
     let available: Vec<String> =
         retained.iter().map(|(_, baseline)| baseline.generation.to_string()).collect();
-    retained.into_iter().find(|(_, baseline)| baseline.generation.0 == wanted).ok_or_else(|| {
-        let text = format!("baseline {wanted} does not exist (available: {})", available.join(", "));
+    retained.into_iter().find(|(_, baseline)| baseline.generation.0 == requested).ok_or_else(|| {
+        let text = format!("baseline {requested} does not exist (available: {})", available.join(", "));
         Problem::new(ProblemKind::NotFound, text).next("steadfast baseline history").into()
     })
 }

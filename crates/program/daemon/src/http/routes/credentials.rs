@@ -60,11 +60,11 @@ pub async fn create(
                 certificate: cluster.ca_certificate.clone(),
                 key: cluster.ca_key.clone(),
             };
-            let pair = authority::issue_client(&ca, &name).map_err(issue_failed)?;
+            let key_pair = authority::issue_client(&ca, &name).map_err(issue_failed)?;
             let fingerprint =
-                tls::fingerprint(&tls::parse_certificate(&pair.certificate).map_err(issue_failed)?);
-            created.key = Some(pair.key.expose_secret().to_owned());
-            created.certificate = Some(pair.certificate);
+                tls::fingerprint(&tls::parse_certificate(&key_pair.certificate).map_err(issue_failed)?);
+            created.key = Some(key_pair.key.expose_secret().to_owned());
+            created.certificate = Some(key_pair.certificate);
             CredentialKind::Certificate { fingerprint }
         }
     };

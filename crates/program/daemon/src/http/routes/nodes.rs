@@ -118,7 +118,7 @@ pub async fn confirm_down(
 pub(super) fn require_quorum_after_eviction(node: &Node, target: &NodeName) -> Result<(), Problem> {
     let state = node.state();
     let Some((id, _)) = state.member_named(target) else { return Ok(()) };
-    let voters = node.raft_status().map(|standing| standing.voters).unwrap_or_default();
+    let voters = node.raft_status().map(|raft_status| raft_status.voters).unwrap_or_default();
     let rest: Vec<_> = voters.iter().copied().filter(|voter| *voter != id).collect();
     if !voters.contains(&id) || rest.is_empty() {
         return Ok(());

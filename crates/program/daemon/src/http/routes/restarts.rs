@@ -66,7 +66,7 @@ pub async fn restart(
     Path(name): Path<String>,
     Body(request): Body<RestartRequest>,
 ) -> ApiResult<Changed> {
-    let _one_at_a_time = RESTARTING.lock().await;
+    let _guard = RESTARTING.lock().await;
     let (state, target) = (node.state(), parse::<NodeName>(&name)?);
     let (id, _) = state.node_named(&target).ok_or_else(|| rejected(&Rejection::UnknownNode { name }))?;
     require_settled(&node).await?;

@@ -89,8 +89,8 @@ fn merge_responses(
             Err(reason) => silent.push(UnresponsiveNode { node, reason }),
             Ok(standings) => {
                 for TypeAvailability { name, problem } in standings {
-                    let standing = TypeOnNode { loadable: Some(problem.is_none()), reason: problem };
-                    types.entry(name).or_default().insert(node.clone(), standing);
+                    let availability = TypeOnNode { loadable: Some(problem.is_none()), reason: problem };
+                    types.entry(name).or_default().insert(node.clone(), availability);
                 }
                 names.push(node);
             }
@@ -155,8 +155,8 @@ async fn add_description(node: &Arc<Node>, entry: ResourceTypeInfo) -> ResourceT
     }
 }
 
-fn is_loadable(standing: &TypeOnNode) -> bool {
-    standing.loadable == Some(true)
+fn is_loadable(availability: &TypeOnNode) -> bool {
+    availability.loadable == Some(true)
 }
 
 #[cfg(test)]
@@ -165,32 +165,32 @@ mod tests {
 
     #[test]
     fn every_type_lists_all_nodes_including_unresponsive_ones() {
-        let standing = |name: &str, problem: Option<&str>| TypeAvailability {
+        let availability = |name: &str, problem: Option<&str>| TypeAvailability {
             name: name.parse().unwrap(),
             problem: problem.map(str::to_owned),
         };
         let responses = vec![
-            ("n1".to_owned(), Ok(vec![standing("dummy", None), standing("disk", Some("no libx"))])),
-            ("n2".to_owned(), Ok(vec![standing("dummy", None)])),
+            ("n1".to_owned(), Ok(vec![availability("dummy", None), availability("disk", Some("no libx"))])),
+            ("n2".to_owned(), Ok(vec![availability("dummy", None)])),
             ("n3".to_owned(), Err("no answer".to_owned())),
         ];
         let problem = TypeProblem { reason: "no liby".to_owned(), event: Some(1058) };
         let last_reported =
             BTreeMap::from([("disk".parse().unwrap(), Some(problem)), ("tape".parse().unwrap(), None)]);
         let merged = merge_responses(responses, &BTreeMap::from([("n3".to_owned(), last_reported)]));
-        let shown = |name: &str, node: &str| {
-            let found = merged.types.iter().find(|shown| shown.name == name).unwrap();
+        let availability_on = |name: &str, node: &str| {
+            let found = merged.types.iter().find(|candidate| candidate.name == name).unwrap();
             let on = &found.nodes[node];
             (on.loadable, on.reason.clone().unwrap_or_default())
         };
-        assert_eq!(shown("dummy", "n1"), (Some(true), String::new()));
-        assert_eq!(shown("disk", "n1"), (Some(false), "no libx".to_owned()));
-        assert_eq!(shown("disk", "n2"), (Some(false), "the type is not installed on this node".to_owned()));
-        assert_eq!(shown("dummy", "n3"), (None, "no answer".to_owned()));
+        assert_eq!(availability_on("dummy", "n1"), (Some(true), String::new()));
+        assert_eq!(availability_on("disk", "n1"), (Some(false), "no libx".to_owned()));
+        assert_eq!(availability_on("disk", "n2"), (Some(false), "the type is not installed on this node".to_owned()));
+        assert_eq!(availability_on("dummy", "n3"), (None, "no answer".to_owned()));
         let before = "no liby (last reported status; the node is not responding)".to_owned();
-        assert_eq!(shown("disk", "n3"), (Some(false), before));
-        assert_eq!(shown("tape", "n3").0, Some(true));
-        assert_eq!(shown("tape", "n1").0, Some(false));
+        assert_eq!(availability_on("disk", "n3"), (Some(false), before));
+        assert_eq!(availability_on("tape", "n3").0, Some(true));
+        assert_eq!(availability_on("tape", "n1").0, Some(false));
         assert_eq!(merged.silent.len(), 1);
     }
 }

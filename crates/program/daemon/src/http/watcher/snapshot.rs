@@ -23,14 +23,14 @@ pub(super) async fn collect(watcher: &Watcher) -> Result<Snapshot, Problem> {
         let all = tails.values().flat_map(|tail| tail.iter().map(|event| EventRecord::clone(event)));
         let events = Events { events: merge_events(all.collect(), &mut BTreeSet::new()), silent: Vec::new() };
         let truncated = tails.values().filter(|tail| tail.len() >= TAIL_LEN as usize);
-        let answers = Responses {
+        let responses = Responses {
             events: Some(events),
             events_begin: truncated.filter_map(|tail| Some(tail.first()?.time)).max(),
             components: Some(reported_components(&state)),
             inputs: Some(inputs.clone()),
         };
-        let diagnoses = articles::diagnose(&collect_facts(&status, &answers));
-        let (events, components) = (answers.events.unwrap_or_default().events, reported_components(&state));
+        let diagnoses = articles::diagnose(&collect_facts(&status, &responses));
+        let (events, components) = (responses.events.unwrap_or_default().events, reported_components(&state));
         Snapshot {
             events,
             diagnoses,

@@ -180,12 +180,12 @@ fn rejected_text_page(visitor: &Visitor, text: &str, problem: &Problem) -> axum:
 async fn review_page(visitor: &Visitor, text: String, revision: u64) -> Page {
     let before = current_text(&visitor.node.state());
     let request = ApplyRequest { text: text.clone(), dry_run: true, if_revision: Some(revision) };
-    let Json(answer) =
+    let Json(response) =
         applying::apply(visitor.state(), visitor.as_administrator(PAGE)?, Body(request)).await?;
     let (inputs, frame) = (leader_inputs(&visitor.node).await, visitor.frame());
     let page = move || {
         let (effects, encoded) = (file_effects(inputs, &text), URL_SAFE_NO_PAD.encode(&text));
-        review::page(&frame, &Review { before, after: text, encoded, answer, effects })
+        review::page(&frame, &Review { before, after: text, encoded, answer: response, effects })
     };
     Ok(html(StatusCode::OK, compute::run_short(page).await?))
 }
@@ -220,7 +220,7 @@ pub(super) async fn apply(visitor: Visitor, Form(sent): Form<TextForm>) -> Page 
         text.ok_or_else(|| bad_request("the form contains no valid text; reopen the Configuration page"))?;
     let request = ApplyRequest { text: text.clone(), dry_run: false, if_revision: Some(sent.revision) };
     match applying::apply(visitor.state(), user, Body(request)).await {
-        Ok(answer) => visitor.node.catch_up(Revision(answer.revision)).await,
+        Ok(response) => visitor.node.catch_up(Revision(response.revision)).await,
         Err(ApiError(problem)) => return Ok(rejected_text_page(&visitor, &text, &problem)),
     }
     Ok(redirect("/console/configuration"))
