@@ -26,8 +26,8 @@ pub(crate) fn split_words(line: &str, comments: &str) -> Option<Vec<String>> {
 
 /// The nearest valid name of a group or a resource.
 pub(crate) fn valid_name(old: &str) -> String {
-    let kept = old.trim_start_matches(|c: char| !c.is_ascii_alphanumeric()).chars().take(64);
-    kept.map(|c| if c.is_ascii_alphanumeric() || "_.-".contains(c) { c } else { '-' }).collect()
+    let truncated = old.trim_start_matches(|c: char| !c.is_ascii_alphanumeric()).chars().take(64);
+    truncated.map(|c| if c.is_ascii_alphanumeric() || "_.-".contains(c) { c } else { '-' }).collect()
 }
 
 /// The nearest valid name of a node or a cluster.

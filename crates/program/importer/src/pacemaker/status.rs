@@ -74,7 +74,7 @@ fn old_node(node: &Node, state: &Element) -> OldNode {
     let is_set =
         |text: &str| text == "online" || parse_flag(text).unwrap_or_else(|| text.parse::<u64>().is_ok());
     let has = |name: &str| attributes.get(name).is_some_and(|value| is_set(value));
-    let standing = match () {
+    let availability = match () {
         // Resources keep running on a node in maintenance mode, even if Pacemaker has stopped there.
         () if has("maintenance") => NodeAvailability::Paused,
         () if !is_set(state.text("in_ccm"))
@@ -89,7 +89,7 @@ fn old_node(node: &Node, state: &Element) -> OldNode {
     let mut old = OldNode {
         old_name: node.old_name.clone(),
         name: node.name.clone(),
-        standing,
+        standing: availability,
         attributes,
         resources: BTreeMap::new(),
         failures: BTreeMap::new(),
@@ -102,7 +102,7 @@ fn old_node(node: &Node, state: &Element) -> OldNode {
     for resource in state
         .grandchildren("lrm")
         .flat_map(|all| &all.children)
-        .filter(|_| standing != NodeAvailability::Down)
+        .filter(|_| availability != NodeAvailability::Down)
     {
         replay_history(&mut old, resource);
     }
