@@ -273,10 +273,10 @@ mod tests {
         log.flush().await;
         let logged = log.query(0, 100, |_| true).unwrap();
         assert_eq!(logged[0].name, "EVENT_LOG_DAMAGED");
-        let kept = std::fs::read_dir(dir.path())
+        let retained = std::fs::read_dir(dir.path())
             .unwrap()
             .flatten()
             .find(|entry| entry.file_name().to_string_lossy().contains("damaged"));
-        assert_eq!(std::fs::read(kept.unwrap().path()).unwrap(), vec![7; 10_000]);
+        assert_eq!(std::fs::read(retained.unwrap().path()).unwrap(), vec![7; 10_000]);
     }
 }

@@ -36,7 +36,7 @@ mod tests {
             ClusterSpec { groups: vec![serde_json::from_str(text).unwrap()], ..Default::default() };
         assert!(matches!(spec_without_live_migration(&spec), Cow::Borrowed(_)), "nothing to remove");
         spec.groups[0].resources[0].policy.live_migration = true;
-        let node = |name: &str, standing| NodeView::new(name.parse().unwrap(), standing);
+        let node = |name: &str, availability| NodeView::new(name.parse().unwrap(), availability);
         let here = InstanceView {
             node: "n1".parse().unwrap(),
             owned: true,

@@ -65,7 +65,7 @@ pub(super) fn pack(node: &NodeName, made: &MadePlan) -> Result<Packed, serde_jso
         view: made.view.clone(),
         steps: made.plan.steps.iter().map(planner::Step::summary).collect(),
     };
-    let asked = serde_json::to_vec(spec_without_live_migration(&made.state.spec).as_ref())?;
+    let requested_spec = serde_json::to_vec(spec_without_live_migration(&made.state.spec).as_ref())?;
     Ok(Packed {
         made: PlanSummary {
             seq: 0,
@@ -78,8 +78,8 @@ pub(super) fn pack(node: &NodeName, made: &MadePlan) -> Result<Packed, serde_jso
             groups: made.affected_groups(),
         },
         inputs: compress(&serde_json::to_vec(&inputs)?),
-        hash: blake3::hash(&asked).to_hex().to_string(),
-        spec: compress(&asked),
+        hash: blake3::hash(&requested_spec).to_hex().to_string(),
+        spec: compress(&requested_spec),
     })
 }
 
@@ -147,7 +147,7 @@ impl Disk {
 }
 
 fn insert(transaction: &WriteTransaction, packed: Packed) -> Result<(), redb::Error> {
-    let Packed { mut made, inputs, hash, spec: asked } = packed;
+    let Packed { mut made, inputs, hash, spec: spec_key } = packed;
     let mut lines = transaction.open_table(SUMMARIES)?;
     let seq = lines.last()?.map_or(0, |(seq, _)| seq.value()) + 1;
     made.seq = seq;
@@ -157,16 +157,16 @@ fn insert(transaction: &WriteTransaction, packed: Packed) -> Result<(), redb::Er
     lines.insert(seq, line.as_slice())?;
     transaction.open_table(INPUTS)?.insert(seq, inputs.as_slice())?;
     if transaction.open_table(SPEC_LAST_USE)?.insert(hash.as_str(), seq)?.is_none() {
-        added += asked.len();
-        transaction.open_table(SPECS)?.insert(hash.as_str(), asked.as_slice())?;
+        added += spec_key.len();
+        transaction.open_table(SPECS)?.insert(hash.as_str(), spec_key.as_slice())?;
     }
     update_usage(transaction, |bytes| bytes.saturating_add(added as u64))
 }
 
 fn update_usage(transaction: &WriteTransaction, change: impl Fn(u64) -> u64) -> Result<(), redb::Error> {
-    let mut kept = transaction.open_table(USAGE)?;
-    let bytes = kept.get(USAGE_BYTES_KEY)?.map_or(0, |value| value.value());
-    kept.insert(USAGE_BYTES_KEY, change(bytes))?;
+    let mut usage_table = transaction.open_table(USAGE)?;
+    let bytes = usage_table.get(USAGE_BYTES_KEY)?.map_or(0, |value| value.value());
+    usage_table.insert(USAGE_BYTES_KEY, change(bytes))?;
     Ok(())
 }
 
@@ -192,7 +192,7 @@ fn remove_oldest(transaction: &WriteTransaction) -> Result<(), redb::Error> {
         if is_last {
             last.remove(asked.as_str())?;
             let mut all = transaction.open_table(SPECS)?;
-            removed += all.remove(asked.as_str())?.map_or(0, |asked| asked.value().len());
+            removed += all.remove(asked.as_str())?.map_or(0, |removed_spec| removed_spec.value().len());
         }
     }
     update_usage(transaction, |bytes| bytes.saturating_sub(removed as u64))
@@ -221,9 +221,9 @@ impl Reader {
         let missing = || redb::Error::Corrupted(format!("a part of plan {seq} is missing"));
         let inputs = transaction.open_table(INPUTS)?;
         let Inputs { view, steps } = decompress_json(inputs.get(seq)?.ok_or_else(missing)?.value())?;
-        let asked = transaction.open_table(SPECS)?;
+        let specs_table = transaction.open_table(SPECS)?;
         let spec: ClusterSpec =
-            decompress_json(asked.get(line.asked.as_str())?.ok_or_else(missing)?.value())?;
+            decompress_json(specs_table.get(line.asked.as_str())?.ok_or_else(missing)?.value())?;
         let (node, revision) = (line.made.node.clone(), line.made.revision);
         Ok(Some(PlanInputs {
             made: Some(line.made),

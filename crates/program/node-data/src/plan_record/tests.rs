@@ -55,12 +55,12 @@ async fn recorded_plan_is_reproducible_from_inputs() {
     let (plan, view, spec) = (entry.plan.clone(), entry.view.clone(), entry.state.spec.clone());
     record.add(entry);
     record.flush();
-    let kept = record.inputs(1).unwrap().unwrap();
-    assert_eq!((&kept.view, &kept.spec), (&view, &*spec));
-    let again = planner::plan(&kept.spec, &kept.view);
-    assert_eq!(again, plan);
-    assert_eq!(again.steps.iter().map(planner::Step::summary).collect::<Vec<_>>(), kept.steps);
-    let line = kept.made.unwrap();
+    let stored = record.inputs(1).unwrap().unwrap();
+    assert_eq!((&stored.view, &stored.spec), (&view, &*spec));
+    let replanned = planner::plan(&stored.spec, &stored.view);
+    assert_eq!(replanned, plan);
+    assert_eq!(replanned.steps.iter().map(planner::Step::summary).collect::<Vec<_>>(), stored.steps);
+    let line = stored.made.unwrap();
     assert_eq!((line.seq, line.cause.as_str(), line.revision), (1, "n2 is down", 7));
     assert_eq!(line.groups, ["db", "web"]);
     assert_eq!(record.inputs(2).unwrap(), None);
@@ -78,8 +78,8 @@ async fn recorded_spec_omits_live_migration() {
     entry.state = Arc::new(state);
     record.add(entry);
     record.flush();
-    let kept = record.inputs(1).unwrap().unwrap();
-    assert!(!kept.spec.groups[0].resources[0].policy.live_migration);
+    let stored = record.inputs(1).unwrap().unwrap();
+    assert!(!stored.spec.groups[0].resources[0].policy.live_migration);
 }
 
 #[tokio::test]
