@@ -88,7 +88,7 @@ async fn take_vote_of_low_partner(node: &Node, free: u64) {
         return;
     }
     if free_space_of_others(node).await.iter().any(|(_, partner_free)| should_yield(*partner_free, free)) {
-        let _one_at_a_time = node.membership_lock.lock().await;
+        let _guard = node.membership_lock.lock().await;
         let alone = BTreeSet::from([engine.raft_status().node]);
         if let Err(error) = engine.change_voters(alone, VOTER_CHANGE_TIMEOUT).await {
             tracing::info!(%error, "could not remove the vote of the node with a nearly full disk; retrying");

@@ -119,7 +119,7 @@ pub async fn stop(node: &Node) {
 }
 
 async fn start(node: &Arc<Node>, identity: &Identity) -> Result<NodeEngine, EngineStartError> {
-    let _not_while_it_is_rewritten = node.confirmation.rewriting.lock().await;
+    let _rewrite_guard = node.confirmation.rewriting.lock().await;
     let (path, id) = (node.dir.database(), identity.node);
     // Reading and verifying the database is blocking I/O.
     let opened = tokio::task::spawn_blocking(move || open_file(&path, id, IfMissing::Refuse)).await;
@@ -245,11 +245,11 @@ async fn follow_changes(node: Arc<Node>, engine: NodeEngine) {
 
 /// Logs an event for each database that has lost acknowledged entries: this node's and, on a leader, its followers'.
 fn report_lost_entries(node: &Node, engine: &NodeEngine, reported: &mut BTreeSet<(NodeId, u64)>) {
-    let standing = engine.raft_status();
-    let own = standing.lost.map(|lost| (standing.node, lost));
-    let followers = standing.peers.iter().filter_map(|(peer, status)| Some((*peer, status.lost?)));
+    let raft_status = engine.raft_status();
+    let own = raft_status.lost.map(|lost| (raft_status.node, lost));
+    let followers = raft_status.peers.iter().filter_map(|(peer, status)| Some((*peer, status.lost?)));
     for (id, lost) in own.into_iter().chain(followers) {
-        let name = if id == standing.node {
+        let name = if id == raft_status.node {
             Some(node.name().clone())
         } else {
             node.members.member(id).map(|member| member.name)
@@ -265,12 +265,12 @@ async fn check_engine(node: &Arc<Node>, engine: &NodeEngine) {
         on_failure(node, &stopped).await;
         return;
     }
-    let wanted = Timers::for_profile(engine.state().spec.profile);
-    if engine.state().cluster.is_some() && wanted != node.timers() {
+    let desired = Timers::for_profile(engine.state().spec.profile);
+    if engine.state().cluster.is_some() && desired != node.timers() {
         // Leases use the new timers immediately; existing grants remain valid.
         tracing::info!(profile = %engine.state().spec.profile, "the profile changed; restarting the database engine");
         stop(node).await;
-        node.set_timers(wanted);
+        node.set_timers(desired);
         crate::running::set_settings(node);
     }
 }

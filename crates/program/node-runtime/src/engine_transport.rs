@@ -25,12 +25,12 @@ impl Transport for PeerTransport {
         let node = self.0.upgrade();
         Box::pin(async move {
             let node = node.ok_or_else(|| TransportError::Unreachable("shutting down".to_owned()))?;
-            let asked_as = node.id();
+            let requester_id = node.id();
             match node.call(to, RAFT, message.into(), within).await {
                 Ok(response) => Ok(response.into()),
                 Err(CallError::Refused(problem)) => {
-                    if let Some(asked_as) = asked_as.filter(|_| problem.kind == ProblemKind::Evicted) {
-                        record_eviction(&node, asked_as, to, &problem.message);
+                    if let Some(requester_id) = requester_id.filter(|_| problem.kind == ProblemKind::Evicted) {
+                        record_eviction(&node, requester_id, to, &problem.message);
                     }
                     Err(TransportError::Unreachable(problem.message))
                 }
@@ -42,15 +42,15 @@ impl Transport for PeerTransport {
 
 /// Records that member `by` rejected a request sent with the node ID `asked_as`, because that ID was evicted. One
 /// response is sufficient: a member reports an eviction only after it has applied it.
-pub(crate) fn record_eviction(node: &Node, asked_as: NodeId, by: NodeId, reason: &str) {
+pub(crate) fn record_eviction(node: &Node, requester_id: NodeId, by: NodeId, reason: &str) {
     let Some(member) = node.members.member(by) else { return };
-    let told_by = member.name;
-    let found = Obstacle::Evicted { told_by: told_by.clone() };
-    if node.record_obstacle(asked_as, found, |own| matches!(own, Obstacle::Evicted { .. })) {
+    let reported_by = member.name;
+    let found = Obstacle::Evicted { told_by: reported_by.clone() };
+    if node.record_obstacle(requester_id, found, |own| matches!(own, Obstacle::Evicted { .. })) {
         let identity = node.identity.borrow().clone();
         if let Some(identity) = identity {
             let cluster = identity.cluster_name.clone();
-            node.log.raise(events::NotAMember { cluster, told_by, reason: reason.to_owned() });
+            node.log.raise(events::NotAMember { cluster, told_by: reported_by, reason: reason.to_owned() });
         }
         node.engine_wakeup.notify_one();
     }

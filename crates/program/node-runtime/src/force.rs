@@ -66,7 +66,7 @@ pub(crate) fn could_be_replaced(state: &ClusterState) -> bool {
 /// Fails if the cluster has quorum, a named node is not lost, another survivor must be forced instead, or `--fence` or
 /// `--will-be-wiped` is required and missing.
 pub async fn force(node: &Arc<Node>, actor: Actor, request: &QuorumForce) -> Result<Revision, Problem> {
-    let _one_at_a_time = node.bootstrap_lock.lock().await;
+    let _guard = node.bootstrap_lock.lock().await;
     node.member_id()?;
     if node.quorum().has {
         return Err(Problem::new(
@@ -193,15 +193,15 @@ fn require_split_brain_protection(
     is_retired: bool,
     request: &QuorumForce,
 ) -> Result<(), Problem> {
-    let voters = node.raft_status().map(|standing| standing.voters).unwrap_or_default();
+    let voters = node.raft_status().map(|raft_status| raft_status.voters).unwrap_or_default();
     let votes = lost.iter().filter(|(id, _)| voters.contains(id)).count();
     // A lost sole voter is no danger: it waits for a confirmation that no member will give.
     let are_majority = voters.len() > 1 && votes * 2 > voters.len();
     let is_promised =
         lost.iter().all(|(_, name)| request.will_be_wiped.iter().any(|wiped| wiped == name.as_str()));
     // In a larger cluster a lost node could be confirmed or elected by another lost node, or by a survivor.
-    let is_pair = lost.len() == 1 && survivors.is_empty();
-    if request.fence || is_promised || (is_retired && is_pair && !are_majority) {
+    let is_two_node = lost.len() == 1 && survivors.is_empty();
+    if request.fence || is_promised || (is_retired && is_two_node && !are_majority) {
         return Ok(());
     }
     let names = comma_separated(lost);

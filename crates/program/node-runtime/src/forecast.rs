@@ -134,7 +134,7 @@ pub(crate) fn current(node: &Node) -> Option<Arc<Forecast>> {
 
 /// Computes the forecast, unless its inputs are those of the latest one.
 fn refresh(node: &Node) -> Arc<Computed> {
-    let _one_at_a_time = node.forecaster.computing.lock().unwrap_or_else(PoisonError::into_inner);
+    let _guard = node.forecaster.computing.lock().unwrap_or_else(PoisonError::into_inner);
     let (at, cpu_before) = (clock::moment(), thread_cpu_time());
     let (state, mut view) = gather_inputs(node);
     let (latest, were_protected) = {

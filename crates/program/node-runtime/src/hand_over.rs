@@ -31,10 +31,10 @@ impl Node {
         let [partner] = others.as_slice() else { return };
         let deadline = Instant::now() + SHARE_VOTE_TIMEOUT;
         while Instant::now() < deadline && self.is_up(partner.id) && !self.leading.is_leaving(partner.id) {
-            let standing = engine.raft_status();
-            if standing.voters.len() == 1 {
+            let raft_status = engine.raft_status();
+            if raft_status.voters.len() == 1 {
                 engine.promote_partner(SHARE_VOTE_TIMEOUT).await;
-            } else if !standing.changing {
+            } else if !raft_status.changing {
                 return;
             }
             tokio::time::sleep(POLL_INTERVAL).await;

@@ -131,32 +131,32 @@ fn report_version_mismatch(node: &Node, other: &NodeName, theirs: &SoftwareVersi
 
 fn record_duplicate_identity(
     node: &Node,
-    asked_as: NodeId,
-    told_by: &NodeName,
+    requester_id: NodeId,
+    reported_by: &NodeName,
     first: Option<model::Incarnation>,
     seen_at: String,
     text: &str,
 ) {
-    let found = Obstacle::Duplicate { told_by: told_by.clone(), first, text: text.to_owned() };
-    if node.record_obstacle(asked_as, found, |obstacle| {
+    let found = Obstacle::Duplicate { told_by: reported_by.clone(), first, text: text.to_owned() };
+    if node.record_obstacle(requester_id, found, |obstacle| {
         matches!(obstacle, Obstacle::Duplicate { .. } | Obstacle::Evicted { .. })
     }) {
-        node.log.raise(events::DuplicateIdentityHere { told_by: told_by.clone(), seen_at });
+        node.log.raise(events::DuplicateIdentityHere { told_by: reported_by.clone(), seen_at });
         node.engine_wakeup.notify_one();
     }
 }
 
 fn record_incompatibility(
     node: &Node,
-    asked_as: NodeId,
-    told_by: &NodeName,
+    requester_id: NodeId,
+    reported_by: &NodeName,
     theirs: ProtocolRange,
     software: &SoftwareVersion,
 ) {
-    let found = Obstacle::Incompatible { told_by: told_by.clone(), theirs, software: software.to_string() };
-    if node.record_obstacle(asked_as, found, |obstacle| *obstacle != Obstacle::None) {
+    let found = Obstacle::Incompatible { told_by: reported_by.clone(), theirs, software: software.to_string() };
+    if node.record_obstacle(requester_id, found, |obstacle| *obstacle != Obstacle::None) {
         node.log.raise(events::VersionIncompatible {
-            node: told_by.clone(),
+            node: reported_by.clone(),
             software: software.clone(),
             theirs: theirs.to_string(),
             ours: PROTOCOL.to_string(),

@@ -106,9 +106,9 @@ impl LocalResources {
         let (runner, calls) = (None, BTreeMap::new());
         let gates = Gates::new(config.node.as_str(), &config.socket);
         let watchdog = Watchdog::new(config.watchdog.as_ref());
-        let (attributes, heard) = (BTreeMap::new(), BTreeSet::new());
+        let (attributes, reachable) = (BTreeMap::new(), BTreeSet::new());
         let inner =
-            Mutex::new(Inner { runner, membership: None, gates, calls, attributes, notes_received: heard });
+            Mutex::new(Inner { runner, membership: None, gates, calls, attributes, notes_received: reachable });
         Self {
             inner,
             changes: watch::Sender::new(0),

@@ -68,7 +68,7 @@ pub fn status_with_groups(node: &Arc<Node>, known: groups::ClusterGroups) -> Sta
 /// A one-line summary of the tiebreaker. The CLI parses ` at ` and `: up` in it (`offline/snapshot.rs`).
 fn tiebreaker_summary(node: &Node, state: &ClusterState) -> Option<String> {
     let (id, record) = state.witnesses.first_key_value()?;
-    let votes = node.raft_status().is_some_and(|standing| standing.voters.contains(id));
+    let votes = node.raft_status().is_some_and(|raft_status| raft_status.voters.contains(id));
     if let Some(place) = &record.place {
         let health = if node.is_up(*id) { "up" } else { "not responding" };
         let role = if votes { "votes when needed" } else { "standby (its vote is not needed now)" };
@@ -127,12 +127,12 @@ fn node_status(
     attributes: Option<BTreeMap<String, String>>,
 ) -> NodeStatus {
     let is_local = node.id() == Some(id);
-    let standing = node.raft_status();
+    let raft_status = node.raft_status();
     NodeStatus {
         name: record.name.to_string(),
         id: id.0,
         state: node_state(view::node_availability(node, state, node.quorum().has, id, record)),
-        voter: standing.is_some_and(|standing| standing.voters.contains(&id)),
+        voter: raft_status.is_some_and(|raft_status| raft_status.voters.contains(&id)),
         lease_remaining_ms: is_local
             .then(|| node.running.lease_remaining())
             .flatten()
@@ -156,8 +156,8 @@ fn node_status(
     }
 }
 
-fn node_state(standing: planner::NodeAvailability) -> NodeState {
-    match standing {
+fn node_state(availability: planner::NodeAvailability) -> NodeState {
+    match availability {
         planner::NodeAvailability::Up => NodeState::Up,
         planner::NodeAvailability::Paused => NodeState::Paused,
         planner::NodeAvailability::Draining => NodeState::Draining,
@@ -181,11 +181,11 @@ fn network_up(node: &Node, is_local: bool, id: NodeId, network: usize) -> bool {
     let own_ips: Vec<IpAddr> = node.config.endpoints.iter().map(|endpoint| endpoint.0.ip()).collect();
     let others = node.other_nodes();
     let any_peer_up = others.iter().any(|other| node.is_up(other.id));
-    let heard_here = others.iter().any(|other| {
+    let is_reachable_here = others.iter().any(|other| {
         other.endpoints.iter().enumerate().any(|(theirs, endpoint)| {
             source_address_for(&own_ips, endpoint.0.ip()) == own_ips.get(network).copied()
                 && node.is_network_up(other.id, theirs)
         })
     });
-    served && (heard_here || !any_peer_up)
+    served && (is_reachable_here || !any_peer_up)
 }

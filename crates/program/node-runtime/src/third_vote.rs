@@ -343,24 +343,24 @@ async fn renumber(node: &Node, engine: &NodeEngine, (voter, place): (NodeId, &Vo
 pub(crate) async fn prepare_voter_change(
     node: &Node,
     engine: &NodeEngine,
-    standing: &RaftStatus,
+    raft_status: &RaftStatus,
     state: &ClusterState,
     chosen: &BTreeSet<NodeId>,
 ) -> bool {
     let Some((voter, place)) = state.vote_place() else { return true };
-    let regains_vote = chosen.contains(&voter) && !standing.voters.contains(&voter) && !is_fence(place);
+    let regains_vote = chosen.contains(&voter) && !raft_status.voters.contains(&voter) && !is_fence(place);
     !regains_vote || renumber(node, engine, (voter, place)).await
 }
 
 /// Whether a node responds to the leader promptly enough to remain a voter. With a storage tiebreaker, each lease
 /// renewal costs a storage access while the other node is absent, so an unresponsive node is removed sooner.
-pub(crate) fn is_responsive(node: &Node, standing: &RaftStatus, state: &ClusterState, id: NodeId) -> bool {
+pub(crate) fn is_responsive(node: &Node, raft_status: &RaftStatus, state: &ClusterState, id: NodeId) -> bool {
     let costs_an_access = state.vote_place().is_some_and(|(_, place)| !is_fence(place));
-    let is_counted_on = !costs_an_access || id == standing.node || !state.nodes.contains_key(&id);
+    let is_counted_on = !costs_an_access || id == raft_status.node || !state.nodes.contains_key(&id);
     if is_counted_on {
         return true;
     }
-    let age = standing.peers.get(&id).and_then(|peer| peer.response_age);
+    let age = raft_status.peers.get(&id).and_then(|peer| peer.response_age);
     age.is_some_and(|age| age <= node.timers().election_max)
 }
 

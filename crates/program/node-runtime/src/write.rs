@@ -138,7 +138,7 @@ impl Node {
         let state = engine.state();
         let target = state.member_named(node).map(|(id, _)| id);
         let others = state.nodes.keys().any(|id| Some(*id) != target);
-        let _one_at_a_time = self.membership_lock.lock().await;
+        let _guard = self.membership_lock.lock().await;
         if let Some(id) = target.filter(|_| others) {
             if Some(id) == self.id() {
                 self.hand_over_while_locked(&format!("{node} is being evicted")).await;

@@ -19,7 +19,7 @@ use std::sync::Arc;
 /// # Errors
 /// Fails if this node is already a member, if its identity cannot be created, or if forming times out.
 pub async fn form(node: &Arc<Node>, actor: Actor, name: ClusterName) -> Result<InitResponse, Problem> {
-    let _one_at_a_time = node.bootstrap_lock.lock().await;
+    let _guard = node.bootstrap_lock.lock().await;
     require_no_membership(node)?;
     let identity = create_first_identity(node, actor.clone(), &name).map_err(|error| {
         let problem = error.to_string();

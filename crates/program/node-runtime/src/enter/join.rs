@@ -17,7 +17,7 @@ use std::sync::Arc;
 /// # Errors
 /// Fails if the join is rejected or times out. Nothing changes on this node until the member has admitted it.
 pub async fn join(node: &Arc<Node>, address: Endpoint, token: &str) -> Result<JoinResponse, Problem> {
-    let _one_at_a_time = node.bootstrap_lock.lock().await;
+    let _guard = node.bootstrap_lock.lock().await;
     require_no_membership(node)?;
     let failed = |problem: Problem| {
         node.log.raise(events::JoinFailed { address, problem: problem.message.clone() });
@@ -45,7 +45,7 @@ pub async fn join(node: &Arc<Node>, address: Endpoint, token: &str) -> Result<Jo
     Ok(JoinResponse {
         cluster: response.cluster_name.to_string(),
         node: node.name().to_string(),
-        voter: node.raft_status().is_some_and(|standing| standing.voters.contains(&response.node)),
+        voter: node.raft_status().is_some_and(|raft_status| raft_status.voters.contains(&response.node)),
         warnings: response.warnings,
     })
 }

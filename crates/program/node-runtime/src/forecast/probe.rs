@@ -26,7 +26,7 @@ pub(crate) async fn run(node: Arc<Node>) {
     loop {
         clock::next_tick(PROBE_INTERVAL).await;
         let state = node.state();
-        let Some(standing) =
+        let Some(raft_status) =
             node.raft_status().filter(|_| planning::is_leader(&node) && state.supports_protocol(3))
         else {
             node.forecaster.shared().findings.clear();
@@ -37,8 +37,8 @@ pub(crate) async fn run(node: Arc<Node>) {
         let probe = async |id| {
             Some((id, node.call_json(id, paths::FAILOVER_PROBE, &history, PROBE_TIMEOUT).await.ok()?))
         };
-        let is_probed = |id: &NodeId| *id != standing.node && state.nodes.contains_key(id) && node.is_up(*id);
-        let responses = join_all(standing.voters.iter().copied().filter(is_probed).map(probe)).await;
+        let is_probed = |id: &NodeId| *id != raft_status.node && state.nodes.contains_key(id) && node.is_up(*id);
+        let responses = join_all(raft_status.voters.iter().copied().filter(is_probed).map(probe)).await;
         node.forecaster.shared().findings = responses.into_iter().flatten().collect();
     }
 }

@@ -25,20 +25,20 @@ pub async fn run(node: Arc<Node>) {
 }
 
 fn tick(node: &Node, engine: &NodeEngine) -> Vec<Action> {
-    let (standing, state, timers) = (engine.raft_status(), engine.state(), node.timers());
-    let heard = node.peers(|peers| peers.up_nodes().collect());
-    let answer_ages =
-        standing.peers.iter().filter_map(|(id, peer)| Some((*id, peer.response_age?))).collect();
+    let (raft_status, state, timers) = (engine.raft_status(), engine.state(), node.timers());
+    let reachable = node.peers(|peers| peers.up_nodes().collect());
+    let response_ages =
+        raft_status.peers.iter().filter_map(|(id, peer)| Some((*id, peer.response_age?))).collect();
     node.leading.reachability().tick(&Tick {
         now: clock::moment(),
-        me: standing.node,
-        term: standing.term,
-        has_raft_quorum: standing.role == Role::Leader && standing.has_quorum_within(timers.election_max * 2),
+        me: raft_status.node,
+        term: raft_status.term,
+        has_raft_quorum: raft_status.role == Role::Leader && raft_status.has_quorum_within(timers.election_max * 2),
         timers: &timers,
         state: &state,
-        voters: &standing.voters,
-        heard: &heard,
-        response_ages: &answer_ages,
+        voters: &raft_status.voters,
+        heard: &reachable,
+        response_ages: &response_ages,
     })
 }
 

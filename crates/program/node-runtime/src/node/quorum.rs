@@ -49,16 +49,16 @@ impl Node {
     pub fn quorum(&self) -> Quorum {
         let no_quorum =
             Quorum { has: false, votes: 0, needed: 0, present: 0, missing: Vec::new(), leader: None };
-        let (Some(standing), Some(own)) = (self.raft_status(), self.id()) else { return no_quorum };
-        let is_present = |id: NodeId| if id == own { standing.stopped.is_none() } else { self.is_up(id) };
-        let votes = standing.voters.len();
-        let missing: Vec<NodeId> = standing.voters.iter().copied().filter(|id| !is_present(*id)).collect();
+        let (Some(raft_status), Some(own)) = (self.raft_status(), self.id()) else { return no_quorum };
+        let is_present = |id: NodeId| if id == own { raft_status.stopped.is_none() } else { self.is_up(id) };
+        let votes = raft_status.voters.len();
+        let missing: Vec<NodeId> = raft_status.voters.iter().copied().filter(|id| !is_present(*id)).collect();
         let needed = if votes == 0 { 0 } else { votes / 2 + 1 };
         let present = votes - missing.len();
         // An isolated leader still considers itself the leader, so check how long ago a majority responded to it, or
         // how long ago this node heard from it.
-        let seen = standing.has_quorum_within(self.timers().election_max * 2);
-        let leader = standing.leader.filter(|_| seen);
+        let has_recent_quorum = raft_status.has_quorum_within(self.timers().election_max * 2);
+        let leader = raft_status.leader.filter(|_| has_recent_quorum);
         let has = leader.is_some() && present >= needed;
         Quorum { has, votes, needed, present, missing, leader: leader.filter(|_| has) }
     }

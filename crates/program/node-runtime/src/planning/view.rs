@@ -21,12 +21,12 @@ pub fn view(node: &Node, state: &ClusterState, reports: &Reports) -> View {
 pub fn observations(node: &Node, state: &ClusterState) -> Observations {
     let me = node.id();
     let up = state.members().filter(|(id, _)| Some(*id) != me && node.is_up(*id));
-    let heard = up.map(|(id, record)| {
+    let reachable = up.map(|(id, record)| {
         (id, (0..record.endpoints.len()).filter(|network| node.is_network_up(id, *network)).collect())
     });
     let reach = node.leading.reachability().verdicts();
-    let voters = node.raft_status().map(|standing| standing.voters).unwrap_or_default();
-    Observations { me, has_quorum: node.quorum().has, voters, heard: heard.collect(), reach }
+    let voters = node.raft_status().map(|raft_status| raft_status.voters).unwrap_or_default();
+    Observations { me, has_quorum: node.quorum().has, voters, heard: reachable.collect(), reach }
 }
 
 impl Environment for Node {

@@ -22,42 +22,42 @@ pub(crate) async fn reconcile_members(node: Arc<Node>) {
     loop {
         clock::next_tick(POLL_INTERVAL).await;
         let Some(engine) = node.engine() else { continue };
-        let standing = engine.raft_status();
+        let raft_status = engine.raft_status();
         let leads =
-            standing.role == Role::Leader && standing.has_quorum_within(node.timers().election_max * 2);
+            raft_status.role == Role::Leader && raft_status.has_quorum_within(node.timers().election_max * 2);
         if leads && engine.state().cluster.is_some() {
-            let _one_at_a_time = node.membership_lock.lock().await;
+            let _guard = node.membership_lock.lock().await;
             reconcile_once(&node, &engine, &engine.raft_status(), &engine.state()).await;
         }
     }
 }
 
-async fn reconcile_once(node: &Node, engine: &NodeEngine, standing: &RaftStatus, state: &ClusterState) {
-    let wanted: BTreeSet<NodeId> = state.members().map(|(id, _)| id).collect();
-    let present: BTreeSet<NodeId> = standing.voters.union(&standing.learners).copied().collect();
-    if let Some(removed) = present.difference(&wanted).next() {
+async fn reconcile_once(node: &Node, engine: &NodeEngine, raft_status: &RaftStatus, state: &ClusterState) {
+    let desired: BTreeSet<NodeId> = state.members().map(|(id, _)| id).collect();
+    let present: BTreeSet<NodeId> = raft_status.voters.union(&raft_status.learners).copied().collect();
+    if let Some(removed) = present.difference(&desired).next() {
         log_failure("remove a node", engine.remove_member(*removed, CHANGE_TIMEOUT).await);
         return;
     }
-    if let Some(missing) = wanted.difference(&present).next() {
+    if let Some(missing) = desired.difference(&present).next() {
         log_failure("add a learner", engine.add_learner(*missing, CHANGE_TIMEOUT).await);
         return;
     }
-    let chosen = choose_voters(node, standing, state);
-    if chosen != standing.voters || standing.changing {
-        if !third_vote::prepare_voter_change(node, engine, standing, state, &chosen).await {
+    let chosen = choose_voters(node, raft_status, state);
+    if chosen != raft_status.voters || raft_status.changing {
+        if !third_vote::prepare_voter_change(node, engine, raft_status, state, &chosen).await {
             return;
         }
         let changed = engine.change_voters(chosen.clone(), CHANGE_TIMEOUT).await;
         if changed.is_ok() {
-            raise_changes(node, &standing.voters, &chosen);
+            raise_changes(node, &raft_status.voters, &chosen);
         }
         log_failure("change the voters", changed);
         return;
     }
     for (id, record) in state.members() {
         // The voters are final at this point, so a member that has caught up is confirmed even as a learner.
-        if !record.confirmed && node.is_up(id) && standing.is_caught_up(id) {
+        if !record.confirmed && node.is_up(id) && raft_status.is_caught_up(id) {
             write_or_log(node, &record.name, Command::Confirm { node: id }).await;
             if record.software != SoftwareVersion::current() {
                 let (theirs, ours) = (record.software.clone(), SoftwareVersion::current());
@@ -96,34 +96,34 @@ async fn write_or_log(node: &Node, about: &NodeName, command: Command) {
     }
 }
 
-fn choose_voters(node: &Node, standing: &RaftStatus, state: &ClusterState) -> BTreeSet<NodeId> {
+fn choose_voters(node: &Node, raft_status: &RaftStatus, state: &ClusterState) -> BTreeSet<NodeId> {
     let is_available = |id: NodeId| {
         node.is_up(id)
             && !node.leading.is_unreachable(id)
-            && third_vote::is_responsive(node, standing, state, id)
+            && third_vote::is_responsive(node, raft_status, state, id)
     };
     let members: Vec<Member> = state
         .members()
         // An incomplete join must not turn a two-node cluster into a three-node cluster.
         .filter(|(id, record)| {
             record.confirmed
-                || standing.voters.contains(id)
-                || standing.is_caught_up(*id)
+                || raft_status.voters.contains(id)
+                || raft_status.is_caught_up(*id)
                 || state.witnesses.contains_key(id)
         })
         .map(|(id, record)| Member {
             id,
             domain: state.spec.failure_domain(&record.name).cloned(),
-            votes: standing.voters.contains(&id),
+            votes: raft_status.voters.contains(&id),
             // A tiebreaker without a process has no log to catch up on.
-            ready: is_available(id) && (record.place.is_some() || standing.is_caught_up(id)),
+            ready: is_available(id) && (record.place.is_some() || raft_status.is_caught_up(id)),
             // A node that is shutting down gives up its vote first.
             up: is_available(id) && !node.leading.is_leaving(id),
             witness: state.witnesses.contains_key(&id),
         })
         .collect();
     if state.supports_protocol(2) {
-        voters::choose(&members, standing.node, tiebreaker(state))
+        voters::choose(&members, raft_status.node, tiebreaker(state))
     } else {
         voters::choose_for_first_protocol(&members)
     }

@@ -96,6 +96,6 @@ impl TypeCache {
             reason: problem.reason.chars().take(REASON_CHARS_MAX).collect(),
             event: problem.event,
         };
-        all.take(TYPES_MAX).map(|(name, standing)| (name, standing.err().map(problem))).collect()
+        all.take(TYPES_MAX).map(|(name, availability)| (name, availability.err().map(problem))).collect()
     }
 }

@@ -105,8 +105,8 @@ pub async fn apply_extensions(node: Arc<Node>) {
 }
 
 /// Sets the lifetimes of addresses in the kernel.
-fn set_lifetimes(wanted: &BTreeMap<IpAddr, Moment>) {
-    for (address, until) in wanted {
+fn set_lifetimes(deadlines: &BTreeMap<IpAddr, Moment>) {
+    for (address, until) in deadlines {
         let remaining = until.since(clock::moment());
         if !remaining.is_zero() {
             // Failure is expected if the address is not configured yet, or was not added by the cluster.

@@ -204,9 +204,9 @@ async fn exchange_now(node: &Arc<Node>, peer: NodeId) {
 
 /// Exchanges notes with all nodes that are up and whose notes have not been received yet.
 pub(super) async fn fetch_missing_notes(node: &Arc<Node>) {
-    let heard = node.running.lock().notes_received.clone();
+    let received = node.running.lock().notes_received.clone();
     let missing =
-        node.other_nodes().into_iter().filter(|other| node.is_up(other.id) && !heard.contains(&other.id));
+        node.other_nodes().into_iter().filter(|other| node.is_up(other.id) && !received.contains(&other.id));
     futures::future::join_all(missing.map(|other| exchange_now(node, other.id))).await;
 }
 

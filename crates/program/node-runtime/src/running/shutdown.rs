@@ -73,12 +73,12 @@ pub async fn evacuate_groups(node: &Arc<Node>) -> LeftRunning {
     let have_moved =
         || is_empty_except(node, &in_maintenance()) || !node.quorum().has || no_other_node_is_up(node);
     wait_until(node, DRAIN_TIMEOUT, have_moved).await;
-    let kept = in_maintenance();
-    stop_all_except(node, &kept).await;
-    if kept.is_empty() {
+    let exempt = in_maintenance();
+    stop_all_except(node, &exempt).await;
+    if exempt.is_empty() {
         return LeftRunning::Nothing;
     }
-    match leave_running(node, &kept).await {
+    match leave_running(node, &exempt).await {
         Ok(running) => {
             let grace_s = RestartGrace::PERIOD.as_secs();
             node.log.raise(events::GroupsLeftRunning { groups: join_names(&running), grace_s });
@@ -86,7 +86,7 @@ pub async fn evacuate_groups(node: &Arc<Node>) -> LeftRunning {
         }
         Err(error) => {
             let reason = error.to_string();
-            node.log.raise(events::GroupsNotLeftRunning { groups: join_names(&kept), reason });
+            node.log.raise(events::GroupsNotLeftRunning { groups: join_names(&exempt), reason });
             stop_all_except(node, &Ownerships::new()).await;
             LeftRunning::Nothing
         }
@@ -142,13 +142,13 @@ async fn is_system_stopping() -> bool {
     process::run(&job, SYSTEMCTL_TIMEOUT).await.is_ok_and(|ended| ended.output.trim() == "stopping")
 }
 
-async fn stop_all_except(node: &Arc<Node>, kept: &Ownerships) {
-    with_runner(node, |runner| runner.close_all_except(now(), kept));
-    wait_until(node, STOP_TIMEOUT, || is_empty_except(node, kept)).await;
+async fn stop_all_except(node: &Arc<Node>, exempt: &Ownerships) {
+    with_runner(node, |runner| runner.close_all_except(now(), exempt));
+    wait_until(node, STOP_TIMEOUT, || is_empty_except(node, exempt)).await;
 }
 
-fn is_empty_except(node: &Node, kept: &Ownerships) -> bool {
-    node.running.lock().runner.as_ref().is_none_or(|runner| runner.is_all_closed_except(kept))
+fn is_empty_except(node: &Node, exempt: &Ownerships) -> bool {
+    node.running.lock().runner.as_ref().is_none_or(|runner| runner.is_all_closed_except(exempt))
 }
 
 /// Waits until a condition holds or the timeout expires.
@@ -170,9 +170,9 @@ pub async fn give_up_vote(node: &Node) {
         |raft: RaftStatus| raft.changing || (raft.voters.len() > 1 && raft.voters.contains(&raft.node));
     let votes = || node.raft_status().is_some_and(shares_vote);
     let deadline = Instant::now() + VOTER_CHANGE_TIMEOUT;
-    let is_pair = || node.state().nodes.len() == 2 && node.state().supports_protocol(2);
+    let is_two_node = || node.state().nodes.len() == 2 && node.state().supports_protocol(2);
     // The loop does not require a known leader: after a transfer, this node learns of its successor shortly.
-    while is_pair() && votes() && node.quorum().is_reachable() && !no_other_node_is_up(node) {
+    while is_two_node() && votes() && node.quorum().is_reachable() && !no_other_node_is_up(node) {
         if Instant::now() > deadline {
             return;
         }

@@ -95,8 +95,8 @@ impl StorageScanner {
             return;
         };
         let disks = entry_names(&root.join("sys/block"));
-        let is_known = self.seen.as_ref().is_some_and(|(seen, known, at)| {
-            *seen == mounts && *known == disks && at.elapsed() < RESCAN_INTERVAL
+        let is_known = self.seen.as_ref().is_some_and(|(scanned, known, at)| {
+            *scanned == mounts && *known == disks && at.elapsed() < RESCAN_INTERVAL
         });
         if !is_known {
             let swaps = fs::read_to_string(root.join("proc/swaps")).unwrap_or_default();

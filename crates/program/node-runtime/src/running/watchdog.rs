@@ -86,8 +86,8 @@ fn with_two_expiries(record: WatchdogRecord) -> WatchdogRecord {
 
 /// Whether a device may be armed with `wanted` while the database promises `promised`. The kind of device is known only
 /// once it is open, so the promise that a previous daemon made for an emulated TCO watchdog matches too.
-fn matches_promise(wanted: WatchdogRecord, promised: Option<WatchdogRecord>) -> bool {
-    promised.is_none_or(|promised| promised == wanted || promised == with_two_expiries(wanted))
+fn matches_promise(desired: WatchdogRecord, promised: Option<WatchdogRecord>) -> bool {
+    promised.is_none_or(|promised| promised == desired || promised == with_two_expiries(desired))
 }
 
 /// The alarm for an armed watchdog that may not reset this machine.
@@ -182,8 +182,8 @@ pub async fn maintain(node: Arc<Node>) {
     let started = clock::moment();
     loop {
         let armed = node.running.watchdog.state().armed.as_ref().map(|armed| armed.record);
-        let wanted = desired_record(&node, &config);
-        let delay = match (armed, wanted) {
+        let desired = desired_record(&node, &config);
+        let delay = match (armed, desired) {
             // Other nodes rely on the recorded timeout, so wait until a different recorded timeout has been withdrawn.
             (None, Ok(record)) if !matches_promise(record, promised(&node)) => POLL_INTERVAL,
             (None, Ok(record)) if node.running.watchdog.may_be_fed() => arm(&node, &config, record).await,
@@ -197,7 +197,7 @@ pub async fn maintain(node: Arc<Node>) {
                 report_problem(&node, &config, Some(error.to_string()));
                 ARM_RETRY_DELAY
             }
-            (Some(record), Ok(wanted)) if record == wanted => {
+            (Some(record), Ok(desired)) if record == desired => {
                 check_feeding(&node, &config);
                 POLL_INTERVAL
             }

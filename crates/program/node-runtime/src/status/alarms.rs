@@ -54,7 +54,7 @@ fn local_alarms(node: &Node, quorum: &Quorum) -> Vec<Alarm> {
     if let Some((event, text)) = obstacle_alarm(&node.obstacle.borrow()) {
         alarm(event, text);
     }
-    if node.raft_status().is_some_and(|standing| standing.lost.is_some()) {
+    if node.raft_status().is_some_and(|raft_status| raft_status.lost.is_some()) {
         alarm(events::AcknowledgedChangesLost::ENTRY.id, LOST_CHANGES_TEXT.to_owned());
     }
     if let Some(free) =

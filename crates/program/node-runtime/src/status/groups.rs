@@ -51,7 +51,7 @@ pub async fn cluster_groups(node: &Arc<Node>) -> ClusterGroups {
 /// heartbeats too long.
 pub async fn local_groups(node: &Arc<Node>) -> ClusterGroups {
     let here = node.clone();
-    let shown = scheduling::run_at_low_real_time(move || {
+    let result = scheduling::run_at_low_real_time(move || {
         let leads = crate::planning::is_leader(&here);
         let mut alarms = if leads { super::alarms::unsafe_takeover_alarms(&here) } else { Vec::new() };
         alarms.extend(super::alarms::slow_witness_alarm(&here));
@@ -61,8 +61,8 @@ pub async fn local_groups(node: &Arc<Node>) -> ClusterGroups {
         alarms.extend(forecast_alarms(&here, &forecast, &groups));
         ClusterGroups { groups, alarms }
     });
-    match shown.await.map_err(tokio::task::JoinError::try_into_panic) {
-        Ok(shown) => shown,
+    match result.await.map_err(tokio::task::JoinError::try_into_panic) {
+        Ok(result) => result,
         Err(Ok(panic)) => std::panic::resume_unwind(panic),
         // Only the shutdown of the runtime cancels the task.
         Err(Err(_)) => std::future::pending().await,
@@ -89,7 +89,7 @@ fn map_groups<R>(node: &Node, show: impl Fn(&GroupInputs<'_>, &GroupSpec, &Group
     }
     let (state, plan) = (node.state(), node.leading.plan());
     let down =
-        view::node_availabilities(node, &state).filter(|(.., standing)| *standing == NodeAvailability::Down);
+        view::node_availabilities(node, &state).filter(|(.., availability)| *availability == NodeAvailability::Down);
     let down: BTreeSet<NodeId> = down.map(|(id, ..)| id).collect();
     let steps = plan.iter().flat_map(|plan| &plan.steps);
     let known = GroupInputs {
@@ -155,7 +155,7 @@ impl GroupInputs<'_> {
     fn resources(&self, spec: &GroupSpec) -> Vec<ResourceStatus> {
         let copies: Vec<&CopyReport> =
             self.reports.iter().filter_map(|report| report.groups.get(&spec.name)).collect();
-        let shown = spec.resources.iter().map(|resource| {
+        let statuses = spec.resources.iter().map(|resource| {
             let reported = copies.iter().filter_map(|copy| copy.resources.get(&resource.name));
             let reported = reported.max_by_key(|report| severity(resource_state(report)));
             let state = reported.map_or(ResourceState::Offline, resource_state);
@@ -166,7 +166,7 @@ impl GroupInputs<'_> {
                 reason: reported.map(|report| report.text.clone()).filter(|text| !text.is_empty()),
             }
         });
-        shown.collect()
+        statuses.collect()
     }
 
     fn group(&self, spec: &GroupSpec, record: &GroupRecord, forecast: Option<&GroupForecast>) -> GroupStatus {

@@ -67,18 +67,18 @@ fn other_node<'s>(node: &Node, state: &'s ClusterState) -> Option<(NodeId, &'s N
 fn gather_observations(
     node: &Node,
     state: &ClusterState,
-    standing: &RaftStatus,
+    raft_status: &RaftStatus,
     voter: NodeId,
     other: NodeId,
 ) -> FenceVoteView {
-    let own = state.nodes.get(&standing.node);
-    let is_first = standing.leader == Some(other) || standing.node < other;
+    let own = state.nodes.get(&raft_status.node);
+    let is_first = raft_status.leader == Some(other) || raft_status.node < other;
     FenceVoteView {
         now: clock::moment(),
         peer_is_up: node.is_up(other),
-        votes_alone: standing.voters.len() == 1 && !standing.changing,
-        is_voter: standing.voters.contains(&voter),
-        turn: if standing.role == Role::Leader { 0 } else { 2 - u32::from(is_first) },
+        votes_alone: raft_status.voters.len() == 1 && !raft_status.changing,
+        is_voter: raft_status.voters.contains(&voter),
+        turn: if raft_status.role == Role::Leader { 0 } else { 2 - u32::from(is_first) },
         is_incarnation_known: own.is_some_and(|own| own.incarnation == Some(node.incarnation())),
     }
 }
@@ -118,14 +118,14 @@ pub enum Interruption {
 #[must_use]
 pub fn interruption(node: &Node, state: &ClusterState, lost: NodeId) -> Option<Interruption> {
     let (voter, _) = state.vote_place().filter(|(_, place)| is_fence(place) && state.nodes.len() == 2)?;
-    let standing =
+    let survivor_availability =
         node.raft_status().filter(|raft| raft.voters.contains(&voter) && raft.voters.contains(&lost))?;
     let survivor = *state.nodes.keys().find(|id| **id != lost)?;
     let Some(device) = node.leading.fences.first_usable(state, lost) else {
         return Some(Interruption::UntilConfirmed);
     };
-    let (patience, survivor_leads) = (fence_delays(node, state, survivor), standing.leader == Some(survivor));
-    let with = |device_time| patience.interruption(&node.timers(), survivor_leads, device_time);
+    let (delays, survivor_leads) = (fence_delays(node, state, survivor), survivor_availability.leader == Some(survivor));
+    let with = |device_time| delays.interruption(&node.timers(), survivor_leads, device_time);
     Some(Interruption::UntilFenced {
         expected: device.last_duration_ms.map(Duration::from_millis).map(with),
         at_most: with(node.leading.fences.total_timeout(state, lost)),
@@ -146,13 +146,13 @@ pub async fn run(node: Arc<Node>) {
             continue;
         };
         // `is_up` locks the vote, so it must be called before the vote is locked here.
-        let standing = engine.raft_status();
-        let (seen, patience) = (
-            gather_observations(&node, &state, &standing, voter, other),
-            fence_delays(&node, &state, standing.node),
+        let raft_status = engine.raft_status();
+        let (observations, delays) = (
+            gather_observations(&node, &state, &raft_status, voter, other),
+            fence_delays(&node, &state, raft_status.node),
         );
-        vote.lock().set_delays(patience);
-        let step = vote.lock().step(&seen);
+        vote.lock().set_delays(delays);
+        let step = vote.lock().step(&observations);
         match step {
             FenceVoteAction::Wait => {}
             FenceVoteAction::PowerOff(attempt) => {
@@ -230,11 +230,11 @@ pub async fn confirm_off(node: &Node, name: &NodeName) -> Result<(), Problem> {
     let state = node.state();
     let place = state.vote_place().filter(|(_, place)| is_fence(place) && !node.quorum().has);
     let other = other_node(node, &state).filter(|(_, record)| record.name == *name);
-    let (Some((voter, place)), Some((other, _)), Some(standing)) = (place, other, node.raft_status()) else {
+    let (Some((voter, place)), Some((other, _)), Some(raft_status)) = (place, other, node.raft_status()) else {
         return Ok(());
     };
-    let seen = gather_observations(node, &state, &standing, voter, other);
-    if !node.tiebreaker.locations.fence.lock().confirm_off(&seen, first_vote_record(place)) {
+    let observations = gather_observations(node, &state, &raft_status, voter, other);
+    if !node.tiebreaker.locations.fence.lock().confirm_off(&observations, first_vote_record(place)) {
         let text = format!("{} cannot continue alone: it may lack changes that only {name} has", node.name());
         let next = format!("start {name}; if it is permanently lost: steadfast quorum force --lost {name}");
         return Err(Problem::new(ProblemKind::NoQuorum, text).next(next));

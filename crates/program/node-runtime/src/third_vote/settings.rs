@@ -236,7 +236,7 @@ pub async fn show(node: &Node) -> Option<TiebreakerStatus> {
     Some(TiebreakerStatus {
         place: place.at.clone(),
         credentials: place.credentials.as_ref().map(ToString::to_string),
-        votes: node.raft_status().is_some_and(|standing| standing.voters.contains(&id)),
+        votes: node.raft_status().is_some_and(|raft_status| raft_status.voters.contains(&id)),
         answered_in_ms: problem.is_none().then(|| started.elapsed().as_millis() as u64),
         problem,
     })

@@ -60,7 +60,7 @@ async fn wait_until(timeout: Duration, holds: impl Fn() -> bool) -> bool {
 fn choose_device(
     state: &ClusterState,
     name: &NodeName,
-    wanted: Option<AbsolutePath>,
+    requested: Option<AbsolutePath>,
 ) -> Result<AbsolutePath, Problem> {
     let paths = state.spec.fence_devices(name);
     let Some(first) = paths.first() else {
@@ -69,7 +69,7 @@ fn choose_device(
         );
         return Err(conflict(format!("{name} has no fence device"), next));
     };
-    let path = wanted.unwrap_or_else(|| first.clone());
+    let path = requested.unwrap_or_else(|| first.clone());
     if !paths.contains(&path) {
         let next = format!("steadfast node fence {name} --device {first}");
         return Err(conflict(format!("{path} is not a fence device of {name}"), next));
@@ -175,9 +175,9 @@ impl ManualFence {
             let _ = node.call_json::<()>(self.id, paths::PREPARE_FENCE, &(), PREPARE_TIMEOUT).await;
         }
         let can_be_spared = || {
-            let (quorum, Some(standing)) = (node.quorum(), node.raft_status()) else { return false };
-            let needs_its_vote = standing.voters.contains(&self.id) && !quorum.can_lose_one();
-            quorum.leader.is_some_and(|leader| leader != self.id) && !standing.changing && !needs_its_vote
+            let (quorum, Some(raft_status)) = (node.quorum(), node.raft_status()) else { return false };
+            let needs_its_vote = raft_status.voters.contains(&self.id) && !quorum.can_lose_one();
+            quorum.leader.is_some_and(|leader| leader != self.id) && !raft_status.changing && !needs_its_vote
         };
         if wait_until(PREPARE_TIMEOUT, can_be_spared).await {
             return Ok(());
