@@ -226,21 +226,21 @@ impl ClusterMembership {
             Acceptance::Pending => return format!("is waiting for a response from a node of {cluster}"),
             Acceptance::Accepted => {}
         }
-        let Some(standing) = self.engine().map(|engine| engine.raft_status()) else {
+        let Some(raft_status) = self.engine().map(|engine| engine.raft_status()) else {
             return format!("is opening its database for {cluster}");
         };
-        if let Some(stopped) = &standing.stopped {
+        if let Some(stopped) = &raft_status.stopped {
             return format!("is not voting in {cluster} because its database has stopped: {stopped}");
         }
         if disk_space::is_full(self.dir.path()) {
             return format!("is considered down in {cluster} because its disk is full");
         }
-        let is_heard = |_: &NodeId| standing.leader_age.is_none_or(|age| age < LEADER_SILENCE_MAX);
-        let leader = standing.leader.filter(is_heard).map_or_else(
+        let is_reachable = |_: &NodeId| raft_status.leader_age.is_none_or(|age| age < LEADER_SILENCE_MAX);
+        let leader = raft_status.leader.filter(is_reachable).map_or_else(
             || "no leader".to_owned(),
             |leader| format!("leader: {}", self.member_directory.name(leader)),
         );
-        match standing.voters.contains(&self.id()) {
+        match raft_status.voters.contains(&self.id()) {
             true => format!("is a voter in {cluster} ({leader})"),
             false => format!("is on standby in {cluster} because its vote is not needed now ({leader})"),
         }

@@ -47,8 +47,8 @@ pub(crate) async fn supervise(membership: Arc<ClusterMembership>) {
             }
             continue;
         };
-        let standing = engine.raft_status();
-        if let Some(stopped) = &standing.stopped {
+        let raft_status = engine.raft_status();
+        if let Some(stopped) = &raft_status.stopped {
             log_if_changed(&membership, &mut last_reported, stopped.to_string());
             // The stopped engine is kept during the wait, so that `status` can report the reason.
             if matches!(stopped, EngineStopReason::Storage(failure) if failure.kind() == ErrorKind::StorageFull)
@@ -56,7 +56,7 @@ pub(crate) async fn supervise(membership: Arc<ClusterMembership>) {
                 disk_space::wait_for_space(membership.dir.path()).await;
             }
         }
-        if standing.stopped.is_some()
+        if raft_status.stopped.is_some()
             || active_timers != membership.timers()
             || matches!(acceptance, Acceptance::Rejected(_))
         {

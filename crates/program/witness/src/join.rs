@@ -29,7 +29,7 @@ const WITNESS_PROTOCOL: ProtocolRange = ProtocolRange { min: 2, ..PROTOCOL };
 
 /// Joins the cluster of the node at the given address. Returns when the witness has received the Raft log.
 pub(crate) async fn join(witness: &Arc<Witness>, command: &JoinCommand) -> Result<JoinResponse, Problem> {
-    let _one_at_a_time = witness.join_lock.lock().await;
+    let _guard = witness.join_lock.lock().await;
     let invalid = |error: &dyn std::fmt::Display| Problem::new(ProblemKind::BadRequest, error.to_string());
     let address: Endpoint = command.address.parse().map_err(|error| invalid(&error))?;
     let token: JoinToken = command.token.parse().map_err(|error: model::stored::TokenError| {
@@ -91,16 +91,16 @@ async fn wait_for_log(membership: &ClusterMembership) -> Result<bool, Problem> {
         if let Acceptance::Rejected(why) = membership.acceptance() {
             return Err(Problem::new(ProblemKind::Conflict, why));
         }
-        let standing = membership.engine().map(|engine| engine.raft_status());
-        if let Some(standing) = standing.filter(|status| status.leader.is_some() && status.applied.is_some())
+        let raft_status = membership.engine().map(|engine| engine.raft_status());
+        if let Some(raft_status) = raft_status.filter(|status| status.leader.is_some() && status.applied.is_some())
         {
-            let votes = standing.voters.contains(&membership.id());
+            let votes = raft_status.voters.contains(&membership.id());
             // Promotion to voter follows shortly after the log has arrived.
             let nodes = membership.member_directory.members().iter().filter(|member| !member.witness).count();
             let may_get_vote = nodes.is_multiple_of(2) || nodes > VOTERS_MAX;
             let waited = has_log_since.get_or_insert_with(Instant::now).elapsed();
             let is_waiting = nodes == 2 || (may_get_vote && waited < VOTE_TIMEOUT);
-            if votes || (standing.learners.contains(&membership.id()) && !is_waiting) {
+            if votes || (raft_status.learners.contains(&membership.id()) && !is_waiting) {
                 return Ok(votes);
             }
         }

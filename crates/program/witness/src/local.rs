@@ -57,7 +57,7 @@ async fn status(
     require_authorized_user(&connection)?;
     let memberships = witness.all_memberships();
     let parts: Vec<String> = memberships.iter().map(|membership| membership.describe()).collect();
-    let standing = match parts.is_empty() {
+    let summary = match parts.is_empty() {
         true => MembershipStatus {
             phase: Phase::NoCluster,
             text: "this witness is not a member of any cluster".to_owned(),
@@ -78,7 +78,7 @@ async fn status(
         as_of: clock::wall().to_string(),
         profile: "".into(),
         version: SoftwareVersion::current().to_string(),
-        standing,
+        standing: summary,
         quorum: Quorum { has: false, votes: 0, needed: 0, present: 0, missing: Vec::new(), witness: None },
         database: Database {
             state: api::DatabaseState::Ok,
