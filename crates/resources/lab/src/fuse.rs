@@ -82,14 +82,14 @@ fn serve(mut kernel: File, handler: &impl FileHandler) {
         if matches!(opcode, FORGET | BATCH_FORGET | INTERRUPT) {
             continue;
         }
-        let (error, answer) = match handle_request(opcode, body, handler) {
-            Ok(answer) => (0, answer),
+        let (error, response) = match handle_request(opcode, body, handler) {
+            Ok(response) => (0, response),
             Err(errno) => (-errno.raw_os_error(), Vec::new()),
         };
-        let length = u32::try_from(16 + answer.len()).unwrap_or(u32::MAX);
+        let length = u32::try_from(16 + response.len()).unwrap_or(u32::MAX);
         let header = [&length.to_ne_bytes()[..], &error.to_ne_bytes(), &request_id.to_ne_bytes()].concat();
         // The kernel rejects the response to an interrupted request, which is harmless.
-        let _ = kernel.write(&[header, answer].concat());
+        let _ = kernel.write(&[header, response].concat());
     }
 }
 
@@ -110,10 +110,10 @@ fn handle_request(opcode: u32, body: &[u8], handler: &impl FileHandler) -> Resul
         // The attributes are not cached: inode 1, the mode and one link. SETATTR succeeds but changes nothing,
         // so `O_TRUNC` is silently ignored, as on a device.
         GETATTR | SETATTR => {
-            let mut answer = encode_padded(&[0, 0, 0, 0, 1], 104);
-            answer[16 + 60..16 + 64].copy_from_slice(&REGULAR_0600.to_ne_bytes());
-            answer[16 + 64..16 + 68].copy_from_slice(&1_u32.to_ne_bytes());
-            Ok(answer)
+            let mut response = encode_padded(&[0, 0, 0, 0, 1], 104);
+            response[16 + 60..16 + 64].copy_from_slice(&REGULAR_0600.to_ne_bytes());
+            response[16 + 64..16 + 68].copy_from_slice(&1_u32.to_ne_bytes());
+            Ok(response)
         }
         OPEN => handler.on_open().map(|()| encode_padded(&[0, 0, OPEN_FLAGS], 16)),
         WRITE => {
@@ -128,8 +128,8 @@ fn handle_request(opcode: u32, body: &[u8], handler: &impl FileHandler) -> Resul
         }
         IOCTL => {
             let input = body.get(32..).unwrap_or_default();
-            let answer = handler.on_ioctl(field(12)?, input)?;
-            Ok([encode_padded(&[], 16), answer].concat())
+            let response = handler.on_ioctl(field(12)?, input)?;
+            Ok([encode_padded(&[], 16), response].concat())
         }
         _ => Err(Errno::NOSYS),
     }
@@ -137,7 +137,7 @@ fn handle_request(opcode: u32, body: &[u8], handler: &impl FileHandler) -> Resul
 
 /// Encodes `first` and pads the result with zeros to `length` bytes.
 fn encode_padded(first: &[u32], length: usize) -> Vec<u8> {
-    let mut answer: Vec<u8> = first.iter().flat_map(|word| word.to_ne_bytes()).collect();
-    answer.resize(length, 0);
-    answer
+    let mut response: Vec<u8> = first.iter().flat_map(|word| word.to_ne_bytes()).collect();
+    response.resize(length, 0);
+    response
 }
