@@ -123,7 +123,7 @@ fn list_connections(diag: &mut Socket, address: IpAddr) -> io::Result<Vec<Connec
     Ok(all)
 }
 
-fn parse_connection(reply: &Reply, protocol: u8, wanted: IpAddr) -> Option<Connection> {
+fn parse_connection(reply: &Reply, protocol: u8, target: IpAddr) -> Option<Connection> {
     let family = *reply.body.first()?;
     let id: [u8; 48] = reply.body.get(4..52)?.try_into().ok()?;
     let local = match family {
@@ -134,7 +134,7 @@ fn parse_connection(reply: &Reply, protocol: u8, wanted: IpAddr) -> Option<Conne
     let state = *reply.body.get(1)?;
     let has_process = read_u32(&reply.body, INODE_OFFSET).is_some_and(|inode| inode != 0);
     let has_ended = state == TCP_TIME_WAIT || state == TCP_FIN_WAIT2 && !has_process;
-    (reply.kind == SOCK_DIAG_BY_FAMILY && local == wanted).then_some(Connection {
+    (reply.kind == SOCK_DIAG_BY_FAMILY && local == target).then_some(Connection {
         family,
         protocol,
         id,

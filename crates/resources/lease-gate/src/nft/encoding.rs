@@ -52,7 +52,7 @@ pub(super) struct Chain {
 
 /// Parses an `NFT_MSG_NEWCHAIN` message. Attributes: 1 is the table, 3 the name, and 4 the hook (with the device in 3).
 pub(super) fn parse_chain(reply: &Reply) -> Option<Chain> {
-    let value = |wanted| reply.find_attribute(4, wanted);
+    let value = |attribute_type| reply.find_attribute(4, attribute_type);
     (reply.kind == NFNL_SUBSYS_NFTABLES << 8 | MessageType::NewChain as u16).then_some(())?;
     let hook = value(4).unwrap_or_default();
     let interface = attributes(hook).find_map(|(kind, value)| (kind == 3).then(|| read_string(value)));
@@ -122,9 +122,9 @@ impl Rule {
     }
 
     /// Matches if the register's value is in `set` or, if `wanted` is false, if it is not.
-    pub(super) fn match_set(self, set: &str, wanted: bool) -> Self {
+    pub(super) fn match_set(self, set: &str, is_member: bool) -> Self {
         let lookup = AttributeList::default().with_string(1, set).with_be32(2, NFT_REG_1);
-        self.push_expression("lookup", &lookup.with_be32(5, u32::from(!wanted)))
+        self.push_expression("lookup", &lookup.with_be32(5, u32::from(!is_member)))
     }
 
     /// Ends the rule with the verdict `NF_DROP` (0).

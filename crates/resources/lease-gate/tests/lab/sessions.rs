@@ -101,11 +101,11 @@ fn only_connections_of_given_address_are_destroyed() {
     assert_eq!(destroy(ADDRESSES[0]), 3);
     assert!(datagrams.send(b"x").is_err(), "the connected UDP socket is destroyed");
     assert!(unconnected.send_to(b"x", (n2.ipv4(lab::Network::First), 9)).is_ok());
-    for mut kept in [plain.client, ipv6.client] {
-        kept.write_all(b"kept").expect("the connection is intact");
+    for mut stream in [plain.client, ipv6.client] {
+        stream.write_all(b"kept").expect("the connection is intact");
     }
-    for kept in [plain.server, ipv6.server] {
-        lab::eventually("the data arrives", WAIT_TIMEOUT, || matches!(try_read(&kept), Some(Ok(4))));
+    for stream in [plain.server, ipv6.server] {
+        lab::eventually("the data arrives", WAIT_TIMEOUT, || matches!(try_read(&stream), Some(Ok(4))));
     }
     let is_reset = |stream: &TcpStream| matches!(try_read(stream), Some(Err(ErrorKind::ConnectionReset)));
     lab::eventually("a reset of the accepted connection", WAIT_TIMEOUT, || is_reset(&ipv4.client));
