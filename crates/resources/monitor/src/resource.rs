@@ -280,8 +280,8 @@ impl RunningResource {
     /// Schedules an immediate retry of a check that timed out for the first time. Returns whether it did.
     fn retry_timed_out_check(&mut self, verb: Verb, outcome: &Outcome) -> bool {
         let Some(watch) = &mut self.watched else { return false };
-        let has_answer = outcome.verdict != Verdict::Failed { failure: Failure::TimedOut };
-        if has_answer || watch.last_timed_out {
+        let has_response = outcome.verdict != Verdict::Failed { failure: Failure::TimedOut };
+        if has_response || watch.last_timed_out {
             watch.last_timed_out = false;
             return false;
         }

@@ -123,9 +123,9 @@ impl Client {
         call
     }
 
-    pub(super) async fn wait_for_outcome(&mut self, wanted: u64) -> Outcome {
+    pub(super) async fn wait_for_outcome(&mut self, call_id: u64) -> Outcome {
         self.recv_matching(|received| match received {
-            FromMonitor::Answer { call, outcome, .. } if *call == wanted => Some(outcome.clone()),
+            FromMonitor::Answer { call, outcome, .. } if *call == call_id => Some(outcome.clone()),
             _ => None,
         })
         .await
@@ -137,9 +137,9 @@ impl Client {
     }
 
     pub(super) async fn wait_for_change(&mut self, name: &str) -> Outcome {
-        let wanted = id(name);
+        let resource_id = id(name);
         self.recv_matching(|received| match received {
-            FromMonitor::Changed { id, outcome, .. } if *id == wanted => Some(outcome.clone()),
+            FromMonitor::Changed { id, outcome, .. } if *id == resource_id => Some(outcome.clone()),
             _ => None,
         })
         .await

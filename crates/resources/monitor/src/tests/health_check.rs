@@ -33,19 +33,19 @@ async fn online(daemon: &mut Client, deadline: Duration) -> Outcome {
 }
 
 /// Starts a server that sends this response on every connection, or hangs if the response is empty.
-async fn start_server(answer: &'static [u8]) -> String {
-    start_server_at("127.0.0.1:0", answer).await
+async fn start_server(response: &'static [u8]) -> String {
+    start_server_at("127.0.0.1:0", response).await
 }
 
-async fn start_server_at(address: &str, answer: &'static [u8]) -> String {
+async fn start_server_at(address: &str, response: &'static [u8]) -> String {
     let listener = TcpListener::bind(address).await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     tokio::spawn(async move {
         let mut held = Vec::new();
         while let Ok((mut stream, _)) = listener.accept().await {
-            if !answer.is_empty() {
+            if !response.is_empty() {
                 let _ = stream.read(&mut [0; 1024]).await;
-                let _ = stream.write_all(answer).await;
+                let _ = stream.write_all(response).await;
             } else {
                 held.push(stream);
             }

@@ -247,7 +247,7 @@ fn unresponsive_server_fails_update_but_not_check() {
 fn each_dns_rejection_is_reported_with_remedy() {
     let Some(bind) = Bind::start("each_dns_rejection_is_reported_with_remedy") else { return };
     let key = |name: &str| bind.path(name).display().to_string();
-    let (weak, stranger, other, open) = (key("weak"), key("stranger"), key("other"), key("open"));
+    let (weak, unknown, other, open) = (key("weak"), key("stranger"), key("other"), key("open"));
     fs::copy(&weak, &open).unwrap();
     fs::set_permissions(&open, fs::Permissions::from_mode(0o644)).unwrap();
     type Case<'a> = (&'a [(&'a str, &'a str)], Failure, &'a [&'a str]);
@@ -255,7 +255,7 @@ fn each_dns_rejection_is_reported_with_remedy() {
         (&[("key_file", &weak)], Failure::Generic, &["REFUSED", "grant weak name db.example.test A;"]),
         (&[("host_name", "www.example.test")], Failure::Generic, &["REFUSED", "`ha`"]),
         (
-            &[("key_file", &stranger)],
+            &[("key_file", &unknown)],
             Failure::Generic,
             &["does not know the key `stranger`", "rndc reconfig"],
         ),

@@ -59,11 +59,11 @@ async fn call_with(daemon: &mut Client, name: &str, verb: Verb, arguments: &[(&s
 }
 
 async fn describe(daemon: &mut Client, kind: &str) -> Result<TypeDescription, String> {
-    let wanted: model::TypeName = kind.parse().unwrap();
-    daemon.send(&ToMonitor::Describe { kind: wanted.clone() }).await;
+    let type_name: model::TypeName = kind.parse().unwrap();
+    daemon.send(&ToMonitor::Describe { kind: type_name.clone() }).await;
     daemon
         .recv_matching(|message| match message {
-            FromMonitor::Described { kind, description, reason } if *kind == wanted => {
+            FromMonitor::Described { kind, description, reason } if *kind == type_name => {
                 Some(description.clone().ok_or_else(|| reason.clone()))
             }
             _ => None,
@@ -73,10 +73,10 @@ async fn describe(daemon: &mut Client, kind: &str) -> Result<TypeDescription, St
 
 /// Waits for the next promotion score that this resource sets.
 async fn wait_for_score(daemon: &mut Client, name: &str) -> Option<i64> {
-    let wanted = id(name);
+    let resource_id = id(name);
     daemon
         .recv_matching(|message| match message {
-            FromMonitor::Note { note: Note::Score { id, score, .. } } if *id == wanted => Some(*score),
+            FromMonitor::Note { note: Note::Score { id, score, .. } } if *id == resource_id => Some(*score),
             _ => None,
         })
         .await

@@ -104,7 +104,7 @@ impl AddressResource {
         });
         with_links.filter(|(assigned, link)| {
             assigned.network.address == self.network.address
-                && self.interface.as_ref().is_none_or(|wanted| link.has_name(wanted))
+                && self.interface.as_ref().is_none_or(|requested| link.has_name(requested))
         })
     }
 

@@ -55,12 +55,12 @@ fn find_listeners(address: SocketAddr) -> Vec<(i32, String)> {
 }
 
 /// Whether a listener on `existing` prevents binding `wanted`.
-fn addresses_conflict(existing: SocketAddr, wanted: SocketAddr) -> bool {
-    let has_wildcard = existing.ip().is_unspecified() || wanted.ip().is_unspecified();
+fn addresses_conflict(existing: SocketAddr, requested: SocketAddr) -> bool {
+    let has_wildcard = existing.ip().is_unspecified() || requested.ip().is_unspecified();
     // The IPv6 wildcard address may also cover IPv4; the kernel's table does not show whether it does.
     let same_family =
-        existing.is_ipv4() == wanted.is_ipv4() || existing.is_ipv6() && existing.ip().is_unspecified();
-    existing.port() == wanted.port() && (existing.ip() == wanted.ip() || has_wildcard && same_family)
+        existing.is_ipv4() == requested.is_ipv4() || existing.is_ipv6() && existing.ip().is_unspecified();
+    existing.port() == requested.port() && (existing.ip() == requested.ip() || has_wildcard && same_family)
 }
 
 /// Parses `/proc/net/tcp` or `tcp6`, and returns the listening sockets with their inodes.
@@ -133,8 +133,8 @@ mod tests {
 
     #[test]
     fn wildcard_address_conflicts_with_specific_addresses() {
-        let check = |existing: &str, wanted: &str| {
-            addresses_conflict(existing.parse().unwrap(), wanted.parse().unwrap())
+        let check = |existing: &str, requested: &str| {
+            addresses_conflict(existing.parse().unwrap(), requested.parse().unwrap())
         };
         assert!(check("10.0.0.1:80", "10.0.0.1:80") && check("0.0.0.0:80", "10.0.0.1:80"));
         assert!(check("10.0.0.1:80", "0.0.0.0:80") && check("[::]:80", "10.0.0.1:80"));

@@ -122,13 +122,13 @@ impl Client {
         arguments: &[(&str, &str)],
     ) -> (Outcome, Duration) {
         self.calls += 1;
-        let wanted = self.calls;
+        let call_id = self.calls;
         let arguments = arguments.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
         let arguments: BTreeMap<_, _> = arguments.collect();
         let deadline_ms = u64::try_from(deadline.as_millis()).unwrap();
-        self.send(&ToMonitor::Call { call: wanted, id: id(name), verb, deadline_ms, arguments });
+        self.send(&ToMonitor::Call { call: call_id, id: id(name), verb, deadline_ms, arguments });
         self.recv_matching(|received| match received {
-            FromMonitor::Answer { call, outcome, took_us } if *call == wanted => {
+            FromMonitor::Answer { call, outcome, took_us } if *call == call_id => {
                 Some((outcome.clone(), Duration::from_micros(*took_us)))
             }
             _ => None,

@@ -174,8 +174,8 @@ fn hung_disk_does_not_affect_other_resources() {
     let outcome = client.call_within(Verb::IsAlive, Duration::from_millis(500));
     check_failed(&outcome, Failure::TimedOut, &["is-alive"]);
     // Later checks fail immediately instead of hanging too.
-    for look in [Verb::LooksAlive, Verb::IsAlive] {
-        check_failed(&client.call(look), Failure::Generic, &["is not responding"]);
+    for check_verb in [Verb::LooksAlive, Verb::IsAlive] {
+        check_failed(&client.call(check_verb), Failure::Generic, &["is not responding"]);
     }
     // Another resource of the same monitor is unaffected.
     client.open_as("other", "dummy", &[]);

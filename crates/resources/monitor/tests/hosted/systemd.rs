@@ -157,8 +157,8 @@ fn clean_exit_of_unit_is_detected_immediately() {
 #[ignore = "cargo xtask test"]
 fn killed_unit_is_detected_after_systemd_reexec() {
     let name = "killed_unit_is_detected_after_systemd_reexec";
-    let again = "[Service]\nExecStart=/bin/sleep infinity\nRestart=always\nRestartSec=1h\n";
-    let Some(lab) = lab(name, &[("sleeper.service", SLEEPER), ("again.service", again)]) else { return };
+    let restarting_unit = "[Service]\nExecStart=/bin/sleep infinity\nRestart=always\nRestartSec=1h\n";
+    let Some(lab) = lab(name, &[("sleeper.service", SLEEPER), ("again.service", restarting_unit)]) else { return };
     let n1 = &lab.hosts()[0];
     for unit in ["sleeper.service", "again.service"] {
         let mut client = start_monitor(n1, unit);

@@ -134,10 +134,10 @@ impl Share {
     /// disk I/O.
     pub(super) fn resolve_state_dir(&self) -> Result<PathBuf, Outcome> {
         let arguments = |text: String| Outcome::failed(Failure::Arguments, text);
-        let shown = self.path.display();
+        let displayed = self.path.display();
         let metadata = fs::metadata(&self.path).ok().filter(fs::Metadata::is_dir).ok_or_else(|| {
             arguments(format!(
-                "`path`: {shown} is not a directory on this node; create it, or make the share depend on the \
+                "`path`: {displayed} is not a directory on this node; create it, or make the share depend on the \
                  disk that contains it"
             ))
         })?;
@@ -149,7 +149,7 @@ impl Share {
             return match inside {
                 true => Err(arguments(format!(
                     "`state_directory`: {} is inside the shared directory, where clients could modify it; use \
-                     a directory next to {shown}",
+                     a directory next to {displayed}",
                     state.display()
                 ))),
                 false => Ok(state.clone()),
@@ -161,7 +161,7 @@ impl Share {
             .filter(|parent| fs::metadata(parent).is_ok_and(|parent| parent.dev() == metadata.dev()));
         let beside = beside.ok_or_else(|| {
             arguments(format!(
-                "`path`: {shown} is the root of its file system, so the state that must move with the share \
+                "`path`: {displayed} is the root of its file system, so the state that must move with the share \
                  cannot be stored next to it; share a subdirectory, or set `state_directory`"
             ))
         })?;

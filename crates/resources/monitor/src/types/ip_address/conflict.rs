@@ -43,8 +43,8 @@ mod tests {
     #[test]
     fn two_consecutive_responses_are_reported_once() {
         let mut conflict = ConflictTracker::default();
-        let seen = [true, false, true, true, true, false, true, true];
-        let reported: Vec<bool> = seen.into_iter().map(|there| conflict.record_probe(there)).collect();
+        let observed = [true, false, true, true, true, false, true, true];
+        let reported: Vec<bool> = observed.into_iter().map(|there| conflict.record_probe(there)).collect();
         assert_eq!(reported, [false, false, false, true, false, false, false, false]);
         assert!(!conflict.is_suspected(), "the conflict is confirmed");
     }

@@ -9,15 +9,15 @@ use std::net::IpAddr;
 /// then an operational interface, then the lowest index. The error lists the existing interfaces or addresses.
 pub(super) fn select_interface<'l>(
     network: &Network,
-    wanted: Option<&str>,
+    requested: Option<&str>,
     links: &'l [Link],
     addresses: &[InterfaceAddress],
 ) -> Result<&'l Link, String> {
-    if let Some(wanted) = wanted {
-        return links.iter().find(|link| link.has_name(wanted)).ok_or_else(|| {
+    if let Some(requested) = requested {
+        return links.iter().find(|link| link.has_name(requested)).ok_or_else(|| {
             let all = |link: &'l Link| std::iter::once(&link.name).chain(&link.alternatives);
             let names: Vec<_> = links.iter().flat_map(all).map(String::as_str).collect();
-            format!("interface `{wanted}` does not exist on this node (available: {})", names.join(", "))
+            format!("interface `{requested}` does not exist on this node (available: {})", names.join(", "))
         });
     }
     if let IpAddr::V6(own) = network.address
@@ -98,10 +98,10 @@ fn contains(network: &Network, address: IpAddr) -> bool {
 
 /// The first address of a network.
 fn network_address(network: &Network) -> IpAddr {
-    let kept = left_aligned_bits(network.address).0 & prefix_mask(network.prefix_bits);
+    let network_bits = left_aligned_bits(network.address).0 & prefix_mask(network.prefix_bits);
     match network.address {
-        IpAddr::V4(_) => IpAddr::from(u32::try_from(kept >> 96).unwrap_or(0).to_be_bytes()),
-        IpAddr::V6(_) => IpAddr::from(kept.to_be_bytes()),
+        IpAddr::V4(_) => IpAddr::from(u32::try_from(network_bits >> 96).unwrap_or(0).to_be_bytes()),
+        IpAddr::V6(_) => IpAddr::from(network_bits.to_be_bytes()),
     }
 }
 
@@ -109,7 +109,7 @@ fn network_address(network: &Network) -> IpAddr {
 mod tests {
     use super::*;
 
-    fn check(address: &str, wanted: Option<&str>, existing: &[(&str, bool, &str)]) -> Result<String, String> {
+    fn check(address: &str, requested: Option<&str>, existing: &[(&str, bool, &str)]) -> Result<String, String> {
         let mut links: Vec<Link> = Vec::new();
         let mut addresses = Vec::new();
         for (name, up, network) in existing {
@@ -131,7 +131,7 @@ mod tests {
             let network = network.parse().unwrap();
             addresses.push(InterfaceAddress { index, network, is_deprecated: false, valid_secs: None });
         }
-        select_interface(&address.parse().unwrap(), wanted, &links, &addresses).map(|link| link.name.clone())
+        select_interface(&address.parse().unwrap(), requested, &links, &addresses).map(|link| link.name.clone())
     }
 
     #[test]

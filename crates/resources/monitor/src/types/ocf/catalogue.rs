@@ -146,8 +146,8 @@ impl Catalogue {
             }
         };
         let stderr_note = ended.errors.lines().rev().find(|line| !line.trim().is_empty()).map(|line| {
-            let shown: String = line.chars().filter(|c| !c.is_control()).take(300).collect();
-            format!(" (stderr: {shown})")
+            let displayed: String = line.chars().filter(|c| !c.is_control()).take(300).collect();
+            format!(" (stderr: {displayed})")
         });
         Err(format!(
             "the metadata of {} cannot be used: {why}{}; check the output of `{} meta-data`",

@@ -122,8 +122,8 @@ fn parse_parameter(element: &Element) -> Result<Parameter, String> {
     let name = element.attribute("name").ok_or("a parameter has no name")?;
     let good = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-' | '.' | ':');
     if name.is_empty() || name.len() > 128 || !name.chars().all(good) {
-        let shown: String = name.chars().take(40).flat_map(char::escape_debug).collect();
-        return Err(format!("`{shown}` is not a valid parameter name"));
+        let displayed: String = name.chars().take(40).flat_map(char::escape_debug).collect();
+        return Err(format!("`{displayed}` is not a valid parameter name"));
     }
     let content = element.first_child("content");
     let default = content.and_then(|content| content.attribute("default"));

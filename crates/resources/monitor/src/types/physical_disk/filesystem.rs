@@ -58,8 +58,8 @@ fn parse_superblock(head: &[u8]) -> Option<Filesystem> {
 }
 
 /// Whether a file system of type `found` can be mounted as `wanted`.
-pub(super) fn is_mountable_as(found: &str, wanted: &str) -> bool {
-    found == wanted || found.starts_with("ext") && wanted.starts_with("ext")
+pub(super) fn is_mountable_as(found: &str, requested: &str) -> bool {
+    found == requested || found.starts_with("ext") && requested.starts_with("ext")
 }
 
 /// Returns the program and option for an unattended check and repair. File systems that recover when they are mounted

@@ -117,10 +117,10 @@ fn inspect_device(disk: &Disk) -> Result<InspectedDevice, Outcome> {
             );
             return Err(node_error(why));
         }
-        (Some(wanted), Some(Filesystem { kind, .. })) if !filesystem::is_mountable_as(kind, &wanted) => {
-            return Err(node_error(format!("{name} contains {kind}, not {wanted}")));
+        (Some(requested), Some(Filesystem { kind, .. })) if !filesystem::is_mountable_as(kind, &requested) => {
+            return Err(node_error(format!("{name} contains {kind}, not {requested}")));
         }
-        (Some(wanted), _) => wanted,
+        (Some(requested), _) => requested,
         (None, Some(Filesystem { kind, .. })) => kind.to_owned(),
     };
     Ok(InspectedDevice::Unused(MountableDevice { device, kind, is_guarded }))

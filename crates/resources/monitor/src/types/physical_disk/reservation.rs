@@ -58,7 +58,7 @@ impl ReservationState {
 
 impl Reservation {
     pub(super) fn new(instance: &Instance, context: &Arc<MonitorContext>) -> Result<Self, Outcome> {
-        let is_wanted = match instance.parameters.get("reservation") {
+        let is_requested = match instance.parameters.get("reservation") {
             None => true,
             Some(Value::Text(text)) if text == "auto" => true,
             Some(Value::Text(text)) if text == "off" => false,
@@ -67,7 +67,7 @@ impl Reservation {
             }
         };
         let record = context.place.run_dir.join("reserved-disk").join(instance.id.file_name());
-        Ok(Self { is_wanted, record, refusal: Mutex::default(), context: context.clone() })
+        Ok(Self { is_wanted: is_requested, record, refusal: Mutex::default(), context: context.clone() })
     }
 
     /// Reserves a device that is about to be mounted. After an error, the device must not be mounted.
@@ -345,8 +345,8 @@ mod tests {
             |key| Registrations { keys: [key].into(), holder: Some(ReservationHolder { key, kind: 5 }) };
         let (n2, evicted) = (member("n2").unwrap().own_key, Key::new(0x0707_0707, 2));
         assert!(n1.is_abandoned(&held(evicted)));
-        for kept in [held(n2), held(Key(9)), Registrations::default()] {
-            assert!(!n1.is_abandoned(&kept), "{kept:?}");
+        for registrations in [held(n2), held(Key(9)), Registrations::default()] {
+            assert!(!n1.is_abandoned(&registrations), "{registrations:?}");
         }
         n1.online = vec![1];
         assert!(n1.is_abandoned(&held(n2)));

@@ -114,14 +114,14 @@ fn uses_mount(pid: i32, mount: &Mount) -> bool {
 /// Whether `maps` contains a file on `device`. The kernel prints device numbers in hexadecimal there.
 fn maps_device(maps: &[u8], device: &str) -> bool {
     let number = |text: &str, radix| u32::from_str_radix(text, radix).ok();
-    let pair = |text: &str, radix| {
+    let parse_device_number = |text: &str, radix| {
         let (major, minor) = text.split_once(':')?;
         Some((number(major, radix)?, number(minor, radix)?))
     };
-    let wanted = pair(device, 10);
+    let device_number = parse_device_number(device, 10);
     String::from_utf8_lossy(maps).lines().any(|line| {
-        let found = line.split_whitespace().nth(3).and_then(|field| pair(field, 16));
-        found.is_some() && found == wanted
+        let found = line.split_whitespace().nth(3).and_then(|field| parse_device_number(field, 16));
+        found.is_some() && found == device_number
     })
 }
 

@@ -122,8 +122,8 @@ mod tests {
         fs::write(log.path(), flood).unwrap();
         assert!(log.tail().ends_with("xthe end\n"));
         assert_eq!((log.enforce_size_limit(), log.tail().as_str()), (FAST_SIZE_CHECK_INTERVAL, ""));
-        let kept = fs::read(log.backup_path()).unwrap();
-        assert!(kept.len() as u64 == KEPT_BYTES && kept.ends_with(b"the end\n"));
+        let rotated = fs::read(log.backup_path()).unwrap();
+        assert!(rotated.len() as u64 == KEPT_BYTES && rotated.ends_with(b"the end\n"));
         fs::write(log.path(), b"\xff\n").unwrap();
         assert_eq!(log.tail(), "\u{fffd}\n");
         log.rotate().unwrap();

@@ -314,9 +314,9 @@ struct Pids<'a>(&'a [i32]);
 
 impl std::fmt::Display for Pids<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let shown: Vec<String> = self.0.iter().take(8).map(ToString::to_string).collect();
-        let more = if self.0.len() > shown.len() { ", …" } else { "" };
-        write!(f, "{} processes ({}{more})", self.0.len(), shown.join(", "))
+        let displayed: Vec<String> = self.0.iter().take(8).map(ToString::to_string).collect();
+        let more = if self.0.len() > displayed.len() { ", …" } else { "" };
+        write!(f, "{} processes ({}{more})", self.0.len(), displayed.join(", "))
     }
 }
 

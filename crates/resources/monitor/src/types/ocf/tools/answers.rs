@@ -39,8 +39,8 @@ pub(super) struct Reply {
 pub(super) fn execute_request(local_node: &str, facts: &mut ClusterFacts, request: &ToolRequest) -> Reply {
     let command = parse_command(&request.tool, &request.args).map_err(|why| (USAGE, why));
     match command.and_then(|command| CommandExecutor { local_node, facts, request }.execute(command)) {
-        Ok((out, news)) => {
-            let once = match &news {
+        Ok((out, updates)) => {
+            let once = match &updates {
                 Some(FromMonitor::Note { note: Note::ClusterAttribute { name, value } }) => {
                     Some((name.clone(), value.clone()))
                 }
@@ -48,7 +48,7 @@ pub(super) fn execute_request(local_node: &str, facts: &mut ClusterFacts, reques
             };
             Reply {
                 response: ToolResponse { code: OK, out, err: String::new() },
-                daemon_message: news,
+                daemon_message: updates,
                 pending_commit: once,
             }
         }

@@ -254,13 +254,13 @@ pub(super) fn parse_command(tool: &str, args: &[String]) -> Result<Command, Stri
 struct ParsedOptions(Vec<(OptionKind, Option<String>)>);
 
 impl ParsedOptions {
-    fn has(&self, wanted: OptionKind) -> bool {
-        self.0.iter().any(|(kind, _)| *kind == wanted)
+    fn has(&self, option_kind: OptionKind) -> bool {
+        self.0.iter().any(|(kind, _)| *kind == option_kind)
     }
 
     /// Returns the value of the last occurrence of an option.
-    fn value(&self, wanted: OptionKind) -> Option<String> {
-        self.0.iter().rev().find(|(kind, _)| *kind == wanted).and_then(|(_, value)| value.clone())
+    fn value(&self, option_kind: OptionKind) -> Option<String> {
+        self.0.iter().rev().find(|(kind, _)| *kind == option_kind).and_then(|(_, value)| value.clone())
     }
 }
 

@@ -254,13 +254,13 @@ mod tests {
     fn queries_of_agents_return_one_attribute_per_line() {
         let known = cluster_facts();
         let find = |xpath: &str| query_cib(&known, xpath).unwrap();
-        let one = "<nvpair id=\"status-4-rmq\" name=\"rmq\" value=\"rabbit@n1\"/>\n";
-        assert_eq!(find("//node_state[@crmd='online']//nvpair[@name='rmq']").as_deref(), Some(one));
+        let single = "<nvpair id=\"status-4-rmq\" name=\"rmq\" value=\"rabbit@n1\"/>\n";
+        assert_eq!(find("//node_state[@crmd='online']//nvpair[@name='rmq']").as_deref(), Some(single));
         // An offline node has only permanent attributes, so a search for peers does not find it.
-        assert_eq!(find("//node_state//nvpair[@name='rmq']").as_deref(), Some(one));
+        assert_eq!(find("//node_state//nvpair[@name='rmq']").as_deref(), Some(single));
         let of_drbd = "/cib/status/node_state[@id='4']/transient_attributes/instance_attributes\
                        /nvpair[starts-with(@name,'rm')]";
-        assert_eq!(find(of_drbd).as_deref(), Some(one));
+        assert_eq!(find(of_drbd).as_deref(), Some(single));
         assert_eq!(find("//node_state[@uname='n2']//nvpair"), None);
         assert_eq!(
             find("//nodes/node[@uname=\"n2\" and @id=\"7\"]//nvpair/@name").unwrap().lines().count(),
