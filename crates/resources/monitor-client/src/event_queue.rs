@@ -163,7 +163,7 @@ mod tests {
     #[test]
     fn flood_is_coalesced_to_latest_state_with_count() {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-        let (news, ended) = runtime.block_on(async {
+        let (received, ended) = runtime.block_on(async {
             let (ours, mut theirs) = UnixStream::pair().unwrap();
             let (sender, mut receiver) = event_channel();
             let monitor = crate::fuzzing::monitor(ours, sender);
@@ -199,7 +199,7 @@ mod tests {
             receiver.drain()
         });
         assert!(ended);
-        let states: Vec<_> = news
+        let states: Vec<_> = received
             .iter()
             .filter_map(|event| match event {
                 MonitorEvent::Changed { id, outcome, left_out, .. } => Some((id, outcome, *left_out)),
@@ -208,6 +208,6 @@ mod tests {
             .collect();
         let down = Outcome::not_running();
         assert_eq!(states, [(&id("a"), &down, 99_999), (&id("b"), &down, 0)]);
-        assert_eq!(news.len(), 2 + Notes::MAX);
+        assert_eq!(received.len(), 2 + Notes::MAX);
     }
 }

@@ -38,12 +38,12 @@ pub(crate) struct Inner {
 }
 
 impl Inner {
-    pub(crate) fn new(pid: u32, to: mpsc::UnboundedSender<ToMonitor>, news: EventSender) -> Arc<Self> {
+    pub(crate) fn new(pid: u32, to: mpsc::UnboundedSender<ToMonitor>, event_sender: EventSender) -> Arc<Self> {
         Arc::new(Self {
             pid,
             sender: to,
             calls: Mutex::default(),
-            events: news,
+            events: event_sender,
             kill_reason: watch::Sender::new(None),
             exit: watch::Sender::new(None),
             pongs: watch::Sender::new(0),
@@ -94,12 +94,12 @@ impl Monitor {
         program: &Program,
         place: MonitorEnvironment,
         cgroup: Option<&Path>,
-        news: EventSender,
+        event_sender: EventSender,
     ) -> Result<Self, StartError> {
         let spawned = spawn(program, cgroup)?;
         let (to, outgoing) = mpsc::unbounded_channel();
         let ours = Hello::current(concat!("steadfast ", env!("CARGO_PKG_VERSION")));
-        let inner = Inner::new(spawned.pid, to, news);
+        let inner = Inner::new(spawned.pid, to, event_sender);
         inner.send(ToMonitor::Hello { hello: ours, place });
         lifecycle::handshake_and_supervise(spawned, inner.clone(), outgoing).await?;
         Ok(Self(inner))

@@ -34,9 +34,9 @@ impl MonitorOutput {
         monitor_name: &str,
         pipe: Option<impl AsyncRead + Unpin + Send + 'static>,
     ) -> Self {
-        let kept = OutputTail::default();
-        let reader = pipe.map(|pipe| tokio::spawn(kept.clone().read_lines(monitor_name.to_owned(), pipe)));
-        Self { kept, reader }
+        let tail = OutputTail::default();
+        let reader = pipe.map(|pipe| tokio::spawn(tail.clone().read_lines(monitor_name.to_owned(), pipe)));
+        Self { kept: tail, reader }
     }
 
     /// The last lines of a process that has exited. The final line usually gives the reason, and may still be in the
@@ -79,11 +79,11 @@ impl OutputTail {
     fn push_line(&self, log: &mut RateLimitedLog, bytes: &[u8]) {
         let text = String::from_utf8_lossy(bytes).trim_end().to_owned();
         log.write_line(&text);
-        let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if kept.len() == KEPT_LINES {
-            kept.pop_front();
+        let mut tail = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if tail.len() == KEPT_LINES {
+            tail.pop_front();
         }
-        kept.push_back(text);
+        tail.push_back(text);
     }
 }
 
