@@ -89,8 +89,8 @@ pub enum Change {
 }
 
 impl From<MonitorEvent> for Change {
-    fn from(news: MonitorEvent) -> Self {
-        match news {
+    fn from(event: MonitorEvent) -> Self {
+        match event {
             MonitorEvent::Changed { id, outcome, noticed_by, left_out } => {
                 Self::Changed { id, outcome, noticed_by, left_out }
             }
@@ -152,11 +152,11 @@ impl Monitors {
         host: Program,
         raise: impl Fn(events::Draft) + Send + Sync + 'static,
     ) -> Self {
-        let (news, changed) = (broadcast::Sender::new(CHANGE_CHANNEL_CAPACITY), watch::Sender::new(0));
+        let (event_sender, changed) = (broadcast::Sender::new(CHANGE_CHANNEL_CAPACITY), watch::Sender::new(0));
         let shared = Arc::new(Shared {
             dirs,
             raise: Arc::new(raise),
-            changes: news,
+            changes: event_sender,
             notes: Mutex::default(),
             availability_changed: changed,
         });
@@ -292,11 +292,11 @@ impl Monitors {
         let monitor = self.0.built_in.wait_for_monitor(LIST_TIMEOUT).await?;
         let built_in = monitor.types(LIST_TIMEOUT).await.map_err(|lost| lost.to_string())?;
         let mut types: BTreeMap<TypeName, Option<String>> =
-            built_in.into_iter().map(|standing| (standing.name, standing.problem)).collect();
-        for (name, standing) in self.registered().type_availability() {
-            let problem = match standing {
+            built_in.into_iter().map(|availability| (availability.name, availability.problem)).collect();
+        for (name, availability) in self.registered().type_availability() {
+            let problem = match availability {
                 None => Some("the plug-in is still being loaded".to_owned()),
-                Some(standing) => standing.err().map(|problem| problem.reason),
+                Some(availability) => availability.err().map(|problem| problem.reason),
             };
             types.insert(name, problem);
         }

@@ -43,8 +43,8 @@ impl PluginRegistry {
     pub(super) fn type_availability(&self) -> Vec<(TypeName, Option<Result<(), TypeProblem>>)> {
         let known = |(kind, library): (&TypeName, &AbsolutePath)| {
             let slot = self.libraries.get(library)?;
-            let standing = slot.slot.availability().of_type(kind, &library.to_string());
-            Some((kind.clone(), standing))
+            let availability = slot.slot.availability().of_type(kind, &library.to_string());
+            Some((kind.clone(), availability))
         };
         self.types.iter().filter_map(known).collect()
     }
@@ -65,12 +65,12 @@ impl Monitors {
         if registered.types == types && !has_dead_task {
             return;
         }
-        let mut wanted: BTreeMap<&AbsolutePath, BTreeSet<TypeName>> = BTreeMap::new();
+        let mut types_by_library: BTreeMap<&AbsolutePath, BTreeSet<TypeName>> = BTreeMap::new();
         for (name, library) in &types {
-            wanted.entry(library).or_default().insert(name.clone());
+            types_by_library.entry(library).or_default().insert(name.clone());
         }
         let mut libraries = std::mem::take(&mut registered.libraries);
-        for (library, names) in wanted {
+        for (library, names) in types_by_library {
             let before = libraries.remove(library).filter(|entry| !entry.task.is_finished());
             let entry = before.unwrap_or_else(|| self.spawn_library_slot(library, names.clone()));
             entry.slot.set_types(names);
@@ -117,7 +117,7 @@ impl Monitors {
     #[must_use]
     pub fn type_availability(&self) -> TypeAvailabilityMap {
         let known = self.registered().type_availability();
-        known.into_iter().filter_map(|(name, standing)| Some((name, standing?))).collect()
+        known.into_iter().filter_map(|(name, availability)| Some((name, availability?))).collect()
     }
 
     /// Returns those of the given unregistered types that cannot be used on this node. If their monitor is not running,

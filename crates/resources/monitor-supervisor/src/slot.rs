@@ -342,8 +342,8 @@ impl Slot {
             (_, ProcessState::Starting | ProcessState::Stopped) => return,
         };
         let before = {
-            let mut standing = self.availability.lock().unwrap_or_else(PoisonError::into_inner);
-            std::mem::replace(&mut *standing, next.clone())
+            let mut availability = self.availability.lock().unwrap_or_else(PoisonError::into_inner);
+            std::mem::replace(&mut *availability, next.clone())
         };
         if before == next {
             return;

@@ -136,14 +136,14 @@ fn package_command(file: &Path) -> String {
 
 /// The Debian package that a file belongs to.
 fn owning_package(packages: &Path, file: &Path) -> Option<String> {
-    let wanted = file.to_str()?;
+    let target = file.to_str()?;
     // Since /usr was merged, packages may list a file without it.
-    let short = wanted.strip_prefix("/usr").unwrap_or(wanted);
+    let short = target.strip_prefix("/usr").unwrap_or(target);
     let lists = std::fs::read_dir(packages).ok()?.flatten().map(|entry| entry.path());
     let lists = lists.filter(|path| path.extension().is_some_and(|extension| extension == "list"));
     let list = lists.into_iter().find(|path| {
         let text = std::fs::read_to_string(path).unwrap_or_default();
-        text.lines().any(|line| line == wanted || line == short)
+        text.lines().any(|line| line == target || line == short)
     })?;
     Some(list.file_stem()?.to_str()?.to_owned())
 }
