@@ -27,8 +27,8 @@ impl Reply {
     }
 
     /// Returns the value of the first attribute of type `wanted`.
-    pub fn find_attribute(&self, header_bytes: usize, wanted: u16) -> Option<&[u8]> {
-        self.attributes(header_bytes).find_map(|(kind, value)| (kind == wanted).then_some(value))
+    pub fn find_attribute(&self, header_bytes: usize, attribute_type: u16) -> Option<&[u8]> {
+        self.attributes(header_bytes).find_map(|(kind, value)| (kind == attribute_type).then_some(value))
     }
 
     /// If this message ends a response, returns zero or the error number.
