@@ -149,9 +149,9 @@ impl HostedResource {
         match worker.terminate(kind.clone()) {
             Ok(()) => {
                 let until = deadline_after(now, request.deadline);
-                let answers = Recipient::Call(call);
+                let recipient = Recipient::Call(call);
                 self.terminating =
-                    Some(RunningCall { recipient: answers, verb: request.verb, started: now, until });
+                    Some(RunningCall { recipient: recipient, verb: request.verb, started: now, until });
             }
             Err(error) => context.respond(call, thread_spawn_failure(&error), Duration::ZERO),
         }
@@ -207,7 +207,7 @@ impl HostedResource {
 
     fn dispatch_to_worker(
         &mut self,
-        answers: Recipient,
+        recipient: Recipient,
         request: Request,
         context: &HostContext,
     ) -> Result<(), Outcome> {
@@ -224,7 +224,7 @@ impl HostedResource {
         worker.submit(Work::Call { instance: self.instance.clone(), kind, verb, request });
         let now = Instant::now();
         self.running = Some(RunningCall {
-            recipient: answers,
+            recipient: recipient,
             verb,
             started: now,
             until: deadline_after(now, deadline),
