@@ -95,14 +95,14 @@ fn exit_is_detected_and_reused_pid_does_not_match() {
     with_runtime(async {
         let mut started = shell("exec sleep 1000").start().await.unwrap();
         let watched = started.watch().unwrap();
-        let again = WatchedProcess::from_identity(watched.identity()).unwrap();
+        let reopened = WatchedProcess::from_identity(watched.identity()).unwrap();
         let other = ProcessIdentity { start_ticks: watched.identity().start_ticks + 1, ..watched.identity() };
         assert!(WatchedProcess::from_identity(other).is_none());
-        assert!(!again.has_exited());
-        again.signal(rustix::process::Signal::TERM).unwrap();
+        assert!(!reopened.has_exited());
+        reopened.signal(rustix::process::Signal::TERM).unwrap();
         tokio::time::timeout(TEST_TIMEOUT, watched.wait_for_exit()).await.unwrap();
         started.wait().await.unwrap();
-        assert!(again.has_exited() && WatchedProcess::from_identity(watched.identity()).is_none());
+        assert!(reopened.has_exited() && WatchedProcess::from_identity(watched.identity()).is_none());
     });
 }
 
