@@ -213,8 +213,8 @@ impl SharedDisk {
         ReservationError::Unsupported { device: self.path.clone(), why }
     }
 
-    fn rejected_error(&self, command: &'static str, answer: String) -> ReservationError {
-        ReservationError::Refused { device: self.path.clone(), command, answer }
+    fn rejected_error(&self, command: &'static str, response: String) -> ReservationError {
+        ReservationError::Refused { device: self.path.clone(), command, answer: response }
     }
 
     /// Converts an ioctl error: either the driver does not support the command, or the command failed.
