@@ -157,15 +157,15 @@ async fn handle_request(
     if !is_signed(&head) || (fault == Fault::DeniesWrites && head.method == Method::PUT) {
         return Ok(response(403, None, "<Error><Code>AccessDenied</Code></Error>"));
     }
-    let answer = state.lock().unwrap().apply_request(&head, &body);
+    let response = state.lock().unwrap().apply_request(&head, &body);
     match fault {
         Fault::DropsResponses => Err(io::ErrorKind::ConnectionReset.into()),
         Fault::HasNoETags => {
-            let (mut head, body) = answer.into_parts();
+            let (mut head, body) = response.into_parts();
             head.headers.remove(ETAG);
             Ok(Response::from_parts(head, body))
         }
-        _ => Ok(answer),
+        _ => Ok(response),
     }
 }
 

@@ -94,7 +94,7 @@ mod tests {
         let denied = "<?xml version=\"1.0\"?>\n<Error>\n<Code>AccessDenied</Code><Message>No &lt;way&gt;.</Message></Error>";
         const EXPIRED: &str =
             "<Error><Code>AccessDenied</Code><Message>Request has expired</Message></Error>";
-        for (answer, problem, remedy) in [
+        for (response, problem, remedy) in [
             (make_response(403, None, denied), "AccessDenied (status 403): No <way>", "grant the access key"),
             (
                 make_response(404, None, "<Error><Code>NoSuchBucket</Code></Error>"),
@@ -112,7 +112,7 @@ mod tests {
             (make_response(503, None, "<html>busy"), "status 503", "the store's log"),
             (make_response(400, None, "<Error><Code>a\u{7}b</Code>"), "returned ab (", "check the URL"),
         ] {
-            let (found, next) = describe_error_response(&answer);
+            let (found, next) = describe_error_response(&response);
             assert!(found.contains(problem) && next.contains(remedy), "{found}; {next}");
         }
     }
