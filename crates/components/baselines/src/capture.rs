@@ -52,7 +52,8 @@ pub fn capture(
     provenance: Provenance,
 ) -> Result<Baseline, NodesDifferError> {
     let subjects = merge_subjects(nodes);
-    let required_paths: BTreeSet<&AbsolutePath> = subjects.values().flat_map(|subject| &subject.files).collect();
+    let required_paths: BTreeSet<&AbsolutePath> =
+        subjects.values().flat_map(|subject| &subject.files).collect();
     let (mut components, mut listed, mut count) = (BTreeMap::new(), Vec::new(), 0);
     for path in required_paths {
         let copies =
@@ -116,7 +117,8 @@ pub fn default_rollback_target<'a>(retained: &'a [Baseline], current: &'a Baseli
             _ => BaselineGeneration(cursor.generation.0.checked_sub(1)?),
         };
         // The generation strictly decreases, so the loop terminates.
-        cursor = retained.iter().find(|baseline| baseline.generation == before && before < cursor.generation)?;
+        cursor =
+            retained.iter().find(|baseline| baseline.generation == before && before < cursor.generation)?;
         let replaces = |change: &Change| change.direction != Direction::Added;
         if cursor.bundles != current.bundles
             || change::between(&cursor.components, &current.components).iter().any(replaces)

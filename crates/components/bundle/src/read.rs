@@ -168,5 +168,9 @@ impl<R: Read> BundleReader<R> {
 pub fn verify_blob(expected_hash: &ContentHash, from: &mut dyn Read) -> Result<u64, StoreError> {
     let read = hash_stream(from, &mut |_| Ok(()));
     let (found, length) = read.map_err(|source| StoreError::Io { path: "the bundle".into(), source })?;
-    if found == *expected_hash { Ok(length) } else { Err(StoreError::HashMismatch { wanted: *expected_hash, found }) }
+    if found == *expected_hash {
+        Ok(length)
+    } else {
+        Err(StoreError::HashMismatch { expected: *expected_hash, found })
+    }
 }

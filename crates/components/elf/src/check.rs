@@ -117,8 +117,9 @@ fn check_symbols(
                 // The missing library has already been reported.
                 || scope.find_by_name(&need.library).is_none()
         });
-        let defined =
-            || scope.all.iter().any(|loaded| loaded.image.defines(needed_symbol, |name| loaded.is_named(name)));
+        let defined = || {
+            scope.all.iter().any(|loaded| loaded.image.defines(needed_symbol, |name| loaded.is_named(name)))
+        };
         if is_reported || defined() {
             continue;
         }

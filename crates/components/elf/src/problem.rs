@@ -169,9 +169,10 @@ fn format_libraries(found: &[Version]) -> String {
 
 /// Formats the last five items of a list, and the number of omitted items.
 fn abbreviate_list(words: &[String]) -> String {
-    const SHOWN: usize = 5;
-    let displayed = words.iter().rev().take(SHOWN).rev().map(String::as_str).collect::<Vec<_>>().join(", ");
-    match words.len().saturating_sub(SHOWN) {
+    const LISTED_MAX: usize = 5;
+    let displayed =
+        words.iter().rev().take(LISTED_MAX).rev().map(String::as_str).collect::<Vec<_>>().join(", ");
+    match words.len().saturating_sub(LISTED_MAX) {
         0 => displayed,
         more => format!("{displayed} and {more} more"),
     }

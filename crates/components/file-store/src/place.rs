@@ -117,7 +117,8 @@ fn update_in_place(path: &Path, state: &PathState) -> io::Result<bool> {
     };
     let (actual, desired) = (&there.access, &state.access);
     let attributes_match = desired.attributes.is_empty() || actual.attributes == desired.attributes;
-    if (actual.mode, actual.uid, actual.gid) != (desired.mode, desired.uid, desired.gid) || !attributes_match {
+    if (actual.mode, actual.uid, actual.gid) != (desired.mode, desired.uid, desired.gid) || !attributes_match
+    {
         let file = File::open(path)?;
         set_access(&file, path, path, desired)?;
         file.sync_all()?;

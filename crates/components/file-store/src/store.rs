@@ -37,10 +37,10 @@ pub enum StoreError {
         source: io::Error,
     },
     /// The received data does not match the expected hash.
-    #[error("hash mismatch (expected {wanted}, found {found})")]
+    #[error("hash mismatch (expected {expected}, found {found})")]
     HashMismatch {
         /// The expected hash.
-        wanted: ContentHash,
+        expected: ContentHash,
         /// The hash of the received data.
         found: ContentHash,
     },
@@ -120,7 +120,7 @@ impl Store {
         let mut file = options.map_err(io)?;
         let (found, length) = copy_and_hash(from, &mut file).map_err(io)?;
         if found != *expected_hash {
-            return Err(StoreError::HashMismatch { wanted: *expected_hash, found });
+            return Err(StoreError::HashMismatch { expected: *expected_hash, found });
         }
         file.sync_all().map_err(io)?;
         Ok(length)
@@ -135,7 +135,9 @@ impl Store {
         let path = self.path(expected_hash);
         let mut file = match File::open(&path) {
             Ok(file) => file,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Err(StoreError::Absent(*expected_hash)),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                return Err(StoreError::Absent(*expected_hash));
+            }
             Err(error) => return Err(io_error(&path, error)),
         };
         let (found, length) = copy_and_hash(&mut file, into).map_err(|error| io_error(&path, error))?;

@@ -57,12 +57,15 @@ pub fn from_changes(baseline: &Baseline, changes: &[Change], root: &Path) -> (Ve
         let installed = change.installed.clone().or_else(from_dpkg);
         let files = match opened {
             Some((deb, mut file)) => {
-                let foreign =
-                    names.contains(deb.name.as_str()).then(|| foreign_files(baseline, &watched_paths, &deb.name));
+                let foreign = names
+                    .contains(deb.name.as_str())
+                    .then(|| foreign_files(baseline, &watched_paths, &deb.name));
                 match extract_files(&deb, &mut file, foreign.as_ref().unwrap_or(&all), &links) {
                     Ok(files) => files
                         .into_iter()
-                        .filter_map(|(path, file)| Some(((*watched_paths.get(&path)?).clone(), to_component(file))))
+                        .filter_map(|(path, file)| {
+                            Some(((*watched_paths.get(&path)?).clone(), to_component(file)))
+                        })
                         .collect(),
                     Err(why) => {
                         problems.push(format!("{source}: {why}"));

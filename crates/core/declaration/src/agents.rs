@@ -158,7 +158,8 @@ fn check_roles(roles: &LocatedRoles, descriptions: &TypeDescriptions, findings: 
 fn check_agent(agent: &LocatedAgent, description: &TypeDescription, findings: &mut Findings<'_>) {
     let given: BTreeMap<String, Value> =
         agent.parameters.iter().map(|(name, value)| (name.value.clone(), value.value.clone())).collect();
-    let find_parameter = |parameter_name: &str| agent.parameters.iter().find(|(name, _)| name.value == parameter_name);
+    let find_parameter =
+        |parameter_name: &str| agent.parameters.iter().find(|(name, _)| name.value == parameter_name);
     let (label, kind) = (&agent.label, &agent.kind.value);
     if let Some(span) = &agent.live_migration
         && !(description.verbs.contains_key(&Verb::MigrateTo)

@@ -3,13 +3,13 @@
 //! Each check works on the parts that could be parsed. If any name was invalid, references to unknown names
 //! are not reported, because they may refer to that name.
 
-mod care;
 mod circles;
 mod claims;
 mod clones;
 mod dependencies;
 mod links;
 mod order;
+mod resource_policy;
 mod rules;
 mod together;
 mod turns;
@@ -33,7 +33,7 @@ pub(crate) fn groups(
         let names = group.resources.iter().filter_map(|resource| resource.name.as_ref());
         check_unique(names, "resource", &format!("in {}", group.label()), findings);
         dependencies::check(group, groups, findings);
-        care::check(group, findings);
+        resource_policy::check(group, findings);
         if group.resources.is_empty() {
             findings.warning(&group.span, format!("{} has no resources and no effect", group.label()));
         }

@@ -3,7 +3,6 @@
 //! Each reader reports all problems within its section and continues with the valid parts. Constraints
 //! between sections are left to [`crate::check`], which is why values keep their spans.
 
-mod care;
 mod clones;
 mod cluster;
 mod defaults;
@@ -16,6 +15,7 @@ mod node;
 mod parameters;
 mod placing;
 mod resource;
+mod resource_policy;
 mod rule;
 #[cfg(test)]
 mod schema;

@@ -105,7 +105,7 @@ pub enum RequestKey {
 enum RequestState {
     /// Sent, with no response yet. `wanted_again` is set if a later plan contained the same step. That plan's inputs
     /// may already have included the result, in which case no further input change follows the response.
-    Sent { wanted_again: bool },
+    Sent { requested_again: bool },
     /// The node accepted the order at this time. Its reports show the progress from this incarnation and number on.
     Accepted(Incarnation, u64, Moment),
     /// Committed at this revision, which this node may not have applied yet.
@@ -145,7 +145,7 @@ pub struct ExecutorInputs<'a> {
     /// The latest report of each node.
     pub reports: &'a Reports,
     /// The availability of each member.
-    pub standing: &'a BTreeMap<NodeId, NodeAvailability>,
+    pub availabilities: &'a BTreeMap<NodeId, NodeAvailability>,
     /// Whether the given node's instance of a group may be taken over now.
     pub may_take_over: &'a dyn Fn(&GroupName, NodeId) -> bool,
 }
@@ -179,9 +179,11 @@ impl Executor {
                 // No input changes when the wait ends, and the plan cannot schedule it: it has only the wall clock.
                 self.requests.insert(key, RequestState::Blocked(inputs.now.plus(TAKEOVER_POLL_INTERVAL)));
             } else if !self.is_outstanding(inputs, &key) {
-                self.requests.insert(key.clone(), RequestState::Sent { wanted_again: false });
+                self.requests.insert(key.clone(), RequestState::Sent { requested_again: false });
                 dispatches.push((key, dispatch));
-            } else if let Some(RequestState::Sent { wanted_again }) = self.requests.get_mut(&key) {
+            } else if let Some(RequestState::Sent { requested_again: wanted_again }) =
+                self.requests.get_mut(&key)
+            {
                 *wanted_again = true;
             }
         }
@@ -208,7 +210,7 @@ impl Executor {
 
     fn record_response(&mut self, key: &RequestKey, response: RequestState) {
         let before = self.requests.insert(key.clone(), response);
-        self.needs_replan |= before == Some(RequestState::Sent { wanted_again: true });
+        self.needs_replan |= before == Some(RequestState::Sent { requested_again: true });
     }
 
     /// The earliest time at which a request is retried or checked again. Zero means immediately.
@@ -277,7 +279,10 @@ impl ExecutorInputs<'_> {
         for (group, record) in &self.state.groups {
             let is_clone = self.state.spec.group(group).is_some_and(|spec| spec.policy.clones.is_some());
             for (node, copy) in &record.copies {
-                let lost = self.standing.get(node).is_none_or(|availability| *availability == NodeAvailability::Down);
+                let lost = self
+                    .availabilities
+                    .get(node)
+                    .is_none_or(|availability| *availability == NodeAvailability::Down);
                 match copy.stage {
                     CopyStage::Held if lost => {
                         held.entry(*node).or_default().push((group.clone(), copy.generation));
@@ -325,8 +330,10 @@ impl ExecutorInputs<'_> {
         let mut dispatches = Vec::new();
         for (group, record) in &self.state.groups {
             for (node, copy) in record.copies.iter().filter(|(_, copy)| copy.primary) {
-                let is_up =
-                    self.standing.get(node).is_some_and(|availability| *availability != NodeAvailability::Down);
+                let is_up = self
+                    .availabilities
+                    .get(node)
+                    .is_some_and(|availability| *availability != NodeAvailability::Down);
                 let Some(report) = self.reports.latest(*node).filter(|_| is_up) else { continue };
                 let promotes = |step: &Step| {
                     step.action == Action::Promote

@@ -190,7 +190,11 @@ mod tests {
         for text in ["n2", &"n".repeat(NAME_LEN_MAX)] {
             let state = state_with(text, true, &[3, 5]);
             let display_name = crate::overview::node_name(&state, NodeId(3)).unwrap();
-            assert_ne!(display_name, name(text), "the planner would take its groups for those of the new member");
+            assert_ne!(
+                display_name,
+                name(text),
+                "the planner would take its groups for those of the new member"
+            );
             assert_eq!(find(&state, display_name.as_str(), false), Ok(DownMember::Former(NodeId(3))));
         }
     }

@@ -147,7 +147,7 @@ impl Leader {
         let fingerprint = Fingerprint {
             revision: inputs.state.revision,
             inbox_version,
-            standings: inputs.standings(),
+            standings: inputs.node_availabilities(),
             impaired: inputs.observed.impaired_nodes(),
             occupied: inputs.blocked_resources().len(),
             clock,
@@ -162,9 +162,10 @@ impl Leader {
     }
 
     fn make_plan(&mut self, inputs: &Inputs<'_>, fingerprint: Fingerprint, cause: Option<String>) -> Planned {
-        let view = inputs.view();
+        let view = inputs.build_view();
         let plan = planner::plan(&inputs.environment.planned_spec(&inputs.state.spec), &view);
-        let may_take = |group: &GroupName, owner: NodeId| inputs.takeover(group, owner) == Takeover::Now;
+        let may_take =
+            |group: &GroupName, owner: NodeId| inputs.earliest_takeover(group, owner) == Takeover::Now;
         // Planning a large cluster takes time, so the clock is read again.
         let clock = inputs.environment.clock();
         let situation = ExecutorInputs {
@@ -172,7 +173,7 @@ impl Leader {
             wall_ms: clock.wall.unix_ms(),
             state: inputs.state,
             reports: inputs.reports,
-            standing: &fingerprint.standings,
+            availabilities: &fingerprint.standings,
             may_take_over: &may_take,
         };
         let dispatches = self.executor.next_dispatches(&situation, &plan);

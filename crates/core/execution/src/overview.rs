@@ -23,7 +23,7 @@ pub fn group_views(
     let empty = GroupRecord::default();
     let views = state.spec.groups.iter().map(|spec| {
         let record = state.groups.get(&spec.name).unwrap_or(&empty);
-        let sources = Sources { state, reports, standing: availabilities };
+        let sources = Sources { state, reports, availabilities };
         let copies = sources.instance_nodes(spec, record).into_iter().filter_map(|node| {
             let copy = sources.instance_view(spec, node, record.copies.get(&node))?;
             let takeover =
@@ -116,12 +116,14 @@ pub fn node_name(state: &ClusterState, node: NodeId) -> Option<NodeName> {
 struct Sources<'a> {
     state: &'a ClusterState,
     reports: &'a Reports,
-    standing: &'a BTreeMap<NodeId, NodeAvailability>,
+    availabilities: &'a BTreeMap<NodeId, NodeAvailability>,
 }
 
 impl Sources<'_> {
     fn is_up(&self, node: NodeId) -> bool {
-        self.standing.get(&node).is_some_and(|availability| !matches!(availability, NodeAvailability::Down))
+        self.availabilities
+            .get(&node)
+            .is_some_and(|availability| !matches!(availability, NodeAvailability::Down))
     }
 
     /// The resources that were added while the group ran on each node. A node that may not have applied the latest
@@ -332,7 +334,8 @@ mod tests {
         let mut reports = Reports::default();
         reports.merge(report(1, reported(open, State::Online)));
         reports.merge(report(2, reported(Some(Generation(8)), State::Starting)));
-        let availabilities = BTreeMap::from([(NodeId(1), NodeAvailability::Up), (NodeId(2), NodeAvailability::Up)]);
+        let availabilities =
+            BTreeMap::from([(NodeId(1), NodeAvailability::Up), (NodeId(2), NodeAvailability::Up)]);
         let groups = group_views(&state, &reports, &availabilities, |_, _, _| Takeover::Now);
         let nodes = ["n1", "n2"]
             .map(|name| planner::NodeView::new(name.parse().unwrap(), NodeAvailability::Up))

@@ -172,7 +172,7 @@ fn is_configured(spec: &GroupSpec, need: &NeedRecord) -> bool {
 /// The takeover wait for an instance, with the terms that add up to it. `spec_of` looks up the resources that may run
 /// in the instance. The result has one resource for each of the instance's needs, in the same order.
 #[must_use]
-pub fn bound<'s>(
+pub fn compute_takeover_bound<'s>(
     settings: &Settings,
     state: &ClusterState,
     owner: NodeId,
@@ -196,7 +196,7 @@ pub fn bound<'s>(
     let former: Vec<&ResourceSpec> =
         former.filter(|old| !old.stopped_on.contains(&owner)).map(|old| &old.spec).collect();
     let wait = |demand: &Requirement| {
-        Bound::new(settings, node_capabilities(settings, means), &[demand.to_need(means)]).wait()
+        Bound::new(settings, node_capabilities(settings, means), &[demand.to_need(means)]).takeover_wait()
     };
     let demands = copy.needs.iter().map(|need| {
         let spec = spec_of(&need.resource);

@@ -35,15 +35,21 @@ pub fn settings_of(timers: &Timers, stall_policy: StallPolicy, pause_ms: Option<
 
 /// How long a successor waits. During a change of profile, the longer wait of the two profiles applies.
 #[must_use]
-pub fn wait(state: &ClusterState, group: &GroupName, owner: NodeId, copy: &CopyRecord) -> Wait {
+pub fn compute_takeover_wait(
+    state: &ClusterState,
+    group: &GroupName,
+    owner: NodeId,
+    copy: &CopyRecord,
+) -> Wait {
     let profiles = state.longest_profile.into_iter().chain([state.spec.profile]);
-    let bounds = profiles.map(|profile| bound(state, profile, group, owner, copy).wait());
+    let bounds =
+        profiles.map(|profile| bound_for_profile(state, profile, group, owner, copy).takeover_wait());
     bounds.max().unwrap_or(Wait::For(Duration::ZERO))
 }
 
 /// The terms that add up to the wait under one profile.
 #[must_use]
-pub fn bound(
+pub fn bound_for_profile(
     state: &ClusterState,
     profile: Profile,
     group: &GroupName,
@@ -59,5 +65,5 @@ pub fn bound(
         // Of a group that was removed from the configuration, only disks and addresses are known.
         resource.or_else(|| former.iter().map(|entry| &entry.spec).find(|entry| entry.name == *name))
     };
-    protection::bound(&settings, state, owner, group, copy, spec_of)
+    protection::compute_takeover_bound(&settings, state, owner, group, copy, spec_of)
 }

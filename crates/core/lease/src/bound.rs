@@ -35,8 +35,8 @@
 //!
 //! Each bound stores its terms and is computed from them, so `explain` prints the formula that is actually used.
 
+mod formatting;
 mod remedies;
-mod words;
 
 pub use remedies::Remedy;
 
@@ -196,7 +196,7 @@ impl Bound {
 
     /// Returns the takeover wait of the group.
     #[must_use]
-    pub fn wait(&self) -> Wait {
+    pub fn takeover_wait(&self) -> Wait {
         self.decisive_resource().map_or(Wait::For(Duration::ZERO), |resource| resource.wait)
     }
 

@@ -89,10 +89,10 @@ pub enum GateOpenError {
     #[error("cannot start {0}: this node does not own that generation of the group")]
     NotOwned(GroupGeneration),
     /// Another generation of the group, or an expired opening of the same one, must be closed first.
-    #[error("cannot start {wanted}: {first} must be stopped first")]
+    #[error("cannot start {requested}: {first} must be stopped first")]
     NotClosed {
         /// The ownership to be opened.
-        wanted: GroupGeneration,
+        requested: GroupGeneration,
         /// The ownership that is still open.
         first: GroupGeneration,
     },
@@ -197,7 +197,7 @@ impl LeaseHolder {
             other.group == ownership.group && (*other != ownership || gate.closing || gate.deadline <= now)
         };
         if let Some((first, _)) = self.gates.iter().find(is_conflicting) {
-            return Err(GateOpenError::NotClosed { wanted: ownership.clone(), first: first.clone() });
+            return Err(GateOpenError::NotClosed { requested: ownership.clone(), first: first.clone() });
         }
         self.gates.insert(ownership.clone(), OpenGate { deadline: until, closing: false });
         Ok(until)
@@ -244,7 +244,7 @@ impl LeaseHolder {
     }
 
     /// Returns the ownerships that are past their deadline and not yet confirmed closed.
-    pub fn overdue(&self, now: Moment) -> impl Iterator<Item = &GroupGeneration> {
+    pub fn overdue_ownerships(&self, now: Moment) -> impl Iterator<Item = &GroupGeneration> {
         self.gates.iter().filter(move |(_, gate)| gate.deadline <= now).map(|(ownership, _)| ownership)
     }
 

@@ -154,7 +154,7 @@ fn fail_network(view: &mut View, text: &str) -> Result<(), UnknownSubjectError> 
         };
         return Err(UnknownSubjectError::Network(text.to_owned(), hint));
     };
-    disconnect(view, |view| networks::remove_network(view, &name));
+    apply_disconnection(view, |view| networks::remove_network(view, &name));
     Ok(())
 }
 
@@ -166,7 +166,7 @@ fn fail_domain(spec: &ClusterSpec, view: &mut View, name: &FailureDomain) -> Res
     } else if lost.is_empty() {
         return Err(UnknownSubjectError::Domain(name.clone()));
     }
-    disconnect(view, |view| networks::mark_nodes_down(view, &lost));
+    apply_disconnection(view, |view| networks::mark_nodes_down(view, &lost));
     Ok(())
 }
 
@@ -180,7 +180,7 @@ fn set_node_availability(
         view.nodes.iter_mut().filter(|node| node.name == *name).for_each(|node| node.standing = availability);
         return Ok(());
     }
-    disconnect(view, |view| networks::mark_nodes_down(view, std::slice::from_ref(name)));
+    apply_disconnection(view, |view| networks::mark_nodes_down(view, std::slice::from_ref(name)));
     if view.conditions.quorum_gaps_ms.contains_key(name) {
         // The survivors' leases expire before quorum returns.
         let copies = view.groups.values_mut().flat_map(|group| &mut group.copies);
@@ -193,7 +193,7 @@ fn set_node_availability(
 
 /// Applies a fault that disconnects nodes. Their groups can be taken over after the takeover delay, or only after a
 /// confirmation. That also holds for a node that is merely isolated, because it cannot report that it has stopped.
-fn disconnect(view: &mut View, fault: impl FnOnce(&mut View)) {
+fn apply_disconnection(view: &mut View, fault: impl FnOnce(&mut View)) {
     let before: Vec<bool> = view.nodes.iter().map(|node| node.standing.is_available()).collect();
     fault(view);
     let has_quorum = view.nodes.iter().any(|node| node.standing.is_available());

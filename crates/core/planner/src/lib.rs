@@ -18,13 +18,13 @@
 //! Execution is deliberately not part of this crate. A plan is complete: its executor makes no decisions, and requests
 //! a new plan as soon as one of the plan's assumptions no longer holds.
 
-pub mod answer;
 pub mod check;
 mod conditions;
 pub mod foresight;
 pub mod hypothesis;
 mod ids;
 pub mod impact;
+pub mod json_output;
 mod networks;
 mod now;
 mod ordering;

@@ -8,10 +8,10 @@
 //! vacates one node by starting on another, so it can transitively wait for itself (when two `never_with` groups swap
 //! nodes). In that case the group is stopped and started like any other.
 
-mod between;
 mod continuity;
 mod draft;
-mod within;
+mod group_edges;
+mod group_steps;
 
 pub(crate) use continuity::Continuity;
 pub(crate) use draft::StepCause;
@@ -56,8 +56,8 @@ fn build_draft<'a>(
 ) -> Draft<'a> {
     let mut draft = Draft::new(problem.groups.len(), cold);
     for group in problem.groups.indices() {
-        within::add_group_steps(problem, placement, continuity, group, &mut draft);
+        group_steps::add_group_steps(problem, placement, continuity, group, &mut draft);
     }
-    between::add_group_edges(problem, placement, continuity, &mut draft);
+    group_edges::add_group_edges(problem, placement, continuity, &mut draft);
     draft
 }

@@ -24,7 +24,7 @@ mod single;
 
 pub(crate) use constraints::{Exclusion, is_available};
 pub(crate) use criteria::Criterion;
-pub(crate) use readiness::mark as mark_readiness;
+pub(crate) use readiness::mark_none_ready as mark_readiness;
 
 use crate::ids::{GroupIx, IndexVec, NodeIx};
 use crate::problem::{FreezeReason, GroupTarget, Problem};
@@ -219,7 +219,7 @@ fn offline_reason(pass: &PlacementPass<'_>, ix: GroupIx) -> Option<PlacementReas
 fn takeover_blocker(problem: &Problem<'_>, ix: GroupIx) -> Option<NodeIx> {
     let group = &problem.groups[ix];
     let holds = |instance: &&crate::problem::Instance<'_>| {
-        let gone = !constraints::is_available(problem.nodes[instance.node].standing);
+        let gone = !constraints::is_available(problem.nodes[instance.node].availability);
         gone && instance.is_present() && matches!(instance.view.takeover, crate::view::Takeover::Never(_))
     };
     (!group.is_clone()).then(|| group.instances.iter().find(holds).map(|instance| instance.node))?
@@ -234,7 +234,7 @@ fn current_placement(problem: &Problem<'_>) -> IndexVec<GroupIx, Vec<ChosenNode>
         // If a group is found on several nodes, prefer an available node, and then the owner.
         places.sort_by_key(|place| {
             let is_owned = group.instance_on(place.node).is_some_and(|instance| instance.view.owned);
-            (!constraints::is_available(problem.nodes[place.node].standing), !is_owned, place.node)
+            (!constraints::is_available(problem.nodes[place.node].availability), !is_owned, place.node)
         });
         if !group.is_clone() {
             places.truncate(1);

@@ -4,7 +4,7 @@
 //! current instances, and the failure counts. Unresolvable names are dropped, so that any input yields a plan; the
 //! configuration is validated elsewhere, and a view may be older than the configuration.
 
-pub(crate) mod added;
+pub(crate) mod added_resources;
 mod build;
 mod cycles;
 mod failures;
@@ -39,7 +39,7 @@ pub(crate) struct Problem<'a> {
 /// A member, or a former member that still has an instance.
 pub(crate) struct Node<'a> {
     pub(crate) name: &'a model::NodeName,
-    pub(crate) standing: NodeAvailability,
+    pub(crate) availability: NodeAvailability,
     /// The id of the node's failure domain. Nodes with the same id fail together.
     pub(crate) domain: usize,
     pub(crate) attributes: BTreeMap<&'a str, &'a str>,

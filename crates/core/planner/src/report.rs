@@ -4,10 +4,10 @@
 //! one. Programs must read the codes next to the messages: only the codes are stable.
 
 mod decision;
+mod formatting;
 mod obstacle;
 mod sentences;
 mod steps;
-mod words;
 
 pub(crate) use steps::describe_step_cause;
 
@@ -154,7 +154,7 @@ fn classify_outcome(problem: &Problem<'_>, ix: GroupIx, choice: &Choice, is_touc
     let is_vacated = |node: NodeIx| !choice.places.iter().any(|at| at.node == node);
     let runs = |instance: &crate::problem::Instance<'_>| {
         instance.states.values().any(|state| state.is_serving())
-            && is_available(problem.nodes[instance.node].standing)
+            && is_available(problem.nodes[instance.node].availability)
     };
     let unknown = |instance: &crate::problem::Instance<'_>| {
         instance.states.values().any(|state| *state == State::Unknown)

@@ -78,7 +78,13 @@ impl NodeView {
     /// Creates a member with the given availability and no other information.
     #[must_use]
     pub fn new(name: NodeName, availability: NodeAvailability) -> Self {
-        Self { name, standing: availability, not_ready: Vec::new(), attributes: BTreeMap::new(), networks: BTreeMap::new() }
+        Self {
+            name,
+            standing: availability,
+            not_ready: Vec::new(),
+            attributes: BTreeMap::new(),
+            networks: BTreeMap::new(),
+        }
     }
 }
 

@@ -37,8 +37,10 @@ fn sample() -> View {
         NodeAvailability::Isolated,
         NodeAvailability::Down,
     ];
-    let others =
-        standings.into_iter().enumerate().map(|(index, availability)| node(&format!("n{}", index + 2), availability));
+    let others = standings
+        .into_iter()
+        .enumerate()
+        .map(|(index, availability)| node(&format!("n{}", index + 2), availability));
     let states = [
         State::Offline,
         State::Starting,

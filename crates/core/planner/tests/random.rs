@@ -89,7 +89,8 @@ fn node_names_do_not_affect_placement() {
         let other: ClusterSpec = renamed(serde_json::to_string(&spec).unwrap());
         let other_view = serde_json::from_str(&rename(serde_json::to_string(&view).unwrap())).unwrap();
         let plan = rename(serde_json::to_string(&placement_by_group(&planner::plan(&spec, &view))).unwrap());
-        let replanned = serde_json::to_string(&placement_by_group(&planner::plan(&other, &other_view))).unwrap();
+        let replanned =
+            serde_json::to_string(&placement_by_group(&planner::plan(&other, &other_view))).unwrap();
         assert_eq!(plan, replanned, "seed {seed}");
     }
 }

@@ -20,7 +20,7 @@
 //! values (see `membership`), and the choice of voters.
 
 mod acknowledged;
-mod beat;
+mod aligned_runtime;
 mod committer;
 mod disk;
 mod executor;
@@ -33,8 +33,8 @@ mod machine_store;
 mod message;
 mod network;
 mod open;
+mod passive_voter;
 mod place;
-mod place_voter;
 mod quorum;
 mod raft_status;
 mod record;
@@ -48,7 +48,7 @@ mod verify;
 mod witness;
 
 pub use acknowledged::PositionNote;
-pub use beat::{Tokio, align_engine_timers, next_tick};
+pub use aligned_runtime::{Tokio, align_engine_timers, next_tick};
 pub use executor::{DedicatedThread, DiskExecutor};
 pub use failure::DiskError;
 pub use force::{FetchLogError, LogSummary, WitnessLog, force_quorum};
@@ -58,8 +58,8 @@ pub use machine_store::NoticeSink;
 pub use message::{MAX_MESSAGE_BYTES, MAX_PROPOSAL_BYTES, RefusedMessage};
 pub use network::{Transport, TransportError};
 pub use open::{IfMissing, OpenError, OpenStore, create_backend, open_backend, open_file};
+pub use passive_voter::{VotePlaceError, VotePlaces};
 pub use place::{VoteRecordError, first_vote_record, vote_record_name};
-pub use place_voter::{VotePlaceError, VotePlaces};
 pub use raft_status::{EngineStopReason, LostEntries, RaftPeerStatus, RaftStatus, Role};
 pub use sealing::SealingError;
 pub use settings::EngineSettings;

@@ -170,7 +170,8 @@ fn every_rule_matches_its_sample_failure() {
 fn older_components_article_lists_each_node_and_one_repair_command() {
     let on = |fact: Fact, node: &str| Fact { node: Some(node.to_owned()), ..fact };
     let older = finding("older");
-    let observed = vec![on(older.clone(), "n3"), on(alarm(1058), "n3"), on(older.clone(), "n1"), on(older, "n1")];
+    let observed =
+        vec![on(older.clone(), "n3"), on(alarm(1058), "n3"), on(older.clone(), "n1"), on(older, "n1")];
     let found = diagnose(&facts(observed));
     assert_eq!(found.len(), 1, "{found:?}");
     let first = &found[0];

@@ -132,7 +132,8 @@ mod tests {
 
     #[test]
     fn durations_are_compact() {
-        let formatted = [0, 450, 9_999, 10_000, 119_999, 120_000, 7_200_000, 172_800_000].map(format_duration);
+        let formatted =
+            [0, 450, 9_999, 10_000, 119_999, 120_000, 7_200_000, 172_800_000].map(format_duration);
         assert_eq!(formatted, ["0.0 s", "0.4 s", "9.9 s", "10 s", "119 s", "2 min", "2 h", "2 d"]);
     }
 }

@@ -311,8 +311,13 @@ fn verify_target_baseline(
     let contents = read_contents(node, &bundle)?;
     let taken = StoredBundle { signed, bundle, signers, contents };
     let (by, reason) = (requested_baseline.by.clone(), requested_baseline.reason.clone());
-    let maker =
-        Provenance { cluster: requested_baseline.cluster, made: requested_baseline.made, by, reason, expires: requested_baseline.expires };
+    let maker = Provenance {
+        cluster: requested_baseline.cluster,
+        made: requested_baseline.made,
+        by,
+        reason,
+        expires: requested_baseline.expires,
+    };
     let next = target_baseline(&current_baseline(node)?, &taken, maker)?;
     if next != *requested_baseline {
         let text = "the baseline has changed since the bundle was checked";

@@ -152,7 +152,8 @@ impl ComponentState {
         let (mut followed, mut observation) = (self.job_revision.subscribe(), self.observation.subscribe());
         let matches_job = |observation: &Option<Arc<Observation>>| {
             let job = self.job();
-            job.subjects.is_empty() || observation.as_ref().is_some_and(|observation| observation.job.has_same_resources(&job))
+            job.subjects.is_empty()
+                || observation.as_ref().is_some_and(|observation| observation.job.has_same_resources(&job))
         };
         let done = async {
             let _ = followed.wait_for(|followed| *followed >= revision).await;

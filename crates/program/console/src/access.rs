@@ -1,8 +1,8 @@
 //! The Access page: credentials, join tokens, sessions and the audit trail.
 
 use crate::Snapshot;
+use crate::formatting::date_and_time;
 use crate::frame::{Frame, Section, card, table};
-use crate::words::date_and_time;
 use api::verb::Verb;
 use api::{CredentialInfo, SessionInfo, TokenInfo};
 use maud::{Markup, html};

@@ -1,10 +1,10 @@
 //! The Components page: which files differ from the baseline on which node, since when, and who changed them.
 
 use crate::Snapshot;
+use crate::formatting::{date_and_time, join_names, render_inline_code};
 use crate::frame::{Frame, Section, card, notice, table};
 use crate::marks::Mark;
 use crate::node::{degree_state, resource_path};
-use crate::words::{date_and_time, join_names, render_inline_code};
 use api::verb::Verb;
 use api::{ComponentState, Components, FindingInfo, NodeComponents, NodeStatus, NotReady};
 use maud::{Markup, html};

@@ -7,9 +7,9 @@ pub mod form;
 pub mod review;
 
 use crate::Snapshot;
+use crate::formatting::build_url;
 use crate::frame::{Frame, Section, card, group_filter, name_link, table};
 use crate::snapshot::GROUPS_MAX;
-use crate::words::build_url;
 use api::verb::Verb;
 use maud::{Markup, html};
 use model::desired::{Channel, GroupSpec, NotifySpec, ResourceSpec};

@@ -1,9 +1,9 @@
 //! The Events page, event lists for other pages, and the page with an event's cause and remedy.
 
 use crate::Snapshot;
+use crate::formatting::{build_url, date_and_time, render_inline_code, time_of_day};
 use crate::frame::{Frame, Section, card};
 use crate::marks::Mark;
-use crate::words::{build_url, date_and_time, render_inline_code, time_of_day};
 use api::{EventQuery, Events, PlanSummary};
 use events::Entry;
 use maud::{Markup, html};

@@ -1,7 +1,7 @@
 //! The layout shared by all pages: navigation, the serving node, and the banner shown when that node is unreachable.
 
+use crate::formatting::{build_url, render_inline_code, time_of_day};
 use crate::marks::Mark;
-use crate::words::{build_url, render_inline_code, time_of_day};
 use api::RolloutStatus;
 use api::verb::Verb;
 use maud::{DOCTYPE, Markup, html};

@@ -2,10 +2,10 @@
 
 use crate::Snapshot;
 use crate::events::recent_events;
+use crate::formatting::{build_url, format_max_delay, render_inline_code};
 use crate::frame::{Frame, Section, card, name_link, table};
 use crate::marks::Mark;
 use crate::matrix::role_label;
-use crate::words::{build_url, format_max_delay, render_inline_code};
 use api::verb::Verb;
 use api::{
     GroupOutlook, GroupState, GroupStatus, ProtectionState, ResourceState, ResourceStatus, ResourceWait,

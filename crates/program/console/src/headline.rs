@@ -1,7 +1,7 @@
 //! The two sentences at the top of the overview: the current state, and the effect of the next failure.
 
 use crate::Snapshot;
-use crate::words::{format_max_delay, join_names};
+use crate::formatting::{format_max_delay, join_names};
 use api::{GroupState, GroupStatus, LossOutcome, NodeLoss, Phase, ProtectionState, Status};
 use planner::Takeover;
 use std::collections::BTreeMap;

@@ -12,6 +12,7 @@ pub mod access;
 pub mod components;
 pub mod configuration;
 pub mod events;
+mod formatting;
 pub mod frame;
 pub mod group;
 mod headline;
@@ -26,7 +27,6 @@ pub mod sign_in;
 mod snapshot;
 pub mod verb;
 pub mod what_if;
-mod words;
 
 pub use maud::Markup;
 pub use snapshot::Snapshot;

@@ -1,10 +1,10 @@
 //! The table of groups and nodes: where each group runs, and the role of every other node.
 
 use crate::Snapshot;
+use crate::formatting::{format_max_delay, join_names, node_state_label, protection_label};
 use crate::frame::{Frame, name_link};
 use crate::marks::Mark;
 use crate::what_if::url_with_failure;
-use crate::words::{format_max_delay, join_names, node_state_label, protection_label};
 use api::verb::Verb;
 use api::{GroupState, GroupStatus, NodeState, NodeStatus, ProtectionState, UpDown};
 use maud::{Markup, html};

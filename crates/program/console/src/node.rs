@@ -2,9 +2,9 @@
 
 use crate::Snapshot;
 use crate::events::recent_events;
+use crate::formatting::{build_url, date_and_time, node_state_label, render_inline_code};
 use crate::frame::{Frame, Section, card, name_link, table};
 use crate::marks::Mark;
-use crate::words::{build_url, date_and_time, node_state_label, render_inline_code};
 use api::verb::Verb;
 use api::{GroupStatus, NodeState, NodeStatus, NotReady, UpDown};
 use maud::{Markup, html};

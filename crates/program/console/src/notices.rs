@@ -1,9 +1,9 @@
 //! Notices for matching articles and for alarms, with buttons that fix them, and the article page.
 
 use crate::Snapshot;
+use crate::formatting::{date_and_time, join_names, render_inline_code};
 use crate::frame::{Frame, Section, card, notice};
 use crate::marks::Mark;
-use crate::words::{date_and_time, join_names, render_inline_code};
 use api::verb::{VERBS, Verb};
 use articles::{Article, Diagnosis, Evidence, Kind};
 use maud::{Markup, html};

@@ -1,8 +1,8 @@
 //! The rollout page: the stage of each node, what the rollout is waiting for, and why it stopped.
 
+use crate::formatting::{date_and_time, render_inline_code};
 use crate::frame::{Frame, Section, card, name_link, notice, table};
 use crate::marks::Mark;
-use crate::words::{date_and_time, render_inline_code};
 use api::verb::Verb;
 use api::{RolloutNode, RolloutNodeState, RolloutState, RolloutStatus};
 use maud::{Markup, html};

@@ -141,7 +141,7 @@ fn overview_shows_group_states_and_forecast() {
         inputs.view.groups.values_mut().for_each(|group| group.maintenance = true);
     });
     check_overview("degraded", &["web is degraded."], |status, _| {
-        status.groups[0].degraded = Some("1 of 2 instances run".to_owned());
+        status.groups[0].degraded = Some("1 of 2 instances running".to_owned());
     });
     check_overview("failed", &["web is down.", "failed here"], |status, _| {
         status.groups[0].state = api::GroupState::Failed;

@@ -1,8 +1,8 @@
 //! The preview of a change: which groups it affects, for how long, and the equivalent command.
 
+use crate::formatting::{build_url, render_inline_code};
 use crate::frame::{Frame, Section, card, notice, refusal_notice};
 use crate::marks::Mark;
-use crate::words::{build_url, render_inline_code};
 use api::{GroupEffect, Intent, Preview, Problem};
 use maud::{Markup, html};
 

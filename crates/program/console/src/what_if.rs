@@ -1,10 +1,10 @@
 //! The What if page: where each group would run after simulated failures. The URL holds the whole scenario.
 
 use crate::Snapshot;
+use crate::formatting::{join_names, render_inline_code};
 use crate::frame::{Frame, Section, card, notice, table};
 use crate::marks::Mark;
 use crate::matrix::matrix;
-use crate::words::{join_names, render_inline_code};
 use api::{GroupState, NodeState};
 use maud::{Markup, html};
 use planner::NodeAvailability;
@@ -49,7 +49,8 @@ fn simulate_failures(snapshot: &Snapshot, supposed: &[String]) -> Result<Snapsho
         failure.apply(&inputs.spec, &mut view).map_err(|error| error.to_string())?;
     }
     for report in planner::plan(&inputs.spec, &view).report.groups {
-        let Some(group) = status.groups.iter_mut().find(|candidate| candidate.name == report.group.as_str()) else {
+        let Some(group) = status.groups.iter_mut().find(|candidate| candidate.name == report.group.as_str())
+        else {
             continue;
         };
         // A group in maintenance mode stays assigned to a lost node.

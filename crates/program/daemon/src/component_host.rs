@@ -116,8 +116,9 @@ impl Workload for ComponentHost {
             let standings = self.0.monitors.type_availability();
             let loading = registered.iter().find(|kind| !standings.contains_key(*kind));
             problems.extend(standings.into_iter().filter(|(kind, _)| registered.contains(kind)));
-            let broken =
-                problems.into_iter().find_map(|(kind, availability)| Some((kind, availability.err()?.reason)));
+            let broken = problems
+                .into_iter()
+                .find_map(|(kind, availability)| Some((kind, availability.err()?.reason)));
             match (broken, loading) {
                 (Some((kind, reason)), _) => Some(format!("{kind} still cannot be used: {reason}")),
                 (None, Some(kind)) => Some(format!("{kind} is being loaded")),
@@ -151,7 +152,7 @@ impl Placement for ComponentHost {
         }
         let (reports, _) = self.0.leading.reports();
         let (spec, view) =
-            (node_data::spec_without_live_migration(&state.spec), view::view(&self.0, state, &reports));
+            (node_data::spec_without_live_migration(&state.spec), view::build_view(&self.0, state, &reports));
         let is_movable = |group: &&&GroupName| moves::move_obstacle(&spec, &view, group, to).is_none();
         groups.iter().find(is_movable).map(|group| (*group).clone())
     }
@@ -161,7 +162,7 @@ impl Placement for ComponentHost {
             return BTreeMap::new();
         }
         let (reports, _) = self.0.leading.reports();
-        let (spec, view) = (moves::only_ready_nodes(&state.spec), view::view(&self.0, state, &reports));
+        let (spec, view) = (moves::only_ready_nodes(&state.spec), view::build_view(&self.0, state, &reports));
         let groups = |id: &NodeId| {
             Some((*id, moves::groups_stranded_by_drain(&spec, &view, &state.nodes.get(id)?.name)))
         };

@@ -19,7 +19,7 @@ pub type Placement = BTreeMap<String, Vec<(String, bool)>>;
 pub(crate) struct OldNode {
     pub(crate) old_name: String,
     pub(crate) name: String,
-    pub(crate) standing: NodeAvailability,
+    pub(crate) availability: NodeAvailability,
     pub(crate) attributes: BTreeMap<String, String>,
     /// The primitives that are not stopped here, each with whether it is primary.
     pub(crate) resources: BTreeMap<String, (State, bool)>,
@@ -89,10 +89,11 @@ pub fn differences(old: &Placement, new: &Placement) -> Vec<Difference> {
 impl OldState {
     /// Enumerates the loss of each node, and the permanent failure of each running primitive on its node.
     pub fn single_failures(&self) -> impl Iterator<Item = Failure> {
-        let up = || self.nodes.iter().enumerate().filter(|(_, node)| node.standing != NodeAvailability::Down);
+        let up =
+            || self.nodes.iter().enumerate().filter(|(_, node)| node.availability != NodeAvailability::Down);
         let of_nodes = up().map(|(index, OldNode { old_name, .. })| {
             let mut state = self.clone();
-            (state.nodes[index].standing, state.nodes[index].resources) =
+            (state.nodes[index].availability, state.nodes[index].resources) =
                 (NodeAvailability::Down, BTreeMap::new());
             Failure { title: format!("{old_name} is lost"), option: format!("--node-down={old_name}"), state }
         });
@@ -212,12 +213,12 @@ impl OldState {
         for node in &self.nodes {
             let Ok(name) = node.name.parse() else { continue };
             let mut node_view =
-                NodeView { attributes: node.attributes.clone(), ..NodeView::new(name, node.standing) };
+                NodeView { attributes: node.attributes.clone(), ..NodeView::new(name, node.availability) };
             for (old, group) in self.imported_groups(spec) {
                 let known: &mut GroupView = view.groups.entry(group.name.clone()).or_default();
                 let copy = instance_on(node, &node_view, old, group);
                 known.maintenance |= copy.is_some()
-                    && node.standing == NodeAvailability::Paused
+                    && node.availability == NodeAvailability::Paused
                     && group.policy.clones.is_none();
                 let failed = copy
                     .iter()

@@ -187,9 +187,9 @@ impl MadePlan {
     /// Returns the names of the groups that the plan affects.
     fn affected_groups(&self) -> Vec<String> {
         /// More would not fit on a line.
-        const SHOWN_MAX: usize = 8;
+        const LISTED_MAX: usize = 8;
         let names: std::collections::BTreeSet<_> = self.plan.steps.iter().map(|step| &step.group).collect();
-        names.into_iter().take(SHOWN_MAX).map(ToString::to_string).collect()
+        names.into_iter().take(LISTED_MAX).map(ToString::to_string).collect()
     }
 }
 

@@ -4,7 +4,7 @@ use crate::node::Node;
 use crate::problems::rejected;
 use api::{Changed, Problem, ProblemKind};
 use execution::former_members::{self, ConfirmDownError, DownMember};
-use execution::takeover_wait::wait;
+use execution::takeover_wait::compute_takeover_wait;
 use lease::Wait;
 use model::NodeName;
 use model::stored::{Actor, ClusterState, Command, Rejection};
@@ -19,7 +19,7 @@ fn resolve_member(
         state,
         name,
         |id| node.is_up(id),
-        |group, id, copy| matches!(wait(state, group, id, copy), Wait::Never(_)),
+        |group, id, copy| matches!(compute_takeover_wait(state, group, id, copy), Wait::Never(_)),
     );
     let member = found.map_err(|refusal| match refusal {
         ConfirmDownError::Unknown => rejected(&Rejection::UnknownNode { name: name.to_string() }),
@@ -59,7 +59,7 @@ pub async fn confirm_down(node: &Node, actor: Actor, name: &NodeName) -> Result<
     let state = node.state();
     let (member, display_name) = resolve_member(node, &state, name)?;
     let DownMember::Former(id) = member else {
-        crate::third_vote::fence_vote::confirm_off(node, &display_name).await?;
+        crate::tiebreaker::fence_vote::confirm_off(node, &display_name).await?;
         let text = format!("node {display_name} is confirmed down; its groups are released");
         let written =
             node.write(actor, Command::ConfirmDown { node: display_name, incarnation: None }).await?;

@@ -53,7 +53,7 @@ fn should_yield(free: u64, other_free: u64) -> bool {
 }
 
 /// The nodes that should lead instead of one with `free` bytes, the one with the most space first.
-fn successors(free: u64, mut others: Vec<(NodeId, u64)>) -> Vec<NodeId> {
+fn successor_candidates(free: u64, mut others: Vec<(NodeId, u64)>) -> Vec<NodeId> {
     others.retain(|(_, other_free)| should_yield(free, *other_free));
     others.sort_by_key(|(_, other_free)| std::cmp::Reverse(*other_free));
     others.into_iter().map(|(id, _)| id).collect()
@@ -73,7 +73,7 @@ async fn hand_over_if_low(node: &Node, free: u64) {
     if free >= NEARLY_FULL_BYTES {
         return;
     }
-    let successors = successors(free, free_space_of_others(node).await);
+    let successors = successor_candidates(free, free_space_of_others(node).await);
     if !successors.is_empty() {
         node.hand_over_to(successors, "its disk is nearly full").await;
     }
@@ -105,8 +105,8 @@ mod tests {
     #[test]
     fn leader_low_on_space_prefers_node_with_most_space() {
         let others = vec![(NodeId(2), 100 * MIB), (NodeId(3), 40 * MIB), (NodeId(4), 900 * MIB)];
-        assert_eq!(successors(30 * MIB, others.clone()), [NodeId(4), NodeId(2)]);
-        assert_eq!(successors(NEARLY_FULL_BYTES, others), []);
+        assert_eq!(successor_candidates(30 * MIB, others.clone()), [NodeId(4), NodeId(2)]);
+        assert_eq!(successor_candidates(NEARLY_FULL_BYTES, others), []);
     }
 
     #[test]

@@ -29,7 +29,8 @@ impl Transport for PeerTransport {
             match node.call(to, RAFT, message.into(), within).await {
                 Ok(response) => Ok(response.into()),
                 Err(CallError::Refused(problem)) => {
-                    if let Some(requester_id) = requester_id.filter(|_| problem.kind == ProblemKind::Evicted) {
+                    if let Some(requester_id) = requester_id.filter(|_| problem.kind == ProblemKind::Evicted)
+                    {
                         record_eviction(&node, requester_id, to, &problem.message);
                     }
                     Err(TransportError::Unreachable(problem.message))
@@ -45,7 +46,7 @@ impl Transport for PeerTransport {
 pub(crate) fn record_eviction(node: &Node, requester_id: NodeId, by: NodeId, reason: &str) {
     let Some(member) = node.members.member(by) else { return };
     let reported_by = member.name;
-    let found = Obstacle::Evicted { told_by: reported_by.clone() };
+    let found = Obstacle::Evicted { reported_by: reported_by.clone() };
     if node.record_obstacle(requester_id, found, |own| matches!(own, Obstacle::Evicted { .. })) {
         let identity = node.identity.borrow().clone();
         if let Some(identity) = identity {

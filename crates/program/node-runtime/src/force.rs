@@ -14,7 +14,7 @@ pub mod survivors;
 
 use crate::node::Node;
 use crate::problems::internal;
-use crate::third_vote::fence_vote::{is_fence, power_off_permanently};
+use crate::tiebreaker::fence_vote::{is_fence, power_off_permanently};
 use api::{Problem, ProblemKind, QuorumForce};
 use model::stored::{Actor, ClusterState, Command, Identity};
 use model::{NodeId, NodeName, Revision};

@@ -10,7 +10,7 @@ pub mod to_api;
 
 use crate::node::Node;
 use crate::planning::{self, view};
-use crate::third_vote::fence_vote::{self, Interruption};
+use crate::tiebreaker::fence_vote::{self, Interruption};
 use api::Alarm;
 use execution::forecast::alarms::{Condition, GroupAlarms, ProtectionHistory, Transition};
 use execution::forecast::{self, Forecast, Inputs, VoterFindings};
@@ -64,7 +64,7 @@ struct Computed {
 }
 
 impl Forecaster {
-    fn shared(&self) -> MutexGuard<'_, Shared> {
+    fn lock_shared(&self) -> MutexGuard<'_, Shared> {
         self.shared.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -81,12 +81,16 @@ fn planned_state(state: Arc<ClusterState>) -> Arc<ClusterState> {
 fn gather_inputs(node: &Node) -> (Arc<ClusterState>, View) {
     let (reports, _) = node.leading.reports();
     let state = planned_state(node.state());
-    let mut view = view::view(node, &state, &reports);
-    let mut findings = node.forecaster.shared().findings.clone();
+    let mut view = view::build_view(node, &state, &reports);
+    let mut findings = node.forecaster.lock_shared().findings.clone();
     findings.extend(node.id().map(|id| (id, probe::own_findings(node))));
     let link_faults = node.leading.reachability().link_faults();
-    view.conditions =
-        forecast::failover_conditions(&state, &view::observations(node, &state), &link_faults, &findings);
+    view.conditions = forecast::failover_conditions(
+        &state,
+        &view::current_observations(node, &state),
+        &link_faults,
+        &findings,
+    );
     add_fence_vote(node, &state, &mut view.conditions);
     (state, view)
 }
@@ -94,7 +98,7 @@ fn gather_inputs(node: &Node) -> (Arc<ClusterState>, View) {
 /// Where fence devices are the tiebreaker, the survivor has no quorum until it has fenced the lost node.
 fn add_fence_vote(node: &Node, state: &ClusterState, conditions: &mut FailoverConditions) {
     for (id, lost) in &state.nodes {
-        let Some(interruption) = fence_vote::interruption(node, state, *id) else { continue };
+        let Some(interruption) = fence_vote::predict_interruption(node, state, *id) else { continue };
         conditions.fences_vote = true;
         match interruption {
             Interruption::UntilFenced { expected, at_most } => {
@@ -123,11 +127,11 @@ pub fn after_apply(state: &ClusterState, view: View, spec: &ClusterSpec) -> Fore
 }
 
 /// The forecast, if this node leads. Call it below real-time priority.
-pub(crate) fn current(node: &Node) -> Option<Arc<Forecast>> {
+pub(crate) fn current_forecast(node: &Node) -> Option<Arc<Forecast>> {
     if !planning::is_leader(node) {
         return None;
     }
-    let latest = node.forecaster.shared().latest.clone();
+    let latest = node.forecaster.lock_shared().latest.clone();
     let costly = latest.filter(|latest| latest.cost > INLINE_COST_MAX);
     Some(costly.unwrap_or_else(|| refresh(node)).forecast.clone())
 }
@@ -138,8 +142,8 @@ fn refresh(node: &Node) -> Arc<Computed> {
     let (at, cpu_before) = (clock::moment(), thread_cpu_time());
     let (state, mut view) = gather_inputs(node);
     let (latest, were_protected) = {
-        let mut shared = node.forecaster.shared();
-        (shared.latest.clone(), shared.history.groups(&state).clone())
+        let mut shared = node.forecaster.lock_shared();
+        (shared.latest.clone(), shared.history.protected_groups(&state).clone())
     };
     if let Some(latest) =
         latest.filter(|cached| cached.revision == state.revision && at.since(cached.at) < FORECAST_AGE_MAX)
@@ -154,7 +158,7 @@ fn refresh(node: &Node) -> Arc<Computed> {
     let cost = thread_cpu_time().saturating_sub(cpu_before);
     let computed =
         Arc::new(Computed { forecast: Arc::new(forecast), revision: state.revision, view, at, cost });
-    let mut shared = node.forecaster.shared();
+    let mut shared = node.forecaster.lock_shared();
     shared.history.record(&computed.forecast);
     shared.latest = Some(computed.clone());
     computed
@@ -170,7 +174,7 @@ pub(crate) async fn run(node: Arc<Node>) {
     loop {
         clock::next_tick(REFRESH_INTERVAL).await;
         if node.leader() != node.id() {
-            let mut shared = node.forecaster.shared();
+            let mut shared = node.forecaster.lock_shared();
             (shared.latest, shared.alarms) = Default::default();
         }
         if !planning::is_leader(&node) {
@@ -180,7 +184,8 @@ pub(crate) async fn run(node: Arc<Node>) {
         let refreshed = scheduling::run_at_low_real_time(move || {
             let started = clock::moment();
             let computed = refresh(&leader);
-            let transitions = leader.forecaster.shared().alarms.update(clock::moment(), &computed.forecast);
+            let transitions =
+                leader.forecaster.lock_shared().alarms.update(clock::moment(), &computed.forecast);
             transitions.into_iter().for_each(|transition| log_transition(&leader, transition));
             if computed.at >= started { computed.cost } else { Duration::ZERO }
         });
@@ -226,13 +231,13 @@ fn event_and_adjective(condition: Condition) -> (u32, &'static str) {
 
 /// The alarms of groups. Groups with the same cause share one alarm. A group for which `has_down_alarm` holds gets no
 /// second alarm for being down.
-pub(crate) fn alarms(
+pub(crate) fn group_forecast_alarms(
     node: &Node,
     forecast: &Forecast,
     has_down_alarm: impl Fn(&GroupName) -> bool,
 ) -> Vec<Alarm> {
     let (state, mut by_cause) = (node.state(), BTreeMap::<_, Vec<String>>::new());
-    for (group, condition, reason) in node.forecaster.shared().alarms.active(forecast) {
+    for (group, condition, reason) in node.forecaster.lock_shared().alarms.active(forecast) {
         if condition == Condition::Down && has_down_alarm(group) {
             continue;
         }

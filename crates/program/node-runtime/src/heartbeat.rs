@@ -68,7 +68,7 @@ fn send_heartbeats(node: &Node, own_ips: &[IpAddr], sequence: u64) {
 }
 
 /// Receives heartbeats on one socket until the socket fails.
-pub async fn listen(node: Arc<Node>, socket: Arc<UdpSocket>) -> std::io::Error {
+pub async fn receive_heartbeats(node: Arc<Node>, socket: Arc<UdpSocket>) -> std::io::Error {
     let mut buffer = [0; SEALED_LEN + 1];
     let rejected = SourceRateLimiter::default();
     loop {
@@ -82,7 +82,7 @@ pub async fn listen(node: Arc<Node>, socket: Arc<UdpSocket>) -> std::io::Error {
         match datagram::open(&key, &buffer[..length]) {
             Ok(beat) => handle_heartbeat(&node, &beat),
             Err(problem) => {
-                if let Some(count) = rejected.count(from.ip()) {
+                if let Some(count) = rejected.record_occurrence(from.ip()) {
                     node.log.raise(events::HeartbeatRejected {
                         from: from.ip().to_string(),
                         count,
@@ -120,7 +120,7 @@ fn raise_changes(node: &Arc<Node>, changes: Vec<PeerChange>) {
                 // The peer may have been unknown or unreachable at this node's last hello. Until it receives one, it
                 // treats this node's previous incarnation as current.
                 node.hello_wakeup.notify_one();
-                crate::running::notes::exchange(node, id);
+                crate::running::notes::exchange_notes(node, id);
                 if let Some(node_name) = name(id) {
                     node.log.raise(events::NodeUp { node: node_name });
                 }

@@ -137,7 +137,7 @@ fn record_duplicate_identity(
     seen_at: String,
     text: &str,
 ) {
-    let found = Obstacle::Duplicate { told_by: reported_by.clone(), first, text: text.to_owned() };
+    let found = Obstacle::Duplicate { reported_by: reported_by.clone(), first, text: text.to_owned() };
     if node.record_obstacle(requester_id, found, |obstacle| {
         matches!(obstacle, Obstacle::Duplicate { .. } | Obstacle::Evicted { .. })
     }) {
@@ -153,7 +153,8 @@ fn record_incompatibility(
     theirs: ProtocolRange,
     software: &SoftwareVersion,
 ) {
-    let found = Obstacle::Incompatible { told_by: reported_by.clone(), theirs, software: software.to_string() };
+    let found =
+        Obstacle::Incompatible { reported_by: reported_by.clone(), theirs, software: software.to_string() };
     if node.record_obstacle(requester_id, found, |obstacle| *obstacle != Obstacle::None) {
         node.log.raise(events::VersionIncompatible {
             node: reported_by.clone(),
@@ -272,7 +273,7 @@ pub fn look_up_certificate(node: &Arc<Node>, certificate: &str, from: IpAddr) {
         node.sync_peer_table();
         if node.members.certificate_owner(&certificate) == CertificateOwner::Unknown && !no_response {
             static LIMITER: LazyLock<crate::rate_limit::SourceRateLimiter> = LazyLock::new(Default::default);
-            if LIMITER.count(from).is_some() {
+            if LIMITER.record_occurrence(from).is_some() {
                 let reason = "it was issued by the cluster CA but belongs to no member".to_owned();
                 let (from, fingerprint) = (from.to_string(), Some(certificate));
                 node.log.raise(events::UnknownCertificateRefused { from, fingerprint, reason });

@@ -42,7 +42,7 @@ fn last_line(output: &str) -> String {
 }
 
 /// The job for a program and its arguments.
-fn job(command: &[String]) -> Job {
+fn build_job(command: &[String]) -> Job {
     let mut job =
         Job::new(command.first().map_or("", String::as_str)).env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin");
     job.args = command.iter().skip(1).map(Into::into).collect();

@@ -209,7 +209,7 @@ impl LeaderLoop {
             // and its takeover delay would be applied again.
             node.leading.leases.apply_database(&engine);
         }
-        let observed = &view::observations(node, &state);
+        let observed = &view::current_observations(node, &state);
         let inputs = Inputs { state: &state, reports: &reports, observed, environment: node };
         let Decisions { clear_failures, planned } = self.leader.poll(&inputs, version);
         clear_failures.into_iter().for_each(|group| self.steps.clear_failures(group));

@@ -64,7 +64,7 @@ impl Leases {
         self.voter.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn clocks(&self) -> MutexGuard<'_, PeerClocks> {
+    fn lock_clocks(&self) -> MutexGuard<'_, PeerClocks> {
         self.clocks.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -83,7 +83,7 @@ impl Leases {
 
     /// Records the sender's clock from a heartbeat.
     pub fn observe_heartbeat(&self, now: Moment, beat: &Heartbeat) {
-        self.clocks().record_heartbeat(now, beat.node, beat.incarnation, beat.boot);
+        self.lock_clocks().record_heartbeat(now, beat.node, beat.incarnation, beat.boot);
     }
 
     /// Passes the locally applied database state to the grantor.
@@ -112,11 +112,22 @@ impl Leases {
     }
 
     /// The earliest time at which another node may take over the group from `owner`.
-    pub fn takeover(&self, node: &Node, state: &ClusterState, group: &GroupName, owner: NodeId) -> Takeover {
+    pub fn earliest_takeover(
+        &self,
+        node: &Node,
+        state: &ClusterState,
+        group: &GroupName,
+        owner: NodeId,
+    ) -> Takeover {
         let Some(copy) = state.groups.get(group).and_then(|record| record.copies.get(&owner)) else {
             return Takeover::Now;
         };
-        self.takeover_after(node, group, owner, takeover_wait::wait(state, group, owner, copy))
+        self.takeover_after(
+            node,
+            group,
+            owner,
+            takeover_wait::compute_takeover_wait(state, group, owner, copy),
+        )
     }
 
     /// As [`Self::takeover`], for a given bound.
@@ -129,7 +140,7 @@ impl Leases {
     ) -> Takeover {
         let peers: Vec<NodeId> = node.peers(|peers| peers.up_nodes().collect());
         let now = Clock { boot: clock::moment(), wall: clock::wall() };
-        self.lock().grantor.takeover(now, (group, owner), wait, &self.clocks(), &peers)
+        self.lock().grantor.earliest_takeover(now, (group, owner), wait, &self.lock_clocks(), &peers)
     }
 }
 

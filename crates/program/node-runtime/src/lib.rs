@@ -36,7 +36,7 @@ mod reconcile;
 pub mod running;
 pub mod status;
 pub mod tasks;
-pub mod third_vote;
+pub mod tiebreaker;
 pub mod types;
 pub mod upgrade;
 mod write;

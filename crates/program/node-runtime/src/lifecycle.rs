@@ -2,7 +2,7 @@
 
 use crate::node::Node;
 use crate::node::obstacle::Obstacle;
-use crate::{disk_watch, engine, heartbeat, hello, leading, leases, reconcile, running, tasks, third_vote};
+use crate::{disk_watch, engine, heartbeat, hello, leading, leases, reconcile, running, tasks, tiebreaker};
 use node_data::identity;
 use std::sync::Arc;
 
@@ -13,8 +13,8 @@ pub fn start_tasks(node: &Arc<Node>) {
     tasks::keep_running(node, "heartbeats", heartbeat::run);
     tasks::keep_running(node, "cluster membership", reconcile::reconcile_members);
     tasks::keep_running(node, "node record", reconcile::reconcile_own_record);
-    tasks::keep_running(node, "tiebreaker checks", third_vote::run_checks);
-    tasks::keep_running(node, "fence device tiebreaker", third_vote::fence_vote::run);
+    tasks::keep_running(node, "tiebreaker checks", tiebreaker::run_checks);
+    tasks::keep_running(node, "fence device tiebreaker", tiebreaker::fence_vote::run);
     tasks::keep_running(node, "quorum watch", reconcile::watch_quorum);
     tasks::keep_running(node, "disk space watch", disk_watch::watch_free_space);
     tasks::keep_running(
@@ -26,8 +26,8 @@ pub fn start_tasks(node: &Arc<Node>) {
     tasks::keep_running(node, "planning", leading::run);
     tasks::keep_running(node, "fencing", leading::fencing::run);
     tasks::keep_running(node, "fence devices", leading::fencing::devices::run_device_checks);
-    tasks::keep_running(node, "fence verification", leading::fencing::records::maintain);
-    tasks::keep_running(node, "unfencing", leading::fencing::target::maintain);
+    tasks::keep_running(node, "fence verification", leading::fencing::records::maintain_boot_id);
+    tasks::keep_running(node, "unfencing", leading::fencing::target::maintain_unfenced);
     tasks::keep_running(node, "forecast", crate::forecast::run);
     tasks::keep_running(node, "failover probes", crate::forecast::probe::run);
     tasks::keep_running(node, "notifications", crate::hooks::notifications::run);
@@ -37,8 +37,8 @@ pub fn start_tasks(node: &Arc<Node>) {
     tasks::keep_running(node, "profile changes", leases::settle_profile);
     tasks::keep_running(node, "monitor events", running::handle_monitor_events);
     tasks::keep_running(node, "status reports", running::reporting::run);
-    tasks::keep_running(node, "lease gate", running::gates::maintain);
-    tasks::keep_running(node, "watchdog", running::watchdog::maintain);
+    tasks::keep_running(node, "lease gate", running::gates::maintain_gates);
+    tasks::keep_running(node, "watchdog", running::watchdog::maintain_watchdog);
     tasks::keep_running(node, "sleep prevention", running::sleep_inhibitor::inhibit_sleep);
     tasks::keep_running(node, "address lifetimes", running::lifetimes::apply_extensions);
     tasks::keep_running(node, "stray addresses", running::strays::watch_addresses);

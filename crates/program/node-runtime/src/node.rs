@@ -12,7 +12,7 @@ use crate::force::SoleVoterConfirmation;
 use crate::heartbeat::Sockets;
 use crate::leading::LeaderState;
 use crate::running::LocalResources;
-use crate::third_vote::TiebreakerState;
+use crate::tiebreaker::TiebreakerState;
 use bytes::Bytes;
 use membership::datagram::Key;
 use membership::incarnation::Incarnations;

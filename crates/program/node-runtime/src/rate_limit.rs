@@ -22,7 +22,7 @@ pub struct SourceRateLimiter(Mutex<BTreeMap<IpAddr, Source>>);
 
 impl SourceRateLimiter {
     /// Counts an occurrence from `source`. If an event is due, returns the number of occurrences since the last one.
-    pub fn count(&self, source: IpAddr) -> Option<u64> {
+    pub fn record_occurrence(&self, source: IpAddr) -> Option<u64> {
         let now = Instant::now();
         let mut sources = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(known) = sources.get_mut(&source) {
@@ -50,10 +50,10 @@ mod tests {
     fn flood_is_reported_once_and_table_size_is_bounded() {
         let rate = SourceRateLimiter::default();
         let ip: IpAddr = "10.0.0.1".parse().unwrap();
-        assert_eq!(rate.count(ip), Some(1));
-        assert!((0..10_000).all(|_| rate.count(ip).is_none()));
+        assert_eq!(rate.record_occurrence(ip), Some(1));
+        assert!((0..10_000).all(|_| rate.record_occurrence(ip).is_none()));
         for last in 0..=255 {
-            rate.count(IpAddr::from([10, 0, 1, last]));
+            rate.record_occurrence(IpAddr::from([10, 0, 1, last]));
         }
         assert!(rate.0.lock().unwrap().len() <= SOURCES_MAX);
     }

@@ -107,8 +107,14 @@ impl LocalResources {
         let gates = Gates::new(config.node.as_str(), &config.socket);
         let watchdog = Watchdog::new(config.watchdog.as_ref());
         let (attributes, reachable) = (BTreeMap::new(), BTreeSet::new());
-        let inner =
-            Mutex::new(Inner { runner, membership: None, gates, calls, attributes, notes_received: reachable });
+        let inner = Mutex::new(Inner {
+            runner,
+            membership: None,
+            gates,
+            calls,
+            attributes,
+            notes_received: reachable,
+        });
         Self {
             inner,
             changes: watch::Sender::new(0),
@@ -144,7 +150,7 @@ impl LocalResources {
 
     /// The mechanisms that keep resources from running on this node without a lease.
     pub fn capabilities(&self) -> NodeMeans {
-        let watchdog = self.watchdog.promised();
+        let watchdog = self.watchdog.promised_timeout();
         let sbd = self.fence_target.runs_sbd.load(std::sync::atomic::Ordering::Relaxed);
         NodeMeans { watchdog, sbd, ..self.lock().gates.capabilities() }
     }
@@ -189,7 +195,7 @@ pub fn with_runner<R>(node: &Arc<Node>, update: impl FnOnce(&mut Runner) -> R) -
 
 /// Passes the current lease settings to the runner after the timers have changed.
 pub fn set_settings(node: &Arc<Node>) {
-    let settings = lease::settings(node);
+    let settings = lease::build_lease_settings(node);
     with_runner(node, |runner| runner.set_settings(settings));
 }
 
@@ -201,7 +207,7 @@ pub fn on_database_applied(node: &Arc<Node>, id: NodeId, state: &ClusterState) {
         // Update the monitors first: agents that are started below query the cluster state.
         agents::update_monitors(node);
         notes::follow_database(node, state);
-        let settings = lease::settings(node);
+        let settings = lease::build_lease_settings(node);
         let matches_record = gates::protection_matches_record(node, id, state);
         let owns_first_group = with_runner(node, |runner| {
             runner.set_protection_matches_record(matches_record);
@@ -217,7 +223,7 @@ pub fn on_database_applied(node: &Arc<Node>, id: NodeId, state: &ClusterState) {
 
 /// Creates the runner and opens the gate, unless that has been done already.
 fn ensure_runner(node: &Arc<Node>, id: NodeId) {
-    let settings = lease::settings(node);
+    let settings = lease::build_lease_settings(node);
     let mut inner = node.running.lock();
     if inner.runner.is_none() {
         notes::restore(node);
@@ -231,7 +237,7 @@ fn ensure_runner(node: &Arc<Node>, id: NodeId) {
 
 /// Resets the runner if this node has joined again: the leader ignores reports and lease requests with the old node ID.
 fn follow_membership(node: &Node, cluster: ClusterId, id: NodeId) {
-    let settings = lease::settings(node);
+    let settings = lease::build_lease_settings(node);
     let Inner { runner, membership, .. } = &mut *node.running.lock();
     let has_changed = *membership.get_or_insert((cluster, id)) != (cluster, id);
     if let Some(runner) = runner.as_mut().filter(|runner| has_changed && runner.is_all_closed()) {
@@ -248,7 +254,7 @@ pub async fn handle_monitor_events(node: Arc<Node>) {
             Ok(Change::Changed { id, outcome, .. } | Change::Adopted { id, outcome }) => {
                 with_runner(&node, |runner| runner.on_monitor_event(now(), &id, &outcome));
             }
-            Ok(Change::Noted(note)) => notes::share(&node, &note),
+            Ok(Change::Noted(note)) => notes::broadcast_note(&node, &note),
             // A duplicate address is only logged as an event.
             Ok(Change::DuplicateAddress(_)) => {}
             Err(tokio::sync::broadcast::error::RecvError::Lagged(_)) => {}
@@ -272,7 +278,7 @@ fn apply_effect(
             node.monitors.register(&node.state().spec.types);
             let id = instance.id.clone();
             node.monitors.open(instance);
-            if let Some(score) = notes::score(node, &id) {
+            if let Some(score) = notes::promotion_score(node, &id) {
                 runner.set_promotion_score(&id, Some(score));
             }
         }

@@ -3,15 +3,15 @@
 
 pub(crate) mod alarms;
 pub mod groups;
+mod membership_phase;
 mod readiness;
-mod standing;
 
-pub use standing::unavailable_reason;
+pub use membership_phase::unavailable_reason;
 
 use crate::node::Node;
 use crate::node::obstacle::Obstacle;
 use crate::planning::view;
-use crate::third_vote::fence_vote::is_fence;
+use crate::tiebreaker::fence_vote::is_fence;
 use api::{Baseline, Database, DatabaseState, NetworkStatus, NodeState, NodeStatus, Quorum, Status, UpDown};
 use model::NodeId;
 use model::stored::{ClusterState, NodeRecord, RolloutState, SoftwareVersion};
@@ -31,7 +31,7 @@ pub async fn status(node: &Arc<Node>) -> Status {
 pub fn status_with_groups(node: &Arc<Node>, known: groups::ClusterGroups) -> Status {
     let state = node.state();
     let quorum = node.quorum();
-    let mut attributes = view::attributes(node);
+    let mut attributes = view::collect_agent_attributes(node);
     let name = |id: NodeId| node.members.name(id);
     let identity = node.identity.borrow().clone();
     Status {
@@ -42,7 +42,7 @@ pub fn status_with_groups(node: &Arc<Node>, known: groups::ClusterGroups) -> Sta
         as_of: clock::wall().to_string(),
         profile: state.spec.profile.to_string().as_str().into(),
         version: SoftwareVersion::current().to_string(),
-        standing: standing::membership_status(node, &quorum),
+        standing: membership_phase::membership_status(node, &quorum),
         database: database_status(node),
         baseline: Baseline { generation: None, rollout: rollout_summary(&state) },
         nodes: state
@@ -52,7 +52,7 @@ pub fn status_with_groups(node: &Arc<Node>, known: groups::ClusterGroups) -> Sta
                 node_status(node, &state, *id, record, attributes.remove(record.name.as_str()))
             })
             .collect(),
-        alarms: alarms::alarms(node, &state, &quorum, &known),
+        alarms: alarms::collect_alarms(node, &state, &quorum, &known),
         groups: known.groups,
         quorum: Quorum {
             has: quorum.has,
@@ -148,7 +148,7 @@ fn node_status(
             })
             .collect(),
         not_ready: readiness::not_ready(state, record),
-        lowered: readiness::lowered(state, record),
+        lowered: readiness::deprioritized_resources(state, record),
         attributes: attributes.unwrap_or_default(),
         version: record.software.to_string(),
         failure_domain: state.spec.failure_domain(&record.name).map(ToString::to_string),

@@ -24,7 +24,7 @@ const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(10);
 const LIBRARY_DESCRIBE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The description of a type: from this node if it has the type, else from the first of the others that does.
-pub async fn description(
+pub async fn find_description(
     node: &Arc<Node>,
     kind: &TypeName,
     should_query: impl Fn(&str) -> bool,
@@ -57,7 +57,7 @@ enum DescribeError {
 }
 
 /// The description of each type from any node, or the reason why no node has it. Plug-in types come with their library.
-pub async fn descriptions(
+pub async fn collect_descriptions(
     node: &Arc<Node>,
     kinds: impl IntoIterator<Item = (&TypeName, Option<&AbsolutePath>)>,
 ) -> TypeDescriptions {
@@ -65,7 +65,7 @@ pub async fn descriptions(
     let requests = requests.map(|(kind, library)| async move {
         let described = match library {
             Some(library) => description_from_library(node, &kind, &library).await,
-            None => description(node, &kind, |_| true).await.ok_or(DescribeError::NotFound),
+            None => find_description(node, &kind, |_| true).await.ok_or(DescribeError::NotFound),
         };
         (kind, described.map_err(|error| error.to_string()))
     });

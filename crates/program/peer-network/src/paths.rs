@@ -45,7 +45,7 @@ pub const LOG_SUMMARY: &str = "/peer/v1/log-summary";
 /// not serve it.
 pub const FREE_SPACE: &str = "/peer/v1/free-space";
 /// Tests a tiebreaker location from the peer. Request: [`model::stored::VotePlace`]. Response:
-/// `third_vote::settings::MeasuredLatency`. Since protocol 2.
+/// `tiebreaker::settings::MeasuredLatency`. Since protocol 2.
 pub const TRY_VOTE_PLACE: &str = "/peer/v1/try-vote-place";
 /// Tells the peer that it is about to be fenced, so that it transfers leadership if it is the leader. Since protocol 3.
 pub const PREPARE_FENCE: &str = "/peer/v1/prepare-fence";

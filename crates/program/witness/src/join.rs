@@ -92,7 +92,8 @@ async fn wait_for_log(membership: &ClusterMembership) -> Result<bool, Problem> {
             return Err(Problem::new(ProblemKind::Conflict, why));
         }
         let raft_status = membership.engine().map(|engine| engine.raft_status());
-        if let Some(raft_status) = raft_status.filter(|status| status.leader.is_some() && status.applied.is_some())
+        if let Some(raft_status) =
+            raft_status.filter(|status| status.leader.is_some() && status.applied.is_some())
         {
             let votes = raft_status.voters.contains(&membership.id());
             // Promotion to voter follows shortly after the log has arrived.

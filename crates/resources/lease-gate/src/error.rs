@@ -12,7 +12,7 @@ pub enum GateError {
     #[error("no lease gate is available on this machine: {0}")]
     NotPermitted(String),
     /// A system call failed.
-    #[error("cannot {what}: {source}{}", next(source))]
+    #[error("cannot {what}: {source}{}", remedy_suffix(source))]
     System {
         /// The failed action and its object, phrased to follow "cannot".
         what: String,
@@ -66,7 +66,7 @@ pub(crate) fn is_errno(error: &io::Error, errno: Errno) -> bool {
 }
 
 /// The remedy to append to the message of a system error, or an empty string.
-fn next(error: &io::Error) -> &'static str {
+fn remedy_suffix(error: &io::Error) -> &'static str {
     match Errno::from_io_error(error) {
         Some(Errno::PERM | Errno::ACCESS) => {
             "; run the daemon as root, or with CAP_NET_ADMIN, CAP_BPF and CAP_SYS_ADMIN"

@@ -102,7 +102,7 @@ pub enum WatchdogError {
     #[error(
         "{} ({identity}) does not support a timeout of {} s{}; set `watchdog_timeout` in steadfast.toml to a \
          supported value (see `wdctl`)",
-        path.display(), wanted.as_secs(),
+        path.display(), requested.as_secs(),
         instead.map_or_else(String::new, |span| format!(", only {} s", span.as_secs()))
     )]
     Timeout {
@@ -111,7 +111,7 @@ pub enum WatchdogError {
         /// The identity that the driver reports.
         identity: String,
         /// The requested timeout.
-        wanted: Duration,
+        requested: Duration,
         /// The timeout that the device reported instead, if it could be read.
         instead: Option<Duration>,
     },

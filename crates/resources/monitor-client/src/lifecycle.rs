@@ -75,7 +75,7 @@ pub(crate) async fn handshake_and_supervise(
                 Err(error) => format!("{error}, and was killed"),
             };
             kill_process(&mut spawned.child).await;
-            return Err(StartError::Exited { how, said: spawned.output.last_lines().await });
+            return Err(StartError::Exited { how, output: spawned.output.last_lines().await });
         }
     };
     if hello.newest_common(&Hello::current("")).is_none() {

@@ -38,7 +38,11 @@ pub(crate) struct Inner {
 }
 
 impl Inner {
-    pub(crate) fn new(pid: u32, to: mpsc::UnboundedSender<ToMonitor>, event_sender: EventSender) -> Arc<Self> {
+    pub(crate) fn new(
+        pid: u32,
+        to: mpsc::UnboundedSender<ToMonitor>,
+        event_sender: EventSender,
+    ) -> Arc<Self> {
         Arc::new(Self {
             pid,
             sender: to,

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 const LINE_BYTES_MAX: usize = 1 << 10;
 
 /// The number of lines kept for the event that reports the monitor's exit.
-const KEPT_LINES: usize = 10;
+const TAIL_LINES_MAX: usize = 10;
 
 /// The number of lines logged per `RATE_LIMIT_INTERVAL`; further lines are only counted. Otherwise a plug-in in a loop
 /// would push everything else out of the journal.
@@ -24,7 +24,7 @@ const DRAIN_TIMEOUT: Duration = Duration::from_millis(100);
 /// A monitor's output, and the task that reads it.
 #[derive(Debug)]
 pub(crate) struct MonitorOutput {
-    kept: OutputTail,
+    tail: OutputTail,
     reader: Option<JoinHandle<()>>,
 }
 
@@ -36,7 +36,7 @@ impl MonitorOutput {
     ) -> Self {
         let tail = OutputTail::default();
         let reader = pipe.map(|pipe| tokio::spawn(tail.clone().read_lines(monitor_name.to_owned(), pipe)));
-        Self { kept: tail, reader }
+        Self { tail, reader }
     }
 
     /// The last lines of a process that has exited. The final line usually gives the reason, and may still be in the
@@ -45,7 +45,7 @@ impl MonitorOutput {
         if let Some(reader) = self.reader {
             let _ = tokio::time::timeout(DRAIN_TIMEOUT, reader).await;
         }
-        self.kept.joined()
+        self.tail.joined()
     }
 }
 
@@ -80,7 +80,7 @@ impl OutputTail {
         let text = String::from_utf8_lossy(bytes).trim_end().to_owned();
         log.write_line(&text);
         let mut tail = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if tail.len() == KEPT_LINES {
+        if tail.len() == TAIL_LINES_MAX {
             tail.pop_front();
         }
         tail.push_back(text);

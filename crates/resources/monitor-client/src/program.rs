@@ -88,12 +88,12 @@ pub enum StartError {
     #[error("the resource monitor did not send a handshake within {0} s and was killed")]
     HandshakeTimeout(u64),
     /// The monitor exited before the handshake.
-    #[error("the resource monitor {how}{}", if said.is_empty() { String::new() } else { format!(": {said}") })]
+    #[error("the resource monitor {how}{}", if output.is_empty() { String::new() } else { format!(": {output}") })]
     Exited {
         /// The reason for the exit.
         how: String,
         /// The last lines of the monitor's output.
-        said: String,
+        output: String,
     },
     /// There is no common protocol version.
     #[error(

@@ -152,7 +152,8 @@ impl Monitors {
         host: Program,
         raise: impl Fn(events::Draft) + Send + Sync + 'static,
     ) -> Self {
-        let (event_sender, changed) = (broadcast::Sender::new(CHANGE_CHANNEL_CAPACITY), watch::Sender::new(0));
+        let (event_sender, changed) =
+            (broadcast::Sender::new(CHANGE_CHANNEL_CAPACITY), watch::Sender::new(0));
         let shared = Arc::new(Shared {
             dirs,
             raise: Arc::new(raise),

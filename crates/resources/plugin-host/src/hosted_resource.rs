@@ -150,8 +150,7 @@ impl HostedResource {
             Ok(()) => {
                 let until = deadline_after(now, request.deadline);
                 let recipient = Recipient::Call(call);
-                self.terminating =
-                    Some(RunningCall { recipient: recipient, verb: request.verb, started: now, until });
+                self.terminating = Some(RunningCall { recipient, verb: request.verb, started: now, until });
             }
             Err(error) => context.respond(call, thread_spawn_failure(&error), Duration::ZERO),
         }
@@ -223,12 +222,8 @@ impl HostedResource {
         let request = arguments.remove("request").unwrap_or_default();
         worker.submit(Work::Call { instance: self.instance.clone(), kind, verb, request });
         let now = Instant::now();
-        self.running = Some(RunningCall {
-            recipient: recipient,
-            verb,
-            started: now,
-            until: deadline_after(now, deadline),
-        });
+        self.running =
+            Some(RunningCall { recipient, verb, started: now, until: deadline_after(now, deadline) });
         Ok(())
     }
 

@@ -214,7 +214,7 @@ impl SharedDisk {
     }
 
     fn rejected_error(&self, command: &'static str, response: String) -> ReservationError {
-        ReservationError::Refused { device: self.path.clone(), command, answer: response }
+        ReservationError::Refused { device: self.path.clone(), command, response }
     }
 
     /// Converts an ioctl error: either the driver does not support the command, or the command failed.

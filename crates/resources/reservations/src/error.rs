@@ -30,14 +30,14 @@ pub enum ReservationError {
         device: PathBuf,
     },
     /// The disk responded to a command with an error.
-    #[error("{} rejected the SCSI command {command}: {answer}", device.display())]
+    #[error("{} rejected the SCSI command {command}: {response}", device.display())]
     Refused {
         /// The device.
         device: PathBuf,
         /// The command, as the SCSI standard names it.
         command: &'static str,
         /// The SCSI status, and the sense data if available.
-        answer: String,
+        response: String,
     },
     /// The kernel could not send a command, or the disk did not respond.
     #[error("cannot send {command} to {}: {source}", device.display())]

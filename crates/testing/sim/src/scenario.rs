@@ -256,7 +256,7 @@ pub fn settings() -> EngineSettings {
     let ms = Duration::from_millis;
     EngineSettings {
         snapshot_every: 25,
-        log_kept: 8,
+        retained_log_entries: 8,
         ..EngineSettings::with_timers(ms(50), ms(150), ms(300))
     }
 }

@@ -102,8 +102,9 @@ fn rollback_target_skips_unchanged_and_withdrawn_baselines() {
     retained.push(for_rule_change(&retained[1], provenance()));
     retained.push(of(3, "6.0", retained.last()));
     let present = |retained: &[Baseline]| retained.last().cloned().unwrap();
-    let back =
-        |retained: &[Baseline]| default_rollback_target(retained, &present(retained)).map(|target| target.generation.0);
+    let back = |retained: &[Baseline]| {
+        default_rollback_target(retained, &present(retained)).map(|target| target.generation.0)
+    };
     assert_eq!(back(&retained), Some(3));
     retained.push(rollback(&present(&retained), &retained[2], provenance()));
     assert_eq!(back(&retained), Some(1), "6.0 is withdrawn and 5.0 is current");

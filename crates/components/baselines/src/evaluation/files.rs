@@ -39,9 +39,10 @@ pub(super) fn check_file(input: &EvaluationInput<'_>, path: &AbsolutePath) -> Op
         PathContent::Unreadable(reason) => {
             (FindingClass::Unreadable, format!("an unreadable file ({reason})"))
         }
-        PathContent::Present(found_file) => {
-            (classify_content(input, path, expected, found_file)?, describe_found(input, path, expected, found_file))
-        }
+        PathContent::Present(found_file) => (
+            classify_content(input, path, expected, found_file)?,
+            describe_found(input, path, expected, found_file),
+        ),
     };
     // While the package manager is running, the file's state does not indicate the final result.
     let is_underway = input.installing && expected.package.is_some() && class.excludes();
@@ -217,7 +218,8 @@ pub(super) fn unexpected_files(
     let Some(resolution) = input.inventory.resolutions.get(name) else { return Vec::new() };
     let is_unexpected = |path: &&AbsolutePath| match input.inventory.files.get(*path) {
         Some(PathContent::Present(found_file)) => {
-            found_file.component.package.is_none() && !is_waived(input, path, Some(&found_file.component.content))
+            found_file.component.package.is_none()
+                && !is_waived(input, path, Some(&found_file.component.content))
         }
         _ => false,
     };

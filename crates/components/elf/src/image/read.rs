@@ -81,7 +81,8 @@ fn parse_image<Elf: FileHeader<Endian = Endianness>>(
     let Some(dynamic) = tables.first() else { return Err(super::NO_DYNAMIC_TABLE.to_owned()) };
     let memory = Segments::<Elf> { data: bytes, endian, headers };
     let entries = dynamic_entries::<Elf>(dynamic, endian);
-    let value = |target_tag| entries.iter().rev().find(|(tag, _)| *tag == target_tag).map(|(_, value)| *value);
+    let value =
+        |target_tag| entries.iter().rev().find(|(tag, _)| *tag == target_tag).map(|(_, value)| *value);
     let at = |tag| value(tag).and_then(|address| memory.from(address));
     let strings = at(elf::DT_STRTAB).ok_or("its table of names is not in it: it may be cut off")?;
     let strings = string_table(strings, value(elf::DT_STRSZ))?;

@@ -128,8 +128,10 @@ fn escaping_paths_and_special_files_are_ignored() {
         ("./hard", tar::EntryType::Link, "../etc/shadow", b""),
     ]));
     let requested = paths(&["/etc/passwd", "/dev/sda", "/pipe", "/hard", "/etc/shadow"]);
-    let files =
-        parse(&bytes).unwrap().extract_files(&mut Cursor::new(&bytes), &requested, &links(), 1 << 20).unwrap();
+    let files = parse(&bytes)
+        .unwrap()
+        .extract_files(&mut Cursor::new(&bytes), &requested, &links(), 1 << 20)
+        .unwrap();
     assert_eq!(files, BTreeMap::new());
 }
 

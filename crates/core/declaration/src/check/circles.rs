@@ -34,9 +34,9 @@ pub(super) fn cycle_edges(cycle: &[usize]) -> impl Iterator<Item = (usize, usize
 /// Joins the items for a message, truncating a long list.
 pub(super) fn join_truncated(mut items: Vec<String>, separator: &str) -> String {
     /// The maximum number of items that keeps a message readable.
-    const SHOWN_MAX: usize = 12;
-    let more = items.len().saturating_sub(SHOWN_MAX);
-    items.truncate(SHOWN_MAX);
+    const LISTED_MAX: usize = 12;
+    let more = items.len().saturating_sub(LISTED_MAX);
+    items.truncate(LISTED_MAX);
     if more > 0 {
         items.push(format!("… and {more} more"));
     }

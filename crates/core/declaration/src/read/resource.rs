@@ -1,8 +1,8 @@
 //! Reads the `[[group.resource]]` sections.
 
-use super::care::{self, LocatedResourcePolicy, read_resource_policy};
 use super::parameters::{self, AgentParameters, Parameters};
 use super::placing::strip_spans;
+use super::resource_policy::{self, LocatedResourcePolicy, read_resource_policy};
 use super::section::Section;
 use crate::agent_names::find_known_agent;
 use crate::findings::Findings;
@@ -50,7 +50,7 @@ pub(crate) struct LocatedAgent {
 
 /// Returns the keys that every resource has. No built-in type has a parameter with one of these names.
 pub(crate) fn common_keys() -> impl Iterator<Item = &'static str> {
-    ["name", "type", "depends_on", "exclusive"].into_iter().chain(care::KEYS)
+    ["name", "type", "depends_on", "exclusive"].into_iter().chain(resource_policy::KEYS)
 }
 
 /// The plug-in types that the file registers.

@@ -15,7 +15,7 @@ catalogue! {
             limit allows, or a resource that could not be stopped prevents it from moving. Unless the \
             configuration limits restarts or failovers, the cluster retries after a delay.",
     remedy: "`steadfast explain GROUP` shows the obstacle on each node, and `steadfast group show GROUP` shows why a \
-             resource failed. After fixing the cause, run `steadfast resource clear RESOURCE`.";
+             resource failed. After fixing the cause, run `steadfast resource clear GROUP/RESOURCE`.";
 
     20950 GroupDown "GROUP_DOWN" Error {
         /// the group
@@ -37,7 +37,7 @@ catalogue! {
     cause: "A clone has no primary, or runs on fewer nodes than its configuration allows: an instance fails to start, \
             no instance has a promotion score, or a node is down or drained.",
     remedy: "`steadfast group show GROUP` shows the failures, and `steadfast explain GROUP` the obstacle on each node. \
-             After a repair, `steadfast resource clear RESOURCE` retries at once.";
+             After a repair, `steadfast resource clear GROUP/RESOURCE` retries at once.";
 
     20952 GroupUnprotected "GROUP_UNPROTECTED" Warning {
         /// the group

@@ -83,7 +83,8 @@ fn dispatched_with_reports(
     may_take: bool,
 ) -> Vec<Dispatch> {
     let state = ClusterState { owned_as_of: REVOKED, ..state(CopyStage::Revoked) };
-    let availabilities = BTreeMap::from([(NodeId(1), NodeAvailability::Up), (NodeId(2), NodeAvailability::Up)]);
+    let availabilities =
+        BTreeMap::from([(NodeId(1), NodeAvailability::Up), (NodeId(2), NodeAvailability::Up)]);
     let nodes = ["n1", "n2"].map(|name| NodeView::new(name.parse().unwrap(), NodeAvailability::Up));
     let stopped = InstanceView {
         node: "n1".parse().unwrap(),
@@ -103,7 +104,7 @@ fn dispatched_with_reports(
         wall_ms: 1_000,
         state: &state,
         reports,
-        standing: &availabilities,
+        availabilities: &availabilities,
         may_take_over: &|_, _| may_take,
     };
     executor.next_dispatches(&at, &plan).into_iter().map(|(_, dispatch)| dispatch).collect()
@@ -125,8 +126,16 @@ fn revoked_ownership_is_released_when_returned_node_reports_nothing_running() {
     let free = [Dispatch::Free { node: NodeId(1), copies: vec![("web".parse().unwrap(), Generation(3))] }];
     assert_eq!(run_with_report(REVOKED, CopyReport::default()), free);
     assert_eq!(run_with_report(REVOKED, resource(State::Offline)), free);
-    assert_eq!(run_with_report(Revision(6), CopyReport::default()), [], "the revocation may not be applied yet");
-    assert_eq!(run_with_report(REVOKED, resource(State::Unknown)), [], "the resource has not been probed yet");
+    assert_eq!(
+        run_with_report(Revision(6), CopyReport::default()),
+        [],
+        "the revocation may not be applied yet"
+    );
+    assert_eq!(
+        run_with_report(REVOKED, resource(State::Unknown)),
+        [],
+        "the resource has not been probed yet"
+    );
     let open = CopyReport { open: Some(Generation(3)), ..CopyReport::default() };
     assert_eq!(run_with_report(REVOKED, open), [], "the node closes the group itself");
 }
@@ -199,7 +208,8 @@ impl PromotionFixture {
 
     /// The requests dispatched now, each with a one-line summary.
     fn dispatch(&mut self) -> Vec<(RequestKey, String)> {
-        let availabilities = BTreeMap::from([(NodeId(1), NodeAvailability::Up), (NodeId(2), NodeAvailability::Up)]);
+        let availabilities =
+            BTreeMap::from([(NodeId(1), NodeAvailability::Up), (NodeId(2), NodeAvailability::Up)]);
         let nodes = ["n1", "n2"].map(|name| NodeView::new(name.parse().unwrap(), NodeAvailability::Up));
         let groups = crate::overview::group_views(&self.state, &self.reports, &availabilities, |_, _, _| {
             planner::Takeover::Now
@@ -211,7 +221,7 @@ impl PromotionFixture {
             wall_ms: 1_000,
             state: &self.state,
             reports: &self.reports,
-            standing: &availabilities,
+            availabilities: &availabilities,
             may_take_over: &|_, _| true,
         };
         let summarize = |dispatch: Dispatch| match dispatch {

@@ -31,7 +31,7 @@ impl Condition {
     pub fn reason(self, group: &GroupForecast) -> Option<&str> {
         match (self, &group.health) {
             (Self::Down, Health::Down(reason)) => Some(reason),
-            (Self::Degraded, health) => health.degradation(),
+            (Self::Degraded, health) => health.degradation_reason(),
             (Self::Unprotected, _) if group.protection == ProtectionState::Unprotected => {
                 group.losses.first().map(|loss| loss.reason.as_str())
             }
@@ -124,7 +124,7 @@ fn fnv1a(bytes: impl Iterator<Item = u8>) -> u64 {
 
 impl ProtectionHistory {
     /// The groups that have been protected under the current design. Clears the history if the design has changed.
-    pub fn groups(&mut self, state: &ClusterState) -> &BTreeSet<GroupName> {
+    pub fn protected_groups(&mut self, state: &ClusterState) -> &BTreeSet<GroupName> {
         let member_ids = state.members().flat_map(|(id, _)| id.0.to_le_bytes());
         let design = fnv1a(state.declaration.bytes().chain(member_ids));
         if std::mem::replace(&mut self.design, design) != design {

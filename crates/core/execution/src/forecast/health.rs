@@ -31,7 +31,7 @@ impl Health {
 
     /// Why a running clone is degraded.
     #[must_use]
-    pub fn degradation(&self) -> Option<&str> {
+    pub fn degradation_reason(&self) -> Option<&str> {
         match self {
             Self::NoPrimary(reason) | Self::Degraded(reason) => Some(reason),
             Self::Healthy | Self::Stopped | Self::Down(_) => None,

@@ -112,7 +112,7 @@ impl Scenario<'_> {
                     is_fatal: is_retry,
                     after_ms: (!is_fenced).then_some(after_ms),
                     remedy: is_retry
-                        .then(|| format!("a repair on {to}, then `steadfast resource clear RESOURCE`")),
+                        .then(|| format!("a repair on {to}, then `steadfast resource clear GROUP/RESOURCE`")),
                     successor: Some(to),
                     ..self.new_loss(LossOutcome::Takeover, &text)
                 }

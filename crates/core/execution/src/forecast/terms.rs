@@ -11,7 +11,13 @@ use std::collections::BTreeMap;
 
 /// The bound that the leader would wait for. During a change of profile, the longer profile applies.
 fn takeover_bound(state: &ClusterState, group: &GroupName, owner: NodeId, copy: &CopyRecord) -> Bound {
-    takeover_wait::bound(state, state.longest_profile.unwrap_or(state.spec.profile), group, owner, copy)
+    takeover_wait::bound_for_profile(
+        state,
+        state.longest_profile.unwrap_or(state.spec.profile),
+        group,
+        owner,
+        copy,
+    )
 }
 
 /// The terms for each group, by the node that is lost.
@@ -36,7 +42,7 @@ pub struct TakeoverTerms {
 
 impl TakeoverTerms {
     fn new(state: &ClusterState, conditions: &FailoverConditions, node: &NodeName, bound: &Bound) -> Self {
-        let (wait, decisive) = (bound.wait(), bound.decisive_resource());
+        let (wait, decisive) = (bound.takeover_wait(), bound.decisive_resource());
         let (is_endless, has_fence) =
             (matches!(wait, Wait::Never(_)), !state.spec.fence_devices(node).is_empty());
         let is_fenced = is_endless && has_fence && !conditions.unusable_fences.contains(node);

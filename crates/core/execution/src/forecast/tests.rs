@@ -231,7 +231,7 @@ fn lost_watchdog_leaves_group_unprotected_until_configuration_changes() {
         (Cluster::new(3, &[disk()]), super::alarms::ProtectionHistory::default());
     let mut set_watchdog = |cluster: &mut Cluster, watchdog| {
         cluster.state.nodes.get_mut(&NodeId(1)).unwrap().means.watchdog = watchdog;
-        cluster.were_protected = history.groups(&cluster.state).clone();
+        cluster.were_protected = history.protected_groups(&cluster.state).clone();
         history.record(&cluster.forecast());
     };
     set_watchdog(&mut cluster, Some(WatchdogRecord { timeout_ms: 5_000, granularity_ms: 1_000 }));

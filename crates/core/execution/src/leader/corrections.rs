@@ -25,7 +25,7 @@ pub(super) struct Corrections {
 
 #[derive(Debug)]
 struct Change {
-    seen_at: Moment,
+    observed_at: Moment,
     at: Timestamp,
     requested_at: Option<Moment>,
 }
@@ -39,20 +39,21 @@ impl Corrections {
         }
         let before = self.known.replace(state.clone());
         for group in before.iter().flat_map(|before| changed_groups(&before.spec, &state.spec)) {
-            self.changed.insert(group, Change { seen_at: now, at: wall, requested_at: None });
+            self.changed.insert(group, Change { observed_at: now, at: wall, requested_at: None });
         }
     }
 
     /// The groups whose failures are to be cleared now.
     pub(super) fn groups_to_clear(&mut self, state: &ClusterState, now: Moment) -> Vec<GroupName> {
-        self.changed.retain(|_, change| now.since(change.seen_at) < CHANGE_RETENTION);
+        self.changed.retain(|_, change| now.since(change.observed_at) < CHANGE_RETENTION);
         let mut due = Vec::new();
         for (group, change) in &mut self.changed {
             let is_stale = |record: &GroupRecord| {
                 record.failures.iter().any(|failure| failure.at < change.at)
                     || record.failovers.iter().any(|at| *at < change.at)
             };
-            let was_requested = change.requested_at.is_some_and(|requested_at| now.since(requested_at) < RETRY_DELAY);
+            let was_requested =
+                change.requested_at.is_some_and(|requested_at| now.since(requested_at) < RETRY_DELAY);
             if !was_requested && state.groups.get(group).is_some_and(is_stale) {
                 change.requested_at = Some(now);
                 due.push(group.clone());

@@ -73,7 +73,7 @@ impl Grantor {
         let latest = (entry_term, state.revision);
         if term.applied.replace(latest) != Some(latest) {
             let lease = Timers::for_profile(state.spec.profile).lease;
-            let groups = &ownerships(state).collect();
+            let groups = &iter_ownerships(state).collect();
             term.authority.apply_ownerships(AppliedOwnerships {
                 entry_term,
                 as_of: state.owned_as_of,
@@ -96,7 +96,7 @@ impl Grantor {
     /// When another node may take over an instance whose bound is `wait`. The clock of one of `peers` must confirm that
     /// the wait has elapsed.
     #[must_use]
-    pub fn takeover(
+    pub fn earliest_takeover(
         &self,
         clock: Clock,
         (group, owner): (&GroupName, NodeId),
@@ -127,7 +127,7 @@ impl Grantor {
     }
 }
 
-fn ownerships(state: &ClusterState) -> impl Iterator<Item = (InstanceKey, Ownership)> + '_ {
+fn iter_ownerships(state: &ClusterState) -> impl Iterator<Item = (InstanceKey, Ownership)> + '_ {
     state.groups.iter().flat_map(|(group, record)| {
         record.copies.iter().map(|(node, copy)| {
             let stage = match copy.stage {

@@ -132,7 +132,7 @@ pub struct Tick<'a> {
     /// The current voters.
     pub voters: &'a BTreeSet<NodeId>,
     /// The other members that are up according to their heartbeats.
-    pub heard: &'a BTreeSet<NodeId>,
+    pub reachable: &'a BTreeSet<NodeId>,
     /// For each follower, the age of the latest Raft request to which it responded.
     pub response_ages: &'a BTreeMap<NodeId, Duration>,
 }
@@ -208,7 +208,7 @@ impl Reachability {
     pub fn admit_lease_request(&mut self, node: NodeId) -> bool {
         let Some(peer) = self.peers.get_mut(&node) else { return true };
         peer.record_lease_request(self.now);
-        !matches!(peer.reach(), Reach::Lost(_))
+        !matches!(peer.reachability(), Reach::Lost(_))
     }
 
     /// Records a report from a node that has applied `revision`.
@@ -235,7 +235,7 @@ impl Reachability {
     /// The verdicts other than [`Reach::Reachable`].
     #[must_use]
     pub fn verdicts(&self) -> BTreeMap<NodeId, Reach> {
-        let verdicts = self.peers.iter().map(|(id, peer)| (*id, peer.reach()));
+        let verdicts = self.peers.iter().map(|(id, peer)| (*id, peer.reachability()));
         verdicts.filter(|(_, reach)| *reach != Reach::Reachable).collect()
     }
 
@@ -248,7 +248,7 @@ impl Reachability {
     fn evaluate_links(&mut self, tick: &Tick<'_>, actions: &mut Vec<Action>) {
         let faulty = self.verdicts();
         // A member that is down or unreachable has an alarm of its own.
-        let is_up = |id: NodeId| id == tick.me || tick.heard.contains(&id) && !faulty.contains_key(&id);
+        let is_up = |id: NodeId| id == tick.me || tick.reachable.contains(&id) && !faulty.contains_key(&id);
         for (id, peer) in &mut self.peers {
             let raised = peer.evaluate_links(self.now, |other| is_up(*id) && is_up(other));
             actions.extend(raised.into_iter().map(|fault| Action::LinkFaultRaised(*id, fault)));
@@ -268,7 +268,7 @@ impl Reachability {
             let voters = self.peers.iter().filter(|(id, _)| tick.voters.contains(id));
             voters.filter(|(id, _)| tick.response_ages.get(id).is_some_and(|age| *age < tick.timers.lease))
         };
-        if !is_majority(1 + tick.voters.intersection(tick.heard).count()) {
+        if !is_majority(1 + tick.voters.intersection(tick.reachable).count()) {
             return responding().find(|(_, peer)| peer.silent_for(now) > timeout).map(|(id, _)| *id);
         }
         let expired = || responding().filter(|(_, peer)| peer.lease_request_age(now) > tick.timers.lease);

@@ -24,7 +24,7 @@ pub struct Observations {
     /// The current voters.
     pub voters: BTreeSet<NodeId>,
     /// The other members that are up, each with the indexes of the networks on which its heartbeats arrive.
-    pub heard: BTreeMap<NodeId, BTreeSet<usize>>,
+    pub heartbeat_networks: BTreeMap<NodeId, BTreeSet<usize>>,
     /// The leader's verdicts. A node without an entry is reachable.
     pub reach: BTreeMap<NodeId, Reach>,
 }
@@ -34,12 +34,12 @@ impl Observations {
     #[must_use]
     pub fn is_available(&self, id: NodeId) -> bool {
         let counts_as_down = self.reach.get(&id).is_some_and(|reach| reach.counts_as_down());
-        self.me == Some(id) || self.heard.contains_key(&id) && !counts_as_down
+        self.me == Some(id) || self.heartbeat_networks.contains_key(&id) && !counts_as_down
     }
 
     /// The availability of a member, as the planner sees it.
     #[must_use]
-    pub fn standing(
+    pub fn node_availability(
         &self,
         state: &ClusterState,
         reports: &Reports,
@@ -71,8 +71,9 @@ impl Observations {
     }
 
     /// The addresses of a member by network number. If it is up, networks without its heartbeats are omitted.
-    fn networks(&self, id: NodeId, record: &NodeRecord) -> BTreeMap<String, IpAddr> {
-        let is_up = |index: usize| self.heard.get(&id).is_none_or(|networks| networks.contains(&index));
+    fn network_addresses(&self, id: NodeId, record: &NodeRecord) -> BTreeMap<String, IpAddr> {
+        let is_up =
+            |index: usize| self.heartbeat_networks.get(&id).is_none_or(|networks| networks.contains(&index));
         let endpoints = record.endpoints.iter().enumerate().filter(|(index, _)| is_up(*index));
         endpoints.map(|(index, endpoint)| ((index + 1).to_string(), endpoint.0.ip())).collect()
     }
@@ -116,9 +117,9 @@ pub struct Inputs<'a> {
 impl Inputs<'_> {
     /// The planner's input.
     #[must_use]
-    pub fn view(&self) -> View {
+    pub fn build_view(&self) -> View {
         let Self { state, reports, observed, environment } = *self;
-        let (standings, occupied) = (self.standings(), self.blocked_resources());
+        let (standings, occupied) = (self.node_availabilities(), self.blocked_resources());
         let mut attributes = environment.agent_attributes();
         let nodes = state.nodes.iter().map(|(id, record)| NodeView {
             not_ready: self
@@ -128,18 +129,18 @@ impl Inputs<'_> {
                 .chain(overview::not_ready(state, reports, *id))
                 .chain(occupied.iter().cloned())
                 .collect(),
-            networks: observed.networks(*id, record),
+            networks: observed.network_addresses(*id, record),
             attributes: stored_attributes(state, record)
                 .chain(attributes.remove(record.name.as_str()).unwrap_or_default())
                 .collect(),
-            ..NodeView::new(record.name.clone(), observed.standing(state, reports, *id, record))
+            ..NodeView::new(record.name.clone(), observed.node_availability(state, reports, *id, record))
         });
         let nodes = nodes.collect();
         let takeover = |group: &GroupName, owner: NodeId, _: &CopyRecord| {
             if observed.is_available(owner) {
                 return Takeover::Now;
             }
-            match self.takeover(group, owner) {
+            match self.earliest_takeover(group, owner) {
                 Takeover::Never(why) if environment.will_fence(state, owner) => {
                     Takeover::Never(format!("{why}; the node is being fenced"))
                 }
@@ -161,14 +162,14 @@ impl Inputs<'_> {
 
     /// The availability of every node.
     #[must_use]
-    pub fn standings(&self) -> BTreeMap<NodeId, NodeAvailability> {
-        let availability = |id, record| self.observed.standing(self.state, self.reports, id, record);
+    pub fn node_availabilities(&self) -> BTreeMap<NodeId, NodeAvailability> {
+        let availability = |id, record| self.observed.node_availability(self.state, self.reports, id, record);
         self.state.nodes.iter().map(|(id, record)| (*id, availability(*id, record))).collect()
     }
 
     /// When another node may take over `owner`'s instance of a group.
     #[must_use]
-    pub fn takeover(&self, group: &GroupName, owner: NodeId) -> Takeover {
+    pub fn earliest_takeover(&self, group: &GroupName, owner: NodeId) -> Takeover {
         self.instance_record(group, owner)
             .map_or(Takeover::Now, |copy| self.takeover_of_instance(group, owner, copy))
     }
@@ -189,7 +190,11 @@ impl Inputs<'_> {
     }
 
     fn takeover_of_instance(&self, group: &GroupName, owner: NodeId, copy: &CopyRecord) -> Takeover {
-        self.environment.takeover_after(group, owner, takeover_wait::wait(self.state, group, owner, copy))
+        self.environment.takeover_after(
+            group,
+            owner,
+            takeover_wait::compute_takeover_wait(self.state, group, owner, copy),
+        )
     }
 
     /// Marks every resource type as unusable on an impaired node, which keeps its running resources but starts none.
@@ -206,9 +211,9 @@ impl Inputs<'_> {
     fn witness_networks(&self) -> BTreeMap<String, IpAddr> {
         let Self { state, observed, .. } = self;
         let networks = |(id, record): (&NodeId, &NodeRecord)| match record.place {
-            None => Some(observed.networks(*id, record)),
+            None => Some(observed.network_addresses(*id, record)),
             // A file share, cloud or disk witness is reached over the networks of this node.
-            Some(_) => observed.me.and_then(|me| Some(observed.networks(me, state.nodes.get(&me)?))),
+            Some(_) => observed.me.and_then(|me| Some(observed.network_addresses(me, state.nodes.get(&me)?))),
         };
         state
             .witnesses

@@ -17,7 +17,7 @@ fn demand(exclusive: Exclusive, gate: GateScope) -> Requirement {
 }
 
 fn wait_of(settings: &Settings, means: &NodeMeans, demand: Requirement) -> Option<u64> {
-    wait_ms(bound_for_node(settings, means, std::iter::once(demand)).wait())
+    wait_ms(bound_for_node(settings, means, std::iter::once(demand)).takeover_wait())
 }
 
 #[test]
@@ -76,7 +76,9 @@ fn bound_with_storage(storage: [Option<StorageReach>; 2], default_exclusive: boo
     let spec: ResourceSpec = serde_json::from_str(&spec).unwrap();
     let copy = r#"{"generation": 1, "stage": "held", "since": "2026-01-01T00:00:00.000Z", "needs": [{"resource": "app", "exclusive": "process"}]}"#;
     let copy: CopyRecord = serde_json::from_str(copy).unwrap();
-    bound(&settings(None), &state, NodeId(1), &"shop".parse().unwrap(), &copy, |_| Some(&spec))
+    compute_takeover_bound(&settings(None), &state, NodeId(1), &"shop".parse().unwrap(), &copy, |_| {
+        Some(&spec)
+    })
 }
 
 #[test]
@@ -84,11 +86,11 @@ fn process_is_taken_over_after_lease_without_shared_storage() {
     let own = || Some(StorageReach::default());
     let disk =
         |disk: &str| Some(StorageReach { unused: [disk.to_owned()].into(), ..StorageReach::default() });
-    assert_eq!(wait_ms(bound_with_storage([own(), own()], true).wait()), Some(1_453));
-    assert_eq!(wait_ms(bound_with_storage([disk("a"), disk("b")], true).wait()), Some(1_453));
+    assert_eq!(wait_ms(bound_with_storage([own(), own()], true).takeover_wait()), Some(1_453));
+    assert_eq!(wait_ms(bound_with_storage([disk("a"), disk("b")], true).takeover_wait()), Some(1_453));
     let never = |storage, default_exclusive, why: &str| {
         let bound = bound_with_storage(storage, default_exclusive);
-        assert_eq!(wait_ms(bound.wait()), None);
+        assert_eq!(wait_ms(bound.takeover_wait()), None);
         assert_eq!(bound.resources[0].gate_gap.as_deref(), Some(why));
     };
     never([own(), own()], false, "`exclusive = \"process\"` requires all processes to have exited");
@@ -131,9 +133,10 @@ fn web() -> GroupName {
 /// The wait in milliseconds and the remedies for the instance of `web`.
 fn wait_and_remedies(state: &ClusterState) -> (Option<u64>, Vec<Remedy>) {
     let copy = &state.groups[&web()].copies[&NodeId(1)];
-    let bound =
-        bound(&settings(None), state, NodeId(1), &web(), copy, |_| state.spec.groups[0].resources.first());
-    (wait_ms(bound.wait()), bound.resources[0].remedies.clone())
+    let bound = compute_takeover_bound(&settings(None), state, NodeId(1), &web(), copy, |_| {
+        state.spec.groups[0].resources.first()
+    });
+    (wait_ms(bound.takeover_wait()), bound.resources[0].remedies.clone())
 }
 
 fn node(state: &mut ClusterState) -> &mut model::stored::NodeRecord {

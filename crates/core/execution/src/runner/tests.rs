@@ -156,7 +156,9 @@ impl TestNode {
                     }
                     Effect::CloseGate(_) => self.actions.push("close gate".to_owned()),
                     Effect::GroupClosed { .. } => self.actions.push("closed".to_owned()),
-                    Effect::Release(group_gen) => self.actions.push(format!("release {}", group_gen.generation)),
+                    Effect::Release(group_gen) => {
+                        self.actions.push(format!("release {}", group_gen.generation))
+                    }
                     Effect::RecordFailure(_, failure) => {
                         self.actions.push(format!("failed {}", failure.reason));
                     }

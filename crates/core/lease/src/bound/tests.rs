@@ -156,13 +156,13 @@ fn group_wait_is_maximum_over_resources() {
         gate.clone(),
         need(Exclusive::Process, Enforcement::None),
     ]);
-    assert_eq!(both.wait(), both.resources[2].wait);
+    assert_eq!(both.takeover_wait(), both.resources[2].wait);
     assert_eq!(both.decisive_resource(), Some(&both.resources[2]));
     let equals = group(&[gate.clone(), gate]);
     assert!(std::ptr::eq(equals.decisive_resource().unwrap(), &raw const equals.resources[0]));
     let nothing = group(&[need(Exclusive::None, Enforcement::None)]);
-    assert_eq!((nothing.wait(), nothing.decisive_resource()), (Wait::For(Duration::ZERO), None));
-    assert_eq!(group(&[]).wait(), Wait::For(Duration::ZERO));
+    assert_eq!((nothing.takeover_wait(), nothing.decisive_resource()), (Wait::For(Duration::ZERO), None));
+    assert_eq!(group(&[]).takeover_wait(), Wait::For(Duration::ZERO));
     assert!(
         Wait::Never(MissingProtection::PauseLimit) > Wait::For(Duration::MAX),
         "`Never` is the longest wait"

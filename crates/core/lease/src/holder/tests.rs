@@ -143,11 +143,11 @@ fn revoked_group_is_closed_despite_valid_lease() {
     node.apply(21, &[]);
     assert_eq!(node.0.mark_for_closing(at(1_100)), [group_generation("web", 7)]);
     assert_eq!(node.0.extend_deadlines(at(1_100)), []);
-    assert_eq!(node.0.overdue(at(1_100)).count(), 0, "the watchdog may be fed until the deadline");
-    assert_eq!(node.0.overdue(at(2_400)).collect::<Vec<_>>(), [&group_generation("web", 7)]);
+    assert_eq!(node.0.overdue_ownerships(at(1_100)).count(), 0, "the watchdog may be fed until the deadline");
+    assert_eq!(node.0.overdue_ownerships(at(2_400)).collect::<Vec<_>>(), [&group_generation("web", 7)]);
     node.0.confirm_closed(&group_generation("web", 7));
     assert_eq!(node.0.mark_for_closing(at(2_400)), []);
-    assert_eq!(node.0.overdue(at(2_400)).count(), 0);
+    assert_eq!(node.0.overdue_ownerships(at(2_400)).count(), 0);
 }
 
 #[test]
@@ -171,7 +171,7 @@ fn expired_gate_must_be_closed_before_reopening() {
     assert_eq!(node.renew(2_500, 20), GrantOutcome::ValidUntil(at(3_900)));
     assert_eq!(node.0.extend_deadlines(at(2_510)), [], "an expired gate is not extended");
     let requested = group_generation("web", 7);
-    let refused = GateOpenError::NotClosed { wanted: requested.clone(), first: requested.clone() };
+    let refused = GateOpenError::NotClosed { requested: requested.clone(), first: requested.clone() };
     assert_eq!(node.0.open(at(2_510), &requested), Err(refused));
     assert_eq!(node.0.mark_for_closing(at(2_510)), [group_generation("web", 7)]);
     node.0.confirm_closed(&requested);
@@ -241,7 +241,7 @@ fn clock_pause_closes_all_gates() {
     assert_eq!(node.0.mark_for_closing(at(1_105)), [group_generation("web", 7)]);
     assert_eq!(node.0.extend_deadlines(at(1_105)), []);
     assert_eq!(node.0.remaining(at(1_105)), ms(0));
-    assert_eq!(node.0.overdue(at(1_105)).count(), 1);
+    assert_eq!(node.0.overdue_ownerships(at(1_105)).count(), 1);
     assert!(node.0.open(at(1_105), &group_generation("web", 7)).is_err());
     node.0.confirm_closed(&group_generation("web", 7));
     let request = node.0.create_request(at(1_200));

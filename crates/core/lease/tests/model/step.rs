@@ -62,7 +62,7 @@ impl World {
         }
         if self.kind == Kind::Process {
             // Before the deadline the watchdog is fed continuously, so these steps would add nothing.
-            if state.holder.overdue(state.now(H)).next().is_some() {
+            if state.holder.overdue_ownerships(state.now(H)).next().is_some() {
                 steps.extend(
                     [Some(Step::Feed).filter(|_| state.feeding), Some(Step::Kill)].into_iter().flatten(),
                 );
@@ -378,7 +378,10 @@ impl World {
 
 /// While its lease is valid, H feeds the watchdog continuously, and has always just checked that it may feed it again.
 fn feed_watchdog(state: &mut State) {
-    if !state.killed && state.is_watchdog_pending() && state.holder.overdue(state.now(H)).next().is_none() {
+    if !state.killed
+        && state.is_watchdog_pending()
+        && state.holder.overdue_ownerships(state.now(H)).next().is_none()
+    {
         (state.fed, state.feeding) = (state.now(H), true);
     }
 }

@@ -137,7 +137,7 @@ impl World {
             Kind::Process => (Exclusive::Process, Enforcement::None),
         };
         let need = ProtectionNeed { resource: "ip".parse().unwrap(), exclusive, enforcement: guard };
-        match Bound::new(&settings, capabilities, &[need]).wait() {
+        match Bound::new(&settings, capabilities, &[need]).takeover_wait() {
             Wait::For(wait) if self.mutation == Mutation::NoInFlight => Wait::For(wait - IN_FLIGHT * 5 / 4),
             wait => wait,
         }

@@ -35,7 +35,7 @@ pub(crate) struct LeaderState {
     matched: [usize; NODES],
     /// The latest mark that each voter has acknowledged.
     marks: [u64; NODES],
-    heard: [Moment; NODES],
+    last_contact: [Moment; NODES],
 }
 
 /// One incarnation of a daemon, with the disk that survives restarts.
@@ -104,7 +104,8 @@ impl World {
         let (disk, incarnation_number) = (std::mem::take(&mut shell.disk), shell.incarnation);
         *shell = Shell { disk, incarnation: incarnation_number, ..Shell::new(node, now, settings) };
         // Committed entries are on disk, but the commit index is unknown until a leader sends it.
-        let incarnation_number = if self.mutation == Mutation::SameIncarnation { 1 } else { incarnation_number };
+        let incarnation_number =
+            if self.mutation == Mutation::SameIncarnation { 1 } else { incarnation_number };
         shell.holder = LeaseHolder::new(id(node), incarnation(incarnation_number), settings);
         if self.mutation == Mutation::RestartedVoterForgets {
             shell.voter = Voter::new(Moment::default());
@@ -174,7 +175,11 @@ impl World {
         let is_own = ownership.owner == id(node) && ownership.generation == group_gen.generation;
         if let Some(leader) = self.shells[node].leader.filter(|_| is_own && ownership.stage == Stage::Revoked)
         {
-            self.queue_send(node, leader, Message::Propose(Command::Release(index(group_gen), group_gen.generation)));
+            self.queue_send(
+                node,
+                leader,
+                Message::Propose(Command::Release(index(group_gen), group_gen.generation)),
+            );
         }
     }
 
@@ -191,7 +196,7 @@ impl World {
         } else if now.since(shell.election_timer.0) > shell.election_timer.1 {
             self.campaign(node);
         }
-        let beat = Message::Beat { life: self.shells[node].incarnation, clock: now };
+        let beat = Message::Beat { incarnation: self.shells[node].incarnation, clock: now };
         for other in (0..NODES).filter(|other| *other != node) {
             self.queue_send(node, other, beat.clone());
         }
@@ -217,7 +222,9 @@ impl World {
             let ownership = self.shells[node].database.groups[group];
             if ownership.owner == id(node) && ownership.stage == Stage::Held {
                 let group_gen = group_generation(group, ownership.generation);
-                writes.extend(self.shells[node].holder.open(now, &group_gen).map(|deadline| (group_gen, deadline)));
+                writes.extend(
+                    self.shells[node].holder.open(now, &group_gen).map(|deadline| (group_gen, deadline)),
+                );
             }
         }
         for (group_gen, mut deadline) in writes {
@@ -285,9 +292,14 @@ impl World {
                 self.on_append_response(node, from, term, length, mark, evidence);
             }
             Message::Replaced { term } => self.follow(node, term),
-            Message::Beat { life: incarnation_number, clock } => {
+            Message::Beat { incarnation: incarnation_number, clock } => {
                 let now = self.now(node);
-                self.shells[node].clocks.record_heartbeat(now, id(from), incarnation(incarnation_number), clock);
+                self.shells[node].clocks.record_heartbeat(
+                    now,
+                    id(from),
+                    incarnation(incarnation_number),
+                    clock,
+                );
                 self.run_leader(node);
             }
             Message::Request(request) => self.on_lease_request(node, request),
@@ -354,7 +366,7 @@ impl World {
         let Some(leads) = shell.leads.as_mut().filter(|_| term == shell.disk.term) else { return };
         leads.matched[from] = leads.matched[from].max(length);
         leads.marks[from] = leads.marks[from].max(mark);
-        leads.heard[from] = now;
+        leads.last_contact[from] = now;
         if let Some(age) = evidence {
             leads.authority.record_evidence(now, id(from), age);
         }
@@ -416,8 +428,12 @@ impl World {
             if self.mutation == Mutation::EvidenceOfOne { BTreeSet::from([id(node)]) } else { all_nodes };
         let won = if self.mutation == Mutation::NewLeaderDoesNotWait { Moment::default() } else { now };
         let authority = Authority::new(won, id(node), shell.disk.term, vec![electorate], &mut shell.voter);
-        shell.leads =
-            Some(LeaderState { authority, matched: [0; NODES], marks: [0; NODES], heard: [now; NODES] });
+        shell.leads = Some(LeaderState {
+            authority,
+            matched: [0; NODES],
+            marks: [0; NODES],
+            last_contact: [now; NODES],
+        });
         shell.leader = Some(node);
         shell.votes.clear();
         shell.disk.log.push((shell.disk.term, Command::Noop));
@@ -484,7 +500,7 @@ impl World {
             let ownership = shell.database.groups[group];
             let owner = usize::try_from(ownership.owner.0 - 1).unwrap();
             // The timeout is deliberately far too short, to cause many takeovers.
-            let up = |other: usize| other == node || now.since(leads.heard[other]) < SUSPECT_TIMEOUT;
+            let up = |other: usize| other == node || now.since(leads.last_contact[other]) < SUSPECT_TIMEOUT;
             match (
                 ownership.stage,
                 leads.authority.earliest_takeover(now, &name(group), self.wait, &shell.clocks, peers),

@@ -83,7 +83,7 @@ pub(crate) enum Message {
     },
     /// A heartbeat with the sender's incarnation and clock.
     Beat {
-        life: u64,
+        incarnation: u64,
         clock: Moment,
     },
     Request(LeaseRequest),
@@ -340,7 +340,7 @@ fn wait(mutation: Mutation, guests: bool) -> Wait {
         exclusive: Exclusive::Gate,
         enforcement: Enforcement::Gate,
     };
-    match Bound::new(&settings(drift, guests), capabilities, &[need]).wait() {
+    match Bound::new(&settings(drift, guests), capabilities, &[need]).takeover_wait() {
         Wait::For(wait) if mutation == Mutation::NoInFlight => {
             Wait::For(wait - Duration::from_micros(52_500))
         }

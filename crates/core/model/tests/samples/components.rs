@@ -308,6 +308,6 @@ pub(super) fn rejections() -> Vec<Rejection> {
             purpose: "repair".to_owned(),
             by: "root on n1".to_owned(),
         },
-        Rejection::NoSuchRollout { why: "no rollout is in progress".to_owned() },
+        Rejection::NoSuchRollout { why: "no rollout is under way".to_owned() },
     ]
 }

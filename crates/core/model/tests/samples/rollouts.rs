@@ -140,7 +140,8 @@ impl Samples for RolloutJournal {
     fn samples() -> Vec<Self> {
         let least = Self { rollout: RolloutId(7), files: BTreeMap::new(), packages: BTreeMap::new() };
         let path = |number| format!("/usr/lib/{number}").parse().unwrap();
-        let files = FileBefore::samples().into_iter().enumerate().map(|(at, file)| (path(at), file)).collect();
+        let files =
+            FileBefore::samples().into_iter().enumerate().map(|(at, file)| (path(at), file)).collect();
         let scheme = PackageScheme::Dpkg;
         let was = PackageVersion { name: "libhelper4".to_owned(), version: "3.0-1".to_owned(), scheme };
         let packages = BTreeMap::from([("libhelper4".to_owned(), Some(was)), ("new".to_owned(), None)]);

@@ -44,8 +44,9 @@ pub fn simulate_plan(spec: &ClusterSpec, view: &View, plan: &Plan) -> View {
     // A move request persists only while the group is on the requested node. An infeasible request is dropped, so
     // that it does not cause an unexpected move later.
     for known in result.groups.values_mut() {
-        let is_owner =
-            |target: &NodeName| known.copies.iter().any(|instance| instance.owned && instance.node == *target);
+        let is_owner = |target: &NodeName| {
+            known.copies.iter().any(|instance| instance.owned && instance.node == *target)
+        };
         if !known.asked.as_ref().is_some_and(is_owner) {
             known.asked = None;
         }

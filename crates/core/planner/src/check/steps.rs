@@ -246,7 +246,8 @@ fn check_stop(
     let known = group_view(view, &group.name);
     let Some(name) = step.resource.as_ref() else { return violation("the step names no resource") };
     for dependent in &group.resources {
-        let depends_on_resource = dependent.depends_on.iter().any(|any| any.names() == std::slice::from_ref(name));
+        let depends_on_resource =
+            dependent.depends_on.iter().any(|any| any.names() == std::slice::from_ref(name));
         let current = resource_state(&known, &step.node, &dependent.name);
         if depends_on_resource
             && current.may_run()

@@ -79,7 +79,9 @@ impl Continuity {
         any_of.iter().any(|target| {
             let is_local = is_interleaved(problem, group, *target);
             let counts = |retained: &&RetainedInstance| {
-                qualifies(retained) && (retained.primary || !target.primary) && (!is_local || retained.node == node)
+                qualifies(retained)
+                    && (retained.primary || !target.primary)
+                    && (!is_local || retained.node == node)
             };
             let min = problem.groups[target.group].clones.map_or(1, |clones| clones.min.max(1) as usize);
             let needed = if is_local || target.primary { 1 } else { min };
@@ -230,7 +232,7 @@ fn is_found_twice(problem: &Problem<'_>, group: &Group<'_>) -> bool {
     let runs = |instance: &&Instance<'_>| {
         let stays = |(ix, state): (ResourceIx, &State)| *state != State::Stopping && is_found(instance, ix);
         let is_up = |name| instance.view.resources.get(name).is_some_and(|state| state.is_serving());
-        is_available(problem.nodes[instance.node].standing)
+        is_available(problem.nodes[instance.node].availability)
             && (instance.states.iter().any(stays) || instance.orphans.iter().any(|name| is_up(*name)))
     };
     stops_all && group.instances.iter().filter(runs).count() > 1

@@ -43,7 +43,7 @@ pub(super) fn static_exclusion(
     is_here: bool,
 ) -> Option<Exclusion> {
     let (group, member) = (&problem.groups[ix], &problem.nodes[node]);
-    match member.standing {
+    match member.availability {
         NodeAvailability::Up => {}
         NodeAvailability::Paused if is_here => {}
         availability => return Some(Exclusion::Availability(availability)),
@@ -101,8 +101,10 @@ fn worst_readiness_problem(
         // An optional resource that has exceeded its restart limit on this node will not be started here.
         let given_up =
             || spec.policy.optional && restart_limit_reached(problem, group, resource, node).is_some();
-        let waits =
-            || is_here && crate::problem::added::blocking_problem(problem, group, resource, node).is_some();
+        let waits = || {
+            is_here
+                && crate::problem::added_resources::blocking_problem(problem, group, resource, node).is_some()
+        };
         if runs || spec.policy.unmanaged || given_up() || waits() {
             continue;
         }

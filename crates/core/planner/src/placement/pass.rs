@@ -63,7 +63,8 @@ impl<'p> PlacementPass<'p> {
             let must_stop = group.view.wanted_offline || crate::problem::stopping_resource(group).is_some();
             for at in &current[ix] {
                 let is_moving_away = pass.move_target(ix).is_some_and(|move_target| {
-                    move_target != at.node && constraints::static_exclusion(problem, ix, move_target, false).is_none()
+                    move_target != at.node
+                        && constraints::static_exclusion(problem, ix, move_target, false).is_none()
                 });
                 let exclusion =
                     constraints::static_exclusion(problem, ix, at.node, true).filter(|_| !must_stop);
@@ -88,7 +89,7 @@ impl<'p> PlacementPass<'p> {
     }
 
     /// The current nodes of a group.
-    pub(super) fn current(&self, group: GroupIx) -> &'p [ChosenNode] {
+    pub(super) fn current_nodes(&self, group: GroupIx) -> &'p [ChosenNode] {
         &self.current[group]
     }
 
@@ -96,7 +97,8 @@ impl<'p> PlacementPass<'p> {
     /// its instance until the group is placed elsewhere.
     pub(super) fn present_nodes(&self, group: GroupIx) -> impl Iterator<Item = NodeIx> {
         let is_on_lost_node = move |node: NodeIx| {
-            self.current[group].is_empty() && !constraints::is_available(self.problem.nodes[node].standing)
+            self.current[group].is_empty()
+                && !constraints::is_available(self.problem.nodes[node].availability)
         };
         let instances = self.problem.groups[group].instances.iter().filter(|instance| instance.is_present());
         let nodes = instances
@@ -107,7 +109,8 @@ impl<'p> PlacementPass<'p> {
 
     /// The target of a pending `group move`; `None` if there is none or the group cannot run there.
     pub(super) fn feasible_move_target(&self, group: GroupIx) -> Option<NodeIx> {
-        self.move_target(group).filter(|move_target| single::check_constraints(self, group, *move_target).is_ok())
+        self.move_target(group)
+            .filter(|move_target| single::check_constraints(self, group, *move_target).is_ok())
     }
 
     /// The target of a pending `group move`. The request is dropped once a pass has placed the group elsewhere.

@@ -18,7 +18,7 @@ pub(super) fn choose_primaries(pass: &PlacementPass<'_>, ix: GroupIx, places: &m
     let desired = group.clones.map_or(0, |clones| clones.primaries as usize);
     // A lost primary that may still be running counts toward the limit.
     let lost = group.instances.iter().filter(|instance| {
-        let gone = !constraints::is_available(problem.nodes[instance.node].standing);
+        let gone = !constraints::is_available(problem.nodes[instance.node].availability);
         gone && instance.view.may_be_primary() && matches!(instance.view.takeover, Takeover::Never(_))
     });
     let desired = desired.saturating_sub(lost.count());

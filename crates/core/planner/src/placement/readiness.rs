@@ -8,7 +8,7 @@ use model::desired::WhenNoneReady;
 
 /// Sets `none_ready` on those groups. Capacity and colocation are deliberately ignored: a group waits for a node that
 /// is ready but full, and is not placed on a node that was never validated.
-pub(crate) fn mark(problem: &mut Problem<'_>, policy: WhenNoneReady) {
+pub(crate) fn mark_none_ready(problem: &mut Problem<'_>, policy: WhenNoneReady) {
     let is_unvalidated = |degree: &Degree| *degree == Degree::NotReady;
     let has_unvalidated = problem
         .nodes

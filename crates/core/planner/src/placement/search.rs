@@ -26,7 +26,7 @@ pub(super) fn is_reassignable(pass: &PlacementPass<'_>, ix: GroupIx) -> bool {
     let group = &pass.problem.groups[ix];
     let starts_anyway =
         |at: &ChosenNode| super::constraints::static_exclusion(pass.problem, ix, at.node, true).is_some();
-    !group.is_clone() && group.colocated.is_empty() && pass.current(ix).iter().all(starts_anyway)
+    !group.is_clone() && group.colocated.is_empty() && pass.current_nodes(ix).iter().all(starts_anyway)
 }
 
 /// Searches for an assignment that gives a node to a group that got none.

@@ -28,7 +28,7 @@ pub(super) fn place_single(pass: &mut PlacementPass<'_>, ix: GroupIx) -> Choice 
             }
         }
     }
-    let departure = pass.current(ix).first().and_then(|place| {
+    let departure = pass.current_nodes(ix).first().and_then(|place| {
         verdicts.iter().find_map(|(node, verdict)| match verdict {
             Verdict::Excluded(exclusion) if *node == place.node => Some((*node, *exclusion)),
             _ => None,
@@ -69,7 +69,7 @@ pub(super) fn check_constraints(
 /// favor another node.
 fn uncontested_node(pass: &PlacementPass<'_>, ix: GroupIx) -> Option<NodeIx> {
     let (problem, group) = (pass.problem, &pass.problem.groups[ix]);
-    let node = pass.current(ix).first()?.node;
+    let node = pass.current_nodes(ix).first()?.node;
     let is_sticky = !group.may_fail_back && pass.feasible_move_target(ix).is_none() && pass.focus != Some(ix);
     let carries_all = || {
         group.colocated.is_empty()

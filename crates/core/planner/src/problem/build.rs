@@ -39,16 +39,16 @@ struct NameIndex<'a> {
 }
 
 impl NameIndex<'_> {
-    fn group(&self, name: &GroupName) -> Option<GroupIx> {
+    fn group_index(&self, name: &GroupName) -> Option<GroupIx> {
         self.groups.binary_search(&name.as_str()).ok().map(GroupIx)
     }
 
-    fn measure(&self, name: &str) -> Option<usize> {
+    fn measure_index(&self, name: &str) -> Option<usize> {
         self.measures.binary_search(&name).ok()
     }
 
     fn resolve_target(&self, target: &Target) -> Option<GroupTarget> {
-        self.group(&target.group).map(|group| GroupTarget { group, primary: target.primary })
+        self.group_index(&target.group).map(|group| GroupTarget { group, primary: target.primary })
     }
 }
 
@@ -87,7 +87,7 @@ pub(crate) fn build_problem<'a>(spec: &'a ClusterSpec, view: &'a View) -> Proble
     problem.groups = IndexVec::new(groups.collect());
     derive_relations(&mut problem);
     mark_drained_nodes(&mut problem);
-    let known = |list: &Vec<GroupName>| list.iter().filter_map(|name| names.group(name)).collect();
+    let known = |list: &Vec<GroupName>| list.iter().filter_map(|name| names.group_index(name)).collect();
     problem.one_at_a_time = spec.one_at_a_time.iter().map(known).collect();
     problem
 }
@@ -111,7 +111,7 @@ fn build_nodes<'a>(
         let of_file = configured.iter().flat_map(|configured| &configured.attributes);
         Node {
             name: &node.name,
-            standing: node.standing,
+            availability: node.standing,
             domain: *domains.entry(domain).or_insert(next),
             attributes: of_file.chain(&node.attributes).map(|(key, value)| (&**key, &**value)).collect(),
             capacity: measures.iter().map(|key| configured?.capacity.get(*key).copied()).collect(),
@@ -128,7 +128,7 @@ fn build_nodes<'a>(
         copies.map(|instance| &instance.node).filter(|name| !members.contains(name)).collect();
     nodes.extend(gone.into_iter().enumerate().map(|(offset, name)| Node {
         name,
-        standing: NodeAvailability::Down,
+        availability: NodeAvailability::Down,
         domain: domains.len() + offset,
         attributes: BTreeMap::new(),
         capacity: vec![None; measures.len()],
@@ -154,14 +154,14 @@ fn build_group<'a>(
     let near = policy.near.iter();
     let near =
         near.filter_map(|(to, score)| Some((names.resolve_target(to)?, *score, SeparationScope::Node)));
-    let avoided = spec.anti_affinity.iter().filter_map(|name| names.group(name));
+    let avoided = spec.anti_affinity.iter().filter_map(|name| names.group_index(name));
     let avoided =
         avoided.map(|group| (GroupTarget { group, primary: false }, ANTI_AFFINITY_SCORE, policy.apart_by));
     let alternatives =
         |any_of: &AnyOf<Target>| any_of.names().iter().filter_map(|to| names.resolve_target(to)).collect();
     let never_with = |primary: bool| -> Vec<(GroupIx, SeparationScope)> {
         let targets = policy.never_with.iter().filter(|to| to.primary == primary);
-        targets.filter_map(|to| Some((names.group(&to.group)?, policy.apart_by))).collect()
+        targets.filter_map(|to| Some((names.group_index(&to.group)?, policy.apart_by))).collect()
     };
     let mut group = Group {
         none_ready: false,
@@ -175,9 +175,9 @@ fn build_group<'a>(
         primary_never_with: Vec::new(),
         near: near.chain(avoided).collect(),
         start_after: policy.start_after.iter().map(alternatives).collect(),
-        prefer_after: policy.prefer_after.iter().filter_map(|name| names.group(name)).collect(),
+        prefer_after: policy.prefer_after.iter().filter_map(|name| names.group_index(name)).collect(),
         colocated: Vec::new(),
-        uses: policy.uses.iter().filter_map(|(key, n)| Some((names.measure(key)?, *n))).collect(),
+        uses: policy.uses.iter().filter_map(|(key, n)| Some((names.measure_index(key)?, *n))).collect(),
         clones: policy.clones,
         may_fail_back: times::is_failback_allowed(spec.failback, &problem.now),
         move_target: view.asked.as_ref().and_then(|node| names.nodes.get(node).copied()),
@@ -196,7 +196,7 @@ fn build_group<'a>(
 
 /// Whether an available node owns the instance and has not yet reported the state of all its resources.
 fn is_unknown(problem: &Problem<'_>, instance: &Instance<'_>) -> bool {
-    let is_available = crate::placement::is_available(problem.nodes[instance.node].standing);
+    let is_available = crate::placement::is_available(problem.nodes[instance.node].availability);
     is_available && instance.is_unknown()
 }
 
@@ -238,7 +238,7 @@ fn freeze_reason(problem: &Problem<'_>, group: &Group<'_>) -> Option<FreezeReaso
     }
     for instance in &group.instances {
         // A failed stop on a lost node does not freeze the group: the takeover rules for that node apply instead.
-        let is_available = crate::placement::is_available(problem.nodes[instance.node].standing);
+        let is_available = crate::placement::is_available(problem.nodes[instance.node].availability);
         for (ix, state) in instance.states.iter().filter(|_| is_available) {
             let policy = &group.resource(ix).policy;
             if policy.unmanaged && state.may_run() {
@@ -257,7 +257,7 @@ fn freeze_reason(problem: &Problem<'_>, group: &Group<'_>) -> Option<FreezeReaso
     // During a move the group may still be stopping on its old node. It counts as found twice only if it is serving on
     // two available nodes.
     let serves = |instance: &&Instance<'_>| {
-        let is_available = crate::placement::is_available(problem.nodes[instance.node].standing);
+        let is_available = crate::placement::is_available(problem.nodes[instance.node].availability);
         is_available && instance.states.values().any(|state| state.is_serving())
     };
     (twice && group.instances.iter().filter(serves).count() > 1).then_some(FreezeReason::FoundTwice)

@@ -107,7 +107,7 @@ fn apply_retry_delay(
     exceeded: RestartLimitReached,
 ) -> Option<RestartLimitReached> {
     let runs = |instance: &super::Instance<'_>| {
-        let is_available = crate::placement::is_available(problem.nodes[instance.node].standing);
+        let is_available = crate::placement::is_available(problem.nodes[instance.node].availability);
         is_available && instance.states.values().any(|state| state.is_serving())
     };
     let runs_elsewhere =

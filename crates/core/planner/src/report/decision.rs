@@ -1,7 +1,7 @@
 //! Explains why a group changes its node or its primary. Used for the group's report and for its steps.
 
+use super::formatting::{describe_unmet_dependency, format_node_list, resource_name};
 use super::obstacle;
-use super::words::{describe_unmet_dependency, format_node_list, resource_name};
 use crate::ids::{GroupIx, NodeIx};
 use crate::placement::{Criterion, Placement, PlacementReason, Verdict};
 use crate::problem::{Problem, is_retried};

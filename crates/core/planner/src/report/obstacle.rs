@@ -1,6 +1,6 @@
 //! Messages for the hard constraints that exclude a node for a group.
 
-use super::words::{describe_retry, describe_target, format_count, resource_name};
+use super::formatting::{describe_retry, describe_target, format_count, resource_name};
 use crate::ids::{GroupIx, NodeIx};
 use crate::placement::Exclusion;
 use crate::problem::{ConfigExclusion, Problem};
@@ -49,7 +49,9 @@ pub(super) fn describe_exclusion(
 ) -> String {
     let name = problem.nodes[node].name;
     match exclusion {
-        Exclusion::Availability(availability) => format!("{name} is {}", self::describe_availability(*availability)),
+        Exclusion::Availability(availability) => {
+            format!("{name} is {}", self::describe_availability(*availability))
+        }
         Exclusion::DrainedByFailure(by) => {
             format!("{name} is drained because a resource of `{}` failed there", problem.groups[*by].name())
         }

@@ -1,7 +1,7 @@
 //! The report's messages for a group and for each node that was evaluated for it.
 
 use super::decision::Decision;
-use super::words::{
+use super::formatting::{
     describe_missing_target, describe_retry, describe_target, describe_unmet_dependency, format_count,
     format_duration, format_node_list,
 };
@@ -97,9 +97,10 @@ pub(super) fn describe_group(
     match choice.reason {
         PlacementReason::Frozen(frozen) => {
             let mut nodes = choice.places.iter().map(|at| &problem.nodes[at.node]);
-            let lost = nodes.find(|node| !node.standing.is_available());
-            let lost = lost
-                .map(|node| format!("; {} is {}, and no node takes over", node.name, node.standing.as_str()));
+            let lost = nodes.find(|node| !node.availability.is_available());
+            let lost = lost.map(|node| {
+                format!("; {} is {}, and no node takes over", node.name, node.availability.as_str())
+            });
             self::describe_frozen(problem, ix, frozen) + &lost.unwrap_or_default()
         }
         PlacementReason::WantedOffline => format!(
@@ -110,7 +111,8 @@ pub(super) fn describe_group(
             let name = &problem.groups[ix].resource(resource).name;
             format!(
                 "`{name}` failed and its on_fail policy is `stop`; to start the group, run \
-                 `steadfast resource clear {name}`"
+                 `steadfast resource clear {}/{name}`",
+                problem.groups[ix].name()
             )
         }
         PlacementReason::UnmetDependency(other) => describe_unmet_dependency(problem, other),
@@ -241,7 +243,8 @@ fn describe_placed(
 fn describe_waiting_resource(problem: &Problem<'_>, ix: GroupIx, node: NodeIx) -> Option<String> {
     let group = &problem.groups[ix];
     group.resources().find_map(|(resource, spec)| {
-        let reason = &crate::problem::added::blocking_problem(problem, group, resource, node)?.reason;
+        let reason =
+            &crate::problem::added_resources::blocking_problem(problem, group, resource, node)?.reason;
         Some(format!(
             "; the new resource `{}` cannot run on {}: {reason}",
             spec.name, problem.nodes[node].name
@@ -332,16 +335,18 @@ fn describe_frozen(problem: &Problem<'_>, ix: GroupIx, frozen: FreezeReason) -> 
         ),
         FreezeReason::StopFailed(resource, node) => format!(
             "`{}` could not be stopped on {}, so the group cannot start elsewhere; stop the resource manually, then \
-             run `steadfast resource clear {}`",
+             run `steadfast resource clear {}/{}`",
             name(resource),
             node_name(node),
+            group.name(),
             name(resource)
         ),
         FreezeReason::Blocked(resource, node) => format!(
             "`{}` failed on {} and its on_fail policy is `block`; fix the problem, then run \
-             `steadfast resource clear {}`",
+             `steadfast resource clear {}/{}`",
             name(resource),
             node_name(node),
+            group.name(),
             name(resource)
         ),
         FreezeReason::FoundTwice => {

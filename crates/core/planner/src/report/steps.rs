@@ -1,7 +1,7 @@
 //! The short reason attached to each step, derived from the decision that caused it.
 
 use super::decision::Decision;
-use super::words::resource_name;
+use super::formatting::resource_name;
 use crate::ids::{GroupIx, NodeIx};
 use crate::ordering::StepCause;
 use crate::placement::Placement;

@@ -8,7 +8,7 @@ use super::committer;
 use super::disk::Write;
 use super::executor::DiskExecutor;
 use super::handle::{Engine, StartError};
-use super::message::{Answer, PeerReply, PeerRequest, RefusedMessage, decode, encode};
+use super::message::{PeerReply, PeerRequest, PeerResponse, RefusedMessage, decode, encode};
 use super::network::TransportError;
 use super::open::OpenStore;
 use super::record::{self, RecordName};
@@ -64,7 +64,7 @@ pub struct WitnessLog {
 }
 
 impl WitnessLog {
-    fn last(&self) -> Option<LogId> {
+    fn last_log_id(&self) -> Option<LogId> {
         self.entries.last().map(RaftEntry::log_id).or(self.after)
     }
 }
@@ -84,7 +84,10 @@ impl<R: AsyncRuntime> Engine<R> {
     pub fn log_summary(&self) -> LogSummary {
         let voters =
             self.with_metrics(|metrics| metrics.membership_config.membership().get_joint_config().clone());
-        LogSummary { last_entry: self.0.peers.logs.last().map(|id| (id.leader_id.term, id.index)), voters }
+        LogSummary {
+            last_entry: self.0.peers.logs.last_log_id().map(|id| (id.leader_id.term, id.index)),
+            voters,
+        }
     }
 
     /// Fetches the entries of `witness` that follow the last entry that is committed on this node.
@@ -109,8 +112,10 @@ impl<R: AsyncRuntime> Engine<R> {
         let request = encode(&PeerRequest::<R>::Log { from: self.0.node, after })?;
         let response = self.0.peers.transport.send(from, request, WITNESS_LOG_TIMEOUT).await?;
         let mut entries: Vec<Entry> = match decode(&response)? {
-            Answer { reply: PeerReply::<R>::Log(entries), .. } => serde_json::from_str(&entries)?,
-            Answer { reply: PeerReply::Stopped(reason), .. } => return Err(FetchLogError::Stopped(reason)),
+            PeerResponse { reply: PeerReply::<R>::Log(entries), .. } => serde_json::from_str(&entries)?,
+            PeerResponse { reply: PeerReply::Stopped(reason), .. } => {
+                return Err(FetchLogError::Stopped(reason));
+            }
             _ => return Err(FetchLogError::UnexpectedResponse),
         };
         self.0.peers.audience.sealing.unseal_entries(&mut entries)?;
@@ -151,8 +156,8 @@ pub async fn force_quorum(
         .run(Box::pin(committer::run(Arc::clone(&disk), Arc::clone(&executor))))
         .map_err(StartError::Thread)?;
     let (mut last, mut writes) = (log.last, Vec::new());
-    if witness.last() > log.last {
-        last = witness.last();
+    if witness.last_log_id() > log.last {
+        last = witness.last_log_id();
         if let Some(snapshot) = witness.snapshot {
             let covered = snapshot.meta.last_log_id;
             writes.push(Write::TruncateFrom(0));

@@ -63,7 +63,7 @@ pub struct LeadingTerm {
 /// Watches for progress of the quorum acknowledgement, and for changes of the role, term or membership.
 pub struct QuorumWatcher<R: AsyncRuntime> {
     metrics: WatchReceiverOf<Types<R>, RaftMetrics<Types<R>>>,
-    seen: Option<LeaseMetrics<R>>,
+    last_metrics: Option<LeaseMetrics<R>>,
 }
 
 /// The metrics that leases depend on: the role, the term, the log ID of the membership, and the send time of the latest
@@ -81,7 +81,7 @@ impl<R: AsyncRuntime> QuorumWatcher<R> {
                 let acked = metrics.last_quorum_acked.map(|at| *at);
                 (metrics.state, metrics.current_term, *metrics.membership_config.log_id(), acked)
             };
-            if self.seen.replace(now) != Some(now) {
+            if self.last_metrics.replace(now) != Some(now) {
                 return Some(());
             }
         }
@@ -132,7 +132,7 @@ impl<R: AsyncRuntime> Engine<R> {
     /// Returns a watcher for quorum acknowledgements.
     #[must_use]
     pub fn watch_quorum(&self) -> QuorumWatcher<R> {
-        QuorumWatcher { metrics: self.metrics_receiver(), seen: None }
+        QuorumWatcher { metrics: self.metrics_receiver(), last_metrics: None }
     }
 
     /// Returns the applied state and the term of its last entry, read atomically.

@@ -58,7 +58,7 @@ impl LogStore {
 
     /// Returns the entries that this node has acknowledged but no longer has, if any.
     pub(crate) fn lost_entries(&self) -> Option<LostEntries> {
-        let log = self.log();
+        let log = self.lock_log();
         let acknowledged = self.acknowledged.position().last?;
         let present = log.last.max(log.purged);
         (Some(acknowledged) > present).then_some(LostEntries { acknowledged: acknowledged.index })
@@ -72,7 +72,7 @@ impl LogStore {
         leader: &Vote,
         mut leader_log_ids: impl Iterator<Item = LogId>,
     ) -> bool {
-        let mut log = self.log();
+        let mut log = self.lock_log();
         // A replaced leader can legitimately have different entries. It is rejected because of its older term.
         let is_current_leader = log.vote.is_none_or(|own| own.leader_id.term <= leader.leader_id.term);
         if let Some(committed) = log.committed.max(log.purged).filter(|_| is_current_leader) {
@@ -82,7 +82,7 @@ impl LogStore {
     }
 
     pub(crate) fn has_diverged(&self) -> bool {
-        self.log().diverged
+        self.lock_log().diverged
     }
 
     /// Returns whether a candidate whose log ends at `candidates_last` lacks entries that this node has acknowledged
@@ -92,17 +92,17 @@ impl LogStore {
     }
 
     /// Returns the ID of the last entry, even if that entry has been purged.
-    pub(crate) fn last(&self) -> Option<LogId> {
-        let log = self.log();
+    pub(crate) fn last_log_id(&self) -> Option<LogId> {
+        let log = self.lock_log();
         log.last.max(log.purged)
     }
 
     /// Returns the durable vote.
     pub(crate) fn vote(&self) -> Option<Vote> {
-        self.log().vote
+        self.lock_log().vote
     }
 
-    fn log(&self) -> MutexGuard<'_, Log> {
+    fn lock_log(&self) -> MutexGuard<'_, Log> {
         // No code panics while holding this lock.
         self.log.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -114,7 +114,7 @@ impl LogStore {
         if first >= end {
             return Ok(Vec::new());
         }
-        let pending: Vec<Entry> = self.log().overlay.range(first..end).map(|(_, e)| e.clone()).collect();
+        let pending: Vec<Entry> = self.lock_log().overlay.range(first..end).map(|(_, e)| e.clone()).collect();
         let end_on_disk = pending.first().map_or(end, Entry::index);
         let mut entries = Vec::new();
         if first < end_on_disk {
@@ -154,7 +154,7 @@ impl<R: AsyncRuntime> RaftLogReader<Types<R>> for LogStore {
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
-        Ok(self.log().vote)
+        Ok(self.lock_log().vote)
     }
 }
 
@@ -162,7 +162,7 @@ impl<R: AsyncRuntime> RaftLogStorage<Types<R>> for LogStore {
     type LogReader = Self;
 
     async fn get_log_state(&mut self) -> io::Result<LogState<Types<R>>> {
-        let log = self.log();
+        let log = self.lock_log();
         Ok(LogState { last_purged_log_id: log.purged, last_log_id: log.last.or(log.purged) })
     }
 
@@ -174,14 +174,14 @@ impl<R: AsyncRuntime> RaftLogStorage<Types<R>> for LogStore {
         self.disk
             .write(vec![Write::Single(RecordName::Vote, record::encode(RecordName::Vote, vote))])
             .await?;
-        self.log().vote = Some(*vote);
+        self.lock_log().vote = Some(*vote);
         self.acknowledged.record_vote(*vote);
         Ok(())
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         let Some(committed) = committed else { return Ok(()) };
-        self.log().committed = Some(committed);
+        self.lock_log().committed = Some(committed);
         if self.disk.queue_commit_pointer(record::encode(RecordName::Committed, &committed)) {
             // A weak reference, so that the timer does not keep the file open.
             let disk = Arc::downgrade(&self.disk);
@@ -196,7 +196,7 @@ impl<R: AsyncRuntime> RaftLogStorage<Types<R>> for LogStore {
     }
 
     async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
-        Ok(self.log().committed)
+        Ok(self.lock_log().committed)
     }
 
     async fn append<I>(&mut self, entries: I, flushed: IOFlushed<Types<R>>) -> io::Result<()>
@@ -207,7 +207,7 @@ impl<R: AsyncRuntime> RaftLogStorage<Types<R>> for LogStore {
         let mut writes = Vec::new();
         let mut indexes = Vec::new();
         let (last, truncations) = {
-            let mut log = self.log();
+            let mut log = self.lock_log();
             for entry in entries {
                 self.sealing.derive_keys_from_entry(&entry);
                 let index = entry.index();
@@ -239,7 +239,7 @@ impl<R: AsyncRuntime> RaftLogStorage<Types<R>> for LogStore {
     async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
         let first = last.map_or(0, |last| last.index + 1);
         {
-            let mut log = self.log();
+            let mut log = self.lock_log();
             log.overlay.split_off(&first);
             self.acknowledged.record_truncation(log.last, last);
             log.last = log.last.min(last);
@@ -252,7 +252,7 @@ impl<R: AsyncRuntime> RaftLogStorage<Types<R>> for LogStore {
     /// entries, so the time of their removal does not matter, and openraft would respond to no request while waiting.
     async fn purge(&mut self, upto: LogId) -> io::Result<()> {
         {
-            let mut log = self.log();
+            let mut log = self.lock_log();
             log.overlay = log.overlay.split_off(&(upto.index + 1));
             log.purged = Some(upto);
             log.last = log.last.max(Some(upto));

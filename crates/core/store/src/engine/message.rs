@@ -166,7 +166,7 @@ impl<R: AsyncRuntime> PeerReply<R> {
 /// A response with lease evidence.
 #[derive(Serialize, Deserialize)]
 #[serde(bound = "")]
-pub(crate) struct Answer<R: AsyncRuntime> {
+pub(crate) struct PeerResponse<R: AsyncRuntime> {
     /// openraft's response.
     #[serde(flatten)]
     pub(crate) reply: PeerReply<R>,

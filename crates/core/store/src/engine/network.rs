@@ -4,8 +4,8 @@ use super::BoxFuture;
 use super::acknowledged::LOST_ENTRIES_REASON;
 use super::lease_hooks::LeaseHooks;
 use super::log::LogStore;
-use super::message::{Answer, PeerReply, PeerRequest, decode, encode};
-use super::place_voter::{PlaceVoter, VotePlaces};
+use super::message::{PeerReply, PeerRequest, PeerResponse, decode, encode};
+use super::passive_voter::{PlaceVoter, VotePlaces};
 use super::quorum::{ELECTIONS_DEFERRED_REASON, QuorumTracker};
 use super::sealing::SealingPolicy;
 use super::settings::EngineSettings;
@@ -192,7 +192,7 @@ impl<R: AsyncRuntime> Link<R> {
         if self.quorum.must_stay_silent(term) {
             return Err(RPCError::Unreachable(Unreachable::from_string("paused after quorum loss")));
         }
-        let Answer { reply, evidence_ns } = self.exchange(message, timeout).await?;
+        let PeerResponse { reply, evidence_ns } = self.exchange(message, timeout).await?;
         if let Some(age) = evidence_ns {
             self.hooks.record_voter_evidence(term, self.target, Duration::from_nanos(age));
         }
@@ -203,7 +203,11 @@ impl<R: AsyncRuntime> Link<R> {
         Ok(self.exchange(message, timeout).await?.reply)
     }
 
-    async fn exchange(&self, message: Vec<u8>, timeout: Duration) -> Result<Answer<R>, RPCError<Types<R>>> {
+    async fn exchange(
+        &self,
+        message: Vec<u8>,
+        timeout: Duration,
+    ) -> Result<PeerResponse<R>, RPCError<Types<R>>> {
         let response =
             self.transport.send(self.target, message, timeout).await.map_err(|error| match error {
                 TransportError::Unreachable(reason) => {
@@ -212,7 +216,7 @@ impl<R: AsyncRuntime> Link<R> {
                 TransportError::Interrupted(reason) => network_error(reason),
             })?;
         match decode(&response).map_err(network_error)? {
-            Answer { reply: PeerReply::Stopped(reason), .. } => {
+            PeerResponse { reply: PeerReply::Stopped(reason), .. } => {
                 Err(RPCError::Unreachable(Unreachable::from_string(reason)))
             }
             response => Ok(response),
@@ -241,8 +245,8 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Link<R> {
         mut request: AppendEntriesRequest<Types<R>>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<Types<R>>, RPCError<Types<R>>> {
-        if let Some(place) = self.places.place(self.target) {
-            return self.places.append((self.target, &place), &request, option.hard_ttl()).await;
+        if let Some(place) = self.places.storage_location(self.target) {
+            return self.places.handle_append((self.target, &place), &request, option.hard_ttl()).await;
         }
         if self.should_skip_heartbeat(&request) {
             return Ok(AppendEntriesResponse::Success);
@@ -275,8 +279,8 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Link<R> {
         option: RPCOption,
     ) -> Result<VoteResponse<Types<R>>, RPCError<Types<R>>> {
         self.ensure_may_campaign()?;
-        if let Some(place) = self.places.place(self.target) {
-            return self.places.vote(&place, &request, option.hard_ttl()).await;
+        if let Some(place) = self.places.storage_location(self.target) {
+            return self.places.handle_vote(&place, &request, option.hard_ttl()).await;
         }
         match self.send_request(PeerRequest::Vote(request), option.hard_ttl()).await? {
             PeerReply::Vote(reply) => Ok(reply),
@@ -294,7 +298,7 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Link<R> {
             return Err(RPCError::Unreachable(Unreachable::from_string(ELECTIONS_DEFERRED_REASON)));
         }
         self.ensure_may_campaign()?;
-        if let Some(place) = self.places.place(self.target) {
+        if let Some(place) = self.places.storage_location(self.target) {
             return self.places.pre_vote(&place, &request, option.hard_ttl()).await;
         }
         match self.send_request(PeerRequest::PreVote(request), option.hard_ttl()).await? {
@@ -322,7 +326,7 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Link<R> {
         option: RPCOption,
     ) -> Result<SnapshotResponse<Types<R>>, StreamingError<Types<R>>> {
         let (meta, mut state) = (snapshot.meta, snapshot.snapshot);
-        if let Some(place) = self.places.place(self.target) {
+        if let Some(place) = self.places.storage_location(self.target) {
             let (last, timeout) = (meta.last_log_id, option.hard_ttl().min(SNAPSHOT_INSTALL_TIMEOUT));
             let followed = self.places.follow_leader((self.target, &place), vote, last, timeout).await;
             let higher_vote = followed.map_err(streaming_error)?.err();

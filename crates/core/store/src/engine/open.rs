@@ -22,7 +22,7 @@
 use super::acknowledged::PositionNote;
 use super::disk::Disk;
 use super::log::Log;
-use super::place_voter::{NoPlaces, VotePlaces};
+use super::passive_voter::{NoPlaces, VotePlaces};
 use super::record::{self, RecordName};
 use super::sealing::Sealing;
 use super::types::{SnapshotData, SnapshotMeta};

@@ -2,7 +2,7 @@
 
 use super::acknowledged::LOST_ENTRIES_REASON;
 use super::handle::Engine;
-use super::message::{Answer, PeerReply, PeerRequest, RefusedMessage, decode, encode};
+use super::message::{PeerReply, PeerRequest, PeerResponse, RefusedMessage, decode, encode};
 use super::quorum::ELECTIONS_DEFERRED_REASON;
 use super::raft_status::EngineStopReason;
 use super::types::Types;
@@ -41,7 +41,7 @@ impl<R: AsyncRuntime> Engine<R> {
         let now = <InstantOf<Types<R>> as Instant>::now();
         let leader_term = request.leader_term();
         if let Some(reason) = self.rejection_reason(&request) {
-            return encode(&Answer { reply: PeerReply::<R>::Stopped(reason), evidence_ns: None });
+            return encode(&PeerResponse { reply: PeerReply::<R>::Stopped(reason), evidence_ns: None });
         }
         let reply = match request {
             PeerRequest::Append { quorum_age_ms, request } => {
@@ -83,7 +83,7 @@ impl<R: AsyncRuntime> Engine<R> {
         let accepted = leader_term.filter(|term| reply.accepts_leader(*term));
         let evidence = accepted.and_then(|term| self.0.peers.hooks.older_leader_response_age(term));
         let evidence_ns = evidence.and_then(|age| u64::try_from(age.as_nanos()).ok());
-        encode(&Answer { reply, evidence_ns })
+        encode(&PeerResponse { reply, evidence_ns })
     }
 
     /// Returns the reason why `request` must not be passed to openraft, if there is one.

@@ -82,7 +82,7 @@ impl Sealing {
     /// Seals the commands in `entries`. Blank and membership entries remain in plaintext.
     pub(crate) fn seal_entries(&self, entries: &mut [Entry]) -> Result<(), SealingError> {
         let keys = self.keys()?;
-        for (log_id, command) in commands(entries) {
+        for (log_id, command) in iter_commands(entries) {
             if !matches!(command, Command::Sealed { .. }) {
                 *command = Command::Sealed { contents: keys.seal(Some(log_id), command) };
             }
@@ -92,7 +92,7 @@ impl Sealing {
 
     /// Unseals the commands in `entries`.
     pub(crate) fn unseal_entries(&self, entries: &mut [Entry]) -> Result<(), SealingError> {
-        for (log_id, command) in commands(entries) {
+        for (log_id, command) in iter_commands(entries) {
             if let Command::Sealed { contents } = command {
                 *command = self.keys()?.unseal(Some(log_id), contents)?;
             }
@@ -127,7 +127,7 @@ impl Sealing {
 }
 
 /// Iterates over the commands in `entries`, with their log IDs.
-fn commands(entries: &mut [Entry]) -> impl Iterator<Item = (LogId, &mut Command)> {
+fn iter_commands(entries: &mut [Entry]) -> impl Iterator<Item = (LogId, &mut Command)> {
     entries.iter_mut().filter_map(|entry| {
         let log_id = entry.log_id();
         let Payload::Normal(proposal) = &mut entry.payload else { return None };

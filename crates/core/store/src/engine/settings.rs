@@ -17,7 +17,7 @@ pub struct EngineSettings {
     /// The number of entries after which a snapshot is taken.
     pub snapshot_every: u64,
     /// The number of entries that are retained after a snapshot covers them, for peers that were briefly unreachable.
-    pub log_kept: u64,
+    pub retained_log_entries: u64,
 }
 
 impl EngineSettings {
@@ -26,7 +26,7 @@ impl EngineSettings {
     /// entries catches up from the log; otherwise it receives a snapshot, which is not much larger.
     #[must_use]
     pub fn with_timers(heartbeat: Duration, election_min: Duration, election_max: Duration) -> Self {
-        Self { heartbeat, election_min, election_max, snapshot_every: 1_000, log_kept: 200 }
+        Self { heartbeat, election_min, election_max, snapshot_every: 1_000, retained_log_entries: 200 }
     }
 
     /// Returns how long a leader that has lost its quorum stays silent; it then sends for the same time. The silence
@@ -61,9 +61,9 @@ impl EngineSettings {
             // suppresses only heartbeats, and is also triggered by a stall of the machine.
             quorum_loss_probe_interval: None,
             snapshot_policy: SnapshotPolicy::LogsSinceLast(self.snapshot_every),
-            max_in_snapshot_log_to_keep: self.log_kept,
+            max_in_snapshot_log_to_keep: self.retained_log_entries,
             // Purge in batches, because each purge is a disk write.
-            purge_batch_size: (self.log_kept / 4).max(1),
+            purge_batch_size: (self.retained_log_entries / 4).max(1),
             // The lag at which a learner counts as caught up. The default of 5,000 exceeds the length of the whole log.
             replication_lag_threshold: 10,
             // Detect a returning peer within a few heartbeats. A retry costs only one packet.

@@ -6,7 +6,7 @@
 //! with an acknowledged change.
 
 use super::handle::Engine;
-use super::message::{Answer, PeerReply, PeerRequest, RefusedMessage, decode, encode};
+use super::message::{PeerReply, PeerRequest, PeerResponse, RefusedMessage, decode, encode};
 use super::raft_status::Role;
 use super::types::Snapshot;
 use super::verify::StoredSnapshot;
@@ -70,7 +70,9 @@ impl<R: AsyncRuntime> Engine<R> {
     pub(super) async fn fetch_snapshot(&self, from: NodeId) -> Option<StoredSnapshot<ClusterState>> {
         let request = encode(&PeerRequest::<R>::State { from: self.0.node }).ok()?;
         let response = self.0.peers.transport.send(from, request, SNAPSHOT_FETCH_TIMEOUT).await.ok()?;
-        let Answer { reply: PeerReply::<R>::State(text), .. } = decode(&response).ok()? else { return None };
+        let PeerResponse { reply: PeerReply::<R>::State(text), .. } = decode(&response).ok()? else {
+            return None;
+        };
         // A plaintext snapshot would be a bug in the data node, and must not be stored on a witness.
         serde_json::from_str(&text)
             .ok()

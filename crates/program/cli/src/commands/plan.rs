@@ -9,7 +9,7 @@ use crate::failure::CliError;
 use crate::offline::{InitialState, Scenario, ScenarioOptions};
 use crate::render::plan::plans as render;
 use planner::Plan;
-use planner::answer::PlanOutput;
+use planner::json_output::PlanOutput;
 
 /// The maximum number of successive plans shown for a cold start. Each further plan results from a group that
 /// waits for another group's primary; longer chains can be inspected only on a running cluster.

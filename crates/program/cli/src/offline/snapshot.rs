@@ -203,8 +203,10 @@ impl Snapshot {
 
     /// Returns the witness's address by network, or an empty map unless the witness is up.
     fn witness_addresses(&self) -> BTreeMap<String, IpAddr> {
-        let witness_text = self.quorum.witness.as_deref().filter(|witness_text| witness_text.contains(": up"));
-        let endpoint = witness_text.and_then(|witness_text| witness_text.split_once(" at ")?.1.split_once(": ")?.0.parse().ok());
+        let witness_text =
+            self.quorum.witness.as_deref().filter(|witness_text| witness_text.contains(": up"));
+        let endpoint = witness_text
+            .and_then(|witness_text| witness_text.split_once(" at ")?.1.split_once(": ")?.0.parse().ok());
         endpoint.into_iter().map(|endpoint: SocketAddr| ("1".to_owned(), endpoint.ip())).collect()
     }
 

@@ -10,7 +10,7 @@ use crate::golden::check_screen;
 use crate::paint::paint;
 use crate::render;
 use clap::{CommandFactory, FromArgMatches};
-use planner::answer::{GroupExplanation, PlanOutput};
+use planner::json_output::{GroupExplanation, PlanOutput};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 

@@ -14,7 +14,8 @@ pub(crate) fn list(nodes: &[NodeStatus], here: Option<&str>, width: Option<u16>)
             None if here == Some(node.name.as_str()) => "here".to_owned(),
             None => "-".to_owned(),
         };
-        let mut row = vec![sanitize(&node.name), colour_state(&node.state), votes(node).to_owned(), last_seen];
+        let mut row =
+            vec![sanitize(&node.name), colour_state(&node.state), votes(node).to_owned(), last_seen];
         if here.is_none() {
             row.push(sanitize(&node.version));
         }

@@ -82,7 +82,8 @@ pub(crate) fn group_explanation(
         return blocks.join("\n");
     }
     // Include the steps of other groups that this group's steps depend on.
-    let visible: BTreeSet<usize> = own().flat_map(|step| step.after.iter().copied().chain([step.id])).collect();
+    let visible: BTreeSet<usize> =
+        own().flat_map(|step| step.after.iter().copied().chain([step.id])).collect();
     blocks.push(steps(scenario, plan.steps.iter().filter(|step| visible.contains(&step.id)), width));
     blocks.join("\n")
 }
@@ -127,7 +128,7 @@ pub(super) fn input_summary(scenario: &Scenario) -> Vec<(&'static str, String)> 
     if depends_on_calendar(scenario) {
         let now = scenario.view.now;
         let (date, day, hour) = (now.date, now.day.as_str(), now.hour);
-        lines.push(("at", format!("{day} {date}, {hour:02} h local time")));
+        lines.push(("at", format!("{day} {date}, {hour:02}:00 local time")));
     }
     lines
 }
@@ -193,7 +194,7 @@ fn steps<'s>(scenario: &Scenario, steps: impl Iterator<Item = &'s Step>, width: 
         let mut after: Vec<String> = step.after.iter().map(usize::to_string).collect();
         if let Some(at_ms) = step.not_before_ms {
             let ms = at_ms.saturating_sub(scenario.view.now.unix_ms);
-            after.push(format!("a lease ({})", format_duration(ms)));
+            after.push(format!("lease expiry ({})", format_duration(ms)));
         }
         let after = if after.is_empty() { "-".to_owned() } else { after.join(", ") };
         vec![

@@ -42,10 +42,10 @@ pub(crate) fn progress_line(rollout: &RolloutStatus) -> String {
         Some(node) => format!("{}: {}{activity}", sanitize(&node.name), sanitize(node.state.as_str())),
         None => {
             format!(
-                "{} of {} nodes done, {}{activity}",
-                done,
+                "rollout {} ({done} of {} {} done){activity}",
+                sanitize(rollout.state.as_str()),
                 rollout.nodes.len(),
-                sanitize(rollout.state.as_str())
+                if rollout.nodes.len() == 1 { "node" } else { "nodes" }
             )
         }
     }
@@ -80,25 +80,26 @@ mod tests {
         let waits = ("waiting", Some(2));
         let second = |stage, at| rollout("running", Some(at), [("done", None), (stage, Some(2)), waits]);
         let mut all = vec![
-            rollout("running", Some("n3 is down: n1 may not be taken out of use beside it"), [waits; 3]),
-            second("preparing", "it fetches file 1 of 2: /usr/lib/helped/libhelper.so.4.0.17"),
-            second("draining", "group reports moves away"),
-            second("applying", "it waits for apt (process 4711) to finish installing"),
-            second("restarting", "it waits for a majority"),
-            second("probing", "it reads its components"),
-            second("soaking", "reports is started on n2, to prove it"),
-            second("rolling back", "it puts back what was there before"),
-            rollout("paused", Some("it was paused by root on n1"), [("done", None), waits, waits]),
+            rollout("running", Some("n1 cannot be taken out of service while n3 is down"), [waits; 3]),
+            second("preparing", "fetching file 1 of 2: /usr/lib/helped/libhelper.so.4.0.17"),
+            second("draining", "waiting for group reports to leave the node"),
+            second("applying", "waiting for apt (process 4711) to finish installing"),
+            second("restarting", "waiting for quorum"),
+            second("probing", "scanning components"),
+            second("soaking", "monitoring n2 for another 30 s"),
+            second("rolling back", "restoring the previous files"),
+            rollout("paused", Some("the rollout was paused by root on n1"), [("done", None), waits, waits]),
             rollout("failed", None, [("done", None), ("failed", Some(2)), waits]),
             rollout("finished", None, [("done", None); 3]),
         ];
         let lines: Vec<String> = all.iter().map(|sample| format!("{}\n", progress_line(sample))).collect();
         let failed = &mut all[9];
         failed.reason = Some(
-            "n2, probing: reports/data does not start: /opt/reports/libtape.so cannot be loaded".to_owned(),
+            "n2, probing: reports/data failed on the node: /opt/reports/libtape.so cannot be loaded"
+                .to_owned(),
         );
         failed.remarks =
-            vec!["n1: `cron` still has the former /usr/lib/helped/libhelper.so.4 open".to_owned()];
+            vec!["`cron` on n1 still uses the old version of /usr/lib/helped/libhelper.so.4".to_owned()];
         let screens = [show(&all[1], Some(80)), show(&all[9], Some(80))];
         check_screen("rollout.txt", &format!("{}\n{}", screens.join("\n"), lines.concat()));
     }

@@ -12,8 +12,8 @@ use std::collections::BTreeMap;
 pub(crate) fn no_cluster() -> Status {
     let membership = MembershipStatus {
         phase: Phase::NoCluster,
-        text: "belongs to no cluster".to_owned(),
-        next: Some("steadfast init --name NAME, or steadfast join ADDRESS --token -".to_owned()),
+        text: "this node is not a member of a cluster yet".to_owned(),
+        next: Some("steadfast init --name CLUSTER, or steadfast join ADDRESS --token -".to_owned()),
     };
     let quorum = Quorum { has: false, votes: 0, needed: 0, present: 0, missing: Vec::new(), witness: None };
     Status {
@@ -53,7 +53,8 @@ pub(crate) fn three_nodes() -> Status {
         owner: None,
         owners: Vec::new(),
         generation: 0,
-        reason: "not run by this version".to_owned(),
+        reason: "an administrator set the group offline; to start it, run `steadfast group online web`"
+            .to_owned(),
         protected_by: None,
         takeover_bound_ms: None,
         takeover: None,
@@ -68,7 +69,7 @@ pub(crate) fn three_nodes() -> Status {
         leader: Some("n1".to_owned()),
         standing: MembershipStatus {
             phase: Phase::Member,
-            text: "a member, and the cluster has quorum".to_owned(),
+            text: "member of cluster shop; this node is the leader".to_owned(),
             next: None,
         },
         quorum: Quorum { has: true, votes: 3, needed: 2, present: 3, missing: Vec::new(), witness: None },
@@ -85,8 +86,8 @@ pub(crate) fn no_quorum() -> Status {
     status.leader = None;
     status.standing = MembershipStatus {
         phase: Phase::NoQuorum,
-        text: "no quorum: 1 of 3, needs 2; last seen n2 12 s ago".to_owned(),
-        next: Some("systemctl status steadfast, on n2 and n3".to_owned()),
+        text: "no quorum: 1 of 3 votes present, 2 needed; n2 last seen 12 s ago".to_owned(),
+        next: Some("start the missing nodes, or repair the network".to_owned()),
     };
     status.quorum.has = false;
     status.quorum.present = 1;
@@ -116,9 +117,13 @@ pub(crate) fn alarms() -> Status {
         alarm(
             1135,
             "n3",
-            "n3 has not been heard from for 12 minutes, on none of its two networks, and is taken to be down.",
+            "Node n3 was removed from the active membership: no heartbeat on any network for 12 min.",
         ),
-        alarm(1021, "n1", "The disk of the cluster database is full."),
+        alarm(
+            1021,
+            "n1",
+            "The disk of /var/lib/steadfast is nearly full: 0 MiB are free, 64 MiB are needed.",
+        ),
     ];
     status
 }

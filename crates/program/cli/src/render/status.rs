@@ -16,8 +16,8 @@ pub(crate) fn status(status: &Status, width: Option<u16>) -> String {
         blocks.push(not_ready);
     }
     if status.cluster.is_some() {
-        let list = groups::list(&status.groups, width);
-        blocks.push(format!("{list}{}", forecast(status, width)));
+        blocks.push(groups::list(&status.groups, width));
+        blocks.extend(Some(forecast(status, width)).filter(|text| !text.is_empty()));
         blocks.push(alarms(&status.alarms, width));
     }
     if let Some(next) = next_hint(status) {

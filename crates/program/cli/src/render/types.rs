@@ -100,8 +100,8 @@ mod tests {
             name: "ocf:heartbeat:Filesystem".to_owned(),
             nodes: BTreeMap::from([
                 ("n1".to_owned(), on(Some(true), None)),
-                ("n2".to_owned(), on(Some(false), Some("there is no such type on this node"))),
-                ("n3".to_owned(), on(None, Some("no answer from 10.99.0.3:7400 within 2s"))),
+                ("n2".to_owned(), on(Some(false), Some("the agent is not installed"))),
+                ("n3".to_owned(), on(None, Some("no response from 10.99.0.3:7400 within 2 s"))),
             ]),
             parameters: Some(vec![parameter("device", true, None), parameter("options", false, Some("rw"))]),
             summary: Some("Manages filesystem mounts".to_owned()),

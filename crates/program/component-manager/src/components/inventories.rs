@@ -26,7 +26,8 @@ pub struct InventoryRequest {
 /// The components of this node.
 pub async fn own_inventory(node: &Node, request: InventoryRequest) -> NodeInventory {
     node.components.wait_for_revision(request.revision, REVISION_WAIT_TIMEOUT).await;
-    let observation = if request.fresh { node.components.rescan().await } else { node.components.observation() };
+    let observation =
+        if request.fresh { node.components.rescan().await } else { node.components.observation() };
     let mut inventory = observation.map(|observation| observation.node_inventory()).unwrap_or_default();
     let state = node.state();
     if let Some(record) = node.id().and_then(|id| state.nodes.get(&id)) {

@@ -215,7 +215,8 @@ impl Observer {
             changed.extend(self.scan_files(false));
         }
         self.describe_files(&changed);
-        let is_due = self.last_process_scan.is_none_or(|scanned_at| scanned_at.elapsed() >= PROCESS_SCAN_INTERVAL);
+        let is_due =
+            self.last_process_scan.is_none_or(|scanned_at| scanned_at.elapsed() >= PROCESS_SCAN_INTERVAL);
         if is_due || !changed.is_empty() || !self.stale.is_empty() {
             self.scan_processes();
         }
@@ -230,7 +231,8 @@ impl Observer {
                 let subject = present.baseline.subjects.get(name);
                 monitored.extend(subject.into_iter().flat_map(|subject| subject.files.iter().cloned()));
             }
-            monitored.extend(baselines::evaluation::unreferenced_files(&present.baseline).into_iter().cloned());
+            monitored
+                .extend(baselines::evaluation::unreferenced_files(&present.baseline).into_iter().cloned());
         }
         for closure in self.closures.values() {
             monitored.extend(closure.files.keys().filter_map(|path| path.to_str()?.parse().ok()));
@@ -515,7 +517,9 @@ impl Observer {
 }
 
 fn contains_path(monitored: &BTreeSet<AbsolutePath>, path: &Path) -> bool {
-    path.to_str().and_then(|text| text.parse().ok()).is_some_and(|path: AbsolutePath| monitored.contains(&path))
+    path.to_str()
+        .and_then(|text| text.parse().ok())
+        .is_some_and(|path: AbsolutePath| monitored.contains(&path))
 }
 
 fn wait_at_most(wake: &OwnedFd, limit: Duration) {

@@ -92,11 +92,13 @@ impl Drop for StopOnDrop {
 
 fn spawn_observer(node: &Node, stop: Arc<AtomicBool>) -> Option<std::thread::JoinHandle<()>> {
     let (jobs, observed) = (node.components.clone(), node.components.clone());
-    let ComponentState { wake, last_scan: last_scan, .. } = &*node.components;
+    let ComponentState { wake, last_scan, .. } = &*node.components;
     let channels = Channels {
         job: Box::new(move || jobs.job()),
         wake: wake.clone(),
-        publish: Box::new(move |observation| drop(observed.observation.send_replace(Some(Arc::new(observation))))),
+        publish: Box::new(move |observation| {
+            drop(observed.observation.send_replace(Some(Arc::new(observation))))
+        }),
         last_scan: last_scan.clone(),
     };
     let built = std::thread::Builder::new().name("components".to_owned());

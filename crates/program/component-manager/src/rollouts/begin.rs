@@ -40,18 +40,19 @@ pub async fn begin(
     let nodes: Vec<RolloutNode> = order.iter().filter_map(planned).collect();
     let skipped = match down.is_empty() {
         true => String::new(),
-        false => format!("; skipped because they are down: {}", down.join(", ")),
+        false => format!("; skipped (down): {}", down.join(", ")),
     };
     let names: Vec<&str> = nodes.iter().map(|node| node.name.as_str()).collect();
     if nodes.is_empty() {
-        let text = format!("nothing to repair: no node differs in the components that it needs{skipped}");
+        let text = format!("nothing to repair: no node has a required component that differs{skipped}");
         return Ok(RolloutStarted { id: None, nodes, text });
     }
+    let pace = if names.len() > 1 { ", one node at a time" } else { "" };
     if request.dry_run {
-        let text = format!("{purpose}: {}, one node at a time{skipped}", names.join(", "));
+        let text = format!("{purpose} would run on {}{pace}{skipped}", names.join(", "));
         return Ok(RolloutStarted { id: None, nodes, text });
     }
-    let text = format!("{purpose} started: {}, one node at a time{skipped}", names.join(", "));
+    let text = format!("{purpose} started on {}{pace}{skipped}", names.join(", "));
     let command = Command::StartRollout { purpose, target, order, soak_s: request.soak_s };
     let revision = node.write(actor, command).await?;
     // This node may apply the change later than the leader, and the client polls this node.

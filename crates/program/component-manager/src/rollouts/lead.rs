@@ -141,7 +141,9 @@ fn select_trial(node: &Node, state: &ClusterState, rollout: &RolloutRecord) -> O
     let proves_something = |group: &&GroupName| {
         let record = state.groups.get(*group);
         let is_desired_online = record.is_none_or(|record| !record.wanted_offline && !record.maintenance);
-        is_desired_online && !serving.contains(*group) && kinds(group).iter().any(|kind| !proven.contains(kind))
+        is_desired_online
+            && !serving.contains(*group)
+            && kinds(group).iter().any(|kind| !proven.contains(kind))
     };
     let moves = |group: &GroupName| {
         let copies = state.groups.get(group).map(|record| &record.copies);

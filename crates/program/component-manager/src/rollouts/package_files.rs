@@ -33,7 +33,8 @@ pub(super) fn packages_of_baseline(baseline: &Baseline) -> BTreeSet<PackageVersi
 /// Removes the packages that belong to none of these baselines.
 pub(super) fn remove_others(data_dir: &Path, baselines: &[Baseline]) {
     let required: BTreeSet<PackageVersion> = baselines.iter().flat_map(packages_of_baseline).collect();
-    for (_, path) in retained_packages(data_dir).into_iter().filter(|(package, _)| !required.contains(package))
+    for (_, path) in
+        retained_packages(data_dir).into_iter().filter(|(package, _)| !required.contains(package))
     {
         let _ = std::fs::remove_file(path);
     }

@@ -29,13 +29,13 @@ use std::time::Duration;
 const INSTALL_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// A required package version, the version that rpm lists, and the retained package file, if there is one.
-struct WantedPackage {
+struct RequiredPackage {
     package: PackageVersion,
     installed: Option<PackageVersion>,
     file: Option<PathBuf>,
 }
 
-impl WantedPackage {
+impl RequiredPackage {
     fn is_installed(&self) -> bool {
         self.installed.as_ref() == Some(&self.package)
     }
@@ -63,7 +63,8 @@ pub(super) fn install_validated(
     };
     let mut required = resolve_packages(node, &rpm, packages);
     required.retain(|entry| !entry.is_installed() || entry.file.is_some());
-    match required.iter().try_for_each(|entry| prepare_package(node.dir.path(), &rpm, store, journal, entry)) {
+    match required.iter().try_for_each(|entry| prepare_package(node.dir.path(), &rpm, store, journal, entry))
+    {
         Ok(()) => install_retained(node, &rpm, &required),
         Err(why) => BTreeSet::from([format!("rpm was not run on {}: {why}", node.name())]),
     }
@@ -79,7 +80,7 @@ pub(super) fn install_previous(node: &Node, journal: &RolloutJournal) -> BTreeSe
     install_retained(node, &rpm, &required)
 }
 
-fn resolve_packages(node: &Node, rpm: &Rpm, packages: BTreeSet<PackageVersion>) -> Vec<WantedPackage> {
+fn resolve_packages(node: &Node, rpm: &Rpm, packages: BTreeSet<PackageVersion>) -> Vec<RequiredPackage> {
     let all = rpm.installed_versions(&packages.iter().map(|package| package.name.as_str()).collect());
     let mut retained = package_files::retained_packages(node.dir.path());
     let resolve = |package: PackageVersion| {
@@ -94,7 +95,7 @@ fn resolve_packages(node: &Node, rpm: &Rpm, packages: BTreeSet<PackageVersion>) 
             .find(|version| ***version == package)
             .or(replaced)
             .map(|version| (**version).clone());
-        WantedPackage { package, installed, file }
+        RequiredPackage { package, installed, file }
     };
     packages.into_iter().map(resolve).collect()
 }
@@ -105,9 +106,9 @@ fn prepare_package(
     rpm: &Rpm,
     store: &Store,
     journal: &mut RolloutJournal,
-    required: &WantedPackage,
+    required: &RequiredPackage,
 ) -> Result<(), String> {
-    let WantedPackage { package, installed, file } = required;
+    let RequiredPackage { package, installed, file } = required;
     journal.packages.entry(package.name.clone()).or_insert(installed.clone());
     // A package that was not installed before remains installed after a rollback.
     let Some(installed) = installed else { return journal::write(data_dir, journal) };
@@ -175,7 +176,7 @@ fn leftover_files(
 }
 
 /// Installs the retained packages. Returns remarks about the others.
-fn install_retained(node: &Node, rpm: &Rpm, required: &[WantedPackage]) -> BTreeSet<String> {
+fn install_retained(node: &Node, rpm: &Rpm, required: &[RequiredPackage]) -> BTreeSet<String> {
     let manual =
         required.iter().filter(|entry| entry.file.is_none()).map(|entry| manual_fix_remark(node, entry));
     let mut remarks: BTreeSet<String> = manual.collect();
@@ -188,7 +189,7 @@ fn install_retained(node: &Node, rpm: &Rpm, required: &[WantedPackage]) -> BTree
     remarks
 }
 
-fn manual_fix_remark(node: &Node, required: &WantedPackage) -> String {
+fn manual_fix_remark(node: &Node, required: &RequiredPackage) -> String {
     let PackageVersion { name, version, .. } = &required.package;
     let is_newer = |installed: &PackageVersion| {
         baselines::compare::compare_packages(&required.package, installed) == Some(Ordering::Greater)

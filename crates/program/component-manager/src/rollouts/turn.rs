@@ -162,7 +162,8 @@ impl Turn {
         {
             sleep(POLL_INTERVAL).await;
         }
-        let observation = self.rescan_components().await.ok_or("components are not monitored on this node")?;
+        let observation =
+            self.rescan_components().await.ok_or("components are not monitored on this node")?;
         // A node in maintenance must match the baseline in every file.
         let record = self.state.nodes.get(&self.id);
         let everything = record.is_some_and(|record| record.readiness.maintenance);

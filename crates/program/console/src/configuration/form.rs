@@ -1,9 +1,9 @@
 //! The forms that edit one section of the cluster configuration, or its full text. Each form posts to its own URL.
 
 use super::fields::{Field, SectionKind, Target};
+use crate::formatting::{build_url, render_inline_code};
 use crate::frame::{Frame, Section, card, notice, refusal_notice, table};
 use crate::marks::Mark;
-use crate::words::{build_url, render_inline_code};
 use api::{Diagnostic, Problem};
 use declaration::edit::Shape;
 use maud::{Markup, html};

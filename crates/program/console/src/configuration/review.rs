@@ -18,7 +18,7 @@ pub struct Review {
     /// The new text, encoded so that it survives a form submission byte for byte.
     pub encoded: String,
     /// The result of a dry run.
-    pub answer: ApplyResponse,
+    pub response: ApplyResponse,
     /// The planned effect on each group.
     pub effects: Vec<GroupEffect>,
 }
@@ -26,12 +26,14 @@ pub struct Review {
 /// Renders the review page.
 #[must_use]
 pub fn page(frame: &Frame, review: &Review) -> Markup {
-    let response = &review.answer;
+    let response = &review.response;
     let is_touched = |group: &String| review.effects.iter().any(|effect| effect.group == *group);
     let is_at_risk =
         |state| matches!(state, api::ProtectionState::Unprotected | api::ProtectionState::ByDesign);
-    let at_risk =
-        response.protection.iter().filter(|(group, forecast)| is_at_risk(forecast.state) && is_touched(group));
+    let at_risk = response
+        .protection
+        .iter()
+        .filter(|(group, forecast)| is_at_risk(forecast.state) && is_touched(group));
     let at_risk =
         at_risk.map(|(group, forecast)| format!("{group} would be unprotected: {}", forecast.reason));
     let notes: Vec<String> = response.interrupts.iter().cloned().chain(at_risk).collect();

@@ -178,9 +178,9 @@ fn authenticate_remote(
 }
 
 pub(super) fn reject_unauthenticated(node: &Node, from: SocketAddr, reason: &str) -> ApiError {
-    static TOLD: std::sync::LazyLock<node_runtime::rate_limit::SourceRateLimiter> =
+    static EVENT_RATE_LIMITER: std::sync::LazyLock<node_runtime::rate_limit::SourceRateLimiter> =
         std::sync::LazyLock::new(Default::default);
-    if let Some(count) = TOLD.count(from.ip()) {
+    if let Some(count) = EVENT_RATE_LIMITER.record_occurrence(from.ip()) {
         node.log.raise(events::CallerNotAuthenticated {
             count,
             from: from.ip().to_string(),
@@ -214,9 +214,9 @@ impl FromRequestParts<Arc<Node>> for AnyIncarnation {
                 Ok(Self(Peer { id, name, from }))
             }
             CertificateOwner::Evicted(name) => {
-                static TOLD: std::sync::LazyLock<node_runtime::rate_limit::SourceRateLimiter> =
+                static EVENT_RATE_LIMITER: std::sync::LazyLock<node_runtime::rate_limit::SourceRateLimiter> =
                     std::sync::LazyLock::new(Default::default);
-                if TOLD.count(from.ip()).is_some() {
+                if EVENT_RATE_LIMITER.record_occurrence(from.ip()).is_some() {
                     node.log.raise(events::EvictedCertificateRefused {
                         node: name.clone(),
                         from: from.ip().to_string(),

@@ -70,7 +70,8 @@ fn load(node: &Node) -> Result<ConsoleCertificate, String> {
     };
     let key_pair =
         authority::issue_console(&issuer, node.name(), names, now).map_err(|error| error.to_string())?;
-    let text = format!("{heading}{}\n{}{}", now.unix_ms(), key_pair.certificate, key_pair.key.expose_secret());
+    let text =
+        format!("{heading}{}\n{}{}", now.unix_ms(), key_pair.certificate, key_pair.key.expose_secret());
     // Stored on disk, so that the fingerprint that a browser has accepted survives a restart.
     let file = std::fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&path);
     file.and_then(|mut file| file.write_all(text.as_bytes()))

@@ -45,7 +45,7 @@ pub async fn run(node: Arc<Node>, router: Router, limiter: ConnectionLimiter, in
                 *node.sockets[index].lock().unwrap_or_else(PoisonError::into_inner) = Some(udp.clone());
                 let problem = tokio::select! {
                     problem = accept_connections(&node, &router, &limiter, &tcp) => problem,
-                    problem = heartbeat::listen(node.clone(), udp) => problem,
+                    problem = heartbeat::receive_heartbeats(node.clone(), udp) => problem,
                 };
                 *node.sockets[index].lock().unwrap_or_else(PoisonError::into_inner) = None;
                 problem.to_string()
@@ -90,7 +90,7 @@ async fn accept_connections(
         let task =
             tokio::spawn(async move { serve_connection(node2, router, stream, from, Arc::new(slot)).await });
         if limiter.register_task(number, task.abort_handle())
-            && let Some(count) = evictions.count(from.ip())
+            && let Some(count) = evictions.record_occurrence(from.ip())
         {
             let problem = "too many unauthenticated connections; the oldest was closed".to_owned();
             node.log.raise(events::ConnectionsRefused { count, from: from.ip().to_string(), problem });

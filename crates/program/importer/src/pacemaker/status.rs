@@ -26,8 +26,8 @@ impl<'c> Translation<'c> {
             );
             self.clear_expired_failures(&mut old, unix_ms);
             // With `ignore`, assume that the advice in the report was followed and a tiebreaker exists.
-            if !has_quorum && without_quorum != "ignore" && old.standing != NodeAvailability::Down {
-                old.standing = NodeAvailability::Isolated;
+            if !has_quorum && without_quorum != "ignore" && old.availability != NodeAvailability::Down {
+                old.availability = NodeAvailability::Isolated;
             }
             old
         };
@@ -89,7 +89,7 @@ fn old_node(node: &Node, state: &Element) -> OldNode {
     let mut old = OldNode {
         old_name: node.old_name.clone(),
         name: node.name.clone(),
-        standing: availability,
+        availability,
         attributes,
         resources: BTreeMap::new(),
         failures: BTreeMap::new(),

@@ -229,7 +229,7 @@ fn raise_rate_limited(node: &Node, from: SocketAddr, event: impl Into<Draft>) {
         LazyLock::new(std::sync::Mutex::default);
     let event = event.into();
     let mut limiters = LIMITERS.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
-    if limiters.entry(event.entry.id).or_default().count(from.ip()).is_some() {
+    if limiters.entry(event.entry.id).or_default().record_occurrence(from.ip()).is_some() {
         drop(limiters);
         node.log.raise(event);
     }

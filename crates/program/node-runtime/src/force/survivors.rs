@@ -20,7 +20,7 @@ pub(super) struct OtherNodes {
     pub(super) survivors: Vec<(NodeId, NodeName)>,
 }
 
-fn conflict(text: impl Into<String>) -> Problem {
+fn conflict_problem(text: impl Into<String>) -> Problem {
     Problem::new(ProblemKind::Conflict, text)
 }
 
@@ -41,15 +41,15 @@ impl OtherNodes {
             nodes.iter().any(|(_, member)| member.as_str() == name)
         };
         if let Some(up) = named.iter().find(|name| is_among(&survivors, name)) {
-            return Err(conflict(format!("node {up} is not lost: it is up")).next("steadfast status"));
+            return Err(conflict_problem(format!("node {up} is not lost: it is up")).next("steadfast status"));
         }
         if lost.is_empty() && !survivors.is_empty() {
-            return Err(conflict("no node is lost: all nodes are up").next("steadfast status"));
+            return Err(conflict_problem("no node is lost: all nodes are up").next("steadfast status"));
         }
         let command = format!("steadfast quorum force --lost {}", comma_separated(&lost));
         if let Some(unknown) = named.iter().find(|name| !is_among(&lost, name)) {
             let text = format!("`{unknown}` is not another node of this cluster; do not list witnesses");
-            return Err(conflict(text).next(command.trim_end_matches(" --lost ")));
+            return Err(conflict_problem(text).next(command.trim_end_matches(" --lost ")));
         }
         if lost.iter().any(|(_, name)| !named.iter().any(|listed| listed == name.as_str())) {
             let text = format!(
@@ -57,7 +57,7 @@ impl OtherNodes {
                  those that survive, and list each node that is permanently lost and powered off in --lost",
                 comma_separated(&lost)
             );
-            return Err(conflict(text).next(command));
+            return Err(conflict_problem(text).next(command));
         }
         Ok(Self { lost, survivors })
     }
@@ -70,7 +70,7 @@ impl OtherNodes {
         for (id, name) in &self.survivors {
             let summary = node.call_json(*id, paths::LOG_SUMMARY, &lost, QUERY_TIMEOUT).await.map_err(|error| {
                 let text = format!("quorum was not forced because the log of {name} cannot be compared: {error}");
-                conflict(text).next(format!(
+                conflict_problem(text).next(format!(
                     "on {name}: steadfast status. If {name} runs an older release, upgrade and restart it. To continue \
                      without it, power it off and add it to --lost"
                 ))
@@ -81,12 +81,12 @@ impl OtherNodes {
         force::check(&own, &others, witness).map_err(|refusal| match refusal {
             ForceQuorumError::NewerLog(id) => {
                 let name = node.members.name(id);
-                conflict(format!("quorum was not forced: {name} has changes that this node lacks"))
+                conflict_problem(format!("quorum was not forced: {name} has changes that this node lacks"))
                     .next(format!("run the same command on {name}"))
             }
             ForceQuorumError::CouldBeElected(id) => {
                 let name = node.members.name(id);
-                conflict(format!("quorum was not forced: {name} could be elected without this node (split brain)"))
+                conflict_problem(format!("quorum was not forced: {name} could be elected without this node (split brain)"))
                     .next(format!(
                         "start the witness if there is one, and wait for the election. If there is still no quorum, \
                          run the same command on {name}, or power off {name} and add it to --lost"
@@ -112,13 +112,18 @@ fn own_summary(node: &Node) -> Result<LogSummary, Problem> {
 pub fn log_summary(node: &Node, lost: &[NodeId]) -> Result<LogSummary, Problem> {
     let name = node.name();
     let Ok(_not_being_forced) = node.bootstrap_lock.try_lock() else {
-        return Err(conflict(format!("`steadfast quorum force` or `steadfast join` is running on {name}")));
+        return Err(conflict_problem(format!(
+            "`steadfast quorum force` or `steadfast join` is running on {name}"
+        )));
     };
     if node.quorum().has {
-        return Err(conflict(format!("{name} has quorum")));
+        return Err(conflict_problem(format!("{name} has quorum")));
     }
     if let Some(up) = lost.iter().find(|id| node.is_up(**id)) {
-        return Err(conflict(format!("{} is not lost: {name} sees it as up", node.members.name(*up))));
+        return Err(conflict_problem(format!(
+            "{} is not lost: {name} sees it as up",
+            node.members.name(*up)
+        )));
     }
     own_summary(node)
 }

@@ -6,7 +6,7 @@
 use crate::node::Node;
 use crate::planning;
 use crate::status::alarms::slow_witness_alarm;
-use crate::third_vote::fence_vote::is_fence;
+use crate::tiebreaker::fence_vote::is_fence;
 use execution::forecast::VoterFindings;
 use execution::forecast::alarms::ProtectionHistory;
 use futures::future::join_all;
@@ -29,23 +29,24 @@ pub(crate) async fn run(node: Arc<Node>) {
         let Some(raft_status) =
             node.raft_status().filter(|_| planning::is_leader(&node) && state.supports_protocol(3))
         else {
-            node.forecaster.shared().findings.clear();
+            node.forecaster.lock_shared().findings.clear();
             continue;
         };
-        let history = node.forecaster.shared().history.clone();
+        let history = node.forecaster.lock_shared().history.clone();
         // A voter that does not respond has an alarm of its own.
         let probe = async |id| {
             Some((id, node.call_json(id, paths::FAILOVER_PROBE, &history, PROBE_TIMEOUT).await.ok()?))
         };
-        let is_probed = |id: &NodeId| *id != raft_status.node && state.nodes.contains_key(id) && node.is_up(*id);
+        let is_probed =
+            |id: &NodeId| *id != raft_status.node && state.nodes.contains_key(id) && node.is_up(*id);
         let responses = join_all(raft_status.voters.iter().copied().filter(is_probed).map(probe)).await;
-        node.forecaster.shared().findings = responses.into_iter().flatten().collect();
+        node.forecaster.lock_shared().findings = responses.into_iter().flatten().collect();
     }
 }
 
 /// Responds to the leader's probe, and keeps its history in case this node leads next.
 pub fn respond(node: &Node, history: ProtectionHistory) -> VoterFindings {
-    node.forecaster.shared().history = history;
+    node.forecaster.lock_shared().history = history;
     own_findings(node)
 }
 

@@ -7,7 +7,7 @@ use model::GroupName;
 
 /// The field `protection`.
 #[must_use]
-pub fn protection(forecast: &GroupForecast) -> Protection {
+pub fn protection_to_api(forecast: &GroupForecast) -> Protection {
     let first = forecast.losses.first();
     let takeover = forecast.losses.iter().find(|loss| loss.outcome == LossOutcome::Takeover);
     // Mention an interruption caused by a node that does not run the group, because administrators do not expect it.

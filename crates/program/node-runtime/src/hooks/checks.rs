@@ -1,6 +1,6 @@
 //! Runs each `[[check]]`, and publishes its result as an attribute of this node.
 
-use super::{job, run_to_success};
+use super::{build_job, run_to_success};
 use crate::node::Node;
 use crate::running::notes;
 use model::desired::CheckSpec;
@@ -52,7 +52,7 @@ impl Verdict {
 }
 
 async fn run_check_loop(node: Arc<Node>, check: CheckSpec) {
-    let (job, mut verdict) = (job(&check.command), Verdict::default());
+    let (job, mut verdict) = (build_job(&check.command), Verdict::default());
     loop {
         let result = run_to_success(&job, Duration::from_millis(check.timeout_ms)).await;
         let is_first = verdict.is_good.is_none();
@@ -75,7 +75,7 @@ fn publish_result(node: &Arc<Node>, check: &CheckSpec, value: Option<&str>) {
     let (name, value) = (check.name.to_string(), value.map(str::to_owned));
     let note = Note::Attribute { node: node.name().to_string(), name, value, lasting: false };
     node.monitors.apply_note(&note);
-    notes::share(node, &note);
+    notes::broadcast_note(node, &note);
 }
 
 #[cfg(test)]

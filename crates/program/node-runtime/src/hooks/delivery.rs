@@ -2,7 +2,7 @@
 //!
 //! Email uses `sendmail` and webhooks use `curl`, so the site's relays, CA certificates and name resolution apply.
 
-use super::{HookError, job, run_to_success};
+use super::{HookError, build_job, run_to_success};
 use crate::node::Node;
 use model::desired::Channel;
 use model::stored::{Actor, EventRecord};
@@ -30,9 +30,9 @@ pub(super) async fn deliver(node: &Node, channel: &Channel, event: &EventRecord)
     });
     let words = |line: &str| line.split(' ').map(str::to_owned).collect::<Vec<_>>();
     let (mut job, input) = match channel {
-        Channel::Command(command) => (job(command), format!("{payload}\n")),
+        Channel::Command(command) => (build_job(command), format!("{payload}\n")),
         Channel::Mail(to) => (
-            job(&[words("/usr/sbin/sendmail -i --"), to.clone()].concat()),
+            build_job(&[words("/usr/sbin/sendmail -i --"), to.clone()].concat()),
             format_email(&cluster, to, about, event),
         ),
         // The URL is passed on standard input, where other users cannot read it.
@@ -42,7 +42,7 @@ pub(super) async fn deliver(node: &Node, channel: &Channel, event: &EventRecord)
                 "url = \"{url}\"\nheader = \"Content-Type: application/json\"\ndata-raw = \"{body}\"\n"
             );
             (
-                job(&words(
+                build_job(&words(
                     "/usr/bin/curl --silent --show-error --fail --globoff --output /dev/null --config -",
                 )),
                 options,

@@ -117,7 +117,7 @@ fn fence_targets(node: &Node, state: &ClusterState) -> BTreeMap<NodeId, Target> 
     let with_devices: Vec<_> = state.nodes.iter().filter(|(id, _)| state.has_fence_device(**id)).collect();
     let leads =
         !with_devices.is_empty() && planning::is_leader(node) && node.leading.leases.knows_all_owners(node);
-    let known = leads.then(|| (view::observations(node, state), node.leading.reports().0));
+    let known = leads.then(|| (view::current_observations(node, state), node.leading.reports().0));
     let target = |id: NodeId, record: &NodeRecord| Target {
         devices: state.spec.fence_devices(&record.name).to_vec(),
         recorded: record.incarnation,
@@ -125,7 +125,7 @@ fn fence_targets(node: &Node, state: &ClusterState) -> BTreeMap<NodeId, Target> 
         was_seen: node.is_up(id) || node.last_seen(id).is_some(),
         cause: known.as_ref().and_then(|(observed, reports)| match observed.is_available(id) {
             false => {
-                let takeover = |group: &_| node.leading.leases.takeover(node, state, group, id);
+                let takeover = |group: &_| node.leading.leases.earliest_takeover(node, state, group, id);
                 lost_cause(state, id, clock::wall().unix_ms(), takeover)
             }
             true => stop_failed_cause(reports.latest(id)?),
@@ -172,7 +172,7 @@ async fn run_operation(
 async fn check_purpose(node: Arc<Node>, id: NodeId, cause: Cause) -> bool {
     let checked = scheduling::run_at_low_real_time(move || {
         let (reports, _) = node.leading.reports();
-        has_purpose(&node.state(), id, &cause, |state| view::view(&node, state, &reports))
+        has_purpose(&node.state(), id, &cause, |state| view::build_view(&node, state, &reports))
     });
     checked.await.unwrap_or(false)
 }

@@ -33,11 +33,12 @@ fn tick(node: &Node, engine: &NodeEngine) -> Vec<Action> {
         now: clock::moment(),
         me: raft_status.node,
         term: raft_status.term,
-        has_raft_quorum: raft_status.role == Role::Leader && raft_status.has_quorum_within(timers.election_max * 2),
+        has_raft_quorum: raft_status.role == Role::Leader
+            && raft_status.has_quorum_within(timers.election_max * 2),
         timers: &timers,
         state: &state,
         voters: &raft_status.voters,
-        heard: &reachable,
+        reachable: &reachable,
         response_ages: &response_ages,
     })
 }
@@ -123,7 +124,7 @@ fn describe_link(node: &Node, id: NodeId, fault: LinkFault) -> String {
 }
 
 /// The leader's alarms about the other nodes; none on a follower.
-pub fn alarms(node: &Node) -> Vec<Alarm> {
+pub fn reachability_alarms(node: &Node) -> Vec<Alarm> {
     let (verdicts, link_faults) = {
         let reachability = node.leading.reachability();
         (reachability.verdicts(), reachability.link_faults())

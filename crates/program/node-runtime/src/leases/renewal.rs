@@ -11,7 +11,7 @@ use peer_network::paths;
 use std::sync::Arc;
 
 /// The lease settings of this node.
-pub fn settings(node: &Node) -> Settings {
+pub fn build_lease_settings(node: &Node) -> Settings {
     let state = node.state();
     // `assume_pause_below` applies only to virtual machines; on physical machines, no clock pause is expected.
     let pause_ms = state.spec.assume_pause_below_ms.filter(|_| node.running.capabilities().guest);

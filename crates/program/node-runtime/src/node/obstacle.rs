@@ -13,13 +13,13 @@ pub enum Obstacle {
     /// A member reported that this node was evicted.
     Evicted {
         /// The reporting member.
-        told_by: NodeName,
+        reported_by: NodeName,
     },
     /// A member reported that another daemon is running with this node's identity, or that this node's data directory
     /// is an outdated copy.
     Duplicate {
         /// The reporting member.
-        told_by: NodeName,
+        reported_by: NodeName,
         /// The incarnation of the other daemon, if one is running.
         first: Option<Incarnation>,
         /// The explanation for the administrator.
@@ -28,7 +28,7 @@ pub enum Obstacle {
     /// A member has no protocol version in common with this node.
     Incompatible {
         /// The incompatible member.
-        told_by: NodeName,
+        reported_by: NodeName,
         /// The protocol versions that the member supports.
         theirs: ProtocolRange,
         /// The member's software version.

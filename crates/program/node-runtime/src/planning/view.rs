@@ -13,12 +13,12 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 /// Builds the planner's view from everything that this node knows.
-pub fn view(node: &Node, state: &ClusterState, reports: &Reports) -> View {
-    Inputs { state, reports, observed: &observations(node, state), environment: node }.view()
+pub fn build_view(node: &Node, state: &ClusterState, reports: &Reports) -> View {
+    Inputs { state, reports, observed: &current_observations(node, state), environment: node }.build_view()
 }
 
 /// The members as this node observes them now.
-pub fn observations(node: &Node, state: &ClusterState) -> Observations {
+pub fn current_observations(node: &Node, state: &ClusterState) -> Observations {
     let me = node.id();
     let up = state.members().filter(|(id, _)| Some(*id) != me && node.is_up(*id));
     let reachable = up.map(|(id, record)| {
@@ -26,7 +26,7 @@ pub fn observations(node: &Node, state: &ClusterState) -> Observations {
     });
     let reach = node.leading.reachability().verdicts();
     let voters = node.raft_status().map(|raft_status| raft_status.voters).unwrap_or_default();
-    Observations { me, has_quorum: node.quorum().has, voters, heard: reachable.collect(), reach }
+    Observations { me, has_quorum: node.quorum().has, voters, heartbeat_networks: reachable.collect(), reach }
 }
 
 impl Environment for Node {
@@ -47,7 +47,7 @@ impl Environment for Node {
     }
 
     fn agent_attributes(&self) -> NodeAttributes {
-        attributes(self)
+        collect_agent_attributes(self)
     }
 
     fn planned_spec<'s>(&self, spec: &'s ClusterSpec) -> Cow<'s, ClusterSpec> {
@@ -56,7 +56,7 @@ impl Environment for Node {
 }
 
 /// The attributes that agents set, by node.
-pub fn attributes(node: &Node) -> BTreeMap<String, BTreeMap<String, String>> {
+pub fn collect_agent_attributes(node: &Node) -> BTreeMap<String, BTreeMap<String, String>> {
     let mut all: BTreeMap<String, BTreeMap<String, String>> = BTreeMap::new();
     for note in node.monitors.notes() {
         if let Note::Attribute { node, name, value: Some(value), .. } = note {
@@ -71,8 +71,11 @@ pub fn node_availabilities<'s>(
     node: &Node,
     state: &'s ClusterState,
 ) -> impl Iterator<Item = (NodeId, &'s NodeRecord, NodeAvailability)> {
-    let (observed, (reports, _)) = (observations(node, state), node.leading.reports());
-    state.nodes.iter().map(move |(id, record)| (*id, record, observed.standing(state, &reports, *id, record)))
+    let (observed, (reports, _)) = (current_observations(node, state), node.leading.reports());
+    state
+        .nodes
+        .iter()
+        .map(move |(id, record)| (*id, record, observed.node_availability(state, &reports, *id, record)))
 }
 
 /// The availability of one node.
@@ -83,6 +86,6 @@ pub fn node_availability(
     id: NodeId,
     record: &NodeRecord,
 ) -> NodeAvailability {
-    let observed = Observations { has_quorum, ..observations(node, state) };
-    observed.standing(state, &node.leading.reports().0, id, record)
+    let observed = Observations { has_quorum, ..current_observations(node, state) };
+    observed.node_availability(state, &node.leading.reports().0, id, record)
 }

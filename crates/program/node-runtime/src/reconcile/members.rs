@@ -1,7 +1,7 @@
 //! On the leader: reconciles the Raft membership with the members in the database, and chooses the voters.
 
 use crate::node::{Node, NodeEngine};
-use crate::third_vote;
+use crate::tiebreaker;
 use membership::voters::{self, Member, Tiebreaker};
 use model::stored::{Actor, ClusterState, Command, ProtocolRange, SoftwareVersion};
 use model::{NodeId, NodeName};
@@ -45,7 +45,7 @@ async fn reconcile_once(node: &Node, engine: &NodeEngine, raft_status: &RaftStat
     }
     let chosen = choose_voters(node, raft_status, state);
     if chosen != raft_status.voters || raft_status.changing {
-        if !third_vote::prepare_voter_change(node, engine, raft_status, state, &chosen).await {
+        if !tiebreaker::prepare_voter_change(node, engine, raft_status, state, &chosen).await {
             return;
         }
         let changed = engine.change_voters(chosen.clone(), CHANGE_TIMEOUT).await;
@@ -100,7 +100,7 @@ fn choose_voters(node: &Node, raft_status: &RaftStatus, state: &ClusterState) ->
     let is_available = |id: NodeId| {
         node.is_up(id)
             && !node.leading.is_unreachable(id)
-            && third_vote::is_responsive(node, raft_status, state, id)
+            && tiebreaker::is_responsive(node, raft_status, state, id)
     };
     let members: Vec<Member> = state
         .members()
@@ -133,7 +133,7 @@ fn tiebreaker(state: &ClusterState) -> Tiebreaker {
     match state.vote_place() {
         // A protocol 2 leader would remove the vote again, even while the majority depends on it.
         _ if !state.supports_protocol(3) => Tiebreaker::PairOnly,
-        Some((_, place)) if third_vote::fence_vote::is_fence(place) => Tiebreaker::PairOnly,
+        Some((_, place)) if tiebreaker::fence_vote::is_fence(place) => Tiebreaker::PairOnly,
         Some(_) => Tiebreaker::Storage,
         None => Tiebreaker::Witness,
     }

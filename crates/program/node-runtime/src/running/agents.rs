@@ -24,7 +24,7 @@ pub fn update_monitors(node: &Node) {
         })
         .collect();
     nodes.sort_by(|left, right| left.name.cmp(&right.name));
-    let (instances, clones) = (instances(node, &state), clones(&state));
+    let (instances, clones) = (collect_instances(node, &state), collect_clone_limits(&state));
     let attributes =
         if state.supports_protocol(2) { AttributeStorage::Database } else { AttributeStorage::Nobody };
     let reserves_disks =
@@ -39,7 +39,7 @@ fn has_agents(spec: &&GroupSpec) -> bool {
 }
 
 /// The instance limits of the clones that have agents.
-fn clones(state: &ClusterState) -> BTreeMap<GroupName, CloneLimits> {
+fn collect_clone_limits(state: &ClusterState) -> BTreeMap<GroupName, CloneLimits> {
     let all = state.spec.groups.iter().filter(has_agents).filter_map(|spec| {
         let clones = spec.policy.clones?;
         let possible = |name| spec.possible_owners.is_empty() || spec.possible_owners.contains(name);
@@ -52,7 +52,7 @@ fn clones(state: &ClusterState) -> BTreeMap<GroupName, CloneLimits> {
 }
 
 /// The instances of the groups that have agents.
-fn instances(node: &Node, state: &ClusterState) -> Vec<ClusterInstance> {
+fn collect_instances(node: &Node, state: &ClusterState) -> Vec<ClusterInstance> {
     let mut all = Vec::new();
     for spec in state.spec.groups.iter().filter(has_agents) {
         let copies = state.groups.get(&spec.name).into_iter().flat_map(|record| &record.copies);

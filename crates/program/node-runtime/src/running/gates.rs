@@ -261,7 +261,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const REPORT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Attaches the gate to new interfaces, and keeps this node's capabilities current in the database. Never returns.
-pub async fn maintain(node: Arc<Node>) {
+pub async fn maintain_gates(node: Arc<Node>) {
     let mut reported = Vec::new();
     let mut scanner = None;
     let mut storage = StorageWatch::default();

@@ -53,7 +53,7 @@ pub struct OwnNotes {
 pub(super) type StoredAttributes = BTreeMap<(Option<NodeName>, String), String>;
 
 /// Handles a note from a local agent, and sends it to all other nodes.
-pub(crate) fn share(node: &Arc<Node>, note: &Note) {
+pub(crate) fn broadcast_note(node: &Arc<Node>, note: &Note) {
     match note {
         Note::ClusterAttribute { name, value } => return write_cluster_attribute(node, name, value),
         Note::Attribute { node: target, name, value, lasting: true } => {
@@ -180,7 +180,7 @@ pub fn replace_peer_notes(node: &Arc<Node>, id: NodeId, reported: &OwnNotes) {
 }
 
 /// Exchanges notes in the background with a node that has come up.
-pub fn exchange(node: &Arc<Node>, peer: NodeId) {
+pub fn exchange_notes(node: &Arc<Node>, peer: NodeId) {
     let node = node.clone();
     tokio::spawn(async move { exchange_now(&node, peer).await });
 }
@@ -248,7 +248,7 @@ pub(super) fn restore(node: &Node) {
 }
 
 /// The promotion score of a resource on this node, which may have been restored from an earlier incarnation.
-pub(super) fn score(node: &Node, id: &ResourceId) -> Option<i64> {
+pub(super) fn promotion_score(node: &Node, id: &ResourceId) -> Option<i64> {
     own_notes(node).notes.into_iter().find_map(|note| match note {
         Note::Score { id: of, score, .. } if of == *id => score,
         _ => None,

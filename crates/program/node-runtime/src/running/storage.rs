@@ -73,7 +73,7 @@ const RESCAN_INTERVAL: Duration = Duration::from_secs(60);
 /// The accessible storage, cached until something changes.
 #[derive(Debug, Default)]
 pub(super) struct StorageScanner {
-    seen: Option<(String, BTreeSet<String>, Instant)>,
+    last_scan: Option<(String, BTreeSet<String>, Instant)>,
     reach: Option<StorageReach>,
 }
 
@@ -95,13 +95,13 @@ impl StorageScanner {
             return;
         };
         let disks = entry_names(&root.join("sys/block"));
-        let is_known = self.seen.as_ref().is_some_and(|(scanned, known, at)| {
+        let is_known = self.last_scan.as_ref().is_some_and(|(scanned, known, at)| {
             *scanned == mounts && *known == disks && at.elapsed() < RESCAN_INTERVAL
         });
         if !is_known {
             let swaps = fs::read_to_string(root.join("proc/swaps")).unwrap_or_default();
             self.reach = Some(reach(root, &mounts, &swaps, &disks));
-            self.seen = Some((mounts, disks, Instant::now()));
+            self.last_scan = Some((mounts, disks, Instant::now()));
         }
     }
 }

@@ -91,7 +91,7 @@ fn matches_promise(desired: WatchdogRecord, promised: Option<WatchdogRecord>) ->
 }
 
 /// The alarm for an armed watchdog that may not reset this machine.
-pub(crate) fn alarms(node: &Node) -> Vec<api::Alarm> {
+pub(crate) fn watchdog_alarms(node: &Node) -> Vec<api::Alarm> {
     let is_emulated_tco =
         node.running.watchdog.state().armed.as_ref().is_some_and(|armed| armed.is_emulated_tco);
     let alarm = is_emulated_tco.then(|| api::Alarm {
@@ -134,7 +134,7 @@ impl Watchdog {
     }
 
     /// The timeout on which other nodes may rely.
-    pub(super) fn promised(&self) -> Option<WatchdogRecord> {
+    pub(super) fn promised_timeout(&self) -> Option<WatchdogRecord> {
         let state = self.state();
         let armed =
             state.armed.as_ref().filter(|armed| !state.withdrawn && armed.device.last_feed_error().is_none());
@@ -165,7 +165,7 @@ struct WatchdogTimeoutError(#[from] ::lease::LeaseConfigError);
 fn desired_record(node: &Node, config: &config::Watchdog) -> Result<WatchdogRecord, WatchdogTimeoutError> {
     let timeout = config.timeout.unwrap_or_else(|| default_timeout(&node.timers()));
     let ms = |span: Duration| u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
-    lease::settings(node).validate_watchdog(timeout, GRANULARITY)?;
+    lease::build_lease_settings(node).validate_watchdog(timeout, GRANULARITY)?;
     Ok(WatchdogRecord { timeout_ms: ms(timeout), granularity_ms: ms(GRANULARITY) })
 }
 
@@ -176,7 +176,7 @@ fn default_timeout(timers: &Timers) -> Duration {
 }
 
 /// Arms the watchdog, monitors it, and re-arms it when its timeout must change. Never returns.
-pub async fn maintain(node: Arc<Node>) {
+pub async fn maintain_watchdog(node: Arc<Node>) {
     let Some(config) = node.config.watchdog.clone() else { return std::future::pending().await };
     super::restarts::pause_after_restarts(&node).await;
     let started = clock::moment();
@@ -185,7 +185,7 @@ pub async fn maintain(node: Arc<Node>) {
         let desired = desired_record(&node, &config);
         let delay = match (armed, desired) {
             // Other nodes rely on the recorded timeout, so wait until a different recorded timeout has been withdrawn.
-            (None, Ok(record)) if !matches_promise(record, promised(&node)) => POLL_INTERVAL,
+            (None, Ok(record)) if !matches_promise(record, recorded_timeout(&node)) => POLL_INTERVAL,
             (None, Ok(record)) if node.running.watchdog.may_be_fed() => arm(&node, &config, record).await,
             (None, Ok(_)) => {
                 if clock::moment().since(started) > UNARMED_REPORT_DELAY {
@@ -202,7 +202,7 @@ pub async fn maintain(node: Arc<Node>) {
                 POLL_INTERVAL
             }
             (Some(_), _) => {
-                withdraw(&node, &config).await;
+                withdraw_outdated(&node, &config).await;
                 POLL_INTERVAL
             }
         };
@@ -282,16 +282,16 @@ fn check_feeding(node: &Node, config: &config::Watchdog) {
 
 /// Withdraws a watchdog whose timeout is outdated, and disarms it once the database no longer records it, so that it
 /// can be re-armed.
-async fn withdraw(node: &Arc<Node>, config: &config::Watchdog) {
+async fn withdraw_outdated(node: &Arc<Node>, config: &config::Watchdog) {
     stop_advertising(node);
-    if promised(node).is_none() {
+    if recorded_timeout(node).is_none() {
         disarm(node, config).await;
         node.running.watchdog.state().withdrawn = false;
     }
 }
 
 /// The timeout that the database promises to other nodes.
-fn promised(node: &Node) -> Option<WatchdogRecord> {
+fn recorded_timeout(node: &Node) -> Option<WatchdogRecord> {
     node.state().nodes.get(&node.id()?)?.means.watchdog
 }
 

@@ -17,7 +17,7 @@ const LOST_CHANGES_TEXT: &str = "the database on this node lacks changes that th
                     members that have them";
 
 /// All alarms, the most severe first.
-pub(super) fn alarms(
+pub(super) fn collect_alarms(
     node: &Node,
     state: &ClusterState,
     quorum: &Quorum,
@@ -25,8 +25,8 @@ pub(super) fn alarms(
 ) -> Vec<Alarm> {
     let mut alarms = local_alarms(node, quorum);
     alarms.extend(member_alarms(node));
-    alarms.extend(crate::running::watchdog::alarms(node));
-    alarms.extend(crate::third_vote::alarms(node));
+    alarms.extend(crate::running::watchdog::watchdog_alarms(node));
+    alarms.extend(crate::tiebreaker::shared_disk_alarms(node));
     crate::leading::reachability::merge_alarms(&mut alarms, &known.alarms);
     for group in known.groups.iter().filter(|group| group.state.is_failed_or_partial()) {
         let about = group.owner.clone().unwrap_or_else(|| node.name().to_string());
@@ -41,7 +41,7 @@ pub(super) fn alarms(
         alarms.extend(component_alarm(record));
     }
     alarms.extend(rollout_alarm(state));
-    alarms.extend(crate::leading::fencing::records::alarms(node, state));
+    alarms.extend(crate::leading::fencing::records::fence_device_alarms(node, state));
     alarms.extend(crate::running::alarms::unsafe_gates(state, node.name().as_str()));
     alarms
 }
@@ -84,11 +84,11 @@ fn local_alarms(node: &Node, quorum: &Quorum) -> Vec<Alarm> {
 fn obstacle_alarm(obstacle: &Obstacle) -> Option<(u32, String)> {
     Some(match obstacle {
         Obstacle::None => return None,
-        Obstacle::Evicted { told_by } => {
+        Obstacle::Evicted { reported_by: told_by } => {
             (events::NotAMember::ENTRY.id, format!("evicted, according to {told_by}"))
         }
         Obstacle::Duplicate { text, .. } => (events::DuplicateIdentityHere::ENTRY.id, text.clone()),
-        Obstacle::Incompatible { told_by, theirs, .. } => {
+        Obstacle::Incompatible { reported_by: told_by, theirs, .. } => {
             let text = format!("incompatible with {told_by}, which supports protocol {theirs}");
             (events::VersionIncompatible::ENTRY.id, text)
         }
@@ -104,7 +104,7 @@ fn obstacle_alarm(obstacle: &Obstacle) -> Option<(u32, String)> {
 fn member_alarms(node: &Node) -> Vec<Alarm> {
     let mut alarms = Vec::new();
     let mut alarm = |event: u32, about: String, text: String| alarms.push(Alarm { event, node: about, text });
-    for (of, problem) in node.leading.fences.unusable() {
+    for (of, problem) in node.leading.fences.unusable_devices() {
         let text = format!("the fence device check failed: {problem}");
         alarm(events::FenceDeviceUnusable::ENTRY.id, of.to_string(), text);
     }

@@ -55,8 +55,8 @@ pub async fn local_groups(node: &Arc<Node>) -> ClusterGroups {
         let leads = crate::planning::is_leader(&here);
         let mut alarms = if leads { super::alarms::unsafe_takeover_alarms(&here) } else { Vec::new() };
         alarms.extend(super::alarms::slow_witness_alarm(&here));
-        alarms.extend(crate::leading::reachability::alarms(&here));
-        let forecast = forecast::current(&here).unwrap_or_default();
+        alarms.extend(crate::leading::reachability::reachability_alarms(&here));
+        let forecast = forecast::current_forecast(&here).unwrap_or_default();
         let groups = group_statuses(&here, &forecast);
         alarms.extend(forecast_alarms(&here, &forecast, &groups));
         ClusterGroups { groups, alarms }
@@ -88,8 +88,8 @@ fn map_groups<R>(node: &Node, show: impl Fn(&GroupInputs<'_>, &GroupSpec, &Group
         reports.merge(report);
     }
     let (state, plan) = (node.state(), node.leading.plan());
-    let down =
-        view::node_availabilities(node, &state).filter(|(.., availability)| *availability == NodeAvailability::Down);
+    let down = view::node_availabilities(node, &state)
+        .filter(|(.., availability)| *availability == NodeAvailability::Down);
     let down: BTreeSet<NodeId> = down.map(|(id, ..)| id).collect();
     let steps = plan.iter().flat_map(|plan| &plan.steps);
     let known = GroupInputs {
@@ -113,7 +113,7 @@ fn map_groups<R>(node: &Node, show: impl Fn(&GroupInputs<'_>, &GroupSpec, &Group
 }
 
 fn group_statuses(node: &Node, forecast: &Forecast) -> Vec<GroupStatus> {
-    map_groups(node, |known, spec, record| known.group(spec, record, forecast.get(&spec.name)))
+    map_groups(node, |known, spec, record| known.group_status(spec, record, forecast.get(&spec.name)))
 }
 
 /// The alarms from the forecast. A group that has failed, or waits for a confirmation, has a more specific one already.
@@ -122,13 +122,13 @@ fn forecast_alarms(node: &Node, forecast: &Forecast, groups: &[GroupStatus]) -> 
     let failed = groups.iter().filter(|group| group.state.is_failed_or_partial());
     let with_alarm: BTreeSet<&str> =
         failed.map(|group| group.name.as_str()).chain(waiting.iter().map(|entry| entry.0.as_str())).collect();
-    forecast::alarms(node, forecast, |group| with_alarm.contains(group.as_str()))
+    forecast::group_forecast_alarms(node, forecast, |group| with_alarm.contains(group.as_str()))
 }
 
 /// The state of each group, and the planner's reason for its placement.
 pub fn group_states(node: &Node) -> Vec<(GroupName, GroupState, String)> {
     map_groups(node, |known, spec, record| {
-        let resources = known.resources(spec);
+        let resources = known.resource_statuses(spec);
         (spec.name.clone(), known.group_state(spec, record, &resources), known.reason(spec))
     })
 }
@@ -152,12 +152,12 @@ impl GroupInputs<'_> {
         group_state(spec, record, resources, is_moving)
     }
 
-    fn resources(&self, spec: &GroupSpec) -> Vec<ResourceStatus> {
+    fn resource_statuses(&self, spec: &GroupSpec) -> Vec<ResourceStatus> {
         let copies: Vec<&CopyReport> =
             self.reports.iter().filter_map(|report| report.groups.get(&spec.name)).collect();
         let statuses = spec.resources.iter().map(|resource| {
             let reported = copies.iter().filter_map(|copy| copy.resources.get(&resource.name));
-            let reported = reported.max_by_key(|report| severity(resource_state(report)));
+            let reported = reported.max_by_key(|report| state_severity(resource_state(report)));
             let state = reported.map_or(ResourceState::Offline, resource_state);
             ResourceStatus {
                 name: resource.name.to_string(),
@@ -169,18 +169,25 @@ impl GroupInputs<'_> {
         statuses.collect()
     }
 
-    fn group(&self, spec: &GroupSpec, record: &GroupRecord, forecast: Option<&GroupForecast>) -> GroupStatus {
+    fn group_status(
+        &self,
+        spec: &GroupSpec,
+        record: &GroupRecord,
+        forecast: Option<&GroupForecast>,
+    ) -> GroupStatus {
         let (node, state) = (self.node, self.state);
-        let resources = self.resources(spec);
+        let resources = self.resource_statuses(spec);
         let owner = record.copies.iter().next();
-        let bound =
-            owner.map(|(id, copy)| takeover_wait::bound(state, state.spec.profile, &spec.name, *id, copy));
+        let bound = owner.map(|(id, copy)| {
+            takeover_wait::bound_for_profile(state, state.spec.profile, &spec.name, *id, copy)
+        });
         let home = execution::overview::data_node(state, spec, record);
         let wait = owner.filter(|_| home.is_none());
-        let wait = wait
-            .and_then(|(id, copy)| protection::wait_ms(takeover_wait::wait(state, &spec.name, *id, copy)));
+        let wait = wait.and_then(|(id, copy)| {
+            protection::wait_ms(takeover_wait::compute_takeover_wait(state, &spec.name, *id, copy))
+        });
         let generation = record.copies.values().map(|copy| copy.generation.0).max();
-        let owners = owners(state, spec, record);
+        let owners = owner_names(state, spec, record);
         GroupStatus {
 name: spec.name.to_string(),
             state: self.group_state(spec, record, &resources),
@@ -206,8 +213,8 @@ owners,
                 }
             }),
             if_lost: forecast.and_then(|forecast| to_api::expected_takeover(&spec.name, forecast)),
-            protection: forecast.map(to_api::protection),
-            degraded: forecast.and_then(|forecast| forecast.health.degradation()).map(str::to_owned),
+            protection: forecast.map(to_api::protection_to_api),
+            degraded: forecast.and_then(|forecast| forecast.health.degradation_reason()).map(str::to_owned),
             primaries: self.primaries(spec),
             resources,
         }
@@ -234,7 +241,7 @@ fn local_data_explanation(spec: &GroupSpec, home: &model::NodeName) -> String {
 }
 
 /// The owner of a group. For a clone, all owners, with the primaries first.
-fn owners(state: &ClusterState, spec: &GroupSpec, record: &GroupRecord) -> Vec<String> {
+fn owner_names(state: &ClusterState, spec: &GroupSpec, record: &GroupRecord) -> Vec<String> {
     let mut owners: Vec<(&NodeId, &CopyRecord)> = record.copies.iter().collect();
     owners.sort_by_key(|(id, copy)| (!copy.primary, **id));
     let names = owners.iter().filter_map(|(id, _)| execution::overview::node_name(state, **id));
@@ -261,7 +268,7 @@ fn resource_state(report: &ResourceReport) -> ResourceState {
 }
 
 /// The severity of a resource state. For a clone, the most severe state of any instance is shown.
-fn severity(state: ResourceState) -> u8 {
+fn state_severity(state: ResourceState) -> u8 {
     match state {
         ResourceState::Failed => 3,
         ResourceState::Pending => 2,

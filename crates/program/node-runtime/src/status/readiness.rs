@@ -32,7 +32,7 @@ pub(super) fn not_ready(state: &ClusterState, record: &NodeRecord) -> Vec<NotRea
 }
 
 /// The resources for which other nodes are preferred to this one.
-pub(super) fn lowered(state: &ClusterState, record: &NodeRecord) -> Vec<NotReady> {
+pub(super) fn deprioritized_resources(state: &ClusterState, record: &NodeRecord) -> Vec<NotReady> {
     component_entries(state, record, |degree| degree == ReadinessDegree::Lowered).collect()
 }
 

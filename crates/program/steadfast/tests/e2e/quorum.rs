@@ -18,7 +18,10 @@ fn without_quorum_reads_succeed_and_writes_fail_naming_the_missing_nodes() {
     assert!(!status.quorum.has && status.leader.is_none(), "{status:?}");
     assert_eq!((status.quorum.votes, status.quorum.needed, status.quorum.present), (3, 2, 1));
     assert_eq!(status.nodes[0].state, NodeState::Isolated);
-    assert!(status.standing.text.starts_with("no quorum: 1 of 3, needs 2; last seen n2 "), "{status:?}");
+    assert!(
+        status.standing.text.starts_with("no quorum: 1 of 3 votes present, 2 needed; n2 last seen "),
+        "{status:?}"
+    );
     assert_eq!(n1.ok("export"), file);
     assert!(n1.ok("node list").contains("n3"));
     assert!(n1.ok("group list").contains("web"));

@@ -138,8 +138,8 @@ fn node_without_peers_responds_reports_the_cause_and_keeps_retrying() {
     }
     n1.host().start().unwrap();
     n1.start();
-    let text = "no quorum: 1 of 3, needs 2; last seen n2 not since this daemon started, \
-                n3 not since this daemon started";
+    let text = "no quorum: 1 of 3 votes present, 2 needed; n2 not seen since this daemon started, \
+                n3 not seen since this daemon started";
     let status = n1.until("no quorum", |status| status.standing.text == text);
     assert_eq!((status.standing.phase, status.cluster.as_deref()), (Phase::NoQuorum, Some(NAME)));
     assert_eq!(status.quorum.missing, ["n2", "n3"]);

@@ -104,7 +104,7 @@ fn standby_is_repaired_without_touching_running_groups() {
     let planned = n3.run("repair --dry-run").exited(3).stdout;
     assert!(planned.contains("n2") && !planned.contains("n3"), "{planned}");
     let output = n3.run("repair --soak 1s").exited(0).stderr;
-    assert!(output.contains("repair started: n2, one node at a time"), "{output}");
+    assert!(output.contains("repair started on n2"), "{output}");
     wait_until_repaired(n1, &[n2]);
     assert_eq!((online_on(n1, "db").as_deref(), generation(n1)), (Some("n1"), before));
     // Now break it with packages: the older version, and another package that takes over the library. n2 has no

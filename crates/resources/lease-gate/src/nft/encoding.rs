@@ -30,7 +30,7 @@ pub(super) enum MessageType {
 }
 
 /// Creates an nftables message for the `netdev` family.
-pub(super) fn message(verb: MessageType, flags: u16) -> Message {
+pub(super) fn netdev_message(verb: MessageType, flags: u16) -> Message {
     Message::new(NFNL_SUBSYS_NFTABLES << 8 | verb as u16, flags, &[NFPROTO_NETDEV, 0, 0, 0])
 }
 

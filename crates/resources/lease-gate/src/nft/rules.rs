@@ -1,7 +1,7 @@
 //! The sets, chains and rules of the nftables table. They filter the same packets as the eBPF programs (see the table
 //! and rationale in `bpf/program.rs`), except for frames that a raw socket sends with an embedded VLAN tag.
 
-use super::encoding::{self, MessageType, Rule, message};
+use super::encoding::{self, MessageType, Rule, netdev_message};
 use netlink::{AttributeList, Message, NLM_F_APPEND, NLM_F_CREATE, Reply};
 use std::net::IpAddr;
 
@@ -53,7 +53,7 @@ impl Table {
     pub(super) fn install_messages(&self, owned: bool) -> Vec<Message> {
         let flags: u32 = if owned { NFT_TABLE_F_OWNER | NFT_TABLE_F_PERSIST } else { 0 };
         let mut all = vec![
-            message(MessageType::NewTable, NLM_F_CREATE)
+            netdev_message(MessageType::NewTable, NLM_F_CREATE)
                 .with_string(1, &self.0)
                 .with_bytes(2, &flags.to_be_bytes()),
         ];
@@ -64,7 +64,9 @@ impl Table {
         }
         for (chain, rules) in [(INGRESS_CHAIN, ingress_rules()), (EGRESS_CHAIN, egress_rules())] {
             all.push(
-                message(MessageType::NewChain, NLM_F_CREATE).with_string(1, &self.0).with_string(3, chain),
+                netdev_message(MessageType::NewChain, NLM_F_CREATE)
+                    .with_string(1, &self.0)
+                    .with_string(3, chain),
             );
             all.extend(self.replace_rules(chain, rules));
         }
@@ -75,7 +77,7 @@ impl Table {
         // The type IDs of `ipv4_addr` (7) and `ipv6_addr` (8), which `nft list` needs to display the elements.
         let (kind, length): (u32, u32) = if is_ipv6 { (8, 16) } else { (7, 4) };
         let flags = if set == GUARDED_SET { 0 } else { NFT_SET_TIMEOUT };
-        message(MessageType::NewSet, NLM_F_CREATE)
+        netdev_message(MessageType::NewSet, NLM_F_CREATE)
             .with_string(1, &self.0)
             .with_string(2, &set_name(set, is_ipv6))
             .with_bytes(3, &flags.to_be_bytes())
@@ -86,7 +88,8 @@ impl Table {
 
     /// Replaces all rules of a chain.
     fn replace_rules(&self, chain: &str, rules: Vec<AttributeList>) -> Vec<Message> {
-        let of_chain = |verb, flags| message(verb, flags).with_string(1, &self.0).with_string(2, chain);
+        let of_chain =
+            |verb, flags| netdev_message(verb, flags).with_string(1, &self.0).with_string(2, chain);
         let flush = of_chain(MessageType::DeleteRule, 0);
         let new = rules
             .into_iter()
@@ -102,7 +105,7 @@ impl Table {
     /// Creates the base chains of an interface, after deleting the chains in `stale` that have the same names.
     pub(super) fn attach_messages(&self, interface: &str, stale: &[&String]) -> Vec<Message> {
         let delete = |chain: &&String| {
-            message(MessageType::DeleteChain, 0).with_string(1, &self.0).with_string(3, chain.as_str())
+            netdev_message(MessageType::DeleteChain, 0).with_string(1, &self.0).with_string(3, chain.as_str())
         };
         let mut all: Vec<Message> = stale.iter().map(delete).collect();
         // NF_NETDEV_INGRESS is 0, NF_NETDEV_EGRESS is 1.
@@ -113,7 +116,7 @@ impl Table {
             let priority = i32::MIN.cast_unsigned();
             let hook =
                 AttributeList::default().with_be32(1, hook).with_be32(2, priority).with_string(3, interface);
-            let base = message(MessageType::NewChain, NLM_F_CREATE)
+            let base = netdev_message(MessageType::NewChain, NLM_F_CREATE)
                 .with_string(1, &self.0)
                 .with_string(3, &base_chain);
             all.push(base.with_nested(4, &hook).with_string(7, "filter"));
@@ -143,17 +146,20 @@ impl Table {
         element: &AttributeList,
     ) -> Message {
         let elements = AttributeList::default().with_nested(1, element);
-        let of_set =
-            message(verb, flags).with_string(1, &self.0).with_string(2, &set_name(set, address.is_ipv6()));
+        let of_set = netdev_message(verb, flags)
+            .with_string(1, &self.0)
+            .with_string(2, &set_name(set, address.is_ipv6()));
         of_set.with_nested(3, &elements)
     }
 
     pub(super) fn get_elements(&self, set: &str, is_ipv6: bool) -> Message {
-        message(MessageType::GetElement, 0).with_string(1, &self.0).with_string(2, &set_name(set, is_ipv6))
+        netdev_message(MessageType::GetElement, 0)
+            .with_string(1, &self.0)
+            .with_string(2, &set_name(set, is_ipv6))
     }
 
     pub(super) fn get_chains(&self) -> Message {
-        message(MessageType::GetChain, 0).with_string(1, &self.0)
+        netdev_message(MessageType::GetChain, 0).with_string(1, &self.0)
     }
 
     /// Parses a chain message. Returns the chain's name and interface if the chain belongs to this table.
@@ -163,7 +169,7 @@ impl Table {
     }
 
     pub(super) fn delete(&self) -> Message {
-        message(MessageType::DeleteTable, 0).with_string(1, &self.0)
+        netdev_message(MessageType::DeleteTable, 0).with_string(1, &self.0)
     }
 }
 

@@ -50,7 +50,7 @@ fn chain_on_wrong_interface_is_recreated() {
         let [chain, _] = gate.table.base_chain_names("eth1");
         let hook = netlink::AttributeList::default().with_be32(1, 0).with_be32(2, 0).with_string(3, "eth0");
         let of_table = |verb| {
-            encoding::message(verb, netlink::NLM_F_CREATE)
+            encoding::netdev_message(verb, netlink::NLM_F_CREATE)
                 .with_string(1, gate.table.name())
                 .with_string(3, &chain)
         };

@@ -90,7 +90,7 @@ impl Device {
         let instead = actual.ok().and_then(|actual| u64::try_from(actual).ok()).map(Duration::from_secs);
         match instead {
             Some(actual) if actual == timeout => Ok(()),
-            _ => Err(WatchdogError::Timeout { path, identity, wanted: timeout, instead }),
+            _ => Err(WatchdogError::Timeout { path, identity, requested: timeout, instead }),
         }
     }
 

@@ -254,11 +254,7 @@ fn each_dns_rejection_is_reported_with_remedy() {
     let cases: [Case<'_>; 11] = [
         (&[("key_file", &weak)], Failure::Generic, &["REFUSED", "grant weak name db.example.test A;"]),
         (&[("host_name", "www.example.test")], Failure::Generic, &["REFUSED", "`ha`"]),
-        (
-            &[("key_file", &unknown)],
-            Failure::Generic,
-            &["does not know the key `stranger`", "rndc reconfig"],
-        ),
+        (&[("key_file", &unknown)], Failure::Generic, &["does not know the key `stranger`", "rndc reconfig"]),
         (&[("key_file", &other)], Failure::Generic, &["has a different secret for the key `ha`"]),
         (&[("key_file", &open)], Failure::Arguments, &["`key_file`", "chmod 600"]),
         (&[("key_file", "/no/key")], Failure::Arguments, &["`key_file`", "tsig-keygen"]),

@@ -168,7 +168,9 @@ impl Url {
         let (status, body) = self.get(expected.text.is_some()).await?;
         let summary = || format!("{self} returned status {status}");
         match expected.status {
-            Some(expected) if expected != status => return Err(format!("{}, expected {expected}", summary())),
+            Some(expected) if expected != status => {
+                return Err(format!("{}, expected {expected}", summary()));
+            }
             None if status >= 400 => return Err(summary()),
             _ => {}
         }

@@ -192,7 +192,8 @@ fn removed_address_is_restored_while_lease_is_valid() {
         set_lifetime("600");
         run_on(n1, "ip", &["address", "del", address, "dev", "eth0"]);
         lab::eventually("the address", TEST_TIMEOUT, || has_address(n1, address));
-        let output = run_on(n1, "ip", &["address", "show", "dev", "eth0", "to", strip_prefix_length(address)]);
+        let output =
+            run_on(n1, "ip", &["address", "show", "dev", "eth0", "to", strip_prefix_length(address)]);
         assert!(output.contains("valid_lft 59"), "the lifetime is not extended: {output}");
         // An address that expires with its lease is not restored.
         set_lifetime("1");

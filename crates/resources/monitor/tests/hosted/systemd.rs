@@ -158,7 +158,9 @@ fn clean_exit_of_unit_is_detected_immediately() {
 fn killed_unit_is_detected_after_systemd_reexec() {
     let name = "killed_unit_is_detected_after_systemd_reexec";
     let restarting_unit = "[Service]\nExecStart=/bin/sleep infinity\nRestart=always\nRestartSec=1h\n";
-    let Some(lab) = lab(name, &[("sleeper.service", SLEEPER), ("again.service", restarting_unit)]) else { return };
+    let Some(lab) = lab(name, &[("sleeper.service", SLEEPER), ("again.service", restarting_unit)]) else {
+        return;
+    };
     let n1 = &lab.hosts()[0];
     for unit in ["sleeper.service", "again.service"] {
         let mut client = start_monitor(n1, unit);

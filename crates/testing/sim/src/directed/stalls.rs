@@ -18,7 +18,7 @@ fn ms(ms: u64) -> Duration {
 fn default_profile() -> EngineSettings {
     EngineSettings {
         snapshot_every: 25,
-        log_kept: 8,
+        retained_log_entries: 8,
         ..EngineSettings::with_timers(ms(100), ms(200), ms(300))
     }
 }

@@ -55,7 +55,8 @@ fn always_together(first: &Claimant<'_>, second: &Claimant<'_>) -> bool {
     let (this, other) = (first.group, second.group);
     let is_clone = this.policy.clones.is_some() || other.policy.clones.is_some();
     let is_mounted_by_agents = !is_guarded(first) && !is_guarded(second);
-    let together = first.group_index == second.group_index || runs_with(this, other) || runs_with(other, this);
+    let together =
+        first.group_index == second.group_index || runs_with(this, other) || runs_with(other, this);
     is_mounted_by_agents && !is_clone && together
 }
 

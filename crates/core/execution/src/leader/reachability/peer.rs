@@ -83,7 +83,7 @@ impl Peer {
         }
     }
 
-    pub(super) fn reach(&self) -> Reach {
+    pub(super) fn reachability(&self) -> Reach {
         self.reach
     }
 
@@ -133,7 +133,7 @@ impl Peer {
 
     /// Records the heartbeats, the Raft responses and the database revisions as of this tick.
     pub(super) fn observe(&mut self, now: Moment, id: NodeId, tick: &Tick<'_>) {
-        if tick.heard.contains(&id) {
+        if tick.reachable.contains(&id) {
             self.silent_since = None;
         } else {
             // The node is down. When it returns, its timeouts start again, and it must respond before it is used.
@@ -238,5 +238,7 @@ impl Peer {
 fn is_replaceable(state: &ClusterState, node: NodeId) -> bool {
     let mut copies =
         state.groups.iter().filter_map(|(group, record)| Some((group, record.copies.get(&node)?)));
-    copies.all(|(group, copy)| matches!(takeover_wait::wait(state, group, node, copy), Wait::For(_)))
+    copies.all(|(group, copy)| {
+        matches!(takeover_wait::compute_takeover_wait(state, group, node, copy), Wait::For(_))
+    })
 }

@@ -86,7 +86,7 @@ impl Cluster {
             timers: &self.timers,
             state: &self.state,
             voters: &self.state.nodes.keys().copied().collect(),
-            heard: &with(|link| link.heartbeats).collect(),
+            reachable: &with(|link| link.heartbeats).collect(),
             response_ages: &with(|link| link.raft_responses).map(|id| (id, Duration::ZERO)).collect(),
         });
         self.applied.extend(with(|link| link.applies).map(|id| (id, self.state.revision)));

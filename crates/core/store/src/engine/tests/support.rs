@@ -44,7 +44,7 @@ pub(super) fn settings() -> EngineSettings {
     let ms = Duration::from_millis;
     EngineSettings {
         snapshot_every: 50,
-        log_kept: 10,
+        retained_log_entries: 10,
         ..EngineSettings::with_timers(ms(50), ms(150), ms(300))
     }
 }

@@ -7,7 +7,7 @@
 use super::support::token;
 use crate::engine::Tokio;
 use crate::engine::acknowledged::Position;
-use crate::engine::message::{Answer, PeerReply, PeerRequest, RefusedMessage, decode, encode};
+use crate::engine::message::{PeerReply, PeerRequest, PeerResponse, RefusedMessage, decode, encode};
 use crate::engine::open::Marker;
 use crate::engine::types::{
     CommittedLeaderId, Entry, LeaderId, LogId, SnapshotMeta, StoredMembership, Types, Vote,
@@ -116,7 +116,7 @@ fn messages_keep_their_form() {
     golden.add(&Reply::Snapshot(SnapshotResponse::new(vote(true))));
     golden.add(&Reply::Stopped("its disk failed".to_owned()));
     for evidence_ns in [None, Some(250_000_000)] {
-        golden.add(&Answer { reply: Reply::Append(AppendEntriesResponse::Success), evidence_ns });
+        golden.add(&PeerResponse { reply: Reply::Append(AppendEntriesResponse::Success), evidence_ns });
     }
     golden.check("messages.v1.json");
 }
@@ -124,7 +124,7 @@ fn messages_keep_their_form() {
 #[test]
 fn an_answer_without_evidence_is_that_of_the_version_before() {
     let older = Versioned::encode(Reply::Append(AppendEntriesResponse::PartialSuccess(Some(id(3, 8)))));
-    let response: Answer<Tokio> = decode(&older).unwrap();
+    let response: PeerResponse<Tokio> = decode(&older).unwrap();
     assert_eq!(response.evidence_ns, None);
     assert_eq!(encode(&response).unwrap(), older, "nor does the version before have to read anything new");
 }

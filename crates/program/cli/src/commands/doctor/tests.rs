@@ -30,7 +30,7 @@ fn node(name: &str, findings: Vec<FindingInfo>) -> NodeComponents {
 }
 
 fn older_library_finding() -> FindingInfo {
-    let text = format!("{LIBRARY} is older: found is 3.0-1 of helped, baseline 1 has 4.0-1 of helped.");
+    let text = format!("{LIBRARY} is older: baseline 1 expects helped 4.0-1; found helped 3.0-1.");
     FindingInfo { what: LIBRARY.to_owned(), class: api::ComponentState::Older, text }
 }
 

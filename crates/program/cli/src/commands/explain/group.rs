@@ -7,7 +7,7 @@ use crate::failure::CliError;
 use crate::offline::{Scenario, ScenarioOptions};
 use crate::render::groups;
 use crate::render::plan::group_explanation;
-use planner::answer::GroupExplanation;
+use planner::json_output::GroupExplanation;
 
 pub(super) async fn run(
     name: &str,

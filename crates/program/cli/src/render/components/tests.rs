@@ -27,7 +27,7 @@ fn component(path: &str, state: &str, version: &str, byte: &str) -> ComponentInf
 
 fn node(name: &str, older: bool) -> NodeComponents {
     let text = format!(
-        "{LIBRARY} is older: baseline 3 has libhelper4 4.0.17-2+deb13u1 (a1a1a1a1a1a1), found is libhelper4 \
+        "{LIBRARY} is older: baseline 3 expects libhelper4 4.0.17-2+deb13u1 (a1a1a1a1a1a1); found libhelper4 \
          3.0.2-1 (b2b2b2b2b2b2)"
     );
     let finding = FindingInfo { what: LIBRARY.to_owned(), class: api::ComponentState::Older, text };
@@ -76,7 +76,8 @@ fn summary(generation: u64, origin: &str, reason: Option<&str>) -> BaselineSumma
 #[test]
 fn components_fit_into_80_columns() {
     let (first, other) = (node("n1", false), node("n2", true));
-    let found = Components { baseline: Some(3), nodes: vec![first.clone(), other.clone()], silent: Vec::new() };
+    let found =
+        Components { baseline: Some(3), nodes: vec![first.clone(), other.clone()], silent: Vec::new() };
     let width = Some(80);
     let all = [
         scan(&found, width),
@@ -98,8 +99,8 @@ fn baselines_fit_into_80_columns() {
     };
     let history = [
         summary(1, "captured from n1, n2, n3", None),
-        summary(2, "captured from n1, n2, n3", Some("the update of November")),
-        summary(3, "back to 1", Some("libhelper4 4.1 loses its connections, vendor case 4711")),
+        summary(2, "captured from n1, n2, n3", Some("November update")),
+        summary(3, "rollback to 1", Some("libhelper4 4.1 loses its connections, vendor case 4711")),
     ];
     let draft = BaselineDraft {
         generation: 3,

@@ -33,7 +33,7 @@ pub async fn apply(
     let parsed = parse_configuration(&request.text)
         .await?
         .map_err(|found| reject_invalid(&node, &actor, &request, &found))?;
-    let agents = types::descriptions(&node, parsed.types_to_describe()).await;
+    let agents = types::collect_descriptions(&node, parsed.types_to_describe()).await;
     let view = super::plan::leader_inputs(&node).await.view;
     let compared = {
         let (state, here, text) = (state.clone(), cluster.name.clone(), request.text.clone());
@@ -60,7 +60,7 @@ pub async fn apply(
     let takeovers =
         forecast.iter().filter_map(|(name, group)| to_api::expected_takeover(name, group)).collect();
     let protection =
-        forecast.iter().map(|(name, group)| (name.to_string(), to_api::protection(group))).collect();
+        forecast.iter().map(|(name, group)| (name.to_string(), to_api::protection_to_api(group))).collect();
     let (revision, diff, interrupts) = (revision.0, compared.diff, compared.interrupts);
     Ok(Json(ApplyResponse { revision, changed, diff, interrupts, takeovers, protection, warnings }))
 }

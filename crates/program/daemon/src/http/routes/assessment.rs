@@ -52,7 +52,13 @@ pub(super) fn group_outlooks(
     let outlook = |verdicts: planner::verdicts::GroupVerdicts| {
         let owner = state.groups.get(&verdicts.group).and_then(|record| record.copies.first_key_value());
         let bound = owner.map(|(id, instance)| {
-            execution::takeover_wait::bound(state, state.spec.profile, &verdicts.group, *id, instance)
+            execution::takeover_wait::bound_for_profile(
+                state,
+                state.spec.profile,
+                &verdicts.group,
+                *id,
+                instance,
+            )
         });
         let takeover = bound.iter().flat_map(|bound| &bound.resources).map(resource_wait).collect();
         GroupOutlook { group: verdicts.group.to_string(), nodes: verdicts.nodes, takeover }

@@ -194,11 +194,8 @@ pub async fn install(
     let baseline = management::install(&components, actor.clone(), signed, request.cluster_signs).await?;
     rollouts::retain_now(&components, &baseline).await;
     remove_obsolete_uses(&components, &actor, &baseline).await;
-    let text = format!(
-        "baseline {} with {} components is now active",
-        baseline.generation,
-        baseline.components.len()
-    );
+    let text =
+        format!("baseline {} with {} files is now active", baseline.generation, baseline.components.len());
     Ok(Json(Changed { revision: components.state().revision.0, text }))
 }
 

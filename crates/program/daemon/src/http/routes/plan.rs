@@ -44,7 +44,7 @@ pub async fn plan(
     }
     let planned = scheduling::run_at_normal_priority(move || {
         let plan = [planner::plan(&inputs.spec, &inputs.view)];
-        serde_json::to_value(planner::answer::PlanOutput::new(&inputs.spec, &plan))
+        serde_json::to_value(planner::json_output::PlanOutput::new(&inputs.spec, &plan))
     });
     let planned = planned.await.map_err(|error| internal("planning failed", &error))?;
     Ok(Json(planned.map_err(|error| internal("could not serialize the plan", &error))?))

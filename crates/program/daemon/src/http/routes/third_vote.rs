@@ -8,7 +8,7 @@ use axum::Json;
 use axum::extract::State;
 use model::stored::VotePlace;
 use node_runtime::Node;
-use node_runtime::third_vote::settings::{self, MeasuredLatency};
+use node_runtime::tiebreaker::settings::{self, MeasuredLatency};
 use std::sync::Arc;
 
 /// Queries the file share, disk or cloud witness and returns its status. Returns `null` if none is configured.

@@ -149,7 +149,7 @@ fn without_description(name: &TypeName, nodes: BTreeMap<String, TypeOnNode>) -> 
 /// Adds the type's description, if a node that has the type provides it.
 async fn add_description(node: &Arc<Node>, entry: ResourceTypeInfo) -> ResourceTypeInfo {
     let Ok(name) = TypeName::new(entry.name.as_str()) else { return entry };
-    match types::description(node, &name, |on| entry.nodes.get(on).is_some_and(is_loadable)).await {
+    match types::find_description(node, &name, |on| entry.nodes.get(on).is_some_and(is_loadable)).await {
         Some(description) => types::with_description(entry, description),
         None => entry,
     }
@@ -185,7 +185,10 @@ mod tests {
         };
         assert_eq!(availability_on("dummy", "n1"), (Some(true), String::new()));
         assert_eq!(availability_on("disk", "n1"), (Some(false), "no libx".to_owned()));
-        assert_eq!(availability_on("disk", "n2"), (Some(false), "the type is not installed on this node".to_owned()));
+        assert_eq!(
+            availability_on("disk", "n2"),
+            (Some(false), "the type is not installed on this node".to_owned())
+        );
         assert_eq!(availability_on("dummy", "n3"), (None, "no answer".to_owned()));
         let before = "no liby (last reported status; the node is not responding)".to_owned();
         assert_eq!(availability_on("disk", "n3"), (Some(false), before));

@@ -78,7 +78,7 @@ impl FenceDevices {
     }
 
     /// The devices whose last check by this node failed: each with its node and the reason.
-    pub fn unusable(&self) -> Vec<(NodeName, String)> {
+    pub fn unusable_devices(&self) -> Vec<(NodeName, String)> {
         self.lock().unusable.values().cloned().collect()
     }
 

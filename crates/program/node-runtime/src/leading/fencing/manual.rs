@@ -8,7 +8,7 @@ use super::{STORAGE_ONLY, devices, live_incarnation, records};
 use crate::node::Node;
 use crate::problems::rejected;
 use crate::status::groups::cluster_groups;
-use crate::third_vote::fence_vote::is_fence;
+use crate::tiebreaker::fence_vote::is_fence;
 use api::{Changed, GroupState, Problem, ProblemKind};
 use execution::fencing::{POLL_INTERVAL, POWER_OFF_CONFIRM_TIMEOUT};
 use fencing::Device;
@@ -40,7 +40,7 @@ pub struct ManualFence {
     online: Vec<String>,
 }
 
-fn conflict(text: String, next: impl Into<String>) -> Problem {
+fn conflict_problem(text: String, next: impl Into<String>) -> Problem {
     Problem::new(ProblemKind::Conflict, text).next(next)
 }
 
@@ -67,12 +67,12 @@ fn choose_device(
         let next = format!(
             "add `fence = [\"/etc/steadfast/fence-{name}\"]` to its [[node]], then: steadfast apply -f FILE"
         );
-        return Err(conflict(format!("{name} has no fence device"), next));
+        return Err(conflict_problem(format!("{name} has no fence device"), next));
     };
     let path = requested.unwrap_or_else(|| first.clone());
     if !paths.contains(&path) {
         let next = format!("steadfast node fence {name} --device {first}");
-        return Err(conflict(format!("{path} is not a fence device of {name}"), next));
+        return Err(conflict_problem(format!("{path} is not a fence device of {name}"), next));
     }
     Ok(path)
 }
@@ -93,30 +93,33 @@ impl ManualFence {
         let path = choose_device(&state, &name, device)?;
         if id == me {
             let next = format!("on another node: steadfast node fence {name}");
-            return Err(conflict(format!("{name} cannot fence itself"), next));
+            return Err(conflict_problem(format!("{name} cannot fence itself"), next));
         }
         if !node.is_up(id) {
             let next = format!("start it; or, if it is certainly off: steadfast node confirm-down {name}");
-            return Err(conflict(format!("{name} is down, so its reboot could not be verified"), next));
+            return Err(conflict_problem(
+                format!("{name} is down, so its reboot could not be verified"),
+                next,
+            ));
         }
         if !state.supports_protocol(3) {
             let text = "fencing cannot be verified until all nodes are upgraded".to_owned();
-            return Err(conflict(text, "steadfast cluster upgrade"));
+            return Err(conflict_problem(text, "steadfast cluster upgrade"));
         }
         if state.nodes.len() == 2 && state.vote_place().is_some_and(|(_, place)| is_fence(place)) {
             let text =
                 "the fence devices are the tiebreaker, so fencing would interrupt all groups".to_owned();
             let next =
                 format!("steadfast quorum clear; steadfast node fence {name}; steadfast quorum set fence");
-            return Err(conflict(text, next));
+            return Err(conflict_problem(text, next));
         }
         let next =
             format!("correct the device or its file on {}, then: steadfast node fence {name}", node.name());
         let device = devices::load_and_check(node, &name, &path)
             .await
-            .map_err(|error| conflict(error.to_string(), next))?;
+            .map_err(|error| conflict_problem(error.to_string(), next))?;
         if device.needs_unfencing().await {
-            return Err(conflict(
+            return Err(conflict_problem(
                 format!("{path}: {STORAGE_ONLY}"),
                 format!("steadfast node fence {name} --device FILE"),
             ));
@@ -154,7 +157,7 @@ impl ManualFence {
         };
         let text = result?;
         resumed.map_err(|problem| {
-            conflict(
+            conflict_problem(
                 format!("{text}, but the node is still drained: {problem}"),
                 format!("steadfast node resume {}", self.name),
             )
@@ -182,7 +185,7 @@ impl ManualFence {
         if wait_until(PREPARE_TIMEOUT, can_be_spared).await {
             return Ok(());
         }
-        Err(conflict(
+        Err(conflict_problem(
             format!("{} was not fenced: the cluster would lose its majority", self.name),
             "steadfast status",
         ))
@@ -205,7 +208,7 @@ impl ManualFence {
             if last_pending.elapsed() > DRAIN_IDLE_TIMEOUT || started.elapsed() > DRAIN_TIMEOUT {
                 let text =
                     format!("{} was not fenced: group {group} is not online on another node", self.name);
-                return Err(conflict(text, format!("steadfast explain {group}")));
+                return Err(conflict_problem(text, format!("steadfast explain {group}")));
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
@@ -229,7 +232,7 @@ impl ManualFence {
         }
         let text =
             format!("{} was not fenced: it was resumed, is down, or has not reported its boot", self.name);
-        Err(conflict(text, "steadfast status"))
+        Err(conflict_problem(text, "steadfast status"))
     }
 
     async fn drain_and_fence(
@@ -245,7 +248,7 @@ impl ManualFence {
         let off = power::power_off(node, *id, path, self.device.clone(), AfterFence::Boot).await.map_err(
             |problem| {
                 node.log.raise(events::FenceFailed { node: name.clone(), problem: problem.to_string() });
-                conflict(format!("{name} was not fenced: {problem}"), self.retry_advice())
+                conflict_problem(format!("{name} was not fenced: {problem}"), self.retry_advice())
             },
         )?;
         let has_ended = wait_until(POWER_OFF_CONFIRM_TIMEOUT, || live_incarnation(node, *id) != before).await;
@@ -260,11 +263,14 @@ impl ManualFence {
         let powered_on = off.restore_power(node).await;
         let resume = format!("power it on, then: steadfast node resume {name}");
         recorded.map_err(|problem| {
-            conflict(format!("could not record that {name} was fenced: {problem}"), &resume)
+            conflict_problem(format!("could not record that {name} was fenced: {problem}"), &resume)
         })?;
         if has_ended {
             powered_on.map_err(|problem| {
-                conflict(format!("{name} was powered off and could not be powered on: {problem}"), &resume)
+                conflict_problem(
+                    format!("{name} was powered off and could not be powered on: {problem}"),
+                    &resume,
+                )
             })?;
             if stays_off {
                 return Ok(format!("node {name} was fenced and stays off, as {path} requires; {resume}"));
@@ -279,11 +285,13 @@ impl ManualFence {
         if !wait_until(boot_timeout, || device().unverified.is_none() && node.is_up(*id)).await {
             let text =
                 format!("{name} was fenced and is not back after {}", model::HumanDuration(boot_timeout));
-            return Err(conflict(text, format!("when it is back: steadfast node resume {name}")));
+            return Err(conflict_problem(text, format!("when it is back: steadfast node resume {name}")));
         }
         match device().distrusted {
             None => Ok(format!("node {name} was fenced by {path} and has rebooted")),
-            Some(reason) => Err(conflict(format!("{path} is no longer used: {reason}"), self.retry_advice())),
+            Some(reason) => {
+                Err(conflict_problem(format!("{path} is no longer used: {reason}"), self.retry_advice()))
+            }
         }
     }
 

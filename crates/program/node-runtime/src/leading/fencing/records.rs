@@ -49,7 +49,7 @@ pub(crate) fn record_eventually(node: &Arc<Node>, id: NodeId, change: FencingCha
 }
 
 /// Records this node's boot ID, against which earlier fences of this node are verified. Never returns.
-pub(crate) async fn maintain(node: Arc<Node>) {
+pub(crate) async fn maintain_boot_id(node: Arc<Node>) {
     let boot_id = tokio::task::spawn_blocking(read_boot_id).await.ok().flatten();
     let boot = BootRecord { incarnation: node.incarnation(), boot_id };
     loop {
@@ -110,7 +110,7 @@ fn read_boot_id() -> Option<String> {
 }
 
 /// The alarms about fence devices, except for the failed checks of this node.
-pub(crate) fn alarms(node: &Node, state: &ClusterState) -> Vec<Alarm> {
+pub(crate) fn fence_device_alarms(node: &Node, state: &ClusterState) -> Vec<Alarm> {
     let (fences, mut alarms) = (&node.leading.fences, Vec::new());
     for (id, member) in &state.nodes {
         let name = &member.name;

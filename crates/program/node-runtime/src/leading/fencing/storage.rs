@@ -14,7 +14,7 @@ use super::error::StorageFenceError;
 use crate::node::Node;
 use crate::planning::view;
 use execution::fencing::{POLL_INTERVAL, POWER_OFF_CONFIRM_TIMEOUT};
-use execution::takeover_wait::bound;
+use execution::takeover_wait::bound_for_profile;
 use fencing::{Device, Power};
 use lease::Wait;
 use lease::bound::Protection;
@@ -51,7 +51,7 @@ async fn wait_for_expired_ownerships(
     id: NodeId,
 ) -> Result<Vec<(GroupName, Generation)>, StorageFenceError> {
     let deadline = Instant::now() + POWER_OFF_CONFIRM_TIMEOUT + node.timers().lease * 3;
-    while !view::observations(node, &node.state()).is_available(id) && Instant::now() < deadline {
+    while !view::current_observations(node, &node.state()).is_available(id) && Instant::now() < deadline {
         let state = node.state();
         let (mut copies, mut have_expired) = (Vec::new(), true);
         for (group, record) in &state.groups {
@@ -79,7 +79,9 @@ fn gate_wait(
     let grace = state.groups.get(group).and_then(|record| record.restart_grace_of(id, copy.generation));
     let grace = grace.map_or(std::time::Duration::ZERO, |_| model::stored::RestartGrace::PERIOD);
     let mut wait = Wait::For((Timers::for_profile(profile).lease + grace) * 2);
-    for (need, resource) in copy.needs.iter().zip(bound(state, profile, group, id, copy).resources) {
+    for (need, resource) in
+        copy.needs.iter().zip(bound_for_profile(state, profile, group, id, copy).resources)
+    {
         match resource.protection {
             Protection::Gate | Protection::NftablesGate => wait = wait.max(resource.wait),
             _ if need.exclusive == Exclusive::Gate => {

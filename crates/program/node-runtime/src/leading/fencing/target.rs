@@ -56,7 +56,7 @@ struct Registration {
 }
 
 /// Keeps this node unfenced, and its `sbd` status current. Never returns.
-pub async fn maintain(node: Arc<Node>) {
+pub async fn maintain_unfenced(node: Arc<Node>) {
     let (mut checked, mut due, mut failing_since) = (Vec::new(), Instant::now(), None);
     loop {
         clock::next_tick(POLL_INTERVAL).await;

@@ -109,7 +109,11 @@ fn network_address(network: &Network) -> IpAddr {
 mod tests {
     use super::*;
 
-    fn check(address: &str, requested: Option<&str>, existing: &[(&str, bool, &str)]) -> Result<String, String> {
+    fn check(
+        address: &str,
+        requested: Option<&str>,
+        existing: &[(&str, bool, &str)],
+    ) -> Result<String, String> {
         let mut links: Vec<Link> = Vec::new();
         let mut addresses = Vec::new();
         for (name, up, network) in existing {
@@ -131,7 +135,8 @@ mod tests {
             let network = network.parse().unwrap();
             addresses.push(InterfaceAddress { index, network, is_deprecated: false, valid_secs: None });
         }
-        select_interface(&address.parse().unwrap(), requested, &links, &addresses).map(|link| link.name.clone())
+        select_interface(&address.parse().unwrap(), requested, &links, &addresses)
+            .map(|link| link.name.clone())
     }
 
     #[test]

@@ -7,9 +7,9 @@
 //!
 //! Every connection is limited in time and size, and an idle one does not block the others.
 
-mod answers;
 mod command;
 mod document;
+mod responses;
 mod status;
 
 use crate::kind::MonitorContext;
@@ -100,7 +100,7 @@ fn recreate_path<T>(path: &Path, make: impl FnOnce(&Path) -> io::Result<T>) -> i
 
 /// Handles a request. A change of a cluster attribute is acknowledged only after it has been committed.
 async fn handle_request(context: &MonitorContext, request: &ToolRequest) -> ToolResponse {
-    let reply = answers::execute_request(&context.place.node, &mut context.cluster_facts(), request);
+    let reply = responses::execute_request(&context.place.node, &mut context.cluster_facts(), request);
     reply.daemon_message.into_iter().for_each(|message| context.send(message));
     let Some((name, value)) = reply.pending_commit else { return reply.response };
     let committed = async {
@@ -114,7 +114,7 @@ async fn handle_request(context: &MonitorContext, request: &ToolRequest) -> Tool
     };
     match tokio::time::timeout(COMMIT_TIMEOUT, committed).await {
         Ok(()) => reply.response,
-        Err(_) => answers::commit_timeout_response(request),
+        Err(_) => responses::commit_timeout_response(request),
     }
 }
 

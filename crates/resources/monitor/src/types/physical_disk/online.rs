@@ -117,7 +117,9 @@ fn inspect_device(disk: &Disk) -> Result<InspectedDevice, Outcome> {
             );
             return Err(node_error(why));
         }
-        (Some(requested), Some(Filesystem { kind, .. })) if !filesystem::is_mountable_as(kind, &requested) => {
+        (Some(requested), Some(Filesystem { kind, .. }))
+            if !filesystem::is_mountable_as(kind, &requested) =>
+        {
             return Err(node_error(format!("{name} contains {kind}, not {requested}")));
         }
         (Some(requested), _) => requested,

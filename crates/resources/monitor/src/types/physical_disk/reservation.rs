@@ -24,7 +24,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 /// The reservation of one resource's disk.
 pub(super) struct Reservation {
     /// The parameter `reservation` is `auto`.
-    is_wanted: bool,
+    is_requested: bool,
     /// Exists while the mounted disk is reserved for this node.
     record: PathBuf,
     /// The error with which the disk rejected the reservation. It is not attempted again before the next start.
@@ -67,7 +67,7 @@ impl Reservation {
             }
         };
         let record = context.place.run_dir.join("reserved-disk").join(instance.id.file_name());
-        Ok(Self { is_wanted: is_requested, record, refusal: Mutex::default(), context: context.clone() })
+        Ok(Self { is_requested, record, refusal: Mutex::default(), context: context.clone() })
     }
 
     /// Reserves a device that is about to be mounted. After an error, the device must not be mounted.
@@ -86,7 +86,7 @@ impl Reservation {
                 return Ok(ReservationState::Unreserved(why));
             }
         };
-        if !self.is_wanted {
+        if !self.is_requested {
             return member
                 .remove_reservation(&disk)
                 .map(|()| ReservationState::Unreserved(DISABLED_REASON.to_owned()));
@@ -109,7 +109,7 @@ impl Reservation {
     /// Checks whether a mounted device is still reserved for this node. After an error, it must no longer be used.
     pub(super) fn check_state(&self, device: &Device) -> Result<ReservationState, String> {
         let Some(member) = self.member() else { return Ok(ReservationState::NotApplicable) };
-        if !self.is_wanted {
+        if !self.is_requested {
             return Ok(ReservationState::Unreserved(DISABLED_REASON.to_owned()));
         }
         let disk = match open_shared_disk(device) {

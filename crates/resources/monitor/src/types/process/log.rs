@@ -14,7 +14,7 @@ use std::time::Duration;
 const LOG_MAX_BYTES: u64 = 1 << 20;
 
 /// The size of the tail that is kept when the file is truncated.
-const KEPT_BYTES: u64 = LOG_MAX_BYTES / 2;
+const RETAINED_BYTES: u64 = LOG_MAX_BYTES / 2;
 
 /// The normal interval between size checks.
 const SIZE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -94,7 +94,7 @@ impl Log {
     }
 
     fn back_up_tail(&self) -> io::Result<()> {
-        fs::write(self.backup_path(), self.read_last_bytes(KEPT_BYTES)?)
+        fs::write(self.backup_path(), self.read_last_bytes(RETAINED_BYTES)?)
     }
 
     fn backup_path(&self) -> PathBuf {
@@ -123,7 +123,7 @@ mod tests {
         assert!(log.tail().ends_with("xthe end\n"));
         assert_eq!((log.enforce_size_limit(), log.tail().as_str()), (FAST_SIZE_CHECK_INTERVAL, ""));
         let rotated = fs::read(log.backup_path()).unwrap();
-        assert!(rotated.len() as u64 == KEPT_BYTES && rotated.ends_with(b"the end\n"));
+        assert!(rotated.len() as u64 == RETAINED_BYTES && rotated.ends_with(b"the end\n"));
         fs::write(log.path(), b"\xff\n").unwrap();
         assert_eq!(log.tail(), "\u{fffd}\n");
         log.rotate().unwrap();

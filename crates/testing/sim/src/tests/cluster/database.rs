@@ -400,7 +400,7 @@ impl World {
         EngineSettings {
             // Frequent enough that every run takes snapshots.
             snapshot_every: 60,
-            log_kept: 15,
+            retained_log_entries: 15,
             ..EngineSettings::with_timers(timers.heartbeat, timers.election_min, timers.election_max)
         }
     }

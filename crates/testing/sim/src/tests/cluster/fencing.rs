@@ -108,7 +108,7 @@ impl World {
             true => stop_failed_cause(inputs.reports.latest(target)?),
             false => {
                 let wall_ms = self.clock(node).wall.unix_ms();
-                lost_cause(inputs.state, target, wall_ms, |group| inputs.takeover(group, target))
+                lost_cause(inputs.state, target, wall_ms, |group| inputs.earliest_takeover(group, target))
             }
         };
         let target = |target: NodeId, record: &NodeRecord| {
@@ -133,7 +133,9 @@ impl World {
         match operation {
             Operation::CheckPurpose(cause) => {
                 let has_purpose = self.with_inputs(node, |inputs| {
-                    has_purpose(inputs.state, target, &cause, |state| Inputs { state, ..*inputs }.view())
+                    has_purpose(inputs.state, target, &cause, |state| {
+                        Inputs { state, ..*inputs }.build_view()
+                    })
                 });
                 self.finish_after(1_000, node, target, has_purpose);
             }

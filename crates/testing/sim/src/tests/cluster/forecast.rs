@@ -90,7 +90,7 @@ impl World {
     fn forecast(&self, leader: usize, distort: Distortion) -> (Forecast, bool) {
         let link_faults = self.daemons[leader].leading.reachability.link_faults();
         let forecast = self.with_inputs(leader, |inputs| {
-            let mut view = inputs.view();
+            let mut view = inputs.build_view();
             let mut conditions =
                 forecast::failover_conditions(inputs.state, inputs.observed, &link_faults, &BTreeMap::new());
             distort(&mut conditions, &mut view);

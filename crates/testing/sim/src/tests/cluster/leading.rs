@@ -133,7 +133,13 @@ impl World {
     ) -> Takeover {
         let daemon = &self.daemons[node];
         let peers: Vec<NodeId> = daemon.peers.up_nodes().collect();
-        daemon.leading.grantor.takeover(self.clock(node), (group, owner), wait, &daemon.clocks, &peers)
+        daemon.leading.grantor.earliest_takeover(
+            self.clock(node),
+            (group, owner),
+            wait,
+            &daemon.clocks,
+            &peers,
+        )
     }
 
     /// Handles a node's report.
@@ -163,7 +169,7 @@ impl World {
             timers: &self.timers,
             state: &daemon.state,
             voters: &status.voters,
-            heard: &daemon.peers.up_nodes().collect(),
+            reachable: &daemon.peers.up_nodes().collect(),
             response_ages: &ages.collect(),
         });
         for action in actions {
@@ -218,7 +224,7 @@ impl World {
             me: Some(id(node)),
             has_quorum: self.has_majority(node),
             voters: daemon.engine.as_ref().map(|engine| engine.raft_status().voters).unwrap_or_default(),
-            heard: daemon.peers.up_nodes().map(|peer| (peer, networks(peer))).collect(),
+            heartbeat_networks: daemon.peers.up_nodes().map(|peer| (peer, networks(peer))).collect(),
             reach: daemon.leading.reachability.verdicts(),
         };
         let environment = &NodeEnvironment { world: self, node };

@@ -181,7 +181,7 @@ fn owner_with_inbound_tcp_blocked_keeps_serving_and_can_be_drained() {
         let (leader, owner) = (cluster.node(Role::Leader), cluster.node(Role::Owner));
         let verdicts = cluster.world.lock().daemons[leader].leading.reachability.verdicts();
         assert!(matches!(verdicts[&id(owner)], Reach::Impaired(_)), "{verdicts:?}");
-        let view = cluster.world.lock().with_inputs(leader, |inputs| inputs.view());
+        let view = cluster.world.lock().with_inputs(leader, |inputs| inputs.build_view());
         assert!(view.nodes[owner].not_ready.iter().any(|problem| problem.reason.contains("TCP")), "{view:?}");
         cluster
             .submit(Command::SetNodeIntent { node: cluster.name(Role::Owner), intent: NodeIntent::Draining });

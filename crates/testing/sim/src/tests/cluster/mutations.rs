@@ -157,7 +157,7 @@ impl World {
                     node,
                     group,
                     owner,
-                    takeover_wait::wait(&assumed_state, group, owner, instance),
+                    takeover_wait::compute_takeover_wait(&assumed_state, group, owner, instance),
                 ))
             }
         }
@@ -173,7 +173,7 @@ impl World {
             for (owner, instance) in
                 record.copies.iter().filter(|(_, instance)| instance.stage == CopyStage::Revoked)
             {
-                let wait = takeover_wait::wait(&state, group, *owner, instance);
+                let wait = takeover_wait::compute_takeover_wait(&state, group, *owner, instance);
                 if let Takeover::At(at_ms) = self.takeover_after(node, group, *owner, wait) {
                     self.daemons[node]
                         .leading

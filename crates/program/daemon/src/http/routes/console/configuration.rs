@@ -185,7 +185,7 @@ async fn review_page(visitor: &Visitor, text: String, revision: u64) -> Page {
     let (inputs, frame) = (leader_inputs(&visitor.node).await, visitor.frame());
     let page = move || {
         let (effects, encoded) = (file_effects(inputs, &text), URL_SAFE_NO_PAD.encode(&text));
-        review::page(&frame, &Review { before, after: text, encoded, answer: response, effects })
+        review::page(&frame, &Review { before, after: text, encoded, response, effects })
     };
     Ok(html(StatusCode::OK, compute::run_short(page).await?))
 }

@@ -116,12 +116,12 @@ impl<R: AsyncRuntime> PlaceVoter<R> {
     }
 
     /// Returns the storage location of `voter` if it is a passive tiebreaker.
-    pub(crate) fn place(&self, voter: NodeId) -> Option<VotePlace> {
+    pub(crate) fn storage_location(&self, voter: NodeId) -> Option<VotePlace> {
         self.states.borrow_watched().state.witnesses.get(&voter)?.place.clone()
     }
 
     /// Handles an append request or a heartbeat as a follower would.
-    pub(crate) async fn append(
+    pub(crate) async fn handle_append(
         &self,
         place: (NodeId, &VotePlace),
         request: &AppendEntriesRequest<Types<R>>,
@@ -156,7 +156,7 @@ impl<R: AsyncRuntime> PlaceVoter<R> {
     }
 
     /// Handles a vote request: grants the vote, or returns the stored vote with the denial.
-    pub(crate) async fn vote(
+    pub(crate) async fn handle_vote(
         &self,
         place: &VotePlace,
         request: &VoteRequest<Types<R>>,

@@ -9,7 +9,7 @@ use std::time::Duration;
 use vote_storage::{Latency, Probe};
 
 /// The number of probes that are kept, and how many of them must be slow for the tiebreaker to count as slow.
-const PROBES_KEPT: usize = 5;
+const PROBE_HISTORY_MAX: usize = 5;
 const SLOW_PROBES_MIN: usize = 3;
 
 /// The check interval while the latest probe contradicts the verdict on latency.
@@ -57,7 +57,7 @@ impl Health {
     pub(super) fn record_probe(&mut self, probe: Probe, timers: &Timers) {
         self.probe_error = None;
         self.shares_disk = probe.shares_disk;
-        if self.slow_probes.len() == PROBES_KEPT {
+        if self.slow_probes.len() == PROBE_HISTORY_MAX {
             self.slow_probes.pop_front();
         }
         self.slow_probes.push_back(exceeded_limit(probe.latency, timers));

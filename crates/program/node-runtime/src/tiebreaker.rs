@@ -158,7 +158,7 @@ pub struct TiebreakerState {
 }
 
 impl TiebreakerState {
-    fn checked(&self) -> MutexGuard<'_, Option<CheckResults>> {
+    fn lock_check_result(&self) -> MutexGuard<'_, Option<CheckResults>> {
         self.checked.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -174,20 +174,21 @@ impl TiebreakerState {
         // A confirmed fence counts even if the last check of the devices has failed.
         let is_held = self.locations.fence.is_held();
         !is_missing
-            && self.checked().as_ref().is_some_and(|checked| {
+            && self.lock_check_result().as_ref().is_some_and(|checked| {
                 checked.voter == id && (is_held || checked.health.read_error.is_none())
             })
     }
 
     /// The reason why the tiebreaker is unreliable: it cannot be read, cannot be written, or is too slow.
     pub fn problem(&self) -> Option<String> {
-        self.checked().as_ref()?.health.problem()
+        self.lock_check_result().as_ref()?.health.problem()
     }
 }
 
 /// The alarm for a disk witness on one of several partitions of a disk, which earlier releases accepted.
-pub(crate) fn alarms(node: &Node) -> Vec<api::Alarm> {
-    let shares_disk = node.tiebreaker.checked().as_ref().is_some_and(|checked| checked.health.shares_disk);
+pub(crate) fn shared_disk_alarms(node: &Node) -> Vec<api::Alarm> {
+    let shares_disk =
+        node.tiebreaker.lock_check_result().as_ref().is_some_and(|checked| checked.health.shares_disk);
     let alarm = shares_disk.then(|| api::Alarm {
         event: events::ThirdVoteUnusable::ENTRY.id,
         node: node.name().to_string(),
@@ -201,7 +202,7 @@ pub(crate) fn alarms(node: &Node) -> Vec<api::Alarm> {
 /// Updates the health of the tiebreaker `voter`, and logs an event if that makes it unreliable.
 fn update_health(node: &Node, (voter, place): (NodeId, &VotePlace), update: impl FnOnce(&mut Health)) {
     let new_problem = {
-        let mut checked = node.tiebreaker.checked();
+        let mut checked = node.tiebreaker.lock_check_result();
         let Some(checked) = checked.as_mut().filter(|checked| checked.voter == voter) else { return };
         let was_reliable = checked.health.problem().is_none();
         update(&mut checked.health);
@@ -220,7 +221,7 @@ pub async fn run_checks(node: Arc<Node>) {
         let Some(engine) = node.engine() else { continue };
         let state = engine.state();
         let Some((voter, place)) = state.vote_place() else {
-            *node.tiebreaker.checked() = None;
+            *node.tiebreaker.lock_check_result() = None;
             continue;
         };
         let turn = clock::wall().unix_ms() / CHECK_INTERVAL_MS;
@@ -228,13 +229,16 @@ pub async fn run_checks(node: Arc<Node>) {
             continue;
         }
         check_once(&node, &engine, (voter, place), turn).await;
-        let has_failed =
-            node.tiebreaker.checked().as_ref().is_some_and(|last| last.health.renumber_error.is_some());
+        let has_failed = node
+            .tiebreaker
+            .lock_check_result()
+            .as_ref()
+            .is_some_and(|last| last.health.renumber_error.is_some());
         let is_outdated =
             renumbered_at.elapsed() > RENUMBER_INTERVAL && engine.raft_status().role == Role::Leader;
         if (has_failed || is_outdated) && !is_fence(place) && node.tiebreaker.is_up(voter) {
             renumbered_at = Instant::now();
-            renumber(&node, &engine, (voter, place)).await;
+            raise_sequence_number(&node, &engine, (voter, place)).await;
         }
     }
 }
@@ -243,7 +247,7 @@ pub async fn run_checks(node: Arc<Node>) {
 fn is_due(node: &Node, state: &ClusterState, voter: NodeId, turn: u64) -> bool {
     // `is_up` locks the check results, so it must be called before they are locked here.
     let up_nodes: Vec<&NodeId> = state.nodes.keys().filter(|id| node.is_up(**id)).collect();
-    let checked = node.tiebreaker.checked();
+    let checked = node.tiebreaker.lock_check_result();
     let Some(last) = checked.as_ref().filter(|last| last.voter == voter) else { return true };
     let position = up_nodes.iter().position(|id| Some(**id) == node.id()).unwrap_or(0);
     let is_own_turn = turn % (up_nodes.len().max(1) as u64) == position as u64;
@@ -257,7 +261,7 @@ async fn check_once(node: &Node, engine: &NodeEngine, (voter, place): (NodeId, &
     let read_error = check_readable(node, engine, place).await;
     let is_readable = read_error.is_none();
     let new_problem = {
-        let mut checked = node.tiebreaker.checked();
+        let mut checked = node.tiebreaker.lock_check_result();
         let last = checked.take().filter(|last| last.voter == voter);
         let mut health = last.map(|last| last.health).unwrap_or_default();
         let new_problem = read_error.clone().filter(|_| health.problem().is_none());
@@ -322,7 +326,11 @@ enum RenumberError {
 }
 
 /// Raises the sequence number in the record, and then in the database. Returns whether both were raised.
-async fn renumber(node: &Node, engine: &NodeEngine, (voter, place): (NodeId, &VotePlace)) -> bool {
+async fn raise_sequence_number(
+    node: &Node,
+    engine: &NodeEngine,
+    (voter, place): (NodeId, &VotePlace),
+) -> bool {
     let number = engine.raise_vote_number(place, ACCESS_TIMEOUT).await;
     let error = number.as_ref().err().map(|error| strip_location(place, error));
     update_health(node, (voter, place), |health| health.renumber_error = error);
@@ -349,7 +357,7 @@ pub(crate) async fn prepare_voter_change(
 ) -> bool {
     let Some((voter, place)) = state.vote_place() else { return true };
     let regains_vote = chosen.contains(&voter) && !raft_status.voters.contains(&voter) && !is_fence(place);
-    !regains_vote || renumber(node, engine, (voter, place)).await
+    !regains_vote || raise_sequence_number(node, engine, (voter, place)).await
 }
 
 /// Whether a node responds to the leader promptly enough to remain a voter. With a storage tiebreaker, each lease

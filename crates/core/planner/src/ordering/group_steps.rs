@@ -35,7 +35,7 @@ pub(super) fn add_group_steps<'a>(
     }
     for instance in group.instances.iter().filter(|instance| instance.is_present()) {
         let stays = places.iter().any(|at| at.node == instance.node);
-        if is_available(problem.nodes[instance.node].standing) {
+        if is_available(problem.nodes[instance.node].availability) {
             add_stop_steps(problem, continuity, ix, instance, places, stays, draft);
         }
     }
@@ -228,7 +228,7 @@ fn start_resources<'a>(
     draft: &mut Draft<'a>,
 ) -> IndexVec<ResourceIx, Option<usize>> {
     let mut starts = IndexVec::filled(group.spec.resources.len(), None);
-    let waiting = crate::problem::added::waiting_resources(problem, group, node);
+    let waiting = crate::problem::added_resources::waiting_resources(problem, group, node);
     for (resource, spec) in group.resources().filter(|(resource, _)| !waiting.contains(resource)) {
         let ignored = spec.policy.on_fail == OnFail::Ignore
             && instance.is_some_and(|instance| instance.states[resource] == State::Failed)
@@ -280,7 +280,7 @@ fn promotion_time_ms(problem: &Problem<'_>, group: &Group<'_>, to: NodeIx) -> Op
 
 fn lease_expiry_ms(problem: &Problem<'_>, instance: &Instance<'_>) -> Option<u64> {
     match instance.view.takeover {
-        _ if is_available(problem.nodes[instance.node].standing) => None,
+        _ if is_available(problem.nodes[instance.node].availability) => None,
         Takeover::At(at_ms) => Some(at_ms).filter(|at_ms| *at_ms > problem.now.unix_ms),
         Takeover::Now | Takeover::Never(_) => None,
     }
@@ -303,7 +303,7 @@ fn find_live_migration<'a>(
     let runs = instance.view.owned
         && instance.orphans.is_empty()
         && instance.states.values().all(|state| *state == State::Online)
-        && is_available(problem.nodes[instance.node].standing);
+        && is_available(problem.nodes[instance.node].availability);
     (is_supported && runs && instance.node != to.node).then_some((instance.node, resource, to.node))
 }
 

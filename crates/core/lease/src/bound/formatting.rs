@@ -170,7 +170,7 @@ impl fmt::Display for Ppm {
 /// wait also lists its remedies.
 impl fmt::Display for Bound {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.wait() {
+        match self.takeover_wait() {
             // The reason follows on the line of the unprotected resource.
             Wait::Never(_) => f.write_str("the group is not taken over automatically")?,
             Wait::For(Duration::ZERO) => f.write_str("another node can take over immediately")?,

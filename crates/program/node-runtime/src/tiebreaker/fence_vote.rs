@@ -116,7 +116,7 @@ pub enum Interruption {
 /// The interruption of the survivor's groups if `lost` were lost now. `None` unless the survivor would need the vote of
 /// the fence devices. The groups of the lost node start at the end of the same interruption.
 #[must_use]
-pub fn interruption(node: &Node, state: &ClusterState, lost: NodeId) -> Option<Interruption> {
+pub fn predict_interruption(node: &Node, state: &ClusterState, lost: NodeId) -> Option<Interruption> {
     let (voter, _) = state.vote_place().filter(|(_, place)| is_fence(place) && state.nodes.len() == 2)?;
     let survivor_availability =
         node.raft_status().filter(|raft| raft.voters.contains(&voter) && raft.voters.contains(&lost))?;
@@ -124,7 +124,8 @@ pub fn interruption(node: &Node, state: &ClusterState, lost: NodeId) -> Option<I
     let Some(device) = node.leading.fences.first_usable(state, lost) else {
         return Some(Interruption::UntilConfirmed);
     };
-    let (delays, survivor_leads) = (fence_delays(node, state, survivor), survivor_availability.leader == Some(survivor));
+    let (delays, survivor_leads) =
+        (fence_delays(node, state, survivor), survivor_availability.leader == Some(survivor));
     let with = |device_time| delays.interruption(&node.timers(), survivor_leads, device_time);
     Some(Interruption::UntilFenced {
         expected: device.last_duration_ms.map(Duration::from_millis).map(with),
@@ -230,7 +231,8 @@ pub async fn confirm_off(node: &Node, name: &NodeName) -> Result<(), Problem> {
     let state = node.state();
     let place = state.vote_place().filter(|(_, place)| is_fence(place) && !node.quorum().has);
     let other = other_node(node, &state).filter(|(_, record)| record.name == *name);
-    let (Some((voter, place)), Some((other, _)), Some(raft_status)) = (place, other, node.raft_status()) else {
+    let (Some((voter, place)), Some((other, _)), Some(raft_status)) = (place, other, node.raft_status())
+    else {
         return Ok(());
     };
     let observations = gather_observations(node, &state, &raft_status, voter, other);

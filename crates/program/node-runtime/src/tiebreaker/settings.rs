@@ -29,7 +29,7 @@ pub struct MeasuredLatency {
     pub cold_ms: u64,
 }
 
-fn conflict(text: impl std::fmt::Display) -> Problem {
+fn conflict_problem(text: impl std::fmt::Display) -> Problem {
     Problem::new(ProblemKind::Conflict, text.to_string())
 }
 
@@ -88,7 +88,7 @@ async fn measure_latency_on(
 ) -> Result<MeasuredLatency, Problem> {
     let timeout = TRIAL_TIMEOUT + ACCESS_TIMEOUT;
     node.call_json(id, paths::TRY_VOTE_PLACE, place, timeout).await.map_err(|error| {
-        conflict(format!("{} cannot be the tiebreaker; the test on {name} failed: {error}", place.at))
+        conflict_problem(format!("{} cannot be the tiebreaker; the test on {name} failed: {error}", place.at))
             .next("when all nodes can reach it: steadfast quorum set PLACE")
     })
 }
@@ -102,20 +102,19 @@ async fn set_fence(
 ) -> Result<(Revision, String), Problem> {
     if let Some((_, record)) = state.nodes.iter().find(|(id, _)| !state.has_fence_device(**id)) {
         let text = format!("{} has no fence device, and both nodes need one", record.name);
-        return Err(conflict(text)
+        return Err(conflict_problem(text)
             .next("add one to the cluster configuration: fence = [\"/etc/steadfast/fence-NODE\"]"));
     }
     for other in node.other_nodes() {
         for path in state.spec.fence_devices(&other.name) {
             if devices::load_and_check(node, &other.name, path)
                 .await
-                .map_err(conflict)?
+                .map_err(conflict_problem)?
                 .needs_unfencing()
                 .await
             {
-                return Err(
-                    conflict(format!("{path}: {STORAGE_ONLY}")).next("steadfast quorum set disk:DEVICE")
-                );
+                return Err(conflict_problem(format!("{path}: {STORAGE_ONLY}"))
+                    .next("steadfast quorum set disk:DEVICE"));
             }
         }
     }
@@ -137,7 +136,7 @@ fn new_location(
             .map_err(|error| invalid(&error).next("steadfast quorum set --help"))?;
         if place.needs_protocol_3() && !state.supports_protocol(3) {
             let text = "the options `style` and `proxy` need protocol 3 on all nodes";
-            return Err(conflict(text).next("upgrade all nodes, then: steadfast cluster upgrade"));
+            return Err(conflict_problem(text).next("upgrade all nodes, then: steadfast cluster upgrade"));
         }
     }
     let credentials = request.credentials.as_deref().map(str::parse).transpose();
@@ -150,7 +149,7 @@ fn new_location(
     if let Some(witness) = witness {
         let text =
             format!("the cluster already has witness {}; only one tiebreaker is allowed", witness.name);
-        return Err(conflict(text).next(format!("steadfast node evict {}", witness.name)));
+        return Err(conflict_problem(text).next(format!("steadfast node evict {}", witness.name)));
     }
     let nonce = clock::random::<16>().iter().map(|byte| format!("{byte:02x}")).collect::<String>();
     let record = format!("{}/{nonce}", cluster.id);
@@ -162,7 +161,7 @@ fn new_location(
 /// # Errors
 /// Fails if the location is invalid, unreachable or unsuitable.
 async fn measure_latency(place: &VotePlace) -> Result<MeasuredLatency, Problem> {
-    let refused = |error: &dyn std::fmt::Display| conflict(error);
+    let refused = |error: &dyn std::fmt::Display| conflict_problem(error);
     let parsed = VoteLocation::parse(&place.at).map_err(|error| refused(&error))?;
     let credentials = place.credentials.as_ref().map(model::AbsolutePath::as_path);
     let storage = parsed.open(credentials).map_err(|error| refused(&error))?;
@@ -176,28 +175,32 @@ async fn measure_latency(place: &VotePlace) -> Result<MeasuredLatency, Problem> 
 /// Fails if the location is unsuitable, or lacks the record that the other node wrote.
 pub async fn test_location(node: &Node, place: &VotePlace) -> Result<MeasuredLatency, Problem> {
     let tried = measure_latency(place).await?;
-    let record = node.tiebreaker.locations.read(place, ACCESS_TIMEOUT).await.map_err(conflict)?;
+    let record = node.tiebreaker.locations.read(place, ACCESS_TIMEOUT).await.map_err(conflict_problem)?;
     if record.and_then(|record| vote_record_name(&record)).as_ref() == Some(&place.record) {
         return Ok(tried);
     }
-    Err(conflict("the location refers to different storage: the record written by the first node is missing"))
+    Err(conflict_problem(
+        "the location refers to different storage: the record written by the first node is missing",
+    ))
 }
 
 /// Writes the initial record, unless the location holds the vote of another cluster.
 async fn write_first_record(node: &Node, state: &ClusterState, place: &VotePlace) -> Result<(), Problem> {
     let places = &node.tiebreaker.locations;
-    let found = places.read(place, ACCESS_TIMEOUT).await.map_err(conflict)?;
+    let found = places.read(place, ACCESS_TIMEOUT).await.map_err(conflict_problem)?;
     let own = state.cluster.as_ref().map(|cluster| cluster.id.to_string()).unwrap_or_default();
     let of_other = found.and_then(|record| vote_record_name(&record)).filter(|name| !name.starts_with(&own));
     if of_other.is_some() {
         let text = format!("{} is already the tiebreaker of another cluster", place.at);
-        return Err(conflict(text).next("use a separate directory or object key for each cluster"));
+        return Err(conflict_problem(text).next("use a separate directory or object key for each cluster"));
     }
     // The probe finds the form of conditional write that an object store expects.
-    places.probe(place).await.map_err(conflict)?;
-    match places.replace(place, first_vote_record(place), ACCESS_TIMEOUT).await.map_err(conflict)? {
+    places.probe(place).await.map_err(conflict_problem)?;
+    match places.replace(place, first_vote_record(place), ACCESS_TIMEOUT).await.map_err(conflict_problem)? {
         true => Ok(()),
-        false => Err(conflict(format!("{} was modified concurrently", place.at)).next("retry the command")),
+        false => {
+            Err(conflict_problem(format!("{} was modified concurrently", place.at)).next("retry the command"))
+        }
     }
 }
 
@@ -217,7 +220,8 @@ fn require_low_latency(
     let Some(exceeded) = exceeded_limit(latency, &node.timers()) else { return Ok(()) };
     let text =
         format!("{} is too slow for the profile `{}`: on {on}, {exceeded}", place.at, state.spec.profile);
-    Err(conflict(text).next("use a closer location, or `profile = \"patient\"` in the cluster configuration"))
+    Err(conflict_problem(text)
+        .next("use a closer location, or `profile = \"patient\"` in the cluster configuration"))
 }
 
 /// Checks the tiebreaker now, and returns its status; `None` if there is none, or if it is a witness process.
@@ -231,7 +235,7 @@ pub async fn show(node: &Node) -> Option<TiebreakerStatus> {
     };
     // Writes are evaluated by the periodic checks, because one sample says little about latency.
     let problem = problem.or_else(|| {
-        node.tiebreaker.checked().as_ref().filter(|last| last.voter == id)?.health.write_problem()
+        node.tiebreaker.lock_check_result().as_ref().filter(|last| last.voter == id)?.health.write_problem()
     });
     Some(TiebreakerStatus {
         place: place.at.clone(),

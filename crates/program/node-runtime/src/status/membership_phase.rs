@@ -26,7 +26,7 @@ fn describe(node: &Node, quorum: &Quorum) -> (Phase, String, Option<String>) {
         if let Obstacle::Unusable { problem, next } = &*node.obstacle.borrow() {
             return (Phase::DatabaseUnusable, problem.clone(), Some(next.clone()));
         }
-        let next = "steadfast init --name CLUSTER, or: steadfast join ADDRESS --token -";
+        let next = "steadfast init --name CLUSTER, or steadfast join ADDRESS --token -";
         return (
             Phase::NoCluster,
             "this node is not a member of a cluster yet".to_owned(),
@@ -56,17 +56,17 @@ fn describe(node: &Node, quorum: &Quorum) -> (Phase, String, Option<String>) {
 fn describe_obstacle(obstacle: &Obstacle, cluster: &ClusterName) -> Option<(Phase, String, Option<String>)> {
     let command = |text: &str| Some(text.to_owned());
     Some(match obstacle {
-        Obstacle::Evicted { told_by } => {
+        Obstacle::Evicted { reported_by: told_by } => {
             let text = format!("this node was evicted from cluster {cluster}, according to {told_by}");
             let next = "on a member: steadfast token create; on this node: steadfast join ADDRESS --token -";
             (Phase::Evicted, text, command(next))
         }
-        Obstacle::Duplicate { told_by, text, .. } => {
+        Obstacle::Duplicate { reported_by: told_by, text, .. } => {
             let text = format!("this daemon was rejected by {told_by}: {text}");
             let next = "stop this daemon, or give it another name and data directory";
             (Phase::Duplicate, text, command(next))
         }
-        Obstacle::Incompatible { told_by, theirs, software } => {
+        Obstacle::Incompatible { reported_by: told_by, theirs, software } => {
             let ours = model::stored::PROTOCOL;
             let text = format!(
                 "incompatible versions: {told_by} ({software}) supports protocol {theirs}, this node supports {ours}"
@@ -122,7 +122,7 @@ fn describe_waiting(node: &Node, quorum: &Quorum, cluster: &ClusterName) -> (Pha
         return (Phase::NoQuorum, text, Some(next));
     }
     let text = format!(
-        "no quorum: {} of {}, needs {}{}",
+        "no quorum: {} of {} votes present, {} needed{}",
         quorum.present,
         quorum.votes,
         quorum.needed,
@@ -137,18 +137,18 @@ fn describe_waiting(node: &Node, quorum: &Quorum, cluster: &ClusterName) -> (Pha
     (Phase::NoQuorum, text, Some(next.to_owned()))
 }
 
-/// Lists the members that are down, such as `; last seen n2 12 s ago, n3 not since this daemon started`.
+/// Lists the members that are down, such as `; n2 last seen 12 s ago, n3 not seen since this daemon started`.
 fn last_seen_suffix(node: &Node) -> String {
     let silent: Vec<String> = node
         .other_members()
         .iter()
         .filter(|other| !node.is_up(other.id))
         .map(|other| match node.last_seen(other.id) {
-            Some(ago) => format!("{} {} ago", other.name, format_age(ago)),
-            None => format!("{} not since this daemon started", other.name),
+            Some(ago) => format!("{} last seen {} ago", other.name, format_age(ago)),
+            None => format!("{} not seen since this daemon started", other.name),
         })
         .collect();
-    if silent.is_empty() { String::new() } else { format!("; last seen {}", silent.join(", ")) }
+    if silent.is_empty() { String::new() } else { format!("; {}", silent.join(", ")) }
 }
 
 fn format_age(ago: Duration) -> String {

@@ -67,7 +67,7 @@ pub(super) fn resource_name<'a>(
 /// States when the next retry is due or the oldest failure expires, and the command that clears the failures.
 pub(super) fn describe_retry(problem: &Problem<'_>, ix: GroupIx, limit: &RestartLimitReached) -> String {
     let wait = format_duration(limit.until_ms.saturating_sub(problem.now.unix_ms));
-    let name = resource_name(problem, ix, limit.resource);
+    let name = format!("{}/{}", problem.groups[ix].name(), resource_name(problem, ix, limit.resource));
     match limit.is_retry {
         true => format!("next retry in {wait}, or after `steadfast resource clear {name}`"),
         false => format!("oldest failure expires in {wait}, or run `steadfast resource clear {name}`"),
