@@ -202,7 +202,7 @@ fn second_rollout_is_rejected_and_error_names_first() {
     let mut database = TestDatabase::new();
     database.start(None).unwrap();
     let refused = database.start(None).unwrap_err().to_string();
-    assert!(refused.contains("number 1") && refused.contains("root on n1"), "{refused}");
+    assert!(refused.contains("rollout 1") && refused.contains("root on n1"), "{refused}");
     // A baseline cannot be installed during a rollout either.
     database.control(RolloutControl::Abort).unwrap();
     database.start(Some(baseline(2))).unwrap();

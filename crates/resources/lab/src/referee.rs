@@ -138,8 +138,7 @@ impl Verdict {
             self.probes.iter().enumerate().filter(|(_, probe)| !probe.responders.is_empty())
         {
             // A single reply may be lost or late; two in a row count as an outage.
-            if let Some((before, from)) = last.filter(|(before, _)| number > before + 2) {
-                let _ = before;
+            if let Some((_, from)) = last.filter(|(before, _)| number > before + 2) {
                 outages.push(Outage { from, lasted: probe.at.saturating_sub(from) });
             }
             last = Some((number, probe.at));

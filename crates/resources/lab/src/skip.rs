@@ -1,7 +1,9 @@
 //! The only way for a test to be skipped: by name, in the list that `cargo xtask test` prints at the end.
 
+use std::collections::BTreeMap;
 use std::fs::OpenOptions;
 use std::io::Write;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use crate::{Lab, LabError, Slot};
 
@@ -15,7 +17,7 @@ const SKIPPED_LOG: &str = "STEADFAST_SKIPPED_LOG";
 /// If labs can be created here but this one failed, and where [`skip`] panics.
 #[track_caller]
 pub fn or_skip(test: &str, hosts: usize) -> Option<Lab> {
-    create_or_skip(test, hosts, Slot::shared().expect("the slot files can be locked"))
+    create_or_skip(test, hosts, slot_of(test))
 }
 
 /// Like [`or_skip`], but no other test runs hosts while this lab exists.
@@ -24,11 +26,23 @@ pub fn or_skip(test: &str, hosts: usize) -> Option<Lab> {
 /// As [`or_skip`].
 #[track_caller]
 pub fn exclusive_or_skip(test: &str, hosts: usize) -> Option<Lab> {
-    create_or_skip(test, hosts, Slot::exclusive().expect("the slot files can be locked"))
+    create_or_skip(test, hosts, Arc::new(Slot::exclusive().expect("the slot files can be locked")))
+}
+
+/// The labs of one test share a slot. Otherwise a test with several labs could wait for itself.
+fn slot_of(test: &str) -> Arc<Slot> {
+    static SLOTS: Mutex<BTreeMap<String, Arc<Mutex<Weak<Slot>>>>> = Mutex::new(BTreeMap::new());
+    let entry =
+        Arc::clone(SLOTS.lock().unwrap_or_else(PoisonError::into_inner).entry(test.to_owned()).or_default());
+    let mut held = entry.lock().unwrap_or_else(PoisonError::into_inner);
+    let slot =
+        held.upgrade().unwrap_or_else(|| Arc::new(Slot::shared().expect("the slot files can be locked")));
+    *held = Arc::downgrade(&slot);
+    slot
 }
 
 #[track_caller]
-fn create_or_skip(test: &str, hosts: usize, slot: Slot) -> Option<Lab> {
+fn create_or_skip(test: &str, hosts: usize, slot: Arc<Slot>) -> Option<Lab> {
     let error = match Lab::new(hosts) {
         Ok(lab) => return Some(lab.holding(slot)),
         Err(error) => error,

@@ -25,7 +25,7 @@ pub struct Lab {
     context: Arc<LabContext>,
     reaper: Reaper,
     /// Released after the hosts are gone. Only labs of tests have one.
-    slot: Option<Slot>,
+    slot: Option<Arc<Slot>>,
 }
 
 impl Lab {
@@ -59,7 +59,7 @@ impl Lab {
         }
     }
 
-    pub(crate) fn holding(mut self, slot: Slot) -> Self {
+    pub(crate) fn holding(mut self, slot: Arc<Slot>) -> Self {
         self.slot = Some(slot);
         self
     }

@@ -15,6 +15,7 @@ use openraft::async_runtime::AsyncRuntime;
 use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{LogState, OptionalSend, RaftLogReader};
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::io;
@@ -76,7 +77,13 @@ impl LogStore {
         // A replaced leader can legitimately have different entries. It is rejected because of its older term.
         let is_current_leader = log.vote.is_none_or(|own| own.leader_id.term <= leader.leader_id.term);
         if let Some(committed) = log.committed.max(log.purged).filter(|_| is_current_leader) {
-            log.diverged |= leader_log_ids.any(|id| id.index == committed.index && id != committed);
+            // Terms never decrease along a log, so a later term at an earlier index is a difference too.
+            let differs = |id: LogId| match id.index.cmp(&committed.index) {
+                Ordering::Less => id > committed,
+                Ordering::Equal => id != committed,
+                Ordering::Greater => false,
+            };
+            log.diverged |= leader_log_ids.any(differs);
         }
         log.diverged
     }

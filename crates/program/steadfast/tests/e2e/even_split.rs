@@ -68,7 +68,7 @@ fn witness_lets_either_half_survive() {
     let cluster = formed!(4 of 5);
     let [n1, n2, n3, n4, witness] = cluster.all();
     witness.start_witness();
-    assert!(witness.join_with(n1, &n1.token("--witness")).exited(0).stderr.contains("votes"));
+    assert!(witness.join_with(n1, &n1.token("--witness")).exited(0).stderr.contains("as a voter"));
     n1.apply(FILE).ok();
     for (lost, rest) in [([n1, n2], [n3, n4]), ([n3, n4], [n1, n2])] {
         cluster.wait_until_settled(&[n1, n2, n3, n4]);

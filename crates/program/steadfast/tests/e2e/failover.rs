@@ -66,7 +66,9 @@ pub(crate) fn start_serving(cluster: &Cluster, file: &str) -> Referee {
 }
 
 /// Asserts that the virtual IP was never on two hosts at once, and that it was on `owners` in this order.
-fn assert_owners(referee: Referee, owners: &[u8]) -> Verdict {
+pub(crate) fn assert_owners(referee: Referee, owners: &[u8]) -> Verdict {
+    // The status can name the new owner before the next probe is answered.
+    eventually("the last owner to respond", || referee.latest() == owners.last().copied());
     let verdict = referee.end();
     assert_eq!(verdict.multiple_owners(), [], "several hosts answered for the virtual IP");
     assert_eq!(verdict.owners(), owners, "{:?}", verdict.outages());

@@ -85,7 +85,7 @@ fn full_disks_on_majority_are_reported_block_writes_and_recover() {
 }
 
 #[test]
-#[ignore = "cargo xtask test"]
+#[ignore = "cargo xtask test --full"]
 fn one_full_disk_of_three_does_not_stop_cluster() {
     let cluster = hosts!(3);
     let nodes = cluster.all::<3>();

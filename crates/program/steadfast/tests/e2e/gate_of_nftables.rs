@@ -3,7 +3,7 @@
 //! All nodes in these tests run without the capabilities to load eBPF programs.
 
 use crate::e2e::cluster::{Cluster, NAME, Node, eventually, wait_for};
-use crate::e2e::failover::{ADDRESS, online_on, wait_until_group_on};
+use crate::e2e::failover::{ADDRESS, assert_owners, online_on, wait_until_group_on};
 use lab::{Network, Referee};
 
 /// The `setpriv` argument that drops the capabilities needed to load eBPF programs.
@@ -69,12 +69,6 @@ fn keeper_pid(node: Node<'_>) -> String {
 fn wait_for_takeover(node: Node<'_>) -> u8 {
     let owner = wait_for("the takeover", || online_on(node, "web").filter(|owner| owner != "n3"));
     owner.trim_start_matches('n').parse().unwrap()
-}
-
-fn assert_owners(referee: Referee, owners: &[u8]) {
-    let verdict = referee.end();
-    assert_eq!(verdict.multiple_owners(), [], "several hosts answered for the virtual IP");
-    assert_eq!(verdict.owners(), owners, "{:?}", verdict.outages());
 }
 
 #[test]

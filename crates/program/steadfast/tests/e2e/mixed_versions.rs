@@ -182,7 +182,7 @@ fn followers_of_a_released_leader_are_upgraded_first() {
 }
 
 #[test]
-#[ignore = "cargo xtask test"]
+#[ignore = "cargo xtask test --full"]
 fn leader_is_upgraded_first_and_a_released_node_rejoins() {
     let Some(released) = Released::find(test_name!()) else { return };
     let cluster = hosts!(4);

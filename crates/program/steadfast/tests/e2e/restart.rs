@@ -233,7 +233,7 @@ fn node_killed_during_join_becomes_a_member_or_its_token_stays_valid() {
 }
 
 #[test]
-#[ignore = "cargo xtask test"]
+#[ignore = "cargo xtask test --full"]
 fn graceful_shutdown_is_logged_without_errors() {
     let cluster = formed!(3);
     let nodes = cluster.all::<3>();

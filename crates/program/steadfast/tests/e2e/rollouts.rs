@@ -90,7 +90,7 @@ fn wait_until_repaired(queried: Node<'_>, nodes: &[Node<'_>]) {
 }
 
 #[test]
-#[ignore = "cargo xtask test"]
+#[ignore = "cargo xtask test --full"]
 fn standby_is_repaired_without_touching_running_groups() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
     let cluster = formed!(3);
@@ -174,7 +174,7 @@ fn repair_waits_for_installers_excludes_other_changes_and_can_be_paused() {
 
 /// The newest version is not always correct (Knowledge Base Q244220): the fix is the older one, on all nodes.
 #[test]
-#[ignore = "cargo xtask test"]
+#[ignore = "cargo xtask test --full"]
 fn rollback_restores_the_previous_files_on_all_nodes() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
     let cluster = formed!(3);
@@ -189,7 +189,7 @@ fn rollback_restores_the_previous_files_on_all_nodes() {
 }
 
 #[test]
-#[ignore = "cargo xtask test"]
+#[ignore = "cargo xtask test --full"]
 fn node_in_maintenance_is_repaired_to_the_baseline_and_can_run_groups() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
     let cluster = formed!(2 of 3);

@@ -114,7 +114,7 @@ fn leader_continues_when_the_link_between_the_nodes_is_cut() {
 }
 
 #[test]
-#[ignore = "cargo xtask test"]
+#[ignore = "cargo xtask test --full"]
 fn emptied_file_share_has_no_vote_until_it_is_set_again() {
     let cluster = formed!(2);
     let [n1, n2] = set_tiebreaker(&cluster);
@@ -135,7 +135,7 @@ fn emptied_file_share_has_no_vote_until_it_is_set_again() {
 }
 
 #[test]
-#[ignore = "cargo xtask test"]
+#[ignore = "cargo xtask test --full"]
 fn read_only_file_share_raises_an_alarm_on_the_affected_node_until_it_is_repaired() {
     let cluster = formed!(2);
     let [n1, n2] = set_tiebreaker(&cluster);

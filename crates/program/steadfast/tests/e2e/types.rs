@@ -53,7 +53,7 @@ fn type_test_leaves_nothing_running_after_a_closed_pipe_or_sigterm() {
 }
 
 #[test]
-#[ignore = "cargo xtask test"]
+#[ignore = "cargo xtask test --full"]
 fn any_node_lists_the_types_of_all_nodes_and_names_unresponsive_ones() {
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
@@ -84,7 +84,7 @@ fn any_node_lists_the_types_of_all_nodes_and_names_unresponsive_ones() {
 }
 
 #[test]
-#[ignore = "cargo xtask test"]
+#[ignore = "cargo xtask test --full"]
 fn killed_monitor_is_reported_and_replaced() {
     let cluster = formed!(1);
     let [n1] = cluster.all();

@@ -107,7 +107,7 @@ fn ungated_group_is_taken_over_automatically_from_a_node_with_a_watchdog() {
 }
 
 #[test]
-#[ignore = "cargo xtask test"]
+#[ignore = "cargo xtask test --full"]
 fn node_with_frozen_daemon_and_monitor_is_reset_before_the_takeover() {
     let Some((cluster, watchdogs)) = hosts_with_watchdogs(test_name!()) else { return };
     let referee = start_protected_group(&cluster);
@@ -144,7 +144,7 @@ fn node_with_killed_daemon_and_monitor_is_reset_before_the_takeover() {
 }
 
 #[test]
-#[ignore = "cargo xtask test"]
+#[ignore = "cargo xtask test --full"]
 fn node_that_cannot_stop_its_group_logs_it_and_is_reset_before_the_takeover() {
     let Some((cluster, watchdogs)) = hosts_with_watchdogs(test_name!()) else { return };
     let referee = start_protected_group(&cluster);

@@ -15,7 +15,7 @@ pub(super) fn add_witness(cluster: &Cluster) -> [Node<'_>; 3] {
     n3.start_witness();
     let token = n1.token("--witness");
     let stderr = n3.join_with(n1, &token).exited(0).stderr;
-    assert!(stderr.contains("n3") && stderr.contains("votes"), "{stderr}");
+    assert!(stderr.contains("n3") && stderr.contains("as a voter"), "{stderr}");
     n1.until("three votes", |status| status.quorum.votes == 3 && status.quorum.present == 3);
     [n1, n2, n3]
 }

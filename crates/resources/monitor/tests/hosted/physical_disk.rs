@@ -338,7 +338,7 @@ fn filesystem_agent_stop_fails_while_container_has_disk_mounted() {
 }
 
 #[test]
-#[ignore = "cargo xtask test"]
+#[ignore = "cargo xtask test --full"]
 fn a_disk_that_a_container_still_has_mounted_is_not_stopped_at_any_try() {
     let name = "a_disk_that_a_container_still_has_mounted_is_not_stopped_at_any_try";
     let Some(lab) = lab(name, 1, &["mkfs.ext4", "losetup"]) else { return };
@@ -399,7 +399,7 @@ fn nested_mount_is_reported_and_left_mounted() {
 }
 
 #[test]
-#[ignore = "cargo xtask test"]
+#[ignore = "cargo xtask test --full"]
 fn mmp_rejects_file_system_mounted_by_another_machine() {
     let name = "mmp_rejects_file_system_mounted_by_another_machine";
     let Some(lab) = lab(name, 2, &["mkfs.ext4", "losetup"]) else { return };

@@ -95,6 +95,7 @@ fn flip_bit(bytes: &[u8], bit: u64) -> Vec<u8> {
 }
 
 #[tokio::test]
+#[ignore = "cargo xtask test --full"]
 async fn bit_flip_in_closed_file_is_rejected_or_harmless() {
     let fixture = build_fixture().await;
     let allowed = BTreeSet::from([fixture.contents.last().unwrap().as_str()]);
@@ -111,6 +112,7 @@ async fn bit_flip_in_closed_file_is_rejected_or_harmless() {
 }
 
 #[tokio::test]
+#[ignore = "cargo xtask test"]
 async fn bit_flip_in_unclosed_file_loses_at_most_one_write() {
     let fixture = build_fixture().await;
     let allowed: BTreeSet<&str> = fixture.contents.iter().rev().take(2).map(String::as_str).collect();
