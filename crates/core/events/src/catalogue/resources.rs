@@ -114,8 +114,8 @@ catalogue! {
         monitor: String,
         /// the number of resources assigned to the monitor
         resources: u64,
-    } => "A new resource monitor for {monitor} is running, and is probing the {resources} resources of the previous \
-          monitor."
+    } => "A new resource monitor for {monitor} is running, and is probing the resources of the previous monitor \
+          (count: {resources})."
     cause: "The previous monitor exited, as reported by event 1146.",
     remedy: "No action is needed.";
 

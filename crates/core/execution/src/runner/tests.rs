@@ -157,7 +157,7 @@ impl TestNode {
                     Effect::CloseGate(_) => self.actions.push("close gate".to_owned()),
                     Effect::GroupClosed { .. } => self.actions.push("closed".to_owned()),
                     Effect::Release(group_gen) => {
-                        self.actions.push(format!("release {}", group_gen.generation))
+                        self.actions.push(format!("release {}", group_gen.generation));
                     }
                     Effect::RecordFailure(_, failure) => {
                         self.actions.push(format!("failed {}", failure.reason));

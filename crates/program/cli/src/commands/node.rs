@@ -113,9 +113,9 @@ pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<E
         }
         Command::Fence { name, device, timeout } => {
             let (device, timeout_s) = (device.map(|path| path.to_string()), Some(timeout.as_secs()));
-            context
-                .out
-                .message(&format!("checking, draining and fencing {name}; this takes as long as its reboot"));
+            context.out.message(&format!(
+                "requesting a fence test of {name}; a successful test includes its reboot"
+            ));
             let done = client.fence_node(&name, &api::FenceRequest { device, timeout_s }).await?;
             context.out.message(&format!("{} (revision {})", done.text, done.revision));
         }

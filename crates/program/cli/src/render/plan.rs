@@ -237,6 +237,8 @@ fn summary(plan: &Plan) -> String {
         .collect();
     let parts = if parts.is_empty() { "the file has no groups".to_owned() } else { parts.join(", ") };
     match plan.steps.len() {
+        // Without quorum, running groups stop although the plan has no steps.
+        0 if count(Outcome::Down) > 0 => format!("no steps: {parts}"),
         0 => format!("nothing would change: {parts}"),
         1 => format!("1 step: {parts}"),
         steps => format!("{steps} steps: {parts}"),

@@ -97,7 +97,7 @@ fn spawn_observer(node: &Node, stop: Arc<AtomicBool>) -> Option<std::thread::Joi
         job: Box::new(move || jobs.job()),
         wake: wake.clone(),
         publish: Box::new(move |observation| {
-            drop(observed.observation.send_replace(Some(Arc::new(observation))))
+            drop(observed.observation.send_replace(Some(Arc::new(observation))));
         }),
         last_scan: last_scan.clone(),
     };

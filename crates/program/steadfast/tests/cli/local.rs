@@ -13,6 +13,8 @@ fn event_is_explained_by_id_and_by_name_without_a_daemon() {
     let done = run(command("explain node_evictde"));
     assert_eq!(done.code, Some(1));
     assert!(done.stderr.contains("next: steadfast explain 1011"), "{done:?}");
+    let resource = run(command("explain web/ip"));
+    assert!(resource.stderr.contains("next: steadfast explain web\n"), "{resource:?}");
 }
 
 #[test]

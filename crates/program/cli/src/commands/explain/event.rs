@@ -7,6 +7,11 @@ use crate::failure::CliError;
 use serde_json::json;
 
 pub(super) fn run(name: &str, format: Format, context: &mut Context<'_>) -> Result<Exit, CliError> {
+    if let Some((group, _)) = name.split_once('/') {
+        return Err(CliError::new(format!("`{name}` is not a group, event or article"))
+            .because("a resource is explained with its group")
+            .next(format!("steadfast explain {group}")));
+    }
     let entry = ::events::find(name).map_err(|error| {
         let nearest = error.nearest;
         CliError::new(format!("unknown event `{}`", error.given))

@@ -111,7 +111,10 @@ pub(super) async fn handshake(
             Some(rustls::Error::InvalidMessage(_)) => "; if the server does not use TLS, use an http:// URL",
             _ => "",
         };
-        format!("{error}{remedy}")
+        // The library prints this case in its debug form.
+        let cause =
+            error.to_string().replace("Other(OtherError(CaUsedAsEndEntity))", "it is self-signed or a CA");
+        format!("{cause}{remedy}")
     })
 }
 
