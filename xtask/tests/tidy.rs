@@ -24,8 +24,8 @@ const LONG_FUNCTIONS: [(&str, &str); 5] = [
     ("links.rs", "call_endpoint"),
     ("machine.rs", "apply_command"),
     ("running.rs", "apply_effect"),
-    ("within.rs", "add_start_steps"),
-    ("within.rs", "add_stop_steps"),
+    ("group_steps.rs", "add_start_steps"),
+    ("group_steps.rs", "add_stop_steps"),
 ];
 
 /// Markers of unfinished work. Assembled at run time, so that this file does not contain them.

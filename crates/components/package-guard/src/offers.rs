@@ -41,8 +41,7 @@ pub fn from_changes(baseline: &Baseline, changes: &[Change], root: &Path) -> (Ve
     let mut installed: Option<BTreeMap<String, String>> = None;
     let mut offers = Vec::new();
     for change in changes {
-        let source = change.file.as_ref().and_then(|file| file.file_name());
-        let source = source.map_or_else(String::new, |name| name.to_string_lossy().into_owned());
+        let source = file_name_of(change);
         let opened = change.file.as_deref().and_then(|path| {
             let problem = |error| problems.push(format!("{}: {error}", path.display()));
             open_package(path).map_err(problem).ok()
@@ -57,9 +56,8 @@ pub fn from_changes(baseline: &Baseline, changes: &[Change], root: &Path) -> (Ve
         let installed = change.installed.clone().or_else(from_dpkg);
         let files = match opened {
             Some((deb, mut file)) => {
-                let foreign = names
-                    .contains(deb.name.as_str())
-                    .then(|| foreign_files(baseline, &watched_paths, &deb.name));
+                let is_known = names.contains(deb.name.as_str());
+                let foreign = is_known.then(|| foreign_files(baseline, &watched_paths, &deb.name));
                 match extract_files(&deb, &mut file, foreign.as_ref().unwrap_or(&all), &links) {
                     Ok(files) => files
                         .into_iter()
@@ -79,6 +77,12 @@ pub fn from_changes(baseline: &Baseline, changes: &[Change], root: &Path) -> (Ve
         offers.push(Offer { package, installed, files, source });
     }
     (offers, problems)
+}
+
+/// Returns the name of the package file, or an empty string if the change has none.
+fn file_name_of(change: &Change) -> String {
+    let name = change.file.as_ref().and_then(|file| file.file_name());
+    name.map_or_else(String::new, |name| name.to_string_lossy().into_owned())
 }
 
 /// Returns the baseline files that do not belong to package `name`. For its own files, comparing versions suffices.

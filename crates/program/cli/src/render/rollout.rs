@@ -42,7 +42,7 @@ pub(crate) fn progress_line(rollout: &RolloutStatus) -> String {
         Some(node) => format!("{}: {}{activity}", sanitize(&node.name), sanitize(node.state.as_str())),
         None => {
             format!(
-                "rollout {} ({done} of {} {} done){activity}",
+                "{} ({done} of {} {} done){activity}",
                 sanitize(rollout.state.as_str()),
                 rollout.nodes.len(),
                 if rollout.nodes.len() == 1 { "node" } else { "nodes" }

@@ -21,7 +21,8 @@ impl ReservedPort {
     pub(super) fn new() -> Self {
         let range = fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range").unwrap();
         let range: Vec<u16> = range.split_whitespace().map(|number| number.parse().unwrap()).collect();
-        let mut candidates = (1024..=u16::MAX).rev().filter(|number| !(range[0]..=range[1]).contains(number));
+        // BIND rejects port 65535.
+        let mut candidates = (1024..u16::MAX).rev().filter(|number| !(range[0]..=range[1]).contains(number));
         candidates.find_map(Self::try_reserve).expect("a port outside the ephemeral range is free")
     }
 
