@@ -46,7 +46,7 @@ pub const KILL_TIMEOUT: Duration = Duration::from_millis(40);
 /// Fails if the program cannot be started.
 pub async fn run(job: &Job, deadline: Duration) -> Result<RunResult, SpawnError> {
     kill_orphan(job, deadline).await?;
-    start_and_wait(job, Instant::now() + deadline).await
+    start_and_wait(job, Instant::now() + deadline, KillTimeoutStart::AfterKill).await
 }
 
 /// Like [`run`], with an absolute deadline that also covers killing an orphaned run.
@@ -58,7 +58,7 @@ pub async fn run(job: &Job, deadline: Duration) -> Result<RunResult, SpawnError>
 /// Fails if the program cannot be started.
 pub async fn run_until(job: &Job, until: Instant) -> Result<RunResult, SpawnError> {
     kill_orphan(job, until.saturating_duration_since(Instant::now())).await?;
-    start_and_wait(job, until).await
+    start_and_wait(job, until, KillTimeoutStart::AtDeadline).await
 }
 
 async fn kill_orphan(job: &Job, timeout: Duration) -> Result<(), SpawnError> {
@@ -66,7 +66,18 @@ async fn kill_orphan(job: &Job, timeout: Duration) -> Result<(), SpawnError> {
     record.kill_orphan(timeout).await.map_err(|pid| SpawnError::OrphanStillRunning { pid })
 }
 
-async fn start_and_wait(job: &Job, until: Instant) -> Result<RunResult, SpawnError> {
+/// The time from which [`KILL_TIMEOUT`] is counted. Killing a process tree scans `/proc`, which can take longer than that.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum KillTimeoutStart {
+    AtDeadline,
+    AfterKill,
+}
+
+async fn start_and_wait(
+    job: &Job,
+    mut until: Instant,
+    kill_start: KillTimeoutStart,
+) -> Result<RunResult, SpawnError> {
     let record = job.pid_file.as_deref().map(PidFile);
     let deadline = until.saturating_duration_since(Instant::now());
     let Ok(started) = timeout_at(until, job.clone().start()).await else {
@@ -84,6 +95,9 @@ async fn start_and_wait(job: &Job, until: Instant) -> Result<RunResult, SpawnErr
         }
         Err(_) => {
             running.0.kill_tree();
+            if kill_start == KillTimeoutStart::AfterKill {
+                until = Instant::now();
+            }
             // SIGKILL cannot be ignored, but a process in an uninterruptible system call exits only later.
             let _ = timeout_at(until + KILL_TIMEOUT / 2, running.0.wait()).await;
             Termination::TimedOut

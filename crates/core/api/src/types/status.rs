@@ -20,6 +20,7 @@ pub struct Status {
     /// The time of this status according to the responding node's clock (RFC 3339).
     pub as_of: String,
     /// The timer profile; empty in the status of a witness.
+    #[schema(value_type = String)]
     pub profile: TimerProfile,
     /// The software version of the responding node.
     pub version: String,

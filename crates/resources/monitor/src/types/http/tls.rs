@@ -32,10 +32,11 @@ pub(in crate::types) enum Trust {
 }
 
 impl Trust {
-    /// Loads the trusted certificates on a blocking thread, so that a slow disk does not delay other resources.
+    /// Loads the trusted certificates on a blocking thread at normal priority, so that neither a slow disk nor parsing
+    /// hundreds of certificates delays real-time threads.
     pub(in crate::types) async fn load(&self) -> Result<TlsConnector, String> {
         let trust = self.clone();
-        let loaded = tokio::task::spawn_blocking(move || trust.client_config()).await;
+        let loaded = scheduling::run_at_normal_priority(move || trust.client_config()).await;
         let config = loaded.map_err(|error| format!("cannot load the CA certificates: {error}"))??;
         Ok(TlsConnector::from(Arc::new(config)))
     }

@@ -242,8 +242,8 @@ impl AgentResource {
     /// Kills all processes of the resource without running `stop`. Succeeds if a probe then reports "not running".
     /// An address or a mount survives the kill; the caller must then fence the node instead.
     async fn terminate(&self, request: &Request) -> Outcome {
-        // The other half is for the probe.
-        let time_limit = request.deadline / 2;
+        // The probe gets the rest, which also has to cover fetching the metadata.
+        let (until, time_limit) = (Instant::now() + request.deadline, request.deadline / 2);
         let cgroup = match self.cgroup() {
             Ok(cgroup) => cgroup,
             Err(why) => return why,
@@ -260,7 +260,7 @@ impl AgentResource {
             return Outcome::failed(Failure::Generic, text);
         }
         let probe = Request { verb: Verb::Probe, deadline: time_limit, arguments: BTreeMap::new() };
-        let found = self.run_verb(&probe, Instant::now() + time_limit).await;
+        let found = self.run_verb(&probe, until).await;
         if let Some(cgroup) = cgroup {
             // Removal fails while the cgroup still contains processes.
             let _ = cgroup.remove();
