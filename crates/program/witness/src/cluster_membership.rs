@@ -229,10 +229,13 @@ impl ClusterMembership {
         let Some(raft_status) = self.engine().map(|engine| engine.raft_status()) else {
             return format!("is opening its database for {cluster}");
         };
+        let is_disk_full = disk_space::is_full(self.dir.path());
         if let Some(stopped) = &raft_status.stopped {
-            return format!("is not voting in {cluster} because its database has stopped: {stopped}");
+            // A write can fail before the free space is checked. The cause is the same in either order.
+            let cause = if is_disk_full { "its disk is full and " } else { "" };
+            return format!("is not voting in {cluster} because {cause}its database has stopped: {stopped}");
         }
-        if disk_space::is_full(self.dir.path()) {
+        if is_disk_full {
             return format!("is considered down in {cluster} because its disk is full");
         }
         let is_reachable = |_: &NodeId| raft_status.leader_age.is_none_or(|age| age < LEADER_SILENCE_MAX);

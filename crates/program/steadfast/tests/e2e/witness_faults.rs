@@ -157,12 +157,13 @@ fn witness_with_a_full_disk_reports_it_and_votes_again_when_there_is_space() {
     disk.fill().unwrap();
     let mut file = FILE.to_owned();
     n1.until("the witness is missing before any write", |status| status.quorum.missing == ["n3"]);
-    n3.until("the witness reports the cause", |status| status.standing.text.contains("disk"));
+    n3.until("the witness reports the cause", |status| status.standing.text.contains("its disk is full"));
     eventually("the witness database stops", || {
         file.push_str(&"# a comment that takes space\n".repeat(500));
         n1.apply(&file).ok();
         n3.status().standing.text.contains("No space left")
     });
+    n3.until("the cause is still reported", |status| status.standing.text.contains("its disk is full and"));
     disk.free().unwrap();
     n2.until("three votes again", |status| status.alarms.is_empty() && has_three_votes(status));
     n1.host().kill().unwrap();
