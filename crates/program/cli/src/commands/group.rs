@@ -1,6 +1,6 @@
 //! `steadfast group`: groups of resources, which move as a unit.
 
-use super::waiting::{WaitOptions, dry_run, find_group, wait};
+use super::waiting::{Subject, WaitOptions, dry_run, find_group, wait};
 use super::{Format, not_found};
 use crate::context::Context;
 use crate::exit::Exit;
@@ -88,7 +88,7 @@ async fn move_group(
     if options.dry_run {
         let request_move =
             |view: &mut planner::View| view.groups.entry(name.clone()).or_default().asked = Some(to);
-        return dry_run(context, request_move).await;
+        return dry_run(context, Subject::Group(name), request_move).await;
     }
     let changed = Changed { text: format!("group {name} will move to {to}"), ..changed };
     context.out.message(&format!("{} (revision {})", changed.text, changed.revision));
@@ -116,7 +116,7 @@ async fn set_desired_state(
         let apply_request = |view: &mut planner::View| {
             view.groups.entry(name.clone()).or_default().wanted_offline = !online;
         };
-        return dry_run(context, apply_request).await;
+        return dry_run(context, Subject::Group(name), apply_request).await;
     }
     let changed = context.client()?.set_group_online(name, online).await?;
     context.out.message(&format!("{} (revision {})", changed.text, changed.revision));

@@ -1,7 +1,7 @@
 //! `steadfast node`: manages the members of the cluster.
 
 use super::Format;
-use super::waiting::{WaitOptions, dry_run, wait};
+use super::waiting::{Subject, WaitOptions, dry_run, wait};
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::failure::CliError;
@@ -144,7 +144,7 @@ async fn change_availability(
                 node.standing = availability;
             }
         };
-        return dry_run(context, change).await;
+        return dry_run(context, Subject::Node(name), change).await;
     }
     let changed = context.client()?.node_action(name, verb).await?;
     context.out.message(&format!("{} (revision {})", changed.text, changed.revision));

@@ -13,7 +13,7 @@ use crate::render::groups::owners_with_roles;
 use crate::render::plan::plans as render;
 use api::client::Client;
 use api::{Changed, EventQuery, GroupState, GroupStatus, PlanInputsQuery};
-use model::desired::GroupSpec;
+use model::desired::{ClusterSpec, GroupSpec};
 use model::stored::EventRecord;
 use model::{GroupName, NodeName};
 use planner::{Action, GroupView, View};
@@ -41,12 +41,38 @@ pub(crate) struct WaitOptions {
     pub(crate) dry_run: bool,
 }
 
-/// Prints the plan that would result from applying `change` to the current view.
+/// The group or node that a request refers to.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Subject<'a> {
+    Group(&'a GroupName),
+    Node(&'a NodeName),
+}
+
+impl Subject<'_> {
+    fn ensure_exists(self, spec: &ClusterSpec, view: &View) -> Result<(), CliError> {
+        let (kind, name, known): (_, _, Vec<_>) = match self {
+            Self::Group(name) => {
+                ("group", name.as_str(), spec.groups.iter().map(|group| group.name.as_str()).collect())
+            }
+            Self::Node(name) => {
+                ("node", name.as_str(), view.nodes.iter().map(|node| node.name.as_str()).collect())
+            }
+        };
+        if known.contains(&name) {
+            return Ok(());
+        }
+        Err(super::not_found(kind, name, known.into_iter(), &format!("steadfast {kind} list")))
+    }
+}
+
+/// Prints the plan that would result from applying `change` to the current view. Fails if `subject` does not exist.
 pub(crate) async fn dry_run(
     context: &mut Context<'_>,
+    subject: Subject<'_>,
     change: impl FnOnce(&mut View),
 ) -> Result<Exit, CliError> {
     let inputs = context.client()?.plan_inputs(&PlanInputsQuery::default()).await?;
+    subject.ensure_exists(&inputs.spec, &inputs.view)?;
     let mut view = inputs.view;
     change(&mut view);
     let description = format!("the cluster at revision {} with this request applied", inputs.revision);

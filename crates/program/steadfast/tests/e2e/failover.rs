@@ -81,6 +81,8 @@ fn group_is_moved_stopped_and_started_manually() {
     let cluster = formed!(3 of 4);
     let referee = start_serving(&cluster, FILE);
     let [n1, n2, n3, _] = cluster.all();
+    n2.run("node drain n9 --dry-run").refused(&["no node named `n9`", "steadfast node list"]);
+    n2.run("group offline wbe --dry-run").refused(&["no group named `wbe`", "did you mean `web`?"]);
     let dry = n2.run("group move web --to n1 --dry-run").exited(3).stdout;
     assert!(dry.contains("start") && dry.contains("n1"), "{dry}");
     wait_until_group_on(n1, "web", "n3");
