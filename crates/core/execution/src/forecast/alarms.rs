@@ -117,33 +117,27 @@ pub struct ProtectionHistory {
     groups: BTreeSet<GroupName>,
 }
 
-/// The 64-bit FNV-1a hash. Nodes exchange the value, so it must not depend on the Rust version, as `DefaultHasher` does.
-fn fnv1a(bytes: impl Iterator<Item = u8>) -> u64 {
-    bytes.fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3))
-}
-
 impl ProtectionHistory {
     /// The groups that have been protected under the current design. Clears the history if the design has changed.
     pub fn protected_groups(&mut self, state: &ClusterState) -> &BTreeSet<GroupName> {
-        let member_ids = state.members().flat_map(|(id, _)| id.0.to_le_bytes());
-        let design = fnv1a(state.declaration.bytes().chain(member_ids));
+        // Nodes exchange the value, so it must not depend on the Rust version, as that of `DefaultHasher` does.
+        let mut hasher = blake3::Hasher::new();
+        hasher.update(state.declaration.as_bytes());
+        for (id, _) in state.members() {
+            hasher.update(&id.0.to_le_bytes());
+        }
+        let mut prefix = [0; 8];
+        hasher.finalize_xof().fill(&mut prefix);
+        let design = u64::from_le_bytes(prefix);
         if std::mem::replace(&mut self.design, design) != design {
             self.groups.clear();
         }
         &self.groups
     }
 
-    /// Records the protected groups of a forecast that was made with the result of [`Self::groups`].
+    /// Records the protected groups of a forecast that was made with the result of [`Self::protected_groups`].
     pub fn record(&mut self, forecast: &Forecast) {
         let protected = forecast.iter().filter(|(_, group)| group.protection == ProtectionState::Protected);
         self.groups.extend(protected.map(|(name, _)| name.clone()));
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn design_hash_matches_the_published_test_vector() {
-        assert_eq!(super::fnv1a("foobar".bytes()), 0x8594_4171_f739_67e8);
     }
 }
