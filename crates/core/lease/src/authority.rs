@@ -269,7 +269,7 @@ impl<K: Ord + Clone> Authority<K> {
     }
 
     /// Returns when another node may take over `group`. `wait` is the bound for its current ownership
-    /// ([`crate::Bound::wait`]).
+    /// ([`crate::Bound::takeover_wait`]).
     ///
     /// The clock of one of `others` must confirm that the wait has elapsed. Until then, the result is a time shortly
     /// after `now`, at which the caller tries again.

@@ -13,7 +13,7 @@
 //!
 //! In addition, [`hypothesis`] applies a failure to a view, [`impact`] compares the plans before and after it,
 //! [`foresight`] does that for everything that can fail, [`verdicts`] gives each node's role for a group, [`check`]
-//! verifies plans with independent code, and [`answer`] is the JSON form of a plan.
+//! verifies plans with independent code, and [`json_output`] is the JSON form of a plan.
 //!
 //! Execution is deliberately not part of this crate. A plan is complete: its executor makes no decisions, and requests
 //! a new plan as soon as one of the plan's assumptions no longer holds.

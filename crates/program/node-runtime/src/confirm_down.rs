@@ -54,7 +54,7 @@ pub fn resolve_target(node: &Node, name: &NodeName) -> Result<NodeName, Problem>
 /// Releases the groups of the member with this name.
 ///
 /// # Errors
-/// [`Problem`]: as for [`target`], or the change was not written.
+/// [`Problem`]: as for [`resolve_target`], or the change was not written.
 pub async fn confirm_down(node: &Node, actor: Actor, name: &NodeName) -> Result<Changed, Problem> {
     let state = node.state();
     let (member, display_name) = resolve_member(node, &state, name)?;

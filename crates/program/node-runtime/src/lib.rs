@@ -5,7 +5,7 @@
 //! * [`enter`]: forming and joining a cluster. [`hello`]: the identity handshake. [`heartbeat`]: failure detection.
 //!   [`upgrade`]: raising the protocol version.
 //! * [`planning`], [`leading`]: making and executing plans. [`leases`]: granting and renewing leases.
-//! * [`third_vote`]: tiebreakers without a process (file share, disk or cloud witness, or fence devices).
+//! * [`tiebreaker`]: tiebreakers without a process (file share, disk or cloud witness, or fence devices).
 //! * [`running`]: the resources of this node, its lease gate and its watchdog.
 //! * [`status`], [`types`]: status and resource type queries. [`forecast`]: whether groups survive the loss of a node.
 //!

@@ -54,7 +54,7 @@ pub const EVENTS: &str = "/peer/v1/events";
 /// Returns the peer's current planner input, or that of a recorded plan. Request: [`api::PlanInputsQuery`]. Response:
 /// [`api::PlanInputs`].
 pub const PLAN_INPUTS: &str = "/peer/v1/plan-inputs";
-/// Lists the peer's recorded plans. Request: [`api::PlansQuery`]. Response: a list of [`api::PlanMade`].
+/// Lists the peer's recorded plans. Request: [`api::PlansQuery`]. Response: a list of [`api::PlanSummary`].
 pub const PLANS: &str = "/peer/v1/plans";
 /// Lists the resource types that the peer's resource monitors provide, with the status of each.
 pub const TYPES: &str = "/peer/v1/types";

@@ -88,7 +88,7 @@ pub trait Environment {
     /// The current time in the cluster's time zone.
     fn local_time(&self) -> Now;
 
-    /// [`super::grants::Grantor::takeover`] at the current time.
+    /// [`super::grants::Grantor::earliest_takeover`] at the current time.
     fn takeover_after(&self, group: &GroupName, owner: NodeId, wait: Wait) -> Takeover;
 
     /// Whether a fence device will be asked to power off this lost node.

@@ -2,7 +2,7 @@
 //!
 //! A passive tiebreaker runs no Steadfast process: its vote is stored in a location such as a directory or an object
 //! store. A node that needs a response from it computes that response by these rules, and then updates the record
-//! with a compare-and-swap (`place_voter.rs`).
+//! with a compare-and-swap (`passive_voter.rs`).
 
 use super::types::{LogId, Vote};
 use model::NodeId;

@@ -66,7 +66,7 @@ async fn run_ticker<R: AsyncRuntime>(stalls: Weak<StallDetector<R>>, every: Dura
     while let Some(stalls) = stalls.upgrade() {
         stalls.time_since_stall();
         drop(stalls);
-        // `sleep_until` is the only wait that the daemon's runtime aligns to its shared ticks (`beat.rs`), so this
+        // `sleep_until` is the only wait that the daemon's runtime aligns to its shared ticks (`aligned_runtime.rs`), so this
         // causes no extra wake-up. The second shared tick from now is one heartbeat interval away.
         R::sleep_until(<InstantOf<Types<R>> as Instant>::now() + every).await;
     }
