@@ -1,8 +1,9 @@
 //! Derives the steps from the current state to the chosen placement, and the dependencies between them.
 //!
 //! [`continuity`] first determines which resources keep running; a running resource whose dependency is interrupted is
-//! stopped and started again. [`within`] then creates the steps of each group on each node, and [`between`] orders the
-//! steps of different groups. These edges are the only ordering, so no step waits unnecessarily.
+//! stopped and started again. [`group_steps`] then creates the steps of each group on each node, [`group_edges`] orders
+//! the steps of different groups, and [`primary_addresses`] keeps the virtual IP of a primary until it is demoted.
+//! These edges are the only ordering, so no step waits unnecessarily.
 //!
 //! A stop never waits for a start, so no policy can produce a cycle of steps. Live migration is the exception: it
 //! vacates one node by starting on another, so it can transitively wait for itself (when two `never_with` groups swap
@@ -12,6 +13,7 @@ mod continuity;
 mod draft;
 mod group_edges;
 mod group_steps;
+mod primary_addresses;
 
 pub(crate) use continuity::Continuity;
 pub(crate) use draft::StepCause;
@@ -59,5 +61,6 @@ fn build_draft<'a>(
         group_steps::add_group_steps(problem, placement, continuity, group, &mut draft);
     }
     group_edges::add_group_edges(problem, placement, continuity, &mut draft);
+    primary_addresses::delay_address_stops(problem, &mut draft);
     draft
 }

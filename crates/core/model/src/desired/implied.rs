@@ -57,6 +57,12 @@ impl ResourceSpec {
     pub fn is_disk(&self) -> bool {
         matches!(self.layer(), Layer::Volume | Layer::FileSystem)
     }
+
+    /// Whether the resource assigns an IP address to a node.
+    #[must_use]
+    pub fn is_address(&self) -> bool {
+        self.layer() == Layer::Address
+    }
 }
 
 /// The disks and addresses that start before a resource although its `depends_on` does not list them.

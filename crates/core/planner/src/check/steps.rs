@@ -4,7 +4,7 @@ use super::{group_view, is_frozen, is_on_available_node, resource_state};
 use crate::plan::{Action, Plan, Step};
 use crate::view::{GroupView, State, View};
 use model::desired::{AnyOf, ClusterSpec, GroupSpec, ResourceSpec};
-use model::{NodeName, ResourceName};
+use model::{GroupName, NodeName, ResourceName};
 use std::collections::BTreeSet;
 
 /// For each step, the transitive set of steps that precede it. The error names a step that is out of order.
@@ -55,6 +55,7 @@ pub(super) fn check_steps(spec: &ClusterSpec, view: &View, plan: &Plan, violatio
         match step.action {
             Action::Start => {
                 check_start(view, group, step, &before, plan, &mut violation);
+                check_started_after_promotion(spec, group, &before, plan, &mut violation);
                 check_never_with(spec, view, step, &before, &mut violation);
             }
             Action::Stop => check_stop(view, group, step, &before, &mut violation),
@@ -64,7 +65,51 @@ pub(super) fn check_steps(spec: &ClusterSpec, view: &View, plan: &Plan, violatio
                 check_never_with(spec, view, step, &before, &mut violation);
             }
             Action::Migrate => check_never_with(spec, view, step, &before, &mut violation),
-            Action::Release | Action::Demote | Action::Probe => {}
+            Action::Demote => check_demote(spec, step, &before, plan, &mut violation),
+            Action::Release | Action::Probe => {}
+        }
+    }
+}
+
+/// Whether `group` is online only while `clone` has a primary.
+fn requires_primary(group: &GroupSpec, clone: &GroupName) -> bool {
+    let mut required = group.policy.start_after.iter().map(AnyOf::names);
+    required.any(|targets| matches!(targets, [target] if target.primary && target.group == *clone))
+}
+
+/// Checks that a group that requires the only primary of a clone starts after its promotion.
+fn check_started_after_promotion(
+    spec: &ClusterSpec,
+    group: &GroupSpec,
+    before: &[&Step],
+    plan: &Plan,
+    violation: &mut impl FnMut(&str),
+) {
+    let promotions = plan.steps.iter().filter(|step| step.action == Action::Promote);
+    for promotion in promotions.filter(|step| requires_primary(group, &step.group)) {
+        let clones = spec.group(&promotion.group).and_then(|clone| clone.policy.clones);
+        let is_only_primary = clones.is_some_and(|clones| clones.primaries == 1 && !clones.interleave);
+        if is_only_primary && !before.iter().any(|earlier| earlier.id == promotion.id) {
+            violation(&format!("{} may not be promoted yet", promotion.group));
+        }
+    }
+}
+
+/// Checks that the disks and services that require a primary are stopped before its demotion. Addresses may stay.
+fn check_demote(
+    spec: &ClusterSpec,
+    step: &Step,
+    before: &[&Step],
+    plan: &Plan,
+    violation: &mut impl FnMut(&str),
+) {
+    for group in spec.groups.iter().filter(|group| requires_primary(group, &step.group)) {
+        for resource in group.resources.iter().filter(|resource| !resource.is_address()) {
+            let stops =
+                |other: &Step| step_matches(other, Action::Stop, group, &step.node, Some(&resource.name));
+            if plan.steps.iter().any(stops) && !before.iter().any(|other| stops(other)) {
+                violation(&format!("{}/{} may still be using the primary", group.name, resource.name));
+            }
         }
     }
 }

@@ -101,6 +101,18 @@ impl<'a> Draft<'a> {
         }
     }
 
+    /// Makes `step` wait for `first`, unless `first` already waits for `step`, directly or transitively.
+    pub(super) fn add_edge_unless_cyclic(&mut self, step: usize, first: usize) {
+        let (mut visited, mut pending) = (std::collections::BTreeSet::new(), vec![first]);
+        while let Some(current) = pending.pop() {
+            if current == step {
+                return;
+            }
+            pending.extend(self.steps[current].after.iter().filter(|earlier| visited.insert(**earlier)));
+        }
+        self.add_edge(step, first);
+    }
+
     /// A group that cannot be live-migrated because its migration step is blocked by a dependency cycle.
     pub(super) fn find_migration_cycle(&self) -> Option<GroupIx> {
         if !self.steps.iter().any(|step| step.action == Action::Migrate) {

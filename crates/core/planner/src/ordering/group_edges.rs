@@ -2,6 +2,7 @@
 
 use super::continuity::{Continuity, is_interleaved};
 use super::draft::{Draft, StepBounds};
+use super::primary_addresses::steps_before_demotion;
 use crate::ids::{GroupIx, IndexVec, NodeIx};
 use crate::placement::Placement;
 use crate::plan::Action;
@@ -148,7 +149,11 @@ fn add_dependency_edges(
             for target in any_of {
                 for (on, later) in draft.bounds[target.group].down_first.clone() {
                     if !is_interleaved(problem, ix, *target) || on == node {
-                        draft.add_edge(later, step);
+                        let before = steps_before_demotion(problem, draft, ix, node, later);
+                        before
+                            .unwrap_or_else(|| vec![step])
+                            .iter()
+                            .for_each(|first| draft.add_edge(later, *first));
                     }
                 }
             }
