@@ -40,6 +40,14 @@ pub enum GateError {
         /// The capacity of the map.
         room: u32,
     },
+    /// The process may not open the raw socket that sends tickle ACKs.
+    #[error(
+        "cannot send tickle ACKs from {address}: permission denied; run the daemon as root, or with CAP_NET_RAW"
+    )]
+    NoRawSocket {
+        /// The source address of the packets.
+        address: IpAddr,
+    },
     /// The path is not a cgroup v2 directory.
     #[error("{} is not a cgroup v2 directory: {source}; see `grep cgroup2 /proc/mounts`", path.display())]
     NoCgroup {

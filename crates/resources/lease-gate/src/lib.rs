@@ -25,7 +25,8 @@
 //! | `probe.rs` | Detection of the permitted backends, with reasons |
 //! | `interfaces.rs` | Notifications about changes of interfaces and addresses |
 //! | `scan.rs` | Detection of interfaces without the gate, without blocking renewals |
-//! | `sockets.rs` | Destruction of the connections of an address |
+//! | `sockets.rs` | Listing and destruction of the connections of an address |
+//! | `tickle.rs` | Tickle ACKs, which reset the clients of connections that no longer exist |
 //! | `lifetime.rs` | Address lifetimes, a backstop for traffic that no gate filters |
 //! | `guest.rs` | Detection of hypervisors, which can pause the clocks |
 //! | `watchdog.rs` | The watchdog, which resets the machine after the deadline, for effects other than packets |
@@ -53,6 +54,7 @@ mod nft;
 mod probe;
 mod scan;
 mod sockets;
+mod tickle;
 mod watchdog;
 
 pub use clock::{boot_now_ns, time_until};
@@ -64,5 +66,6 @@ pub use keeper::{KEEPER_IDLE_TIMEOUT, Keeper, run_keeper};
 pub use lifetime::{list_addresses, set_lifetime};
 pub use probe::{Probe, ProbeError, ProbeResult, probe};
 pub use scan::{InterfaceScan, InterfaceScanner};
-pub use sockets::destroy_sockets;
+pub use sockets::{DestroyedSockets, TcpConnection, destroy_sockets, list_tcp_connections};
+pub use tickle::send_tickles;
 pub use watchdog::{Watchdog, WatchdogError, run_holder_if_requested};

@@ -1,4 +1,4 @@
-//! Destroys the connections of an address before its gate opens for a new generation.
+//! Lists the connections of an address, and destroys them before its gate opens for a new generation.
 //!
 //! A connection established before the gate closed still exists in this host's kernel and would resume when the gate
 //! reopens, although another node may have served the same client in the meantime. The caller has already stopped the
@@ -10,6 +10,7 @@
 use crate::error::{GateError, is_errno, system_error};
 use netlink::{Message, Protocol, Reply, Socket, read_u32};
 use rustix::io::Errno;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -21,8 +22,12 @@ const AF_INET6: u8 = 10;
 const IPPROTO_TCP: u8 = 6;
 const IPPROTO_UDP: u8 = 17;
 
+const TCP_ESTABLISHED: u8 = 1;
+const TCP_FIN_WAIT1: u8 = 4;
 const TCP_FIN_WAIT2: u8 = 5;
 const TCP_TIME_WAIT: u8 = 6;
+const TCP_CLOSE_WAIT: u8 = 8;
+const TCP_LAST_ACK: u8 = 9;
 
 /// Offset of `idiag_inode` in `struct inet_diag_msg`. The inode is zero if no process has the socket open.
 const INODE_OFFSET: usize = 68;
@@ -31,17 +36,80 @@ const INODE_OFFSET: usize = 68;
 /// `TCP_LISTEN` (10).
 const CONNECTED_STATES: u32 = !(1 << 7 | 1 << 10);
 
+/// Bit mask of the TCP states in which the client may be waiting for data: the handshake is complete, and the client
+/// has not acknowledged a FIN. Incomplete handshakes are excluded because their source address may be forged.
+const CLIENT_WAITING_STATES: u32 =
+    1 << TCP_ESTABLISHED | 1 << TCP_FIN_WAIT1 | 1 << TCP_CLOSE_WAIT | 1 << TCP_LAST_ACK;
+
 /// Maximum number of rounds. A connection established during one round is destroyed in the next. If connections remain
 /// after this many rounds, something keeps creating them, so the processes were not stopped.
 const ROUNDS_MAX: u32 = 10;
 
-/// Destroys all TCP and UDP connections with this local address in the network namespace of the calling thread, and
-/// returns their number. This lists every socket of the host, so use a separate thread if there can be very many.
+/// A TCP connection of a local address.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct TcpConnection {
+    /// The port on the local address.
+    pub local_port: u16,
+    /// The client's address. It is never IPv4-mapped.
+    pub remote_ip: IpAddr,
+    /// The client's port.
+    pub remote_port: u16,
+}
+
+impl TcpConnection {
+    /// Whether the client is a single host other than `local`, and can be reached from that address.
+    #[must_use]
+    pub fn has_remote_client(&self, local: IpAddr) -> bool {
+        let ip = self.remote_ip;
+        let is_special =
+            ip.is_loopback() || ip.is_unspecified() || ip.is_multicast() || ip == Ipv4Addr::BROADCAST;
+        !is_special && ip != local && ip.to_canonical() == ip && ip.is_ipv4() == local.is_ipv4()
+    }
+}
+
+/// The result of [`destroy_sockets`].
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct DestroyedSockets {
+    /// The number of TCP and UDP sockets that were destroyed.
+    pub count: usize,
+    /// The TCP connections among them whose clients may still be waiting, because a closed gate drops the reset.
+    pub waiting_clients: Vec<TcpConnection>,
+}
+
+/// Lists the TCP connections of these local addresses on which a remote client may be waiting. Addresses without
+/// connections are omitted. The cost depends on the number of sockets of the host, not on the number of addresses.
+/// No privileges are required.
+///
+/// # Errors
+/// If the kernel was built without `CONFIG_INET_TCP_DIAG`.
+pub fn list_tcp_connections(
+    addresses: &BTreeSet<IpAddr>,
+) -> Result<BTreeMap<IpAddr, Vec<TcpConnection>>, GateError> {
+    let list = || -> io::Result<_> {
+        let mut diag = Socket::open(Protocol::SockDiag)?;
+        let mut found: BTreeMap<IpAddr, Vec<TcpConnection>> = BTreeMap::new();
+        // An IPv6 socket may have an IPv4-mapped address, but an IPv4 socket never has an IPv6 address.
+        let has_ipv4 = addresses.iter().any(IpAddr::is_ipv4);
+        for family in has_ipv4.then_some(AF_INET).into_iter().chain([AF_INET6]) {
+            let sockets = dump_sockets(&mut diag, family, IPPROTO_TCP, CLIENT_WAITING_STATES)?;
+            for socket in sockets.iter().filter(|socket| addresses.contains(&socket.local_ip)) {
+                if let Some(connection) = socket.waiting_client {
+                    found.entry(socket.local_ip).or_default().push(connection);
+                }
+            }
+        }
+        Ok(found)
+    };
+    list().map_err(system_error("list the TCP connections of the virtual IPs"))
+}
+
+/// Destroys all TCP and UDP connections with this local address in the network namespace of the calling thread. This
+/// lists every socket of the host, so use a separate thread if there can be very many.
 ///
 /// # Errors
 /// If the kernel was built without `CONFIG_INET_DIAG_DESTROY`, if the process lacks the privileges, or if new
 /// connections appear as fast as they are destroyed. The gate must then stay closed.
-pub fn destroy_sockets(address: IpAddr) -> Result<usize, GateError> {
+pub fn destroy_sockets(address: IpAddr) -> Result<DestroyedSockets, GateError> {
     let action = || format!("terminate the connections of {address}");
     let diag = Socket::open(Protocol::SockDiag).map_err(system_error(action()))?;
     destroy_all(&mut SockDiag(diag), address).map_err(system_error(action()))
@@ -53,13 +121,16 @@ trait ConnectionTable {
     fn destroy(&mut self, connection: &Connection) -> io::Result<()>;
 }
 
-fn destroy_all(kernel: &mut impl ConnectionTable, address: IpAddr) -> io::Result<usize> {
-    let mut destroyed = 0;
+fn destroy_all(kernel: &mut impl ConnectionTable, address: IpAddr) -> io::Result<DestroyedSockets> {
+    let mut destroyed = DestroyedSockets::default();
     for _ in 0..ROUNDS_MAX {
         let mut is_done = true;
         for connection in &kernel.list(address)? {
             match kernel.destroy(connection) {
-                Ok(()) => destroyed += 1,
+                Ok(()) => {
+                    destroyed.count += 1;
+                    destroyed.waiting_clients.extend(connection.waiting_client);
+                }
                 // The connection has already closed.
                 Err(error) if is_errno(&error, Errno::NOENT) => {}
                 // Before Linux 6.0, the kernel cannot destroy time-wait sockets, which only absorb late packets.
@@ -85,6 +156,9 @@ struct Connection {
     id: [u8; 48],
     /// The socket is in `TCP_TIME_WAIT`, or in `FIN_WAIT2` without a process.
     is_time_wait: bool,
+    local_ip: IpAddr,
+    /// The TCP connection, if a remote client may be waiting on it.
+    waiting_client: Option<TcpConnection>,
 }
 
 struct SockDiag(Socket);
@@ -98,7 +172,7 @@ impl ConnectionTable for SockDiag {
         self.0.request(&Message::new(
             SOCK_DESTROY,
             0,
-            &encode_request(connection.family, connection.protocol, &connection.id),
+            &encode_request(connection.family, connection.protocol, CONNECTED_STATES, &connection.id),
         ))
     }
 }
@@ -108,44 +182,47 @@ fn list_connections(diag: &mut Socket, address: IpAddr) -> io::Result<Vec<Connec
     for protocol in [IPPROTO_TCP, IPPROTO_UDP] {
         // An IPv6 socket may have an IPv4-mapped address.
         for family in [AF_INET, AF_INET6] {
-            let replies = match diag.dump(&Message::new(
-                SOCK_DIAG_BY_FAMILY,
-                0,
-                &encode_request(family, protocol, &[0; 48]),
-            )) {
-                // A kernel without IPv6 has no IPv6 sockets.
-                Err(error) if family == AF_INET6 && is_errno(&error, Errno::NOENT) => Vec::new(),
-                other => other?,
-            };
-            all.extend(replies.iter().filter_map(|reply| parse_connection(reply, protocol, address)));
+            let sockets = dump_sockets(diag, family, protocol, CONNECTED_STATES)?;
+            all.extend(sockets.into_iter().filter(|socket| socket.local_ip == address));
         }
     }
     Ok(all)
 }
 
-fn parse_connection(reply: &Reply, protocol: u8, target: IpAddr) -> Option<Connection> {
-    let family = *reply.body.first()?;
-    let id: [u8; 48] = reply.body.get(4..52)?.try_into().ok()?;
-    let local = match family {
-        AF_INET => IpAddr::V4(Ipv4Addr::from(<[u8; 4]>::try_from(id.get(4..8)?).ok()?)),
-        AF_INET6 => Ipv6Addr::from(<[u8; 16]>::try_from(id.get(4..20)?).ok()?).to_canonical(),
-        _ => return None,
+/// Lists the sockets whose state is in the bit mask `states`.
+fn dump_sockets(diag: &mut Socket, family: u8, protocol: u8, states: u32) -> io::Result<Vec<Connection>> {
+    let request = Message::new(SOCK_DIAG_BY_FAMILY, 0, &encode_request(family, protocol, states, &[0; 48]));
+    let replies = match diag.dump(&request) {
+        // A kernel without IPv6 has no IPv6 sockets.
+        Err(error) if family == AF_INET6 && is_errno(&error, Errno::NOENT) => Vec::new(),
+        other => other?,
     };
-    let state = *reply.body.get(1)?;
+    Ok(replies.iter().filter_map(|reply| parse_connection(reply, protocol)).collect())
+}
+
+fn parse_connection(reply: &Reply, protocol: u8) -> Option<Connection> {
+    let [family, state] = *reply.body.first_chunk().filter(|_| reply.kind == SOCK_DIAG_BY_FAMILY)?;
+    let id: [u8; 48] = *reply.body.get(4..)?.first_chunk()?;
+    let ip_at = |offset: usize| match family {
+        AF_INET => Some(IpAddr::from(*id[offset..].first_chunk::<4>()?)),
+        AF_INET6 => Some(Ipv6Addr::from(*id[offset..].first_chunk::<16>()?).to_canonical()),
+        _ => None,
+    };
+    let port_at = |offset: usize| u16::from_be_bytes([id[offset], id[offset + 1]]);
+    let local_ip = ip_at(4)?;
+    let tcp = TcpConnection { local_port: port_at(0), remote_ip: ip_at(20)?, remote_port: port_at(2) };
+    let is_waiting = CLIENT_WAITING_STATES.checked_shr(state.into()).is_some_and(|states| states & 1 != 0);
+    let waiting_client =
+        (protocol == IPPROTO_TCP && is_waiting && tcp.has_remote_client(local_ip)).then_some(tcp);
     let has_process = read_u32(&reply.body, INODE_OFFSET).is_some_and(|inode| inode != 0);
-    let has_ended = state == TCP_TIME_WAIT || state == TCP_FIN_WAIT2 && !has_process;
-    (reply.kind == SOCK_DIAG_BY_FAMILY && local == target).then_some(Connection {
-        family,
-        protocol,
-        id,
-        is_time_wait: has_ended,
-    })
+    let is_time_wait = state == TCP_TIME_WAIT || state == TCP_FIN_WAIT2 && !has_process;
+    Some(Connection { family, protocol, id, is_time_wait, local_ip, waiting_client })
 }
 
 /// Encodes `struct inet_diag_req_v2`.
-fn encode_request(family: u8, protocol: u8, id: &[u8; 48]) -> Vec<u8> {
+fn encode_request(family: u8, protocol: u8, states: u32, id: &[u8; 48]) -> Vec<u8> {
     let mut bytes = vec![family, protocol, 0, 0];
-    bytes.extend(CONNECTED_STATES.to_ne_bytes());
+    bytes.extend(states.to_ne_bytes());
     bytes.extend(id);
     bytes
 }
@@ -181,17 +258,43 @@ mod tests {
         let mut body = vec![0; 72];
         (body[0], body[1], body[5]) = (AF_INET, state, port);
         body[8..12].copy_from_slice(&[10, 0, 0, 100]);
+        body[24..28].copy_from_slice(&[10, 0, 0, 7]);
         body[INODE_OFFSET..].copy_from_slice(&inode.to_ne_bytes());
-        parse_connection(&Reply { kind: SOCK_DIAG_BY_FAMILY, body }, IPPROTO_TCP, ADDRESS).unwrap()
+        parse_connection(&Reply { kind: SOCK_DIAG_BY_FAMILY, body }, IPPROTO_TCP).unwrap()
+    }
+
+    #[test]
+    fn only_clients_that_saw_no_close_are_waiting() {
+        let waiting = (0..=u8::MAX).filter(|state| socket(*state, 1, 7).waiting_client.is_some());
+        assert_eq!(
+            waiting.collect::<Vec<_>>(),
+            [TCP_ESTABLISHED, TCP_FIN_WAIT1, TCP_CLOSE_WAIT, TCP_LAST_ACK]
+        );
+    }
+
+    #[test]
+    fn local_and_special_addresses_are_not_remote_clients() {
+        let is_remote = |ip: &str, local: &str| {
+            let tcp = TcpConnection { local_port: 1, remote_ip: ip.parse().unwrap(), remote_port: 2 };
+            tcp.has_remote_client(local.parse().unwrap())
+        };
+        assert!(is_remote("10.0.0.7", "10.0.0.100") && is_remote("fe80::7", "fd00::100"));
+        for ip in ["10.0.0.100", "127.0.0.1", "0.0.0.0", "224.0.0.1", "255.255.255.255", "fd00::7"] {
+            assert!(!is_remote(ip, "10.0.0.100"), "{ip}");
+        }
+        for ip in ["fd00::100", "::1", "::", "ff02::1", "::ffff:10.0.0.7", "10.0.0.7"] {
+            assert!(!is_remote(ip, "fd00::100"), "{ip}");
+        }
     }
 
     #[test]
     fn undestroyable_time_wait_sockets_are_ignored() {
-        const ESTABLISHED: u8 = 1;
         let time_wait = [socket(TCP_TIME_WAIT, 1, 0), socket(TCP_FIN_WAIT2, 2, 0)];
-        let live = [socket(ESTABLISHED, 3, 7), socket(TCP_FIN_WAIT2, 4, 8)];
+        let live = [socket(TCP_ESTABLISHED, 3, 7), socket(TCP_FIN_WAIT2, 4, 8)];
         let mut kernel = OldKernel { sessions: [time_wait.clone(), live].concat(), can_destroy: true };
-        assert_eq!(destroy_all(&mut kernel, ADDRESS).unwrap(), 2);
+        let client = TcpConnection { local_port: 3, remote_ip: [10, 0, 0, 7].into(), remote_port: 0 };
+        let expected = DestroyedSockets { count: 2, waiting_clients: vec![client] };
+        assert_eq!(destroy_all(&mut kernel, ADDRESS).unwrap(), expected);
         assert_eq!(kernel.sessions, time_wait);
         // A kernel that cannot destroy any socket must still cause an error.
         let mut kernel = OldKernel { sessions: vec![socket(TCP_FIN_WAIT2, 4, 8)], can_destroy: false };

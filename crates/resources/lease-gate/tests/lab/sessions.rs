@@ -2,7 +2,7 @@
 
 use crate::common::*;
 use lab::{Host, Lab};
-use lease_gate::{BackendChoice, destroy_sockets};
+use lease_gate::{BackendChoice, TcpConnection, destroy_sockets, list_tcp_connections, send_tickles};
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::time::Duration;
@@ -65,7 +65,7 @@ fn connection_resumes_unless_destroyed() {
         gate.close(own).expect("closed");
         client.write_all(b"lost").expect("the data is buffered");
         let destroyed = n1.within(|| destroy_sockets(own)).expect("n1 is up").expect("sockets are destroyed");
-        assert_eq!(destroyed, 1, "{own} on {listen}");
+        assert_eq!(destroyed.count, 1, "{own} on {listen}");
         gate.set_deadline(own, deadline_after(LONG_LEASE)).expect("opened");
         assert!(matches!(try_read(&server), Some(Err(_) | Ok(0))), "the server's socket is destroyed");
         let is_reset = || matches!(try_read(&client), Some(Err(ErrorKind::ConnectionReset)));
@@ -87,7 +87,7 @@ fn only_connections_of_given_address_are_destroyed() {
     };
     let [n1, n2] = lab.hosts() else { unreachable!("the lab has two hosts") };
     let destroy =
-        |own: &str| n1.within(|| destroy_sockets(address(own))).expect("n1 is up").expect("destroyed");
+        |own: &str| n1.within(|| destroy_sockets(address(own))).expect("n1 is up").expect("destroyed").count;
     assert_eq!(destroy("10.99.0.100"), 0, "there are no connections yet");
     let plain = establish_connection(&lab, host_addresses(n1)[0], host_addresses(n1)[0]);
     let [ipv4, ipv6] = ADDRESSES.map(|own| establish_connection(&lab, address(own), address(own)));
@@ -110,6 +110,65 @@ fn only_connections_of_given_address_are_destroyed() {
     let is_reset = |stream: &TcpStream| matches!(try_read(stream), Some(Err(ErrorKind::ConnectionReset)));
     lab::eventually("a reset of the accepted connection", WAIT_TIMEOUT, || is_reset(&ipv4.client));
     lab::eventually("a reset of the unaccepted connection", WAIT_TIMEOUT, || is_reset(&waiting));
+}
+
+/// Connections to clients that do not exist. Their packets wait for neighbour resolution and fill a send buffer.
+fn unreachable_clients(own: IpAddr) -> Vec<TcpConnection> {
+    let remote_ip = address(if own.is_ipv4() { "10.99.0.77" } else { "fd99::77" });
+    (1..2_000).map(|remote_port| TcpConnection { local_port: 1, remote_ip, remote_port }).collect()
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn tickle_resets_only_clients_of_lost_connections() {
+    let name = "tickle_resets_only_clients_of_lost_connections";
+    let Some(lab) = two_host_lab(name, BackendChoice::Best) else { return };
+    let n1 = &lab.hosts()[0];
+    let mut gate = open_gate(n1, BackendChoice::Best);
+    for (own, listen) in bind_cases() {
+        gate.set_deadline(own, deadline_after(LONG_LEASE)).expect("opened");
+        let lost = establish_connection(&lab, own, listen);
+        gate.close(own).expect("closed");
+        let destroyed = n1.within(|| destroy_sockets(own)).expect("n1 is up").expect("destroyed");
+        gate.set_deadline(own, deadline_after(LONG_LEASE)).expect("opened");
+        let mut open = establish_connection(&lab, own, listen);
+        let listed = n1.within(|| list_tcp_connections(&[own].into())).expect("n1 is up").expect("listed");
+        let (server, client) =
+            (open.server.local_addr().expect("bound"), open.client.local_addr().expect("bound"));
+        let expected =
+            TcpConnection { local_port: server.port(), remote_ip: client.ip(), remote_port: client.port() };
+        assert_eq!(listed, [(own, vec![expected])].into(), "{own} on {listen}");
+        assert_eq!(try_read(&lost.client), None, "the client has not been notified");
+
+        let all = [unreachable_clients(own), vec![expected], destroyed.waiting_clients].concat();
+        n1.within(|| send_tickles(own, &all)).expect("n1 is up").expect("sent");
+        let is_reset = || try_read(&lost.client) == Some(Err(ErrorKind::ConnectionReset));
+        lab::eventually("a reset of the lost connection", WAIT_TIMEOUT, is_reset);
+        open.server.write_all(b"kept").expect("the connection is intact");
+        lab::eventually("the data arrives", WAIT_TIMEOUT, || try_read(&open.client) == Some(Ok(4)));
+    }
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn tickle_requires_the_address_and_a_raw_socket() {
+    let name = "tickle_requires_the_address_and_a_raw_socket";
+    let Some(lab) = two_host_lab(name, BackendChoice::Best) else { return };
+    let own = address(ADDRESSES[0]);
+    let elsewhere = lab.hosts()[1].within(|| send_tickles(own, &[])).expect("n2 is up");
+    assert!(
+        elsewhere.expect_err("n2 lacks the address").to_string().contains("tickle ACKs from 10.99.0.100")
+    );
+    // Capabilities belong to a thread, and `within` starts a new one.
+    let unprivileged = lab.hosts()[0].within(|| {
+        let mut sets = rustix::thread::capabilities(None).expect("the capabilities are readable");
+        sets.effective = rustix::thread::CapabilitySet::empty();
+        rustix::thread::set_capabilities(None, sets).expect("capabilities can be dropped");
+        (list_tcp_connections(&[own].into()), send_tickles(own, &[]))
+    });
+    let (listed, sent) = unprivileged.expect("n1 is up");
+    assert!(listed.expect("listing needs no privileges").is_empty());
+    assert!(sent.expect_err("sending needs CAP_NET_RAW").to_string().contains("CAP_NET_RAW"));
 }
 
 fn open_udp_socket(host: &Host, peer: Option<SocketAddr>) -> UdpSocket {
