@@ -1,94 +1,156 @@
-//! PostgreSQL with a replica, managed by the unmodified standard agent. The primary's node is killed while a client
-//! writes, and no acknowledged row is lost.
+//! PostgreSQL with the unmodified OCF agents, set up from `examples/` on hosts that run the packaged systemd unit.
+//!
+//! With `STEADFAST_OCF_ROOT`, the hosts use that release of resource-agents.
 
-// needs-packages-full: postgresql, resource-agents
+// needs-packages-full: postgresql, systemd
 
 mod paf;
+mod pgsql;
 
-use crate::e2e::cluster::{Node, eventually, wait_for};
+use crate::e2e::cluster::{Cluster, CommandOutput, NAME, Node, eventually, wait_for};
+use lab::Init;
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::Path;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
 
-const ADDRESS: &str = "10.99.0.201";
+const ADDRESS: &str = "10.99.0.100";
+const PASSWORD: &str = "secret";
+const SOURCE_DIR: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../..");
 
-/// The database directory on each host.
-const HOME: &str = "/tmp/pg";
+/// The number of rows that the client writes before and after a fault.
+const ROWS_PER_PHASE: usize = 20;
 
-/// The directory with the PostgreSQL binaries, if they are installed.
-fn find_bin_dir() -> Option<PathBuf> {
-    let dirs = std::fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
-    let mut programs = dirs.map(|entry| entry.path().join("bin"));
-    programs.find(|bin| bin.join("initdb").exists() && bin.join("psql").exists())
+/// A cluster of three nodes that runs one of the examples.
+struct Database {
+    cluster: Cluster,
+    /// The major version of PostgreSQL.
+    version: String,
 }
 
-fn file(bin: &Path) -> String {
-    let pg_ctl = bin.join("pg_ctl").display().to_string();
-    let psql = bin.join("psql").display().to_string();
-    format!(
-        r#"
-[cluster]
-name = "shop"
+impl Database {
+    /// Follows the instructions in `examples/EXAMPLE/cluster.toml` on the first `instances` nodes, and waits for a
+    /// primary. Returns `None` if the test is skipped.
+    fn set_up(test: &str, example: &str, agent: &str, instances: usize) -> Option<Self> {
+        let is_installed = Path::new("/usr/lib/ocf/resource.d/heartbeat").join(agent).exists();
+        let Some(version) = find_version().filter(|_| is_installed && Init::Systemd.supported().is_ok())
+        else {
+            lab::skip(test, &format!("systemd, PostgreSQL or the agent `{agent}` is not installed"));
+            return None;
+        };
+        let database = Self { cluster: Cluster::prepare_or_skip(test, 3)?, version };
+        let nodes = database.cluster.all::<3>();
+        nodes.into_iter().for_each(install_daemon);
+        nodes[0].ok(&format!("init --name {NAME}"));
+        nodes[1..].iter().for_each(|node| node.join(nodes[0]));
+        nodes[..instances].iter().for_each(|node| database.install_example(*node, example));
+        let role =
+            format!("SET synchronous_commit = local; CREATE ROLE shop SUPERUSER LOGIN PASSWORD '{PASSWORD}'");
+        shell(nodes[0], &format!("runuser -u postgres -- psql -c \"{role}\""));
+        for node in &nodes[1..instances] {
+            shell(*node, "sh /root/example/clone.sh 10.99.0.1");
+        }
+        shell(nodes[0], &format!("pg_ctlcluster --skip-systemctl-redirect {} main stop", database.version));
+        database.cluster.wait_until_settled(&nodes);
+        nodes[0].ok("apply -f /root/example/cluster.toml");
+        database.wait_for_replicas(instances - 1);
+        database
+            .query(nodes[2], "CREATE TABLE paid (token uuid DEFAULT gen_random_uuid())")
+            .expect("the primary accepts writes");
+        Some(database)
+    }
 
-[[group]]
-name = "db"
-possible_owners = ["n1", "n2"]
-[group.clones]
-primaries = 1
-[[group.resource]]
-name = "data"
-type = "ocf:heartbeat:pgsql"
-exclusive = "none"
-looks_alive = "1s"
-[group.resource.parameters]
-pgctl = "{pg_ctl}"
-psql = "{psql}"
-pgdata = "{HOME}/data"
-socketdir = "{HOME}/socket"
-logfile = "{HOME}/log"
-tmpdir = "{HOME}/tmp"
-rep_mode = "sync"
-node_list = "n1 n2"
-master_ip = "{ADDRESS}"
-repuser = "postgres"
-restart_on_promote = "false"
-xlog_check_count = 1
+    /// Replaces the PostgreSQL cluster that the host has inherited from this machine, and runs `install.sh`.
+    fn install_example(&self, node: Node<'_>, example: &str) {
+        let version = &self.version;
+        for entry in std::fs::read_dir(format!("{SOURCE_DIR}/examples/{example}")).unwrap().flatten() {
+            let text = std::fs::read_to_string(entry.path()).unwrap().replace("10.0.0.", "10.99.0.");
+            let text =
+                text.replace("/15/", &format!("/{version}/")).replace("=15\n", &format!("={version}\n"));
+            node.write_file(&format!("/root/example/{}", entry.file_name().display()), text);
+        }
+        if let Ok(root) = std::env::var("STEADFAST_OCF_ROOT") {
+            shell(node, &format!("cp -a {root}/. /usr/lib/ocf"));
+        }
+        let script = format!(
+            "rm -rf /etc/postgresql/* /var/lib/postgresql/{version}
+             pg_createcluster {version} main -o fsync=off -o shared_buffers=8MB -- --no-sync --wal-segsize=1
+             cd /root/example; REPLICATION_PASSWORD={PASSWORD} sh install.sh"
+        );
+        shell(node, &script);
+    }
 
-[[group]]
-name = "db-address"
-possible_owners = ["n1", "n2"]
-runs_with = ["db:primary"]
-[[group.resource]]
-name = "ip"
-type = "ip-address"
-address = "{ADDRESS}/24"
-"#
-    )
-}
+    /// Runs `sql` on the server at the virtual IP. Returns `None` if the connection or the statement fails.
+    fn query(&self, from: Node<'_>, sql: &str) -> Option<String> {
+        let psql = from.host().command(format!("/usr/lib/postgresql/{}/bin/psql", self.version));
+        let server = format!("host={ADDRESS} user=shop password={PASSWORD} dbname=postgres sslmode=disable");
+        let timeouts = "connect_timeout=2 tcp_user_timeout=2000 keepalives_idle=1 keepalives_interval=1";
+        let output = psql.args([&format!("{server} {timeouts}"), "-XAtqc", sql]).output().unwrap();
+        output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
+    }
 
-fn shell(node: Node<'_>, script: &str) {
-    let done = node.host().command("sh").args(["-ec", script]).output().unwrap();
-    assert!(done.status.success(), "{}: {script}: {}", node.name(), String::from_utf8_lossy(&done.stderr));
-}
+    /// Waits until a primary has the virtual IP, and returns its node.
+    fn wait_for_primary(&self) -> Node<'_> {
+        wait_for("a primary has the virtual IP", || {
+            self.cluster.nodes().find(|node| {
+                let mut groups = node.try_status().into_iter().flat_map(|status| status.groups);
+                groups.any(|group| {
+                    let is_here = group.owner.as_deref() == Some(node.name());
+                    group.name == "db-address" && is_here && group.state.as_str() == "online"
+                })
+            })
+        })
+    }
 
-/// Installs the same database on both hosts, without starting it.
-fn prepare_database(bin: &Path, n1: Node<'_>, n2: Node<'_>) {
-    let settings = format!(
-        "unix_socket_directories='{HOME}/socket'\\nlisten_addresses='*'\\nshared_buffers=8MB\\nfsync=off\\n"
-    );
-    let make = format!(
-        "mkdir -p {HOME}/socket; chown -R postgres {HOME}; cd {HOME}
-         runuser -u postgres -- {}/initdb --auth=trust --no-sync --wal-segsize=1 --pgdata={HOME}/data
-         printf \"{settings}\" >>{HOME}/data/postgresql.conf
-         printf 'host all all 10.99.0.0/24 trust\\nhost replication all 10.99.0.0/24 trust\\n' \
-           >>{HOME}/data/pg_hba.conf
-         tar -C /tmp -cf /tmp/pg.tar pg",
-        bin.display()
-    );
-    shell(n1, &make);
-    n2.write_file("/tmp/pg.tar", n1.read_file("/tmp/pg.tar"));
-    shell(n2, "tar -C /tmp -xpf /tmp/pg.tar");
+    /// Waits until `count` replicas are synchronous, and the agent allows the promotion of one.
+    fn wait_for_replicas(&self, count: usize) {
+        let synchronous = "SELECT count(*) FROM pg_stat_replication WHERE sync_state IN ('sync', 'quorum')";
+        // With a node down, the loss of another one would cost the quorum, so no plan shows a promotion.
+        let is_node_down = self.cluster.nodes().any(|node| !node.host().is_up());
+        eventually(&format!("{count} replicas are synchronous, and one can be promoted"), || {
+            std::thread::sleep(Duration::from_millis(200));
+            let primary = self.wait_for_primary();
+            let what_if = format!("plan --if node:{}=down", primary.name());
+            self.query(primary, synchronous) == Some(count.to_string())
+                && (is_node_down || primary.run(&what_if).stdout.contains("promote db"))
+        });
+    }
+
+    /// Runs `fault` while `client` writes. Checks that writes resume and that every acknowledged row survives.
+    #[allow(clippy::print_stderr, reason = "`--nocapture` shows the outage")]
+    fn assert_no_row_is_lost(&self, client: Node<'_>, name: &str, fault: impl FnOnce()) {
+        let (stop, acknowledged) = (AtomicBool::new(false), Mutex::new(Vec::new()));
+        let count = || acknowledged.lock().unwrap().len();
+        std::thread::scope(|scope| {
+            scope.spawn(|| {
+                while !stop.load(Ordering::Relaxed) {
+                    // Unlike a sequence, a random token is not repeated by a replica that has lost rows.
+                    let token = self.query(client, "INSERT INTO paid DEFAULT VALUES RETURNING token");
+                    acknowledged.lock().unwrap().extend(token.map(|token| (token, Instant::now())));
+                    std::thread::sleep(Duration::from_millis(50));
+                }
+            });
+            let _stop_client = StopOnDrop(&stop);
+            eventually("rows are acknowledged", || count() >= ROWS_PER_PHASE);
+            fault();
+            let before = count();
+            eventually("rows are acknowledged again", || count() >= before + ROWS_PER_PHASE);
+        });
+        let found = self.query(client, "SELECT token FROM paid").unwrap();
+        let (found, acknowledged) =
+            (found.lines().collect::<BTreeSet<_>>(), acknowledged.into_inner().unwrap());
+        let lost = acknowledged.iter().filter(|(token, _)| !found.contains(token.as_str())).count();
+        assert_eq!(lost, 0, "{name}: rows lost, of {}", acknowledged.len());
+        let outage = acknowledged.windows(2).map(|pair| pair[1].1 - pair[0].1).max().unwrap();
+        eprintln!("{name}: no write was acknowledged for {outage:.1?}");
+    }
+
+    /// Rebuilds the instance of a former primary as the documentation describes.
+    fn rebuild(&self, node: Node<'_>) {
+        shell(node, &format!("sh /root/example/clone.sh {ADDRESS}"));
+        self.wait_for_primary().ok("resource clear db/data");
+    }
 }
 
 /// Stops the client on drop, also if the test panics.
@@ -100,64 +162,69 @@ impl Drop for StopOnDrop<'_> {
     }
 }
 
-/// Runs `sql` on the database at the virtual IP. Returns `None` if the connection or the statement fails.
-fn query(bin: &Path, from: Node<'_>, sql: &str) -> Option<String> {
-    let mut command = from.host().command(bin.join("psql"));
-    command = command.env("PGCONNECT_TIMEOUT", "2").env("HOME", "/tmp");
-    let output = command.args(["-h", ADDRESS, "-U", "postgres", "-XAtqc", sql]).output().unwrap();
-    let text = String::from_utf8_lossy(&output.stdout).trim().to_owned();
-    output.status.success().then_some(text)
+/// The newest major version of PostgreSQL whose server is installed.
+fn find_version() -> Option<String> {
+    let dirs = std::fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
+    dirs.filter(|dir| dir.path().join("bin/initdb").exists())
+        .filter_map(|dir| dir.file_name().into_string().ok())
+        .max()
 }
 
-/// The node of the primary instance.
-fn primary(node: Node<'_>) -> Option<String> {
-    let group = node.try_status()?.groups.into_iter().find(|group| group.name == "db-address")?;
-    group.owner.filter(|_| group.state.as_str() == "online")
+#[track_caller]
+fn shell(node: Node<'_>, script: &str) -> String {
+    let output = node.host().command("sh").args(["-ec", &format!("cd /\n{script}")]).output().unwrap();
+    CommandOutput::new(format!("{}$ {script}", node.name()), output).ok()
 }
 
-/// Kills the primary's node while a client writes, and checks that every acknowledged row survives.
-fn assert_acknowledged_rows_survive(bin: &Path, client: Node<'_>, victim: Node<'_>) {
-    query(bin, client, "create table paid (id int primary key)").expect("the primary accepts writes");
-    let (stop, acknowledged) = (AtomicBool::new(false), Mutex::new(BTreeSet::new()));
-    let count = || acknowledged.lock().unwrap_or_else(PoisonError::into_inner).len();
-    std::thread::scope(|scope| {
-        scope.spawn(|| {
-            for id in (0_u32..).take_while(|_| !stop.load(Ordering::Relaxed)) {
-                if query(bin, client, &format!("insert into paid values ({id})")).is_some() {
-                    acknowledged.lock().unwrap_or_else(PoisonError::into_inner).insert(id);
-                }
+/// Reboots a host with systemd, and starts the daemon in the packaged unit.
+fn install_daemon(node: Node<'_>) {
+    node.host().kill().unwrap();
+    node.host().set_init(Init::Systemd);
+    node.host().start().unwrap();
+    // Hosts see this machine's /dev, whose watchdog must never be armed.
+    node.configure(&format!("{}watchdog = 'off'\n", node.default_config()));
+    let (unit, program) = (format!("{}/steadfast.service", Init::UNITS), env!("CARGO_BIN_EXE_steadfast"));
+    node.write_file(&unit, include_str!("../../../../../packaging/steadfast.service"));
+    let settings = format!(
+        "[Service]\nEnvironmentFile=\nExecStart=\nExecStart={program} --config /steadfast/steadfast.toml run\n\
+         StandardOutput=append:/steadfast/log\nStandardError=inherit\n"
+    );
+    node.write_file(&format!("{unit}.d/lab.conf"), settings);
+    start_services(node);
+}
+
+/// Does what the boot of a complete distribution would do.
+fn start_services(node: Node<'_>) {
+    shell(node, "install -d -o postgres /run/postgresql; systemctl daemon-reload; systemctl start steadfast");
+}
+
+fn power_off(node: Node<'_>) {
+    // The lab removes the links before it kills the processes, which must not react to that.
+    node.host().freeze().unwrap();
+    node.host().kill().unwrap();
+}
+
+fn power_on(node: Node<'_>) {
+    node.host().start().unwrap();
+    start_services(node);
+}
+
+/// Waits until the cluster has recorded a failure of the database on `node` whose reason contains `reason`.
+fn wait_for_failure(node: Node<'_>, reason: &str) {
+    eventually(&format!("the failure {reason:?} on {}", node.name()), || {
+        node.run(&format!("events --node {}", node.name())).stdout.contains(reason)
+    });
+}
+
+impl Drop for Database {
+    /// Prints the events and the server logs if the test has failed.
+    #[allow(clippy::print_stderr, reason = "a failed test shows the logs")]
+    fn drop(&mut self) {
+        for node in self.cluster.nodes().filter(|node| std::thread::panicking() && node.host().is_up()) {
+            let script = "tail -n 40 /steadfast/log /var/log/postgresql/*.log";
+            if let Ok(output) = node.host().command("sh").args(["-c", script]).output() {
+                eprintln!("--- logs of {}\n{}", node.name(), String::from_utf8_lossy(&output.stdout));
             }
-        });
-        let _stop_client = StopOnDrop(&stop);
-        eventually("rows are acknowledged", || count() >= 20);
-        victim.host().kill().unwrap();
-        let before = count();
-        wait_for("a replica is promoted", || primary(client).filter(|owner| owner != victim.name()));
-        eventually("rows are acknowledged again", || count() >= before + 20);
-    });
-    let found = query(bin, client, "select id from paid").unwrap();
-    let found: BTreeSet<u32> = found.lines().map(|line| line.parse().unwrap()).collect();
-    let acknowledged = acknowledged.into_inner().unwrap_or_else(PoisonError::into_inner);
-    assert_eq!(acknowledged.difference(&found).count(), 0, "of {} rows", acknowledged.len());
-}
-
-#[test]
-#[ignore = "cargo xtask test --full"]
-fn postgres_replica_is_promoted_after_node_loss_and_no_acknowledged_row_is_lost() {
-    let cluster = hosts!(3);
-    let Some(bin) = find_bin_dir() else { return lab::skip(test_name!(), "PostgreSQL is not installed") };
-    let [n1, n2, n3] = cluster.all();
-    prepare_database(&bin, n1, n2);
-    cluster.form(1..=3);
-    n1.apply(&file(&bin)).ok();
-    let lost = wait_for("a primary has the virtual IP", || primary(n3));
-    eventually("the other instance is a synchronous replica", || {
-        let state = query(&bin, n3, "select sync_state from pg_stat_replication");
-        state.as_deref() == Some("sync")
-    });
-    // The agent allows the promotion of the replica only after it has seen that state. A hypothetical plan shows when.
-    let what_if = format!("plan --if node:{lost}=down");
-    eventually("the plan promotes the replica", || n3.run(&what_if).stdout.contains("promote db"));
-    let victim = if lost == "n1" { n1 } else { n2 };
-    assert_acknowledged_rows_survive(&bin, n3, victim);
+        }
+    }
 }

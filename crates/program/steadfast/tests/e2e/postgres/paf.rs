@@ -1,96 +1,87 @@
-//! PostgreSQL with the `pgsqlms` agent (PostgreSQL Automatic Failover), which promotes the most advanced replica.
+//! `examples/paf`: three instances with the `pgsqlms` agent (PostgreSQL Automatic Failover).
 
 // needs-packages-full: postgresql, resource-agents-paf
 
-use super::{ADDRESS, HOME, assert_acknowledged_rows_survive, find_bin_dir, primary, query, shell};
-use crate::e2e::cluster::{Node, eventually, wait_for};
-use std::path::Path;
+use super::{Database, power_off, power_on, shell, wait_for_failure};
+use crate::e2e::cluster::Node;
 
-fn file(bin: &Path) -> String {
-    let bin = bin.display();
-    format!(
-        r#"
-[cluster]
-name = "shop"
-
-[[group]]
-name = "db"
-[group.clones]
-primaries = 1
-[[group.resource]]
-name = "data"
-type = "ocf:heartbeat:pgsqlms"
-exclusive = "none"
-looks_alive = "1s"
-[group.resource.parameters]
-bindir = "{bin}"
-pgdata = "{HOME}/data"
-pghost = "{HOME}/socket"
-
-[[group]]
-name = "db-address"
-runs_with = ["db:primary"]
-[[group.resource]]
-name = "ip"
-type = "ip-address"
-address = "{ADDRESS}/24"
-"#
-    )
+/// The primary and the two replicas.
+fn roles(database: &Database) -> [Node<'_>; 3] {
+    let primary = database.wait_for_primary();
+    let replicas = database.cluster.others(primary);
+    [primary, replicas[0], replicas[1]]
 }
 
-/// Installs the same database on all hosts, without starting it. Each instance replicates from the virtual IP, and a
-/// transaction waits for one replica.
-fn prepare_database(bin: &Path, nodes: &[Node<'_>]) {
-    let make = format!(
-        "mkdir -p {HOME}/socket; chown -R postgres {HOME}; cd {HOME}
-         runuser -u postgres -- {}/initdb --auth=trust --no-sync --wal-segsize=1 --pgdata={HOME}/data
-         cat >>{HOME}/data/postgresql.conf <<END
-unix_socket_directories='{HOME}/socket'
-listen_addresses='*'
-shared_buffers=8MB
-fsync=off
-synchronous_standby_names='ANY 1 (*)'
-wal_receiver_timeout=5s
-wal_retrieve_retry_interval=200ms
-END
-         printf 'host all all 10.99.0.0/24 trust\\nhost replication all 10.99.0.0/24 trust\\n' \
-           >>{HOME}/data/pg_hba.conf
-         tar -C /tmp -cf /tmp/pg.tar pg",
-        bin.display()
+fn kill_postmaster(database: &Database, node: Node<'_>) {
+    shell(
+        node,
+        &format!("kill -9 $(head -n 1 /var/lib/postgresql/{}/main/postmaster.pid)", database.version),
     );
-    shell(nodes[0], &make);
-    let archive = nodes[0].read_file("/tmp/pg.tar");
-    for node in nodes {
-        node.write_file("/tmp/pg.tar", &archive);
-        let name = node.name();
-        let follow = format!("primary_conninfo='host={ADDRESS} user=postgres application_name={name}'");
-        shell(
-            *node,
-            &format!("tar -C /tmp -xpf /tmp/pg.tar; echo \"{follow}\" >>{HOME}/data/postgresql.conf"),
-        );
-    }
 }
 
 #[test]
 #[ignore = "cargo xtask test --full"]
 fn agents_paf_promotes_a_replica_that_has_every_acknowledged_row() {
-    let cluster = hosts!(3);
-    let Some(bin) = find_bin_dir() else { return lab::skip(test_name!(), "PostgreSQL is not installed") };
-    if !Path::new("/usr/lib/ocf/resource.d/heartbeat/pgsqlms").exists() {
-        return lab::skip(test_name!(), "the agent `pgsqlms` is not installed");
-    }
-    let nodes = cluster.all::<3>();
-    prepare_database(&bin, &nodes);
-    cluster.form(1..=3);
-    nodes[0].apply(&file(&bin)).ok();
-    let first = wait_for("a primary has the virtual IP", || primary(nodes[0]));
-    let returns = |sql, expected| query(&bin, nodes[0], sql).as_deref() == Some(expected);
-    eventually("the primary has left recovery", || returns("select pg_is_in_recovery()", "f"));
-    let following = "select count(*) from pg_stat_replication where sync_state = 'quorum'";
-    eventually("both replicas are replicating", || returns(following, "2"));
-    let what_if = format!("plan --if node:{first}=down");
-    eventually("the plan promotes a replica", || nodes[0].run(&what_if).stdout.contains("promote db"));
-    let victim = nodes.into_iter().find(|node| node.name() == first).unwrap();
-    let client = nodes.into_iter().find(|node| node.name() != first).unwrap();
-    assert_acknowledged_rows_survive(&bin, client, victim);
+    let Some(database) = Database::set_up(test_name!(), "paf", "pgsqlms", 3) else { return };
+    let [lost, client, _] = roles(&database);
+    database.assert_no_row_is_lost(client, "PAF, primary's node lost", || power_off(lost));
+
+    // The former primary may have diverged, so the agent does not start it. That must not block a promotion.
+    power_on(lost);
+    wait_for_failure(lost, "Unexpected state for instance");
+    database.wait_for_replicas(1);
+    let primary = database.wait_for_primary();
+    let replica =
+        database.cluster.others(primary).into_iter().find(|node| node.name() != lost.name()).unwrap();
+    database.assert_no_row_is_lost(lost, "PAF, planned move beside a failed instance", || {
+        primary.ok(&format!("group move db --to {}", replica.name()));
+    });
+    database.rebuild(lost);
+    database.wait_for_replicas(2);
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn agents_paf_recovers_crashed_servers_and_moves_the_primary() {
+    let Some(database) = Database::set_up(test_name!(), "paf", "pgsqlms", 3) else { return };
+    let [primary, replica, client] = roles(&database);
+    database.assert_no_row_is_lost(client, "PAF, postmaster of the primary killed", || {
+        kill_postmaster(&database, primary);
+        primary.wait_for_event(events::ResourceRestarting::ENTRY);
+    });
+    assert_eq!(database.wait_for_primary().name(), primary.name());
+    database.wait_for_replicas(2);
+
+    kill_postmaster(&database, replica);
+    replica.wait_for_event(events::ResourceRestarting::ENTRY);
+    database.wait_for_replicas(2);
+
+    power_off(replica);
+    database.wait_for_replicas(1);
+    power_on(replica);
+    database.wait_for_replicas(2);
+
+    database.assert_no_row_is_lost(replica, "PAF, planned move", || {
+        primary.ok(&format!("group move db --to {}", client.name()));
+    });
+    assert_eq!(database.wait_for_primary().name(), client.name());
+    database.wait_for_replicas(2);
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn agents_paf_resumes_after_a_power_loss_of_all_nodes_as_documented() {
+    let Some(database) = Database::set_up(test_name!(), "paf", "pgsqlms", 3) else { return };
+    let nodes @ [primary, client, _] = roles(&database);
+    database.query(client, "INSERT INTO paid DEFAULT VALUES").unwrap();
+    nodes.into_iter().for_each(|node| node.host().freeze().unwrap());
+    nodes.into_iter().for_each(|node| node.host().kill().unwrap());
+    nodes.into_iter().for_each(power_on);
+    wait_for_failure(primary, "Unexpected state for instance");
+    primary.ok("group offline db");
+    let control = format!("pg_ctlcluster --skip-systemctl-redirect {} main", database.version);
+    shell(primary, &format!("{control} start; {control} stop"));
+    primary.ok("group online db");
+    database.wait_for_replicas(2);
+    assert_eq!(database.query(client, "SELECT count(*) FROM paid").as_deref(), Some("1"));
 }
