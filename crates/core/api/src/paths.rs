@@ -19,7 +19,8 @@ pub const EXPORT: &str = "/v1/export";
 /// GET: a list of [`crate::NodeStatus`]. GET `{name}`: one node. POST `{name}/evict`: [`crate::Changed`].
 pub const NODES: &str = "/v1/nodes";
 /// GET: a list of [`crate::GroupStatus`]. POST `{name}/online`, `{name}/offline`, `{name}/move`
-/// [`crate::MoveRequest`] and `{name}/maintenance` [`crate::MaintenanceRequest`]: [`crate::Changed`].
+/// [`crate::MoveRequest`], `{name}/promote` [`crate::PromoteRequest`] and `{name}/maintenance`
+/// [`crate::MaintenanceRequest`]: [`crate::Changed`].
 pub const GROUPS: &str = "/v1/groups";
 /// POST `{group}/{resource}/{verb}`, where the verb is a [`crate::ResourceVerb`]: [`crate::Changed`].
 pub const RESOURCES: &str = "/v1/resources";

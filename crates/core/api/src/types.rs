@@ -9,6 +9,7 @@ mod plan;
 mod preview;
 mod problem;
 mod protection;
+mod replication;
 mod resource_types;
 mod rollouts;
 mod status;
@@ -33,6 +34,7 @@ pub use plan::{PlanHistory, PlanInputs, PlanInputsQuery, PlanQuery, PlanSummary,
 pub use preview::{Destination, GroupEffect, GroupOutcome, Intent, Preview};
 pub use problem::{Problem, ProblemKind};
 pub use protection::{LossOutcome, NodeLoss, Protection, ProtectionMechanism, ProtectionState};
+pub use replication::{PromoteRequest, ReplicaRole, ReplicaState, ReplicaStatus};
 pub use resource_types::{ParameterInfo, ResourceTypeInfo, TypeOnNode, TypeQuery, Types};
 pub use rollouts::{
     RolloutNode, RolloutNodeState, RolloutRequest, RolloutStarted, RolloutState, RolloutStatus,

@@ -10,6 +10,8 @@ use utoipa::ToSchema;
 pub enum Verb {
     /// `steadfast group move`.
     Move,
+    /// `steadfast group promote`.
+    Promote,
     /// `steadfast group online`.
     Online,
     /// `steadfast group offline`.
@@ -106,7 +108,7 @@ impl Verb {
     /// Returns whether the verb cannot be undone. The console then requires the user to type the subject.
     #[must_use]
     pub fn is_irreversible(self) -> bool {
-        matches!(self, Self::ConfirmDown | Self::Evict)
+        matches!(self, Self::Promote | Self::ConfirmDown | Self::Evict)
     }
 
     /// Returns whether the verb lowers the baseline, which requires a reason for the record.
@@ -117,7 +119,7 @@ impl Verb {
 }
 
 /// All verbs, in the order of [`Verb`].
-pub static VERBS: [VerbEntry; 25] = [
+pub static VERBS: [VerbEntry; 26] = [
     VerbEntry {
         verb: Verb::Move,
         role: Role::Operator,
@@ -125,6 +127,14 @@ pub static VERBS: [VerbEntry; 25] = [
         title: "Move {subject}",
         meaning: "The group is stopped on its current node and started on the target node.",
         command: "group move {subject}",
+    },
+    VerbEntry {
+        verb: Verb::Promote,
+        role: Role::Administrator,
+        subject: SubjectKind::Group,
+        title: "Promote {subject}",
+        meaning: "The replica becomes the primary. The writes that it has not received are lost.",
+        command: "group promote {subject} --accept-data-loss",
     },
     VerbEntry {
         verb: Verb::Online,

@@ -28,7 +28,7 @@ use model::GroupName;
 use model::desired::{ClusterSpec, GroupSpec};
 use model::stored::ClusterState;
 use planner::View;
-use planner::foresight::fully_settled;
+use planner::foresight::{assume_promotable, fully_settled};
 use planner::impact::Baseline;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -113,7 +113,12 @@ pub fn forecast_after_apply(state: &ClusterState, mut view: View, spec: &Cluster
         if resources(&state.spec, name) != resources(spec, name) {
             // The group's protection will follow the new resources, and its failures will be cleared.
             record.copies.clear();
-            view.groups.entry(name.clone()).or_default().failures.clear();
+            let known = view.groups.entry(name.clone()).or_default();
+            known.failures.clear();
+            // Streaming replicas get in sync, unless the new configuration is asynchronous too.
+            if state.spec.group(name).is_some_and(GroupSpec::is_asynchronous) {
+                known.replication.catching_up.clone().iter().for_each(|node| assume_promotable(known, node));
+            }
         }
     }
     let view = fully_settled(spec, view);

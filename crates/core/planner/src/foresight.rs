@@ -7,10 +7,10 @@
 use crate::hypothesis::Hypothesis;
 use crate::impact::{Baseline, Impact};
 use crate::networks;
-use crate::view::{InstanceView, NodeAvailability, State, Takeover, View};
+use crate::view::{GroupView, InstanceView, NodeAvailability, State, Takeover, View};
 use crate::{Outcome, PlaceReport, Plan, plan};
-use model::GroupName;
-use model::desired::ClusterSpec;
+use model::desired::{ClusterSpec, GroupSpec};
+use model::{GroupName, NodeName};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -226,7 +226,8 @@ pub(crate) fn view_after_plan(spec: &ClusterSpec, view: &View, plan: &Plan) -> V
     result
 }
 
-/// Like [`settled_view`], but assumes that all instances that the plan starts report the same promotion score.
+/// Like [`settled_view`], but assumes that all instances that the plan starts report the same promotion score. The
+/// replicas of an asynchronous group have none.
 #[must_use]
 pub fn settled_with_scores(spec: &ClusterSpec, view: &View) -> View {
     let mut result = settled_view(spec, view);
@@ -237,8 +238,46 @@ pub fn settled_with_scores(spec: &ClusterSpec, view: &View) -> View {
                 instance.promotion = Some(0);
             }
         }
+        if let Some(known) = result.groups.get_mut(&group.name).filter(|_| group.is_asynchronous()) {
+            veto_asynchronous_replicas(group, known);
+        }
     }
     result
+}
+
+/// Once an asynchronous group has a primary, only the target of a move is in sync with it.
+fn veto_asynchronous_replicas(group: &GroupSpec, known: &mut GroupView) {
+    if !known.copies.iter().any(|instance| instance.primary) {
+        return;
+    }
+    known.replication.last_resort.clear();
+    for replica in &mut known.copies {
+        if replica.primary || known.asked.as_ref() == Some(&replica.node) {
+            continue;
+        }
+        replica.promotion = None;
+        let veto = format!("{} is never in sync (`synchronous_replicas = 0`)", replica.node);
+        known.replication.vetoes.insert(replica.node.clone(), veto);
+        known.replication.last_resort.extend(group.promotes_stale().then(|| replica.node.clone()));
+    }
+}
+
+/// Lifts the veto on the instance on `node`, as an administrator's consent or its addition to the in-sync set would. It
+/// gets the lowest promotion score, so that an instance that is in sync already is preferred.
+pub fn assume_promotable(group: &mut GroupView, node: &NodeName) {
+    group.replication.vetoes.remove(node);
+    for instance in group.copies.iter_mut().filter(|instance| instance.node == *node) {
+        instance.promotion = instance.promotion.max(Some(0));
+    }
+}
+
+/// Records a request to move the group to `to`. If the replica there is streaming, the primary will add it to the
+/// in-sync set.
+pub fn assume_move_requested(group: &mut GroupView, to: NodeName) {
+    if group.replication.catching_up.contains(&to) {
+        assume_promotable(group, &to);
+    }
+    group.asked = Some(to);
 }
 
 /// Each group in a chain that waits for another group's primary needs one more plan. Real configurations have two or

@@ -13,6 +13,7 @@ pub(crate) mod groups;
 pub(crate) mod nodes;
 pub(crate) mod plan;
 pub(crate) mod protection;
+mod replication;
 pub(crate) mod rollout;
 #[cfg(test)]
 pub(crate) mod samples;

@@ -1,4 +1,4 @@
-//! The group page: the reasons for the group's placement, its takeover delay, and its resources.
+//! The group page: the reasons for the group's placement, its replication, its takeover delay, and its resources.
 
 use crate::Snapshot;
 use crate::events::recent_events;
@@ -8,7 +8,8 @@ use crate::marks::Mark;
 use crate::matrix::role_label;
 use api::verb::Verb;
 use api::{
-    GroupOutlook, GroupState, GroupStatus, ProtectionState, ResourceState, ResourceStatus, ResourceWait,
+    GroupOutlook, GroupState, GroupStatus, ProtectionState, ReplicaRole, ReplicaState, ReplicaStatus,
+    ResourceState, ResourceStatus, ResourceWait,
 };
 use maud::{Markup, html};
 use planner::verdicts::NodeVerdict;
@@ -34,6 +35,9 @@ pub fn page(frame: &Frame, snapshot: &Snapshot, group: &GroupStatus, outlook: &G
             @if frame.allows_administration() { a href=(build_url("/console/configuration", &[("groups", name)])) { "Configure" } }
         }
         (card("Placement", &table(&["Node", "Role", "Reason", ""], verdicts)))
+        @if let Some(replicas) = group.replication.as_deref().filter(|replicas| !replicas.is_empty()) {
+            (card("Replication", &replication_table(frame, name, replicas)))
+        }
         @if group.owner.is_some() { (card("If a node is lost", &takeover_section(group, &outlook.takeover))) }
         (card("Resources", &table(&["Resource", "Type", "State", ""], resources)))
         (recent_events(snapshot, |event| event.group() == Some(name), &build_url("/console/events", &[("group", name)])))
@@ -52,6 +56,32 @@ fn verdict_row(
     let may_move = frame.allows(Verb::Move) && matches!(mark, Mark::Next | Mark::Ready);
     let button = html! { @if may_move { a .button href=(target) { "Move here…" } } };
     vec![name_link("node", node), mark.with_label(word), render_inline_code(&verdict.reason), button]
+}
+
+fn replication_table(frame: &Frame, group: &str, replicas: &[ReplicaStatus]) -> Markup {
+    let has_primary = replicas.iter().any(|replica| replica.role == ReplicaRole::Primary);
+    let row = |replica: &ReplicaStatus| {
+        let mark = match replica.state {
+            ReplicaState::Primary | ReplicaState::Streaming => Mark::Good,
+            ReplicaState::Recovering | ReplicaState::Cloning | ReplicaState::Rewinding => Mark::Next,
+            ReplicaState::Blocked => Mark::Bad,
+            ReplicaState::Unknown => Mark::Neutral,
+            _ => Mark::Warning,
+        };
+        let state = html! {
+            (mark.with_label(replica.state.as_str()))
+            @if let Some(progress) = replica.describe_progress() { span .quiet { (progress) } }
+            @if let Some(problem) = &replica.problem { span .quiet { (render_inline_code(problem)) } }
+        };
+        let in_sync = replica.in_sync.map_or("unknown", |in_sync| if in_sync { "yes" } else { "no" });
+        let target =
+            build_url("/console/do", &[("verb", "promote"), ("subject", group), ("to", &replica.node)]);
+        let is_stale = replica.in_sync == Some(false) && replica.state == ReplicaState::Disconnected;
+        let may_promote = frame.allows(Verb::Promote) && is_stale && !has_primary;
+        let button = html! { @if may_promote { a .button href=(target) { "Promote…" } } };
+        vec![name_link("node", &replica.node), html! { (replica.role) }, state, html! { (in_sync) }, button]
+    };
+    table(&["Node", "Role", "State", "In sync", ""], replicas.iter().map(row))
 }
 
 fn takeover_section(group: &GroupStatus, waits: &[ResourceWait]) -> Markup {

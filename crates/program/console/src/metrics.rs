@@ -1,7 +1,8 @@
 //! Metrics in the Prometheus text format. All are gauges that reflect one node's view of the cluster.
 
 use api::{
-    GroupState, NodeState, ProtectionState, RolloutNodeState, RolloutState, RolloutStatus, Status, UpDown,
+    GroupState, NodeState, ProtectionState, ReplicaRole, ReplicaState, ReplicaStatus, RolloutNodeState,
+    RolloutState, RolloutStatus, Status, UpDown,
 };
 use model::stored::ClusterState;
 use std::collections::BTreeMap;
@@ -51,6 +52,7 @@ pub fn exposition(status: &Status, state: &ClusterState, rollout: Option<&Rollou
     add_nodes(&mut out, status);
     add_groups(&mut out, status, state);
     add_forecast(&mut out, status, state);
+    add_replication(&mut out, status);
     add_components(&mut out, status, state, rollout);
     out.text
 }
@@ -151,9 +153,48 @@ fn add_forecast(out: &mut Exposition<'_>, status: &Status, state: &ClusterState)
             out.sample(&[("group", &group.name), ("node", successor)], seconds(ms));
         }
     }
-    out.gauge("group_degraded", "1 if a running clone lacks a primary or an instance.");
+    out.gauge(
+        "group_degraded",
+        "1 if a running clone lacks a primary or an instance, or its replication is broken.",
+    );
     forecasts()
         .for_each(|(group, _)| out.sample(&[("group", &group.name)], u8::from(group.degraded.is_some())));
+}
+
+fn add_replication(out: &mut Exposition<'_>, status: &Status) {
+    let replicas: Vec<(&str, &ReplicaStatus)> = (status.groups.iter())
+        .flat_map(|group| group.replication.iter().flatten().map(|replica| (group.name.as_str(), replica)))
+        .collect();
+    out.gauge("instance_role", "1 for the current role of each instance of a group with primaries.");
+    for (group, replica) in &replicas {
+        for role in ReplicaRole::ALL {
+            let labels = [("group", *group), ("node", &replica.node), ("role", role.as_str())];
+            out.sample(&labels, u8::from(*role == replica.role));
+        }
+    }
+    out.gauge("replication_state", "1 for the current replication state of each instance.");
+    for (group, replica) in &replicas {
+        for state in ReplicaState::ALL {
+            let labels = [("group", *group), ("node", &replica.node), ("state", state.as_str())];
+            out.sample(&labels, u8::from(*state == replica.state));
+        }
+    }
+    let mut add_optional = |name, help, value: fn(&ReplicaStatus) -> Option<u64>| {
+        out.gauge(name, help);
+        for (group, replica) in &replicas {
+            let labels = [("group", *group), ("node", &replica.node)];
+            value(replica).into_iter().for_each(|value| out.sample(&labels, value));
+        }
+    };
+    add_optional("replication_in_sync", "1 if a node has every acknowledged write.", |replica| {
+        replica.in_sync.map(u64::from)
+    });
+    add_optional("replication_lag_bytes", "Log that a streaming replica has not flushed yet.", |replica| {
+        replica.lag_bytes
+    });
+    add_optional("replication_clone_percent", "Progress of a replica that is being cloned.", |replica| {
+        replica.percent_done.map(u64::from)
+    });
 }
 
 fn add_components(

@@ -245,6 +245,47 @@ fn every_page_shows_rollout_progress() {
     }
 }
 
+/// The primary on n1 is lost, and neither replica is in sync.
+fn stale_replicas() -> Option<Vec<api::ReplicaStatus>> {
+    serde_json::from_value(json!([
+        {"node": "n1", "role": "down", "state": "unknown", "in_sync": true},
+        {"node": "n2", "role": "replica", "state": "disconnected", "in_sync": false, "position": "0/60 on timeline 2"},
+        {"node": "n3", "role": "replica", "state": "cloning", "in_sync": false, "percent_done": 42, "problem": "<b>"},
+    ]))
+    .unwrap()
+}
+
+#[test]
+fn group_page_shows_replication_and_offers_promotion_to_administrators() {
+    let now = snapshot(|status, _| status.groups[0].replication = stale_replicas());
+    let outlook = api::GroupOutlook { group: "web".to_owned(), nodes: Vec::new(), takeover: Vec::new() };
+    let page =
+        |role| group::page(&Frame { role: Some(role), ..frame() }, &now, &now.status.groups[0], &outlook);
+    let words = ["at 0/60 on timeline 2", "42% done", "&lt;b&gt;", "to=n2&amp;verb=promote"];
+    check_page("group-replication", page(Role::Administrator), &words);
+    assert!(!page(Role::Operator).into_string().contains("promote"));
+}
+
+#[test]
+fn metrics_show_role_replication_state_and_lag() {
+    let mut status = status();
+    status.groups[0].replication = stale_replicas();
+    status.groups[0].replication.as_mut().unwrap()[1].lag_bytes = Some(512);
+    let text = metrics::exposition(&status, &ClusterState::default(), None);
+    let text = text.replace("cluster=\"shop\",group=\"web\",", "");
+    for sample in [
+        r#"instance_role{node="n1",role="down"} 1"#,
+        r#"instance_role{node="n1",role="primary"} 0"#,
+        r#"replication_state{node="n3",state="cloning"} 1"#,
+        r#"replication_in_sync{node="n2"} 0"#,
+        r#"replication_lag_bytes{node="n2"} 512"#,
+        r#"replication_clone_percent{node="n3"} 42"#,
+    ] {
+        assert!(text.contains(&format!("steadfast_{sample}\n")), "{sample}: {text}");
+    }
+    assert!(!text.contains(r#"lag_bytes{node="n1"}"#), "an unknown lag is not zero");
+}
+
 #[test]
 fn what_if_page_shows_simulated_placement() {
     let page = what_if::page(&frame(), &snapshot(|_, _| {}), &["node:n2=down".to_owned()]);

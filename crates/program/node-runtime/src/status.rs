@@ -5,6 +5,7 @@ pub(crate) mod alarms;
 pub mod groups;
 mod membership_phase;
 mod readiness;
+mod replication;
 
 pub use membership_phase::unavailable_reason;
 

@@ -13,9 +13,9 @@ use crate::{
     BundleInstall, Changed, Components, ConsoleLink, CredentialInfo, CredentialRequest, CredentialResponse,
     EventQuery, Events, Export, GroupStatus, InitRequest, InitResponse, Intent, JoinCommand, JoinResponse,
     MaintenanceRequest, MoveRequest, NodeProgram, NodeStatus, ObservedUsage, PlanHistory, PlanInputs,
-    PlanInputsQuery, PlansQuery, Preview, QuorumForce, ResourceTypeInfo, ResourceVerb, RestartRequest,
-    RolloutRequest, RolloutStarted, RolloutStatus, SessionInfo, SignerInfo, SignerRequest, Status,
-    TiebreakerRequest, TiebreakerStatus, TokenInfo, TokenRequest, TokenResponse, Types, Upgraded,
+    PlanInputsQuery, PlansQuery, Preview, PromoteRequest, QuorumForce, ResourceTypeInfo, ResourceVerb,
+    RestartRequest, RolloutRequest, RolloutStarted, RolloutStatus, SessionInfo, SignerInfo, SignerRequest,
+    Status, TiebreakerRequest, TiebreakerStatus, TokenInfo, TokenRequest, TokenResponse, Types, Upgraded,
 };
 use model::{CredentialName, GroupName, NodeName, TypeName};
 use std::path::PathBuf;
@@ -194,6 +194,16 @@ impl Client {
     /// Moves a group. The `text` of the response is the target node.
     pub async fn group_move(&self, name: &GroupName, request: &MoveRequest) -> Result<Changed, ClientError> {
         self.call(ApiRequest::post(format!("{}/{name}/move", paths::GROUPS), request, CLUSTER_TIMEOUT)).await
+    }
+
+    /// Promotes an instance that may lack acknowledged writes.
+    pub async fn promote_group(
+        &self,
+        name: &GroupName,
+        request: &PromoteRequest,
+    ) -> Result<Changed, ClientError> {
+        let path = format!("{}/{name}/promote", paths::GROUPS);
+        self.call(ApiRequest::post(path, request, CLUSTER_TIMEOUT)).await
     }
 
     /// Turns maintenance mode on or off for a group or, if `group` is `None`, for the cluster.

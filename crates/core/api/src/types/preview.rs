@@ -13,7 +13,7 @@ pub struct Intent {
     /// The group, `GROUP/RESOURCE`, node, path, tiebreaker location or credential; empty for the whole cluster.
     #[serde(default)]
     pub subject: String,
-    /// The target node of a move; empty for the best available node.
+    /// The target node of a move or promotion. For a move, empty means the best available node.
     #[serde(default)]
     pub to: String,
     /// The reason for lowering the baseline.

@@ -265,6 +265,9 @@ pub struct GroupStatus {
     /// The nodes whose instances are promoted. Present only for a clone with roles.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub primaries: Option<Vec<String>>,
+    /// One entry for each instance and each member of the in-sync set. Present only for a clone with roles.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replication: Option<Vec<super::ReplicaStatus>>,
 }
 
 impl GroupStatus {

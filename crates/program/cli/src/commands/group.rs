@@ -6,8 +6,9 @@ use crate::context::Context;
 use crate::exit::Exit;
 use crate::failure::CliError;
 use crate::render::groups;
-use api::{Changed, GroupState, GroupStatus, MoveRequest};
+use api::{Changed, GroupState, GroupStatus, MoveRequest, PromoteRequest};
 use model::{GroupName, NodeName};
+use planner::foresight::{assume_move_requested, assume_promotable};
 
 /// The `group` subcommands.
 #[derive(Debug, clap::Subcommand)]
@@ -40,6 +41,24 @@ pub(crate) enum Command {
         #[command(flatten)]
         options: WaitOptions,
     },
+    /// Promote a replica that may lack acknowledged writes
+    ///
+    /// The cluster promotes only a replica that is in sync. If none is left, the group has no primary until one
+    /// returns or you accept the loss with this command. Without `--accept-data-loss`, the command describes the loss
+    /// and changes nothing. To change the primary of a healthy group, use `steadfast group move`.
+    Promote {
+        /// Group name
+        #[arg(value_name = "GROUP")]
+        name: GroupName,
+        /// Node whose instance becomes the primary
+        #[arg(long, value_name = "NODE")]
+        on: NodeName,
+        /// Accept the loss of the writes that this instance has not received
+        #[arg(long)]
+        accept_data_loss: bool,
+        #[command(flatten)]
+        options: WaitOptions,
+    },
     /// Bring a group online
     Online {
         /// Group name
@@ -67,6 +86,10 @@ pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<E
             Ok(Exit::Done)
         }
         Command::Move { name, to, options, .. } => move_group(&name, to, options, context).await,
+        Command::Promote { name, on, accept_data_loss, options } => {
+            let request = PromoteRequest { on, accept_data_loss, dry_run: options.dry_run };
+            promote_instance(&name, &request, options, context).await
+        }
         Command::Online { name, options } => set_desired_state(&name, true, options, context).await,
         Command::Offline { name, options } => set_desired_state(&name, false, options, context).await,
         Command::List(format) => list(format, context).await,
@@ -86,8 +109,9 @@ async fn move_group(
     let to: NodeName =
         changed.text.parse().map_err(|_| CliError::new("the response has no valid target node"))?;
     if options.dry_run {
-        let request_move =
-            |view: &mut planner::View| view.groups.entry(name.clone()).or_default().asked = Some(to);
+        let request_move = |view: &mut planner::View| {
+            assume_move_requested(view.groups.entry(name.clone()).or_default(), to);
+        };
         return dry_run(context, Subject::Group(name), request_move).await;
     }
     let changed = Changed { text: format!("group {name} will move to {to}"), ..changed };
@@ -103,7 +127,32 @@ async fn move_group(
         })
     };
     let undo = format!("steadfast group move {name} --cancel");
-    wait(context, &changed, |group| group.name == name.as_str(), has_moved, &undo).await
+    wait(context, &changed, |group| group.name == name.as_str(), has_moved, Some(&undo)).await
+}
+
+async fn promote_instance(
+    name: &GroupName,
+    request: &PromoteRequest,
+    options: WaitOptions,
+    context: &mut Context<'_>,
+) -> Result<Exit, CliError> {
+    let changed = context.client()?.promote_group(name, request).await?;
+    if options.dry_run {
+        context.out.message(&changed.text);
+        let allow = |view: &mut planner::View| {
+            assume_promotable(view.groups.entry(name.clone()).or_default(), &request.on);
+        };
+        return dry_run(context, Subject::Group(name), allow).await;
+    }
+    context.out.message(&format!("{} (revision {})", changed.text, changed.revision));
+    if options.no_wait {
+        return Ok(Exit::Done);
+    }
+    let is_promoted = |groups: &[GroupStatus]| {
+        let primaries = find_group(groups, name).and_then(|group| group.primaries.as_ref());
+        primaries.is_some_and(|all| all.iter().any(|node| node == request.on.as_str()))
+    };
+    wait(context, &changed, |group| group.name == name.as_str(), is_promoted, None).await
 }
 
 async fn set_desired_state(
@@ -130,7 +179,7 @@ async fn set_desired_state(
     };
     let other = if online { "offline" } else { "online" };
     let undo = format!("steadfast group {other} {name}");
-    wait(context, &changed, |group| group.name == name.as_str(), has_desired_state, &undo).await
+    wait(context, &changed, |group| group.name == name.as_str(), has_desired_state, Some(&undo)).await
 }
 
 async fn list(format: Format, context: &mut Context<'_>) -> Result<Exit, CliError> {

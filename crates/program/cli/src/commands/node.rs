@@ -161,7 +161,7 @@ async fn change_availability(
         &changed,
         |group| is_on_node(group) || group.state == GroupState::Pending,
         is_drained,
-        &format!("steadfast node resume {name}"),
+        Some(&format!("steadfast node resume {name}")),
     )
     .await
 }

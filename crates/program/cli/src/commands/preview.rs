@@ -19,7 +19,7 @@ pub(crate) struct Args {
     verb: Verb,
     /// Group, GROUP/RESOURCE or node to which the operation applies
     subject: Option<String>,
-    /// Target node of a move [default: the best node]
+    /// Target node of a move or promotion [default for a move: the best node]
     #[arg(long, value_name = "NODE")]
     to: Option<String>,
     #[command(flatten)]
@@ -69,8 +69,9 @@ mod tests {
         for entry in &VERBS {
             let subject = if entry.verb == Verb::Waive { "/usr/lib/libweb.so" } else { "web" };
             let reason = if entry.verb.needs_reason() { "--reason why" } else { "" };
-            let line =
-                format!("steadfast {} {reason} --if-revision 7", entry.command.replace("{subject}", subject));
+            let node = if entry.verb == Verb::Promote { "--on n2" } else { "" };
+            let command = entry.command.replace("{subject}", subject);
+            let line = format!("steadfast {command} {reason} {node} --if-revision 7");
             let parsed = crate::args::Cli::try_parse_from(line.split_whitespace());
             assert!(parsed.is_ok(), "{line}: {parsed:?}");
         }

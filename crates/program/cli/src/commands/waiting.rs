@@ -86,14 +86,15 @@ pub(crate) async fn dry_run(
 }
 
 /// Waits until `done` holds for the groups, and prints the progress of those that `watched` selects. `undo` is
-/// the command that reverts the request.
+/// the command that reverts the request, if there is one.
 pub(crate) async fn wait(
     context: &mut Context<'_>,
     changed: &Changed,
     watched: impl Fn(&GroupStatus) -> bool,
     done: impl Fn(&[GroupStatus]) -> bool,
-    undo: &str,
+    undo: Option<&str>,
 ) -> Result<Exit, CliError> {
+    let undo_hint = |lead: &str| undo.map_or_else(String::new, |undo| format!("{lead}: `{undo}`"));
     let client = context.client()?;
     let mut known: BTreeMap<String, String> = BTreeMap::new();
     let began = Instant::now();
@@ -104,7 +105,7 @@ pub(crate) async fn wait(
             _ = tokio::signal::ctrl_c() => None,
         };
         let Some(groups) = response else {
-            context.out.message(&format!("interrupted; the operation continues. To undo: `{undo}`"));
+            context.out.message(&format!("interrupted; the operation continues{}", undo_hint(". To undo")));
             return Ok(Exit::Failed);
         };
         // Errors are tolerated for a while, because a leader election finishes quickly.
@@ -127,7 +128,7 @@ pub(crate) async fn wait(
             if std::mem::replace(&mut was_idle, is_idle) && is_idle {
                 let failed = recent_failures(&client, began.elapsed()).await;
                 return Err(stall_error(&groups, &watched, changed, &failed)
-                    .because(format!("the request may still apply; to undo it: `{undo}`")));
+                    .because(format!("the request may still apply{}", undo_hint("; to undo it"))));
             }
         } else if changed_at.elapsed() > STALL_TIMEOUT * 10 {
             return Err(CliError::new(format!("{}, but no node confirmed completion", changed.text))
@@ -157,6 +158,14 @@ async fn roles_pending(client: &Client, watched: &BTreeMap<String, String>, idle
     if idle_for < PROMOTION_SCORE_TIMEOUT && inputs.view.groups.iter().any(awaits_score) {
         return true;
     }
+    // The primary adds the target of a move to the in-sync set once it has caught up, which takes as long as its lag.
+    let is_catching_up = |(name, group): (&GroupName, &GroupView)| {
+        watched.contains_key(name.as_str())
+            && group.asked.as_ref().is_some_and(|target| group.replication.catching_up.contains(target))
+    };
+    if inputs.view.groups.iter().any(is_catching_up) {
+        return true;
+    }
     let plan = planner::plan(&inputs.spec, &inputs.view);
     plan.steps.iter().any(|step| matches!(step.action, Action::Demote | Action::Promote))
 }
@@ -166,7 +175,10 @@ fn progress_line(group: &GroupStatus) -> String {
     let owner = owners_with_roles(group).map_or_else(String::new, |owner| format!(" on {owner}"));
     let parts: Vec<String> =
         group.resources.iter().map(|resource| format!("{} {}", resource.name, resource.state)).collect();
-    format!("{}: {}{owner} ({})", group.name, group.state, parts.join(", "))
+    let stale = group.replication.iter().flatten().filter(|replica| replica.in_sync == Some(false));
+    let stale: Vec<&str> = stale.map(|replica| replica.node.as_str()).collect();
+    let stale = if stale.is_empty() { String::new() } else { format!("; not in sync: {}", stale.join(", ")) };
+    format!("{}: {}{owner} ({}){stale}", group.name, group.state, parts.join(", "))
 }
 
 /// Returns the latest resource failure (full resource name, problem) on each node during the last `elapsed`.

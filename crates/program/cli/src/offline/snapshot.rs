@@ -5,7 +5,7 @@
 //! are reported in notes rather than guessed.
 
 use crate::failure::CliError;
-use api::{GroupStatus, NodeState};
+use api::{GroupStatus, NodeState, ReplicaState};
 use model::desired::{ClusterSpec, GroupSpec};
 use model::{GroupName, NodeName, ResourceName};
 use planner::{Degree, GroupView, InstanceView, NodeAvailability, NodeView, NotReady, State, Takeover, View};
@@ -92,6 +92,17 @@ struct Group {
     primaries: Option<Vec<NodeName>>,
     #[serde(default)]
     resources: Option<Vec<Resource>>,
+    #[serde(default)]
+    replication: Option<Vec<Replica>>,
+}
+
+#[derive(Debug, Deserialize)]
+struct Replica {
+    node: NodeName,
+    #[serde(default)]
+    state: Option<ReplicaState>,
+    #[serde(default)]
+    in_sync: Option<bool>,
 }
 
 impl Group {
@@ -240,7 +251,10 @@ impl Snapshot {
                 resources: resources.clone(),
             }
         });
-        GroupView { copies: copies.collect(), ..GroupView::default() }
+        let mut view = GroupView { copies: copies.collect(), ..GroupView::default() };
+        let promotes_stale = spec.group(name).is_some_and(GroupSpec::promotes_stale);
+        restrict_promotions(&mut view, group.replication.as_deref().unwrap_or_default(), promotes_stale);
+        view
     }
 
     /// Returns when another node may take over the groups of `owner`, based on its remaining lease.
@@ -248,6 +262,22 @@ impl Snapshot {
         let node = self.nodes.iter().find(|node| node.name == *owner);
         let lease_ms = node.and_then(|node| node.lease_remaining_ms).filter(|lease_ms| *lease_ms > 0);
         lease_ms.map_or(Takeover::Now, |lease_ms| Takeover::At(as_of_ms.saturating_add(lease_ms)))
+    }
+}
+
+/// Where the cluster tracks the replicas, only a running one that is in sync has a promotion score.
+fn restrict_promotions(view: &mut GroupView, replicas: &[Replica], promotes_stale: bool) {
+    for instance in view.copies.iter_mut().filter(|instance| !instance.primary) {
+        let Some(replica) = replicas.iter().find(|replica| replica.node == instance.node) else { continue };
+        let Some(in_sync) = replica.in_sync else { continue };
+        let is_running =
+            matches!(replica.state, None | Some(ReplicaState::Streaming | ReplicaState::Disconnected));
+        instance.promotion = (in_sync && is_running).then_some(0);
+        if instance.promotion.is_none() {
+            let (node, reason) = (&replica.node, if is_running { "is not in sync" } else { "is not ready" });
+            view.replication.vetoes.insert(node.clone(), format!("the replica on {node} {reason}"));
+            view.replication.last_resort.extend((promotes_stale && is_running).then(|| node.clone()));
+        }
     }
 }
 

@@ -341,6 +341,33 @@ fn status_with_clones_and_witness_is_parsed() {
 }
 
 #[test]
+fn only_replicas_that_are_in_sync_in_the_status_are_promoted() {
+    let fixture = Fixture::new();
+    let planned_primary = |clones: &str, n3_in_sync: bool| {
+        let group = format!("[[group]]\nname = \"pg\"\n[group.clones]\n{clones}\n[[group.resource]]\n");
+        let resource = "name = \"d\"\ntype = \"postgresql\"\ndata_directory = \"/srv/pg\"\n";
+        fixture.write("pg.toml", &format!("[cluster]\nname = \"c\"\n{group}{resource}"));
+        let replication = json!([
+            {"node": "n1", "state": "primary", "in_sync": true},
+            {"node": "n2", "state": "cloning", "in_sync": false},
+            {"node": "n3", "state": "streaming", "in_sync": n3_in_sync},
+        ]);
+        let group =
+            json!({"name": "pg", "state": "online", "owner": "n1, n2, n3", "replication": replication});
+        let nodes = ["n1", "n2", "n3"].map(|name| json!({"name": name}));
+        fixture.write("pg.json", &json!({"nodes": nodes, "groups": [group]}).to_string());
+        let scenario = fixture.load("plan --file pg.toml --state pg.json --if node:n1=down").unwrap();
+        let report = compute_plans(&scenario).pop().unwrap().report.groups.remove(0);
+        let primary = report.places.iter().find(|place| place.primary);
+        primary.map(|place| place.node.to_string()).ok_or(report.reason)
+    };
+    assert_eq!(planned_primary("", true).as_deref(), Ok("n3"));
+    assert_eq!(planned_primary("promote_stale = true", false).as_deref(), Ok("n3"));
+    let reason = planned_primary("", false).unwrap_err();
+    assert!(reason.contains("the replica on n3 is not in sync"), "{reason}");
+}
+
+#[test]
 fn node_and_resource_states_come_from_status() {
     let fixture = Fixture::new();
     let scenario = fixture.load("plan --file shop.toml --state status.json").unwrap();

@@ -1,6 +1,6 @@
 //! Renders groups and resources.
 
-use super::{colour_state, format_duration, labelled_lines, or_dash, protection, wrap};
+use super::{colour_state, format_duration, labelled_lines, or_dash, protection, replication, wrap};
 use crate::commands::resource::ResourceEntry;
 use crate::paint::{Tone, sanitize, tone};
 use crate::table::table;
@@ -48,6 +48,7 @@ pub(crate) fn show(group: &GroupStatus, width: Option<u16>) -> String {
     let mut text = labelled_lines(&lines, width);
     text.push_str(&takeover(group, width));
     text.push_str(&forecast(group, width));
+    text.push_str(&replication::details(group, width));
     if !group.resources.is_empty() {
         let row = |resource: &ResourceStatus| {
             let reason = or_dash(resource.reason.as_deref());

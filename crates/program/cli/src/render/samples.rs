@@ -48,6 +48,7 @@ pub(crate) fn three_nodes() -> Status {
     };
     let group = GroupStatus {
         primaries: None,
+        replication: None,
         name: "web".to_owned(),
         state: api::GroupState::Offline,
         owner: None,

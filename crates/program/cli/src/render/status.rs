@@ -1,6 +1,6 @@
 //! Renders the status: the connected node, quorum, nodes, groups and alarms.
 
-use super::{groups, labelled_lines, nodes, protection, wrap};
+use super::{groups, labelled_lines, nodes, protection, replication, wrap};
 use crate::paint::{Tone, sanitize, tone};
 use crate::table::table;
 use api::{Alarm, Phase, Quorum, Status};
@@ -17,6 +17,7 @@ pub(crate) fn status(status: &Status, width: Option<u16>) -> String {
     }
     if status.cluster.is_some() {
         blocks.push(groups::list(&status.groups, width));
+        blocks.extend(Some(replication::summary(&status.groups, width)).filter(|text| !text.is_empty()));
         blocks.extend(Some(forecast(status, width)).filter(|text| !text.is_empty()));
         blocks.push(alarms(&status.alarms, width));
     }

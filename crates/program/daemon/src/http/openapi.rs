@@ -2,7 +2,8 @@
 
 use super::routes::{
     admin, apply, assessment, attributes, baseline, bundles, components, credentials, events, groups, nodes,
-    notifications, plan, preview, resources, restarts, rollouts, sessions, status, third_vote, types,
+    notifications, plan, preview, promotion, resources, restarts, rollouts, sessions, status, third_vote,
+    types,
 };
 use utoipa::OpenApi;
 use utoipa::openapi::path::{ParameterBuilder, ParameterIn};
@@ -42,6 +43,7 @@ use utoipa::openapi::path::{ParameterBuilder, ParameterIn};
         groups::online,
         groups::offline,
         groups::relocate,
+        promotion::promote,
         groups::maintenance,
         groups::maintenance_of_all,
         resources::act,

@@ -144,6 +144,11 @@ fn without_volatile_fields(mut status: Status) -> Status {
     for node in &mut status.nodes {
         (node.last_seen_ms, node.lease_remaining_ms) = (None, None);
     }
+    // Pages show the position only of a disconnected replica. The others advance with every write.
+    let replicas = status.groups.iter_mut().flat_map(|group| group.replication.iter_mut().flatten());
+    for replica in replicas.filter(|replica| replica.state != api::ReplicaState::Disconnected) {
+        replica.position = None;
+    }
     // Alarm texts contain their duration.
     for alarm in &mut status.alarms {
         alarm.text.retain(|char| !char.is_ascii_digit());

@@ -175,7 +175,7 @@ impl GroupInputs<'_> {
         record: &GroupRecord,
         forecast: Option<&GroupForecast>,
     ) -> GroupStatus {
-        let (node, state) = (self.node, self.state);
+        let state = self.state;
         let resources = self.resource_statuses(spec);
         let owner = record.copies.iter().next();
         let bound = owner.map(|(id, copy)| {
@@ -189,35 +189,34 @@ impl GroupInputs<'_> {
         let generation = record.copies.values().map(|copy| copy.generation.0).max();
         let owners = owner_names(state, spec, record);
         GroupStatus {
-name: spec.name.to_string(),
+            name: spec.name.to_string(),
             state: self.group_state(spec, record, &resources),
-owner: GroupStatus::join_owners(&owners),
-owners,
+            owner: GroupStatus::join_owners(&owners),
+            owners,
             generation: generation.unwrap_or(record.generation.0),
             reason: self.reason(spec),
             protected_by: bound.as_ref().map(protected_by),
             takeover_bound_ms: wait,
-            takeover: bound.map(|bound| {
-                if let Some(home) = home {
-                    return local_data_explanation(spec, &home);
-                }
-                let guest =
-                    owner.and_then(|(id, _)| state.nodes.get(id)).is_some_and(|member| member.means.guest);
-                let assumed = state.spec.assume_pause_below_ms.map(Duration::from_millis);
-                let limit = model::HumanDuration(assumed.unwrap_or(node.timers().in_flight));
-                match guest {
-                    true => format!(
-                        "{bound}\n  the owner is a virtual machine: pauses longer than {limit} are not covered"
-                    ),
-                    false => bound.to_string(),
-                }
+            takeover: bound.zip(owner).map(|(bound, (id, _))| match &home {
+                Some(home) => local_data_explanation(spec, home),
+                None => self.explain_takeover(&bound, *id),
             }),
             if_lost: forecast.and_then(|forecast| to_api::expected_takeover(&spec.name, forecast)),
             protection: forecast.map(to_api::protection_to_api),
             degraded: forecast.and_then(|forecast| forecast.health.degradation_reason()).map(str::to_owned),
             primaries: self.primaries(spec),
+            replication: super::replication::replica_statuses(state, spec, &self.reports),
             resources,
         }
+    }
+
+    fn explain_takeover(&self, bound: &lease::Bound, owner: NodeId) -> String {
+        if !self.state.nodes.get(&owner).is_some_and(|member| member.means.guest) {
+            return bound.to_string();
+        }
+        let assumed = self.state.spec.assume_pause_below_ms.map(Duration::from_millis);
+        let limit = model::HumanDuration(assumed.unwrap_or(self.node.timers().in_flight));
+        format!("{bound}\n  the owner is a virtual machine: pauses longer than {limit} are not covered")
     }
 
     fn primaries(&self, spec: &GroupSpec) -> Option<Vec<String>> {

@@ -3,16 +3,17 @@
 pub(super) mod effects;
 
 use super::plan::leader_inputs;
-use super::{baseline, groups, nodes, rollouts};
+use super::{baseline, groups, nodes, promotion, rollouts};
 use crate::http::body::{Body, Query, parse};
 use crate::http::caller::{Administrator, Operator, Viewer, require_role};
 use crate::http::compute;
 use crate::http::problem::{ApiError, ApiResult};
 use api::verb::{SubjectKind, Verb};
 use api::{
-    BaselineDraft, BaselineDraftRequest, BaselineKind, Intent, Preview, Problem, ProblemKind, RolloutRequest,
+    BaselineDraft, BaselineDraftRequest, BaselineKind, Intent, Preview, Problem, ProblemKind, PromoteRequest,
+    RolloutRequest,
 };
-use axum::extract::State;
+use axum::extract::{Path, State};
 use axum::{Extension, Json};
 use model::stored::{Actor, Role};
 use node_runtime::{Node, confirm_down};
@@ -80,6 +81,9 @@ fn check_subject(node: &Node, intent: &Intent) -> Result<(), Problem> {
         }
         SubjectKind::Nothing => bad(format!("`{verb}` takes no subject")),
         _ if subject.is_empty() => bad(format!("`{verb}` requires a subject")),
+        _ if intent.verb == Verb::Promote && intent.to.is_empty() => {
+            bad(format!("`{verb}` requires a target node"))
+        }
         _ if confirmed_member(node, intent).is_some_and(|found| found.is_ok()) => Ok(()),
         SubjectKind::Group | SubjectKind::GroupOrAll => groups::existing_group(node, subject).map(drop),
         SubjectKind::Node | SubjectKind::NodeOrAll => {
@@ -139,6 +143,12 @@ async fn other_effects(
     let conflict = |text: String| Err(Problem::new(ProblemKind::Conflict, text).into());
     match intent.verb {
         _ if !quorum.is_reachable() => Err(node.no_quorum(&quorum, false).into()),
+        Verb::Promote => {
+            let request = PromoteRequest { on: parse(&intent.to)?, accept_data_loss: false, dry_run: true };
+            let (state, group) = (State(node.clone()), Path(intent.subject.clone()));
+            let Json(loss) = promotion::promote(state, Administrator(actor), group, Body(request)).await?;
+            Ok(vec![loss.text])
+        }
         Verb::Evict => {
             Ok(nodes::require_quorum_after_eviction(node, &parse(&intent.subject)?).map(|()| Vec::new())?)
         }

@@ -15,6 +15,7 @@ fn needed_role(method: &str, path: &str) -> usize {
         "GET" if has_any(&["export", "tokens", "credentials", "sessions"]) => 2,
         "GET" => 0,
         _ if path == "/v1/console" => 0,
+        _ if path.ends_with("/promote") => 2,
         _ if has_any(&["groups/", "resources/", "maintenance", "rollout", "drain", "pause", "resume"]) => 1,
         _ => 2,
     }

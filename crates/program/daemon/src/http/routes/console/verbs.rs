@@ -6,11 +6,13 @@ use crate::http::body::{Body, Query, parse};
 use crate::http::caller::{Administrator, Operator, require_role};
 use crate::http::problem::{ApiError, ApiResult};
 use crate::http::routes::preview::{self as previews, SOAK_S, baseline_draft, repair_request};
-use crate::http::routes::{baseline, credentials, groups, nodes, resources, rollouts, sessions, third_vote};
+use crate::http::routes::{
+    baseline, credentials, groups, nodes, promotion, resources, rollouts, sessions, third_vote,
+};
 use api::verb::Verb;
 use api::{
-    BaselineInstall, Changed, Intent, MaintenanceRequest, MoveRequest, Problem, ProblemKind, ResourceVerb,
-    RolloutRequest, SignedText, TiebreakerRequest,
+    BaselineInstall, Changed, Intent, MaintenanceRequest, MoveRequest, Problem, ProblemKind, PromoteRequest,
+    ResourceVerb, RolloutRequest, SignedText, TiebreakerRequest,
 };
 use axum::Json;
 use axum::extract::{Form, Path};
@@ -93,6 +95,10 @@ async fn make_change(visitor: &Visitor, intent: &Intent) -> ApiResult<Changed> {
         Verb::Move => {
             let request = MoveRequest { to: Some(parse(&intent.to)?), ..MoveRequest::default() };
             groups::relocate(state, operator, subject, Body(request)).await
+        }
+        Verb::Promote => {
+            let request = PromoteRequest { on: parse(&intent.to)?, accept_data_loss: true, dry_run: false };
+            promotion::promote(state, administrator, subject, Body(request)).await
         }
         Verb::Online => groups::online(state, operator, subject).await,
         Verb::Offline => groups::offline(state, operator, subject).await,

@@ -8,6 +8,7 @@ use model::GroupName;
 use model::desired::ClusterSpec;
 use model::stored::ClusterState;
 use node_runtime::planning::moves::move_obstacle;
+use planner::foresight::{assume_move_requested, assume_promotable};
 use planner::hypothesis::Hypothesis;
 use planner::{Action, GroupReport, NodeAvailability, Outcome, Plan, State, Step, Takeover, View};
 use std::collections::BTreeMap;
@@ -26,6 +27,14 @@ pub(super) fn with_group_effects(
         && let Err(problem) = choose_destination(&mut preview, &spec, &mut view, intent)
     {
         preview.refusal.get_or_insert(problem.message);
+    }
+    if intent.verb == Verb::Promote
+        && let (Ok(group), Ok(on)) = (group.parse(), intent.to.parse())
+    {
+        assume_promotable(view.groups.entry(group).or_default(), &on);
+        preview.title += &format!(" on {on}");
+        preview.command += &format!(" --on {on}");
+        preview.to = Some(on.to_string());
     }
     simulate_group_change(state, &spec, &mut view, intent);
     simulate_node_change(&spec, &mut view, intent.verb, &intent.subject);
@@ -64,7 +73,7 @@ fn choose_destination(
     preview.title += &format!(" to {to}");
     preview.command += &format!(" --to {to}");
     preview.to = Some(to.to_string());
-    view.groups.entry(group).or_default().asked = Some(to);
+    assume_move_requested(view.groups.entry(group).or_default(), to);
     Ok(())
 }
 

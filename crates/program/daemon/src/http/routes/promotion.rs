@@ -1,0 +1,212 @@
+//! The route by which an administrator promotes an instance that may lack acknowledged writes.
+
+use super::groups::existing_group;
+use crate::http::body::Body;
+use crate::http::caller::Administrator;
+use crate::http::problem::ApiResult;
+use api::{
+    Changed, PlanInputs, Problem, ProblemKind, PromoteRequest, ReplicaRole, ReplicaState, ReplicaStatus,
+};
+use axum::Json;
+use axum::extract::{Path, State};
+use model::stored::{Command, Rejection};
+use model::{GroupName, NodeName};
+use node_runtime::Node;
+use node_runtime::problems::rejected;
+use planner::foresight::assume_promotable;
+use std::sync::Arc;
+
+/// Promotes an instance although it may lack acknowledged writes. Fails if the group has a primary, if the instance
+/// cannot be promoted, or if the loss is not accepted. In a dry run, `text` describes the loss.
+#[utoipa::path(post, path = "/v1/groups/{name}/promote", params(("name" = String, Path)),
+    request_body = PromoteRequest,
+    responses((status = 200, body = Changed), (status = "default", body = Problem)))]
+pub async fn promote(
+    State(node): State<Arc<Node>>,
+    Administrator(actor): Administrator,
+    Path(name): Path<String>,
+    Body(request): Body<PromoteRequest>,
+) -> ApiResult<Changed> {
+    let (group, on) = (existing_group(&node, &name)?, &request.on);
+    // Without quorum no instance is running, which would hide the cause.
+    let quorum = node.quorum();
+    if !quorum.is_reachable() {
+        return Err(node.no_quorum(&quorum, false).into());
+    }
+    if node.state().node_named(on).is_none() {
+        return Err(rejected(&Rejection::UnknownNode { name: on.to_string() }).into());
+    }
+    let statuses = node_runtime::status::groups::cluster_groups(&node).await.groups;
+    let replicas =
+        statuses.into_iter().find(|status| status.name == name).and_then(|status| status.replication);
+    let replicas = replicas.unwrap_or_default();
+    let is_tracked = node.state().spec.group(&group).is_some_and(|spec| spec.replicated_resource().is_some());
+    let target = find_promotable(&group, on, is_tracked.then_some(&replicas))?;
+    let inputs = super::plan::leader_inputs(&node).await;
+    let revision = inputs.revision;
+    check_placement(inputs, &group, &request)?;
+    let loss = describe_loss(target, &replicas);
+    if request.dry_run {
+        return Ok(Json(Changed { revision, text: loss }));
+    }
+    if !request.accept_data_loss {
+        let text = format!("group {group} was not promoted on {on}: {loss}");
+        let next = format!("steadfast group promote {group} --on {on} --accept-data-loss");
+        return Err(Problem::new(ProblemKind::Conflict, text).next(next).into());
+    }
+    let text = format!("group {group} will be promoted on {on}");
+    let command = Command::AllowPromotion { group, node: request.on };
+    Ok(Json(Changed { revision: node.write(actor, command).await?.revision.0, text }))
+}
+
+fn refusal(group: &GroupName, on: &NodeName, reason: &str) -> Problem {
+    Problem::new(ProblemKind::Conflict, format!("group {group} cannot be promoted on {on}: {reason}"))
+}
+
+/// Returns the instance on `on` if its state allows a promotion. `replicas` is `None` for an untracked group.
+fn find_promotable<'r>(
+    group: &GroupName,
+    on: &NodeName,
+    replicas: Option<&'r Vec<ReplicaStatus>>,
+) -> Result<&'r ReplicaStatus, Problem> {
+    let move_command = format!("steadfast group move {group} --to {on}");
+    let show_command = format!("steadfast group show {group}");
+    let refuse = |reason: &str, next: String| Err(refusal(group, on, reason).next(next));
+    let Some(replicas) = replicas.filter(|all| all.iter().all(|replica| replica.in_sync.is_some())) else {
+        return refuse("the cluster does not track the replicas of this group", move_command);
+    };
+    match replicas.iter().find(|replica| replica.role == ReplicaRole::Primary) {
+        Some(primary) if primary.node == on.as_str() => {
+            return refuse("it is the primary already", show_command);
+        }
+        Some(primary) => {
+            return refuse(
+                &format!("{} is the primary, and a move loses no data", primary.node),
+                move_command,
+            );
+        }
+        None => {}
+    }
+    let running =
+        replicas.iter().find(|replica| replica.node == on.as_str() && replica.role != ReplicaRole::Down);
+    let Some(target) = running else {
+        return refuse("no instance is running on that node", format!("steadfast explain {group}"));
+    };
+    match target.state {
+        ReplicaState::Recovering
+        | ReplicaState::Cloning
+        | ReplicaState::Rewinding
+        | ReplicaState::Blocked => {
+            let problem = target.problem.as_ref().map_or_else(String::new, |problem| format!(": {problem}"));
+            refuse(&format!("its instance is {}{problem}", target.state), show_command)
+        }
+        _ => Ok(target),
+    }
+}
+
+/// Checks that the planner would promote the instance. Consent that has no effect now must not be recorded, because it
+/// would take effect at some later time.
+fn check_placement(
+    mut inputs: PlanInputs,
+    group: &GroupName,
+    request: &PromoteRequest,
+) -> Result<(), Problem> {
+    assume_promotable(inputs.view.groups.entry(group.clone()).or_default(), &request.on);
+    let report = planner::explain(&inputs.spec, &inputs.view, group);
+    let primary = report.iter().flat_map(|report| &report.places).find(|place| place.primary);
+    let reason = match primary {
+        Some(place) if place.node == request.on => return Ok(()),
+        Some(place) => format!("the instance on {} is being promoted", place.node),
+        None => {
+            let placement = report.as_ref().map_or("the group is not placed", |report| &report.reason);
+            format!("the planner would not promote it ({placement})")
+        }
+    };
+    Err(refusal(group, &request.on, &reason).next(format!("steadfast explain {group}")))
+}
+
+/// Describes the data that a promotion of `target` gives up.
+fn describe_loss(target: &ReplicaStatus, replicas: &[ReplicaStatus]) -> String {
+    let node = &target.node;
+    let members = replicas.iter().filter(|replica| replica.in_sync == Some(true) && replica.node != *node);
+    let members: Vec<&str> = members.map(|replica| replica.node.as_str()).collect();
+    let loss = match (target.state, &target.position) {
+        (ReplicaState::Empty, _) => {
+            format!("{node} has no data, so the group would start with an empty database")
+        }
+        (ReplicaState::Idle, _) => {
+            format!("the database on {node} would replace the one on every other node")
+        }
+        (_, Some(position)) => {
+            format!("all writes after position {position}, where {node} ends, would be lost")
+        }
+        (_, None) => format!("all writes that {node} has not received would be lost"),
+    };
+    match members.is_empty() {
+        true => loss,
+        false => format!("{loss}; to lose nothing, bring back {} instead", members.join(" or ")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::{Value, from_value, json};
+
+    /// n1 is the lost primary, and the only member of the in-sync set.
+    fn replicas_with(n2: &Value) -> Vec<ReplicaStatus> {
+        from_value(json!([{ "node": "n1", "role": "down", "state": "unknown", "in_sync": true }, n2]))
+            .unwrap()
+    }
+
+    fn n2(role: &str, state: &str) -> Value {
+        json!({ "node": "n2", "role": role, "state": state, "in_sync": false })
+    }
+
+    fn refusal_text(on: &str, replicas: Option<&Vec<ReplicaStatus>>) -> String {
+        let problem = find_promotable(&"db".parse().unwrap(), &on.parse().unwrap(), replicas).unwrap_err();
+        serde_json::to_string(&problem).unwrap()
+    }
+
+    #[test]
+    fn instance_that_cannot_be_promoted_is_refused() {
+        let blocked = json!({
+            "node": "n2", "role": "replica", "state": "blocked", "in_sync": false, "problem": "the disk is full",
+        });
+        for (on, instance, expected) in [
+            ("n1", n2("replica", "disconnected"), "no instance is running on that node"),
+            ("n3", n2("replica", "disconnected"), "no instance is running on that node"),
+            ("n2", n2("replica", "cloning"), "its instance is cloning"),
+            ("n2", n2("replica", "rewinding"), "its instance is rewinding"),
+            ("n2", n2("replica", "recovering"), "its instance is recovering"),
+            ("n2", blocked, "its instance is blocked: the disk is full"),
+            ("n2", n2("primary", "primary"), "it is the primary already"),
+            ("n1", n2("primary", "primary"), "steadfast group move db --to n1"),
+            ("n2", json!({ "node": "n2", "role": "replica", "state": "unknown" }), "does not track"),
+        ] {
+            let text = refusal_text(on, Some(&replicas_with(&instance)));
+            assert!(text.contains(expected), "{text}");
+        }
+        assert!(refusal_text("n2", None).contains("does not track"));
+    }
+
+    #[test]
+    fn loss_depends_on_the_data_of_the_instance() {
+        let loss = |instance: Value| {
+            let replicas = replicas_with(&instance);
+            let target =
+                find_promotable(&"db".parse().unwrap(), &"n2".parse().unwrap(), Some(&replicas)).unwrap();
+            describe_loss(target, &replicas)
+        };
+        let mut stale = n2("replica", "disconnected");
+        assert!(loss(stale.clone()).starts_with("all writes that n2 has not received would be lost"));
+        stale["position"] = json!("0/3000060 on timeline 2");
+        assert_eq!(
+            loss(stale),
+            "all writes after position 0/3000060 on timeline 2, where n2 ends, would be lost; to lose nothing, \
+             bring back n1 instead"
+        );
+        assert!(loss(n2("replica", "empty")).contains("an empty database"));
+        assert!(loss(n2("replica", "idle")).contains("would replace"));
+    }
+}
