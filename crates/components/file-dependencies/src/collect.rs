@@ -1,7 +1,7 @@
 //! Collects the transitive file dependencies of a set of roots.
 
 use crate::script::{self, References, Variables};
-use crate::{Closure, Reason, Root, SearchPaths, paths, unit};
+use crate::{Closure, Reason, Root, SearchPaths, paths, postgresql, unit};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
@@ -20,13 +20,15 @@ pub(crate) struct Collector<'g> {
     pub(crate) closure: Closure,
     /// Files that have already been analyzed.
     visited: BTreeSet<PathBuf>,
+    /// The directory of the extension libraries, once a PostgreSQL installation has been added.
+    extension_dir: Option<PathBuf>,
 }
 
 impl<'g> Collector<'g> {
     pub(crate) fn new(places: &'g SearchPaths, images: &'g elf::ImageCache) -> Self {
         // Installing a library regenerates `/etc/ld.so.cache`.
         let closure = Closure { dirs: BTreeSet::from([PathBuf::from("/etc")]), ..Closure::default() };
-        Self { places, images, closure, visited: BTreeSet::new() }
+        Self { places, images, closure, visited: BTreeSet::new(), extension_dir: None }
     }
 
     pub(crate) fn add_root(&mut self, root: &Root) {
@@ -52,7 +54,8 @@ impl<'g> Collector<'g> {
                 }
                 self.add_file(&path, Reason::Root, 0, &mut variables);
             }
-            Root::Used(path) if !path.exists() => {}
+            Root::Postgresql(bin_dirs) => self.add_postgresql(bin_dirs),
+            Root::Used(path) if !path.exists() => self.add_missing_extension(path),
             Root::Used(path) => drop(self.record_path(path, Reason::Used)),
             Root::Unit(name) => {
                 let files = unit::find_files(&self.places.unit_dirs, name);
@@ -68,6 +71,34 @@ impl<'g> Collector<'g> {
                     }
                 }
             }
+        }
+    }
+
+    fn add_postgresql(&mut self, bin_dirs: &[PathBuf]) {
+        let Some(bin_dir) = bin_dirs.iter().find(|dir| paths::is_program(&dir.join("postgres"))) else {
+            return self.add_problem("PostgreSQL is not installed".to_owned());
+        };
+        for name in postgresql::PROGRAMS {
+            self.add_root(&Root::Program(bin_dir.join(name).display().to_string()));
+        }
+        let server = bin_dir.join("postgres");
+        self.extension_dir = postgresql::find_library_dir(bin_dir);
+        let libraries = self.extension_dir.as_deref().map(postgresql::list_libraries).unwrap_or_default();
+        for library in &libraries {
+            self.add_binary(library, Some(&server), Reason::Extension);
+        }
+        let control_dir = postgresql::find_control_dir(bin_dir);
+        for file in control_dir.as_deref().map(postgresql::list_control_files).unwrap_or_default() {
+            self.record_path(&file, Reason::Extension);
+        }
+    }
+
+    /// Reports a missing file that was used at run time, if it is an extension library: the database needs it on every
+    /// node. The path is recorded too, so that its installation is noticed.
+    fn add_missing_extension(&mut self, path: &Path) {
+        if self.extension_dir.as_deref().is_some_and(|dir| path.parent() == Some(dir)) {
+            self.closure.files.insert(path.to_owned(), Reason::Used);
+            self.add_problem(format!("the extension library {} is missing", path.display()));
         }
     }
 

@@ -3,6 +3,7 @@
 //! * A program or library depends on the dynamic loader and on the libraries that it would load (crate `elf`).
 //! * A script depends on its interpreter, the files that it sources, and the programs that it calls (`script`).
 //! * An OCF agent is a script. A systemd unit names programs (`unit`).
+//! * A PostgreSQL installation has programs, extension libraries and control files (`postgresql`).
 //!
 //! For scripts the result is an approximation: every branch counts, and names computed at run time are not seen. Files
 //! that are found are watched, but a missing program is not a problem, because agents call whichever tool exists.
@@ -12,6 +13,7 @@
 
 mod collect;
 mod paths;
+mod postgresql;
 mod script;
 mod search_places;
 mod unit;
@@ -45,8 +47,10 @@ pub enum Root {
     },
     /// A systemd unit.
     Unit(String),
+    /// The PostgreSQL installation in the first of these directories that contains the server.
+    Postgresql(Vec<PathBuf>),
     /// A file that was observed in use at run time. It is ignored if missing, because it may have belonged to a
-    /// version that is no longer installed.
+    /// version that is no longer installed. The exception is an extension library of a preceding [`Root::Postgresql`].
     Used(PathBuf),
 }
 
@@ -69,6 +73,8 @@ pub enum Reason {
     Root,
     /// The file was observed in use at run time.
     Used,
+    /// The file is a library or control file of a PostgreSQL extension.
+    Extension,
     /// The file is the interpreter of this script, or the dynamic loader of this program.
     Interpreter(PathBuf),
     /// The file is a library that this file needs.
@@ -88,6 +94,7 @@ impl fmt::Display for Reason {
         match self {
             Self::Root => f.write_str("direct dependency"),
             Self::Used => f.write_str("used at run time"),
+            Self::Extension => f.write_str("PostgreSQL extension"),
             Self::Interpreter(of) => write!(f, "interpreter of {}", of.display()),
             Self::Needed(by) => write!(f, "needed by {}", by.display()),
             Self::Shadow(of) => write!(f, "shadows {} after the next ldconfig", of.display()),

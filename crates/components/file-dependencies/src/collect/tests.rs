@@ -1,7 +1,7 @@
 //! Tests of dependency collection, with generated files and with the files of this machine.
 
 // needs-packages: iproute2, nginx-light
-// needs-packages-full: resource-agents
+// needs-packages-full: postgresql, resource-agents
 
 use crate::{Closure, Reason, Root, SearchPaths, collect_files};
 use std::collections::BTreeMap;
@@ -189,4 +189,20 @@ fn installed_agents_are_analyzed() {
     for part in ["ocf-shellfuncs", "findif.sh", "bin/ip", "resource.d/heartbeat/IPaddr2"] {
         assert!(has(part), "{part}: {:#?}", closure.files.keys());
     }
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn postgresql_of_the_distribution_has_programs_and_extensions() {
+    let versions = std::fs::read_dir("/usr/lib/postgresql").unwrap();
+    let bin_dirs = versions.map(|entry| entry.unwrap().path().join("bin")).collect();
+    let closure = collect_files(&SearchPaths::of_this_machine(), &[Root::Postgresql(bin_dirs)]);
+    let reason =
+        |name: &str| closure.files.iter().find(|(path, _)| path.ends_with(name)).map(|(_, reason)| reason);
+    assert_eq!([reason("postgres"), reason("pg_rewind")], [Some(&Reason::Root); 2]);
+    assert_eq!([reason("pgcrypto.so"), reason("pgcrypto.control")], [Some(&Reason::Extension); 2]);
+    assert_eq!((reason("llvmjit.so"), &closure.problems), (None, &[].into()));
+
+    let nowhere = collect_files(&SearchPaths::of_this_machine(), &[Root::Postgresql(vec!["/none".into()])]);
+    assert_eq!(nowhere.problems, ["PostgreSQL is not installed".to_owned()].into());
 }

@@ -1,5 +1,6 @@
 //! Drafts, verifies and installs baselines.
 
+use super::extensions::require_extensions;
 use super::inventories::cluster_inventories;
 use super::verified::verified_baseline;
 use crate::{Node, RequestError};
@@ -137,27 +138,26 @@ async fn capture_baseline(
         }
         nodes.retain(|name, _| request.nodes.iter().any(|requested| requested == name.as_str()));
     }
-    let reference_node = match &request.right {
-        Some(name) => match nodes.keys().find(|node| node.as_str() == name) {
-            Some(node) => Some(node.clone()),
-            None => return Err(conflict(format!("{name} is not one of the captured nodes"))),
-        },
-        None => None,
+    let find_reference = |name: &String| {
+        let found = nodes.keys().find(|node| node.as_str() == name).cloned();
+        found.ok_or_else(|| conflict(format!("{name} is not one of the captured nodes")))
     };
+    let reference_node = request.right.as_ref().map(find_reference).transpose()?;
     if nodes.values().all(|node| node.subjects.is_empty()) {
         let text = "there is nothing to capture because no resource depends on any file";
         return Err(conflict(text).next("steadfast apply -f FILE"));
     }
-    let errors: Vec<String> = nodes.values().flat_map(|node| node.troubles.iter().cloned()).collect();
-    if let Some(error) = errors.first() {
+    if let Some(error) = nodes.values().flat_map(|node| &node.troubles).next() {
         return Err(conflict(format!(
             "cannot capture package versions because a package database is unreadable: {error}"
         )));
     }
-    capture::capture(before, &nodes, reference_node.as_ref(), maker).map_err(|error| {
+    let mut baseline = capture::capture(before, &nodes, reference_node.as_ref(), maker).map_err(|error| {
         conflict(format!("{error}; repair the incorrect nodes, or specify the node to capture from"))
             .next("steadfast baseline capture --from NODE")
-    })
+    })?;
+    require_extensions(&mut baseline, &nodes, reference_node.as_ref());
+    Ok(baseline)
 }
 
 /// Returns the baseline that a rollback restores.

@@ -12,7 +12,7 @@ use super::reread::{self, RereadSchedule};
 use super::{Observation, WatchJob};
 use baselines::evaluation::{self, EvaluationInput};
 use baselines::inventory::{Inventory, PathContent, Resolution};
-use file_dependencies::{Closure, SearchPaths};
+use file_dependencies::{Closure, Reason, SearchPaths};
 use inventory::{FileScanner, ProcessScanner, ScannedState, StaleMapping, Watch, WatchEvent};
 use model::AbsolutePath;
 use model::stored::Component;
@@ -372,7 +372,8 @@ impl Observer {
                 }
                 let is_unresolved = |path: &&PathBuf| {
                     let known = closure.files.get(*path);
-                    known.is_none_or(|reason| *reason == file_dependencies::Reason::Used)
+                    // A loaded extension is recorded too, so that the nodes that lack it notice.
+                    known.is_none_or(|reason| matches!(reason, Reason::Used | Reason::Extension))
                         && inventory::is_installed(path)
                 };
                 let used =

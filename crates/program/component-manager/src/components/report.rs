@@ -61,7 +61,7 @@ pub async fn follow_state(node: Node) {
             }
             refused = problem;
         }
-        let mut subjects = subjects::subjects_of_node(&state.spec, node.name(), &node.plugin_host());
+        let mut subjects = subjects::subjects_of_node(&state, node.name(), &node.plugin_host());
         uses::add_recorded_files(&mut subjects.roots, &state);
         let cgroups = resource_cgroups(&node, subjects.resources.keys());
         let job = node.components.set_job(|job| {
@@ -314,7 +314,10 @@ fn finding_event(finding: &Finding, generation: u64, process: Option<String>) ->
     let (expected, found) = (finding.expected.clone(), finding.found.clone());
     let resources = join_with_commas(&finding.resources);
     match finding.class {
-        FindingClass::Broken => events::ResolutionBroken { subject: path, problem: found, resources }.into(),
+        FindingClass::Broken => {
+            let problem = found.trim_end_matches('.').to_owned();
+            events::ResolutionBroken { subject: path, problem, resources }.into()
+        }
         class_of if class_of.excludes() => {
             events::ComponentBroken { path, class, expected, found, process, resources, generation }.into()
         }

@@ -1,16 +1,21 @@
 //! Determines the subject of each resource: the name of the set of files that it depends on.
 //!
 //! Resources of one type usually depend on the same files, so they share a subject that is named after the type. A
-//! resource whose parameters name a program or a unit gets a separate subject.
+//! resource whose parameters name a program or a unit gets a separate subject, and so does each PostgreSQL database.
 
 use file_dependencies::Root;
-use model::desired::{ClusterSpec, ResourceSpec, Value};
-use model::{NodeName, TypeName};
+use model::desired::{ClusterSpec, POSTGRESQL, ResourceSpec, Value, postgresql_bin_dirs};
+use model::stored::ClusterState;
+use model::{GroupName, NodeName, TypeName};
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::ops::RangeInclusive;
+use std::path::{Path, PathBuf};
 
 /// An agent parameter is assumed to name a program if its name contains one of these strings.
 const PROGRAM_PARAMETER_HINTS: [&str; 5] = ["bin", "exec", "command", "program", "cmd"];
+
+/// The major versions of PostgreSQL that the resource type searches for.
+const POSTGRESQL_VERSIONS: RangeInclusive<u32> = 14..=40;
 
 /// The subject of each resource that can run on a node, and the roots of each subject's dependency search.
 pub(super) struct Subjects {
@@ -19,14 +24,19 @@ pub(super) struct Subjects {
 }
 
 /// The subjects of all groups that a node may own.
-pub(super) fn subjects_of_node(spec: &ClusterSpec, node: &NodeName, plugin_host: &Path) -> Subjects {
+pub(super) fn subjects_of_node(state: &ClusterState, node: &NodeName, plugin_host: &Path) -> Subjects {
+    let spec = &state.spec;
     let mut subjects = Subjects { resources: BTreeMap::new(), roots: BTreeMap::new() };
     let may_own = |group: &&model::desired::GroupSpec| {
         group.possible_owners.is_empty() || group.possible_owners.contains(node)
     };
     for group in spec.groups.iter().filter(may_own) {
         for resource in &group.resources {
-            let Some((name, roots)) = resource_subject(spec, resource, plugin_host) else { continue };
+            let subject = match resource.kind.as_str() {
+                POSTGRESQL => Some(postgresql_subject(state, &group.name, resource)),
+                _ => resource_subject(spec, resource, plugin_host),
+            };
+            let Some((name, roots)) = subject else { continue };
             subjects.resources.insert(format!("{}/{}", group.name, resource.name), name.clone());
             subjects.roots.entry(name).or_insert(roots);
         }
@@ -75,6 +85,22 @@ fn resource_subject(
     }
 }
 
+/// The installation is the one in `bin_directory`, or else that of the database's major version, or else the newest.
+/// The subject is named after the group, because the version is unknown until the first promotion.
+fn postgresql_subject(
+    state: &ClusterState,
+    group: &GroupName,
+    resource: &ResourceSpec,
+) -> (String, Vec<Root>) {
+    let recorded = state.replicas.get(group).and_then(|record| record.identity.as_ref());
+    let versions = recorded.map_or(POSTGRESQL_VERSIONS, |identity| identity.format..=identity.format);
+    let bin_dirs = match resource.parameters.get("bin_directory") {
+        Some(Value::Text(dir)) => vec![PathBuf::from(dir)],
+        _ => versions.rev().flat_map(postgresql_bin_dirs).map(PathBuf::from).collect(),
+    };
+    (format!("{POSTGRESQL} {group}"), vec![Root::Postgresql(bin_dirs)])
+}
+
 fn agent_subject(
     kind: &TypeName,
     provider: &str,
@@ -98,7 +124,7 @@ fn agent_subject(
 mod tests {
     use super::*;
 
-    fn spec() -> ClusterSpec {
+    fn state() -> ClusterState {
         let resource = |name: &str, kind: &str, parameters: &str| {
             format!(
                 r#"{{"name": "{name}", "type": "{kind}", "exclusive": "none", "parameters": {{{parameters}}}}}"#
@@ -118,12 +144,13 @@ mod tests {
                 "groups": [{{"name": "g", "possible_owners": ["n1"], "resources": [{}]}}]}}"#,
             resources.join(",")
         );
-        serde_json::from_str(&text).unwrap()
+        let spec: ClusterSpec = serde_json::from_str(&text).unwrap();
+        ClusterState { spec: spec.into(), ..ClusterState::default() }
     }
 
     #[test]
     fn resources_of_one_type_share_subject_unless_they_name_program() {
-        let found = subjects_of_node(&spec(), &"n1".parse().unwrap(), Path::new("/opt/host"));
+        let found = subjects_of_node(&state(), &"n1".parse().unwrap(), Path::new("/opt/host"));
         let actual: Vec<String> =
             found.resources.iter().map(|(name, subject)| format!("{name}: {subject}")).collect();
         let expected = [
@@ -139,9 +166,27 @@ mod tests {
     }
 
     #[test]
+    fn postgresql_installation_follows_the_recorded_major_version() {
+        let first_dir = |replicas: serde_json::Value| {
+            let resource = serde_json::json!({"name": "pg", "type": "postgresql", "exclusive": "gate"});
+            let spec = serde_json::json!({"groups": [{"name": "db", "resources": [resource]}]});
+            let state =
+                serde_json::from_value(serde_json::json!({"spec": spec, "replicas": replicas})).unwrap();
+            let found = subjects_of_node(&state, &"n1".parse().unwrap(), Path::new("/"));
+            let [Root::Postgresql(dirs)] = &found.roots["postgresql db"][..] else {
+                panic!("{:?}", found.roots)
+            };
+            dirs[0].display().to_string()
+        };
+        assert_eq!(first_dir(serde_json::json!({})), "/usr/lib/postgresql/40/bin");
+        let recorded = serde_json::json!({"db": {"identity": {"id": "1", "format": 15}}});
+        assert_eq!(first_dir(recorded), "/usr/lib/postgresql/15/bin");
+    }
+
+    #[test]
     fn groups_that_node_cannot_own_have_no_subjects() {
         assert!(
-            subjects_of_node(&spec(), &"n2".parse().unwrap(), Path::new("/opt/host")).resources.is_empty()
+            subjects_of_node(&state(), &"n2".parse().unwrap(), Path::new("/opt/host")).resources.is_empty()
         );
     }
 }

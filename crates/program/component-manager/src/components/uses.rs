@@ -34,8 +34,9 @@ fn subject_name(
     });
     let group = serde_json::json!({ "groups": [{ "name": "used", "resources": [resource] }] });
     let spec = serde_json::from_value(group).map_err(|error| error.to_string())?;
+    let state = ClusterState { spec, ..ClusterState::default() };
     let node = "any".parse().map_err(|error: model::names::ParseNameError| error.to_string())?;
-    let found = super::subjects::subjects_of_node(&spec, &node, std::path::Path::new("/"));
+    let found = super::subjects::subjects_of_node(&state, &node, std::path::Path::new("/"));
     found.resources.into_values().next().ok_or_else(|| format!("type {kind} has no file dependencies"))
 }
 
