@@ -71,6 +71,22 @@ fn diagnostics_round_trip_through_json() {
     }
 }
 
+#[test]
+fn postgresql_and_promote_stale_require_protocol_3() {
+    let parsed = parse(include_str!("cases/accepted_postgresql.toml")).expect("a valid case");
+    assert_eq!(declaration::check_protocol(&parsed, 3), []);
+    let found = declaration::check_protocol(&parsed, 2);
+    assert!(found.iter().all(|problem| problem.severity == Severity::Error));
+    let expected =
+        [("db", "the type `postgresql`"), ("reports", "the type `postgresql`"), ("cache", "`promote_stale`")];
+    let remedy = "which requires protocol 3; upgrade all nodes, then run `steadfast cluster upgrade`";
+    let mut expected = expected.map(|(group, feature)| format!("group `{group}` uses {feature}, {remedy}"));
+    let mut messages: Vec<&str> = found.iter().map(|problem| problem.message.as_str()).collect();
+    expected.sort();
+    messages.sort_unstable();
+    assert_eq!(messages, expected);
+}
+
 /// Collects all keys recursively, without descending into free-form tables.
 fn collect_keys(value: &toml::Value, found: &mut std::collections::BTreeSet<String>) {
     match value {

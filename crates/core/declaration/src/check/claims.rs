@@ -1,9 +1,10 @@
-//! Checks that no two resources claim the same item: an address or disk (cluster-wide), or a mount point, port
-//! or systemd unit (per node).
+//! Checks that no two resources claim the same item: an address or disk (cluster-wide), or a mount point, data
+//! directory, port or systemd unit (per node).
 //!
 //! If two groups had the same address, each would run only once, but the address could still be active twice.
 //! That is an error. Two groups with the same mount point work on different nodes, so they only get a warning
-//! and are placed apart where possible.
+//! and are placed apart where possible. Two PostgreSQL databases cannot be placed apart, because each runs on all of its
+//! nodes, so their conflicts are errors.
 
 mod claim;
 mod separate;
@@ -33,6 +34,10 @@ struct Claimant<'g> {
 impl Claimant<'_> {
     fn label(&self) -> String {
         format!("{} of {}", self.resource.label(), self.group.label())
+    }
+
+    fn is_postgresql(&self) -> bool {
+        self.resource.spec.as_ref().is_some_and(|spec| spec.kind.as_str() == model::desired::POSTGRESQL)
     }
 }
 
@@ -77,6 +82,9 @@ fn report_conflict(claim: &Claim, first: &Claimant<'_>, second: &Claimant<'_>, f
     let message = format!("{label} uses {claim}, which is already used by {other} (line {line})");
     if claim.is_cluster_wide() {
         findings.error(&second.span, message);
+    } else if first.is_postgresql() && second.is_postgresql() {
+        let key = if matches!(claim, Claim::DataDirectory(_)) { "data_directory" } else { "port" };
+        findings.error(&second.span, format!("{message}; give each database its own `{key}`"));
     } else if first.group_index == second.group_index {
         findings.warning(&second.span, format!("{message}; they conflict on the same node"));
     } else {

@@ -2,9 +2,12 @@
 
 use crate::place::Span;
 use crate::read::LocatedResource;
-use model::desired::{ExclusiveClaim, Value, normalize_path};
+use model::desired::{ExclusiveClaim, POSTGRESQL, Value, normalize_path};
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+
+/// The default of the parameter `port` of the type `postgresql`.
+const POSTGRESQL_PORT: u16 = 5432;
 
 /// An item that only one resource can use at a time.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -15,6 +18,8 @@ pub(super) enum Claim {
     Device(String),
     /// A mount point on a node.
     MountPoint(String),
+    /// The data directory of a database on a node. It stays in use while the database is stopped.
+    DataDirectory(String),
     /// A listen address and port on a node. The unspecified address covers all addresses of its family.
     Port(SocketAddr),
     /// A port on any address of one family. This is the key that a wildcard listener conflicts with.
@@ -66,6 +71,7 @@ impl fmt::Display for Claim {
             Self::Address(address) => write!(f, "address {address}"),
             Self::Device(path) => write!(f, "disk {path}"),
             Self::MountPoint(path) => write!(f, "mount point {path}"),
+            Self::DataDirectory(path) => write!(f, "data directory {path}"),
             Self::Port(at) => write!(f, "port {at}"),
             Self::PortOnAnyAddress { port, .. } => write!(f, "port {port}"),
             Self::Unit(name) => write!(f, "unit {name}"),
@@ -94,9 +100,23 @@ pub(super) fn resource_claims(resource: &LocatedResource) -> Vec<(Claim, Span)> 
         "physical-disk" => claim_from("mount_point", mount_point_claim),
         "ocf:heartbeat:Filesystem" => claim_from("directory", mount_point_claim),
         "web-site" | "file-share" => claim_from("listen", port_claim),
+        POSTGRESQL => claim_from("data_directory", |path| Some(Claim::DataDirectory(normalize_path(path)))),
         _ => None,
     };
-    cluster_claim.into_iter().chain(node_claim).collect()
+    let server_port = (kind == POSTGRESQL).then(|| postgresql_port_claim(resource)).flatten();
+    cluster_claim.into_iter().chain(node_claim).chain(server_port).collect()
+}
+
+/// The server listens on all addresses, because replicas connect to the node's and clients to a virtual IP.
+fn postgresql_port_claim(resource: &LocatedResource) -> Option<(Claim, Span)> {
+    let (port, span) = match resource.parameters.iter().find(|(name, _)| name == "port") {
+        None => (POSTGRESQL_PORT, &resource.span),
+        Some((_, given)) => match given.value {
+            Value::Number(port) => (u16::try_from(port).ok()?, &given.span),
+            _ => return None,
+        },
+    };
+    Some((Claim::Port(SocketAddr::new(Ipv4Addr::UNSPECIFIED.into(), port)), span.clone()))
 }
 
 impl From<ExclusiveClaim> for Claim {

@@ -10,6 +10,9 @@ use std::collections::BTreeSet;
 /// Returns whether both resources can hold the claimed item at the same time.
 pub(super) fn can_conflict(claim: &Claim, first: &Claimant<'_>, second: &Claimant<'_>) -> bool {
     let (this, other) = (first.group, second.group);
+    if matches!(claim, Claim::DataDirectory(_)) {
+        return !share_no_node(this, other);
+    }
     if !claim.is_cluster_wide() {
         return !share_no_node(this, other) && !exclude_each_other(this, other);
     }
