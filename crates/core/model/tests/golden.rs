@@ -78,6 +78,7 @@ fn is_struct<T>() -> bool {
         "HelloAnswer",
         "GroupChange",
         "FencingChange",
+        "ReplicaChange",
         "BaselineOrigin",
         "GuardDeed",
         "RolloutPurpose",
@@ -113,6 +114,7 @@ types! {
     GroupRecord CopyRecord CopyStage NeedRecord NewOwner FailureRecord FormerResource NodeIntent NodeMeans GateKind WatchdogRecord
     StorageReach
     RestartGrace
+    ReplicaRecord DataIdentity LogPosition Lineage ReplicaRequest ReplicaChange ReplicationReport ReplicationState
     GroupChange
     Baseline BaselineOrigin Component Content PackageVersion PackageScheme SymbolSet KnownContent Floor OrderRule
     Waiver Subject SignedBaseline BaselineSignature SignerRecord
@@ -179,6 +181,14 @@ fn new_commands_declare_their_protocol_version() {
         let is_first = FIRST_COMMANDS.contains(&name.as_str()) && !has_new_field;
         assert_eq!(command.since_version() == 1, is_first, "{name}");
     }
+}
+
+#[test]
+fn replica_commands_and_records_round_trip() {
+    let commands = samples::replication::commands();
+    assert!(commands.iter().all(|command| command.since_version() == 3));
+    check_samples("replica-commands", &commands);
+    check_samples("cluster-state-with-replicas", &[samples::replication::cluster_state()]);
 }
 
 /// `incarnations.json` lists the incarnations that have used a data directory.

@@ -3,4 +3,5 @@
 mod copy_records;
 mod machine;
 mod ownership;
+mod replicas;
 mod rollouts;

@@ -6,6 +6,7 @@ mod fencing;
 mod groups;
 mod guard;
 mod policies;
+pub(crate) mod replication;
 mod rollouts;
 
 use model::desired::{
@@ -459,6 +460,7 @@ impl Samples for ClusterState {
             owned_as_of: Revision(41),
             attributes: BTreeMap::from([("db.data_REPL_INFO".to_owned(), "n1".to_owned())]),
             fencing: (1..).map(NodeId).zip(model::stored::FencingRecord::samples()).collect(),
+            replicas: BTreeMap::new(),
             maintenance: true,
             longest_profile: Some(Profile::Patient),
             baselines: components::baselines(),

@@ -1,0 +1,174 @@
+//! Tests of how the replica record restricts promotions, and of the resulting plans and forecasts.
+
+use super::*;
+use crate::order::{CopyReport, Report, Reports, ResourceReport};
+use crate::overview::group_views;
+use ReplicationState::{Cloning, Disconnected, Primary, Streaming};
+use model::stored::{DataIdentity, ReplicaRecord, ReplicationReport, ReplicationState};
+use model::{Incarnation, Revision};
+
+const PROMOTE_N2: &str = "`steadfast group promote web --on n2 --accept-data-loss`";
+
+fn identity() -> DataIdentity {
+    DataIdentity { id: "1".to_owned(), format: 15 }
+}
+
+fn database(promote_stale: bool, synchronous_replicas: u32) -> Value {
+    let policy = json!({"clones": {"primaries": 1, "promote_stale": promote_stale}});
+    let mut group = group_with("web", "postgresql", "gate", policy);
+    group["resources"][0]["parameters"] = json!({"synchronous_replicas": synchronous_replicas});
+    group
+}
+
+/// Three nodes, of which those in `in_sync` have every write.
+fn cluster_with(group: Value, in_sync: &[u64]) -> Cluster {
+    let mut cluster = Cluster::new(3, &[group]);
+    cluster.state.nodes.values_mut().for_each(|member| member.protocol.min = 3);
+    let in_sync = in_sync.iter().copied().map(NodeId).collect();
+    let record = ReplicaRecord { identity: Some(identity()), in_sync, ..ReplicaRecord::default() };
+    cluster.state.replicas.insert("web".parse().unwrap(), record);
+    cluster
+}
+
+impl Cluster {
+    /// Rebuilds the view of the groups from the state of each node's instance. `None` is a lost node.
+    fn report(&mut self, states: [Option<ReplicationState>; 3]) {
+        let (mut reports, mut availabilities) = (Reports::default(), BTreeMap::new());
+        for ((number, state), view) in (1..).zip(states).zip(&mut self.view.nodes) {
+            let node = NodeId(number);
+            view.standing = if state.is_some() { NodeAvailability::Up } else { NodeAvailability::Down };
+            availabilities.insert(node, view.standing);
+            let record = self.state.groups.values_mut().next().unwrap();
+            record.generation = Generation(3);
+            let Some(state) = state else {
+                record.copies.remove(&node);
+                continue;
+            };
+            let online = ResourceReport { state: State::Online, text: String::new() };
+            let identity = Some(identity());
+            let instance = CopyReport {
+                open: Some(Generation(number)),
+                primary: state == Primary,
+                promotion: Some(5),
+                resources: [("r".parse().unwrap(), online)].into(),
+                replication: Some(ReplicationReport {
+                    state,
+                    identity,
+                    is_verified: true,
+                    ..Default::default()
+                }),
+                ..CopyReport::default()
+            };
+            let (incarnation, revision) = (Incarnation([1; 8]), Revision(1));
+            let groups = [("web".parse().unwrap(), instance)].into();
+            reports.merge(Report {
+                node,
+                incarnation,
+                number: 1,
+                since: 0,
+                revision,
+                leaving: false,
+                groups,
+            });
+        }
+        self.view.groups =
+            group_views(&self.state, &reports, &availabilities, |_, _, _| planner::Takeover::Now);
+    }
+
+    /// The node that the plan makes the primary, or the planner's reason why there is none.
+    fn planned_primary(&self) -> Result<String, String> {
+        let report = planner::plan(&self.state.spec, &self.view).report.groups.remove(0);
+        report
+            .places
+            .iter()
+            .find(|place| place.primary)
+            .map(|place| place.node.to_string())
+            .ok_or(report.reason)
+    }
+
+    fn forecast_with(&self, group: &Value) -> GroupForecast {
+        let spec = serde_json::from_value(json!({"groups": [group]})).unwrap();
+        forecast_after_apply(&self.state, self.view.clone(), &spec).pop_first().unwrap().1
+    }
+}
+
+#[test]
+fn in_sync_replica_is_the_successor() {
+    let mut cluster = cluster_with(database(false, 1), &[1, 3]);
+    cluster.report([Some(Primary), Some(Streaming), Some(Streaming)]);
+    cluster.expect(ProtectionState::Protected, "if n1 is lost, n3 takes over");
+    assert_eq!(cluster.forecast_for("web").health, Health::Healthy);
+    assert_eq!(cluster.web().replication.catching_up, [name("n2")]);
+    cluster.report([None, Some(Disconnected), Some(Disconnected)]);
+    assert_eq!(cluster.planned_primary().as_deref(), Ok("n3"));
+}
+
+#[test]
+fn group_without_in_sync_replica_is_unprotected_and_names_the_command() {
+    let mut cluster = cluster_with(database(false, 1), &[1]);
+    cluster.report([Some(Primary), Some(Disconnected), Some(Cloning)]);
+    let loss =
+        cluster.expect(ProtectionState::Unprotected, &format!("n2 is not in sync with n1; {PROMOTE_N2}"));
+    assert!(loss.reason.contains("n3 is being cloned"), "{loss:?}");
+    let broken = "the replica on n2 is not connected to the primary; the replica on n3 is being cloned";
+    assert_eq!(cluster.forecast_for("web").health.degradation_reason(), Some(broken));
+    assert!(cluster.web().replication.catching_up.is_empty());
+}
+
+#[test]
+fn stale_replica_is_promoted_only_with_consent() {
+    let mut cluster = cluster_with(database(false, 1), &[1]);
+    cluster.report([None, Some(Disconnected), Some(Disconnected)]);
+    let reason = cluster.planned_primary().unwrap_err();
+    assert!(reason.contains(PROMOTE_N2), "{reason}");
+
+    let mut dry_run =
+        Cluster { state: cluster.state.clone(), view: cluster.view.clone(), were_protected: [].into() };
+    planner::foresight::assume_promotable(dry_run.web(), &name("n3"));
+    assert_eq!(dry_run.planned_primary().as_deref(), Ok("n3"));
+
+    cluster.state.replicas.values_mut().for_each(|record| record.consent = Some(NodeId(3)));
+    cluster.report([None, Some(Disconnected), Some(Disconnected)]);
+    assert_eq!(cluster.planned_primary().as_deref(), Ok("n3"));
+    cluster.report([None, Some(Disconnected), Some(Cloning)]);
+    assert!(cluster.planned_primary().is_err(), "consent does not cover an incomplete clone");
+}
+
+#[test]
+fn in_sync_replica_is_preferred_to_consent_and_to_promote_stale() {
+    let mut cluster = cluster_with(database(true, 1), &[1, 3]);
+    cluster.state.replicas.values_mut().for_each(|record| record.consent = Some(NodeId(2)));
+    cluster.report([None, Some(Disconnected), Some(Disconnected)]);
+    assert_eq!(cluster.planned_primary().as_deref(), Ok("n3"));
+
+    let mut cluster = cluster_with(database(true, 1), &[1]);
+    cluster.report([None, Some(Cloning), Some(Disconnected)]);
+    assert_eq!(cluster.planned_primary().as_deref(), Ok("n3"));
+}
+
+#[test]
+fn record_overrides_the_promotion_score_of_an_agent() {
+    let redis = group_with("web", "ocf:heartbeat:redis", "gate", json!({"clones": {"primaries": 1}}));
+    let mut cluster = cluster_with(redis, &[1, 3]);
+    cluster.report([None, Some(Disconnected), Some(Disconnected)]);
+    let scores: Vec<_> = cluster.web().copies.iter().map(|instance| instance.promotion).collect();
+    assert_eq!(scores, [None, Some(5)]);
+}
+
+#[test]
+fn apply_does_not_call_an_asynchronous_database_protected() {
+    let (synchronous, asynchronous) = (database(false, 1), database(false, 0));
+    let mut running = cluster_with(synchronous.clone(), &[1, 2]);
+    running.report([Some(Primary), Some(Streaming), Some(Streaming)]);
+    for cluster in [Cluster::new(3, &[]), running] {
+        assert_eq!(cluster.forecast_with(&synchronous).protection, ProtectionState::Protected);
+        let found = cluster.forecast_with(&asynchronous);
+        assert_eq!(found.protection, ProtectionState::ByDesign, "{found:#?}");
+        assert!(found.losses[0].reason.contains("`synchronous_replicas = 0`"), "{found:#?}");
+    }
+
+    let mut cluster = cluster_with(asynchronous, &[1]);
+    cluster.report([Some(Primary), Some(Streaming), Some(Streaming)]);
+    assert_eq!(cluster.forecast_for("web").protection, ProtectionState::ByDesign);
+    assert_eq!(cluster.forecast_with(&synchronous).protection, ProtectionState::Protected);
+}
