@@ -143,12 +143,7 @@ async fn other_effects(
     let conflict = |text: String| Err(Problem::new(ProblemKind::Conflict, text).into());
     match intent.verb {
         _ if !quorum.is_reachable() => Err(node.no_quorum(&quorum, false).into()),
-        Verb::Promote => {
-            let request = PromoteRequest { on: parse(&intent.to)?, accept_data_loss: false, dry_run: true };
-            let (state, group) = (State(node.clone()), Path(intent.subject.clone()));
-            let Json(loss) = promotion::promote(state, Administrator(actor), group, Body(request)).await?;
-            Ok(vec![loss.text])
-        }
+        Verb::Promote => Ok(vec![describe_promotion_loss(node, actor, intent).await?]),
         Verb::Evict => {
             Ok(nodes::require_quorum_after_eviction(node, &parse(&intent.subject)?).map(|()| Vec::new())?)
         }
@@ -170,13 +165,8 @@ async fn other_effects(
         }
         Verb::Capture | Verb::Raise | Verb::Waive | Verb::Rollback => {
             let draft = baseline_draft(node, components, actor, intent).await?;
-            drained.extend(
-                state
-                    .nodes
-                    .values()
-                    .filter(|_| intent.verb == Verb::Rollback)
-                    .map(|record| record.name.to_string()),
-            );
+            let restored = state.nodes.values().filter(|_| intent.verb == Verb::Rollback);
+            drained.extend(restored.map(|record| record.name.to_string()));
             let changes = draft.changes.iter().map(|change| {
                 format!("{}: {} ({} → {})", change.path, change.direction, change.from, change.to)
             });
@@ -187,6 +177,17 @@ async fn other_effects(
         }
         _ => Ok(Vec::new()),
     }
+}
+
+async fn describe_promotion_loss(
+    node: &Arc<Node>,
+    actor: Actor,
+    intent: &Intent,
+) -> Result<String, ApiError> {
+    let request = PromoteRequest { on: parse(&intent.to)?, accept_data_loss: false, dry_run: true };
+    let (state, group) = (State(node.clone()), Path(intent.subject.clone()));
+    let Json(loss) = promotion::promote(state, Administrator(actor), group, Body(request)).await?;
+    Ok(loss.text)
 }
 
 pub(super) fn repair_request(intent: &Intent) -> RolloutRequest {
