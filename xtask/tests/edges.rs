@@ -14,7 +14,7 @@ const LAYERS: [&str; 5] =
     ["crates/core/", "crates/components/", "crates/resources/", "crates/program/", "crates/testing/"];
 
 /// Crates of pure decisions: values in, values out.
-const PURE: [&str; 10] = [
+const PURE: [&str; 11] = [
     "articles",
     "baselines",
     "declaration",
@@ -24,6 +24,7 @@ const PURE: [&str; 10] = [
     "membership",
     "model",
     "planner",
+    "replication",
     "store",
 ];
 

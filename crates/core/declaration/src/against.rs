@@ -43,6 +43,17 @@ pub fn check_protocol(parsed: &Parsed, version: u32) -> Vec<Diagnostic> {
         findings.warning(&parsed.cluster_span, message);
     }
     for group in spec.groups.iter().filter(|_| version < 3) {
+        let has_server =
+            group.resources.iter().any(|resource| resource.kind.as_str() == model::desired::POSTGRESQL);
+        if has_server || group.promotes_stale() {
+            let feature = if has_server { "the type `postgresql`" } else { "`promote_stale`" };
+            let message = format!(
+                "group `{}` uses {feature}, which requires protocol 3; upgrade all nodes, then run `steadfast \
+                 cluster upgrade`",
+                group.name
+            );
+            findings.error(&parsed.cluster_span, message);
+        }
         for resource in group.resources.iter().filter(|resource| is_https_check(resource)) {
             let message = format!(
                 "resource `{}/{}` checks an https:// URL, which requires protocol 3; upgrade all nodes, then run \

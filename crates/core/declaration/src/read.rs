@@ -14,6 +14,7 @@ mod lists;
 mod node;
 mod parameters;
 mod placing;
+mod postgresql;
 mod resource;
 mod resource_policy;
 mod rule;

@@ -69,6 +69,7 @@ pub mod forming;
 pub mod groups;
 pub mod membership;
 pub mod network;
+pub mod replication;
 pub mod resources;
 pub mod security;
 pub mod versions;
@@ -79,6 +80,7 @@ pub(crate) const TOPICS: &[&[&Entry]] = &[
     membership::ENTRIES,
     database::ENTRIES,
     network::ENTRIES,
+    replication::ENTRIES,
     resources::ENTRIES,
     components::ENTRIES,
     groups::ENTRIES,

@@ -8,7 +8,7 @@
 //! the takeover wait. And because plans use the wall clock, which can jump, it checks the wait against the caller's
 //! monotonic clock (`may_take_over`) before it assigns a group to another node.
 
-use crate::order::{Order, Reports, is_newcomer_failure};
+use crate::order::{CopyReport, Order, Reports, is_newcomer_failure};
 use model::stored::{ClusterState, Command, CopyStage, GroupRecord};
 use model::{Generation, GroupName, Incarnation, Moment, NodeId, ResourceName, Revision};
 use planner::{Action, NodeAvailability, Plan, State, Step};
@@ -166,7 +166,8 @@ impl Executor {
         let desired = inputs
             .revoke_or_release()
             .chain(inputs.withdraw_primaries(plan))
-            .chain(plan.steps.iter().filter_map(|step| inputs.dispatch_for_step(step)));
+            .chain(inputs.restore_primaries())
+            .chain(plan.steps.iter().filter_map(|step| inputs.dispatch_for_step(plan, step)));
         for (key, dispatch) in desired {
             // A node that was ordered to promote may be promoting although it has not reported that yet.
             let withdraws_promotion = matches!(&dispatch, Dispatch::SetPrimary { group, node, primary: false, .. }
@@ -271,6 +272,11 @@ fn promoted_instance(key: &RequestKey) -> Option<(GroupName, NodeId)> {
     }
 }
 
+/// Whether the role of an instance is unknown, as after a restart of its daemon.
+fn is_unprobed(instance: &CopyReport) -> bool {
+    instance.resources.values().any(|resource| resource.state == State::Unknown)
+}
+
 impl ExecutorInputs<'_> {
     /// Revokes the ownerships of lost nodes, and releases revoked ownerships that can no longer have effects.
     fn revoke_or_release(&self) -> impl Iterator<Item = (RequestKey, Dispatch)> + '_ {
@@ -340,8 +346,11 @@ impl ExecutorInputs<'_> {
                         && step.group == *group
                         && self.state.node_named(&step.node).is_some_and(|(id, _)| id == *node)
                 };
-                let is_primary = report.groups.get(group).is_some_and(|copy| copy.primary || copy.promoting);
-                if !is_primary && !plan.steps.iter().any(promotes) {
+                let may_be_primary = report
+                    .groups
+                    .get(group)
+                    .is_some_and(|copy| copy.primary || copy.promoting || is_unprobed(copy));
+                if !may_be_primary && !plan.steps.iter().any(promotes) {
                     let (group, node, generation) = (group.clone(), *node, copy.generation);
                     let key = RequestKey::Demoted(group.clone(), node);
                     dispatches.push((key, Dispatch::SetPrimary { group, node, generation, primary: false }));
@@ -351,8 +360,25 @@ impl ExecutorInputs<'_> {
         dispatches
     }
 
+    /// Designates the primary of a replica record again if it still runs as primary and its group has no designated
+    /// one. Without the designation, it cannot change the in-sync set, and no replica follows it.
+    fn restore_primaries(&self) -> impl Iterator<Item = (RequestKey, Dispatch)> + '_ {
+        self.state.replicas.iter().filter_map(|(group, record)| {
+            let (node, instances) = (record.primary?, &self.state.groups.get(group)?.copies);
+            let generation = instances.get(&node).filter(|own| own.stage == CopyStage::Held)?.generation;
+            let report = self.reports.latest(node)?.groups.get(group)?;
+            let is_missing = report.primary
+                && report.open == Some(generation)
+                && instances.values().all(|any| !any.primary);
+            is_missing.then(|| {
+                let key = RequestKey::Step(Action::Promote, group.clone(), None, node);
+                (key, Dispatch::SetPrimary { group: group.clone(), node, generation, primary: true })
+            })
+        })
+    }
+
     /// The request for a step; `None` if the step is not due or is already in progress.
-    fn dispatch_for_step(&self, step: &Step) -> Option<(RequestKey, Dispatch)> {
+    fn dispatch_for_step(&self, plan: &Plan, step: &Step) -> Option<(RequestKey, Dispatch)> {
         if !step.after.is_empty() || step.not_before_ms.is_some_and(|at| at > self.wall_ms) {
             return None;
         }
@@ -374,6 +400,9 @@ impl ExecutorInputs<'_> {
         let report = self.reports.latest(node).and_then(|report| report.groups.get(&step.group));
         let is_primary = report.is_some_and(|copy| copy.primary || copy.promoting);
         if step.action == Action::Demote && copy.is_some_and(|copy| copy.primary) && !is_primary {
+            if report.is_some_and(is_unprobed) {
+                return None;
+            }
             // The instance was designated as primary, but its promotion has not begun.
             let group = step.group.clone();
             return Some((key, Dispatch::SetPrimary { group, node, generation, primary: false }));
@@ -388,6 +417,7 @@ impl ExecutorInputs<'_> {
             generation,
             revision: self.state.owned_as_of,
             reason: step.reason.clone(),
+            stays_primary: step.action == Action::Demote && is_promoted_again(plan, step),
         };
         Some((key, Dispatch::Order { node, order }))
     }
@@ -416,6 +446,12 @@ impl ExecutorInputs<'_> {
             _ => false,
         }
     }
+}
+
+/// Whether the plan promotes the instance that `demotion` demotes.
+fn is_promoted_again(plan: &Plan, demotion: &Step) -> bool {
+    let mut promotions = plan.steps.iter().filter(|step| step.action == Action::Promote);
+    promotions.any(|step| step.group == demotion.group && step.node == demotion.node)
 }
 
 /// Whether the group has failed on another node since its last failover.

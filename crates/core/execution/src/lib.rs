@@ -31,6 +31,7 @@ pub mod occupied;
 pub mod order;
 pub mod overview;
 pub mod protection;
+pub mod replicas;
 pub mod runner;
 pub mod takeover_wait;
 

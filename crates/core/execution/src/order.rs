@@ -24,7 +24,14 @@ pub struct Order {
     pub revision: Revision,
     /// The reason for the step, for events and logs.
     pub reason: String,
+    /// For a demotion: the plan restarts the instance and promotes it again.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub stays_primary: bool,
 }
+
+/// The argument of a monitor call that is part of the recovery of a failed instance of an OCF agent. It selects the
+/// notifications that precede the call, and is not passed to the agent.
+pub const RECOVERY_ARGUMENT: &str = "recovery";
 
 /// The state of a node, either in full or as the changes since an earlier report.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -70,6 +77,9 @@ pub struct CopyReport {
     /// Resources that were added while the group ran, and have not run yet. Leaders before protocol 3 ignore them.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub added: BTreeSet<ResourceName>,
+    /// The replication state of the running instance, if the cluster tracks the group's replicas. Since protocol 3.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replication: Option<model::stored::ReplicationReport>,
 }
 
 impl CopyReport {

@@ -5,6 +5,7 @@
 //! not reported yet, its resources are in an unknown state, and the planner orders a probe.
 
 use crate::order::{CopyReport, Reports, is_newcomer_failure};
+use crate::replicas::ReplicatedGroup;
 use model::desired::{GroupSpec, WhenNoneReady};
 use model::stored::{ClusterState, CopyRecord, CopyStage, GroupRecord};
 use model::{Generation, GroupName, NodeId, NodeName};
@@ -30,7 +31,7 @@ pub fn group_views(
                 record.copies.get(&node).map_or(Takeover::Now, |owned| takeover(&spec.name, node, owned));
             Some(InstanceView { takeover, ..copy })
         });
-        let view = GroupView {
+        let mut view = GroupView {
             wanted_offline: record.wanted_offline,
             maintenance: record.maintenance || state.maintenance,
             asked: record.asked.and_then(|node| node_name(state, node)),
@@ -40,7 +41,11 @@ pub fn group_views(
             kept_if_lost: BTreeMap::new(),
             data_on: data_node(state, spec, record),
             added: sources.added_resources(spec, record),
+            replication: planner::ReplicaFacts::default(),
         };
+        if let Some(group) = ReplicatedGroup::new(state, spec, reports, |node| sources.is_up(node)) {
+            group.restrict_promotions(&mut view);
+        }
         (spec.name.clone(), view)
     });
     views.collect()

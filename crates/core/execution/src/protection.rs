@@ -5,7 +5,7 @@
 
 mod confined;
 
-pub use confined::{CONFINED_AGENTS, GateGap, gate_gap};
+pub use confined::{CONFINED_AGENTS, GateGap, gate_gap, needs_confirmation};
 
 use lease::bound::Remedy;
 use lease::{Bound, Enforcement, FencingCapabilities, LeaseConfig, ProtectionNeed, Settings, Wait, Watchdog};
@@ -54,7 +54,7 @@ pub enum GateScope {
 pub fn gate_scope(kind: &TypeName) -> GateScope {
     match kind.as_str() {
         "ip-address" | "ocf:heartbeat:IPaddr2" => GateScope::Address,
-        "process" => GateScope::Processes,
+        "process" | model::desired::POSTGRESQL => GateScope::Processes,
         agent if agent.starts_with("ocf:") => GateScope::Processes,
         _ if service_unit(kind).is_some() => GateScope::Unit,
         _ => GateScope::Nothing,
@@ -87,6 +87,19 @@ pub fn unit_gap(means: &NodeMeans, group: &GroupName, spec: &ResourceSpec) -> Op
         GateScope::Unit if !is_covered() => Some(GateGap::Unit),
         _ => None,
     }
+}
+
+/// [`GateGap::Session`] if the resource [needs a confirmation](needs_confirmation) that its node has not reported.
+#[must_use]
+pub fn session_gap(means: &NodeMeans, group: &GroupName, spec: &ResourceSpec) -> Option<GateGap> {
+    let is_confirmed =
+        || means.units.as_ref().is_some_and(|units| units.contains(&format!("{group}/{}", spec.name)));
+    (needs_confirmation(spec) && !is_confirmed()).then_some(GateGap::Session)
+}
+
+/// Whether a node confirms a server that it starts. Version 0.2.0 does not.
+fn confirms_new_servers(state: &ClusterState, means: &NodeMeans) -> bool {
+    means.units.is_some() && state.supports_protocol(3)
 }
 
 /// Whether a resource gets a gate. Exclusive processes are always gated, whether or not other nodes rely on the gate,
@@ -186,10 +199,11 @@ pub fn compute_takeover_bound<'s>(
     let shared_storage = LazyCell::new(|| state.shared_storage(owner).map(GateGap::Storage));
     // A hypothetical instance has generation 0, and its units are assumed to be in their slices.
     let record = state.groups.get(group).filter(|_| copy.generation.0 > 0);
+    let is_real = copy.generation.0 > 0;
     let gap = |spec: &ResourceSpec| {
-        let unit =
-            unit_gap(means, group, spec).filter(|gap| copy.generation.0 > 0 || *gap == GateGap::Socket);
-        unit.or_else(|| shared_storage.clone())
+        let unit = unit_gap(means, group, spec).filter(|gap| is_real || *gap == GateGap::Socket);
+        let is_unconfirmed = |_: &GateGap| is_real || !confirms_new_servers(state, means);
+        unit.or_else(|| shared_storage.clone()).or(session_gap(means, group, spec).filter(is_unconfirmed))
     };
     let configured = record.and_then(|_| state.spec.group(group));
     let former = record.iter().flat_map(|record| &record.former);
@@ -249,6 +263,12 @@ fn remedy_for_instance(
         GateGap::Unit if guard_for(means, GateScope::Unit) == Enforcement::Gate => {
             Some(Remedy::RestartResource(group.clone(), demand.resource.clone()))
         }
+        GateGap::Session
+            if guard_for(means, GateScope::Processes) == Enforcement::Gate
+                && confirms_new_servers(state, means) =>
+        {
+            Some(Remedy::RestartResource(group.clone(), demand.resource.clone()))
+        }
         GateGap::Outdated if !state.supports_protocol(3) => Some(Remedy::UpgradeProtocol(group.clone())),
         _ => None,
     }
@@ -267,8 +287,8 @@ pub(crate) fn bound_for_node(
         demands.iter().any(|demand| demand.writes_to_disks && demand.exclusive != Exclusive::None);
     let mut bound = Bound::new(settings, node_capabilities(settings, means), &needs);
     for (resource, Requirement { gate, gap, .. }) in bound.resources.iter_mut().zip(demands) {
-        let could_be_gated =
-            !has_disks && !matches!(gap, Some(GateGap::Unit | GateGap::Socket | GateGap::Outdated));
+        let could_be_gated = !has_disks
+            && !matches!(gap, Some(GateGap::Unit | GateGap::Session | GateGap::Socket | GateGap::Outdated));
         // Keep only applicable remedies: some resources cannot be gated on any node, others not on this one.
         resource.remedies.retain(|remedy| match remedy {
             Remedy::DeclareGate => could_be_gated && guard_for(means, gate) != Enforcement::None,

@@ -24,7 +24,7 @@
 //! * `reconfiguration`: changes of the configuration. `newcomers`: resources that are new in a running group.
 //! * `notes`: start notes, which record the parameters with which resources were started.
 //! * `records`: this node's instances in the database. `maintenance`: groups that survive a daemon restart.
-//! * `watchdog`: the deadline until which the watchdog may be fed.
+//! * `watchdog`: the deadline until which the watchdog may be fed. `virtual_ips`: the state of each address.
 
 mod calls;
 mod local;
@@ -35,10 +35,13 @@ mod obstacles;
 mod opening;
 mod reconfiguration;
 mod records;
+mod role_recovery;
 #[cfg(test)]
 mod tests;
+mod virtual_ips;
 mod watchdog;
 
+pub use virtual_ips::VirtualIpState;
 pub use watchdog::WatchdogDeadline;
 
 use crate::order::{Order, Report};
@@ -393,7 +396,10 @@ impl Runner {
                 self.stop(&order.group, name)?;
             }
             (Action::Promote, _) => self.change_role(&ownership, Verb::Promote)?,
-            (Action::Demote, _) => self.change_role(&ownership, Verb::Demote)?,
+            (Action::Demote, _) => {
+                self.update_recovery(&order.group, order.stays_primary);
+                self.change_role(&ownership, Verb::Demote)?;
+            }
             (Action::Release, _) => self.release_if_stopped(&ownership)?,
             (action, resource) => {
                 let suffix = resource.as_ref().map_or_else(String::new, |name| format!("/{name}"));

@@ -13,6 +13,7 @@ mod local_data;
 mod name_index;
 mod placing;
 mod policy;
+mod replicated;
 mod rule;
 mod storage_access;
 
@@ -27,6 +28,7 @@ pub use placing::{
     SCORE_MAX, Score, SeparationScope, Target,
 };
 pub use policy::{ParseStallPolicyError, Profile, StallPolicy, WhenNoneReady, parse_duration};
+pub use replicated::{POSTGRESQL, PostgresqlSetting, ReplicaTracking, SettingError, postgresql_bin_dirs};
 pub use rule::{Condition, Date, Day, Effect, ParseConditionError, ParseDateError, Rule, TimeWindow};
 pub use storage_access::{StorageAccess, UnsafeGate, programs_of_command};
 

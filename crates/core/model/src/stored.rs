@@ -36,6 +36,7 @@ mod identity;
 mod join;
 mod lease;
 mod rejection;
+mod replication;
 mod rollout;
 mod state;
 mod storage;
@@ -63,6 +64,10 @@ pub use join::{
 };
 pub use lease::{LeaseGrant, LeaseRequest};
 pub use rejection::Rejection;
+pub use replication::{
+    DataIdentity, Lineage, LogPosition, ReplicaChange, ReplicaRecord, ReplicaRequest, ReplicationReport,
+    ReplicationState,
+};
 pub use rollout::{
     BundledPackage, FileBefore, RolloutChange, RolloutControl, RolloutFailure, RolloutJournal,
     RolloutPurpose, RolloutRecord, RolloutStage, RolloutState, RolloutTurn,

@@ -41,8 +41,8 @@ pub use conditions::FailoverConditions;
 pub use plan::{Action, Plan, Step};
 pub use report::{GroupReport, NodeEvaluation, Outcome, PlaceReport, Report};
 pub use view::{
-    Degree, Failure, GroupView, InstanceView, NodeAvailability, NodeView, NotReady, Now, State, Takeover,
-    View,
+    Degree, Failure, GroupView, InstanceView, NodeAvailability, NodeView, NotReady, Now, ReplicaFacts, State,
+    Takeover, View,
 };
 
 use model::GroupName;

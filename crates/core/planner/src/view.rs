@@ -207,6 +207,37 @@ pub struct GroupView {
     /// For each node: the resources that were added while the group ran there, and have not run yet.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub added: BTreeMap<NodeName, BTreeSet<ResourceName>>,
+    /// The state of replication, if the cluster tracks the group's replicas.
+    #[serde(skip_serializing_if = "ReplicaFacts::is_empty")]
+    pub replication: ReplicaFacts,
+}
+
+/// The state of a group's replication. An instance that may not be promoted also has no promotion score.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ReplicaFacts {
+    /// Why the instance on each of these nodes may not be promoted, as a clause that names the node.
+    pub vetoes: BTreeMap<NodeName, String>,
+    /// The instances that are promoted if no instance has a promotion score, the best first.
+    pub last_resort: Vec<NodeName>,
+    /// The instances that have a veto, but stream from the primary and can therefore get in sync.
+    pub catching_up: Vec<NodeName>,
+    /// The ways in which replication is broken, as clauses.
+    pub problems: Vec<String>,
+}
+
+impl ReplicaFacts {
+    /// No vetoes and no problems.
+    pub const EMPTY: Self = Self {
+        vetoes: BTreeMap::new(),
+        last_resort: Vec::new(),
+        catching_up: Vec::new(),
+        problems: Vec::new(),
+    };
+
+    fn is_empty(&self) -> bool {
+        *self == Self::EMPTY
+    }
 }
 
 /// The state of a group on one node: its only instance, or one instance of a clone.

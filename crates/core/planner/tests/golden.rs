@@ -66,6 +66,7 @@ fn sample() -> View {
         resources: resources.clone(),
     };
     let web = GroupView {
+        replication: planner::ReplicaFacts::EMPTY,
         wanted_offline: true,
         maintenance: true,
         asked: Some("n2".parse().unwrap()),

@@ -14,6 +14,9 @@ use std::collections::BTreeMap;
 pub struct Cluster {
     /// The members, sorted by name.
     pub nodes: Vec<ClusterNode>,
+    /// The names of the lost nodes whose instances of clones may still be running.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unclean: Vec<String>,
     /// Whether this node has quorum.
     pub quorate: bool,
     /// The running resources.
@@ -29,6 +32,9 @@ pub struct Cluster {
     /// version without reservations and would be locked out by those of the others.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reserves_disks: Option<ClusterId>,
+    /// The groups whose replicas the cluster tracks.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub replication: BTreeMap<GroupName, crate::replication::ReplicationView>,
 }
 
 /// Where cluster-wide attributes are stored.
@@ -86,6 +92,15 @@ impl Cluster {
         let nodes = vec![ClusterNode { name: node.to_owned(), online: true, number: 1 }];
         let (instances, clones) = (Vec::new(), BTreeMap::new());
         let attributes = AttributeStorage::Monitor;
-        Self { nodes, quorate: true, instances, clones, attributes, reserves_disks: None }
+        Self {
+            nodes,
+            unclean: Vec::new(),
+            quorate: true,
+            instances,
+            clones,
+            attributes,
+            reserves_disks: None,
+            replication: BTreeMap::new(),
+        }
     }
 }

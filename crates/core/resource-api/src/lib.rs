@@ -28,6 +28,7 @@ pub mod message;
 pub mod metadata;
 pub mod notes;
 pub mod outcome;
+pub mod replication;
 pub mod unit_note;
 pub mod verb;
 

@@ -206,6 +206,13 @@ pub enum FromMonitor {
         /// The note.
         note: Note,
     },
+    /// A message from an instance of a replicated group.
+    Replication {
+        /// Id of the resource.
+        id: ResourceId,
+        /// The message.
+        message: crate::replication::ReplicationMessage,
+    },
     /// Another host uses the address of a resource that is online. The resource is not changed.
     DuplicateAddress {
         /// The address and the other host.

@@ -40,6 +40,9 @@ pub enum Note {
         /// Whether the attribute persists across restarts of the node.
         #[serde(default)]
         lasting: bool,
+        /// Set if the change affects placement only after a delay. It is not stored with the value.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        dampening: Option<Dampening>,
     },
     /// An attribute of the whole cluster.
     ClusterAttribute {
@@ -57,6 +60,15 @@ pub enum Note {
         /// `false` lifts the ban.
         on: bool,
     },
+}
+
+/// The delay of a change of a node attribute (`attrd_updater --delay`).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Dampening {
+    /// How long placement keeps using `previous`.
+    pub delay_ms: u64,
+    /// The value before the change; `None` if the attribute was not set.
+    pub previous: Option<String>,
 }
 
 impl Note {
@@ -85,7 +97,7 @@ impl Note {
         match self {
             Self::Score { id, node, .. } => Self::Score { id, node, score: None },
             Self::Attribute { node, name, lasting, .. } => {
-                Self::Attribute { node, name, value: None, lasting }
+                Self::Attribute { node, name, value: None, lasting, dampening: None }
             }
             Self::ClusterAttribute { name, .. } => Self::ClusterAttribute { name, value: None },
             Self::Ban { id, node, .. } => Self::Ban { id, node, on: false },
@@ -157,7 +169,7 @@ impl Notes {
         match note {
             note if note.is_too_long() => Err(NoteLimitError),
             Note::Score { id, node, score } => replace(&mut self.scores, (id, node), score, full),
-            Note::Attribute { node, name, value, lasting } => {
+            Note::Attribute { node, name, value, lasting, .. } => {
                 let value = value.map(|value| (value, lasting));
                 replace(&mut self.attributes, (node, name), value, full)
             }
@@ -217,6 +229,7 @@ impl Notes {
             name: name.clone(),
             value: Some(value.clone()),
             lasting: *lasting,
+            dampening: None,
         });
         let cluster = self
             .cluster
@@ -263,7 +276,7 @@ mod tests {
 
     fn attribute(name: &str, value: Option<&str>) -> Note {
         let (node, name, value) = ("n1".to_owned(), name.to_owned(), value.map(str::to_owned));
-        Note::Attribute { node, name, value, lasting: true }
+        Note::Attribute { node, name, value, lasting: true, dampening: None }
     }
 
     fn ban(on: bool) -> Note {

@@ -1,11 +1,12 @@
-//! The note that the monitor leaves for the daemon about a systemd service that is not in its gated slice.
+//! The note that the monitor leaves for the daemon about a systemd service that is not in its gated slice, or about
+//! the server of an agent that may run outside its gated cgroup.
 //!
 //! It is a file in the monitors' runtime directory, so it outlives both processes but not a reboot.
 
 use crate::ResourceId;
 use std::path::{Path, PathBuf};
 
-/// The reason for which a service is not in its slice.
+/// The location of a service's processes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum UnitNote {
     /// A socket unit starts it. Its listening socket belongs to systemd's cgroup, which cannot be gated.
@@ -13,9 +14,12 @@ pub enum UnitNote {
     /// It was running before the cluster managed it, and stays in this cgroup until it stops. The path is systemd's
     /// `ControlGroup` property, which is relative to the root of the cgroup hierarchy.
     Adopted(String),
+    /// The server of an agent is stopped, or runs in the resource's cgroup.
+    ConfinedAgent,
 }
 
 const SOCKET_ACTIVATED: &str = "socket-activated";
+const CONFINED_AGENT: &str = "confined-agent";
 
 impl UnitNote {
     /// The content of its file.
@@ -24,6 +28,7 @@ impl UnitNote {
         match self {
             Self::SocketActivated => SOCKET_ACTIVATED,
             Self::Adopted(cgroup) => cgroup,
+            Self::ConfinedAgent => CONFINED_AGENT,
         }
     }
 
@@ -32,6 +37,7 @@ impl UnitNote {
     pub fn parse(text: &str) -> Option<Self> {
         match text {
             SOCKET_ACTIVATED => Some(Self::SocketActivated),
+            CONFINED_AGENT => Some(Self::ConfinedAgent),
             _ => {
                 (text.starts_with('/') && text.ends_with(".service")).then(|| Self::Adopted(text.to_owned()))
             }

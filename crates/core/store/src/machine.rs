@@ -27,6 +27,7 @@ mod members;
 mod needs;
 mod ownership;
 mod recent;
+mod replicas;
 mod restart_grace;
 mod rollouts;
 mod tokens;
@@ -172,6 +173,11 @@ fn apply_command(state: &mut ClusterState, ctx: CommandContext, command: &Comman
         Command::SetPrimary { group, node, generation, primary } => {
             ownership::set_primary(state, group, *node, *generation, *primary)
         }
+        Command::ChangeReplicas { group, node, generation, request } => {
+            replicas::apply_request(state, group, (*node, *generation), request)
+        }
+        Command::AllowPromotion { group, node } => replicas::allow_promotion(state, &ctx, group, node),
+        Command::DistrustReplicas {} => Ok(replicas::distrust_records(state)),
         Command::ConfirmDown { node, incarnation } => {
             ownership::confirm_down(state, &ctx, node, *incarnation)
         }

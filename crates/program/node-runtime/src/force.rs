@@ -225,6 +225,15 @@ fn require_split_brain_protection(
 async fn rewrite_database(node: &Arc<Node>, log: WitnessLog) -> Result<(), Problem> {
     let failed = |error: &dyn std::fmt::Display| internal("cannot rewrite the cluster database", error);
     let own = node.member_id()?;
+    // This node may lack the latest changes of the replica records.
+    let state = node.state();
+    let is_replicated = state.spec.groups.iter().any(|group| group.replicated_resource().is_some());
+    let distrust = (is_replicated && state.supports_protocol(3)).then(|| model::stored::Proposal {
+        request: model::RequestId(clock::random()),
+        at: clock::wall(),
+        actor: Actor::Node(node.name().clone()),
+        command: Command::DistrustReplicas {},
+    });
     let _rewrite_guard = node.confirmation.rewriting.lock().await;
     crate::engine::stop(node).await;
     let (path, backup) =
@@ -234,5 +243,5 @@ async fn rewrite_database(node: &Arc<Node>, log: WitnessLog) -> Result<(), Probl
         open_file(&path, own, IfMissing::Refuse).map_err(|error| failed(&error))
     });
     let store = opened.await.map_err(|error| failed(&error))??;
-    force_quorum(store, log, Arc::new(DedicatedThread)).await.map_err(|error| failed(&error))
+    force_quorum(store, log, distrust, Arc::new(DedicatedThread)).await.map_err(|error| failed(&error))
 }

@@ -42,6 +42,7 @@ pub fn start_tasks(node: &Arc<Node>) {
     tasks::keep_running(node, "sleep prevention", running::sleep_inhibitor::inhibit_sleep);
     tasks::keep_running(node, "address lifetimes", running::lifetimes::apply_extensions);
     tasks::keep_running(node, "stray addresses", running::strays::watch_addresses);
+    tasks::keep_running(node, "connection tracking", running::tickle::track_connections);
     tasks::keep_running(node, "link states", running::link_watch::watch_links);
 }
 
@@ -86,6 +87,7 @@ pub fn load_identity(node: &Arc<Node>) {
 pub async fn stop(node: &Arc<Node>, reason: &str) {
     let left = running::shutdown::evacuate_groups(node).await;
     running::watchdog::shut_down(node).await;
+    running::tickle::flush_connections(node).await;
     node.is_exiting.store(true, std::sync::atomic::Ordering::Relaxed);
     if node.quorum().leader.is_some_and(|leader| Some(leader) == node.id()) {
         node.hand_over("its daemon is shutting down").await;

@@ -6,9 +6,11 @@
 //! writes) run as separate tasks, whose results are new input.
 //!
 //! * `agents`: the view of the cluster that agents query. `notes`: the scores and attributes that they set.
+//! * `dampening`: delays the effect of changed attributes on placement.
 //! * `alarms`: settings that cannot protect their resources.
 //! * `units`: the cgroups in which systemd services are gated.
 //! * `gates`: the lease gate of this node. `keeper`: the process that holds it while no daemon is running.
+//! * `replication`: the view and the messages of replicated groups.
 //! * `reporting`: resource reports to the leader.
 //! * `restarts`: pausing a node after repeated watchdog resets.
 //! * `lifetimes`: kernel lifetimes of virtual IPs, a second protection behind the gate.
@@ -16,6 +18,7 @@
 //! * `storage`: the storage that programs on this node can write to.
 //! * `start_notes`: the start parameters of resources, saved for the next incarnation of the daemon.
 //! * `strays`: virtual IPs that were added to this node manually.
+//! * `tickle`: resets the clients of a virtual IP after it has moved.
 //! * `shutdown`: moving and stopping groups when the daemon shuts down.
 //! * `notify`: OCF notifications between the instances of a clone.
 //! * `watchdog`: resets this machine if nothing else can stop its resources.
@@ -23,6 +26,7 @@
 
 pub mod agents;
 pub mod alarms;
+pub(crate) mod dampening;
 pub mod gates;
 mod keeper;
 pub mod lifetimes;
@@ -30,6 +34,7 @@ pub mod link_watch;
 pub mod notes;
 pub mod notify;
 pub mod orders;
+mod replication;
 pub mod reporting;
 mod restarts;
 pub mod shutdown;
@@ -37,6 +42,7 @@ pub mod sleep_inhibitor;
 mod start_notes;
 mod storage;
 pub mod strays;
+pub mod tickle;
 mod units;
 pub mod watchdog;
 
@@ -71,7 +77,12 @@ pub struct LocalResources {
     pub changes: watch::Sender<u64>,
     /// Resets this machine if nothing else can stop its resources.
     pub watchdog: Watchdog,
+    /// The input of the task that tracks the connections of virtual IPs.
+    pub tickles: tickle::TickleQueue,
     pub(crate) fence_target: FenceTarget,
+    pub(crate) dampened: dampening::DampenedAttributes,
+    /// The instances of clones with agents in the last applied database state.
+    clone_instances: Mutex<BTreeSet<(GroupName, NodeId)>>,
     /// Limits the concurrent writes about this node.
     write_permits: Semaphore,
 }
@@ -104,7 +115,8 @@ impl LocalResources {
     #[must_use]
     pub fn new(config: &Config) -> Self {
         let (runner, calls) = (None, BTreeMap::new());
-        let gates = Gates::new(config.node.as_str(), &config.socket);
+        let tickles = tickle::TickleQueue::default();
+        let gates = Gates::new(config.node.as_str(), &config.socket, tickles.clone());
         let watchdog = Watchdog::new(config.watchdog.as_ref());
         let (attributes, reachable) = (BTreeMap::new(), BTreeSet::new());
         let inner = Mutex::new(Inner {
@@ -119,7 +131,10 @@ impl LocalResources {
             inner,
             changes: watch::Sender::new(0),
             watchdog,
+            tickles,
             fence_target: FenceTarget::default(),
+            dampened: dampening::DampenedAttributes::default(),
+            clone_instances: Mutex::default(),
             write_permits: Semaphore::new(CONCURRENT_WRITES_MAX),
         }
     }
@@ -207,6 +222,7 @@ pub fn on_database_applied(node: &Arc<Node>, id: NodeId, state: &ClusterState) {
         // Update the monitors first: agents that are started below query the cluster state.
         agents::update_monitors(node);
         notes::follow_database(node, state);
+        notify::notify_of_lost_instances(node, state);
         let settings = lease::build_lease_settings(node);
         let matches_record = gates::protection_matches_record(node, id, state);
         let owns_first_group = with_runner(node, |runner| {
@@ -255,6 +271,7 @@ pub async fn handle_monitor_events(node: Arc<Node>) {
                 with_runner(&node, |runner| runner.on_monitor_event(now(), &id, &outcome));
             }
             Ok(Change::Noted(note)) => notes::broadcast_note(&node, &note),
+            Ok(Change::Replication(id, message)) => replication::handle_message(&node, id, message),
             // A duplicate address is only logged as an event.
             Ok(Change::DuplicateAddress(_)) => {}
             Err(tokio::sync::broadcast::error::RecvError::Lagged(_)) => {}

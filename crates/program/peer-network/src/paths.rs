@@ -23,8 +23,11 @@ pub const NOTE: &str = "/peer/v1/note";
 /// Exchanges the agent notes about the two nodes. Request and response: `running::notes::OwnNotes`. Since protocol 2.
 pub const NOTES: &str = "/peer/v1/notes";
 /// Announces a change to an instance of a promotable clone. Request: `running::notify::CloneNotification`. The peer
-/// responds after its own instances have been notified.
+/// responds after its own instance has been notified, with whether that instance is running.
 pub const NOTIFY: &str = "/peer/v1/notify";
+/// Shares the TCP connections of virtual IPs. Request: `running::tickle::message::Message`. The peer responds before it
+/// has processed the request. Since protocol 3.
+pub const CONNECTIONS: &str = "/peer/v1/connections";
 /// Carries Raft messages.
 pub const RAFT: &str = "/peer/v1/raft";
 /// Forwards a write to the leader. Request: [`model::stored::Proposal`]. Response: [`model::stored::Outcome`].

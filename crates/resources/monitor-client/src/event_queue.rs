@@ -2,11 +2,12 @@
 //!
 //! A flapping resource or a faulty monitor can send events faster than they are read, so the queue is bounded by
 //! construction. For each open resource it holds only the latest state, with the number of states that it superseded,
-//! and the latest address conflict. It holds the latest value of each note, up to [`Notes::MAX`] notes. Events about
-//! resources that are not open are dropped.
+//! the latest address conflict, and the latest replication message of each kind. It holds the latest value of each
+//! note, up to [`Notes::MAX`] notes. Events about resources that are not open are dropped.
 
 use resource_api::message::{DuplicateAddress, NoticedBy};
 use resource_api::notes::NoteKey;
+use resource_api::replication::ReplicationMessage;
 use resource_api::{CoalescingQueue, Note, Notes, Outcome, ResourceId};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
@@ -29,6 +30,8 @@ pub enum MonitorEvent {
     Note(Note),
     /// Another host uses the address of a resource.
     DuplicateAddress(DuplicateAddress),
+    /// A message from an instance of a replicated group.
+    Replication(ResourceId, ReplicationMessage),
 }
 
 /// The sending half of the queue, for [`Monitor::start`](crate::Monitor::start).
@@ -57,6 +60,7 @@ enum EventKey {
     State(ResourceId),
     Note(NoteKey),
     Address(ResourceId),
+    Replication(ResourceId, u8),
 }
 
 /// Creates the event queue for one monitor.
@@ -104,6 +108,13 @@ impl EventSender {
     pub(crate) fn send_duplicate_address(&self, found: DuplicateAddress) {
         let key = EventKey::Address(found.id.clone());
         self.0.lock_queue().events.push(key, |_| MonitorEvent::DuplicateAddress(found));
+        self.0.notify.notify_one();
+    }
+
+    /// Queues a replication message of an open resource.
+    pub(crate) fn send_replication(&self, id: ResourceId, message: ReplicationMessage) {
+        let key = EventKey::Replication(id.clone(), message.kind());
+        self.0.lock_queue().events.push(key, |_| MonitorEvent::Replication(id, message));
         self.0.notify.notify_one();
     }
 
@@ -156,7 +167,8 @@ mod tests {
 
     fn note_frame(number: usize, value: &str) -> Vec<u8> {
         let (node, name) = ("n1".to_owned(), number.to_string());
-        let note = Note::Attribute { node, name, value: Some(value.to_owned()), lasting: false };
+        let note =
+            Note::Attribute { node, name, value: Some(value.to_owned()), lasting: false, dampening: None };
         encode(&FromMonitor::Note { note }).unwrap()
     }
 
@@ -203,7 +215,7 @@ mod tests {
             .iter()
             .filter_map(|event| match event {
                 MonitorEvent::Changed { id, outcome, left_out, .. } => Some((id, outcome, *left_out)),
-                MonitorEvent::Note(_) | MonitorEvent::DuplicateAddress(_) => None,
+                _ => None,
             })
             .collect();
         let down = Outcome::not_running();

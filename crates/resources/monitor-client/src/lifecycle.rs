@@ -191,6 +191,11 @@ fn dispatch_message(inner: &Inner, message: FromMonitor) {
             }
         }
         FromMonitor::Note { note } => inner.events.send_note(note),
+        FromMonitor::Replication { id, message } => {
+            if inner.calls().is_open(&id) {
+                inner.events.send_replication(id, message);
+            }
+        }
         FromMonitor::DuplicateAddress { found } => {
             if inner.calls().is_open(&found.id) {
                 inner.events.send_duplicate_address(found);

@@ -86,6 +86,8 @@ pub enum Change {
     Noted(Note),
     /// Another host uses the address of a resource.
     DuplicateAddress(DuplicateAddress),
+    /// A message from an instance of a replicated group.
+    Replication(ResourceId, resource_api::replication::ReplicationMessage),
 }
 
 impl From<MonitorEvent> for Change {
@@ -94,6 +96,7 @@ impl From<MonitorEvent> for Change {
             MonitorEvent::Changed { id, outcome, noticed_by, left_out } => {
                 Self::Changed { id, outcome, noticed_by, left_out }
             }
+            MonitorEvent::Replication(id, message) => Self::Replication(id, message),
             MonitorEvent::Note(note) => Self::Noted(note),
             MonitorEvent::DuplicateAddress(found) => Self::DuplicateAddress(found),
         }

@@ -28,6 +28,7 @@ pub(super) fn check(groups: &[LocatedGroup], links: &Links<'_>, findings: &mut F
         if let Some(clones) = &group.policy.clones {
             check_instance_counts(group, clones, findings);
             check_exclusive_resources(group, findings);
+            check_promote_stale(group, clones, findings);
             check_colocation(group, groups, &links.runs_with[index], findings);
             if let Some(span) = clones.interleave.as_ref().filter(|_| clones.value.interleave)
                 && !needed_by_a_clone[index]
@@ -75,6 +76,19 @@ fn check_instance_counts(group: &LocatedGroup, clones: &LocatedClones, findings:
             let message = format!("`{key}` of {} is {count}, but {}", group.label(), describe_limit(most));
             findings.error(span.as_ref().unwrap_or(&clones.span), message);
         }
+    }
+}
+
+fn check_promote_stale(group: &LocatedGroup, clones: &LocatedClones, findings: &mut Findings<'_>) {
+    if clones.value.promote_stale
+        && group.spec.as_ref().is_some_and(|spec| spec.replicated_resource().is_none())
+    {
+        let message = format!(
+            "`promote_stale` of {} has no effect: the cluster tracks replicas only for one `postgresql` or \
+             `ocf:heartbeat:redis` resource with one primary",
+            group.label()
+        );
+        findings.warning(&clones.span, message);
     }
 }
 

@@ -119,13 +119,14 @@ fn policy_keys(policy: &GroupPolicy, keys: &mut Keys) {
 }
 
 fn clone_keys(clones: &Clones) -> Keys {
-    let Clones { max, min, interleave, one_by_one, primaries } = clones;
+    let Clones { max, min, interleave, one_by_one, primaries, promote_stale } = clones;
     // Always list `min`, so that even an empty `[group.clones]` appears in the diff.
     let mut keys = vec![key("clones.min", min.to_string())];
     keys.extend(max.iter().map(|max| key("clones.max", max.to_string())));
     keys.extend((*primaries != 0).then(|| key("clones.primaries", primaries.to_string())));
     keys.extend(flag("clones.interleave", *interleave));
     keys.extend(flag("clones.one_by_one", *one_by_one));
+    keys.extend(flag("clones.promote_stale", *promote_stale));
     keys
 }
 

@@ -34,6 +34,7 @@ pub(super) fn read_clones(group: &Section<'_>, findings: &mut Findings<'_>) -> O
         interleave: interleave.as_ref().is_some_and(|at| at.value),
         one_by_one: one_by_one.is_some_and(|at| at.value),
         primaries: primaries.as_ref().map_or(default.primaries, |at| at.value),
+        promote_stale: section.flag("promote_stale", findings).is_some_and(|at| at.value),
     };
     Some(LocatedClones {
         span: section.span,

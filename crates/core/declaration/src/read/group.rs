@@ -79,8 +79,9 @@ fn read_group(
     let possible = section.names("possible_owners", findings);
     let anti_affinity = section.names("anti_affinity", findings);
     let failback = read_failback(section, findings);
-    let policy = read_group_policy(section, findings);
+    let mut policy = read_group_policy(section, findings);
     let resources = read_resources(section, registered, resources_so_far, findings);
+    super::postgresql::complete_group(&mut policy, &resources, findings);
     let specs = resources.iter().map(|resource| resource.spec.clone()).collect::<Option<Vec<_>>>();
     let spec = name.as_ref().zip(specs).map(|(name, resources)| GroupSpec {
         name: name.value.clone(),

@@ -24,7 +24,7 @@ pub(crate) const TYPE: [&str; 2] = ["name", "library"];
 
 pub(crate) const RULE: [&str; 7] = ["node", "hours", "days", "from", "until", "primary", "then"];
 
-pub(crate) const CLONES: [&str; 5] = ["max", "min", "interleave", "one_by_one", "primaries"];
+pub(crate) const CLONES: [&str; 6] = ["max", "min", "interleave", "one_by_one", "primaries", "promote_stale"];
 
 pub(crate) fn group_keys() -> impl Iterator<Item = &'static str> {
     group::KEYS.into_iter().chain(placing::KEYS)

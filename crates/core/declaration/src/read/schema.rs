@@ -200,6 +200,9 @@ fn clones_key(key: &str) -> (Value, &'static str) {
         "interleave" => {
             (boolean(), "If true, a dependent clone waits only for the instance on its own node.")
         }
+        "promote_stale" => {
+            (boolean(), "If true, a replica that lacks writes is promoted when no current one is available.")
+        }
         "one_by_one" => (boolean(), "If true, instances start and stop sequentially."),
         other => panic!("describe the key `{other}`"),
     }

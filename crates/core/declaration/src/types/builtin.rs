@@ -135,6 +135,36 @@ pub(super) const TYPES: &[ResourceType] = &[
         exactly_one: &[],
     },
     ResourceType {
+        name: "postgresql",
+        summary: "A PostgreSQL database with a primary and replicas.",
+        parameters: &[
+            required("data_directory", Kind::Path, "The data directory on each node."),
+            optional("port", Kind::Number { min: 1, max: 65_535 }, "5432", "The TCP port."),
+            optional("settings", Kind::Texts, "[]", "Server settings, each as NAME = VALUE."),
+            optional("pg_hba", Kind::Texts, "[]", "Records for pg_hba.conf."),
+            optional(
+                "synchronous_replicas",
+                Kind::Number { min: 0, max: 8 },
+                "1",
+                "The number of replicas that a commit waits for.",
+            ),
+            optional(
+                "synchronous_strict",
+                Kind::Flag,
+                "false",
+                "Whether commits block while no replica is in sync.",
+            ),
+            optional(
+                "bin_directory",
+                Kind::Path,
+                "detected automatically",
+                "The directory of the server's programs.",
+            ),
+            optional("user", Kind::User, "postgres", "The user that the server runs as, and its superuser."),
+        ],
+        exactly_one: &[],
+    },
+    ResourceType {
         name: "process",
         summary: "A program that runs in the foreground, in its own cgroup.",
         parameters: &[

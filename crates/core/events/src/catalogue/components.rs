@@ -54,8 +54,8 @@ catalogue! {
         resources: String,
         /// the baseline generation
         generation: u64,
-    } => "{path} is {class} on this node. Baseline {generation} expects {expected}; found {found}. Changed by: \
-          {process}. While another node is ready, these resources are not placed on this node: {resources}. Running \
+    } => "{path} on this node differs from baseline {generation} ({class}): expected {expected}, found {found}. Changed \
+          by: {process}. While another node is ready, these resources are not placed on this node: {resources}. Running \
           resources are not affected."
     cause: "An installer, a manual copy or a damaged disk replaced a file that resources depend on, usually with an \
             older version. The current file was never validated on this cluster.",
@@ -78,8 +78,8 @@ catalogue! {
         resources: String,
         /// the baseline generation
         generation: u64,
-    } => "{path} is {class} on this node. Baseline {generation} expects {expected}; found {found}. Changed by: \
-          {process}. Other nodes are preferred for these resources: {resources}."
+    } => "{path} on this node differs from baseline {generation} ({class}): expected {expected}, found {found}. Changed \
+          by: {process}. Other nodes are preferred for these resources: {resources}."
     cause: "The usual cause is a routine update. The current file is not known to be faulty, but has not been \
             validated yet.",
     remedy: "When the update is installed on all nodes and works, run `steadfast baseline raise`. `steadfast component \
@@ -173,7 +173,7 @@ catalogue! {
         problem: String,
         /// the resources that this node is not ready to run as a result
         resources: String,
-    } => "{subject} cannot be started on this node: {problem} These resources are not placed on this node: \
+    } => "{subject} cannot be started on this node ({problem}). These resources are not placed on this node: \
           {resources}. Running resources are not affected."
     cause: "Its dependencies are incompatible with each other: a library or a symbol is missing. This was detected \
             without executing any of the files.",

@@ -1,4 +1,4 @@
-//! Events about group ownership, desired state, failures, watchdogs and fencing. Native ids 20900 to 20999.
+//! Events about group ownership, desired state, failures, watchdogs and fencing. Native ids 20900 to 20959.
 
 use model::{GroupName, NodeName, ResourceName};
 
@@ -10,7 +10,7 @@ catalogue! {
         state: String,
         /// the reason for that state
         reason: String,
-    } => "Group {group} is {state} and has not recovered: {reason}."
+    } => "Group {group} has not recovered (state: {state}): {reason}."
     cause: "The group could not be started or stopped on any possible owner, it failed more often than its `failovers` \
             limit allows, or a resource that could not be stopped prevents it from moving. Unless the \
             configuration limits restarts or failovers, the cluster retries after a delay.",
@@ -34,8 +34,8 @@ catalogue! {
         /// what is missing
         reason: String,
     } => "Group {group} is degraded: {reason}."
-    cause: "A clone has no primary, or runs on fewer nodes than its configuration allows: an instance fails to start, \
-            no instance has a promotion score, or a node is down or drained.",
+    cause: "A clone has no primary, runs on fewer nodes than its configuration allows, or has a replica that does not \
+            replicate: an instance fails to start, no instance can be promoted, or a node is down or drained.",
     remedy: "`steadfast group show GROUP` shows the failures, and `steadfast explain GROUP` the obstacle on each node. \
              After a repair, `steadfast resource clear GROUP/RESOURCE` retries at once.";
 

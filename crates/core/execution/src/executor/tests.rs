@@ -301,6 +301,27 @@ fn designated_primary_without_score_is_replaced() {
 }
 
 #[test]
+fn primary_keeps_its_designation_while_a_restarted_daemon_probes_it() {
+    let mut world = PromotionFixture::with_promotion_ordered();
+    let mut report = world.reports.latest(NodeId(1)).unwrap().clone();
+    (report.incarnation, report.number) = (Incarnation([2; 8]), 1);
+    let instance = report.groups.values_mut().next().unwrap();
+    (instance.promotion, instance.resources.values_mut().next().unwrap().state) = (None, State::Unknown);
+    world.reports.forget(NodeId(1));
+    world.reports.merge(report);
+    assert_eq!(world.dispatch().into_iter().map(|(_, summary)| summary).collect::<Vec<_>>(), ["probe 1"]);
+}
+
+#[test]
+fn running_primary_of_a_replica_record_is_designated_again() {
+    let mut world = PromotionFixture::new();
+    let record = model::stored::ReplicaRecord { primary: Some(NodeId(1)), ..Default::default() };
+    world.state.replicas.insert("pg".parse().unwrap(), record);
+    world.receive_report(1, 2, "10", "primary");
+    world.expect_request("write 1 true");
+}
+
+#[test]
 fn response_arriving_after_its_result_triggers_next_step() {
     let mut world = PromotionFixture::new();
     let key = world.expect_request("write 1 true");

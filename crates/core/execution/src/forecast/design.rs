@@ -4,7 +4,7 @@
 use super::losses::node_losses;
 use super::terms::{Owners, add_terms};
 use model::GroupName;
-use model::desired::ClusterSpec;
+use model::desired::{ClusterSpec, GroupSpec};
 use model::stored::ClusterState;
 use planner::foresight::fully_settled;
 use planner::impact::Baseline;
@@ -76,11 +76,12 @@ impl<'a> Design<'a> {
         };
         let is_available =
             |name| self.live.nodes.iter().any(|node| node.name == name && node.standing.is_available());
-        for known in view.groups.values_mut() {
+        for (name, known) in &mut view.groups {
+            let is_asynchronous = self.spec.group(name).is_some_and(GroupSpec::is_asynchronous);
             (known.maintenance, known.failures, known.failovers) = (false, Vec::new(), Vec::new());
             known.copies.retain(|copy| copy.owned && is_available(copy.node.clone()));
             for copy in &mut known.copies {
-                copy.promotion = Some(0);
+                copy.promotion = (copy.primary || !is_asynchronous).then_some(0);
                 copy.resources.values_mut().for_each(|state| *state = planner::State::Online);
             }
         }

@@ -70,7 +70,7 @@ pub(super) fn evaluate_health(
         (design.instance_count(&group.name), running.iter().filter(|copy| copy.primary).count());
     let desired_primaries = instances.min(clones.primaries as usize);
     if primaries == 0 && clones.primaries > 0 {
-        Health::NoPrimary(format!("no instance is primary ({reason})"))
+        Health::NoPrimary(describe_missing_primary(known, reason))
     } else if running.len() < instances {
         let mut failures = known.into_iter().flat_map(|known| &known.failures);
         let failed = failures.rfind(|failure| running.iter().all(|copy| copy.node != failure.node));
@@ -82,9 +82,19 @@ pub(super) fn evaluate_health(
         ))
     } else if primaries < desired_primaries {
         Health::Degraded(format!("{primaries} of {desired_primaries} primaries running"))
+    } else if let Some(known) = known.filter(|known| !known.replication.problems.is_empty()) {
+        Health::Degraded(known.replication.problems.join("; "))
     } else {
         Health::Healthy
     }
+}
+
+/// The planner's reason names the vetoes of a replicated group, and then needs no introduction.
+fn describe_missing_primary(known: Option<&planner::GroupView>, reason: &str) -> String {
+    let has_vetoes = known.is_some_and(|known| !known.replication.vetoes.is_empty());
+    let problems = known.into_iter().flat_map(|known| &known.replication.problems);
+    let cause = problems.fold(reason.to_owned(), |text, problem| format!("{text}; {problem}"));
+    if has_vetoes { cause } else { format!("no instance is primary ({cause})") }
 }
 
 /// Whether an administrator or a schedule keeps the group offline, directly or through a group that it depends on.

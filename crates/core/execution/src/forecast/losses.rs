@@ -3,7 +3,7 @@
 use super::terms::{TakeoverTerms, Terms, has_other_owner};
 use model::desired::GroupSpec;
 use model::stored::ClusterState;
-use model::{GroupName, NodeName};
+use model::{GroupName, HumanDuration, NodeName};
 use planner::hypothesis::Hypothesis;
 use planner::impact::{Baseline, Impact};
 use planner::{NodeAvailability, View};
@@ -35,7 +35,7 @@ pub struct NodeLoss {
     pub successor: Option<NodeName>,
     /// Milliseconds until the start may begin; `None` if there is no start, or if it waits for a fence device.
     pub after_ms: Option<u64>,
-    /// A clause that summarizes the loss, such as `if n1 is lost, n2 takes over after 1.4 s`.
+    /// A clause that summarizes the loss, such as `if n1 is lost, n2 takes over after 1.5 s`.
     pub reason: String,
     /// The command that recovers the group after the loss.
     pub next_command: Option<String>,
@@ -92,9 +92,11 @@ impl Scenario<'_> {
         let is_fenced = !has_gap && terms.map_or(self.is_fenced, |terms| terms.is_fenced);
         let when = |after_ms: u64| match after_ms {
             _ if is_fenced => format!("once {} is fenced", self.node),
-            ms if has_gap => format!("once {} is fenced (estimated: {})", self.node, format_seconds(ms)),
+            ms if has_gap => {
+                format!("once {} is fenced (estimated: {})", self.node, HumanDuration::from_ms(ms))
+            }
             0 => "immediately".to_owned(),
-            ms => format!("after {}", format_seconds(ms)),
+            ms => format!("after {}", HumanDuration::from_ms(ms)),
         };
         match impact {
             Impact::Continues => self.new_loss(LossOutcome::Continues, "the other instances keep running"),
@@ -191,12 +193,5 @@ impl Scenario<'_> {
             next_command: None,
             remedy: None,
         }
-    }
-}
-
-fn format_seconds(ms: u64) -> String {
-    match ms {
-        0..10_000 => format!("{}.{} s", ms / 1000, ms % 1000 / 100),
-        _ => format!("{} s", ms.div_ceil(1000)),
     }
 }

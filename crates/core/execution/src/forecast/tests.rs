@@ -1,6 +1,7 @@
 //! Tests of forecasts for small clusters, each with one fault.
 
 mod alarms;
+mod replicas;
 
 use super::*;
 use model::stored::{
@@ -134,7 +135,7 @@ fn instance(group: &GroupSpec, node: u64) -> (CopyRecord, InstanceView) {
 #[test]
 fn gated_group_is_taken_over_by_named_node_after_one_lease() {
     for cluster in [Cluster::new(3, &[address()]), Cluster::new(2, &[address()]).with_witness()] {
-        let loss = cluster.expect(ProtectionState::Protected, "if n1 is lost, n2 takes over after 1.4 s");
+        let loss = cluster.expect(ProtectionState::Protected, "if n1 is lost, n2 takes over after 1.5 s");
         assert_eq!((loss.successor, loss.after_ms), (Some(name("n2")), Some(1_453)));
         assert_eq!(cluster.forecast_for("web").losses.len(), 1, "no other loss affects the group");
     }
@@ -235,7 +236,7 @@ fn lost_watchdog_leaves_group_unprotected_until_configuration_changes() {
         history.record(&cluster.forecast());
     };
     set_watchdog(&mut cluster, Some(WatchdogRecord { timeout_ms: 5_000, granularity_ms: 1_000 }));
-    cluster.expect(ProtectionState::Protected, "n2 takes over after 20 s");
+    cluster.expect(ProtectionState::Protected, "n2 takes over after 19.5 s");
     set_watchdog(&mut cluster, None);
     cluster.expect(ProtectionState::Unprotected, "the group stays down");
     cluster.state.declaration = "# the watchdog is gone".into();

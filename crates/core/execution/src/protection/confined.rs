@@ -8,7 +8,7 @@ use model::desired::{ResourceSpec, Value, programs_of_command};
 use std::fmt;
 
 /// Resource agents whose processes all stay in their cgroup. `cargo xtask agents` runs each of them to verify this.
-/// Agents that call `su` are excluded, because systemd moves the processes that `su` starts into a separate session.
+/// Agents that call `su` are excluded: where it opens a login session, their processes leave the cgroup.
 pub const CONFINED_AGENTS: [&str; 14] = [
     "Delay",
     "Pure-FTPd",
@@ -25,6 +25,13 @@ pub const CONFINED_AGENTS: [&str; 14] = [
     "syslog-ng",
     "vsftpd",
 ];
+
+/// Whether the resource's agent calls `su`, and each node confirms that the server is in the resource's cgroup. It is
+/// not if version 0.2.0 started it, or if the PAM service `runuser` opens a login session.
+#[must_use]
+pub fn needs_confirmation(spec: &ResourceSpec) -> bool {
+    spec.kind.as_str() == "ocf:heartbeat:redis"
+}
 
 /// Programs that run their workload elsewhere: in containers, virtual machines, login sessions or on other machines.
 const LAUNCHERS: [&str; 28] = [
@@ -73,6 +80,8 @@ pub enum GateGap {
     Declared,
     /// The resource's unit runs outside the gated cgroups.
     Unit,
+    /// The node has not confirmed that the agent's server is in the resource's cgroup.
+    Session,
     /// The service is socket-activated, so its listening socket belongs to systemd's cgroup.
     Socket,
     /// The resource causes disk writes outside its own processes.
@@ -92,6 +101,7 @@ impl fmt::Display for GateGap {
             Self::Unknown => f.write_str("the gate may not cover all processes that the resource starts"),
             Self::Declared => f.write_str("`exclusive = \"process\"` requires all processes to have exited"),
             Self::Unit => f.write_str("the systemd unit is not yet confirmed to be behind the gate"),
+            Self::Session => f.write_str("the server is not confirmed to be behind the gate"),
             Self::Socket => {
                 f.write_str("the service is socket-activated, and the gate does not cover the systemd socket")
             }
@@ -121,6 +131,8 @@ fn gap_of_type(spec: &ResourceSpec) -> Option<GateGap> {
             Some(Value::List(command)) => gap_of_command(command),
             _ => Some(GateGap::Unknown),
         },
+        model::desired::POSTGRESQL => None,
+        _ if needs_confirmation(spec) => None,
         // A unit counts as confined unless it is a known launcher, such as a container runtime.
         unit if unit.starts_with("systemd:") => {
             let name = unit.trim_start_matches("systemd:");

@@ -206,6 +206,20 @@ fn restart_is_recommended_for_ungated_service_only_if_it_would_help() {
 }
 
 #[test]
+fn gate_counts_for_redis_only_after_its_node_has_confirmed_the_server() {
+    let mut state = cluster_running(&resource("ocf:heartbeat:redis", ""));
+    let (wait, remedies) = wait_and_remedies(&state);
+    assert!(wait.is_none() && matches!(remedies[0], Remedy::RestartResource(..)));
+    assert!(!remedies.contains(&Remedy::DeclareGate), "the server may be in a login session");
+    node(&mut state).protocol.min = 2;
+    assert_eq!(wait_and_remedies(&state).1[0], Remedy::Watchdog, "a restart by 0.2.0 would not help");
+    node(&mut state).means.units = Some(["web/r".to_owned()].into());
+    assert_eq!(wait_and_remedies(&state).0, Some(1_453));
+    node(&mut state).means.storage.as_mut().unwrap().shared.insert("/srv (nfs4)".to_owned());
+    assert_eq!(wait_and_remedies(&state).0, None);
+}
+
+#[test]
 fn restart_grace_period_counts_like_lease() {
     let mut state = cluster_running(&resource("ip-address", "gate"));
     let grace = |generation| RestartGrace {

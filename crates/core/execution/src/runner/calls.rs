@@ -8,7 +8,7 @@ use super::{
     Clock, DEFAULT_OFFLINE_TIMEOUT, DEFAULT_ONLINE_TIMEOUT, Effect, Notice, OrderError, Runner,
     TERMINATE_RETRY_DELAY, TERMINATE_TIMEOUT,
 };
-use crate::order::{ObservedFailure, newcomer_failure_reason};
+use crate::order::{ObservedFailure, RECOVERY_ARGUMENT, newcomer_failure_reason};
 use lease::GroupGeneration;
 use model::desired::{ExclusiveClaim, ResourceSpec};
 use model::{GroupName, ResourceName};
@@ -143,6 +143,8 @@ impl Runner {
     pub(super) fn stop(&mut self, group: &GroupName, name: &ResourceName) -> Result<(), OrderError> {
         self.local_group(group)?.pending_starts.retain(|waiting| waiting != name);
         let resource = self.resource_mut(group, name)?;
+        resource.recovery = None;
+        let has_failed = resource.state == State::Failed;
         match (resource.state, resource.call) {
             (State::Offline | State::Stopping, _) => return Ok(()),
             (State::StopFailed, Some(_)) => return Ok(()),
@@ -155,6 +157,9 @@ impl Runner {
         resource.terminate_retry_at = None;
         self.effects.push(Effect::SetHealthChecks(resource_id(group, name), false));
         self.call_monitor(group, name, Verb::Offline);
+        if has_failed {
+            self.mark_replica_recovery(group, name);
+        }
         self.mark_changed(group);
         Ok(())
     }
@@ -217,6 +222,9 @@ impl Runner {
         if verb == Verb::Online && (resource.has_run || self.following.contains(group)) {
             arguments.insert("skip-probe".to_owned(), "true".to_owned());
         }
+        if resource.take_recovery_step(verb) {
+            arguments.insert(RECOVERY_ARGUMENT.to_owned(), "true".to_owned());
+        }
         self.effects.push(Effect::Call { call, id, verb, timeout, arguments });
     }
 
@@ -275,6 +283,9 @@ impl Runner {
         }
         resource.call = None;
         match verb {
+            Verb::Demote | Verb::Offline if resource.is_recovering() => {
+                self.continue_recovery(clock, group, name, verb, outcome);
+            }
             Verb::Probe if resource.state == State::Starting => {
                 self.on_start_probe_result(clock, group, name, outcome);
             }
@@ -285,6 +296,7 @@ impl Runner {
             Verb::Online if outcome.is_success() => {
                 resource.begin_probation(clock.boot);
                 self.mark_online(group, name, None, outcome);
+                self.finish_recovery(group, name);
             }
             Verb::Online => self.diagnose_failure(clock, group, name, true, outcome),
             Verb::Validate => self.on_validate_result(clock, group, name, outcome),
@@ -340,7 +352,8 @@ impl Runner {
             (State::Online | State::Changed, Verdict::NotRunning) => {
                 self.mark_failed(clock, group, name, false, "the resource is no longer running".to_owned());
             }
-            (State::Online | State::Changed, Verdict::Failed { .. }) => {
+            (State::Online | State::Changed, Verdict::Failed { failure }) => {
+                self.note_failure_in_role(group, name, failure);
                 self.diagnose_failure(clock, group, name, false, outcome);
             }
             (State::Offline | State::Unknown | State::StopFailed, _) => {
@@ -433,7 +446,7 @@ impl Runner {
         }
     }
 
-    fn mark_offline(&mut self, group: &GroupName, name: &ResourceName) {
+    pub(super) fn mark_offline(&mut self, group: &GroupName, name: &ResourceName) {
         self.delete_start_note(group, name);
         let gates = self.installed_gates(group);
         let Some(local) = self.groups.get_mut(group) else { return };
@@ -442,6 +455,7 @@ impl Runner {
         resource.state = State::Offline;
         resource.terminate_retry_at = None;
         resource.keeps_gate = false;
+        resource.replication = None;
         match &resource.obstacle {
             Some(known) => known.cause.text().clone_into(&mut resource.text),
             // Keep reporting why the start is delayed until the resource is started.
@@ -535,7 +549,7 @@ pub(super) fn resource_id(group: &GroupName, resource: &ResourceName) -> Resourc
     ResourceId { group: group.clone(), resource: resource.clone() }
 }
 
-fn is_stopped(outcome: &Outcome) -> bool {
+pub(super) fn is_stopped(outcome: &Outcome) -> bool {
     matches!(outcome.verdict, Verdict::Done | Verdict::NotRunning)
 }
 

@@ -5,7 +5,9 @@ use crate::protection::{GateScope, gate_scope, is_gated};
 use crate::runner::Target;
 use crate::runner::newcomers::Newcomer;
 use crate::runner::obstacles::{Obstacle, PendingFailure};
+use crate::runner::role_recovery::Recovery;
 use model::desired::{GroupSpec, ResourceSpec, Value};
+use model::stored::ReplicationReport;
 use model::{Generation, GroupName, Moment, ResourceName};
 use planner::State;
 use resource_api::{Checks, Instance, ResourceId, Verb};
@@ -64,6 +66,8 @@ pub(super) struct LocalResource {
     pub(super) needs_reprobe: bool,
     /// The promotion score that the resource agent has set.
     pub(super) score: Option<i64>,
+    /// The latest replication report since the resource was started.
+    pub(super) replication: Option<ReplicationReport>,
     /// The resource has run in the current ownership.
     pub(super) has_run: bool,
     /// When a failed termination is retried. The retry needs no order.
@@ -95,6 +99,8 @@ pub(super) struct LocalResource {
     pub(super) links_down: Vec<String>,
     /// The last delay after which an obstacle that cannot be verified became unconfirmed.
     pub(super) obstacle_backoff: Option<Duration>,
+    /// The progress of restarting the resource in place after it failed as a primary.
+    pub(super) recovery: Option<Recovery>,
 }
 
 impl LocalResource {
@@ -107,6 +113,7 @@ impl LocalResource {
             call: None,
             needs_reprobe: false,
             score: None,
+            replication: None,
             has_run: false,
             terminate_retry_at: None,
             needs_start_probe: false,
@@ -122,6 +129,7 @@ impl LocalResource {
             stray_address: None,
             links_down: Vec::new(),
             obstacle_backoff: None,
+            recovery: None,
         }
     }
 
@@ -287,6 +295,8 @@ impl LocalGroup {
             promotion: self.promotion_score(),
             resources: reported.map(to_report).collect(),
             failures: self.failures.clone(),
+            replication: (self.resources.values().filter(|resource| resource.state.is_serving()))
+                .find_map(|resource| resource.replication.clone()),
             added: added.map(|(name, _)| name.clone()).collect(),
         }
     }

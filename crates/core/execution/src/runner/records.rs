@@ -34,6 +34,21 @@ pub(super) struct InstanceState {
 }
 
 impl Runner {
+    /// Records the replication state that the monitor of a resource has reported.
+    pub fn set_replication_report(
+        &mut self,
+        id: &resource_api::ResourceId,
+        report: model::stored::ReplicationReport,
+    ) {
+        if let Ok(resource) = self.resource_mut(&id.group, &id.resource)
+            && resource.state.may_run()
+            && resource.replication.as_ref() != Some(&report)
+        {
+            resource.replication = Some(report);
+            self.mark_changed(&id.group);
+        }
+    }
+
     /// Reads this node's instances from the database. Call it directly before [`Self::apply_revision`], with the same
     /// state.
     pub fn load_records(&mut self, state: &ClusterState) {

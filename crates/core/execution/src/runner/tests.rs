@@ -4,6 +4,8 @@ mod maintenance;
 mod notes;
 mod reconfiguration;
 mod recovery;
+mod role_recovery;
+mod virtual_ips;
 
 use super::*;
 use model::desired::{Exclusive, GroupSpec, ResourceSpec, StallPolicy, Value};
@@ -195,6 +197,7 @@ impl TestNode {
             generation: Generation(generation),
             revision: Revision(0),
             reason: "it was ordered".to_owned(),
+            stays_primary: false,
         };
         let result = self.runner.execute_order(self.clock, &order);
         self.execute_effects();
@@ -404,6 +407,7 @@ fn gate_error_fails_start_and_releases_group() {
         generation: Generation(1),
         revision: Revision(0),
         reason: String::new(),
+        stays_primary: false,
     };
     node.runner.execute_order(node.clock, &order).unwrap();
     let effects = node.runner.take_effects();

@@ -12,7 +12,7 @@
 
 use super::Runner;
 use super::local::{LocalGroup, LocalResource};
-use crate::protection::{GateGap, Requirement, needs_watchdog, service_unit, unit_gap};
+use crate::protection::{GateGap, Requirement, needs_watchdog, service_unit, session_gap, unit_gap};
 use model::desired::ResourceSpec;
 use model::stored::NodeMeans;
 use model::{GroupName, Moment};
@@ -104,7 +104,11 @@ impl LocalGroup {
     fn needs_watchdog(&self, means: &NodeMeans, is_own: bool) -> bool {
         let needs = |spec: &ResourceSpec| {
             let shared = || (!is_own).then(|| GateGap::Storage(String::new()));
-            let gap = |spec: &ResourceSpec| unit_gap(means, &self.name, spec).or_else(shared);
+            let gap = |spec: &ResourceSpec| {
+                unit_gap(means, &self.name, spec)
+                    .or_else(shared)
+                    .or_else(|| session_gap(means, &self.name, spec))
+            };
             let demand = Requirement::new(spec, spec.exclusive, gap);
             needs_watchdog(means, demand.exclusive, demand.gate)
         };

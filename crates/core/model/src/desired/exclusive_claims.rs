@@ -53,10 +53,10 @@ impl ResourceSpec {
 }
 
 impl ResourceSpec {
-    /// Whether both have the same type and parameters. A change to any other field does not require a restart.
+    /// Whether one can replace the other without a restart: the type and the parameters that need one are equal.
     #[must_use]
     pub fn runs_like(&self, other: &Self) -> bool {
-        self.kind == other.kind && self.parameters == other.parameters
+        self.kind == other.kind && self.restart_parameters().eq(other.restart_parameters())
     }
 
     /// Whether two resources are duplicates, regardless of their names: they claim the same disk or address, or have
@@ -69,7 +69,7 @@ impl ResourceSpec {
         let things = (self.exclusive_claim(), other.exclusive_claim());
         match things {
             (Some((_, claim)), Some((_, other))) => claim == other,
-            (None, None) => self.kind == other.kind && self.parameters == other.parameters,
+            (None, None) => self.runs_like(other),
             _ => false,
         }
     }

@@ -60,6 +60,7 @@ impl ResourceSpec {
             Some((_, agent)) => {
                 agent.rsplit(':').next().is_some_and(|agent| DATABASE_AGENTS.contains(&agent))
             }
+            None if self.kind.as_str() == super::POSTGRESQL => true,
             None => match self.parameters.get("command") {
                 Some(Value::List(command)) => {
                     command.first().and_then(|path| path.rsplit('/').next()).is_some_and(is_program)

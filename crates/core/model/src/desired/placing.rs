@@ -255,6 +255,9 @@ pub struct Clones {
     /// The number of primary instances; 0 if the instances have no roles.
     #[serde(default, skip_serializing_if = "is_default")]
     pub primaries: u32,
+    /// A replica that lacks acknowledged writes is promoted if no current one is available. Since protocol 3.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub promote_stale: bool,
 }
 
 fn one() -> u32 {
@@ -263,7 +266,7 @@ fn one() -> u32 {
 
 impl Default for Clones {
     fn default() -> Self {
-        Self { max: None, min: 1, interleave: false, one_by_one: false, primaries: 0 }
+        Self { max: None, min: 1, interleave: false, one_by_one: false, primaries: 0, promote_stale: false }
     }
 }
 

@@ -253,6 +253,26 @@ pub enum Command {
         /// Whether the instance is a primary from now on.
         primary: bool,
     },
+    /// Changes the replica record of a group on behalf of its primary. Since protocol 3.
+    ChangeReplicas {
+        /// The group.
+        group: GroupName,
+        /// The node of the instance that is designated as primary.
+        node: NodeId,
+        /// The generation of its ownership.
+        generation: Generation,
+        /// The change.
+        request: super::ReplicaRequest,
+    },
+    /// Allows a node to become the primary although it may lack acknowledged writes. Since protocol 3.
+    AllowPromotion {
+        /// The group.
+        group: GroupName,
+        /// The node.
+        node: NodeName,
+    },
+    /// Marks all replica records as possibly out of date. Since protocol 3.
+    DistrustReplicas {},
     /// Records the failure of a resource.
     RecordFailure {
         /// The group.
@@ -436,7 +456,10 @@ impl Command {
             | Self::SetVotePlace { .. }
             | Self::NumberVotePlace { .. }
             | Self::Sealed { .. } => 2,
-            Self::UpdateFencing { .. } => 3,
+            Self::UpdateFencing { .. }
+            | Self::ChangeReplicas { .. }
+            | Self::AllowPromotion { .. }
+            | Self::DistrustReplicas {} => 3,
             Self::CreateToken { witness: true, .. } => 2,
             Self::ReportMeans { means, .. } if means.storage.is_some() || means.units.is_some() => 2,
             _ => 1,
@@ -458,14 +481,15 @@ impl Command {
             Self::UpdateFencing { .. } => "record the state of fence devices",
             Self::UpdateNode { .. } => "update a node",
             Self::ReportTypes { .. } => "report the availability of resource types",
-            Self::Own { .. } => "assign a group to a node",
-            Self::OwnAll { .. } => "assign groups to nodes",
+            Self::Own { .. } | Self::OwnAll { .. } => "assign groups to nodes",
             Self::Release { .. } => "release groups",
             Self::Revoke { .. } => "revoke a lost node's groups",
             Self::ConfirmConfiguration { .. } => "confirm the configuration of running groups",
             Self::BeginRestartGrace { .. } => "keep groups running during a daemon restart",
             Self::EndRestartGrace { .. } => "end the grace period of a daemon restart",
             Self::SetPrimary { .. } => "set the primary",
+            Self::ChangeReplicas { .. } | Self::DistrustReplicas {} => "change the replica record",
+            Self::AllowPromotion { .. } => "allow a promotion with data loss",
             Self::RecordFailure { .. } => "record a failure",
             Self::SetAttribute { .. } => "set an attribute",
             Self::ClearFailures { .. } => "clear failures",
@@ -484,8 +508,7 @@ impl Command {
             Self::CreateCredential { .. } => "create a credential",
             Self::RevokeCredential { .. } => "revoke a credential",
             Self::InstallBaseline { .. } => "install a baseline",
-            Self::AddSigner { .. } => "add a signer",
-            Self::RemoveSigner { .. } => "remove a signer",
+            Self::AddSigner { .. } | Self::RemoveSigner { .. } => "change the baseline signers",
             Self::ReportReadiness { .. } => "report readiness",
             Self::StartRollout { .. } => "start a rollout",
             Self::AdvanceRollout { .. } => "advance a rollout",

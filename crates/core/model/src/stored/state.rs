@@ -71,6 +71,9 @@ pub struct ClusterState {
     /// The state of the fence devices, by the node that they fence. Since protocol 3.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub fencing: BTreeMap<NodeId, super::FencingRecord>,
+    /// Which replicas of each replicated group are current. A record outlives its group. Since protocol 3.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub replicas: BTreeMap<GroupName, super::ReplicaRecord>,
     /// Maintenance mode: nothing is started, stopped or moved.
     #[serde(default, skip_serializing_if = "is_default")]
     pub maintenance: bool,

@@ -32,7 +32,14 @@ pub(super) fn group_policy() -> GroupPolicy {
         restarts: limit("3 in 15m"),
         failovers: limit("never"),
         found_twice: MultipleActivePolicy::KeepOwner,
-        clones: Some(Clones { max: Some(3), min: 2, interleave: true, one_by_one: true, primaries: 1 }),
+        clones: Some(Clones {
+            max: Some(3),
+            min: 2,
+            interleave: true,
+            one_by_one: true,
+            primaries: 1,
+            promote_stale: false,
+        }),
     }
 }
 

@@ -9,7 +9,7 @@ use super::pass::PlacementPass;
 use super::{ChosenNode, constraints};
 use crate::ids::GroupIx;
 use crate::problem::is_acceptable;
-use crate::view::{State, Takeover};
+use crate::view::{GroupView, InstanceView, State, Takeover};
 use model::desired::{OnFail, SeparationScope};
 
 /// Marks the chosen nodes whose instances are to be primaries.
@@ -36,8 +36,7 @@ pub(super) fn choose_primaries(pass: &PlacementPass<'_>, ix: GroupIx, places: &m
             let must_demote = instance.states.iter().any(|(resource, state)| {
                 *state == State::Failed && group.resource(resource).policy.on_fail == OnFail::Demote
             });
-            let reported =
-                instance.view.promotion.filter(|score| *score >= 0).or(instance.view.primary.then_some(0))?;
+            let (stale_rank, reported) = reported_score(group.view, instance.view)?;
             let configured = problem
                 .primary_score(group, at.node)
                 .filter(|_| runs || (instance.view.primary && !must_demote))?;
@@ -54,11 +53,21 @@ pub(super) fn choose_primaries(pass: &PlacementPass<'_>, ix: GroupIx, places: &m
             let score =
                 i64::from(reported) + i64::from(configured) + criteria::colocated_score(pass, ix, at.node);
             let mask = criteria::colocation_mask(pass, ix, at.node);
-            Some(((!mask, !is_requested, !is_sticky, -score, !has_role, at.node), index))
+            Some(((stale_rank, !mask, !is_requested, !is_sticky, -score, !has_role, at.node), index))
         })
         .collect();
     candidates.sort_unstable();
     for (_, index) in candidates.into_iter().take(desired) {
         places[index].primary = true;
+    }
+}
+
+/// The promotion score of an instance. One that is only a last resort has its rank among those instead.
+fn reported_score(group: &GroupView, instance: &InstanceView) -> Option<(Option<usize>, i32)> {
+    match instance.promotion.filter(|score| *score >= 0).or(instance.primary.then_some(0)) {
+        Some(score) => Some((None, score)),
+        None => {
+            Some((Some(group.replication.last_resort.iter().position(|node| *node == instance.node)?), 0))
+        }
     }
 }

@@ -234,6 +234,7 @@ fn describe_placed(
         + &places.iter().find_map(|at| describe_waiting_resource(problem, ix, at.node)).unwrap_or_default();
     let desired = group.clones.map_or(0, |clones| clones.primaries as usize);
     match places.iter().filter(|at| at.primary).count() {
+        0 if !group.view.replication.vetoes.is_empty() => describe_missing_primary(problem, ix),
         primaries if primaries < desired => format!("{sentence}; {}", describe_missing_primary(problem, ix)),
         _ => sentence,
     }
@@ -311,10 +312,14 @@ fn describe_missing_primary(problem: &Problem<'_>, ix: GroupIx) -> String {
         }
         _ => None,
     });
+    let available = problem.nodes.values().filter(|node| node.availability.is_available());
+    let vetoes = &problem.groups[ix].view.replication.vetoes;
+    let vetoes: Vec<&str> = available.filter_map(|node| vetoes.get(node.name)).map(String::as_str).collect();
     match lost {
         Some((node, why)) => {
             format!("no instance is promoted because `{node}` may still be the primary ({why})")
         }
+        None if !vetoes.is_empty() => format!("no instance is promoted because {}", vetoes.join("; ")),
         None => "no instance is promoted yet because no running instance has reported a promotion score"
             .to_owned(),
     }

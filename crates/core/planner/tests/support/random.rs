@@ -160,6 +160,7 @@ fn random_group(
     }
     if kind.relations && rng.one_in(5) {
         policy.clones = Some(Clones {
+            promote_stale: false,
             max: rng.one_in(2).then(|| 1 + rng.below(3) as u32),
             min: 1,
             interleave: rng.one_in(2),
@@ -206,7 +207,7 @@ fn random_resource(rng: &mut Rng, index: usize, earlier: &[model::ResourceName])
     };
     ResourceSpec {
         name: format!("r{index}").parse().unwrap(),
-        kind: rng.pick(&["dummy", "process", "ocf:heartbeat:Dummy"]).parse().unwrap(),
+        kind: rng.pick(&["dummy", "process", "ocf:heartbeat:Dummy", "ip-address"]).parse().unwrap(),
         depends_on,
         exclusive: Exclusive::None,
         policy: ResourcePolicy {

@@ -142,13 +142,15 @@ impl<R: AsyncRuntime> Engine<R> {
 }
 
 /// Makes the node of `store` the only voter, with its own log or that of the witness, whichever is more up to date.
-/// Closes the database, which can then be opened as usual.
+/// `first_change` is appended to the log, so that it is applied before anything else. Closes the database, which can
+/// then be opened as usual.
 ///
 /// # Errors
 /// [`StartError`]. The change may or may not have been written; calling this function again completes it.
 pub async fn force_quorum(
     store: OpenStore,
     witness: WitnessLog,
+    first_change: Option<model::stored::Proposal>,
     executor: Arc<dyn DiskExecutor>,
 ) -> Result<(), StartError> {
     let OpenStore { node, disk, log, .. } = store;
@@ -185,6 +187,11 @@ pub async fn force_quorum(
     let change = Entry::new(log_id, Payload::Membership(membership));
     writes.push(Write::Single(RecordName::Vote, record::encode(RecordName::Vote, &vote)));
     writes.push(Write::Entry(log_id.index, record::encode(RecordName::Entry(log_id.index), &change)));
+    if let Some(proposal) = first_change {
+        let index = log_id.index + 1;
+        let entry = Entry::new(LogId::new(log_id.leader_id, index), Payload::Normal(proposal));
+        writes.push(Write::Entry(index, record::encode(RecordName::Entry(index), &entry)));
+    }
     let written = disk.write(writes).await;
     disk.close().await;
     written.map_err(|error| StartError::Storage(error.to_string()))

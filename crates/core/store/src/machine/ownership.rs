@@ -168,6 +168,9 @@ pub(super) fn set_primary(
     primary: bool,
 ) -> CommandResult {
     let refused = |why: String| Rejection::NotPrimary { group: group.clone(), why };
+    if primary {
+        super::replicas::check_designation(state, group, node)?;
+    }
     let clones = state.spec.group(group).and_then(|spec| spec.policy.clones);
     let clears_move = primary && state.supports_protocol(2);
     let limit = clones.map_or(0, |clones| clones.primaries as usize);

@@ -18,6 +18,7 @@ pub mod notifications;
 mod peers;
 pub mod plan;
 pub mod preview;
+pub mod promotion;
 pub mod resources;
 pub mod restarts;
 pub mod rollouts;
@@ -86,6 +87,7 @@ fn administration_routes() -> Router<Arc<Node>> {
         .route("/v1/groups/{name}/online", post(groups::online))
         .route("/v1/groups/{name}/offline", post(groups::offline))
         .route("/v1/groups/{name}/move", post(groups::relocate))
+        .route("/v1/groups/{name}/promote", post(promotion::promote))
         .route("/v1/groups/{name}/maintenance", post(groups::maintenance))
         .route(paths::MAINTENANCE, post(groups::maintenance_of_all))
         .route("/v1/resources/{group}/{resource}/{verb}", post(resources::act))
@@ -144,6 +146,7 @@ fn peer_routes() -> Router<Arc<Node>> {
         .route(peer_paths::RESOURCE, post(resources::handle_forwarded))
         .route(peer_paths::NOTE, post(execution::handle_note))
         .route(peer_paths::NOTES, post(execution::exchange_notes))
+        .route(peer_paths::CONNECTIONS, post(execution::receive_connections))
         .route(peer_paths::NOTIFY, post(execution::handle_notification))
         .route(peer_paths::ORDER, post(execution::handle_order))
         .route(peer_paths::ORDERS, post(execution::handle_orders))

@@ -73,7 +73,8 @@ async fn run_check_loop(node: Arc<Node>, check: CheckSpec) {
 
 fn publish_result(node: &Arc<Node>, check: &CheckSpec, value: Option<&str>) {
     let (name, value) = (check.name.to_string(), value.map(str::to_owned));
-    let note = Note::Attribute { node: node.name().to_string(), name, value, lasting: false };
+    let note =
+        Note::Attribute { node: node.name().to_string(), name, value, lasting: false, dampening: None };
     node.monitors.apply_note(&note);
     notes::broadcast_note(node, &note);
 }

@@ -14,7 +14,11 @@ pub fn move_obstacle(spec: &ClusterSpec, view: &View, group: &GroupName, to: &No
         let has_instance = view.groups.get(group)?.copies.iter().any(|copy| copy.owned && copy.node == *to);
         let reason = "the instance on that node cannot become primary: it is not online, its agent gives it no \
                    promotion score, or a rule forbids it";
-        return (has_roles && has_instance && !place.primary).then(|| reason.to_owned());
+        // A healthy replica is not refused: the primary adds the target of a move to the in-sync set.
+        let replication = &view.groups.get(group)?.replication;
+        let will_join = replication.catching_up.contains(to);
+        let reason = replication.vetoes.get(to).map_or(reason, String::as_str);
+        return (has_roles && has_instance && !place.primary && !will_join).then(|| reason.to_owned());
     }
     let reason = report
         .considered

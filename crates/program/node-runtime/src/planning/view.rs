@@ -63,6 +63,7 @@ pub fn collect_agent_attributes(node: &Node) -> BTreeMap<String, BTreeMap<String
             all.entry(node).or_default().insert(name, value);
         }
     }
+    node.running.dampened.restore_previous_values(std::time::Instant::now(), &mut all);
     all
 }
 

@@ -4,12 +4,12 @@
 //! derived from the cluster ID and the node ID. The view is built from the database and the heartbeat state.
 
 use crate::node::Node;
-use model::GroupName;
 use model::desired::GroupSpec;
 use model::stored::ClusterState;
+use model::{GroupName, NodeId};
 use resource_api::cluster::{AttributeStorage, CloneLimits, ClusterInstance, ClusterNode};
 use resource_api::{Cluster, ResourceId, Role};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Sends the current view to the monitors. Called when the database changes, or a node comes up or goes down.
 pub fn update_monitors(node: &Node) {
@@ -29,13 +29,36 @@ pub fn update_monitors(node: &Node) {
         if state.supports_protocol(2) { AttributeStorage::Database } else { AttributeStorage::Nobody };
     let reserves_disks =
         state.cluster.as_ref().map(|cluster| cluster.id).filter(|_| state.supports_protocol(2));
-    let quorate = node.quorum().has;
-    node.monitors.set_cluster(Cluster { nodes, quorate, instances, clones, attributes, reserves_disks });
+    let (quorate, unclean) = (node.quorum().has, collect_unclean_nodes(node, &state));
+    node.monitors.set_cluster(Cluster {
+        nodes,
+        unclean,
+        quorate,
+        instances,
+        clones,
+        attributes,
+        reserves_disks,
+        replication: super::replication::collect_views(node, &state),
+    });
 }
 
 /// Whether a group has OCF agents. Only agents query the view, and there may be a thousand groups without any.
 fn has_agents(spec: &&GroupSpec) -> bool {
     spec.resources.iter().any(|resource| resource.kind.as_str().starts_with("ocf:"))
+}
+
+/// The instances of the clones that have agents, by group and node, including those of lost nodes.
+pub(super) fn clone_instances(state: &ClusterState) -> BTreeSet<(GroupName, NodeId)> {
+    let clones = state.spec.groups.iter().filter(|spec| spec.policy.clones.is_some()).filter(has_agents);
+    let records = clones.filter_map(|spec| state.groups.get_key_value(&spec.name));
+    records.flat_map(|(group, record)| record.copies.keys().map(|id| (group.clone(), *id))).collect()
+}
+
+/// The lost nodes whose instances of clones have not been released yet, and so may still be running.
+fn collect_unclean_nodes(node: &Node, state: &ClusterState) -> Vec<String> {
+    let owners: BTreeSet<NodeId> = clone_instances(state).into_iter().map(|(_, id)| id).collect();
+    let lost = state.nodes.iter().filter(|(id, _)| owners.contains(id) && !node.is_up(**id));
+    lost.map(|(_, member)| member.name.to_string()).collect()
 }
 
 /// The instance limits of the clones that have agents.

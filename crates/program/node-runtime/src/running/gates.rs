@@ -6,6 +6,7 @@
 use super::keeper::KeeperState;
 use super::lifetimes::Lifetimes;
 use super::storage::{StorageScanner, with_lost_disks};
+use super::tickle::TickleQueue;
 use super::units::Units;
 use crate::node::Node;
 use execution::Target;
@@ -34,13 +35,14 @@ pub struct Gates {
     /// This machine is a virtual machine.
     guest: bool,
     lifetimes: Lifetimes,
+    tickles: TickleQueue,
     /// The storage that programs on this node can write to, as of the latest scan.
     storage: Option<StorageReach>,
 }
 
 impl Gates {
     /// Creates the state for a node with this local socket. The gate is not installed yet.
-    pub fn new(node: &str, socket: &Path) -> Self {
+    pub fn new(node: &str, socket: &Path, tickles: TickleQueue) -> Self {
         Self {
             node: node.to_owned(),
             gate: None,
@@ -50,6 +52,7 @@ impl Gates {
             units: None,
             guest: lease_gate::is_guest(),
             lifetimes: Lifetimes::default(),
+            tickles,
             storage: None,
         }
     }
@@ -153,11 +156,14 @@ impl Gates {
         Ok(())
     }
 
-    /// Closes the gate of an address, and destroys its sockets.
+    /// Closes the gate of an address, and destroys its sockets. Their clients are reset after the gate has opened.
     fn close_and_reset(&mut self, target: &Target, address: IpAddr) -> Result<(), GateError> {
         self.set_deadline(target, 0)?;
-        if let Err(error) = lease_gate::destroy_sockets(address) {
-            tracing::warn!(%error, %address, "could not close the connections of a previous owner");
+        match lease_gate::destroy_sockets(address) {
+            Ok(destroyed) => self.tickles.add_destroyed(address, destroyed.waiting_clients),
+            Err(error) => {
+                tracing::warn!(%error, %address, "could not close the connections of a previous owner");
+            }
         }
         Ok(())
     }
@@ -282,8 +288,10 @@ pub async fn maintain_gates(node: Arc<Node>) {
         }
         storage.rescan(&node).await;
         let services = super::with_runner(&node, |runner| runner.services_online());
+        let spec = node.state().spec.clone();
         if let Some(units) = &mut node.running.lock().gates.units {
             units.scan(services.unwrap_or_default());
+            units.scan_agents(&spec);
         }
         let interval = if report_capabilities(&node).await { POLL_INTERVAL } else { REPORT_RETRY_DELAY };
         tokio::select! {

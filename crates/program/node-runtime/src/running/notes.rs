@@ -25,7 +25,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// The timeout for sending notes to another node.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
@@ -56,7 +56,7 @@ pub(super) type StoredAttributes = BTreeMap<(Option<NodeName>, String), String>;
 pub(crate) fn broadcast_note(node: &Arc<Node>, note: &Note) {
     match note {
         Note::ClusterAttribute { name, value } => return write_cluster_attribute(node, name, value),
-        Note::Attribute { node: target, name, value, lasting: true } => {
+        Note::Attribute { node: target, name, value, lasting: true, .. } => {
             write_node_attribute(node, target, name, value);
         }
         Note::Ban { id, node: target, on } => record_ban(node, id, target, *on),
@@ -83,7 +83,15 @@ fn apply_note(node: &Arc<Node>, note: &Note) {
         save(node);
     }
     // Placement rules can depend on attributes.
-    if matches!(note, Note::Attribute { .. }) {
+    if let Note::Attribute { node: subject, name, dampening, .. } = note {
+        let due = node.running.dampened.record_change(Instant::now(), subject, name, dampening.as_ref());
+        if let Some(due) = due {
+            let node = node.clone();
+            tokio::spawn(async move {
+                tokio::time::sleep_until(due.into()).await;
+                node.leading.request_replan();
+            });
+        }
         node.leading.request_replan();
     }
 }
@@ -132,7 +140,9 @@ pub(super) fn follow_database(node: &Node, state: &ClusterState) {
         let name = name.clone();
         node.monitors.apply_note(&match target {
             None => Note::ClusterAttribute { name, value },
-            Some(target) => Note::Attribute { node: target.to_string(), name, value, lasting: true },
+            Some(target) => {
+                Note::Attribute { node: target.to_string(), name, value, lasting: true, dampening: None }
+            }
         });
     }
     inner.attributes = now;

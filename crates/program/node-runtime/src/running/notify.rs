@@ -5,17 +5,16 @@
 //! * Before a promotion or demotion, all running instances are notified. The action waits for each of them for the
 //!   agent's `notify` timeout, but at most [`NOTIFY_TIMEOUT`].
 //! * After a promotion, demotion, start or stop, all running instances are notified, and nothing waits for them.
+//! * When the instance of a lost node is released, each surviving instance is notified of its stop.
+//! * A failed instance is notified before the actions of its own recovery, so that its agent can repair it.
 //!
-//! Nothing waits before a start or a stop, because a stop may be all that keeps two instances from being active. The
-//! result of a notification is ignored. Each action also receives the state of the other instances, in Pacemaker's
-//! variables and with a space for an empty list.
-//!
-//! That state comes from the database and the heartbeats. No notification is sent for the instances of a lost node;
-//! agents that need to know query the cluster (`crm_mon`) in their next monitor action.
+//! Nothing else waits before a start or a stop, because a stop may be all that keeps two instances from being active.
+//! The result of a notification is ignored. Each action also receives the state of the other instances, in Pacemaker's
+//! variables and with a space for an empty list. That state comes from the database and the heartbeats.
 
-use super::notes;
+use super::{agents, notes};
 use crate::node::Node;
-use model::desired::GroupSpec;
+use execution::order::RECOVERY_ARGUMENT;
 use model::stored::ClusterState;
 use model::{NodeId, NodeName, Revision, TypeName};
 use node_data::clock;
@@ -24,7 +23,7 @@ use planner::State;
 use resource_api::{Outcome, ResourceId, Verb};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant};
 
 /// The maximum wait for any instance. A promotion that waits for a hung instance prolongs an outage.
@@ -50,6 +49,25 @@ pub struct CloneNotification {
     /// The revision that the recipient must have applied before it handles the notification.
     #[serde(default)]
     pub revision: Revision,
+    /// The action is part of the recovery of a failed instance: of a replica for a stop, otherwise of a primary.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub recovery: bool,
+    /// The nodes that own an instance but have responded that it is not running.
+    #[serde(skip)]
+    inactive: Vec<NodeName>,
+}
+
+impl CloneNotification {
+    /// A `pre` notification about an action on the instance on `node`.
+    fn new(id: ResourceId, node: NodeName, verb: Verb, revision: Revision) -> Self {
+        Self { id, node, verb, done: false, revision, recovery: false, inactive: Vec::new() }
+    }
+
+    /// Whether the node of the notification is in the `notify` list of this action.
+    fn is_listed_for(&self, verb: Verb) -> bool {
+        let is_restart = matches!(verb, Verb::Offline | Verb::Online);
+        verb == self.verb || self.recovery && (is_restart || self.verb != Verb::Offline)
+    }
 }
 
 /// Calls a monitor. For the agent of a clone, also notifies the instances before and after the action.
@@ -57,88 +75,138 @@ pub(super) async fn call_with_notifications(
     node: &Arc<Node>,
     id: &ResourceId,
     verb: Verb,
-    within: Duration,
+    mut within: Duration,
     mut arguments: BTreeMap<String, String>,
 ) -> Outcome {
-    let began = Instant::now();
-    let notice = |done| {
-        let revision = node.state().revision;
-        CloneNotification { id: id.clone(), node: node.name().clone(), verb, done, revision }
-    };
-    let state = node.state();
-    if clone_agent_type(&state, id).is_none() || ocf_action(verb).is_none() {
+    let recovery = arguments.remove(RECOVERY_ARGUMENT).is_some();
+    // To the other instances, a forced stop is a stop.
+    let announced = if verb == Verb::Terminate { Verb::Offline } else { verb };
+    if clone_agent_type(&node.state(), id).is_none() || ocf_action(announced).is_none() {
         return node.monitors.call(id, verb, within, arguments).await;
     }
-    if verb == Verb::Online {
-        notes::fetch_missing_notes(node).await;
+    let began = Instant::now();
+    let mut notice =
+        CloneNotification::new(id.clone(), node.name().clone(), announced, node.state().revision);
+    notice.recovery = recovery;
+    match verb {
+        Verb::Online => notes::fetch_missing_notes(node).await,
+        Verb::Offline if recovery => drop(notify_here(node, &notice, within).await),
+        Verb::Demote if recovery => {
+            tokio::join!(notify_others(node, &notice, NOTIFY_TIMEOUT), notify_here(node, &notice, within));
+        }
+        Verb::Demote => notify_all(node, &notice, within.min(NOTIFY_TIMEOUT)).await,
+        Verb::Promote => notify_before_promotion(node, &mut notice, within.min(NOTIFY_TIMEOUT)).await,
+        _ => {}
     }
-    arguments.extend(notify_arguments(node, &state, &notice(false)));
-    drop(state);
-    if matches!(verb, Verb::Promote | Verb::Demote) {
-        notify_all(node, notice(false), within.min(NOTIFY_TIMEOUT)).await;
+    // The notification of a recovery may run a database's crash recovery, so it has a timeout of its own.
+    if !recovery {
+        within = within.saturating_sub(began.elapsed());
     }
-    let left = within.saturating_sub(began.elapsed());
-    let outcome = node.monitors.call(id, verb, left, arguments).await;
+    arguments.extend(notify_arguments(node, &node.state(), &notice));
+    let outcome = node.monitors.call(id, verb, within, arguments).await;
     if outcome.is_success() {
-        let (node, notice) = (node.clone(), notice(true));
-        tokio::spawn(async move { notify_all(&node, notice, NOTIFY_TIMEOUT).await });
+        let notice = CloneNotification { done: true, revision: node.state().revision, ..notice };
+        let node = node.clone();
+        tokio::spawn(async move { notify_all(&node, &notice, NOTIFY_TIMEOUT).await });
     }
     outcome
 }
 
-/// Notifies the instances on all nodes that are up, including this one, and waits for all responses.
-async fn notify_all(node: &Arc<Node>, notice: CloneNotification, timeout: Duration) {
-    let Some(kind) = clone_agent_type(&node.state(), &notice.id) else { return };
-    if !node
-        .monitors
-        .describe(&kind)
-        .await
-        .is_ok_and(|description| description.verbs.contains_key(&Verb::Notify))
-    {
-        return;
+/// Notifies the instances on this node of the stop of each instance of a lost node that `state` has released.
+///
+/// A lost primary causes no `demote` notification. It could arrive after the promotion of the successor, and `mysql`
+/// would then disconnect from the new primary.
+pub(super) fn notify_of_lost_instances(node: &Arc<Node>, state: &ClusterState) {
+    let current = agents::clone_instances(state);
+    let mut known = node.running.clone_instances.lock().unwrap_or_else(PoisonError::into_inner);
+    for (group, owner) in known.difference(&current).filter(|(_, owner)| !node.is_up(*owner)) {
+        let Some(name) = execution::overview::node_name(state, *owner) else { continue };
+        for resource in state.spec.group(group).into_iter().flat_map(|spec| &spec.resources) {
+            let id = ResourceId { group: group.clone(), resource: resource.name.clone() };
+            let notice = CloneNotification::new(id, name.clone(), Verb::Offline, state.revision);
+            let (node, notice) = (node.clone(), CloneNotification { done: true, ..notice });
+            tokio::spawn(async move { notify_here(&node, &notice, NOTIFY_TIMEOUT).await });
+        }
     }
-    let up = node.other_nodes().into_iter().filter(|other| node.is_up(other.id));
-    let others = futures::future::join_all(up.map(|other| notify_node(node, other.id, &notice, timeout)));
-    tokio::join!(others, notify_here(node, notice.clone(), timeout));
+    *known = current;
 }
 
-/// Notifies the instance on another node. Stops waiting if that node goes down.
-async fn notify_node(node: &Node, peer: NodeId, notice: &CloneNotification, timeout: Duration) {
+/// Notifies the instances on all nodes that are up, including this one, and waits for all responses.
+async fn notify_all(node: &Arc<Node>, notice: &CloneNotification, timeout: Duration) {
+    tokio::join!(notify_others(node, notice, timeout), notify_here(node, notice, timeout));
+}
+
+/// Notifies all instances before this one is promoted. If a node that is listed as active responds that its instance is
+/// not running, this instance is notified again without it: `pgsqlms` waits for an attribute of every listed node.
+async fn notify_before_promotion(node: &Arc<Node>, notice: &mut CloneNotification, timeout: Duration) {
+    let listed = nodes_by_role(node, &node.state(), notice);
+    (notice.inactive, _) =
+        tokio::join!(notify_others(node, notice, timeout), notify_here(node, notice, timeout));
+    if nodes_by_role(node, &node.state(), notice) != listed {
+        notify_here(node, notice, timeout).await;
+    }
+}
+
+/// Notifies the instances on the other nodes that are up. Returns the nodes that respond that theirs is not running.
+async fn notify_others(node: &Arc<Node>, notice: &CloneNotification, timeout: Duration) -> Vec<NodeName> {
+    let Some(kind) = clone_agent_type(&node.state(), &notice.id) else { return Vec::new() };
+    let description = node.monitors.describe(&kind).await;
+    if !description.is_ok_and(|description| description.verbs.contains_key(&Verb::Notify)) {
+        return Vec::new();
+    }
+    let up = node.other_nodes().into_iter().filter(|other| node.is_up(other.id));
+    let responses = up.map(|other| async move {
+        (notify_node(node, other.id, notice, timeout).await == Some(false)).then_some(other.name)
+    });
+    futures::future::join_all(responses).await.into_iter().flatten().collect()
+}
+
+/// Notifies the instance on another node, and returns whether it is running. `None` if the node goes down or does not
+/// respond, or runs version 0.2.0 or older.
+async fn notify_node(
+    node: &Node,
+    peer: NodeId,
+    notice: &CloneNotification,
+    timeout: Duration,
+) -> Option<bool> {
     let is_gone = async {
         while node.is_up(peer) {
             clock::next_tick(POLL_INTERVAL).await;
         }
     };
     tokio::select! {
-        response = node.call_json::<()>(peer, paths::NOTIFY, notice, timeout) => {
-            if let Err(why) = response {
-                tracing::debug!(?notice, %why, "notification not delivered");
-            }
+        response = node.call_json::<Option<bool>>(peer, paths::NOTIFY, notice, timeout) => {
+            response.inspect_err(|why| tracing::debug!(?notice, %why, "notification not delivered")).ok()?
         }
-        () = is_gone => tracing::debug!(?notice, "notification not delivered: the node is down"),
+        () = is_gone => {
+            tracing::debug!(?notice, "notification not delivered: the node is down");
+            None
+        }
     }
 }
 
-/// Notifies the instance on this node, if it is running.
-pub async fn notify_here(node: &Arc<Node>, notice: CloneNotification, timeout: Duration) {
+/// Notifies the instance on this node if it is running or being recovered. Returns whether it is.
+pub async fn notify_here(node: &Arc<Node>, notice: &CloneNotification, timeout: Duration) -> bool {
     let id = &notice.id;
     let state = node.state();
-    let Some(kind) = clone_agent_type(&state, id) else { return };
+    let Some(kind) = clone_agent_type(&state, id) else { return false };
     // A starting instance is notified of a promotion once it runs, because agents wait for all instances' attributes.
     let deadline = Instant::now() + timeout.min(STARTING_INSTANCE_TIMEOUT);
     let is_awaited = notice.verb == Verb::Promote && !notice.done;
     while is_awaited && state_here(node, id) == Some(State::Starting) && Instant::now() < deadline {
         clock::next_tick(POLL_INTERVAL).await;
     }
-    if !state_here(node, id).is_some_and(State::is_serving) {
-        return;
+    let is_recovered_here = notice.recovery && !notice.done && notice.node == *node.name();
+    if !is_recovered_here && !state_here(node, id).is_some_and(State::is_serving) {
+        return false;
     }
-    let Ok(description) = node.monitors.describe(&kind).await else { return };
-    let Some(agent_timeout) = description.verbs.get(&Verb::Notify) else { return };
+    let Ok(description) = node.monitors.describe(&kind).await else { return true };
+    let Some(agent_timeout) = description.verbs.get(&Verb::Notify) else { return true };
     let within = agent_timeout.map_or(timeout, |ms| Duration::from_millis(ms).min(timeout));
-    let arguments = notify_arguments(node, &state, &notice);
+    let arguments = notify_arguments(node, &state, notice);
     let outcome = node.monitors.call(id, Verb::Notify, within, arguments).await;
     tracing::debug!(?notice, %outcome, "notification delivered");
+    true
 }
 
 /// The state of the instance on this node.
@@ -171,34 +239,36 @@ fn notify_arguments(
     state: &ClusterState,
     notice: &CloneNotification,
 ) -> BTreeMap<String, String> {
-    let Some(group) = state.spec.group(&notice.id.group) else { return BTreeMap::new() };
-    let (primaries, replicas) = nodes_by_role(node, state, group, notice);
+    let (primaries, replicas) = nodes_by_role(node, state, notice);
     notify_variables(notice, &primaries, &replicas)
 }
 
-/// The nodes with a primary and the nodes with a replica, before the action.
+/// The nodes with a primary and the nodes with a replica, before the action or the recovery.
 fn nodes_by_role(
     node: &Node,
     state: &ClusterState,
-    group: &GroupSpec,
     notice: &CloneNotification,
 ) -> (Vec<String>, Vec<String>) {
     let mut lists = (Vec::new(), Vec::new());
-    let record = state.groups.get(&group.name);
-    for (id, copy) in record.into_iter().flat_map(|record| &record.copies) {
-        let Some(member) = state.nodes.get(id).filter(|_| node.is_up(*id) || node.id() == Some(*id)) else {
-            continue;
-        };
-        let is_subject = member.name == notice.node;
+    let record = state.groups.get(&notice.id.group);
+    for (id, member) in &state.nodes {
+        let designated = record.and_then(|record| record.copies.get(id)).map(|copy| copy.primary);
         let was_primary = match notice.verb {
-            Verb::Promote if is_subject => false,
-            Verb::Demote if is_subject => true,
+            _ if member.name != notice.node => {
+                let is_up = node.is_up(*id) || node.id() == Some(*id);
+                designated.filter(|_| is_up && !notice.inactive.contains(&member.name))
+            }
             // An instance that is being started is not active yet.
-            Verb::Online if is_subject => continue,
-            _ => copy.primary,
+            Verb::Online => None,
+            Verb::Promote => Some(notice.recovery),
+            Verb::Demote => Some(true),
+            _ => Some(designated == Some(true) && !notice.recovery),
         };
-        let list = if was_primary { &mut lists.0 } else { &mut lists.1 };
-        list.push(member.name.to_string());
+        match was_primary {
+            Some(true) => lists.0.push(member.name.to_string()),
+            Some(false) => lists.1.push(member.name.to_string()),
+            None => {}
+        }
     }
     lists
 }
@@ -228,7 +298,7 @@ fn notify_variables(
     }
     for verb in [Verb::Online, Verb::Offline, Verb::Promote, Verb::Demote] {
         let Some(word) = ocf_action(verb) else { continue };
-        let is_subject = verb == notice.verb;
+        let is_subject = notice.is_listed_for(verb);
         put(&format!("{word}_uname"), if is_subject { notice.node.to_string() } else { String::new() });
         put(&format!("{word}_resource"), if is_subject { name.clone() } else { String::new() });
     }
@@ -241,16 +311,27 @@ fn notify_variables(
 mod tests {
     use super::*;
 
+    fn notice_about_n2(verb: Verb) -> CloneNotification {
+        let id = ResourceId { group: "db".parse().unwrap(), resource: "data".parse().unwrap() };
+        CloneNotification::new(id, "n2".parse().unwrap(), verb, Revision(0))
+    }
+
+    #[test]
+    fn recovery_lists_the_instance_for_all_of_its_actions() {
+        let lists = |verb| {
+            let all =
+                notify_variables(&CloneNotification { recovery: true, ..notice_about_n2(verb) }, &[], &[]);
+            ["demote", "stop", "start", "promote"]
+                .map(|action| all[&format!("notify_{action}_uname")].clone())
+        };
+        assert_eq!(lists(Verb::Demote), ["n2"; 4]);
+        assert_eq!(lists(Verb::Promote), ["n2"; 4]);
+        assert_eq!(lists(Verb::Offline), [" ", "n2", "n2", " "]);
+    }
+
     #[test]
     fn notify_variables_match_pacemaker_with_space_for_empty_list() {
-        let id = ResourceId { group: "db".parse().unwrap(), resource: "data".parse().unwrap() };
-        let notice = CloneNotification {
-            id,
-            node: "n2".parse().unwrap(),
-            verb: Verb::Promote,
-            done: false,
-            revision: Revision(0),
-        };
+        let notice = notice_about_n2(Verb::Promote);
         let all = notify_variables(&notice, &[], &["n1".to_owned(), "n2".to_owned()]);
         let is = |name: &str, value: &str| assert_eq!(all[&format!("notify_{name}")], value, "{name}");
         is("type", "pre");

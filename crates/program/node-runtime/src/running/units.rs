@@ -4,6 +4,8 @@
 //! cannot be moved there, because its sockets belong to the cgroup in which they were created. So that cgroup gets a
 //! second gate with the same deadline, until the service stops.
 
+use execution::protection::needs_confirmation;
+use model::desired::ClusterSpec;
 use resource_api::ResourceId;
 use resource_api::unit_note::UnitNote;
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,7 +21,7 @@ pub(super) struct Units {
     /// The directory of the monitor's notes.
     run_dir: PathBuf,
     adopted: BTreeMap<ResourceId, Adopted>,
-    /// The running services that are behind a gate, as `GROUP/RESOURCE`.
+    /// The running services and the confirmed agents that are behind a gate, as `GROUP/RESOURCE`.
     pub(super) covered: BTreeSet<String>,
     /// The running services that a socket starts.
     pub(super) socket_activated: BTreeSet<String>,
@@ -98,6 +100,19 @@ impl Units {
                 self.socket_activated.insert(id.to_string());
             } else if self.adopted.get(&id).map_or(is_in_slice, |adopted| adopted.is_gated) {
                 self.covered.insert(id.to_string());
+            }
+        }
+    }
+
+    /// Adds the agents for which the monitor has confirmed that no server runs outside the resource's cgroup. Stopped
+    /// ones are included, so that the gate counts from the moment at which they start.
+    pub(super) fn scan_agents(&mut self, spec: &ClusterSpec) {
+        for group in &spec.groups {
+            for resource in group.resources.iter().filter(|resource| needs_confirmation(resource)) {
+                let id = ResourceId { group: group.name.clone(), resource: resource.name.clone() };
+                if self.read_note(&id) == Some(UnitNote::ConfinedAgent) {
+                    self.covered.insert(id.to_string());
+                }
             }
         }
     }

@@ -33,7 +33,9 @@ pub(super) fn collect_alarms(
         let failed = group.resources.iter().filter(|resource| resource.state == ResourceState::Failed);
         let causes = failed.filter_map(|res| Some(format!("; {}: {}", res.name, res.reason.as_ref()?)));
         let causes: String = causes.collect();
-        let text = format!("group {} is {}: {}{causes}", group.name, group.state, group.reason);
+        let condition =
+            if group.state == api::GroupState::Failed { "has failed" } else { "is only partly online" };
+        let text = format!("group {} {condition}: {}{causes}", group.name, group.reason);
         alarms.push(Alarm { event: events::GroupFailed::ENTRY.id, node: about, text });
     }
     for record in state.nodes.values() {

@@ -42,6 +42,7 @@ pub(super) const MONITOR: Target = Target {
                     name: "a".to_owned(),
                     value: Some("b".to_owned()),
                     lasting: true,
+                    dampening: None,
                 },
             },
             FromMonitor::Note { note: Note::Ban { id, node: "n1".to_owned(), on: true } },

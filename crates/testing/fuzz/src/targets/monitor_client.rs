@@ -189,6 +189,13 @@ fn expected_events(sent: &[FromMonitor]) -> Vec<MonitorEvent> {
                     .retain(|known| !matches!(known, MonitorEvent::Note(known) if known.key() == note.key()));
                 events.push(MonitorEvent::Note(note));
             }
+            FromMonitor::Replication { id: of, message } if of == id() => {
+                let kind = message.kind();
+                events.retain(
+                    |known| !matches!(known, MonitorEvent::Replication(_, known) if known.kind() == kind),
+                );
+                events.push(MonitorEvent::Replication(of, message));
+            }
             FromMonitor::DuplicateAddress { found } if found.id == id() => {
                 events.retain(|known| !matches!(known, MonitorEvent::DuplicateAddress(_)));
                 events.push(MonitorEvent::DuplicateAddress(found));

@@ -5,6 +5,7 @@ use crate::http::caller::Peer;
 use crate::http::problem::ApiResult;
 use api::{Problem, ProblemKind};
 use axum::Json;
+use axum::body::Bytes;
 use axum::extract::State;
 use execution::forecast::VoterFindings;
 use execution::forecast::alarms::ProtectionHistory;
@@ -18,6 +19,7 @@ use node_runtime::forecast::probe;
 use node_runtime::running::notes::{self, OwnNotes};
 use node_runtime::running::notify::{self, CloneNotification};
 use node_runtime::running::orders::{OrderResult, execute_order, execute_orders};
+use node_runtime::running::tickle::ReceiveError;
 use node_runtime::status::groups::ClusterGroups;
 use resource_api::Note;
 use std::sync::Arc;
@@ -138,16 +140,30 @@ pub(super) async fn exchange_notes(
     Ok(Json(notes::own_notes(&node)))
 }
 
-/// Receives a notification about a clone instance on another node.
+/// Receives a notification about a clone instance on another node. Responds whether an instance runs here.
 pub(super) async fn handle_notification(
     State(node): State<Arc<Node>>,
     _: Peer,
     Body(notification): Body<CloneNotification>,
-) -> Json<()> {
+) -> Json<bool> {
     // Agents query the cluster state when they are notified, so the state must be current.
     wait_for_revision(&node, notification.revision).await;
-    notify::notify_here(&node, notification, notify::NOTIFY_TIMEOUT).await;
-    Json(())
+    Json(notify::notify_here(&node, &notification, notify::NOTIFY_TIMEOUT).await)
+}
+
+/// Receives the TCP connections of virtual IPs. The body is decoded later, at normal priority.
+pub(super) async fn receive_connections(
+    State(node): State<Arc<Node>>,
+    peer: Peer,
+    body: Bytes,
+) -> ApiResult<()> {
+    node.running.tickles.receive_request(peer.id, body).map(Json).map_err(|error| {
+        let kind = match error {
+            ReceiveError::TooLarge(_) => ProblemKind::BadRequest,
+            ReceiveError::QueueFull => ProblemKind::Unavailable,
+        };
+        Problem::new(kind, error.to_string()).into()
+    })
 }
 
 /// Rejects a request that a peer makes on behalf of another node.

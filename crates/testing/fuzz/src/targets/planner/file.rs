@@ -135,6 +135,7 @@ fn clones(draw: &mut Draw<'_>) -> Clones {
     let max = draw.optional(2, |draw| 1 + draw.below(3) as u32);
     let max_instances = max.unwrap_or(3) as usize;
     Clones {
+        promote_stale: false,
         max,
         min: 1 + draw.below(max_instances) as u32,
         interleave: draw.one_in(3),

@@ -1,0 +1,74 @@
+//! The rules for groups with a resource of type `postgresql`.
+
+use super::{LocatedClones, LocatedResource, placing::LocatedGroupPolicy};
+use crate::findings::Findings;
+use crate::place::excerpt;
+use model::desired::{Clones, POSTGRESQL, PostgresqlSetting, Value};
+
+/// The first words that a record in `pg_hba.conf` can have.
+const HBA_TYPES: [&str; 6] = ["local", "host", "hostssl", "hostnossl", "hostgssenc", "hostnogssenc"];
+
+/// Makes a group with such a resource a clone with one primary, and checks the resource's lists.
+pub(super) fn complete_group(
+    policy: &mut LocatedGroupPolicy,
+    resources: &[LocatedResource],
+    findings: &mut Findings<'_>,
+) {
+    let is_server = |resource: &&LocatedResource| {
+        resource.spec.as_ref().is_some_and(|spec| spec.kind.as_str() == POSTGRESQL)
+    };
+    let Some(server) = resources.iter().find(is_server) else { return };
+    let is_replicated =
+        |other: &&LocatedResource| other.spec.iter().any(|spec| spec.replica_tracking().is_some());
+    for other in resources.iter().filter(is_replicated).filter(|other| other.span != server.span) {
+        let message = format!(
+            "{} and {} are both replicated databases, but a group can have only one; move one to its own group",
+            server.label(),
+            other.label()
+        );
+        findings.error(&other.span, message);
+    }
+    let clones = policy.clones.get_or_insert_with(|| LocatedClones {
+        span: server.span.clone(),
+        min: None,
+        max: None,
+        primaries: None,
+        interleave: None,
+        value: Clones::default(),
+    });
+    if let Some(span) = clones.primaries.as_ref().filter(|_| clones.value.primaries != 1) {
+        let message = format!("`primaries` must be 1, because {} has type `{POSTGRESQL}`", server.label());
+        findings.error_with(span, message, Some("1".to_owned()));
+    }
+    clones.value.primaries = 1;
+    policy.value.clones = Some(clones.value);
+    check_lists(server, findings);
+}
+
+fn check_lists(server: &LocatedResource, findings: &mut Findings<'_>) {
+    for (name, list) in &server.parameters {
+        let Value::List(items) = &list.value else { continue };
+        for item in items {
+            let problem = match name.as_str() {
+                "settings" => item.parse::<PostgresqlSetting>().err().map(|error| error.to_string()),
+                "pg_hba" if !is_hba_record(item) => {
+                    Some("is not a record such as \"host all all 10.0.0.0/24 scram-sha-256\"".to_owned())
+                }
+                _ => None,
+            };
+            if let Some(problem) = problem {
+                findings.error(
+                    &list.span,
+                    format!("`{}` in `{name}` of {} {problem}", excerpt(item), server.label()),
+                );
+            }
+        }
+    }
+}
+
+/// Checks only the shape of a record. The server checks the rest before it uses it.
+fn is_hba_record(line: &str) -> bool {
+    let words: Vec<&str> = line.split_whitespace().collect();
+    let words_min = if words.first() == Some(&"local") { 4 } else { 5 };
+    words.len() >= words_min && HBA_TYPES.contains(&words[0]) && !line.ends_with('\\')
+}

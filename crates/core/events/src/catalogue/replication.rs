@@ -1,0 +1,67 @@
+//! Events about replicated data. Native ids 20960 to 20979.
+
+use model::{GroupName, NodeName};
+
+catalogue! {
+    20960 ReplicaInSync "REPLICA_IN_SYNC" Information {
+        /// the group
+        group: GroupName,
+        /// the node of the replica
+        node: NodeName,
+    } => "The replica of group {group} on {node} is in sync and can be promoted."
+    cause: "The replica has caught up with the primary, which has added it to the in-sync set.",
+    remedy: "No action is needed. `steadfast group show GROUP` shows the state of each replica.";
+
+    20961 ReplicaOutOfSync "REPLICA_OUT_OF_SYNC" Information {
+        /// the group
+        group: GroupName,
+        /// the node of the replica
+        node: NodeName,
+    } => "The replica of group {group} on {node} is no longer in sync and will not be promoted."
+    cause: "The replica was lost, stopped, disconnected or stalled, or another replica has replaced it in the in-sync \
+            set. The primary continues without it.",
+    remedy: "The replica returns automatically. If it does not, alarm 20951 or 20952 follows, and `steadfast group \
+             show GROUP` shows why.";
+
+    20962 PromotionAllowed "PROMOTION_ALLOWED" Warning {
+        /// the group
+        group: GroupName,
+        /// the node
+        node: NodeName,
+        /// the administrator
+        by: String,
+    } => "The promotion of group {group} on {node}, with possible data loss, was allowed by {by}."
+    cause: "An administrator ran `steadfast group promote`.",
+    remedy: "No action is needed. Event 20963 follows when the node is promoted.";
+
+    20963 PromotedWithLoss "PROMOTED_WITH_LOSS" Warning {
+        /// the group
+        group: GroupName,
+        /// the new primary
+        node: NodeName,
+    } => "Group {group} was promoted on {node}, which may lack acknowledged writes."
+    cause: "An administrator accepted the loss with `steadfast group promote`, or no current replica was available \
+            and the group has `promote_stale = true`.",
+    remedy: "A PostgreSQL instance that has the lost writes sets its data directory aside when it returns (event \
+             20964). Recover the writes from that directory.";
+
+    20964 ReplicaDataKept "REPLICA_DATA_KEPT" Warning {
+        /// the group
+        group: GroupName,
+        /// the directory on this node
+        path: String,
+        /// what the directory holds
+        reason: String,
+    } => "Data of group {group} was saved in {path}: {reason}."
+    cause: "The replica on this node had to be rewound or cloned again before it could follow the primary. The cluster \
+            never deletes the data that it replaces.",
+    remedy: "Remove the directory when you no longer need it: `rm -r PATH`.";
+
+    20965 ReplicaRecordDistrusted "REPLICA_RECORD_DISTRUSTED" Warning {
+        /// the group
+        group: GroupName,
+    } => "The cluster no longer knows which replicas of group {group} are current."
+    cause: "Quorum was forced without the latest changes of the cluster database.",
+    remedy: "Compare the instances with `steadfast group show GROUP`, then run `steadfast group promote GROUP --on \
+             NODE --accept-data-loss`.";
+}

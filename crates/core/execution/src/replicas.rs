@@ -1,0 +1,179 @@
+//! Applies the replica record to the planner's view: which instances may be promoted, and why the others may not.
+//!
+//! The planner knows only promotion scores. An instance with a veto gets none, so plans, hypotheses and the forecast
+//! all respect the record.
+
+use crate::order::{CopyReport, Reports};
+use crate::overview::node_name;
+use model::desired::{GroupSpec, ReplicaTracking};
+use model::stored::{ClusterState, ReplicaRecord, ReplicationReport, ReplicationState};
+use model::{NodeId, NodeName};
+use planner::{GroupView, State};
+use replication::eligibility::{Candidate, Veto, check_candidate, rank_stale_replicas};
+use replication::record::{RecordError, check_node};
+
+/// The promotion score of a current instance of a built-in type. Each preferred owner before it subtracts one.
+const CURRENT_SCORE: i32 = 1_000;
+
+/// The nodes that may own a group, the preferred ones first.
+#[must_use]
+pub fn possible_owners(state: &ClusterState, spec: &GroupSpec) -> Vec<NodeId> {
+    let may_own = |name: &NodeName| spec.possible_owners.is_empty() || spec.possible_owners.contains(name);
+    let mut nodes: Vec<_> =
+        state.nodes.iter().filter(|(_, node)| node.confirmed && may_own(&node.name)).collect();
+    nodes.sort_by_key(|(_, node)| preference_rank(spec, &node.name));
+    nodes.into_iter().map(|(id, _)| *id).collect()
+}
+
+fn preference_rank(spec: &GroupSpec, node: &NodeName) -> i32 {
+    let rank = spec.preferred_owners.iter().position(|owner| owner == node);
+    i32::try_from(rank.unwrap_or(spec.preferred_owners.len())).unwrap_or(CURRENT_SCORE)
+}
+
+/// A replicated group, with the reports of the nodes that are up.
+pub(crate) struct ReplicatedGroup<'a> {
+    state: &'a ClusterState,
+    spec: &'a GroupSpec,
+    tracking: ReplicaTracking,
+    record: ReplicaRecord,
+    candidates: Vec<Candidate<'a>>,
+}
+
+impl<'a> ReplicatedGroup<'a> {
+    /// `None` if the cluster does not track the group's replicas.
+    pub(crate) fn new(
+        state: &'a ClusterState,
+        spec: &'a GroupSpec,
+        reports: &'a Reports,
+        is_up: impl Fn(NodeId) -> bool,
+    ) -> Option<Self> {
+        let (resource, tracking) = spec.replicated_resource().filter(|_| state.supports_protocol(3))?;
+        let candidate = |node: NodeId| {
+            let instance =
+                reports.latest(node).filter(|_| is_up(node)).and_then(|all| all.groups.get(&spec.name));
+            let is_owner = state.groups.get(&spec.name).is_some_and(|known| known.copies.contains_key(&node));
+            let cannot_start = |instance: &CopyReport| {
+                let own = instance.resources.get(&resource.name);
+                own.is_some_and(|own| own.state == State::StopFailed || own.cause().is_some())
+            };
+            let is_expected = is_up(node) && is_owner && !instance.is_some_and(cannot_start);
+            Candidate {
+                node,
+                report: instance.and_then(|instance| instance.replication.as_ref()),
+                is_expected,
+            }
+        };
+        let candidates = possible_owners(state, spec).into_iter().map(candidate).collect();
+        let record = state.replicas.get(&spec.name).cloned().unwrap_or_default();
+        Some(Self { state, spec, tracking, record, candidates })
+    }
+
+    /// Sets the promotion scores of the instances, and the explanations.
+    pub(crate) fn restrict_promotions(&self, view: &mut GroupView) {
+        let has_primary =
+            view.copies.iter().any(|instance| instance.primary && instance.is_running(self.spec));
+        for instance in &mut view.copies {
+            let id = self.state.node_named(&instance.node).map(|(id, _)| id);
+            let Some(own) = self.candidates.iter().find(|own| Some(own.node) == id && own.is_expected) else {
+                continue;
+            };
+            if self.tracking == ReplicaTracking::BuiltIn {
+                // Consent is the last resort of an administrator, so a current instance that appears meanwhile wins.
+                let score = CURRENT_SCORE - preference_rank(self.spec, &instance.node);
+                instance.promotion = Some(if self.record.consent == id { 0 } else { score });
+            }
+            // The state of an instance changes during its promotion, which the cluster database checks itself.
+            let is_promoted = instance.primary || (instance.chosen && own.report.is_some());
+            if let Some(veto) = self.find_veto(own).filter(|_| !is_promoted) {
+                instance.promotion = None;
+                if has_primary && own.report.is_some_and(|report| report.state == ReplicationState::Streaming)
+                {
+                    view.replication.catching_up.push(instance.node.clone());
+                }
+                view.replication
+                    .vetoes
+                    .insert(instance.node.clone(), self.describe_veto(&instance.node, &veto));
+            }
+            view.replication.problems.extend(describe_problem(&instance.node, own.report, has_primary));
+        }
+        if self.spec.promotes_stale() && self.record.identity.is_some() {
+            let ranked = rank_stale_replicas(&self.record, &self.candidates).into_iter();
+            view.replication.last_resort = ranked.filter_map(|node| node_name(self.state, node)).collect();
+        }
+    }
+
+    fn find_veto(&self, own: &Candidate<'_>) -> Option<Veto> {
+        match (self.tracking, own.report) {
+            (ReplicaTracking::Agent, _) => check_node(&self.record, own.node, false).err().map(Veto::Record),
+            (ReplicaTracking::BuiltIn, None) => Some(Veto::NotReady(ReplicationState::Recovering)),
+            (ReplicaTracking::BuiltIn, Some(report)) => {
+                check_candidate(&self.record, own.node, report, &self.candidates).err()
+            }
+        }
+    }
+
+    fn display_name(&self, node: NodeId) -> String {
+        node_name(self.state, node).map_or_else(|| format!("node number {node}"), |name| name.to_string())
+    }
+
+    fn describe_veto(&self, node: &NodeName, veto: &Veto) -> String {
+        let command = format!("`steadfast group promote {} --on {node} --accept-data-loss`", self.spec.name);
+        let risky = |why: String| format!("{node} {why}; {command} promotes it anyway");
+        let is_empty =
+            |own: &Candidate<'_>| own.report.is_some_and(|report| report.state == ReplicationState::Empty);
+        match veto {
+            Veto::NotReady(ReplicationState::Empty) if self.candidates.iter().all(is_empty) => {
+                format!("{node} has no data; {command} creates an empty database")
+            }
+            Veto::NotReady(ReplicationState::Empty) => format!("{node} has no data"),
+            Veto::NotReady(ReplicationState::Cloning) => format!("{node} is being cloned"),
+            Veto::NotReady(ReplicationState::Rewinding) => format!("{node} is being rewound"),
+            Veto::NotReady(ReplicationState::Blocked) => format!("the instance on {node} cannot run"),
+            Veto::NotReady(_) => format!("the instance on {node} is starting"),
+            Veto::Record(RecordError::OtherIdentity) => risky("holds another database".to_owned()),
+            Veto::Record(RecordError::RolledBack) => risky("has older data than it had before".to_owned()),
+            Veto::Record(RecordError::Distrusted) => {
+                risky("may be stale, since quorum was forced".to_owned())
+            }
+            Veto::Record(_) => {
+                let members: Vec<String> =
+                    self.record.in_sync.iter().map(|id| self.display_name(*id)).collect();
+                risky(format!("is not in sync with {}", members.join(" and ")))
+            }
+            Veto::AwaitsComparison(other) => {
+                format!("{node} must be compared with {}, which is starting", self.display_name(*other))
+            }
+            Veto::Behind(other) => format!("{node} is behind {}", self.display_name(*other)),
+            Veto::AwaitsFirstReport(other) => {
+                risky(format!("waits for {} to report whether it has data", self.display_name(*other)))
+            }
+            Veto::DataElsewhere(other) => {
+                format!("{node} is empty, and {} has data", self.display_name(*other))
+            }
+            Veto::SeveralDatabases(other) => {
+                format!("{node} and {} both have data; {command} chooses {node}", self.display_name(*other))
+            }
+        }
+    }
+}
+
+/// The reason why an instance does not replicate as it should.
+fn describe_problem(
+    node: &NodeName,
+    report: Option<&ReplicationReport>,
+    has_primary: bool,
+) -> Option<String> {
+    let report = report?;
+    let activity = match report.state {
+        _ if report.problem.is_some() => {
+            return report.problem.as_ref().map(|problem| format!("on {node}, {problem}"));
+        }
+        _ if !has_primary => return None,
+        ReplicationState::Streaming | ReplicationState::Primary => return None,
+        ReplicationState::Cloning => "is being cloned",
+        ReplicationState::Rewinding => "is being rewound",
+        ReplicationState::Recovering => "is starting",
+        _ => "is not connected to the primary",
+    };
+    Some(format!("the replica on {node} {activity}"))
+}

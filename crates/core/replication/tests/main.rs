@@ -1,0 +1,4 @@
+//! All integration tests of `replication`. They share one binary to save link and load time.
+
+mod model;
+mod rules;

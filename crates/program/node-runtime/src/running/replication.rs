@@ -1,0 +1,87 @@
+//! Connects the instances of replicated groups to the replica record: builds their view, and handles their messages.
+
+use super::with_runner;
+use crate::node::Node;
+use model::desired::GroupSpec;
+use model::stored::{Actor, ClusterState, Command, CopyRecord, CopyStage, NodeIntent, ReplicaRequest};
+use model::{GroupName, NodeId, Secret};
+use resource_api::ResourceId;
+use resource_api::replication::{Peer, ReplicationMessage, ReplicationView};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// Separates replication passwords from other keys that are derived from the same secret. It must never change.
+const PASSWORD_CONTEXT: &str = "steadfast 2026-12 replication password";
+
+/// The view of each group whose replicas the cluster tracks.
+pub(super) fn collect_views(node: &Node, state: &ClusterState) -> BTreeMap<GroupName, ReplicationView> {
+    let tracked = state.spec.groups.iter().filter(|spec| spec.replicated_resource().is_some());
+    let views = tracked.filter_map(|spec| Some((spec.name.clone(), build_view(node, state, spec)?)));
+    views.collect()
+}
+
+fn build_view(node: &Node, state: &ClusterState, spec: &GroupSpec) -> Option<ReplicationView> {
+    let (me, cluster) = node.id().zip(state.cluster.as_ref()).filter(|_| state.supports_protocol(3))?;
+    let known = state.groups.get(&spec.name);
+    let held = |id: NodeId| known?.copies.get(&id).filter(|instance| instance.stage == CopyStage::Held);
+    let owners = execution::replicas::possible_owners(state, spec);
+    let prefix = format!("{}/", spec.name);
+    let peer = |id: &NodeId| {
+        let member = state.nodes.get(id).filter(|_| *id != me)?;
+        let is_ready = !member.readiness.resources.keys().any(|path| path.starts_with(&prefix));
+        Some(Peer {
+            id: *id,
+            name: member.name.to_string(),
+            addresses: member.endpoints.iter().map(|endpoint| endpoint.0.ip()).collect(),
+            is_up: node.is_up(*id) && held(*id).is_some(),
+            is_fit: is_ready && member.intent == NodeIntent::Active,
+            is_move_target: known.is_some_and(|known| known.asked == Some(*id)),
+        })
+    };
+    // Only data nodes have the CA's key; a witness does not.
+    let material = format!("{}\0{}", cluster.ca_key.expose_secret(), spec.name);
+    let password = blake3::Hash::from_bytes(blake3::derive_key(PASSWORD_CONTEXT, material.as_bytes()));
+    Some(ReplicationView {
+        me,
+        record: state.replicas.get(&spec.name).cloned().unwrap_or_default(),
+        designated: state
+            .nodes
+            .keys()
+            .copied()
+            .find(|id| held(*id).is_some_and(|own: &CopyRecord| own.primary)),
+        peers: owners.iter().filter_map(peer).collect(),
+        is_frozen: state.maintenance
+            || state.spec.maintenance
+            || spec.policy.unmanaged
+            || known.is_some_and(|known| known.maintenance),
+        password: Secret::new(password.to_hex().as_str()),
+    })
+}
+
+/// Handles a message from the instance on this node.
+pub(super) fn handle_message(node: &Arc<Node>, id: ResourceId, message: ReplicationMessage) {
+    match message {
+        ReplicationMessage::Report(report) => {
+            with_runner(node, |runner| runner.set_replication_report(&id, report));
+        }
+        ReplicationMessage::Request(request) => propose_request(node, id.group, request),
+        ReplicationMessage::DataKept { path, reason } => {
+            node.log.raise(events::ReplicaDataKept { group: id.group, path, reason });
+        }
+    }
+}
+
+/// The instance repeats a request that has no effect, so a failure needs no handling.
+fn propose_request(node: &Arc<Node>, group: GroupName, request: ReplicaRequest) {
+    let Some(id) = node.id() else { return };
+    let state = node.state();
+    let Some(instance) = state.groups.get(&group).and_then(|known| known.copies.get(&id)) else { return };
+    let command = Command::ChangeReplicas { group, node: id, generation: instance.generation, request };
+    let node = node.clone();
+    tokio::spawn(async move {
+        match node.write(Actor::Node(node.name().clone()), command).await {
+            Ok(written) => node.catch_up(written.revision).await,
+            Err(error) => tracing::debug!(%error, "could not change the replica record"),
+        }
+    });
+}
