@@ -26,6 +26,9 @@ const FULL_RUN: &str = "STEADFAST_FULL_TESTS";
 /// Names the object store for the tests of `vote-storage`.
 const S3_SERVER: &str = "STEADFAST_S3_SERVER";
 
+/// Lists the `bin` directories of the PostgreSQL versions that are tested besides Debian's.
+const POSTGRESQL_BINS: &str = "STEADFAST_POSTGRESQL_BINS";
+
 /// The crates with seeded tests, and the word in the names of those tests.
 const SEEDED_TESTS: [&str; 7] = ["--package", "sim", "--package", "lease", "--package", "planner", "seeds"];
 
@@ -43,6 +46,7 @@ pub(crate) fn run(tier: Tier, args: &[&str]) -> Result<(), Failure> {
     if tier == Tier::Full {
         variables.push((FULL_RUN, "1".into()));
         variables.extend(object_store().map(|program| (S3_SERVER, program.into())));
+        variables.extend(postgresql_versions().map(|dirs| (POSTGRESQL_BINS, dirs)));
     }
     run_tests(tier, args, variables)
 }
@@ -112,19 +116,32 @@ fn release_programs(build: bool) -> Result<Variables, Failure> {
     Ok(variables)
 }
 
-/// SeaweedFS from conda-forge, installed under `target` if `micromamba` is available. Debian has no object store with
-/// conditional writes.
+/// SeaweedFS from conda-forge. Debian has no object store with conditional writes.
 fn object_store() -> Option<PathBuf> {
     if std::env::var_os(S3_SERVER).is_some() {
         return None;
     }
-    let prefix = target_dir().join("seaweedfs");
-    let program = prefix.join("bin/weed");
-    if !program.is_file() {
-        let create = ["create", "--yes", "--quiet", "--channel", "conda-forge", "seaweedfs", "--prefix"];
+    Some(install_conda_package("seaweedfs", "weed")?.join("weed"))
+}
+
+/// The oldest supported and the newest version of PostgreSQL, from conda-forge.
+fn postgresql_versions() -> Option<OsString> {
+    if std::env::var_os(POSTGRESQL_BINS).is_some() {
+        return None;
+    }
+    let dirs = ["postgresql=14", "postgresql=18"].map(|package| install_conda_package(package, "postgres"));
+    std::env::join_paths(dirs.into_iter().collect::<Option<Vec<_>>>()?).ok()
+}
+
+/// Installs a package under `target` if `micromamba` is available, and returns the directory of `program`.
+fn install_conda_package(package: &str, program: &str) -> Option<PathBuf> {
+    let prefix = target_dir().join(package.replace('=', "-"));
+    let bin_dir = prefix.join("bin");
+    if !bin_dir.join(program).is_file() {
+        let create = ["create", "--yes", "--quiet", "--channel", "conda-forge", package, "--prefix"];
         Command::new("micromamba").args(create).arg(&prefix).status().ok()?;
     }
-    program.is_file().then_some(program)
+    bin_dir.join(program).is_file().then_some(bin_dir)
 }
 
 /// The axe-core script, installed under `target` if `npm` is available.

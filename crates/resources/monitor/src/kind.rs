@@ -80,6 +80,8 @@ pub struct MonitorContext {
     pub(crate) facts: Mutex<ClusterFacts>,
     /// Notified when a note arrives from the daemon.
     pub(crate) note_received: tokio::sync::Notify,
+    /// Signalled when the daemon sends a new view of the cluster.
+    pub(crate) cluster_changed: tokio::sync::watch::Sender<()>,
 }
 
 /// The facts about the cluster that agents may ask for.
@@ -92,11 +94,17 @@ pub(crate) struct ClusterFacts {
 impl MonitorContext {
     pub(crate) fn new(place: MonitorEnvironment, outbox: Arc<Outbox>) -> Self {
         let known = ClusterFacts { notes: Notes::default(), cluster: Cluster::single_node(&place.node) };
-        Self { place, outbox, facts: Mutex::new(known), note_received: tokio::sync::Notify::new() }
+        let (note_received, cluster_changed) = Default::default();
+        Self { place, outbox, facts: Mutex::new(known), note_received, cluster_changed }
     }
 
     pub(crate) fn cluster_facts(&self) -> MutexGuard<'_, ClusterFacts> {
         self.facts.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn set_cluster(&self, cluster: Cluster) {
+        self.cluster_facts().cluster = cluster;
+        self.cluster_changed.send_replace(());
     }
 
     /// Queues a message for the daemon.

@@ -1,8 +1,8 @@
 //! The queue of messages that have not yet been written to the daemon.
 //!
 //! A stalled daemon reads nothing while resources keep changing. To bound the queue, it keeps only the latest change of
-//! each resource, with the number of changes superseded, and the latest value of each note. The number of other
-//! messages is bounded by the daemon's own requests.
+//! each resource, with the number of changes superseded, and the latest note or replication message of each kind.
+//! The number of other messages is bounded by the daemon's own requests.
 
 use resource_api::notes::NoteKey;
 use resource_api::{CoalescingQueue, FromMonitor, ResourceId};
@@ -26,6 +26,7 @@ struct OutboxState {
 enum CoalescingKey {
     State(ResourceId),
     Note(NoteKey),
+    Replication(ResourceId, u8),
 }
 
 impl Outbox {
@@ -47,6 +48,10 @@ impl Outbox {
             }
             FromMonitor::Note { note } => {
                 messages.push(CoalescingKey::Note(note.key()), |_| FromMonitor::Note { note });
+            }
+            FromMonitor::Replication { id, message } => {
+                let key = CoalescingKey::Replication(id.clone(), message.kind());
+                messages.push(key, |_| FromMonitor::Replication { id, message });
             }
             message => messages.push_unkeyed(message),
         }

@@ -161,7 +161,7 @@ impl ResourceTable {
                 let _ = self.context.cluster_facts().notes.apply(note);
                 self.context.note_received.notify_waiters();
             }
-            ToMonitor::Cluster { cluster } => self.context.cluster_facts().cluster = cluster,
+            ToMonitor::Cluster { cluster } => self.context.set_cluster(cluster),
             ToMonitor::Lease { group, until_boot_ns, stops } => {
                 self.deadlines.set_lease(group, until_boot_ns, stops);
             }

@@ -4,6 +4,10 @@
 //! attribute, or to query the node name. The monitor points them to a directory of links with these names to its own
 //! executable. When invoked under such a name, the program forwards its arguments to the monitor, prints the response,
 //! and exits with the code in the response. It has no state of its own and runs no shell.
+//!
+//! The same directory replaces `su` and `runuser` (module `su`).
+
+mod su;
 
 use resource_api::frame::{self, Decoder};
 use serde::{Deserialize, Serialize};
@@ -13,6 +17,7 @@ use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
+pub(crate) use su::USER_TOOLS;
 
 /// The names of the emulated tools. `pacemakerd` is included because agents get the node name from `crm_node` only if
 /// `pacemakerd` reports a version; otherwise they use the host name.
@@ -58,6 +63,9 @@ pub(crate) struct ToolResponse {
 #[must_use]
 pub fn run(argv0: &OsStr, args: impl IntoIterator<Item = OsString>) -> Option<ExitCode> {
     let name = Path::new(argv0).file_name()?.to_str()?;
+    if USER_TOOLS.contains(&name) {
+        return Some(su::run_as_user(name, &args.into_iter().collect::<Vec<_>>()));
+    }
     let tool = TOOLS.into_iter().find(|tool| *tool == name)?;
     let args = args.into_iter().map(|arg| arg.to_string_lossy().into_owned()).collect();
     let resource = std::env::var(ENV_RESOURCE).unwrap_or_default();

@@ -10,7 +10,9 @@ pub(crate) mod ocf;
 mod params;
 mod physical_disk;
 mod port;
+mod postgresql;
 mod process;
+mod record_channel;
 mod server;
 mod systemd;
 mod web_site;
@@ -38,6 +40,7 @@ impl Registry {
             ("ip-address", Arc::new(ip_address::IpAddress)),
             ("network-name", Arc::new(network_name::NetworkName)),
             ("physical-disk", Arc::new(physical_disk::PhysicalDisk)),
+            ("postgresql", Arc::new(postgresql::Postgresql::default())),
             ("process", Arc::new(process::Process::default())),
             ("health-check", Arc::new(health_check::HealthCheck)),
             ("web-site", Arc::new(web_site::WebSite::default())),

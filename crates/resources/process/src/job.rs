@@ -3,7 +3,9 @@
 use crate::cgroup::{Cgroup, CgroupError};
 use crate::output::Output;
 use crate::pid_file::PidFile;
-use crate::pre_exec::{join_cgroup_before_exec, reset_oom_score_before_exec, write_pid_before_exec};
+use crate::pre_exec::{
+    change_user_before_exec, join_cgroup_before_exec, reset_oom_score_before_exec, write_pid_before_exec,
+};
 use crate::start;
 use crate::tree;
 use crate::watched::{ProcessIdentity, WatchedProcess};
@@ -42,6 +44,8 @@ pub struct Job {
     pub working_dir: Option<PathBuf>,
     /// The user to run as. Defaults to the user of this process.
     pub user: Option<User>,
+    /// The supplementary groups, if `user` is set.
+    pub groups: Vec<u32>,
     /// The cgroup to run in.
     pub cgroup: Option<Cgroup>,
     /// The maximum amount of output to keep, in bytes.
@@ -71,6 +75,7 @@ impl Job {
             environment: Vec::new(),
             working_dir: None,
             user: None,
+            groups: Vec::new(),
             cgroup: None,
             output_max: 64 << 10,
             input: None,
@@ -119,6 +124,15 @@ impl Job {
         Ok(reader.into())
     }
 
+    fn set_user(&self, command: &mut std::process::Command) {
+        match &self.user {
+            // When running as root, the standard library drops supplementary groups before it changes the user.
+            Some(user) if self.groups.is_empty() => _ = command.gid(user.gid).uid(user.uid),
+            Some(user) => change_user_before_exec(command, user, &self.groups),
+            None => {}
+        }
+    }
+
     /// Starts the program and blocks until it has been executed: indefinitely if its disk is unresponsive.
     pub(crate) fn spawn(&self) -> Result<ChildProcess, SpawnError> {
         let failed = |source| SpawnError::Run { program: self.program.clone(), source };
@@ -132,10 +146,6 @@ impl Job {
             let file = File::options().create(true).append(true).mode(0o640).open(path).map_err(refused)?;
             command.stdout(file.try_clone().map_err(refused)?).stderr(file);
         }
-        if let Some(user) = &self.user {
-            // When running as root, the standard library drops supplementary groups before it changes the user.
-            command.gid(user.gid).uid(user.uid);
-        }
         if let Some(path) = &self.pid_file {
             let refused = |source| SpawnError::PidFile { path: path.clone(), source };
             command.env(PidFile::VARIABLE, path);
@@ -148,7 +158,8 @@ impl Job {
         if is_protected {
             reset_oom_score_before_exec(&mut command);
         }
-        if self.pid_file.is_some() || self.cgroup.is_some() || is_protected {
+        self.set_user(&mut command);
+        if self.pid_file.is_some() || self.cgroup.is_some() || is_protected || !self.groups.is_empty() {
             refuse_script_without_interpreter(&self.program).map_err(failed)?;
         }
         let mut child = Command::from(command).spawn().map_err(failed)?;

@@ -52,3 +52,18 @@ pub(crate) fn reset_oom_score_before_exec(command: &mut Command) {
     // SAFETY: the closure is async-signal-safe. It makes three system calls, and the path is a constant.
     unsafe { command.pre_exec(unprotect) };
 }
+
+/// Makes the child change its user and keep these supplementary groups. The standard library would drop them.
+pub(crate) fn change_user_before_exec(command: &mut Command, user: &crate::User, groups: &[u32]) {
+    use rustix::process::{Gid, Uid};
+    let (uid, gid) = (Uid::from_raw(user.uid), Gid::from_raw(user.gid));
+    let groups: Vec<Gid> = groups.iter().copied().map(Gid::from_raw).collect();
+    let change = move || {
+        // These calls change only the calling thread, which is the only one after a fork.
+        rustix::thread::set_thread_groups(&groups)?;
+        rustix::thread::set_thread_gid(gid)?;
+        rustix::thread::set_thread_uid(uid).map_err(Into::into)
+    };
+    // SAFETY: the closure is async-signal-safe. It makes three system calls, and the list was allocated before.
+    unsafe { command.pre_exec(change) };
+}

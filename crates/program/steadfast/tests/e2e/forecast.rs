@@ -22,7 +22,7 @@ fn maintenance_mode_or_cut_follower_link_removes_protection() {
     let [n1, n2, witness] = witness::add_witness(&cluster);
     n1.apply(witness::FILE).ok();
     n2.until("protection", |status| {
-        has_forecast(status, ProtectionState::Protected, "takes over after 1.4 s")
+        has_forecast(status, ProtectionState::Protected, "takes over after 1.5 s")
     });
 
     n1.ok("maintenance on");
@@ -65,7 +65,7 @@ fn forecast_matches_actual_node_loss() {
     );
     let expected = [
         "none is protected: if n3 is lost, n2 takes over immediately\n",
-        "gate is protected: if n3 is lost, n1 takes over after 1.4 s\n",
+        "gate is protected: if n3 is lost, n1 takes over after 1.5 s\n",
         "process is unprotected by design: if n3 is lost, the group stays down because of resource app: \
          `exclusive = \"process\"`",
         "after that loss, run `steadfast node confirm-down n3`\n  remedy: ",

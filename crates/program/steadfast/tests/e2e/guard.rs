@@ -155,7 +155,7 @@ fn permitted_downgrade_is_logged_and_node_becomes_not_ready() {
 }
 
 #[test]
-#[ignore = "cargo xtask test"]
+#[ignore = "cargo xtask test --full"]
 fn guard_works_while_daemon_is_dead_or_hangs() {
     let Some((cluster, _shelf)) = set_up_guarded(test_name!()) else { return };
     let [_, n2, _] = cluster.all();
@@ -241,7 +241,7 @@ fn apt_downgrade_is_refused_and_other_upgrades_proceed() {
 }
 
 #[test]
-#[ignore = "cargo xtask test"]
+#[ignore = "cargo xtask test --full"]
 fn shield_blocks_downgrade_without_hooks() {
     let Some((cluster, _shelf)) = set_up_guarded(test_name!()) else { return };
     let [_, n2, _] = cluster.all();

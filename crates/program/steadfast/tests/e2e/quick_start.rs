@@ -1,6 +1,6 @@
 //! Runs every command of docs/quick-start.md, with the real package under a real systemd, and then upgrades the package.
 
-// needs-packages-full: redis-server, resource-agents
+// needs-packages-full: postgresql
 
 use crate::e2e::cluster::{Cluster, CommandOutput, Node, eventually, wait_for};
 use lab::Init;
@@ -26,7 +26,9 @@ fn prepare(node: Node<'_>, packages: &Path) {
     let (units, packages) = (Init::UNITS, packages.display());
     let script = format!(
         "rm -rf /etc/apt/sources.list* /var/lib/steadfast /var/lib/man-db/auto-update; ln -s {packages}/*.deb .
-         cp {PACKAGING}/*.service /lib/systemd/system/redis-server.service {units}"
+         cp {PACKAGING}/*.service {units}
+         rm -rf /etc/postgresql/* /var/lib/postgresql/*; install -d -o postgres /run/postgresql
+         pg_createcluster 15 main -- --no-sync"
     );
     shell(node, &script).ok();
 }
@@ -44,7 +46,9 @@ fn run_blocks(cluster: &Cluster, part: &str) -> String {
         for name in hosts.strip_prefix("# on ").unwrap().split(", ") {
             let node = cluster.nodes().find(|node| node.name() == name).unwrap();
             // The page tells the reader to wait before these blocks.
-            let is_final = |ran: &CommandOutput| ran.code == Some(0) || !script.contains("redis-cli");
+            let is_final = |ran: &CommandOutput| {
+                ran.code == Some(0) || !["SELECT", "group move"].iter().any(|word| script.contains(word))
+            };
             let attempt =
                 || Some(shell(node, &script)).inspect(|ran| eprint!("{}{}", ran.stdout, ran.stderr));
             printed = wait_for(&script, || attempt().filter(is_final)).ok();
@@ -57,9 +61,9 @@ fn run_blocks(cluster: &Cluster, part: &str) -> String {
 #[ignore = "cargo xtask test --full"]
 fn quick_start_database_survives_an_upgrade_and_a_node_loss() {
     if Init::Systemd.supported().is_err()
-        || !["/usr/bin/redis-server", "/usr/bin/apt"].iter().all(|path| Path::new(path).exists())
+        || !["/usr/lib/postgresql/15", "/usr/bin/apt"].iter().all(|path| Path::new(path).exists())
     {
-        return lab::skip(test_name!(), "systemd, apt or Redis is not installed");
+        return lab::skip(test_name!(), "systemd, apt or PostgreSQL 15 is not installed");
     }
     let packages = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let binaries = Path::new(env!("CARGO_BIN_EXE_steadfast")).parent().unwrap();
@@ -88,7 +92,7 @@ fn quick_start_database_survives_an_upgrade_and_a_node_loss() {
     n1.ok("cluster upgrade");
     assert_ne!(daemon(), before);
     eventually("n2 is primary again", || n1.run("group move db --to n2").code == Some(0));
-    run_blocks(&cluster, usage);
+    eventually("n1 is in sync", || n1.run("check").code == Some(0));
 
     n2.host().kill().unwrap();
     assert!(run_blocks(&cluster, after_the_loss).ends_with("hello\n"));

@@ -89,6 +89,10 @@ fn redis_replicates_and_promotes_a_replica_that_has_every_confirmed_key() {
     let has =
         |node, keys| (0..keys).all(|key: usize| query(node, &format!("get {key}")) == Some(key.to_string()));
     eventually("all instances have the keys", || nodes.iter().all(|node| has(*node, 20)));
+    nodes[0].until("all instances are in sync", |status| {
+        let instances = status.groups.iter().flat_map(|group| group.replication.iter().flatten());
+        instances.filter(|instance| instance.in_sync == Some(true)).count() == 3
+    });
 
     first.host().kill().unwrap();
     let rest: Vec<Node<'_>> = nodes.into_iter().filter(|node| node.name() != first.name()).collect();

@@ -26,13 +26,13 @@ END
 start) echo replica > $state; rate "$(hostname | tr -dc 0-9)" ;;
 stop) rm -f $state; crm_master -Q -l reboot -D ;;
 promote) echo primary > $state ;;
-demote) echo replica > $state ;;
+demote) ip -o address | grep -c 10.99.0.201/ >/run/addresses-at-demotion; echo replica > $state ;;
 monitor)
   [ -e $state ] || exit 7
   [ "$(cat $state)" = primary ] && exit 8 ;;
 notify)
   told="$OCF_RESKEY_CRM_meta_notify_type $OCF_RESKEY_CRM_meta_notify_operation"
-  echo "$told $OCF_RESKEY_CRM_meta_notify_promote_uname" >>/run/notified ;;
+  echo $told $OCF_RESKEY_CRM_meta_notify_promote_uname $OCF_RESKEY_CRM_meta_notify_stop_uname >>/run/notified ;;
 validate-all) ;;
 *) exit 3 ;;
 esac
@@ -135,8 +135,9 @@ fn address_follows_the_primary_and_a_replica_is_promoted_when_it_is_lost() {
         })
     });
     for node in &rest {
-        for when in ["pre", "post"] {
-            let notification = format!("{when} promote {next}");
+        for notification in
+            [format!("pre promote {next}"), format!("post promote {next}"), format!("post stop {primary}")]
+        {
             eventually(&format!("{} is notified of {notification}", node.name()), || {
                 was_notified(*node, &notification)
             });
@@ -149,6 +150,14 @@ fn address_follows_the_primary_and_a_replica_is_promoted_when_it_is_lost() {
         let (primary, replicas) = roles(&nodes);
         primary == [next.clone()] && replicas.len() == 2
     });
+    let (old, new) = if rest[0].name() == next { (rest[0], rest[1]) } else { (rest[1], rest[0]) };
+    assert_address_outlasts_demotion(old, new);
+}
+
+fn assert_address_outlasts_demotion(primary: Node<'_>, replica: Node<'_>) {
+    primary.ok(&format!("group move db --to {}", replica.name()));
+    eventually("the address has moved", || address_on(primary).as_deref() == Some(replica.name()));
+    assert_eq!(primary.read_file("/run/addresses-at-demotion"), b"1\n");
 }
 
 #[test]

@@ -9,6 +9,8 @@
 //! * [`agent`] maps verbs to actions.
 //! * [`tools`] emulates `crm_master` and the other Pacemaker tools that agents call.
 //! * [`filesystem`] verifies a stop of the `Filesystem` agent, the only agent whose stop is verified.
+//! * [`paf`] recognizes a crashed server of the `pgsqlms` agent, which never reports one as stopped.
+//! * [`redis`] tracks the replicas and the process of the `redis` agent's server.
 //!
 //! Agents are deliberately run without a shell and without parameter defaults: only configured parameters are passed,
 //! and agents apply their own defaults.
@@ -20,7 +22,9 @@ mod code;
 mod environment;
 mod filesystem;
 mod metadata;
+mod paf;
 mod questions;
+mod redis;
 pub(crate) mod tools;
 mod xml;
 

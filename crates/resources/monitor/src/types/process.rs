@@ -13,7 +13,7 @@ mod program;
 mod user;
 
 pub(super) use program::{Children, Program};
-pub(super) use user::local as local_account;
+pub(super) use user::{Account, local as local_account, lookup_account};
 
 use super::params;
 use crate::kind::{Future, MonitorContext, Request, Resource, ResourceType, unimplemented};

@@ -44,10 +44,7 @@ impl Server {
         let mut kill_guard = None;
         if !self.program.check_running().is_success() {
             // Workers from a previous run would hold the port.
-            let ended = self.program.kill().await;
-            if !ended.is_success() {
-                return Err(ended);
-            }
+            self.program.kill_leftovers().await?;
             // Check the port before the configuration test, because some servers test it too, with their own message.
             port::check_available(self.listen, &[])?;
             let job = job().await?;

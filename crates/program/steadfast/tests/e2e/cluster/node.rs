@@ -102,6 +102,13 @@ impl<'c> Node<'c> {
         self.start_and_wait(self.host.command(program).args(["--config", CONFIG, "run"]))
     }
 
+    /// Starts the daemon with these log levels (`STEADFAST_LOG`), and waits until it responds.
+    pub(crate) fn start_with_log(self, levels: &str) -> Daemon {
+        self.start_and_wait(
+            self.host.command(PROGRAM).env("STEADFAST_LOG", levels).args(["--config", CONFIG, "run"]),
+        )
+    }
+
     /// Starts the daemon without waiting for it to respond.
     pub(crate) fn start_no_wait(self) -> Daemon {
         self.host.command(PROGRAM).args(["--config", CONFIG, "run"]).start_daemon(DAEMON).unwrap()

@@ -127,7 +127,7 @@ fn repair_resumes_after_a_power_cut_during_monitor_restart_or_plugin_load() {
 }
 
 #[test]
-#[ignore = "cargo xtask test"]
+#[ignore = "cargo xtask test --full"]
 fn aborted_rollout_resumes_its_rollback_after_a_power_cut() {
     let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
     let cluster = formed!(3);

@@ -228,6 +228,7 @@ fn pgsql_raises_its_score_and_is_promoted() {
             name: "g.db-data-status".to_owned(),
             value: Some(value.to_owned()),
             lasting: true,
+            dampening: None,
         };
         let expected = noted("DISCONNECT");
         daemon

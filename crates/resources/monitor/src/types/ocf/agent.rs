@@ -6,6 +6,7 @@ use super::code;
 use super::environment::{ActionCall, AgentInstance, find_invalid_parameter, process_mark};
 use super::filesystem;
 use super::metadata::Metadata;
+use super::redis::Redis;
 use super::tools::{self, ToolServer};
 use crate::kind::{Future, MonitorContext, Request, Resource, ResourceType, unimplemented};
 use process::{Cgroup, Job, SpawnError};
@@ -59,6 +60,7 @@ impl ResourceType for Agent {
             instance: instance.clone(),
             context: context.clone(),
             working_level_index: Mutex::new(None),
+            redis: Redis::for_instance(instance, context),
         }))
     }
 }
@@ -70,6 +72,7 @@ struct AgentResource {
     context: Arc<MonitorContext>,
     /// Index into the agent's check levels (deepest first) of the level that has succeeded.
     working_level_index: Mutex<Option<usize>>,
+    redis: Option<Arc<Redis>>,
 }
 
 impl Resource for AgentResource {
@@ -77,16 +80,29 @@ impl Resource for AgentResource {
         // The caller's timeout starts now, so it includes the time for fetching the metadata.
         let until = Instant::now() + request.deadline;
         Box::pin(async move {
-            let outcome = match request.verb {
-                Verb::Terminate => self.terminate(&request).await,
-                Verb::Validate => self.validate(&request, until).await,
-                _ => self.run_verb(&request, until).await,
+            let call = async {
+                match request.verb {
+                    Verb::Terminate => self.terminate(&request).await,
+                    Verb::Validate => self.validate(&request, until).await,
+                    _ => self.run_verb(&request, until).await,
+                }
+            };
+            let outcome = match &self.redis {
+                Some(redis) => redis.supervise_call(request.verb, Box::pin(call)).await,
+                None => call.await,
             };
             match filesystem::find_remaining_use(&self.instance, request.verb, &outcome).await {
                 Some(why) => Outcome::failed(Failure::Generic, why).with_output(&outcome.output),
                 None => outcome,
             }
         })
+    }
+
+    fn changed(self: Arc<Self>) -> Future<Outcome> {
+        match self.redis.clone() {
+            Some(redis) => Box::pin(async move { match redis.supervise_replication().await {} }),
+            None => Box::pin(std::future::pending()),
+        }
     }
 }
 
@@ -248,10 +264,13 @@ impl AgentResource {
             Ok(cgroup) => cgroup,
             Err(why) => return why,
         };
-        let gone = match &cgroup {
+        let mut gone = match &cgroup {
             Some(cgroup) => cgroup.kill(time_limit).await,
             None => self.kill_marked(time_limit).await,
         };
+        if let Some(redis) = self.redis.as_ref().filter(|_| gone) {
+            gone = redis.kill_server(time_limit).await;
+        }
         if !gone {
             let text = format!(
                 "some processes were still running {} after SIGKILL",
@@ -272,6 +291,7 @@ impl AgentResource {
                     "all processes were killed, but the agent reports that the resource is still running";
                 Outcome::failed(Failure::Generic, text).with_output(&found.output)
             }
+            _ if super::paf::has_crashed(&self.instance, &found) => Outcome::done(),
             _ => found,
         }
     }

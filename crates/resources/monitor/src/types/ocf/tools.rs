@@ -14,7 +14,7 @@ mod status;
 
 use crate::kind::MonitorContext;
 pub(super) use crate::shim::{ENV_RESOURCE, ENV_SOCKET};
-use crate::shim::{TOOLS, ToolRequest, ToolResponse};
+use crate::shim::{TOOLS, ToolRequest, ToolResponse, USER_TOOLS};
 use resource_api::frame::{self, Decoder};
 use std::fs;
 use std::io;
@@ -68,7 +68,7 @@ impl ToolServer {
         let run_dir = &context.place.run_dir;
         let (dir, socket) = (bin_dir(run_dir), socket_path(run_dir));
         fs::create_dir_all(&dir)?;
-        for tool in TOOLS {
+        for tool in TOOLS.into_iter().chain(USER_TOOLS) {
             recreate_path(&dir.join(tool), |link| symlink(program, link))?;
         }
         // Replace any socket that a previous monitor left behind.

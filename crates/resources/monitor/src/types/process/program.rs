@@ -176,7 +176,19 @@ impl Program {
 
     /// Kills all processes of the program with SIGKILL.
     pub(in crate::types) async fn kill(&self) -> Outcome {
-        self.kill_all(KILL_TIMEOUT).await.err().unwrap_or_else(Outcome::done)
+        let killed = self.kill_leftovers().await.inspect(|()| self.processes.remove_cgroup());
+        killed.err().unwrap_or_else(Outcome::done)
+    }
+
+    /// Kills all processes before a start. The cgroup stays, because a new one would not be behind the lease gate until
+    /// the next renewal.
+    pub(in crate::types) async fn kill_leftovers(&self) -> Result<(), Outcome> {
+        self.kill_all(KILL_TIMEOUT).await
+    }
+
+    /// Makes a job one of the program's processes, so that it is gated and stopped with them.
+    pub(in crate::types) fn attach_job(&self, job: Job) -> Result<Job, Outcome> {
+        self.processes.attach_job(job).map_err(|error| failed(error.to_string()))
     }
 
     /// Waits until the main process exits, and limits the size of its log in the meantime.
@@ -213,7 +225,7 @@ impl Program {
 
     async fn spawn(&self, job: Job) -> Result<ProcessIdentity, Outcome> {
         let job = Job { output_file: Some(self.log.path().to_owned()), ..job };
-        let job = self.processes.attach_job(job).map_err(|error| failed(error.to_string()))?;
+        let job = self.attach_job(job)?;
         let mut started = job.start().await.map_err(|error| spawn_failure(&error))?;
         let pid = started.pid().as_raw_nonzero().get();
         let (exit_sender, ending) = watch::channel(None);
@@ -250,7 +262,7 @@ impl Program {
         self.processes.signal(self.identity.read(), signal);
     }
 
-    /// Kills all processes, waits for them to exit, and removes the cgroup and the identity file.
+    /// Kills all processes, waits for them to exit, and removes the identity file.
     async fn kill_all(&self, time_limit: Duration) -> Result<(), Outcome> {
         let until = Instant::now() + time_limit;
         if let Some(watched) = self.main_process() {
@@ -275,7 +287,6 @@ impl Program {
             self.signal(Signal::KILL);
             sleep(Duration::from_millis(2)).await;
         }
-        self.processes.remove_cgroup();
         self.children.set(&self.id, None);
         let forget = |error: io::Error| failed(format!("cannot remove the PID file: {error}"));
         self.identity.remove().map_err(forget)

@@ -9,6 +9,8 @@ pub(super) enum Command {
     Score { resource: Option<String>, node: Option<String>, what: AttributeAction },
     /// An action on an attribute.
     Attribute { whose: AttributeScope, name: String, what: AttributeAction },
+    /// A change of a transient node attribute that affects placement only after a delay.
+    DelayedUpdate { node: Option<String>, name: String, value: Option<String>, delay_ms: u64 },
     /// Print the value of an attribute on every node.
     AttributeOfAll { name: String },
     /// A command that has no effect in this emulation.
@@ -95,9 +97,12 @@ enum OptionKind {
     Nodes,
     Partition,
     Quorum,
-    /// This and the following option belong to `attrd_updater`.
+    /// This and the following options belong to `attrd_updater`.
     AllNodes,
     Delay,
+    UpdateDelay,
+    /// An update that also sets the delay. As in Pacemaker, it takes effect immediately.
+    UpdateBoth,
     /// The lifetime of an attribute.
     Lifetime,
     /// This and the following options belong to `crm_mon`.
@@ -121,11 +126,14 @@ enum OptionKind {
 impl OptionKind {
     fn takes_value(self) -> bool {
         use OptionKind::{
-            Default, Form, IgnoredWithValue, Lifetime, Name, Node, Parameter, Resource, Type, Update, Xpath,
+            Default, Delay, Form, IgnoredWithValue, Lifetime, Name, Node, Parameter, Resource, Type, Update,
+            UpdateBoth, Xpath,
         };
         matches!(
             self,
             Update
+                | UpdateBoth
+                | Delay
                 | Default
                 | Name
                 | Node
@@ -163,14 +171,14 @@ const CRM_ATTRIBUTE: Options = &[
 
 const ATTRD_UPDATER: Options = &[
     ('U', "update", OptionKind::Update),
-    ('B', "update-both", OptionKind::Update),
+    ('B', "update-both", OptionKind::UpdateBoth),
     ('v', "", OptionKind::Update),
     ('D', "delete", OptionKind::Delete),
     ('Q', "query", OptionKind::Query),
     ('n', "name", OptionKind::Name),
     ('N', "node", OptionKind::Node),
-    ('d', "delay", OptionKind::IgnoredWithValue),
-    ('Y', "update-delay", OptionKind::Delay),
+    ('d', "delay", OptionKind::Delay),
+    ('Y', "update-delay", OptionKind::UpdateDelay),
     ('S', "set", OptionKind::IgnoredWithValue),
     ('l', "lifetime", OptionKind::IgnoredWithValue),
     ('A', "all", OptionKind::AllNodes),
@@ -306,11 +314,11 @@ fn resource_command(_: &str, parsed: &ParsedOptions) -> Result<Command, String> 
 }
 
 fn attribute_command(tool: &str, parsed: &ParsedOptions) -> Result<Command, String> {
-    let what = match parsed.value(OptionKind::Update) {
+    let what = match parsed.value(OptionKind::Update).or(parsed.value(OptionKind::UpdateBoth)) {
         Some(value) => AttributeAction::Set(value),
         None if parsed.has(OptionKind::Delete) => AttributeAction::Delete,
-        // Updates are never delayed, so changing the delay has no effect.
-        None if parsed.has(OptionKind::Delay) => return Ok(Command::NoOp),
+        // Each update carries its own delay, so there is no stored delay to change.
+        None if parsed.has(OptionKind::UpdateDelay) => return Ok(Command::NoOp),
         // The default action is a query, as in `crm_master -Q`.
         None => AttributeAction::Query {
             quiet: parsed.has(OptionKind::Quiet),
@@ -326,7 +334,32 @@ fn attribute_command(tool: &str, parsed: &ParsedOptions) -> Result<Command, Stri
     if parsed.has(OptionKind::AllNodes) && matches!(what, AttributeAction::Query { .. }) {
         return Ok(Command::AttributeOfAll { name });
     }
-    Ok(Command::Attribute { whose: attribute_scope(tool, parsed)?, name, what })
+    let delay_ms = parsed.value(OptionKind::Delay).map_or(Ok(0), |text| parse_delay_ms(&text))?;
+    let is_delayed = delay_ms > 0 && !parsed.has(OptionKind::UpdateBoth);
+    let value = match what {
+        AttributeAction::Set(value) if is_delayed => Some(value),
+        AttributeAction::Delete if is_delayed => None,
+        what => return Ok(Command::Attribute { whose: attribute_scope(tool, parsed)?, name, what }),
+    };
+    Ok(Command::DelayedUpdate { node: parsed.value(OptionKind::Node), name, value, delay_ms })
+}
+
+/// Parses a delay in Pacemaker's syntax: an integer with an optional unit, by default seconds.
+fn parse_delay_ms(text: &str) -> Result<u64, String> {
+    const DELAY_MAX_MS: u64 = 86_400_000;
+    let (digits, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()));
+    let unit_ms = match unit.trim() {
+        "" if digits.is_empty() => return Ok(0),
+        "ms" | "msec" => Some(1),
+        "" | "s" | "sec" => Some(1_000),
+        "m" | "min" => Some(60_000),
+        "h" | "hr" => Some(3_600_000),
+        _ => None,
+    };
+    let delay_ms =
+        digits.parse::<u64>().ok().zip(unit_ms).and_then(|(count, unit_ms)| count.checked_mul(unit_ms));
+    let invalid = || format!("invalid delay {text:?}; use at most 24h, such as 5s or 500ms");
+    delay_ms.filter(|delay_ms| *delay_ms <= DELAY_MAX_MS).ok_or_else(invalid)
 }
 
 /// Determines the scope of an attribute. As in Pacemaker, it is the cluster unless a node, a lifetime or a per-node
@@ -484,6 +517,26 @@ mod tests {
             assert_eq!(parse_line(line), Ok(unnamed), "{line}");
         }
         assert!(parse_line("crm_attribute -p g.db extra -D").unwrap_err().contains("unexpected argument"));
+    }
+
+    #[test]
+    fn delay_applies_to_updates_and_deletions() {
+        let delay_of = |options: &str| match parse_line(&format!("attrd_updater -n pingd {options}")) {
+            Ok(Command::DelayedUpdate { delay_ms, .. }) => Some(delay_ms),
+            Ok(_) => Some(0),
+            Err(_) => None,
+        };
+        for (options, delay_ms) in
+            [("-v 1 -d 5", 5_000), ("-D -d 250ms", 250), ("-U 1 --delay=2min", 120_000)]
+        {
+            assert_eq!(delay_of(options), Some(delay_ms), "{options}");
+        }
+        for options in ["-v 1 -d 0s", "-v 1 --delay=", "-B 1 -d 5s", "-Q -d 5s"] {
+            assert_eq!(delay_of(options), Some(0), "{options}");
+        }
+        for delay in ["soon", "-1", "5x", "s", "25h", "99999999999999999999", "ä"] {
+            assert_eq!(delay_of(&format!("-v 1 -d {delay}")), None, "{delay}");
+        }
     }
 
     #[test]

@@ -240,7 +240,9 @@ mod tests {
         for node in ["n1", "n2"] {
             for (name, lasting) in [("rmq", false), ("last", true)] {
                 let (name, value) = (name.to_owned(), Some(format!("rabbit@{node}")));
-                notes.apply(Note::Attribute { node: node.to_owned(), name, value, lasting }).unwrap();
+                notes
+                    .apply(Note::Attribute { node: node.to_owned(), name, value, lasting, dampening: None })
+                    .unwrap();
             }
         }
         let value = Some("n1".to_owned());

@@ -9,6 +9,7 @@ use crate::kind::ClusterFacts;
 use crate::shim::{ToolRequest, ToolResponse};
 use crate::types::ocf::clones;
 use resource_api::cluster::AttributeStorage;
+use resource_api::notes::Dampening;
 use resource_api::{Cluster, FromMonitor, Note, ResourceId, Role};
 
 /// Pacemaker's score `INFINITY`.
@@ -118,6 +119,12 @@ impl CommandExecutor<'_> {
                     return self.handle_score(node, action);
                 }
                 self.handle_node_attribute(node, name, action, lasting)
+            }
+            Command::DelayedUpdate { node, name, value, delay_ms } => {
+                let node = node.unwrap_or(local_node);
+                let dampening = Some(Dampening { delay_ms, previous: self.node_attribute(&node, &name) });
+                let note = Note::Attribute { node, name, value, lasting: false, dampening };
+                Ok((String::new(), self.store_note(note)?))
             }
             question => Ok((self.execute_query(question)?, None)),
         }
@@ -272,7 +279,7 @@ impl CommandExecutor<'_> {
             AttributeAction::Set(value) => Some(value),
             AttributeAction::Delete => None,
         };
-        Ok((String::new(), self.store_note(Note::Attribute { node, name, value, lasting })?))
+        Ok((String::new(), self.store_note(Note::Attribute { node, name, value, lasting, dampening: None })?))
     }
 
     /// Stores a value, and returns a message for the daemon only if it changed: agents set it at every health check.
@@ -398,8 +405,45 @@ mod tests {
         let long = "x".repeat(Notes::TEXT_MAX_BYTES + 1);
         assert_eq!(run_tool(&mut known, &format!("crm_attribute -N n1 -n a1 -v {long}")).0, REFUSED);
         let (node, name, value) = ("n2".to_owned(), "a".to_owned(), Some("1".to_owned()));
-        let note = Note::Attribute { node, name, value, lasting: true };
+        let note = Note::Attribute { node, name, value, lasting: true, dampening: None };
         assert_eq!(sent_note(&mut known, "crm_attribute -l forever -N n2 -n a -v 1"), Some(note));
+    }
+
+    #[test]
+    fn delayed_update_is_visible_to_agents_and_carries_the_previous_value() {
+        let mut known = cluster_facts();
+        run_tool(&mut known, "attrd_updater -n pingd -B 1000 -d 5s");
+        let Some(Note::Attribute { dampening, .. }) =
+            sent_note(&mut known, "attrd_updater -n pingd -v 0 -d 5s")
+        else {
+            panic!("no attribute was sent")
+        };
+        assert_eq!(dampening, Some(Dampening { delay_ms: 5_000, previous: Some("1000".to_owned()) }));
+        assert_eq!(run_tool(&mut known, "crm_attribute -l reboot -n pingd -G -q").1, "0\n");
+        assert_eq!(sent_note(&mut known, "attrd_updater -n pingd -v 0 -d 5s"), None, "unchanged");
+    }
+
+    /// The forms of calls that resource-agents 4.18 makes and 4.12 does not.
+    #[test]
+    fn calls_of_resource_agents_4_18_succeed() {
+        let mut known = cluster_facts();
+        for (line, printed) in [
+            ("crm_attribute -p g.db -v 5 -N n1", ""),
+            ("crm_attribute -p g.db -G -N n1 -q", "5\n"),
+            ("crm_attribute -p g.db -D -N n1", ""),
+            ("crm_attribute --lifetime reboot --node n1 --name a --update 1", ""),
+            ("crm_attribute --query --lifetime reboot --name a --node n1", "scope=status  name=a value=1\n"),
+            ("crm_attribute --delete --lifetime reboot --node n1 --name a", ""),
+            ("crm_attribute --type nodes --node n1 --name b --update 2", ""),
+            ("crm_attribute --query --name b --node n1", "scope=nodes  name=b value=2\n"),
+            ("crm_attribute --name c --update 3", ""),
+            ("crm_attribute --query --name c", "scope=crm_config  name=c value=3\n"),
+            ("crm_attribute --name c --delete", ""),
+            ("attrd_updater -n #health-storage -U green -d 5s", ""),
+        ] {
+            assert_eq!(run_tool(&mut known, line), (OK, printed.to_owned()), "{line}");
+        }
+        assert!(run_tool(&mut known, "crm_mon -r --output-as=xml").1.contains(" type=\"member\""));
     }
 
     #[test]

@@ -10,7 +10,10 @@ use xml::escape;
 /// Formats the cluster status as `crm_mon -1` does.
 pub(super) fn render_text(cluster: &Cluster) -> String {
     let names = |online| {
-        let all = cluster.nodes.iter().filter(|node| node.online == online);
+        let all = cluster
+            .nodes
+            .iter()
+            .filter(|node| node.online == online && !cluster.unclean.contains(&node.name));
         all.map(|node| node.name.as_str()).collect::<Vec<_>>().join(" ")
     };
     let quorum = if cluster.quorate { "with" } else { "WITHOUT" };
@@ -20,6 +23,9 @@ pub(super) fn render_text(cluster: &Cluster) -> String {
             // Writing to a `String` cannot fail.
             let _ = writeln!(out, "  * {word}: [ {names} ]");
         }
+    }
+    for name in &cluster.unclean {
+        let _ = writeln!(out, "  * Node {name}: UNCLEAN (offline)");
     }
     out.push_str("\nActive Resources:\n");
     for instance in &cluster.instances {
@@ -50,11 +56,12 @@ pub(super) fn render_xml(cluster: &Cluster, legacy: bool) -> String {
     for (position, node) in (1..).zip(&cluster.nodes) {
         let number = super::document::node_number(position, node.number);
         let (name, online) = (escape(&node.name), node.online);
+        let unclean = cluster.unclean.contains(&node.name);
         let runs = cluster.instances.iter().filter(|instance| instance.node == node.name).count();
         let _ = writeln!(
             out,
             "    <node name=\"{name}\" id=\"{number}\" online=\"{online}\" standby=\"false\" \
-             standby_onfail=\"false\" maintenance=\"false\" pending=\"false\" unclean=\"false\" \
+             standby_onfail=\"false\" maintenance=\"false\" pending=\"false\" unclean=\"{unclean}\" \
              shutdown=\"false\" expected_up=\"true\" is_dc=\"false\" resources_running=\"{runs}\" \
              type=\"member\"/>"
         );
@@ -84,6 +91,18 @@ mod tests {
     use crate::types::ocf::xml::parse;
     use resource_api::ResourceId;
     use resource_api::cluster::{ClusterInstance, ClusterNode};
+
+    #[test]
+    fn lost_node_is_unclean_while_its_instances_may_run() {
+        let mut cluster = Cluster::single_node("n1");
+        cluster.nodes.push(ClusterNode { name: "n2".to_owned(), online: false, number: 2 });
+        let count_clean = |cluster: &Cluster| render_xml(cluster, true).matches("unclean=\"false\"").count();
+        assert_eq!(count_clean(&cluster), 2);
+        cluster.unclean.push("n2".to_owned());
+        assert_eq!(count_clean(&cluster), 1);
+        let text = render_text(&cluster);
+        assert!(text.contains("  * Node n2: UNCLEAN (offline)\n") && !text.contains("OFFLINE"), "{text}");
+    }
 
     #[test]
     fn patterns_of_agents_match_within_one_line() {

@@ -1,0 +1,225 @@
+//! The built-in type `postgresql`, with real servers. The chaos test runs it under systemd.
+// needs-packages: postgresql
+
+mod bad_data;
+mod failover;
+mod settings;
+
+use crate::e2e::cluster::{Cluster, CommandOutput, Node, eventually, wait_for};
+use serde_json::Value;
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+const EXAMPLE: &str = include_str!("../../../../../examples/postgresql/cluster.toml");
+const DATA_DIR: &str = "/var/lib/postgresql/shop";
+/// Makes the client notice a lost server.
+const TIMEOUTS: &str = "tcp_user_timeout=3000 keepalives_idle=1 keepalives_interval=1";
+/// The number of rows that the client writes before and after a fault.
+const ROWS_PER_PHASE: usize = 5;
+
+/// A cluster that runs the example. The third host is a node or the witness, and runs the client.
+struct Shop {
+    cluster: Cluster,
+    instances: u8,
+    /// The tokens of all rows that the client has seen acknowledged.
+    acknowledged: Mutex<Vec<String>>,
+}
+
+/// The example's configuration, with more keys for the resource.
+fn configuration(keys: &str) -> String {
+    let text = EXAMPLE.replace("10.0.0.", "10.99.0.").replace("scram-sha-256", "trust");
+    text.replace("data_directory =", &format!("{keys}\ndata_directory ="))
+}
+
+#[track_caller]
+fn run_script(node: Node<'_>, script: &str) -> String {
+    let output = node.host().command("sh").args(["-ec", &format!("cd /\n{script}")]).output().unwrap();
+    CommandOutput::new(format!("{}$ {script}", node.name()), output).ok()
+}
+
+/// Runs a script as the server's user, with the newest installed programs in `PATH`.
+#[track_caller]
+fn run_as_postgres(node: Node<'_>, script: &str) -> String {
+    node.write_file(
+        "/tmp/script",
+        format!("PATH=$(ls -d /usr/lib/postgresql/*/bin | tail -n 1):$PATH\n{script}"),
+    );
+    run_script(node, "setpriv --reuid postgres --regid postgres --init-groups sh -e /tmp/script")
+}
+
+impl Shop {
+    /// Forms a cluster of `instances` nodes, with a witness if there are two. Returns `None` if the test is skipped.
+    fn form(test: &str, instances: u8) -> Option<Self> {
+        if !Path::new("/usr/lib/postgresql").exists() {
+            lab::skip(test, "PostgreSQL is not installed");
+            return None;
+        }
+        let cluster = Cluster::prepare_or_skip(test, 3)?;
+        cluster.form(1..=instances);
+        if instances == 2 {
+            super::witness::add_witness(&cluster);
+        }
+        Some(Self { cluster, instances, acknowledged: Mutex::default() })
+    }
+
+    /// Also applies the configuration, and waits until the database has a table and a replica in sync.
+    fn start(test: &str, instances: u8, keys: &str) -> Option<Self> {
+        let shop = Self::form(test, instances)?;
+        shop.cluster.node(1).apply(&configuration(keys)).ok();
+        shop.create_table();
+        Some(shop)
+    }
+
+    fn create_table(&self) {
+        self.wait_until_protected();
+        let sql = "CREATE TABLE paid (token uuid DEFAULT gen_random_uuid())";
+        self.query(sql).expect("the primary accepts writes");
+    }
+
+    fn instance_nodes(&self) -> impl Iterator<Item = Node<'_>> {
+        (1..=self.instances).map(|number| self.cluster.node(number))
+    }
+
+    /// Runs `sql` on the server at `address`. Returns `None` if the connection or the statement fails.
+    fn query_at(&self, address: &str, sql: &str) -> Option<String> {
+        let server = format!("host={address} user=postgres sslmode=disable connect_timeout=5 {TIMEOUTS}");
+        let mut clients = self.cluster.nodes().filter(|node| node.host().is_up() && !node.host().is_frozen());
+        let client =
+            if self.cluster.node(3).host().is_up() { self.cluster.node(3) } else { clients.next()? };
+        let psql = client.host().command("timeout").args(["30", "psql", &server, "-XAtqc", sql]);
+        let output = psql.output().ok()?;
+        output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
+    }
+
+    fn query(&self, sql: &str) -> Option<String> {
+        self.query_at("10.99.0.100", sql)
+    }
+
+    fn query_node(&self, node: Node<'_>, sql: &str) -> Option<String> {
+        self.query_at(&node.host().ipv4(lab::Network::First).to_string(), sql)
+    }
+
+    /// The status of group `db`, from the first node that has quorum.
+    fn group_status(&self) -> Value {
+        let running = self.instance_nodes().filter(|node| node.host().is_up() && !node.host().is_frozen());
+        let status = running.filter_map(Node::try_status).find(|status| status.quorum.has);
+        let group = status.and_then(|status| status.groups.into_iter().find(|group| group.name == "db"));
+        serde_json::to_value(group).unwrap()
+    }
+
+    fn instances_of(status: &Value) -> impl Iterator<Item = &Value> {
+        status["replication"].as_array().into_iter().flatten()
+    }
+
+    fn find_node(&self, status: &Value, holds: impl Fn(&Value) -> bool) -> Option<Node<'_>> {
+        let name = Self::instances_of(status).find(|instance| holds(instance))?["node"].as_str()?;
+        self.cluster.nodes().find(|node| node.name() == name)
+    }
+
+    /// Waits until the status of the group contains `text`.
+    fn wait_for_text(&self, text: &str) {
+        eventually(&format!("the status to say {text:?}"), || self.group_status().to_string().contains(text));
+    }
+
+    /// Waits until every instance replicates. Returns the primary and a replica that is in sync.
+    fn wait_until_protected(&self) -> (Node<'_>, Node<'_>) {
+        wait_for("all replicas to stream, and one to be in sync", || {
+            std::thread::sleep(Duration::from_millis(100));
+            let status = self.group_status();
+            let streaming = Self::instances_of(&status).filter(|instance| instance["state"] == "streaming");
+            let is_complete =
+                streaming.count() + 1 == usize::from(self.instances) && self.query("SELECT 1").is_some();
+            let primary = self.find_node(&status, |instance| instance["state"] == "primary")?;
+            let replica = self.find_node(&status, |instance| {
+                instance["state"] == "streaming" && instance["in_sync"] == true
+            })?;
+            is_complete.then_some((primary, replica))
+        })
+    }
+
+    /// Waits until the record no longer lists `node` as in sync.
+    fn wait_until_stale(&self, node: Node<'_>) {
+        eventually(&format!("{} to leave the in-sync set", node.name()), || {
+            let status = self.group_status();
+            let is_member = |instance: &Value| instance["node"] == node.name() && instance["in_sync"] == true;
+            status.is_object() && self.find_node(&status, is_member).is_none()
+        });
+    }
+
+    fn insert_row(&self) -> bool {
+        // Unlike a sequence, a random token is not repeated by a replica that has lost rows.
+        let token = self.query("INSERT INTO paid DEFAULT VALUES RETURNING token");
+        token.map(|token| self.acknowledged.lock().unwrap().push(token)).is_some()
+    }
+
+    /// Waits until a row is acknowledged, and checks that all earlier ones exist.
+    fn assert_no_row_is_lost(&self) {
+        eventually("a row to be acknowledged", || self.insert_row());
+        let found = wait_for("the rows", || self.query("SELECT token FROM paid"));
+        let (found, acknowledged) =
+            (found.lines().collect::<BTreeSet<_>>(), self.acknowledged.lock().unwrap().clone());
+        let lost = acknowledged.iter().filter(|token| !found.contains(token.as_str())).count();
+        assert_eq!(lost, 0, "rows lost, of {}", acknowledged.len());
+    }
+
+    /// Runs `fault` while the client writes. Writes must resume, and every acknowledged row must survive.
+    fn write_during(&self, fault: impl FnOnce()) {
+        let (is_over, count) = (AtomicBool::new(false), || self.acknowledged.lock().unwrap().len());
+        let wait_for_rows = || {
+            let before = count();
+            eventually("rows to be acknowledged", || count() >= before + ROWS_PER_PHASE);
+        };
+        std::thread::scope(|scope| {
+            scope.spawn(|| {
+                while !is_over.load(Ordering::Relaxed) {
+                    self.insert_row();
+                    std::thread::sleep(Duration::from_millis(50));
+                }
+            });
+            let outcome = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
+                wait_for_rows();
+                fault();
+                wait_for_rows();
+            }));
+            is_over.store(true, Ordering::Relaxed);
+            outcome.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+        });
+        self.assert_no_row_is_lost();
+    }
+}
+
+fn power_off(node: Node<'_>) {
+    // The lab removes the links before it kills the processes, which must not react to that.
+    node.host().freeze().unwrap();
+    node.host().kill().unwrap();
+}
+
+fn power_on(node: Node<'_>) {
+    node.host().start().unwrap();
+    node.start();
+}
+
+/// The directories next to the data directory, such as `shop.replaced-1`.
+fn kept_dirs(node: Node<'_>) -> String {
+    run_script(node, &format!("ls -d {DATA_DIR}.* 2>/dev/null || true"))
+}
+
+impl Drop for Shop {
+    /// Prints the server logs if the test has failed.
+    #[allow(clippy::print_stderr, reason = "a failed test shows the logs")]
+    fn drop(&mut self) {
+        let is_running = |node: &Node<'_>| node.host().is_up() && !node.host().is_frozen();
+        for node in self.instance_nodes().filter(|node| std::thread::panicking() && is_running(node)) {
+            let script = "tail -n 25 /run/steadfast/*/log/db+postgres* /run/steadfast-postgresql/*/copy.log";
+            if let Ok(output) = node.host().command("sh").args(["-c", script]).output() {
+                eprintln!("--- server log of {}\n{}", node.name(), String::from_utf8_lossy(&output.stdout));
+            }
+        }
+        if std::thread::panicking() {
+            eprintln!("--- group db: {}", self.group_status());
+        }
+    }
+}

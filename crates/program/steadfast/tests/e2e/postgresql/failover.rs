@@ -1,0 +1,173 @@
+//! Failovers, switchovers and the in-sync set.
+
+use super::{DATA_DIR, Shop, configuration, kept_dirs, power_off, power_on, run_script};
+use crate::e2e::cluster::eventually;
+
+/// A switchover, then the loss of the new primary. Each former primary must rejoin by itself.
+fn assert_failovers_lose_nothing(shop: &Shop) {
+    let (primary, replica) = shop.wait_until_protected();
+    shop.write_during(|| drop(primary.ok(&format!("group move db --to {}", replica.name()))));
+    let (moved, _) = shop.wait_until_protected();
+    assert_eq!(moved.name(), replica.name());
+    assert_eq!(kept_dirs(primary), "", "a switchover needs no rewind");
+
+    shop.write_during(|| power_off(moved));
+    power_on(moved);
+    assert_eq!(shop.wait_until_protected().0.name(), primary.name());
+    assert!(!kept_dirs(moved).contains("replaced"), "the former primary was cloned again");
+    shop.assert_no_row_is_lost();
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn database_survives_a_switchover_and_the_loss_of_its_primary() {
+    let Some(shop) = Shop::start(test_name!(), 2, "") else { return };
+    assert_failovers_lose_nothing(&shop);
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn oldest_and_newest_postgresql_fail_over_and_rewind() {
+    let Some(dirs) = std::env::var_os("STEADFAST_POSTGRESQL_BINS") else {
+        return lab::skip(test_name!(), "STEADFAST_POSTGRESQL_BINS names no other versions of PostgreSQL");
+    };
+    for dir in std::env::split_paths(&dirs) {
+        let Some(shop) = Shop::form(test_name!(), 2) else { return };
+        // The server's user may have no access to the original.
+        for node in shop.instance_nodes() {
+            run_script(node, &format!("mkdir -p /opt/pg; cp -a {}/../. /opt/pg", dir.display()));
+        }
+        shop.cluster.node(1).apply(&configuration("bin_directory = \"/opt/pg/bin\"")).ok();
+        shop.create_table();
+        assert_failovers_lose_nothing(&shop);
+        assert_diverged_primary_is_rewound(&shop);
+    }
+}
+
+/// The primary is lost with WAL that its replica has not received.
+fn assert_diverged_primary_is_rewound(shop: &Shop) {
+    let (primary, replica) = shop.wait_until_protected();
+    let diverge = "SET synchronous_commit = local; CREATE TABLE diverged ()";
+    let sender = shop.query("SELECT pid FROM pg_stat_replication").unwrap();
+    // With the daemon's monitor stopped too, the replica stays in the set however slow this machine is.
+    run_script(primary, &format!("kill -STOP {sender} $(pgrep -f 'steadfast monitor$')"));
+    shop.query_node(primary, diverge).unwrap();
+    power_off(primary);
+    shop.assert_no_row_is_lost();
+
+    let before = kept_dirs(replica);
+    power_on(primary);
+    assert_eq!(shop.wait_until_protected().0.name(), replica.name());
+    let kept = kept_dirs(primary);
+    assert!(kept.contains("diverged-wal") && !kept.contains("replaced"), "{kept}");
+    assert_eq!(kept_dirs(replica), before);
+    assert_eq!(shop.query_node(primary, "SELECT to_regclass('diverged') IS NULL").as_deref(), Some("t"));
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn diverged_primary_is_rewound_and_a_crashed_server_restarts() {
+    let Some(shop) = Shop::start(test_name!(), 2, "") else { return };
+    assert_diverged_primary_is_rewound(&shop);
+    for is_primary in [true, false] {
+        let (primary, replica) = shop.wait_until_protected();
+        let victim = if is_primary { primary } else { replica };
+        let pid = || run_script(victim, &format!("head -n 1 {DATA_DIR}/postmaster.pid || true"));
+        let before = pid();
+        shop.write_during(|| drop(run_script(victim, &format!("kill -9 {before}"))));
+        eventually("a new server", || ![before.as_str(), ""].contains(&pid().as_str()));
+    }
+    shop.wait_until_protected();
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn stale_replica_waits_for_the_primary_or_for_consent() {
+    let Some(shop) = Shop::start(test_name!(), 3, "") else { return };
+    let (primary, _) = shop.wait_until_protected();
+    let others = shop.cluster.others(primary);
+    let block = "nft add table inet t; nft add chain inet t out '{ type filter hook output priority 0; }'
+                 nft add rule inet t out tcp sport 5432 ip daddr != 10.99.0.100 ip saddr != 10.99.0.100 drop";
+    shop.write_during(|| drop(run_script(primary, block)));
+    others.iter().for_each(|node| shop.wait_until_stale(*node));
+    shop.wait_for_text("unprotected");
+    power_off(primary);
+    eventually("the loss to be recorded", || {
+        shop.group_status()["owners"].as_array().is_some_and(|all| all.len() == 2)
+    });
+    shop.wait_for_text("--accept-data-loss");
+
+    let command = format!("group promote db --on {}", others[0].name());
+    assert_ne!(others[0].run(&command).code, Some(0));
+    others[0].ok(&format!("{command} --accept-data-loss"));
+    eventually("a write", || shop.insert_row());
+    power_on(primary);
+    assert_eq!(shop.wait_until_protected().0.name(), others[0].name());
+    assert!(kept_dirs(primary).contains("replaced-1"), "the lost writes must be kept");
+    primary.wait_for_event(events::ReplicaDataKept::ENTRY);
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn promote_stale_prefers_availability() {
+    let Some(shop) = Shop::form(test_name!(), 2) else { return };
+    let text = configuration("").replacen(
+        "[[group.resource]]",
+        "[group.clones]\npromote_stale = true\n[[group.resource]]",
+        1,
+    );
+    shop.cluster.node(1).apply(&text).ok();
+    shop.create_table();
+    let (primary, replica) = shop.wait_until_protected();
+    primary.apply(&text.replace("data_directory", "synchronous_replicas = 0\ndata_directory")).ok();
+    shop.wait_until_stale(replica);
+    power_off(primary);
+    eventually("a write", || shop.insert_row());
+    replica.wait_for_event(events::PromotedWithLoss::ENTRY);
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn primary_moves_to_a_replica_outside_the_in_sync_set() {
+    let Some(shop) = Shop::start(test_name!(), 3, "") else { return };
+    let (primary, replica) = shop.wait_until_protected();
+    let third =
+        shop.cluster.nodes().find(|node| ![primary.name(), replica.name()].contains(&node.name())).unwrap();
+    shop.write_during(|| drop(primary.ok(&format!("group move db --to {}", third.name()))));
+    assert_eq!(shop.wait_until_protected().0.name(), third.name());
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn strict_primary_acknowledges_nothing_without_a_replica() {
+    let Some(shop) = Shop::start(test_name!(), 2, "synchronous_strict = true") else { return };
+    let (_, replica) = shop.wait_until_protected();
+    power_off(replica);
+    shop.wait_for_text("commits are blocked");
+    std::thread::scope(|scope| {
+        let insert = scope.spawn(|| shop.insert_row());
+        let waiting = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
+        eventually("the commit to wait", || shop.query(waiting).as_deref() == Some("1"));
+        assert!(!insert.is_finished());
+        power_on(replica);
+    });
+    shop.assert_no_row_is_lost();
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn database_outlasts_daemon_restarts_and_a_power_cut_of_all_nodes() {
+    let Some(shop) = Shop::start(test_name!(), 2, "") else { return };
+    let (primary, replica) = shop.wait_until_protected();
+    let started = shop.query("SELECT pg_postmaster_start_time()");
+    shop.write_during(|| drop(primary.ok("cluster upgrade")));
+    assert_eq!(shop.query("SELECT pg_postmaster_start_time()"), started);
+    shop.write_during(|| power_off(replica));
+    power_on(replica);
+    shop.wait_until_protected();
+    shop.write_during(|| {
+        [primary, replica].into_iter().for_each(power_off);
+        [replica, primary].into_iter().for_each(power_on);
+    });
+    shop.wait_until_protected();
+}

@@ -1,0 +1,247 @@
+//! `examples/redis` on hosts that run the packaged systemd unit and logind, so that `su` opens a login session.
+//!
+//! Redis runs on `n1` and `n2`; `n3` votes and is the client. With `STEADFAST_OCF_ROOT`, the hosts use that release of
+//! resource-agents.
+
+// needs-packages-full: dbus, libpam-systemd, redis-server, resource-agents, systemd
+
+use crate::e2e::cluster::{Cluster, CommandOutput, NAME, Node, eventually, wait_for};
+use api::{GroupStatus, ReplicaRole, ReplicaState};
+use lab::Init;
+use std::path::Path;
+
+const SOURCE_DIR: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../..");
+const AGENT: &str = "/usr/lib/ocf/resource.d/heartbeat/redis";
+const VIRTUAL_IP: &str = "10.99.0.100";
+const SERVER_PID: &str = "$(cat /run/redis/redis-server.pid)";
+
+fn try_shell(node: Node<'_>, script: &str) -> CommandOutput {
+    let output = node.host().command("sh").args(["-ec", &format!("cd /\n{script}")]).output().unwrap();
+    CommandOutput::new(format!("{}$ {script}", node.name()), output)
+}
+
+#[track_caller]
+fn shell(node: Node<'_>, script: &str) -> String {
+    try_shell(node, script).ok().trim().to_owned()
+}
+
+/// Forms the cluster and runs `install.sh`. Returns `None` if the test is skipped.
+fn prepare_cluster(test: &str) -> Option<Cluster> {
+    let required = [AGENT, "/usr/bin/redis-server", "/usr/bin/dbus-daemon", "/lib/systemd/systemd-logind"];
+    if let Some(missing) = required.iter().find(|path| !Path::new(path).exists()) {
+        lab::skip(test, &format!("{missing} is not installed"));
+        return None;
+    }
+    let cluster = Cluster::prepare_or_skip(test, 3)?;
+    let nodes = cluster.all::<3>();
+    nodes.into_iter().for_each(install_node);
+    nodes[0].ok(&format!("init --name {NAME}"));
+    nodes[1..].iter().for_each(|node| node.join(nodes[0]));
+    cluster.wait_until_settled(&nodes);
+    Some(cluster)
+}
+
+fn install_node(node: Node<'_>) {
+    node.host().kill().unwrap();
+    node.host().set_init(Init::Systemd);
+    node.host().start().unwrap();
+    // Hosts see this machine's /dev, whose watchdog must never be armed.
+    node.configure(&format!("{}watchdog = 'off'\n", node.default_config()));
+    let (units, program) = (Init::UNITS, env!("CARGO_BIN_EXE_steadfast"));
+    let settings = format!(
+        "[Service]\nEnvironmentFile=\nExecStart=\nExecStart={program} --config /steadfast/steadfast.toml run\n\
+         StandardOutput=append:/steadfast/log\nStandardError=inherit\n"
+    );
+    node.write_file(&format!("{units}/steadfast.service.d/lab.conf"), settings);
+    if let Ok(root) = std::env::var("STEADFAST_OCF_ROOT") {
+        shell(node, &format!("cp -a {root}/. /usr/lib/ocf"));
+    }
+    let script = format!(
+        "cp {SOURCE_DIR}/packaging/steadfast.service /lib/systemd/system/redis-server.service {units}
+         systemctl daemon-reload; rm -rf /var/lib/redis/*; cd {SOURCE_DIR}/examples/redis; sh install.sh"
+    );
+    shell(node, &script);
+    start_services(node);
+}
+
+fn start_services(node: Node<'_>) {
+    let logind = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/e2e/redis/start-logind.sh");
+    shell(node, &format!("sh -e {logind}; systemctl start steadfast"));
+}
+
+fn power_off(node: Node<'_>) {
+    // The lab removes the links before it kills the processes, which must not react to that.
+    node.host().freeze().unwrap();
+    node.host().kill().unwrap();
+}
+
+/// Applies the example, with a short stop timeout, and waits until the replica is in sync.
+fn apply_example(cluster: &Cluster) -> [Node<'_>; 3] {
+    let text = std::fs::read_to_string(format!("{SOURCE_DIR}/examples/redis/cluster.toml")).unwrap();
+    let text = text
+        .replace("10.0.0.", "10.99.0.")
+        .replace("name = \"db\"\n", "name = \"db\"\npossible_owners = [\"n1\", \"n2\"]\n")
+        .replace("looks_alive", "offline_within = \"5s\"\nlooks_alive");
+    cluster.node(1).apply(&text).ok();
+    wait_for_replica(cluster)
+}
+
+fn database_status(node: Node<'_>) -> Option<GroupStatus> {
+    node.try_status()?.groups.into_iter().find(|group| group.name == "db")
+}
+
+/// The role, the state and the membership in the in-sync set of the instance on `node`.
+fn instance_status(cluster: &Cluster, node: Node<'_>) -> Option<(ReplicaRole, ReplicaState, bool)> {
+    let all = database_status(cluster.node(3))?.replication?;
+    let own = all.into_iter().find(|instance| instance.node == node.name())?;
+    Some((own.role, own.state, own.in_sync == Some(true)))
+}
+
+/// Waits until a replica is in sync. Returns the primary, the replica and the client.
+fn wait_for_replica(cluster: &Cluster) -> [Node<'_>; 3] {
+    let [n1, n2, n3] = cluster.all();
+    wait_for("a primary and a replica that is in sync", || {
+        database_status(n3).filter(|group| group.state.as_str() == "online")?;
+        [[n1, n2, n3], [n2, n1, n3]].into_iter().find(|[primary, replica, _]| {
+            instance_status(cluster, *primary) == Some((ReplicaRole::Primary, ReplicaState::Primary, true))
+                && instance_status(cluster, *replica)
+                    == Some((ReplicaRole::Replica, ReplicaState::Streaming, true))
+        })
+    })
+}
+
+/// Waits until `command` prints `expected` on the server at `address`.
+#[track_caller]
+fn wait_for_response(client: Node<'_>, address: &str, command: &str, expected: &str) {
+    let script = format!("REDISCLI_AUTH=change-me timeout 2 redis-cli -e -h {address} {command}");
+    eventually(&format!("`{command}` on {address} returns {expected}"), || {
+        try_shell(client, &script).stdout.trim() == expected
+    });
+}
+
+fn wait_until_protected(client: Node<'_>) {
+    eventually("the database survives the loss of any node", || {
+        let protection = database_status(client).and_then(|group| group.protection);
+        protection.is_some_and(|protection| protection.state.as_str() == "protected")
+    });
+}
+
+fn server_cgroup(node: Node<'_>) -> String {
+    shell(node, &format!("grep ^0:: /proc/{SERVER_PID}/cgroup"))
+}
+
+/// Freezes the server, so that the agent cannot stop it, and drains its node until the process is gone.
+fn force_stop(node: Node<'_>) {
+    let pid = shell(node, &format!("kill -STOP {SERVER_PID}; echo {SERVER_PID}"));
+    node.ok(&format!("node drain {}", node.name()));
+    eventually("the forced stop has killed the server", || {
+        !node.within(|| Path::new(&format!("/proc/{pid}")).exists())
+    });
+    node.ok(&format!("node resume {}", node.name()));
+}
+
+/// Calls the replacements of `su` and `runuser` in the forms that resource-agents uses.
+fn assert_user_changes_open_no_session(node: Node<'_>) {
+    let run = |call: &str| {
+        let path = "PATH=$(find /run/steadfast -path '*/ocf/bin'):$PATH";
+        try_shell(node, &format!("export {path} KEPT=yes; {call}"))
+    };
+    let report = "'grep -c session- /proc/self/cgroup; echo $(id -un) $0 $PWD $KEPT; exit 7'";
+    let (plain, login) = ("0\nredis sh / yes\n", "0\nredis -sh /var/lib/redis\n");
+    for (call, expected) in [
+        ("/bin/su redis -s /bin/sh -c CMD", "1\nredis sh / yes\n"),
+        ("su redis -s /bin/sh -c CMD", plain),
+        ("runuser -s /bin/sh redis -c CMD", plain),
+        ("SHELL=/bin/sh su -m redis -c CMD", plain),
+        ("su - -s /bin/sh redis -c CMD", login),
+        ("runuser - redis -s /bin/sh -c CMD", login),
+        ("echo CMD | su -s /bin/sh - redis", login),
+        ("su - root -c CMD", "0\nroot -bash /root\n"),
+    ] {
+        let output = run(&call.replace("CMD", report)).exited(7);
+        assert!(output.stdout.ends_with(expected), "{call}: {}{}", output.stdout, output.stderr);
+    }
+    assert!(run("su - no-such-user -c true").exited(1).stderr.contains("does not exist"));
+    let fallback = run("su --comm 'id -un' -s /bin/sh redis");
+    assert!(fallback.stderr.contains("--comm is not supported"), "{}", fallback.stderr);
+    assert_eq!(fallback.ok(), "redis\n");
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn redis_stays_in_its_cgroup_is_stopped_by_force_and_fails_over_behind_the_gate() {
+    let Some(cluster) = prepare_cluster(test_name!()) else { return };
+    let [first, second, client] = apply_example(&cluster);
+    assert_user_changes_open_no_session(first);
+    for node in [first, second] {
+        assert!(server_cgroup(node).ends_with("/db+redis"), "{}", server_cgroup(node));
+    }
+    force_stop(second);
+    wait_for_replica(&cluster);
+
+    wait_for_response(client, VIRTUAL_IP, "set greeting hello", "OK");
+    wait_until_protected(client);
+    client.ok(&format!("group move db --to {}", second.name()));
+    eventually("the roles are swapped", || wait_for_replica(&cluster)[0].name() == second.name());
+    wait_until_protected(client);
+    power_off(second);
+    wait_for_response(client, VIRTUAL_IP, "append greeting !", "6");
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn redis_in_a_login_session_is_not_trusted_to_the_gate_until_it_is_restarted() {
+    let Some(cluster) = prepare_cluster(test_name!()) else { return };
+    // With an absolute path, the agent starts the server as it does under version 0.2.0.
+    let owners = [cluster.node(1), cluster.node(2)];
+    owners.iter().for_each(|node| drop(shell(*node, &format!("sed -i 's,$(su ,$(/bin/su ,' {AGENT}"))));
+    let [primary, replica, client] = apply_example(&cluster);
+    assert!(server_cgroup(primary).contains("/session-"), "{}", server_cgroup(primary));
+    eventually("the takeover is refused, and a restart is recommended", || {
+        let text = client.run("explain db").stdout.split_whitespace().collect::<Vec<_>>().join(" ");
+        text.contains("not confirmed to be behind the gate") && text.contains("resource restart db/redis")
+    });
+
+    owners.iter().for_each(|node| drop(shell(*node, &format!("sed -i 's,$(/bin/su ,$(su ,' {AGENT}"))));
+    force_stop(replica);
+    wait_for_replica(&cluster);
+    client.ok("resource restart db/redis");
+    wait_until_protected(client);
+    wait_for_replica(&cluster);
+    assert!(owners.iter().all(|node| server_cgroup(*node).ends_with("/db+redis")));
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn stale_redis_replica_is_not_promoted_and_the_current_copy_wins_when_it_returns() {
+    let Some(cluster) = prepare_cluster(test_name!()) else { return };
+    let [primary, replica, client] = apply_example(&cluster);
+    // A replica that has missed a promotion follows the wrong host.
+    wait_for_response(client, replica.name(), "replicaof no-such-master 6379", "OK");
+    wait_for_response(client, VIRTUAL_IP, "set greeting old", "OK");
+    wait_for_response(client, replica.name(), "get greeting", "old");
+    wait_until_protected(client);
+
+    cluster.lab().isolate(replica.host()).unwrap();
+    wait_for_response(client, VIRTUAL_IP, "set greeting new", "OK");
+    eventually("the replica has left the in-sync set", || {
+        database_status(client).and_then(|group| group.replication).is_some_and(|all| {
+            all.iter().filter(|own| own.in_sync == Some(true)).map(|own| &own.node).eq([primary.name()])
+        })
+    });
+    power_off(primary);
+    cluster.lab().heal().unwrap();
+    let consent = format!("group promote db --on {} --accept-data-loss", replica.name());
+    eventually("the stale replica runs, and the group waits", || {
+        let text = client.run("status").stdout.split_whitespace().collect::<Vec<_>>().join(" ");
+        instance_status(&cluster, replica) == Some((ReplicaRole::Replica, ReplicaState::Disconnected, false))
+            && text.contains(&consent)
+    });
+
+    primary.host().start().unwrap();
+    start_services(primary);
+    assert_eq!(wait_for_replica(&cluster)[0].name(), primary.name());
+    for address in [VIRTUAL_IP, replica.name()] {
+        wait_for_response(client, address, "get greeting", "new");
+    }
+}

@@ -1,0 +1,218 @@
+//! `postgresql`: a database with one primary and streaming replicas, run with the distribution's own programs.
+//!
+//! The resource is online as soon as its *supervision loop* runs (`instance`), which may then wait for a primary, clone
+//! for hours or restart the server. The loop runs only while the daemon watches the resource, so a monitor that has
+//! lost its daemon changes nothing. Crate `replication` makes the decisions; these modules observe and act:
+//!
+//! * `spec`, `host`, `preflight`: the parameters, and the installation on this node.
+//! * `data_dir`, `control_data`, `timelines`: the data directory. `config`: the generated configuration files.
+//! * `server`, `connection`: the server process, and queries to it.
+//! * `standby`, `repair`, `promotion`, `primary`: the roles. Every server starts as a standby that acknowledges nothing.
+//! * `rollout`: changed settings.
+
+mod config;
+mod connection;
+mod control_data;
+mod data_dir;
+mod host;
+mod instance;
+mod preflight;
+mod primary;
+mod promotion;
+mod repair;
+mod rollout;
+mod server;
+mod spec;
+mod standby;
+mod timelines;
+
+use super::params;
+use super::process::{Children, Program};
+use crate::kind::{Future, MonitorContext, Request, Resource, ResourceType, unimplemented};
+use host::Host;
+use instance::{RoleFile, Supervised};
+use model::desired::POSTGRESQL;
+use resource_api::{Failure, Instance, Outcome, ResourceId, Role, TypeDescription, Verb, Verdict};
+use spec::Spec;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+/// The result of a step. The error's text is a clause.
+type Attempt<T> = Result<T, Outcome>;
+
+fn failed(text: impl Into<String>) -> Outcome {
+    Outcome::failed(Failure::Generic, text)
+}
+
+/// The `postgresql` resource type.
+#[derive(Default)]
+pub(super) struct Postgresql {
+    children: Children,
+    /// Kept here because a resource is opened again whenever its parameters change.
+    shared: Mutex<BTreeMap<ResourceId, Arc<Shared>>>,
+}
+
+#[derive(Default)]
+struct Shared {
+    /// Locked for each step of the loop and for each role change; `None` while the resource is offline.
+    instance: tokio::sync::Mutex<Option<Supervised>>,
+    /// The failure that has ended the loop.
+    failure: Mutex<Option<Outcome>>,
+}
+
+impl ResourceType for Postgresql {
+    fn describe(&self) -> Future<Result<TypeDescription, String>> {
+        let summary = "A PostgreSQL database with a primary and replicas.";
+        let mut description = params::type_description(POSTGRESQL, summary, spec::describe_parameters());
+        description.verbs.extend([(Verb::Promote, None), (Verb::Demote, None)]);
+        description.promotable = true;
+        Box::pin(async move { Ok(description) })
+    }
+
+    fn open(&self, instance: &Instance, context: &Arc<MonitorContext>) -> Result<Arc<dyn Resource>, Outcome> {
+        let mut all = self.shared.lock().unwrap_or_else(PoisonError::into_inner);
+        Ok(Arc::new(Database {
+            spec: Arc::new(Spec::from_instance(instance)?),
+            program: Arc::new(Program::new(
+                &instance.id,
+                POSTGRESQL,
+                context,
+                &self.children,
+                Duration::ZERO,
+            )),
+            role: RoleFile::new(context, &instance.id),
+            context: context.clone(),
+            shared: all.entry(instance.id.clone()).or_default().clone(),
+        }))
+    }
+}
+
+struct Database {
+    spec: Arc<Spec>,
+    program: Arc<Program>,
+    role: RoleFile,
+    context: Arc<MonitorContext>,
+    shared: Arc<Shared>,
+}
+
+impl Database {
+    async fn handle_request(&self, request: Request) -> Attempt<Outcome> {
+        match request.verb {
+            Verb::Validate => self.validate_node().await.map(drop)?,
+            Verb::Probe => return Ok(self.current_state()),
+            Verb::LooksAlive | Verb::IsAlive => return Ok(self.check_health().await),
+            Verb::Online if self.role.read().is_some() => return Ok(self.current_state()),
+            Verb::Online => {
+                self.validate_node().await?;
+                self.role.write(Role::Replica)?;
+            }
+            Verb::Offline => return Ok(self.stop_instance(Some(request.deadline)).await),
+            Verb::Terminate => return Ok(self.stop_instance(None).await),
+            Verb::Promote | Verb::Demote => {
+                let mut slot = self.shared.instance.lock().await;
+                let instance = self.supervised(&mut slot).await?;
+                match request.verb {
+                    Verb::Promote => instance.promote_server(request.deadline).await?,
+                    _ => instance.demote_server(request.deadline).await?,
+                }
+            }
+            other => return Err(unimplemented(other)),
+        }
+        Ok(Outcome::done())
+    }
+
+    async fn validate_node(&self) -> Attempt<Host> {
+        let host = Host::resolve(&self.spec, &self.context).await?;
+        preflight::check_node(&self.spec, &host, &self.program).await?;
+        Ok(host)
+    }
+
+    /// The instance in `slot`, with the current parameters. It is created on first use, also after a monitor restart.
+    async fn supervised<'s>(&self, slot: &'s mut Option<Supervised>) -> Attempt<&'s mut Supervised> {
+        if self.role.read().is_none() {
+            return Err(Outcome::not_running());
+        }
+        let instance = match slot {
+            Some(instance) => instance,
+            None => {
+                let host = Host::resolve(&self.spec, &self.context).await?;
+                slot.insert(Supervised::new(self, host))
+            }
+        };
+        instance.spec = self.spec.clone();
+        Ok(instance)
+    }
+
+    fn recorded_failure(&self) -> std::sync::MutexGuard<'_, Option<Outcome>> {
+        self.shared.failure.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The loop decides whether an exit of the server is a failure, unless no loop has run in this monitor.
+    fn current_state(&self) -> Outcome {
+        let Some(role) = self.role.read() else {
+            let found = self.program.probe();
+            return if found.is_success() { failed("the server was not stopped completely") } else { found };
+        };
+        let is_unsupervised = self.shared.instance.try_lock().is_ok_and(|slot| slot.is_none());
+        let server = self.program.check_running();
+        match self.recorded_failure().clone() {
+            Some(failure) => failure,
+            None if is_unsupervised && role == Role::Primary && !server.is_success() => server,
+            None => Outcome::new(Verdict::Running { role }),
+        }
+    }
+
+    /// Any response to a new connection, even a refusal, shows that the server is alive. A hung one times out.
+    async fn check_health(&self) -> Outcome {
+        let socket = host::socket_path(&host::files_dir(&self.spec.id, &self.context), self.spec.port);
+        drop(connection::Connection::open(&socket, &self.spec.user, false).await);
+        self.current_state()
+    }
+
+    /// Stops the server gracefully within `deadline`, or kills it.
+    async fn stop_instance(&self, deadline: Option<Duration>) -> Outcome {
+        self.role.remove();
+        if let Some(deadline) = deadline {
+            let host =
+                self.shared.instance.try_lock().ok().and_then(|slot| Some(slot.as_ref()?.host.clone()));
+            server::shut_down(&self.program, host.as_ref(), deadline).await;
+        }
+        // This also ends a clone, which holds the lock. The last step of the loop may start another process.
+        drop(self.program.kill().await);
+        let instance = self.shared.instance.lock().await.take();
+        let outcome = self.program.kill().await;
+        if let Some(instance) = instance {
+            instance.clean_up().await;
+        }
+        *self.recorded_failure() = None;
+        outcome
+    }
+
+    /// Runs the supervision loop until the instance fails.
+    async fn supervise_instance(&self) -> Outcome {
+        loop {
+            let mut slot = self.shared.instance.lock().await;
+            let step = match self.supervised(&mut slot).await {
+                Ok(instance) => instance.run_step().await,
+                Err(outcome) => Err(outcome),
+            };
+            drop(slot);
+            match step {
+                Ok(pause) => pause.await,
+                Err(_) if self.role.read().is_none() => return std::future::pending().await,
+                Err(failure) => return self.recorded_failure().insert(failure).clone(),
+            }
+        }
+    }
+}
+
+impl Resource for Database {
+    fn call(self: Arc<Self>, request: Request) -> Future<Outcome> {
+        Box::pin(async move { self.handle_request(request).await.unwrap_or_else(|failure| failure) })
+    }
+
+    fn changed(self: Arc<Self>) -> Future<Outcome> {
+        Box::pin(async move { self.supervise_instance().await })
+    }
+}

@@ -1,0 +1,225 @@
+//! The generated configuration files. They are in `/run`, so that a full data disk cannot prevent a change.
+//!
+//! In increasing precedence, the server reads: the administrator's `postgresql.conf`, the cluster's defaults, the
+//! parameter `settings`, the replication settings of its role, `ALTER SYSTEM`, and its command line.
+
+use super::host::Host;
+use super::spec::Spec;
+use super::{Attempt, failed};
+use model::NodeId;
+use model::desired::PostgresqlSetting;
+use resource_api::replication::{Peer, ReplicationView};
+use std::fmt::Write as _;
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, chown};
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+/// The database role with which replicas connect.
+pub(super) const REPLICATION_ROLE: &str = "steadfast_replication";
+/// A standby name that no replica has, so that no commit is acknowledged.
+pub(super) const BLOCKED_NAME: &str = "steadfast_blocked";
+/// Marks the records of `pg_hba` in the text of a [`UserConfig`], where the server reads them as comments.
+const HBA_PREFIX: &str = "#pg_hba ";
+/// The maximum WAL that slots retain by default. On a small disk, the limit is a quarter of its size.
+const SLOT_WAL_MAX_MIB: u64 = 16 << 10;
+
+/// The socket directory that the distributions' clients use.
+const DEFAULT_SOCKET_DIR: &str = "/var/run/postgresql";
+
+/// The parameters `settings` and `pg_hba`, in the syntax of `postgresql.conf`.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct UserConfig(pub(super) String);
+
+impl UserConfig {
+    pub(super) fn new(settings: &[PostgresqlSetting], hba: &[String]) -> Self {
+        let settings =
+            settings.iter().map(|setting| format!("{} = {}\n", setting.name, quote_value(&setting.value)));
+        Self(settings.chain(hba.iter().map(|record| format!("{HBA_PREFIX}{record}\n"))).collect())
+    }
+
+    pub(super) fn fingerprint(&self) -> String {
+        blake3::hash(self.0.as_bytes()).to_hex()[..16].to_owned()
+    }
+}
+
+/// Quotes a value for `postgresql.conf`.
+fn quote_value(value: &str) -> String {
+    format!("'{}'", value.replace('\\', "\\\\").replace('\'', "''"))
+}
+
+fn quote_path(path: &Path) -> String {
+    quote_value(&path.to_string_lossy())
+}
+
+/// The name under which a replica connects. It contains the epoch, so a replica counts only after it has compared its
+/// log with the history of this primary.
+pub(super) fn standby_name(node: NodeId, epoch: u64) -> String {
+    format!("steadfast_{node}_{epoch}")
+}
+
+pub(super) fn slot_name(node: NodeId) -> String {
+    format!("steadfast_{node}")
+}
+
+/// The connection string for the primary, through its own addresses.
+pub(super) fn connection_string(host: &Host, source: &Peer, port: u16, name: &str) -> String {
+    let addresses: Vec<String> = source.addresses.iter().map(ToString::to_string).collect();
+    let passfile = host.files_dir.join("pgpass").to_string_lossy().replace('\\', "\\\\").replace('\'', "\\'");
+    format!(
+        "host={} port={port} user={REPLICATION_ROLE} dbname=postgres passfile='{passfile}' application_name={name} \
+         connect_timeout=3 keepalives_idle=5 keepalives_interval=2 keepalives_count=3",
+        addresses.join(",")
+    )
+}
+
+/// Writes a file atomically, readable only by the server's user.
+pub(super) fn write_file(host: &Host, name: &str, text: &str) -> Attempt<PathBuf> {
+    let path = host.files_dir.join(name);
+    let write = || {
+        let temporary = path.with_added_extension("tmp");
+        let mut file =
+            fs::File::options().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
+        io::Write::write_all(&mut file, text.as_bytes())?;
+        chown(&temporary, Some(host.account.ids.uid), None)?;
+        fs::rename(temporary, &path)
+    };
+    write().map_err(|error| failed(format!("cannot write {}: {error}", path.display())))?;
+    Ok(path)
+}
+
+pub(super) fn read_file(host: &Host, name: &str) -> Option<String> {
+    fs::read_to_string(host.files_dir.join(name)).ok()
+}
+
+/// Creates the directories and the password file.
+pub(super) fn create_files_dir(host: &Host, view: &ReplicationView) -> Attempt<()> {
+    let sockets = host.files_dir.join("socket");
+    let create = || {
+        fs::create_dir_all(&sockets)?;
+        let parent = host.files_dir.parent().filter(|_| rustix::process::geteuid().is_root());
+        for dir in parent.into_iter().chain([host.files_dir.as_path()]) {
+            fs::set_permissions(dir, fs::Permissions::from_mode(0o755))?;
+        }
+        fs::set_permissions(&sockets, fs::Permissions::from_mode(0o700))?;
+        chown(&sockets, Some(host.account.ids.uid), None)
+    };
+    create().map_err(|error| failed(format!("cannot create {}: {error}", sockets.display())))?;
+    write_file(host, "pgpass", &format!("*:*:*:{REPLICATION_ROLE}:{}\n", view.password.expose_secret()))
+        .map(drop)
+}
+
+/// Writes the settings of a role. `source` is the connection string and slot of a standby that follows a primary.
+pub(super) fn write_replication(
+    host: &Host,
+    standby_names: &str,
+    source: Option<(&str, &str)>,
+) -> Attempt<()> {
+    let (connection, slot) = source.unwrap_or_default();
+    let text = format!(
+        "synchronous_standby_names = {}\nprimary_conninfo = {}\nprimary_slot_name = {}\nrecovery_min_apply_delay = 0\n",
+        quote_value(standby_names),
+        quote_value(connection),
+        quote_value(slot)
+    );
+    write_file(host, "replication.conf", &text).map(drop)
+}
+
+/// The value of `synchronous_standby_names` in the file.
+pub(super) fn read_standby_names(host: &Host) -> Option<String> {
+    Some(read_file(host, "replication.conf")?.split('\'').nth(1)?.to_owned())
+}
+
+/// The settings that nothing may override. They are passed on the command line. The main file repeats them, because
+/// each reload would otherwise report the administrator's values as changes that need a restart.
+pub(super) fn fixed_settings(spec: &Spec, host: &Host) -> Vec<(&'static str, String)> {
+    let is_own = Path::new(DEFAULT_SOCKET_DIR).metadata().is_ok_and(|dir| dir.uid() == host.account.ids.uid);
+    let public = if is_own { DEFAULT_SOCKET_DIR } else { "/tmp" };
+    let file = |name: &str| host.files_dir.join(name).display().to_string();
+    let mut settings = vec![
+        ("data_directory", host.data_dir.display().to_string()),
+        ("hba_file", file("pg_hba.conf")),
+        ("ident_file", file("pg_ident.conf")),
+        ("external_pid_file", file("socket/postmaster.pid")),
+        ("unix_socket_directories", format!("{public},\"{}\"", file("socket"))),
+        ("port", spec.port.to_string()),
+    ];
+    settings.extend(
+        ["hot_standby", "wal_log_hints", "fsync", "full_page_writes"].map(|name| (name, "on".to_owned())),
+    );
+    settings
+}
+
+/// Renders the main configuration file.
+pub(super) async fn render_main(spec: &Spec, host: &Host, user: &UserConfig) -> Attempt<String> {
+    let base = host.config_dir().join("postgresql.conf");
+    let path = base.clone();
+    let (has_base, usage) =
+        host.with_data_dir(move |dir| Ok((path.exists(), rustix::fs::statvfs(dir.join("pg_wal"))?))).await?;
+    if !has_base {
+        return Err(failed(format!(
+            "{} is missing; for a database in Debian's layout, copy its directory in /etc/postgresql from the primary",
+            base.display()
+        )));
+    }
+    let slot_mib = (usage.f_blocks.saturating_mul(usage.f_frsize) >> 22).clamp(64, SLOT_WAL_MAX_MIB);
+    let mut text = format!("include {}\n", quote_path(&base));
+    let _ = writeln!(
+        text,
+        "max_slot_wal_keep_size = '{slot_mib}MB'\nwal_keep_size = '{}MB'",
+        (slot_mib / 4).min(256)
+    );
+    text.push_str(
+        "listen_addresses = '*'\nsynchronous_commit = on\nwal_sender_timeout = '10s'\nwal_receiver_timeout = '10s'\n\
+         wal_retrieve_retry_interval = '500ms'\n",
+    );
+    for (name, value) in fixed_settings(spec, host) {
+        let _ = writeln!(text, "{name} = {}", quote_value(&value));
+    }
+    let _ =
+        writeln!(text, "{}steadfast.config = '{}'\ninclude 'replication.conf'", user.0, user.fingerprint());
+    Ok(text)
+}
+
+/// Writes `pg_hba.conf` and `pg_ident.conf`: the cluster's records, then the administrator's. Returns whether either
+/// has changed.
+pub(super) async fn write_access_files(spec: &Spec, host: &Host, user: &UserConfig) -> Attempt<bool> {
+    let dir = host.config_dir().to_owned();
+    let read =
+        move |name: &str| String::from_utf8_lossy(&fs::read(dir.join(name)).unwrap_or_default()).into_owned();
+    let (base_hba, base_ident) =
+        host.with_data_dir(move |_| Ok((read("pg_hba.conf"), read("pg_ident.conf")))).await?;
+    let (name, records) = (&spec.user, user.0.lines().filter_map(|line| line.strip_prefix(HBA_PREFIX)));
+    let hba = format!(
+        "local postgres,replication \"{name}\" peer map=steadfast\n\
+         host postgres,replication {REPLICATION_ROLE} all scram-sha-256\n{}\n{base_hba}",
+        records.collect::<Vec<_>>().join("\n")
+    );
+    let ident = format!("steadfast root \"{name}\"\nsteadfast \"{name}\" \"{name}\"\n{base_ident}");
+    let mut has_changed = false;
+    for (file, text) in [("pg_hba.conf", hba), ("pg_ident.conf", ident)] {
+        if read_file(host, file).as_ref() != Some(&text) {
+            write_file(host, file, &text)?;
+            has_changed = true;
+        }
+    }
+    Ok(has_changed)
+}
+
+/// Writes all files that depend on the parameters.
+pub(super) async fn write_user_files(spec: &Spec, host: &Host, user: &UserConfig) -> Attempt<()> {
+    write_file(host, "postgresql.conf", &render_main(spec, host, user).await?)?;
+    write_access_files(spec, host, user).await?;
+    write_file(host, "parameters", &user.0).map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn values_cannot_escape_their_quotes() {
+        let setting = PostgresqlSetting { name: "a.b".to_owned(), value: "x\\' fsync = 'off".to_owned() };
+        let config = UserConfig::new(&[setting], &["host all all all md5".to_owned()]);
+        assert_eq!(config.0, "a.b = 'x\\\\'' fsync = ''off'\n#pg_hba host all all all md5\n");
+    }
+}

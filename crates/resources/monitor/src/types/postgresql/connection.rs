@@ -1,0 +1,147 @@
+//! Simple queries to the local server, over its private Unix socket with peer authentication.
+
+use bytes::BytesMut;
+use fallible_iterator::FallibleIterator as _;
+use postgres_protocol::message::backend::{DataRowBody, ErrorResponseBody, Message};
+use postgres_protocol::message::frontend;
+use std::io;
+use std::path::Path;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::UnixStream;
+
+/// The limit for one message. The largest expected one is a row with a connection string.
+const MESSAGE_MAX_BYTES: usize = 1 << 20;
+
+/// Session settings that override whatever the database and the role define. Commits do not wait for replicas, because
+/// this session must repair replication, and statements are not logged, because one contains a password verifier.
+const SESSION_SETTINGS: [(&str, &str); 11] = [
+    ("application_name", "steadfast"),
+    ("client_encoding", "UTF8"),
+    ("default_transaction_isolation", "read committed"),
+    ("default_transaction_read_only", "off"),
+    ("idle_session_timeout", "0"),
+    ("log_min_duration_statement", "-1"),
+    ("log_min_error_statement", "panic"),
+    ("log_statement", "none"),
+    ("search_path", "pg_catalog"),
+    ("statement_timeout", "0"),
+    ("synchronous_commit", "local"),
+];
+
+/// A failed connection or query.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum QueryError {
+    #[error("{0}")]
+    Io(#[from] io::Error),
+    /// The server's error, with its SQLSTATE.
+    #[error("{message}")]
+    Server { code: String, message: String },
+}
+
+impl QueryError {
+    /// Whether the server is starting, stopping or recovering from a crash.
+    pub(super) fn is_transient(&self) -> bool {
+        match self {
+            Self::Io(_) => true,
+            Self::Server { code, .. } => code.starts_with("57P"),
+        }
+    }
+}
+
+/// A row of a result. NULL is an empty string.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Row(Vec<String>);
+
+impl Row {
+    pub(super) fn text_at(&self, column: usize) -> &str {
+        self.0.get(column).map_or("", String::as_str)
+    }
+
+    pub(super) fn number_at(&self, column: usize) -> Option<u64> {
+        self.text_at(column).parse().ok()
+    }
+
+    pub(super) fn is_true(&self, column: usize) -> bool {
+        self.text_at(column) == "t"
+    }
+}
+
+/// A session. If a query is cancelled, the session must be dropped.
+pub(super) struct Connection {
+    socket: UnixStream,
+    buffer: BytesMut,
+}
+
+impl Connection {
+    /// Connects to the database `postgres`, or for replication commands.
+    pub(super) async fn open(socket: &Path, user: &str, is_replication: bool) -> Result<Self, QueryError> {
+        let mut connection = Self { socket: UnixStream::connect(socket).await?, buffer: BytesMut::new() };
+        let mode = if is_replication { ("replication", "true") } else { ("database", "postgres") };
+        let mut request = BytesMut::new();
+        frontend::startup_message([("user", user), mode].into_iter().chain(SESSION_SETTINGS), &mut request)?;
+        connection.exchange_messages(&request).await?;
+        Ok(connection)
+    }
+
+    /// Runs one or more statements, and returns all their rows.
+    pub(super) async fn run_query(&mut self, sql: &str) -> Result<Vec<Row>, QueryError> {
+        let mut request = BytesMut::new();
+        frontend::query(sql, &mut request)?;
+        self.exchange_messages(&request).await
+    }
+
+    async fn exchange_messages(&mut self, request: &[u8]) -> Result<Vec<Row>, QueryError> {
+        self.socket.write_all(request).await?;
+        let mut rows = Vec::new();
+        loop {
+            match self.next_message().await? {
+                Message::DataRow(body) => rows.push(parse_row(&body)?),
+                Message::ErrorResponse(body) => return Err(parse_error(&body)?),
+                Message::ReadyForQuery(_) => return Ok(rows),
+                _ => {}
+            }
+        }
+    }
+
+    async fn next_message(&mut self) -> io::Result<Message> {
+        loop {
+            let length =
+                self.buffer.get(1..5).and_then(|bytes| bytes.try_into().ok()).map(u32::from_be_bytes);
+            if length.is_some_and(|length| length as usize > MESSAGE_MAX_BYTES) {
+                return Err(io::Error::other("the server sent an oversized message"));
+            }
+            if let Some(message) = Message::parse(&mut self.buffer)? {
+                return Ok(message);
+            }
+            self.buffer.reserve(4096);
+            if self.socket.read_buf(&mut self.buffer).await? == 0 {
+                return Err(io::Error::other("the server closed the connection"));
+            }
+        }
+    }
+}
+
+impl Drop for Connection {
+    /// Without a Terminate message, the server would log a lost connection.
+    fn drop(&mut self) {
+        let mut request = BytesMut::new();
+        frontend::terminate(&mut request);
+        drop(self.socket.try_write(&request));
+    }
+}
+
+fn parse_row(body: &DataRowBody) -> io::Result<Row> {
+    let text = |range: Option<std::ops::Range<usize>>| {
+        Ok(String::from_utf8_lossy(range.and_then(|range| body.buffer().get(range)).unwrap_or_default())
+            .into_owned())
+    };
+    body.ranges().map(text).collect().map(Row)
+}
+
+fn parse_error(body: &ErrorResponseBody) -> io::Result<QueryError> {
+    let field = |kind: u8| -> io::Result<String> {
+        let found = body.fields().find(|field| Ok(field.type_() == kind))?;
+        Ok(found.map(|field| String::from_utf8_lossy(field.value_bytes()).into_owned()).unwrap_or_default())
+    };
+    Ok(QueryError::Server { code: field(b'C')?, message: field(b'M')? })
+}

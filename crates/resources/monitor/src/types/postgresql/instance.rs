@@ -1,0 +1,280 @@
+//! The supervision loop of an instance. Each step observes the server, acts, and reports the replication state.
+//!
+//! A step may be cancelled at any point, and a new monitor starts without this state. Everything that matters for
+//! safety is therefore in the replica record, in the data directory or in the generated files.
+
+use super::connection::Connection;
+use super::host::{Host, find_error};
+use super::primary::PrimaryState;
+use super::rollout::Rollout;
+use super::server::{RESTART_TIMEOUT, StartOptions};
+use super::spec::Spec;
+use super::standby::StandbyState;
+use super::{Attempt, Database, data_dir, failed, preflight};
+use crate::kind::MonitorContext;
+use crate::types::process::Program;
+use crate::types::record_channel::RecordChannel;
+use model::stored::{DataIdentity, ReplicationReport, ReplicationState};
+use resource_api::replication::ReplicationView;
+use resource_api::{ResourceId, Role};
+use std::fs;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// The interval of the loop. It is part of the time for which a lost replica blocks writes.
+const STEP_INTERVAL: Duration = Duration::from_millis(250);
+/// The interval while a transition is in progress.
+const FAST_STEP_INTERVAL: Duration = Duration::from_millis(10);
+/// A transition that takes longer, such as a crash recovery, is polled at the normal interval.
+const FAST_PERIOD: Duration = Duration::from_millis(500);
+/// The interval of the checks that are not urgent.
+const UPKEEP_INTERVAL: Duration = Duration::from_secs(2);
+/// The first and the maximum delay after a failed start or repair. It doubles each time.
+const RETRY_DELAY_BOUNDS: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(5));
+
+/// A file that exists while the resource is online, and contains its role.
+#[derive(Debug, Clone)]
+pub(super) struct RoleFile(PathBuf);
+
+impl RoleFile {
+    pub(super) fn new(context: &MonitorContext, id: &ResourceId) -> Self {
+        Self(context.place.run_dir.join("postgresql-role").join(id.file_name()))
+    }
+
+    pub(super) fn read(&self) -> Option<Role> {
+        Some(if fs::read(&self.0).ok()? == b"primary" { Role::Primary } else { Role::Replica })
+    }
+
+    pub(super) fn write(&self, role: Role) -> Attempt<()> {
+        let written = self
+            .0
+            .parent()
+            .map_or(Ok(()), fs::create_dir_all)
+            .and_then(|()| fs::write(&self.0, role.to_string()));
+        written.map_err(|error| failed(format!("cannot write {}: {error}", self.0.display())))
+    }
+
+    pub(super) fn remove(&self) {
+        drop(fs::remove_file(&self.0));
+    }
+}
+
+/// The state of the server process.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Phase {
+    Stopped,
+    /// It has not accepted a connection yet. An exit is a failed start, which the loop retries.
+    Starting,
+    /// It has accepted a connection. An exit is a failure of the resource.
+    Ready,
+}
+
+/// An instance that is online.
+pub(super) struct Supervised {
+    pub(super) spec: Arc<Spec>,
+    pub(super) host: Host,
+    pub(super) context: Arc<MonitorContext>,
+    pub(super) program: Arc<Program>,
+    pub(super) role: RoleFile,
+    pub(super) channel: RecordChannel,
+    pub(super) connection: Option<Connection>,
+    pub(super) phase: Phase,
+    pub(super) started_with: StartOptions,
+    /// The error of the last start, until a start succeeds.
+    pub(super) start_error: Option<String>,
+    pub(super) identity: Option<DataIdentity>,
+    pub(super) standby: StandbyState,
+    pub(super) primary: PrimaryState,
+    pub(super) rollout: Rollout,
+    /// The epoch in which the data was last rewound. A second rewind would not help.
+    pub(super) rewound_in: Option<u64>,
+    /// The findings of the last upkeep.
+    disk_problem: Option<String>,
+    upkeep_problem: Option<String>,
+    fast_until: Instant,
+    upkeep_at: Instant,
+    /// After a failure while the server is stopped: when to try again, and the delay that was used.
+    retry: Option<(Instant, Duration)>,
+}
+
+impl Supervised {
+    pub(super) fn new(database: &Database, host: Host) -> Self {
+        let is_running = database.program.check_running().is_success();
+        Self {
+            spec: database.spec.clone(),
+            host,
+            context: database.context.clone(),
+            program: database.program.clone(),
+            role: database.role.clone(),
+            channel: RecordChannel::new(&database.spec.id, &database.context),
+            connection: None,
+            phase: if is_running { Phase::Starting } else { Phase::Stopped },
+            started_with: StartOptions::default(),
+            start_error: None,
+            identity: None,
+            standby: StandbyState::default(),
+            primary: PrimaryState::default(),
+            rollout: Rollout::default(),
+            rewound_in: None,
+            disk_problem: None,
+            upkeep_problem: None,
+            fast_until: Instant::now(),
+            upkeep_at: Instant::now(),
+            retry: None,
+        }
+    }
+
+    /// Forgets what was known about the previous server process.
+    pub(super) fn reset_server_state(&mut self, phase: Phase) {
+        (self.phase, self.connection) = (phase, None);
+        (self.standby, self.primary) = Default::default();
+        self.expect_transition();
+    }
+
+    /// Shortens the interval of the loop for a moment.
+    pub(super) fn expect_transition(&mut self) {
+        self.fast_until = Instant::now() + FAST_PERIOD;
+    }
+
+    pub(super) fn require_view(&mut self) -> Attempt<ReplicationView> {
+        self.channel.current_view().ok_or_else(|| failed("the type needs a cluster with protocol 3"))
+    }
+
+    pub(super) fn create_report(&self, state: ReplicationState) -> ReplicationReport {
+        ReplicationReport { state, identity: self.identity.clone(), ..ReplicationReport::default() }
+    }
+
+    /// Runs one step, and returns the pause before the next. An error is a failure of the resource.
+    pub(super) async fn run_step(&mut self) -> Attempt<impl Future<Output = ()> + use<>> {
+        let is_primary = self.role.read() == Some(Role::Primary);
+        self.check_process().await?;
+        if self.phase == Phase::Stopped && is_primary {
+            self.restart_primary().await?;
+        }
+        let is_waiting =
+            self.phase == Phase::Stopped && self.retry.is_some_and(|(at, _)| Instant::now() < at);
+        if let Some(view) = self.channel.current_view().filter(|_| !is_waiting) {
+            let result = match self.phase {
+                Phase::Stopped => self.step_stopped(&view).await,
+                Phase::Starting | Phase::Ready => self.step_running(&view, is_primary).await,
+            };
+            match result {
+                Ok(report) => self.publish_report(report),
+                Err(failure) => self.publish_problem(failure.text, is_primary),
+            }
+        }
+        let interval = if Instant::now() < self.fast_until { FAST_STEP_INTERVAL } else { STEP_INTERVAL };
+        Ok(self.channel.wait_for_view(interval))
+    }
+
+    /// Notices an exit of the server.
+    pub(super) async fn check_process(&mut self) -> Attempt<()> {
+        let state = self.program.check_running();
+        match self.phase {
+            Phase::Ready if !state.is_success() => return Err(state),
+            Phase::Starting if !state.is_success() => {
+                let error = find_error(&self.program.log_tail()).to_owned();
+                self.stop_server(Duration::ZERO).await?;
+                // The first attempts try the remedies that `start_standby` knows.
+                if self.start_error.replace(error).is_some() {
+                    self.delay_next_step();
+                }
+            }
+            // A step was cancelled while it stopped the server.
+            Phase::Stopped if state.is_success() => self.stop_server(RESTART_TIMEOUT).await?,
+            _ => {}
+        }
+        Ok(())
+    }
+
+    pub(super) fn mark_ready(&mut self) {
+        (self.phase, self.start_error, self.retry) = (Phase::Ready, None, None);
+    }
+
+    async fn step_running(&mut self, view: &ReplicationView, is_primary: bool) -> Attempt<ReplicationReport> {
+        let is_standby = match self.try_query("SELECT pg_is_in_recovery()").await {
+            Ok(rows) => rows.first().is_some_and(|row| row.is_true(0)),
+            Err(error) if error.is_transient() => return self.step_recovering(view, is_primary).await,
+            Err(error) => return Err(failed(format!("the cluster cannot connect to the server: {error}"))),
+        };
+        if self.phase == Phase::Starting {
+            if self.identity.is_none() {
+                self.read_control_data().await?;
+            }
+            self.mark_ready();
+        }
+        let report = match (is_primary, is_standby) {
+            (true, _) => self.step_primary(view).await?,
+            (false, true) => self.step_standby(view).await?,
+            (false, false) => {
+                // It was promoted by hand, or the monitor exited during a promotion. It has acknowledged nothing.
+                self.stop_server(RESTART_TIMEOUT).await?;
+                self.create_report(ReplicationState::Recovering)
+            }
+        };
+        // The upkeep must not delay a failover or a switchover.
+        let is_calm = self.phase == Phase::Ready && Instant::now() >= self.fast_until;
+        if is_calm && (Instant::now() >= self.upkeep_at || self.rollout.has_new_config(&self.spec)) {
+            self.upkeep_at = Instant::now() + UPKEEP_INTERVAL;
+            self.disk_problem = preflight::check_free_space(&self.host).await.err().map(|full| full.text);
+            let maintained = match is_primary {
+                true => self.maintain_primary(view).await,
+                false => self.maintain_standby(view).await,
+            };
+            let rolled_out = self.roll_out_settings(view, is_primary).await;
+            self.upkeep_problem = maintained.and(rolled_out).err().map(|failure| failure.text);
+        }
+        Ok(report)
+    }
+
+    pub(super) fn publish_report(&mut self, mut report: ReplicationReport) {
+        if self.phase == Phase::Ready {
+            let others =
+                [self.disk_problem.clone(), self.upkeep_problem.clone(), self.rollout.current_problem()];
+            report.problem = report.problem.or_else(|| others.into_iter().flatten().next());
+            if self.disk_problem.is_some() && report.state != ReplicationState::Primary {
+                report.state = ReplicationState::Blocked;
+            }
+        }
+        if report.state == ReplicationState::Recovering
+            && let Some(error) = &self.start_error
+        {
+            report = ReplicationReport {
+                problem: Some(format!("the server does not start: {error}")),
+                ..self.create_report(ReplicationState::Blocked)
+            };
+        }
+        self.channel.send_report(report);
+    }
+
+    /// Delays the next step while the server is stopped, for longer each time.
+    pub(super) fn delay_next_step(&mut self) {
+        let delay =
+            self.retry.map_or(RETRY_DELAY_BOUNDS.0, |(_, delay)| (delay * 2).min(RETRY_DELAY_BOUNDS.1));
+        self.retry = Some((Instant::now() + delay, delay));
+    }
+
+    /// Whether a step has been delayed since the server last ran. An administrator may have changed the node meanwhile.
+    pub(super) fn is_retrying(&self) -> bool {
+        self.retry.is_some()
+    }
+
+    fn publish_problem(&mut self, problem: String, is_primary: bool) {
+        if self.phase == Phase::Stopped {
+            self.delay_next_step();
+        }
+        let state = if is_primary { ReplicationState::Primary } else { ReplicationState::Blocked };
+        self.channel.send_report(ReplicationReport { problem: Some(problem), ..self.create_report(state) });
+    }
+
+    /// Called after the resource has stopped. Errors are ignored: the next start repeats all of this.
+    pub(super) async fn clean_up(self) {
+        drop(
+            tokio::time::timeout(Duration::from_millis(500), self.host.with_data_dir(data_dir::mark_standby))
+                .await,
+        );
+        drop(fs::remove_dir_all(&self.host.files_dir));
+    }
+}

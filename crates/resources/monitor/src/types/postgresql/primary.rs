@@ -1,0 +1,390 @@
+//! The steps of the primary: it keeps the in-sync set, the replication role and the slots (rules 2 to 5).
+
+use super::config::{self, BLOCKED_NAME, REPLICATION_ROLE};
+use super::connection::{Connection, Row};
+use super::data_dir::PROTECTED_SETTINGS;
+use super::instance::Supervised;
+use super::{Attempt, failed, timelines};
+use model::stored::{Lineage, LogPosition, ReplicaChange, ReplicationReport, ReplicationState};
+use model::{Moment, NodeId};
+use replication::selection::{Replica, Selector};
+use replication::sync_set::{Awaited, Observation, Step, SyncSet};
+use resource_api::replication::ReplicationView;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::LazyLock;
+use std::time::Duration;
+use tokio::task::JoinHandle;
+use tokio::time::Instant;
+
+/// The standby name with which a strict primary blocks commits while it has no replica.
+const NO_REPLICA_NAME: &str = "steadfast_no_replica";
+/// The minimum interval between records of the position. A rollback by less than this goes unnoticed.
+const POSITION_INTERVAL: Duration = Duration::from_secs(5);
+/// The number of empty commits with which the primary tests that commits wait, and the time for the test.
+const PROBE_COMMITS: usize = 20;
+const PROBE_TIMEOUT: Duration = Duration::from_millis(750);
+/// The size of a WAL page and of its longest header, in bytes.
+const WAL_PAGE_BYTES: u64 = 8192;
+const WAL_HEADER_MAX_BYTES: u64 = 40;
+
+/// The state of a primary since its server was started or promoted.
+#[derive(Debug, Default)]
+pub(super) struct PrimaryState {
+    pub(super) sync: SyncSet,
+    selector: Selector,
+    /// Set once the role and the slots exist.
+    lineage: Option<Lineage>,
+    /// The end of a WAL record that some member has not flushed yet, and the latest one that all have.
+    pending_offset: Option<u64>,
+    durable_offset: Option<u64>,
+    position_sent_at: Option<Instant>,
+    /// Commits may have been acknowledged without the replicas, so all of them must leave the set and join again.
+    must_rebuild: bool,
+    /// The value of `synchronous_standby_names` under which the waiting commits were last examined.
+    released_under: String,
+    checkpoint: Option<JoinHandle<()>>,
+}
+
+/// The value of `synchronous_standby_names` for these replicas. All of them must confirm a commit.
+fn render_standby_names(replicas: &[NodeId], epoch: u64, is_strict: bool) -> String {
+    let names: Vec<String> = replicas.iter().map(|id| config::standby_name(*id, epoch)).collect();
+    match names.len() {
+        0 if is_strict => NO_REPLICA_NAME.to_owned(),
+        0 => String::new(),
+        count => format!("FIRST {count} ({})", names.join(", ")),
+    }
+}
+
+/// The replicas in a value that [`render_standby_names`] returned, in order.
+fn parse_standby_names(value: &str) -> Vec<NodeId> {
+    value
+        .split("steadfast_")
+        .skip(1)
+        .filter_map(|name| name.split('_').next()?.parse().ok())
+        .map(NodeId)
+        .collect()
+}
+
+fn current_moment() -> Moment {
+    static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
+    Moment(ORIGIN.elapsed())
+}
+
+/// The state that one step reads from the server and from the generated file.
+struct Status {
+    flushed: u64,
+    inserted: u64,
+    /// `synchronous_standby_names` in the file, and in the loop's session.
+    configured: String,
+    applied: String,
+    /// Each WAL sender's application name, flush offset if it is streaming, and priority.
+    senders: Vec<Row>,
+    replicas: BTreeMap<NodeId, u64>,
+}
+
+impl Status {
+    /// Whether the loop's session and all WAL senders have applied the configured standby names.
+    fn is_applied(&self, epoch: u64) -> bool {
+        let order = parse_standby_names(&self.configured);
+        let has_applied = |sender: &Row| {
+            let index = order.iter().position(|id| config::standby_name(*id, epoch) == sender.text_at(0));
+            sender.number_at(2) == Some(index.map_or(0, |index| index as u64 + 1))
+        };
+        self.applied == self.configured && self.senders.iter().all(has_applied)
+    }
+}
+
+impl Supervised {
+    async fn read_status(&mut self, view: &ReplicationView) -> Attempt<Status> {
+        let sql = format!(
+            "SELECT pg_current_wal_flush_lsn() - '0/0', pg_current_wal_insert_lsn() - '0/0', \
+             current_setting('synchronous_standby_names'); \
+             SELECT application_name, CASE state WHEN 'streaming' THEN flush_lsn - '0/0' END, sync_priority \
+             FROM pg_stat_replication WHERE usename = '{REPLICATION_ROLE}' AND state IN ('catchup', 'streaming')"
+        );
+        let mut rows = self.query_rows(&sql).await?.into_iter();
+        let (own, senders) = (rows.next().unwrap_or_default(), rows.collect::<Vec<Row>>());
+        let flushed_by = |id: NodeId| {
+            let name = config::standby_name(id, view.record.epoch);
+            Some((id, senders.iter().find(|sender| sender.text_at(0) == name)?.number_at(1)?))
+        };
+        Ok(Status {
+            flushed: own.number_at(0).ok_or_else(|| failed("the server reported no WAL position"))?,
+            inserted: own.number_at(1).unwrap_or(0),
+            configured: config::read_standby_names(&self.host).unwrap_or_else(|| BLOCKED_NAME.to_owned()),
+            applied: own.text_at(2).to_owned(),
+            replicas: view.peers.iter().filter_map(|peer| flushed_by(peer.id)).collect(),
+            senders,
+        })
+    }
+
+    pub(super) async fn step_primary(&mut self, view: &ReplicationView) -> Attempt<ReplicationReport> {
+        let lineage = match self.primary.lineage.clone() {
+            Some(lineage) => lineage,
+            None => self.prepare_for_replicas(view).await?,
+        };
+        let status = self.read_status(view).await?;
+        if status.applied != status.configured {
+            self.primary.must_rebuild |= self.reset_overrides().await?;
+            self.reload_server();
+        }
+        if self.primary.released_under != status.configured && status.is_applied(view.record.epoch) {
+            // Waiting commits are released only when a replica responds, and one that has all WAL is silent.
+            self.query_rows("SELECT pg_logical_emit_message(true, 'steadfast', '')").await?;
+            self.primary.released_under.clone_from(&status.configured);
+        }
+        if view.is_primary() {
+            self.track_position(view, &status);
+            self.advance_sync_set(view, &status, &lineage).await?;
+        }
+        let lag = |(id, flushed): (&NodeId, &u64)| (*id, status.flushed.saturating_sub(*flushed));
+        let is_blocked = status.configured == NO_REPLICA_NAME;
+        Ok(ReplicationReport {
+            position: Some(LogPosition { timeline: lineage.timeline, offset: status.flushed }),
+            is_verified: true,
+            replicas: status.replicas.iter().map(lag).collect(),
+            problem: is_blocked.then(|| {
+                "commits are blocked, because no replica is in sync (`synchronous_strict`)".to_owned()
+            }),
+            ..self.create_report(ReplicationState::Primary)
+        })
+    }
+
+    fn select_replicas(&mut self, view: &ReplicationView, status: &Status) -> BTreeSet<NodeId> {
+        let replica = |peer: &resource_api::replication::Peer| Replica {
+            node: peer.id,
+            is_up: peer.is_up,
+            is_fit: peer.is_fit,
+            is_move_target: peer.is_move_target,
+            flushed: status.replicas.get(&peer.id).copied(),
+        };
+        let replicas: Vec<Replica> = view.peers.iter().map(replica).collect();
+        let count = if self.spec.is_strict {
+            self.spec.synchronous_replicas.max(1)
+        } else {
+            self.spec.synchronous_replicas
+        };
+        let members = &view.record.in_sync;
+        let selected = self.primary.selector.select_replicas(
+            current_moment(),
+            status.flushed,
+            &replicas,
+            members,
+            count,
+        );
+        if self.primary.must_rebuild { BTreeSet::new() } else { selected }
+    }
+
+    async fn advance_sync_set(
+        &mut self,
+        view: &ReplicationView,
+        status: &Status,
+        lineage: &Lineage,
+    ) -> Attempt<()> {
+        let (desired, order) = (self.select_replicas(view, status), parse_standby_names(&status.configured));
+        let is_blocked = status.configured == BLOCKED_NAME;
+        let awaited =
+            if is_blocked { Awaited::Blocked } else { Awaited::Replicas(order.iter().copied().collect()) };
+        let (me, record) = (view.me, &view.record);
+        let seen = Observation {
+            me,
+            record,
+            awaited: &awaited,
+            flushed: status.flushed,
+            replicas: &status.replicas,
+        };
+        let step = self.primary.sync.next_step(&seen, &desired);
+        let position =
+            self.primary.durable_offset.map(|offset| LogPosition { timeline: lineage.timeline, offset });
+        let is_position_due = position > record.position
+            && self.primary.position_sent_at.is_none_or(|at| at.elapsed() >= POSITION_INTERVAL);
+        let replicas = match step {
+            Step::Commit(replicas) => replicas,
+            Step::Await(replicas) => return self.await_replicas(view, &order, &replicas),
+            Step::Confirm if self.is_in_effect(view, status).await? => {
+                self.primary.sync.record_in_effect();
+                self.expect_transition();
+                return Ok(());
+            }
+            Step::Settled
+                if status.configured != render_standby_names(&order, record.epoch, self.spec.is_strict) =>
+            {
+                return self.await_replicas(view, &order, &desired);
+            }
+            Step::Settled if is_position_due && !self.primary.must_rebuild => desired,
+            Step::Settled | Step::Confirm | Step::Pending => {
+                self.primary.must_rebuild &= step != Step::Settled;
+                return Ok(());
+            }
+        };
+        self.primary.position_sent_at = Some(Instant::now());
+        let change = ReplicaChange::Update { replicas, position, lineage: lineage.clone() };
+        let token = self.channel.send_request(record.version, change);
+        self.primary.sync.record_request(token);
+        Ok(())
+    }
+
+    /// New replicas are listed first. That changes the priority of every other one, which shows that its WAL sender has
+    /// applied the setting.
+    fn await_replicas(
+        &mut self,
+        view: &ReplicationView,
+        before: &[NodeId],
+        replicas: &BTreeSet<NodeId>,
+    ) -> Attempt<()> {
+        let new = replicas.iter().filter(|id| !before.contains(id));
+        let order: Vec<NodeId> =
+            new.chain(before.iter().filter(|id| replicas.contains(id))).copied().collect();
+        config::write_replication(
+            &self.host,
+            &render_standby_names(&order, view.record.epoch, self.spec.is_strict),
+            None,
+        )?;
+        self.reload_server();
+        self.expect_transition();
+        Ok(())
+    }
+
+    /// Whether commits wait for the configured replicas. Each WAL sender releases commits by its own copy of the
+    /// setting, and commits wait at all only once the checkpointer has applied it. The proof of the latter is a session
+    /// that is seen waiting.
+    async fn is_in_effect(&mut self, view: &ReplicationView, status: &Status) -> Attempt<bool> {
+        if !status.is_applied(view.record.epoch) {
+            return Ok(false);
+        }
+        let (socket, user) = (self.socket_path(), self.spec.user.clone());
+        let commit = "BEGIN; SET LOCAL synchronous_commit = on; SELECT pg_logical_emit_message(true, 'steadfast', ''); COMMIT;";
+        let probe = async {
+            Connection::open(&socket, &user, false).await?.run_query(&commit.repeat(PROBE_COMMITS)).await
+        };
+        let mut probe = std::pin::pin!(tokio::time::timeout(PROBE_TIMEOUT, probe));
+        let watch = async {
+            let sql = "SELECT EXISTS (SELECT FROM pg_stat_activity WHERE wait_event = 'SyncRep')";
+            while !self.query_row(sql).await?.is_true(0) {}
+            Ok(true)
+        };
+        tokio::select! {
+            seen = watch => seen,
+            _ = &mut probe => Ok(false),
+        }
+    }
+
+    /// Finds a position that every member has flushed. It must be the end of a record, because a restarted member
+    /// reports the end of its last complete record. The insert position is one, unless it follows a page header.
+    fn track_position(&mut self, view: &ReplicationView, status: &Status) {
+        let state = &mut self.primary;
+        let replicas = view.record.in_sync.iter().copied().filter(|id| *id != view.me);
+        let replicas = replicas.chain(parse_standby_names(&status.configured));
+        let flushed =
+            replicas.map(|id| status.replicas.get(&id).copied().unwrap_or(0)).fold(status.flushed, u64::min);
+        if let Some(offset) = state.pending_offset.take_if(|offset| *offset <= flushed) {
+            state.durable_offset = Some(offset);
+        }
+        if status.inserted % WAL_PAGE_BYTES > WAL_HEADER_MAX_BYTES {
+            state.pending_offset.get_or_insert(status.inserted);
+        }
+    }
+
+    /// Undoes `ALTER SYSTEM` for the replication settings. Returns whether there was anything to undo.
+    pub(super) async fn reset_overrides(&mut self) -> Attempt<bool> {
+        let sql = "SELECT lower(name) FROM pg_file_settings WHERE sourcefile LIKE '%/postgresql.auto.conf'";
+        let rows = self.query_rows(sql).await?;
+        let mut has_reset = false;
+        for name in
+            PROTECTED_SETTINGS.into_iter().filter(|name| rows.iter().any(|row| row.text_at(0) == *name))
+        {
+            tracing::warn!(id = %self.spec.id, name, "undoing ALTER SYSTEM for a setting that the cluster manages");
+            self.query_rows(&format!("ALTER SYSTEM RESET {name}")).await?;
+            self.reload_server();
+            has_reset = true;
+        }
+        Ok(has_reset)
+    }
+
+    async fn prepare_for_replicas(&mut self, view: &ReplicationView) -> Attempt<Lineage> {
+        let row = self.query_row("SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8)").await?;
+        let timeline =
+            u64::from_str_radix(row.text_at(0), 16).map_err(|_| failed("the server reported no timeline"))?;
+        let lineage = self
+            .host
+            .with_data_dir(move |dir| timelines::read_lineage(&dir.join("pg_wal"), timeline))
+            .await?;
+        // Writes must not depend on these. The upkeep repeats them, and reports a failure.
+        drop(self.ensure_slots(view).await);
+        drop(self.ensure_role(view).await);
+        Ok(self.primary.lineage.insert(lineage).clone())
+    }
+
+    /// Creates a slot for each peer. Drops those of former peers, and those that have exceeded the retention limit.
+    async fn ensure_slots(&mut self, view: &ReplicationView) -> Attempt<()> {
+        let names: Vec<String> = view.peers.iter().map(|peer| config::slot_name(peer.id)).collect();
+        let names = format!("'{{{}}}'::name[]", names.join(","));
+        let sql = format!(
+            "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots \
+             WHERE slot_name ~ '^steadfast_[0-9]+$' AND NOT active AND (slot_name <> ALL ({names}) OR wal_status = 'lost'); \
+             SELECT pg_create_physical_replication_slot(wanted, true) FROM unnest({names}) AS wanted \
+             WHERE wanted NOT IN (SELECT slot_name FROM pg_replication_slots)"
+        );
+        self.query_rows(&sql).await.map(drop)
+    }
+
+    /// Creates the role for replication, `pg_rewind` and `ask_primary`. Its comment identifies the password.
+    async fn ensure_role(&mut self, view: &ReplicationView) -> Attempt<()> {
+        let (role, password) = (REPLICATION_ROLE, view.password.expose_secret().to_owned());
+        let comment = format!("Managed by Steadfast ({})", &blake3::hash(password.as_bytes()).to_hex()[..8]);
+        let sql =
+            format!("SELECT shobj_description(oid, 'pg_authid') FROM pg_roles WHERE rolname = '{role}'");
+        let existing = self.query_rows(&sql).await?;
+        if existing.first().is_some_and(|row| row.text_at(0) == comment) {
+            return Ok(());
+        }
+        let hashing = tokio::task::spawn_blocking(move || {
+            postgres_protocol::password::scram_sha_256(password.as_bytes())
+        });
+        let verifier = hashing.await.map_err(|error| failed(error.to_string()))?;
+        let sql = format!(
+            "{} ROLE {role} LOGIN REPLICATION PASSWORD '{verifier}'; COMMENT ON ROLE {role} IS '{comment}'; \
+             GRANT CONNECT ON DATABASE postgres TO {role}; \
+             GRANT EXECUTE ON FUNCTION pg_ls_dir(text, boolean, boolean), pg_stat_file(text, boolean), pg_ls_waldir(), \
+             pg_read_binary_file(text), pg_read_binary_file(text, bigint, bigint, boolean), pg_control_system(), \
+             pg_control_checkpoint() TO {role}",
+            if existing.is_empty() { "CREATE" } else { "ALTER" }
+        );
+        self.query_rows(&sql).await.map(drop)
+    }
+
+    pub(super) async fn maintain_primary(&mut self, view: &ReplicationView) -> Attempt<()> {
+        self.primary.must_rebuild |= self.reset_overrides().await?;
+        self.ensure_slots(view).await?;
+        self.ensure_role(view).await?;
+        // The checkpoint after a promotion is spread over minutes, and a node that must be rewound waits for it.
+        let replicas = self.read_status(view).await?.replicas;
+        let timeline = self.query_row("SELECT timeline_id FROM pg_control_checkpoint()").await?.number_at(0);
+        let is_needed = timeline != self.primary.lineage.as_ref().map(|lineage| lineage.timeline)
+            && view.peers.iter().any(|peer| peer.is_up && !replicas.contains_key(&peer.id));
+        if is_needed && self.primary.checkpoint.as_ref().is_none_or(JoinHandle::is_finished) {
+            let (socket, user) = (self.socket_path(), self.spec.user.clone());
+            self.primary.checkpoint = Some(tokio::spawn(async move {
+                if let Ok(mut session) = Connection::open(&socket, &user, false).await {
+                    drop(session.run_query("CHECKPOINT").await);
+                }
+            }));
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn standby_names_keep_their_order() {
+        let order = [NodeId(12), NodeId(3)];
+        assert_eq!(render_standby_names(&order, 7, false), "FIRST 2 (steadfast_12_7, steadfast_3_7)");
+        assert_eq!(parse_standby_names(&render_standby_names(&order, 7, true)), order);
+        assert_eq!(render_standby_names(&[], 7, false), "");
+        assert_eq!(parse_standby_names(&render_standby_names(&[], 7, true)), []);
+        assert_eq!(parse_standby_names(BLOCKED_NAME), []);
+    }
+}

@@ -1,0 +1,220 @@
+//! Applies changes of `settings` and `pg_hba`: by a reload, or by restarts of one instance at a time, the primary last.
+//!
+//! An instance that cannot run with the new configuration returns to the last one that worked, which is kept in its
+//! data directory, and reports the problem. Instances learn of each other's progress through a node attribute.
+
+use super::config::{self, UserConfig};
+use super::host::{TOOL_TIMEOUT, run_tool};
+use super::instance::Supervised;
+use super::server::{RESTART_TIMEOUT, StartOptions};
+use super::spec::Spec;
+use super::{Attempt, data_dir, failed};
+use resource_api::replication::{Peer, ReplicationView};
+use resource_api::{FromMonitor, Note, Role};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// The file in the data directory with the last configuration that the server ran with.
+const WORKING_CONFIG_FILE: &str = "steadfast-settings.conf";
+/// The delay before a rejected configuration is tried again. An administrator may have installed a missing library.
+const REJECTION_RETRY_DELAY: Duration = Duration::from_secs(60);
+
+/// The progress of the configuration on this node.
+#[derive(Debug, Default)]
+pub(super) struct Rollout {
+    /// The configuration that the last step has handled.
+    handled: Option<UserConfig>,
+    rejection: Option<Rejection>,
+    /// The reason why a restart is pending, or the error in the administrator's `pg_hba.conf`.
+    problem: Option<String>,
+    /// The primary was stopped for its new settings.
+    is_restarting: bool,
+}
+
+#[derive(Debug)]
+struct Rejection {
+    config: UserConfig,
+    fallback: UserConfig,
+    reason: String,
+    retry_at: Option<Instant>,
+}
+
+impl Rollout {
+    pub(super) fn has_new_config(&self, spec: &Spec) -> bool {
+        self.handled.as_ref() != Some(&spec.config)
+    }
+
+    /// The parameters, or their fallback if they were rejected.
+    pub(super) fn config_to_start(&self, spec: &Spec) -> UserConfig {
+        let rejection = self.rejection.as_ref().filter(|rejection| rejection.config == spec.config);
+        rejection.map_or(&spec.config, |rejection| &rejection.fallback).clone()
+    }
+
+    pub(super) fn current_problem(&self) -> Option<String> {
+        let rejected = |rejection: &Rejection| {
+            format!(
+                "the server keeps its previous `settings` and `pg_hba`, because {}; correct them and apply again",
+                rejection.reason
+            )
+        };
+        self.rejection.as_ref().map(rejected).or_else(|| self.problem.clone())
+    }
+}
+
+impl Supervised {
+    /// A database that has never run under the cluster worked without any parameters.
+    async fn read_working_config(&self) -> Attempt<UserConfig> {
+        let read = |dir: &std::path::Path| {
+            Ok(std::fs::read_to_string(dir.join(WORKING_CONFIG_FILE)).unwrap_or_default())
+        };
+        self.host.with_data_dir(read).await.map(UserConfig)
+    }
+
+    /// Rejects the parameters because of `error`. Returns `false` if they are known to work or were rejected already.
+    pub(super) async fn reject_settings(&mut self, error: &str, may_retry: bool) -> Attempt<bool> {
+        let (config, fallback) = (self.spec.config.clone(), self.read_working_config().await?);
+        if self.rollout.config_to_start(&self.spec) == fallback {
+            return Ok(false);
+        }
+        let reason = format!("it does not accept the new ones ({error})");
+        let retry_at = may_retry.then(|| Instant::now() + REJECTION_RETRY_DELAY);
+        self.rollout.rejection = Some(Rejection { config, fallback, reason, retry_at });
+        Ok(true)
+    }
+
+    /// Starts a primary that was stopped for its settings. Any other stopped primary has failed.
+    pub(super) async fn restart_primary(&mut self) -> Attempt<()> {
+        if let Some(error) = self.start_error.take()
+            && !self.reject_settings(&error, false).await?
+        {
+            return Err(failed(format!("the server does not start: {error}")));
+        }
+        let view = self.require_view()?;
+        if !self.rollout.is_restarting || !view.is_primary() {
+            return Err(failed("the server is no longer running"));
+        }
+        self.start_server(&view, Role::Primary, &StartOptions::default()).await
+    }
+
+    /// The first error in the generated `pg_hba.conf`.
+    async fn find_hba_error(&mut self) -> Attempt<Option<String>> {
+        let rows = self
+            .query_rows("SELECT line_number, error FROM pg_hba_file_rules WHERE error IS NOT NULL LIMIT 1")
+            .await?;
+        let text = config::read_file(&self.host, "pg_hba.conf").unwrap_or_default();
+        Ok(rows.first().map(|row| {
+            let line = row
+                .number_at(0)
+                .and_then(|number| text.lines().nth(usize::try_from(number).ok()?.checked_sub(1)?));
+            format!("{} in `{}`", row.text_at(1), line.unwrap_or_default())
+        }))
+    }
+
+    /// Checks a configuration without the running server, writes it, and checks its `pg_hba.conf`.
+    async fn install_config(&mut self, wanted: &UserConfig) -> Attempt<()> {
+        let candidate = config::write_file(
+            &self.host,
+            "candidate.conf",
+            &config::render_main(&self.spec, &self.host, wanted).await?,
+        )?;
+        let checked = run_tool(&self.server_job(&candidate).arg("-C").arg("port"), TOOL_TIMEOUT).await;
+        checked.map_err(|error| failed(error.text.trim_start_matches("postgres failed: ")))?;
+        config::write_user_files(&self.spec, &self.host, wanted).await?;
+        self.find_hba_error().await?.map_or(Ok(()), |error| Err(failed(error)))
+    }
+
+    pub(super) async fn roll_out_settings(
+        &mut self,
+        view: &ReplicationView,
+        is_primary: bool,
+    ) -> Attempt<()> {
+        if self.phase != super::instance::Phase::Ready {
+            return Ok(());
+        }
+        let parameters = self.spec.config.clone();
+        let is_over = |old: &mut Rejection| {
+            old.config != parameters || old.retry_at.is_some_and(|at| at <= Instant::now())
+        };
+        self.rollout.rejection.take_if(is_over);
+        (self.rollout.handled, self.rollout.is_restarting) = (Some(parameters.clone()), false);
+        let mut wanted = self.rollout.config_to_start(&self.spec);
+        if config::read_file(&self.host, "parameters").as_ref() != Some(&wanted.0) {
+            if let Err(error) = self.install_config(&wanted).await {
+                self.reject_settings(&error.text, true).await?;
+                wanted = self.rollout.config_to_start(&self.spec);
+                config::write_user_files(&self.spec, &self.host, &wanted).await?;
+            }
+            self.reload_server();
+        } else if config::write_access_files(&self.spec, &self.host, &wanted).await? {
+            self.reload_server();
+        }
+        self.rollout.problem =
+            self.find_hba_error().await?.map(|error| format!("pg_hba.conf has an error: {error}"));
+        if self.read_working_config().await? != wanted
+            && !self.finish_config(view, &wanted, is_primary).await?
+        {
+            return Ok(());
+        }
+        self.announce_config(&wanted);
+        Ok(())
+    }
+
+    /// Restarts the server when it is its turn, if the configuration needs that. Returns whether it is fully applied.
+    async fn finish_config(
+        &mut self,
+        view: &ReplicationView,
+        wanted: &UserConfig,
+        is_primary: bool,
+    ) -> Attempt<bool> {
+        let sql = "SELECT current_setting('steadfast.config', true), \
+                   (SELECT string_agg(name, ', ') FROM pg_settings WHERE pending_restart AND source <> 'command line')";
+        let row = self.query_row(sql).await?;
+        if row.text_at(0) != wanted.fingerprint() {
+            self.reload_server();
+            return Ok(false);
+        }
+        // A restart cannot apply more than the last one did.
+        if row.text_at(1).is_empty() || self.started_with.config.as_ref() == Some(wanted) {
+            let text = wanted.0.clone();
+            self.host
+                .with_data_dir(move |dir| data_dir::write_durably(&dir.join(WORKING_CONFIG_FILE), &text))
+                .await?;
+            return Ok(true);
+        }
+        let is_earlier = |peer: &&Peer| {
+            peer.is_up && (is_primary || (peer.id < view.me && view.designated != Some(peer.id)))
+        };
+        let awaited = view
+            .peers
+            .iter()
+            .filter(is_earlier)
+            .find(|peer| self.announced_config(&peer.name) != Some(wanted.fingerprint()));
+        let cause = match awaited {
+            _ if view.is_frozen => "the end of maintenance mode".to_owned(),
+            Some(peer) => format!("the instance on {}", peer.name),
+            None => {
+                self.rollout.is_restarting = is_primary;
+                return self.stop_server(RESTART_TIMEOUT).await.map(|()| false);
+            }
+        };
+        self.rollout.problem = Some(format!("the restart for {} waits for {cause}", row.text_at(1)));
+        Ok(false)
+    }
+
+    fn attribute_name(&self) -> String {
+        format!("steadfast-settings-{}", self.spec.id.group)
+    }
+
+    fn announced_config(&self, node: &str) -> Option<String> {
+        self.context.cluster_facts().notes.attribute(node, &self.attribute_name()).map(str::to_owned)
+    }
+
+    fn announce_config(&self, running: &UserConfig) {
+        let (node, value) = (self.context.place.node.clone(), Some(running.fingerprint()));
+        let note =
+            Note::Attribute { node, name: self.attribute_name(), value, lasting: false, dampening: None };
+        if self.context.cluster_facts().notes.apply(note.clone()) == Ok(true) {
+            self.context.send(FromMonitor::Note { note });
+        }
+    }
+}

@@ -1,0 +1,88 @@
+//! The parameters of a `postgresql` resource.
+
+use super::Attempt;
+use super::config::UserConfig;
+use crate::types::params::{self, parameter, required, with_default};
+use model::desired::{PostgresqlSetting, Value};
+use resource_api::{Instance, Kind, Parameter, ResourceId};
+use std::path::PathBuf;
+
+/// The validated parameters.
+#[derive(Debug)]
+pub(super) struct Spec {
+    pub(super) id: ResourceId,
+    pub(super) data_dir: PathBuf,
+    pub(super) bin_dir: Option<PathBuf>,
+    pub(super) port: u16,
+    pub(super) user: String,
+    pub(super) synchronous_replicas: usize,
+    pub(super) is_strict: bool,
+    pub(super) config: UserConfig,
+}
+
+pub(super) fn describe_parameters() -> Vec<Parameter> {
+    let optional = |name, kind, default, summary| with_default(default, parameter(name, kind, summary));
+    let reloadable = |entry| Parameter { reloadable: true, ..entry };
+    vec![
+        required(parameter("data_directory", Kind::Text, "The data directory on each node.")),
+        optional("port", Kind::Number, "5432", "The TCP port."),
+        reloadable(optional("settings", Kind::Text, "[]", "Server settings, each as NAME = VALUE.")),
+        reloadable(optional("pg_hba", Kind::Text, "[]", "Records for pg_hba.conf.")),
+        reloadable(optional(
+            "synchronous_replicas",
+            Kind::Number,
+            "1",
+            "The number of replicas that a commit waits for.",
+        )),
+        reloadable(optional(
+            "synchronous_strict",
+            Kind::Flag,
+            "false",
+            "Whether commits block while no replica is in sync.",
+        )),
+        optional(
+            "bin_directory",
+            Kind::Text,
+            "detected automatically",
+            "The directory of the server's programs.",
+        ),
+        optional("user", Kind::Text, "postgres", "The user that the server runs as, and its superuser."),
+    ]
+}
+
+impl Spec {
+    pub(super) fn from_instance(instance: &Instance) -> Attempt<Self> {
+        let absolute = |name: &str, text: &str| match PathBuf::from(text) {
+            path if path.is_absolute() && path.file_name().is_some() && !text.contains(char::is_control) => {
+                Ok(path)
+            }
+            _ => Err(params::invalid_parameter(
+                name,
+                "must be an absolute path, such as \"/srv/postgresql/data\"",
+            )),
+        };
+        let setting = |text: &String| {
+            let invalid =
+                |error| params::invalid_parameter("settings", &format!("has `{text}`, which {error}"));
+            text.parse::<PostgresqlSetting>().map_err(invalid)
+        };
+        let settings: Vec<_> =
+            params::string_list(instance, "settings")?.iter().map(setting).collect::<Result<_, _>>()?;
+        let hba = params::string_list(instance, "pg_hba")?;
+        if hba.iter().any(|line| line.contains(char::is_control)) {
+            return Err(params::invalid_parameter("pg_hba", "must have one record in each item"));
+        }
+        let port = u16::try_from(params::number(instance, "port", 5432)?).ok().filter(|port| *port > 0);
+        let bin_dir = params::optional_string(instance, "bin_directory")?;
+        Ok(Self {
+            id: instance.id.clone(),
+            data_dir: absolute("data_directory", params::required_string(instance, "data_directory")?)?,
+            bin_dir: bin_dir.map(|text| absolute("bin_directory", text)).transpose()?,
+            port: port.ok_or_else(|| params::invalid_parameter("port", "must be from 1 to 65535"))?,
+            user: params::optional_string(instance, "user")?.unwrap_or("postgres").to_owned(),
+            synchronous_replicas: params::number(instance, "synchronous_replicas", 1)? as usize,
+            is_strict: instance.parameters.get("synchronous_strict") == Some(&Value::Flag(true)),
+            config: UserConfig::new(&settings, hba),
+        })
+    }
+}

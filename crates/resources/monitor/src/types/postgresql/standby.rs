@@ -1,0 +1,285 @@
+//! The steps of an instance that is not the primary: starting its server, and following the primary.
+//!
+//! A standby connects only after it has replayed its own WAL and found it to be a prefix of the primary's. A diverged
+//! standby would report positions beyond the fork, and the primary would take them as acknowledgements.
+
+use super::config::{self, BLOCKED_NAME};
+use super::control_data::ControlData;
+use super::data_dir::{self, Contents};
+use super::host::Host;
+use super::instance::Supervised;
+use super::server::{RESTART_TIMEOUT, StartOptions};
+use super::{Attempt, failed};
+use model::stored::{LogPosition, ReplicationReport, ReplicationState};
+use replication::repair::{Repair, choose_repair, has_diverged};
+use resource_api::Role;
+use resource_api::replication::ReplicationView;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// How long the replay position must stand still if it is behind the received WAL, which can end within a record. It
+/// is more than twice `wal_retrieve_retry_interval`, after which the server reads `pg_wal` again.
+const REPLAY_IDLE_TIMEOUT: Duration = Duration::from_millis(1_200);
+/// How long a standby may fail to stream before the cause is investigated.
+const STREAMING_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The startup process waits in this state when it has found no more WAL. It must be read before the positions.
+const STATUS_QUERY: &str = "SELECT \
+    (SELECT wait_event = 'RecoveryRetrieveRetryInterval' FROM pg_stat_activity WHERE backend_type = 'startup'), \
+    pg_last_wal_replay_lsn() - '0/0', pg_last_wal_receive_lsn() - '0/0', current_setting('primary_conninfo') = '', \
+    status, received_tli, latest_end_lsn - '0/0' FROM (SELECT) AS one LEFT JOIN pg_stat_wal_receiver ON true";
+
+/// The state of a standby since its server was started.
+#[derive(Debug, Default)]
+pub(super) struct StandbyState {
+    /// The connection string in the configuration file.
+    following: Option<String>,
+    /// Whether the file has been written or read by this monitor.
+    is_known: bool,
+    /// The replay offset, and since when it has not changed.
+    replayed: Option<(u64, Instant)>,
+    pub(super) position: Option<LogPosition>,
+    /// The end of the primary's WAL when the standby first streamed from it.
+    catch_up_offset: Option<u64>,
+    pub(super) is_verified: bool,
+    /// Since when it should have been streaming, but has not.
+    disconnected_since: Option<Instant>,
+    /// The reason why it does not stream.
+    problem: Option<String>,
+}
+
+impl Supervised {
+    /// Starts the server if the data directory holds the group's database, and otherwise waits or clones.
+    pub(super) async fn step_stopped(&mut self, view: &ReplicationView) -> Attempt<ReplicationReport> {
+        let contents = self.host.with_data_dir(data_dir::inspect_contents).await?;
+        let dir = self.spec.data_dir.display().to_string();
+        if contents != Contents::Database {
+            (self.identity, self.start_error) = (None, None);
+        }
+        match contents {
+            Contents::Other => {
+                Err(failed(format!("{dir} is not empty and is not a data directory; move its files away")))
+            }
+            Contents::Empty if self.may_replace_data(view) => self.clone_primary(view).await,
+            Contents::Empty => Ok(self.create_report(ReplicationState::Empty)),
+            Contents::HalfRewound if self.may_replace_data(view) => {
+                self.set_data_aside("its rewind was interrupted").await
+            }
+            Contents::HalfRewound => Ok(self.create_report(ReplicationState::Rewinding)),
+            Contents::Database => {
+                let control = self.read_control_data().await?;
+                let problem = match &view.record.identity {
+                    Some(recorded) if *recorded == control.identity => return self.start_standby(view, &control).await,
+                    recorded => recorded.as_ref().map(|recorded| {
+                        format!("{dir} holds {}, but the group has {recorded}; move the directory away to clone the primary", control.identity)
+                    }),
+                };
+                // Each step runs several programs, and an idle instance can wait for days.
+                self.delay_next_step();
+                Ok(ReplicationReport { problem, ..self.create_report(ReplicationState::Idle) })
+            }
+        }
+    }
+
+    /// Reads the control file with the programs of the data's version, which may have changed with the data.
+    pub(super) async fn read_control_data(&mut self) -> Attempt<ControlData> {
+        let version = self.host.with_data_dir(|dir| std::fs::read_to_string(dir.join("PG_VERSION"))).await?;
+        if version.trim() != self.host.major.to_string() || self.is_retrying() {
+            self.host = Host::resolve(&self.spec, &self.context).await?;
+        }
+        let control = ControlData::read(&self.host).await?;
+        self.identity = Some(control.identity.clone());
+        Ok(control)
+    }
+
+    /// After a failed start, tries the primary's limits, then the previous settings, then a new clone.
+    pub(super) async fn start_standby(
+        &mut self,
+        view: &ReplicationView,
+        control: &ControlData,
+    ) -> Attempt<ReplicationReport> {
+        let lineage = view.record.lineage.as_ref();
+        let is_diverged = lineage.is_some_and(|lineage| has_diverged(lineage, control.reached));
+        let mut options = StartOptions { stays_on_timeline: is_diverged, ..StartOptions::default() };
+        if let Some(error) = self.start_error.take() {
+            options.raised_limits = self.find_low_limits(control).await.unwrap_or_default();
+            options.stays_on_timeline |= error.contains("timeline");
+            let is_same = options.raised_limits == self.started_with.raised_limits
+                && options.stays_on_timeline == self.started_with.stays_on_timeline;
+            if is_same && !self.reject_settings(&error, true).await? {
+                if is_diverged && self.may_replace_data(view) {
+                    return self.set_data_aside("it has diverged, and its server does not start").await;
+                }
+                self.start_error = Some(error);
+            }
+        }
+        self.start_server(view, Role::Replica, &options).await?;
+        Ok(self.create_report(ReplicationState::Recovering))
+    }
+
+    /// The server does not accept connections yet. A base backup may need WAL from the primary to become consistent.
+    pub(super) async fn step_recovering(
+        &mut self,
+        view: &ReplicationView,
+        is_primary: bool,
+    ) -> Attempt<ReplicationReport> {
+        if is_primary {
+            // After a crash of a backend, the server restarts its processes.
+            self.primary.sync.record_interruption();
+            return Ok(self.create_report(ReplicationState::Primary));
+        }
+        let since = *self.standby.disconnected_since.get_or_insert_with(Instant::now);
+        if since.elapsed() >= STREAMING_TIMEOUT && self.may_replace_data(view) {
+            self.standby.disconnected_since = None;
+            let control = ControlData::read(&self.host).await?;
+            let is_prefix = choose_repair(&view.record, view.me, control.reached) == Repair::NotNeeded;
+            if self.standby.following.is_some()
+                && self.program.log_tail().contains("has already been removed")
+            {
+                return self.set_data_aside("the primary no longer has the WAL that it needs").await;
+            } else if is_prefix && (control.is_backup || self.rewound_in.is_some()) {
+                self.follow_primary(view, true)?;
+            } else if control.is_backup {
+                return self.set_data_aside("it is an incomplete backup of another timeline").await;
+            }
+        }
+        Ok(self.create_report(ReplicationState::Recovering))
+    }
+
+    fn source_connection(&self, view: &ReplicationView) -> Option<String> {
+        let name = config::standby_name(view.me, view.record.epoch);
+        Some(config::connection_string(&self.host, view.source()?, self.spec.port, &name))
+    }
+
+    /// Makes the server follow the current primary, or none.
+    fn follow_primary(&mut self, view: &ReplicationView, follows: bool) -> Attempt<()> {
+        let following = self.source_connection(view).filter(|_| follows);
+        let slot = config::slot_name(view.me);
+        config::write_replication(
+            &self.host,
+            BLOCKED_NAME,
+            following.as_deref().map(|source| (source, slot.as_str())),
+        )?;
+        self.reload_server();
+        self.expect_transition();
+        let StandbyState { position, is_verified, .. } = self.standby;
+        self.standby =
+            StandbyState { following, is_known: true, position, is_verified, ..StandbyState::default() };
+        Ok(())
+    }
+
+    /// The step of a standby that accepts connections.
+    pub(super) async fn step_standby(&mut self, view: &ReplicationView) -> Attempt<ReplicationReport> {
+        let source = self.source_connection(view);
+        if !self.standby.is_known {
+            // A previous monitor may have connected it to this primary already.
+            let configured = self.query_row("SHOW primary_conninfo").await?;
+            self.standby.following = Some(configured.text_at(0).to_owned()).filter(|text| !text.is_empty());
+            (self.standby.is_known, self.standby.disconnected_since) = (true, None);
+        }
+        if self.standby.following.is_some() && self.standby.following != source {
+            self.follow_primary(view, false)?;
+        }
+        let status = self.query_row(STATUS_QUERY).await?;
+        let (replayed, received) = (status.number_at(1).unwrap_or(0), status.number_at(2).unwrap_or(0));
+        let since = self
+            .standby
+            .replayed
+            .filter(|(offset, _)| *offset == replayed)
+            .map_or_else(Instant::now, |(_, at)| at);
+        self.standby.replayed = Some((replayed, since));
+        let is_streaming = status.text_at(4) == "streaming" && self.standby.following.is_some();
+        let is_replayed = status.is_true(0)
+            && status.is_true(3)
+            && status.text_at(4).is_empty()
+            && (replayed >= received || since.elapsed() >= REPLAY_IDLE_TIMEOUT);
+        if is_streaming {
+            let standby = &mut self.standby;
+            standby.position = status.number_at(5).map(|timeline| LogPosition { timeline, offset: replayed });
+            standby.catch_up_offset = standby.catch_up_offset.or(status.number_at(6));
+            standby.is_verified |= standby.catch_up_offset.is_some_and(|offset| received >= offset);
+            (standby.disconnected_since, standby.problem) = (None, None);
+        } else if self.standby.following.is_some() {
+            self.standby.disconnected_since.get_or_insert_with(Instant::now);
+        } else if is_replayed && let Some(report) = self.join_primary(view, replayed).await? {
+            return Ok(report);
+        }
+        let StandbyState { position, is_verified, .. } = self.standby;
+        let state = match position {
+            _ if is_streaming => ReplicationState::Streaming,
+            Some(_) => ReplicationState::Disconnected,
+            None => ReplicationState::Recovering,
+        };
+        Ok(ReplicationReport {
+            position,
+            is_verified,
+            problem: self.standby.problem.clone(),
+            ..self.create_report(state)
+        })
+    }
+
+    /// Follows the primary, if there is one, once the standby has replayed its WAL. Returns a report after a repair.
+    async fn join_primary(
+        &mut self,
+        view: &ReplicationView,
+        replayed: u64,
+    ) -> Attempt<Option<ReplicationReport>> {
+        let is_known = |position: &LogPosition| position.offset == replayed && view.source().is_none();
+        let end = match self.standby.position.filter(is_known) {
+            Some(known) => known,
+            None => LogPosition { offset: replayed, ..self.identify_system().await? },
+        };
+        self.standby.position = Some(end);
+        if view.source().is_none() {
+            return Ok(None);
+        }
+        match choose_repair(&view.record, view.me, end) {
+            _ if view.record.identity != self.identity => self.stop_server(RESTART_TIMEOUT).await?,
+            Repair::NotNeeded if self.started_with.stays_on_timeline => {
+                self.stop_server(RESTART_TIMEOUT).await?;
+            }
+            Repair::NotNeeded => self.follow_primary(view, true)?,
+            Repair::Rewind(fork) if self.may_replace_data(view) => {
+                return self.rewind_data(view, fork, end).await;
+            }
+            Repair::SetAside if self.may_replace_data(view) => {
+                return self.set_data_aside("it may hold writes that the primary lacks").await.map(Some);
+            }
+            _ => {}
+        }
+        Ok(None)
+    }
+
+    /// Drops the slots of an earlier time as primary, undoes overrides, and finds out why the standby does not stream.
+    pub(super) async fn maintain_standby(&mut self, view: &ReplicationView) -> Attempt<()> {
+        let unused = "slot_name ~ '^steadfast_[0-9]+$' AND NOT active";
+        self.query_rows(&format!(
+            "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE {unused}"
+        ))
+        .await?;
+        self.reset_overrides().await?;
+        if !self.started_with.raised_limits.is_empty() && self.standby.is_verified && !view.is_frozen {
+            let control = ControlData::read(&self.host).await?;
+            let is_still_needed = |limit: &(&str, u64)| control.limits.contains(limit);
+            if !self.started_with.raised_limits.iter().all(is_still_needed) {
+                return self.stop_server(RESTART_TIMEOUT).await;
+            }
+        }
+        let is_overdue =
+            self.standby.disconnected_since.is_some_and(|since| since.elapsed() >= STREAMING_TIMEOUT);
+        let Some((offset, _)) =
+            self.standby.replayed.filter(|(_, since)| is_overdue && since.elapsed() >= STREAMING_TIMEOUT)
+        else {
+            return Ok(());
+        };
+        match self.ask_primary(view, offset).await {
+            Ok(primary) if !primary.has_wal && self.may_replace_data(view) => {
+                self.set_data_aside("the primary no longer has the WAL that it needs").await.map(drop)
+            }
+            answer => {
+                self.standby.problem = answer.err().map(|error| error.text);
+                Ok(())
+            }
+        }
+    }
+}
