@@ -1,7 +1,10 @@
 //! The outside client: writes numbered records through the virtual IP and remembers which were acknowledged.
+//!
+//! With a replicated service it also writes to each node's own address, to find a second primary.
 
 use std::fmt;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::net::Ipv4Addr;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
@@ -9,7 +12,7 @@ use std::time::{Duration, Instant};
 use lab::{Host, LabError};
 
 use crate::topology::HostId;
-use crate::workload::Service;
+use crate::workload::{Service, VIRTUAL_IP};
 
 const WRITE_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -44,37 +47,56 @@ pub(crate) struct Acknowledgement {
     pub(crate) instance: Instance,
 }
 
+/// The acknowledged writes, in the order of their acknowledgement.
+#[derive(Default)]
+struct History {
+    through_virtual_ip: Vec<Acknowledgement>,
+    all: Vec<Acknowledgement>,
+}
+
 pub(crate) struct Client {
-    acknowledged: Arc<Mutex<Vec<Acknowledgement>>>,
-    _worker: Worker,
+    history: Arc<Mutex<History>>,
+    _workers: Vec<Worker>,
 }
 
 impl Client {
-    /// Starts writing from `host`. Times are measured from `start`.
+    /// Starts writing from `host`, to the virtual IP and to `node_addresses`. Times are measured from `start`.
     pub(crate) fn start(
         host: &Host,
         service: &'static dyn Service,
+        node_addresses: &[Ipv4Addr],
         start: Instant,
     ) -> Result<Self, LabError> {
-        let acknowledged = Arc::<Mutex<Vec<Acknowledgement>>>::default();
-        let (shared, mut id) = (acknowledged.clone(), 0);
-        let write = move || {
-            id += 1;
-            let sent = start.elapsed();
-            if let Ok(instance) = service.write(id) {
-                lock(&shared).push(Acknowledgement { id, sent, at: start.elapsed(), instance });
-            }
+        let (history, next_id) = (Arc::<Mutex<History>>::default(), Arc::new(AtomicU64::new(1)));
+        let spawn_writer = |&address: &Ipv4Addr| {
+            let (history, next_id) = (history.clone(), next_id.clone());
+            Worker::spawn(host, WRITE_INTERVAL, move || {
+                let (id, sent) = (next_id.fetch_add(1, Ordering::Relaxed), start.elapsed());
+                let Ok(instance) = service.write(address, id) else { return };
+                let mut history = lock(&history);
+                let write = Acknowledgement { id, sent, at: start.elapsed(), instance };
+                history.through_virtual_ip.extend((address == VIRTUAL_IP).then(|| write.clone()));
+                history.all.push(write);
+            })
         };
-        Ok(Self { acknowledged, _worker: Worker::spawn(host, WRITE_INTERVAL, write)? })
+        let workers =
+            [VIRTUAL_IP].iter().chain(node_addresses).map(spawn_writer).collect::<Result<_, _>>()?;
+        Ok(Self { history, _workers: workers })
     }
 
+    /// The acknowledged writes to any address, without the first `skipped`.
+    pub(crate) fn all_writes(&self, skipped: usize) -> Vec<Acknowledgement> {
+        lock(&self.history).all[skipped..].to_vec()
+    }
+
+    /// The latest acknowledged write through the virtual IP.
     pub(crate) fn last_write(&self) -> Option<Acknowledgement> {
-        lock(&self.acknowledged).last().cloned()
+        lock(&self.history).through_virtual_ip.last().cloned()
     }
 
-    /// The acknowledged writes that were sent at `from` or later, oldest first.
+    /// The acknowledged writes through the virtual IP that were sent at `from` or later, oldest first.
     pub(crate) fn writes_since(&self, from: Duration) -> Vec<Acknowledgement> {
-        let all = lock(&self.acknowledged);
+        let all = &lock(&self.history).through_virtual_ip;
         all[all.partition_point(|write| write.sent < from)..].to_vec()
     }
 }

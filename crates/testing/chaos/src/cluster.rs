@@ -129,7 +129,7 @@ impl<'lab> Cluster<'lab> {
             format!("--node {member}")
         };
         let token = self.steadfast(sponsor, &format!("token create {scope}"))?;
-        let address = Network::First.ipv4(sponsor.0);
+        let address = sponsor.address();
         self.shell(member, &format!("echo {} | steadfast join {address}:7400 --token -", token.trim()))
     }
 
@@ -164,6 +164,18 @@ impl<'lab> Cluster<'lab> {
     pub(crate) fn erase_data(&self, member: HostId) -> Result<(), Error> {
         let script = format!("find /srv/disks/{member} -mindepth 1 -delete");
         self.shell(CLIENT_HOST, &script).map(drop).context(format!("erase the disk of {member}"))
+    }
+
+    /// The nodes that keep a copy of the workload's records.
+    pub(crate) fn replica_nodes(&self) -> &'static [HostId] {
+        if self.workload.replication.is_some() { self.topology.nodes() } else { &[] }
+    }
+
+    /// Deletes the workload's records on a member that is running, but has not joined the cluster.
+    pub(crate) fn erase_replica(&self, member: HostId) -> Result<(), Error> {
+        let Some(replication) = &self.workload.replication else { return Ok(()) };
+        let script = format!("[ ! -d {0} ] || find {0} -mindepth 1 -delete", replication.data_dir);
+        self.shell(member, &script).map(drop).context(format!("erase the replica on {member}"))
     }
 
     pub(crate) fn host(&self, id: HostId) -> &'lab Host {
@@ -219,11 +231,14 @@ impl<'lab> Cluster<'lab> {
         written.context(format!("write {path} on {host}"))
     }
 
-    /// Copies the log of each member, and the status of each node that responds, to `dir`.
+    /// Copies the log of each member, and the status and resource logs of each node that responds, to `dir`.
     pub(crate) fn save_logs(&self, dir: &Path) {
         for member in MEMBERS {
             let log = self.shell(CLIENT_HOST, &format!("cat {SHARED_DIR}/{member}.log"));
-            for (suffix, text) in [("log", log), ("status.json", self.steadfast(member, "status --json"))] {
+            let status = self.steadfast(member, "status --json");
+            let resources =
+                self.shell(member, "find /run/steadfast -type f -path '*/log/*' -exec tail -vn +1 {} +");
+            for (suffix, text) in [("log", log), ("status.json", status), ("resources.log", resources)] {
                 let path = dir.join(format!("{member}.{suffix}"));
                 if let Err(error) = fs::write(&path, text.unwrap_or_else(|error| error.to_string())) {
                     eprintln!("chaos: could not write {}: {error}", path.display());

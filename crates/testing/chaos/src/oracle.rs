@@ -5,6 +5,7 @@
 pub(crate) mod alarms;
 pub(crate) mod forecast;
 pub(crate) mod owners;
+pub(crate) mod primaries;
 pub(crate) mod recovery;
 pub(crate) mod writes;
 

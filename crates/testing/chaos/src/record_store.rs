@@ -19,9 +19,7 @@ use lab::Host;
 
 use crate::client::{Instance, Worker, lock};
 use crate::error::{Context as _, Error};
-use crate::status::Status;
-use crate::topology::{CLIENT_HOST, HostId};
-use crate::workload::{Service, VIRTUAL_IP};
+use crate::workload::Service;
 
 const PORT: u16 = 8080;
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -120,9 +118,9 @@ pub(crate) struct StoreProxy {
 }
 
 impl StoreProxy {
-    fn request(&self, method: &str, path: &str) -> io::Result<String> {
+    fn request(&self, address: Ipv4Addr, method: &str, path: &str) -> io::Result<String> {
         let mut stream =
-            TcpStream::connect_timeout(&SocketAddr::from((VIRTUAL_IP, self.port)), CONNECT_TIMEOUT)?;
+            TcpStream::connect_timeout(&SocketAddr::from((address, self.port)), CONNECT_TIMEOUT)?;
         stream.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
         stream.write_all(format!("{method} {path} HTTP/1.0\r\n\r\n").as_bytes())?;
         let mut response = String::new();
@@ -140,17 +138,16 @@ fn successful_body(response: &str) -> Option<&str> {
 }
 
 impl Service for StoreProxy {
-    fn write(&self, id: u64) -> io::Result<Instance> {
-        let body = self.request("PUT", &format!("/records/{id}"))?;
+    fn write(&self, address: Ipv4Addr, id: u64) -> io::Result<Instance> {
+        let body = self.request(address, "PUT", &format!("/records/{id}"))?;
         Instance::parse(&body).ok_or_else(|| io::Error::other(body))
     }
 
-    fn read_all(&self) -> io::Result<BTreeSet<u64>> {
-        self.request("GET", "/records")?.lines().map(|line| line.parse().map_err(io::Error::other)).collect()
-    }
-
-    fn current_copies(&self, _status: &Status) -> Vec<HostId> {
-        vec![CLIENT_HOST]
+    fn read_all(&self, address: Ipv4Addr) -> io::Result<BTreeSet<u64>> {
+        self.request(address, "GET", "/records")?
+            .lines()
+            .map(|line| line.parse().map_err(io::Error::other))
+            .collect()
     }
 }
 

@@ -17,6 +17,7 @@ use crate::condition::Condition;
 use crate::error::{Context as _, Error};
 use crate::oracle::alarms::AlarmOracle;
 use crate::oracle::owners;
+use crate::oracle::primaries::PrimaryOracle;
 use crate::oracle::recovery::Episode;
 use crate::oracle::writes::ConfigurationHistory;
 use crate::record_store::RecordStore;
@@ -37,6 +38,9 @@ struct Run<'a> {
     referee: Referee,
     /// The referee's time up to which its replies were checked.
     referee_checked: Duration,
+    primaries: PrimaryOracle,
+    /// The number of acknowledged writes that `primaries` has seen.
+    writes_checked: usize,
 
     /// The conditions in force, by the number of the step that began them.
     active: BTreeMap<u32, Condition<HostId>>,
@@ -75,7 +79,7 @@ pub(crate) fn execute(
         Ok(()) => timeline.print(format_args!(
             "PASSED: {} steps, {} acknowledged records, {} acknowledged cluster changes, {} confirmed forecasts",
             steps.len(),
-            run.client.writes_since(Duration::ZERO).len(),
+            run.client.all_writes(0).len(),
             run.database_writes.len(),
             run.confirmed_forecasts,
         )),
@@ -87,13 +91,16 @@ pub(crate) fn execute(
 impl<'a> Run<'a> {
     fn start(cluster: &'a Cluster<'a>, timeline: &'a Timeline) -> Result<Self, Error> {
         let client_host = cluster.host(CLIENT_HOST);
+        let node_addresses: Vec<_> = cluster.replica_nodes().iter().map(|node| node.address()).collect();
         Ok(Self {
             cluster,
             timeline,
             store: RecordStore::start(client_host)?,
-            client: Client::start(client_host, cluster.workload.service, timeline.start)?,
+            client: Client::start(client_host, cluster.workload.service, &node_addresses, timeline.start)?,
             referee: cluster.host(REFEREE_HOST).watch_address(VIRTUAL_IP, Network::First)?,
             referee_checked: Duration::ZERO,
+            primaries: PrimaryOracle::default(),
+            writes_checked: 0,
             active: BTreeMap::new(),
             pending_undo: Vec::new(),
             episode: Episode::default(),
@@ -102,7 +109,7 @@ impl<'a> Run<'a> {
             statuses_polled: Duration::ZERO,
             last_seen_write: None,
             serving_since: None,
-            alarms: AlarmOracle::new(cluster.workload.group),
+            alarms: AlarmOracle::new(cluster.workload.group, cluster.workload.leading_group()),
             configurations: ConfigurationHistory::default(),
             database_writes: BTreeSet::new(),
             database_write_attempts: 0,
@@ -158,6 +165,11 @@ impl<'a> Run<'a> {
         let next = self.referee.elapsed().saturating_sub(Duration::from_secs(1));
         owners::check_address(&self.referee.since(self.referee_checked).multiple_owners())?;
         self.referee_checked = next;
+        if self.cluster.workload.replication.is_some() {
+            let writes = self.client.all_writes(self.writes_checked);
+            self.writes_checked += writes.len();
+            writes.iter().try_for_each(|write| self.primaries.observe(write))?;
+        }
         Ok(owners::check_writers(&self.store.writers())?)
     }
 

@@ -46,6 +46,18 @@ pub(crate) struct GroupStatus {
     /// Absent in programs that predate the forecast.
     pub(crate) protection: Option<Protection>,
     pub(crate) if_lost: Option<IfLost>,
+    /// Empty unless the cluster tracks the group's replicas.
+    #[serde(default)]
+    pub(crate) replication: Vec<ReplicaStatus>,
+}
+
+#[derive(Debug, Clone, Deserialize)]
+pub(crate) struct ReplicaStatus {
+    pub(crate) node: String,
+    pub(crate) state: String,
+    #[serde(default)]
+    pub(crate) in_sync: bool,
+    pub(crate) problem: Option<String>,
 }
 
 #[derive(Debug, Clone, Deserialize)]
@@ -127,8 +139,16 @@ impl fmt::Display for Status {
             if let Some(protection) = &group.protection {
                 write!(f, "; {}: {}", protection.state, protection.reason)?;
             }
+            group.replication.iter().try_for_each(|instance| write!(f, "\n      {instance}"))?;
         }
         self.alarms.iter().try_for_each(|alarm| write!(f, "\n    {alarm}"))
+    }
+}
+
+impl fmt::Display for ReplicaStatus {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}, {}", self.node, self.state, if self.in_sync { "in sync" } else { "not in sync" })?;
+        self.problem.iter().try_for_each(|problem| write!(f, ", {problem}"))
     }
 }
 

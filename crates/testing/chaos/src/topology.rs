@@ -1,6 +1,9 @@
 //! The hosts of a run, and which of them are members of the cluster.
 
 use std::fmt;
+use std::net::Ipv4Addr;
+
+use lab::Network;
 
 /// The members, the client and the referee.
 pub(crate) const HOST_COUNT: usize = 5;
@@ -22,6 +25,11 @@ impl HostId {
     /// The member with this name.
     pub(crate) fn parse(name: &str) -> Option<Self> {
         MEMBERS.into_iter().find(|member| member.to_string() == name)
+    }
+
+    /// The host's own address on the client's network.
+    pub(crate) fn address(self) -> Ipv4Addr {
+        Network::First.ipv4(self.0)
     }
 
     /// The position of this host in a list of all hosts.

@@ -3,25 +3,32 @@
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 use std::{fmt, fs, io};
 
 use crate::client::Instance;
 use crate::condition::Edit;
 use crate::error::{Context as _, Error};
+use crate::postgresql::Postgresql;
 use crate::record_store::StoreProxy;
+use crate::redis::Redis;
 use crate::status::Status;
-use crate::topology::HostId;
+use crate::topology::{CLIENT_HOST, HostId};
 
 /// 10.0.0.100 of the examples, on the lab's first network.
 pub(crate) const VIRTUAL_IP: Ipv4Addr = Ipv4Addr::new(10, 99, 0, 100);
 
-static WORKLOADS: [Workload; 2] = [
+static POSTGRESQL: Postgresql = Postgresql::new();
+static REDIS: Redis = Redis::new();
+
+static WORKLOADS: [Workload; 4] = [
     Workload {
         name: "haproxy",
         group: "web",
         units: &["haproxy.service"],
         kill_command: "systemctl kill --signal=KILL haproxy.service",
         service: &StoreProxy { port: 80 },
+        replication: None,
     },
     Workload {
         name: "process",
@@ -29,19 +36,53 @@ static WORKLOADS: [Workload; 2] = [
         units: &[],
         kill_command: "kill -KILL $(grep -lx record-server /proc/[0-9]*/comm | cut -d/ -f3)",
         service: &StoreProxy { port: 8000 },
+        replication: None,
+    },
+    Workload {
+        name: "postgresql",
+        group: "db-address",
+        units: &[],
+        kill_command: "kill -KILL $(head -n 1 /var/lib/postgresql/shop/postmaster.pid)",
+        service: &POSTGRESQL,
+        replication: Some(Replication { group: "db", data_dir: "/var/lib/postgresql/shop" }),
+    },
+    Workload {
+        name: "redis",
+        group: "db-address",
+        units: &["redis-server.service"],
+        kill_command: "kill -KILL $(cat /run/redis/redis-server.pid)",
+        service: &REDIS,
+        replication: Some(Replication { group: "db", data_dir: "/var/lib/redis" }),
     },
 ];
 
 /// The client's side of a service. Requests are made in the network namespace of the client's host.
+/// `address` is the virtual IP or, for a replicated service, also the address of a node.
 pub(crate) trait Service: Sync + fmt::Debug {
     /// Writes one record. `Ok` is an acknowledgement, with the instance that gave it.
-    fn write(&self, id: u64) -> io::Result<Instance>;
+    fn write(&self, address: Ipv4Addr, id: u64) -> io::Result<Instance>;
 
     /// Reads the ids of all records.
-    fn read_all(&self) -> io::Result<BTreeSet<u64>>;
+    fn read_all(&self, address: Ipv4Addr) -> io::Result<BTreeSet<u64>>;
 
-    /// The hosts that have every acknowledged record, given the leader's status. The last one is never erased.
-    fn current_copies(&self, status: &Status) -> Vec<HostId>;
+    /// With asynchronous replication: the last period of a former primary, whose acknowledged writes may be lost.
+    fn loss_window(&self) -> Option<Duration> {
+        None
+    }
+
+    /// Changes the example's cluster configuration so that the client has access.
+    fn adapt_configuration(&self, text: String) -> String {
+        text
+    }
+}
+
+/// A service that keeps its records on the nodes, with one primary.
+#[derive(Debug)]
+pub(crate) struct Replication {
+    /// The clone whose primary the virtual IP follows.
+    pub(crate) group: &'static str,
+    /// The data on each node. It is erased when the node is replaced.
+    pub(crate) data_dir: &'static str,
 }
 
 #[derive(Debug)]
@@ -55,6 +96,8 @@ pub(crate) struct Workload {
     /// A shell command that crashes the service on the lab host on which it runs.
     pub(crate) kill_command: &'static str,
     pub(crate) service: &'static dyn Service,
+    /// `None` for a stateless service, whose records are in the record store.
+    pub(crate) replication: Option<Replication>,
 }
 
 impl Workload {
@@ -62,6 +105,21 @@ impl Workload {
         WORKLOADS.iter().find(|workload| workload.name == name).ok_or_else(|| {
             format!("the workloads are {}", WORKLOADS.each_ref().map(|workload| workload.name).join(", "))
         })
+    }
+
+    /// The group that an administrator moves or puts into maintenance mode.
+    pub(crate) fn leading_group(&self) -> &'static str {
+        self.replication.as_ref().map_or(self.group, |replication| replication.group)
+    }
+
+    /// The hosts that have every acknowledged record, according to `status`. The last one is never erased.
+    pub(crate) fn current_copies(&self, status: &Status) -> Vec<HostId> {
+        let Some(replication) = &self.replication else { return vec![CLIENT_HOST] };
+        let instances = status.group(replication.group).into_iter().flat_map(|group| &group.replication);
+        instances
+            .filter(|instance| instance.in_sync)
+            .filter_map(|instance| HostId::parse(&instance.node))
+            .collect()
     }
 
     /// The names of the example's files.
@@ -80,7 +138,8 @@ impl Workload {
 
     /// The cluster configuration with these edits.
     pub(crate) fn configuration(&self, edits: &BTreeSet<Edit>) -> Result<String, Error> {
-        Ok(self.read_file("cluster.toml")? + &edits.iter().map(|edit| edit_text(*edit)).collect::<String>())
+        let text = self.service.adapt_configuration(self.read_file("cluster.toml")?);
+        Ok(text + &edits.iter().map(|edit| edit_text(*edit)).collect::<String>())
     }
 
     fn dir(&self) -> PathBuf {

@@ -15,16 +15,18 @@ enum Problem {
     Unprotected,
 }
 
-/// Tracks for how long each node has failed to report a problem of one group.
+/// Tracks for how long each node has failed to report a problem of the service.
 #[derive(Debug)]
 pub(crate) struct AlarmOracle {
     group: &'static str,
+    /// The group that `group` follows, or else `group` itself. An alarm may name either.
+    leading_group: &'static str,
     unreported_since: BTreeMap<(HostId, Problem), Duration>,
 }
 
 impl AlarmOracle {
-    pub(crate) fn new(group: &'static str) -> Self {
-        Self { group, unreported_since: BTreeMap::new() }
+    pub(crate) fn new(group: &'static str, leading_group: &'static str) -> Self {
+        Self { group, leading_group, unreported_since: BTreeMap::new() }
     }
 
     /// Takes the response of `node` to a status request at `now`. `last_write` is the time of the last
@@ -39,8 +41,9 @@ impl AlarmOracle {
         // Without a response or without quorum, the status is not green.
         let status = status.filter(|status| status.is_quorate());
         let unprotected = |status: &Status| {
-            status.alarms.is_empty()
-                && status.group(self.group).is_some_and(|group| group.unprotected_reason().is_some())
+            let mut groups =
+                [self.group, self.leading_group].into_iter().filter_map(|name| status.group(name));
+            status.alarms.is_empty() && groups.any(|group| group.unprotected_reason().is_some())
         };
         let problems = [
             (Problem::Outage, status.is_some_and(|status| !self.reports_outage(status)), last_write),
@@ -72,7 +75,8 @@ impl AlarmOracle {
     /// The leader must name the group. Another node may be cut off from the leader, so any alarm will do.
     fn reports_outage(&self, status: &Status) -> bool {
         let names_group = |text: &str| {
-            text.split(|c: char| !c.is_alphanumeric() && c != '-').any(|word| word == self.group)
+            text.split(|c: char| !c.is_alphanumeric() && c != '-')
+                .any(|word| word == self.group || word == self.leading_group)
         };
         status.alarms.iter().any(|alarm| !status.is_leader() || names_group(&alarm.text))
     }
@@ -84,7 +88,7 @@ mod tests {
 
     /// The first second at which the oracle fires, if the last write is acknowledged at second `outage_from`.
     fn fires_at(outage_from: u64, status: impl Fn(u64) -> Option<Status>) -> Option<u64> {
-        let mut oracle = AlarmOracle::new("web");
+        let mut oracle = AlarmOracle::new("web", "web");
         (0..100).find(|&second| {
             let [now, last_write] = [second, second.min(outage_from)].map(Duration::from_secs);
             oracle.observe(now, HostId(1), status(second).as_ref(), last_write).is_err()

@@ -47,6 +47,16 @@ pub(crate) fn from_plan(group: &GroupStatus, member: HostId, planned: Option<&st
     Loss { node, outcome, successor, after_ms }
 }
 
+/// A cluster whose status is green must survive the loss of any member.
+pub(crate) fn check_green(forecast: &Loss) -> Result<(), Violation> {
+    if forecast.outcome != Outcome::Down {
+        return Ok(());
+    }
+    let text =
+        format!("the status is green, but the service would not survive the loss of {}", forecast.node);
+    Err(Violation::MissingAlarm(text))
+}
+
 /// Returns whether the forecast is confirmed; `false` means that it is too early to know.
 pub(crate) fn check(forecast: &Loss, seen: &Observation<'_>) -> Result<bool, Violation> {
     let wrong = |actual: String| {
@@ -145,6 +155,12 @@ mod tests {
         let down = forecast(Outcome::Down, None);
         assert_eq!(verdict(&down, 8, Some((1, "n2/a")), 0), Some(true));
         assert_eq!(verdict(&down, 8, Some((8, "n3/b")), 0), None);
+    }
+
+    #[test]
+    fn green_status_promises_a_failover() {
+        assert_eq!(check_green(&forecast(Outcome::Takeover, Some("n3"))), Ok(()));
+        assert!(check_green(&forecast(Outcome::Down, None)).is_err());
     }
 
     #[test]

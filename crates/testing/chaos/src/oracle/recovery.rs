@@ -79,6 +79,16 @@ impl Episode {
             faults.len() == 1 && !active.iter().any(|condition| matches!(condition, Condition::Drain(_)));
         has_majority && (is_single_fault || topology.nodes().iter().any(is_usable))
     }
+
+    /// Whether the data must be available too. `copies` are the hosts with every acknowledged write. A replica may
+    /// fall behind in one disturbance, and must then not replace a primary that is lost in the next.
+    pub(crate) fn requires_data(&self, active: &[Condition<HostId>], copies: &[HostId]) -> bool {
+        let is_usable = |host: &HostId| {
+            !active.contains(&Condition::Drain(*host))
+                && active.iter().all(|condition| !condition.impaired_hosts().contains(host))
+        };
+        self.conditions.len() + usize::from(self.service_stopped) <= 1 || copies.iter().any(is_usable)
+    }
 }
 
 /// The first reason why the cluster is not fully healthy, given the responses of its nodes.
@@ -106,6 +116,9 @@ fn problem_in(status: &Status) -> Option<String> {
             problem.or(group.unprotected_reason().map(|reason| ("unprotected", reason)))
         {
             return Some(format!("that {} is {state}: {reason}", group.name));
+        }
+        if let Some(instance) = group.replication.iter().find(|instance| instance.problem.is_some()) {
+            return Some(format!("for {} the instance on {instance}", group.name));
         }
     }
     status.alarms.first().map(ToString::to_string)
@@ -161,6 +174,16 @@ mod tests {
             change(&mut status);
             assert!(problem(Some(status)).is_some());
         }
+    }
+
+    #[test]
+    fn data_is_required_after_one_fault_or_with_a_usable_current_copy() {
+        let active = [Condition::PowerLoss(N1)];
+        let mut episode = Episode { conditions: active.to_vec(), ..Episode::default() };
+        assert!(episode.requires_data(&active, &[N1]));
+        episode.conditions.push(Condition::PowerLoss(N2));
+        assert!(!episode.requires_data(&active, &[N1]));
+        assert!(episode.requires_data(&active, &[N1, N2]));
     }
 
     #[test]

@@ -2,8 +2,10 @@
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
+use std::time::Duration;
 
 use super::Violation;
+use crate::client::Acknowledgement;
 use crate::topology::HostId;
 
 /// Every acknowledged write must be stored. A write without an acknowledgement may be stored or not.
@@ -16,6 +18,22 @@ pub(crate) fn check_stored<T: Ord + Debug>(
     let Some(first) = lost.first() else { return Ok(()) };
     let (lost, all) = (lost.len(), acknowledged.len());
     Err(Violation::LostWrite(format!("{location} lacks {lost} of {all} writes; the first is {first:?}")))
+}
+
+/// The ids of the writes that must be stored: all, except those in the last `loss_window` of a former primary.
+/// `writes` are in the order of their acknowledgement.
+pub(crate) fn select_durable(writes: &[Acknowledgement], loss_window: Option<Duration>) -> BTreeSet<u64> {
+    let mut durable: BTreeSet<u64> = writes.iter().map(|write| write.id).collect();
+    let Some(window) = loss_window else { return durable };
+    let mut terms: Vec<_> = writes.chunk_by(|first, second| first.instance == second.instance).collect();
+    terms.pop();
+    for term in terms {
+        let end = term.last().map_or(Duration::ZERO, |write| write.at);
+        for write in term.iter().filter(|write| write.at + window >= end) {
+            durable.remove(&write.id);
+        }
+    }
+    durable
 }
 
 /// The texts that `steadfast export` may print: the last acknowledged one, and later ones of unknown outcome.
@@ -53,6 +71,16 @@ mod tests {
         assert_eq!(check_stored("the store", &[1, 3].into(), &[1, 2, 3].into()), Ok(()));
         let expected = Violation::LostWrite("the store lacks 1 of 2 writes; the first is 3".to_owned());
         assert_eq!(check_stored("the store", &[1, 3].into(), &[1, 2].into()), Err(expected));
+    }
+
+    #[test]
+    fn only_the_last_writes_of_a_former_primary_may_be_lost() {
+        let writes = [("n1/a", 1), ("n1/a", 5), ("n1/a", 9), ("n2/b", 12)].map(|(instance, id)| {
+            let (at, instance) = (Duration::from_secs(id), crate::client::Instance::parse(instance).unwrap());
+            Acknowledgement { id, sent: at, at, instance }
+        });
+        assert_eq!(select_durable(&writes, Some(Duration::from_secs(5))), [1, 12].into());
+        assert_eq!(select_durable(&writes, None), [1, 5, 9, 12].into());
     }
 
     #[test]

@@ -98,7 +98,7 @@ impl Run<'_> {
                 announce(format!("move the group to {host}"));
                 self.report(self.administer(&format!(
                     "group move {} --to {host} --no-wait",
-                    self.cluster.workload.group
+                    self.cluster.workload.leading_group()
                 )));
             }
             Action::Replace(_) => {
@@ -215,8 +215,7 @@ impl Run<'_> {
             .statuses
             .iter()
             .filter(|(_, status)| status.is_quorate() && status.revision >= leader.revision);
-        let copies =
-            [current.map(|(node, _)| *node).collect(), self.cluster.workload.service.current_copies(leader)];
+        let copies = [current.map(|(node, _)| *node).collect(), self.cluster.workload.current_copies(leader)];
         Ok(!has_fault && leader.quorum.present == MEMBERS.len() && may_erase(member, &copies))
     }
 
@@ -233,6 +232,7 @@ impl Run<'_> {
         self.repeat_command("evict", |run| run.administer(&format!("node evict {member}")))?;
         self.cluster.erase_data(member)?;
         self.boot(member)?;
+        self.cluster.erase_replica(member)?;
         self.repeat_command("join", |run| {
             run.cluster.systemctl(member, "start")?;
             run.cluster.join(member, run.admin_node())
@@ -284,7 +284,7 @@ impl Run<'_> {
     }
 
     fn set_maintenance(&self, scope: Scope, switch: &str) -> Result<String, CommandError> {
-        let group = if scope == Scope::Group { self.cluster.workload.group } else { "" };
+        let group = if scope == Scope::Group { self.cluster.workload.leading_group() } else { "" };
         self.administer(&format!("maintenance {switch} {group}"))
     }
 

@@ -14,6 +14,7 @@ use crate::oracle::recovery::{self, Episode};
 use crate::oracle::{Violation, writes};
 use crate::status::Loss;
 use crate::topology::{CLIENT_HOST, HostId};
+use crate::workload::VIRTUAL_IP;
 
 /// With conditions in force, a forecast is binding once nothing has changed for this long. A green status is
 /// binding at once.
@@ -41,8 +42,7 @@ impl Run<'_> {
             if run.is_served_since(run.last_action) {
                 return Ok(now >= run.last_action + EFFECT_DELAY);
             }
-            let in_force: Vec<_> = run.active.values().chain(&run.pending_undo).copied().collect();
-            if run.episode.requires_service(run.cluster.topology, &in_force) {
+            if run.requires_service() {
                 let problem = "the service is down although a majority and a node for the group are left";
                 run.episode.check_deadline(run.last_action, now, problem)?;
                 return Ok(false);
@@ -52,6 +52,14 @@ impl Run<'_> {
                 run.statuses_polled > run.last_action + EFFECT_DELAY && run.alarms.is_outage_reported();
             Ok(is_reported || now > start + ALARM_DEADLINE * 2)
         })
+    }
+
+    fn requires_service(&self) -> bool {
+        let in_force: Vec<_> = self.active.values().chain(&self.pending_undo).copied().collect();
+        let latest = self.statuses.values().max_by_key(|status| (status.is_leader(), status.revision));
+        let copies = latest.map(|status| self.cluster.workload.current_copies(status));
+        self.episode.requires_service(self.cluster.topology, &in_force)
+            && copies.is_none_or(|copies| self.episode.requires_data(&in_force, &copies))
     }
 
     /// Waits until the cluster is fully healthy and has every acknowledged write. No condition may be active.
@@ -86,11 +94,19 @@ impl Run<'_> {
     }
 
     fn verify_writes(&self) -> Result<(), Error> {
-        let acknowledged = self.client.writes_since(Duration::ZERO).iter().map(|write| write.id).collect();
         let service = self.cluster.workload.service;
-        let stored =
-            self.cluster.host(CLIENT_HOST).within(|| service.read_all())?.context("read the records")?;
-        writes::check_stored("the service", &acknowledged, &stored)?;
+        let acknowledged = writes::select_durable(&self.client.all_writes(0), service.loss_window());
+        // A replica that has the latest writes has rejoined, whatever the status shows.
+        let replicas = self
+            .cluster
+            .replica_nodes()
+            .iter()
+            .map(|node| (format!("the instance on {node}"), node.address()));
+        for (location, address) in [("the service".to_owned(), VIRTUAL_IP)].into_iter().chain(replicas) {
+            let stored = self.cluster.host(CLIENT_HOST).within(|| service.read_all(address))?;
+            let stored = stored.context(format!("read the records of {location}"))?;
+            writes::check_stored(&location, &acknowledged, &stored)?;
+        }
         for &node in self.cluster.topology.nodes() {
             let action = format!("read the cluster database on {node}");
             let json = self.cluster.steadfast(node, "credential list --json").context(&action)?;
@@ -125,6 +141,9 @@ impl Run<'_> {
         let text =
             forecast.as_ref().map_or_else(|| "none in this state".to_owned(), |(loss, _)| loss.to_string());
         self.timeline.print(format_args!("step {step}: begin the power loss of {member}; forecast: {text}"));
+        if let Some((forecast, _)) = forecast.as_ref().filter(|_| self.find_problem().is_none()) {
+            forecast::check_green(forecast)?;
+        }
         let referee_time = self.referee.elapsed();
         self.begin(step, Condition::PowerLoss(member))?;
         let Some((forecast, before)) = forecast else { return Ok(()) };
