@@ -18,9 +18,10 @@ const PACKAGE_LINES: [(&str, Tier); 2] =
 const HOST_PACKAGES: [&str; 2] = ["iproute2", "nftables"];
 
 /// Benchmarks that need other programs. These are installed only if the benchmark is selected by name.
-const BENCHMARK_PACKAGES: [(&str, &[&str]); 3] = [
+const BENCHMARK_PACKAGES: [(&str, &[&str]); 4] = [
     ("console", &["chromium", "python3"]),
     ("pacemaker-components", &["corosync", "pacemaker", "pacemaker-cli-utils"]),
+    ("postgresql", &["curl", "etcd-server", "patroni", "postgresql", "python3-etcd"]),
     ("verify", &["aide"]),
 ];
 

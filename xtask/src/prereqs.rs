@@ -25,7 +25,7 @@ enum Marker {
 
 /// Debian and Ubuntu have all these packages in their main archive (libfaketime in Ubuntu's universe).
 /// Programs of every installation (`sh`, `find`, `setsid`) are not listed.
-const PACKAGES: [(&str, Marker); 40] = [
+const PACKAGES: [(&str, Marker); 45] = [
     ("aide", Marker::Program("aide")),
     ("apache2-bin", Marker::Program("apache2")),
     ("bind9", Marker::Program("named")),
@@ -36,9 +36,11 @@ const PACKAGES: [(&str, Marker); 40] = [
     ("conntrackd", Marker::Program("conntrackd")),
     ("corosync", Marker::Program("corosync")),
     ("curl", Marker::Program("curl")),
+    ("dbus", Marker::File("lib/systemd/system/dbus.service")),
     ("dosfstools", Marker::Program("mkfs.vfat")),
     ("drbd-utils", Marker::File("lib/ocf/resource.d/linbit/drbd")),
     ("e2fsprogs", Marker::Program("mkfs.ext4")),
+    ("etcd-server", Marker::Program("etcd")),
     ("fence-agents", Marker::Program("fence_dummy")),
     ("gcc", Marker::Program("cc")),
     ("haproxy", Marker::Program("haproxy")),
@@ -47,6 +49,7 @@ const PACKAGES: [(&str, Marker); 40] = [
     ("libc6-dev", Marker::File("include/stdio.h")),
     ("libfaketime", Marker::Library("faketime/libfaketimeMT.so.1")),
     ("libnfs-utils", Marker::Program("nfs-ls")),
+    ("libpam-systemd", Marker::Library("security/pam_systemd.so")),
     ("mariadb-server", Marker::Program("mariadbd")),
     ("mmdebstrap", Marker::Program("mmdebstrap")),
     ("nfs-ganesha", Marker::Program("ganesha.nfsd")),
@@ -55,8 +58,10 @@ const PACKAGES: [(&str, Marker); 40] = [
     ("nginx-light", Marker::Program("nginx")),
     ("pacemaker", Marker::Program("pacemakerd")),
     ("pacemaker-cli-utils", Marker::Program("crm_mon")),
+    ("patroni", Marker::Program("patroni")),
     ("postgresql", Marker::Versioned("postgresql", "bin/initdb")),
     ("python3", Marker::Program("python3")),
+    ("python3-etcd", Marker::File("lib/python3/dist-packages/etcd/__init__.py")),
     ("python3-jsonschema", Marker::File("lib/python3/dist-packages/jsonschema/__init__.py")),
     ("redis-server", Marker::Program("redis-server")),
     ("resource-agents", Marker::File("lib/ocf/resource.d/heartbeat/Dummy")),

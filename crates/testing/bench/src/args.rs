@@ -78,6 +78,8 @@ pub(crate) enum FigureGroup {
     AllOnline,
     /// Outage during a planned move
     Move,
+    /// Time from a takeover until 10,000 waiting TCP clients are reset
+    Tickle,
     /// Time from a resource failure to its restart
     Restart,
     /// Outage during a daemon restart
@@ -100,6 +102,8 @@ pub(crate) enum FigureGroup {
     PacemakerComponents,
     /// Outage during migration from Pacemaker and keepalived, and during rollback; requires both
     Switch,
+    /// Write outages of a PostgreSQL database, compared with Patroni; requires Patroni and etcd
+    Postgresql,
 }
 
 impl FigureGroup {
@@ -121,6 +125,7 @@ impl FigureGroup {
             Self::Resources => "Resource monitor",
             Self::Planner => "Planner, nodes x resources",
             Self::Switch => "Migration from another cluster manager, and rollback",
+            Self::Postgresql => "PostgreSQL write outages, two nodes and a witness",
             Self::Guard => "Package manager guard",
             Self::NodeLost => "Virtual IP failover",
             Self::Services => "Web server failover",
@@ -129,6 +134,7 @@ impl FigureGroup {
             Self::TwoOwners => "Split brain",
             Self::AllOnline => "Recovery from a total power failure",
             Self::Move => "Planned move",
+            Self::Tickle => "Reset of waiting clients",
             Self::Restart => "Resource restart",
             Self::DaemonBack => "Daemon restart within the lease",
             Self::Repair => "Repair of all nodes",
@@ -150,7 +156,11 @@ impl FigureGroup {
 
     /// Whether the benchmark needs lab hosts.
     pub(crate) fn needs_hosts(self) -> bool {
-        self.is_noticed_by_clients() || matches!(self, Self::PacemakerComponents | Self::Guard | Self::Switch)
+        self.is_noticed_by_clients()
+            || matches!(
+                self,
+                Self::PacemakerComponents | Self::Tickle | Self::Guard | Self::Switch | Self::Postgresql
+            )
     }
 
     /// Whether the benchmark measures outages from a separate client host.

@@ -13,6 +13,7 @@ pub(crate) mod leader_loss;
 pub(crate) mod many_groups;
 pub(crate) mod pacemaker;
 pub(crate) mod planner;
+pub(crate) mod postgresql;
 pub(crate) mod resources;
 pub(crate) mod sizes;
 pub(crate) mod start;

@@ -31,11 +31,11 @@ use args::{Args, FigureGroup};
 use clap::Parser as _;
 use figures::failover::{
     self, cold, daemon as back, failed, fenced, lost, moved, owners, repaired, services, stall, stored,
-    switch,
+    switch, tickle,
 };
 use figures::{
     busy, commit, components, console, guard, idle, import, leader_loss, many_groups, pacemaker, planner,
-    resources, sizes, start, status, timers, writers,
+    postgresql, resources, sizes, start, status, timers, writers,
 };
 use problem::BenchError;
 use report::{Figure, Report};
@@ -115,6 +115,7 @@ fn skip_reason(wanted: FigureGroup, no_hosts: Option<&String>) -> Option<String>
     let no_peer = || match wanted {
         FigureGroup::PacemakerComponents => pacemaker::missing(),
         FigureGroup::Switch => switch::missing(),
+        FigureGroup::Postgresql => postgresql::missing(),
         FigureGroup::Verify => components::verify_missing(),
         _ => None,
     };
@@ -161,6 +162,7 @@ async fn collect_figures(
         FigureGroup::TwoOwners => owners::measure(place).await,
         FigureGroup::AllOnline => cold::measure(place).await,
         FigureGroup::Move => moved::measure(place).await,
+        FigureGroup::Tickle => tickle::measure(place).await,
         FigureGroup::Restart => failed::measure(place).await,
         FigureGroup::DaemonBack => back::measure(place).await,
         FigureGroup::Stall => stall::measure(place).await,
@@ -170,6 +172,7 @@ async fn collect_figures(
         FigureGroup::Closure => components::closure(place),
         FigureGroup::Verify => components::verify(place),
         FigureGroup::Switch => switch::measure(place).await,
+        FigureGroup::Postgresql => postgresql::measure(place).await,
         FigureGroup::Guard => guard::measure(place),
         FigureGroup::PacemakerComponents => pacemaker::measure(place),
     }
