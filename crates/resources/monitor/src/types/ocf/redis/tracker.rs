@@ -2,6 +2,9 @@
 //!
 //! A replica is *current as of* the latest poll whose offset it has acknowledged. Only the age of that poll removes a
 //! member: a primary that is cut off sees all peers as down, but loses its lease before [`LAG_TIMEOUT`].
+//!
+//! A primary that has lost the network of its clients and replicas keeps its lease, but receives no more writes. Its
+//! members stay for [`IDLE_LAG_TIMEOUT`], so that the cluster can promote one of them.
 
 use model::NodeId;
 use resource_api::replication::ReplicationView;
@@ -11,6 +14,10 @@ use tokio::time::Instant;
 
 /// A member that lacks older writes, or has been disconnected for longer, leaves the set. This bounds the data loss.
 const LAG_TIMEOUT: Duration = Duration::from_secs(3);
+/// The timeout for a member that is up, while the writes that it lacks span less than [`LAG_TIMEOUT`].
+const IDLE_LAG_TIMEOUT: Duration = Duration::from_secs(15);
+/// The size of the `PING` that an idle primary sends to its replicas. Every write is larger.
+const PING_BYTES: u64 = 14;
 /// The maximum lag of a replica that joins. Replicas acknowledge once per second.
 const JOIN_LAG_MAX: Duration = Duration::from_millis(1_500);
 
@@ -20,6 +27,8 @@ pub(super) struct Tracker {
     /// The primary's offset at each poll within [`LAG_TIMEOUT`], oldest first. Empty before the first poll.
     polls: VecDeque<(Instant, u64)>,
     current_as_of: BTreeMap<NodeId, Instant>,
+    /// The latest poll that found new writes.
+    last_write: Option<Instant>,
 }
 
 impl Tracker {
@@ -37,6 +46,9 @@ impl Tracker {
             // The members need time to connect to a new primary. A lost one, such as the former primary, gets none.
             self.current_as_of = up().filter(|id| is_member(*id)).map(|id| (id, now)).collect();
         }
+        if self.polls.back().is_some_and(|(_, before)| offset.saturating_sub(*before) > PING_BYTES) {
+            self.last_write = Some(now);
+        }
         self.polls.retain(|(at, _)| now.duration_since(*at) < LAG_TIMEOUT);
         self.polls.push_back((now, offset));
         for (id, own) in up().filter_map(|id| Some((id, *acknowledged.get(&id).filter(|own| **own > 0)?))) {
@@ -44,7 +56,11 @@ impl Tracker {
                 self.current_as_of.entry(id).and_modify(|known| *known = (*known).max(*at)).or_insert(*at);
             }
         }
-        self.current_as_of.retain(|_, at| now.duration_since(*at) < LAG_TIMEOUT);
+        self.current_as_of.retain(|id, at| {
+            let lacks_few_writes = self.last_write.is_none_or(|last| last.duration_since(*at) < LAG_TIMEOUT);
+            let is_spared = lacks_few_writes && up().any(|other| other == *id);
+            now.duration_since(*at) < if is_spared { IDLE_LAG_TIMEOUT } else { LAG_TIMEOUT }
+        });
         let may_join = |id: &NodeId, at: Instant| {
             acknowledged.contains_key(id) && now.duration_since(at) <= JOIN_LAG_MAX
         };
@@ -103,12 +119,12 @@ mod tests {
     #[test]
     fn redis_member_leaves_after_the_timeout_if_it_stalls_disconnects_or_is_down() {
         for (offset, acknowledged, is_up) in
-            [(200, Some(100), true), (100, None, true), (100, Some(100), false)]
+            [(200, Some(100), true), (200, None, true), (100, Some(100), false)]
         {
             let mut primary = Primary::new(true, true);
             assert!(primary.poll(0, 100, Some(100)));
             primary.view.peers[0].is_up = is_up;
-            assert!(primary.poll(2_999, offset, acknowledged), "an isolated primary must remove no replica");
+            assert!(primary.poll(2_999, 100, acknowledged), "an isolated primary must remove no replica");
             assert!(!primary.poll(3_000, offset, acknowledged));
         }
     }
@@ -117,6 +133,16 @@ mod tests {
     fn redis_member_stays_while_the_primary_is_idle() {
         let mut primary = Primary::new(true, true);
         assert!((0..10).all(|poll| primary.poll(poll * 5_000, 100, Some(100))));
+    }
+
+    #[test]
+    fn redis_member_stays_longer_while_a_cut_off_primary_receives_no_writes() {
+        for (ms, offset) in [(15_000, 214), (14_250, 300)] {
+            let mut primary = Primary::new(true, true);
+            assert!(primary.poll(0, 100, Some(100)) && primary.poll(1_000, 200, Some(100)));
+            assert!(primary.poll(14_000, 200 + PING_BYTES, Some(100)));
+            assert!(!primary.poll(ms, offset, Some(100)));
+        }
     }
 
     #[test]
