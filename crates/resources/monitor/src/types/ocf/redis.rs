@@ -40,6 +40,10 @@ const REDIRECT_DELAY: Duration = Duration::from_secs(1);
 /// The delay before a request for a new epoch is repeated. The record rejects it permanently after forced quorum.
 const EPOCH_RETRY_DELAY: Duration = Duration::from_secs(1);
 const NAME_LOOKUP_INTERVAL: Duration = Duration::from_secs(10);
+/// The duration of a write pause. Every poll renews it, so it ends by itself if the monitor exits.
+const PAUSE_MS: &str = "1000";
+const PAUSE_PROBLEM: &str =
+    "writes are paused until the cluster database has recorded that a replica is stale";
 /// The channel of the message that advances the replication offset of an idle primary.
 const PING_CHANNEL: &str = "__steadfast__:ping";
 
@@ -193,8 +197,12 @@ impl Redis {
             report.state = ReplicationState::Recovering;
         } else if info.state == ReplicationState::Primary {
             self.step_primary(session, &view, &info, asked_at, &mut report);
-            // A replica that still loads its copy has offset 0, and so looks current until the offset advances.
-            if info.offset == 0 && !info.replicas.is_empty() {
+            if self.must_pause_writes(&view, asked_at) {
+                report.problem = Some(PAUSE_PROBLEM.to_owned());
+                // Redis before 6.2 rejects this. The next query finds a broken connection.
+                let _ = connection.run_command(&["CLIENT", "PAUSE", PAUSE_MS, "WRITE"]).await;
+            } else if info.offset == 0 && !info.replicas.is_empty() {
+                // A replica that still loads its copy has offset 0, and so looks current until the offset advances.
                 connection.run_command(&["PUBLISH", PING_CHANNEL, ""]).await?;
             }
         } else if let Some(primary) = self.find_redirection(session, &view, &info) {
@@ -204,6 +212,14 @@ impl Redis {
         session.channel.send_report(report);
         session.connection = Some(connection);
         Ok(())
+    }
+
+    /// A primary can keep its lease while it cannot change the cluster database. After forced quorum no replica is
+    /// promoted without consent, so the set does not matter.
+    fn must_pause_writes(&self, view: &ReplicationView, now: Instant) -> bool {
+        view.designated == Some(view.me)
+            && !view.record.is_distrusted
+            && lock(&self.term).tracker.is_removal_overdue(now)
     }
 
     /// The primary to which this replica must be connected now.
@@ -248,10 +264,13 @@ impl Redis {
         report.replicas =
             acknowledged.iter().map(|(id, own)| (*id, info.offset.saturating_sub(*own))).collect();
         let term = &mut *lock(&self.term);
-        if view.designated != Some(view.me) || !term.begin_epoch(&mut session.channel, view) {
+        if view.designated != Some(view.me) {
             return;
         }
         let replicas = term.tracker.select_replicas(asked_at, info.offset, &acknowledged, view);
+        if !term.begin_epoch(&mut session.channel, view) {
+            return;
+        }
         let members = view.record.in_sync.iter().filter(|id| **id != view.me);
         if view.record.lineage.is_none() || !members.eq(&replicas) {
             let lineage = Lineage { timeline: view.record.epoch, forks: Vec::new() };

@@ -16,6 +16,8 @@ use tokio::time::Instant;
 const LAG_TIMEOUT: Duration = Duration::from_secs(3);
 /// The timeout for a member that is up, while the writes that it lacks span less than [`LAG_TIMEOUT`].
 const IDLE_LAG_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long a removal may stay uncommitted before the primary must stop accepting writes.
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(1);
 /// The size of the `PING` that an idle primary sends to its replicas. Every write is larger.
 const PING_BYTES: u64 = 14;
 /// The maximum lag of a replica that joins. Replicas acknowledge once per second.
@@ -29,6 +31,8 @@ pub(super) struct Tracker {
     current_as_of: BTreeMap<NodeId, Instant>,
     /// The latest poll that found new writes.
     last_write: Option<Instant>,
+    /// The time since which the record has listed a replica that does not belong in the set.
+    removal_since: Option<Instant>,
 }
 
 impl Tracker {
@@ -65,7 +69,15 @@ impl Tracker {
             acknowledged.contains_key(id) && now.duration_since(at) <= JOIN_LAG_MAX
         };
         let selected = self.current_as_of.iter().filter(|(id, at)| is_member(**id) || may_join(id, **at));
-        selected.map(|(id, _)| *id).collect()
+        let selected: BTreeSet<NodeId> = selected.map(|(id, _)| *id).collect();
+        let has_stale_member = view.record.in_sync.iter().any(|id| *id != view.me && !selected.contains(id));
+        self.removal_since = has_stale_member.then(|| self.removal_since.unwrap_or(now));
+        selected
+    }
+
+    /// Whether a stale replica could still be promoted, so that further writes would exceed the loss window.
+    pub(super) fn is_removal_overdue(&self, now: Instant) -> bool {
+        self.removal_since.is_some_and(|since| now.duration_since(since) >= REMOVAL_TIMEOUT)
     }
 }
 
@@ -124,7 +136,10 @@ mod tests {
             let mut primary = Primary::new(true, true);
             assert!(primary.poll(0, 100, Some(100)));
             primary.view.peers[0].is_up = is_up;
-            assert!(primary.poll(2_999, 100, acknowledged), "an isolated primary must remove no replica");
+            assert!(
+                primary.poll(2_999, offset.min(150), acknowledged),
+                "an isolated primary must remove no replica"
+            );
             assert!(!primary.poll(3_000, offset, acknowledged));
         }
     }
@@ -143,6 +158,19 @@ mod tests {
             assert!(primary.poll(14_000, 200 + PING_BYTES, Some(100)));
             assert!(!primary.poll(ms, offset, Some(100)));
         }
+    }
+
+    #[test]
+    fn uncommitted_removal_of_a_redis_replica_becomes_overdue() {
+        let Primary { mut tracker, mut view, start } = Primary::new(true, false);
+        let mut is_overdue = |ms, view: &ReplicationView| {
+            let now = start + Duration::from_millis(ms);
+            tracker.select_replicas(now, 100, &BTreeMap::new(), view);
+            tracker.is_removal_overdue(now)
+        };
+        assert!(!is_overdue(0, &view) && !is_overdue(999, &view) && is_overdue(1_000, &view));
+        view.record.in_sync = [view.me].into();
+        assert!(!is_overdue(1_250, &view));
     }
 
     #[test]
