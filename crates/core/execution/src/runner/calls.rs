@@ -24,7 +24,11 @@ const REASON_LEN_MAX: usize = 300;
 
 impl Runner {
     pub(super) fn probe(&mut self, group: &GroupName, name: &ResourceName) -> Result<(), OrderError> {
-        if self.resource_mut(group, name)?.call.is_none() {
+        // A new leader orders probes until it has this node's report. A running instance needs none, and `pgsql`
+        // withdraws the promotion score of a replica in a probe, which would delay the failover.
+        let is_agent = self.groups.get(group).is_some_and(|local| local.is_promotable_agent(name));
+        let resource = self.resource_mut(group, name)?;
+        if resource.call.is_none() && !(is_agent && resource.state.is_serving()) {
             self.call_monitor(group, name, Verb::Probe);
         }
         Ok(())

@@ -47,7 +47,7 @@ impl LocalResource {
 }
 
 impl LocalGroup {
-    fn is_promotable_agent(&self, name: &ResourceName) -> bool {
+    pub(super) fn is_promotable_agent(&self, name: &ResourceName) -> bool {
         self.spec.as_ref().is_some_and(GroupSpec::has_primaries)
             && self
                 .resources

@@ -147,3 +147,11 @@ fn failed_replica_is_notified_before_its_stop_unless_the_lease_has_expired() {
     node.heartbeat_without_grant();
     assert_eq!(node.finish_all_calls(), "offline");
 }
+
+#[test]
+fn running_instance_of_a_promotable_agent_is_not_probed_for_a_new_leader() {
+    let mut node = TestNode::recovering();
+    node.finish_all_calls();
+    node.order(Action::Probe, Some("data"), 1).unwrap();
+    assert_eq!(node.finish_all_calls(), "");
+}
