@@ -8,6 +8,8 @@ data=/var/lib/postgresql/$version/main
 source=${1:?specify the address of the primary}
 
 cd /
+# After a power loss, the PID in this file may belong to another process, which a stop would then interrupt.
+pidof postgres >/dev/null || rm -f $data/postmaster.pid
 rm -rf $data.new
 runuser -u postgres -- pg_basebackup -h "$source" -U replicator -D $data.new --checkpoint=fast --no-password
 if pg_ctlcluster $version main status >/dev/null; then
