@@ -19,7 +19,7 @@ use model::stored::{DataIdentity, Lineage, ReplicaChange, ReplicationReport, Rep
 use process::{Cgroup, WatchedProcess};
 use resource_api::replication::{Peer, ReplicationView};
 use resource_api::unit_note::UnitNote;
-use resource_api::{Instance, Outcome, ResourceId, Verb, Verdict};
+use resource_api::{FromMonitor, Instance, Note, Outcome, ResourceId, Verb, Verdict};
 use server::{Connection, Server};
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -39,6 +39,7 @@ const UNREADABLE_REPORT_DELAY: Duration = Duration::from_secs(10);
 const REDIRECT_DELAY: Duration = Duration::from_secs(1);
 /// The delay before a request for a new epoch is repeated. The record rejects it permanently after forced quorum.
 const EPOCH_RETRY_DELAY: Duration = Duration::from_secs(1);
+const ATTRIBUTE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const NAME_LOOKUP_INTERVAL: Duration = Duration::from_secs(10);
 /// The duration of a write pause. Every poll renews it, so it ends by itself if the monitor exits.
 const PAUSE_MS: &str = "1000";
@@ -83,6 +84,7 @@ struct Session {
     /// The primary that this replica should follow but does not, and since when.
     misdirected: Option<(NodeId, Instant)>,
     names_resolved_at: Option<Instant>,
+    attribute_checked_at: Instant,
 }
 
 impl Redis {
@@ -161,8 +163,14 @@ impl Redis {
 
     async fn run_loop(self: &Arc<Self>, phase: Phase) -> Infallible {
         let channel = RecordChannel::new(&self.id, &self.context);
-        let mut session =
-            Session { phase, channel, connection: None, misdirected: None, names_resolved_at: None };
+        let mut session = Session {
+            phase,
+            channel,
+            connection: None,
+            misdirected: None,
+            names_resolved_at: None,
+            attribute_checked_at: Instant::now(),
+        };
         let mut last_success = Instant::now();
         loop {
             if session.channel.current_view().is_some() {
@@ -271,11 +279,26 @@ impl Redis {
         if !term.begin_epoch(&mut session.channel, view) {
             return;
         }
+        self.repair_primary_attribute(session);
         let members = view.record.in_sync.iter().filter(|id| **id != view.me);
         if view.record.lineage.is_none() || !members.eq(&replicas) {
             let lineage = Lineage { timeline: view.record.epoch, forks: Vec::new() };
             let change = ReplicaChange::Update { replicas, position: None, lineage };
             session.channel.send_request(view.record.version, change);
+        }
+    }
+
+    /// The agent stores the primary's name once, in `promote`, and ignores a failure. With an old name, the `start` of
+    /// every replica waits until it times out.
+    fn repair_primary_attribute(&self, session: &mut Session) {
+        if session.attribute_checked_at.elapsed() < ATTRIBUTE_CHECK_INTERVAL {
+            return;
+        }
+        session.attribute_checked_at = Instant::now();
+        let (name, node) = (format!("{}_REPL_INFO", self.id.agent_name()), &self.context.place.node);
+        if self.context.cluster_facts().notes.cluster_attribute(&name) != Some(node.as_str()) {
+            let note = Note::ClusterAttribute { name, value: Some(node.clone()) };
+            self.context.send(FromMonitor::Note { note });
         }
     }
 
