@@ -86,7 +86,7 @@ fn main() -> ExitCode {
 fn test_everything() -> Result<(), Failure> {
     suite::run(Tier::Full, &[])?;
     packages::test()?;
-    for workload in ["haproxy", "process", "postgresql"] {
+    for workload in ["haproxy", "process", "postgresql", "redis"] {
         for topology in ["three-nodes", "witness"] {
             chaos(&[workload, "--topology", topology])?;
         }

@@ -92,7 +92,7 @@ impl<'a> ReplicatedGroup<'a> {
                 }
                 view.replication
                     .vetoes
-                    .insert(instance.node.clone(), self.describe_veto(&instance.node, &veto));
+                    .insert(instance.node.clone(), self.describe_veto(&instance.node, &veto, has_primary));
             }
             view.replication.problems.extend(describe_problem(&instance.node, own.report, has_primary));
         }
@@ -116,7 +116,24 @@ impl<'a> ReplicatedGroup<'a> {
         node_name(self.state, node).map_or_else(|| format!("node number {node}"), |name| name.to_string())
     }
 
-    fn describe_veto(&self, node: &NodeName, veto: &Veto) -> String {
+    /// The command is not suggested while a member is about to be promoted, as in a switchover.
+    fn describe_stale_replica(&self, node: &NodeName, command: &str, has_primary: bool) -> String {
+        let members: Vec<String> = self.record.in_sync.iter().map(|id| self.display_name(*id)).collect();
+        let is_usable = |own: &Candidate<'_>| {
+            let is_starting =
+                matches!(self.find_veto(own), None | Some(Veto::NotReady(ReplicationState::Recovering)));
+            self.record.in_sync.contains(&own.node) && own.is_expected && is_starting
+        };
+        let stale = format!("{node} is not in sync with {}", members.join(" and "));
+        match !has_primary && self.candidates.iter().any(is_usable) {
+            true => stale,
+            false => {
+                format!("{stale}; bring {} back to lose nothing, or run {command}", members.join(" or "))
+            }
+        }
+    }
+
+    fn describe_veto(&self, node: &NodeName, veto: &Veto, has_primary: bool) -> String {
         let command = format!("`steadfast group promote {} --on {node} --accept-data-loss`", self.spec.name);
         let risky = |why: String| format!("{node} {why}; {command} promotes it anyway");
         let is_empty =
@@ -135,11 +152,7 @@ impl<'a> ReplicatedGroup<'a> {
             Veto::Record(RecordError::Distrusted) => {
                 risky("may be stale, since quorum was forced".to_owned())
             }
-            Veto::Record(_) => {
-                let members: Vec<String> =
-                    self.record.in_sync.iter().map(|id| self.display_name(*id)).collect();
-                risky(format!("is not in sync with {}", members.join(" and ")))
-            }
+            Veto::Record(_) => self.describe_stale_replica(node, &command, has_primary),
             Veto::AwaitsComparison(other) => {
                 format!("{node} must be compared with {}, which is starting", self.display_name(*other))
             }

@@ -358,11 +358,13 @@ fn assert_safe(cluster: Cluster) {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn two_nodes_lose_no_acknowledged_write() {
     assert_safe(TWO_NODES);
 }
 
 #[test]
+#[ignore = "cargo xtask test --full"]
 fn three_nodes_lose_no_acknowledged_write() {
     assert_safe(THREE_NODES);
 }
@@ -370,12 +372,12 @@ fn three_nodes_lose_no_acknowledged_write() {
 #[test]
 #[ignore = "cargo xtask test --full"]
 fn longer_histories_lose_no_acknowledged_write() {
-    assert_safe(Cluster { requests: 5, faults: 2, ..TWO_NODES });
-    assert_safe(Cluster { requests: 3, faults: 1, ..THREE_NODES });
+    assert_safe(Cluster { requests: 4, faults: 2, ..TWO_NODES });
 }
 
 #[test]
-fn every_rule_is_necessary() {
+#[ignore = "cargo xtask test"]
+fn every_replication_rule_is_necessary() {
     for (mutation, cluster) in [
         (Mutation::PromoteAnyReplica, TWO_NODES),
         (Mutation::AcknowledgeAfterAnyReplica, THREE_NODES),

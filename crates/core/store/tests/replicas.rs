@@ -71,7 +71,11 @@ impl Database {
     fn replicating(promote_stale: bool) -> Self {
         let mut database = Self::new(group("postgresql", promote_stale));
         database.designate(1, true).unwrap();
-        assert_eq!(database.request(1, promotion()), Ok(Vec::new()), "the first promotion loses nothing");
+        assert_eq!(
+            database.request(1, promotion()),
+            Ok(vec!["PRIMARY_CHOSEN".to_owned()]),
+            "the first promotion loses nothing"
+        );
         assert_eq!(database.request(1, update(&[2])).unwrap(), ["REPLICA_IN_SYNC"]);
         database
     }
@@ -154,7 +158,7 @@ fn only_a_member_of_the_in_sync_set_is_designated() {
     assert_rejected(database.designate(3, true), "not in the in-sync set");
     database.designate(2, true).unwrap();
     assert_rejected(database.request(2, update(&[])), "not the primary of the current epoch");
-    assert_eq!(database.request(2, promotion()), Ok(Vec::new()));
+    assert_eq!(database.request(2, promotion()), Ok(vec!["PRIMARY_CHOSEN".to_owned()]));
     assert_eq!(database.record().in_sync, [NodeId(1), NodeId(2)].into());
 }
 

@@ -57,6 +57,16 @@ catalogue! {
             never deletes the data that it replaces.",
     remedy: "Remove the directory when you no longer need it: `rm -r PATH`.";
 
+    20966 PrimaryChosen "PRIMARY_CHOSEN" Information {
+        /// the group
+        group: GroupName,
+        /// the new primary
+        node: NodeName,
+    } => "Node {node} becomes the primary of group {group}."
+    cause: "The group was started or moved, or its primary has failed. The node was in the in-sync set, or the group \
+            had no database yet.",
+    remedy: "No action is needed. `steadfast plan --history` shows why the primary changed.";
+
     20965 ReplicaRecordDistrusted "REPLICA_RECORD_DISTRUSTED" Warning {
         /// the group
         group: GroupName,

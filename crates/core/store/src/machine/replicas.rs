@@ -57,12 +57,13 @@ fn describe_change(
     before: &ReplicaRecord,
     after: &ReplicaRecord,
 ) -> Vec<Draft> {
+    let is_lossy = before.identity.is_some() && before.lossy_epoch != after.lossy_epoch;
     let describe = |id: &NodeId| {
         let (group, node) = (group.clone(), state.nodes.get(id)?.name.clone());
         match (before.in_sync.contains(id), after.in_sync.contains(id)) {
-            _ if after.primary == Some(*id) => (before.identity.is_some()
-                && before.lossy_epoch != after.lossy_epoch)
-                .then(|| PromotedWithLoss { group, node }.into()),
+            _ if after.primary == Some(*id) && before.epoch == after.epoch => None,
+            _ if after.primary == Some(*id) && is_lossy => Some(PromotedWithLoss { group, node }.into()),
+            _ if after.primary == Some(*id) => Some(events::PrimaryChosen { group, node }.into()),
             (false, true) => Some(ReplicaInSync { group, node }.into()),
             (true, false) => Some(ReplicaOutOfSync { group, node }.into()),
             _ => None,

@@ -38,6 +38,10 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+/// A server is hung if this many connections in a row time out. The total is below the deadline of a health check.
+const HEALTH_CHECK_ATTEMPTS: u32 = 3;
+const HEALTH_CHECK_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// The result of a step. The error's text is a clause.
 type Attempt<T> = Result<T, Outcome>;
 
@@ -57,7 +61,7 @@ pub(super) struct Postgresql {
 struct Shared {
     /// Locked for each step of the loop and for each role change; `None` while the resource is offline.
     instance: tokio::sync::Mutex<Option<Supervised>>,
-    /// The failure that has ended the loop.
+    /// The failure that the loop or a health check has found.
     failure: Mutex<Option<Outcome>>,
 }
 
@@ -163,17 +167,26 @@ impl Database {
         }
     }
 
-    /// Any response to a new connection, even a refusal, shows that the server is alive. A hung one times out.
+    /// Any response to a new connection, even a refusal, shows that the server is alive.
     async fn check_health(&self) -> Outcome {
         let socket = host::socket_path(&host::files_dir(&self.spec.id, &self.context), self.spec.port);
-        drop(connection::Connection::open(&socket, &self.spec.user, false).await);
-        self.current_state()
+        for _ in 0..HEALTH_CHECK_ATTEMPTS {
+            let connecting = connection::Connection::open(&socket, &self.spec.user, false);
+            if tokio::time::timeout(HEALTH_CHECK_TIMEOUT, connecting).await.is_ok() {
+                return self.current_state();
+            }
+        }
+        let waited = model::HumanDuration(HEALTH_CHECK_TIMEOUT * HEALTH_CHECK_ATTEMPTS);
+        let text = format!("the server has not responded to a connection for {waited}");
+        self.recorded_failure().insert(failed(text)).clone()
     }
 
     /// Stops the server gracefully within `deadline`, or kills it.
     async fn stop_instance(&self, deadline: Option<Duration>) -> Outcome {
         self.role.remove();
-        if let Some(deadline) = deadline {
+        // A server that has failed is hung or gone, and waiting for it would delay the failover.
+        let has_failed = self.recorded_failure().is_some();
+        if let Some(deadline) = deadline.filter(|_| !has_failed) {
             let host =
                 self.shared.instance.try_lock().ok().and_then(|slot| Some(slot.as_ref()?.host.clone()));
             server::shut_down(&self.program, host.as_ref(), deadline).await;

@@ -8,6 +8,7 @@
 //!   or a fence device.
 //! * `owners`: the owner is partitioned, or frozen and thawed.
 //! * `moved`, `failed`, `daemon`, `stall`, `repaired`: no node fails.
+//! * `tickle`: clients that wait on open TCP connections. It uses no referee.
 //! * `cold`: all nodes lose power.
 //! * `switch`: migration from Pacemaker or keepalived, and rollback.
 
@@ -23,6 +24,7 @@ pub(crate) mod services;
 pub(crate) mod stall;
 pub(crate) mod stored;
 pub(crate) mod switch;
+pub(crate) mod tickle;
 
 use crate::hosts::Hosts;
 use crate::problem::BenchError;

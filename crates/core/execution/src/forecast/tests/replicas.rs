@@ -107,8 +107,10 @@ fn in_sync_replica_is_the_successor() {
 fn group_without_in_sync_replica_is_unprotected_and_names_the_command() {
     let mut cluster = cluster_with(database(false, 1), &[1]);
     cluster.report([Some(Primary), Some(Disconnected), Some(Cloning)]);
-    let loss =
-        cluster.expect(ProtectionState::Unprotected, &format!("n2 is not in sync with n1; {PROMOTE_N2}"));
+    let loss = cluster.expect(
+        ProtectionState::Unprotected,
+        &format!("n2 is not in sync with n1; bring n1 back to lose nothing, or run {PROMOTE_N2}"),
+    );
     assert!(loss.reason.contains("n3 is being cloned"), "{loss:?}");
     let broken = "the replica on n2 is not connected to the primary; the replica on n3 is being cloned";
     assert_eq!(cluster.forecast_for("web").health.degradation_reason(), Some(broken));

@@ -171,3 +171,15 @@ fn database_outlasts_daemon_restarts_and_a_power_cut_of_all_nodes() {
     });
     shop.wait_until_protected();
 }
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn hung_primary_is_killed_and_its_replica_is_promoted() {
+    let Some(shop) = Shop::start(test_name!(), 2, "") else { return };
+    let (primary, replica) = shop.wait_until_protected();
+    shop.write_during(|| {
+        run_script(primary, "pkill -STOP -x postgres");
+        shop.wait_for_text("the server does not respond");
+    });
+    assert_eq!(shop.wait_until_protected().0.name(), replica.name());
+}

@@ -3,7 +3,7 @@
 //! A step may be cancelled at any point, and a new monitor starts without this state. Everything that matters for
 //! safety is therefore in the replica record, in the data directory or in the generated files.
 
-use super::connection::Connection;
+use super::connection::{Connection, QueryError};
 use super::host::{Host, find_error};
 use super::primary::PrimaryState;
 use super::rollout::Rollout;
@@ -196,6 +196,10 @@ impl Supervised {
     async fn step_running(&mut self, view: &ReplicationView, is_primary: bool) -> Attempt<ReplicationReport> {
         let is_standby = match self.try_query("SELECT pg_is_in_recovery()").await {
             Ok(rows) => rows.first().is_some_and(|row| row.is_true(0)),
+            Err(QueryError::Io(error)) if error.kind() == std::io::ErrorKind::TimedOut => {
+                self.primary.sync.record_interruption();
+                return Err(failed("the server does not respond"));
+            }
             Err(error) if error.is_transient() => return self.step_recovering(view, is_primary).await,
             Err(error) => return Err(failed(format!("the cluster cannot connect to the server: {error}"))),
         };

@@ -85,8 +85,8 @@ fn find_directory_problem(dir: &Path) -> io::Result<Option<String>> {
             Some(format!("{0} is a mount point; use a subdirectory, such as {0}/data", dir.display()))
         }
         Err(error) => Some(format!(
-            "the server's user cannot write to {}, the parent of the data directory ({error}); change its owner, or \
-             use a subdirectory",
+            "the server's user cannot write to {0}, the parent of the data directory ({error}); run `chown postgres \
+             {0}`, or choose a path whose parent does not exist yet",
             parent.display()
         )),
         Ok(()) => None,

@@ -158,6 +158,12 @@ impl Supervised {
             self.ask_primary(view, fork).await.inspect_err(|_| self.rewound_in = None)?;
             return self.set_data_aside(&format!("it has diverged, and {}", error.text)).await.map(Some);
         }
+        let latest = self.require_view()?;
+        if latest.record.epoch != view.record.epoch || latest.source().is_none() {
+            // An interrupted rewind would cost a whole clone.
+            self.rewound_in = None;
+            return Ok(Some(self.create_report(ReplicationState::Recovering)));
+        }
         self.host.with_data_dir(|dir| data_dir::mark_rewinding(dir, true)).await?;
         self.run_copy(view, job, ReplicationState::Rewinding).await?;
         self.host

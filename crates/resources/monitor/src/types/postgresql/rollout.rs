@@ -118,7 +118,11 @@ impl Supervised {
             &config::render_main(&self.spec, &self.host, wanted).await?,
         )?;
         let checked = run_tool(&self.server_job(&candidate).arg("-C").arg("port"), TOOL_TIMEOUT).await;
-        checked.map_err(|error| failed(error.text.trim_start_matches("postgres failed: ")))?;
+        checked.map_err(|error| {
+            // The name of the generated file would not help.
+            let text = error.text.trim_start_matches("postgres failed: ");
+            failed(text.split_once(" in file \"").map_or(text, |(cause, _)| cause))
+        })?;
         config::write_user_files(&self.spec, &self.host, wanted).await?;
         self.find_hba_error().await?.map_or(Ok(()), |error| Err(failed(error)))
     }
