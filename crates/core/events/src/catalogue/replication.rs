@@ -32,7 +32,7 @@ catalogue! {
         by: String,
     } => "The promotion of group {group} on {node}, with possible data loss, was allowed by {by}."
     cause: "An administrator ran `steadfast group promote`.",
-    remedy: "No action is needed. Event 20963 follows when the node is promoted.";
+    remedy: "No action is needed. `steadfast group show GROUP` shows the promotion, and event 20963 records it.";
 
     20963 PromotedWithLoss "PROMOTED_WITH_LOSS" Warning {
         /// the group
@@ -42,8 +42,8 @@ catalogue! {
     } => "Group {group} was promoted on {node}, which may lack acknowledged writes."
     cause: "An administrator accepted the loss with `steadfast group promote`, or no current replica was available \
             and the group has `promote_stale = true`.",
-    remedy: "A PostgreSQL instance that has the lost writes sets its data directory aside when it returns (event \
-             20964). Recover the writes from that directory.";
+    remedy: "A PostgreSQL instance that has the lost writes sets its data directory aside when it returns. \
+             `steadfast events --id 20964` on that node names the directory, from which they can be recovered.";
 
     20964 ReplicaDataKept "REPLICA_DATA_KEPT" Warning {
         /// the group

@@ -254,7 +254,8 @@ fn leader_change_moves_no_group() {
     cluster.wait_for_leader_among(&rest);
     leader.start();
     cluster.wait_until_settled(&[n1, n2, n3]);
-    assert_eq!(online_on(rest[0], "web").as_deref(), Some(owner));
+    // A new leader shows the group as pending until the owner has reported to it.
+    wait_until_group_on(rest[0], "web", owner);
     assert_eq!(group_status(rest[0], "web").generation, generation, "the ownership is unchanged");
     assert_eq!(referee.end().multiple_owners(), []);
 }

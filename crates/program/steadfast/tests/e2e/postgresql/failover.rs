@@ -183,3 +183,21 @@ fn hung_primary_is_killed_and_its_replica_is_promoted() {
     });
     assert_eq!(shop.wait_until_protected().0.name(), replica.name());
 }
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn promotion_after_forced_quorum_needs_consent() {
+    let Some(shop) = Shop::start(test_name!(), 2, "") else { return };
+    let (primary, replica) = shop.wait_until_protected();
+    shop.assert_no_row_is_lost();
+    [shop.cluster.node(3), primary].into_iter().for_each(power_off);
+    replica.until("quorum is lost", |status| {
+        !status.quorum.has && status.nodes.iter().any(|node| node.state == api::NodeState::Down)
+    });
+    replica.ok(&format!("quorum force --lost {0} --will-be-wiped {0}", primary.name()));
+    replica.wait_for_event(events::ReplicaRecordDistrusted::ENTRY);
+    shop.wait_for_text("may be stale, since quorum was forced");
+    let promote = format!("group promote db --on {} --accept-data-loss", replica.name());
+    eventually("the promotion", || replica.run(&promote).code == Some(0));
+    shop.assert_no_row_is_lost();
+}
