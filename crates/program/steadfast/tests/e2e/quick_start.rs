@@ -92,7 +92,7 @@ fn quick_start_database_survives_an_upgrade_and_a_node_loss() {
     n1.ok("cluster upgrade");
     assert_ne!(daemon(), before);
     eventually("n2 is primary again", || n1.run("group move db --to n2").code == Some(0));
-    eventually("n1 is in sync", || n1.run("check").code == Some(0));
+    eventually("n1 is in sync", || n1.run("status").stdout.contains("db and db-address are protected"));
 
     n2.host().kill().unwrap();
     assert!(run_blocks(&cluster, after_the_loss).ends_with("hello\n"));

@@ -148,7 +148,10 @@ impl Supervised {
 
     fn source_connection(&self, view: &ReplicationView) -> Option<String> {
         let name = config::standby_name(view.me, view.record.epoch);
-        Some(config::connection_string(&self.host, view.source()?, self.spec.port, &name))
+        let connection = config::connection_string(&self.host, view.source()?, self.spec.port, &name);
+        // A WAL sender that is terminated while it cannot send would keep its slot, and block checkpoints, for as long
+        // as TCP retransmits.
+        Some(format!("{connection} options='-c tcp_user_timeout=10s'"))
     }
 
     /// Makes the server follow the current primary, or none.
