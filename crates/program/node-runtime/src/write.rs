@@ -78,11 +78,7 @@ impl Node {
         let mut undecided = false;
         loop {
             let engine = self.require_engine()?;
-            let quorum = self.quorum();
-            if !quorum.is_reachable() {
-                return Err(self.no_quorum_error(&quorum, undecided).into());
-            }
-            match quorum.leader {
+            match self.find_leader(&proposal.actor, undecided)? {
                 Some(leader) if Some(leader) == self.id() => {
                     match self.propose_locally(&engine, proposal.clone()).await {
                         Ok(outcome) => return Ok(outcome),
@@ -115,6 +111,22 @@ impl Node {
                 return Err(self.timeout_error(waited, undecided));
             }
             tokio::time::sleep(RETRY_DELAY).await;
+        }
+    }
+
+    /// The leader to send a proposal to; `None` during an election.
+    ///
+    /// A node that receives no heartbeats can still renew its lease over TCP, and then keeps running its groups. It
+    /// must be able to record what happens to them, so its own writes go to the leader that grants the lease.
+    fn find_leader(&self, actor: &Actor, undecided: bool) -> Result<Option<NodeId>, WriteError> {
+        let quorum = self.quorum();
+        if quorum.is_reachable() {
+            return Ok(quorum.leader);
+        }
+        let has_lease = || self.running.lease_remaining().is_some_and(|remaining| !remaining.is_zero());
+        match self.leader().filter(|leader| Some(*leader) != self.id()) {
+            Some(leader) if matches!(actor, Actor::Node(_)) && has_lease() => Ok(Some(leader)),
+            _ => Err(self.no_quorum_error(&quorum, undecided).into()),
         }
     }
 

@@ -201,3 +201,24 @@ fn promotion_after_forced_quorum_needs_consent() {
     eventually("the promotion", || replica.run(&promote).code == Some(0));
     shop.assert_no_row_is_lost();
 }
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn replica_that_receives_no_heartbeats_is_promoted() {
+    let Some(shop) = Shop::start(test_name!(), 3, "") else { return };
+    let leader = shop.cluster.wait_until_settled(&shop.cluster.all::<3>());
+    let [first, second] = shop.cluster.others(leader)[..] else { unreachable!("there are three nodes") };
+    // After a switchover, the former primary is the replica that is in sync.
+    for target in [first, second] {
+        leader.ok(&format!("group move db --to {}", target.name()));
+        shop.wait_until_protected();
+    }
+    shop.write_during(|| {
+        for from in [leader, second] {
+            let heartbeats = lab::Traffic::one_way(from.host(), first.host()).only(lab::Protocol::Udp);
+            shop.cluster.lab().cut(heartbeats).unwrap();
+        }
+        first.until("it reports no quorum", |status| !status.quorum.has);
+        run_script(second, &format!("kill -9 $(head -n 1 {DATA_DIR}/postmaster.pid)"));
+    });
+}
