@@ -48,6 +48,12 @@ pub(super) struct StandbyState {
     problem: Option<String>,
 }
 
+/// Whether a WAL receiver with this status receives nothing. One that has reached the end of a timeline stays in the
+/// state `waiting` indefinitely if `primary_conninfo` is cleared at that moment.
+fn is_receiver_idle(status: &str) -> bool {
+    matches!(status, "" | "stopped" | "waiting")
+}
+
 impl Supervised {
     /// Starts the server if the data directory holds the group's database, and otherwise waits or clones.
     pub(super) async fn step_stopped(&mut self, view: &ReplicationView) -> Attempt<ReplicationReport> {
@@ -194,7 +200,7 @@ impl Supervised {
         let is_streaming = status.text_at(4) == "streaming" && self.standby.following.is_some();
         let is_replayed = status.is_true(0)
             && status.is_true(3)
-            && status.text_at(4).is_empty()
+            && is_receiver_idle(status.text_at(4))
             && (replayed >= received || since.elapsed() >= REPLAY_IDLE_TIMEOUT);
         if is_streaming {
             let standby = &mut self.standby;
