@@ -149,7 +149,9 @@ impl Watchdog {
     ) -> Result<Self, WatchdogError> {
         let device = match Device::arm(path, timeout) {
             // A previous daemon was killed, and its holder process still has the device open.
-            Err(WatchdogError::Busy { .. }) if holder::kill_stale_holder(path) => Device::arm(path, timeout),
+            Err(WatchdogError::Busy { .. }) if holder::kill_stale_holder(path) => {
+                holder::open_when_released(|| Device::arm(path, timeout))
+            }
             armed => armed,
         }?;
         let identity = device.identity().to_owned();

@@ -11,6 +11,7 @@
 //! The holder is another instance of this executable. Programs whose `main` does not call [`run_holder_if_requested`],
 //! including tests, start no holder.
 
+use crate::WatchdogError;
 use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::io;
@@ -82,11 +83,35 @@ pub(super) fn kill_stale_holder(device: &Path) -> bool {
     let Some(process) = found else { return false };
     let number = process.file_name().and_then(|name| name.to_str()?.parse().ok());
     let Some(pid) = number.and_then(rustix::process::Pid::from_raw) else { return false };
-    let deadline = Instant::now() + EXIT_TIMEOUT;
     let _ = rustix::process::kill_process(pid, rustix::process::Signal::KILL);
-    // The process's files are closed by the time that its `fd/0` link can no longer be read.
-    while fs::read_link(process.join("fd/0")).is_ok() && Instant::now() < deadline {
-        std::thread::sleep(Duration::from_millis(2));
-    }
     true
+}
+
+/// Repeats `open` until the killed holder has released the device. Nothing in `/proc` shows that moment: the kernel
+/// releases a file after it has removed the file from the process.
+pub(super) fn open_when_released<T>(open: impl Fn() -> Result<T, WatchdogError>) -> Result<T, WatchdogError> {
+    let deadline = Instant::now() + EXIT_TIMEOUT;
+    loop {
+        match open() {
+            Err(WatchdogError::Busy { .. }) if Instant::now() < deadline => {
+                std::thread::sleep(Duration::from_millis(2));
+            }
+            opened => return opened,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn device_that_is_released_late_is_opened() {
+        let attempts = std::cell::Cell::new(0);
+        let opened = open_when_released(|| match attempts.replace(attempts.get() + 1) {
+            0 => Err(WatchdogError::Busy { path: "/dev/watchdog".into() }),
+            attempt => Ok(attempt),
+        });
+        assert_eq!(opened.ok(), Some(1));
+    }
 }
