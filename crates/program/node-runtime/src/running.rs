@@ -20,6 +20,7 @@
 //! * `strays`: virtual IPs that were added to this node manually.
 //! * `tickle`: resets the clients of a virtual IP after it has moved.
 //! * `shutdown`: moving and stopping groups when the daemon shuts down.
+//! * `lost_instances`: OCF notifications about the instances of lost nodes.
 //! * `notify`: OCF notifications between the instances of a clone.
 //! * `watchdog`: resets this machine if nothing else can stop its resources.
 //! * `sleep_inhibitor`: prevents suspend while groups are running.
@@ -31,6 +32,7 @@ pub mod gates;
 mod keeper;
 pub mod lifetimes;
 pub mod link_watch;
+mod lost_instances;
 pub mod notes;
 pub mod notify;
 pub mod orders;
@@ -81,8 +83,7 @@ pub struct LocalResources {
     pub tickles: tickle::TickleQueue,
     pub(crate) fence_target: FenceTarget,
     pub(crate) dampened: dampening::DampenedAttributes,
-    /// The instances of clones with agents in the last applied database state.
-    clone_instances: Mutex<BTreeSet<(GroupName, NodeId)>>,
+    known_instances: Mutex<lost_instances::KnownInstances>,
     /// Limits the concurrent writes about this node.
     write_permits: Semaphore,
 }
@@ -134,7 +135,7 @@ impl LocalResources {
             tickles,
             fence_target: FenceTarget::default(),
             dampened: dampening::DampenedAttributes::default(),
-            clone_instances: Mutex::default(),
+            known_instances: Mutex::default(),
             write_permits: Semaphore::new(CONCURRENT_WRITES_MAX),
         }
     }
@@ -222,7 +223,7 @@ pub fn on_database_applied(node: &Arc<Node>, id: NodeId, state: &ClusterState) {
         // Update the monitors first: agents that are started below query the cluster state.
         agents::update_monitors(node);
         notes::follow_database(node, state);
-        notify::notify_of_lost_instances(node, state);
+        lost_instances::follow_database(node, state);
         let settings = lease::build_lease_settings(node);
         let matches_record = gates::protection_matches_record(node, id, state);
         let owns_first_group = with_runner(node, |runner| {

@@ -5,14 +5,15 @@
 //! * Before a promotion or demotion, all running instances are notified. The action waits for each of them for the
 //!   agent's `notify` timeout, but at most [`NOTIFY_TIMEOUT`].
 //! * After a promotion, demotion, start or stop, all running instances are notified, and nothing waits for them.
-//! * When the instance of a lost node is released, each surviving instance is notified of its stop.
+//! * When the instance of a lost node is released, each surviving instance is notified of its stop: see
+//!   `lost_instances`.
 //! * A failed instance is notified before the actions of its own recovery, so that its agent can repair it.
 //!
 //! Nothing else waits before a start or a stop, because a stop may be all that keeps two instances from being active.
 //! The result of a notification is ignored. Each action also receives the state of the other instances, in Pacemaker's
 //! variables and with a space for an empty list. That state comes from the database and the heartbeats.
 
-use super::{agents, notes};
+use super::{lost_instances, notes};
 use crate::node::Node;
 use execution::order::RECOVERY_ARGUMENT;
 use model::stored::ClusterState;
@@ -23,7 +24,7 @@ use planner::State;
 use resource_api::{Outcome, ResourceId, Verb};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// The maximum wait for any instance. A promotion that waits for a hung instance prolongs an outage.
@@ -33,7 +34,7 @@ pub const NOTIFY_TIMEOUT: Duration = Duration::from_secs(20);
 const STARTING_INSTANCE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The interval at which an awaited node or a starting instance is checked.
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A notification about an action on one instance.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,8 +60,13 @@ pub struct CloneNotification {
 
 impl CloneNotification {
     /// A `pre` notification about an action on the instance on `node`.
-    fn new(id: ResourceId, node: NodeName, verb: Verb, revision: Revision) -> Self {
+    pub(super) fn new(id: ResourceId, node: NodeName, verb: Verb, revision: Revision) -> Self {
         Self { id, node, verb, done: false, revision, recovery: false, inactive: Vec::new() }
+    }
+
+    /// The `post` notification about the same action.
+    pub(super) fn into_post(self) -> Self {
+        Self { done: true, ..self }
     }
 
     /// Whether the node of the notification is in the `notify` list of this action.
@@ -110,25 +116,6 @@ pub(super) async fn call_with_notifications(
         tokio::spawn(async move { notify_all(&node, &notice, NOTIFY_TIMEOUT).await });
     }
     outcome
-}
-
-/// Notifies the instances on this node of the stop of each instance of a lost node that `state` has released.
-///
-/// A lost primary causes no `demote` notification. It could arrive after the promotion of the successor, and `mysql`
-/// would then disconnect from the new primary.
-pub(super) fn notify_of_lost_instances(node: &Arc<Node>, state: &ClusterState) {
-    let current = agents::clone_instances(state);
-    let mut known = node.running.clone_instances.lock().unwrap_or_else(PoisonError::into_inner);
-    for (group, owner) in known.difference(&current).filter(|(_, owner)| !node.is_up(*owner)) {
-        let Some(name) = execution::overview::node_name(state, *owner) else { continue };
-        for resource in state.spec.group(group).into_iter().flat_map(|spec| &spec.resources) {
-            let id = ResourceId { group: group.clone(), resource: resource.name.clone() };
-            let notice = CloneNotification::new(id, name.clone(), Verb::Offline, state.revision);
-            let (node, notice) = (node.clone(), CloneNotification { done: true, ..notice });
-            tokio::spawn(async move { notify_here(&node, &notice, NOTIFY_TIMEOUT).await });
-        }
-    }
-    *known = current;
 }
 
 /// Notifies the instances on all nodes that are up, including this one, and waits for all responses.
@@ -190,11 +177,10 @@ pub async fn notify_here(node: &Arc<Node>, notice: &CloneNotification, timeout: 
     let id = &notice.id;
     let state = node.state();
     let Some(kind) = clone_agent_type(&state, id) else { return false };
+    lost_instances::lock_known(node).record(notice);
     // A starting instance is notified of a promotion once it runs, because agents wait for all instances' attributes.
-    let deadline = Instant::now() + timeout.min(STARTING_INSTANCE_TIMEOUT);
-    let is_awaited = notice.verb == Verb::Promote && !notice.done;
-    while is_awaited && state_here(node, id) == Some(State::Starting) && Instant::now() < deadline {
-        clock::next_tick(POLL_INTERVAL).await;
+    if notice.verb == Verb::Promote && !notice.done {
+        wait_while_starting(node, id, timeout.min(STARTING_INSTANCE_TIMEOUT)).await;
     }
     let is_recovered_here = notice.recovery && !notice.done && notice.node == *node.name();
     if !is_recovered_here && !state_here(node, id).is_some_and(State::is_serving) {
@@ -207,6 +193,14 @@ pub async fn notify_here(node: &Arc<Node>, notice: &CloneNotification, timeout: 
     let outcome = node.monitors.call(id, Verb::Notify, within, arguments).await;
     tracing::debug!(?notice, %outcome, "notification delivered");
     true
+}
+
+/// Waits for at most `timeout` while the instance on this node is starting.
+pub(super) async fn wait_while_starting(node: &Node, id: &ResourceId, timeout: Duration) {
+    let deadline = Instant::now() + timeout;
+    while state_here(node, id) == Some(State::Starting) && Instant::now() < deadline {
+        clock::next_tick(POLL_INTERVAL).await;
+    }
 }
 
 /// The state of the instance on this node.

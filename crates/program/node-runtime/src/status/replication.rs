@@ -61,11 +61,13 @@ impl Instances<'_> {
         let state = self.derive_state(role, own, lag.is_some());
         let is_member =
             self.record.is_some_and(|record| !record.is_distrusted && record.in_sync.contains(&id));
+        // The record still lists a member whose directory was emptied or replaced, but it cannot be promoted.
+        let has_data = !matches!(state, ReplicaState::Empty | ReplicaState::Idle);
         ReplicaStatus {
             node,
             role,
             state,
-            in_sync: self.tracking.map(|_| is_member),
+            in_sync: self.tracking.map(|_| is_member && has_data),
             lag_bytes: lag.filter(|_| state == ReplicaState::Streaming),
             position: own.and_then(|own| own.position).map(|position| position.to_string()),
             percent_done: own.and_then(|own| own.percent_done),
@@ -176,6 +178,12 @@ mod tests {
         assert_eq!(statuses(&state, &[primary()])[1], down);
         state.replicas.values_mut().for_each(|record| record.is_distrusted = true);
         assert_eq!(statuses(&state, &[primary()])[1]["in_sync"], false);
+    }
+
+    #[test]
+    fn emptied_member_is_not_in_sync() {
+        let found = statuses(&state_with("postgresql", 1), &[primary(), (2, json!({"state": "empty"}))]);
+        assert_eq!(found[1], json!({"node": "n2", "role": "replica", "state": "empty", "in_sync": false}));
     }
 
     #[test]
